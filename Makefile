@@ -121,7 +121,8 @@ check: lint ## Does the same as lint, and looks for races in all tests that have
 	$(GO) test -race -timeout 15m -cpu 1 $(RACE_IN_BUBBLES)
 
 .PHONY: lint
-lint: ## Checks format, vet, staticcheck, layers, and generated docs.
+lint: ## Checks tracked files, format, vet, staticcheck, layers, and generated docs.
+	scripts/check-files.sh
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "make fix would change:"; echo "$$unformatted"; exit 1; }
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
