@@ -15,7 +15,9 @@ import (
 const Setting = "upgrade-held"
 
 // releases has the oldest release that works at each feature level before the highest one.
-var releases = map[int]string{system.FeatureBase: "0.1.0", system.FeatureSpread: "0.2.0", system.FeatureMembers: "0.2.0"}
+var releases = map[int]string{
+	system.FeatureBase: "0.1.0", system.FeatureSpread: "0.2.0", system.FeatureMembers: "0.2.0", system.FeatureRepair: "b77a793",
+}
 
 // BackTo returns the oldest release that all nodes could go back to, "" if that is the present one.
 func BackTo(s *system.State) string { return releases[s.Features] }

@@ -18,7 +18,7 @@ import (
 
 // Features is the highest level of formats and commands that this program supports. A cluster works
 // at the level in its state, which is raised only when all nodes support the new level.
-const Features = FeatureRepair
+const Features = FeatureMerge
 
 // The levels. A new cluster starts at the highest level that all of its nodes support.
 const (
@@ -29,6 +29,9 @@ const (
 	FeatureMembers = 3
 	// FeatureRepair: the logs and the states of all groups may have what release 0.2.0 does not know.
 	FeatureRepair = 4
+	// FeatureMerge: the logs and the states of all groups may have what release b77a793 does not know, such as
+	// REF.MERGE and its receipts.
+	FeatureMerge = 5
 )
 
 // State is the state of the system group.
