@@ -39,6 +39,10 @@ type MirrorComparison struct {
 	Examples  []string `json:"examples"`
 	Error     string   `json:"error"` // why the comparison ended early
 	TookMs    int64    `json:"took_ms"`
+	// Uncovered counts the payloads of referenced resources that the mirror's settings leave out, other than by exclude.
+	// Nodes of release b77a793 and older ones report none.
+	Uncovered         uint64   `json:"uncovered"`
+	UncoveredExamples []string `json:"uncovered_examples"` // some of them, with what to do
 }
 
 // Mirror returns the status of the mirrors by region, node and group. An empty region stands for all regions.

@@ -17,7 +17,7 @@ func TestMirrorIsShownAndTold(t *testing.T) {
 			m{"region", "a", "node", "a2", "group", "", "state", "unknown", "error", "the node does not answer", "error_ms", 0},
 		},
 		"PHONON.MIRROR VERIFIED a": l{m{"region", "a", "node", "a1", "group", "b", "running", true, "compared", 10, "keys", 20, "missing", 1, "extra", 2, "different", 3,
-			"ttl", 4, "examples", l{"db 0 User.1: the value differs"}, "error", "", "took_ms", 31}},
+			"ttl", 4, "examples", l{"db 0 User.1: the value differs"}, "error", "", "took_ms", 31, "uncovered", 5, "uncovered_examples", l{"views_alice"}}},
 		"PHONON.MIRROR VERIFY": clienttest.Status("OK"), "PHONON.MIRROR VERIFY a": clienttest.Status("OK"), "PHONON.MIRROR RESYNC": clienttest.Status("OK"),
 		"PHONON.MIRROR RESYNC b": clienttest.Error("ERR region b has no mirror, only a"),
 	}
@@ -31,7 +31,7 @@ func TestMirrorIsShownAndTold(t *testing.T) {
 				{Region: "a", Node: "a2", State: "unknown", Error: "the node does not answer"},
 			})
 			verified, err := admin.MirrorVerified(ctx, "a")
-			check(t, err, verified, []MirrorComparison{{"a", "a1", "b", true, 10, 20, 1, 2, 3, 4, []string{"db 0 User.1: the value differs"}, "", 31}})
+			check(t, err, verified, []MirrorComparison{{"a", "a1", "b", true, 10, 20, 1, 2, 3, 4, []string{"db 0 User.1: the value differs"}, "", 31, 5, []string{"views_alice"}}})
 			for _, region := range []string{"", "a"} {
 				if err := admin.VerifyMirror(ctx, region); err != nil {
 					t.Errorf("verify %q: %v", region, err)

@@ -106,7 +106,8 @@ regions:
     # same numbers.
     #databases: {1: 0}
 
-    # Which keys, by patterns as KEYS has them. Locks, counts, node lists, registries and
+    # Which keys, by patterns as KEYS has them. The default needs a dot in the name;
+    # ["*"] covers the payloads of every client. Locks, counts, node lists, registries and
     # sessions are never copied.
     #include: ["*.*"]
     #exclude: ["*.tmp"]

@@ -64,10 +64,10 @@ Each region may have these settings. In the file they are written as
 mirror:
   us-east-1:
     addresses: [10.0.0.5]
-    databases: {1: 0}
+    include: ["*"]
 ` + "```" + `
 
-and in a flag or variable as ` + "`{us-east-1: {addresses: [10.0.0.5], databases: {1: 0}}}`" + `.
+and in a flag or variable as ` + "`{us-east-1: {addresses: [10.0.0.5], include: ['*']}}`" + `.
 All nodes may have the same text, because each uses only the settings of its own region.
 
 | setting | value | default | |

@@ -75,7 +75,8 @@ func (m *Mirror) settings() []Setting {
 		{"tls.key", "", "The client certificate's key, a PEM file. Other users must not be able to read it.", text(&m.TLS.Key)},
 		{"tls.server_name", "", "The name in the Redis's certificate. Default: the host in addresses.", text(&m.TLS.ServerName)},
 		{"databases", "", "The databases to copy, and their numbers in the Redis: {1: 0} copies only database 1, to database 0. Default: all, to the same numbers.", databases{&m.Databases}},
-		{"include", "*.*", "Patterns, as for KEYS, of the keys to copy. The default matches keys with a dot, such as those of phonon's updates and models. Locks, " +
+		{"include", "*.*", "Patterns, as for KEYS, of the keys to copy. The default matches keys with a dot, such as those of phonon's updates and models, " +
+			"but not those of a Go cache whose prefix and names have no dot. Locks, " +
 			"counts, node lists, registries and sessions are never copied.", patterns(&m.Include)},
 		{"exclude", "", "Patterns of keys that are not copied even if include matches them.", patterns(&m.Exclude)},
 		{"prefix", "", "A text that is added in front of the names of keys in the Redis. Patterns are compared without it.", text(&m.Prefix)},

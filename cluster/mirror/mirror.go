@@ -36,7 +36,7 @@
 // changes from the list (step.go), drafts the commands that make the target's keys equal
 // (draft.go), and commits them together with the cursor (commit.go) over its connection
 // (connection.go). sweep.go has the sweeps; verify.go compares the target with the cluster for an
-// operator, and changes nothing.
+// operator, and changes nothing; coverage.go finds the payloads that the settings leave out.
 package mirror
 
 import (
@@ -86,6 +86,11 @@ func (t *Target) database(db int) (int, bool) {
 func (t *Target) choice(missingDBs []int) string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q %q %v %v", t.Include, t.Exclude, t.Databases, missingDBs) // fmt prints maps in the order of their keys
+	if slices.ContainsFunc(t.Include, mayMatchProcessKey) {
+		// Release b77a793 and older ones skip strings that match processKey, so a copy that one of them
+		// has written is incomplete.
+		fmt.Fprint(h, " uuid")
+	}
 	return strconv.FormatUint(h.Sum64(), 36)
 }
 

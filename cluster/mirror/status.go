@@ -91,6 +91,10 @@ type Comparison struct {
 	Examples []string `json:"examples"` // some of the keys that differ, at most maxExamples
 	Error    string   `json:"error"`    // why the comparison was given up, "" if it was not
 	TookMs   int64    `json:"took_ms"`
+
+	// Uncovered counts the payloads that the settings leave out. They are not differences.
+	Uncovered         uint64   `json:"uncovered"`
+	UncoveredExamples []string `json:"uncovered_examples"` // at most maxUncovered for each database, with what to do
 }
 
 // Equal reports whether the comparison is finished and has found no difference.

@@ -31,7 +31,7 @@ type taken struct {
 // that somebody holds, such as locks, must not be in the target.
 func payload(m *fsm.Machine, db int, key string) (i fsm.Image, toCopy bool) {
 	i, ok := m.Image(db, key)
-	return i, ok && !i.Held()
+	return i, ok && copiesValue(key, i)
 }
 
 // step copies up to a page of changes, and does one page of the sweeps. It reports whether more

@@ -132,7 +132,7 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 	c.source.View(func(m *fsm.Machine) {
 		next = m.Images(s.db, s.readFrom, page, func(key string, i fsm.Image) {
 			s.read++
-			if i.Version() > s.newerThan && (!s.withDeadline || i.ExpireAt() != 0) && !i.Held() && c.mirror.Wanted(s.db, key) {
+			if i.Version() > s.newerThan && (!s.withDeadline || i.ExpireAt() != 0) && c.mirror.Wanted(s.db, key) && copiesValue(key, i) {
 				list = append(list, item{key, i})
 			}
 		})

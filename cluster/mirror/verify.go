@@ -86,6 +86,9 @@ func (c *copier) verifyAll(ctx context.Context) error {
 	c.updateComparison(func(r *Comparison) { r.Keys = v.keys() })
 	var suspects []place
 	for db := range fsm.Databases {
+		if err := v.findUncovered(ctx, db); err != nil {
+			return err
+		}
 		if to, ok := c.mirror.cfg.Target.database(db); ok {
 			found, err := v.database(ctx, db, to)
 			if err != nil {
@@ -126,7 +129,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []place, 
 		var list []item
 		v.source.View(func(m *fsm.Machine) {
 			cursor = m.Images(db, cursor, page, func(key string, i fsm.Image) {
-				if !i.Held() && v.mirror.Wanted(db, key) {
+				if v.mirror.Wanted(db, key) && copiesValue(key, i) {
 					list = append(list, item{key, i})
 				}
 			})

@@ -187,7 +187,7 @@ func (c *Commands) comparisons(region, group string, answers map[string]mirrorAn
 			if node.Region == region && found.Group == group {
 				rows = append(rows, resp.Fields("region", region, "node", node.ID, "group", group, "running", found.Running, "compared", found.Compared, "keys", found.Keys,
 					"missing", found.Missing, "extra", found.Extra, "different", found.Different, "ttl", found.TTL, "examples", resp.Strs(found.Examples...),
-					"error", found.Error, "took_ms", found.TookMs))
+					"error", found.Error, "took_ms", found.TookMs, "uncovered", found.Uncovered, "uncovered_examples", resp.Strs(found.UncoveredExamples...)))
 			}
 		}
 	}

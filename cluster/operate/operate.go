@@ -105,7 +105,7 @@ func (c *Commands) Rows() []redisproto.Command {
 			row("phonon.mirror|status", -2, "O(N)", "[region]", "How each node copies each group into its region's Redis, or would.", c.showMirrors),
 			row("phonon.mirror|resync", -2, "O(N)", "[region]", "Compares the whole Redis of the region, copies what is missing there, and replaces keys that other programs have written.", c.resyncMirrors),
 			row("phonon.mirror|verify", -2, "O(N)", "[region]", "Starts to compare the region's Redis with the cluster, key by key, unless that is going on.", c.verifyMirrors),
-			row("phonon.mirror|verified", -2, "O(N)", "[region]", "How far the last comparisons are, and what differs.", c.showVerified),
+			row("phonon.mirror|verified", -2, "O(N)", "[region]", "How far the last comparisons are, what differs, and which payloads the settings leave out.", c.showVerified),
 		),
 	})
 }

@@ -100,7 +100,7 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 		}
 		if !running {
 			a.progress("")
-			return errors.Join(showComparisons(a, list), judge(list))
+			return errors.Join(showComparisons(a, list), warnUncovered(a, list), judge(list))
 		}
 		a.progress(fmt.Sprintf("%d of %d keys compared", compared, max(keys, compared)))
 		time.Sleep(verifyEvery)
@@ -194,6 +194,24 @@ func showComparisons(a *app, list []client.MirrorComparison) error {
 	}
 	fmt.Fprintln(a.stdout)
 	return a.out.table([]string{"REGION", "FOR EXAMPLE"}, examples)
+}
+
+// warnUncovered lists payloads that the settings leave out. That may be intended, so it affects neither the exit code nor
+// the standard output, which scripts read.
+func warnUncovered(a *app, list []client.MirrorComparison) error {
+	var total uint64
+	var examples [][]string
+	for _, c := range list {
+		total += c.Uncovered
+		for _, e := range c.UncoveredExamples {
+			examples = append(examples, []string{c.Region, e})
+		}
+	}
+	if total == 0 {
+		return nil
+	}
+	fmt.Fprintf(a.stderr, "phononctl: warning: payloads that the mirror's settings do not cover: %d. If that is intended, add them to exclude.\n", total)
+	return printer{a.stderr, false}.table([]string{"REGION", "NOT COPIED"}, examples)
 }
 
 // judge returns an error unless all keys were compared and are equal.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -70,6 +71,25 @@ func TestMirrorVerifyFails(t *testing.T) {
 				t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 			}
 		})
+	}
+}
+
+func TestMirrorVerifyWarnsOfUncoveredPayloads(t *testing.T) {
+	const example = `database 0, "views_alice": add a pattern such as "views_*" to include`
+	replies := maps.Clone(mirrors)
+	replies["PHONON.MIRROR VERIFIED"] = l{
+		m{"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "uncovered", 30, "uncovered_examples", l{example}},
+		m{"region", "us-east-1", "node", "use1-a", "group", "us-west-1", "uncovered", 12},
+	}
+	node := clienttest.Start(t, replies)
+	for _, format := range []string{"table", "json"} {
+		code, stdout, stderr := run("--addr", node.Addr, "-o", format, "mirror", "verify")
+		if code != exitOK || !strings.Contains(stderr, "do not cover: 42.") || !strings.Contains(stderr, example) {
+			t.Errorf("%s: exit code %d\n%s", format, code, stderr)
+		}
+		if strings.Contains(stdout, "views_alice") != (format == "json") {
+			t.Errorf("%s: standard output is\n%s", format, stdout)
+		}
 	}
 }
 

@@ -1,0 +1,136 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/client"
+	"phonond/scripts/lab/proctest"
+)
+
+// payloads has a resource for each way in which clients name them.
+var payloads = []struct {
+	db           int
+	prefix, name string // the prefix is that of a Go cache; "" for its default
+	key          string
+}{
+	{0, "", "alice", "phonon_alice"},
+	{0, "", "0f8fad5b-d9cb-469f-a165-70867728950e", "phonon_0f8fad5b-d9cb-469f-a165-70867728950e"},
+	{0, "views_", "alice", "views_alice"},
+	{0, "views.", "alice", "views.alice"},
+	// The names and the database of phonon and of the Python package.
+	{1, "phonon_Update.receipt.", "1", "phonon_Update.receipt.1"},
+	{1, "User.", "1", "User.1"},
+}
+
+func TestManualMirrorSettingsCoverEveryClient(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/mirror.md")
+	mustSucceed(t, err)
+	find := func(expr string) string {
+		found := regexp.MustCompile(expr).FindSubmatch(manual)
+		if found == nil {
+			t.Fatalf("the manual has nothing like %q", expr)
+		}
+		return string(found[1])
+	}
+	target, password := proctest.RunRedis(t), filepath.Join(t.TempDir(), "password")
+	mustSucceed(t, os.WriteFile(password, []byte("PASSWORD"), 0o600))
+	_, err = proctest.Ask(target, strings.Fields(find(`(?m)^(ACL SETUSER .*)$`))...)
+	mustSucceed(t, err)
+	settings := strings.NewReplacer(find(`addresses: \[(.*)\]`), `"`+target+`"`, find(`password_file: (\S+)`), password).Replace(find("(?s)```yaml\n(.*?)```"))
+
+	node := startWithPayloads(t, settings)
+	for _, p := range payloads {
+		waitForCopy(t, target, p.db, p.key)
+	}
+	if code, stdout, stderr := run("--addr", node, "mirror", "verify"); code != exitOK || stderr != "" {
+		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
+	}
+}
+
+func TestMirrorVerifyFindsUncoveredPayloads(t *testing.T) {
+	target := proctest.RunRedis(t)
+	node := startWithPayloads(t, fmt.Sprintf("mirror: {us-east-1: {addresses: [%q], databases: {1: 0}}}\n", target))
+	waitForCopy(t, target, 0, "User.1")
+	code, stdout, stderr := run("--addr", node, "mirror", "verify")
+	if code != exitOK {
+		t.Errorf("exit code %d\n%s", code, stdout)
+	}
+	for _, want := range []string{
+		"do not cover: 4.",
+		`database 0, "views_alice": add database 0 to databases, and a pattern such as "views_*" to include` + "\n",
+		`database 0, "views.alice": add database 0 to databases` + "\n",
+	} {
+		if !strings.Contains(stderr, want) {
+			t.Errorf("the warning lacks %q:\n%s", want, stderr)
+		}
+	}
+}
+
+// startWithPayloads starts a node, has Go caches merge 7 into each of the payloads, and returns the node's address.
+func startWithPayloads(t *testing.T, settings string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), proctest.Patience)
+	defer cancel()
+	program, err := server()
+	mustSucceed(t, err)
+	cluster, err := proctest.New(proctest.Options{Program: program, Dir: t.TempDir(), Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}}, Config: settings})
+	mustSucceed(t, err)
+	t.Cleanup(func() { cluster.Close() })
+	if err := cluster.Start(ctx); err != nil {
+		t.Fatal(err, cluster.Logs())
+	}
+	addr := cluster.Nodes()[0].RESP
+	for _, p := range payloads {
+		c, err := client.New(client.Config{Addrs: []string{addr}, DB: p.db, Timeout: proctest.Patience})
+		mustSucceed(t, err)
+		t.Cleanup(func() { c.Close() })
+		process, err := c.OpenProcess(ctx, client.ProcessOptions{TTL: time.Hour})
+		mustSucceed(t, err)
+		t.Cleanup(func() { process.Close(context.Background()) })
+		_, err = process.Reference(ctx, p.key) // keeps the generation open, as another worker would
+		mustSucceed(t, err)
+		cache, err := client.NewCache(process, client.Update[int]{
+			Merge:   func(before, from int) int { return before + from },
+			Execute: func(context.Context, string, client.Completion, int) error { return nil },
+		}, client.CacheOptions{Prefix: p.prefix})
+		mustSucceed(t, err)
+		mustSucceed(t, cache.Set(ctx, p.name, 7))
+		mustSucceed(t, cache.Close(ctx))
+	}
+	return addr
+}
+
+// waitForCopy waits until a payload is in the mirror.
+func waitForCopy(t *testing.T, target string, db int, key string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), proctest.Patience)
+	defer cancel()
+	conn, err := proctest.Dial(target)
+	mustSucceed(t, err)
+	defer conn.Close()
+	_, err = conn.Must("SELECT", fmt.Sprint(db))
+	mustSucceed(t, err)
+	mustSucceed(t, proctest.Until(ctx, func() error {
+		v, err := conn.Must("GET", key)
+		if err == nil && v.Str != "7" {
+			err = fmt.Errorf("in database %d of the mirror, %s is %q, want 7", db, key, v.Str)
+		}
+		return err
+	}))
+}
+
+func mustSucceed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
