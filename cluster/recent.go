@@ -15,11 +15,11 @@ func (n *Node) supports(level int) bool {
 	return s != nil && s.Features >= level
 }
 
-// refuseRecent returns the reply to such a command until then, from a client or a script. A node that starts does not know
+// refuseRecent returns the reply to a call that needs a higher feature level, from a client or a script. A node that starts does not know
 // yet which commands the others know, so it asks the client to try again.
-func (n *Node) refuseRecent() (refusal resp.Value) {
+func (n *Node) refuseRecent(level int) (refusal resp.Value) {
 	switch {
-	case n.recent():
+	case n.supports(level):
 		return refusal
 	case n.running.Load() == nil:
 		return n.loading()

@@ -37,6 +37,7 @@ const (
 	digestSwapped
 	digestSession
 	digestAudit
+	digestReceipts
 )
 
 // begin starts an entry.

@@ -16,7 +16,7 @@ var dumpCommands = group("generic",
 	read("dump", 2, 1, dumpCmd, "key", "What a key holds, in the form that RESTORE reads.").since("2.6.0").complexity("O(N)"),
 	write("restore", -4, 1, restoreCmd, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 		"Makes a key of what DUMP returned, here or in Redis 7.0.").
-		flags(command.DenyOOM).recentCall(restoresStream).since("2.6.0").refuse(restoreRefuse).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
+		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").refuse(restoreRefuse).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
 )
 
 // DumpVersion is the format of the values that DUMP returns. docs/formats.md
@@ -137,6 +137,14 @@ func (d *snapshotReader) elements(n uint64, o object, load func() bool) object {
 		}
 	}
 	return o
+}
+
+// restoreLevel returns the feature level of a call of RESTORE: the first release knows no streams.
+func restoreLevel(args [][]byte) int {
+	if restoresStream(args) {
+		return command.LevelRecent
+	}
+	return 0
 }
 
 // restoresStream reports whether a call of RESTORE has the dump of a stream.

@@ -180,6 +180,7 @@ func TestFormatsAreTheOnesOnDisk(t *testing.T) {
 		"entry-later.hex": laterEntry().Append(nil),
 		"snapshot-v1.hex": written(t, sampleMachine(t)),
 		"snapshot-v2.hex": written(t, movedMachine(t)),
+		"snapshot-v4.hex": written(t, machineWithReceipts(t)),
 		"entry-piece.hex": pieceEntry().Append(nil),
 		"snapshot-v3.hex": written(t, machineWithPieces(t)),
 	} {
@@ -197,7 +198,7 @@ func TestFormatsAreTheOnesOnDisk(t *testing.T) {
 			t.Errorf("%s is written differently now:\n%s", name, hex.Dump(got))
 		}
 	}
-	for name, same := range map[string]*Machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": movedMachine(t), "snapshot-v3.hex": machineWithPieces(t)} {
+	for name, same := range map[string]*Machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": movedMachine(t), "snapshot-v3.hex": machineWithPieces(t), "snapshot-v4.hex": machineWithReceipts(t)} {
 		b := undump(t, filepath.Join("testdata", name))
 		m, err := Restore(movesConfig(), bytes.NewReader(b))
 		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {

@@ -66,6 +66,7 @@ type Machine struct {
 	ks       *keyspace
 	scripts  *scripts // known to EVALSHA
 	sessions *dict[sessionState]
+	receipts receipts // of REF.MERGE
 	journal  *journal
 	audits   []audit // of LOCK.FORCE, the oldest first
 	moves    *moves  // nil if no keys were ever moved between groups
@@ -148,6 +149,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 		m.advance(e, term)
 		m.sum.begin(index, term, m.clock, m.wall)
 		m.expireDue(maxExpiries)
+		m.receipts.expire(m.clock)
 		for i := range e.Requests {
 			if err := a.request(i, &e.Requests[i]); err != nil {
 				return nil, fmt.Errorf("entry %d: %w", index, err)

@@ -164,25 +164,28 @@ type KeyName struct {
 }
 
 // Leaves calls f for the keys that live in this group and move to another one, or have just done so, until f returns
-// false. size is about the memory that the key takes.
+// false. size is about the memory that the key takes. Node lists that do not exist are included if their resources have
+// receipts: see [Backup.ReceiptChunks].
 func (b *Backup) Leaves(f func(k KeyName, to string, slot int, size int64) bool) {
 	if b.m.moves == nil {
 		return
 	}
 	var buf []byte
+	on := true
+	visit := func(k KeyName, size int64) bool {
+		buf = append(buf[:0], k.Key...)
+		if from, to, slot := b.m.moves.places.Of(buf); from == b.m.cfg.Group && to != from {
+			on = f(k, to, slot, size)
+		}
+		return on
+	}
 	for db := range b.m.ks {
-		on := true
-		b.m.ks[db].keys.each(func(key string, v record) bool {
-			buf = append(buf[:0], key...)
-			if from, to, slot := b.m.moves.places.Of(buf); from == b.m.cfg.Group && to != from {
-				on = f(KeyName{db, key}, to, slot, v.size()+int64(len(key)))
-			}
-			return on
-		})
+		b.m.ks[db].keys.each(func(key string, v record) bool { return visit(KeyName{db, key}, v.size()+int64(len(key))) })
 		if !on {
 			return
 		}
 	}
+	b.m.receiptsWithoutKey()(visit)
 }
 
 // Strangers returns up to limit keys that the group has stored, and that live in other groups.
@@ -217,6 +220,7 @@ var moveCommands = group("server",
 	write("move.room", 1, 0, func(*Tx, [][]byte) resp.Value { return resp.OK }, "", "Fails if the group has no room for more keys.").
 		flags(command.Internal|command.DenyOOM),
 	write(MoveLoad, 3, 0, moveLoadCmd, "number block", "Stores keys that come from another group.").flags(command.Internal),
+	write(MoveReceipts, 3, 0, moveReceiptsCmd, "number chunk", "Stores receipts of REF.MERGE that come from another group.").flags(command.Internal),
 	write("move.open", 4, 0, moveOpenCmd, "number group slot", "Opens the keys that come from a group, in all slots below this one.").flags(command.Internal),
 	write("move.clear", -4, 0, moveClearCmd, "number slot database [key ...]", "Deletes keys that have left the group. With slot, which may be 0, no others are left in the slots below.").
 		flags(command.Internal),

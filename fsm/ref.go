@@ -60,10 +60,16 @@ func ResourceOf(key string) (name string, ok bool) {
 // CompletionsOf returns the key of a resource's completions, given the key of its node list. ok is
 // false for any other key.
 func CompletionsOf(key string) (completions string, ok bool) {
-	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, nodelistSuffix) {
+	r, ok := resourceOfNodelist(key)
+	if !ok {
 		return "", false
 	}
-	return string(resourceOf(key, nodelistSuffix).completions()), true
+	return string(r.completions()), true
+}
+
+// resourceOfNodelist returns the resource of a node list. ok is false for any other key.
+func resourceOfNodelist(key string) (r resource, ok bool) {
+	return resourceOf(key, nodelistSuffix), strings.HasPrefix(key, phononPrefix) && strings.HasSuffix(key, nodelistSuffix)
 }
 
 // lockOfMode returns the lock record of a key if this record has the given mode. Otherwise it
@@ -129,6 +135,9 @@ func (v *View) counter(key []byte) int64 {
 // reference gives a process a reference to a resource. The argument session is "" for a reference
 // without a session.
 func (t *Tx) reference(r resource, process, session string) (count int, generation uint64, fault resp.Value) {
+	if session != "" {
+		t.resume(r)
+	}
 	key := r.nodelist()
 	h, ok := get[hash](&t.View, key)
 	if !ok {
@@ -165,14 +174,24 @@ type dereferenced struct {
 	session       string // the session that the reference belonged to, "" for none
 }
 
+// releaseMode says what a release does to the generation.
+type releaseMode byte
+
+const (
+	releasePlain      releaseMode = iota
+	releaseComplete               // ends the generation even if other references are left
+	releaseDefer                  // defers the completion: see [deferredField]
+	releaseDeferEmpty             // defers the completion unless it has a payload
+)
+
 // dereference drops the reference of a process. The result held is false if the process has none.
 //
-// The generation ends if no reference is left. Then phonon's keys for the resource are deleted. If
-// the argument complete is true and the dropped reference belonged to a session, the generation
+// The generation ends if no reference is left. Then phonon's keys for the resource are deleted. With
+// releaseComplete, if the dropped reference belonged to a session, the generation
 // ends even if other references are left. These then belong to the next generation.
 //
 // If the reference that ended the generation belonged to a session, a completion is created.
-func (t *Tx) dereference(r resource, process, reason string, complete bool) (d dereferenced, held bool) {
+func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d dereferenced, held bool) {
 	key := r.nodelist()
 	h, ok := get[hash](&t.View, key)
 	if !ok {
@@ -194,7 +213,7 @@ func (t *Tx) dereference(r resource, process, reason string, complete bool) (d d
 	t.putLockedHash(key, h, l, "hdel")
 	t.addLockEvent(lockReleased, key, gone, reason)
 	d.count = h.len()
-	if d.last = d.count == 0 || complete && d.session != ""; !d.last {
+	if d.last = d.count == 0 || how == releaseComplete && d.session != ""; !d.last {
 		t.addToCounter(r.refcount(), -1)
 		return d, true
 	}
@@ -207,98 +226,16 @@ func (t *Tx) dereference(r resource, process, reason string, complete bool) (d d
 		t.delete(r.refcount())
 	}
 	t.delete(r.timesModified())
-	if d.session != "" {
-		t.complete(r, process, d)
+	if d.session == "" {
+		t.setRecordType(r, "") // the payload is the client's business from here on
+		return d, true
+	}
+	deferred := how == releaseDefer || how == releaseDeferEmpty && t.find([]byte(r)) == nil
+	t.complete(r, process, d)
+	if deferred {
+		t.deferCompletion(r, d.generation)
 	}
 	return d, true
-}
-
-// complete creates the completion of a generation. Nobody executes it yet. If the payload key holds
-// a string, the string moves into the completion and the key is deleted.
-func (t *Tx) complete(r resource, process string, d dereferenced) {
-	key := r.completions()
-	h, ok := get[hash](&t.View, key)
-	if !ok {
-		return // a client uses this key for something else, so there is no place for the completion
-	}
-	h = h.edit(t)
-	g := strconv.FormatUint(d.generation, 10)
-	h.set(g+".times_modified", strconv.FormatInt(d.modifications, 10))
-	h.set(g+".last", process)
-	if e := t.find([]byte(r)); e != nil && e.isString() && e.lock() == nil {
-		h.set(g+".payload", e.str())
-		t.delete([]byte(r))
-	}
-	t.putLockedHash(key, h, t.lockOfMode(key, completions), "hset")
-}
-
-// maxCompletions limits the fields of the hash of completions, because finding the oldest
-// completion reads all of them. Each completion has two or three fields. At the limit no process
-// gets a new reference with a session, because dropping this reference could create one more
-// completion.
-const maxCompletions = 3000
-
-var errCompletions = resp.Err("ERR too many generations of the resource wait to be completed: see REF.PENDING and REF.WAITLAST")
-
-// completion is the job that remains when a generation has ended: a process has to do whatever the
-// application does with the payload. Only the oldest completion of a resource can be executed, by
-// one process at a time. This process is the executor.
-type completion struct {
-	generation    uint64
-	modifications int64  // how often the resource was modified in that generation
-	last          string // the process that had the last reference
-	payload       resp.Value
-}
-
-// completions returns the completions of a resource, the oldest first.
-func (v *View) completions(r resource) (list []completion) {
-	h, _ := get[hash](v, r.completions())
-	for name, value := range h.each {
-		g, is := strings.CutSuffix(name, ".times_modified")
-		n, err := strconv.ParseUint(g, 10, 64)
-		if !is || err != nil {
-			continue
-		}
-		c := completion{generation: n, payload: resp.Null}
-		c.modifications, _ = parseInt([]byte(value))
-		c.last, _ = h.field([]byte(g + ".last"))
-		if payload, ok := h.field([]byte(g + ".payload")); ok {
-			c.payload = resp.Str(payload)
-		}
-		list = append(list, c)
-	}
-	slices.SortFunc(list, func(a, b completion) int {
-		if a.generation < b.generation {
-			return -1
-		}
-		return 1
-	})
-	return list
-}
-
-// elect makes a process the executor of the oldest completion, and returns the completion and the
-// executor's token.
-func (t *Tx) elect(r resource, process, session string) (completion, uint64) {
-	key := r.completions()
-	first := t.completions(r)[0]
-	h, _ := get[hash](&t.View, key)
-	x := &holder{owner: process, token: t.newToken(), holds: 1, since: t.now(), session: session, client: t.client}
-	t.putLockedHash(key, h, lock{mode: completions, holders: []*holder{x}}, "hset")
-	t.addLockEvent(lockGranted, key, x, "")
-	return first, x.token
-}
-
-// yieldCompletion removes the executor of the oldest completion if whose(executor) is true. Then
-// another process can be elected.
-func (t *Tx) yieldCompletion(key []byte, whose func(*holder) bool) bool {
-	l := t.lockOfMode(key, completions)
-	if len(l.holders) == 0 || !whose(l.holders[0]) {
-		return false
-	}
-	h, _ := get[hash](&t.View, key)
-	t.addLockEvent(lockReleased, key, l.holders[0], "not done")
-	t.putLockedHash(key, h, lock{mode: completions}, "hset")
-	return true
 }
 
 // endSessionReferences drops the references that a session has in a node list.
@@ -307,7 +244,7 @@ func (t *Tx) endSessionReferences(key []byte, id, reason string) {
 		if h.session != id {
 			continue
 		}
-		if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.owner, reason, false); held {
+		if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.owner, reason, releasePlain); held {
 			continue
 		}
 		// Another client has deleted the process's field. Delete the holder, too: otherwise the

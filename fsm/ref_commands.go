@@ -20,9 +20,12 @@ var refCommands = group("reference",
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Says that a process still has its reference, and that it has modified the resource: the count, how often it was modified, and the generation; nil if it has none.").
 		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).refuse(refTouchRefuse).complexity("O(1)"),
-	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE]",
+	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Drops a reference: the count, whether it was the last of its generation, how often the resource was modified, the generation, and for the last one, with a session, the token and the payload of the completion; nil if there was none.").
-		flags(command.NoScript).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned).complexity("O(1)"),
+		flags(command.NoScript).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned).level(refReleaseLevel).complexity("O(1)"),
+	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE]",
+		"Replaces the payload if it has this digest, and drops the reference, exactly once: merged and the reply of REF.RELEASE; changed, the payload and its type; or noref.").
+		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).refuse(refMergeRefuse).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(1)"),
 	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Gets the oldest completion that no process executes, or waits for one: how often the resource was modified, the generation, the token and the payload.").
 		flags(command.DenyOOM|command.NoScript|command.Blocking|command.Native).moreKeys(refKeys).refuse(refWaitLastRefuse).signed(alwaysSigned).complexity("O(1)"),
@@ -63,6 +66,11 @@ func refSession(args [][]byte) (id string, fault resp.Value) {
 func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
 	if refusal, refused := refAcquireRefuse(&t.View, args); refused {
 		return refusal
+	}
+	// A late copy of the call must not bring back a reference that a merge has consumed. This is not in
+	// refAcquireRefuse, because receipts expire by the clock, which stands still without an entry.
+	if t.receipt(resource(args[1]), string(args[2])) != nil {
+		return errMerged
 	}
 	session, _ := refSession(args)
 	count, generation, fault := t.reference(resource(args[1]), string(args[2]), session)
@@ -128,22 +136,49 @@ func refTouchRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, !has
 }
 
+// parseReleaseMode parses the option of REF.RELEASE.
+func parseReleaseMode(args [][]byte) (how releaseMode, ok bool) {
+	switch {
+	case len(args) != 4:
+		return releasePlain, len(args) < 4
+	case is(args[3], "DEFER"):
+		return releaseDefer, true
+	}
+	return releaseComplete, is(args[3], "COMPLETE")
+}
+
+func refReleaseLevel(args [][]byte) int {
+	if how, _ := parseReleaseMode(args); how == releaseDefer {
+		return command.LevelMerge
+	}
+	return 0
+}
+
 func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
-	r, process := resource(args[1]), string(args[2])
 	if refusal, refused := refReleaseRefuse(&t.View, args); refused {
 		return refusal
 	}
-	waiting, _ := get[hash](&t.View, r.completions())
-	d, _ := t.dereference(r, process, "", len(args) > 3 && waiting.len() < maxCompletions)
+	how, _ := parseReleaseMode(args)
+	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how)
+	return reply
+}
+
+// releaseReference drops a reference that exists, and returns the reply of REF.RELEASE. If that ends
+// the generation, and no older completion is left, the process becomes the executor.
+func (t *Tx) releaseReference(r resource, process string, how releaseMode) (dereferenced, resp.Value) {
+	if waiting, _ := get[hash](&t.View, r.completions()); how == releaseComplete && waiting.len() >= maxCompletions {
+		how = releasePlain
+	}
+	d, _ := t.dereference(r, process, "", how)
 	c := completion{modifications: d.modifications, generation: d.generation, payload: resp.Null}
-	if !d.last || d.session == "" {
-		return releaseReply(d.count, d.last, c, 0)
+	if !d.last || d.session == "" || how == releaseDefer {
+		return d, releaseReply(d.count, d.last, c, 0)
 	}
 	if waiting := t.completions(r); len(waiting) == 0 || waiting[0].generation != d.generation {
-		return releaseReply(d.count, true, c, 0)
+		return d, releaseReply(d.count, true, c, 0)
 	}
 	c, token := t.elect(r, process, d.session)
-	return releaseReply(d.count, true, c, token)
+	return d, releaseReply(d.count, true, c, token)
 }
 
 func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
@@ -158,7 +193,7 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 // process has ended a generation that is still to be completed, it gets the reply to its release
 // once more, because the first reply may have been lost.
 func refReleaseRefuse(v *View, args [][]byte) (resp.Value, bool) {
-	if len(args) > 4 || len(args) == 4 && !is(args[3], "COMPLETE") {
+	if _, ok := parseReleaseMode(args); !ok {
 		return resp.ErrSyntax, true
 	}
 	r, process := resource(args[1]), string(args[2])
@@ -270,14 +305,8 @@ func refDoneCmd(t *Tx, args [][]byte) resp.Value {
 	r := resource(args[1])
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
-	h, _ := get[hash](&t.View, key)
-	g := strconv.FormatUint(t.completions(r)[0].generation, 10)
-	h = h.edit(t)
-	for _, field := range []string{".times_modified", ".last", ".payload"} {
-		h.delete([]byte(g + field))
-	}
 	t.addLockEvent(lockReleased, key, l.holders[0], "done")
-	t.putLockedHash(key, h, lock{mode: completions}, "hdel")
+	t.dropCompletion(r, strconv.FormatUint(t.completions(r)[0].generation, 10), lock{mode: completions})
 	return resp.Int(1)
 }
 
@@ -361,6 +390,7 @@ func refInfoCmd(v *View, args [][]byte) resp.Value {
 		waiting = append(waiting, resp.Pairs(
 			resp.Str("generation"), resp.Int64(int64(c.generation)), resp.Str("times-modified"), resp.Int64(c.modifications), resp.Str("last"), resp.Str(c.last),
 			resp.Str("executor"), resp.Str(x.owner), resp.Str("session"), resp.Str(x.session), resp.Str("token"), resp.Int64(int64(x.token)),
+			resp.Str("type"), resp.Str(c.recordType),
 		))
 	}
 	return resp.Pairs(

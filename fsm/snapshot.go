@@ -12,10 +12,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// SnapshotVersion is the format that [Snapshot.WriteTo] writes while a large request is written in pieces, and if some keys are read in
-// every region. Else it writes version 2 if keys were ever moved between groups, or if there are streams, and else version 1. These lack the last fields, so that
-// older programs can read them. docs/formats.md describes all byte by byte.
-const SnapshotVersion = 3
+// SnapshotVersion is the highest format of snapshots. Each version adds fields at the end, and
+// [Snapshot.WriteTo] writes the lowest one that has room for the state, so that older programs can
+// read it. docs/formats.md describes all byte by byte.
+const SnapshotVersion = 4
 
 const snapshotMagic = "PHSN"
 
@@ -77,6 +77,9 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		e.unfinished(s.m.unfinished)
 		e.everywhere(s.m.everywhere)
 	}
+	if s.m.snapshotVersion() > 3 {
+		e.receipts(s.m)
+	}
 	return e.close()
 }
 
@@ -137,6 +140,9 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 	if version > 2 {
 		m.unfinished, m.everywhere = d.unfinished(), d.everywhere()
 	}
+	if version > 3 {
+		d.receipts(m)
+	}
 	if d.err == nil && version != m.snapshotVersion() {
 		d.failf("it has format version %d, which is not that of its content", version)
 	}
@@ -151,8 +157,11 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 
 // snapshotVersion returns the lowest format version that has room for the state.
 func (m *Machine) snapshotVersion() byte {
+	if !m.receipts.empty() {
+		return 4
+	}
 	if len(m.unfinished)+len(m.everywhere) > 0 {
-		return SnapshotVersion
+		return 3
 	}
 	if m.moves != nil || slices.ContainsFunc(m.ks[:], func(d database) bool { return d.streams > 0 }) {
 		return 2

@@ -214,7 +214,7 @@ func (c Command) categories(names ...string) Command { c.Categories = names; ret
 
 func (c Command) complexity(text string) Command { c.Complexity = text; return c }
 
-func (c Command) recentCall(f func(args [][]byte) bool) Command { c.RecentCall = f; return c }
+func (c Command) level(f func(args [][]byte) int) Command { c.CallLevel = f; return c }
 
 func (c Command) since(version string) Command { c.Since = version; return c }
 

@@ -132,6 +132,8 @@ type Tx struct {
 	sessions   []stagedSession
 	lockEvents []LockEvent
 	audits     []audit
+	receipts   []*receipt
+	evicted    int64      // receipts up to this time may be missing, 0 for none
 	moves      *moves     // nil if the command does not change them
 	everywhere Everywhere // the same
 	quiet      bool       // nobody is told of the changed keys
@@ -172,6 +174,7 @@ func (t *Tx) reset(m *Machine, db int) {
 	t.tokens, t.events = 0, nil
 	t.scripts, t.scriptsFlushed = nil, false
 	t.sessions, t.lockEvents, t.audits = nil, nil, nil
+	t.receipts, t.evicted = nil, 0
 	t.moves, t.everywhere, t.quiet, t.outranked = nil, nil, false, 0
 	t.settingTime = false
 	clear(t.edits)
@@ -384,6 +387,7 @@ func (t *Tx) keepScripts() {
 	clear(t.keys)
 	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [Databases]bool{}, 0, nil
 	t.sessions, t.lockEvents, t.audits, t.moves = nil, nil, nil, nil
+	t.receipts, t.evicted = nil, 0
 }
 
 // commit applies the staged changes to the state and adds them to the digest.
@@ -426,6 +430,9 @@ func (t *Tx) commit() {
 	}
 	if len(t.sessions) > 0 {
 		t.commitSessions()
+	}
+	if len(t.receipts) > 0 || t.evicted != 0 {
+		t.commitReceipts()
 	}
 	if t.moves != nil {
 		t.commitMoves()

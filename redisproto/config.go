@@ -105,9 +105,9 @@ type Config struct {
 	Near func() Near
 	// ReadLatest, which may be nil, answers calls near their clients if no reply is old. The results are those of [Near].Read.
 	ReadLatest func(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool)
-	// RefuseRecent returns the reply to commands with the flag [command.Recent] while some nodes may not know them, and
+	// RefuseRecent returns the reply to a call with a [command.Spec.Level] while some nodes may not know it, and
 	// else the zero value. Default: always the zero value.
-	RefuseRecent func() resp.Value
+	RefuseRecent func(level int) resp.Value
 	// ResetStats, which may be nil, is called by CONFIG RESETSTAT after the server has
 	// reset its own counters. Default nil.
 	ResetStats func()
@@ -144,7 +144,7 @@ func DefaultConfig() Config {
 		MaxMultiCommands: 1 << 20,
 		MaxWatched:       10000,
 		MemoryFull:       func(command.Call) bool { return false },
-		RefuseRecent:     func() (known resp.Value) { return known },
+		RefuseRecent:     func(int) (known resp.Value) { return known },
 		Logger:           slog.New(slog.DiscardHandler),
 	}
 }

@@ -93,7 +93,7 @@ func (c *Client) dispatch(args [][]byte) {
 		c.srv.stats.KeyLimit.Add(1)
 		c.reject(e, resp.Err(fmt.Sprintf("ERR key is too long, the limit is %d bytes", c.srv.cfg.MaxKey)))
 	case c.denies(e, args):
-	case e.spec.IsRecent(args) && c.tooRecent(e):
+	case c.tooRecent(e, args):
 	case c.multi != nil && !e.unqueued && e.spec.Has(command.DenyOOM) && c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.db, Args: args}):
 		c.reject(e, resp.ErrNoMemory)
 	case !c.inLoop.executes && c.srv.pause.Load() != nil && !c.hold(e.spec):
@@ -105,8 +105,12 @@ func (c *Client) dispatch(args [][]byte) {
 }
 
 // tooRecent refuses a command that some nodes may not know, and returns whether it has done so.
-func (c *Client) tooRecent(e *entry) bool {
-	refusal := c.srv.cfg.RefuseRecent()
+func (c *Client) tooRecent(e *entry, args [][]byte) bool {
+	level := e.spec.Level(args)
+	if level == 0 {
+		return false
+	}
+	refusal := c.srv.cfg.RefuseRecent(level)
 	if refusal.Kind == resp.None {
 		return false
 	}

@@ -75,9 +75,9 @@ type Config struct {
 	Space func() Space
 	// Denies returns an error if a user may not execute a command of a script. If Denies is nil, every user may do everything.
 	Denies func(user string, args [][]byte) resp.Value
-	// RefuseRecent returns the reply to commands with the flag [command.Recent] in scripts while some nodes may not know them.
+	// RefuseRecent returns the reply to a script's call with a [command.Spec.Level] while some nodes may not know it.
 	// If RefuseRecent is nil, all nodes do.
-	RefuseRecent func() resp.Value
+	RefuseRecent func(level int) resp.Value
 	// Pieces reports whether large requests may be written in pieces, because all nodes know these. If Pieces is nil, they may.
 	Pieces func() bool
 	// MemoryFull reports whether this node has no memory left. If so, and if this replica is leader,

@@ -509,7 +509,7 @@ func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
 	bubble(t, func(r *rig) {
 		var all atomic.Bool
 		r.config = func(cfg *Config) {
-			cfg.Scripts, cfg.RefuseRecent = lines{}, func() (refusal resp.Value) {
+			cfg.Scripts, cfg.RefuseRecent = lines{}, func(int) (refusal resp.Value) {
 				if !all.Load() {
 					refusal = resp.ErrRecent
 				}

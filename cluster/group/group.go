@@ -181,7 +181,7 @@ func Open(cfg Config) (*Group, error) {
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)
 	if g.cfg.RefuseRecent == nil {
-		g.cfg.RefuseRecent = func() (known resp.Value) { return known }
+		g.cfg.RefuseRecent = func(int) (known resp.Value) { return known }
 	}
 	if g.queue.inPieces = g.cfg.Pieces; g.queue.inPieces == nil {
 		g.queue.inPieces = func() bool { return true }

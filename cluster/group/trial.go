@@ -364,8 +364,8 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 		s.stop(errManyEffects)
 		return resp.Err("ERR " + errManyEffects.Error())
 	}
-	if cmd.IsRecent(args) {
-		if refusal := s.g.cfg.RefuseRecent(); refusal.IsError() {
+	if level := cmd.Level(args); level > 0 {
+		if refusal := s.g.cfg.RefuseRecent(level); refusal.IsError() {
 			return refusal
 		}
 	}

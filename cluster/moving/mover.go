@@ -308,6 +308,11 @@ func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 			return err
 		}
 	}
+	for chunk := range state.ReceiptChunks(fsm.BackupBlock/4, keys) {
+		if err := m.tell(to, fsm.MoveReceipts, m.number(), chunk); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -123,8 +123,8 @@ type Spec struct {
 	// ReadingForm is the command that only reads, and replies the same to calls that name no more than the first key. It is "" for
 	// most commands.
 	ReadingForm string
-	// RecentCall reports whether the first release knows the command, but not what a call stores. It may be nil.
-	RecentCall func(args [][]byte) bool
+	// CallLevel returns the feature level that a call needs, 0 for none. It may be nil: see [Spec.Level].
+	CallLevel func(args [][]byte) int
 	// LastChannel is the position of the last shard channel, -1 for the last argument, 0 for
 	// none. The first shard channel is the first argument. COMMAND INFO needs the positions,
 	// because in a Redis Cluster shard channels belong to slots, as keys do.
@@ -166,9 +166,22 @@ type Spec struct {
 // Has reports whether all of the given flags are set.
 func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
 
-// IsRecent reports whether the first release does not know a call.
-func (s *Spec) IsRecent(args [][]byte) bool {
-	return s.Has(Recent) || s.RecentCall != nil && s.RecentCall(args)
+// The feature levels that clients' commands need. Package fsm/system describes them.
+const (
+	LevelRecent = 3 // commands with the flag Recent
+	LevelMerge  = 5
+)
+
+// Level returns the feature level from which on all nodes know a call, 0 if every release does.
+// Below that level the call is refused, because an older node would stop at its log entry.
+func (s *Spec) Level(args [][]byte) int {
+	switch {
+	case s.CallLevel != nil:
+		return s.CallLevel(args)
+	case s.Has(Recent):
+		return LevelRecent
+	}
+	return 0
 }
 
 // RunsScript reports whether the command runs a script or a function. What such a call does is

@@ -287,8 +287,8 @@ var All = []Defect{
 		Sign: unexplained,
 		File: "fsm/ref.go",
 		Edits: []Edit{{
-			"	if d.session != \"\" {\n		t.complete(r, process, d)",
-			"	if d.session != \"\" && reason == \"\" {\n		t.complete(r, process, d)",
+			"	t.complete(r, process, d)\n",
+			"	if reason != \"\" {\n		return d, true\n	}\n	t.complete(r, process, d)\n",
 		}},
 		Most: 50,
 	},

@@ -1,0 +1,290 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"strings"
+
+	"github.com/tidwall/btree"
+
+	"phonond/redisproto/resp"
+)
+
+const (
+	// receiptTTL is how long a receipt is kept, in ms. Clients retry for seconds; the rest is for a
+	// client that is suspended or partitioned.
+	receiptTTL = 10 * 60 * 1000
+	// maxReceiptBytes bounds the memory of a group's receipts. Above it the oldest are evicted early.
+	maxReceiptBytes = 32 << 20
+	// receiptBytes is the memory of a receipt without its strings.
+	receiptBytes = 112
+	// maxReceiptExpiries bounds the expired receipts that one entry deletes. The others are hidden.
+	maxReceiptExpiries = 1024
+)
+
+// receipt records that REF.MERGE was applied for an owner. It outlives the reference, the session
+// and the completion, so that a retry learns the outcome. It is immutable.
+type receipt struct {
+	db       int
+	resource resource
+	owner    string
+	at       int64 // cluster clock in ms
+
+	// The first reply.
+	count         int
+	last          bool
+	modifications int64
+	generation    uint64
+}
+
+func (a *receipt) compareName(b *receipt) int {
+	return cmp.Or(cmp.Compare(a.db, b.db), strings.Compare(string(a.resource), string(b.resource)), strings.Compare(a.owner, b.owner))
+}
+
+func (a *receipt) bytes() int64 {
+	return receiptBytes + textBytes(string(a.resource)) + textBytes(a.owner)
+}
+
+// receipts holds the receipts of a group. They are replicated state, but not keys: FLUSHALL, backups
+// and the mirror do not see them. The zero value is empty.
+type receipts struct {
+	byName, byAge *btree.BTreeG[*receipt] // nil while there are none
+	bytes         int64
+	// evicted is the cluster clock up to which receipts may be missing although they have not
+	// expired, 0 if none are.
+	evicted int64
+}
+
+func (s *receipts) len() int {
+	if s.byName == nil {
+		return 0
+	}
+	return s.byName.Len()
+}
+
+// empty reports whether a snapshot can leave the receipts out.
+func (s *receipts) empty() bool { return s.len() == 0 && s.evicted == 0 }
+
+// clone returns a copy in O(1).
+func (s *receipts) clone() receipts {
+	c := *s
+	if s.byName != nil {
+		c.byName, c.byAge = s.byName.Copy(), s.byAge.Copy()
+	}
+	return c
+}
+
+// add stores a receipt, and evicts the oldest ones while there are too many.
+func (s *receipts) add(r *receipt) {
+	if s.byName == nil {
+		options := btree.Options{NoLocks: true}
+		s.byName = btree.NewBTreeGOptions(func(a, b *receipt) bool { return a.compareName(b) < 0 }, options)
+		s.byAge = btree.NewBTreeGOptions(func(a, b *receipt) bool { return a.at < b.at || a.at == b.at && a.compareName(b) < 0 }, options)
+	}
+	if old, replaced := s.byName.Set(r); replaced {
+		s.byAge.Delete(old)
+		s.bytes -= old.bytes()
+	}
+	s.byAge.Set(r)
+	for s.bytes += r.bytes(); s.bytes > maxReceiptBytes; {
+		s.evictUpTo(s.dropOldest().at)
+	}
+}
+
+// evictUpTo records that receipts made at or before a time may be missing.
+func (s *receipts) evictUpTo(at int64) { s.evicted = max(s.evicted, at, 1) }
+
+func (s *receipts) dropOldest() *receipt {
+	r, _ := s.byAge.PopMin()
+	s.byName.Delete(r)
+	if s.bytes -= r.bytes(); s.byName.Len() == 0 {
+		s.byName, s.byAge = nil, nil
+	}
+	return r
+}
+
+// expire deletes expired receipts.
+func (s *receipts) expire(now int64) {
+	if s.evicted+receiptTTL < now {
+		s.evicted = 0
+	}
+	for n := 0; n < maxReceiptExpiries && s.byAge != nil; n++ {
+		if oldest, _ := s.byAge.Min(); oldest.at+receiptTTL >= now {
+			return
+		}
+		s.dropOldest()
+	}
+}
+
+// window returns for how many ms into the past no receipt is missing. The cluster clock never runs
+// faster than real time, so a client may compare the result with its own clock.
+func (s *receipts) window(now int64) int64 {
+	if s.evicted == 0 {
+		return receiptTTL
+	}
+	return min(max(now-s.evicted-1, 0), receiptTTL)
+}
+
+// all returns the receipts in the order of their names.
+func (s *receipts) all() iter.Seq[*receipt] { return s.from(&receipt{}) }
+
+func (s *receipts) from(first *receipt) iter.Seq[*receipt] {
+	return func(yield func(*receipt) bool) {
+		if s.byName != nil {
+			s.byName.Ascend(first, yield)
+		}
+	}
+}
+
+// receipt returns the receipt of an owner, or nil.
+func (v *View) receipt(r resource, owner string) *receipt {
+	s := &v.m.receipts
+	if s.byName == nil {
+		return nil
+	}
+	if found, ok := s.byName.Get(&receipt{db: v.db, resource: r, owner: owner}); ok && found.at+receiptTTL >= v.now() {
+		return found
+	}
+	return nil
+}
+
+func (t *Tx) commitReceipts() {
+	if t.evicted != 0 {
+		t.m.receipts.evictUpTo(t.evicted)
+	}
+	for _, r := range t.receipts {
+		t.m.receipts.add(r)
+	}
+	t.m.sum.receipts(&t.m.receipts)
+}
+
+func (d *digest) receipts(s *receipts) {
+	d.buf = append(d.buf, digestReceipts)
+	d.number(uint64(s.bytes))
+	d.number(uint64(s.evicted))
+	d.spill()
+}
+
+// receipt writes a receipt with its age, because the clocks of two groups differ.
+func (e *encoder) receipt(r *receipt, now int64) {
+	e.byte(byte(r.db))
+	e.string(string(r.resource))
+	e.string(r.owner)
+	e.varint(now - r.at)
+	e.uvarint(uint64(r.count))
+	e.byte(byte(resp.Flag(r.last).Int))
+	e.varint(r.modifications)
+	e.uvarint(r.generation)
+	e.spill()
+}
+
+func (d *snapshotReader) receipt(now int64) *receipt {
+	r := &receipt{
+		db: int(d.byte()), resource: resource(d.string()), owner: d.string(), at: now - d.varint(),
+		count: int(d.uvarint()), last: d.byte() == 1, modifications: d.varint(), generation: d.uvarint(),
+	}
+	if r.db >= Databases {
+		d.failf("there is no database %d", r.db)
+	}
+	return r
+}
+
+func (e *encoder) receipts(m *Machine) {
+	e.varint(m.receipts.evicted)
+	e.uvarint(uint64(m.receipts.len()))
+	for r := range m.receipts.all() {
+		e.receipt(r, m.clock)
+	}
+}
+
+func (d *snapshotReader) receipts(m *Machine) {
+	m.receipts.evicted = d.varint()
+	var last *receipt
+	for range d.count() {
+		r := d.receipt(m.clock)
+		if d.ordered(last == nil || last.compareName(r) < 0, "receipt"); d.err != nil {
+			return
+		}
+		m.receipts.add(r)
+		last = r
+	}
+}
+
+// MoveReceipts is the name of the command that takes the chunks of [Backup.ReceiptChunks].
+const MoveReceipts = "move.receipts"
+
+// ReceiptChunks returns the receipts that move with some keys, in chunks of about size bytes. A
+// receipt moves with the node list of its resource, whether that key exists or not.
+//
+// A chunk begins with the group's [receipts.window], because the new group must not vouch for
+// receipts that this one has evicted. There is no chunk if there is nothing to tell, so a cluster
+// below feature level 5 never proposes the command.
+func (b *Backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		s, now := &b.m.receipts, b.m.clock
+		var chunk bytes.Buffer
+		e, pending := newEncoder(&chunk), s.window(now) < receiptTTL
+		e.varint(s.window(now))
+		for _, k := range keys {
+			name, ok := resourceOfNodelist(k.Key)
+			if !ok {
+				continue
+			}
+			for r := range s.from(&receipt{db: k.DB, resource: name}) {
+				if r.db != k.DB || r.resource != name {
+					break
+				}
+				e.receipt(r, now)
+				if e.flush(); chunk.Len() < size {
+					pending = true
+					continue
+				}
+				if !yield(chunk.String()) {
+					return
+				}
+				chunk.Reset()
+				e.varint(s.window(now))
+				pending = false
+			}
+		}
+		if e.flush(); pending {
+			yield(chunk.String())
+		}
+	}
+}
+
+// moveReceiptsCmd may be repeated: a receipt states a fact that stays true.
+func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
+	if _, ok := t.move(args); !ok {
+		return errMove
+	}
+	d := newSnapshotReader(bytes.NewReader(args[2]))
+	if window := d.varint(); window < receiptTTL {
+		t.evicted = max(t.now()-window-1, 1)
+	}
+	for d.err == nil && len(d.ahead(1)) > 0 {
+		t.receipts = append(t.receipts, d.receipt(t.now()))
+	}
+	if d.err != nil {
+		return errMove
+	}
+	return resp.OK
+}
+
+// receiptsWithoutKey returns the node lists that have receipts but do not exist, each with the size
+// of one receipt.
+func (m *Machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
+	return func(yield func(KeyName, int64) bool) {
+		var last *receipt
+		for r := range m.receipts.all() {
+			if last != nil && last.db == r.db && last.resource == r.resource {
+				continue
+			}
+			last = r
+			if key := r.resource.nodelist(); !m.ks[r.db].keys.has(key) && !yield(KeyName{r.db, string(key)}, r.bytes()) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,230 @@
+package fsm
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/redisproto/resp"
+)
+
+// The hash of completions has the fields GENERATION.times_modified, .last, .payload and .type for
+// each completion, and these two.
+const (
+	// typeField has the type of the payload that is still under the resource's key. A hash with only
+	// this field has no lock record, and is not pending.
+	typeField = "type"
+	// deferredField has the generation of the deferred completion.
+	//
+	// A completion is deferred if the last process has released its reference without wanting to
+	// execute it. Any process may still do so. But nobody may ever want to, so it must not pile up: the
+	// next reference dissolves it, as if the two references had overlapped, and without a payload it
+	// expires. Its election makes it an ordinary completion, because it may be stored from then on.
+	deferredField = "deferred"
+)
+
+// deferredTTL is how long a deferred completion without a payload waits for an executor, in ms.
+const deferredTTL = 10 * 60 * 1000
+
+// complete creates the completion of a generation. Nobody executes it yet. If the payload key holds
+// a string, the string moves into the completion and the key is deleted.
+func (t *Tx) complete(r resource, process string, d dereferenced) {
+	t.undefer(r) // only the latest completion can be dissolved, and the hash must not expire
+	key := r.completions()
+	h, ok := get[hash](&t.View, key)
+	if !ok {
+		return // a client uses this key for something else, so there is no place for the completion
+	}
+	h = h.edit(t)
+	g := strconv.FormatUint(d.generation, 10)
+	h.set(g+".times_modified", strconv.FormatInt(d.modifications, 10))
+	h.set(g+".last", process)
+	recordType, typed := h.field([]byte(typeField))
+	if typed {
+		h.delete([]byte(typeField))
+	}
+	if e := t.find([]byte(r)); e != nil && e.isString() && e.lock() == nil {
+		h.set(g+".payload", e.str())
+		if typed {
+			h.set(g+".type", recordType)
+		}
+		t.delete([]byte(r))
+	}
+	t.putLockedHash(key, h, t.lockOfMode(key, completions), "hset")
+}
+
+// maxCompletions limits the fields of the hash of completions, because finding the oldest
+// completion reads all of them. Each completion has two to four fields. At the limit no process
+// gets a new reference with a session, because dropping this reference could create one more
+// completion.
+const maxCompletions = 3000
+
+var errCompletions = resp.Err("ERR too many generations of the resource wait to be completed: see REF.PENDING and REF.WAITLAST")
+
+// completion is the job that remains when a generation has ended: a process has to do whatever the
+// application does with the payload. Only the oldest completion of a resource can be executed, by
+// one process at a time. This process is the executor.
+type completion struct {
+	generation    uint64
+	modifications int64  // how often the resource was modified in that generation
+	last          string // the process that had the last reference
+	payload       resp.Value
+	recordType    string // TYPE of REF.MERGE, "" if no merge has named one
+}
+
+// completions returns the completions of a resource, the oldest first.
+func (v *View) completions(r resource) (list []completion) {
+	h, _ := get[hash](v, r.completions())
+	for name, value := range h.each {
+		g, is := strings.CutSuffix(name, ".times_modified")
+		n, err := strconv.ParseUint(g, 10, 64)
+		if !is || err != nil {
+			continue
+		}
+		c := completion{generation: n, payload: resp.Null}
+		c.modifications, _ = parseInt([]byte(value))
+		c.last, _ = h.field([]byte(g + ".last"))
+		c.recordType, _ = h.field([]byte(g + ".type"))
+		if payload, ok := h.field([]byte(g + ".payload")); ok {
+			c.payload = resp.Str(payload)
+		}
+		list = append(list, c)
+	}
+	slices.SortFunc(list, func(a, b completion) int {
+		if a.generation < b.generation {
+			return -1
+		}
+		return 1
+	})
+	return list
+}
+
+// elect makes a process the executor of the oldest completion, and returns the completion and the
+// executor's token.
+func (t *Tx) elect(r resource, process, session string) (completion, uint64) {
+	key := r.completions()
+	first := t.completions(r)[0]
+	h, _ := get[hash](&t.View, key)
+	if deferred, _ := h.field([]byte(deferredField)); deferred == strconv.FormatUint(first.generation, 10) {
+		t.undefer(r)
+		h, _ = get[hash](&t.View, key)
+	}
+	x := &holder{owner: process, token: t.newToken(), holds: 1, since: t.now(), session: session, client: t.client}
+	t.putLockedHash(key, h, lock{mode: completions, holders: []*holder{x}}, "hset")
+	t.addLockEvent(lockGranted, key, x, "")
+	return first, x.token
+}
+
+// yieldCompletion removes the executor of the oldest completion if whose(executor) is true. Then
+// another process can be elected.
+func (t *Tx) yieldCompletion(key []byte, whose func(*holder) bool) bool {
+	l := t.lockOfMode(key, completions)
+	if len(l.holders) == 0 || !whose(l.holders[0]) {
+		return false
+	}
+	h, _ := get[hash](&t.View, key)
+	t.addLockEvent(lockReleased, key, l.holders[0], "not done")
+	t.putLockedHash(key, h, lock{mode: completions}, "hset")
+	return true
+}
+
+// putCompletions stores the hash of completions, with the executors in l.
+func (t *Tx) putCompletions(r resource, h hash, l lock, event string) {
+	if h.len() == 1 && h.has([]byte(typeField)) {
+		l = lock{mode: references} // which is not stored without holders
+	}
+	t.putLockedHash(r.completions(), h, l, event)
+}
+
+// setRecordType notes the type of the resource's payload. An empty type removes the note.
+func (t *Tx) setRecordType(r resource, recordType string) {
+	h, ok := get[hash](&t.View, r.completions())
+	if old, _ := h.field([]byte(typeField)); !ok || old == recordType {
+		return
+	}
+	l := t.lockOfMode(r.completions(), completions)
+	if h = h.edit(t); recordType == "" {
+		h.delete([]byte(typeField))
+	} else {
+		h.set(typeField, recordType)
+	}
+	t.putCompletions(r, h, l, "hset")
+}
+
+// dropCompletion deletes the completion of a generation. l has the executors that remain.
+func (t *Tx) dropCompletion(r resource, generation string, l lock) {
+	h, _ := get[hash](&t.View, r.completions())
+	h = h.edit(t)
+	for _, field := range []string{".times_modified", ".last", ".payload", ".type"} {
+		h.delete([]byte(generation + field))
+	}
+	t.putCompletions(r, h, l, "hdel")
+}
+
+// deferCompletion marks the completion that was just created: see [deferredField].
+func (t *Tx) deferCompletion(r resource, generation uint64) {
+	key, g := r.completions(), strconv.FormatUint(generation, 10)
+	h, ok := get[hash](&t.View, key)
+	if !ok {
+		return
+	}
+	onlyEmpty := h.len() == 2 // .times_modified and .last
+	l := t.lockOfMode(key, completions)
+	h = h.edit(t)
+	h.set(deferredField, g)
+	t.putCompletions(r, h, l, "hset")
+	if onlyEmpty {
+		t.setDeadline(key, t.now()+deferredTTL)
+	}
+}
+
+// undefer makes the deferred completion an ordinary one, and returns its generation, "" if there is none.
+func (t *Tx) undefer(r resource) (generation string) {
+	key := r.completions()
+	h, _ := get[hash](&t.View, key)
+	if generation, _ = h.field([]byte(deferredField)); generation == "" {
+		return ""
+	}
+	l := t.lockOfMode(key, completions)
+	h = h.edit(t)
+	h.delete([]byte(deferredField))
+	t.putCompletions(r, h, l, "hdel")
+	t.setDeadline(key, 0)
+	return generation
+}
+
+// resume dissolves the deferred completion, if there is one: its payload and its modifications
+// belong to the next generation. If a client has stored another payload meanwhile, the completion stays.
+func (t *Tx) resume(r resource) {
+	g := t.undefer(r)
+	if g == "" {
+		return
+	}
+	h, _ := get[hash](&t.View, r.completions())
+	payload, hasPayload := h.field([]byte(g + ".payload"))
+	if hasPayload && t.find([]byte(r)) != nil {
+		return
+	}
+	recordType, _ := h.field([]byte(g + ".type"))
+	modified, _ := h.field([]byte(g + ".times_modified"))
+	t.dropCompletion(r, g, t.lockOfMode(r.completions(), completions))
+	if n, _ := parseInt([]byte(modified)); n != 0 {
+		t.addToCounter(r.timesModified(), n)
+	}
+	if hasPayload {
+		t.setString([]byte(r), payload, 0)
+		t.setRecordType(r, recordType)
+	}
+}
+
+// executedBy returns the completion of a generation and its token if a process executes it. Else the token is 0.
+func (v *View) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
+	l := v.lockOfMode(r.completions(), completions)
+	if len(l.holders) == 0 || l.holders[0].owner != process {
+		return c, 0
+	}
+	if c = v.completions(r)[0]; c.generation != generation {
+		return c, 0
+	}
+	return c, l.holders[0].token
+}

@@ -1,0 +1,122 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strconv"
+
+	"phonond/redisproto/resp"
+)
+
+// maxRecordType is the length of the longest TYPE of REF.MERGE, in bytes.
+const maxRecordType = 256
+
+var (
+	errDigest     = resp.Err("ERR the digest must be empty, or the SHA-256 of the stored payload in 64 hexadecimal digits")
+	errRecordType = resp.Err("ERR TYPE must have 1 to " + strconv.Itoa(maxRecordType) + " bytes")
+	errPayloadKey = resp.Err("WRONGTYPE the key of the resource holds a lock, or a value that is not a string")
+	errMerged     = resp.Err("MERGED this process name has merged into the resource: use a new name for each reference")
+)
+
+// merge is the arguments of REF.MERGE, a compare-and-swap of the payload that also releases the
+// reference. The owner's name is the idempotency key: see [receipt].
+type merge struct {
+	resource   resource
+	owner      string
+	digest     []byte // of the payload that the client has merged its update into, empty for none
+	payload    []byte
+	recordType string
+	complete   bool
+}
+
+func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
+	q = merge{resource: resource(args[1]), owner: string(args[2]), payload: args[4]}
+	if n := len(args[3]); n != 0 && n != 2*sha256.Size {
+		return q, errDigest
+	}
+	var err error
+	if q.digest, err = hex.AppendDecode(nil, args[3]); err != nil {
+		return q, errDigest
+	}
+	for i := 5; i < len(args); i++ {
+		switch {
+		case is(args[i], "COMPLETE"):
+			q.complete = true
+		case is(args[i], "TYPE") && i+1 < len(args):
+			i++
+			if len(args[i]) == 0 || len(args[i]) > maxRecordType {
+				return q, errRecordType
+			}
+			q.recordType = string(args[i])
+		default:
+			return q, resp.ErrSyntax
+		}
+	}
+	return q, errReply
+}
+
+// refused returns the reply to a merge that has no effect. The receipt is checked first, so that a
+// retry is never applied, whatever has happened to the resource since.
+func (q *merge) refused(v *View) (resp.Value, bool) {
+	if r := v.receipt(q.resource, q.owner); r != nil {
+		c, token := v.executedBy(q.resource, q.owner, r.generation)
+		c.modifications, c.generation = r.modifications, r.generation
+		return mergedReply(releaseReply(r.count, r.last, c, token)), true
+	}
+	_, _, has, errReply := v.references(q.resource, []byte(q.owner))
+	waiting, ok := get[hash](v, q.resource.completions())
+	stored := v.find([]byte(q.resource))
+	switch {
+	case errReply.IsError():
+		return errReply, true
+	case !has:
+		return resp.List(resp.Str("noref"), resp.Int64(v.m.receipts.window(v.now()))), true
+	case !ok: // the last release would have no place for the completion
+		return resp.ErrWrongType, true
+	case stored == nil:
+		return changedReply(resp.Null, ""), len(q.digest) > 0
+	case !stored.isString() || stored.lock() != nil:
+		return errPayloadKey, true
+	}
+	sum := sha256.Sum256([]byte(stored.str()))
+	recordType, _ := waiting.field([]byte(typeField))
+	return changedReply(resp.Str(stored.str()), recordType), string(sum[:]) != string(q.digest)
+}
+
+func mergedReply(release resp.Value) resp.Value {
+	return resp.List(append([]resp.Value{resp.Str("merged")}, release.Elems...)...)
+}
+
+func changedReply(payload resp.Value, recordType string) resp.Value {
+	return resp.List(resp.Str("changed"), payload, resp.Str(recordType))
+}
+
+func refMergeRefuse(v *View, args [][]byte) (resp.Value, bool) {
+	q, errReply := parseMerge(args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	return q.refused(v)
+}
+
+func refMergeCmd(t *Tx, args [][]byte) resp.Value {
+	if refusal, refused := refMergeRefuse(&t.View, args); refused {
+		return refusal
+	}
+	q, _ := parseMerge(args)
+	r := q.resource
+	t.setString([]byte(r), string(q.payload), 0)
+	if q.recordType != "" {
+		t.setRecordType(r, q.recordType)
+	}
+	t.addToCounter(r.timesModified(), 1)
+	how := releasePlain
+	if q.complete {
+		how = releaseComplete
+	}
+	d, reply := t.releaseReference(r, q.owner, how)
+	t.receipts = append(t.receipts, &receipt{
+		db: t.db, resource: r, owner: q.owner, at: t.now(), count: d.count, last: d.last, modifications: d.modifications, generation: d.generation,
+	})
+	return mergedReply(reply)
+}

@@ -1,0 +1,310 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"phonond/redisproto/resp"
+)
+
+func digestOf(payload string) string {
+	sum := sha256.Sum256([]byte(payload))
+	return hex.EncodeToString(sum[:])
+}
+
+// join gives an owner a reference in a session of its own, which is named after it.
+func (r *rig) join(resource, owner string) (generation int64) {
+	r.t.Helper()
+	r.do("SESSION.PUT", owner+"@eu", "5000", owner, "", "client", "", "0")
+	v := r.do("REF.ACQUIRE", resource, owner, "SESSION", owner+"@eu")
+	if v.IsError() {
+		r.t.Fatalf("%s acquires %s: %s", owner, resource, v.Str)
+	}
+	return v.Elems[1].Int
+}
+
+// idle lets time pass. The origin is registered again, because it may have expired.
+func (r *rig) idle(ms int64) {
+	r.clock += ms
+	r.apply()
+	r.apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+}
+
+func wantOutcome(t *testing.T, got resp.Value, want string) {
+	t.Helper()
+	if len(got.Elems) == 0 || got.Elems[0].Str != want {
+		t.Fatalf("got %s, want %s", show(got), want)
+	}
+}
+
+func noref(window int64) resp.Value { return resp.List(resp.Str("noref"), resp.Int64(window)) }
+
+func machineWithReceipts(t *testing.T) *Machine {
+	r := newRig(t)
+	r.join("doc", "a")
+	r.join("doc", "b")
+	r.join("other", "c")
+	r.do("REF.MERGE", "doc", "a", "", "1", "TYPE", "sum")
+	r.clock += 70
+	r.do("REF.MERGE", "other", "c", "", "2")
+	return r.m
+}
+
+func TestMergeSwapsThePayloadAndReleases(t *testing.T) {
+	r := newRig(t)
+	generation := r.join("doc", "a")
+	r.join("doc", "b")
+	wantReply(t, r.do("REF.MERGE", "doc", "a", digestOf("gone"), "1"), changedReply(resp.Null, ""))
+	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1", "type", "sum"),
+		resp.List(resp.Str("merged"), resp.Int(1), resp.Int(0), resp.Int(1), resp.Int64(generation), resp.Null, resp.Null))
+	wantReply(t, r.do("REF.PENDING"), resp.List())
+
+	for _, digest := range []string{"", digestOf("0")} {
+		if _, noEntry := r.m.Refuse(callOf(0, "REF.MERGE", "doc", "b", digest, "2")); !noEntry {
+			t.Errorf("a merge with the wrong digest %q needs a log entry", digest)
+		}
+		wantReply(t, r.do("REF.MERGE", "doc", "b", digest, "2"), changedReply(resp.Str("1"), "sum"))
+	}
+	last := r.do("REF.MERGE", "doc", "b", strings.ToUpper(digestOf("1")), "3")
+	token := last.Elems[5]
+	wantReply(t, last, resp.List(resp.Str("merged"), resp.Int(0), resp.Int(1), resp.Int(2), resp.Int64(generation), token, resp.Str("3")))
+	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("sum"))
+	wantReply(t, r.do("REF.DONE", "doc", strconv.FormatInt(token.Int, 10)), resp.Int(1))
+	wantReply(t, r.do("DBSIZE"), resp.Int(0))
+}
+
+func TestMergeWithCompleteEndsTheGeneration(t *testing.T) {
+	r := newRig(t)
+	r.join("doc", "a")
+	r.join("doc", "b")
+	v := r.do("REF.MERGE", "doc", "a", "", "1", "COMPLETE", "TYPE", "first")
+	if v.Elems[1].Int != 1 || v.Elems[2].Int != 1 || v.Elems[6].Str != "1" {
+		t.Fatalf("got %s, want a completion with one reference left", show(v))
+	}
+	// The type of the next generation must not keep the finished one pending.
+	r.join("doc", "c")
+	wantOutcome(t, r.do("REF.MERGE", "doc", "b", "", "2", "TYPE", "second"), "merged")
+	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("first"))
+	r.do("REF.DONE", "doc", strconv.FormatInt(v.Elems[5].Int, 10))
+	wantReply(t, r.do("REF.PENDING"), resp.List())
+	r.do("SESSION.END", "c@eu", "its time is over")
+	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("second"))
+}
+
+func TestRepeatedMergeIsNotAppliedAgain(t *testing.T) {
+	for name, meanwhile := range map[string]func(r *rig){
+		"nothing":           func(*rig) {},
+		"session ends":      func(r *rig) { r.do("SESSION.END", "a@eu", "its time is over") },
+		"node list deleted": func(r *rig) { r.do("DEL", "phonon_doc.nodelist") },
+		"FLUSHALL":          func(r *rig) { r.do("FLUSHALL") },
+		"snapshot":          func(r *rig) { r.m = restored(r.t, r.m) },
+		"reference is back": func(r *rig) { r.do("HSET", "phonon_doc.nodelist", "a", "1"); r.do("DEL", "doc") },
+		"ten minutes":       func(r *rig) { r.idle(receiptTTL) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.join("doc", "a")
+			r.join("doc", "b")
+			first := r.do("REF.MERGE", "doc", "a", "", "1")
+			wantOutcome(t, first, "merged")
+			meanwhile(r)
+			version := r.m.version
+			wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), first)
+			wantReply(t, r.do("REF.MERGE", "doc", "a", digestOf("1"), "2"), first)
+			wantReply(t, r.do("REF.ACQUIRE", "doc", "a"), errMerged)
+			if r.m.version != version {
+				t.Error("a retry has changed a key")
+			}
+		})
+	}
+}
+
+func TestRepeatedMergeReturnsTheTokenOnlyToTheExecutor(t *testing.T) {
+	r := newRig(t)
+	r.join("doc", "a")
+	first := r.do("REF.MERGE", "doc", "a", "", "1")
+	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), first)
+	r.do("SESSION.END", "a@eu", "its time is over")
+	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), resp.List(append(first.Elems[:5:5], resp.Null, resp.Null)...))
+}
+
+func TestMergeWithoutReferenceStoresNothing(t *testing.T) {
+	r := newRig(t)
+	r.join("doc", "a")
+	r.do("SESSION.END", "a@eu", "its time is over")
+	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(receiptTTL))
+	wantReply(t, r.do("GET", "doc"), resp.Null)
+}
+
+func TestBadMergeKeepsTheReference(t *testing.T) {
+	r := newRig(t)
+	for _, name := range []string{"doc", "hash", "lock", "taken"} {
+		r.join(name, "a")
+	}
+	r.do("HSET", "hash", "f", "v")
+	r.do("LOCK.ACQUIRE", "lock", "me", "1000")
+	r.do("SET", "phonon_taken.completions", "text")
+	for _, tt := range []struct {
+		args []string
+		want resp.Value
+	}{
+		{[]string{"doc", "a", "abc", "1"}, errDigest},
+		{[]string{"doc", "a", strings.Repeat("g", 64), "1"}, errDigest},
+		{[]string{"doc", "a", "", "1", "TYPE"}, resp.ErrSyntax},
+		{[]string{"doc", "a", "", "1", "TYPE", ""}, errRecordType},
+		{[]string{"doc", "a", "", "1", "TYPE", strings.Repeat("t", maxRecordType+1)}, errRecordType},
+		{[]string{"doc", "a", "", "1", "DEFER"}, resp.ErrSyntax},
+		{[]string{"hash", "a", "", "1"}, errPayloadKey},
+		{[]string{"lock", "a", digestOf("me"), "1"}, errPayloadKey},
+		{[]string{"taken", "a", "", "1"}, resp.ErrWrongType},
+	} {
+		wantReply(t, r.do(append([]string{"REF.MERGE"}, tt.args...)...), tt.want)
+		wantReply(t, r.do("REF.COUNT", tt.args[0]), resp.Int(1))
+	}
+}
+
+func TestReceiptsExpire(t *testing.T) {
+	r := newRig(t)
+	r.join("doc", "a")
+	r.do("REF.MERGE", "doc", "a", "", "1")
+	if v := r.m.snapshotVersion(); v != 4 {
+		t.Errorf("snapshot version with a receipt is %d", v)
+	}
+	r.idle(receiptTTL + 1)
+	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(receiptTTL))
+	r.join("doc", "a")
+	if v := r.m.snapshotVersion(); v != 1 || r.m.receipts.bytes != 0 {
+		t.Errorf("without receipts: snapshot version %d, %d bytes", v, r.m.receipts.bytes)
+	}
+}
+
+// overflowReceipts merges once a second until the first receipt is evicted. It returns the first owner.
+func overflowReceipts(r *rig, resource string) (first string) {
+	long := strings.Repeat("x", 1<<20)
+	for i := range maxReceiptBytes >> 20 {
+		owner := fmt.Sprint(i, long)
+		r.clock += 1000
+		r.do("REF.ACQUIRE", resource, owner)
+		r.do("REF.MERGE", resource, owner, "", "1")
+		r.do("DEL", resource)
+	}
+	return "0" + long
+}
+
+func TestEvictedReceiptsShortenTheWindow(t *testing.T) {
+	r := newRig(t)
+	first := overflowReceipts(r, "doc")
+	if r.m.receipts.bytes > maxReceiptBytes {
+		t.Errorf("receipts take %d bytes", r.m.receipts.bytes)
+	}
+	// The first merge was 31 s ago: the window must end just after it.
+	wantReply(t, r.do("REF.MERGE", "doc", first, "", "1"), noref(31_000-1))
+	r.m = restored(t, r.m)
+	wantReply(t, r.do("REF.MERGE", "doc", first, "", "1"), noref(31_000-1))
+}
+
+// resourcePlaces moves every key from eu to us, in slot 0.
+type resourcePlaces struct{}
+
+func (resourcePlaces) Of([]byte) (from, to string, slot int) { return "eu", "us", 0 }
+
+func TestReceiptsMoveWithTheirResource(t *testing.T) {
+	from, to := newRig(t), newRig(t)
+	to.m.cfg.Group, to.clock = "us", 500_000
+	evicted := overflowReceipts(from, "large")
+	from.join("finished", "a")
+	from.join("shared", "b")
+	from.join("shared", "c")
+	from.do("REF.DONE", "finished", strconv.FormatInt(from.do("REF.MERGE", "finished", "a", "", "1").Elems[5].Int, 10))
+	retries := [][]string{{"REF.MERGE", "finished", "a", "", "1"}, {"REF.MERGE", "shared", "b", "", "1"}, {"REF.MERGE", "large", evicted, "", "1"}}
+	var want []resp.Value
+	for _, args := range retries {
+		want = append(want, from.do(args...))
+	}
+
+	for _, r := range []*rig{from, to} {
+		r.m.cfg.Places = func(string) (Places, error) { return resourcePlaces{}, nil }
+		r.do("MOVE.BEGIN", "1", "all to us")
+	}
+	from.do("MOVE.CLOSE", "1", "1")
+	var keys []KeyName
+	from.m.Backup().Leaves(func(k KeyName, _ string, _ int, _ int64) bool { keys = append(keys, k); return true })
+	for chunk := range from.m.Backup().ReceiptChunks(100, keys) {
+		wantReply(t, to.do(MoveReceipts, "1", chunk), resp.OK)
+		wantReply(t, to.do(MoveReceipts, "1", chunk[:len(chunk)-1]), errMove)
+	}
+	to.do("MOVE.OPEN", "1", "eu", "1")
+	for i, args := range retries {
+		wantReply(t, to.do(args...), want[i])
+	}
+}
+
+func TestMoveWithoutReceiptsNeedsNoNewCommand(t *testing.T) {
+	r := newRig(t)
+	r.join("doc", "a")
+	for chunk := range r.m.Backup().ReceiptChunks(100, []KeyName{{0, "phonon_doc.nodelist"}}) {
+		t.Errorf("got the chunk %q, which a released node cannot apply", chunk)
+	}
+}
+
+func TestDeferredCompletionsDoNotPileUp(t *testing.T) {
+	r := newRig(t)
+	const releases = maxCompletions
+	for range releases {
+		r.join("doc", "a")
+		r.do("INCR", "doc")
+		r.do("REF.TOUCH", "doc", "a", "MODIFIED")
+		if v := r.do("REF.RELEASE", "doc", "a", "DEFER"); v.Elems[1].Int != 1 || v.Elems[4].Kind == resp.Integer {
+			t.Fatalf("got %s, want the last reference and no token", show(v))
+		}
+	}
+	wantReply(t, r.do("REF.PENDING"), resp.Strs("doc"))
+	r.idle(2 * deferredTTL)
+	v := r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "a@eu")
+	wantReply(t, v, resp.List(resp.Int(releases), v.Elems[1], v.Elems[2], resp.Str(strconv.Itoa(releases))))
+	r.do("REF.DONE", "doc", strconv.FormatInt(v.Elems[2].Int, 10))
+	wantReply(t, r.do("DBSIZE"), resp.Int(0))
+}
+
+func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
+	r := newRig(t)
+	for _, name := range []string{"left", "taken"} {
+		r.join(name, "a")
+		r.do("REF.RELEASE", name, "a", "DEFER")
+	}
+	r.do("REF.WAITLAST", "taken", "finisher", "SESSION", "a@eu")
+	r.idle(deferredTTL + 1)
+	wantReply(t, r.do("KEYS", "*"), resp.Strs("phonon_taken.completions"))
+}
+
+// A completion that had an executor may have been stored, so its payload must not return to the resource.
+func TestElectedCompletionIsNotDissolved(t *testing.T) {
+	r := newRig(t)
+	r.join("doc", "a")
+	r.do("SET", "doc", "1")
+	r.do("REF.RELEASE", "doc", "a", "DEFER")
+	r.do("REF.YIELD", "doc", strconv.FormatInt(r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "a@eu").Elems[2].Int, 10))
+	r.join("doc", "b")
+	wantReply(t, r.do("GET", "doc"), resp.Null)
+	wantReply(t, r.do("REF.PENDING"), resp.Strs("doc"))
+}
+
+func TestDissolvedCompletionKeepsTypeAndOverwritesNothing(t *testing.T) {
+	r := newRig(t)
+	r.join("doc", "a")
+	r.join("doc", "b")
+	r.do("REF.MERGE", "doc", "a", "", "1", "TYPE", "sum")
+	r.do("REF.RELEASE", "doc", "b", "DEFER")
+	r.join("doc", "c")
+	wantReply(t, r.do("REF.MERGE", "doc", "c", "", "2"), changedReply(resp.Str("1"), "sum"))
+
+	r.do("REF.RELEASE", "doc", "c", "DEFER")
+	r.do("SET", "doc", "newer")
+	r.join("doc", "d")
+	wantReply(t, r.do("GET", "doc"), resp.Str("newer"))
+	wantReply(t, r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "d@eu").Elems[3], resp.Str("1"))
+}
