@@ -8,13 +8,10 @@ package upgrade
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"phonond/scripts/lab/proctest"
@@ -70,23 +67,9 @@ func Run(ctx context.Context, args []string) error {
 
 // buildCommit builds phonond from a commit.
 func buildCommit(ctx context.Context, commit, dir string) (string, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", err
+	if err := proctest.Export(ctx, commit, dir); err != nil {
+		return "", fmt.Errorf("%w; -program names an existing build", err)
 	}
-	archive := exec.CommandContext(ctx, "git", "archive", "--format=tar", "-o", filepath.Join(dir, "source.tar"), commit)
-	unpack := exec.CommandContext(ctx, "tar", "-xf", "source.tar")
-	build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", "phonond", "./cmd/phonond")
-	unpack.Dir, build.Dir = dir, dir
-	// git archive exports only the current directory.
-	root, err := exec.CommandContext(ctx, "git", "rev-parse", "--show-toplevel").Output()
-	if err != nil {
-		return "", errors.New("cannot build the released version, because this is no git checkout: run the program in one, or name an existing build with -program")
-	}
-	archive.Dir = strings.TrimSpace(string(root))
-	for _, cmd := range []*exec.Cmd{archive, unpack, build} {
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, out)
-		}
-	}
-	return filepath.Join(dir, "phonond"), nil
+	program := filepath.Join(dir, "phonond")
+	return program, proctest.BuildFrom(ctx, dir, "./cmd/phonond", program)
 }
