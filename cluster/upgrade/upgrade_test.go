@@ -25,15 +25,18 @@ func TestUpgrade(t *testing.T) {
 		hold    string // a part of the error of CheckHold
 		warning string
 	}{
-		"first node":                {1, "", Levels{"a": newest}, "0.1.0", 1, "", "backups cannot be restored: b, c"},
-		"first node, from 0.2.0":    {3, "", Levels{"a": newest, "b": 3, "c": 3}, "0.2.0", 3, "", "only the newest release can do: b, c"},
-		"three releases":            {1, "", Levels{"a": newest, "b": 3}, "0.1.0", 1, "upgrade them first: b", "restored: b, c"},
-		"last node, not held":       {3, "", all, "0.2.0", newest, "", ""},
-		"last node, held":           {3, "yes", all, "0.2.0", 3, "", "phononctl upgrade finish"},
-		"last node from 0.1.0 held": {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: phononctl upgrade finish"},
-		"ended":                     {newest, "", all, "", newest, "too late to go back to release 0.2.0", ""},
-		"ended, a node is down":     {newest, "", Levels{"a": newest}, "", newest, "too late", ""},
-		"ended, an old setting":     {newest, "yes", all, "", newest, "too late", ""},
+		"first node":                  {1, "", Levels{"a": newest}, "0.1.0", 1, "", "backups cannot be restored: b, c"},
+		"first node, from 0.2.0":      {3, "", Levels{"a": newest, "b": 3, "c": 3}, "0.2.0", 3, "", "only the newest release can do: b, c"},
+		"three releases":              {1, "", Levels{"a": newest, "b": 3}, "0.1.0", 1, "upgrade them first: b", "restored: b, c"},
+		"first node, from b77a793":    {4, "", Levels{"a": newest, "b": 4, "c": 4}, "b77a793", 4, "", "only the newest release can do: b, c"},
+		"last node from b77a793 held": {4, "yes", all, "b77a793", 4, "", "phononctl upgrade finish"},
+		"from 0.2.0, beside b77a793":  {3, "", Levels{"a": newest, "b": 4, "c": 3}, "0.2.0", 3, "", "can do: b, c"},
+		"last node, not held":         {3, "", all, "0.2.0", newest, "", ""},
+		"last node, held":             {3, "yes", all, "0.2.0", 3, "", "phononctl upgrade finish"},
+		"last node from 0.1.0 held":   {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: phononctl upgrade finish"},
+		"ended":                       {newest, "", all, "", newest, "too late to go back to release b77a793", ""},
+		"ended, a node is down":       {newest, "", Levels{"a": newest}, "", newest, "too late", ""},
+		"ended, an old setting":       {newest, "yes", all, "", newest, "too late", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := stateOf(tt.level, tt.held)

@@ -76,6 +76,7 @@ type Report struct {
 	MostSteps          int              // the steps of the longest search
 	Elements           int              // how many elements were pushed into queues
 	Swallowed          int              // how many of them were lost with clients that had disconnected
+	Events             int              // how many events REF.MERGE has acknowledged
 	Violations         []Violation
 }
 
@@ -102,6 +103,9 @@ func (r *Report) String() string {
 		r.Ops, r.Keys, r.Unknowns, r.Refusals, r.Longest.Round(time.Millisecond), len(r.Violations))
 	if r.Elements > 0 {
 		fmt.Fprintf(&b, "%d elements were pushed into queues, of which %d were lost with clients that had disconnected\n", r.Elements, r.Swallowed)
+	}
+	if r.Events > 0 {
+		fmt.Fprintf(&b, "%d events were merged\n", r.Events)
 	}
 	for _, kind := range slices.Sorted(maps.Keys(r.Kinds)) {
 		c := r.Kinds[kind]
@@ -271,6 +275,9 @@ func (c *check) model(p *partition) (m model, knows func(args []string) bool) {
 func (c *check) judge(p *partition) judgement {
 	if p.has(c.isStream) {
 		return c.judgeStream(p)
+	}
+	if p.has(usesPayloads) {
+		return c.checkMerges(p)
 	}
 	m, knows := c.model(p)
 	if m == nil {

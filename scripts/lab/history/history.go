@@ -14,7 +14,7 @@
 // model, which says what operations do to its keys: value.go for plain values, lock.go for locks
 // and semaphores, ref.go for references. judge.go searches for an order that fits the model.
 // queuejudge.go judges lists for which clients wait, and streamjudge.go and groupjudge.go judge streams,
-// without a search. lease.go computes when sessions can have ended.
+// without a search, and mergecheck.go counts the events in payloads. lease.go computes when sessions can have ended.
 package history
 
 import (
@@ -68,6 +68,8 @@ type Op struct {
 	Watched []Read
 	// Forgiven is true if the operation was answered, but may have been lost with a region: see [Recovery].
 	Forgiven bool
+	// Withdrawn is the reply that the client has got, if a [Recovery] has changed the outcome.
+	Withdrawn resp.Value
 	// Gone is true if the client closed the connection while it waited.
 	Gone bool
 }

@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -19,6 +20,14 @@ import (
 type lease struct {
 	from, until time.Duration
 	ops         []*Op // the operations on the session itself
+}
+
+// closedBy reports whether the session's client may have closed it by a time.
+func (l lease) closedBy(t time.Duration) bool {
+	return slices.ContainsFunc(l.ops, func(op *Op) bool {
+		closes, _ := op.ends()
+		return closes && op.Call <= t
+	})
 }
 
 // sessionOps are the operations on one session.

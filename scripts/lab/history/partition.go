@@ -168,10 +168,20 @@ func (r reader) relevant(ops []*Op) []*Op {
 func FinalReads(ops []Op) [][]string {
 	r := reader{fsm.DataCommands()}
 	var reads [][]string
+	merged := map[string]bool{}
+	for i := range ops {
+		if args := ops[i].Args; usesPayloads(args) && !merged[args[1]] {
+			merged[args[1]] = true
+			reads = append(reads, finalPayloadReads(args[1])...)
+		}
+	}
 	seen := map[string]int{} // the index of the key's command in reads, plus 1
 	for i := range ops {
 		for _, args := range ops[i].commands() {
 			keys := r.keys(args)
+			if len(keys) > 0 && merged[keys[0]] {
+				continue
+			}
 			if isReference(args) {
 				keys = keys[:1] // REF.INFO for one key shows them all
 			}

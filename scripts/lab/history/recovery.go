@@ -31,6 +31,10 @@ func (r *Recovery) Explainable(ops []Op) []Op {
 	for _, op := range ops {
 		whole, apart := r.Whole[op.Node]
 		if apart && op.Outcome == Answered && op.Call > max(r.Cut, r.Led)+oneAttempt && op.Return < r.Back && op.Return-op.Call < oneAttempt {
+			if isMerge(op.Args) || isReference(op.Args) { // the client may have acted on the reply in the recovered state
+				op.Outcome, op.Withdrawn, op.Reply = Refused, op.Reply, resp.Value{}
+				kept = append(kept, op)
+			}
 			continue
 		}
 		if apart && op.Err != "" && op.Call < r.Back {
@@ -46,7 +50,7 @@ func (r *Recovery) Explainable(ops []Op) []Op {
 		}
 		doubtful := op.Call <= until && settled >= r.Lost
 		if doubtful && op.Outcome == Answered {
-			op.Outcome, op.Forgiven, op.Reply = Unknown, true, resp.Value{}
+			op.Outcome, op.Forgiven, op.Withdrawn, op.Reply = Unknown, true, op.Reply, resp.Value{}
 		}
 		kept = append(kept, op)
 		if id := sessionOf(op.Args); id != "" && doubtful {

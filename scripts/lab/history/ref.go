@@ -16,6 +16,10 @@ import (
 // completion: one generation after the other, the oldest first. The executor gets a token, and
 // reports with it when the completion is done.
 //
+// From feature level 5 on, a completion that SESSION.CLOSE leaves is deferred: unless a process
+// executes it first, the next reference with a session dissolves it. The model allows both, because
+// a history does not show the level.
+//
 // Clients mostly learn how many references there are, not whose. So a state of this model is a list
 // of views. Each view is a possibility, and they differ in the sessions that have ended.
 type references struct {
@@ -28,6 +32,9 @@ type references struct {
 
 // viewWork is how many comparisons take as long as an operation on a view.
 const viewWork = 10
+
+// minDeferredTTL is how long a deferred completion waits for an executor at least: ten minutes, less a margin for drift.
+const minDeferredTTL = 590 * time.Second
 
 // refCall is a parsed operation on references.
 type refCall struct {
@@ -118,9 +125,21 @@ func (r *references) ends(v refView, by time.Duration) []refView {
 			continue
 		}
 		for _, v := range views {
+			due := len(v.left)
 			v = v.clone()
 			v.end(session)
 			v.at = max(v.at, known.from)
+			views = append(views, v)
+			if len(v.left) > due && known.closedBy(by) {
+				v = v.clone()
+				v.deferred = true
+				views = append(views, v)
+			}
+		}
+	}
+	for _, v := range views {
+		if v.deferred && len(v.left) == 1 && by > minDeferredTTL {
+			v.left, v.deferred = nil, false
 			views = append(views, v)
 		}
 	}

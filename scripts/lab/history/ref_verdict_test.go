@@ -108,6 +108,28 @@ var refHistories = []example{
 		1 30-31 REF.DONE R 9 = ?
 		2 40-41 REF.ACQUIRE R b SESSION u@g = [1 11]
 		2 5000-5001 REF.WAITLAST R b SESSION u@g = nil`},
+	{"a deferred completion is dissolved", true, `
+		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
+		1 20-21 REF.TOUCH R a MODIFIED = [1 1 5]
+		1 30-31 SESSION.CLOSE s@g = 1
+		2 40-41 REF.ACQUIRE R b SESSION u@g = [1 7]
+		2 50-51 REF.RELEASE R b = [0 1 1 7 9 nil]`},
+	{"a dissolved completion loses its modifications", false, `
+		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
+		1 20-21 REF.TOUCH R a MODIFIED = [1 1 5]
+		1 30-31 SESSION.CLOSE s@g = 1
+		2 40-41 REF.ACQUIRE R b SESSION u@g = [1 7]
+		2 50-51 REF.RELEASE R b = [0 1 0 7 9 nil]`},
+	{"the completion of an expired session is dissolved", false, `
+		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
+		2 4000-4001 REF.ACQUIRE R b SESSION u@g = [1 7]
+		2 4050-4051 REF.RELEASE R b = [0 1 0 7 9 nil]`},
+	{"a completion with an executor is dissolved", false, `
+		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
+		1 30-31 SESSION.CLOSE s@g = 1
+		3 35-36 REF.WAITLAST R c SESSION t@g = [0 5 6 nil]
+		2 40-41 REF.ACQUIRE R b SESSION u@g = [1 7]
+		2 50-51 REF.RELEASE R b = [0 1 0 7 9 nil]`},
 	{"nothing is left of one without a session", true, `
 		1 10-11 REF.ACQUIRE R a = [1 5]
 		1 20-21 REF.RELEASE R a = [0 1 0 5 nil nil]

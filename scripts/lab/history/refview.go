@@ -14,6 +14,7 @@ type refView struct {
 	processes  []process
 	generation generation   // the generation of the processes
 	left       []generation // generations whose completion is due, the oldest first
+	deferred   bool         // the last of these completions is deferred
 	executor   executor     // does the completion of the first one
 	ended      []string     // the sessions that have ended
 	top        int64        // the largest generation number or token in any reply
@@ -48,7 +49,7 @@ type serial struct {
 }
 
 func (v *refView) equal(o *refView) bool {
-	return v.at == o.at && v.generation == o.generation && v.executor == o.executor && v.top == o.top &&
+	return v.at == o.at && v.generation == o.generation && v.executor == o.executor && v.top == o.top && v.deferred == o.deferred &&
 		slices.Equal(v.processes, o.processes) && slices.Equal(v.left, o.left) && slices.Equal(v.ended, o.ended)
 }
 
@@ -59,7 +60,7 @@ func (v *refView) clone() refView {
 }
 
 func (v *refView) String() string {
-	return fmt.Sprintf("%v have generation %v, left are %v, executed by %v, ended are %v", v.processes, v.generation, v.left, v.executor, v.ended)
+	return fmt.Sprintf("%v have generation %v, left are %v (deferred: %v), executed by %v, ended are %v", v.processes, v.generation, v.left, v.deferred, v.executor, v.ended)
 }
 
 // sessions returns the sessions with a reference, and that of the executor.
@@ -92,6 +93,10 @@ func (v *refView) acquire(c *refCall, i int) {
 	if len(v.processes) == 0 {
 		v.generation = generation{number: serial{n: v.top}}
 	}
+	if last := len(v.left) - 1; v.deferred && c.session != "" {
+		v.generation.times += v.left[last].times
+		v.left, v.deferred = v.left[:last], false
+	}
 	if i >= 0 {
 		v.processes[i].session = c.session
 		return
@@ -115,7 +120,7 @@ func (v *refView) drop(i int) (g generation, last, left bool) {
 	}
 	v.generation, g.last = generation{}, p.name
 	if p.session != "" {
-		v.left = append(v.left, g)
+		v.left, v.deferred = append(v.left, g), false
 	}
 	return g, true, p.session != ""
 }
@@ -171,6 +176,7 @@ func (v *refView) elect(c *refCall, t *teller) {
 		return
 	default:
 		v.executor = executor{who, serial{n: v.top}, !t.known}
+		v.deferred = v.deferred && len(v.left) > 1
 	}
 	t.is(0, v.left[0].times)
 	t.number(1, &v.left[0].number, v)

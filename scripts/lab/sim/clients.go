@@ -78,6 +78,21 @@ func (r *run) claimant(number int) {
 	})
 }
 
+// mergers is the number of clients that merge events into shared payloads. Their numbers in the
+// history begin at mergerNumbers.
+const mergers, mergerNumbers = 3, 350
+
+// merger runs a client that merges events.
+func (r *run) merger(number int) {
+	work := r.merges.Merger(number)
+	r.queueClient(number, func(name string, conn *clustertest.Client, rng *rand.Rand) error {
+		conn.SetDeadline(time.Now().Add(patience))
+		err := work.Turn(r.recorder, name, conn.TryPipeline, conn.HangUp, r.ended)
+		time.Sleep(between(rng, 0, r.plan.thinking))
+		return err
+	})
+}
+
 // streamNumbers is where the numbers of the clients of streams begin in the history.
 const streamNumbers = 400
 

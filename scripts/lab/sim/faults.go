@@ -431,6 +431,7 @@ func moveKeys(r *run, rng *rand.Rand) bool {
 			{"PREFIX", "claims:", where}, {"PREFIX", "queue:", where}, {"PREFIX", "stream:", where}, {"PREFIX", "h:", where}, {"PREFIX", "last", where},
 			{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},
 			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
+			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},
 			{"PREFIX", "latest:", placement.Everywhere}, {"PREFIX", "latest:", "home"}, {"PREFIX", "latest:", where},
 		}
 		refusal, err := r.ask(r.anyNode(rng), append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)

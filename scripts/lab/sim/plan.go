@@ -35,6 +35,7 @@ type plan struct {
 	faulty     time.Duration
 	gap        time.Duration // the longest time between the starts of two faults
 	faults     []fault       // the kinds of faults of this run
+	heldLevel  int           // the feature level at which the fault "upgrade-hold" starts the cluster
 	limits     group.Limits
 	settle     time.Duration
 	thinking   time.Duration // the longest pause of a client between two operations
@@ -77,7 +78,8 @@ func makePlan(o Options) (plan, error) {
 	// A source of its own, so that the other choices of a seed stay as they are.
 	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[random(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[random(o.Seed, "reads").IntN(2)]
-	p.everywhere = append([]string{"latest:"}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "h:"}}[random(o.Seed, "everywhere").IntN(4)]...)
+	p.everywhere = append([]string{"latest:"}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[random(o.Seed, "everywhere").IntN(4)]...)
+	p.heldLevel = heldLevels[random(o.Seed, "held level").IntN(len(heldLevels))]
 	var err error
 	p.faults, err = pickFaults(rng, o.Faults)
 	return p, err

@@ -77,6 +77,7 @@ type run struct {
 	work      *history.Workload
 	queues    []*history.Queues
 	claims    *history.Claims
+	merges    *history.Merges
 	streams   *history.Streams
 	caches    *history.Caches
 	near      *history.Near
@@ -111,6 +112,7 @@ func newRun(t *testing.T, o Options) *run {
 		r.queues = append(r.queues, history.NewQueues(random(o.Seed, "queues"), fmt.Sprint("queue:", i)))
 	}
 	r.claims = history.NewClaims(random(o.Seed, "claims"), "claims")
+	r.merges = history.NewMerges(random(o.Seed, "merges"), "merges")
 	r.streams = history.NewStreams(random(o.Seed, "streams"), "stream")
 	r.caches = history.NewCaches("cached", r.watch.now)
 	r.latest = history.NewLatest("latest", r.watch.now)
@@ -145,7 +147,7 @@ func newRun(t *testing.T, o Options) *run {
 		r.nodes[name] = &node{name: name, disk: d, life: make(lock, 1), troubles: map[excuse]int{}, excuses: map[excuse]bool{}}
 	}
 	if r.has("upgrade-hold") {
-		r.cluster.Level = heldLevel
+		r.cluster.Level = p.heldLevel
 	}
 	r.faults = newSchedule(r)
 	return r
@@ -182,6 +184,9 @@ func (r *run) live() {
 	}
 	for n := range claimants {
 		clients.Go(func() { r.claimant(claimantNumbers + n) })
+	}
+	for n := range mergers {
+		clients.Go(func() { r.merger(mergerNumbers + n) })
 	}
 	if r.caching() {
 		clients.Go(func() { r.changer(changerNumber, keeping, r.caches.Change) })

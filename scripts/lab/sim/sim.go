@@ -42,6 +42,7 @@ type Result struct {
 	Refused    int // operations that were certainly not executed
 	Elements   int // elements pushed into queues
 	Swallowed  int // elements that were lost with clients that had disconnected
+	Events     int // events that REF.MERGE has acknowledged
 	Faults     map[string]int
 	Recovery   time.Duration // from the end of the last fault until all nodes served all groups
 	Violations []string
@@ -74,7 +75,7 @@ func Run(t *testing.T, o Options) Result {
 		Opening: openingTrips * far, Recovered: recovered,
 	})
 	res.Operations, res.Unknown, res.Refused = report.Ops, report.Unknowns, report.Refusals
-	res.Elements, res.Swallowed = report.Elements, report.Swallowed
+	res.Elements, res.Swallowed, res.Events = report.Elements, report.Swallowed, report.Events
 	for _, v := range report.Violations {
 		res.Violations = append(res.Violations, v.String())
 	}
@@ -86,8 +87,8 @@ func Run(t *testing.T, o Options) Result {
 
 func (r Result) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: %s; %d operations (%d unknown, %d refused), %d elements (%d swallowed) in %v, whole again after %v; faults:",
-		r.Seed, r.What, r.Operations, r.Unknown, r.Refused, r.Elements, r.Swallowed, r.Virtual.Round(time.Second), r.Recovery.Round(time.Millisecond))
+	fmt.Fprintf(&b, "seed %d: %s; %d operations (%d unknown, %d refused), %d elements (%d swallowed), %d events in %v, whole again after %v; faults:",
+		r.Seed, r.What, r.Operations, r.Unknown, r.Refused, r.Elements, r.Swallowed, r.Events, r.Virtual.Round(time.Second), r.Recovery.Round(time.Millisecond))
 	for _, name := range slices.Sorted(maps.Keys(r.Faults)) {
 		fmt.Fprintf(&b, " %s %d", name, r.Faults[name])
 	}

@@ -85,6 +85,8 @@ func TestSeeds(t *testing.T) {
 	}
 	if total.runs == 0 {
 		t.Error("nothing was run")
+	} else if total.failed() == 0 && total.sum.Events == 0 {
+		t.Error("no event was merged")
 	}
 }
 
@@ -248,6 +250,7 @@ func (y *tally) add(r Result, violation string) {
 	y.sum.Refused += r.Refused
 	y.sum.Elements += r.Elements
 	y.sum.Swallowed += r.Swallowed
+	y.sum.Events += r.Events
 	y.worst = max(y.worst, r.Recovery)
 	for name, n := range r.Faults {
 		y.faults[name] += n
@@ -268,8 +271,8 @@ func (y *tally) String() string {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d runs, %.1f hours of clusters' lives, %d operations checked (%d of unknown outcome, %d refused), %d elements (%d swallowed), whole again after %v at most, %d violations; faults:",
-		y.runs, y.virtual.Hours(), y.sum.Operations, y.sum.Unknown, y.sum.Refused, y.sum.Elements, y.sum.Swallowed, y.worst.Round(10*time.Millisecond), len(y.violations))
+	fmt.Fprintf(&b, "%d runs, %.1f hours of clusters' lives, %d operations checked (%d of unknown outcome, %d refused), %d elements (%d swallowed), %d events merged, whole again after %v at most, %d violations; faults:",
+		y.runs, y.virtual.Hours(), y.sum.Operations, y.sum.Unknown, y.sum.Refused, y.sum.Elements, y.sum.Swallowed, y.sum.Events, y.worst.Round(10*time.Millisecond), len(y.violations))
 	for _, name := range slices.Sorted(maps.Keys(y.faults)) {
 		fmt.Fprintf(&b, " %s %d", name, y.faults[name])
 	}

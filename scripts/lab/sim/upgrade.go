@@ -16,8 +16,8 @@ type upgrade struct {
 	done atomic.Bool // the cluster uses all that the new release knows
 }
 
-// heldLevel is the feature level of the release from which the nodes come.
-const heldLevel = system.FeatureMembers
+// heldLevels are the feature levels of the releases from which the nodes may come: 0.2.0 and b77a793.
+var heldLevels = []int{system.FeatureMembers, system.FeatureRepair}
 
 // holdUpgrade holds the upgrade open, unless the nodes have ended it already.
 func (r *run) holdUpgrade() {
@@ -33,8 +33,11 @@ func (r *run) holdUpgrade() {
 func (r *run) finishUpgrade() {
 	rng := random(r.seed, "upgrade")
 	r.faults.pause(time.Duration(rng.Int64N(int64(r.plan.faulty))))
-	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != heldLevel {
+	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
 		r.watch.violation("an upgrade was held open, and has ended: %+v", v)
+	}
+	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", ""); err == nil && !v.IsError() {
+		r.watch.violation("an upgrade is held open, and REF.MERGE is accepted: %+v", v)
 	}
 	err := r.persist(rng, func() error {
 		v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "FINISH")

@@ -91,6 +91,7 @@ func (c *clients) workers() (list []func(context.Context)) {
 	plain(queueClients, maxBringing, c.bring)
 	plain(queueClients, maxThink, c.await)
 	plain(claimants, maxThink, c.hold)
+	plain(mergers, maxThink, c.merge)
 	plain(history.StreamClients, maxBringing, c.stream)
 	plain(cachers, maxBringing, c.cache)
 	plain(1, maxBringing, c.change)
@@ -116,6 +117,15 @@ const claimants, firstOfClaimants = 4, 2000
 // hold executes one step of a client that takes locks and permits.
 func (c *clients) hold(i int, node string, conn *proctest.Conn) error {
 	return c.window.claimants[i].Turn(c.window.rec, node, conn.Pipe, conn.HangUp, c.window.leave)
+}
+
+// mergers is how many clients merge events into shared payloads. firstOfMergers is the number of the
+// first one in the history.
+const mergers, firstOfMergers = 2, 2500
+
+// merge executes one step of a client that merges events.
+func (c *clients) merge(i int, node string, conn *proctest.Conn) error {
+	return c.window.mergers[i].Turn(c.window.rec, node, conn.Pipe, conn.HangUp, c.window.leave)
 }
 
 // firstOfStreamers is the number of the first client of streams in the history.

@@ -23,6 +23,7 @@ type window struct {
 	producers []*history.Producer
 	consumers []*history.Consumer
 	claimants []*history.Claimant // the clients that take locks and permits
+	mergers   []*history.Merger
 	streamers []*history.StreamClient
 	caches    *history.Caches
 	cachers   []*history.Cache
@@ -64,6 +65,10 @@ func newWindow(number, clients int, seed uint64) *window {
 	claims := history.NewClaims(rng, name+"-claims")
 	for i := range claimants {
 		w.claimants = append(w.claimants, claims.Claimant(firstOfClaimants+i))
+	}
+	merges := history.NewMerges(rng, name+"-merges")
+	for i := range mergers {
+		w.mergers = append(w.mergers, merges.Merger(firstOfMergers+i))
 	}
 	w.streamers = history.NewStreams(rng, name+":stream").Clients(firstOfStreamers)
 	w.caches = history.NewCaches(name+":cached", w.now)

@@ -6,6 +6,8 @@ const (
 	differ      = `has the digest|this replica's state differs`
 	forgotten   = `this is an old copy of the node's data directory` // a node finds out that it has lost entries
 	miscounted  = `elements were lost, delivered twice, made up or kept back`
+	// miscountedEvents: the payloads of REF.MERGE do not have each event once.
+	miscountedEvents = `event \S+ was (merged twice|reported as not merged|acknowledged)`
 	// staleAnywhere: a read of a key that is read in every region.
 	staleAnywhere = `answers with the old value|` + unexplained
 )
@@ -507,5 +509,26 @@ var All = []Defect{
 			{"const drift = 50", "const drift = -10"},
 		},
 		Faults: "region-cut,cut", Most: 400,
+	},
+	{
+		Name: "no-receipt", What: "REF.MERGE writes no receipt",
+		Sign:  miscountedEvents,
+		File:  "fsm/receipts.go",
+		Edits: []Edit{{"	for _, r := range t.receipts {\n", "	for _, r := range t.receipts[:0] {\n"}},
+		Most:  5,
+	},
+	{
+		Name: "receipts-stay", What: "receipts do not move with their resource",
+		Sign:   miscountedEvents,
+		File:   "cluster/moving/mover.go",
+		Edits:  []Edit{{"state.ReceiptChunks(fsm.BackupBlock/4, keys)", "state.ReceiptChunks(fsm.BackupBlock/4, nil)"}},
+		Faults: "place", Most: 50,
+	},
+	{
+		Name: "receipts-not-in-snapshot", What: "a snapshot misses the receipts",
+		Sign:   miscountedEvents + `|` + differ,
+		File:   "fsm/snapshot.go",
+		Edits:  []Edit{{"	if !m.receipts.empty() {\n", "	if false {\n"}},
+		Faults: "crash-all", Most: 20,
 	},
 }

@@ -1,0 +1,267 @@
+package history
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/redisproto/resp"
+)
+
+// Resources of [Merges] are checked by counting events, without a search. The guarantees:
+//
+//   - A generation has one payload, however often it is executed.
+//   - No event is in two payloads, or twice in one.
+//   - An event that was acknowledged is in a payload: of an executed generation, or in the final reads.
+//   - An event is in no payload if each of its merges is known to have had no effect.
+//   - A repeated merge gets the first reply again.
+//
+// A reply that a [Recovery] has withdrawn may come from a state that is lost. It obliges the cluster
+// to nothing, but the client has acted on it: it may have executed a payload, or sent an event again
+// under a new owner.
+type mergeCheck struct {
+	merges      map[string][]*Op // by event
+	events      []string         // the keys of merges, in the order of their first calls
+	acquires    map[string][]*Op // by owner
+	generations map[int64]payloadRead
+	open        []payloadRead   // of generations that had not ended
+	seen        map[string]bool // the events in any payload, also in withdrawn replies
+	final       *Op             // the last GET that was followed by a read of the completions
+	violation   *Violation
+}
+
+// payloadRead is a payload and the first operation that returned it.
+type payloadRead struct {
+	payload string
+	op      *Op
+}
+
+func (p payloadRead) events() []string {
+	return strings.FieldsFunc(p.payload, func(r rune) bool { return r == ',' })
+}
+
+// usesPayloads reports whether a command is one that only clients of [Merges] send.
+func usesPayloads(args []string) bool {
+	return isMerge(args) || isReference(args) && slices.Contains(args, "DEFER")
+}
+
+// finalPayloadReads returns the reads of all payloads that are left. A payload moves from its key to
+// the completions when a session ends, so the key is read first.
+func finalPayloadReads(resource string) [][]string {
+	return [][]string{cmd("GET", resource), cmd("HGETALL", "phonon_"+resource+".completions")}
+}
+
+func (c *check) checkMerges(p *partition) judgement {
+	m := &mergeCheck{merges: map[string][]*Op{}, acquires: map[string][]*Op{}, generations: map[int64]payloadRead{}, seen: map[string]bool{}}
+	var get *Op
+	for _, op := range p.ops {
+		m.read(op)
+		switch {
+		case op.Outcome != Answered:
+		case op.Args[0] == "GET":
+			get = op
+		case op.Args[0] == "HGETALL":
+			m.final = get
+		}
+	}
+	m.countEvents()
+	acknowledged := 0
+	for _, event := range m.events {
+		if ack := m.acknowledged(event); ack != nil {
+			acknowledged++
+			m.checkRepeats(event, ack)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.report.Events += acknowledged
+	if m.violation != nil {
+		m.violation.Key = p.keys[0]
+	}
+	return judgement{violation: m.violation}
+}
+
+// fail records the first violation.
+func (m *mergeCheck) fail(why string, ops ...*Op) {
+	if m.violation != nil {
+		return
+	}
+	ops = slices.Clone(ops)
+	slices.SortStableFunc(ops, func(a, b *Op) int { return int(a.Call - b.Call) })
+	var text strings.Builder
+	for _, op := range slices.Compact(ops) {
+		fmt.Fprintln(&text, op)
+	}
+	m.violation = &Violation{Why: why, Text: text.String()}
+}
+
+func (m *mergeCheck) failEvent(event, what string, ops ...*Op) {
+	m.fail("event "+event+" "+what, slices.Concat(m.merges[event], ops)...)
+}
+
+// read collects what an operation has sent and seen.
+func (m *mergeCheck) read(op *Op) {
+	v := op.Reply
+	if op.Outcome != Answered {
+		v = op.Withdrawn
+	}
+	switch op.Args[0] {
+	case "REF.ACQUIRE":
+		m.acquires[op.Args[2]] = append(m.acquires[op.Args[2]], op)
+	case "REF.MERGE":
+		event := op.Args[4][strings.LastIndexByte(op.Args[4], ',')+1:]
+		if m.merges[event] == nil {
+			m.events = append(m.events, event)
+		}
+		m.merges[event] = append(m.merges[event], op)
+		switch status := mergeStatus(v); {
+		case status == "merged" && !isNil(v.Elems[5]):
+			m.ended(v.Elems[4].Int, payloadRead{v.Elems[6].Str, op})
+		case status == "changed":
+			m.unfinished(payloadRead{v.Elems[1].Str, op})
+		case status == "" && op.Outcome == Answered && !NotEnabled(v):
+			m.fail("REF.MERGE has an invalid reply", op)
+		}
+	case "REF.WAITLAST":
+		if len(v.Elems) == 4 {
+			m.ended(v.Elems[1].Int, payloadRead{v.Elems[3].Str, op})
+		}
+	case "GET":
+		if !v.IsError() {
+			m.unfinished(payloadRead{v.Str, op})
+		}
+	case "HGETALL":
+		for pair := range slices.Chunk(v.Elems, 2) {
+			if number, ok := strings.CutSuffix(pair[0].Str, ".payload"); ok {
+				generation, _ := strconv.ParseInt(number, 10, 64)
+				m.ended(generation, payloadRead{pair[1].Str, op})
+			}
+		}
+	}
+}
+
+// NotEnabled reports whether a reply refuses a command because the cluster's feature level is too low.
+func NotEnabled(v resp.Value) bool {
+	return v.IsError() && strings.HasPrefix(v.Str, "ERR this command can be used when ")
+}
+
+func (m *mergeCheck) unfinished(p payloadRead) {
+	if p.op.Outcome == Answered {
+		m.open = append(m.open, p)
+	}
+}
+
+func (m *mergeCheck) ended(generation int64, p payloadRead) {
+	for _, event := range p.events() {
+		m.seen[event] = true
+	}
+	switch first, known := m.generations[generation]; {
+	case p.op.Outcome != Answered:
+	case !known:
+		m.generations[generation] = p
+	case first.payload != p.payload:
+		m.fail(fmt.Sprintf("generation %d has two payloads", generation), first.op, p.op)
+	}
+}
+
+func (m *mergeCheck) countEvents() {
+	stored := map[string]*Op{} // by event, the operation that showed it in an ended generation
+	for _, generation := range slices.Sorted(maps.Keys(m.generations)) {
+		p := m.generations[generation]
+		m.checkPayload(p)
+		for _, event := range p.events() {
+			if first := stored[event]; first != nil {
+				m.doubled(event, first, p.op)
+			}
+			stored[event] = p.op
+		}
+	}
+	for _, p := range m.open {
+		m.checkPayload(p)
+		for _, event := range p.events() {
+			if first := stored[event]; first != nil && first.Return < p.op.Call {
+				m.doubled(event, first, p.op)
+			}
+			if p.op.Args[0] == "GET" {
+				m.seen[event] = true
+			}
+		}
+	}
+	for _, event := range m.events {
+		if ack := m.acknowledged(event); ack != nil && m.final != nil && ack.Return < m.final.Call && !m.seen[event] {
+			m.failEvent(event, "was acknowledged, and is lost", m.final)
+		}
+	}
+}
+
+// checkPayload looks for events that a payload has twice, or must not have.
+func (m *mergeCheck) checkPayload(p payloadRead) {
+	has := map[string]bool{}
+	for _, event := range p.events() {
+		if has[event] {
+			m.doubled(event, p.op)
+		}
+		has[event] = true
+		if !slices.ContainsFunc(m.merges[event], func(op *Op) bool { return m.mayHaveMerged(event, op) }) {
+			m.failEvent(event, "was reported as not merged, and is in a payload", p.op)
+		}
+	}
+}
+
+func (m *mergeCheck) doubled(event string, ops ...*Op) {
+	merges := m.merges[event]
+	for i, op := range merges {
+		if mergeStatus(op.Withdrawn) == "noref" && i+1 < len(merges) && merges[i+1].Args[2] != op.Args[2] {
+			return // a state that is lost has told the client to use a new owner
+		}
+	}
+	m.failEvent(event, "was merged twice", ops...)
+}
+
+// acknowledged returns the first merge of an event that was answered with "merged", or nil.
+func (m *mergeCheck) acknowledged(event string) *Op {
+	for _, op := range m.merges[event] {
+		if op.Outcome == Answered && mergeStatus(op.Reply) == "merged" {
+			return op
+		}
+	}
+	return nil
+}
+
+// mayHaveMerged reports whether a merge can have had an effect. One of unknown outcome cannot if a
+// later "noref" rules that out, and its owner has not asked for another reference since.
+func (m *mergeCheck) mayHaveMerged(event string, op *Op) bool {
+	if op.Outcome != Unknown {
+		return mergeStatus(op.Reply) == "merged"
+	}
+	owner := op.Args[2]
+	return !slices.ContainsFunc(m.merges[event], func(later *Op) bool {
+		return later.Args[2] == owner && later.Call > op.Call && mergeStatus(later.Reply) == "noref" && receiptsCover(later.Reply, later.Return-op.Call) &&
+			!slices.ContainsFunc(m.acquires[owner], func(acquire *Op) bool { return acquire.Call > later.Call })
+	})
+}
+
+// checkRepeats compares the replies after an acknowledgement with it. The token and the payload may differ.
+func (m *mergeCheck) checkRepeats(event string, ack *Op) {
+	merges := m.merges[event]
+	for _, op := range merges {
+		if op.Outcome != Answered || op.Call < ack.Return || op.Args[2] != ack.Args[2] {
+			continue
+		}
+		switch mergeStatus(op.Reply) {
+		case "merged":
+			if slices.EqualFunc(op.Reply.Elems[1:5], ack.Reply.Elems[1:5], func(a, b resp.Value) bool { return a.Int == b.Int }) {
+				continue
+			}
+		case "noref":
+			if !receiptsCover(op.Reply, op.Return-merges[0].Call) {
+				continue
+			}
+		case "":
+			continue
+		}
+		m.failEvent(event, "was acknowledged, and a retry gets another reply")
+	}
+}

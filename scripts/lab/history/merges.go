@@ -1,0 +1,223 @@
+package history
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"phonond/redisproto/resp"
+)
+
+// Merges generates the work of clients that merge numbered events into a few shared payloads with
+// REF.MERGE, and execute the completions. A payload is its events, separated by commas. mergecheck.go
+// counts them.
+type Merges struct {
+	name    string
+	seed    uint64
+	updates atomic.Int64 // how many the clients have begun
+}
+
+// NewMerges returns such work. Each name, of letters, digits and -, may be used only once in a history.
+func NewMerges(rng *rand.Rand, name string) *Merges { return &Merges{name: name, seed: rng.Uint64()} }
+
+const (
+	// mergeResources is how many resources are in use at a time. One is replaced after every
+	// resourceUpdates updates, which bounds the payloads.
+	mergeResources, resourceUpdates = 3, 40
+	// maxUpdates is how many updates a client has in progress, and maxRetrying how many of them it
+	// lets wait for a retry.
+	maxUpdates, maxRetrying = 8, 6
+	// maxRetryDelay is long enough for a session to end, a snapshot to be installed and a key to move
+	// between a merge and its retry.
+	maxRetryDelay = 30 * time.Second
+)
+
+// Merger is a client that does this work. Only one goroutine may use it.
+type Merger struct {
+	w         *Merges
+	number    int
+	rng       *rand.Rand
+	named     int
+	session   string // "" for none
+	ttl       time.Duration
+	keepAlive time.Time // when the next SESSION.KEEPALIVE is due
+	updates   []*update
+	done      []string // the REF.DONE that is due, nil for none
+}
+
+// update is an event on its way into a payload.
+type update struct {
+	resource, event, owner string
+	acquired               bool      // the next command is REF.MERGE, not REF.ACQUIRE
+	stored                 string    // the payload that the next merge expects
+	uncertain              time.Time // when the first merge of unknown outcome began; zero if none did
+	due                    time.Time // of the next command
+}
+
+// Merger returns the client with a number that no other client of the run has.
+func (w *Merges) Merger(number int) *Merger {
+	return &Merger{w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number)))}
+}
+
+// Turn sends one command and records it, as [Consumer.Turn] does.
+func (c *Merger) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+	args, u := c.next()
+	var stay time.Duration
+	if isMerge(args) && c.rng.IntN(12) == 0 {
+		stay = time.Microsecond << c.rng.IntN(18)
+	}
+	began := time.Now()
+	v, err := r.patiently(c.number, node, args, stay, do, hangUp, leave)
+	outcome := Classify(v, err)
+	switch {
+	case isMerge(args):
+		if outcome == Answered && c.rng.IntN(6) == 0 {
+			outcome = Unknown // the client acts as if the reply was lost; the history still has it
+		}
+		c.sawMerge(u, v, outcome, began)
+	case outcome == Answered:
+		c.saw(args, u, v)
+	}
+	return err
+}
+
+func (c *Merger) name() string {
+	c.named++
+	return fmt.Sprintf("m%d-%d", c.number, c.named)
+}
+
+func (c *Merger) resource() string {
+	return fmt.Sprint(c.w.name, ":", c.w.updates.Load()/resourceUpdates+c.rng.Int64N(mergeResources))
+}
+
+// next returns the next command, and the update that it is for, if any.
+func (c *Merger) next() ([]string, *update) {
+	n := c.rng.IntN(60)
+	if n == 0 { // as if the process died and a new one started
+		c.session, c.updates, c.done = "", nil, nil
+	}
+	switch {
+	case c.session == "":
+		c.ttl = minSessionTTL + time.Duration(c.rng.Int64N((maxSessionTTL-minSessionTTL).Milliseconds()))*time.Millisecond
+		c.keepAlive = time.Now().Add(c.ttl / 3)
+		return cmd("SESSION.OPEN", strconv.FormatInt(c.ttl.Milliseconds(), 10), "ID", c.w.name+"-"+c.name()), nil
+	case n < 3:
+		return cmd("SESSION.CLOSE", c.session), nil
+	case time.Now().After(c.keepAlive):
+		c.keepAlive = time.Now().Add(c.ttl / 3)
+		return cmd("SESSION.KEEPALIVE", c.session), nil
+	case c.done != nil:
+		return c.done, nil
+	case n < 10:
+		return cmd("REF.WAITLAST", c.resource(), c.name(), "SESSION", c.session), nil
+	}
+	u := c.pick()
+	switch {
+	case !u.acquired:
+		return cmd("REF.ACQUIRE", u.resource, u.owner, "SESSION", c.session), u
+	case n < 16 && u.uncertain.IsZero():
+		c.remove(u)
+		return cmd("REF.RELEASE", u.resource, u.owner, "DEFER"), nil
+	}
+	digest, payload := "", u.event
+	if u.stored != "" {
+		sum := sha256.Sum256([]byte(u.stored))
+		digest, payload = hex.EncodeToString(sum[:]), u.stored+","+u.event
+	}
+	args := cmd("REF.MERGE", u.resource, u.owner, digest, payload, "TYPE", "events")
+	if n%8 == 0 {
+		args = append(args, "COMPLETE")
+	}
+	return args, u
+}
+
+// pick returns an update that is due, or a new one.
+func (c *Merger) pick() *update {
+	due := slices.DeleteFunc(slices.Clone(c.updates), func(u *update) bool { return time.Now().Before(u.due) })
+	if len(due) > 0 && (len(c.updates) >= maxUpdates || c.rng.IntN(6) > 0) {
+		return due[c.rng.IntN(len(due))]
+	}
+	c.w.updates.Add(1)
+	u := &update{resource: c.resource(), event: fmt.Sprintf("e%d-%d", c.number, c.named+1), owner: c.name()}
+	c.updates = append(c.updates, u)
+	return u
+}
+
+func (c *Merger) remove(u *update) {
+	c.updates = slices.DeleteFunc(c.updates, func(other *update) bool { return other == u })
+}
+
+// saw handles the reply to a command other than REF.MERGE.
+func (c *Merger) saw(args []string, u *update, v resp.Value) {
+	switch {
+	case strings.HasPrefix(v.Str, "NOSESSION "), args[0] == "SESSION.CLOSE" && !v.IsError():
+		c.session = "" // the updates keep their owners, and the next merge tells what has become of them
+	case args[0] == "SESSION.OPEN" && !v.IsError():
+		c.session = v.Str
+	case args[0] == "REF.ACQUIRE":
+		u.acquired = !v.IsError() || strings.HasPrefix(v.Str, "MERGED ")
+	case args[0] == "REF.WAITLAST" && len(v.Elems) > 2:
+		c.execute(args[1], v.Elems[2])
+	case args[0] == "REF.DONE":
+		c.done = nil
+	}
+}
+
+// execute finishes a completion if the client has got its token. The history has the payload already.
+func (c *Merger) execute(resource string, token resp.Value) {
+	if !isNil(token) {
+		c.done = cmd("REF.DONE", resource, strconv.FormatInt(token.Int, 10))
+	}
+}
+
+// sawMerge follows the rules that docs/commands.md has for clients of REF.MERGE.
+func (c *Merger) sawMerge(u *update, v resp.Value, outcome Outcome, began time.Time) {
+	if outcome == Unknown {
+		if u.uncertain.IsZero() {
+			u.uncertain = began
+		}
+		if len(c.updates) <= maxRetrying {
+			u.due = time.Now().Add(maxRetryDelay >> c.rng.IntN(8))
+		}
+		return
+	}
+	switch mergeStatus(v) { // an error says nothing about earlier attempts
+	case "merged":
+		c.remove(u)
+		c.execute(u.resource, v.Elems[5])
+	case "changed":
+		u.stored = v.Elems[1].Str
+	case "noref":
+		u.acquired = false
+		switch n := c.rng.IntN(4); {
+		case n == 0, !u.uncertain.IsZero() && !receiptsCover(v, time.Since(u.uncertain)):
+			c.remove(u) // reported as not merged, or as unknown if the receipt may have expired
+		case n == 1: // the program gets the update back, and adds it again
+			u.owner, u.uncertain = c.name(), time.Time{}
+		}
+	}
+}
+
+func isMerge(args []string) bool { return len(args) > 4 && strings.EqualFold(args[0], "REF.MERGE") }
+
+// mergeStatus returns the first word of a reply to REF.MERGE, "" for an error or a malformed reply.
+func mergeStatus(v resp.Value) string {
+	if len(v.Elems) == 0 || len(v.Elems) != mergeReplyLengths[v.Elems[0].Str] {
+		return ""
+	}
+	return v.Elems[0].Str
+}
+
+var mergeReplyLengths = map[string]int{"merged": 7, "changed": 3, "noref": 2}
+
+// receiptsCover reports whether a "noref" proves that an attempt of some age was not applied. The
+// margin is for clocks that run at different rates.
+func receiptsCover(noref resp.Value, age time.Duration) bool {
+	return age < time.Duration(noref.Elems[1].Int)*time.Millisecond*98/100
+}
