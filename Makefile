@@ -25,6 +25,8 @@ TORTURE ?=
 CLIENTS ?=
 # Given to "make upgrade", such as UPGRADE="-from COMMIT": go run ./scripts/lab upgrade -help
 UPGRADE ?=
+# Given to "make updates", such as UPDATES="-servers b77a793": go run ./scripts/lab updates -help
+UPDATES ?=
 # Given to "make pods", such as PODS="-max-memory 1gb -limit 2560".
 PODS ?=
 # Given to "make rollout", such as ROLLOUT="-short -data 16" for the part that "make test-processes" plays.
@@ -157,6 +159,14 @@ torture: tools ## Breaks a cluster of real processes for an hour, best as root.
 .PHONY: upgrade
 upgrade: ## Takes clusters of the released version to this one, node by node, under load.
 	$(GO) run ./scripts/lab upgrade $(UPGRADE)
+
+UPDATES_WORKER = $(CURDIR)/scripts/lab/updates/worker/worker.py
+
+.PHONY: updates
+updates: ## Injects faults at every step of a merge, and checks that each update is stored once.
+	@scripts/install-tools.sh python
+	cd client/python && /usr/bin/mypy $(UPDATES_WORKER) && /usr/bin/python3 -m flake8 $(UPDATES_WORKER)
+	$(GO) run ./scripts/lab updates $(UPDATES)
 
 .PHONY: pods
 pods: ## Fills nodes that have the memory of the manifest for Kubernetes.

@@ -23,6 +23,7 @@ import (
 	"phonond/scripts/lab/proctest"
 	"phonond/scripts/lab/snapshots"
 	"phonond/scripts/lab/torture"
+	"phonond/scripts/lab/updates"
 	"phonond/scripts/lab/upgrade"
 )
 
@@ -36,6 +37,7 @@ var programs = []struct {
 	{"life", "replaces every node of a cluster, then its region, while clients hold locks", life.Run},
 	{"moves", "moves a million keys to another region while clients work on them", moves.Run},
 	{"upgrade", "upgrades clusters of the released version to this one, node by node", upgrade.Run},
+	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", updates.Run},
 	{"pods", "fills nodes with the memory of the manifest for Kubernetes, and measures what they need", pods.Run},
 	{"rollout", "creates and updates nodes as Kubernetes does by the manifest, under load", pods.Rollout},
 	{"hostile", "attacks a node with idle connections, clients that never read, and garbage", crowds.Hostile},

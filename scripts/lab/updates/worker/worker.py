@@ -1,0 +1,192 @@
+"""Collects events in a cache of the Python package, as the manual describes.
+
+The Go package updates starts it and documents its protocol. It uses only the API of release b77a793.
+"""
+
+import argparse
+import asyncio
+import itertools
+import logging
+import os
+import queue
+import signal
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Awaitable, Callable, Dict, List, Tuple
+
+import phonond
+import phonond.asyncio
+
+RETRY_EVERY = 0.05
+FILLERS = 8  # threads of the command fill
+
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("-addr", help="the host:port of a node")
+parser.add_argument("-cell", help="the name that distinguishes these records from others")
+parser.add_argument("-ttl", type=float, help="the TTL of the session, in seconds")
+parser.add_argument("-size", type=int, help="the capacity of the cache")
+parser.add_argument("-soft", type=float, help="the soft expiry, in seconds")
+parser.add_argument("-hard", type=float, help="the hard expiry, in seconds")
+parser.add_argument("-nowait", action="store_true", help="do not wait for the store's acknowledgements")
+parser.add_argument("-asyncio", action="store_true", help="use the asyncio API")
+options = parser.parse_args()
+
+writes = itertools.count()
+acks: Dict[str, "queue.SimpleQueue[None]"] = {}  # of the writes that are not acknowledged
+
+
+def say(*words: object) -> None:
+    """Writes a line with one system call, so that neither a thread nor a signal handler can split it."""
+    os.write(1, (" ".join(map(str, words)) + "\n").encode())
+
+
+def read(deliver: Callable[[List[str]], object]) -> None:
+    """Passes commands on, and delivers the store's acknowledgements."""
+    for line in open(0, closefd=False):  # a daemon thread must not hold the lock of sys.stdin at exit
+        words = line.split()
+        if words[0] == "stored":
+            acks.pop(words[1]).put(None)
+        else:
+            deliver(words)
+
+
+class Events(phonond.Update):
+    def merge(self, other: Any) -> None:
+        self.doc = {"events": self.doc["events"] + other.doc["events"]}
+
+    def execute(self) -> None:
+        write = str(next(writes))
+        ack = acks[write] = queue.SimpleQueue()
+        say("store", write, self._id, self.generation, *self.doc.get("events", []))
+        if not options.nowait:
+            ack.get()
+
+
+# A cache executes the abandoned records of its class, so each cell needs a class of its own.
+CellEvents = type(options.cell, (Events,), {})
+
+
+def update(process: phonond.Process, name: str, event: str) -> phonond.Update:
+    made: phonond.Update = CellEvents(process, _id=name, collection=options.cell, doc={"events": [event]},
+                                      soft_session=options.soft, hard_session=options.hard)
+    return made
+
+
+def pairs(words: List[str]) -> List[Tuple[str, str]]:
+    return list(zip(words[::2], words[1::2]))
+
+
+def retry(f: Callable[[], object]) -> None:
+    while True:
+        try:
+            f()
+            return
+        except phonond.PhononError as error:
+            logging.warning("%r", error)
+            time.sleep(RETRY_EVERY)
+
+
+async def retry_async(f: Callable[[], Awaitable[object]]) -> None:
+    while True:
+        try:
+            await f()
+            return
+        except phonond.PhononError as error:
+            logging.warning("%r", error)
+            await asyncio.sleep(RETRY_EVERY)
+
+
+def serve(client: phonond.Client) -> None:
+    process, cache = phonond.Process(client, ttl=options.ttl), phonond.LruCache(options.size)
+    commands: "queue.SimpleQueue[List[str]]" = queue.SimpleQueue()
+    threading.Thread(target=read, args=(commands.put,), daemon=True).start()
+
+    def add(pair: Tuple[str, str]) -> None:
+        retry(lambda: cache.set(pair[0], update(process, *pair)))
+        say("accepted", pair[1])
+
+    def handle(number: int, frame: object) -> None:
+        say("interrupted")
+        if number == signal.SIGINT:
+            raise KeyboardInterrupt
+        if number == signal.SIGUSR1:
+            try:
+                cache.expire_all()
+            except (phonond.PhononError, RuntimeError) as error:  # the package may refuse a nested call
+                logging.warning("%r", error)
+        sys.exit(0)
+
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGUSR1:
+        signal.signal(number, handle)
+    try:
+        while True:
+            say("ok")
+            command, *words = next_command(commands)
+            if command == "set":
+                for pair in pairs(words):
+                    add(pair)
+            elif command == "fill":
+                with ThreadPoolExecutor(FILLERS) as pool:
+                    list(pool.map(add, pairs(words)))
+            elif command == "flush":
+                retry(cache.expire_all)
+            else:
+                return
+    except KeyboardInterrupt:
+        pass
+    finally:
+        retry(cache.expire_all)
+        process.close()
+
+
+def next_command(commands: "queue.SimpleQueue[List[str]]") -> List[str]:
+    while True:
+        try:
+            return commands.get(timeout=0.5)  # a signal that another thread receives does not end the wait
+        except queue.Empty:
+            pass
+
+
+async def serve_async(client: phonond.Client) -> None:
+    process, cache = phonond.asyncio.Process(client, ttl=options.ttl), phonond.asyncio.LruCache(options.size)
+    loop = asyncio.get_running_loop()
+    commands: "asyncio.Queue[List[str]]" = asyncio.Queue()
+    threading.Thread(
+        target=read, args=(lambda words: loop.call_soon_threadsafe(commands.put_nowait, words),), daemon=True).start()
+
+    async def work() -> None:
+        while True:
+            say("ok")
+            command, *words = await commands.get()
+            if command == "set":
+                for name, event in pairs(words):
+                    await retry_async(lambda: cache.set(name, update(process.sync, name, event)))
+                    say("accepted", event)
+            elif command == "flush":
+                await retry_async(cache.expire_all)
+            else:
+                return
+
+    def cancel() -> None:
+        say("interrupted")
+        task.cancel()
+
+    task = asyncio.ensure_future(work())
+    loop.add_signal_handler(signal.SIGINT, cancel)
+    try:
+        await task
+    except asyncio.CancelledError:
+        pass
+    finally:
+        await retry_async(cache.expire_all)
+        await process.close()
+
+
+# The reply timeout is that of the Go client: it has to outlast the proxy's pauses.
+with phonond.Client(options.addr, reply_timeout=15) as connections:
+    if options.asyncio:
+        asyncio.run(serve_async(connections))
+    else:
+        serve(connections)
