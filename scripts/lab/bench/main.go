@@ -35,6 +35,7 @@ func main() {
 // options are the flags of the command line.
 type options struct {
 	program, config, profile string
+	release                  string
 	beside                   []string
 	rounds                   int
 	each                     time.Duration
@@ -49,15 +50,16 @@ func parse(args []string) (o options, err error) {
 		o.beside = append(o.beside, program)
 		return nil
 	})
+	fs.StringVar(&o.release, "release", "b77a793", "the `commit or directory` whose clients and server the work flush is compared with")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover all work, so choose some with -work")
 	fs.IntVar(&o.rounds, "rounds", 5, "how often each line is measured")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
 	clients := fs.String("clients", "1,64,256", "how many clients work at the same time")
-	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,memory,snapshots", `what they do: take and release locks of their own (pair),
+	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,flush,memory,snapshots", `what they do: take and release locks of their own (pair),
 INCR (incr), GET (get), take and release references (cycle), want the same lock (lock), SET with 500 clients (crowd),
-lose the leader (kill), use keys of a far region (regions), store a million things (memory), SET beside snapshots
-(snapshots); also SET (set), streams (xadd, xreadgroup), and HyperLogLogs (pfadd)`)
+lose the leader (kill), use keys of a far region (regions), flush a cache of updates (flush), store a million things
+(memory), SET beside snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), and HyperLogLogs (pfadd)`)
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
