@@ -7,9 +7,19 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
+)
+
+var (
+	// ErrRecord is returned when an update cannot become part of a record: the record is too large, is of another
+	// type, or cannot be encoded or decoded without loss. The update was not merged.
+	ErrRecord = errors.New("client: invalid record")
+	// ErrPending is returned when a completion was not executed in time. It is safe in the cluster, and this process or
+	// another one executes it later.
+	ErrPending = errors.New("client: the completion is pending")
 )
 
 // Update has the functions by which a cache handles updates of type T. Several goroutines may call them at the same time.
@@ -21,7 +31,8 @@ type Update[T any] struct {
 	// name is the one given to [Cache.Set]. After an error Execute is called again later, in this process or another
 	// one.
 	Execute func(ctx context.Context, name string, c Completion, record T) error
-	// Encode and Decode convert a record for the other processes. Default: JSON.
+	// Encode and Decode convert a record for the other processes. Default: JSON. Then [Cache.Set] refuses an update
+	// of which JSON would lose a part, such as an unexported field.
 	Encode func(T) ([]byte, error)
 	Decode func([]byte) (T, error)
 }
@@ -31,6 +42,10 @@ type CacheOptions struct {
 	// Prefix precedes the names in the keys of the cluster. Caches for different kinds of records need different
 	// prefixes, and no prefix may begin with another one. Default [DefaultPrefix].
 	Prefix string
+	// Type names the kind of record. A cache takes over the records of dead processes only if they have its Prefix and
+	// Type. It also refuses to merge into a record of another type, unless it has a Prefix of its own and no Type.
+	// Default: the name of T, without its package. Set it to the old name when you rename T.
+	Type string
 	// Size is the number of updates that this process keeps. For one more, the least recently used update is expired.
 	// Default [DefaultCacheSize].
 	Size int
@@ -41,7 +56,8 @@ type CacheOptions struct {
 	// [DefaultHardSession].
 	Hard time.Duration
 	// OnError is called if an update could not be expired, or a record not be executed, in the background. Both are
-	// retried.
+	// retried. It is called with an empty name if the process ends while the cache has updates. Default: log a warning
+	// with [slog].
 	OnError func(name string, err error)
 }
 
@@ -62,21 +78,30 @@ const (
 // keep the position of the stream in the record, so that both are stored in one step. If only the session is lost,
 // [Cache.All] returns the remaining updates, which can be added to the cache of a new [Process].
 //
+// Each update is merged exactly once. After a lost reply the cache asks the cluster what has happened, and does not
+// change the update until it knows. [Cache.Unknown] returns the updates for which it could not find out.
+//
 // A Cache is safe for use by many goroutines.
 type Cache[T any] struct {
 	p *Process
 	u Update[T]
 	o CacheOptions
 
+	recordType string
+	check      func(T) error // refuses a record that Encode would change
+	expiring   chan struct{} // has an element while the background expires updates
+
 	mu      sync.Mutex
 	entries map[string]*cached[T]
+	unknown []*cached[T] // removed from entries, because their receipts may have expired
+	// pending has, by resource, the latest generation that this cache has ended and that is not known to be stored.
+	pending map[string]uint64
 	closed  bool
 	coming  int                // number of entries that are being added
 	order   *list.List         // of *cached, the most recently used first
 	stop    context.CancelFunc // keeps the background from expiring further updates
 	work    context.Context    // of updates that the background is expiring
 	abort   context.CancelFunc
-	done    sync.WaitGroup
 }
 
 // cached is an update in this process.
@@ -87,14 +112,13 @@ type cached[T any] struct {
 	began   time.Time
 	touched time.Time
 	place   *list.Element
-	// leaving is not nil while the update is being merged, and is closed afterwards, whether that succeeded or not.
-	leaving chan struct{}
-	// unsure is set when it is unknown whether the update was merged.
-	unsure bool
+	// flushing is not nil while the update is being merged, and is closed afterwards, whether that succeeded or not.
+	flushing chan struct{}
+	doubt    doubt
 }
 
-// fixed reports whether the record must not change any more, because it is being merged or may have been.
-func (e *cached[T]) fixed() bool { return e.leaving != nil || e.unsure }
+// frozen reports whether the record must not change any more, because it is being merged or may have been.
+func (e *cached[T]) frozen() bool { return e.flushing != nil || e.doubt.exists() }
 
 // NewCache makes a cache for updates of a process. Errors wrap [ErrConfig].
 func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error) {
@@ -104,7 +128,9 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 	if (u.Encode == nil) != (u.Decode == nil) {
 		return nil, fmt.Errorf("%w: a cache needs Encode and Decode, or neither", ErrConfig)
 	}
+	check := func(T) error { return nil }
 	if u.Encode == nil {
+		check = checkJSON[T]
 		u.Encode = func(v T) ([]byte, error) { return json.Marshal(v) }
 		u.Decode = func(b []byte) (v T, err error) { err = json.Unmarshal(b, &v); return v, err }
 	}
@@ -121,57 +147,77 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 		o.Hard = DefaultHardSession
 	}
 	if o.OnError == nil {
-		o.OnError = func(string, error) {}
+		o.OnError = func(name string, err error) {
+			slog.Warn("phonond: update not stored yet", "prefix", o.Prefix, "name", name, "error", err)
+		}
 	}
-	c := &Cache[T]{p: p, u: u, o: o, entries: map[string]*cached[T]{}, order: list.New()}
+	c := &Cache[T]{
+		p: p, u: u, o: o, recordType: recordTypeOf[T](o), check: check, expiring: make(chan struct{}, 1),
+		entries: map[string]*cached[T]{}, pending: map[string]uint64{}, order: list.New(),
+	}
 	c.work, c.abort = context.WithCancel(p.ctx)
 	ctx, stop := context.WithCancel(c.work)
 	c.stop = stop
-	p.OnCompletion(func(resource string) bool { return strings.HasPrefix(resource, o.Prefix) }, func(ctx context.Context, done Completion) error {
-		err := c.execute(ctx, done)
-		if err != nil {
-			o.OnError(c.name(done), err)
-		}
-		return err
+	p.addHandler(completionHandler{
+		wants:   func(resource string) bool { return strings.HasPrefix(resource, o.Prefix) },
+		accepts: c.accepts,
+		batch:   takeoverBatch,
+		f: func(ctx context.Context, done Completion) error {
+			err := c.execute(ctx, done)
+			if err != nil && p.Err() == nil {
+				o.OnError(c.name(done.Resource), err)
+			}
+			return err
+		},
 	})
-	c.done.Go(func() { c.expireInTime(ctx) })
+	go c.expireInTime(ctx)
 	return c, nil
 }
 
 // Set merges an update into this process's update of a resource. For a new resource it first acquires a reference, and
 // expires another update if the cache is full. After an error the update is not in the cache.
 func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
+	if err := c.check(update); err != nil {
+		return recordError(c.o.Prefix+name, err)
+	}
 	for {
-		if err := c.p.Err(); err != nil {
+		merged, obstacle, err := c.tryMerge(name, update)
+		switch {
+		case merged || err != nil:
 			return err
-		}
-		c.mu.Lock()
-		if c.closed {
-			c.mu.Unlock()
-			return ErrClosed
-		}
-		e := c.entries[name]
-		if e != nil && !e.fixed() {
-			e.record = c.u.Merge(e.record, update)
-			c.touch(e)
-			c.mu.Unlock()
-			return nil
-		}
-		if e == nil {
-			if e = c.surplus(); e == nil {
-				c.coming++
-				c.mu.Unlock()
-				added, err := c.add(ctx, name, update)
-				if added || err != nil {
-					return err
-				}
-				continue
+		case obstacle == nil:
+			if added, err := c.add(ctx, name, update); added || err != nil {
+				return err
+			}
+		default:
+			if failed := c.flush(ctx, []*cached[T]{obstacle}); len(failed) > 0 {
+				return withOutcome(ErrNotApplied, fmt.Errorf("%s has to expire before: %w", obstacle.name, failed[0].err))
 			}
 		}
-		c.mu.Unlock()
-		if err := c.leave(ctx, e, true); err != nil {
-			return fmt.Errorf("%s has to expire before: %w", e.name, err)
+	}
+}
+
+// tryMerge merges an update into the entry of its name. If it cannot, it returns the entry that has to expire first, or
+// else reserves room for [Cache.add].
+func (c *Cache[T]) tryMerge(name string, update T) (merged bool, obstacle *cached[T], err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch e := c.entries[name]; {
+	case c.p.Err() != nil:
+		return false, nil, c.p.Err()
+	case c.closed:
+		return false, nil, ErrClosed
+	case e == nil:
+		if obstacle = c.surplus(); obstacle == nil {
+			c.coming++
 		}
+		return false, obstacle, nil
+	case e.frozen():
+		return false, e, nil
+	default:
+		e.record = c.u.Merge(e.record, update)
+		c.touch(e)
+		return true, nil, nil
 	}
 }
 
@@ -181,7 +227,7 @@ func (c *Cache[T]) surplus() *cached[T] {
 		return nil
 	}
 	for at := c.order.Back(); at != nil; at = at.Prev() {
-		if e := at.Value.(*cached[T]); e.leaving == nil {
+		if e := at.Value.(*cached[T]); e.flushing == nil {
 			return e
 		}
 	}
@@ -190,10 +236,12 @@ func (c *Cache[T]) surplus() *cached[T] {
 
 // add adds an entry. It returns false if another goroutine has added one for the name meanwhile.
 func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, err error) {
-	ref, err := c.p.Reference(ctx, c.o.Prefix+name)
+	acquiring, cancel := c.p.limit(ctx)
+	defer cancel()
+	ref, err := c.p.Reference(acquiring, c.o.Prefix+name)
 	c.mu.Lock()
 	c.coming--
-	if added = err == nil && !c.closed && c.entries[name] == nil; added {
+	if added = err == nil && c.p.Err() == nil && !c.closed && c.entries[name] == nil; added {
 		e := &cached[T]{name: name, ref: ref, record: update, began: time.Now()}
 		e.place = c.order.PushFront(e)
 		c.entries[name] = e
@@ -202,6 +250,9 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	c.mu.Unlock()
 	if err == nil && !added {
 		_, err = ref.Release(ctx, nil)
+	}
+	if unanswered(err) { // whatever became of the reference, the update is not in the cache
+		err = withOutcome(ErrNotApplied, err)
 	}
 	return added, err
 }
@@ -217,29 +268,55 @@ func (c *Cache[T]) touch(e *cached[T]) {
 func (c *Cache[T]) Get(name string) (record T, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e := c.entries[name]; e != nil && !e.fixed() {
+	if e := c.entries[name]; e != nil && !e.frozen() {
 		c.touch(e)
 		return e.record, true
 	}
 	return record, false
 }
 
-// All yields the updates of this process that have not expired, in no order. It leaves out updates that were being
-// merged when the session was lost, because they may have been merged.
+// All yields the updates of this process that are certainly not merged, in no order.
+//
+// After the process has ended, the cache sends none of them, so they can be added to another cache. All then first asks
+// the cluster about merges whose reply was lost, for at most [Config.Timeout]. [Cache.Unknown] yields those that remain.
 func (c *Cache[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
-		c.mu.Lock()
-		all := make([]cached[T], 0, len(c.entries))
-		for _, e := range c.entries {
-			if !e.fixed() {
-				all = append(all, *e)
-			}
+		if c.p.Err() != nil {
+			ctx, cancel := context.WithTimeout(context.Background(), c.p.c.timeout)
+			c.flush(ctx, c.selectEntries((*cached[T]).frozen)) // the outcome shows in the entries
+			cancel()
 		}
-		c.mu.Unlock()
-		for i := range all {
-			if !yield(all[i].name, all[i].record) {
-				return
-			}
+		c.yieldEntries(yield, func(e *cached[T]) bool { return !e.frozen() }, nil)
+	}
+}
+
+// Unknown yields the updates that may have been merged or not. A later flush finds out for those that are still in the
+// cache. It cannot for an update whose receipt has expired, ten minutes after its reply was lost: that one leaves the
+// cache, is reported with [ErrUnknownOutcome], and stays here.
+func (c *Cache[T]) Unknown() iter.Seq2[string, T] {
+	return func(yield func(string, T) bool) {
+		c.yieldEntries(yield, (*cached[T]).frozen, &c.unknown)
+	}
+}
+
+// yieldEntries yields a snapshot of the entries for which f is true, and of more, which may be nil.
+func (c *Cache[T]) yieldEntries(yield func(string, T) bool, f func(*cached[T]) bool, more *[]*cached[T]) {
+	var all []cached[T]
+	c.mu.Lock()
+	for _, e := range c.entries {
+		if f(e) {
+			all = append(all, *e)
+		}
+	}
+	if more != nil {
+		for _, e := range *more {
+			all = append(all, *e)
+		}
+	}
+	c.mu.Unlock()
+	for i := range all {
+		if !yield(all[i].name, all[i].record) {
+			return
 		}
 	}
 }
@@ -261,72 +338,46 @@ func (c *Cache[T]) Expire(ctx context.Context, name string) error {
 	if e == nil {
 		return nil
 	}
-	return c.leave(ctx, e, true)
+	failed := c.flush(ctx, []*cached[T]{e})
+	if len(failed) == 0 {
+		failed = c.finishPending(ctx, func(other string) bool { return other == name })
+	}
+	if len(failed) > 0 {
+		return failed[0].err
+	}
+	return nil
 }
 
-// ExpireAll expires all updates of this process. It continues after an error, and returns all errors.
+// ExpireAll expires all updates of this process, in pipelines. If it returns nil, all are merged, and each record whose
+// last reference this cache has released is stored. It continues after an error, and returns all errors. If the cluster
+// or another executor makes no progress, it gives up after the longer of [Config.Timeout] and the session's TTL.
 func (c *Cache[T]) ExpireAll(ctx context.Context) error {
-	return c.expire(func(*cached[T]) bool { return true }, func(e *cached[T]) error { return c.leave(ctx, e, true) })
+	failed := c.flush(ctx, c.selectEntries(func(*cached[T]) bool { return true }))
+	waiting, cancel := c.p.limit(ctx)
+	defer cancel()
+	if err := c.awaitBackground(waiting); err != nil {
+		return errors.Join(failed.orNil(), err)
+	}
+	reported := map[string]bool{}
+	for _, f := range failed {
+		reported[f.name] = true
+	}
+	return append(failed, c.finishPending(ctx, func(name string) bool { return !reported[name] })...).orNil()
 }
 
-// together is the number of updates that are expired at the same time, since each takes a few round trips.
-const together = 8
-
-// expire calls f for the entries that which selects.
-func (c *Cache[T]) expire(which func(*cached[T]) bool, f func(*cached[T]) error) error {
-	var chosen []*cached[T]
-	c.mu.Lock()
-	for _, e := range c.entries {
-		if which(e) {
-			chosen = append(chosen, e)
-		}
-	}
-	c.mu.Unlock()
-	errs := make([]error, len(chosen))
-	next := make(chan int)
-	var workers sync.WaitGroup
-	for range min(together, len(chosen)) {
-		workers.Go(func() {
-			for i := range next {
-				if err := f(chosen[i]); err != nil {
-					errs[i] = fmt.Errorf("%s: %w", chosen[i].name, err)
-				}
-			}
-		})
-	}
-	for i := range chosen {
-		next <- i
-	}
-	close(next)
-	workers.Wait()
-	return errors.Join(errs...)
-}
-
-// expireInTime expires updates after the times Soft and Hard, until ctx ends.
-func (c *Cache[T]) expireInTime(ctx context.Context) {
-	for pause(ctx, max(min(c.o.Soft, c.o.Hard)/4, time.Millisecond)) {
-		now := time.Now()
-		c.expire(func(e *cached[T]) bool {
-			return e.leaving == nil && (now.Sub(e.began) >= c.o.Hard || now.Sub(e.touched) >= c.o.Soft)
-		}, func(e *cached[T]) error {
-			err := c.leave(c.work, e, false)
-			if err != nil && c.work.Err() == nil {
-				c.o.OnError(e.name, err)
-			}
-			return err
-		})
-	}
-}
+// name returns the name of a resource without the cache's prefix.
+func (c *Cache[T]) name(resource string) string { return strings.TrimPrefix(resource, c.o.Prefix) }
 
 // Close expires all updates and stops the background work of the cache. It waits for running executions until ctx ends.
-// The process stays open, and goes on executing records that other processes have left.
+// After an error, [Cache.All] and [Cache.Unknown] yield the updates that are left, and Close may be called again. The
+// process stays open, and goes on executing records that other processes have left.
 func (c *Cache[T]) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
 	c.stop()
 	defer context.AfterFunc(ctx, c.abort)()
-	c.done.Wait()
 	defer c.abort()
+	c.awaitBackground(ctx) // if ctx has ended, ExpireAll says so
 	return c.ExpireAll(ctx)
 }

@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -98,6 +99,9 @@ type Client struct {
 	open    context.Context // ends with Close
 	end     context.CancelFunc
 	asleep  func() time.Duration // total time that the machine has been suspended, since some fixed moment
+
+	hasMerge atomic.Bool  // the cluster is known to have REF.MERGE
+	maxBulk  atomic.Int64 // the nodes' limit for an argument, 0 if it is not known
 }
 
 // New makes a client. It connects when the first command is sent. Errors wrap
@@ -153,6 +157,9 @@ func (c *Client) Redis() *redis.Client { return c.redis }
 // replies of the server ([redis.Error]), or wrap ErrNotApplied or ErrUnknownOutcome. Do ends at the deadline of ctx,
 // but not when ctx is cancelled, as in go-redis.
 func (c *Client) Do(ctx context.Context, args ...any) (any, error) {
+	if ctx.Err() != nil {
+		return nil, notSent(ctx)
+	}
 	v, err := c.redis.Do(ctx, args...).Result()
 	if at, ok := ctx.Deadline(); ok && errors.Is(err, os.ErrDeadlineExceeded) && !time.Now().Before(at) {
 		err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err) // go-redis reports only that the connection timed out

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -12,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -60,6 +63,8 @@ type dialer struct {
 	timeout time.Duration
 	tls     *tls.Config
 	connect func(ctx context.Context, network, addr string) (net.Conn, error)
+
+	reached atomic.Bool // some node has answered
 
 	mu     sync.Mutex
 	failed map[string]time.Time // when a node last failed
@@ -141,6 +146,34 @@ func (d *dialer) dial(ctx context.Context, network, _ string) (net.Conn, error) 
 	return d.dialWithin(ctx, network, d.timeout, 0)
 }
 
+// awaitNode waits until a node answers, unless one has before. If nothing listens at any address for the dial timeout,
+// it gives up early: the addresses are probably wrong. It bypasses go-redis, which logs each failed dial.
+func (d *dialer) awaitNode(ctx context.Context) error {
+	var last error
+	for wait, began := retryEvery, time.Now(); !d.reached.Load(); wait = min(2*wait, retryMax/2) {
+		conn, err := d.dial(ctx, "tcp", "")
+		if err == nil {
+			return conn.Close()
+		}
+		var failed *DialError
+		if errors.As(err, &failed) || last == nil {
+			last = err
+		}
+		if failed != nil && failed.nothingListens() && time.Since(began) >= d.timeout || !pause(ctx, jitter(wait)) {
+			return last
+		}
+	}
+	return nil
+}
+
+// nothingListens reports whether each address has refused the connection, or does not exist.
+func (e *DialError) nothingListens() bool {
+	return !slices.ContainsFunc(e.Attempts, func(a Attempt) bool {
+		var dns *net.DNSError
+		return !errors.Is(a.Err, syscall.ECONNREFUSED) && !(errors.As(a.Err, &dns) && dns.IsNotFound)
+	})
+}
+
 // dialWithin connects to the first node that answers within the time for each. It tries the first skip nodes last.
 func (d *dialer) dialWithin(ctx context.Context, network string, each time.Duration, skip int) (net.Conn, error) {
 	var failed DialError
@@ -155,6 +188,7 @@ func (d *dialer) dialWithin(ctx context.Context, network string, each time.Durat
 			d.note(addr, err)
 		}
 		if err == nil {
+			d.reached.Store(true)
 			return d.guard(conn, addr), nil
 		}
 		failed.Attempts = append(failed.Attempts, Attempt{addr, err})

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
+	"os"
 	"sync"
 	"time"
 
@@ -13,8 +15,10 @@ import (
 // The candidates of an election wait for the same lock. The holder of the lock is the leader, and other programs find
 // its address in the Meta of the lock. When the leader stops or dies, the next candidate gets the lock.
 func ExampleProcess_WithLock_election() {
-	c, err := client.New(client.Config{Regions: regions()})
-	check(err)
+	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
 	ctx := context.Background()
 
@@ -32,9 +36,13 @@ func ExampleProcess_WithLock_election() {
 	for range 2 {
 		candidates.Go(func() {
 			p, err := c.OpenProcess(ctx, client.ProcessOptions{TTL: 10 * time.Second})
-			check(err)
+			if err != nil {
+				log.Fatal(err)
+			}
 			defer p.Close(ctx)
-			check(p.WithLock(ctx, "scheduler.leader", lead, client.LockOptions{Meta: "10.0.0.7:8080"}))
+			if err := p.WithLock(ctx, "scheduler.leader", lead, client.LockOptions{Meta: "10.0.0.7:8080"}); err != nil {
+				log.Fatal(err)
+			}
 		})
 	}
 	candidates.Wait()
@@ -45,8 +53,10 @@ func ExampleProcess_WithLock_election() {
 
 // When the session of a program is lost, the program opens another process and waits for its lock again.
 func ExampleClient_OpenProcess_goOn() {
-	c, err := client.New(client.Config{Regions: regions()})
-	check(err)
+	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
 	ctx := context.Background()
 
@@ -54,7 +64,9 @@ func ExampleClient_OpenProcess_goOn() {
 	work := func(ctx context.Context, l *client.Lock) error {
 		if attempt++; attempt == 1 { // end the session as an operator can; a long network failure ends it, too
 			sessions, err := c.Admin().Sessions(ctx)
-			check(err)
+			if err != nil {
+				log.Fatal(err)
+			}
 			for _, s := range sessions {
 				if s.Name == "importer" {
 					c.Admin().CloseSession(ctx, s.ID)

@@ -7,66 +7,24 @@ import (
 	"log"
 	"maps"
 	"os"
-	"sync"
-	"testing"
 	"time"
 
 	"phonond/client"
-	"phonond/scripts/lab/proctest"
 )
-
-// cluster starts two regions with one node each when the first example calls it. Later calls return the same cluster.
-var cluster = sync.OnceValue(func() *proctest.Cluster {
-	dir, err := os.MkdirTemp("", "phonond-examples-")
-	check(err)
-	program, err := proctest.Build(context.Background(), dir)
-	check(err)
-	c, err := proctest.New(proctest.Options{Program: program, Dir: dir, Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}, {Name: "us-west-1", Nodes: 1}}})
-	check(err)
-	started, programDir = c, dir
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Patience)
-	defer cancel()
-	check(c.Start(ctx))
-	return c
-})
-
-var (
-	started    *proctest.Cluster
-	programDir string
-)
-
-func TestMain(m *testing.M) {
-	code := m.Run()
-	if started != nil {
-		started.Close()
-		os.RemoveAll(programDir)
-	}
-	os.Exit(code)
-}
-
-func check(err error) {
-	if err != nil {
-		log.Panic(err)
-	}
-}
-
-// regions returns the addresses of the nodes, by region.
-func regions() map[string][]string {
-	return map[string][]string{
-		"us-east-1": {cluster().Nodes()[0].RESP},
-		"us-west-1": {cluster().Nodes()[1].RESP},
-	}
-}
 
 // A process does its work while it holds a lock. Send the fencing token, l.Token(), with each write to the storage that
 // the lock protects, so that the storage can reject the writes of earlier holders.
 func Example() {
-	c, err := client.New(client.Config{Regions: regions(), Region: "us-west-1"})
-	check(err)
+	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
 	ctx := context.Background()
 	p, err := c.OpenProcess(ctx, client.ProcessOptions{Name: "worker-1"})
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer p.Close(ctx)
 
 	err = p.WithLock(ctx, "User.123.lock", func(ctx context.Context, l *client.Lock) error {
@@ -80,22 +38,32 @@ func Example() {
 }
 
 func ExampleProcess_TryLock() {
-	c, err := client.New(client.Config{Regions: regions()})
-	check(err)
+	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
 	ctx := context.Background()
 	one, err := c.OpenProcess(ctx, client.ProcessOptions{})
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer one.Close(ctx)
 	other, err := c.OpenProcess(ctx, client.ProcessOptions{})
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer other.Close(ctx)
 
 	l, err := one.TryLock(ctx, "report.lock", client.LockOptions{})
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	_, err = other.TryLock(ctx, "report.lock", client.LockOptions{})
 	fmt.Println(errors.Is(err, client.ErrNotAcquired))
-	check(l.Unlock(ctx))
+	if err := l.Unlock(ctx); err != nil {
+		log.Fatal(err)
+	}
 	_, err = other.TryLock(ctx, "report.lock", client.LockOptions{})
 	fmt.Println(err)
 	// Output:
@@ -104,54 +72,80 @@ func ExampleProcess_TryLock() {
 }
 
 func ExampleProcess_RWLock() {
-	c, err := client.New(client.Config{Regions: regions()})
-	check(err)
+	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
 	ctx := context.Background()
 	p, err := c.OpenProcess(ctx, client.ProcessOptions{})
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer p.Close(ctx)
 
 	rw := p.RWLock("settings.lock")
 	one, err := rw.RLock(ctx)
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	other, err := rw.RLock(ctx)
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println("two readers")
-	check(one.Unlock(ctx))
-	check(other.Unlock(ctx))
+	if err := one.Unlock(ctx); err != nil {
+		log.Fatal(err)
+	}
+	if err := other.Unlock(ctx); err != nil {
+		log.Fatal(err)
+	}
 	writer, err := rw.Lock(ctx)
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println("one writer")
-	check(writer.Unlock(ctx))
+	if err := writer.Unlock(ctx); err != nil {
+		log.Fatal(err)
+	}
 	// Output:
 	// two readers
 	// one writer
 }
 
 func ExampleProcess_Semaphore() {
-	c, err := client.New(client.Config{Regions: regions()})
-	check(err)
+	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
 	ctx := context.Background()
 	p, err := c.OpenProcess(ctx, client.ProcessOptions{})
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer p.Close(ctx)
 
 	uploads := p.Semaphore("uploads", 10)
 	permits, err := uploads.Acquire(ctx, 8)
-	check(err)
+	if err != nil {
+		log.Fatal(err)
+	}
 	_, err = uploads.TryAcquire(ctx, 3)
 	fmt.Println(errors.Is(err, client.ErrNotAcquired))
-	check(permits.Release(ctx))
+	if err := permits.Release(ctx); err != nil {
+		log.Fatal(err)
+	}
 	// Output: true
 }
 
 // Two services add what they know to the record of a user, in any order. The service that releases the last reference
 // stores the complete record. This is the first example in the README of phonon.
 func ExampleReference() {
-	c, err := client.New(client.Config{Regions: regions()})
-	check(err)
+	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
 	ctx := context.Background()
 	write := func(_ context.Context, done client.Completion) error {
@@ -160,23 +154,37 @@ func ExampleReference() {
 	}
 	lookUp := func(ref *client.Reference, what string) {
 		l, err := ref.Lock(ctx)
-		check(err)
-		check(c.Redis().Append(ctx, ref.Resource(), what).Err())
+		if err != nil {
+			log.Fatal(err)
+		}
+		if err := c.Redis().Append(ctx, ref.Resource(), what).Err(); err != nil {
+			log.Fatal(err)
+		}
 		_, err = ref.Modified(ctx)
-		check(err)
-		check(l.Unlock(ctx))
+		if err != nil {
+			log.Fatal(err)
+		}
+		if err := l.Unlock(ctx); err != nil {
+			log.Fatal(err)
+		}
 		last, err := ref.Release(ctx, write)
-		check(err)
+		if err != nil {
+			log.Fatal(err)
+		}
 		fmt.Println("the last one:", last)
 	}
 
 	var refs []*client.Reference
 	for _, service := range []string{"email", "address"} {
 		p, err := c.OpenProcess(ctx, client.ProcessOptions{Name: service})
-		check(err)
+		if err != nil {
+			log.Fatal(err)
+		}
 		defer p.Close(ctx)
 		ref, err := p.Reference(ctx, "User.123")
-		check(err)
+		if err != nil {
+			log.Fatal(err)
+		}
 		refs = append(refs, ref)
 	}
 	n, err := refs[0].Count(ctx)
@@ -208,24 +216,34 @@ func ExampleCache() {
 		},
 	}
 
-	c, err := client.New(client.Config{Regions: regions()})
-	check(err)
+	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer c.Close()
 	ctx := context.Background()
 	var caches []*client.Cache[views]
 	for range 2 {
 		p, err := c.OpenProcess(ctx, client.ProcessOptions{})
-		check(err)
+		if err != nil {
+			log.Fatal(err)
+		}
 		defer p.Close(ctx)
 		cache, err := client.NewCache(p, update, client.CacheOptions{Size: 10_000, Soft: time.Minute})
-		check(err)
+		if err != nil {
+			log.Fatal(err)
+		}
 		caches = append(caches, cache)
 	}
 	for i, page := range []string{"home", "about", "home", "home"} {
-		check(caches[i%2].Set(ctx, "User.7", views{page: 1}))
+		if err := caches[i%2].Set(ctx, "User.7", views{page: 1}); err != nil {
+			log.Fatal(err)
+		}
 	}
 	for _, cache := range caches {
-		check(cache.ExpireAll(ctx))
+		if err := cache.ExpireAll(ctx); err != nil {
+			log.Fatal(err)
+		}
 	}
 	// Output: written: User.7 map[about:1 home:3]
 }

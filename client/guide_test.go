@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -115,7 +117,7 @@ func countViews(p *client.Process, store func(ctx context.Context, user string, 
 		Execute: func(ctx context.Context, user string, done client.Completion, v views) error {
 			return store(ctx, user, done.Generation, v)
 		},
-	}, client.CacheOptions{Prefix: "views_", Soft: time.Minute})
+	}, client.CacheOptions{Prefix: "views.", Soft: time.Minute})
 }
 
 // accounts is a database with one account, as far as setBalance needs it.
@@ -134,9 +136,9 @@ type rowsAffected int64
 func (n rowsAffected) RowsAffected() (int64, error) { return int64(n), nil }
 func (rowsAffected) LastInsertId() (int64, error)   { return 0, errors.ErrUnsupported }
 
-// The usual jobs, as docs/go-client.md shows them.
-func Example_guide() {
-	c, err := connect(regions()["us-east-1"], regions()["us-west-1"])
+func TestGuide(t *testing.T) {
+	out := new(strings.Builder)
+	c, err := connect([]string{cluster.Nodes()[0].RESP}, []string{cluster.Nodes()[1].RESP})
 	check(err)
 	defer c.Close()
 	ctx := context.Background()
@@ -150,7 +152,7 @@ func Example_guide() {
 		fleet.Go(func() {
 			check(importOrders(ctx, p, func(context.Context) error {
 				if running.Add(1) > 1 {
-					fmt.Println("two jobs at a time")
+					t.Error("two jobs at a time")
 				}
 				running.Add(-1)
 				return nil
@@ -161,37 +163,40 @@ func Example_guide() {
 
 	nobody, err := leader(ctx, c)
 	check(err)
-	fmt.Printf("the leader is %q\n", nobody)
+	fmt.Fprintf(out, "the leader is %q\n", nobody)
 	check(campaign(ctx, c, "10.0.0.7:8080", func(ctx context.Context, _ uint64) error {
 		addr, err := leader(ctx, c)
-		fmt.Printf("the leader is %q\n", addr)
+		fmt.Fprintf(out, "the leader is %q\n", addr)
 		return err
 	}))
 
 	check(upload(ctx, p, "a.txt", func(_ context.Context, file string) error {
-		fmt.Println("sent:", file)
+		fmt.Fprintln(out, "sent:", file)
 		return nil
 	}))
 
 	db := new(accounts)
 	check(setBalance(ctx, p, db, 7, 100))
-	fmt.Println("balance:", db.balance)
+	fmt.Fprintln(out, "balance:", db.balance)
 	db.fence = 1 << 62 // another process has had the lock, and written
-	fmt.Println(errors.Is(setBalance(ctx, p, db, 7, 200), client.ErrLost), db.balance)
+	fmt.Fprintln(out, errors.Is(setBalance(ctx, p, db, 7, 200), client.ErrLost), db.balance)
 
 	cache, err := countViews(p, func(_ context.Context, user string, _ uint64, v views) error {
-		fmt.Println("stored:", user, v)
+		fmt.Fprintln(out, "stored:", user, v)
 		return nil
 	})
 	check(err)
 	check(cache.Set(ctx, "User.7", views{"home": 1}))
 	check(cache.Set(ctx, "User.7", views{"home": 1, "about": 1}))
 	check(cache.Close(ctx))
-	// Output:
-	// the leader is ""
-	// the leader is "10.0.0.7:8080"
-	// sent: a.txt
-	// balance: 100
-	// true 100
-	// stored: User.7 map[about:1 home:2]
+	const want = `the leader is ""
+the leader is "10.0.0.7:8080"
+sent: a.txt
+balance: 100
+true 100
+stored: User.7 map[about:1 home:2]
+`
+	if out.String() != want {
+		t.Errorf("got\n%swant\n%s", out, want)
+	}
 }

@@ -49,6 +49,9 @@ func (c *Client) newLine(each time.Duration, skip int) *line {
 // do sends a command, and returns the reply. If ctx ends before, the outcome is unknown, and the line cannot be used
 // any more.
 func (l *line) do(ctx context.Context, args ...any) (any, error) {
+	if ctx.Err() != nil {
+		return nil, notSent(ctx)
+	}
 	defer context.AfterFunc(ctx, l.cut)()
 	v, err := l.redis.Do(ctx, args...).Result()
 	return v, Classify(err)

@@ -154,10 +154,7 @@ func (p *Process) giveBack(o owned) {
 		case "semaphore":
 			p.c.persist(p.ctx, "SEM.RELEASE", o.Key, token)
 		case "references":
-			c, last, err := p.dereference(p.ctx, resourceOf(o.Key, ".nodelist"), o.Owner)
-			if err == nil && last {
-				p.complete(p.ctx, c, nil)
-			}
+			p.abandon(p.ctx, resourceOf(o.Key, ".nodelist"), o.Owner)
 		case "completions":
 			p.c.persist(p.ctx, "REF.YIELD", resourceOf(o.Key, ".completions"), token)
 		default:

@@ -2,173 +2,290 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
-	"strings"
+	"reflect"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 )
 
-// leave merges an entry into the shared record and removes it from the cache. If another goroutine is doing that, leave
-// waits for it. After the last reference was released, leave executes the record. If an older record of the resource is
-// still being executed, a patient caller waits for it; otherwise the record is left to other processes.
-func (c *Cache[T]) leave(ctx context.Context, e *cached[T], patient bool) error {
-	c.mu.Lock()
-	for e.leaving != nil {
-		leaving := e.leaving
-		c.mu.Unlock()
-		select {
-		case <-leaving:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		c.mu.Lock()
-	}
-	if c.entries[e.name] != e {
-		c.mu.Unlock()
-		return nil
-	}
-	e.leaving = make(chan struct{})
-	c.mu.Unlock()
+// This file is the client's side of REF.MERGE: docs/commands.md describes the command.
 
-	done, last, err := c.merge(ctx, e)
-
-	c.mu.Lock()
-	close(e.leaving)
-	if e.leaving = nil; err == nil {
-		delete(c.entries, e.name)
-		c.order.Remove(e.place)
-	}
-	c.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	defer e.ref.over()
-	if !last || done.Token == 0 && !patient {
-		return nil
-	}
-	return c.p.complete(ctx, done, c.execute)
+// doubt is what has to be remembered of a merge from one flush to the next. The zero value means
+// that the merge was certainly not applied.
+type doubt struct {
+	// since is when the first attempt that may have been applied was sent, in the time of [Client.now].
+	since time.Time
+	// emulated says that this attempt has used [Client.emulateMerge], whose receipts REF.MERGE does not see.
+	emulated bool
 }
 
-// errNoReference is returned by a step if the reference does not exist any more.
-var errNoReference = errors.New("client: there is no such reference")
+func (d doubt) exists() bool { return !d.since.IsZero() }
 
-// merge merges an update into the record and releases its reference, in one transaction. If that was the last
-// reference, it returns the completion.
+// merge is an update on its way into the record of a resource.
+type merge struct {
+	ref     *Reference
+	options []any // of REF.MERGE
+	// encode returns the record with the update merged into it. stored is nil if there is no record.
+	encode func(stored []byte, storedType string) ([]byte, error)
+	doubt  doubt
+
+	stored     []byte // the record as the cluster has reported it last
+	storedType string
+	noRef      bool // the reference has to be acquired again
+
+	// The outcome. If neither merged nor expired is set, the update still belongs to the cache.
+	finished bool
+	merged   bool
+	expired  bool // the receipt may have expired, so the outcome will never be known
+	err      error
+	last     *Completion // if the merge has ended the generation
+
+	hasReceiptKey bool // it was merged by [Client.emulateMerge]
+}
+
+// fail records the error of an attempt. Unless the cluster may answer a retry, the merge is finished.
+func (m *merge) fail(err error) {
+	m.err, m.finished = err, !unanswered(err) || errors.Is(err, redis.ErrClosed)
+}
+
+// mergeAll merges updates in pipelines, until all are finished, ctx ends, or none has finished
+// for [Process.stallTimeout]. In the last two cases it returns the reason.
 //
-// After a lost reply, the next attempt sees whether the transaction was applied: if so, the reference does not exist
-// any more. A transaction that arrives late is not applied, because WATCH finds that the record has changed.
-func (c *Cache[T]) merge(ctx context.Context, e *cached[T]) (done Completion, last bool, err error) {
-	asking, cancel := c.p.both(ctx)
-	defer cancel()
-	for {
-		reply, err := prompt(asking, func() (any, error) { return c.step(asking, e) })
+// When the process has ended, it goes on only with merges in doubt: receipts outlive the session.
+func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stalled := time.AfterFunc(p.stallTimeout(), func() { cancel(fmt.Errorf("no merge has succeeded for %v", p.stallTimeout())) })
+	defer stalled.Stop()
+
+	open := slices.Clone(merges)
+	for wait := retryEvery; len(open) > 0; {
+		p.reacquire(ctx, open)
+		p.sendMerges(ctx, open)
+		before := len(open)
+		if open = slices.DeleteFunc(open, func(m *merge) bool { return m.finished }); len(open) < before {
+			stalled.Reset(p.stallTimeout())
+		}
+		if slices.ContainsFunc(open, func(m *merge) bool { return m.err != nil }) {
+			pause(ctx, jitter(wait))
+			wait = min(2*wait, retryMax)
+		}
+		if len(open) > 0 && ctx.Err() != nil {
+			err = context.Cause(ctx)
+			break
+		}
+	}
+	for _, m := range merges {
+		if !m.merged {
+			m.err = m.failure(err, p.Err())
+		}
+	}
+	p.c.deleteReceipts(ctx, merges)
+	return err
+}
+
+// failure returns the error of a merge that has not succeeded. It wraps ErrUnknownOutcome if and only
+// if some attempt may have been applied, whatever the last one says.
+func (m *merge) failure(stopped, processErr error) error {
+	err := m.err
+	if !m.finished {
+		if err = errors.Join(processErr, stopped); m.err != nil {
+			err = fmt.Errorf("%w: last attempt: %w", err, m.err)
+		}
+	}
+	if m.doubt.exists() {
+		return withOutcome(ErrUnknownOutcome, err)
+	}
+	return withOutcome(ErrNotApplied, err)
+}
+
+// reacquire acquires references that the cluster has removed. The owner keeps its name, so an
+// earlier attempt that arrives late and this one cannot both be applied.
+func (p *Process) reacquire(ctx context.Context, merges []*merge) {
+	var lost []*merge
+	var commands [][]any
+	session := p.ID()
+	for _, m := range merges {
+		if m.noRef && p.Err() == nil {
+			lost, commands = append(lost, m), append(commands, []any{"REF.ACQUIRE", m.ref.resource, m.ref.owner, "SESSION", session})
+		}
+	}
+	for i, r := range p.c.pipeline(ctx, commands) {
+		_, err := p.unsure(r.value, r.err)
+		switch m := lost[i]; {
+		case err == nil, redis.HasErrorPrefix(err, "MERGED"), errors.Is(p.orLost(session, err), ErrSessionLost):
+			m.noRef = false // the next merge finds out
+		default:
+			m.fail(err)
+		}
+	}
+}
+
+// maxPipelineBytes bounds the payloads of a pipeline, unless it has only one.
+const maxPipelineBytes = 4 << 20
+
+// sendMerges makes one attempt for each merge that is ready for it.
+func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
+	var ready []*merge
+	for _, m := range merges {
+		switch ended := p.Err(); {
+		case m.finished:
+		case ended != nil && !m.doubt.exists():
+			m.fail(ended)
+		case !m.noRef || ended != nil:
+			ready = append(ready, m)
+		}
+	}
+	if len(ready) == 0 {
+		return
+	}
+	native, err := p.c.supportsMerge(ctx, ready[0].ref.resource)
+	if err != nil {
+		for _, m := range ready {
+			m.fail(err)
+		}
+		return
+	}
+
+	var batch []attempt
+	size := 0
+	for _, m := range ready {
+		a := attempt{merge: m, emulated: !native || m.doubt.emulated}
+		if a.payload, err = m.encode(m.stored, m.storedType); err == nil {
+			a.risky, err = p.c.checkSize(ctx, len(a.payload))
+		}
+		if err != nil {
+			m.fail(err)
+			continue
+		}
+		if len(batch) > 0 && (size+len(a.payload) > maxPipelineBytes || a.risky || batch[0].risky || a.emulated != batch[0].emulated) {
+			p.sendAttempts(ctx, batch)
+			batch, size = nil, 0
+		}
+		batch, size = append(batch, a), size+len(a.payload)
+	}
+	p.sendAttempts(ctx, batch)
+}
+
+// attempt is one call of REF.MERGE.
+type attempt struct {
+	*merge
+	payload  []byte
+	emulated bool
+	risky    bool // the node may close the connection for the payload's size, so it gets a pipeline of its own
+}
+
+// sendAttempts sends attempts that are all emulated, or all not, and records their outcomes.
+func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
+	sent := p.c.now()
+	results := make([]result, len(batch))
+	if len(batch) > 0 && batch[0].emulated {
+		forEach(len(batch), func(i int) { results[i] = p.c.emulateMerge(ctx, batch[i]) })
+	} else {
+		commands := make([][]any, len(batch))
+		for i, a := range batch {
+			commands[i] = append([]any{"REF.MERGE", a.ref.resource, a.ref.owner, digest(a.stored), a.payload}, a.options...)
+		}
+		results = p.c.pipeline(ctx, commands)
+	}
+	for i, r := range results {
+		a, err := batch[i], r.err
+		if err == nil {
+			err = p.recordReply(a, r.value, sent)
+		}
 		switch {
 		case err == nil:
-			return released(e.ref.resource, e.ref.owner, reply)
-		case errors.Is(err, redis.TxFailedErr): // another process has changed the record meanwhile
+			a.err = nil
 			continue
-		case errors.Is(err, errNoReference) && e.unsure: // an earlier attempt was applied
-			return c.p.dereference(asking, e.ref.resource, e.ref.owner)
-		case errors.Is(err, errNoReference): // the cluster has removed the reference: acquire it again
-			if err = e.ref.take(asking); err == nil {
-				continue
-			}
-		case errors.Is(err, ErrUnknownOutcome):
-			c.mu.Lock()
-			e.unsure = true
-			c.mu.Unlock()
+		case !a.emulated && needsUpgrade(err): // this node has not learned yet that the upgrade is finished
+			err = fmt.Errorf("%w: %w", ErrNotApplied, err)
+		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errReply)):
+			a.doubt = doubt{sent, a.emulated}
 		}
-		if !unanswered(err) || !pause(asking, jitter(retryEvery)) {
-			return done, false, c.p.failure(ctx, err)
-		}
+		a.fail(err)
 	}
 }
 
-// step is one attempt to merge. It fails if the record or the reference is changed meanwhile.
-func (c *Cache[T]) step(ctx context.Context, e *cached[T]) (reply any, err error) {
-	resource, owner := e.ref.resource, e.ref.owner
-	release := []any{"REF.RELEASE", resource, owner}
-	if time.Since(e.began) >= c.o.Hard {
-		release = append(release, "COMPLETE")
-	}
-	err = c.p.c.redis.Watch(ctx, func(tx *redis.Tx) error {
-		var has *redis.BoolCmd
-		var before *redis.StringCmd
-		_, err := tx.Pipelined(ctx, func(pipe redis.Pipeliner) error {
-			has, before = pipe.HExists(ctx, "phonon_"+resource+".nodelist", owner), pipe.Get(ctx, resource)
-			return nil
-		})
-		switch {
-		case err != nil && !errors.Is(err, redis.Nil):
-			return err
-		case !has.Val():
-			return errNoReference
+// recordReply records the reply to an attempt.
+func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
+	m := a.merge
+	list, _ := reply.([]any)
+	switch {
+	case len(list) > 0 && list[0] == "merged":
+		done, last, err := released(m.ref.resource, list[1:])
+		if last {
+			m.last = &done
 		}
-		record, err := c.merged(e, before)
-		if err != nil {
-			return err
-		}
-		var answer *redis.Cmd
-		_, err = tx.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
-			pipe.Set(ctx, resource, record, 0)
-			pipe.Do(ctx, "REF.TOUCH", resource, owner, "MODIFIED")
-			answer = pipe.Do(ctx, release...)
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		reply, err = answer.Result()
+		m.merged, m.finished, m.hasReceiptKey = err == nil, err == nil, err == nil && a.emulated
 		return err
-	}, resource)
-	var own *updateError
-	if errors.Is(err, redis.TxFailedErr) || errors.Is(err, errNoReference) || errors.As(err, &own) {
-		return nil, err
-	}
-	return reply, Classify(err)
-}
-
-// updateError is an error of a function of Update.
-type updateError struct {
-	resource string
-	err      error
-}
-
-func (e *updateError) Error() string {
-	return fmt.Sprintf("client: the record of %s: %v", e.resource, e.err)
-}
-func (e *updateError) Unwrap() error { return e.err }
-
-// merged returns the encoded record of the cluster, with the update merged into it.
-func (c *Cache[T]) merged(e *cached[T], before *redis.StringCmd) ([]byte, error) {
-	record := e.record
-	if text, err := before.Bytes(); err == nil {
-		old, err := c.u.Decode(text)
-		if err != nil {
-			return nil, &updateError{e.ref.resource, err}
+	case len(list) == 3 && list[0] == "changed":
+		m.stored = payloadOf(list[1])
+		m.storedType, _ = list[2].(string)
+	case len(list) == 2 && list[0] == "noref":
+		window, _ := list[1].(int64)
+		if age := p.c.now().Sub(m.doubt.since); m.doubt.exists() && age >= validFor(time.Duration(window)*time.Millisecond) {
+			m.expired = true
+			return fmt.Errorf("the update was sent %v ago, and its receipt may have expired", age.Round(time.Second))
 		}
-		record = c.u.Merge(old, record)
+		if m.noRef = true; p.Err() != nil { // without a reference no earlier attempt can be applied
+			m.doubt = doubt{}
+		}
+	default:
+		return errReply
 	}
-	encoded, err := c.u.Encode(record)
-	if err != nil {
-		return nil, &updateError{e.ref.resource, err}
+	// No attempt was applied before this one was sent. An earlier one may still arrive, so the doubt remains.
+	if m.doubt.exists() {
+		m.doubt.since = sent
 	}
-	return encoded, nil
+	return nil
 }
 
-// execute calls Update.Execute for a completion.
-func (c *Cache[T]) execute(ctx context.Context, done Completion) error {
-	var record T
-	if done.Payload != nil {
-		var err error
-		if record, err = c.u.Decode(done.Payload); err != nil {
-			return &updateError{done.Resource, err}
+// digest returns the digest of a payload for REF.MERGE.
+func digest(payload []byte) string {
+	if payload == nil {
+		return ""
+	}
+	sum := sha256.Sum256(payload)
+	return hex.EncodeToString(sum[:])
+}
+
+// The smallest and the default value of the nodes' setting resp.max_bulk.
+const (
+	minMaxBulk     = 64 << 10
+	defaultMaxBulk = 16 << 20
+)
+
+// checkSize refuses a payload above the nodes' limit, for which a node would close the connection.
+// risky is true if the limit is not known, because the user may not ask for it.
+func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error) {
+	if size <= minMaxBulk {
+		return false, nil
+	}
+	limit := c.maxBulk.Load()
+	if int64(size) > limit { // not known yet, or perhaps raised since
+		var settings struct {
+			MaxBulk string `json:"proto_max_bulk_len"`
+		}
+		reply, err := c.ask(ctx, "CONFIG", "GET", "proto-max-bulk-len")
+		if unanswered(err) {
+			return false, withOutcome(ErrNotApplied, err)
+		}
+		if err == nil && decode(reflect.ValueOf(&settings).Elem(), reply) == nil {
+			limit, _ = strconv.ParseInt(settings.MaxBulk, 10, 64)
+			c.maxBulk.Store(limit)
 		}
 	}
-	return c.u.Execute(ctx, c.name(done), done, record)
+	if risky = limit == 0; risky {
+		limit = defaultMaxBulk
+	}
+	if int64(size) > limit {
+		return risky, fmt.Errorf("%w: the record has %d bytes, and the limit is %d (resp.max_bulk)", ErrRecord, size, limit)
+	}
+	return risky, nil
 }
-
-// name returns the name of a resource without the cache's prefix.
-func (c *Cache[T]) name(done Completion) string { return strings.TrimPrefix(done.Resource, c.o.Prefix) }

@@ -85,8 +85,9 @@ type Process struct {
 }
 
 // OpenProcess opens a session and renews it until [Process.Close]. ctx limits only the opening, which takes
-// [Config.Timeout] at most. If no node answers, the error wraps [ErrNotApplied] or [ErrUnknownOutcome]; if an option is
-// invalid, [ErrConfig].
+// [Config.Timeout] at most, or [Config.DialTimeout] if the client has never reached a node and nothing listens at any
+// address. If no node answers, the error wraps [ErrNotApplied] or [ErrUnknownOutcome]; if an option is invalid,
+// [ErrConfig].
 func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, error) {
 	if o.TTL == 0 {
 		o.TTL = DefaultSessionTTL
@@ -100,6 +101,11 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 	p := &Process{
 		c: c, o: o, hurry: make(chan struct{}, 1), proven: make(chan struct{}, 1),
 		held: map[*grant]struct{}{}, busy: map[string]bool{}, unset: func() {},
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	if err := c.dialer.awaitNode(ctx); err != nil {
+		return nil, endedBy(ctx, fmt.Errorf("%w: %w", ErrNotApplied, err))
 	}
 	id, sent, err := p.openSession(func(args ...any) (any, error) {
 		return c.inTime(ctx, func(ctx context.Context) (any, error) { return c.ask(ctx, args...) })
@@ -281,6 +287,14 @@ func (p *Process) both(ctx context.Context) (context.Context, context.CancelFunc
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(p.ctx, func() { cancel(p.Err()) })
 	return ctx, func() { stop(); cancel(nil) }
+}
+
+// stallTimeout is how long a call waits without progress. While the session lasts, an outage may still end well.
+func (p *Process) stallTimeout() time.Duration { return max(p.c.timeout, p.o.TTL) }
+
+// limit returns a context that ends after stallTimeout.
+func (p *Process) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, p.stallTimeout())
 }
 
 // failure returns the error for a request that has failed with err: if the process has ended, the reason for that; if

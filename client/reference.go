@@ -98,9 +98,12 @@ func (r *Reference) touch(v any, err error) (int64, error) {
 }
 
 // Release releases the reference, even if ctx has ended. If it was the last reference to the resource, Release calls
-// complete, and returns true with the error of complete. If complete is nil, a process that uses [Process.OnCompletion]
-// executes the completion. If no process does, completions pile up, and at a thousand the cluster refuses references to the
-// resource: if there is nothing to finish, let complete return nil. Releasing a reference twice does nothing.
+// complete, and returns true with the error of complete. If older completions of the resource are not done yet, Release
+// waits for them, and executes those that have no executor; meanwhile another process may execute this one.
+//
+// If complete is nil, the completion is deferred. A process that uses [Process.OnCompletion] executes it, unless the
+// resource gets another reference first: the payload then belongs to the new generation. Releasing a reference twice
+// does nothing.
 func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, err error) {
 	if r.released.Swap(true) {
 		return false, nil
@@ -108,20 +111,40 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 	defer r.over()
 	later, cancel := lingering(ctx)
 	defer cancel()
-	c, last, err := r.p.dereference(later, r.resource, r.owner)
-	if err != nil || !last {
-		return false, err
+	if complete == nil {
+		return r.p.abandon(later, r.resource, r.owner)
 	}
-	return true, r.p.complete(ctx, c, complete)
+	c, last, err := r.p.dereference(later, r.resource, r.owner)
+	switch {
+	case err != nil || !last:
+		return false, err
+	case c.Token == 0:
+		return true, r.p.awaitTurn(ctx, ctx, []Completion{c}, completionHandler{f: complete})[0]
+	}
+	return true, r.p.executeAll(ctx, []Completion{c}, complete)[0]
+}
+
+// abandon releases a reference, and leaves a completion to other processes.
+func (p *Process) abandon(ctx context.Context, resource, owner string) (last bool, err error) {
+	c, last, err := p.dereference(ctx, resource, owner, "DEFER")
+	if needsUpgrade(err) || redis.HasErrorPrefix(err, "syntax error") {
+		c, last, err = p.dereference(ctx, resource, owner)
+	}
+	if c.Token != 0 {
+		if _, err := p.c.persist(ctx, "REF.YIELD", resource, decimal(c.Token)); unanswered(err) {
+			p.mayHaveStrays()
+		}
+	}
+	return last, err
 }
 
 // dereference releases a reference. If it was the last one, it returns the completion.
-func (p *Process) dereference(ctx context.Context, resource, owner string) (c Completion, last bool, err error) {
+func (p *Process) dereference(ctx context.Context, resource, owner string, options ...any) (c Completion, last bool, err error) {
 	if err := p.Err(); err != nil {
 		return c, false, err
 	}
 	// The command may be repeated safely: the last owner gets the same reply again.
-	reply, err := p.c.persist(ctx, "REF.RELEASE", resource, owner)
+	reply, err := p.c.persist(ctx, append([]any{"REF.RELEASE", resource, owner}, options...)...)
 	switch {
 	case errors.Is(err, redis.Nil):
 		return c, false, nil // an earlier attempt has released the reference, or the cluster has removed it
@@ -131,11 +154,11 @@ func (p *Process) dereference(ctx context.Context, resource, owner string) (c Co
 		}
 		return c, false, err
 	}
-	return released(resource, owner, reply)
+	return released(resource, reply)
 }
 
 // released converts the reply of REF.RELEASE.
-func released(resource, owner string, reply any) (c Completion, last bool, err error) {
+func released(resource string, reply any) (c Completion, last bool, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 6 {
 		return c, false, errReply
@@ -144,12 +167,14 @@ func released(resource, owner string, reply any) (c Completion, last bool, err e
 	if err != nil {
 		return c, false, err
 	}
-	c = Completion{Resource: resource, TimesModified: ns[2], Generation: uint64(ns[3]), executor: owner}
-	if token, ok := list[4].(int64); ok {
-		c.Token = uint64(token)
+	token, _ := list[4].(int64)
+	return Completion{Resource: resource, TimesModified: ns[2], Generation: uint64(ns[3]), Token: uint64(token), Payload: payloadOf(list[5])}, ns[1] == 1, nil
+}
+
+// payloadOf converts a payload in a reply. The result is nil only if there is none.
+func payloadOf(reply any) []byte {
+	if payload, ok := reply.(string); ok {
+		return append([]byte{}, payload...)
 	}
-	if payload, ok := list[5].(string); ok {
-		c.Payload = []byte(payload)
-	}
-	return c, ns[1] == 1, nil
+	return nil
 }

@@ -23,12 +23,43 @@ func unanswered(err error) bool {
 	return errors.Is(err, ErrNotApplied) || errors.Is(err, ErrUnknownOutcome)
 }
 
-// retry calls f until the cluster answers or ctx ends. f must be safe to repeat.
+// notSent returns the error for a command that was not sent because ctx had ended.
+func notSent(ctx context.Context) error {
+	return fmt.Errorf("%w: %w", ErrNotApplied, context.Cause(ctx))
+}
+
+// causeError hides what an error says about the outcome of a command.
+type causeError struct{ err error }
+
+func (e causeError) Error() string      { return e.err.Error() }
+func (e causeError) As(target any) bool { return errors.As(e.err, target) }
+func (e causeError) Is(target error) bool {
+	return target != ErrNotApplied && target != ErrUnknownOutcome && errors.Is(e.err, target)
+}
+
+// withOutcome returns an error that wraps the given outcome, ErrNotApplied or ErrUnknownOutcome, and not the other one. It
+// is for an operation of several commands, whose outcome is not that of the last.
+func withOutcome(outcome, err error) error {
+	if errors.Is(err, outcome) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", outcome, causeError{err})
+}
+
+// retry calls f until the cluster answers or ctx ends. f must be safe to repeat. If it gives up, the outcome is unknown
+// if that of any attempt was.
 func retry[T any](ctx context.Context, f func() (T, error)) (T, error) {
+	outcome := ErrNotApplied
 	for wait := retryEvery; ; wait = min(2*wait, retryMax) {
 		v, err := f()
-		if !unanswered(err) || errors.Is(err, redis.ErrClosed) || !pause(ctx, jitter(wait)) {
+		if !unanswered(err) {
 			return v, err
+		}
+		if errors.Is(err, ErrUnknownOutcome) {
+			outcome = ErrUnknownOutcome
+		}
+		if errors.Is(err, redis.ErrClosed) || !pause(ctx, jitter(wait)) {
+			return v, withOutcome(outcome, err)
 		}
 	}
 }
@@ -37,7 +68,7 @@ func retry[T any](ctx context.Context, f func() (T, error)) (T, error) {
 // first, f runs on in the background, and its outcome is unknown.
 func prompt[T any](ctx context.Context, f func() (T, error)) (none T, _ error) {
 	if ctx.Err() != nil {
-		return none, fmt.Errorf("%w: %w", ErrNotApplied, context.Cause(ctx))
+		return none, notSent(ctx)
 	}
 	type answer struct {
 		v   T

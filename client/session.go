@@ -14,6 +14,9 @@ type session struct {
 	id  string
 	ctx context.Context // ends when another session replaces this one, and with the process
 	end context.CancelFunc
+	// lease ends as soon as the session is not known to exist. A later confirmation replaces it.
+	lease    context.Context
+	endLease context.CancelFunc
 	// over is set when the cluster reports that the session has ended. Replies that arrive later do not prove the
 	// opposite.
 	over bool
@@ -46,6 +49,7 @@ func (p *Process) begin(id string, sent time.Time) {
 	}
 	p.session, p.losses = session{id: id}, 0
 	p.session.ctx, p.session.end = context.WithCancel(p.ctx)
+	p.session.lease, p.session.endLease = context.WithCancel(p.session.ctx)
 	p.mu.Unlock()
 	p.prove(sent)
 }
@@ -82,6 +86,9 @@ func (p *Process) prove(sent time.Time) {
 	}
 	if until := sent.Add(validFor(p.o.TTL)); until.After(p.validUntil) {
 		p.validUntil, p.valid = until, true
+		if p.session.lease.Err() != nil {
+			p.session.lease, p.session.endLease = context.WithCancel(p.session.ctx)
+		}
 		p.unset()
 		p.unset = p.c.at(until, func() { p.expire(until) })
 	}
@@ -102,6 +109,7 @@ func (p *Process) expire(until time.Time) {
 	over := p.validUntil.Equal(until)
 	if over {
 		p.valid = false
+		p.session.endLease()
 	}
 	lost := over && p.holds()
 	p.mu.Unlock()
@@ -134,7 +142,10 @@ func (p *Process) orLost(id string, err error) error {
 	err = fmt.Errorf("%w: %w", ErrSessionLost, err)
 	p.mu.Lock()
 	lost := p.session.id == id && p.holds()
-	p.session.over = p.session.over || p.session.id == id
+	if p.session.id == id {
+		p.session.over = true
+		p.session.endLease()
+	}
 	p.mu.Unlock()
 	if lost {
 		p.end(err)

@@ -1,0 +1,130 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// This file emulates REF.MERGE for clusters that do not have it yet.
+
+// needsUpgrade reports whether a node has refused a call because it, or another node, runs a
+// release without it.
+func needsUpgrade(err error) bool {
+	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
+}
+
+// supportsMerge reports whether REF.MERGE can be used. It probes until the answer is yes, which is
+// final. So no update has attempts of both kinds in doubt.
+func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, error) {
+	if c.hasMerge.Load() {
+		return true, nil
+	}
+	_, err := c.ask(ctx, "REF.MERGE", resource, randomID(), "", "") // no effect: the owner has no reference
+	switch {
+	case needsUpgrade(err), redis.HasErrorPrefix(err, "NOPERM"):
+		return false, nil
+	case unanswered(err):
+		return false, withOutcome(ErrNotApplied, err)
+	case err != nil && !redis.HasErrorPrefix(err, "WRONGTYPE"):
+		return false, err
+	}
+	c.hasMerge.Store(true)
+	return true, nil
+}
+
+// emulatedReceiptTTL is the lifetime of the key that stands in for a receipt.
+const emulatedReceiptTTL = 10 * time.Minute
+
+// receiptKey returns that key. Its hash tag places it in the group of the resource.
+func (r *Reference) receiptKey() string {
+	_, rest, _ := strings.Cut(r.resource, "{")
+	if strings.Index(rest, "}") > 0 {
+		return "phonon_" + r.resource + ".receipt." + r.owner
+	}
+	return "phonon_{" + r.resource + "}.receipt." + r.owner
+}
+
+// emulateMerge does what REF.MERGE does with a transaction, and replies alike. Because the node list
+// is watched, the transaction is applied only while the reference exists, even if it arrives late.
+func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
+	// The call may go on after ctx has ended, so it must not read a.merge.
+	resource, owner, receipt, expected := a.ref.resource, a.ref.owner, a.ref.receiptKey(), digest(a.stored)
+	nodelist := "phonon_" + resource + ".nodelist"
+	release := []any{"REF.RELEASE", resource, owner}
+	if slices.Contains(a.options, "COMPLETE") {
+		release = append(release, "COMPLETE")
+	}
+	merged := func(release any) any {
+		list, ok := release.([]any)
+		if !ok { // only the last owner gets its reply again
+			list = []any{int64(0), int64(0), int64(0), int64(0), nil, nil}
+		}
+		return append([]any{"merged"}, list...)
+	}
+
+	value, err := prompt(ctx, func() (reply any, _ error) {
+		committing := false
+		err := c.redis.Watch(ctx, func(tx *redis.Tx) error {
+			pipe := tx.Pipeline()
+			// The receipt is read last, so that it shows a late transaction that has removed the reference.
+			held, stored, applied := pipe.HExists(ctx, nodelist, owner), pipe.Do(ctx, "GET", resource), pipe.Get(ctx, receipt)
+			pipe.Exec(ctx)
+			for _, err := range []error{held.Err(), stored.Err(), applied.Err()} {
+				if err != nil && !errors.Is(err, redis.Nil) {
+					return err
+				}
+			}
+			reply = []any{"changed", stored.Val(), ""}
+			switch {
+			case applied.Err() == nil:
+				again := tx.Pipeline()
+				answer := again.Do(ctx, release...)
+				_, err := again.Exec(ctx)
+				reply = merged(answer.Val())
+				return err
+			case !held.Val():
+				reply = []any{"noref", emulatedReceiptTTL.Milliseconds()}
+				return nil
+			case digest(payloadOf(stored.Val())) != expected:
+				return nil
+			}
+			committing = true
+			pipe = tx.TxPipeline()
+			pipe.Set(ctx, resource, a.payload, 0)
+			pipe.Do(ctx, "SET", receipt, 1, "NX", "PX", emulatedReceiptTTL.Milliseconds()) // with NX and PX it is not mirrored
+			pipe.Do(ctx, "REF.TOUCH", resource, owner, "MODIFIED")
+			answer := pipe.Do(ctx, release...)
+			_, err := pipe.Exec(ctx)
+			if err == nil {
+				reply = merged(answer.Val())
+			}
+			return err
+		}, resource, nodelist)
+		switch classified := Classify(err); {
+		case err == nil, errors.Is(err, redis.Nil), errors.Is(err, redis.TxFailedErr):
+			return reply, nil
+		case !committing && unanswered(classified):
+			return nil, withOutcome(ErrNotApplied, classified)
+		default:
+			return nil, classified
+		}
+	})
+	return result{value, err}
+}
+
+// deleteReceipts deletes the receipt keys of emulated merges whose outcome is known. A key that is
+// missed expires.
+func (c *Client) deleteReceipts(ctx context.Context, merges []*merge) {
+	var commands [][]any
+	for _, m := range merges {
+		if m.hasReceiptKey {
+			commands = append(commands, []any{"DEL", m.ref.receiptKey()})
+		}
+	}
+	c.pipeline(ctx, commands)
+}

@@ -1,0 +1,174 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// completionHandler executes completions that have no executor.
+type completionHandler struct {
+	wants func(resource string) bool
+	// accepts reports whether it may execute the first of a resource's completions. Nil accepts all.
+	accepts func(resource string, pending []pendingCompletion) bool
+	f       Complete
+	batch   int // how many completions it takes at a time
+}
+
+// pendingCompletion is a completion as REF.INFO describes it.
+type pendingCompletion struct {
+	Generation uint64 `json:"generation"`
+	Executor   string `json:"executor"`
+	Type       string `json:"type"`
+}
+
+// OnCompletion calls f for completions that no process executes, for example because their process has died, if wants
+// accepts the resource. It looks for them about twice in the TTL of the session until the process ends, and executes
+// one at a time. A process that holds nothing else goes on in a new session after it has lost one.
+func (p *Process) OnCompletion(wants func(resource string) bool, f Complete) {
+	p.addHandler(completionHandler{wants: wants, f: f, batch: 1})
+}
+
+func (p *Process) addHandler(h completionHandler) {
+	p.mu.Lock()
+	first := p.handlers == nil
+	p.handlers = append(p.handlers, h)
+	p.mu.Unlock()
+	if first {
+		p.start(func() {
+			for pause(p.ctx, jitter(p.o.TTL/2)) {
+				for p.takeOverPending() { // a resource may have several completions
+				}
+			}
+		})
+	}
+}
+
+// takeOverPending offers each pending completion to the handlers, in their order, and reports whether
+// any has succeeded.
+func (p *Process) takeOverPending() (progress bool) {
+	reply, _ := p.c.ask(p.ctx, "REF.PENDING") // after an error, the next round tries again
+	list, _ := reply.([]any)
+	p.mu.Lock()
+	handlers := slices.Clone(p.handlers)
+	p.mu.Unlock()
+	taken := map[string]bool{}
+	for _, h := range handlers {
+		var wanted []string
+		for _, e := range list {
+			if resource, _ := e.(string); !taken[resource] && h.wants(resource) {
+				wanted = append(wanted, resource)
+			}
+		}
+		for resources := range slices.Chunk(wanted, h.batch) {
+			for i, t := range p.takeOver(p.ctx, resources, h) {
+				taken[resources[i]] = t.accepted
+				progress = progress || t.executed != 0 && t.err == nil
+			}
+		}
+	}
+	return progress
+}
+
+// takeover is the result of an attempt to execute the oldest completion of a resource.
+type takeover struct {
+	pending  []pendingCompletion // before the attempt
+	accepted bool                // by the handler
+	executed uint64              // the generation for which the handler was called, 0 for none
+	err      error
+}
+
+// done reports whether a generation and all before it are known to be done.
+func (t *takeover) done(generation uint64) bool {
+	return t.err == nil && (t.executed >= generation || len(t.pending) == 0 || t.pending[0].Generation > generation)
+}
+
+// errGenerationChanged makes a process give back a completion that it has not inspected.
+var errGenerationChanged = errors.New("client: the oldest completion has changed")
+
+// takeOver executes the oldest completion of each resource, if it has no executor and the handler accepts it.
+//
+// The right to execute does not count as something that the process holds: if the session is lost, only
+// the context of the execution ends, and the process goes on with another session.
+func (p *Process) takeOver(ctx context.Context, resources []string, h completionHandler) []takeover {
+	s, executor := p.current(), p.o.Name+"/"+randomID()
+	defer p.about(executor)()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.lease, cancel)()
+
+	all := p.inspect(ctx, resources)
+	var asked []*takeover
+	var commands [][]any
+	for i, resource := range resources {
+		t := &all[i]
+		t.accepted = len(t.pending) > 0 && (h.accepts == nil || h.accepts(resource, t.pending))
+		if t.accepted && t.pending[0].Executor == "" && s.lease.Err() == nil {
+			asked, commands = append(asked, t), append(commands, []any{"REF.WAITLAST", resource, executor, "SESSION", s.id})
+		}
+	}
+
+	var won []Completion
+	byResource := map[string]*takeover{}
+	for i, r := range p.c.pipeline(ctx, commands) {
+		reply, err := p.unsure(r.value, r.err)
+		if err == nil {
+			var c Completion
+			if c, err = elected(commands[i][1].(string), reply); err == nil {
+				won, byResource[c.Resource] = append(won, c), asked[i]
+			}
+		}
+		if !errors.Is(err, redis.Nil) { // else another process was faster
+			asked[i].err = p.orLost(s.id, err)
+		}
+	}
+	errs := p.executeAll(ctx, won, func(ctx context.Context, c Completion) error {
+		t := byResource[c.Resource]
+		if c.Generation != t.pending[0].Generation {
+			return errGenerationChanged
+		}
+		t.executed = c.Generation
+		return h.f(ctx, c)
+	})
+	for i, c := range won {
+		if t := byResource[c.Resource]; t.executed != 0 {
+			t.err = errs[i]
+		}
+	}
+	return all
+}
+
+// inspect reads the completions of resources.
+func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
+	commands := make([][]any, len(resources))
+	for i, resource := range resources {
+		commands[i] = []any{"REF.INFO", resource}
+	}
+	all := make([]takeover, len(resources))
+	for i, r := range p.c.pipeline(ctx, commands) {
+		var info struct {
+			Completions []pendingCompletion `json:"completions"`
+		}
+		if all[i].err = r.err; r.err == nil {
+			all[i].err = decode(reflect.ValueOf(&info).Elem(), r.value)
+			all[i].pending = info.Completions
+		}
+	}
+	return all
+}
+
+// elected converts the reply of REF.WAITLAST.
+func elected(resource string, reply any) (c Completion, err error) {
+	list, ok := reply.([]any)
+	if !ok || len(list) != 4 {
+		return c, errReply
+	}
+	ns, err := numbers(list[:3], nil)
+	if err != nil {
+		return c, err
+	}
+	return Completion{Resource: resource, TimesModified: ns[0], Generation: uint64(ns[1]), Token: uint64(ns[2]), Payload: payloadOf(list[3])}, nil
+}

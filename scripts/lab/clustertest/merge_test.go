@@ -1,0 +1,478 @@
+package clustertest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"phonond/client"
+)
+
+// tap is the network of a client. It intercepts the request that commits a merge.
+type tap struct {
+	released bool         // the nodes seem to be of a release without REF.MERGE and DEFER
+	down     atomic.Bool  // no request gets through
+	writes   atomic.Int64 // requests and pipelines
+	// next is called once, for the next commit. send delivers the request. If next returns false, the
+	// client gets no reply.
+	next atomic.Pointer[func(send func()) (reply bool)]
+}
+
+type tapConn struct {
+	net.Conn
+	t *tap
+}
+
+func (t *tap) wrap(conn net.Conn) (net.Conn, error) { return tapConn{conn, t}, nil }
+
+func (t *tap) onCommit(f func(send func()) (reply bool)) { t.next.Store(&f) }
+
+func (c tapConn) Write(b []byte) (int, error) {
+	if c.t.down.Load() {
+		c.Close()
+		return 0, errDead
+	}
+	c.t.writes.Add(1)
+	if c.t.released {
+		b = bytes.ReplaceAll(bytes.ReplaceAll(b, []byte("REF.MERGE"), []byte("REF.OTHER")), []byte("DEFER"), []byte("OTHER"))
+	}
+	if bytes.Contains(b, []byte("\r\nTYPE\r\n")) || bytes.Contains(b, []byte("\r\nexec\r\n")) {
+		if f := c.t.next.Swap(nil); f != nil {
+			if (*f)(func() { c.Conn.Write(b); time.Sleep(500 * time.Millisecond) }) {
+				return len(b), nil
+			}
+			c.Close()
+			return 0, errDead
+		}
+	}
+	return c.Conn.Write(b)
+}
+
+// worker is a process with a cache.
+type worker struct {
+	*client.Cache[record]
+	t   *testing.T
+	cl  *client.Client
+	p   *client.Process
+	net *tap
+}
+
+func (c *Cluster) worker(t *testing.T, net *tap, u client.Update[record], o client.CacheOptions) *worker {
+	t.Helper()
+	cl, p, err := c.processOver(net.wrap, client.ProcessOptions{TTL: 4 * time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cache, err := client.NewCache(p, u, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &worker{cache, t, cl, p, net}
+}
+
+func (w *worker) set(name string, events ...string) {
+	w.t.Helper()
+	if err := w.Set(context.Background(), name, events); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *worker) do(args ...any) any {
+	w.t.Helper()
+	v, err := w.cl.Do(context.Background(), args...)
+	if err != nil {
+		w.t.Errorf("%v: %v", args, err)
+	}
+	return v
+}
+
+func (w *worker) flush() {
+	w.t.Helper()
+	if err := w.ExpireAll(context.Background()); err != nil {
+		w.t.Errorf("flush: %v", err)
+	}
+}
+
+func (w *worker) waitEmpty(c *Cluster) {
+	w.t.Helper()
+	c.Wait("all records to be stored", func() bool { return w.do("DBSIZE") == int64(0) })
+}
+
+func newStore() (*store, client.Update[record]) {
+	s := &store{generation: map[string]uint64{}, stored: map[string][]uint64{}, ids: map[string]int{}}
+	u := merging
+	u.Execute = s.execute
+	return s, u
+}
+
+// TestMergeIsAppliedOnceWhateverHappensToIt crosses the fate of the request, of the reference, and of
+// the other references, for both kinds of servers. What the cache gives back goes to another one.
+func TestMergeIsAppliedOnceWhateverHappensToIt(t *testing.T) {
+	transports := map[string]func(send, fault func()) bool{
+		"fault, then delivered":  func(send, fault func()) bool { fault(); send(); return true },
+		"delivered, then fault":  func(send, fault func()) bool { send(); fault(); return true },
+		"request lost":           func(_, fault func()) bool { fault(); return false },
+		"reply lost":             func(send, fault func()) bool { send(); fault(); return false },
+		"fault, then reply lost": func(send, fault func()) bool { fault(); send(); return false },
+	}
+	bubble(t, func(t *testing.T, c *Cluster) {
+		s, u := newStore()
+		other := c.worker(t, &tap{}, u, client.CacheOptions{})
+		defer other.cl.Close()
+		faults := map[string]func(w *worker, name string){
+			"none":              func(*worker, string) {},
+			"session ends":      func(w *worker, _ string) { other.do("SESSION.CLOSE", w.p.ID()) },
+			"node list deleted": func(_ *worker, name string) { other.do("DEL", "phonon_phonon_"+name+".nodelist") },
+		}
+		want := map[string]int{}
+		for how, transport := range transports {
+			for what, fault := range faults {
+				for i := range 4 {
+					released, shared := i&1 != 0, i&2 != 0
+					name := fmt.Sprintf("%s/%s/released=%t/shared=%t", how, what, released, shared)
+					w := c.worker(t, &tap{released: released}, u, client.CacheOptions{})
+					w.set(name, name)
+					if want[name] = 1; shared {
+						other.set(name, name+"/other")
+						want[name+"/other"] = 1
+					}
+					w.net.onCommit(func(send func()) bool { return transport(send, func() { fault(w, name) }) })
+					if err := w.Close(context.Background()); err != nil && what != "session ends" || w.net.next.Load() != nil {
+						t.Errorf("%s: %v; the fault was injected: %t", name, err, w.net.next.Load() == nil)
+					}
+					for name, r := range w.All() {
+						other.set(name, r...)
+					}
+					w.p.Close(context.Background())
+					w.cl.Close()
+					other.flush()
+				}
+			}
+		}
+		other.waitEmpty(c)
+		for event := range want {
+			if n := s.ids[event]; n != 1 {
+				t.Errorf("%s: stored %d times", event, n)
+			}
+		}
+	}, twoByTwo...)
+}
+
+func TestUpdatesOutliveTheirSession(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		for _, noticed := range []bool{false, true} {
+			stored := &written{}
+			w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{OnError: stored.onError})
+			for i := range 100 {
+				w.set(fmt.Sprint(i), "event")
+			}
+			if w.do("SESSION.CLOSE", w.p.ID()); noticed {
+				c.Wait("OnError", func() bool {
+					stored.mu.Lock()
+					defer stored.mu.Unlock()
+					return len(stored.told) == 1 && strings.Contains(stored.told[0], "100 updates")
+				})
+			}
+			for _, flush := range []func(context.Context) error{w.ExpireAll, w.Close} {
+				if err := flush(context.Background()); !errors.Is(err, client.ErrSessionLost) || errors.Is(err, client.ErrUnknownOutcome) {
+					t.Errorf("flush: %v", err)
+				}
+			}
+			if n := len(maps.Collect(w.All())); n != 100 {
+				t.Errorf("All yields %d of 100 updates", n)
+			}
+			// The references have left completions without a payload, which are no records.
+			next := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
+			next.waitEmpty(c)
+			if got := stored.got(); got != "" {
+				t.Errorf("executed %.60q", got)
+			}
+			w.cl.Close()
+			next.cl.Close()
+		}
+	}, twoByTwo...)
+}
+
+// TestLostReplyAndOutage: the client cannot reach any node after its merge. It learns the outcome
+// while the receipt exists, and else reports that it does not know.
+func TestLostReplyAndOutage(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		for _, tt := range []struct {
+			outage       time.Duration
+			delivered    bool
+			all, unknown int
+		}{{time.Minute, true, 0, 0}, {time.Minute, false, 1, 0}, {11 * time.Minute, true, 0, 1}} {
+			_, u := newStore()
+			w := c.worker(t, &tap{}, u, client.CacheOptions{OnError: func(string, error) {}})
+			w.set("a", "event")
+			w.net.onCommit(func(send func()) bool {
+				if tt.delivered {
+					send()
+				}
+				w.net.down.Store(true)
+				return false
+			})
+			if err := w.ExpireAll(context.Background()); !errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) {
+				t.Errorf("%+v: flush: %v", tt, err)
+			}
+			if all, unknown := len(maps.Collect(w.All())), len(maps.Collect(w.Unknown())); all != 0 || unknown != 1 {
+				t.Errorf("%+v: during the outage %d are not merged, %d unknown", tt, all, unknown)
+			}
+			time.Sleep(tt.outage)
+			w.net.down.Store(false)
+			c.Wait("the client to reconnect", func() bool { return w.cl.Redis().Set(context.Background(), "k", 1, 0).Err() == nil })
+			if all, unknown := len(maps.Collect(w.All())), len(maps.Collect(w.Unknown())); all != tt.all || unknown != tt.unknown {
+				t.Errorf("%+v: %d are not merged, %d unknown", tt, all, unknown)
+			}
+			w.do("FLUSHALL")
+			w.cl.Close()
+		}
+	}, twoByTwo...)
+}
+
+func TestCancelledFlushLeavesUpdatesUsable(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		stored := &written{}
+		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
+		defer w.cl.Close()
+		w.set("a", "1")
+		ctx, cancel := context.WithCancel(context.Background())
+		cancel()
+		if err := w.ExpireAll(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome) {
+			t.Errorf("cancelled before the flush: %v", err)
+		}
+		w.set("a", "2")
+
+		ctx, cancel = context.WithCancel(context.Background())
+		w.net.onCommit(func(send func()) bool { cancel(); time.Sleep(time.Second); send(); return true })
+		if err := w.ExpireAll(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrUnknownOutcome) {
+			t.Errorf("cancelled during the merge: %v", err)
+		}
+		w.set("a", "3") // its merge overtakes the cancelled one
+		time.Sleep(2 * time.Second)
+		w.flush()
+		if got := stored.got(); got != "a:1+2 a:3" {
+			t.Errorf("stored %q", got)
+		}
+	}, twoByTwo...)
+}
+
+func TestFlushIsPipelined(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		const entries = 1500
+		s, u := newStore()
+		var workers []*worker
+		for i := range 2 {
+			w := c.worker(t, &tap{}, u, client.CacheOptions{Soft: time.Hour, Hard: time.Hour})
+			defer w.cl.Close()
+			var setting sync.WaitGroup
+			for part := range 10 {
+				setting.Go(func() {
+					for n := part; n < entries; n += 10 {
+						w.set(fmt.Sprint(n), fmt.Sprint(i, "-", n))
+					}
+				})
+			}
+			setting.Wait()
+			workers = append(workers, w)
+		}
+		for _, w := range workers {
+			before := w.net.writes.Load()
+			if w.flush(); w.net.writes.Load()-before > entries/50 {
+				t.Errorf("%d writes for %d entries", w.net.writes.Load()-before, entries)
+			}
+		}
+		if len(s.ids) != 2*entries || len(s.stored) != entries || workers[0].do("DBSIZE") != int64(0) {
+			t.Errorf("%d events in %d records are stored, %v keys are left", len(s.ids), len(s.stored), workers[0].do("DBSIZE"))
+		}
+	}, twoByTwo...)
+}
+
+// TestFlushBehindAnOlderCompletion: the flush ends if another process executes its record, and also if
+// the older executor never finishes.
+func TestFlushBehindAnOlderCompletion(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		stored := &written{}
+		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
+		defer w.cl.Close()
+		session := w.do("SESSION.OPEN", 3_600_000)
+		block := func(owner string) (token any) {
+			w.do("REF.ACQUIRE", "phonon_a", owner, "SESSION", session)
+			return w.do("REF.RELEASE", "phonon_a", owner).([]any)[4]
+		}
+
+		token := block("first")
+		w.set("a", "1")
+		time.AfterFunc(time.Second, func() { // one transaction, so that the cache cannot come between
+			pipe := w.cl.Redis().TxPipeline()
+			pipe.Do(context.Background(), "REF.DONE", "phonon_a", token)
+			pipe.Del(context.Background(), "phonon_phonon_a.completions")
+			pipe.Exec(context.Background())
+		})
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+		defer cancel()
+		if err := w.ExpireAll(ctx); err != nil {
+			t.Errorf("another process has executed the record: %v", err)
+		}
+
+		token = block("second")
+		w.set("a", "2")
+		if err := w.ExpireAll(ctx); !errors.Is(err, client.ErrPending) || ctx.Err() != nil {
+			t.Errorf("the older executor hangs: %v", err)
+		}
+		w.do("REF.DONE", "phonon_a", token)
+		if w.flush(); stored.got() != "a:2" {
+			t.Error("the next flush has not stored the record")
+		}
+	}, twoByTwo...)
+}
+
+func TestCacheExecutesOnlyItsOwnType(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		ctx := context.Background()
+		stored := &written{}
+		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
+		defer w.cl.Close()
+		session := w.do("SESSION.OPEN", 3_600_000)
+		w.do("REF.ACQUIRE", "phonon_Update.test.1", "python", "SESSION", session)
+		w.do("SET", "phonon_Update.test.1", `["of a released Python package"]`)
+		w.do("REF.ACQUIRE", "phonon_released", "go", "SESSION", session)
+		w.do("SET", "phonon_released", `["of a released Go client"]`)
+		w.do("SESSION.CLOSE", session)
+
+		type clicks []string
+		cl, p := c.open(client.ProcessOptions{})
+		defer cl.Close()
+		broken := errors.New("the database is down")
+		other, err := client.NewCache(p, client.Update[clicks]{
+			Merge:   func(a, b clicks) clicks { return slices.Concat(a, b) },
+			Execute: func(context.Context, string, client.Completion, clicks) error { return broken },
+		}, client.CacheOptions{Soft: time.Hour, OnError: func(string, error) {}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.set("both", "view")
+		if err := errors.Join(other.Set(ctx, "left", clicks{"1"}), other.Set(ctx, "both", clicks{"2"}), other.Close(ctx)); !errors.Is(err, broken) {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		if got := stored.got(); got != "released:of a released Go client" {
+			t.Errorf("executed %q", got)
+		}
+		if err := w.Expire(ctx, "both"); !errors.Is(err, client.ErrRecord) || w.Len() != 1 {
+			t.Errorf("merging into a record of another type: %v; %d updates are left", err, w.Len())
+		}
+	}, twoByTwo...)
+}
+
+func TestBadUpdatesStayWithTheCaller(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		ctx := context.Background()
+		stored := &written{}
+		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{Size: 3})
+		defer w.cl.Close()
+		if err := w.Set(ctx, "a", record{"\xff"}); !errors.Is(err, client.ErrRecord) || w.Len() != 0 {
+			t.Errorf("a string that JSON would change: %v", err)
+		}
+		w.set("large", strings.Repeat("x", 16<<20))
+		w.set("small", "1")
+		if err := w.ExpireAll(ctx); !errors.Is(err, client.ErrRecord) || !strings.Contains(err.Error(), "resp.max_bulk") {
+			t.Errorf("a record above the limit: %v", err)
+		}
+		if left := slices.Collect(maps.Keys(maps.Collect(w.All()))); !slices.Equal(left, []string{"large"}) || stored.got() != "small:1" {
+			t.Errorf("left are %q", left)
+		}
+		w.set("b", "2")
+		w.set("c", "3")
+		if err := w.Set(ctx, "d", record{"4"}); !errors.Is(err, client.ErrRecord) {
+			t.Errorf("evicting the large record: %v", err)
+		}
+		w.set("d", "4") // evicts another one
+	}, twoByTwo...)
+}
+
+func TestExpireAllWaitsForTheBackground(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		began, u := make(chan struct{}), merging
+		var stored atomic.Bool
+		u.Execute = func(context.Context, string, client.Completion, record) error {
+			close(began)
+			time.Sleep(5 * time.Second)
+			stored.Store(true)
+			return nil
+		}
+		w := c.worker(t, &tap{}, u, client.CacheOptions{Soft: time.Second})
+		defer w.cl.Close()
+		w.set("a", "1")
+		<-began
+		if w.flush(); !stored.Load() {
+			t.Error("ExpireAll has returned during the execution")
+		}
+		w.waitEmpty(c)
+	}, twoByTwo...)
+}
+
+func TestReleaseWithoutCallbackLeavesOneCompletion(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		ctx := context.Background()
+		for _, released := range []bool{false, true} {
+			cl, p, err := c.processOver((&tap{released: released}).wrap, client.ProcessOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			var payloads []string
+			for i := range 6 {
+				r, err := p.Reference(ctx, "doc")
+				if err != nil {
+					t.Fatal(err)
+				}
+				cl.Redis().Append(ctx, "doc", fmt.Sprint(i))
+				var complete client.Complete
+				if i == 5 {
+					complete = func(_ context.Context, done client.Completion) error {
+						payloads = append(payloads, string(done.Payload))
+						return nil
+					}
+				}
+				if last, err := r.Release(ctx, complete); !last || err != nil {
+					t.Fatal(last, err)
+				}
+			}
+			if strings.Join(payloads, "") != "012345" || !released && len(payloads) != 1 {
+				t.Errorf("released %t: the callback got %q", released, payloads)
+			}
+			cl.Close()
+		}
+	}, twoByTwo...)
+}
+
+func TestOnCompletionSurvivesALostSession(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		ctx := context.Background()
+		cl, p := c.open(client.ProcessOptions{TTL: 2 * time.Second})
+		defer cl.Close()
+		var calls atomic.Int32
+		p.OnCompletion(func(string) bool { return true }, func(ctx context.Context, _ client.Completion) error {
+			if calls.Add(1) == 1 {
+				cl.Do(ctx, "SESSION.CLOSE", p.ID())
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		})
+		session, _ := cl.Do(ctx, "SESSION.OPEN", 1000)
+		cl.Do(ctx, "REF.ACQUIRE", "doc", "dead", "SESSION", session)
+		c.Wait("the completion to be done", func() bool { return cl.Redis().DBSize(ctx).Val() == 0 })
+		if calls.Load() != 2 || p.Err() != nil {
+			t.Errorf("%d calls, the process has ended with %v", calls.Load(), p.Err())
+		}
+	}, twoByTwo...)
+}
