@@ -3,6 +3,7 @@ package cluster
 import (
 	"phonond/cluster/route"
 	"phonond/cluster/session"
+	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -13,9 +14,12 @@ func (n *running) openSessions() {
 	r.Sessions = session.New(session.Config{
 		Home: n.homeGroup(), Groups: n.regionNames, Run: r.Run, Owner: r.Owner, Commands: dataCommands,
 		Refusal: route.Refusal, Timeout: n.cfg.Config.RequestTimeout,
-		Lingering: r.Lingering(), Log: n.log,
+		Lingering: r.Lingering(), Log: n.log, Drains: n.drains,
 	})
 }
+
+// drains reports whether the end of a session may be spread over several entries.
+func (n *Node) drains() bool { return n.supports(system.FeatureMerge) }
 
 // sessionCommands returns the commands of sessions.
 func (n *Node) sessionCommands() []redisproto.Command {

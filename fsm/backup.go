@@ -88,7 +88,7 @@ func (b *Backup) Sessions(keys []KeyName) (ids []string) {
 		if n == nil || n.val.lock() == nil {
 			continue
 		}
-		for _, h := range n.val.lock().holders {
+		for h := range n.val.lock().holders.all {
 			if !seen[h.session] {
 				seen[h.session] = true
 				ids = append(ids, h.session)
@@ -208,21 +208,24 @@ func (w *blockWriter) lock(l *lock) {
 		open.delayEnd = timeLeft(open.delayEnd, w.m.clock)
 	}
 	var sessions []*sessionState
-	holders := make([]*holder, len(open.holders))
-	for i, h := range open.holders {
-		c := *h
-		if c.until != 0 {
-			c.until = timeLeft(c.until, w.m.clock)
+	open.holders.editAll(func(h *holder) {
+		if h.until != 0 {
+			h.until = timeLeft(h.until, w.m.clock)
 		}
 		if w.moves {
-			c.since = w.m.ago(c.since)
-		} else if s := (&View{m: w.m}).session(c.session); s != nil {
-			c.session = restoredSession(c.session)
+			h.since = w.m.ago(h.since)
+			return
+		}
+		v := View{m: w.m}
+		s := v.session(h.session)
+		if v.draining(h.session) { // after a restore, only the end of a session releases its grants
+			s = &sessionState{id: h.session, ttl: MinSessionTTL}
+		}
+		if s != nil {
+			h.session = restoredSession(h.session)
 			sessions = append(sessions, s)
 		}
-		holders[i] = &c
-	}
-	open.holders = holders
+	})
 	e.lock(&open)
 	e.uvarint(uint64(len(sessions)))
 	for _, s := range sessions {

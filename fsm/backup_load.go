@@ -151,10 +151,10 @@ func (b Block) Count(c *BackupCounts) error {
 			continue
 		case l == nil:
 		case l.mode == references:
-			c.References += len(l.holders)
+			c.References += l.holders.len()
 		case l.mode == semaphore:
 			c.Semaphores++
-		case l.mode != completions && len(l.holders) > 0:
+		case l.mode != completions && l.holders.len() > 0:
 			c.Locks++
 		}
 		c.Keys++
@@ -312,9 +312,7 @@ func (t *Tx) loadLock(l *lock, sessions []sessionState, moves bool) *lock {
 	if c.delayEnd != 0 {
 		c.delayEnd += t.now()
 	}
-	c.holders = make([]*holder, len(l.holders))
-	for i, old := range l.holders {
-		h := *old
+	c.holders.editAll(func(h *holder) {
 		h.since = t.heldSince(h.since, moves)
 		if h.until != 0 {
 			h.until += t.now()
@@ -322,8 +320,7 @@ func (t *Tx) loadLock(l *lock, sessions []sessionState, moves bool) *lock {
 		if h.session != "" && !moves {
 			h.session += "@" + t.m.cfg.Group
 		}
-		c.holders[i] = &h
-	}
+	})
 	return c.seal()
 }
 

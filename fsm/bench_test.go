@@ -267,20 +267,3 @@ func BenchmarkLookup(b *testing.B) {
 		t.Lookup(args)
 	}
 }
-
-// BenchmarkHolders measures a renewal when a key has many holders, each with a session.
-func BenchmarkHolders(b *testing.B) {
-	for _, n := range []int{1, 100, maxHolders} {
-		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			r := newRig(b)
-			for i := range n {
-				id := fmt.Sprintf("s%d@eu", i)
-				r.run(callOf(0, "SESSION.PUT", id, "5000", "", "", "", "", "0"),
-					callOf(0, "SEM.ACQUIRE", "k", fmt.Sprint("owner-", i), "60000", "LIMIT", fmt.Sprint(maxHolders), "SESSION", id))
-			}
-			for i := 0; b.Loop(); i++ {
-				r.run(callOf(0, "SEM.RENEW", "k", tok(firstToken+uint64(i%n)), "60000"))
-			}
-		})
-	}
-}

@@ -20,11 +20,11 @@ func (c *Census) Count(m *Machine, db int, cursor uint64, locks int) (next uint6
 			return
 		}
 		l, _, _ := v.lockUnder([]byte(name))
-		if len(l.holders) == 0 || !filter.listed(v, &e, &l) {
+		if l.holders.len() == 0 || !filter.listed(v, &e, &l) {
 			return
 		}
 		c.Locks++
-		for _, h := range l.holders {
+		for h := range l.holders.all {
 			c.Longest = max(c.Longest, v.heldFor(h))
 		}
 	})

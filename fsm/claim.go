@@ -133,7 +133,7 @@ func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, fault re
 
 func (q *claim) holds(v *View) bool {
 	for _, key := range q.keys {
-		if l, _, _ := v.lockUnder(key); l.byOwner(q.owner, q.session) < 0 {
+		if l, _, _ := v.lockUnder(key); l.holders.byOwner(q.owner, q.session) == nil {
 			return false
 		}
 	}
@@ -148,14 +148,14 @@ func (q *claim) refused(v *View) (refusal resp.Value, refused bool) {
 	}
 	held := 0
 	for _, key := range q.keys {
-		_, at, refusal, refused := q.judge(v, key)
+		_, own, refusal, refused := q.judge(v, key)
 		if refused && (refusal.IsError() || len(q.keys) == 1) {
 			return refusal, true
 		}
 		if refused {
 			return resp.NullArray, true
 		}
-		if at >= 0 {
+		if own != nil {
 			held++
 		}
 	}
@@ -165,38 +165,38 @@ func (q *claim) refused(v *View) (refusal resp.Value, refused bool) {
 	return refusal, false
 }
 
-// judge reports whether a claim is refused because of the given key. The result at is the index of
-// the claim's owner in l.holders, -1 if the owner does not hold the key yet.
-func (q *claim) judge(v *View, key []byte) (l lock, at int, refusal resp.Value, refused bool) {
+// judge reports whether a claim is refused because of the given key. The result own is the grant of
+// the claim's owner, nil if the owner does not hold the key yet.
+func (q *claim) judge(v *View, key []byte) (l lock, own *holder, refusal resp.Value, refused bool) {
 	l, found, ok := v.lockUnder(key)
-	at = l.byOwner(q.owner, q.session)
+	own = l.holders.byOwner(q.owner, q.session)
 	switch {
 	case !ok:
-		return l, at, resp.ErrWrongType, true
+		return l, own, resp.ErrWrongType, true
 	case found && q.semaphore != l.isSemaphore():
 		if q.semaphore {
-			return l, at, errNoSem, true
+			return l, own, errNoSem, true
 		}
-		return l, at, errSemaphore, true
+		return l, own, errSemaphore, true
 	case q.semaphore:
-		return q.judgeSemaphore(l, at, found)
+		return q.judgeSemaphore(l, own, found)
 	case !found:
 		l.mode = exclusive
 		if q.shared {
 			l.mode = shared
 		}
-	case at >= 0 && l.mode == shared && !q.shared:
-		return l, at, errUpgrade, true
-	case at >= 0:
-		if q.reentrant && l.holders[at].holds == math.MaxInt64 {
-			return l, at, resp.Err("ERR the lock was taken too often"), true
+	case own != nil && l.mode == shared && !q.shared:
+		return l, own, errUpgrade, true
+	case own != nil:
+		if q.reentrant && own.holds == math.MaxInt64 {
+			return l, own, resp.Err("ERR the lock was taken too often"), true
 		}
-	case l.mode != shared || !q.shared || len(l.holders) == 0: // another owner holds the lock, or the lock's delay is not over
-		return l, at, resp.NullArray, true
-	case len(l.holders) >= maxHolders:
-		return l, at, errHolders, true
+	case l.mode != shared || !q.shared || l.holders.len() == 0: // another owner holds the lock, or the lock's delay is not over
+		return l, own, resp.NullArray, true
+	case l.holders.len() >= maxHolders:
+		return l, own, errHolders, true
 	}
-	return l, at, refusal, false
+	return l, own, refusal, false
 }
 
 // grant gives the owner the locks or permits that it claims. If the owner already holds them, it
@@ -211,10 +211,10 @@ func (q *claim) grant(t *Tx) resp.Value {
 	var h *holder
 	token := uint64(0) // the same for all keys
 	for _, key := range q.keys {
-		l, at, _, _ := q.judge(&t.View, key)
+		l, own, _, _ := q.judge(&t.View, key)
 		l.delay = max(l.delay, q.delay)
-		if at >= 0 {
-			h = q.regrant(t, key, l, at)
+		if own != nil {
+			h = q.regrant(t, key, l, own)
 			continue
 		}
 		if token == 0 {
@@ -227,38 +227,39 @@ func (q *claim) grant(t *Tx) resp.Value {
 		if q.meta != nil {
 			h.meta = *q.meta
 		}
-		l.add(h)
+		l.holders.add(h)
 		t.putLock(key, l)
 		t.addLockEvent(lockGranted, key, h, "")
 	}
 	return resp.List(resp.Int64(int64(h.token)), resp.Int64(remaining(&t.View, h.until)), resp.Int64(h.holds))
 }
 
-// regrant grants a key to an owner that already holds it. The argument at is the owner's index in
-// l.holders. The token stays the same.
-func (q *claim) regrant(t *Tx, key []byte, l lock, at int) *holder {
-	h := l.editHolder(at)
+// regrant grants a key to an owner that already holds it. The argument own is its grant. The
+// token stays the same.
+func (q *claim) regrant(t *Tx, key []byte, l lock, own *holder) *holder {
 	// With SHARED, the owner's exclusive lock becomes shared. With SHARED REENTRANT it stays
 	// exclusive, because the earlier, exclusive acquisition stays valid beside the new one.
 	if q.shared && !q.reentrant {
 		l.mode = shared
 	}
-	h.again++
-	if q.reentrant {
-		h.holds++
-	}
-	switch {
-	case q.ttl == 0:
-		h.until = 0
-	case h.until != 0:
-		h.until = max(h.until, t.now()+q.ttl)
-	}
-	if q.meta != nil {
-		h.meta = *q.meta
-	}
-	if t.client != "" {
-		h.client = t.client
-	}
+	h := l.holders.edit(own, func(h *holder) {
+		h.again++
+		if q.reentrant {
+			h.holds++
+		}
+		switch {
+		case q.ttl == 0:
+			h.until = 0
+		case h.until != 0:
+			h.until = max(h.until, t.now()+q.ttl)
+		}
+		if q.meta != nil {
+			h.meta = *q.meta
+		}
+		if t.client != "" {
+			h.client = t.client
+		}
+	})
 	t.putLock(key, l)
 	return h
 }

@@ -132,11 +132,9 @@ func (t *Tx) reportExpired(db int, key []byte, e *record) {
 	back := t.db
 	t.db = db
 	defer func() { t.db = back }()
-	for _, h := range e.lock().holders {
-		if h.until != 0 && h.until < t.now() {
-			t.addLockEvent(lockExpired, key, h, "")
-			t.countLoss(h.session)
-		}
+	for h := range e.lock().holders.expired(t.now()) {
+		t.addLockEvent(lockExpired, key, h, "")
+		t.countLoss(h.session)
 	}
 }
 

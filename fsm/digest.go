@@ -38,6 +38,7 @@ const (
 	digestSession
 	digestAudit
 	digestReceipts
+	digestDraining
 )
 
 // begin starts an entry.

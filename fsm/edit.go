@@ -40,6 +40,20 @@ func (t *Tx) settle(keep bool) {
 	}
 }
 
+// edited reports whether the command has got c from edit. It is called after the last edit.
+func (t *Tx) edited(c collection) bool {
+	if len(t.edits) <= fewKeys {
+		return slices.Contains(t.edits, c)
+	}
+	if t.editSet == nil {
+		t.editSet = make(map[collection]bool, len(t.edits))
+		for _, edit := range t.edits {
+			t.editSet[edit] = true
+		}
+	}
+	return t.editSet[c]
+}
+
 // shares reports whether something besides the key may reach the nodes of the collection that is being stored.
 func (t *Tx) shares(k *stagedKey) bool {
 	c, ok := k.record.obj().(collection)
@@ -47,5 +61,5 @@ func (t *Tx) shares(k *stagedKey) bool {
 		return false
 	}
 	kept := k.old != nil && k.old.val.obj() == c && t.m.owns(&k.old.val) // by EXPIRE, for instance
-	return !kept && !slices.Contains(t.edits, c)
+	return !kept && !t.edited(c)
 }

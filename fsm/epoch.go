@@ -56,9 +56,7 @@ func (t *Tx) outdate(key []byte) {
 		return
 	}
 	l := e.lock().withoutExpired(&t.View)
-	holders := make([]*holder, len(l.holders))
-	for i, old := range l.holders {
-		h := *old
+	l.holders.editAll(func(h *holder) {
 		h.token = t.newToken()
 		if h.session != "" {
 			noticed := t.now()
@@ -69,8 +67,6 @@ func (t *Tx) outdate(key []byte) {
 				h.until = noticed
 			}
 		}
-		holders[i] = &h
-	}
-	l.holders = holders
+	})
 	t.putLock(key, l)
 }

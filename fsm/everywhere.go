@@ -62,7 +62,7 @@ func (m *Machine) Expires(c command.Call, clock int64) bool {
 	keys, _ := c.Spec.Keys(buf[:0], c.Args)
 	return slices.ContainsFunc(keys, func(key []byte) bool {
 		e := v.find(key)
-		return e != nil && (e.deadline() != 0 && e.deadline() < clock || e.lock() != nil && slices.ContainsFunc(e.lock().holders, func(h *holder) bool { return h.until != 0 && h.until < clock }))
+		return e != nil && (e.deadline() != 0 && e.deadline() < clock || e.lock() != nil && e.lock().holders.expiries().anyBefore(clock))
 	})
 }
 

@@ -62,6 +62,8 @@ func (m *Machine) readsMany(c *command.Call) bool {
 		return true
 	case c.Spec.Has(command.Fast):
 		return false
+	case c.Spec.Name == sessionOwns:
+		return len(c.Args) > 1 && m.SessionKeys(string(c.Args[1]), many+1, nil) > many
 	case c.Spec.Has(command.EveryKey), c.Spec.Has(command.NeedsEveryKey):
 		return m.ks[c.DB].keys.len() > many
 	}
@@ -71,6 +73,8 @@ func (m *Machine) readsMany(c *command.Call) bool {
 	for _, key := range keys {
 		if e := v.find(key); e != nil && !e.isString() {
 			n += e.obj().len()
+		} else if e != nil && e.lock() != nil {
+			n += e.lock().holders.len()
 		}
 	}
 	return n > many
@@ -87,6 +91,6 @@ func (m *Machine) clone() *Machine {
 		cfg: m.cfg, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), journal: newJournal(m.journal.last), audits: m.audits,
 		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew,
 		sweepAt: m.sweepAt, index: m.index, term: m.term, unfinished: slices.Clone(m.unfinished), deletions: &deletions, moves: m.moves,
-		everywhere: m.everywhere, receipts: m.receipts.clone(), shared: m.shared,
+		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), shared: m.shared,
 	}
 }

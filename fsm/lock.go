@@ -1,9 +1,7 @@
 package fsm
 
 import (
-	"cmp"
 	"math"
-	"slices"
 	"strconv"
 
 	"phonond/redisproto/resp"
@@ -27,10 +25,7 @@ type lock struct {
 	limit     int64 // semaphore: the number of permits
 	delay     int64 // after an unclean end of a grant, nobody can acquire the free lock for this many ms
 	delayEnd  int64 // cluster clock in ms until which the key is kept even without holders
-	// holders are in the order of their grants, so their tokens ascend. Older versions of the
-	// record point to the same holders. So a change must not write to them: it copies the slice and
-	// the one holder that changes (see editHolder).
-	holders []*holder
+	holders   holders
 
 	// The method seal computes firstExpiry and size from the holders.
 	firstExpiry int64 // cluster clock at which the first grant expires, 0 for never
@@ -73,8 +68,8 @@ type holder struct {
 	again int64
 }
 
-// maxHolders limits the holders of a key, because each change copies a slice with a pointer to each
-// holder.
+// maxHolders limits the holders of a key, because DEL, EXPIRE and a move of the key handle all of them
+// in one entry. Replies depend on it, so all replicas need the same limit.
 const maxHolders = 10_000
 
 var errHolders = resp.Err("ERR " + strconv.Itoa(maxHolders) + " hold it already")
@@ -101,7 +96,7 @@ func (v *View) lockIn(e *record) (l lock, ok bool) {
 		return l, false
 	case e.lock() == nil:
 		h := e.plainHolder()
-		l.holders = []*holder{&h}
+		l.holders = holdersOf(&h)
 		return l, true
 	}
 	return e.lock().withoutExpired(v), true
@@ -111,39 +106,16 @@ func (l lock) withoutExpired(v *View) lock {
 	if l.firstExpiry == 0 || l.firstExpiry >= v.now() {
 		return l
 	}
-	l.holders = slices.DeleteFunc(slices.Clone(l.holders), func(h *holder) bool {
-		if h.until == 0 || h.until >= v.now() {
-			return false
-		}
+	for h := range l.holders.expired(v.now()) {
+		l.holders.remove(h)
 		l.startDelay(h.until)
-		return true
-	})
+	}
 	return l
 }
 
-// editHolder replaces the holder at an index by a copy, and returns this copy, which the caller may
-// change.
-func (l *lock) editHolder(at int) *holder {
-	h := *l.holders[at]
-	l.holders = slices.Clone(l.holders)
-	l.holders[at] = &h
-	return &h
-}
-
-// add appends a holder. Its token has to be higher than those of all other holders.
-func (l *lock) add(h *holder) { l.holders = append(slices.Clip(l.holders), h) }
-
-func (l *lock) remove(at int) { l.holders = slices.Concat(l.holders[:at], l.holders[at+1:]) }
-
 // seal returns a copy of the lock for storing, with firstExpiry and size computed from the holders.
 func (l lock) seal() *lock {
-	l.firstExpiry, l.size = 0, lockBytes
-	for _, h := range l.holders {
-		if h.until != 0 && (l.firstExpiry == 0 || h.until < l.firstExpiry) {
-			l.firstExpiry = h.until
-		}
-		l.size += holderBytes + textBytes(h.owner) + textBytes(h.meta) + textBytes(h.session) + textBytes(h.client)
-	}
+	l.firstExpiry, l.size = l.holders.expiries().first, lockBytes+l.holders.totals().bytes
 	return &l
 }
 
@@ -156,35 +128,17 @@ func (l *lock) startDelay(at int64) {
 	}
 }
 
-// byOwner returns the index of the holder with this owner name and this session, or -1. A holder
-// with the same name but another session is another owner.
-func (l *lock) byOwner(owner, session string) int {
-	return slices.IndexFunc(l.holders, func(h *holder) bool { return h.owner == owner && h.session == session })
-}
-
-// byToken returns the index of the holder with a token, or -1.
-func (l *lock) byToken(token uint64) int {
-	at, found := slices.BinarySearchFunc(l.holders, token, func(h *holder, token uint64) int { return cmp.Compare(h.token, token) })
-	if !found {
-		return -1
-	}
-	return at
-}
-
 // freeAt returns the time of the cluster clock at which the key expires, 0 for never. At that time
 // all grants and the delay after them are over.
 func (l *lock) freeAt() int64 {
-	if l.permanent {
+	x := l.holders.expiries()
+	switch {
+	case l.permanent, x.never:
 		return 0
+	case x.last == 0:
+		return l.delayEnd
 	}
-	last := l.delayEnd
-	for _, h := range l.holders {
-		if h.until == 0 {
-			return 0
-		}
-		last = max(last, h.until+min(l.delay, math.MaxInt64-h.until))
-	}
-	return last
+	return max(l.delayEnd, x.last+min(l.delay, math.MaxInt64-x.last))
 }
 
 // endAt returns the lock as EXPIRE or PERSIST leaves it. For EXPIRE, the argument at is the time of
@@ -199,16 +153,11 @@ func (l *lock) freeAt() int64 {
 // kept until the delay is over.
 func (l *lock) endAt(at int64) *lock {
 	c := *l
-	c.holders = make([]*holder, len(l.holders))
-	for i, h := range l.holders {
-		changed := *h
-		changed.until = at
-		c.holders[i] = &changed
-	}
+	c.holders.editAll(func(h *holder) { h.until = at })
 	switch {
 	case c.isSemaphore():
 		c.permanent, c.delayEnd = at == 0 && (c.permanent || c.delayEnd != 0), at
-	case len(c.holders) == 0 && at != 0:
+	case c.holders.len() == 0 && at != 0:
 		c.delayEnd = at
 	}
 	return c.seal()
@@ -226,22 +175,22 @@ func (t *Tx) putLock(key []byte, l lock) {
 	default:
 		e.value, e.token = textValue(old.str()), old.token
 	}
-	if len(l.holders) > 0 {
-		e.token = max(e.token, l.holders[len(l.holders)-1].token)
+	if l.holders.len() > 0 {
+		e.token = max(e.token, l.holders.last().token)
 		if !l.isSemaphore() {
-			e.value = textValue(l.holders[0].owner)
+			e.value = textValue(l.holders.first().owner)
 		}
 	}
 	t.stage(t.db, key, false, e)
 }
 
-// endGrant removes the holder at an index. If the argument clean is false, the lock's delay starts.
-func (t *Tx) endGrant(key []byte, l lock, at int, clean bool) {
-	l.remove(at)
+// endGrant removes a holder. If the argument clean is false, the lock's delay starts.
+func (t *Tx) endGrant(key []byte, l lock, h *holder, clean bool) {
+	l.holders.remove(h)
 	if !clean {
 		l.startDelay(t.now())
 	}
-	if len(l.holders) == 0 && l.delayEnd <= t.now() && !l.permanent {
+	if l.holders.len() == 0 && l.delayEnd <= t.now() && !l.permanent {
 		t.stage(t.db, key, true, record{})
 		t.notify(EventGeneric, "del", key)
 		return
@@ -255,8 +204,8 @@ func (e *encoder) lock(l *lock) {
 	e.varint(l.limit)
 	e.varint(l.delay)
 	e.varint(l.delayEnd)
-	e.uvarint(uint64(len(l.holders)))
-	for _, h := range l.holders {
+	e.uvarint(uint64(l.holders.len()))
+	for h := range l.holders.all {
 		e.string(h.owner)
 		e.uvarint(h.token)
 		e.varint(h.holds)
@@ -272,6 +221,7 @@ func (e *encoder) lock(l *lock) {
 
 func (d *snapshotReader) lock() *lock {
 	l := &lock{mode: mode(d.byte()), permanent: d.byte() == 1, limit: d.varint(), delay: d.varint(), delayEnd: d.varint()}
+	var list []*holder
 	last := uint64(0)
 	for range d.count() {
 		h := &holder{
@@ -283,9 +233,10 @@ func (d *snapshotReader) lock() *lock {
 			return nil
 		}
 		last = h.token
-		l.holders = append(l.holders, h)
+		list = append(list, h)
 	}
-	if d.err == nil && (l.mode >= modes || l.delay < 0 || len(l.holders) > maxHolders || len(l.holders) > 1 && l.mode == exclusive) {
+	l.holders = holdersOf(list...)
+	if d.err == nil && (l.mode >= modes || l.delay < 0 || l.holders.len() > maxHolders || l.holders.len() > 1 && l.mode == exclusive) {
 		d.failf("a key has an invalid lock record")
 	}
 	return l.seal()
@@ -301,21 +252,25 @@ func (d *digest) lock(l *lock) {
 	d.number(uint64(l.limit))
 	d.number(uint64(l.delay))
 	d.number(uint64(l.delayEnd))
-	d.number(uint64(len(l.holders)))
+	d.number(uint64(l.holders.len()))
 	d.number(uint64(l.firstExpiry))
 	d.number(uint64(l.size))
-	whole := l.holders
-	if len(whole) > digestHolders {
-		whole = whole[len(whole)-1:]
-	}
-	for _, h := range whole {
-		d.string(h.owner)
-		for _, n := range []uint64{h.token, uint64(h.holds), uint64(h.since), uint64(h.until), uint64(h.renewals), uint64(h.again)} {
-			d.number(n)
+	if l.holders.len() > digestHolders {
+		d.holder(l.holders.last())
+	} else {
+		for h := range l.holders.all {
+			d.holder(h)
 		}
-		d.string(h.meta)
-		d.string(h.session)
-		d.string(h.client)
 	}
 	d.spill()
+}
+
+func (d *digest) holder(h *holder) {
+	d.string(h.owner)
+	for _, n := range []uint64{h.token, uint64(h.holds), uint64(h.since), uint64(h.until), uint64(h.renewals), uint64(h.again)} {
+		d.number(n)
+	}
+	d.string(h.meta)
+	d.string(h.session)
+	d.string(h.client)
 }

@@ -15,25 +15,25 @@ import (
 var lockCommands = group("lock",
 	write(lockAcquire, -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
 		"Takes a lock for an owner, or waits for it: the fencing token, the time for which the owner holds the lock, and how often it has to release it; nil if another owner holds it.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(1)"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(log(N))"),
 	write(lockMulti, -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
 		"Takes all of several locks, or none. The reply is that of LOCK.ACQUIRE, with one fencing token for all of them.").
-		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(M)"),
+		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(M*log(N))"),
 	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps a lock from now on: 1, or 0 if the lock was lost.").
-		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).complexity("O(1)"),
+		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).complexity("O(log(N))"),
 	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases a lock, and others with the same token: how often the first one still has to be released, nil if it was lost.").
-		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).refuse(releaseRefuse).complexity("O(1)"),
+		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).refuse(releaseRefuse).complexity("O(log(N))"),
 	write("lock.undo", -3, 1, undoCmd, "key token [key ...]", "Undoes a grant whose client had disconnected before the reply, unless another call of the same owner has got the same grant.").
 		flags(command.Internal).moreKeys(releaseKeys),
 	read("lock.check", 3, 1, checkCmd, "key token", "Whether the lock is held with a token.").
-		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(1)"),
+		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
 	read("lock.info", 2, 1, infoCmd, "key", "Who holds a lock, until when, and who waits for it.").
-		flags(command.NoScript|command.Clock).complexity("O(1)"),
+		flags(command.NoScript|command.Clock).complexity("O(N)"),
 	read("lock.list", -2, 0, lockListCmd, "cursor [MATCH pattern] [COUNT count] [OLDER milliseconds] [NOTTL]",
 		"Some locks and semaphores, and the cursor for the next call.").
 		flags(command.NoScript|command.Clock|command.NeedsEveryKey).scatter(command.AllGroups).join(command.Pages).complexity("O(M) a call, O(N) in all"),
 	write("lock.force", -3, 1, forceCmd, "key token [REASON text]", "Takes a lock from the holder with a token, and keeps a record of that.").
-		flags(command.NoScript|command.Admin).refuse(forceRefuse).signed(alwaysSigned).complexity("O(1)"),
+		flags(command.NoScript|command.Admin).refuse(forceRefuse).signed(alwaysSigned).complexity("O(log(N))"),
 	read("lock.audit", -1, 0, lockAuditCmd, "[COUNT count]", "The locks that LOCK.FORCE has taken away, the latest first.").
 		flags(command.NoScript|command.Admin|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
 )
@@ -44,17 +44,17 @@ const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [MET
 var semCommands = group("lock",
 	write(semAcquire, -4, 1, claimCmd, "key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
 		"Takes permits of a semaphore, or waits for them: the fencing token, the time for which the owner holds them, and how many it holds; nil if there are not enough.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(1)"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(log(N))"),
 	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps permits from now on: 1, or 0 if they were lost.").
-		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).complexity("O(1)"),
+		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).complexity("O(log(N))"),
 	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token: 0, or nil if they were lost.").
-		flags(command.Fast|command.NoScript|command.LostIsNil).refuse(releaseRefuse).complexity("O(1)"),
+		flags(command.Fast|command.NoScript|command.LostIsNil).refuse(releaseRefuse).complexity("O(log(N))"),
 	read("sem.check", 3, 1, checkCmd, "key token", "Whether permits are held with a token.").
-		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(1)"),
+		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
 	write("sem.limit", 3, 1, semLimitCmd, "key limit", "Sets the number of permits for good. 0 deletes the semaphore when nobody holds it.").
-		flags(command.DenyOOM|command.NoScript).complexity("O(1)"),
+		flags(command.DenyOOM|command.NoScript).complexity("O(log(N))"),
 	read("sem.info", 2, 1, infoCmd, "key", "Who holds permits of a semaphore, until when, and who waits for them.").
-		flags(command.NoScript|command.Clock).complexity("O(1)"),
+		flags(command.NoScript|command.Clock).complexity("O(N)"),
 )
 
 var errToken = resp.Err("ERR the token is not a number")
@@ -67,20 +67,20 @@ func parseToken(arg []byte) (token uint64, fault resp.Value) {
 	return token, fault
 }
 
-// findHolder returns the lock of a key, and the index of the holder with a token. If no holder has
-// the token, the index is -1, and the third result is the reply to the client. The reply is an
+// findHolder returns the lock of a key, and the holder with a token. If no holder has
+// the token, the holder is nil, and the third result is the reply to the client. The reply is an
 // error if the token is not a number or the key holds another type. Otherwise it is the argument
 // lost: nil or 0, depending on the command.
-func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, at int, none resp.Value) {
+func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, h *holder, none resp.Value) {
 	n, fault := parseToken(token)
 	if fault.IsError() {
-		return l, -1, fault
+		return l, nil, fault
 	}
 	l, _, ok := v.lockUnder(key)
 	if !ok {
-		return l, -1, resp.ErrWrongType
+		return l, nil, resp.ErrWrongType
 	}
-	return l, l.byToken(n), lost
+	return l, l.holders.byToken(n), lost
 }
 
 func renewCmd(t *Tx, args [][]byte) resp.Value {
@@ -88,11 +88,9 @@ func renewCmd(t *Tx, args [][]byte) resp.Value {
 		return reply
 	}
 	key := args[1]
-	l, at, _ := findHolder(&t.View, key, args[2], resp.Null)
+	l, h, _ := findHolder(&t.View, key, args[2], resp.Null)
 	ttl, _ := parseLockTTL(args[3], longestTTL(&t.View), false)
-	h := l.editHolder(at)
-	h.until = t.now() + ttl
-	h.renewals++
+	l.holders.edit(h, func(h *holder) { h.until, h.renewals = t.now()+ttl, h.renewals+1 })
 	t.putLock(key, l)
 	t.notify(EventGeneric, "expire", key)
 	return resp.Int(1)
@@ -102,8 +100,8 @@ func renewRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	if _, fault := parseLockTTL(args[3], longestTTL(v), false); fault.IsError() {
 		return fault, true
 	}
-	_, at, none := findHolder(v, args[1], args[2], resp.Int(0))
-	return none, at < 0
+	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
+	return none, h == nil
 }
 
 // releaseKeys returns the keys after the token. The first key stands before the token, and is left
@@ -126,17 +124,15 @@ func releaseCmd(t *Tx, args [][]byte) resp.Value {
 
 func undoCmd(t *Tx, args [][]byte) resp.Value {
 	for _, key := range slices.Concat(args[1:2], releaseKeys(args)) {
-		l, at, none := findHolder(&t.View, key, args[2], resp.Null)
-		if at < 0 {
+		l, h, none := findHolder(&t.View, key, args[2], resp.Null)
+		if h == nil {
 			return none
 		}
-		h := l.editHolder(at)
 		switch {
 		case h.holds > 1 && !l.isSemaphore(): // acquired several times: undo only the last acquisition
-			h.holds--
-			h.again = max(h.again-1, 0)
+			l.holders.edit(h, func(h *holder) { h.holds, h.again = h.holds-1, max(h.again-1, 0) })
 		case h.again > 0:
-			h.again--
+			l.holders.edit(h, func(h *holder) { h.again-- })
 		default:
 			t.release(key, args[2])
 			continue
@@ -149,27 +145,25 @@ func undoCmd(t *Tx, args [][]byte) resp.Value {
 // release releases a key for the holder with a token. If the holder has acquired a reentrant lock
 // several times, it has to release the lock as many times: only the last release ends the grant.
 func (t *Tx) release(key, token []byte) resp.Value {
-	l, at, none := findHolder(&t.View, key, token, resp.Null)
-	if at < 0 {
+	l, h, none := findHolder(&t.View, key, token, resp.Null)
+	if h == nil {
 		return none
 	}
-	if h := l.holders[at]; h.holds > 1 && !l.isSemaphore() {
-		h = l.editHolder(at)
-		h.holds--
+	if h.holds > 1 && !l.isSemaphore() {
+		h = l.holders.edit(h, func(h *holder) { h.holds-- })
 		t.putLock(key, l)
 		return resp.Int64(h.holds)
 	}
-	gone := l.holders[at]
-	t.endGrant(key, l, at, true)
-	t.addLockEvent(lockReleased, key, gone, "")
+	t.endGrant(key, l, h, true)
+	t.addLockEvent(lockReleased, key, h, "")
 	return resp.Int(0)
 }
 
 func releaseRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	none := resp.Null
 	for i, key := range slices.Concat(args[1:2], releaseKeys(args)) {
-		_, at, reply := findHolder(v, key, args[2], resp.Null)
-		if at >= 0 {
+		_, h, reply := findHolder(v, key, args[2], resp.Null)
+		if h != nil {
 			return reply, false
 		}
 		if i == 0 || reply.IsError() {
@@ -180,8 +174,8 @@ func releaseRefuse(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 func checkCmd(v *View, args [][]byte) resp.Value {
-	_, at, none := findHolder(v, args[1], args[2], resp.Int(0))
-	if at < 0 {
+	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
+	if h == nil {
 		return none
 	}
 	return resp.Int(1)
@@ -203,12 +197,11 @@ func forceCmd(t *Tx, args [][]byte) resp.Value {
 		return reply
 	}
 	reason, _ := forceReason(args)
-	l, at, _ := findHolder(&t.View, args[1], args[2], resp.Int(0))
-	h := l.holders[at]
+	l, h, _ := findHolder(&t.View, args[1], args[2], resp.Int(0))
 	t.audits = append(t.audits, audit{
 		wall: t.wallNow(), db: t.db, key: string(args[1]), owner: h.owner[:min(len(h.owner), maxMeta)], holder: h.client, token: h.token, reason: reason, client: t.client,
 	})
-	t.endGrant(args[1], l, at, false)
+	t.endGrant(args[1], l, h, false)
 	t.addLockEvent(lockForced, args[1], h, reason)
 	t.countLoss(h.session)
 	return resp.Int(1)
@@ -218,6 +211,6 @@ func forceRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	if _, fault := forceReason(args); fault.IsError() {
 		return fault, true
 	}
-	_, at, none := findHolder(v, args[1], args[2], resp.Int(0))
-	return none, at < 0
+	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
+	return none, h == nil
 }

@@ -46,7 +46,7 @@ func foremostCmd(v *View, args [][]byte) resp.Value {
 		rank := int64(0)
 		switch {
 		case longest:
-			for _, h := range l.holders {
+			for h := range l.holders.all {
 				rank = max(rank, v.heldFor(h))
 			}
 		case is(args[1], "WAITED"):
@@ -76,9 +76,12 @@ func foremostCmd(v *View, args [][]byte) resp.Value {
 
 // concerns reports whether a client whose owner, address, name or session has this text holds a lock or waits for it.
 func concerns(l *lock, queue []QueuedCall, client string) bool {
-	return slices.ContainsFunc(l.holders, func(h *holder) bool {
-		return strings.Contains(h.owner, client) || strings.Contains(h.client, client) || strings.Contains(h.session, client)
-	}) || slices.ContainsFunc(queue, func(w QueuedCall) bool {
+	for h := range l.holders.all {
+		if strings.Contains(h.owner, client) || strings.Contains(h.client, client) || strings.Contains(h.session, client) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(queue, func(w QueuedCall) bool {
 		owner, session, _ := w.wants()
 		return strings.Contains(owner, client) || strings.Contains(w.Call.Sender(), client) || strings.Contains(session, client)
 	})

@@ -34,9 +34,9 @@ func (w QueuedCall) wants() (owner, session, what string) {
 // lockPairs returns what LOCK.INFO and LOCK.LIST both say about a lock or semaphore. The argument e
 // is the record of its key.
 func (v *View) lockPairs(e *record, l lock) []resp.Value {
-	holders := make([]resp.Value, len(l.holders))
-	for i, h := range l.holders {
-		holders[i] = v.holderPairs(h)
+	holders := make([]resp.Value, 0, l.holders.len())
+	for h := range l.holders.all {
+		holders = append(holders, v.holderPairs(h))
 	}
 	return []resp.Value{
 		resp.Str("mode"), resp.Str(l.mode.String()), resp.Str("native"), resp.Flag(e.lock() != nil), resp.Str("delay-ms"), resp.Int64(l.delay),
@@ -134,7 +134,7 @@ func (f *lockFilter) listed(v *View, e *record, l *lock) bool {
 	case f.older < 0:
 		return true
 	}
-	for _, h := range l.holders {
+	for h := range l.holders.all {
 		if v.heldFor(h) >= f.older {
 			return true
 		}

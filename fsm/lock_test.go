@@ -145,7 +145,7 @@ func TestLockFaults(t *testing.T) {
 	}
 	crowd := lock{mode: shared}
 	for i := range maxHolders {
-		crowd.holders = append(crowd.holders, &holder{owner: fmt.Sprint("reader-", i), token: uint64(i + 1), holds: 1})
+		crowd.holders.add(&holder{owner: fmt.Sprint("reader-", i), token: uint64(i + 1), holds: 1})
 	}
 	r.m.ks[0].put("k", nil, record{value: textValue("reader-0"), token: 1, more: &extras{lock: crowd.seal()}})
 	wantReply(t, r.do("LOCK.ACQUIRE", "k", "another", "1000", "SHARED"), errHolders)

@@ -66,7 +66,8 @@ type Machine struct {
 	ks       *keyspace
 	scripts  *scripts // known to EVALSHA
 	sessions *dict[sessionState]
-	receipts receipts // of REF.MERGE
+	draining *dict[string] // the reasons of ended sessions that have grants left, by id: see [Tx.stopSession]
+	receipts receipts      // of REF.MERGE
 	journal  *journal
 	audits   []audit // of LOCK.FORCE, the oldest first
 	moves    *moves  // nil if no keys were ever moved between groups
@@ -91,6 +92,7 @@ type Machine struct {
 
 	applyingIndex uint64 // index of the entry that is being applied, for cfg.Changes
 	entryWall     int64  // time of day in that entry
+	released      int64  // grants of ended sessions that this entry has released: see [Tx.drain]
 
 	reads        atomic.Uint64 // number of reads outside the log that drew random numbers, for their seeds; not part of the state
 	cloning      sync.Mutex    // held by clone, because copying a tree also writes to the original
@@ -117,7 +119,7 @@ type checkpoint struct{ index, digest uint64 }
 func New(cfg Config) *Machine {
 	h := hasher{cfg.Seed[0], cfg.Seed[1]}
 	return &Machine{
-		cfg: cfg, ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), journal: newJournal(0), origins: map[uint64]*origin{},
+		cfg: cfg, ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), draining: newDraining(h), journal: newJournal(0), origins: map[uint64]*origin{},
 		epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),
 	}
 }
@@ -136,7 +138,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 		m.unfinished = nil
 	}
 	m.beginEvents()
-	m.reserved, m.applyingIndex, m.shared = nil, index, m.version
+	m.reserved, m.applyingIndex, m.shared, m.released = nil, index, m.version, 0
 	a := applying{Machine: m, outcomes: make([]Outcome, len(e.Requests))}
 	if e.Term != term || e.Epoch != m.epoch {
 		// The leader lost its term, or the group's epoch was raised, before the entry was in the

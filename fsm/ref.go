@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -98,15 +97,10 @@ func (t *Tx) putLockedHash(key []byte, h hash, l lock, event string) {
 	}
 	changed := *e
 	changed.setLock(nil)
-	if len(l.holders) > 0 || l.mode == completions {
+	if l.holders.len() > 0 || l.mode == completions {
 		changed.setLock(l.seal())
 	}
 	t.stage(t.db, key, false, changed)
-}
-
-// byName returns the index of the first holder with an owner name, whatever its session, or -1.
-func (l *lock) byName(name string) int {
-	return slices.IndexFunc(l.holders, func(h *holder) bool { return h.owner == name })
 }
 
 // addToCounter adds n to one of phonon's counters, which are strings. If the key holds anything but
@@ -144,18 +138,18 @@ func (t *Tx) reference(r resource, process, session string) (count int, generati
 		return 0, 0, resp.ErrWrongType
 	}
 	l := t.lockOfMode(key, references)
-	at := l.byName(process)
-	kept := at >= 0 && l.holders[at].session == session
-	if session != "" && !kept && len(l.holders) >= maxHolders {
+	old := l.holders.byName(process)
+	kept := old != nil && old.session == session
+	if session != "" && !kept && l.holders.len() >= maxHolders {
 		return 0, 0, errHolders
 	}
 	h = h.edit(t)
 	fresh := h.set(process, strconv.FormatInt(t.wallNow(), 10))
-	if at >= 0 && !kept {
-		l.remove(at)
+	if old != nil && !kept {
+		l.holders.remove(old)
 	}
 	if session != "" && !kept {
-		l.add(&holder{owner: process, token: t.newToken(), holds: 1, since: t.now(), session: session, client: t.client})
+		l.holders.add(&holder{owner: process, token: t.newToken(), holds: 1, since: t.now(), session: session, client: t.client})
 	}
 	t.putLockedHash(key, h, l, "hset")
 	if fresh {
@@ -203,9 +197,9 @@ func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d
 	d.generation, d.modifications = t.find(key).token, t.counter(r.timesModified())
 	l := t.lockOfMode(key, references)
 	gone := &holder{owner: process}
-	if at := l.byName(process); at >= 0 {
-		gone = l.holders[at]
-		l.remove(at)
+	if known := l.holders.byName(process); known != nil {
+		gone = known
+		l.holders.remove(gone)
 	}
 	d.session = gone.session
 	h = h.edit(t)
@@ -236,22 +230,4 @@ func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d
 		t.deferCompletion(r, d.generation)
 	}
 	return d, true
-}
-
-// endSessionReferences drops the references that a session has in a node list.
-func (t *Tx) endSessionReferences(key []byte, id, reason string) {
-	for _, h := range t.lockOfMode(key, references).holders {
-		if h.session != id {
-			continue
-		}
-		if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.owner, reason, releasePlain); held {
-			continue
-		}
-		// Another client has deleted the process's field. Delete the holder, too: otherwise the
-		// next process with this name would seem to belong to the session that ends here.
-		nodes, _ := get[hash](&t.View, key)
-		l := t.lockOfMode(key, references)
-		l.remove(l.byName(h.owner))
-		t.putLockedHash(key, nodes, l, "hset")
-	}
 }

@@ -16,21 +16,21 @@ const refAcquire = "ref.acquire"
 var refCommands = group("reference",
 	write(refAcquire, -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Takes a reference to a resource: how many there are, and the number of their generation.").
-		flags(command.DenyOOM|command.NoScript|command.Native).moreKeys(refKeys).refuse(refAcquireRefuse).signed(alwaysSigned).complexity("O(1)"),
+		flags(command.DenyOOM|command.NoScript|command.Native).moreKeys(refKeys).refuse(refAcquireRefuse).signed(alwaysSigned).complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Says that a process still has its reference, and that it has modified the resource: the count, how often it was modified, and the generation; nil if it has none.").
-		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).refuse(refTouchRefuse).complexity("O(1)"),
+		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).refuse(refTouchRefuse).complexity("O(log(N))"),
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Drops a reference: the count, whether it was the last of its generation, how often the resource was modified, the generation, and for the last one, with a session, the token and the payload of the completion; nil if there was none.").
-		flags(command.NoScript).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned).level(refReleaseLevel).complexity("O(1)"),
+		flags(command.NoScript).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned).level(refReleaseLevel).complexity("O(log(N)+C)"),
 	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE]",
 		"Replaces the payload if it has this digest, and drops the reference, exactly once: merged and the reply of REF.RELEASE; changed, the payload and its type; or noref.").
-		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).refuse(refMergeRefuse).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(1)"),
+		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).refuse(refMergeRefuse).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
 	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Gets the oldest completion that no process executes, or waits for one: how often the resource was modified, the generation, the token and the payload.").
-		flags(command.DenyOOM|command.NoScript|command.Blocking|command.Native).moreKeys(refKeys).refuse(refWaitLastRefuse).signed(alwaysSigned).complexity("O(1)"),
+		flags(command.DenyOOM|command.NoScript|command.Blocking|command.Native).moreKeys(refKeys).refuse(refWaitLastRefuse).signed(alwaysSigned).complexity("O(C)"),
 	write("ref.done", 3, 1, refDoneCmd, "resource token", "Ends a completion: 1, or 0 if another process has it by now.").
-		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).refuse(refDoneRefuse).complexity("O(1)"),
+		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).refuse(refDoneRefuse).complexity("O(C)"),
 	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Leaves a completion to another process.").
 		flags(command.NoScript).moreKeys(refKeys).complexity("O(1)"),
 	write("ref.undo", 3, 1, refUndoCmd, "resource token", "Undoes the election of an executor that had disconnected before the reply, unless another call of the same process has got the same reply.").
@@ -38,7 +38,7 @@ var refCommands = group("reference",
 	read("ref.count", 2, 1, refCountCmd, "resource", "How many references there are.").
 		flags(command.Fast|command.NoScript).moreKeys(refKeys).complexity("O(1)"),
 	read("ref.info", 2, 1, refInfoCmd, "resource", "Who has references to a resource, and the completions that are left.").
-		flags(command.NoScript|command.Clock).moreKeys(refKeys).complexity("O(1)"),
+		flags(command.NoScript|command.Clock).moreKeys(refKeys).complexity("O(N+C*log(C))"),
 	read("ref.list", -1, 0, refListCmd, "[COUNT count]", "Resources that processes have references to, and how many there are.").
 		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(N)"),
 	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]", "Resources with completions that no process executes.").
@@ -174,7 +174,7 @@ func (t *Tx) releaseReference(r resource, process string, how releaseMode) (dere
 	if !d.last || d.session == "" || how == releaseDefer {
 		return d, releaseReply(d.count, d.last, c, 0)
 	}
-	if waiting := t.completions(r); len(waiting) == 0 || waiting[0].generation != d.generation {
+	if oldest, ok := t.oldestCompletion(r); !ok || oldest.generation != d.generation || t.draining(d.session) {
 		return d, releaseReply(d.count, true, c, 0)
 	}
 	c, token := t.elect(r, process, d.session)
@@ -210,8 +210,8 @@ func refReleaseRefuse(v *View, args [][]byte) (resp.Value, bool) {
 			continue
 		}
 		token := uint64(0)
-		if i == 0 && len(executing.holders) > 0 && executing.holders[0].owner == process {
-			token = executing.holders[0].token
+		if i == 0 && executing.holders.len() > 0 && executing.holders.first().owner == process {
+			token = executing.holders.first().token
 		}
 		return releaseReply(h.len(), true, c, token), true
 	}
@@ -254,7 +254,7 @@ func parseLastClaim(args [][]byte) (q lastClaim, fault resp.Value) {
 
 func (q *lastClaim) holds(v *View) bool {
 	l := v.lockOfMode(q.resource.completions(), completions)
-	return l.byOwner(q.process, q.session) >= 0
+	return l.holders.byOwner(q.process, q.session) != nil
 }
 
 func (q *lastClaim) refused(v *View) (resp.Value, bool) {
@@ -265,7 +265,7 @@ func (q *lastClaim) refused(v *View) (resp.Value, bool) {
 		return resp.ErrWrongType, true
 	}
 	l := v.lockOfMode(q.resource.completions(), completions)
-	free := len(l.holders) == 0 && len(v.completions(q.resource)) > 0
+	free := l.holders.len() == 0 && v.hasCompletion(q.resource)
 	return resp.NullArray, !free && !q.holds(v)
 }
 
@@ -281,7 +281,8 @@ func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
 	var token uint64
 	switch {
 	case q.holds(&t.View):
-		c, token = t.completions(q.resource)[0], t.askAgain(q.resource, 1)
+		c, _ = t.oldestCompletion(q.resource)
+		token = t.askAgain(q.resource, 1)
 	case t.m.reserved.any(t.db, [][]byte{q.resource.completions()}):
 		return resp.NullArray
 	default:
@@ -305,8 +306,9 @@ func refDoneCmd(t *Tx, args [][]byte) resp.Value {
 	r := resource(args[1])
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
-	t.addLockEvent(lockReleased, key, l.holders[0], "done")
-	t.dropCompletion(r, strconv.FormatUint(t.completions(r)[0].generation, 10), lock{mode: completions})
+	t.addLockEvent(lockReleased, key, l.holders.first(), "done")
+	done, _ := t.oldestCompletion(r)
+	t.dropCompletion(r, strconv.FormatUint(done.generation, 10), lock{mode: completions})
 	return resp.Int(1)
 }
 
@@ -316,7 +318,7 @@ func refDoneRefuse(v *View, args [][]byte) (resp.Value, bool) {
 		return fault, true
 	}
 	l := v.lockOfMode(resource(args[1]).completions(), completions)
-	return resp.Int(0), l.byToken(token) < 0
+	return resp.Int(0), l.holders.byToken(token) == nil
 }
 
 func refYieldCmd(t *Tx, args [][]byte) resp.Value {
@@ -324,7 +326,7 @@ func refYieldCmd(t *Tx, args [][]byte) resp.Value {
 	if fault.IsError() {
 		return fault
 	}
-	return resp.Flag(t.yieldCompletion(resource(args[1]).completions(), func(h *holder) bool { return h.token == token }))
+	return resp.Flag(t.yieldCompletion(resource(args[1]).completions(), token))
 }
 
 // askAgain adds n to the number of repeated calls (holder.again) of the process that executes the
@@ -333,9 +335,9 @@ func (t *Tx) askAgain(r resource, n int64) uint64 {
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
 	h, _ := get[hash](&t.View, key)
-	l.editHolder(0).again += n
+	l.holders.edit(l.holders.first(), func(h *holder) { h.again += n })
 	t.putLockedHash(key, h, l, "hset")
-	return l.holders[0].token
+	return l.holders.first().token
 }
 
 func refUndoCmd(t *Tx, args [][]byte) resp.Value {
@@ -346,9 +348,9 @@ func refUndoCmd(t *Tx, args [][]byte) resp.Value {
 	r := resource(args[1])
 	l := t.lockOfMode(r.completions(), completions)
 	switch {
-	case l.byToken(token) < 0:
+	case l.holders.byToken(token) == nil:
 		return resp.Int(0)
-	case l.holders[0].again > 0:
+	case l.holders.first().again > 0:
 		t.askAgain(r, -1)
 		return resp.Int(1)
 	}
@@ -373,8 +375,8 @@ func refInfoCmd(v *View, args [][]byte) resp.Value {
 	var processes, waiting []resp.Value
 	for process := range h.each {
 		x := &holder{owner: process}
-		if at := known.byName(process); at >= 0 {
-			x = known.holders[at]
+		if found := known.holders.byName(process); found != nil {
+			x = found
 		}
 		processes = append(processes, resp.Pairs(
 			resp.Str("process"), resp.Str(process), resp.Str("session"), resp.Str(x.session), resp.Str("token"), resp.Int64(int64(x.token)),
@@ -384,8 +386,8 @@ func refInfoCmd(v *View, args [][]byte) resp.Value {
 	executing := v.lockOfMode(r.completions(), completions)
 	for i, c := range v.completions(r) {
 		x := &holder{}
-		if i == 0 && len(executing.holders) > 0 {
-			x = executing.holders[0]
+		if i == 0 && executing.holders.len() > 0 {
+			x = executing.holders.first()
 		}
 		waiting = append(waiting, resp.Pairs(
 			resp.Str("generation"), resp.Int64(int64(c.generation)), resp.Str("times-modified"), resp.Int64(c.modifications), resp.Str("last"), resp.Str(c.last),
@@ -405,10 +407,11 @@ func refPendingCmd(v *View, args [][]byte) resp.Value {
 		return fault
 	}
 	list := []resp.Value{}
-	v.m.ks[v.db].sessionKeys.each("", func(key string) {
+	v.m.ks[v.db].sessionKeys.each("", func(key string, _ uint64) bool {
 		if int64(len(list)) < count && v.find([]byte(key)) != nil {
 			list = append(list, resp.Str(string(resourceOf(key, completionsSuffix))))
 		}
+		return int64(len(list)) < count
 	})
 	return resp.List(list...)
 }

@@ -72,24 +72,62 @@ type completion struct {
 	recordType    string // TYPE of REF.MERGE, "" if no merge has named one
 }
 
+// eachGeneration calls f for each completion in a hash of completions until f returns false. prefix
+// begins the names of its fields.
+func eachGeneration(h hash, f func(generation uint64, prefix string) bool) {
+	for name := range h.each {
+		if prefix, is := strings.CutSuffix(name, ".times_modified"); is {
+			if n, err := strconv.ParseUint(prefix, 10, 64); err == nil && !f(n, prefix) {
+				return
+			}
+		}
+	}
+}
+
+func readCompletion(h hash, generation uint64, prefix string) completion {
+	c := completion{generation: generation, payload: h.reply([]byte(prefix + ".payload"))}
+	modified, _ := h.field([]byte(prefix + ".times_modified"))
+	c.modifications, _ = parseInt([]byte(modified))
+	c.last, _ = h.field([]byte(prefix + ".last"))
+	c.recordType, _ = h.field([]byte(prefix + ".type"))
+	return c
+}
+
+func (v *View) hasCompletion(r resource) (found bool) {
+	h, _ := get[hash](v, r.completions())
+	eachGeneration(h, func(uint64, string) bool {
+		found = true
+		return false
+	})
+	return found
+}
+
+// oldestCompletion returns the first of [View.completions], and reads only the names of the others.
+func (v *View) oldestCompletion(r resource) (c completion, ok bool) {
+	h, _ := get[hash](v, r.completions())
+	oldest, prefix, tie := uint64(0), "", false
+	eachGeneration(h, func(n uint64, p string) bool {
+		if tie = tie || prefix != "" && n == oldest; prefix == "" || n < oldest {
+			oldest, prefix = n, p
+		}
+		return true
+	})
+	switch {
+	case prefix == "":
+		return c, false
+	case tie: // a client has stored fields such as 1.* and 01.*: the sort decides, as on older replicas
+		return v.completions(r)[0], true
+	}
+	return readCompletion(h, oldest, prefix), true
+}
+
 // completions returns the completions of a resource, the oldest first.
 func (v *View) completions(r resource) (list []completion) {
 	h, _ := get[hash](v, r.completions())
-	for name, value := range h.each {
-		g, is := strings.CutSuffix(name, ".times_modified")
-		n, err := strconv.ParseUint(g, 10, 64)
-		if !is || err != nil {
-			continue
-		}
-		c := completion{generation: n, payload: resp.Null}
-		c.modifications, _ = parseInt([]byte(value))
-		c.last, _ = h.field([]byte(g + ".last"))
-		c.recordType, _ = h.field([]byte(g + ".type"))
-		if payload, ok := h.field([]byte(g + ".payload")); ok {
-			c.payload = resp.Str(payload)
-		}
-		list = append(list, c)
-	}
+	eachGeneration(h, func(generation uint64, prefix string) bool {
+		list = append(list, readCompletion(h, generation, prefix))
+		return true
+	})
 	slices.SortFunc(list, func(a, b completion) int {
 		if a.generation < b.generation {
 			return -1
@@ -103,27 +141,27 @@ func (v *View) completions(r resource) (list []completion) {
 // executor's token.
 func (t *Tx) elect(r resource, process, session string) (completion, uint64) {
 	key := r.completions()
-	first := t.completions(r)[0]
+	first, _ := t.oldestCompletion(r)
 	h, _ := get[hash](&t.View, key)
 	if deferred, _ := h.field([]byte(deferredField)); deferred == strconv.FormatUint(first.generation, 10) {
 		t.undefer(r)
 		h, _ = get[hash](&t.View, key)
 	}
 	x := &holder{owner: process, token: t.newToken(), holds: 1, since: t.now(), session: session, client: t.client}
-	t.putLockedHash(key, h, lock{mode: completions, holders: []*holder{x}}, "hset")
+	t.putLockedHash(key, h, lock{mode: completions, holders: holdersOf(x)}, "hset")
 	t.addLockEvent(lockGranted, key, x, "")
 	return first, x.token
 }
 
-// yieldCompletion removes the executor of the oldest completion if whose(executor) is true. Then
+// yieldCompletion removes the executor of the oldest completion if it has the token. Then
 // another process can be elected.
-func (t *Tx) yieldCompletion(key []byte, whose func(*holder) bool) bool {
+func (t *Tx) yieldCompletion(key []byte, token uint64) bool {
 	l := t.lockOfMode(key, completions)
-	if len(l.holders) == 0 || !whose(l.holders[0]) {
+	if l.holders.byToken(token) == nil {
 		return false
 	}
 	h, _ := get[hash](&t.View, key)
-	t.addLockEvent(lockReleased, key, l.holders[0], "not done")
+	t.addLockEvent(lockReleased, key, l.holders.first(), "not done")
 	t.putLockedHash(key, h, lock{mode: completions}, "hset")
 	return true
 }
@@ -220,11 +258,11 @@ func (t *Tx) resume(r resource) {
 // executedBy returns the completion of a generation and its token if a process executes it. Else the token is 0.
 func (v *View) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
 	l := v.lockOfMode(r.completions(), completions)
-	if len(l.holders) == 0 || l.holders[0].owner != process {
+	if l.holders.len() == 0 || l.holders.first().owner != process {
 		return c, 0
 	}
-	if c = v.completions(r)[0]; c.generation != generation {
+	if c, _ = v.oldestCompletion(r); c.generation != generation {
 		return c, 0
 	}
-	return c, l.holders[0].token
+	return c, l.holders.first().token
 }

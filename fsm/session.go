@@ -1,15 +1,14 @@
 package fsm
 
 import (
-	"slices"
 	"strings"
 
 	"phonond/redisproto/resp"
 )
 
 // sessionState is a session: the lease of a client process on the locks, permits and references
-// that it holds. The log entry that ends the session in a group also releases all that the session
-// holds in this group. A stored sessionState is never changed, only replaced.
+// that it holds. When the session ends in a group, all that it holds there is released: see
+// [Tx.stopSession]. A stored sessionState is never changed, only replaced.
 //
 // The state does not contain the time of the client's last keep-alive. The leader has this time in
 // its memory. If no keep-alive arrives for as long as the session's time to live, the leader
@@ -84,23 +83,14 @@ func (m *Machine) Sessions(f func(Session) bool) {
 // SessionCount returns the number of open sessions and parts. The caller holds off Apply.
 func (m *Machine) SessionCount() int { return m.sessions.len() }
 
-// SessionKeys calls f for each key of this group that a session holds. The caller holds off Apply.
-func (m *Machine) SessionKeys(id string, f func(db int, key string)) {
-	for db := range m.ks {
-		m.ks[db].sessionKeys.each(id, func(key string) { f(db, key) })
-	}
-}
-
 // session returns the open session with an id, or nil.
 func (v *View) session(id string) *sessionState {
 	if v.tx != nil {
-		for i := len(v.tx.sessions) - 1; i >= 0; i-- {
-			if c := &v.tx.sessions[i]; c.id == id {
-				if c.gone {
-					return nil
-				}
-				return &c.sessionState
+		if c := v.tx.sessions.latest(id); c != nil {
+			if c.gone {
+				return nil
 			}
+			return &c.sessionState
 		}
 	}
 	if v.m.sessions == nil {
@@ -118,77 +108,42 @@ type stagedSession struct {
 	gone bool
 }
 
-func (t *Tx) putSession(s sessionState) {
-	t.sessions = append(t.sessions, stagedSession{sessionState: s})
+// stagedSessions are the changes of sessions by one command, in order.
+type stagedSessions struct {
+	list  []stagedSession
+	index map[string]int // of the latest change of each session; nil while there are few
 }
 
-// endSession ends a session and releases all that the session holds in this group. If the argument
-// reason is not empty, the end is unclean, and the delays of the session's locks start.
-func (t *Tx) endSession(s sessionState, reason string) {
-	back := t.db
-	for t.db = range Databases {
-		var keys []string
-		t.m.ks[t.db].sessionKeys.each(s.id, func(key string) { keys = append(keys, key) })
-		for _, key := range keys {
-			if t.m.moves.has(t.m.cfg.Group, []byte(key)) { // else the group that has the key releases it
-				t.endSessionGrants([]byte(key), s.id, reason)
-			}
-		}
-	}
-	t.db = back
-	t.sessions = append(t.sessions, stagedSession{sessionState: s, gone: true})
-	t.notify(EventSession, "ended", []byte(s.id))
-	t.addLockEvent(sessionEnded, nil, &holder{owner: s.name, session: s.id, client: s.client}, reason)
-}
-
-// endOrphans ends the grants of sessions that are not open in this group. There are some if a session has ended while its
-// keys were moved here.
-func (t *Tx) endOrphans() {
-	back := t.db
-	for t.db = range Databases {
-		var ended []string
-		t.m.ks[t.db].sessionKeys.sessions(func(id string) {
-			if id != "" && t.session(id) == nil {
-				ended = append(ended, id)
-			}
-		})
-		for _, id := range ended {
-			var keys []string
-			t.m.ks[t.db].sessionKeys.each(id, func(key string) { keys = append(keys, key) })
-			for _, key := range keys {
-				if t.moves.has(t.m.cfg.Group, []byte(key)) {
-					t.endSessionGrants([]byte(key), id, "its session has ended")
-				}
-			}
-		}
-	}
-	t.db = back
-}
-
-// endSessionGrants ends the grants that a session has under a key.
-func (t *Tx) endSessionGrants(key []byte, id, reason string) {
-	e := t.find(key)
-	if e == nil || e.lock() == nil {
-		return
-	}
-	switch e.lock().mode {
-	case references:
-		t.endSessionReferences(key, id, reason)
-	case completions:
-		t.yieldCompletion(key, func(h *holder) bool { return h.session == id })
-	default:
-		for {
-			l, _, _ := t.lockUnder(key)
-			at := slices.IndexFunc(l.holders, func(h *holder) bool { return h.session == id })
-			if at < 0 {
-				return
-			}
-			h := l.holders[at]
-			t.endGrant(key, l, at, reason == "")
-			t.addLockEvent(lockReleased, key, h, reason)
+func (s *stagedSessions) add(c stagedSession) {
+	s.list = append(s.list, c)
+	switch {
+	case s.index != nil:
+		s.index[c.id] = len(s.list) - 1
+	case len(s.list) > fewKeys:
+		s.index = map[string]int{}
+		for i := range s.list {
+			s.index[s.list[i].id] = i
 		}
 	}
 }
+
+// latest returns the latest change of a session, or nil.
+func (s *stagedSessions) latest(id string) *stagedSession {
+	if s.index != nil {
+		if i, ok := s.index[id]; ok {
+			return &s.list[i]
+		}
+		return nil
+	}
+	for i := len(s.list) - 1; i >= 0; i-- {
+		if s.list[i].id == id {
+			return &s.list[i]
+		}
+	}
+	return nil
+}
+
+func (t *Tx) putSession(s sessionState) { t.sessions.add(stagedSession{sessionState: s}) }
 
 // countLoss notes that an open session has lost a grant.
 func (t *Tx) countLoss(id string) {
@@ -202,8 +157,8 @@ func (t *Tx) countLoss(id string) {
 
 func (t *Tx) commitSessions() {
 	m := t.m
-	for i := range t.sessions {
-		c := &t.sessions[i]
+	for i := range t.sessions.list {
+		c := &t.sessions.list[i]
 		m.sum.session(&c.sessionState, c.gone)
 		if c.gone {
 			m.sessions.delete([]byte(c.id))

@@ -11,7 +11,7 @@ import (
 // Nodes call these commands. Each call goes to a single group. For a client's command, such as
 // SESSION.OPEN, a node makes one or more of these calls: see package cluster/session.
 var sessionCommands = group("session",
-	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born]", "Opens a session; with born, a part of the session with that number. Replies OK, or 0 if the session was already open.").
+	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session; with born, a part of the session with that number. With limit, an older part ends as by SESSION.STOP. Replies OK, 0 if the session was already open, or nil while an ended session with the id has grants.").
 		flags(command.Internal|command.DenyOOM),
 	write("session.part", -3, 0, sessionPartCmd, "id group [born]", "Registers a part of a session in another group; with born, the number of the session, marks that part as open.").
 		flags(command.Internal).refuse(sessionPartRefuse),
@@ -19,11 +19,17 @@ var sessionCommands = group("session",
 		flags(command.Internal).refuse(sessionBindRefuse),
 	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]", "Ends a session, uncleanly if the reason is not empty. With bound, only if the session is still bound to that connection. Replies with the groups of its parts, or 0 if it has not ended the session.").
 		flags(command.Internal).refuse(sessionEndRefuse).wakes(command.OfSession),
+	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]", "Ends a session like SESSION.END, but releases grants only until the entry has released limit. Replies whether it has ended the session, whether grants are left, and with the groups of its parts.").
+		flags(command.Internal).refuse(sessionStopRefuse).wakes(command.OfSession),
+	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit", "Releases further grants of an ended session, until the entry has released limit. Replies whether grants are left.").
+		flags(command.Internal).wakes(command.OfSession),
+	read("session.draining", 2, 0, sessionDrainingCmd, "id", "Whether an ended session has grants left.").
+		flags(command.Internal),
 	read("session.alive", 2, 0, sessionAliveCmd, "id", "Keeps a session alive. Replies with its time to live, how many grants it has lost, the groups of its parts, and whether each part is known to be open.").
 		flags(command.Internal|command.KeepAlive),
 	read("session.show", 2, 0, sessionShowCmd, "id", "Describes a session.").
 		flags(command.Internal|command.Clock),
-	read("session.owns", 2, 0, sessionOwnsCmd, "id", "Lists what a session holds in this group.").
+	read(sessionOwns, 2, 0, sessionOwnsCmd, "id", "Lists what a session holds in this group.").
 		flags(command.Internal),
 	read("session.all", 2, 0, sessionAllCmd, "cursor", "Describes some of the sessions that live in this group, and of the parts that have lost a grant, after the next cursor, which is 0 at the end.").
 		flags(command.Internal|command.Clock).scatter(command.AllGroups),
@@ -48,11 +54,20 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 		}
 	}
 	switch {
+	case t.draining(id): // the new session would inherit the grants
+		return resp.NullArray
 	case old == nil:
 	case isPart && old.born > s.born: // the call is for a part of an ended session, and a newer session has the same id
 		return ErrNoSession
 	case isPart && old.born < s.born: // a part of an ended session with the same id is left in this group
-		t.endSession(*old, "its id is used again")
+		const reason = "its id is used again"
+		if len(args) == 9 {
+			t.endSession(*old, reason)
+		} else if limit, ok := parseCount(args[9]); !ok {
+			return resp.ErrSyntax
+		} else if left := t.stopSession(*old, reason, limit); left {
+			return resp.NullArray
+		}
 	case old.ttl != ttl:
 		return resp.Err("ERR the session is open, with another time to live")
 	case s.bound == "":
@@ -140,16 +155,58 @@ func sessionEndCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	s := *t.session(string(args[1]))
 	t.endSession(s, string(args[2]))
-	groups := []resp.Value{}
+	return resp.List(s.appendPartGroups([]resp.Value{})...)
+}
+
+func (s *sessionState) appendPartGroups(list []resp.Value) []resp.Value {
 	for _, p := range s.parts {
-		groups = append(groups, resp.Str(p.group))
+		list = append(list, resp.Str(p.group))
 	}
-	return resp.List(groups...)
+	return list
 }
 
 func sessionEndRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	return resp.Int(0), s == nil || len(args) > 3 && s.bound != string(args[3])
+}
+
+func sessionStopCmd(t *Tx, args [][]byte) resp.Value {
+	if reply, ok := sessionStopRefuse(&t.View, args); ok {
+		return reply
+	}
+	s := *t.session(string(args[1]))
+	limit, _ := parseCount(args[3])
+	left := t.stopSession(s, string(args[2]), limit)
+	return resp.List(s.appendPartGroups([]resp.Value{resp.Int(1), resp.Flag(left)})...)
+}
+
+func sessionStopRefuse(v *View, args [][]byte) (resp.Value, bool) {
+	if _, ok := parseCount(args[3]); !ok {
+		return resp.ErrSyntax, true
+	}
+	id := string(args[1])
+	s := v.session(id)
+	return resp.List(resp.Int(0), resp.Flag(v.draining(id))), s == nil || len(args) > 4 && s.bound != string(args[4])
+}
+
+func sessionDrainCmd(t *Tx, args [][]byte) resp.Value {
+	limit, ok := parseCount(args[2])
+	if !ok {
+		return resp.ErrSyntax
+	}
+	n := t.m.draining.get(args[1])
+	if n == nil {
+		return resp.Int(0)
+	}
+	left := t.drain(n.key, n.val, limit)
+	if !left {
+		t.drained = &drainChange{id: n.key, done: true}
+	}
+	return resp.Flag(left)
+}
+
+func sessionDrainingCmd(v *View, args [][]byte) resp.Value {
+	return resp.Flag(v.draining(string(args[1])))
 }
 
 func sessionAliveCmd(v *View, args [][]byte) resp.Value {
@@ -172,10 +229,7 @@ func sessionShowCmd(v *View, args [][]byte) resp.Value {
 }
 
 func (v *View) sessionPairs(s *sessionState) resp.Value {
-	groups := []resp.Value{resp.Str(SessionGroup(s.id))}
-	for _, p := range s.parts {
-		groups = append(groups, resp.Str(p.group))
-	}
+	groups := s.appendPartGroups([]resp.Value{resp.Str(SessionGroup(s.id))})
 	return resp.Pairs(
 		resp.Str("id"), resp.Str(s.id), resp.Str("name"), resp.Str(s.name), resp.Str("meta"), resp.Str(s.meta), resp.Str("ttl-ms"), resp.Int64(s.ttl),
 		resp.Str("open-ms"), resp.Int64(v.now()-s.opened), resp.Str("client"), resp.Str(s.client), resp.Str("conn"), resp.Flag(s.bound != ""),
@@ -183,23 +237,20 @@ func (v *View) sessionPairs(s *sessionState) resp.Value {
 	)
 }
 
+const sessionOwns = "session.owns"
+
 func sessionOwnsCmd(v *View, args [][]byte) resp.Value {
 	var list []resp.Value
-	for db := range Databases {
-		v.m.ks[db].sessionKeys.each(string(args[1]), func(key string) {
-			e := v.findIn(db, []byte(key))
-			if e == nil || e.lock() == nil {
-				return
-			}
-			for _, h := range e.lock().holders {
-				if h.session == string(args[1]) {
-					list = append(list, resp.Pairs(
-						resp.Str("db"), resp.Int(db), resp.Str("key"), resp.Str(key), resp.Str("mode"), resp.Str(e.lock().mode.String()),
-						resp.Str("owner"), resp.Str(h.owner), resp.Str("token"), resp.Int64(int64(h.token)),
-					))
-				}
-			}
-		})
+	for g := range v.m.grantsOf(string(args[1])) {
+		e := v.findIn(g.db, []byte(g.key))
+		if e == nil || e.lock() == nil {
+			continue
+		}
+		h := e.lock().holders.byToken(g.token)
+		list = append(list, resp.Pairs(
+			resp.Str("db"), resp.Int(g.db), resp.Str("key"), resp.Str(g.key), resp.Str("mode"), resp.Str(e.lock().mode.String()),
+			resp.Str("owner"), resp.Str(h.owner), resp.Str("token"), resp.Int64(int64(h.token)),
+		))
 	}
 	return resp.List(list...)
 }

@@ -79,6 +79,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	}
 	if s.m.snapshotVersion() > 3 {
 		e.receipts(s.m)
+		e.draining(s.m)
 	}
 	return e.close()
 }
@@ -142,6 +143,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 	}
 	if version > 3 {
 		d.receipts(m)
+		d.draining(m)
 	}
 	if d.err == nil && version != m.snapshotVersion() {
 		d.failf("it has format version %d, which is not that of its content", version)
@@ -157,7 +159,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 
 // snapshotVersion returns the lowest format version that has room for the state.
 func (m *Machine) snapshotVersion() byte {
-	if !m.receipts.empty() {
+	if !m.receipts.empty() || m.draining.len() > 0 {
 		return 4
 	}
 	if len(m.unfinished)+len(m.everywhere) > 0 {

@@ -120,7 +120,8 @@ type Tx struct {
 	swapped [2]int // the databases of SWAPDB; equal numbers mean that nothing is swapped
 	tokens  uint64 // number of fencing tokens that this command has given
 	events  []Event
-	edits   []collection // what the command has got from edit
+	edits   []collection        // what the command has got from edit
+	editSet map[collection]bool // the same, if there are many: see [Tx.edited]
 	// seen is the result of the last lookup.
 	seen struct {
 		valid bool
@@ -129,7 +130,8 @@ type Tx struct {
 		item  *item[record]
 	}
 
-	sessions   []stagedSession
+	sessions   stagedSessions
+	drained    *drainChange // nil if the command does not change the draining sessions
 	lockEvents []LockEvent
 	audits     []audit
 	receipts   []*receipt
@@ -173,12 +175,12 @@ func (t *Tx) reset(m *Machine, db int) {
 	t.flushed = [Databases]bool{}
 	t.tokens, t.events = 0, nil
 	t.scripts, t.scriptsFlushed = nil, false
-	t.sessions, t.lockEvents, t.audits = nil, nil, nil
+	t.sessions, t.drained, t.lockEvents, t.audits = stagedSessions{}, nil, nil, nil
 	t.receipts, t.evicted = nil, 0
 	t.moves, t.everywhere, t.quiet, t.outranked = nil, nil, false, 0
 	t.settingTime = false
 	clear(t.edits)
-	t.edits = t.edits[:0]
+	t.edits, t.editSet = t.edits[:0], nil
 	t.seen.valid, t.seen.item = false, nil
 }
 
@@ -346,7 +348,7 @@ func (t *Tx) reportForced(db int, key []byte, e *record) {
 	}
 	back := t.db
 	t.db = db
-	for _, h := range e.lock().holders {
+	for h := range e.lock().holders.all {
 		if h.until == 0 || h.until >= t.now() {
 			t.addLockEvent(lockForced, key, h, "by another command")
 			t.countLoss(h.session)
@@ -386,7 +388,7 @@ func (t *Tx) keepScripts() {
 	t.settle(false)
 	clear(t.keys)
 	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [Databases]bool{}, 0, nil
-	t.sessions, t.lockEvents, t.audits, t.moves = nil, nil, nil, nil
+	t.sessions, t.drained, t.lockEvents, t.audits, t.moves = stagedSessions{}, nil, nil, nil, nil
 	t.receipts, t.evicted = nil, 0
 }
 
@@ -428,7 +430,10 @@ func (t *Tx) commit() {
 	if shared {
 		m.shared = m.version
 	}
-	if len(t.sessions) > 0 {
+	if t.drained != nil {
+		t.commitDrained()
+	}
+	if len(t.sessions.list) > 0 {
 		t.commitSessions()
 	}
 	if len(t.receipts) > 0 || t.evicted != 0 {

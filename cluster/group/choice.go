@@ -101,8 +101,11 @@ func (g *Group) expiredBy(stamp int64) (expired []dbKey) {
 	return expired
 }
 
-// releasedBy returns the keys that the given calls release by ending sessions.
+// releasedBy returns the keys that the given calls release by ending or draining sessions, up to
+// [fsm.DrainLimit] grants. The waiters for any other key that is released get the next entry: see
+// [Group.offerChanged].
 func (g *Group) releasedBy(calls []*Proposal) (released []dbKey) {
+	grants := 0
 	for _, c := range calls {
 		for i := range c.Calls {
 			call := &c.Calls[i]
@@ -110,7 +113,7 @@ func (g *Group) releasedBy(calls []*Proposal) (released []dbKey) {
 				continue
 			}
 			g.mu.RLock()
-			g.machine.SessionKeys(string(call.Args[1]), func(db int, key string) {
+			grants += g.machine.SessionKeys(string(call.Args[1]), fsm.DrainLimit-grants, func(db int, key string) {
 				released = append(released, dbKey{db, key})
 				if completions, ok := fsm.CompletionsOf(key); ok {
 					released = append(released, dbKey{db, completions})

@@ -80,6 +80,8 @@ type Config struct {
 	RefuseRecent func(level int) resp.Value
 	// Pieces reports whether large requests may be written in pieces, because all nodes know these. If Pieces is nil, they may.
 	Pieces func() bool
+	// Drains reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do.
+	Drains func() bool
 	// MemoryFull reports whether this node has no memory left. If so, and if this replica is leader,
 	// it refuses requests that may make the state grow, with [ErrNoMemory]. The group calls
 	// MemoryFull before every request, so it must be quick. If MemoryFull is nil, there is always

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"phonond/fsm"
-	"phonond/redisproto/resp"
 )
 
 // sessionKeeper ends the sessions of clients that send no more keep-alives. While this replica is
@@ -47,11 +46,9 @@ const (
 	// more than keeperLate after the planned time, the process was suspended.
 	keeperNap  = time.Second
 	keeperLate = 250 * time.Millisecond
-	// One entry ends at most maxEnding sessions. Together these sessions hold at most maxEndingKeys
-	// keys, unless the entry ends only one session. So even if many sessions expire at once, other
-	// requests are served between the entries that end them.
-	maxEnding     = 512
-	maxEndingKeys = 1024
+	// maxEnding is how many sessions one entry ends or drains. So even if many sessions expire at once,
+	// other requests are served between the entries that end them.
+	maxEnding = 512
 )
 
 func newKeeper() sessionKeeper { return sessionKeeper{wake: make(chan struct{}, 1)} }
@@ -93,6 +90,7 @@ func (k *sessionKeeper) changed(s fsm.Session, ended bool) {
 		if known.heapIndex >= 0 {
 			heap.Remove(&k.due, known.heapIndex)
 		}
+		k.signal() // the session may have to be drained
 	}
 }
 
@@ -170,15 +168,22 @@ func (k *sessionKeeper) signal() {
 	}
 }
 
-// keep ends expired sessions until the group stops.
+// keep ends expired sessions and drains ended ones, in turns, until the group stops.
 func (g *Group) keep() {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
+	var cursor uint64
 	for {
 		lead, ended, nap := g.keeper.next()
 		if len(ended) > 0 {
 			g.endSessions(lead, ended)
+		}
+		drained, err := g.drainSessions(&cursor)
+		switch {
+		case len(ended) > 0, drained:
 			continue
+		case err != nil && nap == 0:
+			nap = keeperNap
 		}
 		sleeping := nap > 0
 		if !sleeping {
@@ -196,50 +201,6 @@ func (g *Group) keep() {
 			}
 		}
 	}
-}
-
-// endSessions ends sessions with as many entries as needed, one after the other.
-func (g *Group) endSessions(lead *leadership, ids []string) {
-	for len(ids) > 0 {
-		n := g.endable(ids)
-		g.proposeEnd(lead, ids[:n])
-		ids = ids[n:]
-	}
-}
-
-// endable returns how many of the given sessions one entry may end, counted from the first.
-func (g *Group) endable(ids []string) (n int) {
-	g.mu.RLock()
-	defer g.mu.RUnlock()
-	keys := 0
-	for n < len(ids) {
-		g.machine.SessionKeys(ids[n], func(int, string) { keys++ })
-		if n > 0 && keys > maxEndingKeys {
-			break
-		}
-		n++
-	}
-	return n
-}
-
-// proposeEnd proposes the end of the given sessions, and waits for the outcome. If the given
-// leadership has ended, proposeEnd proposes nothing.
-func (g *Group) proposeEnd(lead *leadership, ids []string) {
-	done := make(chan struct{})
-	req := fsm.Request{Kind: fsm.Lead}
-	for _, id := range ids {
-		req.Calls = append(req.Calls, g.cfg.Machine.Table.Call("session.end", id, "expired"))
-	}
-	call := &Proposal{Request: req.Append(nil), Calls: req.Calls, Done: func(_ []resp.Value, err error) {
-		if err != nil {
-			g.keeper.failed(ids)
-		}
-		close(done)
-	}}
-	if err := g.queue.addProposalIf(call, func() bool { return g.lead.Load() == lead }); err != nil {
-		call.Done(nil, err)
-	}
-	<-done
 }
 
 // KeepAlive records a client's keep-alive for a session. If the session is being ended, KeepAlive

@@ -76,24 +76,35 @@ func (n *replica) sessions() int {
 	return n.machine.SessionCount()
 }
 
-// TestSessionsWithManyLocksEnd: sessions with many locks end by several entries.
+// lockMany gives a session the locks PREFIX-0 and so on.
+func (n *replica) lockMany(id, prefix string, locks int) {
+	for k := 0; k < locks; {
+		var keys []string
+		for ; k < locks && len(keys) < 500; k++ {
+			keys = append(keys, fmt.Sprint(prefix, "-", k))
+		}
+		n.must(slices.Concat([]string{"LOCK.MULTI", fmt.Sprint(len(keys))}, keys, []string{"me", "0", "SESSION", id})...)
+	}
+}
+
+// TestSessionsWithManyLocksEnd: sessions that expire together end by several entries. Below feature
+// level 5 an entry cannot release a part of a session.
 func TestSessionsWithManyLocksEnd(t *testing.T) {
-	scripted(t, func(r *rig) {
-		n := r.leader()
-		for i := range 4 {
-			id := n.openSession(fmt.Sprint("s-", i), "5000")
-			args := []string{"LOCK.MULTI", fmt.Sprint(maxEndingKeys/2 + 1)}
-			for k := range maxEndingKeys/2 + 1 {
-				args = append(args, fmt.Sprintf("k-%d-%d", i, k))
+	for drains, entries := range map[bool]uint64{false: 4, true: 3} {
+		bubble(t, func(r *rig) {
+			r.config = func(cfg *Config) { cfg.Drains = func() bool { return drains } }
+			r.openAll()
+			n := r.leader()
+			for i := range 4 {
+				n.lockMany(n.openSession(fmt.Sprint("s-", i), "5000"), fmt.Sprint("k-", i), fsm.DrainLimit/2+1)
 			}
-			n.must(append(args, "me", "0", "SESSION", id)...)
-		}
-		index, _ := n.Digest()
-		time.Sleep(6 * time.Second)
-		if now, _ := n.Digest(); now-index != 4 || n.sessions() != 0 {
-			t.Errorf("%d entries, %d sessions are left", now-index, n.sessions())
-		}
-	})
+			index, _ := n.Digest()
+			time.Sleep(6 * time.Second)
+			if now, _ := n.Digest(); now-index != entries || n.sessions() != 0 || n.must("DBSIZE").Int != 0 {
+				t.Errorf("drains: %v; %d entries, %d sessions are left", drains, now-index, n.sessions())
+			}
+		}, "a", "b", "c")
+	}
 }
 
 // TestLocksOfASessionAreHandedOn: the entry that ends a session grants its locks to the next

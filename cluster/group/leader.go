@@ -78,7 +78,8 @@ func (g *Group) beginTerm() {
 			return
 		}
 		g.log.Info("leading", "term", term)
-		g.queue.nudge() // so that the proposer checks the deadlines
+		g.queue.nudge()   // so that the proposer checks the deadlines
+		g.keeper.signal() // the last leader may have left sessions to drain
 		g.leader.changed()
 	})
 }

@@ -290,15 +290,13 @@ func (m *mover) leaving(from, end int) map[string][]fsm.KeyName {
 func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 	for _, id := range state.Sessions(keys) {
 		refusal := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
-		var err error
-		switch {
-		case session.Lost(refusal): // a part that was opened too late would hold the keys until its time is over
-			err = m.tell(to, "session.end", id, "its session has ended")
-		case refusal.IsError():
-			err = errors.New(refusal.Str)
+		if session.Lost(refusal) { // a part that was opened too late would hold the keys until its time is over
+			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, moveTimeout)
+			refusal = m.Router().Sessions.EndPart(ctx, id, to, "its session has ended")
+			cancel()
 		}
-		if err != nil {
-			return err
+		if refusal.IsError() {
+			return errors.New(refusal.Str)
 		}
 	}
 	for block := range state.MoveBlocks(fsm.BackupBlock/4, keys) {

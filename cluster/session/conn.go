@@ -114,12 +114,7 @@ const gone = "its connection is closed"
 
 // endBound ends a session if it is still bound to the connection.
 func (s *Sessions) endBound(ctx context.Context, id, bound string) {
-	group, ok := s.groupOf(id)
-	if !ok {
-		return
-	}
-	reply := s.endParts(ctx, id, gone, s.do(ctx, group, "session.end", id, gone, bound))
-	if reply.IsError() {
+	if reply, _ := s.end(ctx, id, gone, bound); reply.IsError() {
 		s.cfg.Log.Warn("could not end the session of a closed connection: it keeps its locks until its time to live is over", "session", id, "error", reply.Str)
 	}
 }

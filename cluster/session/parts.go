@@ -133,9 +133,13 @@ func (s *Sessions) openPart(id, home, group string, made []resp.Value) (refusal 
 	ctx, cancel := context.WithTimeout(s.cfg.Lingering, openTimeout)
 	defer cancel()
 	ttl, born := time.Duration(made[0].Int)*time.Millisecond, strconv.FormatInt(made[4].Int, 10)
+	put := []string{id, strconv.FormatInt(made[0].Int, 10), made[1].Str, made[2].Str, made[3].Str, "", "0", born}
+	if s.drains() {
+		put = append(put, drainLimit)
+	}
 	for slow := true; slow; { // a part that was opened slowly may have ended already
 		began := time.Now()
-		reply := s.do(ctx, group, "session.put", id, strconv.FormatInt(made[0].Int, 10), made[1].Str, made[2].Str, made[3].Str, "", "0", born)
+		reply := s.put(ctx, group, put...)
 		if reply.IsError() {
 			return unprepared(reply, group)
 		}

@@ -35,6 +35,8 @@ type Config struct {
 	// Lingering is the context of work for clients that are disconnected.
 	Lingering context.Context
 	Log       *slog.Logger
+	// Drains reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do not.
+	Drains func() bool
 }
 
 // Sessions executes the commands of a node's clients.
@@ -171,13 +173,13 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	}
 	ctx, cancel := s.limit(c)
 	defer cancel()
-	put := []string{"session.put", id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), bound, strconv.FormatInt(o.grace, 10)}
-	reply := s.do(ctx, s.cfg.Home, put...)
+	put := []string{id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), bound, strconv.FormatInt(o.grace, 10)}
+	reply := s.put(ctx, s.cfg.Home, put...)
 	for reply.Kind == resp.Integer { // the session exists already: keep it alive, or open it again if it has just ended
 		if reply = s.keepAlive(ctx, id); !Lost(reply) {
 			break
 		}
-		reply = s.do(ctx, s.cfg.Home, put...)
+		reply = s.put(ctx, s.cfg.Home, put...)
 	}
 	if reply.IsError() {
 		return reply
@@ -244,39 +246,6 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 		losses += v.Elems[1].Int
 	}
 	return resp.List(ttl, resp.Int64(losses))
-}
-
-// CloseSession executes SESSION.CLOSE.
-func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
-	ctx, cancel := s.limit(c)
-	defer cancel()
-	s.forget(string(args[1]))
-	return s.end(ctx, string(args[1]), "")
-}
-
-// end ends a session in all groups. It begins with the group that the session lives in: after that, no
-// further part is opened.
-func (s *Sessions) end(ctx context.Context, id, reason string) resp.Value {
-	group, ok := s.groupOf(id)
-	if !ok {
-		return resp.Int(0)
-	}
-	return s.endParts(ctx, id, reason, s.do(ctx, group, "session.end", id, reason))
-}
-
-// endParts ends the parts of a session. reply is the reply of the group that the session lived in.
-func (s *Sessions) endParts(ctx context.Context, id, reason string, reply resp.Value) resp.Value {
-	if reply.Kind != resp.Array {
-		return reply
-	}
-	done := resp.Int(1)
-	for _, g := range reply.Elems {
-		if v := s.do(ctx, g.Str, "session.end", id, reason); v.IsError() {
-			// The session has ended, so an error that says "not applied" would be wrong.
-			done = resp.Err("TIMEOUT the session has ended, but keeps what it holds in " + g.Str + " until its time is over")
-		}
-	}
-	return done
 }
 
 // Info executes SESSION.INFO.

@@ -229,8 +229,8 @@ var All = []Defect{
 		Sign: unexplained,
 		File: "fsm/lock_commands.go",
 		Edits: []Edit{{
-			"	return l, l.byToken(n), lost\n",
-			"	return l, max(l.byToken(n), len(l.holders)-1), lost\n",
+			"	return l, l.holders.byToken(n), lost\n",
+			"	_ = n\n	return l, l.holders.last(), lost\n",
 		}},
 		Most: 50,
 	},
@@ -247,10 +247,10 @@ var All = []Defect{
 	{
 		Name: "permits-outlive-sessions", What: "the end of a session forgets its permits",
 		Sign: unexplained,
-		File: "fsm/session.go",
+		File: "fsm/session_end.go",
 		Edits: []Edit{{
-			"	if e == nil || e.lock() == nil {\n		return\n	}\n	switch e.lock().mode {",
-			"	if e == nil || e.lock() == nil || e.lock().mode == semaphore {\n		return\n	}\n	switch e.lock().mode {",
+			"	if e == nil || e.lock() == nil {\n		return\n	}\n	l := e.lock()",
+			"	if e == nil || e.lock() == nil || e.lock().mode == semaphore {\n		return\n	}\n	l := e.lock()",
 		}},
 		Most: 100,
 	},
@@ -259,8 +259,8 @@ var All = []Defect{
 		Sign: unexplained,
 		File: "fsm/claim.go",
 		Edits: []Edit{{
-			"	h.again++\n",
-			"	h.again++\n	if l.mode == exclusive {\n		t.tokens++\n		h.token = t.m.token(t.tokens)\n	}\n",
+			"		h.again++\n",
+			"		h.again++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.m.token(t.tokens)\n		}\n",
 		}},
 		Most: 50,
 	},
@@ -279,7 +279,7 @@ var All = []Defect{
 		Sign: unexplained,
 		File: "fsm/lock_commands.go",
 		Edits: []Edit{{
-			"		case h.again > 0:\n			h.again--\n",
+			"		case h.again > 0:\n			l.holders.edit(h, func(h *holder) { h.again-- })\n",
 			"		case false:\n",
 		}},
 		Most: 300,
@@ -299,8 +299,8 @@ var All = []Defect{
 		Sign: unexplained,
 		File: "fsm/ref_commands.go",
 		Edits: []Edit{{
-			"	free := len(l.holders) == 0 && len(v.completions(q.resource)) > 0\n",
-			"	free := len(l.holders) >= 0 && len(v.completions(q.resource)) > 0\n",
+			"	free := l.holders.len() == 0 && v.hasCompletion(q.resource)\n",
+			"	free := l.holders.len() >= 0 && v.hasCompletion(q.resource)\n",
 		}},
 		Most: 50,
 	},

@@ -1,0 +1,105 @@
+package session
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+)
+
+var drainLimit = strconv.Itoa(fsm.DrainLimit)
+
+// drainPoll is how often a node asks whether a group has released all grants of an ended session.
+const drainPoll = 20 * time.Millisecond
+
+func (s *Sessions) drains() bool { return s.cfg.Drains != nil && s.cfg.Drains() }
+
+// CloseSession executes SESSION.CLOSE. It replies when all that the session held is released.
+func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
+	ctx, cancel := s.limit(c)
+	defer cancel()
+	id := string(args[1])
+	s.forget(id)
+	reply, draining := s.end(ctx, id, "")
+	for _, group := range draining {
+		if !reply.IsError() && !s.awaitDrained(ctx, group, id) {
+			return resp.Err("TIMEOUT the session has ended, but " + group + " has not yet released all that it held")
+		}
+	}
+	return reply
+}
+
+// end ends a session in all groups; with bound, only if it is bound to that connection. It begins with
+// the group that the session lives in: after that, no further part is opened. The reply is that of
+// SESSION.CLOSE. The groups in draining have grants left, which their leaders release.
+func (s *Sessions) end(ctx context.Context, id, reason string, bound ...string) (reply resp.Value, draining []string) {
+	home, ok := s.groupOf(id)
+	if !ok {
+		return resp.Int(0), nil
+	}
+	reply, parts, left := s.endIn(ctx, home, id, reason, bound...)
+	if left {
+		draining = append(draining, home)
+	}
+	for _, part := range parts {
+		switch v, _, left := s.endIn(ctx, part.Str, id, reason); {
+		case v.IsError(): // the session has ended, so an error that says "not applied" would be wrong
+			reply = resp.Err("TIMEOUT the session has ended, but keeps what it holds in " + part.Str + " until its time is over")
+		case left:
+			draining = append(draining, part.Str)
+		}
+	}
+	return reply, draining
+}
+
+// EndPart ends the part of a session in a group, uncleanly. The reply is an error if that has failed.
+func (s *Sessions) EndPart(ctx context.Context, id, group, reason string) resp.Value {
+	reply, _, _ := s.endIn(ctx, group, id, reason)
+	return reply
+}
+
+// endIn ends a session in one group. The reply is 1, 0 if it has not ended the session, or an error.
+// parts are the groups of the session's parts, and left says whether the session is draining.
+func (s *Sessions) endIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, parts []resp.Value, left bool) {
+	if !s.drains() {
+		if reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...); reply.Kind != resp.Array {
+			return reply, nil, false
+		}
+		return resp.Int(1), reply.Elems, false
+	}
+	if reply = s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...); len(reply.Elems) < 2 {
+		return reply, nil, false
+	}
+	return reply.Elems[0], reply.Elems[2:], reply.Elems[1].Int == 1
+}
+
+// awaitDrained waits until a group has released all grants of an ended session. It returns false if ctx
+// ends before.
+func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
+	for {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(drainPoll):
+		}
+		if v := s.do(ctx, group, "session.draining", id); v.Kind == resp.Integer && v.Int == 0 {
+			return true
+		}
+	}
+}
+
+// put calls SESSION.PUT, whose first argument is the id. If an ended session with that id is draining,
+// put waits for that.
+func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.Value {
+	for {
+		reply := s.do(ctx, group, append([]string{"session.put"}, args...)...)
+		if reply.Kind != resp.NilArray {
+			return reply
+		}
+		if !s.awaitDrained(ctx, group, args[0]) {
+			return resp.Err("TRYAGAIN " + group + " is releasing what an ended session with this id held")
+		}
+	}
+}

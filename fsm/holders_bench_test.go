@@ -1,0 +1,154 @@
+package fsm
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// must applies commands, each a line of words, in one entry, and returns the last reply.
+func (r *rig) must(lines ...string) resp.Value {
+	r.t.Helper()
+	calls := make([]command.Call, len(lines))
+	for i, line := range lines {
+		calls[i] = callOf(0, strings.Fields(line)...)
+	}
+	replies := r.run(calls...)
+	if at := slices.IndexFunc(replies, func(v resp.Value) bool { return v.IsError() || v.Kind == resp.NilArray }); at >= 0 {
+		r.t.Fatalf("%s: %s", lines[at], show(replies[at]))
+	}
+	return replies[len(replies)-1]
+}
+
+// holderCycles add the nth holder of a key, use the grant and remove the holder, each in an entry of its own.
+var holderCycles = []struct {
+	name    string
+	acquire string // with the number of the owner, and that of the session
+	rest    func(r *rig, owner int, token string)
+}{
+	{"reference", "REF.ACQUIRE R owner-%d SESSION s%d@eu", func(r *rig, owner int, _ string) {
+		if token := r.run(callOf(0, "REF.RELEASE", "R", fmt.Sprint("owner-", owner)))[0].Elems[4]; token.Kind == resp.Integer {
+			r.run(callOf(0, "REF.DONE", "R", tok(uint64(token.Int))))
+		}
+	}},
+	{"semaphore", "SEM.ACQUIRE k owner-%d 60000 LIMIT 10000 SESSION s%d@eu", renewAndRelease},
+	{"shared", "LOCK.ACQUIRE k owner-%d 60000 SHARED SESSION s%d@eu", renewAndRelease},
+}
+
+func renewAndRelease(r *rig, _ int, token string) {
+	r.run(callOf(0, "LOCK.RENEW", "k", token, "70000"))
+	r.run(callOf(0, "LOCK.RELEASE", "k", token))
+}
+
+// holderCycle returns a function that runs a cycle beside n-1 other holders, each with its own session.
+func holderCycle(t testing.TB, kind, n int) (cycle func()) {
+	r, c := newRig(t), holderCycles[kind]
+	for i := range n {
+		if r.must(fmt.Sprintf("SESSION.PUT s%d@eu 5000 - - - - 0", i)); i > 0 {
+			r.must(fmt.Sprintf(c.acquire, i, i))
+		}
+	}
+	owner := n
+	return func() {
+		owner++
+		reply := r.must(fmt.Sprintf(c.acquire, owner, 0))
+		c.rest(r, owner, tok(uint64(reply.Elems[0].Int)))
+	}
+}
+
+// BenchmarkHolders measures one more holder of a key. "of-100" is the ratio of processor time to that
+// with 100 holders. Both run in turns in the same heap, so that they share the machine's noise.
+func BenchmarkHolders(b *testing.B) {
+	for kind, c := range holderCycles {
+		for _, n := range []int{1, 10, maxHolders} {
+			b.Run(fmt.Sprint(c.name, "/", n), func(b *testing.B) {
+				const batch = 2000
+				cycles := []func(){holderCycle(b, kind, n), holderCycle(b, kind, 100)}
+				var used [2]time.Duration
+				for b.Loop() {
+					for i, cycle := range cycles {
+						before := cpuTime()
+						for range batch {
+							cycle()
+						}
+						used[i] += cpuTime() - before
+					}
+				}
+				b.ReportMetric(0, "ns/op")
+				b.ReportMetric(float64(used[0])/float64(b.N*batch), "cpu-ns/cycle")
+				b.ReportMetric(float64(used[0])/float64(used[1]), "of-100")
+			})
+		}
+	}
+}
+
+func TestHolderChangeDoesNotCopyOtherHolders(t *testing.T) {
+	for kind, c := range holderCycles {
+		var bytes [2]uint64
+		for i, n := range []int{100, maxHolders} {
+			cycle := holderCycle(t, kind, n)
+			before := allocated()
+			for range 200 {
+				cycle()
+			}
+			bytes[i] = allocated() - before
+		}
+		if bytes[1] > 2*bytes[0] {
+			t.Errorf("%s: %d bytes with 100 holders, %d with %d", c.name, bytes[0], bytes[1], maxHolders)
+		}
+	}
+}
+
+// sessionWithReferences returns a machine in which the session s@eu has one reference to each of n resources.
+func sessionWithReferences(t testing.TB, n int) *rig {
+	r := newRig(t)
+	r.must(open)
+	for i := 0; i < n; {
+		var lines []string
+		for ; i < n && len(lines) < 1000; i++ {
+			lines = append(lines, fmt.Sprint("REF.ACQUIRE R", i, " me SESSION s@eu"))
+		}
+		r.must(lines...)
+	}
+	return r
+}
+
+// BenchmarkSessionEnd measures the end of a session with references, at once and spread over entries.
+// "of-10000" is the ratio of the processor time for 100,000 to that for 10,000.
+func BenchmarkSessionEnd(b *testing.B) {
+	for name, end := range map[string]func(r *rig){
+		"at-once": func(r *rig) { r.must(endIt) },
+		"spread": func(r *rig) {
+			for left := r.must(fmt.Sprint("SESSION.STOP s@eu expired ", DrainLimit)).Elems[1]; left.Int == 1; {
+				left = r.must(fmt.Sprint("SESSION.DRAIN s@eu ", DrainLimit))
+			}
+		},
+	} {
+		b.Run(name, func(b *testing.B) {
+			measure := func(n int) time.Duration {
+				r := sessionWithReferences(b, n)
+				runtime.GC()
+				before := cpuTime()
+				end(r)
+				return cpuTime() - before
+			}
+			var small, large time.Duration
+			for b.Loop() {
+				for range 5 {
+					small += measure(10_000) / 5
+				}
+				large += measure(100_000)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(small.Seconds()*1000/float64(b.N), "cpu-ms/10000")
+			b.ReportMetric(large.Seconds()*1000/float64(b.N), "cpu-ms/100000")
+			b.ReportMetric(float64(large)/float64(small), "of-10000")
+		})
+	}
+}

@@ -1,0 +1,254 @@
+package fsm
+
+import (
+	"math/bits"
+	"slices"
+)
+
+// trie is a node of a persistent radix tree with path compression, which maps keys to holders. A nil
+// trie is empty. A node is immutable: a change copies the nodes on the path to one leaf. The shape
+// depends on the keys alone, so two versions can be compared without visiting the nodes that they share.
+type trie struct {
+	key    trieKey // of a branch, only the digits before its depth count
+	holder *holder // of a leaf; nil if the trie is only a set of keys
+	branch *branch // nil for a leaf
+}
+
+// branch has at least two children.
+type branch struct {
+	depth    int // the first digit in which the keys of the children differ
+	expiries expiries
+	children [trieRadix]*trie
+}
+
+// trieKey is a number of 128 bits, the high half first.
+type trieKey [2]uint64
+
+const (
+	digitBits  = 4
+	trieRadix  = 1 << digitBits
+	halfDigits = 64 / digitBits
+	keyDigits  = 2 * halfDigits
+)
+
+func (k trieKey) digit(i int) int {
+	return int(k[i/halfDigits]>>(64-digitBits-i%halfDigits*digitBits)) & (trieRadix - 1)
+}
+
+// common returns the length of the common prefix of two keys, in digits.
+func (k trieKey) common(o trieKey) int {
+	if k[0] != o[0] {
+		return bits.LeadingZeros64(k[0]^o[0]) / digitBits
+	}
+	return halfDigits + bits.LeadingZeros64(k[1]^o[1])/digitBits
+}
+
+// expiries summarizes when some grants expire, in ms of the cluster clock.
+type expiries struct {
+	first, last int64 // of the grants that expire, 0 if none does
+	never       bool  // some grant does not expire
+}
+
+func expiryOf(h *holder) expiries { return expiries{h.until, h.until, h.until == 0} }
+
+func (x expiries) merge(o expiries) expiries {
+	x.never = x.never || o.never
+	switch {
+	case x.first == 0:
+		x.first, x.last = o.first, o.last
+	case o.first != 0:
+		x.first, x.last = min(x.first, o.first), max(x.last, o.last)
+	}
+	return x
+}
+
+// anyBefore reports whether a grant expires before a time.
+func (x expiries) anyBefore(at int64) bool { return x.first != 0 && x.first < at }
+
+func (n *trie) expiries() expiries {
+	switch {
+	case n == nil:
+	case n.branch != nil:
+		return n.branch.expiries
+	case n.holder != nil:
+		return expiryOf(n.holder)
+	}
+	return expiries{}
+}
+
+// depth returns how many digits all keys of the trie have in common.
+func (n *trie) depth() int {
+	if n.branch == nil {
+		return keyDigits
+	}
+	return n.branch.depth
+}
+
+// newBranch allocates the node and its branch together.
+func newBranch(key trieKey, b *branch) *trie {
+	both := &struct {
+		node   trie
+		branch branch
+	}{trie{key: key}, *b}
+	both.node.branch = &both.branch
+	return &both.node
+}
+
+// summarize computes the expiries from the children.
+func (b *branch) summarize() {
+	b.expiries = expiries{}
+	for _, c := range &b.children {
+		b.expiries = b.expiries.merge(c.expiries())
+	}
+}
+
+// buildTrie returns the trie of leaves that are sorted by their keys, which are distinct.
+func buildTrie(leaves []*trie) *trie {
+	switch len(leaves) {
+	case 0:
+		return nil
+	case 1:
+		return leaves[0]
+	}
+	key := leaves[0].key
+	b := branch{depth: key.common(leaves[len(leaves)-1].key)}
+	for len(leaves) > 0 {
+		digit := leaves[0].key.digit(b.depth)
+		end := slices.IndexFunc(leaves, func(l *trie) bool { return l.key.digit(b.depth) != digit })
+		if end < 0 {
+			end = len(leaves)
+		}
+		b.children[digit], leaves = buildTrie(leaves[:end]), leaves[end:]
+	}
+	b.summarize()
+	return newBranch(key, &b)
+}
+
+// under returns the subtree of the keys that begin with the first digits of key.
+func (n *trie) under(key trieKey, digits int) *trie {
+	for n != nil && n.depth() < digits {
+		n = n.branch.children[key.digit(n.branch.depth)]
+	}
+	if n == nil || n.key.common(key) < digits {
+		return nil
+	}
+	return n
+}
+
+// with returns the trie with a leaf, which replaces one with the same key.
+func (n *trie) with(leaf *trie) *trie {
+	if n == nil {
+		return leaf
+	}
+	switch common := n.key.common(leaf.key); {
+	case common < n.depth():
+		b := branch{depth: common, expiries: n.expiries().merge(leaf.expiries())}
+		b.children[n.key.digit(common)], b.children[leaf.key.digit(common)] = n, leaf
+		return newBranch(leaf.key, &b)
+	case n.branch == nil:
+		return leaf
+	}
+	digit := leaf.key.digit(n.branch.depth)
+	return n.withChild(digit, n.branch.children[digit].with(leaf))
+}
+
+// without returns the trie without a key, which it has to contain.
+func (n *trie) without(key trieKey) *trie {
+	if n.branch == nil {
+		return nil
+	}
+	digit := key.digit(n.branch.depth)
+	child := n.branch.children[digit].without(key)
+	if child == nil {
+		var sibling *trie
+		siblings := 0
+		for i, c := range &n.branch.children {
+			if c != nil && i != digit {
+				sibling, siblings = c, siblings+1
+			}
+		}
+		if siblings == 1 {
+			return sibling
+		}
+	}
+	return n.withChild(digit, child)
+}
+
+// withChild returns a copy of a branch with another child.
+func (n *trie) withChild(digit int, child *trie) *trie {
+	c := newBranch(n.key, n.branch)
+	b := c.branch
+	was, is := b.children[digit].expiries(), child.expiries()
+	b.children[digit] = child
+	if is.merge(was) == is { // no bound is lost, so the other children need not be read
+		b.expiries = b.expiries.merge(is)
+	} else {
+		b.summarize()
+	}
+	return c
+}
+
+// walk calls yield for the leaves in the order of their keys, and returns false as soon as yield does. It
+// skips the subtrees that enter rejects; enter may be nil.
+func (n *trie) walk(enter, yield func(*trie) bool) bool {
+	switch {
+	case n == nil, enter != nil && !enter(n):
+		return true
+	case n.branch == nil:
+		return yield(n)
+	}
+	for _, c := range &n.branch.children {
+		if c != nil && !c.walk(enter, yield) {
+			return false
+		}
+	}
+	return true
+}
+
+// edge returns the leaf with the lowest or the highest key. The trie must not be empty.
+func (n *trie) edge(highest bool) *trie {
+	for n.branch != nil {
+		digit, step := 0, 1
+		if highest {
+			digit, step = trieRadix-1, -1
+		}
+		for n.branch.children[digit] == nil {
+			digit += step
+		}
+		n = n.branch.children[digit]
+	}
+	return n
+}
+
+// diffTries calls f for each key under which two tries have different holders. nil stands for no holder.
+func diffTries(a, b *trie, f func(was, is *holder)) {
+	switch {
+	case a == b:
+	case a == nil:
+		b.walk(nil, func(leaf *trie) bool { f(nil, leaf.holder); return true })
+	case b == nil:
+		a.walk(nil, func(leaf *trie) bool { f(leaf.holder, nil); return true })
+	case a.branch == nil && b.branch == nil && a.key == b.key:
+		if a.holder != b.holder {
+			f(a.holder, b.holder)
+		}
+	default:
+		depth := min(a.depth(), b.depth(), a.key.common(b.key))
+		for digit := range trieRadix {
+			if x, y := a.part(depth, digit), b.part(depth, digit); x != y {
+				diffTries(x, y, f)
+			}
+		}
+	}
+}
+
+// part returns the subtree of the keys that have a digit at a position, which must not exceed the depth.
+func (n *trie) part(position, digit int) *trie {
+	switch {
+	case n.depth() == position:
+		return n.branch.children[digit]
+	case n.key.digit(position) == digit:
+		return n
+	}
+	return nil
+}

@@ -1,0 +1,236 @@
+package fsm
+
+import (
+	"iter"
+
+	"phonond/redisproto/resp"
+)
+
+// The commands that spread the end of a session over entries. Nodes propose them only from feature
+// level 5 on.
+const (
+	SessionStop  = "session.stop"
+	SessionDrain = "session.drain"
+)
+
+// DrainLimit is the limit that nodes give to these commands: how many grants of ended sessions one
+// entry releases. It bounds the time for which other requests wait.
+const DrainLimit = 1000
+
+// grant locates a holder.
+type grant struct {
+	db    int
+	key   string
+	token uint64
+}
+
+// grantsOf yields the grants of a session in the order of databases, keys and tokens. It does not see
+// staged changes.
+func (m *Machine) grantsOf(id string) iter.Seq[grant] {
+	return func(yield func(grant) bool) {
+		for db, more := 0, id != ""; db < Databases && more; db++ {
+			m.ks[db].sessionKeys.each(id, func(key string, token uint64) bool {
+				more = yield(grant{db, key, token})
+				return more
+			})
+		}
+	}
+}
+
+// releasable is grantsOf without the keys that are being moved: the group that gets them releases them.
+func (m *Machine) releasable(s *moves, id string) iter.Seq[grant] {
+	return func(yield func(grant) bool) {
+		for g := range m.grantsOf(id) {
+			if s.has(m.cfg.Group, []byte(g.key)) && !yield(g) {
+				return
+			}
+		}
+	}
+}
+
+// SessionKeys calls f with the keys of the first grants that the end of a session releases, at most
+// limit, and returns their number. f may be nil. The caller holds off Apply.
+func (m *Machine) SessionKeys(id string, limit int, f func(db int, key string)) (n int) {
+	for g := range m.releasable(m.moves, id) {
+		if n >= limit {
+			break
+		}
+		if n++; f != nil {
+			f(g.db, g.key)
+		}
+	}
+	return n
+}
+
+// stopSession ends a session, and releases its grants until the entry has released limit. If the
+// argument reason is not empty, the end is unclean, and the delays of the session's locks start.
+//
+// If grants are left, the session is draining. It is not open, so nobody can keep it alive or acquire
+// anything for it. Its grants stay valid until the leader releases them with [SessionDrain], and its id
+// cannot be used until then.
+func (t *Tx) stopSession(s sessionState, reason string, limit int64) (left bool) {
+	if left = t.drain(s.id, reason, limit); left {
+		t.drained = &drainChange{id: s.id, reason: reason}
+	}
+	t.removeSession(s, reason)
+	return left
+}
+
+// drain releases grants of an ended session until the entry has released limit, and reports whether
+// any are left. The limit is for the entry, because one entry may end thousands of sessions.
+func (t *Tx) drain(id, reason string, limit int64) (left bool) {
+	how := releasePlain
+	if reason == "" {
+		how = releaseDeferEmpty
+	}
+	defer func(db int) { t.db = db }(t.db)
+	for g := range t.m.releasable(t.m.moves, id) {
+		if t.m.released >= limit {
+			return true
+		}
+		t.m.released++
+		t.db = g.db
+		t.releaseGrant([]byte(g.key), g.token, reason, how)
+	}
+	return false
+}
+
+// endSession ends a session and releases all its grants at once, as entries below feature level 5 do.
+func (t *Tx) endSession(s sessionState, reason string) {
+	t.releaseAll(t.m.releasable(t.m.moves, s.id), reason)
+	t.removeSession(s, reason)
+}
+
+func (t *Tx) removeSession(s sessionState, reason string) {
+	t.sessions.add(stagedSession{sessionState: s, gone: true})
+	t.notify(EventSession, "ended", []byte(s.id))
+	t.addLockEvent(sessionEnded, nil, &holder{owner: s.name, session: s.id, client: s.client}, reason)
+}
+
+// endOrphans ends the grants of sessions that are neither open nor draining in this group. There are
+// some if a session has ended while its keys were moved here.
+func (t *Tx) endOrphans() {
+	for db := range Databases {
+		index := t.m.ks[db].sessionKeys
+		index.sessions(func(id string) {
+			if t.session(id) != nil || t.draining(id) {
+				return
+			}
+			t.releaseAll(func(yield func(grant) bool) {
+				index.each(id, func(key string, token uint64) bool {
+					return !t.moves.has(t.m.cfg.Group, []byte(key)) || yield(grant{db, key, token})
+				})
+			}, "its session has ended")
+		})
+	}
+}
+
+// releaseAll releases grants of one session, which are in the order of their keys.
+func (t *Tx) releaseAll(grants iter.Seq[grant], reason string) {
+	defer func(db int) { t.db = db }(t.db)
+	last := grant{db: -1}
+	var nodelist lock // of the key of last, before its first release
+	for g := range grants {
+		key := []byte(g.key)
+		t.db = g.db
+		if g.db != last.db || g.key != last.key {
+			last, nodelist = g, t.lockOfMode(key, references)
+		} else if nodelist.holders.byToken(g.token) != nil && t.find(key) == nil {
+			// A client has deleted the field of this reference, and the node list has gone with the
+			// previous one. Released versions fail here, and their logs must have the same effect.
+			panic("fsm: a reference of the session has no node list")
+		}
+		t.releaseGrant(key, g.token, reason, releasePlain)
+	}
+}
+
+// releaseGrant ends a grant of an ended session, unless the grant has expired.
+func (t *Tx) releaseGrant(key []byte, token uint64, reason string, how releaseMode) {
+	e := t.find(key)
+	if e == nil || e.lock() == nil {
+		return
+	}
+	l := e.lock().withoutExpired(&t.View)
+	switch h := l.holders.byToken(token); {
+	case h == nil:
+	case l.mode == references:
+		t.dropReference(key, l, h, reason, how)
+	case l.mode == completions:
+		t.yieldCompletion(key, token)
+	default:
+		t.endGrant(key, l, h, reason == "")
+		t.addLockEvent(lockReleased, key, h, reason)
+	}
+}
+
+// dropReference drops the reference of a holder in the lock record of a node list.
+func (t *Tx) dropReference(key []byte, l lock, h *holder, reason string, how releaseMode) {
+	if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.owner, reason, how); held {
+		return
+	}
+	// Another client has deleted the process's field. Delete the holder, too: otherwise the next
+	// process with this name would seem to belong to the session that ends here.
+	nodes, _ := get[hash](&t.View, key)
+	l.holders.remove(h)
+	t.putLockedHash(key, nodes, l, "hset")
+}
+
+// draining reports whether a session has ended and has grants left. It does not see staged changes.
+func (v *View) draining(id string) bool {
+	return v.m.draining.len() > 0 && v.m.draining.has([]byte(id))
+}
+
+// Draining returns up to about limit draining sessions, from a cursor on, and a cursor after the first
+// of them. At the end it starts over, so that each session comes first in turn. The caller holds off Apply.
+func (m *Machine) Draining(cursor uint64, limit int) (ids []string, next uint64) {
+	add := func(id, _ string) { ids = append(ids, id) }
+	m.draining.scan(cursor, limit, add)
+	if len(ids) == 0 {
+		cursor = 0
+		m.draining.scan(cursor, limit, add)
+	}
+	return ids, m.draining.scan(cursor, 1, func(_, _ string) {})
+}
+
+// newDraining returns an empty map from the ids of draining sessions to the reasons of their ends.
+func newDraining(h hasher) *dict[string] { return newDict(h, fieldWeight) }
+
+// drainChange says that a session has begun to drain, or is done.
+type drainChange struct {
+	id, reason string
+	done       bool
+}
+
+func (t *Tx) commitDrained() {
+	m, c := t.m, t.drained
+	if c.done {
+		m.draining.delete([]byte(c.id))
+	} else {
+		m.draining.set(c.id, c.reason)
+	}
+	m.sum.buf = append(m.sum.buf, digestDraining, byte(resp.Flag(c.done).Int))
+	m.sum.string(c.id)
+	m.sum.string(c.reason)
+}
+
+func (e *encoder) draining(m *Machine) {
+	e.uvarint(uint64(m.draining.len()))
+	for id, reason := range m.draining.each {
+		e.string(id)
+		e.string(reason)
+		e.spill()
+	}
+}
+
+func (d *snapshotReader) draining(m *Machine) {
+	for range d.count() {
+		id, reason := d.string(), d.string()
+		d.ordered(d.err != nil || m.draining.load(id, reason), "draining session")
+		if d.err == nil && m.sessions.has([]byte(id)) {
+			d.failf("session %s is both open and draining", id)
+		}
+		if d.err != nil {
+			return
+		}
+	}
+}
