@@ -47,7 +47,7 @@ if [ "${1-}" = try-packages ]; then
 fi
 if [ "${1-}" = python ]; then
 	need mypy mypy
-	module flake8 redis
+	module flake8 redis gevent
 fi
 if [ "${1-}" = console ]; then
 	need chromium chromium
@@ -79,7 +79,7 @@ if [ "${1-}" = clients ]; then
 		packages="$packages php-redis"
 	fi
 	need mypy mypy
-	module redis celery rq flake8
+	module redis celery rq flake8 gevent
 fi
 if [ -z "$packages" ]; then
 	exit 0

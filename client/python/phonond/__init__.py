@@ -7,23 +7,27 @@
         print(lock.token)
 """
 
+from . import fields, registry
 from .cache import LruCache
 from .client import Client
 from .completion import Completion
 from .connections import configure
 from .election import Election
 from .exceptions import (
-    AlreadyLocked, ClosedError, ConfigError, LostError, NotAcquiredError, NotAppliedError, PhononError,
-    SessionLostError, UnknownOutcomeError)
+    AlreadyLocked, ClosedError, ConfigError, DisRefError, EncodingError, LostError, NotAcquiredError, NotAppliedError,
+    PhononError, ReentrantCallError, SessionLostError, TooLargeError, UnknownOutcomeError)
 from .lock import Lock
 from .model import Model
 from .process import Process
 from .reference import Reference
 from .semaphore import Semaphore
-from .update import Update
+from .update import TTL, ConflictFreeUpdate, Update
+
+PHONON_NAMESPACE = "phonon"
 
 __all__ = [
-    "AlreadyLocked", "Client", "ClosedError", "Completion", "ConfigError", "Election", "Lock", "LostError", "LruCache",
-    "Model", "NotAcquiredError", "NotAppliedError", "PhononError", "Process", "Reference", "Semaphore",
-    "SessionLostError", "UnknownOutcomeError", "Update", "configure",
+    "AlreadyLocked", "Client", "ClosedError", "Completion", "ConfigError", "ConflictFreeUpdate", "DisRefError",
+    "Election", "EncodingError", "Lock", "LostError", "LruCache", "Model", "NotAcquiredError", "NotAppliedError",
+    "PHONON_NAMESPACE", "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError",
+    "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure", "fields", "registry",
 ]

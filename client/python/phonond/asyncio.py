@@ -1,230 +1,27 @@
 """The same for programs with an event loop: from phonond.asyncio import Process.
 
 Each call that may wait runs in a thread of its own, so that the loop goes on. So does the renewal of the session: a
-loop that is blocked for a while does not lose its locks.
+loop that is blocked for a while does not lose its locks. Callbacks, and the methods merge and execute of updates, are
+called in threads, too. If they are coroutine functions, they run in the loop.
 """
 
 import asyncio
 import logging
-import threading
-from types import TracebackType
-from typing import Any, Callable, Dict, Optional, Type, TypeVar
+import weakref
+from typing import Any, Callable, List, Mapping, Optional, Sequence, Tuple
 
-from . import cache, election, grant, lock, process, reference
-from .client import LONGEST_PAUSE
+from . import cache, election, process, reference
+from .asynclock import Holder, Lock, Semaphore
+from .client import LONGEST_PAUSE, Client
 from .completion import Complete
+from .coroutines import running_loop
 from .exceptions import LostError, NotAppliedError, PhononError, UnknownOutcomeError
+from .threads import after_detached, call
 from .update import Update
 
+__all__ = ["Election", "Holder", "Lock", "LruCache", "Process", "Reference", "Semaphore", "call", "end_session"]
+
 logger = logging.getLogger("phonond")
-
-T = TypeVar("T")
-H = TypeVar("H", bound="Holder")
-
-
-async def call(f: Callable[..., T], *args: Any, undo: Optional[Callable[[T], object]] = None) -> T:
-    """Calls a function in a thread. If the task is cancelled meanwhile, the function still comes to its end, and undo
-    is called with its result."""
-    loop = asyncio.get_running_loop()
-    future: "asyncio.Future[T]" = loop.create_future()
-
-    def give_back(result: T) -> None:
-        if undo is not None:
-            threading.Thread(target=_quietly, args=(undo, result), name="phonond undo", daemon=True).start()
-
-    def report(result: Any, error: Optional[BaseException]) -> None:
-        if future.done():
-            if error is None:
-                give_back(result)
-        elif error is None:
-            future.set_result(result)
-        else:
-            future.set_exception(error)
-
-    def run() -> None:
-        result, failure = None, None
-        try:
-            result = f(*args)
-        except BaseException as error:
-            failure = error
-        try:
-            loop.call_soon_threadsafe(report, result, failure)
-        except RuntimeError:  # the loop has ended, and nobody waits for the result
-            if failure is None:
-                give_back(result)  # type: ignore[arg-type]
-
-    threading.Thread(target=run, name="phonond call", daemon=True).start()
-    try:
-        return await future
-    except asyncio.CancelledError:
-        if future.done() and not future.cancelled() and future.exception() is None:
-            give_back(future.result())  # it came while the task was being cancelled
-        raise
-
-
-def _quietly(f: Callable[[T], object], argument: T) -> None:
-    """Calls a function whose exceptions nobody expects. The session finds out what it has not released."""
-    try:
-        f(argument)
-    except PhononError as error:
-        logger.info("%s", error)
-
-
-def _release(got: Optional[grant.Grant]) -> None:
-    if got is not None:
-        got.release()
-
-
-def _task() -> Any:
-    """Returns the running task, None in a thread without a loop."""
-    try:
-        return asyncio.current_task()
-    except RuntimeError:
-        return None
-
-
-class Holder:
-    """A lock or permits, for use in async with. Tasks can share it; each then has a grant of its own.
-
-    If it is lost, the task in the async with is cancelled, and async with raises LostError.
-    """
-
-    def __init__(self, of: lock.Holder) -> None:
-        self._of = of
-        self._grants: Dict[Any, _Held] = {}
-        self.entered = False  # whether it was ever acquired
-
-    async def acquire(self, blocking: Optional[bool] = None, blocking_timeout: Optional[float] = None) -> bool:
-        """Waits until it is free, and returns True. The arguments are those of phonond.Lock.acquire."""
-        cancelled = threading.Event()
-        try:
-            got = await call(self._of.get, blocking, blocking_timeout, cancelled, undo=_release)
-        except asyncio.CancelledError:
-            cancelled.set()  # the thread gives back what it still gets
-            raise
-        if got is not None:
-            self.entered = True
-            self._grants[_task()] = _Held(got)
-        return got is not None
-
-    async def release(self) -> None:
-        """Releases it, also if the task is cancelled meanwhile. If it was lost before, this raises LostError."""
-        held = self._pop()
-        await call(held.grant.release)
-
-    def _pop(self) -> "_Held":
-        task: Any = _task()
-        if task not in self._grants:  # another task has acquired it
-            task = next(reversed(list(self._grants)), None)
-        held = self._grants.pop(task, None)
-        if held is None:
-            raise self._missing()
-        return held
-
-    def _missing(self) -> LostError:
-        return LostError(f"{self._of.key} is not held")
-
-    def _latest(self) -> "_Held":
-        held = self._grants.get(_task()) or next(reversed(list(self._grants.values())), None)
-        if held is None:
-            raise self._missing()
-        return held
-
-    @property
-    def token(self) -> int:
-        """The fencing token: see phonond.Lock.token."""
-        token = self._latest().grant.token
-        assert token is not None
-        return token
-
-    def error(self) -> Optional[PhononError]:
-        """Returns why it is not held, or None if it is held."""
-        try:
-            return self._latest().grant.error()
-        except LostError as error:
-            return error
-
-    @property
-    def lost(self) -> bool:
-        """Whether it is not held, or not any more."""
-        return self.error() is not None
-
-    async def renew(self, ttl: float) -> None:
-        """Sets for how long it is still held, in seconds."""
-        await call(self._latest().grant.renew, ttl)
-
-    async def __aenter__(self: H) -> H:
-        if not await self.acquire():
-            raise self._of.refused()
-        self._latest().guard()
-        return self
-
-    async def __aexit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType],
-    ) -> None:
-        held = self._pop()
-        if held.cancelled and not isinstance(error, asyncio.CancelledError):
-            try:
-                await asyncio.sleep(0)  # the task has ended its work before it was cancelled
-            except asyncio.CancelledError:
-                pass
-        if held.unguard():
-            raise held.grant.error() or self._missing() from error
-        if not held.cancelled:
-            await call(held.grant.release)
-
-
-class _Held:
-    """A grant that cancels a task when it is lost."""
-
-    def __init__(self, got: grant.Grant) -> None:
-        self.grant = got
-        self._task: "Optional[asyncio.Task[Any]]" = None
-        self._timer: Optional[asyncio.TimerHandle] = None
-        self.cancelled = False
-
-    def guard(self) -> None:
-        loop = asyncio.get_running_loop()
-        self._task = asyncio.current_task()
-
-        def notify() -> None:
-            try:
-                loop.call_soon_threadsafe(self._look)
-            except RuntimeError:
-                pass  # the loop has ended
-        self.grant.notify = notify
-        self._look()
-
-    def _look(self) -> None:
-        """Cancels the task if the grant is lost. A grant with a time to live is looked at again when that is over."""
-        if self._task is None or self.cancelled:
-            return
-        if self.grant.error() is not None:
-            self.cancelled = True
-            self._task.cancel()
-            return
-        left = self.grant.left()
-        if left is not None:
-            if self._timer is not None:
-                self._timer.cancel()
-            self._timer = asyncio.get_running_loop().call_later(left + 0.001, self._look)
-
-    def unguard(self) -> bool:
-        """Returns whether the task was cancelled because the grant is lost, and for no other reason."""
-        task, self._task = self._task, None
-        if self._timer is not None:
-            self._timer.cancel()
-        if self.cancelled and task is not None and hasattr(task, "uncancel"):  # since Python 3.11
-            return bool(task.uncancel() == 0)
-        return self.cancelled
-
-
-class Lock(Holder):
-    """A lock of the cluster. Make it by Process.lock."""
-
-
-class Semaphore(Holder):
-    """A number of permits. Make it by Process.semaphore."""
 
 
 class Reference:
@@ -260,9 +57,23 @@ class Reference:
     def lost(self) -> bool:
         return self._reference.lost
 
-    def lock(self, block: bool = True) -> Lock:
+    @property
+    def resource(self) -> str:
+        return self._reference.resource
+
+    resource_key = resource
+
+    @property
+    def released(self) -> bool:
+        return self._reference.released
+
+    def error(self) -> Optional[PhononError]:
+        """Returns why the reference has ended, None if it has not."""
+        return self._reference.error()
+
+    def lock(self, block: Optional[bool] = None, *, blocking_timeout: Optional[float] = None) -> Lock:
         """Returns the lock of the resource."""
-        return Lock(self._reference.lock(block))
+        return Lock(self._reference.lock(block, blocking_timeout=blocking_timeout))
 
     async def count(self) -> int:
         """Returns the number of references to the resource."""
@@ -277,12 +88,32 @@ class Reference:
         return await call(self._reference.times_modified)
 
     async def release(self, complete: Optional[Complete] = None) -> bool:
-        """Releases the reference, and returns whether it was the last one. complete is called in a thread."""
-        return await call(self._reference.release, complete)
+        """Releases the reference, and returns whether it was the last one: see phonond.Reference.release."""
+        return await call(self._reference.release, complete, adds_updates=True)
+
+    async def dereference(
+        self, callback: Optional[Callable[..., object]] = None, args: Optional[Sequence[Any]] = None,
+        kwargs: Optional[Mapping[str, Any]] = None,
+    ) -> bool:
+        """See phonond.Reference.dereference."""
+        return await call(self._reference.dereference, callback, args, kwargs, adds_updates=True)
+
+    async def refresh_session(self) -> None:
+        """Says that the reference is still in use."""
+        await call(self._reference.refresh_session)
+
+    increment_times_modified = modified
+    get_times_modified = times_modified
+
+
+async def end_session(update: Update, force: bool = False) -> None:
+    """Does the same as the update's end_session, or with force as its force_expiry."""
+    update._process._session.loop = asyncio.get_running_loop()
+    await call(lambda: update.force_expiry() if force else update.end_session(), adds_updates=True)
 
 
 class LruCache:
-    """Collects updates, like phonond.LruCache. Their methods merge and execute are called in threads."""
+    """Collects updates, like phonond.LruCache. A call whose task is cancelled still comes to its end."""
 
     def __init__(self, max_entries: int = 10000, **options: Any) -> None:
         self._of = cache.LruCache(max_entries, **options)
@@ -290,14 +121,49 @@ class LruCache:
     def __len__(self) -> int:
         return len(self._of)
 
+    def __contains__(self, key: Any) -> bool:
+        return key in self._of
+
+    size = __len__
+
+    @property
+    def max_entries(self) -> int:
+        return self._of.max_entries
+
+    @max_entries.setter
+    def max_entries(self, count: int) -> None:
+        self._of.max_entries = count
+
+    def get(self, key: Any) -> Update:
+        return self._of.get(key)
+
+    def items(self) -> List[Tuple[Any, Update]]:
+        return self._of.items()
+
+    def unknown(self, clear: bool = False) -> List[Tuple[Any, Update]]:
+        return self._of.unknown(clear)
+
+    def get_last_failed(self) -> Optional[Update]:
+        return self._of.get_last_failed()
+
     async def set(self, key: Any, val: Update) -> Optional[bool]:
-        return await call(self._of.set, key, val)
+        val._process._session.loop = asyncio.get_running_loop()
+        return await call(self._of.set, key, val, adds_updates=True)
+
+    async def pop(self, key: Any) -> Update:
+        return await call(self._of.pop, key)
 
     async def expire(self, key: Any) -> None:
-        await call(self._of.expire, key)
+        await after_detached(self._of.expire, key)
+
+    async def expire_oldest(self) -> None:
+        await call(self._of.expire_oldest)
 
     async def expire_all(self) -> None:
-        await call(self._of.expire_all)
+        await after_detached(self._of.expire_all)
+
+    async def purge(self) -> None:
+        await call(self._of.purge)
 
 
 class Election:
@@ -337,35 +203,65 @@ class Election:
 class Process:
     """Holds locks, permits and references for this program. The arguments are those of phonond.Process."""
 
+    AlreadyLocked = process.Process.AlreadyLocked
+
     def __init__(self, *args: Any, **options: Any) -> None:
         self.sync = process.Process(*args, **options)
+        self.sync._facade = weakref.ref(self)
+        self._bound()
+
+    def _bound(self) -> process.Process:
+        """Returns the process, whose coroutines run in the caller's loop from now on."""
+        self.sync._session.loop = running_loop() or self.sync._session.loop
+        return self.sync
+
+    @property
+    def id(self) -> str:
+        return self.sync.id
+
+    @property
+    def client(self) -> Client:
+        """The connections, whose calls block: use them by call."""
+        return self.sync.client
+
+    def unknown(self, clear: bool = False) -> List[Update]:
+        return self.sync.unknown(clear)
 
     async def __aenter__(self) -> "Process":
+        self._bound()
         return self
 
     async def __aexit__(self, *exc: object) -> None:
         await self.close()
 
     async def close(self) -> None:
-        """Releases all that the process holds."""
-        await call(self.sync.close)
+        """Flushes the process's updates from all caches, and releases all that it holds."""
+        await after_detached(self._bound().close)
 
-    def lock(self, name: str, *more: str, **options: Any) -> Lock:
+    stop = close
+
+    def lock(self, name: str, *more: Any, **options: Any) -> Lock:
         """Returns a lock for use in async with. The arguments are those of phonond.Process.lock."""
-        return Lock(self.sync.lock(name, *more, **options))
+        return Lock(self._bound().lock(name, *more, **options))
 
     def semaphore(self, name: str, limit: int, **options: Any) -> Semaphore:
         """Returns permits for use in async with. The arguments are those of phonond.Process.semaphore."""
-        return Semaphore(self.sync.semaphore(name, limit, **options))
+        return Semaphore(self._bound().semaphore(name, limit, **options))
 
     def reference(self, resource: str) -> Reference:
         """Returns a reference to a resource, for use in async with."""
-        return Reference(lambda: self.sync.reference(resource))
+        sync = self._bound()
+        return Reference(lambda: sync.reference(resource))
+
+    def create_reference(self, resource: str, block: bool = True) -> Reference:
+        """Does the same as reference, under the lock of the resource: see phonond.Process.create_reference."""
+        sync = self._bound()
+        return Reference(lambda: sync.create_reference(resource, block))
 
     def election(self, name: str, value: str = "") -> Election:
         """Returns an election, in which this process can be a candidate."""
         return Election(lambda: self.lock(name, meta=value), self.sync.election(name, value))
 
     def on_completion(self, wants: Any, complete: Complete) -> None:
-        """Calls complete, in a thread, for completions that no process executes."""
-        self.sync.on_completion(wants, complete)
+        """Calls complete for completions that no process executes."""
+        self._bound().on_completion(wants, complete)

@@ -1,27 +1,40 @@
 """LruCache keeps the updates of this process until they are merged into records of the cluster."""
 
 import logging
+import os
 import threading
+import time
+import weakref
 from collections import OrderedDict
-from typing import Any, Callable, Dict, List, Optional, Tuple
+from itertools import islice
+from typing import Any, Callable, List, Optional, Sequence, Tuple
 
-from . import forks
-from .clock import now
-from .exceptions import ClosedError, PhononError
+from . import forks, merging, outbox
+from .claims import Claim
+from .clock import Backoff, now
+from .delivery import Delivery, Failures, Outcome
+from .exceptions import CacheError, EncodingError, PhononError, ReentrantCallError, TooLargeError, UnknownOutcomeError
 from .update import Update
 
+__all__ = ["CacheError", "LruCache"]
+
 logger = logging.getLogger("phonond")
+
+# A full cache evicts this fraction of its entries at once, in one pipeline, and at least one.
+EVICTED = 0.01
+
+# The bounds of the time between two looks for expired updates, in seconds.
+SHORTEST_INTERVAL, LONGEST_INTERVAL = 0.01, 5.0
 
 
 class LruCache:
     """Collects updates, and merges those of the same key. Threads can share it.
 
     An update leaves the cache when it was not changed for its soft_session, when its hard_session is over, when there
-    are more than max_entries and it was used least recently, or by expire. Those that are in the cache when the program
-    ends are lost: call expire_all before.
+    are more than max_entries and it was used least recently, by expire, or when its process is closed.
 
-    :param on_error: is called with the key and the exception if an update could not leave the cache in time. It stays
-        there, and is tried again.
+    :param on_error: is called with the key and the exception if an update could not be merged, or its record could not
+        be executed. Both are tried again.
     """
 
     def __init__(self, max_entries: int = 10000, *, on_error: Optional[Callable[[Any, Exception], object]] = None):
@@ -32,11 +45,12 @@ class LruCache:
         forks.watch(self)
 
     def _reset(self) -> None:
-        self._mu = threading.Lock()
-        self._entries: "OrderedDict[Any, Update]" = OrderedDict()
-        self._leaving: Dict[Any, Update] = {}
-        self._expiring = False  # whether the thread for updates that expire in time runs
-        self._empty = threading.Event()
+        self._mu = threading.RLock()  # never held while the program's code runs, or while waiting for the cluster
+        self._entries: "OrderedDict[Any, Delivery]" = OrderedDict()
+        self._given_up: List[Delivery] = []
+        self._outboxes: "weakref.WeakSet[outbox.Outbox]" = weakref.WeakSet()
+        self._thread: Optional[threading.Thread] = None  # expires updates in time
+        self._interval = LONGEST_INTERVAL
 
     _forked = _reset  # the updates belong to the parent, who merges them
 
@@ -49,162 +63,243 @@ class LruCache:
     size = __len__
 
     def set(self, key: Any, val: Update) -> Optional[bool]:
-        """Merges an update into that of the same key, or adds it. It returns whether it was added."""
+        """Merges an update into that of the same key, or adds it.
+
+        It returns True if it was added, False if it was merged, and None if the key has left the cache. After an
+        error of the cluster or the encoding, the cache has not taken the update.
+        """
         if val._id is None:
             val._id = key
-        stuck = False  # whether an update that has to leave cannot
+        val._check()
+        own = val._delivery
+        if own is not None and own.frozen:  # merging it into another one could count it twice
+            self._expire([own])
+            return None
+        backoff = Backoff(val._process._session.wait_limit, 0.0001, 0.05)
+        evicted = False
         while True:
-            with self._mu:
-                entry = self._entries.get(key)
-                if entry is not None and key not in self._leaving and not _unsure(entry):
-                    self._entries.move_to_end(key)
-                    if entry is val:
-                        entry._touched = now()
-                        return False
-                    entry.refresh(val)
-                    extra = val._reference
-                    break
-                surplus = [key] if entry is not None else [] if stuck else self._surplus()
-            if surplus:
-                try:
-                    self.expire(surplus[0])
-                except KeyError:
-                    pass  # another thread has expired it
-                except PhononError:
-                    if surplus[0] in self._entries:
-                        raise  # the cluster takes no updates, and the cache is full
-                except Exception as error:  # by the program's own code
-                    stuck = surplus[0] in self._entries
-                    if stuck and surplus[0] == key:
-                        raise
-                    self._report(surplus[0], error)
-                continue
-            val.ref  # acquires the reference
-            with self._mu:
-                if key not in self._entries:
-                    self._entries[key] = val
-                    self._expire_in_time()
+            entry = self._entries.get(key)
+            if entry is None:
+                if len(self._entries) >= self.max_entries and not evicted:
+                    self._evict()
+                    evicted = True
+                elif self._add(key, val):
                     return True
-        if extra is not None:
-            extra.release()
-        if now() - entry._began >= entry.hard_session:
-            try:
-                self._expire([key])
-            except Exception:
-                pass  # it was reported, and the cache has taken the update
+            elif entry.outcome is not None:
+                self._remove(entry)
+            elif self._combine(entry, val):
+                break
+            elif entry.mutex.taken_by_caller():
+                raise ReentrantCallError(f"a signal handler or callback cannot set {key!r} while it is being changed")
+            elif entry.frozen and not entry.mutex.taken():
+                failures = self._flush([entry], wait=False)
+                if entry.outcome is None:
+                    outbox.raise_first(failures)
+            elif not backoff.sleep():
+                raise PhononError(f"another thread keeps working on {key!r}: the update was not taken")
+        own = val._delivery
+        if own is not None and own is not entry and own.cache is None and own.outcome is None:
+            own.withdraw()
+            self._flush([own], wait=False)
+        if now() - entry.update._began >= entry.update.hard_session:
+            self._flush([entry], wait=False)
             return None
         return False
 
-    def _surplus(self) -> List[Any]:
-        """Returns the key that has to leave before another one can be added."""
-        if not self._entries or len(self._entries) < self.max_entries:
-            return []
-        return [next((key for key in self._entries if key not in self._leaving), next(iter(self._entries)))]
+    def _add(self, key: Any, val: Update) -> bool:
+        """Adds an update, unless another thread has added its key."""
+        delivery = val._delivery
+        if delivery is None or delivery.outcome is not None or delivery.cache is not None:
+            delivery = val._restart()
+        claim = Claim()
+        with claim.running:
+            if not delivery.mutex.take(claim):
+                raise PhononError(f"another call is working on {val.resource_id}")
+            # The entry comes first: after an interrupt, a reference without an entry would never be released.
+            delivery.prepare()
+            self._outboxes.add(delivery.outbox)
+            with self._mu:
+                if key in self._entries:
+                    return False
+                delivery.key = key
+                if self._entries.setdefault(key, delivery) is not delivery:
+                    return False
+                delivery.cache = self
+            try:
+                merging.acquire(delivery.outbox.session, [delivery])
+            except Exception:
+                delivery.withdraw()
+                self._remove(delivery)
+                delivery.cache = None
+                raise
+        self._expire_in_time(val)
+        return True
+
+    def _combine(self, entry: Delivery, val: Update) -> bool:
+        """Merges an update into an entry, unless that is in use or on its way to the cluster."""
+        claim = Claim()
+        with claim.running:
+            if not entry.mutex.take(claim) or entry.outcome is not None:
+                return False
+            entry.cache = self
+            if entry.outbox.session.closed:  # it could not be flushed then
+                self._outboxes.add(val._process._outbox)
+                entry.move_to(val)
+            if entry.frozen:
+                return False
+            entry.raised = False
+            self._touch(entry)
+            if entry.update is not val:
+                entry.outbox.session.call(entry.update.refresh, val)
+        self._expire_in_time(entry.update)
+        return True
+
+    def _touch(self, entry: Delivery) -> None:
+        entry.update._touched = now()
+        self._demote(entry)
+
+    def _demote(self, entry: Delivery) -> None:
+        """Makes an entry the last one to be evicted."""
+        with self._mu:
+            if self._entries.get(entry.key) is entry:
+                self._entries.move_to_end(entry.key)
+
+    def _evict(self) -> None:
+        count = len(self._entries) - self.max_entries + max(1, int(self.max_entries * EVICTED))
+        with self._mu:
+            oldest = list(islice(self._entries.values(), min(max(count, 1), outbox.BATCH)))
+        if len(self._entries) > self.max_entries:  # some cannot leave: do not try them again for each new key
+            oldest = [each for each in oldest if each.retry_at <= now()]
+        for entry, error in self._flush(oldest, wait=False).items():
+            if entry.outcome is None:
+                if isinstance(error, PhononError) and not isinstance(error, (EncodingError, TooLargeError)):
+                    raise error  # the cluster takes no updates, and the cache is full
+                self._demote(entry)
+
+    def _remove(self, delivery: Delivery) -> None:
+        with self._mu:
+            if self._entries.get(delivery.key) is delivery:
+                if delivery.outcome is Outcome.UNKNOWN and delivery not in self._given_up:
+                    self._given_up.append(delivery)
+                self._entries.pop(delivery.key, None)
+
+    def _snapshot(self) -> List[Delivery]:
+        with self._mu:
+            return list(self._entries.values())
 
     def get(self, key: Any) -> Update:
         """Returns the update of this process, and counts as a use. It raises KeyError if there is none."""
+        entry = self._entries[key]
+        self._touch(entry)
+        return entry.update
+
+    def items(self) -> List[Tuple[Any, Update]]:
+        """Returns the keys and the updates that are known not to be merged."""
+        return [(each.key, each.update) for each in self._snapshot() if each.outcome is None and not each.frozen]
+
+    def unknown(self, clear: bool = False) -> List[Tuple[Any, Update]]:
+        """Returns the keys and the updates that may have been merged or not.
+
+        :param clear: whether to forget those that the cache has given up, because their receipts have expired
+        """
         with self._mu:
-            entry = self._entries[key]
-            entry._touched = now()
-            self._entries.move_to_end(key)
-            return entry
+            found = self._given_up + [each for each in self._snapshot() if each.frozen]
+            if clear:
+                self._given_up = []
+        return [(each.key, each.update) for each in found]
+
+    def pop(self, key: Any) -> Update:
+        """Removes an update without merging it, and returns it. It raises KeyError if there is none."""
+        entry = self._entries[key]
+        claim = Claim()
+        with claim.running:
+            if not entry.mutex.take(claim) or entry.frozen:
+                raise UnknownOutcomeError(f"{entry.update.resource_id} is being merged")
+            if entry.outcome is not None:
+                raise KeyError(key)
+            entry.withdraw()
+            self._remove(entry)
+        self._flush([entry], wait=False)
+        return entry.update
 
     def expire(self, key: Any) -> None:
         """Merges an update into the record, and removes it from the cache. If nobody else has a reference, this
         executes the record. If an exception is raised before the update was merged, it stays in the cache."""
-        with self._mu:
-            entry = self._entries[key]
-        done = None
-        with entry._mu:  # one thread does it, and others wait for that
-            with self._mu:
-                if self._entries.get(key) is not entry:
-                    return
-                self._leaving[key] = entry
-            try:
-                done = entry._send()
-            except Exception:
-                self._failed = entry
-                raise
-            finally:
-                with self._mu:
-                    del self._leaving[key]
-                    if entry._reference is None:  # it was merged
-                        del self._entries[key]
-                        if not self._entries:
-                            self._empty.set()
-        if done is not None:
-            try:
-                entry._finish(*done)
-            except Exception:
-                self._failed = entry
-                raise
+        self._expire([self._entries[key]])
 
     def expire_oldest(self) -> None:
         """Expires the update that was used least recently."""
         with self._mu:
-            oldest = list(self._entries)[:1]
+            oldest = list(islice(self._entries.values(), 1))
         self._expire(oldest)
 
     def expire_all(self) -> None:
-        """Expires all updates. It goes on after an exception, and raises the first one at the end."""
-        with self._mu:
-            keys = list(self._entries)
-        self._expire(keys)
+        """Expires all updates, and waits for those that other threads are expiring.
+
+        It goes on after an exception, and raises the first one at the end.
+        """
+        entries = self._snapshot()
+        # Updates without a cache are included if they were interrupted: they may hold references to the same records.
+        leaving = [each for box in list(self._outboxes) if not box.session.closed for each in box.active()
+                   if each.cache is self or each.cache is None and not each.raised and not each.mutex.taken()]
+        self._expire(list(dict.fromkeys(leaving + entries)))
 
     def purge(self) -> None:
         """Expires the updates whose time is over."""
-        with self._mu:
-            keys = [key for key, entry in self._entries.items() if key not in self._leaving and entry.is_expired()]
-        self._expire(keys)
+        self._expire([each for each in self._snapshot() if each.update.is_expired()])
 
-    def _expire(self, keys: List[Any]) -> None:
-        errors: List[Tuple[Any, Exception]] = []
-        for key in keys:
-            try:
-                self.expire(key)
-            except KeyError:
-                pass  # another thread has expired it
-            except Exception as error:
-                errors.append((key, error))
-                self._report(key, error)
-        if errors:
-            raise errors[0][1]
+    def _expire(self, deliveries: Sequence[Delivery]) -> None:
+        outbox.raise_first(self._flush(deliveries, wait=True))
 
-    def _report(self, key: Any, error: Exception) -> None:
-        logger.warning("the update of %s did not expire: %s", key, error)
+    def _flush(self, deliveries: Sequence[Delivery], wait: bool) -> Failures:
+        for each in deliveries:
+            if self._entries.get(each.key) is each:
+                each.cache = self  # an interrupt in _add may have skipped this
+        failures = outbox.expire(deliveries, wait)
+        for each in deliveries:
+            if each.outcome is not None:
+                self._remove(each)
+        outbox.report(failures)
+        return failures
+
+    def _report(self, delivery: Delivery, error: Exception) -> None:
+        self._failed = delivery.update
         if self._on_error is not None:
-            self._on_error(key, error)
+            try:
+                delivery.outbox.session.call(self._on_error, delivery.key, error)
+            except ReentrantCallError:
+                raise
+            except Exception:
+                logger.exception("on_error failed")
 
     def get_last_failed(self) -> Optional[Update]:
         """Returns the last update whose end has raised an exception."""
         return self._failed
 
-    def _expire_in_time(self) -> None:
+    def _expire_in_time(self, update: Update) -> None:
         """Has a thread expire updates whose time is over, as long as there are any."""
-        if not self._expiring:
-            self._expiring = True
-            self._empty.clear()
-            threading.Thread(target=self._run, name="phonond cache", daemon=True).start()
+        with self._mu:
+            self._interval = max(min(self._interval, update.soft_session / 4, update.hard_session / 4),
+                                 SHORTEST_INTERVAL)
+            if self._thread is None or not self._thread.is_alive():
+                self._thread = threading.Thread(target=self._run, name="phonond cache", daemon=True)
+                self._thread.start()
 
     def _run(self) -> None:
+        pid, last = os.getpid(), now()
         while True:
+            time.sleep(min(self._interval, 0.1))
             with self._mu:
-                if not self._entries:
-                    self._expiring = False
+                if pid != os.getpid() or self._thread is not threading.current_thread():
+                    return  # gevent's threads survive a fork
+                if self._entries and now() - last < self._interval:
+                    continue
+                entries = [each for each in self._snapshot() if not each.outbox.session.closed]
+                if not entries:
+                    self._thread, self._interval = None, LONGEST_INTERVAL
                     return
-                self._empty.clear()
-                shortest = min(min(entry.soft_session, entry.hard_session) for entry in self._entries.values())
-            self._empty.wait(max(min(shortest / 4, 5), 0.01))
             try:
-                self.purge()
-            except ClosedError:
-                with self._mu:
-                    self._expiring = False
-                return
+                self._flush([each for each in entries if each.retry_at <= now() and each.update.is_expired()], False)
             except Exception:
-                pass  # it was reported
-
-
-def _unsure(entry: Update) -> bool:
-    """Whether it may have been merged, so that it must not be changed any more."""
-    return entry._reference is not None and entry._reference.unsure
+                logger.exception("did not expire updates")
+            last = now()

@@ -4,7 +4,7 @@ import inspect
 import threading
 import time
 from contextlib import contextmanager
-from typing import Any, Dict, Iterator, List, Mapping, Optional, Sequence, Tuple, Union
+from typing import Any, Callable, Dict, Iterator, List, Mapping, Optional, Sequence, Tuple, Union
 
 import redis
 from redis.backoff import NoBackoff
@@ -12,119 +12,20 @@ from redis.connection import Connection, SSLConnection
 from redis.retry import Retry
 
 from . import forks
-from .clock import jitter, now
-from .exceptions import ClosedError, ConfigError, NotAppliedError, UnknownOutcomeError
+from .clock import Backoff, jitter, now
+from .commands import Commands
+from .exceptions import ClosedError, ConfigError, NotAppliedError, TooLargeError, UnknownOutcomeError
+from .link import TRANSIENT, Command, Link
 from .nodes import DEFAULT_PORT, Address, Nodes
 
 # The first and the longest pause between two attempts, in seconds. Each pause is twice as long as the one before.
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
-# A connection is used for this time, in seconds. A program that uses another region because its own was down returns
-# after this time at the latest.
-CONNECTION_LIFETIME = 300.0
-
 # The number of connections that are kept while nobody needs them.
 SPARE_CONNECTIONS = 10
 
-# The first words of errors by which a node says that it has not applied a command. redis-py removes some of them, and
-# has classes of its own for these.
-_REFUSALS = ("CLUSTERDOWN", "TRYAGAIN", "LOADING", "READONLY", "MISCONF")
-_REFUSED = (redis.exceptions.BusyLoadingError, redis.exceptions.ReadOnlyError, redis.exceptions.ClusterDownError,
-            redis.exceptions.TryAgainError)
-
-
-class Link:
-    """A connection to one node, for one thread at a time."""
-
-    def __init__(self, address: Address, connection: Connection, patience: float) -> None:
-        self.address = address
-        self.made = now()
-        self.closed = False
-        self._connection = connection
-        self._patience = patience
-
-    def call(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
-        """Sends a command, and returns the reply. The command itself may wait for the given time.
-
-        Errors of the server are redis-py's. After any other exception the connection is closed.
-        """
-        limit = self._patience if within is None else min(self._patience, max(within, 0.001))
-        try:
-            self._connection.send_command(*args, check_health=False)
-            if not self._connection.can_read(timeout=waits + limit):
-                raise redis.TimeoutError(f"{self.address} has not answered for {waits + limit:.1f} s")
-            return self._connection.read_response()
-        except redis.ResponseError as error:
-            known = _classified(error)
-            if known is not error:
-                self.close()  # another node may do better
-            raise known from error
-        except redis.AuthenticationError:
-            self.close()
-            raise
-        except _REFUSED as error:
-            self.close()
-            raise NotAppliedError(f"{self.address} refuses commands: {error}") from error
-        except (redis.RedisError, OSError) as error:
-            self.close()
-            raise UnknownOutcomeError(f"the connection to {self.address} broke: {error}") from error
-        except BaseException:  # such as KeyboardInterrupt: the reply may still come
-            self.close()
-            raise
-
-    def calls(self, *commands: Sequence[Any]) -> List[Any]:
-        """Sends several commands together, and returns their replies, or raises the first error."""
-        try:
-            self._connection.send_packed_command(self._connection.pack_commands(commands), check_health=False)
-            found: List[Any] = []
-            for _ in commands:
-                try:
-                    if not self._connection.can_read(timeout=self._patience):
-                        raise redis.TimeoutError(f"{self.address} has not answered for {self._patience:.1f} s")
-                    found.append(self._connection.read_response())
-                except redis.ResponseError as error:
-                    found.append(error)
-        except (redis.RedisError, OSError) as error:
-            self.close()
-            raise UnknownOutcomeError(f"the connection to {self.address} broke: {error}") from error
-        except BaseException:
-            self.close()
-            raise
-        for reply in found:
-            if isinstance(reply, redis.ResponseError):
-                raise _classified(reply) from reply
-        return found
-
-    def hears(self, seconds: float) -> bool:
-        """Waits for something that the node sends by itself, and reads it."""
-        try:
-            if not self._connection.can_read(timeout=seconds):
-                return False
-            self._connection.read_response()
-            return True
-        except (redis.RedisError, OSError) as error:
-            self.close()
-            raise UnknownOutcomeError(f"the connection to {self.address} broke: {error}") from error
-
-    def fresh(self) -> bool:
-        """Reports whether the connection can be used again."""
-        try:
-            return now() - self.made < CONNECTION_LIFETIME and not self._connection.can_read(timeout=0)
-        except (redis.RedisError, OSError):
-            return False
-
-    def close(self) -> None:
-        self.closed = True
-        self._connection.disconnect()
-
-
-def _classified(error: redis.ResponseError) -> Exception:
-    """Returns the exception for an error reply: that of redis-py, unless it says something about the outcome."""
-    if isinstance(error, _REFUSED) or str(error).startswith(_REFUSALS):
-        return NotAppliedError(str(error))
-    if str(error).startswith("TIMEOUT"):
-        return UnknownOutcomeError(str(error))
-    return error  # type: ignore[no-any-return]
+# Every node accepts arguments of this size, in bytes.
+SMALLEST_ARGUMENT_LIMIT = 64 << 10
 
 
 def _takes(kind: Any, option: str) -> bool:
@@ -133,7 +34,7 @@ def _takes(kind: Any, option: str) -> bool:
 
 
 class Client:
-    """Connections to a cluster, which threads can share.
+    """Connections to a cluster, which threads can share. It also has the commands of redis-py, such as get and set.
 
     :param hosts: the nodes: one address such as "localhost:6379", a list of them, or a list for each region
     :param region: the region of this program. Its nodes are preferred.
@@ -164,10 +65,31 @@ class Client:
         }
         if _takes(self._class, "protocol"):  # older versions of redis-py know only this version of the protocol
             self._options["protocol"] = 2
-        self._mu = threading.Lock()
+        try:
+            self._class(**self._options)  # does not connect
+        except (TypeError, redis.RedisError) as error:
+            raise ConfigError(f"invalid option: {error}") from error
+        self.has_merge = False  # whether REF.MERGE has worked. A cluster never loses it.
+        self._accepted_size = SMALLEST_ARGUMENT_LIMIT
+        self._commands: Optional[Commands] = None
+        self._mu = threading.RLock()
         self._spare: List[Link] = []
         self._closed = False
         forks.watch(self)
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_") or not hasattr(Commands, name):
+            raise AttributeError(f"'Client' object has no attribute {name!r}")
+        if self._commands is None:
+            host, port = self._nodes.order()[0]
+            pool = redis.ConnectionPool(connection_class=self._class, host=host, port=port, **self._options)
+            self._commands = Commands(self.execute, pool)
+        return getattr(self._commands, name)
+
+    @property
+    def client(self) -> "Client":
+        """Itself, because phonon's connect returns an object with this attribute."""
+        return self
 
     def __enter__(self) -> "Client":
         return self
@@ -182,9 +104,11 @@ class Client:
             spare, self._spare = self._spare, []
         for link in spare:
             link.close()
+        if self._commands is not None:
+            self._commands.connection_pool.disconnect()
 
     def _forked(self) -> None:
-        self._mu = threading.Lock()
+        self._mu = threading.RLock()
         self._nodes._forked()
         spare, self._spare = self._spare, []
         for link in spare:
@@ -223,6 +147,51 @@ class Client:
                     raise
             time.sleep(jitter(pause))
             pause = min(2 * pause, LONGEST_PAUSE)
+
+    def persist_all(self, commands: Sequence[Command], on_unknown: Callable[[], None] = lambda: None) -> List[Any]:
+        """Does the same as persist for a pipeline. Error replies are returned as exceptions.
+
+        :param on_unknown: is called when the outcome of an attempt is unknown
+        """
+        results: List[Any] = [None] * len(commands)
+        todo, backoff, unknown = list(range(len(commands))), Backoff(self.timeout), False
+        while todo:
+            try:
+                with self.link() as link:
+                    found = link.pipeline([commands[i] for i in todo])
+            except NotAppliedError as error:
+                found = [error] * len(todo)
+            for i, reply in zip(todo, found):
+                results[i] = reply
+            if any(isinstance(reply, UnknownOutcomeError) for reply in found):
+                unknown = True
+                on_unknown()
+            todo = [i for i in todo if isinstance(results[i], TRANSIENT)]
+            if len(todo) < len(found):
+                backoff.reset()
+            if todo and not backoff.sleep():
+                last = results[todo[0]]
+                if unknown and not isinstance(last, UnknownOutcomeError):
+                    raise UnknownOutcomeError(f"an earlier attempt may have been applied: {last}") from last
+                raise last
+        return results
+
+    def check_size(self, key: str, size: int) -> None:
+        """Raises TooLargeError if a node would disconnect at a value of this size, which would hide the outcome."""
+        if size <= self._accepted_size:
+            return
+        try:
+            limit = int(self.persist("CONFIG", "GET", "proto-max-bulk-len")[1])
+        except redis.ResponseError:  # this user may not read it: try a command without an effect
+            try:
+                self.persist("PING", bytes(size), within=self.patience)
+            except (redis.ResponseError, UnknownOutcomeError) as error:
+                self.persist("PING")  # raises if the cluster is to blame
+                raise TooLargeError(f"{key} has {size} bytes, which exceeds the nodes' resp.max_bulk") from error
+            limit = size
+        if size > limit:
+            raise TooLargeError(f"{key} has {size} bytes, and the nodes' resp.max_bulk is {limit}")
+        self._accepted_size = limit
 
     @contextmanager
     def link(self, within: Optional[float] = None) -> Iterator[Link]:
@@ -285,6 +254,8 @@ class Client:
             link.close()
 
     def _give(self, link: Link) -> None:
+        if link.closed:
+            return self.leave(link.address)
         with self._mu:
             if not self._closed and len(self._spare) < SPARE_CONNECTIONS:
                 self._spare.append(link)

@@ -2,6 +2,7 @@
 
 import random
 import time
+from typing import Optional
 
 # Linux stops time.monotonic during a suspension. Elsewhere there is no better clock.
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", None)
@@ -26,3 +27,28 @@ def milliseconds(seconds: float) -> int:
     """Converts a time for a command. It rounds up, because 0 has another meaning."""
     whole = int(seconds * 1000)
     return whole if whole >= seconds * 1000 else whole + 1
+
+
+class Backoff:
+    """Exponential pauses between attempts, for a limited time that starts with the first pause."""
+
+    def __init__(self, limit: float, first: float = 0.05, longest: float = 1.0) -> None:
+        self._limit, self._first, self._longest = limit, first, longest
+        self.reset()
+
+    def reset(self) -> None:
+        self._pause = self._first
+        self._left = self._limit
+        self._last: Optional[float] = None
+
+    def sleep(self) -> bool:
+        """Pauses, or returns False if the time is over."""
+        if self._last is not None:
+            # One attempt uses half of the time at most, so a process that was suspended tries again.
+            self._left -= min(now() - self._last, self._limit / 2)
+        if self._left <= 0:
+            return False
+        self._last = now()
+        time.sleep(jitter(self._pause))
+        self._pause = min(2 * self._pause, self._longest)
+        return True

@@ -1,23 +1,20 @@
 """A completion is the work to do after the last reference of a generation was released."""
 
 import logging
-import threading
-import uuid
-from typing import Any, Callable, List, NamedTuple, Optional, Tuple
-
-import redis
+import os
+from typing import Any, Callable, Dict, List, NamedTuple, Optional, Sequence
 
 from . import replies
-from .clock import jitter, milliseconds
-from .exceptions import PhononError
-from .grant import STEP
-from .session import Lease, Session
+from .clock import now
+from .exceptions import PhononError, ReentrantCallError
+from .lease import Lease
+from .session import Session
 
 logger = logging.getLogger("phonond")
 
-
-# How many completions of a resource may wait for a process that executes them.
-MOST_LEFT = 100
+# Executed completions are reported after this time, in seconds, even if their batch goes on. It bounds the work that
+# is repeated after a crash.
+REPORT_INTERVAL = 1.0
 
 
 class Completion(NamedTuple):
@@ -38,132 +35,150 @@ class Completion(NamedTuple):
 
 Complete = Callable[[Completion], object]
 
+# Returns the function for a completion, given the type of its record ("" if it has none). None leaves it to others.
+Select = Callable[[str], Optional[Complete]]
+
 
 class NotMineError(PhononError):
     """Is raised by a Complete that leaves the completion to other processes."""
 
 
-def released(resource: str, reply: List[Any]) -> Tuple[Completion, bool]:
-    """Converts the reply of REF.RELEASE, and returns whether it was the last reference."""
-    _, last, modified, generation, token, payload = reply
-    return Completion(resource, generation, modified, payload, token), last == 1
+class _Election(NamedTuple):
+    """The right to execute a completion, which ends with the lease."""
+
+    done: Completion
+    lease: Optional[Lease]
+    complete: Optional[Complete]
 
 
-def execute(session: Session, done: Completion, complete: Complete) -> None:
-    """Executes a completion, and reports to the cluster that it is done."""
-    try:
-        complete(done)
-    except BaseException:
-        leave(session, done)
-        raise
-    session.client.persist("REF.DONE", done.resource, done.token)
+class Job:
+    """Executes the completions of a resource, oldest first, up to a generation.
 
-
-def leave(session: Session, done: Completion) -> None:
-    """Leaves a completion to another process."""
-    if done.token is not None:
-        try:
-            session.client.persist("REF.YIELD", done.resource, done.token)
-        except (PhononError, redis.RedisError) as error:
-            logger.warning("the completion of %s was not left to others: %s", done.resource, error)
-            session.unsure()
-
-
-def finish(session: Session, done: Completion, owner: str, complete: Optional[Complete]) -> None:
-    """Executes the completion that an owner's release has left.
-
-    If older ones of the resource are not done yet, this waits for them, and executes those that nobody else does.
-    Without complete, it leaves a completion with a payload to other processes, since the payload may be theirs.
+    Each step is recorded by a single assignment, and can be repeated. So advance continues an interrupted job.
     """
-    if complete is None:
-        if done.payload is not None or done.token is None:
-            leave(session, done)
-            return _clear(session, done.resource, owner)
-        complete = _nothing
-    generation = done.generation
-    while True:
-        if done.token is None:
-            older = _elect(session, done.resource, owner, STEP)
-            if older is None:
-                # This says nothing new while the completion waits for its turn, and nil after another has executed it.
-                if session.client.persist("REF.RELEASE", done.resource, owner) is None:
-                    return
-                continue
-            done = older
-        execute(session, done, complete)
-        if done.generation >= generation:
-            return
-        done = done._replace(token=None)
+
+    def __init__(self, resource: str, owner: str, select: Select) -> None:
+        self.resource = resource
+        self.owner = owner
+        self.select = select
+        self.generation: Optional[int] = None  # None: all that no process executes
+        self.own: Optional[Complete] = None  # for that generation, instead of select
+        self.election: Optional[_Election] = None
+        self.executed = 0  # the last generation for which the program's function has returned
+        self.error: Optional[Exception] = None  # pauses the job until it is reset
+        self.finished = False
+        self.pid = os.getpid()
+
+    @classmethod
+    def after_release(
+        cls, resource: str, owner: str, reply: Any, lease: Optional[Lease], select: Select, own: Optional[Complete],
+    ) -> Optional["Job"]:
+        """Returns the job that a reply of REF.RELEASE leaves, None if the generation goes on."""
+        if reply is None or reply[1] != 1:
+            return None
+        _, _, modified, generation, token, payload = reply
+        job = cls(resource, owner, select)
+        job.generation, job.own = generation, own
+        if token is not None and own is not None:
+            job.election = _Election(Completion(resource, generation, modified, payload, token), lease, own)
+        return job
+
+    def runnable(self) -> bool:
+        return not self.finished and self.error is None and self.pid == os.getpid()
+
+    def elected(self) -> bool:
+        return self.election is not None and self.election.lease is not None and self.election.lease.error() is None
+
+    def choose(self, generation: int, kind: str) -> Optional[Complete]:
+        return self.own if generation == self.generation and self.own is not None else self.select(kind)
 
 
-def _nothing(done: Completion) -> None:
-    pass
+def advance(session: Session, jobs: Sequence[Job]) -> None:
+    """Does all that the jobs can do without waiting for another executor, in pipelines."""
+    while jobs := [job for job in jobs if job.runnable()]:
+        _elect(session, [job for job in jobs if not job.elected()])
+        jobs = [job for job in jobs if job.election is not None]
+        unreported: List[Job] = []
+        reported = now()
+        for job in jobs:
+            if job.elected():
+                _execute(session, job)
+                unreported.append(job)
+            if now() - reported > REPORT_INTERVAL:
+                _report(session, unreported)
+                unreported, reported = [], now()
+        _report(session, unreported)
 
 
-def _clear(session: Session, resource: str, owner: str) -> None:
-    """Ends the oldest completions if there are so many that obviously nobody executes them.
-
-    This happens if the last process was killed, and no process uses Process.on_completion. At a thousand, the cluster
-    would refuse references. Those with a payload stay.
-    """
-    if len(replies.mapping(session.client.persist("REF.INFO", resource))["completions"]) < MOST_LEFT:
+def _elect(session: Session, jobs: List[Job]) -> None:
+    """Requests the oldest completion for each job that wants it."""
+    kinds: Dict[Job, Dict[int, str]] = {}
+    for job, info in zip(jobs, session.client.persist_all([("REF.INFO", job.resource) for job in jobs])):
+        job.election = None
+        if isinstance(info, Exception):
+            job.error = info
+            continue
+        waiting = [replies.mapping(each) for each in replies.mapping(info)["completions"]]
+        known = {each["generation"]: replies.text(each.get("type") or "") for each in waiting}
+        if not waiting or job.generation is not None and job.generation not in known:
+            job.finished = True
+        elif replies.text(waiting[0]["executor"]) not in ("", job.owner):
+            job.finished = job.generation in (None, waiting[0]["generation"])  # else it waits for an older one
+        elif job.choose(*next(iter(known.items()))) is None:
+            _decline(job, "a completion of another type comes first")
+        else:
+            kinds[job] = known
+    if not kinds:
         return
-    while True:
-        oldest = _elect(session, resource, owner)
-        if oldest is None:
-            return
-        if oldest.payload is not None:
-            return leave(session, oldest)
-        execute(session, oldest, _nothing)
+    for job in kinds:
+        session.remember(job.owner)
+    found, lease = session.acquire_all(
+        lambda lease: [("REF.WAITLAST", job.resource, job.owner, "SESSION", lease.id) for job in kinds])
+    for (job, known), reply in zip(kinds.items(), found):
+        if isinstance(reply, Exception):
+            job.error = reply
+        elif reply is not None:
+            modified, generation, token, payload = reply
+            complete = job.choose(generation, known[generation]) if generation in known else None
+            job.election = _Election(Completion(job.resource, generation, modified, payload, token), lease, complete)
 
 
-def _elect(session: Session, resource: str, owner: str, wait: float = 0.0) -> Optional[Completion]:
-    """Requests the right to execute the oldest completion of a resource."""
-    def ask(lease: Lease) -> Any:
-        options = ["WAIT", milliseconds(wait)] if wait else []
-        return session.persist("REF.WAITLAST", resource, owner, "SESSION", lease.id, *options, waits=wait)
-    reply, _ = session.hold(owner, ask)
-    if reply is None:
-        return None
-    modified, generation, token, payload = reply
-    return Completion(resource, generation, modified, payload, token)
+def _decline(job: Job, reason: object) -> None:
+    logger.info("left the completion of %s to other processes: %s", job.resource, reason)
+    job.finished = True
 
 
-class Completions:
-    """Executes completions that no process executes, for example because their process has died."""
+def _execute(session: Session, job: Job) -> None:
+    assert job.election is not None
+    done, _, complete = job.election
+    if job.executed == done.generation:
+        return
+    if complete is None:
+        return _decline(job, "it is of another type")
+    try:
+        result = complete(done)
+        if result is not None:
+            session.call(lambda: result)
+        job.executed = done.generation
+    except NotMineError as error:
+        _decline(job, error)
+    except ReentrantCallError:
+        raise
+    except Exception as error:
+        job.error = error
 
-    def __init__(self, session: Session) -> None:
-        self._session = session
-        self._handlers: List[Tuple[Callable[[str], bool], Complete]] = []
-        self._mu = threading.Lock()
 
-    def add(self, wants: Callable[[str], bool], complete: Complete) -> None:
-        with self._mu:
-            self._handlers.append((wants, complete))
-            first = len(self._handlers) == 1
-        if first:
-            self._session.accompany(self._run)
-
-    def _run(self, lease: Lease) -> None:
-        """Looks for completions about twice in the time to live, as long as the lease lasts."""
-        while not lease.over.wait(jitter(self._session.ttl / 2)):
-            try:
-                for resource in map(replies.text, self._session.client.persist("REF.PENDING")):
-                    complete = next((f for wants, f in list(self._handlers) if wants(resource)), None)
-                    if complete is not None:
-                        self._take_over(resource, complete)
-            except (PhononError, redis.RedisError) as error:
-                logger.info("did not look for completions: %s", error)
-
-    def _take_over(self, resource: str, complete: Complete) -> None:
-        owner = f"{self._session.name}/{uuid.uuid4().hex}"
-        try:
-            done = _elect(self._session, resource, owner)
-            if done is not None:
-                execute(self._session, done, complete)
-        except NotMineError as error:
-            logger.info("left the completion of %s: %s", resource, error)
-        except Exception:
-            logger.exception("the completion of %s has failed, and will be tried again", resource)
-        finally:
-            self._session.forget(owner)
+def _report(session: Session, jobs: List[Job]) -> None:
+    """Ends the completions that were executed, and leaves the others to any process."""
+    held = [(job, job.election.done) for job in jobs if job.election is not None]
+    found = session.client.persist_all(
+        [("REF.DONE" if job.executed == done.generation else "REF.YIELD", job.resource, done.token)
+         for job, done in held])
+    for (job, done), reply in zip(held, found):
+        if isinstance(reply, Exception):
+            job.error = job.error or reply
+            continue
+        # After a reply of 0, the next election shows whether the completion is still there.
+        if reply == 1 and job.executed == job.generation:
+            job.finished = True
+        job.election = None

@@ -1,7 +1,7 @@
 """The exceptions of phonond.
 
-A command that the server refuses raises redis-py's ResponseError. Everything else is a PhononError, which has the
-exception of redis-py as its cause.
+A command that the server refuses raises redis-py's ResponseError. Other failures of the cluster are a PhononError,
+which has the exception of redis-py as its cause.
 """
 
 
@@ -37,6 +37,22 @@ class ClosedError(PhononError):
     """The process or the client was closed."""
 
 
+class EncodingError(PhononError, TypeError):
+    """An update has a value that its encoding would change, or a stored record cannot be read."""
+
+
+class TooLargeError(PhononError, ValueError):
+    """A record is larger than the nodes accept."""
+
+
+class ReentrantCallError(RuntimeError):
+    """A signal handler or a callback needs an update that the call it has interrupted is working on.
+
+    It is no PhononError, and the package never catches it: it has to get through the interrupted call to the program.
+    """
+
+
 # The names that phonon has for them.
 ArgumentError = ConfigError
 AlreadyLocked = NotAcquiredError
+CacheError = DisRefError = PhononError

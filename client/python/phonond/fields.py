@@ -1,7 +1,7 @@
 """The fields of a Model: what their values are, and how two of them are merged."""
 
 import operator
-from typing import Any, Callable, List, Sequence, Tuple
+from typing import Any, Callable, List, Optional, Sequence, Tuple
 
 
 class Field:
@@ -35,13 +35,20 @@ class Sum(Field):
     """A number to which others are added."""
 
     def __init__(self, data_type: Callable[[Any], Any] = int) -> None:
-        self._type = data_type
+        self.data_type = data_type
 
     def default(self) -> Any:
-        return self._type(0)
+        return self.data_type(0)
 
     def merge(self, a: Any, b: Any) -> Any:
         return a + b
+
+
+class Diff(Sum):
+    """A number from which all later ones are subtracted."""
+
+    def merge(self, a: Any, b: Any) -> Any:
+        return a - b
 
 
 class ListAppend(Field):
@@ -73,15 +80,15 @@ class SetAppend(Field):
 class WindowedList(Field):
     """Pairs of a time and a value, of which the latest are kept."""
 
-    def __init__(self, window_length: int = 10) -> None:
-        self._length = window_length
+    def __init__(self, window_length: Optional[int] = None) -> None:
+        self.window_length = window_length or 10
 
     def default(self) -> List[Tuple[Any, Any]]:
         return []
 
     def merge(self, a: Any, b: Any) -> List[Tuple[Any, Any]]:
         pairs: List[Tuple[Any, Any]] = sorted([*a, *b], key=operator.itemgetter(0))
-        return pairs[-self._length:]
+        return pairs[-self.window_length:]
 
     def load(self, value: Any) -> List[Tuple[Any, Any]]:
         return [(time, each) for time, each in value]

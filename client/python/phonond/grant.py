@@ -7,7 +7,8 @@ from typing import Any, List, NamedTuple, Optional, Sequence, Tuple
 from . import replies
 from .clock import milliseconds, now, valid_for
 from .exceptions import LostError, PhononError
-from .session import Held, Lease, Session
+from .lease import Held, Lease
+from .session import Session
 
 # A waiting client asks again after this time, in seconds, under the same name, and so keeps its place in the queue.
 # It thus notices soon that nobody waits for the lock any more, or that its node hangs.

@@ -1,89 +1,206 @@
-"""Merges a change into the payload of a resource, and releases a reference in the same step.
+"""Merges updates into their records exactly once, by pipelines of REF.MERGE.
 
-After a lost reply, the next attempt sees whether the first one was applied: if so, the reference does not exist any
-more. An attempt that arrives late is not applied, because WATCH finds that the payload has changed.
+REF.MERGE stores a payload, releases the reference and writes a receipt in one step. A repeated request with the same
+owner name gets the receipt, so after a lost reply the same update is sent again until the cluster answers.
 """
 
-import time
-from typing import Any, Callable, Optional, Tuple
+import hashlib
+import uuid
+from typing import Any, Dict, List, Optional, Sequence, Tuple
 
-import redis
+from . import fallback, records, replies
+from .clock import Backoff, now, valid_for
+from .delivery import Delivery, Failures, Outcome
+from .exceptions import NotAcquiredError, NotAppliedError, ReentrantCallError, UnknownOutcomeError
+from .link import TRANSIENT, Command, unsupported
+from .recordlocks import locked
+from .reference import acquire_all
+from .session import Session
 
-from .client import FIRST_PAUSE, LONGEST_PAUSE
-from .clock import jitter, now
-from .completion import Completion, released
-from .exceptions import NotAppliedError, UnknownOutcomeError
-from .reference import Reference
-
-# Returns the new payload, given the present one.
-Change = Callable[[Optional[bytes]], bytes]
+# A pipeline ends with the payload that brings it to this size, in bytes.
+PIPELINE_BYTES = 2 << 20
 
 
-def merge(reference: Reference, change: Change, force: bool = False) -> Optional[Tuple[Completion, str]]:
-    """Changes the payload, and releases the reference. If it was the last one, this returns the completion and its
-    owner, who has to finish it.
-
-    :param force: ends the generation even if others have references
-    """
-    session, end, pause = reference.session, now() + reference.session.client.timeout, FIRST_PAUSE
-    while True:
-        try:
-            reply = _step(reference, change, force)
-            if reply is not None:
-                return _result(reference, reply)
-            continue  # another process has changed the payload meanwhile
-        except _NoReference:
-            if reference.unsure:  # an earlier attempt was applied, unless the reference has ended with its session
-                error = reference.error()
+def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
+    """Acquires the references that the deliveries lack, or raises the first error."""
+    backoff = Backoff(session.wait_limit, 0.001, 0.05)
+    while todo := [each for each in deliveries if each.prepare().lost]:
+        failures: Failures = {}
+        with locked(session, todo, failures) as ready:
+            for error in acquire_all(session, [each.prepare() for each in ready]):
                 if error is not None:
-                    reference.over()
-                    session.forget(reference.owner)
-                    raise UnknownOutcomeError(f"{reference.resource} may have been merged: {error}") from error
-                # The last owner gets the reply to its release again.
-                return _result(reference, session.client.persist("REF.RELEASE", reference.resource, reference.owner))
-            reference.take()  # the cluster has removed it
-            continue
-        except UnknownOutcomeError:
-            reference.unsure = True
-            if now() >= end:
+                    raise error
+        if failures:
+            raise next(iter(failures.values()))
+        if len(ready) < len(todo) and not backoff.sleep():
+            raise NotAcquiredError(f"others hold {todo[0].update.resource_id}.lock")
+
+
+class Batch:
+    """Merges deliveries whose mutexes the caller holds.
+
+    An error that concerns one delivery goes to failures. One that concerns the cluster is raised.
+    """
+
+    def __init__(self, session: Session, failures: Failures) -> None:
+        self._session = session
+        self._client = session.client
+        self._failures = failures
+        self._stored: Dict[Delivery, Optional[bytes]] = {}  # the records as last seen
+        self._transient: Optional[Exception] = None
+
+    def run(self, deliveries: Sequence[Delivery]) -> None:
+        outage, conflicts = Backoff(self._client.timeout), Backoff(self._session.wait_limit, 0.001, 0.05)
+        for each in deliveries:
+            try:
+                if not each.frozen:
+                    each.encoded = each.update._serialize()
+                self._session.remember(each.prepare().owner)  # it may come from a closed process
+            except ReentrantCallError:
                 raise
-        except NotAppliedError:
-            if now() >= end:
-                raise
-        time.sleep(jitter(pause))
-        pause = min(2 * pause, LONGEST_PAUSE)
+            except Exception as error:
+                self._failures[each] = error
+        while todo := self._open(deliveries):
+            self._transient = None
+            with locked(self._session, todo, self._failures) as ready:
+                for _ in range(2):  # the first attempt assumes that there is no record yet
+                    if self._transient is None:
+                        self._attempt(self._open(ready))
+            left = self._open(todo)
+            if len(left) < len(todo):
+                outage.reset()
+                conflicts.reset()
+            elif self._transient is not None:
+                if not outage.sleep():
+                    raise self._transient
+            elif not conflicts.sleep():
+                for each in left:
+                    name = each.update.resource_id
+                    self._failures[each] = (NotAppliedError(f"{name} keeps changing") if each in ready
+                                            else NotAcquiredError(f"others hold {name}.lock"))
 
+    def _open(self, deliveries: Sequence[Delivery]) -> List[Delivery]:
+        return [each for each in deliveries if each.outcome is None and each not in self._failures]
 
-class _NoReference(Exception):
-    """The reference does not exist any more."""
+    def _attempt(self, deliveries: List[Delivery]) -> None:
+        if not deliveries:
+            return
+        self._acquire(deliveries)
+        native = self._probe(deliveries[0].prepare().resource)
+        pipeline: List[Tuple[Delivery, Command]] = []
+        size = 0
+        for each in self._open(deliveries):
+            if self._transient is not None:
+                return
+            if each.fallback if each.frozen else not native:
+                self._transact(each)
+                continue
+            stored = self._stored.get(each)
+            payload = self._payload(each, stored)
+            if payload is not None:
+                reference = each.prepare()
+                digest = "" if stored is None else hashlib.sha256(stored).hexdigest()
+                pipeline.append((each, ("REF.MERGE", reference.resource, reference.owner, digest, payload,
+                                        "TYPE", records.type_of(type(each.update)), *each.update._complete_option())))
+                size += len(payload)
+            if size >= PIPELINE_BYTES:
+                self._send(pipeline)
+                pipeline, size = [], 0
+        self._send(pipeline)
 
+    def _acquire(self, deliveries: List[Delivery]) -> None:
+        """Acquires missing references. For a frozen update only noref permits that: its receipt may have expired."""
+        missing = [each for each in deliveries
+                   if (each.prepare().missing if each.frozen else each.prepare().lost or each.prepare().missing)]
+        for each, error in zip(missing, acquire_all(self._session, [each.prepare() for each in missing])):
+            if error is not None and not str(error).startswith("MERGED"):  # else REF.MERGE returns the receipt
+                self._failures[each] = error
 
-def _result(reference: Reference, reply: Any) -> Optional[Tuple[Completion, str]]:
-    """Converts the reply of REF.RELEASE."""
-    reference.over()
-    if reply is not None:
-        done, last = released(reference.resource, reply)
-        if last:
-            return done, reference.owner
-    reference.session.forget(reference.owner)
-    return None
+    def _probe(self, resource: str) -> bool:
+        """Returns whether to use REF.MERGE. Nothing depends on the outcome of the probe, whose owner is unknown."""
+        if self._client.has_merge:
+            return True
+        reply, = self._client.persist_all([("REF.MERGE", resource, uuid.uuid4().hex, "", "")])
+        if not isinstance(reply, Exception):
+            self._client.has_merge = True
+        return not unsupported(reply)
 
-
-def _step(reference: Reference, change: Change, force: bool) -> Any:
-    """Is one attempt. It returns the reply of REF.RELEASE, or None if the payload was changed meanwhile."""
-    resource, owner = reference.resource, reference.owner
-    with reference.session.client.link() as link:
-        _, known, before = link.calls(
-            ("WATCH", resource), ("HEXISTS", f"phonon_{resource}.nodelist", owner), ("GET", resource))
-        if not known:
-            link.call("UNWATCH")
-            raise _NoReference
-        replies = link.calls(
-            ("MULTI",), ("SET", resource, change(before)), ("REF.TOUCH", resource, owner, "MODIFIED"),
-            ("REF.RELEASE", resource, owner, *(["COMPLETE"] if force else [])), ("EXEC",))[-1]
-        if replies is None:
+    def _payload(self, delivery: Delivery, stored: Optional[bytes]) -> Optional[bytes]:
+        """Returns the record with the update, None after a failure."""
+        try:
+            payload = delivery.encoded if stored is None else delivery.update._merged(delivery.encoded, stored)
+            self._client.check_size(delivery.update.resource_id, len(payload))
+            return payload
+        except ReentrantCallError:
+            raise
+        except Exception as error:
+            self._failures[delivery] = error
             return None
-        for reply in replies:
-            if isinstance(reply, redis.ResponseError):
-                raise reply
-        return replies[-1]
+
+    def _send(self, pipeline: List[Tuple[Delivery, Command]]) -> None:
+        if not pipeline:
+            return
+        try:
+            with self._client.link() as link:
+                sent = now()
+                earlier = [_freeze(each, sent, False) for each, _ in pipeline]
+                found = link.pipeline([command for _, command in pipeline])
+        except NotAppliedError as error:  # no node accepts a connection
+            self._transient = error
+            return
+        for (each, _), before, reply in zip(pipeline, earlier, found):
+            self._handle(each, before, sent, reply)
+
+    def _transact(self, delivery: Delivery) -> None:
+        before, sent = delivery.in_doubt_since, now()
+
+        def payload(stored: Optional[bytes]) -> Optional[bytes]:
+            result = self._payload(delivery, stored)
+            if result is not None:
+                _freeze(delivery, sent, True)
+            return result
+        reply = fallback.merge(self._client, delivery.prepare(), payload, delivery.update._complete_option())
+        if reply is not None:
+            self._handle(delivery, before, sent, reply)
+
+    def _handle(self, delivery: Delivery, before: Optional[float], sent: float, reply: Any) -> None:
+        """Records the reply to an attempt. before is the delivery's in_doubt_since before that attempt."""
+        if isinstance(reply, Exception):
+            if not isinstance(reply, UnknownOutcomeError):
+                delivery.in_doubt_since = before  # an error reply says nothing about earlier attempts
+            if isinstance(reply, TRANSIENT) or unsupported(reply) and "permission" not in str(reply):
+                self._transient = reply
+            else:
+                self._failures[delivery] = reply
+            return
+        status = replies.text(reply[0])
+        if status == "merged":
+            delivery.record_release(reply[1:] or None)
+            delivery.outcome = Outcome.MERGED
+            return
+        if status == "noref" and before is not None and now() - before >= valid_for(reply[1] / 1000):
+            delivery.outcome = Outcome.UNKNOWN
+            self._failures[delivery] = expired(delivery)
+            return
+        # Not merged so far. An earlier attempt may still arrive, and its receipt would date from after this request.
+        delivery.in_doubt_since = None if before is None else sent
+        if status == "noref":
+            delivery.prepare().missing = True
+        else:
+            self._stored[delivery] = reply[1]
+
+
+def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[float]:
+    """Records an attempt before it is sent, and returns the previous in_doubt_since."""
+    before = delivery.in_doubt_since
+    delivery.outbox.activate(delivery)
+    delivery.prepare().missing = False
+    if before is None:
+        delivery.fallback = transaction
+        delivery.in_doubt_since = sent
+    return before
+
+
+def expired(delivery: Delivery) -> UnknownOutcomeError:
+    return UnknownOutcomeError(
+        f"{delivery.update.resource_id} may have been merged, and its receipt has expired: it is not sent again")

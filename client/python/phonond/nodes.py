@@ -24,6 +24,8 @@ class Address(NamedTuple):
 
 def parse(text: str, port: int = DEFAULT_PORT) -> Address:
     """Reads HOST, HOST:PORT, or [IPV6]:PORT."""
+    if "://" in text:
+        raise ConfigError("an address is host:port, not a URL: give db, password and ssl as options")
     host, colon, digits = text.rpartition(":")
     if not colon or text.endswith("]") or ":" in host and not host.endswith("]"):
         host, digits = text, str(port)
@@ -44,7 +46,7 @@ class Nodes:
             raise ConfigError(f"the region {region!r} has no hosts")
         self._all: List[Address] = []
         self._failed: Dict[Address, float] = {}
-        self._mu = threading.Lock()
+        self._mu = threading.RLock()
         if region is not None:
             self._add(_addresses(regions[region], port))
         everywhere: List[Address] = []
@@ -74,4 +76,4 @@ class Nodes:
             self._failed.pop(address, None)
 
     def _forked(self) -> None:
-        self._mu = threading.Lock()
+        self._mu = threading.RLock()

@@ -1,28 +1,47 @@
 """Process is a program, or a part of it, that holds locks, permits and references."""
 
 import atexit
+import logging
+import threading
 import uuid
 import weakref
-from typing import Any, Callable, Dict, Optional, Union
+from typing import TYPE_CHECKING, Any, Callable, List, Optional, Sequence, Type, Union
 
-from . import connections
+from . import connections, forks
 from .client import Client
-from .completion import Complete, Completions
+from .completion import Complete, Completion, NotMineError
 from .election import Election
 from .exceptions import NotAcquiredError, PhononError
 from .lock import Lock
+from .outbox import Outbox
+from .records import Classes
 from .reference import Reference
 from .semaphore import Semaphore
-from .session import DEFAULT_TTL, Session
+from .session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
+from .takeover import Takeover
+
+if TYPE_CHECKING:
+    from .update import Update
+
+logger = logging.getLogger("phonond")
+
+# phonon takes a process for dead when this many of its heartbeats are missing.
+MISSED_HEARTBEATS = 5
 
 _sessions: "weakref.WeakSet[Session]" = weakref.WeakSet()
 
 
 @atexit.register
 def _close_all() -> None:
-    """Releases what a program holds at its end, so that others need not wait for the time to live."""
+    """Flushes the caches at the end of the program, and releases what it holds."""
     for session in list(_sessions):
-        session.close()
+        process = session.owner()
+        try:
+            if isinstance(process, Process):
+                process.close()
+            session.close()
+        except Exception as error:
+            logger.error("updates were not stored at the end of the program: %r", error)
 
 
 def _abandon(session: Session) -> None:
@@ -39,32 +58,63 @@ class Process:
 
     In a forked child, the process holds nothing, and opens a session of its own.
 
-    :param client: the connections. Default: those of phonond.configure
+    :param client: the connections. Default: those of phonond.configure. A number is phonon's process_ttl.
+    :param host: one node, for a Client of its own
+    :param hosts: several nodes, for a Client of its own
     :param name: is shown to operators
     :param ttl: the time to live, in seconds
     :param meta: is shown to operators, too
     :param on_lost: is called in a thread of its own with the reason, if the process loses anything that it holds
     :param on_jeopardy: is called with True when no node has confirmed the session for half of the time to live, and
         with False when a node confirms it again
-    :param options: the options of a Client of its own, such as host and port
+    :param heartbeat_interval: phonon's way to give ttl, which is five times as long
+    :param recover_failed_processes: whether to execute the records of updates that other processes have left
+    :param process_ttl: has no effect, because a reference lasts as long as the session. Nor has session_length.
+    :param options: the options of a Client of its own, such as port
     """
 
     AlreadyLocked = NotAcquiredError
 
     def __init__(
-        self, client: Optional[Client] = None, *, name: Optional[str] = None, ttl: float = DEFAULT_TTL, meta: str = "",
+        self, client: Union[Client, float, None] = None, host: Optional[str] = None, *,
+        hosts: Optional[Sequence[str]] = None, name: Optional[str] = None, ttl: Optional[float] = None, meta: str = "",
         on_lost: Optional[Callable[[PhononError], object]] = None,
-        on_jeopardy: Optional[Callable[[bool], object]] = None, **options: Any,
+        on_jeopardy: Optional[Callable[[bool], object]] = None, heartbeat_interval: Optional[float] = None,
+        recover_failed_processes: bool = True, process_ttl: float = 900, session_length: float = 900, **options: Any,
     ) -> None:
+        if host or hosts:
+            options["host"] = host or hosts
+        if isinstance(client, (int, float)):
+            process_ttl = session_length = client
+            client = None
         if client is None:
             client = connections.client(**options)
         elif options:
             raise TypeError(f"{', '.join(options)} cannot be given together with a client")
+        if ttl is None:
+            ttl = DEFAULT_TTL if heartbeat_interval is None else min(
+                max(MISSED_HEARTBEATS * heartbeat_interval, SHORTEST_TTL), LONGEST_TTL)
         self.client = client
+        self.process_ttl, self.session_length = process_ttl, session_length
+        self.heartbeat_interval = heartbeat_interval or ttl / MISSED_HEARTBEATS
         self._session = Session(client, name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
-        self._session.owner = weakref.ref(self)
-        self._completions = Completions(self._session)
-        self.kinds: Dict[str, Any] = {}  # the classes of updates that it has used, whose records it executes for others
+        self._session.owner = weak = weakref.ref(self)
+        self._facade: Callable[[], Any] = lambda: None  # returns its Process of phonond.asyncio
+
+        # The threads of the session must not keep the process alive.
+        def execute(kind: Type["Update"], done: Completion) -> object:
+            process = weak()
+            if process is None:
+                raise NotMineError("the process has ended")
+            return kind._execute_left(process, done)
+
+        def resume() -> List[str]:
+            process = weak()
+            return [] if process is None else process._outbox.resume()
+        classes = Classes(execute)
+        self._takeover = Takeover(self._session, classes, resume)
+        self._outbox: Outbox = Outbox(self._session, classes, self._takeover, recover_failed_processes)
+        forks.watch(self._takeover)
         weakref.finalize(self, _abandon, self._session).atexit = False
         _sessions.add(self._session)
 
@@ -74,8 +124,25 @@ class Process:
         return self._session.name
 
     def close(self) -> None:
-        """Releases all that the process holds. It cannot be used any more."""
+        """Flushes the process's updates from all caches, and releases all that it holds. It cannot be used any more.
+
+        Updates that could not be merged stay in their caches. The first error is raised, unless an earlier call has
+        raised one about the same update.
+        """
+        if self._session.closed:
+            return
+        error = self._outbox.close()
+        self._takeover.stop()
         self._session.close()
+        if error is not None:
+            raise error
+
+    def unknown(self, clear: bool = False) -> List["Update"]:
+        """Does the same as LruCache.unknown for updates without a cache."""
+        found = self._outbox.unknown()
+        if clear:
+            self._outbox.given_up = [each for each in self._outbox.given_up if each not in found]
+        return [each.update for each in found]
 
     stop = close  # phonon's name
 
@@ -86,8 +153,8 @@ class Process:
         self.close()
 
     def lock(
-        self, name: str, *more: str, ttl: Optional[float] = None, shared: bool = False, delay: float = 0.0,
-        meta: str = "", blocking: bool = True, blocking_timeout: Optional[float] = None,
+        self, name: str, *more: Any, ttl: Optional[float] = None, shared: bool = False, delay: float = 0.0,
+        meta: str = "", blocking: bool = True, blocking_timeout: Optional[float] = None, block: bool = True,
     ) -> Lock:
         """Returns a lock for use in a with statement, which waits for it.
 
@@ -99,9 +166,12 @@ class Process:
         :param meta: is shown to operators
         :param blocking: whether to wait if others hold the lock. Without waiting, with raises NotAcquiredError.
         :param blocking_timeout: how long to wait, in seconds. Default: without a limit
+        :param block: phonon's name for blocking, which may also be the second argument
         """
-        return Lock(self._session, (name, *more), ttl=ttl, shared=shared, delay=delay, meta=meta, blocking=blocking,
-                    blocking_timeout=blocking_timeout)
+        if len(more) == 1 and isinstance(more[0], bool):
+            block, more = more[0], ()
+        return Lock(self._session, (name, *more), ttl=ttl, shared=shared, delay=delay, meta=meta,
+                    blocking=blocking and block, blocking_timeout=blocking_timeout)
 
     def semaphore(
         self, name: str, limit: int, *, permits: int = 1, blocking: bool = True,
@@ -141,6 +211,19 @@ class Process:
         """
         if isinstance(wants, str):
             prefix = wants
-            self._completions.add(lambda name: name.startswith(prefix), complete)
+            self._takeover.add(lambda name: name.startswith(prefix), complete)
         else:
-            self._completions.add(wants, complete)
+            self._takeover.add(wants, complete)
+
+
+_default: Optional[Process] = None
+_default_mu = threading.RLock()
+
+
+def default_process() -> Process:
+    """Returns the process of updates and references that are made without one."""
+    global _default
+    with _default_mu:
+        if _default is None or _default._session.closed:
+            _default = Process()
+        return _default

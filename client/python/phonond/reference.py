@@ -1,18 +1,30 @@
 """Reference says that a process works on a resource."""
 
+import logging
 import uuid
-from typing import Any, Callable, List, Mapping, Optional, Sequence
+from typing import TYPE_CHECKING, Any, Callable, List, Mapping, Optional, Sequence, Union
 
-from . import replies
-from .completion import Complete, finish, released
-from .exceptions import LostError, NotAppliedError, PhononError, UnknownOutcomeError
+from . import records, replies
+from .clock import Backoff
+from .completion import Complete, Completion, Job, NotMineError, Select, advance
+from .exceptions import LostError, NotAppliedError, PhononError
 from .grant import name_of
+from .lease import Held
+from .link import checked, unsupported
 from .lock import Lock
-from .session import Held, Lease, Session
+from .session import Session
+
+if TYPE_CHECKING:
+    from .process import Process
+
+logger = logging.getLogger("phonond")
+
+# How many completions without a payload may wait for an executor, in a cluster that cannot defer them.
+MOST_LEFT = 100
 
 
 class Reference:
-    """A reference to a resource. Make it by Process.reference.
+    """A reference to a resource. Make it by Process.reference, or as in phonon by Reference(resource).
 
     The cluster counts the references of all processes, also those of phonon's clients and of the Go client. The key
     with the name of the resource may hold its payload, the data that the processes build together. A reference ends
@@ -22,27 +34,45 @@ class Reference:
     refresh_session regularly to keep a reference for longer.
     """
 
-    def __init__(self, session: Session, resource: str) -> None:
-        self.resource = name_of(resource)
+    def __init__(
+        self, session: Union[Session, "Process", str, bytes, None] = None, resource: Union[str, bytes, None] = None,
+        block: bool = True,
+    ) -> None:
+        from .process import default_process  # that module imports this one
+        if session is None or isinstance(session, (str, bytes)):
+            resource = resource if session is None else session
+            session = default_process()
+        self._prepare(session if isinstance(session, Session) else session._session, name_of(resource))
+        self.block = block
+        try:
+            self.take()
+        except BaseException:
+            self.session.forget(self.owner)
+            self.session.unsure()
+            raise
+
+    @classmethod
+    def prepared(cls, session: Session, resource: str) -> "Reference":
+        """Returns a reference that has its owner name, and is not acquired yet."""
+        reference = cls.__new__(cls)
+        reference._prepare(session, resource)
+        return reference
+
+    def _prepare(self, session: Session, resource: str) -> None:
+        self.resource = resource
         self.session = session
-        self._process = session.owner()
+        self._process: Any = session.owner()
         self.owner = f"{session.name}/{uuid.uuid4().hex}"
-        self.unsure = False  # whether a step that may have released it had an unknown outcome
+        self.block = True  # the default of lock
+        self.force_expiry = False  # whether the release ends the generation even if others have references
+        self.missing = False  # whether the cluster has said that it does not exist
         self.released = False
         self.held: Optional[Held] = None
-        self.take()
+        self._generation = 0
 
     def take(self) -> None:
         """Acquires the reference. If it still exists, the owner gets the same one again."""
-        def ask(lease: Lease) -> List[int]:
-            return replies.numbers(self.session.persist(
-                "REF.ACQUIRE", self.resource, self.owner, "SESSION", lease.id))
-        (_, self._generation), lease = self.session.hold(self.owner, ask)
-        held = Held(lease, self.owner, (self.resource,))
-        self.session.keep(held)
-        if self.held is not None:
-            self.session.drop(self.held)
-        self.held = held
+        checked(acquire_all(self.session, [self]))
 
     def __enter__(self) -> "Reference":
         return self
@@ -60,11 +90,12 @@ class Reference:
         """Returns the number of references to the resource."""
         return int(self.session.client.persist("REF.COUNT", self.resource))
 
-    def lock(self, block: bool = True, *, blocking_timeout: Optional[float] = None) -> Lock:
+    def lock(self, block: Optional[bool] = None, *, blocking_timeout: Optional[float] = None) -> Lock:
         """Returns the lock of the resource, which phonon's clients and the Go client use, too.
 
         :param block: whether to wait for it. Else with raises Process.AlreadyLocked if others hold it.
         """
+        block = self.block if block is None else block
         return Lock(self.session, (self.resource + ".lock",), blocking=block, blocking_timeout=blocking_timeout)
 
     @property
@@ -104,39 +135,67 @@ class Reference:
         """Releases the reference, and returns whether it was the last one to the resource.
 
         If it was, this calls complete with the completion. Without complete, a payload is left to the processes that
-        use Process.on_completion. Releasing a reference twice does nothing. After a NotAppliedError it is still there,
-        and can be released again.
+        use Process.on_completion, or to the next generation. Releasing a reference twice does nothing. After a
+        NotAppliedError it is still there, and can be released again.
         """
+        if complete is not None:
+            return self._release(lambda kind: complete, complete, wait=True)
+        return self._release(None, _discard_if_empty)
+
+    def _release(self, select: Optional[Select], own: Optional[Complete], wait: bool = False) -> bool:
+        """Executes the completion by own, and older ones by select. Without select, they are left to others."""
         if self.released:
             return False
         error = self.error()
         self.released = True  # so that no other thread does the same
-        reply = None
-        if error is None:  # else the session has ended, and with it the reference
+        clean = False
+        try:
             try:
-                # The last owner gets the same reply again.
-                reply = self.session.client.persist("REF.RELEASE", self.resource, self.owner)
+                reply = self._send_release(defer=select is None) if error is None else None
             except NotAppliedError:
                 self.released = False
                 raise
-            except BaseException:
-                self.over()
-                self.session.unsure()
-                self.session.forget(self.owner)
-                raise
-        self.over()
-        try:
-            if reply is None:
-                return False  # an earlier attempt has released it, or the cluster has removed it
-            done, last = released(self.resource, reply)
-            if last:
-                finish(self.session, done, self.owner, complete)
-            return last
-        except UnknownOutcomeError:
-            self.session.unsure()
-            raise
+            self.over()
+            job = Job.after_release(self.resource, self.owner, reply, self.held.lease if self.held else None,
+                                    select or (lambda kind: _discard_if_empty), own)
+            if job is not None and (select is not None or job.election is not None or self._piled_up()):
+                self._finish(job, wait)
+            clean = True
+            return job is not None
         finally:
-            self.session.forget(self.owner)
+            if self.released:
+                self.over()
+                self.session.forget(self.owner)
+                if not clean:
+                    self.session.unsure()
+
+    def _send_release(self, defer: bool) -> Any:
+        """Returns the reply of REF.RELEASE, which the last owner gets again if it repeats the request."""
+        client, command = self.session.client, ("REF.RELEASE", self.resource, self.owner)
+        if self.force_expiry:
+            return client.persist(*command, "COMPLETE")
+        # Without a payload and older completions, the completion is ended at once instead.
+        if defer and client.persist("EXISTS", self.resource, f"phonon_{self.resource}.completions"):
+            reply, = client.persist_all([(*command, "DEFER")])
+            if not unsupported(reply):
+                return checked([reply])[0]
+        return client.persist(*command)
+
+    def _piled_up(self) -> bool:
+        """Whether nobody executes the completions. At a thousand, the cluster would refuse references."""
+        info = replies.mapping(self.session.client.persist("REF.INFO", self.resource))
+        return len(info["completions"]) >= MOST_LEFT
+
+    def _finish(self, job: Job, wait: bool) -> None:
+        backoff = Backoff(self.session.wait_limit, 0.001, 0.1)
+        advance(self.session, [job])
+        while wait and job.runnable():
+            if not backoff.sleep():
+                logger.warning("left the completion of %s to other processes: an older one is not done", self.resource)
+                break
+            advance(self.session, [job])
+        if job.error is not None:
+            raise job.error
 
     # phonon's names
 
@@ -145,14 +204,25 @@ class Reference:
         return self.resource
 
     def dereference(
-        self, callback: Optional[Callable[..., object]] = None, args: Sequence[Any] = (),
-        kwargs: Optional[Mapping[str, Any]] = None,
+        self, callback: Optional[Callable[..., object]] = None, args: Optional[Sequence[Any]] = None,
+        kwargs: Optional[Mapping[str, Any]] = None, block: Optional[bool] = None,
     ) -> bool:
-        """Does the same as release, but the callback gets the given arguments instead of the completion."""
-        if callback is None:
-            return self.release()
-        function, named = callback, dict(kwargs or {})
-        return self.release(lambda done: function(*args, **named))
+        """Does the same as release, but the callback gets the given arguments instead of the completion.
+
+        Without a callback, the last reference deletes the payload, as in phonon. But the record of a cache is left to
+        its class, and a function of this process's on_completion gets what it has asked for. block has no effect,
+        because no lock is needed.
+        """
+        if callback is not None:
+            function = callback
+            return self.release(lambda done: function(*(args or ()), **(kwargs or {})))
+        handler = self._process._takeover.handler(self.resource)
+
+        def discard(done: Completion) -> object:
+            if records.is_record(done):
+                raise NotMineError("it is the record of a cache")
+            return handler(done) if handler is not None and done.payload is not None else None
+        return self._release(lambda kind: _leave if kind else discard, None)
 
     def refresh_session(self) -> None:
         """Says that the reference is still in use."""
@@ -160,3 +230,30 @@ class Reference:
 
     increment_times_modified = modified
     get_times_modified = times_modified
+
+
+def _leave(done: Completion) -> None:
+    raise NotMineError("it is the record of a cache")
+
+
+def _discard_if_empty(done: Completion) -> None:
+    if done.payload is not None:
+        raise NotMineError("the payload may be theirs")
+
+
+def acquire_all(session: Session, references: Sequence[Reference]) -> List[Optional[Exception]]:
+    """Acquires references in one pipeline, and returns the error reply for each, or None."""
+    if not references:
+        return []
+    for each in references:
+        session.remember(each.owner)
+    found, lease = session.acquire_all(
+        lambda lease: [("REF.ACQUIRE", each.resource, each.owner, "SESSION", lease.id) for each in references])
+    for each, reply in zip(references, found):
+        if not isinstance(reply, Exception):
+            if each.held is not None:
+                session.drop(each.held)
+            each._generation = replies.numbers(reply)[1]
+            each.held, each.missing = Held(lease, each.owner, (each.resource,)), False
+            session.keep(each.held)
+    return [reply if isinstance(reply, Exception) else None for reply in found]

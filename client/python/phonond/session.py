@@ -5,17 +5,20 @@ acquisition. A thread renews the lease as long as it lasts.
 """
 
 import logging
+import os
 import threading
 import uuid
-from typing import Any, Callable, Dict, List, Optional, Set, Tuple, TypeVar
+from typing import Any, Callable, Dict, List, Optional, Sequence, Set, Tuple, TypeVar
 
 import redis
 
 from . import forks, replies
-from .clock import jitter, milliseconds, now, valid_for
-from .client import FIRST_PAUSE, LONGEST_PAUSE, Client, Link
-from .exceptions import (
-    ClosedError, ConfigError, LostError, PhononError, SessionLostError)
+from .clock import Backoff, jitter, milliseconds, now
+from .client import FIRST_PAUSE, LONGEST_PAUSE, Client
+from .coroutines import Loop, resolve
+from .exceptions import ClosedError, ConfigError, LostError, PhononError, SessionLostError
+from .lease import Held, Lease
+from .link import Command, Link
 
 logger = logging.getLogger("phonond")
 
@@ -40,64 +43,6 @@ STRAY_TIME = 600.0
 CLOSE_TIME = 5.0
 
 
-class Lease:
-    """One session in the cluster."""
-
-    def __init__(self, name: str, ttl: float) -> None:
-        self.id = name
-        self.ttl = ttl
-        self.losses = 0
-        self.over = threading.Event()  # wakes threads that depend on the lease
-        self._mu = threading.Lock()
-        self._until = 0.0
-        self._error: Optional[PhononError] = None
-
-    def renewed(self, sent: float) -> None:
-        """Records that a node has confirmed the session. Its time counts from before the request was sent."""
-        with self._mu:
-            # A lease that was over once stays so: others may have got its locks before the cluster answered again.
-            if self._until == 0 or now() < self._until:
-                self._until = max(self._until, sent + valid_for(self.ttl))
-
-    def left(self) -> float:
-        """Returns for how long the lease is known to last, in seconds."""
-        return 0.0 if self._error else self._until - now()
-
-    def error(self) -> Optional[PhononError]:
-        """Returns why the lease has ended, None if it has not ended.
-
-        This compares times, and does not rely on a thread that may not have run: so a process that was stopped for a
-        while finds out before it uses a lock.
-        """
-        if self._error is None and now() >= self._until:
-            self.end(SessionLostError(f"no node has confirmed the session for {self.ttl:g} s"))
-        return self._error
-
-    def end(self, error: PhononError) -> None:
-        with self._mu:
-            self._error = self._error or error
-        self.over.set()
-
-
-class Held:
-    """Something that a lease holds for an owner: a lock, permits or a reference."""
-
-    def __init__(self, lease: Lease, owner: str, keys: Tuple[str, ...], token: Optional[int] = None) -> None:
-        self.lease = lease
-        self.owner = owner
-        self.keys = keys
-        self.token = token
-        self.notify: Optional[Callable[[], object]] = None  # is called soon after it was lost
-        self._error: Optional[PhononError] = None
-
-    def lose(self, error: PhononError) -> None:
-        self._error = self._error or error
-
-    def error(self) -> Optional[PhononError]:
-        """Returns why it is lost, None if it is not."""
-        return self._error or self.lease.error()
-
-
 class Session:
     """What a process holds in the cluster. Threads can share it."""
 
@@ -117,19 +62,20 @@ class Session:
         # Returns the Process. What a program can hold keeps it, because the session ends when nobody has the process.
         self.owner: Callable[[], object] = lambda: None
         self.abandoned = False  # nobody has the process any more: the thread closes the session
+        self.loop: Loop = None  # in which the program's coroutines run
         self._reset()
         forks.watch(self)
 
     def _reset(self) -> None:
-        self._opening = threading.Lock()
-        self._mu = threading.Lock()
-        self._wake = threading.Event()
+        # The locks are reentrant, because a signal handler may use the session.
+        self._opening = threading.RLock()
+        self._mu = threading.RLock()
+        self._wake = False  # has the thread renew the lease at once
         self._lease: Optional[Lease] = None
         self._closed = False
         self._held: Set[Held] = set()
         self._owners: Set[str] = set()  # the names under which this process holds or requests something
         self._strays = 0.0  # look for strays until then
-        self._keeper: Optional[threading.Thread] = None
 
     def _forked(self) -> None:
         lease, closed, held = self._lease, self._closed, self._held
@@ -139,8 +85,23 @@ class Session:
         for each in held:
             each.lose(error)
         if lease is not None:
-            lease._mu, lease.over = threading.Lock(), threading.Event()
+            lease._mu = threading.RLock()
             lease.end(error)
+            for link in lease.links:  # gevent's threads survive a fork, and would read the parent's replies
+                link.close()
+
+    @property
+    def closed(self) -> bool:
+        return self._closed
+
+    @property
+    def wait_limit(self) -> float:
+        """How long a call waits for others, in seconds: long enough for the session of a dead process to end."""
+        return self.ttl + self.client.timeout
+
+    def call(self, callback: Callable[..., object], *args: Any) -> None:
+        """Calls a function of the program, and awaits its result if that is a coroutine."""
+        resolve(callback(*args), self.loop)
 
     # Leases
 
@@ -150,31 +111,37 @@ class Session:
             lease = self._lease
             if self._closed:
                 raise ClosedError("the process is closed")
-            if lease is not None and lease.error() is None:
-                return lease
-            # The client chooses the id, so that a repeated request does not open a second session.
-            sent = now()
-            reply = self.client.persist("SESSION.OPEN", milliseconds(self.ttl), "ID", uuid.uuid4().hex,
-                                        "NAME", self.name, "META", self._meta, within=within)
-            lease = Lease(replies.text(reply), self.ttl)
-            lease.renewed(sent)
-            if lease.left() < self.ttl / 2:  # the opening took so long that much of the time may be over
-                sent = now()
-                self.client.persist("SESSION.KEEPALIVE", lease.id, within=within)
-                lease.renewed(sent)
-            self._lease = lease
-            self._keeper = _start("session", self._keep, lease)
-            for companion in self._companions:
-                _start("companion", companion, lease)
+            if lease is None or lease.error() is not None:
+                opened = self._open(within)
+                if self._lease is lease:  # else a signal handler has opened one, and this one expires unused
+                    self._lease = opened
+                lease = self._lease or opened
+            if not lease.started:
+                for run in self._keep, *self._companions:
+                    _start("session", _once, lease, run)
+                lease.started = True
             return lease
 
+    def _open(self, within: Optional[float]) -> Lease:
+        # The client chooses the id, so that a repeated request does not open a second session.
+        sent = now()
+        reply = self.client.persist("SESSION.OPEN", milliseconds(self.ttl), "ID", uuid.uuid4().hex,
+                                    "NAME", self.name, "META", self._meta, within=within)
+        lease = Lease(replies.text(reply), self.ttl)
+        lease.renewed(sent)
+        if lease.left() < self.ttl / 2:  # the opening took so long that much of the time may be over
+            sent = now()
+            self.client.persist("SESSION.KEEPALIVE", lease.id, within=within)
+            lease.renewed(sent)
+        return lease
+
     def accompany(self, companion: Callable[[Lease], object]) -> None:
-        """Calls a function with each lease, in a thread of its own. It has to return when the lease is over."""
-        lease = self.lease()
+        """Calls a function once with each lease, in a thread of its own. It has to return when the lease is over."""
         with self._opening:
-            self._companions.append(companion)
-            if self._lease is lease:
-                _start("companion", companion, lease)
+            if companion not in self._companions:
+                if self._lease is not None:
+                    self._lease.started = False
+                self._companions.append(companion)
 
     def hold(self, owner: str, ask: Callable[[Lease], T], within: Optional[float] = None) -> Tuple[T, Lease]:
         """Calls ask, which acquires something for an owner in a lease. ask must be safe to repeat.
@@ -182,8 +149,7 @@ class Session:
         If the lease ends before there is a reply, hold calls ask again with the next one. forget has to be called
         when the owner does not hold it any more.
         """
-        with self._mu:
-            self._owners.add(owner)
+        self.remember(owner)
         try:
             while True:
                 lease = self.lease(within)
@@ -209,6 +175,26 @@ class Session:
             self.unsure()  # a node that hung may apply the first attempt after what it has acquired was released
         return reply
 
+    def acquire_all(self, ask: Callable[[Lease], Sequence[Command]]) -> Tuple[List[Any], Lease]:
+        """Does the same as hold for a pipeline, whose owners have to be remembered. Error replies are returned."""
+        backoff = Backoff(self.wait_limit)
+        while True:
+            lease = self.lease()
+            found = self.client.persist_all(ask(lease), self.unsure)
+            for reply in found:
+                if isinstance(reply, redis.ResponseError) and str(reply).startswith("NOSESSION"):
+                    lease.end(SessionLostError(f"the session has ended: {reply}"))
+            error = lease.error()
+            if error is None:
+                return found, lease
+            if lease.pid != os.getpid() or not backoff.sleep():
+                raise error
+
+    def remember(self, owner: str) -> None:
+        """Declares the name of an owner before it acquires something. Else that would be released as a stray."""
+        with self._mu:
+            self._owners.add(owner)
+
     def keep(self, held: Held) -> None:
         """Tells the program by on_lost if this is lost."""
         with self._mu:
@@ -229,14 +215,14 @@ class Session:
     def unsure(self) -> None:
         """Starts looking for strays. Call it if the outcome of an acquisition or a release is unknown."""
         self._strays = now() + STRAY_TIME
-        self._wake.set()
+        self._wake = True
 
     def close(self) -> None:
         """Ends the lease, and with it all that the process holds."""
         with self._opening:
             self._closed = True
-            lease, keeper = self._lease, self._keeper
-        self._wake.set()
+            lease = self._lease
+        self._wake = True
         if lease is None:
             return
         alive = lease.error() is None
@@ -247,6 +233,7 @@ class Session:
             except (PhononError, redis.RedisError) as error:
                 logger.warning("session %s will end after its time to live, since it could not be closed: %s",
                                lease.id, error)
+        keeper = lease.threads.get(self._keep)
         if keeper is not None and keeper is not threading.current_thread():
             keeper.join(CLOSE_TIME)
 
@@ -265,19 +252,19 @@ class Session:
                     break
                 try:
                     if line is None:
-                        line = self.client.connect(lease.left(), self._patience(lease))
+                        line = self._connect(lease)
                     if ear is None:
-                        ear = self.client.connect(lease.left(), self._patience(lease))
+                        ear = self._connect(lease)
                         ear.call("SUBSCRIBE", "__session__:" + lease.id, within=self._patience(lease))
                         due = now()  # messages may have been missed before
-                    if now() >= due or self._wake.is_set():
-                        self._wake.clear()
+                    if now() >= due or self._wake:
+                        self._wake = False
                         self._beat(lease, line)
                         due = now() + jitter(self.ttl / BEATS)
                         # This finds out whether the node of this connection hangs.
                         ear.call("PING", within=self._patience(lease))
                     elif ear.hears(max(min(LOOK, due - now()), 0.001)):
-                        self._wake.set()
+                        self._wake = True
                 except (PhononError, redis.RedisError) as error:
                     logger.info("session %s was not renewed: %s", lease.id, error)
                     line, ear, due = self._whole(line), self._whole(ear), now()
@@ -288,13 +275,18 @@ class Session:
                 if jeopardy != (lease.left() < self.ttl / 2):
                     jeopardy = not jeopardy
                     if self._on_jeopardy is not None and lease.left() > 0:
-                        _start("callback", self._on_jeopardy, jeopardy)
+                        _start("callback", self.call, self._on_jeopardy, jeopardy)
         finally:
             for link in line, ear:
                 if link is not None:
                     link.close()
             lease.end(SessionLostError("the thread that renews the session has failed"))  # if nothing else has ended it
             self._over(lease)
+
+    def _connect(self, lease: Lease) -> Link:
+        link = self.client.connect(lease.left(), self._patience(lease))
+        lease.links = [link, *(each for each in lease.links if not each.closed)]
+        return link
 
     def _whole(self, link: Optional[Link]) -> Optional[Link]:
         """Returns a connection if it still works. Else it turns to other nodes."""
@@ -343,6 +335,8 @@ class Session:
 
     def _over(self, lease: Lease) -> None:
         """Reports the end of a lease."""
+        if lease.pid != os.getpid():
+            return  # gevent's threads survive a fork, and the parent's session goes on
         with self._mu:
             lost = [each for each in self._held if each.lease is lease]
             self._held.difference_update(lost)
@@ -365,19 +359,23 @@ class Session:
             return
         logger.warning("lost %s: %s", ", ".join(key for each in lost[:10] for key in each.keys), error)
         if self._on_lost is not None:
-            _start("callback", self._on_lost, error)  # the program may take long
+            _start("callback", self.call, self._on_lost, error)  # the program may take long
 
 
-def _start(name: str, f: Callable[[T], object], argument: T) -> threading.Thread:
+def _once(lease: Lease, run: Callable[[Lease], object]) -> None:
+    """Calls a function, unless another thread has done so for this lease."""
+    if lease.threads.setdefault(run, threading.current_thread()) is threading.current_thread():
+        run(lease)
+
+
+def _start(name: str, f: Callable[..., object], *args: Any) -> None:
     """Calls a function in a thread of its own, which does not keep the program from ending."""
     def run() -> None:
         try:
-            f(argument)
+            f(*args)
         except Exception:
-            logger.exception("%r failed", f)
-    thread = threading.Thread(target=run, name="phonond " + name, daemon=True)
-    thread.start()
-    return thread
+            logger.exception("the %s thread failed", name)
+    threading.Thread(target=run, name="phonond " + name, daemon=True).start()
 
 
 def _give_back(link: Link, stray: Dict[str, Any]) -> None:

@@ -1,24 +1,27 @@
 """Update is a change of a record that many processes build together, and one of them stores."""
 
+import copy
 import json
 import os
-import threading
-import weakref
-from typing import Any, Dict, Optional, Tuple, TypeVar
+from pickle import PickleError
+from typing import Any, Dict, List, Optional, Protocol, Tuple, Type, TypeVar, Union
 
-from . import pickles
+from . import commands, documents, merging, outbox, pickles, records
 from .clock import now
-from .completion import Completion, NotMineError, finish
-from .exceptions import LostError
-from .lock import Lock
-from .merging import merge
-from .process import Process
+from .completion import Complete, Completion
+from .delivery import Delivery, Outcome
+from .exceptions import ClosedError, EncodingError, LostError, UnknownOutcomeError
+from .process import Process, default_process as default_process
 from .reference import Reference
 
 # The defaults of hard_session and soft_session, in seconds.
 TTL = 1800.0
 
 T = TypeVar("T", bound="Update")
+
+
+class AsyncProcess(Protocol):
+    sync: Process
 
 
 class Update:
@@ -46,12 +49,17 @@ class Update:
     # Whether records are pickles, as phonon's clients on Python 2 read and write them. Else they are JSON.
     pickled = False
 
+    # The type of the records, which is not inherited. Default: "module.Class". A renamed class keeps its old one here.
+    record_type: Optional[str] = None
+
     generation = 0  # during execute, the number of the record, which grows from one to the next
 
+    _resource_id: Optional[str] = None
+
     def __init__(
-        self, process: Optional[Process] = None, _id: Any = None, database: str = "test", collection: str = "test",
-        spec: Optional[Dict[str, Any]] = None, doc: Any = None, init_cache: bool = False, block: bool = True,
-        hard_session: float = TTL, soft_session: float = TTL / 2,
+        self, process: Union[Process, AsyncProcess, None] = None, _id: Any = None, database: str = "test",
+        collection: str = "test", spec: Optional[Dict[str, Any]] = None, doc: Any = None, init_cache: bool = False,
+        block: bool = True, hard_session: float = TTL, soft_session: float = TTL / 2,
     ) -> None:
         self.database = database
         self.collection = collection
@@ -61,27 +69,34 @@ class Update:
         self._id = _id
         self._begin(process, block, hard_session, soft_session)
         if init_cache:
-            self._send_early()
+            try:
+                self._send_early()
+            except BaseException:
+                if self._delivery is not None:
+                    self._delivery.withdraw()  # the program has no object by which to release the reference
+                raise
 
-    def _begin(self, process: Optional[Process], block: bool, hard_session: float, soft_session: float) -> None:
+    def _begin(
+        self, process: Union[Process, AsyncProcess, None], block: bool, hard_session: float, soft_session: float,
+    ) -> None:
         self.hard_session = hard_session
         self.soft_session = soft_session
-        self._process = process or default_process()
+        self._given = process or default_process()
+        self._process = self._given if isinstance(self._given, Process) else self._given.sync
         self._block = block
         self._pid = os.getpid()
-        self._reference: Optional[Reference] = None
+        self._delivery: Optional[Delivery] = None
         self._forced = False
-        self._ended = False  # whether all its changes are in the record
         self._began = self._touched = now()
-        self._mu = threading.Lock()  # held while it is being merged into the record
+        self._written: Optional[Tuple[bytes, Update]] = None  # the last result of cache, with its object
 
     # What a class has to define
 
-    def merge(self, other: Any) -> None:
+    def merge(self, other: Any) -> Any:
         """Adds another update of the same class to this one."""
         raise NotImplementedError(f"{type(self).__name__} needs a method merge")
 
-    def execute(self) -> None:
+    def execute(self) -> Any:
         """Stores this record, which is complete. After an exception it is executed again later."""
         raise NotImplementedError(f"{type(self).__name__} needs a method execute")
 
@@ -97,133 +112,243 @@ class Update:
 
     def encode(self) -> bytes:
         """Returns the record for the cluster."""
-        if self.pickled:
-            return pickles.dumps(self)
-        return json.dumps({"class": type(self).__name__, **self.__getstate__()}, separators=(",", ":")).encode()
+        return pickles.dumps(self) if self.pickled else documents.dumps(type(self).__name__, self.__getstate__())
 
     @classmethod
     def decode(cls, data: bytes) -> Tuple[str, Dict[str, Any]]:
         """Returns the name of the class and the attributes of a record."""
-        if cls.pickled:
-            return pickles.loads(data)
-        state = json.loads(data)
-        return state.pop("class", cls.__name__), state
+        try:
+            return documents.loads(data, cls.__name__) if documents.is_json(data) else pickles.loads(data)
+        except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, EOFError, PickleError) as error:
+            raise EncodingError(f"the stored value is no record of {cls.__name__}: {error}") from error
+
+    def cache(self) -> None:
+        """Merges the change into the record now, as init_cache does.
+
+        As in phonon, a class may override it to choose the payload, by process().client.set(self.resource_id, value).
+        That value goes into the atomic merge instead of being sent. If it is JSON, merge gets it parsed.
+        """
+        if commands.capturing():
+            self._process.client.set(self.resource_id, self.encode())
+        else:
+            self._send_early()
 
     # What programs use
 
     @property
     def resource_id(self) -> str:
         """The key of the record in the cluster."""
-        return f"phonon_Update.{self.collection}.{self._id}"
+        return self._resource_id or f"{self._prefix()}{self._name()}"
+
+    @resource_id.setter
+    def resource_id(self, key: str) -> None:
+        self._resource_id = key
 
     @property
     def ref(self) -> Reference:
         """The reference to the record. The first use acquires it."""
-        if self._reference is None:
-            if self._id is None:
-                raise TypeError("an update needs an _id, or a place in an LruCache")
-            self._recover()
-            if self.pickled:  # phonon's clients delete references that are taken while they end a generation
-                self._reference = self._process.create_reference(self.resource_id, self._block)
-            else:
-                self._reference = self._process.reference(self.resource_id)
-        return self._reference
+        delivery = self._current()
+        if delivery.outcome is None and not delivery.frozen and delivery.prepare().held is None:
+            merging.acquire(self._process._session, [delivery])
+        assert delivery.reference is not None
+        return delivery.reference
 
-    def process(self) -> Process:
-        return self._process
+    def process(self) -> Any:
+        return self._given
 
     def is_expired(self) -> bool:
         """Whether the time of hard_session or soft_session is over."""
         return now() - self._began >= self.hard_session or now() - self._touched >= self.soft_session
 
     def force_expiry(self) -> None:
-        """Has the record executed at the end of the session, even if others have references."""
+        """Ends the session, and has the record executed even if others have references."""
         self._forced = True
+        if self._id is not None:  # else it waits for its place in a cache
+            self.end_session()
 
     def refresh(self, update: Any) -> None:
         """Merges another update into this one, which counts as a use."""
+        if self._delivery is not None:
+            if self._delivery.frozen:
+                raise UnknownOutcomeError(f"{self.resource_id} may have been merged: call end_session first")
+            if self._delivery.outcome is not None:
+                self._delivery = None
         self._touched = now()
-        self._ended = False
-        self.merge(update)
+        self._process._session.call(self.merge, update)
 
     def end_session(self, block: bool = True) -> None:
-        """Merges the update into the record. If nobody else has a reference, this executes the record."""
-        if self._ended:
-            return  # execute has raised an exception then, and the record is executed again later
+        """Merges the update into the record. If nobody else has a reference, this executes the record.
+
+        After an exception it can be called again: the update is merged once.
+        """
         self._block = block
-        done = self._send()
-        self._ended = True
-        if done is not None:
-            self._finish(*done)
+        delivery = self._current()
+        delivery.check_process()
+        outbox.raise_first(delivery.outbox.flush([delivery], wait=True))
+        if delivery.outcome is Outcome.UNKNOWN:
+            raise merging.expired(delivery)
 
-    # The steps of end_session
+    def __getitem__(self, name: str) -> Any:
+        """Returns an attribute of the record, for a merge that expects a dict, as in phonon's first version."""
+        return self.__getstate__()[name]
 
-    def _send(self) -> Optional[Tuple[Completion, str]]:
-        """Merges the update into the record, and releases the reference."""
+    def get(self, name: str, default: Any = None) -> Any:
+        return self.__getstate__().get(name, default)
+
+    # The way to the cluster
+
+    def _prefix(self) -> str:
+        """Returns what the keys of all records of the collection begin with."""
+        return f"{records.PREFIX}{self.collection}."
+
+    def _name(self) -> Any:
+        return self._id
+
+    def _current(self) -> Delivery:
+        if self._id is None:
+            raise TypeError("an update needs an _id, or a place in an LruCache")
+        delivery = self._delivery
+        return self._restart() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
+
+    def _restart(self) -> Delivery:
+        self._delivery = Delivery(self, self._process._outbox)
+        return self._delivery
+
+    def _ends_itself(self) -> bool:
+        return type(self).end_session is not Update.end_session
+
+    def _writes_itself(self) -> bool:
+        return type(self).cache is not Update.cache and callable(type(self).cache)
+
+    def _complete_option(self) -> List[str]:
+        reference = self._delivery.reference if self._delivery is not None else None
+        forced = self._forced or reference is not None and reference.force_expiry
+        return ["COMPLETE"] if forced or now() - self._began >= self.hard_session else []
+
+    def _check(self) -> None:
+        """Raises an error if the update cannot be merged as it is."""
         if self._pid != os.getpid():
             raise LostError(f"{self.resource_id} belongs to the process from which this one was forked")
-        force = self._forced or now() - self._began >= self.hard_session
-        reference = self.ref
-        try:
-            if not self.pickled:
-                return merge(reference, self._merged, force)
-            # phonon's clients merge without a transaction, but under this lock.
-            with Lock(reference.session, (self.resource_id + ".lock",), blocking=self._block):
-                return merge(reference, self._merged, force)
-        finally:
-            if reference.released:
-                self._reference = None
+        if self._process._session.closed:
+            raise ClosedError("the process is closed")
+        if not self._writes_itself():
+            self._process.client.check_size(self.resource_id, len(self.encode()))
 
-    def _merged(self, before: Optional[bytes]) -> bytes:
-        whole = self._whole(self.encode())  # JSON changes some types, such as keys that are numbers: here as well
-        if before is not None:
-            whole.merge(self._whole(before))
-        return whole.encode()
+    def _serialize(self) -> bytes:
+        if self._writes_itself():
+            payload = commands.capture(self.resource_id, self.cache)
+            if payload is not None:
+                self._written = payload, self
+                return payload
+        return self.encode()
 
-    def _whole(self: T, data: bytes) -> T:
+    def _raw(self, data: bytes) -> bool:
+        """Whether a payload is JSON that the class's own cache method has written."""
+        return self._writes_itself() and data.lstrip()[:1] in (b"{", b"[") and not documents.is_record(data)
+
+    def _merged(self, own: bytes, stored: bytes) -> bytes:
+        """Returns a stored record together with this update, whose encoding is own. It does not change the update."""
+        call = self._process._session.call
+        if self._raw(own):
+            whole = self._copy(deep=True)
+            call(whole.merge, json.loads(stored))
+            payload = whole._serialize()
+            self._written = payload, whole
+            return payload
+        ours, theirs = self.decode(own)[1], self.decode(stored)[1]
+        plain = documents.is_record(own) and documents.is_plain(stored)
+        if plain:
+            ours, theirs = documents.align(ours, theirs)
+        payload = self._with(ours)._join(self._with(theirs))._serialize()
+        return documents.mark_plain(payload) if plain else payload
+
+    def _join(self: T, stored: T) -> T:
+        self._process._session.call(self.merge, stored)
+        return self
+
+    def _copy(self: T, deep: bool = False) -> T:
+        twin = type(self).__new__(type(self))
+        twin.__dict__.update(self.__dict__)
+        twin._delivery = twin._written = None
+        if deep:
+            twin.__dict__.update({name: copy.deepcopy(value) for name, value in vars(twin).items()
+                                  if isinstance(value, (dict, list, set))})
+        return twin
+
+    def _with(self: T, state: Dict[str, Any]) -> T:
         """Returns a copy of this object with the attributes of a record."""
-        whole = type(self).__new__(type(self))
-        whole.__dict__.update(self.__dict__)
-        whole.__setstate__(self.decode(data)[1])
-        return whole
+        twin = self._copy()
+        twin.__setstate__(state)
+        return twin
 
-    def _send_early(self) -> None:
-        """Merges the change into the record at once, and goes on without a change."""
-        first = self.ref
-        self._reference = None
-        second = self.ref  # so that the record is not executed yet
-        self._reference = first
-        self._send()
-        self._reference = second
-        self.doc = {}
+    def _reset(self) -> None:
+        """Empties the change. The doc keeps its class, on which merge may rely."""
+        if isinstance(self.doc, (dict, list, set)):
+            self.doc = copy.copy(self.doc)
+            self.doc.clear()
+        else:
+            self.doc = {}
         cleared = self.clear()
         if cleared:
             self.__setstate__(cleared)
 
-    def _finish(self, done: Completion, owner: str) -> None:
-        session = self._process._session
+    def _send_early(self) -> None:
+        """Merges the change into the record at once, and goes on without a change."""
+        self._check()
+        own = self._current()  # its reference keeps the record from being executed yet
+        if own.frozen or own.outcome is not None:
+            return self.end_session()
+        early = self._copy()._restart()
         try:
-            finish(session, done, owner, self._execute)
+            merging.acquire(own.outbox.session, [own, early])
+            failures = early.outbox.flush([early], wait=False, execute=False)
         finally:
-            session.forget(owner)
+            early.withdraw()
+            if early.outcome is not Outcome.WITHDRAWN:
+                self._reset()
+        if early.outcome is not Outcome.MERGED:
+            outbox.raise_first(failures)
+        elif early.job is None:  # else execute has to wait until the constructor has returned
+            outbox.report(early.outbox.flush([early], wait=False))
 
-    def _execute(self, done: Completion) -> None:
-        if done.payload is not None:
-            whole = self._whole(done.payload)
-            whole.generation = done.generation
-            whole.execute()
+    # Execution
 
-    def _prefix(self) -> str:
-        """Returns the beginning of the names of all records that are stored in the same way."""
-        return "phonon_Update."
+    def _select(self, kind: str) -> Optional[Complete]:
+        """Returns the function for an older record of the same resource."""
+        if records.accepts(type(self), kind):
+            return self._execute
+        return self._process._outbox.classes.select(self.resource_id, kind)
 
-    def _recover(self) -> None:
-        """Has this process execute records of this class that others have left."""
-        kinds, prefix = self._process.kinds, self._prefix()
-        first = not any(name.startswith(prefix) for name in kinds)
-        kinds[prefix + type(self).__name__] = type(self)
-        if first:
-            self._process.on_completion(prefix, _Recovery(self._process, prefix))
+    def _execute(self, done: Completion) -> Any:
+        if done.payload is None:
+            return None
+        if not self._raw(done.payload):
+            whole = self._with(self.decode(done.payload)[1])
+        elif self._written is not None and self._written[0] == done.payload:
+            whole = self._written[1]._copy(deep=True)
+        else:
+            whole, stored = self._copy(deep=True), json.loads(done.payload)
+            whole._reset()
+            if isinstance(stored, dict):
+                whole.__setstate__({name: stored[name] for name in ("spec", "collection", "database")
+                                    if name in stored})
+            self._process._session.call(whole.merge, stored)
+        whole.generation = done.generation
+        return whole.execute()
+
+    @classmethod
+    def _execute_left(cls: Type[T], process: Process, done: Completion) -> Any:
+        """Executes a record that another process has left. The constructor's arguments are unknown."""
+        update = cls.__new__(cls)
+        update._adopt(done.resource)
+        update._begin(process._facade() or process, True, TTL, TTL)
+        return update._execute(done)
+
+    def _adopt(self, resource: str) -> None:
+        """Sets the attributes that a record may lack: phonon's clients do not store _id."""
+        self._resource_id = resource
+        self.collection, _, self._id = resource[len(records.PREFIX):].partition(".")
+        self.database, self.spec, self.doc, self.init_cache = "test", None, {}, False
 
     # For pickles
 
@@ -237,42 +362,20 @@ class Update:
                 setattr(self, name, value)
 
 
-class _Recovery:
-    """Executes records that other processes have left."""
+class ConflictFreeUpdate(Update):
+    """An update whose doc, and whose attributes in state, are numbers or dicts of numbers. merge adds them."""
 
-    def __init__(self, process: Process, prefix: str) -> None:
-        self._process = weakref.ref(process)
-        self._kinds = process.kinds
-        self._prefix = prefix
+    def merge(self, other: Any) -> None:
+        for name in "doc", *self.state():
+            ours, theirs = getattr(self, name), getattr(other, name)
+            if isinstance(ours, dict):
+                for key, amount in (theirs or {}).items():
+                    ours[key] = ours.get(key, 0) + amount
+            elif theirs:
+                setattr(self, name, ours + theirs if ours else theirs)
 
-    def __call__(self, done: Completion) -> None:
-        process = self._process()
-        if done.payload is None or process is None:
-            return
-        for kind in [kind for name, kind in self._kinds.items() if name.startswith(self._prefix)]:
-            try:
-                name, state = kind.decode(done.payload)
-            except Exception:  # it is of another class, with another encoding
-                continue
-            if name == kind.__name__:
-                update = kind.__new__(kind)
-                update._id = done.resource.split(".", 2)[-1]  # phonon's clients do not store it
-                update._begin(process, True, TTL, TTL)
-                update.__setstate__(state)
-                update.generation = done.generation
-                update.execute()
-                return
-        raise NotMineError("it is of a class that this process does not use")
+    def _writes_itself(self) -> bool:
+        return False  # in phonon, cache increments the fields of a hash, which cannot be part of an atomic merge
 
 
-_default: Optional[Process] = None
-_default_mu = threading.Lock()
-
-
-def default_process() -> Process:
-    """Returns the process of updates that are made without one."""
-    global _default
-    with _default_mu:
-        if _default is None:
-            _default = Process()
-        return _default
+BaseUpdate = Update  # phonon's name

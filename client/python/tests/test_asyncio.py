@@ -3,14 +3,15 @@
 import asyncio
 import time
 import unittest
+from typing import Any, List
 
 import phonond
 from phonond.asyncio import LruCache, Process
 
-from .harness import Case
+from .events import Events, EventsCase
 
 
-class AsyncioTest(Case, unittest.IsolatedAsyncioTestCase):
+class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):
         self.p = Process(self.client, ttl=1.5)
 
@@ -73,6 +74,63 @@ class AsyncioTest(Case, unittest.IsolatedAsyncioTestCase):
         async with self.p.lock(self.name, blocking_timeout=10):
             pass
 
+    async def test_coroutines_are_awaited_in_the_loop(self) -> None:
+        loops: List[Any] = []
+
+        async def note(*_: Any) -> None:
+            await asyncio.sleep(0)
+            loops.append(asyncio.get_running_loop())
+
+        class Awaits(Events):
+            async def execute(self) -> None:
+                await note()
+                if self._id == "fails" and len(loops) == 2:
+                    raise OSError("the database is down")
+                super().execute()
+        cache = LruCache(on_error=note)
+        for _id in "x", "fails":
+            await cache.set(_id, self.event(self.p.sync, kind=Awaits, _id=_id))
+        with self.assertRaises(OSError):
+            await cache.expire_all()
+        await cache.expire_all()
+        await (await self.p.reference(self.name)).release(note)
+        await (await self.p.create_reference(self.name)).dereference(note)
+        self.assertEqual((self.stored(), loops), ({"n": 2}, [asyncio.get_running_loop()] * 6))
+
+    async def test_blocking_call_in_the_loop_does_not_drop_a_coroutine(self) -> None:
+        class Awaits(Events):
+            async def execute(self) -> None:
+                super().execute()
+        update = self.event(self.p, kind=Awaits)
+        with self.assertRaisesRegex(TypeError, "phonond.asyncio"):
+            update.end_session()
+        await phonond.asyncio.end_session(update)
+        self.assertEqual(self.docs(), [{"n": 1}])
+
+    async def test_cancelled_calls_store_each_update_once(self) -> None:
+        cache = LruCache(max_entries=2)
+        for i in range(30):
+            for call in cache.set(i % 3, self.event(self.p, i, _id=i % 3)), cache.expire_all():
+                task = asyncio.create_task(call)
+                await asyncio.sleep(i / 5000)
+                task.cancel()
+        await cache.expire_all()
+        self.assertEqual(self.stored(), dict.fromkeys(range(30), 1))
+        for _id in range(3):
+            self.assert_nothing_left(_id)
+
+    async def test_classes_have_the_methods_of_the_blocking_ones(self) -> None:
+        internal = {"get", "refused", "take", "over", "prepared"}
+        for name in "Election", "Lock", "LruCache", "Process", "Reference", "Semaphore":
+            public = {each for each in dir(getattr(phonond, name)) if not each.startswith("_")}
+            self.assertEqual(public - internal - set(dir(getattr(phonond.asyncio, name))), set(), name)
+        lock = self.p.lock(self.name)
+        async with lock:
+            lock.check()
+            self.assertEqual((lock.owned(), await lock.locked(), await lock.extend(30)), (True, True, True))
+        self.assertEqual((lock.owned(), await lock.locked()), (False, False))
+        self.assertRaises(phonond.LostError, lock.check)
+
     async def test_the_rest(self):
         async with self.p.reference(self.name) as reference:
             self.assertEqual(await reference.count(), 1)
@@ -98,6 +156,6 @@ class AsyncioTest(Case, unittest.IsolatedAsyncioTestCase):
                 stored.append(self.doc["n"])
         cache = LruCache()
         for _ in range(3):
-            await cache.set("a", Count(self.p.sync, collection=self.name, doc={"n": 1}))
+            await cache.set("a", Count(self.p, collection=self.name, doc={"n": 1}))
         await cache.expire_all()
         self.assertEqual(stored, [3])

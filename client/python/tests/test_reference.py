@@ -1,13 +1,16 @@
 """References and completions."""
 
+import uuid
+
 import phonond
-from phonond.completion import MOST_LEFT
+from phonond.reference import MOST_LEFT
 from phonond.replies import mapping
 
-from .harness import Case, until
+from .events import EventsCase
+from .harness import until
 
 
-class ReferenceTest(Case):
+class ReferenceTest(EventsCase):
     def waiting(self):
         return len(mapping(self.client.execute("REF.INFO", self.name))["completions"])
 
@@ -35,19 +38,21 @@ class ReferenceTest(Case):
 
     def test_a_payload_waits_for_somebody_who_wants_it(self):
         process = self.process()
-        with process.reference(self.name):
-            self.client.execute("SET", self.name, "payload")
-        self.assertEqual(self.waiting(), 1)
+        for _ in range(3):
+            with process.reference(self.name):
+                self.client.execute("APPEND", self.name, "x")
+            self.assertEqual(self.waiting(), 1)
         done = []
         process.reference(self.name).release(done.append)
-        self.assertEqual([each.payload for each in done], [b"payload", None])
+        self.assertEqual([each.payload for each in done], [b"xxx"])
 
     def test_work_that_nobody_wants_does_not_pile_up(self):
-        dies = phonond.Process(self.client)
-        dies.reference(self.name)
-        dies.close()
-        process = self.process()
-        for _ in range(MOST_LEFT + 10):
-            with process.reference(self.name):
-                pass
-        self.assertLess(self.waiting(), MOST_LEFT)
+        for process in self.process(), self.proxied(released=True)[1]:
+            owner, session = uuid.uuid4().hex, self.client.execute("SESSION.OPEN", 60000)
+            self.client.execute("REF.ACQUIRE", self.name, owner, "SESSION", session)
+            self.client.execute("REF.RELEASE", self.name, owner)
+            self.client.execute("SESSION.CLOSE", session)  # the executor dies
+            for _ in range(MOST_LEFT + 10):
+                with process.reference(self.name):
+                    pass
+            self.assertLess(self.waiting(), MOST_LEFT)

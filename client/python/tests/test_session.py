@@ -77,6 +77,9 @@ class SessionTest(Case):
         self.assertEqual(reference.count(), 1)
         lock.release()
 
+    def test_gevent_child_leaves_the_session_of_its_parent_alone(self) -> None:
+        self.program("greenlets", self.name).says("exists 1 lost False")
+
     def test_all_is_lost_when_no_node_answers_and_works_again_later(self):
         proxies = [Proxy(node) for node in nodes()]
         for proxy in proxies:

@@ -1,0 +1,198 @@
+"""Locks and permits for event loops. Programs get them from phonond.asyncio."""
+
+import asyncio
+import threading
+from types import TracebackType
+from typing import Any, Dict, Optional, Type, TypeVar
+
+from . import grant, lock
+from .exceptions import LostError, PhononError
+from .threads import call
+
+H = TypeVar("H", bound="Holder")
+
+
+def _release(got: Optional[grant.Grant]) -> None:
+    if got is not None:
+        got.release()
+
+
+def _task() -> Any:
+    """Returns the running task, None in a thread without a loop."""
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return None
+
+
+class Holder:
+    """A lock or permits, for use in async with. Tasks can share it; each then has a grant of its own.
+
+    If it is lost, the task in the async with is cancelled, and async with raises LostError.
+    """
+
+    def __init__(self, of: lock.Holder) -> None:
+        self._of = of
+        self._grants: Dict[Any, _Held] = {}
+        self.entered = False  # whether it was ever acquired
+
+    async def acquire(self, blocking: Optional[bool] = None, blocking_timeout: Optional[float] = None) -> bool:
+        """Waits until it is free, and returns True. The arguments are those of phonond.Lock.acquire."""
+        cancelled = threading.Event()
+        try:
+            got = await call(self._of.get, blocking, blocking_timeout, cancelled, undo=_release)
+        except asyncio.CancelledError:
+            cancelled.set()  # the thread gives back what it still gets
+            raise
+        if got is not None:
+            self.entered = True
+            self._grants[_task()] = _Held(got)
+        return got is not None
+
+    async def release(self) -> None:
+        """Releases it, also if the task is cancelled meanwhile. If it was lost before, this raises LostError."""
+        held = self._pop()
+        await call(held.grant.release)
+
+    def _pop(self) -> "_Held":
+        task: Any = _task()
+        if task not in self._grants:  # another task has acquired it
+            task = next(reversed(list(self._grants)), None)
+        held = self._grants.pop(task, None)
+        if held is None:
+            raise self._missing()
+        return held
+
+    def _missing(self) -> LostError:
+        return LostError(f"{self._of.key} is not held")
+
+    def _latest(self) -> "_Held":
+        held = self._grants.get(_task()) or next(reversed(list(self._grants.values())), None)
+        if held is None:
+            raise self._missing()
+        return held
+
+    @property
+    def token(self) -> int:
+        """The fencing token: see phonond.Lock.token."""
+        token = self._latest().grant.token
+        assert token is not None
+        return token
+
+    def error(self) -> Optional[PhononError]:
+        """Returns why it is not held, or None if it is held."""
+        try:
+            return self._latest().grant.error()
+        except LostError as error:
+            return error
+
+    @property
+    def lost(self) -> bool:
+        """Whether it is not held, or not any more."""
+        return self.error() is not None
+
+    def check(self) -> None:
+        """Raises LostError if it is not held any more."""
+        error = self.error()
+        if error is not None:
+            raise error
+
+    @property
+    def key(self) -> str:
+        return self._of.key
+
+    async def renew(self, ttl: float) -> None:
+        """Sets for how long it is still held, in seconds."""
+        await call(self._latest().grant.renew, ttl)
+
+    async def __aenter__(self: H) -> H:
+        if not await self.acquire():
+            raise self._of.refused()
+        self._latest().guard()
+        return self
+
+    async def __aexit__(
+        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType],
+    ) -> None:
+        held = self._pop()
+        if held.cancelled and not isinstance(error, asyncio.CancelledError):
+            try:
+                await asyncio.sleep(0)  # the task has ended its work before it was cancelled
+            except asyncio.CancelledError:
+                pass
+        if held.unguard():
+            raise held.grant.error() or self._missing() from error
+        if not held.cancelled:
+            await call(held.grant.release)
+
+
+class _Held:
+    """A grant that cancels a task when it is lost."""
+
+    def __init__(self, got: grant.Grant) -> None:
+        self.grant = got
+        self._task: "Optional[asyncio.Task[Any]]" = None
+        self._timer: Optional[asyncio.TimerHandle] = None
+        self.cancelled = False
+
+    def guard(self) -> None:
+        loop = asyncio.get_running_loop()
+        self._task = asyncio.current_task()
+
+        def notify() -> None:
+            try:
+                loop.call_soon_threadsafe(self._look)
+            except RuntimeError:
+                pass  # the loop has ended
+        self.grant.notify = notify
+        self._look()
+
+    def _look(self) -> None:
+        """Cancels the task if the grant is lost. A grant with a time to live is looked at again when that is over."""
+        if self._task is None or self.cancelled:
+            return
+        if self.grant.error() is not None:
+            self.cancelled = True
+            self._task.cancel()
+            return
+        left = self.grant.left()
+        if left is not None:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = asyncio.get_running_loop().call_later(left + 0.001, self._look)
+
+    def unguard(self) -> bool:
+        """Returns whether the task was cancelled because the grant is lost, and for no other reason."""
+        task, self._task = self._task, None
+        if self._timer is not None:
+            self._timer.cancel()
+        if self.cancelled and task is not None and hasattr(task, "uncancel"):  # since Python 3.11
+            return bool(task.uncancel() == 0)
+        return self.cancelled
+
+
+class Lock(Holder):
+    """A lock of the cluster. Make it by Process.lock."""
+
+    _of: lock.Lock
+
+    @property
+    def name(self) -> str:
+        return self.key
+
+    async def extend(self, additional_time: float) -> bool:
+        """Does the same as renew: the time counts from now on."""
+        await self.renew(additional_time)
+        return True
+
+    async def locked(self) -> bool:
+        """Whether anybody holds the lock."""
+        return await call(self._of.locked)
+
+    def owned(self) -> bool:
+        """Whether this task holds the lock."""
+        return _task() in self._grants and not self.lost
+
+
+class Semaphore(Holder):
+    """A number of permits. Make it by Process.semaphore."""

@@ -1,0 +1,36 @@
+"""Awaits what the program's callbacks return."""
+
+import asyncio
+import concurrent.futures
+import inspect
+from typing import Any, Awaitable, Optional
+
+Loop = Optional[asyncio.AbstractEventLoop]
+
+
+def running_loop() -> Loop:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
+def resolve(result: Any, loop: Loop) -> None:
+    """If a callback's result is awaitable, runs it to its end: in the program's loop, or in a new one if none runs."""
+    if result is None or not inspect.isawaitable(result):
+        return
+    if running_loop() is not None:
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError("a blocking call in an event loop cannot await a coroutine: use phonond.asyncio")
+    if loop is None or not loop.is_running():
+        return asyncio.run(_await(result))
+    future = asyncio.run_coroutine_threadsafe(_await(result), loop)
+    while not concurrent.futures.wait([future], 0.1).done:
+        if not loop.is_running() and future.cancel():
+            raise RuntimeError("the event loop stopped before the coroutine ended")
+    future.result()
+
+
+async def _await(result: Awaitable[object]) -> None:
+    await result

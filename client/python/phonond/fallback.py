@@ -1,0 +1,58 @@
+"""REF.MERGE as a transaction, for clusters that lack the command. The receipt is a key with a time to live."""
+
+import re
+from typing import Any, Callable, Optional, Sequence
+
+import redis
+
+from .client import Client
+from .link import TRANSIENT
+from .reference import Reference
+
+RECEIPT_MS = 600_000
+
+
+def receipt(reference: Reference) -> str:
+    """Returns a key in the group of the resource."""
+    name = reference.resource
+    tagged = re.match(r"[^{]*\{[^}]+\}", name) is not None
+    return f"phonon_{name if tagged else '{' + name + '}'}.receipt.{reference.owner}"
+
+
+def merge(
+    client: Client, reference: Reference, change: Callable[[Optional[bytes]], Optional[bytes]], options: Sequence[str],
+) -> Any:
+    """Makes one attempt, and returns what REF.MERGE would: its reply or an exception.
+
+    :param change: returns the new payload, given the stored one. If it returns None, so does merge.
+    """
+    resource, owner, key = reference.resource, reference.owner, receipt(reference)
+    nodelist = f"phonon_{resource}.nodelist"
+    try:
+        with client.link() as link:
+            try:
+                # The reference is read before the receipt: if both are missing, no attempt was applied in between.
+                _, held, stored, merged = link.calls(
+                    ("WATCH", resource, nodelist), ("HEXISTS", nodelist, owner), ("GET", resource), ("EXISTS", key))
+            except redis.ResponseError:
+                link.call("UNWATCH")
+                raise
+            if merged:  # the last owner gets the reply to its release again
+                return ["merged", *(link.calls(("UNWATCH",), ("REF.RELEASE", resource, owner))[1] or ())]
+            payload = change(stored) if held else None
+            if payload is None:
+                link.call("UNWATCH")
+                return None if held else ["noref", RECEIPT_MS]
+            found = link.pipeline([
+                ("MULTI",), ("SET", resource, payload), ("SET", key, 1, "NX", "PX", RECEIPT_MS),
+                ("REF.TOUCH", resource, owner, "MODIFIED"), ("REF.RELEASE", resource, owner, *options), ("EXEC",)])
+    except (redis.ResponseError, *TRANSIENT) as error:
+        return error
+    result = found[-1]
+    if isinstance(result, redis.exceptions.ExecAbortError):  # the cause is the reply to a queued command
+        return next(each for each in found if isinstance(each, Exception))
+    if result is None:
+        return ["changed", stored]
+    if isinstance(result, Exception):
+        return result
+    return ["merged", *(result[-1] if isinstance(result[-1], list) else ())]

@@ -1,0 +1,259 @@
+"""Outbox has the unfinished deliveries of a process, and drives them: merge, execute, report."""
+
+import logging
+import os
+from typing import Dict, List, Optional, Sequence
+
+import redis
+
+from . import fallback, forks, merging
+from .claims import Claim
+from .clock import Backoff, now
+from .completion import advance
+from .delivery import Delivery, Failures, Outcome
+from .exceptions import ClosedError, NotAppliedError, PhononError, ReentrantCallError, UnknownOutcomeError
+from .link import TRANSIENT
+from .records import Classes
+from .session import Session
+from .takeover import Takeover
+
+logger = logging.getLogger("phonond")
+
+# The number of deliveries in a pipeline.
+BATCH = 1000
+
+
+class Outbox:
+    def __init__(self, session: Session, classes: Classes, takeover: Takeover, recover: bool) -> None:
+        self.session = session
+        self.classes = classes
+        self._takeover = takeover
+        self._recover = recover
+        self._reset()
+        forks.watch(self)
+
+    def _reset(self) -> None:
+        self._all: Dict[Delivery, None] = {}  # in the order of their arrival
+        self._active: Dict[Delivery, None] = {}  # those that may need work even if the program does not ask for it
+        self.given_up: List[Delivery] = []  # those with Outcome.UNKNOWN and without a cache
+
+    _forked = _reset  # the updates belong to the parent, who merges them
+
+    def add(self, delivery: Delivery) -> None:
+        if self.session.closed:
+            raise ClosedError("the process is closed")
+        if self._recover:
+            self.classes.add(type(delivery.update), delivery.update._prefix())
+        self._takeover.start()
+        self._all[delivery] = None
+
+    def activate(self, delivery: Delivery) -> None:
+        self._active[delivery] = None
+
+    def active(self) -> List[Delivery]:
+        """Returns the deliveries that have begun to leave the process."""
+        return [each for each in list(self._active) if each.frozen or each.outcome is not None]
+
+    def flush(self, deliveries: Sequence[Delivery], wait: bool, execute: bool = True) -> Failures:
+        """Merges updates, and executes the records whose last reference they had.
+
+        :param wait: whether to wait for other threads that work on them, and for older generations of their records
+        :param execute: whether to execute records now. Else the next flush or the background thread does.
+        """
+        failures: Failures = {}
+        for each in deliveries:
+            if each.job is not None:
+                each.job.error = None
+        todo, backoff = list(deliveries), Backoff(self.session.wait_limit, 0.001, 0.1)
+        while True:
+            try:
+                for i in range(0, len(todo), BATCH):
+                    self._merge(todo[i:i + BATCH], failures)
+                    if execute:
+                        self._finish(todo[i:i + BATCH], failures)
+            except (PhononError, redis.RedisError) as error:  # the other batches would fail, too
+                failures.update({each: _about(each, error) for each in todo
+                                 if not each.finished and each not in failures})
+            for each in todo:
+                if each.job is not None and each.job.error is not None:
+                    failures.setdefault(each, each.job.error)
+            left = [each for each in todo if not each.finished and each not in failures]
+            if not wait or not left:
+                return failures
+            nested = [each for each in left if each.mutex.taken_by_caller()]
+            if any(each.outcome is None for each in nested):
+                self.flush([each for each in left if not each.mutex.taken_by_caller()], wait)
+                raise ReentrantCallError("a signal handler or callback cannot flush the updates that the interrupted "
+                                         "call is working on: they stay in the cache, so flush after that call")
+            left = [each for each in left if not each.mutex.taken_by_caller()]
+            if len(left) < len(todo):
+                backoff.reset()
+            elif not backoff.sleep():
+                return {**failures, **self._timed_out(left)}
+            self._unblock(left)
+            todo = left
+
+    def _unblock(self, waiting: List[Delivery]) -> None:
+        """Continues interrupted deliveries of this process that hold older generations of the same records."""
+        names = {each.job.resource for each in waiting if each.job is not None}
+        if names:
+            self._background([each for each in self.active() if each.job is not None and each.job.resource in names
+                              and each.job.election is not None and each.job.error is None])
+
+    def _timed_out(self, left: List[Delivery]) -> Failures:
+        failures: Failures = {}
+        for each in left:
+            name = each.update.resource_id
+            if each.mutex.taken() or each.outcome is None:
+                failures[each] = UnknownOutcomeError(
+                    f"another thread has been working on {name} for {self.session.wait_limit:g} s")
+            else:
+                logger.warning("%s is merged, and is executed when another executor has finished", name)
+        return failures
+
+    def _merge(self, batch: List[Delivery], failures: Failures) -> None:
+        claim = Claim()
+        with claim.running:
+            mine = [each for each in batch if each.outcome is None and each.mutex.take(claim)]
+            mine = [each for each in mine if each.outcome is None]
+            try:
+                if mine and self.session.closed:
+                    raise ClosedError("the process is closed")
+                merging.Batch(self.session, failures).run(mine)
+            finally:
+                for each in batch:
+                    if each.outcome is not None:
+                        self._leave(each)
+
+    def _leave(self, delivery: Delivery) -> None:
+        """Removes an update that has an outcome from its cache."""
+        if delivery.cache is not None:
+            delivery.cache._remove(delivery)
+        elif delivery.outcome is Outcome.UNKNOWN and not delivery.finished and delivery not in self.given_up:
+            self.given_up.append(delivery)
+
+    def _finish(self, batch: List[Delivery], failures: Failures) -> None:
+        claim = Claim()
+        with claim.running:
+            mine = [each for each in batch if each.outcome is not None and each.mutex.take(claim)]
+            mine = [each for each in mine if not each.finished and each.pid == os.getpid()]
+            self._release([each for each in mine if each.outcome is Outcome.WITHDRAWN and not each.released], failures)
+            receipts = []
+            for each in mine:
+                if each.reference is not None:
+                    each.reference.over()
+                    if each.fallback and each.outcome is Outcome.MERGED:
+                        receipts.append((each, fallback.receipt(each.reference)))
+            self.session.client.persist_all([("DEL", key) for _, key in receipts])
+            for each, _ in receipts:
+                each.fallback = False
+            advance(self.session, [each.job for each in mine if each.job is not None])
+            for each in mine:
+                if each.job is None or each.job.finished:
+                    self._forget(each)
+
+    def _release(self, withdrawn: List[Delivery], failures: Failures) -> None:
+        held = [(each, each.reference) for each in withdrawn if each.reference is not None]
+        found = self.session.client.persist_all([("REF.RELEASE", ref.resource, ref.owner) for _, ref in held])
+        for (each, _), reply in zip(held, found):
+            if isinstance(reply, Exception):
+                failures[each] = reply
+                self.session.unsure()
+            else:
+                each.record_release(reply)
+
+    def _forget(self, delivery: Delivery) -> None:
+        self._leave(delivery)
+        if delivery.reference is not None:
+            self.session.forget(delivery.reference.owner)
+            if delivery.job is not None and delivery.job.election is not None:
+                self.session.unsure()
+        self._all.pop(delivery, None)
+        self._active.pop(delivery, None)
+        delivery.encoded = b""
+        delivery.finished = True
+
+    def resume(self) -> List[str]:
+        """Continues what an error or an interrupt has left, and returns the resources that are still unfinished."""
+        self._background([each for each in self.active() if each.retry_at <= now()])
+        return [each.update.resource_id for each in self.active()]
+
+    def _background(self, deliveries: List[Delivery]) -> None:
+        if deliveries:
+            report(self.flush(deliveries, wait=False))
+
+    def close(self) -> Optional[Exception]:
+        """Flushes all. It returns the first error that no call has raised yet."""
+        deliveries = list({**self._all, **self._active})
+        for each in deliveries:
+            if each.cache is None:
+                each.withdraw()
+        failed = [each for each in deliveries if each.job is not None and each.job.error is not None]
+        if failed:
+            logger.warning("%d records whose execute has failed are left to other processes", len(failed))
+        failures = expire([each for each in deliveries if each.job is None or each.job.error is None], wait=True)
+        report(failures)
+        return next((error for each, error in failures.items() if not each.raised), None)
+
+    def unknown(self) -> List[Delivery]:
+        return self.given_up + [each for each in self.active() if each.frozen and each.cache is None]
+
+
+def expire(deliveries: Sequence[Delivery], wait: bool) -> Failures:
+    """Flushes deliveries of any processes. An update of a cache whose class overrides end_session gets that call."""
+    failures: Failures = {}
+    groups: Dict[Outbox, List[Delivery]] = {}
+    for each in deliveries:
+        if each.cache is not None and each.outcome is None and each.update._ends_itself():
+            try:
+                each.update.end_session()
+            except ReentrantCallError:
+                raise
+            except Exception as error:
+                failures[each] = error
+                continue
+            each.withdraw()  # if it has not called the method of Update
+        groups.setdefault(each.outbox, []).append(each)
+    for outbox, group in groups.items():
+        failures.update(outbox.flush(group, wait))
+    return failures
+
+
+def report(failures: Failures) -> None:
+    """Logs each error once, and gives it to the caches' on_error."""
+    names: Dict[str, List[Delivery]] = {}
+    for each, error in failures.items():
+        each.retry_at = now() + min(each.outbox.session.ttl / 4, 5)
+        if each.reported is not error:
+            each.reported = error
+            names.setdefault(repr(error), []).append(each)
+    for group in names.values():
+        error = failures[group[0]]
+        more = f" and {len(group) - 1} more" if len(group) > 1 else ""
+        logger.warning("%s%s did not expire: %r", group[0].update.resource_id, more, error,
+                       exc_info=None if isinstance(error, (PhononError, redis.RedisError)) else error)
+        for each in group:
+            if each.cache is not None:
+                each.cache._report(each, failures[each])
+
+
+def raise_first(failures: Failures) -> None:
+    for each in failures:
+        each.raised = True
+    for error in failures.values():
+        raise error
+
+
+def _about(delivery: Delivery, error: Exception) -> Exception:
+    """Returns an error of the cluster in the form that tells the truth about one update."""
+    known: Exception
+    if delivery.frozen and not isinstance(error, UnknownOutcomeError):
+        known = UnknownOutcomeError(f"the update may have been merged: {error}")
+    elif delivery.outcome is None and not delivery.frozen and isinstance(error, UnknownOutcomeError):
+        known = NotAppliedError(f"the update was not merged: {error}")
+    elif delivery.outcome is Outcome.MERGED and isinstance(error, TRANSIENT):
+        known = UnknownOutcomeError(f"the update was merged, and its record may not be finished: {error}")
+    else:
+        return error
+    known.__cause__ = error
+    return known

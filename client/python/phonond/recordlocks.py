@@ -1,0 +1,59 @@
+"""The locks of pickled records. phonon's clients change a record without a transaction, but under its lock."""
+
+from contextlib import contextmanager
+from typing import Dict, Iterator, List, Sequence
+
+from .delivery import Delivery, Failures
+from .exceptions import NotAcquiredError
+from .lease import Lease
+from .link import Command
+from .session import Session
+
+# If a single lock is wanted, the request waits in its queue for this time, in milliseconds. Polling could starve.
+WAIT_MS = 1000
+
+
+def owner(delivery: Delivery) -> str:
+    """Returns a name that stays the same, so that a lock left by an interrupt does not block the next attempt."""
+    return delivery.prepare().owner + "/lock"
+
+
+@contextmanager
+def locked(session: Session, deliveries: Sequence[Delivery], failures: Failures) -> Iterator[List[Delivery]]:
+    """Takes the locks that are free, in one pipeline. It yields the deliveries that have their lock or need none."""
+    first: Dict[str, Delivery] = {}
+    for each in deliveries:
+        if each.update.pickled:
+            first.setdefault(each.prepare().resource + ".lock", each)
+    if not first:
+        yield list(deliveries)
+        return
+    owners = {key: owner(each) for key, each in first.items()}
+    waits = len(first) == 1 and all(each.update._block for each in first.values())
+
+    def ask(lease: Lease) -> List[Command]:
+        wait = ["WAIT", min(WAIT_MS, int(session.client.patience * 500) + 1)] if waits else []
+        return [("LOCK.ACQUIRE", key, name, 0, "SESSION", lease.id, *wait) for key, name in owners.items()]
+    released = False
+    try:
+        for name in owners.values():
+            session.remember(name)
+        found = dict(zip(first, session.acquire_all(ask)[0]))
+        tokens = {key: reply[0] for key, reply in found.items() if isinstance(reply, list)}
+        ready = []
+        for each in deliveries:
+            key = each.prepare().resource + ".lock"
+            if not each.update.pickled or key in tokens:
+                ready.append(each)
+            elif isinstance(found[key], Exception):
+                failures[each] = found[key]
+            elif not each.update._block:
+                failures[each] = NotAcquiredError(f"others hold {key}")
+        yield ready
+        session.client.persist_all([("LOCK.RELEASE", key, token) for key, token in tokens.items()])
+        released = True
+    finally:
+        for name in owners.values():
+            session.forget(name)
+        if not released:
+            session.unsure()  # the session releases them as soon as the cluster answers

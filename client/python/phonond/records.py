@@ -1,0 +1,83 @@
+"""Which class executes a record that another process has left."""
+
+import hashlib
+from functools import partial
+from typing import TYPE_CHECKING, Callable, Dict, List, Optional, Tuple, Type
+
+from .completion import Complete, Completion, NotMineError
+
+if TYPE_CHECKING:
+    from .update import Update
+
+PREFIX = "phonon_Update."
+
+# The longest type that REF.MERGE accepts, in bytes.
+LONGEST_TYPE = 256
+
+_MAIN = "py:__main__."
+
+
+def type_of(kind: Type["Update"]) -> str:
+    """Returns the type that the records of a class carry."""
+    module = "__main__" if kind.__module__ == "__mp_main__" else kind.__module__  # its name in multiprocessing
+    name = "py:" + (vars(kind).get("record_type") or f"{module}.{kind.__name__}")
+    return name if len(name.encode()) <= LONGEST_TYPE else "py:" + hashlib.sha256(name.encode()).hexdigest()
+
+
+def _ambiguous(ours: str, theirs: str) -> bool:
+    """Whether two types may name one class. Every script is __main__, and has another name where it is imported."""
+    return (ours.startswith(_MAIN) or theirs.startswith(_MAIN)) and theirs.startswith("py:") and (
+        ours.rpartition(".")[2] == theirs.rpartition(".")[2])
+
+
+class Classes:
+    """The classes of updates that a process has used, each with the prefixes of the resources that it has used.
+
+    :param execute: executes a record without an update of this process
+    """
+
+    def __init__(self, execute: Callable[[Type["Update"], Completion], object]) -> None:
+        self._execute = execute
+        self._used: Dict[Tuple[str, str], Type["Update"]] = {}  # by type and prefix
+
+    def add(self, kind: Type["Update"], prefix: str) -> None:
+        self._used[type_of(kind), prefix] = kind
+
+    def may_have(self, resource: str) -> bool:
+        return any(resource.startswith(PREFIX if prefix.startswith(PREFIX) else prefix)
+                   for _, prefix in list(self._used))
+
+    def select(self, resource: str, theirs: str) -> Optional[Complete]:
+        """Returns the function that executes a record with the given type, None if it is another program's."""
+        used = list(self._used.items())
+        local = [(ours, kind) for (ours, prefix), kind in used if resource.startswith(prefix)]
+        if not theirs:
+            return partial(self._untyped, [kind for _, kind in local]) if local else None
+        matches = [kind for ours, kind in local if ours == theirs or _ambiguous(ours, theirs)]
+        if not theirs.startswith(_MAIN):
+            matches += [kind for (ours, _), kind in used if ours == theirs]
+        return partial(self._execute, matches[0]) if matches else None
+
+    def _untyped(self, kinds: List[Type["Update"]], done: Completion) -> object:
+        """Executes a record of an older client or server, whose payload names the class."""
+        if done.payload is None:
+            return None
+        for kind in kinds:
+            try:
+                name, _ = kind.decode(done.payload)
+            except Exception:  # another class, with another encoding
+                continue
+            if name == kind.__name__:
+                return self._execute(kind, done)
+        raise NotMineError("it is of a class that this process does not use")
+
+
+def accepts(kind: Type["Update"], theirs: str) -> bool:
+    """Whether a class may execute an older record of a resource that it uses itself."""
+    return theirs in ("", type_of(kind)) or _ambiguous(type_of(kind), theirs)
+
+
+def is_record(done: Completion) -> bool:
+    """Whether a payload without a type is the record of an Update or a Model."""
+    return done.payload is not None and (done.resource.startswith(PREFIX) or done.payload.startswith(
+        b'{"class":"%s",' % done.resource.partition(".")[0].encode("utf-8", "surrogateescape")))

@@ -1,0 +1,106 @@
+"""Executes completions that no process executes, for example because their process has died."""
+
+import logging
+import os
+import uuid
+from functools import partial
+from typing import Callable, List, Optional, Tuple
+
+import redis
+
+from . import replies
+from .claims import Claim, Mutex
+from .clock import Backoff, jitter
+from .completion import Complete, Job, advance
+from .exceptions import PhononError
+from .lease import Lease
+from .records import Classes
+from .session import Session
+
+logger = logging.getLogger("phonond")
+
+# How many completions are taken at a time. The rest stays free for other processes.
+BATCH = 100
+
+
+class Takeover:
+    """The background work of a process.
+
+    :param resume: continues the process's own unfinished work, and returns the resources that it still works on
+    """
+
+    def __init__(self, session: Session, classes: Classes, resume: Callable[[], List[str]]) -> None:
+        self._session = session
+        self._classes = classes
+        self._resume = resume
+        self._handlers: List[Tuple[Callable[[str], bool], Complete]] = []
+        self._working = Mutex()
+        self._stopped = False
+
+    def add(self, wants: Callable[[str], bool], complete: Complete) -> None:
+        self._handlers.append((wants, complete))
+        self.start()
+        self._session.lease()
+
+    def start(self) -> None:
+        """Has the work done from the next use of the session on."""
+        self._session.accompany(self._run)
+
+    def stop(self) -> None:
+        """Waits for the completions that are being executed."""
+        self._stopped = True
+        backoff = Backoff(self._session.wait_limit, 0.001, 0.05)
+        while self._working.taken() and not self._working.taken_by_caller() and backoff.sleep():
+            pass
+
+    def _forked(self) -> None:
+        self._working = Mutex()
+
+    def handler(self, resource: str) -> Optional[Complete]:
+        """Returns the function that Process.on_completion has for a resource."""
+        return next((complete for wants, complete in list(self._handlers) if wants(resource)), None)
+
+    def _run(self, lease: Lease) -> None:
+        """Looks for completions about twice in the time to live. After the lease, it opens the next one."""
+        while not lease.over.wait(jitter(self._session.ttl / 2)):
+            try:
+                self._look()
+            except (PhononError, redis.RedisError) as error:
+                logger.info("did not look for completions: %s", error)
+            except Exception:
+                logger.exception("did not look for completions")
+        backoff = Backoff(float("inf"))
+        while lease.pid == os.getpid() and not (self._session.closed or self._session.abandoned):
+            try:
+                self._session.lease()  # starts the next thread
+                return
+            except (PhononError, redis.RedisError) as error:
+                logger.info("did not open a new session: %s", error)
+                backoff.sleep()
+
+    def _look(self) -> None:
+        own = set(self._resume())
+        pending = [name for name in map(replies.text, self._session.client.persist("REF.PENDING"))
+                   if name not in own and (self._classes.may_have(name) or self.handler(name) is not None)]
+        for i in range(0, len(pending), BATCH):
+            claim = Claim()
+            with claim.running:
+                if not self._working.take(claim) or self._stopped:
+                    return
+                self._take(pending[i:i + BATCH])
+
+    def _take(self, resources: List[str]) -> None:
+        owner = f"{self._session.name}/{uuid.uuid4().hex}"
+        jobs = [Job(resource, owner, partial(self._select, resource)) for resource in resources]
+        try:
+            advance(self._session, jobs)
+        finally:
+            self._session.forget(owner)
+            if any(job.election is not None for job in jobs):
+                self._session.unsure()
+        for job in jobs:
+            if job.error is not None:
+                logger.error("the completion of %s failed, and will be tried again", job.resource, exc_info=job.error)
+
+    def _select(self, resource: str, kind: str) -> Optional[Complete]:
+        return self.handler(resource) or self._classes.select(resource, kind)

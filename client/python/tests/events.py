@@ -1,0 +1,64 @@
+"""Updates that count events, and the store that they write to."""
+
+from collections import Counter
+from typing import Any, Dict, List, Tuple
+
+import phonond
+
+from .faults import CommandProxy
+from .harness import Case, nodes
+
+# The collection, _id, generation and doc of each call of execute.
+executed: List[Tuple[str, Any, int, Any]] = []
+
+
+class Events(phonond.Update):
+    def merge(self, other: Any) -> None:
+        for name, n in other.doc.items():
+            self.doc[name] = self.doc.get(name, 0) + n
+
+    def execute(self) -> None:
+        executed.append((self.collection, self._id, self.generation, self.doc))
+
+
+class PickledEvents(Events):
+    pickled = True
+
+
+class EventsCase(Case):
+    def event(self, process: Any, name: Any = "n", kind: Any = Events, _id: Any = "x", **options: Any) -> Any:
+        return kind(process, _id, collection=self.name, doc=options.pop("doc", {name: 1}), **options)
+
+    def docs(self) -> List[Any]:
+        return [doc for collection, _, _, doc in executed if collection == self.name]
+
+    def stored(self) -> Dict[Any, int]:
+        """Returns the sums of a store that skips known generations, as the manual says."""
+        total: "Counter[Any]" = Counter()
+        for doc in {(_id, number): doc for name, _id, number, doc in executed if name == self.name}.values():
+            total.update(doc)
+        return dict(total)
+
+    def resource(self, _id: Any = "x") -> str:
+        return f"phonon_Update.{self.name}.{_id}"
+
+    def info(self, resource: str) -> Dict[bytes, Any]:
+        reply = self.client.execute("REF.INFO", resource)
+        return dict(zip(reply[::2], reply[1::2]))
+
+    def assert_nothing_left(self, _id: Any = "x", note: str = "") -> None:
+        info = self.info(self.resource(_id))
+        self.assertEqual((info[b"count"], info[b"completions"]), (0, []), note)
+        self.assertIsNone(self.client.execute("GET", self.resource(_id)), note)
+
+    def proxied(self, released: bool = False, timeout: float = 15, **options: Any) -> Tuple[CommandProxy, Any]:
+        """Returns a proxy, and a process that uses it."""
+        proxy = CommandProxy(nodes()[0], released)
+        self.addCleanup(proxy.close)
+        client = phonond.Client(proxy.address, db=1, timeout=timeout)
+        self.addCleanup(client.close)
+        return proxy, self.process(client=client, **options)
+
+    def end_session_of(self, process: Any) -> None:
+        """Does what the cluster does when it has not heard from a process for its time to live."""
+        self.client.execute("SESSION.CLOSE", process._session.lease().id)

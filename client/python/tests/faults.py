@@ -1,0 +1,129 @@
+"""A proxy that understands commands, a counter of round trips, and interrupts at chosen instructions."""
+
+import os
+import socket
+import sys
+import threading
+from contextlib import contextmanager, suppress
+from types import FrameType
+from typing import Any, BinaryIO, Callable, Dict, Iterator, List, Optional, Set, Tuple
+from unittest import mock
+
+import redis
+
+import phonond
+
+Command = List[bytes]
+
+
+class CommandProxy:
+    """Leads to a node. It can lose a request or its reply, and can make the node look like one without REF.MERGE."""
+
+    def __init__(self, node: str, released: bool = False) -> None:
+        host, port = node.rsplit(":", 1)
+        self._target = host, int(port)
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.address = "127.0.0.1:%d" % self._listener.getsockname()[1]
+        self.released = released
+        self.down = False  # closes each connection at its next command
+        self.denied: Set[bytes] = set()  # commands that the node does not seem to know
+        self.replace: Dict[bytes, bytes] = {}  # in replies
+        self._fault: Optional[Tuple[bool, Callable[[], object]]] = None
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def lose_merge(self, forward: bool, then: Callable[[], object] = lambda: None) -> None:
+        """Cuts the connection at the next merge, which the node gets if forward is set. then runs before the cut."""
+        self._fault = forward, then
+
+    def close(self) -> None:
+        self._listener.close()
+
+    def _accept(self) -> None:
+        with suppress(OSError):
+            while True:
+                threading.Thread(target=self._serve, args=(self._listener.accept()[0],), daemon=True).start()
+
+    def _serve(self, near: socket.socket) -> None:
+        muted = threading.Event()
+        with suppress(OSError), near, socket.create_connection(self._target) as far, near.makefile("rb") as requests:
+            for each in near, far:
+                each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            threading.Thread(target=self._reply, args=(far, near, muted), daemon=True).start()
+            while (command := _read(requests)) and not self.down:
+                if command[0] in self.denied or self.released and command[0] == b"REF.MERGE":
+                    command = [b"UNKNOWN." + command[0]]
+                elif self.released and command[-1] == b"DEFER":
+                    command[-1] = b"UNKNOWN"
+                if self._fault and (command[0] == b"EXEC" or command[0] == b"REF.MERGE" and command[4]):
+                    (forward, then), self._fault = self._fault, None
+                    muted.set()
+                    if forward:
+                        far.sendall(_packed(command))
+                    then()
+                    break
+                far.sendall(_packed(command))
+            far.shutdown(socket.SHUT_RDWR)
+
+    def _reply(self, far: socket.socket, near: socket.socket, muted: threading.Event) -> None:
+        with suppress(OSError):
+            while data := far.recv(65536):
+                for old, new in self.replace.items():
+                    data = data.replace(old, new)
+                if not muted.is_set():
+                    near.sendall(data)
+            near.shutdown(socket.SHUT_RDWR)
+
+
+def _read(requests: BinaryIO) -> Command:
+    count = requests.readline()[1:]
+    return [requests.read(int(requests.readline()[1:] or 0) + 2)[:-2] for _ in range(int(count or 0))]
+
+
+def _packed(command: Command) -> bytes:
+    return b"*%d\r\n" % len(command) + b"".join(b"$%d\r\n%s\r\n" % (len(each), each) for each in command)
+
+
+@contextmanager
+def round_trips() -> Iterator[List[None]]:
+    """Yields a list that gets an element whenever this thread sends requests."""
+    sent: List[None] = []
+    thread, send = threading.current_thread(), redis.Connection.send_packed_command
+
+    def counted(*args: Any, **options: Any) -> Any:
+        if threading.current_thread() is thread:
+            sent.append(None)
+        return send(*args, **options)
+    with mock.patch.object(redis.Connection, "send_packed_command", counted):
+        yield sent
+
+
+class Interrupter:
+    """Acts as a signal handler in the package's code, at a new place in each run.
+
+    The places are lines, or all instructions if PHONOND_EVERY_INSTRUCTION is set.
+    """
+
+    def __init__(self, handler: Callable[[], object]) -> None:
+        self._handler = handler
+        self._event = "opcode" if os.environ.get("PHONOND_EVERY_INSTRUCTION") else "line"
+        self._package = os.path.dirname(phonond.__file__)
+        self.places: Set[Tuple[Any, int]] = set()
+        self.place = ""  # of the last run, empty if it had no new one
+
+    def run(self, work: Callable[[], object]) -> None:
+        self.place = ""
+        sys.settrace(self._trace)
+        try:
+            work()
+        finally:
+            sys.settrace(None)
+
+    def _trace(self, frame: FrameType, event: str, _: object) -> Any:
+        if self.place or not frame.f_code.co_filename.startswith(self._package):
+            return None
+        frame.f_trace_opcodes = True
+        if event == self._event and (frame.f_code, frame.f_lasti) not in self.places:
+            self.places.add((frame.f_code, frame.f_lasti))
+            self.place = f"{frame.f_code.co_filename}:{frame.f_lineno}"
+            self._handler()
+        return self._trace

@@ -1,0 +1,22 @@
+"""Forks under gevent while it holds a lock, and says whether the lock is still there. Argument: the key."""
+
+from gevent import monkey
+monkey.patch_all()
+
+import os  # noqa: E402
+import sys  # noqa: E402
+import time  # noqa: E402
+
+import phonond  # noqa: E402
+
+phonond.configure(os.environ["PHONOND_NODES"].split())
+process = phonond.Process(ttl=3)
+lock = process.lock(sys.argv[1])
+lock.acquire()
+time.sleep(0.2)  # the greenlet that renews the session connects
+child = os.fork()
+if child == 0:
+    time.sleep(1.5)  # its copy in the child runs for longer than between two renewals
+    os._exit(0)
+os.waitpid(child, 0)
+print("exists", process.client.execute("EXISTS", sys.argv[1]), "lost", lock.lost)
