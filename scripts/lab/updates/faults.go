@@ -46,7 +46,7 @@ var faults = []fault{
 	{"handler", threaded, nil, []action{interrupt(syscall.SIGUSR1)}}, // expire_all in a handler
 	{"cut", both, nil, []action{cut}},
 	{"late", both, func(p point) bool { return !p.after && p.name != stepStore }, []action{overtake}},
-	{"slow", both, func(p point) bool { return p.name == stepWait }, []action{awaitTakeover}},
+	{"slow", both, point.takesOver, []action{awaitTakeover}},
 	{"session", both, nil, []action{closeSession}},
 	{"cut+session", both, nil, []action{closeSession, cut}},
 	{"partition", both, nil, []action{partition}},

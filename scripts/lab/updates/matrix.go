@@ -45,8 +45,9 @@ func (l *lab) plan(ctx context.Context, client string) (jobs []job, err error) {
 	var points []point
 	for range attempts {
 		s := newScript(l.settingsFor(client), nil, point{})
-		l.report.add(client, "none", "", s.cell, s.run(ctx), 0)
-		if points, err = pointsOf(s.reached); err == nil {
+		v := s.run(ctx)
+		l.report.add(client, "none", "", s.cell, v, 0)
+		if points, err = pointsOf(s.reached); err == nil || v.err() != nil {
 			break
 		}
 	}

@@ -25,7 +25,7 @@ var (
 	commonSteps      = []step{{stepAcquire, alone}, {stepWait, queued}, {stepStore, changed}, {stepDone, changed}}
 	mergeSteps       = []step{{stepMerge, alone}, {stepMerge, shared}, {stepMerge, changed}, {stepRemerge, changed}, {stepRemerge, contended}}
 	transactionSteps = []step{{stepWatch, changed}, {stepExec, alone}, {stepExec, shared}, {stepExec, changed}, {stepExec, contended}}
-	optionalSteps    = []step{{stepProbe, ""}, {stepReceipt, shared}}
+	optionalSteps    = []step{{stepProbe, ""}, {stepInspect, queued}, {stepReceipt, shared}}
 )
 
 // pointsOf returns the points at which to inject faults, given those that a victim has reached without a fault.
@@ -96,7 +96,7 @@ func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *link) (paus
 			s.fault.inject(ctx, w, p, l)
 		}
 	}
-	if p.step == (step{stepWait, queued}) {
+	if p.record == queued && p.takesOver() {
 		return s.unblock
 	}
 	return nil

@@ -19,6 +19,7 @@ const (
 	stepWatch   = "watch"   // without REF.MERGE: the read,
 	stepExec    = "exec"    // the transaction,
 	stepReceipt = "receipt" // and the deletion of the receipt
+	stepInspect = "inspect" // REF.INFO, before taking a completion
 	stepWait    = "wait"    // REF.WAITLAST
 	stepStore   = "store"   // the write to the store
 	stepDone    = "done"
@@ -33,6 +34,9 @@ type point struct {
 	step
 	after bool
 }
+
+// takesOver reports whether the step asks for a completion that the merge has not returned.
+func (s step) takesOver() bool { return s.name == stepInspect || s.name == stepWait }
 
 func (p point) String() string {
 	side := "before"
@@ -67,6 +71,8 @@ func (m message) point(prefix string) (p point, ok bool) {
 		p.name = stepExec
 	case "DEL", "UNLINK":
 		p.name = stepReceipt
+	case "REF.INFO":
+		p.name = stepInspect
 	case "REF.WAITLAST":
 		p.name = stepWait
 	case "REF.DONE":
