@@ -70,7 +70,7 @@ class LruCache:
         """
         if val._id is None:
             val._id = key
-        val._check()
+        val._check_mergeable()
         own = val._delivery
         if own is not None and own.frozen:  # merging it into another one could count it twice
             self._expire([own])
@@ -110,7 +110,7 @@ class LruCache:
         """Adds an update, unless another thread has added its key."""
         delivery = val._delivery
         if delivery is None or delivery.outcome is not None or delivery.cache is not None:
-            delivery = val._restart()
+            delivery = val._new_delivery()
         claim = Claim()
         with claim.running:
             if not delivery.mutex.take(claim):

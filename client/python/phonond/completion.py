@@ -65,6 +65,7 @@ class Job:
         self.own: Optional[Complete] = None  # for that generation, instead of select
         self.election: Optional[_Election] = None
         self.executed = 0  # the last generation for which the program's function has returned
+        self.executing = False
         self.error: Optional[Exception] = None  # pauses the job until it is reset
         self.finished = False
         self.pid = os.getpid()
@@ -156,6 +157,7 @@ def _execute(session: Session, job: Job) -> None:
     if complete is None:
         return _decline(job, "it is of another type")
     try:
+        job.executing = True
         result = complete(done)
         if result is not None:
             session.call(lambda: result)
@@ -166,6 +168,8 @@ def _execute(session: Session, job: Job) -> None:
         raise
     except Exception as error:
         job.error = error
+    finally:
+        job.executing = False
 
 
 def _report(session: Session, jobs: List[Job]) -> None:

@@ -65,7 +65,7 @@ class Delivery:
 
     def move_to(self, other: "Update") -> None:
         """Continues in the process of another update. The owner name stays, and with it a receipt."""
-        self.update._process, self.update._given = other._process, other._given
+        self.update._process, self.update._given_process = other._process, other._given_process
         if self.reference is not None:
             self.reference.session = other._process._session
         other._process._outbox.add(self)
@@ -83,8 +83,8 @@ class Delivery:
         held = self.reference.held
         own = self.update._execute if self.outcome is not Outcome.WITHDRAWN else None
         self.job = Job.after_release(
-            self.reference.resource, self.reference.owner, reply, held.lease if held else None, self.update._select,
-            own)
+            self.reference.resource, self.reference.owner, reply, held.lease if held else None,
+            self.update._select_older, own)
         self.released = True
 
 

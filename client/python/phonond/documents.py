@@ -85,9 +85,10 @@ def mark_plain(data: bytes) -> bytes:
     return data[:-1] + _PLAIN_END if is_record(data) and not is_plain(data) else data
 
 
-def align(ours: State, plain: State) -> Tuple[State, State]:
+def align(own: bytes, stored: bytes) -> Tuple[bytes, bytes]:
     """Makes an update and a plain record fit: both get plain keys and lists, and the update's classes of mappings."""
-    return _flattened(ours), {name: _like(value, ours.get(name)) for name, value in plain.items()}
+    (name, ours), (_, plain) = loads(own, ""), loads(stored, "")
+    return dumps(name, _flattened(ours)), dumps(name, {key: _like(each, ours.get(key)) for key, each in plain.items()})
 
 
 def _flattened(value: Any) -> Any:

@@ -54,7 +54,7 @@ class Batch:
         for each in deliveries:
             try:
                 if not each.frozen:
-                    each.encoded = each.update._serialize()
+                    each.encoded = each.update._to_payload()
                 self._session.remember(each.prepare().owner)  # it may come from a closed process
             except ReentrantCallError:
                 raise

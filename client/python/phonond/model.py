@@ -44,8 +44,8 @@ class Model(Update):
         for name, field in self._fields.items():
             setattr(self, name, values[name] if name in values else field.default())
         self._id = self.id
-        self._subtracted: Dict[str, Any] = {}  # from each Diff so far
-        self._arguments: Any = (), {}  # of on_complete
+        self._diff_totals: Dict[str, Any] = {}  # from each Diff so far
+        self._on_complete_args: Any = (), {}  # of on_complete
         self._begin(process, True, HARD_SESSION if self.TTL is Model.TTL else 2 * self.TTL, self.TTL)
 
     id: Any
@@ -66,31 +66,34 @@ class Model(Update):
         for name, field in self._fields.items():
             theirs = getattr(other, name)
             if isinstance(field, Diff):  # subtract all that the other has seen, however the models were grouped
-                theirs += 2 * other._subtracted.get(name, 0)
-                self._subtracted = {**self._subtracted, name: self._subtracted.get(name, 0) + theirs}
+                theirs += 2 * other._diff_totals.get(name, 0)
+                self._diff_totals = {**self._diff_totals, name: self._diff_totals.get(name, 0) + theirs}
             setattr(self, name, field.merge(getattr(self, name), theirs))
 
     def execute(self) -> Any:
-        args, kwargs = self._arguments
+        args, kwargs = self._on_complete_args
         return self.on_complete(*args, **kwargs)
 
-    def _join(self: M, stored: M) -> M:
+    def _join_stored(self: M, stored: M) -> M:
         self._process._session.call(stored.merge, self)  # the stored values came first
         return stored
+
+    def _writes_itself(self) -> bool:
+        return False  # in phonon, cache changes a key for each field, which cannot be part of an atomic merge
 
     def _prefix(self) -> str:
         return type(self).__name__ + "."
 
-    def _name(self) -> Any:
+    def _name_in_key(self) -> Any:
         return self._id.decode("utf-8", "backslashreplace") if isinstance(self._id, bytes) else self._id
 
-    def _adopt(self, resource: str) -> None:
-        self._resource_id, self._id = resource, resource[len(self._prefix()):]
-        self._subtracted, self._arguments = {}, ((), {})
+    def _adopt_resource(self, resource: str) -> None:
+        self._fixed_resource_id, self._id = resource, resource[len(self._prefix()):]
+        self._diff_totals, self._on_complete_args = {}, ((), {})
 
-    def _reset(self) -> None:
+    def _reset_change(self) -> None:
         self.__setstate__({"id": self.id})
-        self._subtracted = {}
+        self._diff_totals = {}
 
     def __getstate__(self) -> Dict[str, Any]:
         return {name: field.dump(getattr(self, name)) for name, field in self._fields.items()}

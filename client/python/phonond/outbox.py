@@ -81,11 +81,12 @@ class Outbox:
             if not wait or not left:
                 return failures
             nested = [each for each in left if each.mutex.taken_by_caller()]
-            if any(each.outcome is None for each in nested):
-                self.flush([each for each in left if not each.mutex.taken_by_caller()], wait)
-                raise ReentrantCallError("a signal handler or callback cannot flush the updates that the interrupted "
-                                         "call is working on: they stay in the cache, so flush after that call")
             left = [each for each in left if not each.mutex.taken_by_caller()]
+            # execute itself may flush. The records of its batch are merged, and are executed after it.
+            executing = any(each.job is not None and each.job.executing for each in nested)
+            if any(each.outcome is None or not executing for each in nested):
+                report({**failures, **self.flush(left, wait)})
+                raise _reentrant()
             if len(left) < len(todo):
                 backoff.reset()
             elif not backoff.sleep():
@@ -185,12 +186,14 @@ class Outbox:
     def close(self) -> Optional[Exception]:
         """Flushes all. It returns the first error that no call has raised yet."""
         deliveries = list({**self._all, **self._active})
+        if any(each.mutex.taken_by_caller() for each in deliveries):
+            raise _reentrant()
         for each in deliveries:
             if each.cache is None:
                 each.withdraw()
         failed = [each for each in deliveries if each.job is not None and each.job.error is not None]
         if failed:
-            logger.warning("%d records whose execute has failed are left to other processes", len(failed))
+            logger.warning("records left to other processes because execute has failed: %d", len(failed))
         failures = expire([each for each in deliveries if each.job is None or each.job.error is None], wait=True)
         report(failures)
         return next((error for each, error in failures.items() if not each.raised), None)
@@ -242,6 +245,11 @@ def raise_first(failures: Failures) -> None:
         each.raised = True
     for error in failures.values():
         raise error
+
+
+def _reentrant() -> ReentrantCallError:
+    return ReentrantCallError("a signal handler or callback cannot flush the updates that the interrupted call is "
+                              "working on: flush after that call has ended")
 
 
 def _about(delivery: Delivery, error: Exception) -> Exception:

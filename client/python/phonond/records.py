@@ -20,7 +20,7 @@ _MAIN = "py:__main__."
 def type_of(kind: Type["Update"]) -> str:
     """Returns the type that the records of a class carry."""
     module = "__main__" if kind.__module__ == "__mp_main__" else kind.__module__  # its name in multiprocessing
-    name = "py:" + (vars(kind).get("record_type") or f"{module}.{kind.__name__}")
+    name = "py:" + (vars(kind).get("phonond_type") or f"{module}.{kind.__name__}")
     return name if len(name.encode()) <= LONGEST_TYPE else "py:" + hashlib.sha256(name.encode()).hexdigest()
 
 

@@ -19,7 +19,7 @@ class Registry(LruCache):
 
     def register(self, model: Model, *args: Any, **kwargs: Any) -> None:
         """Merges a model into that of the same class and id, or adds it with the arguments for its on_complete."""
-        model._arguments = args, kwargs
+        model._on_complete_args = args, kwargs
         self.set(model.registry_key(), model)
 
     def expire(self, key: Any) -> None:

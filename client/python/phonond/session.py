@@ -375,7 +375,11 @@ def _start(name: str, f: Callable[..., object], *args: Any) -> None:
             f(*args)
         except Exception:
             logger.exception("the %s thread failed", name)
-    threading.Thread(target=run, name="phonond " + name, daemon=True).start()
+    try:
+        threading.Thread(target=run, name="phonond " + name, daemon=True).start()
+    except RuntimeError as error:  # Python 3.12 starts none in atexit, where a flush may need a new lease
+        if "shutdown" not in str(error):
+            raise
 
 
 def _give_back(link: Link, stray: Dict[str, Any]) -> None:

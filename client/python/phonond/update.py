@@ -50,11 +50,11 @@ class Update:
     pickled = False
 
     # The type of the records, which is not inherited. Default: "module.Class". A renamed class keeps its old one here.
-    record_type: Optional[str] = None
+    phonond_type: Optional[str] = None
 
     generation = 0  # during execute, the number of the record, which grows from one to the next
 
-    _resource_id: Optional[str] = None
+    _fixed_resource_id: Optional[str] = None
 
     def __init__(
         self, process: Union[Process, AsyncProcess, None] = None, _id: Any = None, database: str = "test",
@@ -81,14 +81,14 @@ class Update:
     ) -> None:
         self.hard_session = hard_session
         self.soft_session = soft_session
-        self._given = process or default_process()
-        self._process = self._given if isinstance(self._given, Process) else self._given.sync
+        self._given_process = given = process or default_process()
+        self._process = given if isinstance(given, Process) else given.sync
         self._block = block
         self._pid = os.getpid()
         self._delivery: Optional[Delivery] = None
         self._forced = False
         self._began = self._touched = now()
-        self._written: Optional[Tuple[bytes, Update]] = None  # the last result of cache, with its object
+        self._last_written: Optional[Tuple[bytes, Update]] = None  # the last result of cache, with its object
 
     # What a class has to define
 
@@ -138,23 +138,23 @@ class Update:
     @property
     def resource_id(self) -> str:
         """The key of the record in the cluster."""
-        return self._resource_id or f"{self._prefix()}{self._name()}"
+        return self._fixed_resource_id or f"{self._prefix()}{self._name_in_key()}"
 
     @resource_id.setter
     def resource_id(self, key: str) -> None:
-        self._resource_id = key
+        self._fixed_resource_id = key
 
     @property
     def ref(self) -> Reference:
         """The reference to the record. The first use acquires it."""
-        delivery = self._current()
+        delivery = self._current_delivery()
         if delivery.outcome is None and not delivery.frozen and delivery.prepare().held is None:
             merging.acquire(self._process._session, [delivery])
         assert delivery.reference is not None
         return delivery.reference
 
     def process(self) -> Any:
-        return self._given
+        return self._given_process
 
     def is_expired(self) -> bool:
         """Whether the time of hard_session or soft_session is over."""
@@ -182,7 +182,7 @@ class Update:
         After an exception it can be called again: the update is merged once.
         """
         self._block = block
-        delivery = self._current()
+        delivery = self._current_delivery()
         delivery.check_process()
         outbox.raise_first(delivery.outbox.flush([delivery], wait=True))
         if delivery.outcome is Outcome.UNKNOWN:
@@ -201,16 +201,16 @@ class Update:
         """Returns what the keys of all records of the collection begin with."""
         return f"{records.PREFIX}{self.collection}."
 
-    def _name(self) -> Any:
+    def _name_in_key(self) -> Any:
         return self._id
 
-    def _current(self) -> Delivery:
+    def _current_delivery(self) -> Delivery:
         if self._id is None:
             raise TypeError("an update needs an _id, or a place in an LruCache")
         delivery = self._delivery
-        return self._restart() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
+        return self._new_delivery() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
 
-    def _restart(self) -> Delivery:
+    def _new_delivery(self) -> Delivery:
         self._delivery = Delivery(self, self._process._outbox)
         return self._delivery
 
@@ -225,7 +225,7 @@ class Update:
         forced = self._forced or reference is not None and reference.force_expiry
         return ["COMPLETE"] if forced or now() - self._began >= self.hard_session else []
 
-    def _check(self) -> None:
+    def _check_mergeable(self) -> None:
         """Raises an error if the update cannot be merged as it is."""
         if self._pid != os.getpid():
             raise LostError(f"{self.resource_id} belongs to the process from which this one was forked")
@@ -234,54 +234,55 @@ class Update:
         if not self._writes_itself():
             self._process.client.check_size(self.resource_id, len(self.encode()))
 
-    def _serialize(self) -> bytes:
+    def _to_payload(self) -> bytes:
         if self._writes_itself():
             payload = commands.capture(self.resource_id, self.cache)
             if payload is not None:
-                self._written = payload, self
+                self._last_written = payload, self
                 return payload
-        return self.encode()
+        encoded: Union[bytes, str] = self.encode()
+        return encoded.encode() if isinstance(encoded, str) else encoded
 
-    def _raw(self, data: bytes) -> bool:
+    def _is_own_json(self, data: bytes) -> bool:
         """Whether a payload is JSON that the class's own cache method has written."""
         return self._writes_itself() and data.lstrip()[:1] in (b"{", b"[") and not documents.is_record(data)
 
     def _merged(self, own: bytes, stored: bytes) -> bytes:
         """Returns a stored record together with this update, whose encoding is own. It does not change the update."""
         call = self._process._session.call
-        if self._raw(own):
-            whole = self._copy(deep=True)
+        if self._is_own_json(own):
+            whole = self._make_twin(deep=True)
             call(whole.merge, json.loads(stored))
-            payload = whole._serialize()
-            self._written = payload, whole
+            payload = whole._to_payload()
+            self._last_written = payload, whole
             return payload
         ours, theirs = self.decode(own)[1], self.decode(stored)[1]
-        plain = documents.is_record(own) and documents.is_plain(stored)
+        plain = documents.is_record(own) and not documents.is_plain(own) and documents.is_plain(stored)
         if plain:
-            ours, theirs = documents.align(ours, theirs)
-        payload = self._with(ours)._join(self._with(theirs))._serialize()
+            ours, theirs = (self.decode(each)[1] for each in documents.align(own, stored))
+        payload = self._twin_with(ours)._join_stored(self._twin_with(theirs))._to_payload()
         return documents.mark_plain(payload) if plain else payload
 
-    def _join(self: T, stored: T) -> T:
+    def _join_stored(self: T, stored: T) -> T:
         self._process._session.call(self.merge, stored)
         return self
 
-    def _copy(self: T, deep: bool = False) -> T:
+    def _make_twin(self: T, deep: bool = False) -> T:
         twin = type(self).__new__(type(self))
         twin.__dict__.update(self.__dict__)
-        twin._delivery = twin._written = None
+        twin._delivery = twin._last_written = None
         if deep:
             twin.__dict__.update({name: copy.deepcopy(value) for name, value in vars(twin).items()
                                   if isinstance(value, (dict, list, set))})
         return twin
 
-    def _with(self: T, state: Dict[str, Any]) -> T:
+    def _twin_with(self: T, state: Dict[str, Any]) -> T:
         """Returns a copy of this object with the attributes of a record."""
-        twin = self._copy()
+        twin = self._make_twin()
         twin.__setstate__(state)
         return twin
 
-    def _reset(self) -> None:
+    def _reset_change(self) -> None:
         """Empties the change. The doc keeps its class, on which merge may rely."""
         if isinstance(self.doc, (dict, list, set)):
             self.doc = copy.copy(self.doc)
@@ -294,18 +295,18 @@ class Update:
 
     def _send_early(self) -> None:
         """Merges the change into the record at once, and goes on without a change."""
-        self._check()
-        own = self._current()  # its reference keeps the record from being executed yet
+        self._check_mergeable()
+        own = self._current_delivery()  # its reference keeps the record from being executed yet
         if own.frozen or own.outcome is not None:
             return self.end_session()
-        early = self._copy()._restart()
+        early = self._make_twin()._new_delivery()
         try:
             merging.acquire(own.outbox.session, [own, early])
             failures = early.outbox.flush([early], wait=False, execute=False)
         finally:
             early.withdraw()
             if early.outcome is not Outcome.WITHDRAWN:
-                self._reset()
+                self._reset_change()
         if early.outcome is not Outcome.MERGED:
             outbox.raise_first(failures)
         elif early.job is None:  # else execute has to wait until the constructor has returned
@@ -313,7 +314,7 @@ class Update:
 
     # Execution
 
-    def _select(self, kind: str) -> Optional[Complete]:
+    def _select_older(self, kind: str) -> Optional[Complete]:
         """Returns the function for an older record of the same resource."""
         if records.accepts(type(self), kind):
             return self._execute
@@ -322,13 +323,13 @@ class Update:
     def _execute(self, done: Completion) -> Any:
         if done.payload is None:
             return None
-        if not self._raw(done.payload):
-            whole = self._with(self.decode(done.payload)[1])
-        elif self._written is not None and self._written[0] == done.payload:
-            whole = self._written[1]._copy(deep=True)
+        if not self._is_own_json(done.payload):
+            whole = self._twin_with(self.decode(done.payload)[1])
+        elif self._last_written is not None and self._last_written[0] == done.payload:
+            whole = self._last_written[1]._make_twin(deep=True)
         else:
-            whole, stored = self._copy(deep=True), json.loads(done.payload)
-            whole._reset()
+            whole, stored = self._make_twin(deep=True), json.loads(done.payload)
+            whole._reset_change()
             if isinstance(stored, dict):
                 whole.__setstate__({name: stored[name] for name in ("spec", "collection", "database")
                                     if name in stored})
@@ -340,13 +341,13 @@ class Update:
     def _execute_left(cls: Type[T], process: Process, done: Completion) -> Any:
         """Executes a record that another process has left. The constructor's arguments are unknown."""
         update = cls.__new__(cls)
-        update._adopt(done.resource)
+        update._adopt_resource(done.resource)
         update._begin(process._facade() or process, True, TTL, TTL)
         return update._execute(done)
 
-    def _adopt(self, resource: str) -> None:
+    def _adopt_resource(self, resource: str) -> None:
         """Sets the attributes that a record may lack: phonon's clients do not store _id."""
-        self._resource_id = resource
+        self._fixed_resource_id = resource
         self.collection, _, self._id = resource[len(records.PREFIX):].partition(".")
         self.database, self.spec, self.doc, self.init_cache = "test", None, {}, False
 

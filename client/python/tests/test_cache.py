@@ -206,6 +206,16 @@ class CacheTest(EventsCase):
         updates[2].end_session()
         self.assertEqual(repr(self.docs()), "[Counter({'7': 4})]")
 
+    def test_own_decode_restores_the_keys_of_a_released_record(self) -> None:
+        class Numbers(Events):
+            @classmethod
+            def decode(cls, data: bytes) -> Any:
+                name, state = super().decode(data)
+                return name, {**state, "doc": {int(key): n for key, n in state["doc"].items()}}
+        self.client.execute("SET", self.resource(), json.dumps({"class": "Numbers", "doc": {"7": 2}}))
+        self.event(self.process(), 7, Numbers).end_session()
+        self.assertEqual(self.docs(), [{7: 3}])
+
     def test_unreadable_record_is_an_error_that_loses_nothing(self) -> None:
         cache, update = phonond.LruCache(), self.event(self.process())
         cache.set("x", update)

@@ -166,6 +166,20 @@ class MergeTest(EventsCase):
     def test_interrupt_anywhere_in_init_cache_and_the_fallback_is_merged_once(self) -> None:
         self.interrupted_everywhere(self.proxied(True, ttl=600)[1], lambda cache: interrupt(), early=True)
 
+    def test_close_in_execute_is_refused_and_the_record_is_finished_later(self) -> None:
+        process, attempts = self.process(), []
+
+        class Closes(Events):
+            def execute(self) -> None:
+                attempts.append(self.generation)
+                if len(attempts) == 1:
+                    process.close()
+                super().execute()
+        self.assertRaises(phonond.ReentrantCallError, self.event(process, kind=Closes).end_session)
+        process.close()
+        self.assertEqual(self.docs(), [{"n": 1}])
+        self.assert_nothing_left()
+
     def test_flush_in_a_signal_handler_flushes_or_raises(self) -> None:
         flushed = []
 

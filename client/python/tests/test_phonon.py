@@ -2,13 +2,15 @@
 
 import json
 import pickle
+import subprocess
+import sys
 from typing import Any, List
 
 import phonond
 from phonond import fields
 
 from .events import Events, EventsCase
-from .harness import nodes
+from .harness import PACKAGE, nodes
 
 
 class OwnPickle(Events):
@@ -126,6 +128,10 @@ class PhononTest(EventsCase):
         second.clear()
         self.assertEqual(complete, [(self.name.encode(), list("abcd"), 94, ("argument",))])
         self.assertEqual(Visit.TTL, 30)
+
+    def test_imports_without_the_exceptions_that_redis_py_4_0_lacks(self) -> None:
+        program = "import redis.exceptions as e; del e.ClusterDownError, e.TryAgainError; import phonond"
+        subprocess.run([sys.executable, "-c", program], cwd=PACKAGE, check=True)
 
     def test_arguments_of_phonon_are_accepted(self) -> None:
         phonond.configure({"here": nodes()}, quorum_size=3, shard_size=3, shards=10)
