@@ -157,7 +157,7 @@ torture: tools ## Breaks a cluster of real processes for an hour, best as root.
 	exec bin/lab torture $(TORTURE)
 
 .PHONY: upgrade
-upgrade: ## Takes clusters of the released version to this one, node by node, under load.
+upgrade: ## Takes clusters of each release to this version, node by node, under load.
 	$(GO) run ./scripts/lab upgrade $(UPGRADE)
 
 UPDATES_WORKER = $(CURDIR)/scripts/lab/updates/worker/worker.py

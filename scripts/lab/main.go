@@ -36,7 +36,7 @@ var programs = []struct {
 	{"mirror", "causes faults in clusters and in the Redis of each region, and compares them", mirror.Run},
 	{"life", "replaces every node of a cluster, then its region, while clients hold locks", life.Run},
 	{"moves", "moves a million keys to another region while clients work on them", moves.Run},
-	{"upgrade", "upgrades clusters of the released version to this one, node by node", upgrade.Run},
+	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
 	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", updates.Run},
 	{"pods", "fills nodes with the memory of the manifest for Kubernetes, and measures what they need", pods.Run},
 	{"rollout", "creates and updates nodes as Kubernetes does by the manifest, under load", pods.Rollout},

@@ -11,7 +11,7 @@ import (
 // TestHeldUpgrade: a cluster that has just been upgraded does nothing that its old release cannot read until the operator ends
 // the upgrade, whoever leads, also after a restart. What is refused meanwhile names the command that ends it.
 func TestHeldUpgrade(t *testing.T) {
-	for _, old := range []int{system.FeatureBase, system.FeatureMembers} {
+	for _, old := range []int{system.FeatureBase, system.FeatureMembers, system.FeatureRepair} {
 		bubbleOf(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
 			defer client.Close()
@@ -29,6 +29,12 @@ func TestHeldUpgrade(t *testing.T) {
 			}
 			if level() != int64(old) {
 				t.Fatalf("the level is %d", level())
+			}
+			merges := [][]string{{"REF.MERGE", "r", "p", "", "payload"}, {"REF.RELEASE", "r", "p", "DEFER"}}
+			for _, args := range merges {
+				if v := client.Do(args...); !v.IsError() || !strings.Contains(v.Str, "phononctl upgrade finish") {
+					t.Errorf("%s: %+v", args, v)
+				}
 			}
 			if old < system.FeatureMembers {
 				for _, command := range []string{
@@ -53,7 +59,12 @@ func TestHeldUpgrade(t *testing.T) {
 			if v := client.Do("PFADD", "k", "a"); v.Int != 1 {
 				t.Errorf("%+v", v)
 			}
-			if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to go back to release 0.2.0") {
+			for _, args := range merges {
+				if v := client.Do(args...); v.IsError() {
+					t.Errorf("%s: %+v", args, v)
+				}
+			}
+			if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to go back to release b77a793") {
 				t.Errorf("%+v", v)
 			}
 			c.CheckDigests()

@@ -6,14 +6,11 @@ import (
 	"fmt"
 )
 
-// newest is the feature level of this program.
-const newest = 4
-
-// Newest waits until the cluster works at the newest feature level. From then on, nodes of the released version cannot be used.
+// Newest waits until the cluster works at the highest feature level that the node knows. From then on, nodes of older releases cannot be used.
 func (n *Node) Newest(ctx context.Context) error {
 	return Until(ctx, func() error {
-		v, err := Ask(n.RESP, "PHONON.STATUS")
-		if err == nil && v.Field("features").Int < newest {
+		v, err := Ask(n.RESP, "PHONON.UPGRADE", "STATUS")
+		if err == nil && v.Field("features").Int < v.Field("newest").Int {
 			err = fmt.Errorf("the cluster works at feature level %d", v.Field("features").Int)
 		}
 		return err

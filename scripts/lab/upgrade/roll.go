@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/fsm/system"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -21,6 +22,9 @@ type rolling struct {
 	rounds   int // how many rounds of commands were sent
 	cluster  *proctest.Cluster
 	loads    []*proctest.Load
+	events   *events
+	carried  carried
+	ended    bool // the cluster may use the new feature level
 }
 
 // Snapshots are frequent, so that nodes of both versions write and read some.
@@ -35,7 +39,7 @@ const stepTime = 2 * time.Minute
 const clients, steady = 6, 100
 
 func (r *rolling) run(ctx context.Context, dir string, regions []proctest.Region) (err error) {
-	if err := os.Mkdir(dir, 0o700); err != nil {
+	if dir, err = os.MkdirTemp(dir, "cluster-"); err != nil {
 		return err
 	}
 	r.cluster, err = proctest.New(proctest.Options{Program: r.from, Dir: dir, Regions: regions, Config: settings})
@@ -58,6 +62,13 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	token := strconv.FormatInt(v.Elems[0].Int, 10) // a lock that is held during the whole upgrade
+	if err := runScript(r.cluster.Nodes()[0], r.carried.begin); err != nil {
+		return err
+	}
+	if r.events, err = openEvents(ctx, r.cluster.Nodes()); err != nil {
+		return err
+	}
+	defer r.events.close()
 	if err := r.sides(ctx); err != nil {
 		return fmt.Errorf("before the first node: %w", err)
 	}
@@ -80,6 +91,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		if s.to == r.from {
 			what = "taken back"
 		}
+		r.ended = !r.hold && i == len(steps)-1
 		if err := r.step(ctx, s.node, s.to); err != nil {
 			return fmt.Errorf("node %s %s: %w", s.node.ID, what, err)
 		}
@@ -106,16 +118,45 @@ func (r *rolling) upgrade(ctx context.Context) error {
 			return fmt.Errorf("node %s reports that the lock with token %s was lost (%v)", n.ID, token, err)
 		}
 	}
-	if r.hold {
-		if err := r.order(nodes[0], "FINISH"); err != nil {
-			return err
-		}
+	if err := r.finish(ctx); err != nil {
+		return err
 	}
 	return r.tooLate(ctx, nodes[0])
 }
 
-// tooEarly returns an error if an upgraded node accepts what the others do not know.
+// finish ends the upgrade, and completes what clients have begun under the old release.
+func (r *rolling) finish(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTime)
+	defer cancel()
+	nodes := r.cluster.Nodes()
+	err := r.events.during(ctx, func() error {
+		if r.hold {
+			if err := r.order(nodes[0], "FINISH"); err != nil {
+				return err
+			}
+		}
+		for _, n := range nodes {
+			if err := n.Newest(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(runScript(nodes[len(nodes)-1], r.carried.finish), r.events.check(ctx)); err != nil {
+		return err
+	}
+	fmt.Printf("%d nodes: %d events stored once, in %d generations\n", len(nodes), r.events.count(), len(r.events.generations))
+	return nil
+}
+
+// tooEarly returns an error if an upgraded node accepts a feature of level 4 although the cluster is below that.
 func tooEarly(n *proctest.Node) error {
+	if v, err := proctest.Ask(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureRepair {
+		return err
+	}
 	switch _, err := proctest.Ask(n.RESP, "PHONON.PLACE", "PREFIX", "config:", "everywhere"); {
 	case err == nil:
 		return fmt.Errorf("node %s has keys read in every region, and older nodes do not know that", n.ID)
@@ -143,9 +184,6 @@ func (r *rolling) order(n *proctest.Node, verb string) error {
 func (r *rolling) tooLate(ctx context.Context, n *proctest.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
-	if err := n.Newest(ctx); err != nil {
-		return err
-	}
 	if _, _, err := n.Terminate(ctx); err != nil {
 		return err
 	}
@@ -176,7 +214,7 @@ func (r *rolling) tooLate(ctx context.Context, n *proctest.Node) error {
 func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
-	if err := r.restart(ctx, n, program); err != nil {
+	if err := r.events.during(ctx, func() error { return r.restart(ctx, n, program) }); err != nil {
 		return err
 	}
 	return r.sides(ctx)
@@ -239,7 +277,24 @@ func (r *rolling) sides(ctx context.Context) error {
 				return err
 			}
 		}
+		if err := r.checkRefusals(); err != nil {
+			return err
+		}
 		if _, err := r.cluster.Settled(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkRefusals sends the new commands for references to every node until the upgrade may have ended. An old node does not
+// know that it has to refuse DEFER, and passes it on to a leader of either version.
+func (r *rolling) checkRefusals() error {
+	if r.ended {
+		return nil
+	}
+	for _, n := range r.cluster.Nodes() {
+		if err := runScript(n, r.carried.refused); err != nil {
 			return err
 		}
 	}
