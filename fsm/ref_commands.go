@@ -22,7 +22,9 @@ var refCommands = group("reference",
 		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).refuse(refTouchRefuse).complexity("O(log(N))"),
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Drops a reference: the count, whether it was the last of its generation, how often the resource was modified, the generation, and for the last one, with a session, the token and the payload of the completion; nil if there was none.").
-		flags(command.NoScript).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned).level(refReleaseLevel).complexity("O(log(N)+C)"),
+		flags(command.NoScript).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
+	write("ref.defer", 3, 1, refDeferCmd, "resource process", "The form that REF.RELEASE with DEFER has in the log.").
+		flags(command.Internal).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned),
 	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE]",
 		"Replaces the payload if it has this digest, and drops the reference, exactly once: merged and the reply of REF.RELEASE; changed, the payload and its type; or noref.").
 		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).refuse(refMergeRefuse).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
@@ -136,22 +138,36 @@ func refTouchRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, !has
 }
 
-// parseReleaseMode parses the option of REF.RELEASE.
+// parseReleaseMode parses the option of REF.RELEASE in the log, where DEFER is not one: see [command.Spec.Rewrite].
 func parseReleaseMode(args [][]byte) (how releaseMode, ok bool) {
-	switch {
-	case len(args) != 4:
+	if len(args) != 4 {
 		return releasePlain, len(args) < 4
-	case is(args[3], "DEFER"):
-		return releaseDefer, true
 	}
 	return releaseComplete, is(args[3], "COMPLETE")
 }
 
+func hasDefer(args [][]byte) bool { return len(args) == 4 && is(args[3], "DEFER") }
+
 func refReleaseLevel(args [][]byte) int {
-	if how, _ := parseReleaseMode(args); how == releaseDefer {
+	if hasDefer(args) {
 		return command.LevelMerge
 	}
 	return 0
+}
+
+func refReleaseRewrite(args [][]byte) [][]byte {
+	if hasDefer(args) {
+		return [][]byte{[]byte("REF.DEFER"), args[1], args[2]}
+	}
+	return args
+}
+
+func refDeferCmd(t *Tx, args [][]byte) resp.Value {
+	if refusal, refused := refReleaseRefuse(&t.View, args); refused {
+		return refusal
+	}
+	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer)
+	return reply
 }
 
 func refReleaseCmd(t *Tx, args [][]byte) resp.Value {

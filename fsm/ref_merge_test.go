@@ -258,7 +258,7 @@ func TestDeferredCompletionsDoNotPileUp(t *testing.T) {
 		r.join("doc", "a")
 		r.do("INCR", "doc")
 		r.do("REF.TOUCH", "doc", "a", "MODIFIED")
-		if v := r.do("REF.RELEASE", "doc", "a", "DEFER"); v.Elems[1].Int != 1 || v.Elems[4].Kind == resp.Integer {
+		if v := r.do("REF.DEFER", "doc", "a"); v.Elems[1].Int != 1 || v.Elems[4].Kind == resp.Integer {
 			t.Fatalf("got %s, want the last reference and no token", show(v))
 		}
 	}
@@ -270,11 +270,19 @@ func TestDeferredCompletionsDoNotPileUp(t *testing.T) {
 	wantReply(t, r.do("DBSIZE"), resp.Int(0))
 }
 
+// An older node forwards REF.RELEASE with DEFER unchecked, and older replicas apply it as a syntax error.
+func TestDeferOptionInTheLogIsASyntaxError(t *testing.T) {
+	r := newRig(t)
+	r.join("doc", "a")
+	wantReply(t, r.do("REF.RELEASE", "doc", "a", "DEFER"), resp.ErrSyntax)
+	wantReply(t, r.do("REF.COUNT", "doc"), resp.Int(1))
+}
+
 func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
 	r := newRig(t)
 	for _, name := range []string{"left", "taken"} {
 		r.join(name, "a")
-		r.do("REF.RELEASE", name, "a", "DEFER")
+		r.do("REF.DEFER", name, "a")
 	}
 	r.do("REF.WAITLAST", "taken", "finisher", "SESSION", "a@eu")
 	r.idle(deferredTTL + 1)
@@ -286,7 +294,7 @@ func TestElectedCompletionIsNotDissolved(t *testing.T) {
 	r := newRig(t)
 	r.join("doc", "a")
 	r.do("SET", "doc", "1")
-	r.do("REF.RELEASE", "doc", "a", "DEFER")
+	r.do("REF.DEFER", "doc", "a")
 	r.do("REF.YIELD", "doc", strconv.FormatInt(r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "a@eu").Elems[2].Int, 10))
 	r.join("doc", "b")
 	wantReply(t, r.do("GET", "doc"), resp.Null)
@@ -298,11 +306,11 @@ func TestDissolvedCompletionKeepsTypeAndOverwritesNothing(t *testing.T) {
 	r.join("doc", "a")
 	r.join("doc", "b")
 	r.do("REF.MERGE", "doc", "a", "", "1", "TYPE", "sum")
-	r.do("REF.RELEASE", "doc", "b", "DEFER")
+	r.do("REF.DEFER", "doc", "b")
 	r.join("doc", "c")
 	wantReply(t, r.do("REF.MERGE", "doc", "c", "", "2"), changedReply(resp.Str("1"), "sum"))
 
-	r.do("REF.RELEASE", "doc", "c", "DEFER")
+	r.do("REF.DEFER", "doc", "c")
 	r.do("SET", "doc", "newer")
 	r.join("doc", "d")
 	wantReply(t, r.do("GET", "doc"), resp.Str("newer"))

@@ -216,6 +216,8 @@ func (c Command) complexity(text string) Command { c.Complexity = text; return c
 
 func (c Command) level(f func(args [][]byte) int) Command { c.CallLevel = f; return c }
 
+func (c Command) rewrite(f func(args [][]byte) [][]byte) Command { c.Rewrite = f; return c }
+
 func (c Command) since(version string) Command { c.Since = version; return c }
 
 func (c Command) refuse(f func(*View, [][]byte) (resp.Value, bool)) Command { c.Refuse = f; return c }

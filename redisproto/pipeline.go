@@ -122,6 +122,9 @@ func (c *Client) tooRecent(e *entry, args [][]byte) bool {
 // spec asks for it.
 func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 	call := command.Call{Spec: e.spec, DB: db, Args: args}
+	if e.spec.Rewrite != nil {
+		call.Args = e.spec.Rewrite(args)
+	}
 	mark := ""
 	if c.tracked != nil {
 		mark = c.tracked.options.Load().mark

@@ -125,6 +125,11 @@ type Spec struct {
 	ReadingForm string
 	// CallLevel returns the feature level that a call needs, 0 for none. It may be nil: see [Spec.Level].
 	CallLevel func(args [][]byte) int
+	// Rewrite returns the call that is executed and logged in place of a client's call. It has the same keys. It may be nil.
+	//
+	// A new option of a released command has to become an internal command this way. An older node does not check
+	// CallLevel, and forwards the option to a leader of any release, so in the log it must stay a syntax error.
+	Rewrite func(args [][]byte) [][]byte
 	// LastChannel is the position of the last shard channel, -1 for the last argument, 0 for
 	// none. The first shard channel is the first argument. COMMAND INFO needs the positions,
 	// because in a Redis Cluster shard channels belong to slots, as keys do.

@@ -121,8 +121,12 @@ func (m *mergeCheck) read(op *Op) {
 			m.ended(v.Elems[4].Int, payloadRead{v.Elems[6].Str, op})
 		case status == "changed":
 			m.unfinished(payloadRead{v.Elems[1].Str, op})
-		case status == "" && op.Outcome == Answered && !NotEnabled(v):
+		case status == "" && op.Outcome == Answered && !notEnabled(v):
 			m.fail("REF.MERGE has an invalid reply", op)
+		}
+	case "REF.RELEASE":
+		if op.Outcome == Answered && v.IsError() && !notEnabled(v) {
+			m.fail("REF.RELEASE has an invalid reply", op)
 		}
 	case "REF.WAITLAST":
 		if len(v.Elems) == 4 {
@@ -142,8 +146,8 @@ func (m *mergeCheck) read(op *Op) {
 	}
 }
 
-// NotEnabled reports whether a reply refuses a command because the cluster's feature level is too low.
-func NotEnabled(v resp.Value) bool {
+// notEnabled reports whether a reply refuses a command because the cluster's feature level is too low.
+func notEnabled(v resp.Value) bool {
 	return v.IsError() && strings.HasPrefix(v.Str, "ERR this command can be used when ")
 }
 

@@ -92,8 +92,11 @@ func (s *server) apply(r fsm.Request) []fsm.Outcome {
 
 // run executes a command.
 func (s *server) run(args []string) resp.Value {
-	seq := uint64(len(s.log) + 1)
-	return s.apply(fsm.Request{Kind: fsm.Run, Origin: 1, Seq: seq, Acked: seq, Calls: []command.Call{callOf(args)}})[0].Replies[0]
+	seq, call := uint64(len(s.log)+1), callOf(args)
+	if c := s.table.Lookup(call.Args); c != nil && c.Rewrite != nil {
+		call.Args = c.Rewrite(call.Args)
+	}
+	return s.apply(fsm.Request{Kind: fsm.Run, Origin: 1, Seq: seq, Acked: seq, Calls: []command.Call{call}})[0].Replies[0]
 }
 
 // script executes a script that the state machine does not have natively, as Lua would.
