@@ -38,6 +38,7 @@ type merge struct {
 	stored     []byte // the record as the cluster has reported it last
 	storedType string
 	noRef      bool // the reference has to be acquired again
+	noSession  bool // the cluster has said that the session has ended
 
 	// The outcome. If neither merged nor expired is set, the update still belongs to the cache.
 	finished bool
@@ -112,15 +113,17 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 	var commands [][]any
 	session := p.ID()
 	for _, m := range merges {
-		if m.noRef && p.Err() == nil {
+		if m.noRef && (p.Err() == nil || m.doubt.exists()) {
 			lost, commands = append(lost, m), append(commands, []any{"REF.ACQUIRE", m.ref.resource, m.ref.owner, "SESSION", session})
 		}
 	}
 	for i, r := range p.c.pipeline(ctx, commands) {
 		_, err := p.unsure(r.value, r.err)
 		switch m := lost[i]; {
-		case err == nil, redis.HasErrorPrefix(err, "MERGED"), errors.Is(p.orLost(session, err), ErrSessionLost):
-			m.noRef = false // the next merge finds out
+		case err == nil, redis.HasErrorPrefix(err, "MERGED"):
+			m.noRef = false
+		case errors.Is(p.orLost(session, err), ErrSessionLost):
+			m.noRef, m.noSession = false, true // the next merge finds out about earlier attempts
 		default:
 			m.fail(err)
 		}
@@ -138,7 +141,7 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 		case m.finished:
 		case ended != nil && !m.doubt.exists():
 			m.fail(ended)
-		case !m.noRef || ended != nil:
+		case !m.noRef:
 			ready = append(ready, m)
 		}
 	}
@@ -233,7 +236,8 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 			m.expired = true
 			return fmt.Errorf("the update was sent %v ago, and its receipt may have expired", age.Round(time.Second))
 		}
-		if m.noRef = true; p.Err() != nil { // without a reference no earlier attempt can be applied
+		// While the session exists, a delayed REF.ACQUIRE could bring the reference back for a delayed attempt.
+		if m.noRef = true; m.noSession {
 			m.doubt = doubt{}
 		}
 	default:
