@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -105,50 +106,59 @@ func TestHolderChangeDoesNotCopyOtherHolders(t *testing.T) {
 	}
 }
 
-// sessionWithReferences returns a machine in which the session s@eu has one reference to each of n resources.
-func sessionWithReferences(t testing.TB, n int) *rig {
+// sessionWithReferences returns a machine with references to total resources. The session s@eu has
+// the first n, and another session the rest.
+func sessionWithReferences(t testing.TB, n, total int) *rig {
 	r := newRig(t)
-	r.must(open)
-	for i := 0; i < n; {
+	r.must(open, openOther)
+	for i := 0; i < total; {
 		var lines []string
-		for ; i < n && len(lines) < 1000; i++ {
-			lines = append(lines, fmt.Sprint("REF.ACQUIRE R", i, " me SESSION s@eu"))
+		for ; i < total && len(lines) < 1000; i++ {
+			session := "s@eu"
+			if i >= n {
+				session = "o@eu"
+			}
+			lines = append(lines, fmt.Sprint("REF.ACQUIRE R", i, " me SESSION ", session))
 		}
 		r.must(lines...)
 	}
 	return r
 }
 
-// BenchmarkSessionEnd measures the end of a session with references, at once and spread over entries.
-// "of-10000" is the ratio of the processor time for 100,000 to that for 10,000.
+// sessionEnds end the session s@eu as entries do below feature level 5, and from it on.
+var sessionEnds = map[string]func(r *rig){
+	"at-once": func(r *rig) { r.must(endIt) },
+	"spread": func(r *rig) {
+		for left := r.must(fmt.Sprint("SESSION.STOP s@eu expired ", DrainLimit)).Elems[1]; left.Int == 1; {
+			left = r.must(fmt.Sprint("SESSION.DRAIN s@eu ", DrainLimit))
+		}
+	},
+}
+
+// BenchmarkSessionEnd reports the processor time for ending a session with 100,000 references, and its
+// ratio to that with 10,000: in a group that has 100,000 as well, and in one that has only these, and so
+// fits the processor's caches better. The garbage collector is off, because a run is shorter than its cycle.
 func BenchmarkSessionEnd(b *testing.B) {
-	for name, end := range map[string]func(r *rig){
-		"at-once": func(r *rig) { r.must(endIt) },
-		"spread": func(r *rig) {
-			for left := r.must(fmt.Sprint("SESSION.STOP s@eu expired ", DrainLimit)).Elems[1]; left.Int == 1; {
-				left = r.must(fmt.Sprint("SESSION.DRAIN s@eu ", DrainLimit))
-			}
-		},
-	} {
+	for name, end := range sessionEnds {
 		b.Run(name, func(b *testing.B) {
-			measure := func(n int) time.Duration {
-				r := sessionWithReferences(b, n)
+			measure := func(n, total int) time.Duration {
+				r := sessionWithReferences(b, n, total)
 				runtime.GC()
+				defer debug.SetGCPercent(debug.SetGCPercent(-1))
 				before := cpuTime()
 				end(r)
 				return cpuTime() - before
 			}
-			var small, large time.Duration
+			var alone, beside, large time.Duration
 			for b.Loop() {
-				for range 5 {
-					small += measure(10_000) / 5
-				}
-				large += measure(100_000)
+				alone += measure(10_000, 10_000)
+				beside += measure(10_000, 100_000)
+				large += measure(100_000, 100_000)
 			}
 			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(small.Seconds()*1000/float64(b.N), "cpu-ms/10000")
-			b.ReportMetric(large.Seconds()*1000/float64(b.N), "cpu-ms/100000")
-			b.ReportMetric(float64(large)/float64(small), "of-10000")
+			b.ReportMetric(large.Seconds()*1000/float64(b.N), "cpu-ms")
+			b.ReportMetric(float64(large)/float64(beside), "of-10000")
+			b.ReportMetric(float64(large)/float64(alone), "of-10000-alone")
 		})
 	}
 }

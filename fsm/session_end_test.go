@@ -109,7 +109,7 @@ func TestDrainingSessionsTakeTurns(t *testing.T) {
 
 // TestBackupOfDrainingSession: the restored grants belong to an open session, which expires.
 func TestBackupOfDrainingSession(t *testing.T) {
-	from, to := sessionWithReferences(t, 5), newRig(t)
+	from, to := sessionWithReferences(t, 5, 5), newRig(t)
 	from.must("SESSION.STOP s@eu expired 2")
 	for block := range from.m.Backup().Blocks(BackupBlock) {
 		items, err := block.content()

@@ -25,7 +25,7 @@ import (
 type options struct {
 	keys, members, clients int
 	least                  time.Duration
-	only                   string
+	only, program          string
 }
 
 // Run runs the program with the arguments of the command line.
@@ -37,6 +37,7 @@ func Run(ctx context.Context, args []string) error {
 	fs.IntVar(&o.clients, "clients", 32, "`clients` that wait meanwhile")
 	fs.DurationVar(&o.least, "time", time.Second, "how long each line is measured at least")
 	fs.StringVar(&o.only, "only", "", "measure only lines with this `text`")
+	fs.StringVar(&o.program, "program", "", "the `phonond` to measure, instead of that of this checkout")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -50,7 +51,7 @@ func Run(ctx context.Context, args []string) error {
 		return err
 	}
 	defer redis.Kill()
-	return proctest.With(ctx, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}}, func(c *proctest.Cluster) error {
+	return proctest.With(ctx, proctest.Options{Program: o.program, Regions: []proctest.Region{{Name: "a", Nodes: 3}}}, func(c *proctest.Cluster) error {
 		node := c.Nodes()[0]
 		if err := node.Lead(ctx, "a"); err != nil {
 			return err
@@ -66,8 +67,8 @@ func (o options) compare(ctx context.Context, redis, phonond string) error {
 			return err
 		}
 	}
-	fmt.Printf("%d clients beside one that does the work, %d keys\n\n%-44s %21s %21s\n%-44s %10s %10s %10s %10s\n",
-		o.clients, o.keys, "", "redis-server", "phonond", "", "p99", "longest", "p99", "longest")
+	fmt.Printf("%d clients beside one that does the work, %d keys\n\n%-44s %21s %21s\n%-44s %10s %10s %10s %10s %10s\n",
+		o.clients, o.keys, "", "redis-server", "phonond", "", "p99", "longest", "p99", "longest", "work")
 	for _, w := range works {
 		if !strings.Contains(w.name, o.only) {
 			continue
@@ -86,7 +87,7 @@ func (o options) compare(ctx context.Context, redis, phonond string) error {
 		if found[1].longest > found[0].longest && !w.native {
 			mark = " *"
 		}
-		fmt.Printf("%-44s %10s %10s %10s %10s%s\n", w.name, text(found[0].p99), text(found[0].longest), text(found[1].p99), text(found[1].longest), mark)
+		fmt.Printf("%-44s %10s %10s %10s %10s %10s%s\n", w.name, text(found[0].p99), text(found[0].longest), text(found[1].p99), text(found[1].longest), text(found[1].work), mark)
 	}
 	return nil
 }
@@ -116,8 +117,8 @@ func (o options) load(ctx context.Context, addr string) error {
 	return nil
 }
 
-// waits are how long the clients have waited for replies.
-type waits struct{ p99, longest time.Duration }
+// waits are how long the clients have waited for replies, and how long the work has taken.
+type waits struct{ p99, longest, work time.Duration }
 
 // measure does a work while the clients ask and write.
 func (o options) measure(ctx context.Context, addr string, w work) (found waits, err error) {
@@ -139,14 +140,15 @@ func (o options) measure(ctx context.Context, addr string, w work) (found waits,
 	}
 	began := time.Now()
 	errs[o.clients] = w.do(worker)
-	time.Sleep(o.least - time.Since(began))
+	worked := time.Since(began)
+	time.Sleep(o.least - worked)
 	over.Store(true)
 	clients.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return found, err
 	}
 	took := slices.Sorted(slices.Values(slices.Concat(all...)))
-	return waits{took[len(took)*99/100], took[len(took)-1]}, nil
+	return waits{took[len(took)*99/100], took[len(took)-1], worked}, nil
 }
 
 // ask writes and reads a key in turn until the work is over, and returns how long each reply took.
@@ -172,13 +174,14 @@ func ask(addr string, client int, over *atomic.Bool) (took []time.Duration, err 
 // worker is the client that does the large work.
 type worker struct {
 	*proctest.Conn
-	ctx context.Context
-	o   options
+	ctx  context.Context
+	addr string
+	o    options
 }
 
 func newWorker(ctx context.Context, addr string, o options) (*worker, error) {
 	c, err := proctest.Dial(addr)
-	return &worker{c, ctx, o}, err
+	return &worker{c, ctx, addr, o}, err
 }
 
 // run sends a command and waits for its reply, however long that takes.

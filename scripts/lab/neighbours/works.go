@@ -72,6 +72,11 @@ var works = []work{
 		time.Sleep(2 * time.Second)
 		return failure(w.Wait(w.ctx))
 	}},
+	sessionEnd(byClose, 1, 10_000),
+	sessionEnd(byClose, 1, 100_000),
+	sessionEnd(byConnection, 1, 100_000),
+	sessionEnd(byExpiry, 1, 100_000),
+	sessionEnd(byConnection, 200, 500),
 	command("FLUSHALL"),
 }
 
