@@ -101,7 +101,7 @@ class Batch:
                 reference = each.prepare()
                 digest = "" if stored is None else hashlib.sha256(stored).hexdigest()
                 pipeline.append((each, ("REF.MERGE", reference.resource, reference.owner, digest, payload,
-                                        "TYPE", records.type_of(type(each.update)), *each.update._complete_option())))
+                                        *records.type_option(type(each.update)), *each.update._complete_option())))
                 size += len(payload)
             if size >= PIPELINE_BYTES:
                 self._send(pipeline)

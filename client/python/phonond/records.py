@@ -24,6 +24,12 @@ def type_of(kind: Type["Update"]) -> str:
     return name if len(name.encode()) <= LONGEST_TYPE else "py:" + hashlib.sha256(name.encode()).hexdigest()
 
 
+def type_option(kind: Type["Update"]) -> Tuple[str, ...]:
+    """Returns the option of REF.MERGE. A pickle names its class itself, and phonon's clients, which may end its
+    generation, would leave the type behind."""
+    return () if kind.pickled else ("TYPE", type_of(kind))
+
+
 def _ambiguous(ours: str, theirs: str) -> bool:
     """Whether two types may name one class. Every script is __main__, and has another name where it is imported."""
     return (ours.startswith(_MAIN) or theirs.startswith(_MAIN)) and theirs.startswith("py:") and (
