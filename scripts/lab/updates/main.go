@@ -46,7 +46,7 @@ func parse(args []string) (o options, err error) {
 	fs.StringVar(&o.clients, "clients", "", "the `commit or directory` of the clients; default: this checkout")
 	fs.StringVar(&o.servers, "servers", "", "the `commit or directory` of the servers; default: this checkout")
 	only := fs.String("only", "", "run the cells whose name, such as go/kill/after-merge-alone or python/random, matches this `regexp`")
-	fs.BoolVar(&o.short, "short", false, fmt.Sprintf("run one in %d cells of the matrix, and random cells for at most %v", shortStride, shortRandom))
+	fs.BoolVar(&o.short, "short", false, fmt.Sprintf("run one in %d cells of the matrix, and random cells for %v", shortStride, shortRandom))
 	fs.IntVar(&o.parallel, "parallel", 20, "how many cells run at the same time")
 	fs.DurationVar(&o.random, "random", 30*time.Second, "how long the random cells run")
 	fs.DurationVar(&o.ttl, "ttl", 3*time.Second, "the TTL of the workers' sessions")

@@ -16,6 +16,8 @@ const (
 	randomRecords = 8
 	// faultOdds is the number of points that a worker passes for each fault, on average.
 	faultOdds = 40
+	// minFaults keeps a cell on a busy machine from ending before anything has happened.
+	minFaults = 5
 )
 
 // random is a cell in which workers add events to few records, evict and expire them, and suffer faults at random points.
@@ -109,10 +111,17 @@ func (r *random) scenario(ctx context.Context, stopFaults func()) error {
 	return r.awaitClean(ctx, r.timeout)
 }
 
+// over reports whether the cell has run for long enough.
+func (r *random) over(end time.Time) bool {
+	r.state.Lock()
+	defer r.state.Unlock()
+	return r.faults >= minFaults && time.Now().After(end)
+}
+
 // drive keeps a worker busy, and replaces it when it has gone.
 func (r *random) drive(ctx context.Context, slot int, end time.Time) (err error) {
 	var w *worker
-	for started := 0; err == nil && time.Now().Before(end); {
+	for started := 0; err == nil && !r.over(end); {
 		switch {
 		case w == nil || w.exited():
 			started++
