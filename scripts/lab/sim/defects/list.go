@@ -528,7 +528,7 @@ var All = []Defect{
 		Name: "receipts-not-in-snapshot", What: "a snapshot misses the receipts",
 		Sign:   miscountedEvents + `|` + differ,
 		File:   "fsm/snapshot.go",
-		Edits:  []Edit{{"	if !m.receipts.empty() {\n", "	if false {\n"}},
+		Edits:  []Edit{{"if !m.receipts.empty() || ", "if "}},
 		Faults: "crash-all", Most: 20,
 	},
 }
