@@ -14,7 +14,7 @@ from redis.retry import Retry
 from . import forks
 from .clock import Backoff, jitter, now
 from .commands import Commands
-from .exceptions import ClosedError, ConfigError, NotAppliedError, TooLargeError, UnknownOutcomeError
+from .exceptions import ClosedError, ConfigError, EncodingError, NotAppliedError, TooLargeError, UnknownOutcomeError
 from .link import TRANSIENT, Command, Link
 from .nodes import DEFAULT_PORT, Address, Nodes
 
@@ -175,6 +175,13 @@ class Client:
                     raise UnknownOutcomeError(f"an earlier attempt may have been applied: {last}") from last
                 raise last
         return results
+
+    def check_key(self, key: str) -> None:
+        """Raises EncodingError if a key cannot be sent, which would fail every pipeline that contains it."""
+        try:
+            key.encode(self._options.get("encoding", "utf-8"), self._options.get("encoding_errors", "strict"))
+        except UnicodeError as error:
+            raise EncodingError(f"{key!r} cannot be a key: {error}") from error
 
     def check_size(self, key: str, size: int) -> None:
         """Raises TooLargeError if a node would disconnect at a value of this size, which would hide the outcome."""

@@ -59,6 +59,7 @@ class Delivery:
         """Returns the reference, which may not be acquired yet."""
         self.check_process()
         if self.reference is None or self.reference.released and not self.frozen:
+            self.outbox.session.client.check_key(self.update.resource_id)
             self.outbox.add(self)
             self.reference = Reference.prepared(self.outbox.session, self.update.resource_id)
         return self.reference

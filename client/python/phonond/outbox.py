@@ -156,12 +156,12 @@ class Outbox:
     def _release(self, withdrawn: List[Delivery], failures: Failures) -> None:
         held = [(each, each.reference) for each in withdrawn if each.reference is not None]
         found = self.session.client.persist_all([("REF.RELEASE", ref.resource, ref.owner) for _, ref in held])
-        for (each, _), reply in zip(held, found):
-            if isinstance(reply, Exception):
+        for (each, ref), reply in zip(held, found):
+            if not isinstance(reply, Exception):
+                each.record_release(reply)
+            elif ref.held is not None:  # else its acquisition was refused, too, and the caller has got that error
                 failures[each] = reply
                 self.session.unsure()
-            else:
-                each.record_release(reply)
 
     def _forget(self, delivery: Delivery) -> None:
         self._leave(delivery)

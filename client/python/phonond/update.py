@@ -3,6 +3,7 @@
 import copy
 import json
 import os
+from numbers import Real
 from pickle import PickleError
 from typing import Any, Dict, List, Optional, Protocol, Tuple, Type, TypeVar, Union
 
@@ -10,7 +11,7 @@ from . import commands, documents, merging, outbox, pickles, records
 from .clock import now
 from .completion import Complete, Completion
 from .delivery import Delivery, Outcome
-from .exceptions import ClosedError, EncodingError, LostError, UnknownOutcomeError
+from .exceptions import ClosedError, ConfigError, EncodingError, LostError, UnknownOutcomeError
 from .process import Process, default_process as default_process
 from .reference import Reference
 
@@ -79,6 +80,9 @@ class Update:
     def _begin(
         self, process: Union[Process, AsyncProcess, None], block: bool, hard_session: float, soft_session: float,
     ) -> None:
+        for name, seconds in ("hard_session", hard_session), ("soft_session", soft_session):
+            if not isinstance(seconds, Real):  # it would keep all updates of a cache from expiring in time
+                raise ConfigError(f"{name} is {seconds!r}, and has to be a number of seconds")
         self.hard_session = hard_session
         self.soft_session = soft_session
         self._given_process = given = process or default_process()
