@@ -155,7 +155,7 @@ class Batch:
         before, sent = delivery.in_doubt_since, now()
 
         def payload(stored: Optional[bytes]) -> Optional[bytes]:
-            result = self._payload(delivery, stored)
+            result = self._payload(delivery, replies.payload(stored))
             if result is not None:
                 _freeze(delivery, sent, True)
             return result
@@ -187,7 +187,7 @@ class Batch:
         if status == "noref":
             delivery.prepare().missing = True
         else:
-            self._stored[delivery] = reply[1]
+            self._stored[delivery] = replies.payload(reply[1])
 
 
 def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[float]:

@@ -4,6 +4,7 @@ import hashlib
 from functools import partial
 from typing import TYPE_CHECKING, Callable, Dict, List, Optional, Tuple, Type
 
+from . import replies
 from .completion import Complete, Completion, NotMineError
 
 if TYPE_CHECKING:
@@ -66,11 +67,12 @@ class Classes:
 
     def _untyped(self, kinds: List[Type["Update"]], done: Completion) -> object:
         """Executes a record of an older client or server, whose payload names the class."""
-        if done.payload is None:
+        payload = replies.payload(done.payload)
+        if payload is None:
             return None
         for kind in kinds:
             try:
-                name, _ = kind.decode(done.payload)
+                name, _ = kind.decode(payload)
             except Exception:  # another class, with another encoding
                 continue
             if name == kind.__name__:
@@ -85,5 +87,6 @@ def accepts(kind: Type["Update"], theirs: str) -> bool:
 
 def is_record(done: Completion) -> bool:
     """Whether a payload without a type is the record of an Update or a Model."""
-    return done.payload is not None and (done.resource.startswith(PREFIX) or done.payload.startswith(
+    payload = replies.payload(done.payload)
+    return payload is not None and (done.resource.startswith(PREFIX) or payload.startswith(
         b'{"class":"%s",' % done.resource.partition(".")[0].encode("utf-8", "surrogateescape")))

@@ -1,6 +1,6 @@
 """Converts replies of the cluster."""
 
-from typing import Any, Dict, List
+from typing import Any, Dict, List, Optional, Union
 
 from .exceptions import PhononError
 
@@ -12,6 +12,11 @@ def text(value: Any) -> str:
     if not isinstance(value, str):
         raise PhononError(f"unexpected reply {value!r}: is this a node of phonond?")
     return value
+
+
+def payload(value: Union[bytes, str, None]) -> Optional[bytes]:
+    """Returns the bytes of a value, whether redis-py decodes replies or not."""
+    return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
 
 
 def numbers(reply: Any) -> List[int]:

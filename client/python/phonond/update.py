@@ -7,7 +7,7 @@ from numbers import Real
 from pickle import PickleError
 from typing import Any, Dict, List, Optional, Protocol, Tuple, Type, TypeVar, Union
 
-from . import commands, documents, merging, outbox, pickles, records
+from . import commands, documents, merging, outbox, pickles, records, replies
 from .clock import now
 from .completion import Complete, Completion
 from .delivery import Delivery, Outcome
@@ -325,14 +325,15 @@ class Update:
         return self._process._outbox.classes.select(self.resource_id, kind)
 
     def _execute(self, done: Completion) -> Any:
-        if done.payload is None:
+        payload = replies.payload(done.payload)
+        if payload is None:
             return None
-        if not self._is_own_json(done.payload):
-            whole = self._twin_with(self.decode(done.payload)[1])
-        elif self._last_written is not None and self._last_written[0] == done.payload:
+        if not self._is_own_json(payload):
+            whole = self._twin_with(self.decode(payload)[1])
+        elif self._last_written is not None and self._last_written[0] == payload:
             whole = self._last_written[1]._make_twin(deep=True)
         else:
-            whole, stored = self._make_twin(deep=True), json.loads(done.payload)
+            whole, stored = self._make_twin(deep=True), json.loads(payload)
             whole._reset_change()
             if isinstance(stored, dict):
                 whole.__setstate__({name: stored[name] for name in ("spec", "collection", "database")

@@ -3,6 +3,8 @@
 import phonond
 
 from .events import EventsCase
+from .faults import CommandProxy
+from .harness import nodes
 
 
 class EdgesTest(EventsCase):
@@ -20,3 +22,14 @@ class EdgesTest(EventsCase):
         for option in "soft_session", "hard_session":
             with self.assertRaisesRegex(phonond.ConfigError, option):
                 self.event(self.process(), **{option: None})
+
+    def test_edge_a_client_may_decode_responses(self) -> None:
+        for released in False, True:
+            proxy = CommandProxy(nodes()[0], released)
+            self.addCleanup(proxy.close)
+            client = phonond.Client(proxy.address, db=1, decode_responses=True)
+            self.addCleanup(client.close)
+            process = self.process(client=client)
+            self.event(process, "é", init_cache=True).end_session()
+            process.close()
+        self.assertEqual(self.docs(), [{"é": 1}] * 2)
