@@ -48,6 +48,8 @@ class LruCache:
         self._mu = threading.RLock()  # never held while the program's code runs, or while waiting for the cluster
         self._entries: "OrderedDict[Any, Delivery]" = OrderedDict()
         self._given_up: List[Delivery] = []
+        # The keys that force_expiry has removed. Programs for phonon and earlier releases still call expire for them.
+        self._forced: "OrderedDict[Any, None]" = OrderedDict()
         self._outboxes: "weakref.WeakSet[outbox.Outbox]" = weakref.WeakSet()
         self._thread: Optional[threading.Thread] = None  # expires updates in time
         self._interval = LONGEST_INTERVAL
@@ -75,6 +77,11 @@ class LruCache:
         if own is not None and own.frozen:  # merging it into another one could count it twice
             self._expire([own])
             return None
+        if own is not None and own.outcome is Outcome.MERGED and val._sent_by_force:
+            val._sent_by_force = False
+            self._note_forced(key)
+            return None
+        val._carrier = None
         backoff = Backoff(val._process._session.wait_limit, 0.0001, 0.05)
         evicted = False
         while True:
@@ -151,6 +158,7 @@ class LruCache:
             self._touch(entry)
             if entry.update is not val:
                 entry.outbox.session.call(entry.update.refresh, val)
+                val._carrier = entry
         self._expire_in_time(entry.update)
         return True
 
@@ -181,7 +189,15 @@ class LruCache:
             if self._entries.get(delivery.key) is delivery:
                 if delivery.outcome is Outcome.UNKNOWN and delivery not in self._given_up:
                     self._given_up.append(delivery)
+                if delivery.update._forced:
+                    self._note_forced(delivery.key)
                 self._entries.pop(delivery.key, None)
+
+    def _note_forced(self, key: Any) -> None:
+        with self._mu:
+            self._forced[key] = None
+            if len(self._forced) > self.max_entries:
+                self._forced.popitem(last=False)
 
     def _snapshot(self) -> List[Delivery]:
         with self._mu:
@@ -225,7 +241,8 @@ class LruCache:
     def expire(self, key: Any) -> None:
         """Merges an update into the record, and removes it from the cache. If nobody else has a reference, this
         executes the record. If an exception is raised before the update was merged, it stays in the cache."""
-        self._expire([self._entries[key]])
+        if key in self._entries or key not in self._forced:
+            self._expire([self._entries[key]])
 
     def expire_oldest(self) -> None:
         """Expires the update that was used least recently."""

@@ -56,6 +56,8 @@ class Update:
     generation = 0  # during execute, the number of the record, which grows from one to the next
 
     _fixed_resource_id: Optional[str] = None
+    _carrier: Optional[Delivery] = None  # the entry of a cache into which this update was merged
+    _sent_by_force = False  # whether force_expiry has sent the change before a cache has got the update
 
     def __init__(
         self, process: Union[Process, AsyncProcess, None] = None, _id: Any = None, database: str = "test",
@@ -168,6 +170,9 @@ class Update:
         """Ends the session, and has the record executed even if others have references."""
         self._forced = True
         if self._id is not None:  # else it waits for its place in a cache
+            delivery = self._delivery_of_change()
+            delivery.update._forced = True
+            self._sent_by_force = delivery.cache is None
             self.end_session()
 
     def refresh(self, update: Any) -> None:
@@ -177,7 +182,7 @@ class Update:
                 raise UnknownOutcomeError(f"{self.resource_id} may have been merged: call end_session first")
             if self._delivery.outcome is not None:
                 self._delivery = None
-        self._touched = now()
+        self._touched, self._carrier, self._sent_by_force = now(), None, False
         self._process._session.call(self.merge, update)
 
     def end_session(self, block: bool = True) -> None:
@@ -186,7 +191,7 @@ class Update:
         After an exception it can be called again: the update is merged once.
         """
         self._block = block
-        delivery = self._current_delivery()
+        delivery = self._delivery_of_change()
         delivery.check_process()
         outbox.raise_first(delivery.outbox.flush([delivery], wait=True))
         if delivery.outcome is Outcome.UNKNOWN:
@@ -213,6 +218,11 @@ class Update:
             raise TypeError("an update needs an _id, or a place in an LruCache")
         delivery = self._delivery
         return self._new_delivery() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
+
+    def _delivery_of_change(self) -> Delivery:
+        """Returns the delivery that has this update's change. A second one would count it twice."""
+        carrier = self._carrier
+        return self._current_delivery() if carrier is None or carrier.outcome is Outcome.WITHDRAWN else carrier
 
     def _new_delivery(self) -> Delivery:
         self._delivery = Delivery(self, self._process._outbox)

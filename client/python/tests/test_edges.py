@@ -33,3 +33,28 @@ class EdgesTest(EventsCase):
             self.event(process, "é", init_cache=True).end_session()
             process.close()
         self.assertEqual(self.docs(), [{"é": 1}] * 2)
+
+    def test_edge_force_expiry_before_set_counts_once(self) -> None:
+        cache, update = phonond.LruCache(), self.event(self.process())
+        update.force_expiry()
+        cache.set("x", update)
+        cache.expire("x")
+        self.assertEqual(self.docs(), [{"n": 1}])
+
+    def test_edge_update_that_a_cache_has_merged_into_another_counts_once(self) -> None:
+        process, cache = self.process(), phonond.LruCache()
+        for end in phonond.Update.force_expiry, phonond.Update.end_session:
+            cache.set("x", self.event(process))
+            update = self.event(process)
+            cache.set("x", update)
+            end(update)
+            cache.expire_all()
+        self.assertEqual(self.docs(), [{"n": 2}] * 2)
+
+    def test_edge_key_can_be_expired_after_force_expiry(self) -> None:
+        cache = phonond.LruCache()
+        cache.set("x", self.event(self.process()))
+        cache.get("x").force_expiry()
+        cache.expire("x")
+        self.assertEqual(self.docs(), [{"n": 1}])
+        self.assertRaises(KeyError, cache.expire, "y")
