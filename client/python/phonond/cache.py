@@ -122,6 +122,8 @@ class LruCache:
         with claim.running:
             if not delivery.mutex.take(claim):
                 raise PhononError(f"another call is working on {val.resource_id}")
+            if delivery.outcome is not None:  # close has withdrawn it
+                return False
             # The entry comes first: after an interrupt, a reference without an entry would never be released.
             delivery.prepare()
             self._outboxes.add(delivery.outbox)

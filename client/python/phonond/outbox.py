@@ -2,7 +2,7 @@
 
 import logging
 import os
-from typing import Dict, List, Optional, Sequence
+from typing import Dict, List, Optional, Sequence, Set
 
 import redis
 
@@ -22,6 +22,9 @@ logger = logging.getLogger("phonond")
 # The number of deliveries in a pipeline.
 BATCH = 1000
 
+# How often close flushes updates that have arrived meanwhile, from execute or other threads, before it refuses them.
+CLOSING_ROUNDS = 5
+
 
 class Outbox:
     def __init__(self, session: Session, classes: Classes, takeover: Takeover, recover: bool) -> None:
@@ -36,6 +39,7 @@ class Outbox:
         self._all: Dict[Delivery, None] = {}  # in the order of their arrival
         self._active: Dict[Delivery, None] = {}  # those that may need work even if the program does not ask for it
         self.given_up: List[Delivery] = []  # those with Outcome.UNKNOWN and without a cache
+        self._sealed = False  # whether close has begun its last flush
 
     _forked = _reset  # the updates belong to the parent, who merges them
 
@@ -45,7 +49,11 @@ class Outbox:
         if self._recover:
             self.classes.add(type(delivery.update), delivery.update._prefix())
         self._takeover.start()
-        self._all[delivery] = None
+        if delivery not in self._all:
+            self._all[delivery] = None
+            if self._sealed:  # in this order, either close sees the delivery or it is refused
+                self._all.pop(delivery, None)
+                raise ClosedError("the process is being closed")
 
     def activate(self, delivery: Delivery) -> None:
         self._active[delivery] = None
@@ -184,22 +192,48 @@ class Outbox:
             report(self.flush(deliveries, wait=False))
 
     def close(self) -> Optional[Exception]:
-        """Flushes all. It returns the first error that no call has raised yet."""
-        deliveries = list({**self._all, **self._active})
+        """Flushes all, and takes no more. It returns the first error that no call has raised yet."""
+        tried: Set[Delivery] = set()
+        failures = self.drain(tried)
+        self._takeover.stop()
+        for _ in range(CLOSING_ROUNDS):
+            failures.update(self.drain(tried))
+        self._sealed = True
+        failures.update(self.drain(tried))
+        return next((error for each, error in failures.items() if not each.raised), None)
+
+    def drain(self, tried: Set[Delivery]) -> Failures:
+        """Flushes the deliveries that are not in tried, and adds them to it."""
+        deliveries = [each for each in {**self._all, **self._active} if each not in tried]
         if any(each.mutex.taken_by_caller() for each in deliveries):
             raise _reentrant()
+        tried.update(deliveries)
+        backoff = Backoff(self.session.wait_limit, 0.001, 0.05)
         for each in deliveries:
-            if each.cache is None:
-                each.withdraw()
+            while not _withdraw_uncached(each) and backoff.sleep():
+                pass
         failed = [each for each in deliveries if each.job is not None and each.job.error is not None]
         if failed:
             logger.warning("records left to other processes because execute has failed: %d", len(failed))
         failures = expire([each for each in deliveries if each.job is None or each.job.error is None], wait=True)
         report(failures)
-        return next((error for each, error in failures.items() if not each.raised), None)
+        return failures
 
     def unknown(self) -> List[Delivery]:
         return self.given_up + [each for each in self.active() if each.frozen and each.cache is None]
+
+
+def _withdraw_uncached(delivery: Delivery) -> bool:
+    """Withdraws an update without a cache. It returns False while another thread may be adding it to one."""
+    if delivery.cache is not None or delivery.outcome is not None:
+        return True
+    claim = Claim()
+    with claim.running:
+        if not delivery.mutex.take(claim):
+            return False
+        if delivery.cache is None:
+            delivery.withdraw()
+        return True
 
 
 def expire(deliveries: Sequence[Delivery], wait: bool) -> Failures:

@@ -132,7 +132,6 @@ class Process:
         if self._session.closed:
             return
         error = self._outbox.close()
-        self._takeover.stop()
         self._session.close()
         if error is not None:
             raise error

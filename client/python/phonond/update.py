@@ -196,6 +196,8 @@ class Update:
         outbox.raise_first(delivery.outbox.flush([delivery], wait=True))
         if delivery.outcome is Outcome.UNKNOWN:
             raise merging.expired(delivery)
+        if delivery.outcome is Outcome.WITHDRAWN:
+            raise ClosedError(f"{self.resource_id} was not merged: another thread has closed its process or removed it")
 
     def __getitem__(self, name: str) -> Any:
         """Returns an attribute of the record, for a merge that expects a dict, as in phonon's first version."""

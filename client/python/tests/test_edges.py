@@ -1,10 +1,14 @@
 """Updates with unusual input, unusual options, or at the moment when their process closes."""
 
+import threading
+from contextlib import suppress
+from typing import List
+
 import phonond
 
-from .events import EventsCase
+from .events import Events, EventsCase
 from .faults import CommandProxy
-from .harness import nodes
+from .harness import PATIENCE, nodes, until
 
 
 class EdgesTest(EventsCase):
@@ -58,3 +62,29 @@ class EdgesTest(EventsCase):
         cache.expire("x")
         self.assertEqual(self.docs(), [{"n": 1}])
         self.assertRaises(KeyError, cache.expire, "y")
+
+    def test_edge_close_flushes_what_execute_adds(self) -> None:
+        process, cache, totals = self.process(), phonond.LruCache(), phonond.LruCache()
+        total = self.event(process, _id="total")
+
+        class RollsUp(Events):
+            def execute(self) -> None:
+                totals.set("total", total)
+        cache.set("x", self.event(process, kind=RollsUp))
+        process.close()
+        self.assertEqual(self.docs(), [{"n": 1}])
+
+    def test_edge_close_stores_or_refuses_the_updates_of_another_thread(self) -> None:
+        process, cache = self.process(), phonond.LruCache()
+        taken: List[object] = []
+
+        def produce() -> None:
+            with suppress(phonond.ClosedError):
+                while True:
+                    taken.append(cache.set(len(taken), self.event(process, _id=len(taken))))
+        thread = threading.Thread(target=produce, daemon=True)
+        thread.start()
+        until(lambda: len(taken) > 50)
+        process.close()
+        thread.join(PATIENCE)
+        self.assertEqual((self.stored(), len(cache)), ({"n": len(taken)}, 0))

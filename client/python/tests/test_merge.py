@@ -149,7 +149,7 @@ class MergeTest(EventsCase):
                 interrupter.run(work)
             cache.expire_all()
             if early:  # the program may have lost an object that has a reference
-                process._outbox.close()
+                process._outbox.drain(set())
             theirs.end_session()
             stored = self.stored()
             self.assertEqual(set(stored.values()), {1}, interrupter.place)
