@@ -3,9 +3,13 @@
 import asyncio
 import concurrent.futures
 import inspect
+from contextvars import ContextVar
 from typing import Any, Awaitable, Optional
 
 Loop = Optional[asyncio.AbstractEventLoop]
+
+# Whether a thread of the package waits for the current task.
+in_callback = ContextVar("in_callback", default=False)
 
 
 def running_loop() -> Loop:
@@ -33,4 +37,5 @@ def resolve(result: Any, loop: Loop) -> None:
 
 
 async def _await(result: Awaitable[object]) -> None:
+    in_callback.set(True)
     await result

@@ -3,21 +3,25 @@
 import asyncio
 import logging
 import threading
-from typing import Any, Callable, Optional, Set, TypeVar
+from typing import Any, Callable, Dict, Optional, TypeVar
 
+from .coroutines import in_callback
 from .exceptions import PhononError
 
 logger = logging.getLogger("phonond")
 
 T = TypeVar("T")
 
-# The threads of calls that work on updates or records, and whose tasks were cancelled.
-_detached: Set[threading.Thread] = set()
+# The threads of calls that work on updates or records, with their futures. Task.cancel marks a future at once, while
+# the task itself learns of it only in the next turn of the loop.
+_working: Dict[threading.Thread, "asyncio.Future[Any]"] = {}
 
 
 async def after_detached(f: Callable[..., T], *args: Any) -> T:
     """Does the same as call, after the calls that were cancelled before have ended. They may still add updates."""
-    earlier = list(_detached)
+    earlier = [thread for thread, future in _working.copy().items() if future.cancelled()]
+    if in_callback.get():
+        earlier = []  # one of them may be waiting for this callback
 
     def run() -> T:
         for thread in earlier:
@@ -55,6 +59,7 @@ async def call(
             result = f(*args)
         except BaseException as error:
             failure = error
+        _working.pop(thread, None)
         try:
             loop.call_soon_threadsafe(report, result, failure)
         except RuntimeError:  # the loop has ended, and nobody waits for the result
@@ -62,13 +67,16 @@ async def call(
                 give_back(result)  # type: ignore[arg-type]
 
     thread = threading.Thread(target=run, name="phonond call", daemon=True)
-    thread.start()
+    if adds_updates:
+        _working[thread] = future
+    try:
+        thread.start()
+    except RuntimeError:  # join would fail for a thread that has not started
+        _working.pop(thread, None)
+        raise
     try:
         return await future
     except asyncio.CancelledError:
-        if adds_updates:
-            _detached.difference_update([each for each in list(_detached) if not each.is_alive()])
-            _detached.add(thread)
         if future.done() and not future.cancelled() and future.exception() is None:
             give_back(future.result())  # it came while the task was being cancelled
         raise

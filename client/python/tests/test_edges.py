@@ -1,10 +1,13 @@
 """Updates with unusual input, unusual options, or at the moment when their process closes."""
 
+import asyncio
 import threading
+import time
 from contextlib import suppress
 from typing import List
 
 import phonond
+import phonond.asyncio
 
 from .events import Events, EventsCase
 from .faults import CommandProxy
@@ -88,3 +91,32 @@ class EdgesTest(EventsCase):
         process.close()
         thread.join(PATIENCE)
         self.assertEqual((self.stored(), len(cache)), ({"n": len(taken)}, 0))
+
+    def test_edge_flush_right_after_a_cancellation_waits_for_the_cancelled_set(self) -> None:
+        class Slow(Events):
+            def encode(self) -> bytes:
+                time.sleep(0.2)
+                return super().encode()
+
+        async def main() -> None:
+            cache = phonond.asyncio.LruCache()
+            task = asyncio.ensure_future(cache.set("x", self.event(self.process(), kind=Slow)))
+            await asyncio.sleep(0)
+            task.cancel()
+            await cache.expire_all()
+            self.assertEqual(self.docs(), [{"n": 1}])
+        asyncio.run(main())
+
+    def test_edge_execute_of_a_cancelled_call_can_flush_another_cache(self) -> None:
+        async def main() -> None:
+            process, flushed = self.process(), asyncio.Event()
+
+            class Flushes(Events):
+                async def execute(self) -> None:
+                    task.cancel()
+                    await asyncio.sleep(0)
+                    await phonond.asyncio.LruCache().expire_all()
+                    flushed.set()
+            task = asyncio.ensure_future(phonond.asyncio.end_session(self.event(process, kind=Flushes)))
+            await asyncio.wait_for(flushed.wait(), PATIENCE)
+        asyncio.run(main())
