@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -89,7 +90,7 @@ type Cache[T any] struct {
 
 	recordType string
 	check      func(T) error // refuses a record that Encode would change
-	expiring   chan struct{} // has an element while the background expires updates
+	executions atomic.Int64  // calls of Update.Execute that have ended
 
 	mu      sync.Mutex
 	entries map[string]*cached[T]
@@ -115,6 +116,8 @@ type cached[T any] struct {
 	// flushing is not nil while the update is being merged, and is closed afterwards, whether that succeeded or not.
 	flushing chan struct{}
 	doubt    doubt
+	// withheld is set while the last call of [Cache.All] after the end of the process has left the update out.
+	withheld bool
 }
 
 // frozen reports whether the record must not change any more, because it is being merged or may have been.
@@ -131,7 +134,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 	check := func(T) error { return nil }
 	if u.Encode == nil {
 		check = checkJSON[T]
-		u.Encode = func(v T) ([]byte, error) { return json.Marshal(v) }
+		u.Encode = func(v T) ([]byte, error) { return json.Marshal(&v) } // for marshalers with pointer receivers
 		u.Decode = func(b []byte) (v T, err error) { err = json.Unmarshal(b, &v); return v, err }
 	}
 	if o.Prefix == "" {
@@ -152,24 +155,21 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 		}
 	}
 	c := &Cache[T]{
-		p: p, u: u, o: o, recordType: recordTypeOf[T](o), check: check, expiring: make(chan struct{}, 1),
+		p: p, u: u, o: o, recordType: recordTypeOf[T](o), check: check,
 		entries: map[string]*cached[T]{}, pending: map[string]uint64{}, order: list.New(),
 	}
 	c.work, c.abort = context.WithCancel(p.ctx)
 	ctx, stop := context.WithCancel(c.work)
 	c.stop = stop
-	p.addHandler(completionHandler{
-		wants:   func(resource string) bool { return strings.HasPrefix(resource, o.Prefix) },
-		accepts: c.accepts,
-		batch:   takeoverBatch,
-		f: func(ctx context.Context, done Completion) error {
-			err := c.execute(ctx, done)
-			if err != nil && p.Err() == nil {
-				o.OnError(c.name(done.Resource), err)
-			}
-			return err
-		},
-	})
+	background := c.handler()
+	background.f = func(ctx context.Context, done Completion) error {
+		err := c.execute(ctx, done)
+		if err != nil && p.Err() == nil {
+			o.OnError(c.name(done.Resource), err)
+		}
+		return err
+	}
+	p.addHandler(background)
 	go c.expireInTime(ctx)
 	return c, nil
 }
@@ -281,21 +281,25 @@ func (c *Cache[T]) Get(name string) (record T, ok bool) {
 // the cluster about merges whose reply was lost, for at most [Config.Timeout]. [Cache.Unknown] yields those that remain.
 func (c *Cache[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
-		if c.p.Err() != nil {
+		ended := c.p.Err() != nil
+		if ended {
 			ctx, cancel := context.WithTimeout(context.Background(), c.p.c.timeout)
 			c.flush(ctx, c.selectEntries((*cached[T]).frozen)) // the outcome shows in the entries
 			cancel()
 		}
-		c.yieldEntries(yield, func(e *cached[T]) bool { return !e.frozen() }, nil)
+		c.yieldEntries(yield, func(e *cached[T]) bool {
+			e.withheld = ended && e.frozen()
+			return !e.frozen()
+		}, nil)
 	}
 }
 
 // Unknown yields the updates that may have been merged or not. A later flush finds out for those that are still in the
-// cache. It cannot for an update whose receipt has expired, ten minutes after its reply was lost: that one leaves the
+// cache. It cannot for an update whose receipt has expired, at most ten minutes after the merge: that one leaves the
 // cache, is reported with [ErrUnknownOutcome], and stays here.
 func (c *Cache[T]) Unknown() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
-		c.yieldEntries(yield, (*cached[T]).frozen, &c.unknown)
+		c.yieldEntries(yield, func(e *cached[T]) bool { return e.frozen() || e.withheld }, &c.unknown)
 	}
 }
 
@@ -319,6 +323,26 @@ func (c *Cache[T]) yieldEntries(yield func(string, T) bool, f func(*cached[T]) b
 			return
 		}
 	}
+}
+
+// Pop removes an update that cannot be merged, and returns it. ok is false if there is none, or if it may have been merged.
+// If its reference was the last one, Pop executes the record without it, and returns the error of that.
+func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err error) {
+	c.mu.Lock()
+	e := c.entries[name]
+	if ok = e != nil && !e.frozen(); ok {
+		delete(c.entries, name)
+		c.order.Remove(e.place)
+	}
+	c.mu.Unlock()
+	if !ok {
+		return update, false, nil
+	}
+	last, err := e.ref.Release(ctx, nil)
+	if last {
+		err = c.p.takeOver(ctx, []string{e.ref.resource}, c.handler())[0].err
+	}
+	return e.record, true, err
 }
 
 // Len returns the number of updates in this process.
@@ -353,11 +377,6 @@ func (c *Cache[T]) Expire(ctx context.Context, name string) error {
 // or another executor makes no progress, it gives up after the longer of [Config.Timeout] and the session's TTL.
 func (c *Cache[T]) ExpireAll(ctx context.Context) error {
 	failed := c.flush(ctx, c.selectEntries(func(*cached[T]) bool { return true }))
-	waiting, cancel := c.p.limit(ctx)
-	defer cancel()
-	if err := c.awaitBackground(waiting); err != nil {
-		return errors.Join(failed.orNil(), err)
-	}
 	reported := map[string]bool{}
 	for _, f := range failed {
 		reported[f.name] = true
@@ -368,7 +387,7 @@ func (c *Cache[T]) ExpireAll(ctx context.Context) error {
 // name returns the name of a resource without the cache's prefix.
 func (c *Cache[T]) name(resource string) string { return strings.TrimPrefix(resource, c.o.Prefix) }
 
-// Close expires all updates and stops the background work of the cache. It waits for running executions until ctx ends.
+// Close expires all updates and stops the background work of the cache. It waits for running executions like [Cache.ExpireAll].
 // After an error, [Cache.All] and [Cache.Unknown] yield the updates that are left, and Close may be called again. The
 // process stays open, and goes on executing records that other processes have left.
 func (c *Cache[T]) Close(ctx context.Context) error {
@@ -378,6 +397,5 @@ func (c *Cache[T]) Close(ctx context.Context) error {
 	c.stop()
 	defer context.AfterFunc(ctx, c.abort)()
 	defer c.abort()
-	c.awaitBackground(ctx) // if ctx has ended, ExpireAll says so
 	return c.ExpireAll(ctx)
 }

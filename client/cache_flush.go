@@ -65,48 +65,64 @@ func (c *Cache[T]) selectEntries(f func(*cached[T]) bool) (entries []*cached[T])
 }
 
 // flush merges entries into their records, and executes the records whose last reference that
-// releases. A record that waits behind an older one, or whose execution fails, is added to c.pending.
+// releases. A record that waits behind an older one, or whose execution fails, stays in c.pending.
 func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) (failed failures) {
-	var stopped error // why the remaining batches are not tried
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	for batch := range slices.Chunk(entries, flushBatch) {
-		var merges []*merge
-		if stopped == nil {
-			merges, stopped = c.mergeBatch(ctx, batch)
-		}
-		if merges == nil {
-			for _, e := range batch {
-				failed = append(failed, failure{e.name, stopped})
-			}
-		}
-		var own []Completion
-		for _, m := range merges {
-			switch {
-			case !m.merged:
-				failed = append(failed, failure{c.name(m.ref.resource), m.err})
-			case m.last != nil && m.last.Token != 0:
-				own = append(own, *m.last)
-			case m.last != nil:
-				c.notePending(*m.last, true)
-			}
-		}
-		failed = append(failed, c.noteExecutions(own, c.p.executeAll(ctx, own, c.execute))...)
-		for _, m := range merges {
-			if m.merged || m.expired {
-				m.ref.over()
-			}
+		more, stalled := c.flushBatch(ctx, batch)
+		if failed = append(failed, more...); stalled != nil {
+			stop(stalled) // the remaining batches fail at once
 		}
 	}
 	return failed
 }
 
-// notePending adds a completion to c.pending, or removes it.
-func (c *Cache[T]) notePending(done Completion, pending bool) {
+// flushBatch flushes those of the entries that are still in the cache. The error is that of [Process.mergeAll].
+func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed failures, stalled error) {
+	batch, failed = c.claim(ctx, batch)
+	merges := make([]*merge, len(batch))
+	for i, e := range batch {
+		merges[i] = &merge{ref: e.ref, doubt: e.doubt, options: []any{"TYPE", c.recordType}}
+		merges[i].encode = func(stored []byte, storedType string) ([]byte, error) { return c.encode(e, stored, storedType) }
+		if time.Since(e.began) >= c.o.Hard {
+			merges[i].options = append(merges[i].options, "COMPLETE")
+		}
+	}
+	panicked := true // in a function of Update; the program may recover
+	defer func() {
+		for _, m := range merges {
+			if m.merged || m.expired {
+				m.ref.over()
+			}
+		}
+		if panicked {
+			c.p.mayHaveStrays() // gives back the completions that were not executed
+		}
+	}()
+	func() {
+		defer c.unclaim(batch, merges)
+		stalled = c.p.mergeAll(ctx, merges)
+	}()
+	var own []Completion
+	for _, m := range merges {
+		switch {
+		case !m.merged:
+			failed = append(failed, failure{c.name(m.ref.resource), m.err})
+		case m.last != nil && m.last.Token != 0:
+			own = append(own, *m.last)
+		}
+	}
+	failed = append(failed, c.noteExecutions(own, c.p.executeAll(ctx, own, c.execute))...)
+	panicked = false
+	return failed, stalled
+}
+
+// noteDone removes a completion from c.pending, unless the resource has a later one there.
+func (c *Cache[T]) noteDone(done Completion) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch latest := done.Generation >= c.pending[done.Resource]; {
-	case latest && pending:
-		c.pending[done.Resource] = done.Generation
-	case latest:
+	if done.Generation >= c.pending[done.Resource] {
 		delete(c.pending, done.Resource)
 	}
 }
@@ -114,8 +130,10 @@ func (c *Cache[T]) notePending(done Completion, pending bool) {
 // noteExecutions records the outcomes of executions in c.pending, and returns the failures.
 func (c *Cache[T]) noteExecutions(executed []Completion, errs []error) (failed failures) {
 	for i, err := range errs {
-		if c.notePending(executed[i], err != nil); err != nil {
+		if err != nil {
 			failed = append(failed, failure{c.name(executed[i].Resource), err})
+		} else {
+			c.noteDone(executed[i])
 		}
 	}
 	return failed
@@ -134,15 +152,23 @@ func (c *Cache[T]) selectPending(f func(name string) bool) (all []Completion) {
 }
 
 // finishPending executes the pending completions of the names for which f is true, or waits until
-// other processes have.
+// other goroutines or processes have. It gives up when no execution has ended for [Process.stallTimeout].
 func (c *Cache[T]) finishPending(ctx context.Context, f func(name string) bool) (failed failures) {
-	waiting, cancel := c.p.limit(ctx)
-	defer cancel()
-	for batch := range slices.Chunk(c.selectPending(f), flushBatch) {
-		errs := c.p.awaitTurn(ctx, waiting, batch, completionHandler{accepts: c.accepts, f: c.execute})
-		failed = append(failed, c.noteExecutions(batch, errs)...)
+	pending := c.selectPending(f)
+	if len(pending) == 0 {
+		return nil
 	}
-	return failed
+	waiting, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		for seen := c.executions.Load(); pause(waiting, c.p.stallTimeout()); {
+			before := seen
+			if seen = c.executions.Load(); seen == before {
+				cancel(fmt.Errorf("no execution has ended for %v", c.p.stallTimeout()))
+			}
+		}
+	}()
+	return c.noteExecutions(pending, c.p.awaitTurn(ctx, waiting, pending, c.handler()))
 }
 
 // prunePending forgets the pending completions that are done.
@@ -150,37 +176,20 @@ func (c *Cache[T]) prunePending(ctx context.Context) {
 	for batch := range slices.Chunk(c.selectPending(func(string) bool { return true }), flushBatch) {
 		for i, t := range c.p.inspect(ctx, resourcesOf(batch)) {
 			if t.done(batch[i].Generation) {
-				c.notePending(batch[i], false)
+				c.noteDone(batch[i])
 			}
 		}
 	}
 }
 
-// mergeBatch merges those of the entries that are still in the cache, and removes them unless that fails.
-// An error says that further batches are of no use.
-func (c *Cache[T]) mergeBatch(ctx context.Context, batch []*cached[T]) ([]*merge, error) {
-	batch, err := c.claim(ctx, batch)
-	if err != nil {
-		return nil, err
-	}
-	merges := make([]*merge, len(batch))
-	for i, e := range batch {
-		merges[i] = &merge{ref: e.ref, doubt: e.doubt, options: []any{"TYPE", c.recordType}}
-		merges[i].encode = func(stored []byte, storedType string) ([]byte, error) { return c.encode(e, stored, storedType) }
-		if time.Since(e.began) >= c.o.Hard {
-			merges[i].options = append(merges[i].options, "COMPLETE")
-		}
-	}
-	defer c.unclaim(batch, merges) // also if a function of Update panics
-	return merges, c.p.mergeAll(ctx, merges)
-}
-
 // claim reserves entries for a flush, and returns those that are still in the cache. It first waits
 // until no other flush has any of them, so that two flushes never wait for each other.
-func (c *Cache[T]) claim(ctx context.Context, batch []*cached[T]) ([]*cached[T], error) {
+//
+// After the process has ended, it reserves only entries in doubt: the others belong to [Cache.All].
+func (c *Cache[T]) claim(ctx context.Context, batch []*cached[T]) (claimed []*cached[T], failed failures) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for {
+	for ctx.Err() == nil {
 		busy := slices.IndexFunc(batch, func(e *cached[T]) bool { return e.flushing != nil })
 		if busy < 0 {
 			break
@@ -189,20 +198,25 @@ func (c *Cache[T]) claim(ctx context.Context, batch []*cached[T]) ([]*cached[T],
 		c.mu.Unlock()
 		select {
 		case <-other:
-			c.mu.Lock()
 		case <-ctx.Done():
-			c.mu.Lock()
-			return nil, context.Cause(ctx)
 		}
+		c.mu.Lock()
 	}
-	var claimed []*cached[T]
+	cancelled := context.Cause(ctx)
+	stopped := errors.Join(c.p.Err(), cancelled)
 	for _, e := range batch {
-		if c.entries[e.name] == e {
+		switch {
+		case c.entries[e.name] != e:
+		case stopped != nil && !e.frozen():
+			failed = append(failed, failure{e.name, withOutcome(ErrNotApplied, stopped)})
+		case cancelled != nil:
+			failed = append(failed, failure{e.name, withOutcome(ErrUnknownOutcome, stopped)})
+		default:
 			e.flushing = make(chan struct{})
 			claimed = append(claimed, e)
 		}
 	}
-	return claimed, nil
+	return claimed, failed
 }
 
 // unclaim records the outcomes of a flush in the cache.
@@ -219,10 +233,19 @@ func (c *Cache[T]) unclaim(batch []*cached[T], merges []*merge) {
 		}
 		delete(c.entries, e.name)
 		c.order.Remove(e.place)
-		if m.expired {
+		switch {
+		case m.expired:
 			c.unknown = append(c.unknown, e)
+		case m.last != nil: // in the same step, so that another flush finds the update in one of the two
+			c.pending[m.last.Resource] = max(c.pending[m.last.Resource], m.last.Generation)
 		}
 	}
+}
+
+// handler returns the handler for the completions of this cache.
+func (c *Cache[T]) handler() completionHandler {
+	wants := func(resource string) bool { return strings.HasPrefix(resource, c.o.Prefix) }
+	return completionHandler{wants: wants, accepts: c.accepts, f: c.execute, batch: takeoverBatch}
 }
 
 // execute calls Update.Execute for a completion. Without a payload there is no record: the last
@@ -238,6 +261,7 @@ func (c *Cache[T]) execute(ctx context.Context, done Completion) error {
 	if err != nil {
 		return recordError(done.Resource, err)
 	}
+	defer c.executions.Add(1)
 	return c.u.Execute(ctx, c.name(done.Resource), done, record)
 }
 
@@ -259,8 +283,6 @@ func (c *Cache[T]) expireInTime(ctx context.Context) {
 }
 
 func (c *Cache[T]) expireDue() failures {
-	c.expiring <- struct{}{}
-	defer func() { <-c.expiring }()
 	now := time.Now()
 	return c.flush(c.work, c.selectEntries(func(e *cached[T]) bool {
 		return e.flushing == nil && (now.Sub(e.began) >= c.o.Hard || now.Sub(e.touched) >= c.o.Soft || e.doubt.exists())
@@ -273,19 +295,5 @@ func (c *Cache[T]) report(failed failures) {
 		if c.work.Err() == nil {
 			c.o.OnError(f.name, f.err)
 		}
-	}
-}
-
-// awaitBackground waits until the updates that the background is expiring have been executed.
-func (c *Cache[T]) awaitBackground(ctx context.Context) error {
-	select {
-	case c.expiring <- struct{}{}:
-		<-c.expiring
-		return nil
-	case <-ctx.Done():
-		if len(c.expiring) == 0 {
-			return nil
-		}
-		return fmt.Errorf("%w: the background is still expiring updates: %w", ErrPending, context.Cause(ctx))
 	}
 }

@@ -102,6 +102,7 @@ type Client struct {
 
 	hasMerge atomic.Bool  // the cluster is known to have REF.MERGE
 	maxBulk  atomic.Int64 // the nodes' limit for an argument, 0 if it is not known
+	window   window
 }
 
 // New makes a client. It connects when the first command is sent. Errors wrap

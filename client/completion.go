@@ -68,13 +68,17 @@ func (p *Process) awaitTurn(ctx, waiting context.Context, all []Completion, h co
 	}
 	for open, wait := all, time.Millisecond; len(open) > 0; wait = min(2*wait, retryMax/4) {
 		var still []Completion
-		for i, t := range p.takeOver(ctx, resourcesOf(open), h) {
-			switch c := open[i]; {
-			case t.err != nil && (t.executed != 0 || !unanswered(t.err)):
-				errs[index[c.Resource]] = t.err
-			case !t.done(c.Generation):
-				if still = append(still, c); t.executed != 0 {
-					wait = time.Millisecond
+		for rest := open; len(rest) > 0; {
+			batch := rest[:min(len(rest), p.c.window.size())]
+			rest = rest[len(batch):]
+			for i, t := range p.takeOver(ctx, resourcesOf(batch), h) {
+				switch c := batch[i]; {
+				case t.err != nil && (t.executed != 0 || !unanswered(t.err)):
+					errs[index[c.Resource]] = t.err
+				case !t.done(c.Generation):
+					if still = append(still, c); t.executed != 0 {
+						wait = time.Millisecond
+					}
 				}
 			}
 		}

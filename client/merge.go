@@ -67,13 +67,15 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 
 	open := slices.Clone(merges)
 	for wait := retryEvery; len(open) > 0; {
-		p.reacquire(ctx, open)
-		p.sendMerges(ctx, open)
+		active := open[:min(len(open), p.c.window.size())]
+		p.reacquire(ctx, active)
+		p.sendMerges(ctx, active)
+		failing := slices.ContainsFunc(active, func(m *merge) bool { return !m.finished && m.err != nil })
 		before := len(open)
 		if open = slices.DeleteFunc(open, func(m *merge) bool { return m.finished }); len(open) < before {
 			stalled.Reset(p.stallTimeout())
 		}
-		if slices.ContainsFunc(open, func(m *merge) bool { return m.err != nil }) {
+		if failing {
 			pause(ctx, jitter(wait))
 			wait = min(2*wait, retryMax)
 		}
@@ -130,9 +132,6 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 	}
 }
 
-// maxPipelineBytes bounds the payloads of a pipeline, unless it has only one.
-const maxPipelineBytes = 4 << 20
-
 // sendMerges makes one attempt for each merge that is ready for it.
 func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	var ready []*merge
@@ -160,7 +159,7 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	size := 0
 	for _, m := range ready {
 		a := attempt{merge: m, emulated: !native || m.doubt.emulated}
-		if a.payload, err = m.encode(m.stored, m.storedType); err == nil {
+		if a.payload, err = m.encode(slices.Clone(m.stored), m.storedType); err == nil {
 			a.risky, err = p.c.checkSize(ctx, len(a.payload))
 		}
 		if err != nil {
@@ -196,6 +195,7 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 			commands[i] = append([]any{"REF.MERGE", a.ref.resource, a.ref.owner, digest(a.stored), a.payload}, a.options...)
 		}
 		results = p.c.pipeline(ctx, commands)
+		p.c.window.observe(results)
 	}
 	for i, r := range results {
 		a, err := batch[i], r.err

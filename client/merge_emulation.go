@@ -40,17 +40,24 @@ func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, erro
 // emulatedReceiptTTL is the lifetime of the key that stands in for a receipt.
 const emulatedReceiptTTL = 10 * time.Minute
 
-// receiptKey returns that key. Its hash tag places it in the group of the resource.
+// receiptKey returns that key. Its hash tag places it in the group of the resource. The result is ""
+// if no tag can do that.
 func (r *Reference) receiptKey() string {
 	_, rest, _ := strings.Cut(r.resource, "{")
-	if strings.Index(rest, "}") > 0 {
+	switch {
+	case strings.Index(rest, "}") > 0:
 		return "phonon_" + r.resource + ".receipt." + r.owner
+	case strings.Contains(r.resource, "}"):
+		return ""
 	}
 	return "phonon_{" + r.resource + "}.receipt." + r.owner
 }
 
 // emulateMerge does what REF.MERGE does with a transaction, and replies alike. Because the node list
 // is watched, the transaction is applied only while the reference exists, even if it arrives late.
+//
+// If there is no receipt key, or the user may not use it, noref vouches for no time at all: a lost
+// reply then ends as an unknown outcome.
 func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 	// The call may go on after ctx has ended, so it must not read a.merge.
 	resource, owner, receipt, expected := a.ref.resource, a.ref.owner, a.ref.receiptKey(), digest(a.stored)
@@ -74,21 +81,25 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 			// The receipt is read last, so that it shows a late transaction that has removed the reference.
 			held, stored, applied := pipe.HExists(ctx, nodelist, owner), pipe.Do(ctx, "GET", resource), pipe.Get(ctx, receipt)
 			pipe.Exec(ctx)
-			for _, err := range []error{held.Err(), stored.Err(), applied.Err()} {
+			errs, window := []error{held.Err(), stored.Err()}, time.Duration(0)
+			if receipt != "" && !redis.HasErrorPrefix(applied.Err(), "NOPERM") {
+				errs, window = append(errs, applied.Err()), emulatedReceiptTTL
+			}
+			for _, err := range errs {
 				if err != nil && !errors.Is(err, redis.Nil) {
 					return err
 				}
 			}
 			reply = []any{"changed", stored.Val(), ""}
 			switch {
-			case applied.Err() == nil:
+			case window > 0 && applied.Err() == nil:
 				again := tx.Pipeline()
 				answer := again.Do(ctx, release...)
 				_, err := again.Exec(ctx)
 				reply = merged(answer.Val())
 				return err
 			case !held.Val():
-				reply = []any{"noref", emulatedReceiptTTL.Milliseconds()}
+				reply = []any{"noref", window.Milliseconds()}
 				return nil
 			case digest(payloadOf(stored.Val())) != expected:
 				return nil
@@ -96,7 +107,9 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 			committing = true
 			pipe = tx.TxPipeline()
 			pipe.Set(ctx, resource, a.payload, 0)
-			pipe.Do(ctx, "SET", receipt, 1, "NX", "PX", emulatedReceiptTTL.Milliseconds()) // with NX and PX it is not mirrored
+			if window > 0 {
+				pipe.Do(ctx, "SET", receipt, 1, "NX", "PX", window.Milliseconds()) // with NX and PX it is not mirrored
+			}
 			pipe.Do(ctx, "REF.TOUCH", resource, owner, "MODIFIED")
 			answer := pipe.Do(ctx, release...)
 			_, err := pipe.Exec(ctx)
@@ -122,7 +135,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 func (c *Client) deleteReceipts(ctx context.Context, merges []*merge) {
 	var commands [][]any
 	for _, m := range merges {
-		if m.hasReceiptKey {
+		if m.hasReceiptKey && m.ref.receiptKey() != "" {
 			commands = append(commands, []any{"DEL", m.ref.receiptKey()})
 		}
 	}

@@ -2,8 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
+	"math/bits"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -62,6 +65,37 @@ func (c *Client) persistAll(ctx context.Context, commands [][]any) []result {
 		return nil, again
 	})
 	return results
+}
+
+// maxPipelineBytes bounds the payloads that a pipeline sends or gets, unless it has only one.
+const maxPipelineBytes = 4 << 20
+
+// window is how many commands whose replies may carry payloads share a pipeline. Their sizes are not
+// known beforehand, and a node disconnects a client with too many unread replies. So the window shrinks
+// after a broken pipeline, and follows the sizes seen. The zero value is the largest window.
+type window struct{ shift atomic.Int32 }
+
+const maxWindowShift = 10
+
+func (w *window) size() int { return 1 << (maxWindowShift - w.shift.Load()) }
+
+// observe adapts the window to the results of a pipeline.
+func (w *window) observe(results []result) {
+	size, largest := 2*w.size(), 1
+	for _, r := range results {
+		if errors.Is(r.err, ErrUnknownOutcome) {
+			size = min(size, w.size()/8)
+		}
+		list, _ := r.value.([]any)
+		for _, v := range list {
+			payload, _ := v.(string)
+			largest = max(largest, len(payload))
+		}
+	}
+	if len(results) > 0 {
+		size = max(min(size, maxPipelineBytes/largest, 1<<maxWindowShift), 1)
+		w.shift.Store(int32(maxWindowShift + 1 - bits.Len(uint(size))))
+	}
 }
 
 // concurrency bounds the calls that cannot share a pipeline, such as those of [Update.Execute].

@@ -69,6 +69,7 @@ type Process struct {
 	// hurry has an element when the session is to be renewed at once, and proven has one after a renewal was confirmed.
 	hurry, proven chan struct{}
 	listening     sync.Once
+	warned        sync.Once // see [Process.warnRefused]
 
 	mu         sync.Mutex
 	session    session

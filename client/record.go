@@ -2,15 +2,10 @@ package client
 
 import (
 	"cmp"
-	"encoding"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"math"
 	"reflect"
 	"slices"
 	"strings"
-	"unicode/utf8"
 )
 
 const (
@@ -72,6 +67,9 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (encod
 	if err = c.check(record); err == nil {
 		encoded, err = c.u.Encode(record)
 	}
+	if err == nil { // a record that nobody can decode would block its resource
+		_, err = c.u.Decode(slices.Clone(encoded))
+	}
 	if err != nil {
 		return nil, recordError(e.ref.resource, err)
 	}
@@ -80,67 +78,4 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (encod
 
 func recordError(resource string, err error) error {
 	return fmt.Errorf("%w: the record of %s: %w", ErrRecord, resource, err)
-}
-
-// checkJSON returns an error if encoding/json would refuse a record, or silently lose a part of it.
-func checkJSON[T any](record T) error { return checkValue(reflect.ValueOf(&record).Elem(), false, 0) }
-
-// maxDepth stops the check of a cyclic value.
-const maxDepth = 10_000
-
-var marshalers = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()}
-
-// checkValue checks a part of a record. Within an interface value, untyped is true: there, numbers
-// are decoded as float64.
-func checkValue(v reflect.Value, untyped bool, depth int) error {
-	if depth > maxDepth {
-		return errors.New("it contains itself")
-	}
-	if !v.IsValid() || v.Kind() != reflect.Interface && slices.ContainsFunc(marshalers, reflect.PointerTo(v.Type()).Implements) {
-		return nil
-	}
-	const maxExact = 1 << 53
-	switch kind := v.Kind(); {
-	case kind == reflect.String && !utf8.ValidString(v.String()):
-		return fmt.Errorf("JSON would change the string %.40q, which is not UTF-8: use []byte", v.String())
-	case v.CanFloat() && (math.IsNaN(v.Float()) || math.IsInf(v.Float(), 0)):
-		return fmt.Errorf("JSON cannot encode %v", v.Float())
-	case untyped && (v.CanInt() && (v.Int() > maxExact || v.Int() < -maxExact) || v.CanUint() && v.Uint() > maxExact):
-		return fmt.Errorf("JSON would round %v in an interface value: use a field of an integer type", v)
-	case kind == reflect.Chan, kind == reflect.Func, v.CanComplex():
-		return fmt.Errorf("JSON cannot encode a %v", v.Type())
-	case kind == reflect.Pointer, kind == reflect.Interface:
-		return checkValue(v.Elem(), untyped || kind == reflect.Interface, depth+1)
-	case kind == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8, kind == reflect.Array:
-		for i := range v.Len() {
-			if err := checkValue(v.Index(i), untyped, depth+1); err != nil {
-				return err
-			}
-		}
-	case kind == reflect.Map:
-		for it := v.MapRange(); it.Next(); {
-			if err := cmp.Or(checkValue(it.Key(), false, depth+1), checkValue(it.Value(), untyped, depth+1)); err != nil {
-				return err
-			}
-		}
-	case kind == reflect.Struct:
-		return checkFields(v, untyped, depth)
-	}
-	return nil
-}
-
-func checkFields(v reflect.Value, untyped bool, depth int) error {
-	for i := range v.NumField() {
-		field, value := v.Type().Field(i), v.Field(i)
-		switch embedded := field.Anonymous && reflect.Indirect(value).Kind() == reflect.Struct; {
-		case field.Tag.Get("json") == "-", value.IsZero():
-		case !field.IsExported() && !embedded:
-			return fmt.Errorf("JSON would drop the unexported field %s of %v: export it, or tag it `json:\"-\"`", field.Name, v.Type())
-		default:
-			if err := checkValue(value, untyped, depth+1); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

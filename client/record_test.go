@@ -2,6 +2,7 @@ package client
 
 import (
 	"math"
+	"math/big"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +43,43 @@ func TestCheckJSONRefusesLossyRecords(t *testing.T) {
 	}
 }
 
+func TestCheckJSONFollowsTheRulesOfEncodingJSON(t *testing.T) {
+	type a struct{ N int }
+	type b struct{ N int }
+	type clash struct {
+		a
+		b
+	}
+	type shadow struct {
+		*a
+		N int
+	}
+	for want, errs := range map[string][]error{
+		"":                 {checkJSON(shadow{N: 1}), checkJSON(shadow{a: &a{}, N: 1}), checkJSON(struct{ Sum big.Int }{*big.NewInt(1)})},
+		"shadowed field N": {checkJSON(clash{a: a{1}}), checkJSON(shadow{a: &a{1}})},
+		"unexported field": {checkJSON(map[string]big.Int{"not addressable": *big.NewInt(1)})},
+	} {
+		for i, err := range errs {
+			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("case %d: got %v, want %q", i, err, want)
+			}
+		}
+	}
+}
+
+func TestWindowFollowsFailuresAndPayloads(t *testing.T) {
+	var w window
+	small, large := result{value: []any{"merged"}}, result{value: []any{"changed", strings.Repeat("x", 100_000)}}
+	for i, step := range []struct {
+		result
+		want int
+	}{{small, 1024}, {result{err: ErrUnknownOutcome}, 128}, {large, 32}, {large, 32}, {small, 64}} {
+		if w.observe([]result{step.result}); w.size() != step.want {
+			t.Errorf("step %d: the window is %d, want %d", i, w.size(), step.want)
+		}
+	}
+}
+
 func TestRecordTypeNamesPrefixAndType(t *testing.T) {
 	type views map[string]int
 	for got, want := range map[string]string{
@@ -60,7 +98,7 @@ func TestRecordTypeNamesPrefixAndType(t *testing.T) {
 }
 
 func TestReceiptKeyHasTheHashTagOfItsResource(t *testing.T) {
-	for resource, want := range map[string]string{"a.b": "phonon_{a.b}.receipt.o", "a{b}c": "phonon_a{b}c.receipt.o", "a{b": "phonon_{a{b}.receipt.o"} {
+	for resource, want := range map[string]string{"a.b": "phonon_{a.b}.receipt.o", "a{b}c": "phonon_a{b}c.receipt.o", "a{b": "phonon_{a{b}.receipt.o", "a}b": "", "a{}b": ""} {
 		if got := (&Reference{resource: resource, owner: "o"}).receiptKey(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"reflect"
 	"slices"
 
@@ -50,7 +51,8 @@ func (p *Process) addHandler(h completionHandler) {
 // takeOverPending offers each pending completion to the handlers, in their order, and reports whether
 // any has succeeded.
 func (p *Process) takeOverPending() (progress bool) {
-	reply, _ := p.c.ask(p.ctx, "REF.PENDING") // after an error, the next round tries again
+	reply, err := p.c.ask(p.ctx, "REF.PENDING")
+	p.warnRefused(err)
 	list, _ := reply.([]any)
 	p.mu.Lock()
 	handlers := slices.Clone(p.handlers)
@@ -63,14 +65,23 @@ func (p *Process) takeOverPending() (progress bool) {
 				wanted = append(wanted, resource)
 			}
 		}
-		for resources := range slices.Chunk(wanted, h.batch) {
+		for resources := range slices.Chunk(wanted, min(h.batch, p.c.window.size())) {
 			for i, t := range p.takeOver(p.ctx, resources, h) {
-				taken[resources[i]] = t.accepted
+				if taken[resources[i]] = t.accepted; t.executed == 0 {
+					p.warnRefused(t.err)
+				}
 				progress = progress || t.executed != 0 && t.err == nil
 			}
 		}
 	}
 	return progress
+}
+
+// warnRefused logs the first error that the next round will not cure, such as a missing permission.
+func (p *Process) warnRefused(err error) {
+	if err != nil && !unanswered(err) && !errors.Is(err, ErrSessionLost) {
+		p.warned.Do(func() { slog.Warn("phonond: cannot take over the completions of other processes", "error", err) })
+	}
 }
 
 // takeover is the result of an attempt to execute the oldest completion of a resource.
@@ -113,7 +124,9 @@ func (p *Process) takeOver(ctx context.Context, resources []string, h completion
 
 	var won []Completion
 	byResource := map[string]*takeover{}
-	for i, r := range p.c.pipeline(ctx, commands) {
+	results := p.c.pipeline(ctx, commands)
+	p.c.window.observe(results)
+	for i, r := range results {
 		reply, err := p.unsure(r.value, r.err)
 		if err == nil {
 			var c Completion
@@ -127,7 +140,7 @@ func (p *Process) takeOver(ctx context.Context, resources []string, h completion
 	}
 	errs := p.executeAll(ctx, won, func(ctx context.Context, c Completion) error {
 		t := byResource[c.Resource]
-		if c.Generation != t.pending[0].Generation {
+		if inspected := t.pending[0].Generation; inspected != 0 && inspected != c.Generation {
 			return errGenerationChanged
 		}
 		t.executed = c.Generation
@@ -152,7 +165,12 @@ func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 		var info struct {
 			Completions []pendingCompletion `json:"completions"`
 		}
-		if all[i].err = r.err; r.err == nil {
+		switch {
+		case redis.HasErrorPrefix(r.err, "NOPERM"): // a user made for an earlier release: assume an untyped completion
+			all[i].pending = make([]pendingCompletion, 1)
+		case r.err != nil:
+			all[i].err = r.err
+		default:
 			all[i].err = decode(reflect.ValueOf(&info).Elem(), r.value)
 			all[i].pending = info.Completions
 		}

@@ -476,3 +476,124 @@ func TestOnCompletionSurvivesALostSession(t *testing.T) {
 		}
 	}, twoByTwo...)
 }
+
+func TestAllOmitsNothingWhileAnotherFlushRuns(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		_, u := newStore()
+		w := c.worker(t, &tap{}, u, client.CacheOptions{OnError: func(string, error) {}})
+		defer w.cl.Close()
+		for i := range 100 {
+			w.set(fmt.Sprint(i), "event")
+		}
+		w.do("SESSION.CLOSE", w.p.ID())
+		<-w.p.Context().Done()
+		var closing sync.WaitGroup
+		defer closing.Wait()
+		for range 200 {
+			closing.Go(func() { w.Close(context.Background()) })
+			if n := len(maps.Collect(w.All())); n != 100 {
+				t.Fatalf("All yields %d of 100 updates", n)
+			}
+		}
+	}, twoByTwo...)
+}
+
+func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		s, u := newStore()
+		var once sync.Once
+		u.Merge = func(before, from record) record {
+			once.Do(func() { panic("in the program's merge") })
+			return slices.Concat(before, from)
+		}
+		w := c.worker(t, &tap{}, u, client.CacheOptions{})
+		defer w.cl.Close()
+		w.do("SET", "phonon_0", `["stored"]`)
+		for i := range 10 {
+			w.set(fmt.Sprint(i), fmt.Sprint(i))
+		}
+		func() {
+			defer func() {
+				if recover() == nil {
+					t.Error("the panic has not reached the caller")
+				}
+			}()
+			w.flush()
+		}()
+		if w.flush(); len(s.ids) != 11 {
+			t.Errorf("stored %v", s.ids)
+		}
+	}, twoByTwo...)
+}
+
+func TestCloseWaitsForAnotherGoroutinesExecution(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		began, u := make(chan struct{}), merging
+		var stored atomic.Bool
+		u.Execute = func(context.Context, string, client.Completion, record) error {
+			close(began)
+			time.Sleep(5 * time.Second)
+			stored.Store(true)
+			return nil
+		}
+		w := c.worker(t, &tap{}, u, client.CacheOptions{})
+		defer w.cl.Close()
+		w.set("a", "1")
+		var expiring sync.WaitGroup
+		defer expiring.Wait()
+		expiring.Go(w.flush)
+		<-began
+		if err := w.Close(context.Background()); err != nil || !stored.Load() {
+			t.Errorf("Close returns %v, stored: %t", err, stored.Load())
+		}
+	}, twoByTwo...)
+}
+
+func TestPopUnblocksARecord(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		stored, tooLong := &written{}, errors.New("too long")
+		u := stored.update()
+		u.Decode = func(b []byte) (record, error) { return strings.Fields(string(b)), nil }
+		u.Encode = func(r record) ([]byte, error) {
+			if len(r) > 1 {
+				return nil, tooLong
+			}
+			return []byte(r[0]), nil
+		}
+		w := c.worker(t, &tap{}, u, client.CacheOptions{})
+		defer w.cl.Close()
+		w.do("SET", "phonon_a", "1")
+		w.set("a", "2")
+		if err := w.ExpireAll(context.Background()); !errors.Is(err, tooLong) {
+			t.Errorf("flush: %v", err)
+		}
+		update, ok, err := w.Pop(context.Background(), "a")
+		if !ok || err != nil {
+			t.Fatal(ok, err)
+		}
+		w.set("a", update...)
+		if w.flush(); stored.got() != "a:1 a:2" {
+			t.Error("the record and the update are not stored one after the other")
+		}
+	}, twoByTwo...)
+}
+
+// TestUserOfAReleasedClient: its rights do not cover REF.MERGE, REF.INFO or the key of a receipt.
+func TestUserOfAReleasedClient(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		stored := &written{}
+		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{Prefix: "views."})
+		defer w.cl.Close()
+		session := w.do("SESSION.OPEN", 3_600_000)
+		w.do("REF.ACQUIRE", "views.left", "dead", "SESSION", session)
+		w.do("SET", "views.left", `["1"]`)
+		w.do("ACL", "SETUSER", "default", "-ref.merge", "-ref.info")
+		w.do("SESSION.CLOSE", session)
+		w.waitEmpty(c)
+		w.do("ACL", "SETUSER", "default", "resetkeys", "~views.*", "~phonon_views.*")
+		w.set("own", "2")
+		if w.flush(); stored.got() != "left:1 own:2" {
+			t.Error("not both records are stored")
+		}
+	}, twoByTwo...)
+}

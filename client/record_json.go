@@ -1,0 +1,138 @@
+package client
+
+import (
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"unicode/utf8"
+)
+
+// checkJSON returns an error if encoding/json would refuse a record, or silently lose a part of it.
+func checkJSON[T any](record T) error { return checkValue(reflect.ValueOf(&record).Elem(), false, 0) }
+
+// maxDepth stops the check of a cyclic value.
+const maxDepth = 10_000
+
+var marshalers = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()}
+
+// checkValue checks a part of a record. Within an interface value, untyped is true: there, numbers
+// are decoded as float64.
+func checkValue(v reflect.Value, untyped bool, depth int) error {
+	if depth > maxDepth {
+		return errors.New("it contains itself")
+	}
+	if !v.IsValid() {
+		return nil
+	}
+	t := v.Type()
+	if v.CanAddr() { // only then does encoding/json call a method with a pointer receiver
+		t = reflect.PointerTo(t)
+	}
+	if v.Kind() != reflect.Interface && slices.ContainsFunc(marshalers, t.Implements) {
+		return nil
+	}
+	const maxExact = 1 << 53
+	switch kind := v.Kind(); {
+	case kind == reflect.String && !utf8.ValidString(v.String()):
+		return fmt.Errorf("JSON would change the string %.40q, which is not UTF-8: use []byte", v.String())
+	case v.CanFloat() && (math.IsNaN(v.Float()) || math.IsInf(v.Float(), 0)):
+		return fmt.Errorf("JSON cannot encode %v", v.Float())
+	case untyped && (v.CanInt() && (v.Int() > maxExact || v.Int() < -maxExact) || v.CanUint() && v.Uint() > maxExact):
+		return fmt.Errorf("JSON would round %v in an interface value: use a field of an integer type", v)
+	case kind == reflect.Chan, kind == reflect.Func, v.CanComplex():
+		return fmt.Errorf("JSON cannot encode a %v", v.Type())
+	case kind == reflect.Pointer, kind == reflect.Interface:
+		return checkValue(v.Elem(), untyped || kind == reflect.Interface, depth+1)
+	case kind == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8, kind == reflect.Array:
+		for i := range v.Len() {
+			if err := checkValue(v.Index(i), untyped, depth+1); err != nil {
+				return err
+			}
+		}
+	case kind == reflect.Map:
+		for it := v.MapRange(); it.Next(); {
+			if err := cmp.Or(checkValue(it.Key(), false, depth+1), checkValue(it.Value(), untyped, depth+1)); err != nil {
+				return err
+			}
+		}
+	case kind == reflect.Struct:
+		return checkFields(v, untyped, depth)
+	}
+	return nil
+}
+
+func checkFields(v reflect.Value, untyped bool, depth int) error {
+	for _, f := range jsonFieldsOf(v.Type()) {
+		value, err := v.FieldByIndexErr(f.index)
+		switch {
+		case err != nil, value.IsZero(): // the error is that of a nil embedded pointer
+		case f.dropped != "":
+			return fmt.Errorf("JSON would drop the %s field %s of %v: encode it, or tag it `json:\"-\"`", f.dropped, f.name, v.Type())
+		default:
+			if err := checkValue(value, untyped, depth+1); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// jsonField is a field of a struct, or of one that it embeds.
+type jsonField struct {
+	name    string
+	index   []int
+	tagged  bool
+	dropped string // why encoding/json leaves it out, "" if it does not
+}
+
+var jsonFields sync.Map // []jsonField by reflect.Type
+
+func jsonFieldsOf(t reflect.Type) []jsonField {
+	if known, ok := jsonFields.Load(t); ok {
+		return known.([]jsonField)
+	}
+	fields := appendFields(nil, nil, t)
+	visible := slices.DeleteFunc(slices.Clone(fields), func(f jsonField) bool { return f.dropped != "" })
+	for i, f := range fields {
+		if f.dropped == "" && slices.ContainsFunc(visible, func(other jsonField) bool {
+			return other.name == f.name && !slices.Equal(other.index, f.index) &&
+				(len(other.index) < len(f.index) || len(other.index) == len(f.index) && (other.tagged || !f.tagged))
+		}) {
+			fields[i].dropped = "shadowed"
+		}
+	}
+	jsonFields.Store(t, fields)
+	return fields
+}
+
+// appendFields appends the fields of the last struct in path, which has those that embed it.
+func appendFields(fields []jsonField, index []int, path ...reflect.Type) []jsonField {
+	t := path[len(path)-1]
+	_, protobuf := reflect.PointerTo(t).MethodByName("ProtoReflect") // its unexported fields are caches
+	for f := range t.Fields() {
+		tag, inner := f.Tag.Get("json"), f.Type
+		name, _, _ := strings.Cut(tag, ",")
+		if inner.Kind() == reflect.Pointer {
+			inner = inner.Elem()
+		}
+		field := jsonField{name: cmp.Or(name, f.Name), index: slices.Concat(index, f.Index), tagged: name != ""}
+		switch embedded := f.Anonymous && inner.Kind() == reflect.Struct; {
+		case tag == "-", protobuf && !f.IsExported():
+			continue
+		case embedded && name == "" && !slices.Contains(path, inner):
+			fields = appendFields(fields, field.index, append(slices.Clip(path), inner)...)
+			continue
+		case !embedded && !f.IsExported():
+			field.dropped = "unexported"
+		}
+		fields = append(fields, field)
+	}
+	return fields
+}
