@@ -122,6 +122,11 @@ const (
 )
 
 func (w *blockWriter) key(db int, key string, v *record) {
+	if !w.moves {
+		if v = w.m.withoutMergeFields(key, v); v == nil {
+			return
+		}
+	}
 	k := byte(v.kind())
 	if v.lock() != nil {
 		k |= lockBit

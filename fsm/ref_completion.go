@@ -255,6 +255,36 @@ func (t *Tx) resume(r resource) {
 	}
 }
 
+// withoutMergeFields returns a key as a backup has it, nil to leave it out. A backup may be restored
+// below feature level 5, where old and new nodes would treat types and deferred completions
+// differently. So its records are untyped, and its completions ordinary ones.
+func (m *Machine) withoutMergeFields(key string, e *record) *record {
+	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, completionsSuffix) {
+		return e
+	}
+	h, ok := e.obj().(hash)
+	if !ok {
+		return e
+	}
+	kept := newHash(m.hasher())
+	for name, value := range h.each {
+		if name != typeField && name != deferredField && !strings.HasSuffix(name, ".type") {
+			kept.set(name, value)
+		}
+	}
+	switch {
+	case kept.len() == h.len():
+		return e
+	case kept.len() == 0:
+		return nil
+	}
+	plain := *e
+	if plain.value = objectValue(kept); h.has([]byte(deferredField)) {
+		plain.setDeadline(0)
+	}
+	return &plain
+}
+
 // executedBy returns the completion of a generation and its token if a process executes it. Else the token is 0.
 func (v *View) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
 	l := v.lockOfMode(r.completions(), completions)

@@ -316,3 +316,25 @@ func TestDissolvedCompletionKeepsTypeAndOverwritesNothing(t *testing.T) {
 	wantReply(t, r.do("GET", "doc"), resp.Str("newer"))
 	wantReply(t, r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "d@eu").Elems[3], resp.Str("1"))
 }
+
+func TestBackupHasNoFieldsOfLevel5(t *testing.T) {
+	from, to := newRig(t), newRig(t)
+	for _, name := range []string{"open", "deferred"} {
+		from.join(name, "a")
+		from.join(name, "b")
+		from.do("REF.MERGE", name, "a", "", "1", "TYPE", "sum")
+	}
+	from.do("REF.DEFER", "deferred", "b")
+	from.join("empty", "c")
+	from.do("REF.DEFER", "empty", "c")
+	for block := range from.m.Backup().Blocks(BackupBlock) {
+		items, _ := block.content()
+		to.do(LoadBackup, string(items))
+	}
+	wantReply(t, to.do("GET", "open"), resp.Str("1"))
+	wantReply(t, to.do("EXISTS", "phonon_open.completions"), resp.Int(0))
+	wantReply(t, to.do("HLEN", "phonon_deferred.completions"), resp.Int(3))
+	wantReply(t, to.do("HLEN", "phonon_empty.completions"), resp.Int(2))
+	wantReply(t, to.do("TTL", "phonon_empty.completions"), resp.Int(-1))
+	wantReply(t, to.do("REF.PENDING"), resp.Strs("deferred", "empty"))
+}
