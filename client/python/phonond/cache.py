@@ -177,7 +177,7 @@ class LruCache:
     def _evict(self) -> None:
         count = len(self._entries) - self.max_entries + max(1, int(self.max_entries * EVICTED))
         with self._mu:
-            oldest = list(islice(self._entries.values(), min(max(count, 1), outbox.BATCH)))
+            oldest = list(islice(self._entries.values(), min(max(count, 1), merging.BATCH)))
         if len(self._entries) > self.max_entries:  # some cannot leave: do not try them again for each new key
             oldest = [each for each in oldest if each.retry_at <= now()]
         for entry, error in self._flush(oldest, wait=False).items():

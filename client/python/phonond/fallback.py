@@ -6,16 +6,18 @@ from typing import Any, Callable, Optional, Sequence
 import redis
 
 from .client import Client
-from .link import TRANSIENT
+from .link import TRANSIENT, checked
 from .reference import Reference
 
 RECEIPT_MS = 600_000
 
 
 def receipt(reference: Reference) -> str:
-    """Returns a key in the group of the resource."""
+    """Returns a key in the group of the resource, "" if no hash tag can place one there."""
     name = reference.resource
     tagged = re.match(r"[^{]*\{[^}]+\}", name) is not None
+    if not tagged and "}" in name:
+        return ""
     return f"phonon_{name if tagged else '{' + name + '}'}.receipt.{reference.owner}"
 
 
@@ -23,6 +25,9 @@ def merge(
     client: Client, reference: Reference, change: Callable[[Optional[bytes]], Optional[bytes]], options: Sequence[str],
 ) -> Any:
     """Makes one attempt, and returns what REF.MERGE would: its reply or an exception.
+
+    If there is no receipt key, or the user may not use it, noref vouches for no time at all: a lost reply then ends as
+    an unknown outcome.
 
     :param change: returns the new payload, given the stored one. If it returns None, so does merge.
     """
@@ -32,8 +37,11 @@ def merge(
         with client.link() as link:
             try:
                 # The reference is read before the receipt: if both are missing, no attempt was applied in between.
-                _, held, stored, merged = link.calls(
-                    ("WATCH", resource, nodelist), ("HEXISTS", nodelist, owner), ("GET", resource), ("EXISTS", key))
+                *found, merged = link.pipeline([
+                    ("WATCH", resource, nodelist), ("HEXISTS", nodelist, owner), ("GET", resource), ("GET", key)])
+                if not key or isinstance(merged, redis.exceptions.NoPermissionError):
+                    key, merged = "", None
+                _, held, stored, _ = checked([*found, merged])
             except redis.ResponseError:
                 link.call("UNWATCH")
                 raise
@@ -42,9 +50,9 @@ def merge(
             payload = change(stored) if held else None
             if payload is None:
                 link.call("UNWATCH")
-                return None if held else ["noref", RECEIPT_MS]
+                return None if held else ["noref", RECEIPT_MS if key else 0]
             found = link.pipeline([
-                ("MULTI",), ("SET", resource, payload), ("SET", key, 1, "NX", "PX", RECEIPT_MS),
+                ("MULTI",), ("SET", resource, payload), *([("SET", key, 1, "NX", "PX", RECEIPT_MS)] if key else []),
                 ("REF.TOUCH", resource, owner, "MODIFIED"), ("REF.RELEASE", resource, owner, *options), ("EXEC",)])
     except (redis.ResponseError, *TRANSIENT) as error:
         return error

@@ -17,6 +17,9 @@ from .recordlocks import locked
 from .reference import acquire_all
 from .session import Session
 
+# The number of deliveries in a pipeline.
+BATCH = 1000
+
 # A pipeline ends with the payload that brings it to this size, in bytes.
 PIPELINE_BYTES = 2 << 20
 
@@ -48,6 +51,9 @@ class Batch:
         self._failures = failures
         self._stored: Dict[Delivery, Optional[bytes]] = {}  # the records as last seen
         self._transient: Optional[Exception] = None
+        # The length of a pipeline. Each reply may carry a record, and a node disconnects a client with too many unread
+        # replies, so it shrinks after a broken connection.
+        self._window = BATCH
 
     def run(self, deliveries: Sequence[Delivery]) -> None:
         outage, conflicts = Backoff(self._client.timeout), Backoff(self._session.wait_limit, 0.001, 0.05)
@@ -103,7 +109,7 @@ class Batch:
                 pipeline.append((each, ("REF.MERGE", reference.resource, reference.owner, digest, payload,
                                         *records.type_option(type(each.update)), *each.update._complete_option())))
                 size += len(payload)
-            if size >= PIPELINE_BYTES:
+            if size >= PIPELINE_BYTES or len(pipeline) >= self._window:
                 self._send(pipeline)
                 pipeline, size = [], 0
         self._send(pipeline)
@@ -148,6 +154,8 @@ class Batch:
         except NotAppliedError as error:  # no node accepts a connection
             self._transient = error
             return
+        if isinstance(found[-1], UnknownOutcomeError):
+            self._window = max(self._window // 4, 1)
         for (each, _), before, reply in zip(pipeline, earlier, found):
             self._handle(each, before, sent, reply)
 

@@ -13,14 +13,12 @@ from .completion import advance
 from .delivery import Delivery, Failures, Outcome
 from .exceptions import ClosedError, NotAppliedError, PhononError, ReentrantCallError, UnknownOutcomeError
 from .link import TRANSIENT
+from .merging import BATCH
 from .records import Classes
 from .session import Session
 from .takeover import Takeover
 
 logger = logging.getLogger("phonond")
-
-# The number of deliveries in a pipeline.
-BATCH = 1000
 
 # How often close flushes updates that have arrived meanwhile, from execute or other threads, before it refuses them.
 CLOSING_ROUNDS = 5
@@ -153,7 +151,7 @@ class Outbox:
                     each.reference.over()
                     if each.fallback and each.outcome is Outcome.MERGED:
                         receipts.append((each, fallback.receipt(each.reference)))
-            self.session.client.persist_all([("DEL", key) for _, key in receipts])
+            self.session.client.persist_all([("DEL", key) for _, key in receipts if key])
             for each, _ in receipts:
                 each.fallback = False
             advance(self.session, [each.job for each in mine if each.job is not None])

@@ -8,6 +8,7 @@ from typing import List
 
 import phonond
 import phonond.asyncio
+from phonond import fallback
 
 from .events import Events, EventsCase
 from .faults import CommandProxy
@@ -40,6 +41,18 @@ class EdgesTest(EventsCase):
             self.event(process, "é", init_cache=True).end_session()
             process.close()
         self.assertEqual(self.docs(), [{"é": 1}] * 2)
+
+    def test_edge_a_name_without_a_receipt_key_is_merged_by_a_released_server(self) -> None:
+        proxy = CommandProxy(nodes()[0], True)
+        self.addCleanup(proxy.close)
+        client = phonond.Client(proxy.address, db=1)
+        self.addCleanup(client.close)
+        process = self.process(client=client)
+        update = self.event(process, _id="c}d")
+        self.assertEqual(fallback.receipt(update.ref), "")
+        update.end_session()
+        process.close()
+        self.assertEqual(self.docs(), [{"n": 1}])
 
     def test_edge_force_expiry_before_set_counts_once(self) -> None:
         cache, update = phonond.LruCache(), self.event(self.process())
