@@ -12,6 +12,10 @@ import (
 // flushBatch is how many updates share a pipeline. Set waits for a name only while its batch is merged.
 const flushBatch = 1000
 
+// flushDepth is how many batches are flushed at a time, so that the cluster works on one while the
+// client encodes or executes another.
+const flushDepth = 2
+
 // takeoverBatch is how many records of dead processes a cache takes at a time. It is small, so that
 // the surviving processes share them.
 const takeoverBatch = 100
@@ -69,13 +73,15 @@ func (c *Cache[T]) selectEntries(f func(*cached[T]) bool) (entries []*cached[T])
 func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) (failed failures) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	for batch := range slices.Chunk(entries, flushBatch) {
-		more, stalled := c.flushBatch(ctx, batch)
-		if failed = append(failed, more...); stalled != nil {
+	batches := slices.Collect(slices.Chunk(entries, flushBatch))
+	results := make([]failures, len(batches))
+	forEach(len(batches), flushDepth, func(i int) {
+		var stalled error
+		if results[i], stalled = c.flushBatch(ctx, batches[i]); stalled != nil {
 			stop(stalled) // the remaining batches fail at once
 		}
-	}
-	return failed
+	})
+	return slices.Concat(results...)
 }
 
 // flushBatch flushes those of the entries that are still in the cache. The error is that of [Process.mergeAll].

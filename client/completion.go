@@ -36,7 +36,7 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 	inner, cancel := p.both(ctx)
 	defer cancel()
 	errs, reports := make([]error, len(all)), make([][]any, len(all))
-	forEach(len(all), func(i int) {
+	forEach(len(all), concurrency, func(i int) {
 		report := "REF.DONE"
 		if errs[i] = f(inner, all[i]); errs[i] != nil {
 			report = "REF.YIELD"

@@ -188,7 +188,7 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 	sent := p.c.now()
 	results := make([]result, len(batch))
 	if len(batch) > 0 && batch[0].emulated {
-		forEach(len(batch), func(i int) { results[i] = p.c.emulateMerge(ctx, batch[i]) })
+		forEach(len(batch), concurrency, func(i int) { results[i] = p.c.emulateMerge(ctx, batch[i]) })
 	} else {
 		commands := make([][]any, len(batch))
 		for i, a := range batch {

@@ -101,15 +101,15 @@ func (w *window) observe(results []result) {
 // concurrency bounds the calls that cannot share a pipeline, such as those of [Update.Execute].
 const concurrency = 8
 
-// forEach calls f for 0 to n-1 concurrently. A single call runs in the caller's goroutine.
-func forEach(n int, f func(i int)) {
+// forEach calls f for 0 to n-1, at most limit at a time. A single call runs in the caller's goroutine.
+func forEach(n, limit int, f func(i int)) {
 	if n == 1 {
 		f(0)
 		return
 	}
 	next := make(chan int)
 	var workers sync.WaitGroup
-	for range min(concurrency, n) {
+	for range min(limit, n) {
 		workers.Go(func() {
 			for i := range next {
 				f(i)
