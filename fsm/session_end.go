@@ -15,7 +15,7 @@ const (
 
 // DrainLimit is the limit that nodes give to these commands: how many grants of ended sessions one
 // entry releases. It bounds the time for which other requests wait.
-const DrainLimit = 500
+const DrainLimit = 200
 
 // grant locates a holder.
 type grant struct {
