@@ -24,6 +24,8 @@ import (
 const (
 	suiteTimeout = 90 * time.Second
 	checkTimeout = 30 * time.Second
+	// pythonTimeout is for the hundred tests of the Python package, which take two minutes on an idle machine.
+	pythonTimeout = 8 * time.Minute
 )
 
 // suites has the clients in the order in which they begin.
@@ -142,7 +144,11 @@ func runAll(ctx context.Context, list []suite, redis bool, r report) error {
 
 // against runs the suite with an empty key space.
 func (s suite) against(ctx context.Context, r *report) error {
-	ctx, cancel := context.WithTimeout(ctx, suiteTimeout+time.Duration(max(r.rounds-lastRounds, 0))*checkTimeout)
+	limit := suiteTimeout + time.Duration(max(r.rounds-lastRounds, 0))*checkTimeout
+	if s.name == phononPySuite {
+		limit = pythonTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if _, err := proctest.Ask(r.node(), "FLUSHALL"); err != nil {
 		return fmt.Errorf("FLUSHALL: %w", err)
