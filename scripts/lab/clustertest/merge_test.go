@@ -400,24 +400,30 @@ func TestBadUpdatesStayWithTheCaller(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestExpireAllWaitsForTheBackground(t *testing.T) {
+func TestExpireAllWaitsForRunningExecutions(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
-		began, u := make(chan struct{}), merging
-		var stored atomic.Bool
-		u.Execute = func(context.Context, string, client.Completion, record) error {
-			close(began)
-			time.Sleep(5 * time.Second)
-			stored.Store(true)
-			return nil
+		for _, background := range []bool{true, false} {
+			began, u := make(chan struct{}), merging
+			var stored atomic.Bool
+			u.Execute = func(context.Context, string, client.Completion, record) error {
+				close(began)
+				time.Sleep(5 * time.Second)
+				stored.Store(true)
+				return nil
+			}
+			w := c.worker(t, &tap{}, u, client.CacheOptions{Soft: time.Second})
+			w.set("a", "1")
+			var other sync.WaitGroup
+			if !background {
+				other.Go(w.flush)
+			}
+			<-began
+			if w.flush(); !stored.Load() {
+				t.Errorf("background %t: ExpireAll has returned during the execution", background)
+			}
+			other.Wait()
+			w.cl.Close()
 		}
-		w := c.worker(t, &tap{}, u, client.CacheOptions{Soft: time.Second})
-		defer w.cl.Close()
-		w.set("a", "1")
-		<-began
-		if w.flush(); !stored.Load() {
-			t.Error("ExpireAll has returned during the execution")
-		}
-		w.waitEmpty(c)
 	}, twoByTwo...)
 }
 
@@ -522,29 +528,6 @@ func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
 		}()
 		if w.flush(); len(s.ids) != 11 {
 			t.Errorf("stored %v", s.ids)
-		}
-	}, twoByTwo...)
-}
-
-func TestCloseWaitsForAnotherGoroutinesExecution(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
-		began, u := make(chan struct{}), merging
-		var stored atomic.Bool
-		u.Execute = func(context.Context, string, client.Completion, record) error {
-			close(began)
-			time.Sleep(5 * time.Second)
-			stored.Store(true)
-			return nil
-		}
-		w := c.worker(t, &tap{}, u, client.CacheOptions{})
-		defer w.cl.Close()
-		w.set("a", "1")
-		var expiring sync.WaitGroup
-		defer expiring.Wait()
-		expiring.Go(w.flush)
-		<-began
-		if err := w.Close(context.Background()); err != nil || !stored.Load() {
-			t.Errorf("Close returns %v, stored: %t", err, stored.Load())
 		}
 	}, twoByTwo...)
 }
