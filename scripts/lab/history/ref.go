@@ -119,6 +119,8 @@ func (r *references) step(state any, op *Op) (fits bool, next any) {
 // meanwhile.
 func (r *references) ends(v refView, by time.Duration) []refView {
 	views := []refView{v}
+	// Sessions are ended in one order only, but any of them may have held the last reference.
+	mayDefer := slices.ContainsFunc(v.processes, func(p process) bool { return p.session != "" && r.lease(p.session).closedBy(by) })
 	for _, session := range v.sessions() {
 		known := r.lease(session)
 		if by < known.from {
@@ -130,7 +132,7 @@ func (r *references) ends(v refView, by time.Duration) []refView {
 			v.end(session)
 			v.at = max(v.at, known.from)
 			views = append(views, v)
-			if len(v.left) > due && known.closedBy(by) {
+			if len(v.left) > due && mayDefer {
 				v = v.clone()
 				v.deferred = true
 				views = append(views, v)

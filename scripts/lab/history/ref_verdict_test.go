@@ -114,6 +114,12 @@ var refHistories = []example{
 		1 30-31 SESSION.CLOSE s@g = 1
 		2 40-41 REF.ACQUIRE R b SESSION u@g = [1 7]
 		2 50-51 REF.RELEASE R b = [0 1 1 7 9 nil]`},
+	{"a session is closed after another has expired, and defers the completion", true, `
+		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
+		2 20-21 REF.ACQUIRE R b SESSION t@g = [2 5]
+		1 4000-4001 SESSION.CLOSE s@g = 1
+		3 4010-4011 REF.ACQUIRE R c SESSION u@g = [1 7]
+		3 4050-4051 REF.RELEASE R c = [0 1 0 7 9 nil]`},
 	{"a dissolved completion loses its modifications", false, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		1 20-21 REF.TOUCH R a MODIFIED = [1 1 5]
