@@ -236,7 +236,7 @@ func (c *Cache[T]) surplus() *cached[T] {
 
 // add adds an entry. It returns false if another goroutine has added one for the name meanwhile.
 func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, err error) {
-	acquiring, cancel := c.p.limit(ctx)
+	acquiring, cancel := context.WithTimeout(ctx, c.p.stallTimeout())
 	defer cancel()
 	ref, err := c.p.Reference(acquiring, c.o.Prefix+name)
 	c.mu.Lock()
@@ -374,7 +374,8 @@ func (c *Cache[T]) Expire(ctx context.Context, name string) error {
 
 // ExpireAll expires all updates of this process, in pipelines. If it returns nil, all are merged, and each record whose
 // last reference this cache has released is stored. It continues after an error, and returns all errors. If the cluster
-// or another executor makes no progress, it gives up after the longer of [Config.Timeout] and the session's TTL.
+// or another executor makes no progress, it gives up after once or twice the longer of [Config.Timeout] and the
+// session's TTL.
 func (c *Cache[T]) ExpireAll(ctx context.Context) error {
 	failed := c.flush(ctx, c.selectEntries(func(*cached[T]) bool { return true }))
 	reported := map[string]bool{}

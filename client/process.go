@@ -293,11 +293,6 @@ func (p *Process) both(ctx context.Context) (context.Context, context.CancelFunc
 // stallTimeout is how long a call waits without progress. While the session lasts, an outage may still end well.
 func (p *Process) stallTimeout() time.Duration { return max(p.c.timeout, p.o.TTL) }
 
-// limit returns a context that ends after stallTimeout.
-func (p *Process) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, p.stallTimeout())
-}
-
 // failure returns the error for a request that has failed with err: if the process has ended, the reason for that; if
 // ctx has ended, the error of ctx with err.
 func (p *Process) failure(ctx context.Context, err error) error {

@@ -37,8 +37,8 @@ func (e causeError) Is(target error) bool {
 	return target != ErrNotApplied && target != ErrUnknownOutcome && errors.Is(e.err, target)
 }
 
-// withOutcome returns an error that wraps the given outcome, ErrNotApplied or ErrUnknownOutcome, and not the other one. It
-// is for an operation of several commands, whose outcome is not that of the last.
+// withOutcome returns an error that matches exactly one of ErrNotApplied and ErrUnknownOutcome: the given outcome. It
+// is for an operation of several commands, whose outcome may differ from that of its last command.
 func withOutcome(outcome, err error) error {
 	if errors.Is(err, outcome) {
 		return err

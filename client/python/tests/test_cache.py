@@ -149,8 +149,8 @@ class CacheTest(EventsCase):
                 until(lambda: len(looks) == n, "a look for completions")
             ads.close()
             self.assertEqual(stored, [("ads", {})])
-            with self.proxied(released, ttl=1)[1] as heir:
-                app("billing", False, stored)(heir, 8, collection=name).end_session()
+            with self.proxied(released, ttl=1)[1] as survivor:
+                app("billing", False, stored)(survivor, 8, collection=name).end_session()
                 until(lambda: ("billing", {"cents": 5}) in stored, "the record")
 
     def test_script_and_its_workers_have_one_type(self) -> None:

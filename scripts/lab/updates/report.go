@@ -22,7 +22,7 @@ type report struct {
 	cells, failed int
 }
 
-// traceTail is how many lines of the first trace are printed, for a reader who has only the log of a CI run.
+// traceTail is how many lines of the first trace are printed, because a CI run keeps only its log.
 const traceTail = 100
 
 func (r *report) add(client, fault, point string, c *cell, v verdict, injected int) {
