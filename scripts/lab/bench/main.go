@@ -56,10 +56,11 @@ func parse(args []string) (o options, err error) {
 	fs.IntVar(&o.rounds, "rounds", 5, "how often each line is measured")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
 	clients := fs.String("clients", "1,64,256", "how many clients work at the same time")
-	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,flush,memory,snapshots", `what they do: take and release locks of their own (pair),
+	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,everywhere,flush,memory,snapshots", `what they do: take and release locks of their own (pair),
 INCR (incr), GET (get), take and release references (cycle), want the same lock (lock), SET with 500 clients (crowd),
-lose the leader (kill), use keys of a far region (regions), flush a cache of updates (flush), store a million things
-(memory), SET beside snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), and HyperLogLogs (pfadd)`)
+lose the leader (kill), use keys of a far region (regions), use keys that are read in every region (everywhere),
+flush a cache of updates (flush), store a million things (memory),
+SET beside snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), and HyperLogLogs (pfadd)`)
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}

@@ -28,7 +28,7 @@ const (
 var others = map[string]func(s *servers, ctx context.Context, o options) error{
 	contended: (*servers).compareLocks,
 	crowded:   (*servers).compareCrowds, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
-	regions: (*servers).compareRegions, flushing: (*servers).compareFlushes,
+	regions: (*servers).compareRegions, flushing: (*servers).compareFlushes, everywhere: (*servers).compareEverywhere,
 }
 
 const (

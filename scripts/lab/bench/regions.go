@@ -43,17 +43,23 @@ var farWorks = []struct {
 	}},
 }
 
+// startTwoRegions starts a cluster of the regions "near" and "far", which are roundTrip apart. Keys live in "near" by default.
+func startTwoRegions(ctx context.Context, program, dir, placementRules string) (cluster *proctest.Dev, stop func(), err error) {
+	cluster, err = proctest.StartDev(ctx, program, dir, "--topology", fmt.Sprintf("near=%d,far=%[1]d", nodesOfRegion),
+		"--latency", fmt.Sprint("near:far=", roundTrip), "--placement-rules", placementRules)
+	return cluster, func() {
+		_ = cluster.Terminate() // it removes its data
+		<-cluster.Done()
+	}, err
+}
+
 // compareRegions prints how many round trips between two regions the commands of far clients take.
 func (s *servers) compareRegions(ctx context.Context, o options) error {
-	cluster, err := proctest.StartDev(ctx, o.program, s.dir, "--topology", fmt.Sprintf("near=%d,far=%[1]d", nodesOfRegion),
-		"--latency", fmt.Sprint("near:far=", roundTrip), "--placement-rules", "far:=far")
+	cluster, stop, err := startTwoRegions(ctx, o.program, s.dir, "far:=far")
 	if err != nil {
 		return err
 	}
-	defer func() {
-		_ = cluster.Terminate() // it removes its data
-		<-cluster.Done()
-	}()
+	defer stop()
 	fmt.Printf("| sent together by a client that is %s from the keys | 1 client, p50/p99 ms | %d clients, p50/p99 ms |\n|---|--:|--:|\n", roundTrip, manyFar)
 	for _, w := range farWorks {
 		fmt.Printf("| %s |", w.name)

@@ -45,6 +45,9 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 			s.stop()
 		}
 	}()
+	if !slices.ContainsFunc(o.works, func(name string) bool { return name != regions && name != everywhere }) {
+		return s, nil // these start clusters of their own
+	}
 	if s.redis, err = proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always"); err != nil {
 		return s, err
 	}
