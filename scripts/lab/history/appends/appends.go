@@ -1,0 +1,192 @@
+// Package appends is a workload of list-append transactions over ordinary keys and keys that are read everywhere. Package serial
+// checks its history for strict serializability.
+//
+// Clients append with single commands, MULTI, scripts, pipelines and BLMOVE, also under locks, and let keys expire. They read with
+// GET, MGET, LRANGE, SORT with patterns, MULTI and scripts, also after READONLY. While a write is in flight, its keys are polled. As
+// soon as anything reveals the write (its reply, a read, a message, a keyspace event, an invalidation, EVENTS, a popped element, a
+// lock hand-off), they are read through every node. Between writes the keys rest, so that replicas answer locally.
+//
+// # Use
+//
+// Give the cluster the placement rule [Everywhere]=everywhere. Keys below [Prefix] may be moved at any time, but must not be flushed
+// or restored. The workload sets notify-keyspace-events.
+//
+//	w := appends.New(appends.Options{Name: "w1", Seed: seed, Now: now, Nodes: nodes, Dial: dial, Interval: 50 * time.Millisecond, Staleness: bound})
+//	w.Run(ctx)               // beside the faults; returns when ctx has ended and no request is in flight
+//	err := w.ReadAll(node)   // when the cluster has healed
+//	report := w.Check(appends.CheckOptions{Recoveries: recoveries, Unjudged: ranOldRelease})
+//
+// Fail on report.Violations. The workload cannot see which replica answered, so also fail if the nodes' metric
+// phonond_everywhere_reads_total has not risen.
+package appends
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history/serial"
+)
+
+// The beginnings of the tags of the workload's keys.
+const (
+	Prefix     = "appends:"      // all keys
+	Everywhere = Prefix + "all:" // those that are to be read everywhere
+	Ordinary   = Prefix + "one:" // the others
+)
+
+// Conn is an authenticated connection, such as a proctest.Conn. It never sends a command again. Pipe and Next have to time out, after
+// more than the nodes' request_timeout. Close may be called while they wait.
+type Conn interface {
+	// Pipe sends commands together and returns their replies. With an error it returns the replies received before it.
+	Pipe(commands [][]string) ([]resp.Value, error)
+	// Next waits for a message.
+	Next() (resp.Value, error)
+	Close() error
+}
+
+// Options describe a cluster, and how it is loaded.
+type Options struct {
+	Name  string // distinguishes the keys from those of other workloads in the cluster; letters and digits
+	Seed  uint64
+	Now   func() time.Duration // the monotonic time since the start, on the clock of [CheckOptions]
+	Nodes []string
+	Dial  func(node string) (Conn, error)
+	// Interval is the mean time between the starts of two scenarios. Each has a few writes and some dozen reads.
+	Interval time.Duration
+	// Staleness is how old a reply after READONLY may be: max_staleness, and a margin for clock drift.
+	Staleness time.Duration
+}
+
+// Workload is the clients of one run, and their history.
+type Workload struct {
+	o         Options
+	pools     map[string]*pool
+	running   sync.WaitGroup
+	ctx       context.Context // that of Run
+	notifying atomic.Bool     // notify-keyspace-events is set
+	latency   atomic.Int64    // how long writes have taken recently, in ns
+
+	mu         sync.Mutex
+	rng        *rand.Rand
+	last       time.Duration // the last timestamp
+	values     int           // the last value
+	cells      []*cell       // all; the active ones are in active, too
+	active     [activeCells]*cell
+	txns       []*txn
+	writers    map[int]*txn // by value
+	unexpected []string     // replies that no history explains
+}
+
+// txn is a transaction of the history.
+type txn struct {
+	serial.Txn
+	written  []key
+	revealed bool // a client knows of its effect
+	cause    *txn // for the expiry of a key, the transaction that has stored the key
+}
+
+// New returns a workload that has not begun.
+func New(o Options) *Workload {
+	w := &Workload{o: o, pools: map[string]*pool{}, rng: rand.New(rand.NewPCG(o.Seed, 0)), writers: map[int]*txn{}}
+	for _, node := range o.Nodes {
+		w.pools[node] = newPool()
+	}
+	return w
+}
+
+// scenarios has what clients do, each as often as it is listed.
+var scenarios = []func(*client){
+	(*client).writeOne, (*client).writeOne, (*client).writeSeveral, (*client).writeSeveral, (*client).writeAndTell, (*client).writeAndTell,
+	(*client).writeAndTell, (*client).pipeline, (*client).handOffLock, (*client).serveWaiter, (*client).expire, (*client).readOnlySession,
+	(*client).readAround, (*client).readAround,
+}
+
+// Run runs the clients until ctx ends, and waits for their requests. It may be called once.
+//
+// Scenarios start on a schedule, whether or not earlier ones have ended: clients that wait for a partitioned node must not keep
+// others from writing.
+func (w *Workload) Run(ctx context.Context) {
+	w.ctx = ctx
+	for _, listen := range listeners {
+		rng := w.newRand()
+		w.running.Go(func() { w.keepListening(rng, listen) })
+	}
+	rng := w.newRand()
+	for w.pause(upTo(rng, 2*w.o.Interval)) {
+		w.spawn(pick(rng, w.o.Nodes), scenarioSlots, pick(rng, scenarios))
+	}
+	w.running.Wait()
+	for _, p := range w.pools {
+		p.closeIdle()
+	}
+}
+
+// ReadAll reads every key through a node, so that lost writes show. Call it after Run.
+func (w *Workload) ReadAll(node string) error {
+	conn, err := w.o.Dial(node)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	c := &client{w: w, node: node, conn: conn, rng: w.newRand()}
+	for _, cell := range w.cells {
+		var requests []*request
+		for _, k := range cell.keys() {
+			requests = append(requests, single(k.read()))
+		}
+		c.send(requests...)
+		for _, r := range requests {
+			if !r.answered() {
+				return fmt.Errorf("final read %v through %s: reply %q, error %v", r.commands[0], node, r.reply.Str, c.err)
+			}
+		}
+	}
+	return nil
+}
+
+// pause waits for d. It returns false as soon as the run ends.
+func (w *Workload) pause(d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-w.ctx.Done():
+	}
+	return w.ctx.Err() == nil
+}
+
+// stamp returns a time that is later than all before, even if virtual time has not moved. The caller holds the lock.
+func (w *Workload) stamp() time.Duration {
+	w.last = max(w.o.Now(), w.last+1)
+	return w.last
+}
+
+func (w *Workload) now() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.stamp()
+}
+
+func (w *Workload) newValue() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.values++
+	return w.values
+}
+
+func (w *Workload) newRand() *rand.Rand {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return rand.New(rand.NewPCG(w.rng.Uint64(), w.rng.Uint64()))
+}
+
+func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }
+
+func upTo(rng *rand.Rand, d time.Duration) time.Duration {
+	return time.Duration(rng.Int64N(int64(d) + 1))
+}

@@ -1,0 +1,191 @@
+package appends
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history/serial"
+)
+
+const (
+	// activeCells is how many cells are written at a time.
+	activeCells = 3
+	// cellUses is after how many scenarios a cell is replaced, which keeps its lists short.
+	cellUses = 24
+)
+
+// cell is a set of keys that are used together. It has one tag below [Everywhere] and one below [Ordinary].
+type cell struct {
+	everywhere, ordinary string
+	uses                 int
+	// split is set when the tags turn out to live in different groups. Then a transaction uses only one of them.
+	split atomic.Bool
+}
+
+// cell returns one of the active cells.
+func (w *Workload) cell() *cell {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	i := w.rng.IntN(activeCells)
+	if c := w.active[i]; c == nil || c.uses >= cellUses || c.split.Load() && c.uses >= cellUses/6 {
+		name := fmt.Sprint(w.o.Name, ":", len(w.cells))
+		w.active[i] = &cell{everywhere: Everywhere + name, ordinary: Ordinary + name}
+		w.cells = append(w.cells, w.active[i])
+	}
+	w.active[i].uses++
+	return w.active[i]
+}
+
+// stringNames are the names of the string keys of each tag, in ascending order. Each tag also has a list.
+var stringNames = []string{"a", "b"}
+
+const listName = "list"
+
+func (c *cell) tags() []string { return []string{c.everywhere, c.ordinary} }
+
+func (c *cell) keys() (keys []key) {
+	for _, tag := range c.tags() {
+		keys = append(keys, key{cell: c, tag: tag, name: listName})
+		keys = append(keys, c.strings(tag)...)
+	}
+	return keys
+}
+
+func (c *cell) strings(tag string) (keys []key) {
+	for _, name := range stringNames {
+		keys = append(keys, key{cell: c, tag: tag, name: name})
+	}
+	return keys
+}
+
+// some returns n random keys that a transaction can use together. They may repeat.
+func (c *cell) some(rng *rand.Rand, n int) (keys []key) {
+	all := c.together(rng, c.keys())
+	for range n {
+		keys = append(keys, pick(rng, all))
+	}
+	return keys
+}
+
+// together returns those of the keys that a transaction can use together.
+func (c *cell) together(rng *rand.Rand, keys []key) []key {
+	if !c.split.Load() {
+		return keys
+	}
+	tag := pick(rng, keys).tag
+	return slices.DeleteFunc(slices.Clone(keys), func(k key) bool { return k.tag != tag })
+}
+
+// key is a key that the checker sees as a list: a Redis list, a string of values that each end with a comma, or an expiring key.
+type key struct {
+	cell      *cell
+	tag, name string
+	// An expiring key is stored once, with the value stored. Its expiry counts as the append of the value expired. It is read only
+	// when it is known to have been stored.
+	stored, expired int
+}
+
+func (k key) String() string { return k.name + "{" + k.tag + "}" }
+
+func (k key) isEverywhere() bool { return k.tag == k.cell.everywhere }
+
+// parse returns the list that a reply shows. Text that is no value becomes -1, which the checker reports.
+func (k key) parse(v resp.Value) (list []int) {
+	if k.expired != 0 && v.Kind == resp.Nil {
+		return []int{k.stored, k.expired}
+	}
+	texts := strings.FieldsFunc(v.Str, func(r rune) bool { return r == ',' })
+	for _, e := range v.Elems {
+		texts = append(texts, e.Str)
+	}
+	for _, text := range texts {
+		value, err := strconv.Atoi(text)
+		if err != nil {
+			value = -1
+		}
+		list = append(list, value)
+	}
+	return list
+}
+
+// step is a command with its meaning for the checker.
+type step struct {
+	args  []string
+	keys  []key // those that it reads, or the one that it appends to
+	value int   // what it appends
+	array bool  // the reply has an element for each key
+	named bool  // each of these elements is followed by the name of its key
+}
+
+func command(args ...string) step { return step{args: args} }
+
+func (k key) append(value int) step {
+	args := []string{"APPEND", k.String(), fmt.Sprint(value, ",")}
+	if k.name == listName {
+		args = []string{"RPUSH", k.String(), strconv.Itoa(value)}
+	}
+	return step{args: args, keys: []key{k}, value: value}
+}
+
+func (k key) read() step {
+	if k.name == listName {
+		return step{args: []string{"LRANGE", k.String(), "0", "-1"}, keys: []key{k}}
+	}
+	return step{args: []string{"GET", k.String()}, keys: []key{k}}
+}
+
+// mget reads the strings of a tag. With several tags MGET would not be atomic.
+func (c *cell) mget(tag string) step {
+	s := step{args: []string{"MGET"}, keys: c.strings(tag), array: true}
+	for _, k := range s.keys {
+		s.args = append(s.args, k.String())
+	}
+	return s
+}
+
+// indexKey returns the name of a set that contains stringNames.
+func indexKey(tag string) string { return "index{" + tag + "}" }
+
+// sort reads the strings of a tag through a pattern, and names only the index of the tag named.
+func (c *cell) sort(rng *rand.Rand, named, tag string) step {
+	pattern := "*{" + tag + "}"
+	args := []string{pick(rng, []string{"SORT", "SORT_RO"}), indexKey(named), "ALPHA", "GET", pattern}
+	if rng.IntN(2) == 0 { // the weights decide the order, so the reply has to name each key
+		return step{args: append(args, "GET", "#", "BY", pattern), keys: c.strings(tag), array: true, named: true}
+	}
+	return step{args: args, keys: c.strings(tag), array: true}
+}
+
+// ops returns the operations of a step, with the lists that its reply shows.
+func (s step) ops(reply resp.Value) (ops []serial.Op) {
+	for i, k := range s.keys {
+		op := serial.Op{Key: k.String(), Value: s.value}
+		switch {
+		case s.value != 0:
+		case !s.array:
+			op.List = k.parse(reply)
+		case len(reply.Elems) == 0: // SORT of an index that does not exist yet
+			continue
+		default:
+			op.List = k.parse(s.element(reply, i))
+		}
+		ops = append(ops, op)
+	}
+	return ops
+}
+
+// element returns the part of an array reply that belongs to the key with index i. If there is none, it returns text that is no value.
+func (s step) element(reply resp.Value, i int) resp.Value {
+	if s.named {
+		i = slices.IndexFunc(reply.Elems, func(e resp.Value) bool { return e.Str == s.keys[i].name }) - 1
+	}
+	if i < 0 || i >= len(reply.Elems) {
+		return resp.Str("missing")
+	}
+	return reply.Elems[i]
+}

@@ -1,0 +1,146 @@
+package appends
+
+import (
+	"context"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/redisproto/resp"
+)
+
+// A marker is a key whose name has a value of the transaction that writes it. So an event or a message with that name reveals the
+// transaction.
+func (w *Workload) marker(value int) string { return w.markerPrefix() + strconv.Itoa(value) }
+
+func (w *Workload) markerPrefix() string { return "marker:" + w.o.Name + ":" }
+
+// expiringPrefix begins the names of expiring keys. The value that stands for the expiry follows.
+func (w *Workload) expiringPrefix() string { return "expiring:" + w.o.Name + ":" }
+
+// listeners has the ways in which clients are told of changes. Each returns when its connection fails or is closed.
+var listeners = []func(*client){(*client).listenToMessages, (*client).listenToKeyspace, (*client).listenToInvalidations, (*client).listenToLockEvents}
+
+const (
+	// maxListening is how long a listener stays at one node at most.
+	maxListening = 20 * time.Second
+	// redialPause is the pause before it goes to the next.
+	redialPause = 300 * time.Millisecond
+)
+
+// keepListening runs a listener at one node after another, until the run ends.
+func (w *Workload) keepListening(rng *rand.Rand, listen func(*client)) {
+	for ok := true; ok; ok = w.pause(redialPause) {
+		node := pick(rng, w.o.Nodes)
+		conn, err := w.o.Dial(node)
+		if err != nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(w.ctx, upTo(rng, maxListening))
+		w.running.Go(func() {
+			<-ctx.Done()
+			conn.Close()
+		})
+		listen(&client{w: w, node: node, conn: conn, rng: rng})
+		cancel()
+	}
+}
+
+// receive passes the elements of each message to handle.
+func (c *client) receive(handle func(message []resp.Value)) {
+	for {
+		v, err := c.conn.Next()
+		if err != nil {
+			return
+		}
+		handle(v.Elems)
+	}
+}
+
+func (c *client) listenToMessages() {
+	if len(c.do("SUBSCRIBE", c.w.markerPrefix()).Elems) == 0 {
+		return
+	}
+	c.receive(func(m []resp.Value) {
+		if len(m) == 3 {
+			c.toldOf(m[2].Str, c.w.markerPrefix(), "a message")
+		}
+	})
+}
+
+func (c *client) listenToKeyspace() {
+	if !c.w.notifying.Load() {
+		c.w.notifying.Store(c.do("CONFIG", "SET", "notify-keyspace-events", "K$x").Str == "OK")
+	}
+	const channel = "__keyspace@0__:"
+	markers, expiring := channel+c.w.markerPrefix(), channel+c.w.expiringPrefix()
+	if !c.w.notifying.Load() || len(c.do("PSUBSCRIBE", markers+"*", expiring+"*").Elems) == 0 {
+		return
+	}
+	c.receive(func(m []resp.Value) {
+		if len(m) != 4 {
+			return
+		}
+		if c.toldOf(m[2].Str, markers, "a keyspace event"); m[3].Str == "expired" {
+			c.toldOf(m[2].Str, expiring, "a keyspace event")
+		}
+	})
+}
+
+func (c *client) listenToInvalidations() {
+	if len(c.do("HELLO", "3").Elems) == 0 || c.do("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", c.w.markerPrefix()).Str != "OK" {
+		return
+	}
+	c.receive(func(m []resp.Value) {
+		if len(m) == 2 {
+			for _, name := range m[1].Elems {
+				c.toldOf(name.Str, c.w.markerPrefix(), "an invalidation")
+			}
+		}
+	})
+}
+
+func (c *client) listenToLockEvents() {
+	for cursor := "$"; ; {
+		v := c.do("EVENTS", c.w.markerPrefix()+"*", "FROM", cursor, "BLOCK", "5000")
+		if len(v.Elems) != 2 {
+			return
+		}
+		cursor = v.Elems[0].Str
+		for _, event := range v.Elems[1].Elems {
+			if event.Field("event").Str == "granted" {
+				c.toldOf(event.Field("key").Str, c.w.markerPrefix(), "EVENTS")
+			}
+		}
+	}
+}
+
+// toldOf handles the name of a key that has changed. If it begins with prefix, a value follows, which identifies the transaction.
+func (c *client) toldOf(name, prefix, how string) {
+	rest, ok := strings.CutPrefix(name, prefix)
+	digits, _, _ := strings.Cut(rest, "{")
+	value, err := strconv.Atoi(digits)
+	if !ok || err != nil {
+		return
+	}
+	c.w.mu.Lock()
+	t, at := c.w.writers[value], c.w.stamp()
+	c.w.mu.Unlock()
+	if t != nil {
+		c.told(t, at, how)
+	}
+}
+
+// told records that the client was told of a transaction at a time, and has its keys read if that is news.
+func (c *client) told(t *txn, at time.Duration, how string) {
+	w := c.w
+	w.notice(t, at, how+" at "+c.node)
+	w.mu.Lock()
+	known := t.revealed
+	t.revealed = true
+	w.mu.Unlock()
+	if !known {
+		w.probe(t)
+	}
+}

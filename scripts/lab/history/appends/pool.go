@@ -1,0 +1,110 @@
+package appends
+
+import (
+	"math/rand/v2"
+	"sync"
+)
+
+// client is one goroutine with one connection.
+type client struct {
+	w    *Workload
+	node string
+	conn Conn
+	rng  *rand.Rand
+	err  error // the connection has failed, or is not to be used again
+	// session has the last answered transaction for each tag. It is nil unless the connection has sent READONLY.
+	session map[string]*txn
+}
+
+// slotKind selects one of the limits on a node's clients. Each kind has its own, so that clients that wait for an unreachable leader
+// leave room for reads that a replica may answer.
+type slotKind int
+
+const (
+	scenarioSlots slotKind = iota
+	pollSlots
+	probeSlots
+	slotKinds
+)
+
+// maxClients is how many clients of one kind a node has at most.
+const maxClients = 12
+
+// pool has the idle connections to a node.
+type pool struct {
+	slots [slotKinds]chan struct{}
+
+	mu   sync.Mutex
+	idle []Conn
+}
+
+func newPool() *pool {
+	p := &pool{}
+	for i := range p.slots {
+		p.slots[i] = make(chan struct{}, maxClients)
+	}
+	return p
+}
+
+// spawn runs a client at a node, unless the run has ended, or the node has too many clients or accepts none. The channel is closed
+// when the client has ended or was not started.
+func (w *Workload) spawn(node string, kind slotKind, run func(*client)) <-chan struct{} {
+	p, done := w.pools[node], make(chan struct{})
+	if w.ctx.Err() == nil {
+		select {
+		case p.slots[kind] <- struct{}{}:
+			rng := w.newRand()
+			w.running.Go(func() {
+				w.withClient(node, rng, run)
+				<-p.slots[kind]
+				close(done)
+			})
+			return done
+		default:
+		}
+	}
+	close(done)
+	return done
+}
+
+// withClient calls run with a pooled or new connection, if the node accepts one.
+func (w *Workload) withClient(node string, rng *rand.Rand, run func(*client)) {
+	p := w.pools[node]
+	c := &client{w: w, node: node, conn: p.take(), rng: rng}
+	if c.conn == nil {
+		if c.conn, c.err = w.o.Dial(node); c.err != nil {
+			return
+		}
+	}
+	run(c)
+	switch {
+	case c.err != nil:
+		c.conn.Close()
+		p.closeIdle() // the node has probably restarted
+	case c.session != nil:
+		c.conn.Close()
+	default:
+		p.put(c.conn)
+	}
+}
+
+func (p *pool) take() (conn Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if n := len(p.idle); n > 0 {
+		conn, p.idle = p.idle[n-1], p.idle[:n-1]
+	}
+	return conn
+}
+
+func (p *pool) put(conn Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle = append(p.idle, conn)
+}
+
+func (p *pool) closeIdle() {
+	for conn := p.take(); conn != nil; conn = p.take() {
+		conn.Close()
+	}
+}

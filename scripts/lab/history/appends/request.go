@@ -1,0 +1,230 @@
+package appends
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/serial"
+)
+
+// request is the commands of one transaction. The last one gets the reply that counts.
+type request struct {
+	what     string
+	commands [][]string
+	steps    []step
+	wrapped  bool // the reply has an element for each step
+	waits    bool // a null reply means that nothing was done
+
+	txn   *txn
+	reply resp.Value
+}
+
+func single(s step) *request {
+	return &request{what: s.args[0], commands: [][]string{s.args}, steps: []step{s}}
+}
+
+func blocking(s step) *request {
+	r := single(s)
+	r.waits = true
+	return r
+}
+
+func multi(steps ...step) *request {
+	r := &request{what: "MULTI", commands: [][]string{{"MULTI"}}, steps: steps, wrapped: true}
+	for _, s := range steps {
+		r.commands = append(r.commands, s.args)
+	}
+	r.commands = append(r.commands, []string{"EXEC"})
+	return r
+}
+
+// interpreter runs the commands in ARGV, each preceded by its length, and returns their replies.
+const interpreter = `local replies, i = {}, 1
+while i <= #ARGV do
+  local n = tonumber(ARGV[i])
+  replies[#replies + 1] = redis.call(unpack(ARGV, i + 1, i + n))
+  i = i + n + 1
+end
+return replies`
+
+// script runs steps in a script. Unless declare is true, KEYS has only the first key, so the node cannot predict the others. The
+// script touches all keys first: if one lives in another group, it fails before it has written.
+func script(declare bool, steps ...step) *request {
+	var names []string
+	var touches []step
+	for _, s := range steps {
+		for _, k := range s.keys {
+			names, touches = append(names, k.String()), append(touches, command("TYPE", k.String()))
+		}
+	}
+	if !declare {
+		names, steps = names[:1], append(touches, steps...)
+	}
+	args := append([]string{"EVAL", interpreter, strconv.Itoa(len(names))}, names...)
+	for _, s := range steps {
+		args = append(append(args, strconv.Itoa(len(s.args))), s.args...)
+	}
+	return &request{what: "EVAL", commands: [][]string{args}, steps: steps, wrapped: true}
+}
+
+// atomically returns a transaction or a script.
+func (c *client) atomically(steps ...step) *request {
+	if c.rng.IntN(2) == 0 {
+		return multi(steps...)
+	}
+	return script(c.rng.IntN(2) == 0, steps...)
+}
+
+func (r *request) answered() bool { return r.txn.Outcome == history.Answered }
+
+// do sends a command that is not part of the history. The reply has the kind resp.None if the connection has failed.
+func (c *client) do(args ...string) resp.Value {
+	if c.err != nil {
+		return resp.Value{}
+	}
+	var replies []resp.Value
+	if replies, c.err = c.conn.Pipe([][]string{args}); c.err != nil {
+		return resp.Value{}
+	}
+	return replies[0]
+}
+
+// send sends requests in one pipeline, and records them.
+func (c *client) send(requests ...*request) {
+	c.begin(requests...)
+	c.finish(requests...)
+}
+
+// begin adds requests to the history, with an unknown outcome.
+func (c *client) begin(requests ...*request) {
+	w := c.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	call := w.stamp()
+	for _, r := range requests {
+		t := &txn{Txn: serial.Txn{Node: c.node, What: r.what, Outcome: history.Unknown, Call: call, Return: history.Never}}
+		for _, s := range r.steps {
+			if s.value != 0 {
+				t.Ops, t.written, w.writers[s.value] = append(t.Ops, s.ops(resp.Value{})...), append(t.written, s.keys[0]), t
+			}
+		}
+		if len(requests) > 1 {
+			t.What = "pipelined " + t.What
+		}
+		if c.session != nil && t.written == nil {
+			t.What, t.Staleness = "READONLY "+t.What, w.o.Staleness
+		}
+		r.txn, w.txns = t, append(w.txns, t)
+	}
+}
+
+// finish sends requests that have begun, and records their replies. Then it has the writes probed that these reveal.
+func (c *client) finish(requests ...*request) {
+	var commands [][]string
+	for _, r := range requests {
+		commands = append(commands, r.commands...)
+	}
+	var replies []resp.Value
+	err := history.ErrNotSent
+	if c.err == nil {
+		replies, err = c.conn.Pipe(commands)
+		c.err = err
+	}
+	session := c.session
+	if session == nil {
+		session = map[string]*txn{}
+	}
+	w := c.w
+	var revealed []*txn
+	w.mu.Lock()
+	now := w.stamp()
+	for _, r := range requests {
+		if len(replies) < len(r.commands) {
+			r.txn.Outcome, replies = history.Classify(resp.Value{}, err), nil
+			continue
+		}
+		r.txn.Outcome, replies = w.classify(r, replies[:len(r.commands)]), replies[len(r.commands):]
+		if r.answered() {
+			r.record(now, session)
+			revealed = append(revealed, w.revealedBy(r.txn)...)
+		}
+	}
+	w.mu.Unlock()
+	for _, t := range revealed {
+		w.probe(t)
+	}
+}
+
+// classify returns the outcome of a request from the replies to its commands. The caller holds the lock.
+func (w *Workload) classify(r *request, replies []resp.Value) history.Outcome {
+	r.reply = replies[len(replies)-1]
+	if slices.ContainsFunc(replies, isCrossGroup) {
+		if i := slices.IndexFunc(r.steps, func(s step) bool { return s.keys != nil && s.keys[0].cell != nil }); i >= 0 {
+			r.steps[i].keys[0].cell.split.Store(true)
+		}
+		return history.Refused
+	}
+	if outcome := history.Classify(r.reply, nil); outcome != history.Answered {
+		return outcome
+	}
+	if r.waits && (r.reply.Kind == resp.Nil || r.reply.Kind == resp.NilArray) {
+		return history.Refused
+	}
+	if r.reply.IsError() || r.wrapped && (len(r.reply.Elems) != len(r.steps) || slices.ContainsFunc(r.reply.Elems, resp.Value.IsError)) {
+		w.unexpected = append(w.unexpected, fmt.Sprintf("at %v, node %s replies to %q with %v", w.last, r.txn.Node, r.commands, replies))
+		return history.Unknown
+	}
+	return history.Answered
+}
+
+// isCrossGroup reports whether a request was refused because its keys live in several groups.
+func isCrossGroup(v resp.Value) bool {
+	return v.IsError() && (strings.HasPrefix(v.Str, "CROSSSLOT") || strings.Contains(v.Str, "the script runs in"))
+}
+
+// record completes the transaction of an answered request. session has the connection's last transaction for each tag: only keys with
+// the same tag are certain to live in one group, and a connection's order holds within a group.
+func (r *request) record(now time.Duration, session map[string]*txn) {
+	t := r.txn
+	t.Return, t.Ops = now, nil
+	for i, s := range r.steps {
+		reply := r.reply
+		if r.wrapped {
+			reply = reply.Elems[i]
+		}
+		t.Ops = append(t.Ops, s.ops(reply)...)
+		for _, k := range s.keys {
+			if earlier := session[k.tag]; earlier != nil && earlier != t {
+				t.After = append(t.After, &earlier.Txn)
+			}
+			session[k.tag] = t
+		}
+	}
+}
+
+// revealedBy returns the writes that an answered transaction is the first to reveal, and itself if it writes. The caller holds the lock.
+func (w *Workload) revealedBy(t *txn) (revealed []*txn) {
+	if t.written != nil {
+		t.revealed, revealed = true, append(revealed, t)
+	}
+	for _, op := range t.Ops {
+		for _, value := range op.List {
+			if writer := w.writers[value]; writer != nil && !writer.revealed {
+				writer.revealed, revealed = true, append(revealed, writer)
+			}
+		}
+	}
+	return revealed
+}
+
+// notice records that a client was told of a transaction at a time.
+func (w *Workload) notice(t *txn, at time.Duration, how string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	t.Notices = append(t.Notices, serial.Notice{At: at, How: how})
+}
