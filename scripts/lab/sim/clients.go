@@ -4,11 +4,52 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"phonond/scripts/lab/clustertest"
 	"phonond/scripts/lab/history"
 )
+
+// startClients starts the clients of all workloads but the list-append transactions.
+func (r *run) startClients(clients *sync.WaitGroup) {
+	for i := range r.plan.clients {
+		clients.Go(func() { r.client(i) })
+	}
+	for i, q := range r.queues {
+		for n := range producers {
+			clients.Go(func() { r.producer(q, producerNumbers+10*i+n) })
+		}
+		for n := range consumers {
+			clients.Go(func() { r.consumer(q, consumerNumbers+10*i+n) })
+		}
+	}
+	for n := range claimants {
+		clients.Go(func() { r.claimant(claimantNumbers + n) })
+	}
+	for n := range mergers {
+		clients.Go(func() { r.merger(mergerNumbers + n) })
+	}
+	if r.caching() {
+		clients.Go(func() { r.changer(changerNumber, keeping, r.caches.Change) })
+		for n := range cachers {
+			clients.Go(func() { r.cacher(cacherNumbers + n) })
+		}
+	}
+	if r.caching() { // a recovered group may lack what clients have read
+		clients.Go(func() { r.changer(nearWriter, nearPause, r.near.Change) })
+		for n := range nearReaders {
+			clients.Go(func() { r.nearReader(nearNumbers + n) })
+		}
+		clients.Go(func() { r.changer(latestWriter, time.Second, r.latest.Change) })
+		for n := range latestReaders {
+			clients.Go(func() { r.latestReader(latestNumbers + n) })
+		}
+	}
+	for n, work := range r.streams.Clients(streamNumbers) {
+		clients.Go(func() { r.streamClient(streamNumbers+n, work) })
+	}
+}
 
 // client runs one client. It connects to a random node, works there for a while or until the
 // connection breaks, and connects to another one. It never sends a command again.

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/scripts/lab/clustertest/simdisk"
 	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/lab/history/appends"
 )
 
 // faults has all kinds of faults, by the names for "make sim FAULTS=...".
@@ -433,6 +434,14 @@ func moveKeys(r *run, rng *rand.Rand) bool {
 			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
 			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},
 			{"PREFIX", "latest:", placement.Everywhere}, {"PREFIX", "latest:", "home"}, {"PREFIX", "latest:", where},
+		}
+		if r.plan.orderOnly || rng.IntN(4) == 0 {
+			changes = [][]string{
+				{"PREFIX", appends.Prefix, where}, {"PREFIX", appends.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appends.Everywhere, where},
+				{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},
+				{"PREFIX", appends.Everywhere, placement.Everywhere}, {"PREFIX", appends.Everywhere, placement.Everywhere}, {"PREFIX", appends.Everywhere, "home"},
+				{"PREFIX", appends.Ordinary, placement.Everywhere}, {"PREFIX", appends.Ordinary, "home"},
+			}
 		}
 		refusal, err := r.ask(r.anyNode(rng), append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
 		done = done || err == nil && refusal == ""

@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/scripts/lab/clustertest"
 	"phonond/scripts/lab/clustertest/simdisk"
+	"phonond/scripts/lab/history/appends"
 )
 
 // The limits of a run.
@@ -32,6 +33,7 @@ type plan struct {
 	far        time.Duration // the round trip between regions
 	near       time.Duration // the round trip within a region
 	clients    int
+	orderOnly  bool // only the list-append workload runs
 	faulty     time.Duration
 	gap        time.Duration // the longest time between the starts of two faults
 	faults     []fault       // the kinds of faults of this run
@@ -58,6 +60,9 @@ func makePlan(o Options) (plan, error) {
 		settle:   between(rng, time.Second, 30*time.Second),
 		thinking: between(rng, 20*time.Millisecond, 400*time.Millisecond),
 	}
+	if p.orderOnly = o.Workload == OrderWorkload; !p.orderOnly && o.Workload != "" {
+		return p, fmt.Errorf("no workload is called %q", o.Workload)
+	}
 	shape := shapes[rng.IntN(len(shapes))]
 	if o.Shape != "" {
 		shape = o.Shape
@@ -78,7 +83,7 @@ func makePlan(o Options) (plan, error) {
 	// A source of its own, so that the other choices of a seed stay as they are.
 	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[random(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[random(o.Seed, "reads").IntN(2)]
-	p.everywhere = append([]string{"latest:"}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[random(o.Seed, "everywhere").IntN(4)]...)
+	p.everywhere = append([]string{"latest:", appends.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[random(o.Seed, "everywhere").IntN(4)]...)
 	p.heldLevel = heldLevels[random(o.Seed, "held level").IntN(len(heldLevels))]
 	var err error
 	p.faults, err = pickFaults(rng, o.Faults)

@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/redisproto/resp"
 	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/appends"
 )
 
 // recoveredWithin is how long the recovery may take, and then the return of the lost region. An operator of this program gives
@@ -253,7 +254,7 @@ func (r *run) forgotten(node string) error {
 
 // marks returns commands that write a value to keys of all groups, and that read them.
 func marks(value time.Duration) (writes, reads [][]string) {
-	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", "last", ""} { // those with a region of their own, or spread over all
+	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", "last", appends.Everywhere, appends.Ordinary, ""} { // those with a region of their own, or spread over all
 		for i := range 20 {
 			key := fmt.Sprint(prefix, "mark:", i)
 			writes, reads = append(writes, []string{"SET", key, value.String()}), append(reads, []string{"GET", key})

@@ -22,6 +22,7 @@ import (
 	"phonond/scripts/lab/clustertest/simdisk"
 	"phonond/scripts/lab/clustertest/simnet"
 	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/appends"
 )
 
 // The limits that a cluster has to keep.
@@ -66,32 +67,34 @@ const maxSteps = 100_000
 
 // run is a cluster with its clients and faults.
 type run struct {
-	t         *testing.T
-	plan      plan
-	seed      uint64
-	cluster   *clustertest.Cluster
-	nodes     map[string]*node
-	faults    *schedule
-	watch     *watch
-	recorder  *history.Recorder
-	work      *history.Workload
-	queues    []*history.Queues
-	claims    *history.Claims
-	merges    *history.Merges
-	streams   *history.Streams
-	caches    *history.Caches
-	near      *history.Near
-	latest    *history.Latest
-	splits    []history.Recovery
-	healed    time.Duration // when all nodes served all groups again, since the start
-	lived     time.Duration // when the run ended
-	stacks    string        // the stacks of all goroutines, if that did not happen in time
-	recovery  time.Duration
-	wiping    sync.Mutex // held while a node has not got all its replicas after the loss of its disk
-	restoring sync.Mutex // held by the operator who restores keys
-	timing    sync.Mutex // held by the one who sets the time of day
-	walls     walls
-	upgrade   upgrade
+	t          *testing.T
+	plan       plan
+	seed       uint64
+	cluster    *clustertest.Cluster
+	nodes      map[string]*node
+	faults     *schedule
+	watch      *watch
+	recorder   *history.Recorder
+	work       *history.Workload
+	queues     []*history.Queues
+	claims     *history.Claims
+	merges     *history.Merges
+	streams    *history.Streams
+	caches     *history.Caches
+	near       *history.Near
+	latest     *history.Latest
+	appends    *appends.Workload
+	splits     []history.Recovery
+	healed     time.Duration // when all nodes served all groups again, since the start
+	lived      time.Duration // when the run ended
+	stacks     string        // the stacks of all goroutines, if that did not happen in time
+	recovery   time.Duration
+	wiping     sync.Mutex // held while a node has not got all its replicas after the loss of its disk
+	restoring  sync.Mutex // held by the operator who restores keys
+	timing     sync.Mutex // held by the one who sets the time of day
+	walls      walls
+	upgrade    upgrade
+	localReads int // see countLocalReads
 
 	ended      chan struct{} // closed when the clients have to stop
 	ending     atomic.Bool   // true when no node may be started any more
@@ -149,7 +152,7 @@ func newRun(t *testing.T, o Options) *run {
 	if r.has("upgrade-hold") {
 		r.cluster.Level = p.heldLevel
 	}
-	r.faults = newSchedule(r)
+	r.faults, r.appends = newSchedule(r), r.newAppends()
 	return r
 }
 
@@ -171,41 +174,10 @@ func (r *run) live() {
 	var watching, clients sync.WaitGroup
 	stopWatch := make(chan struct{})
 	watching.Go(func() { r.watch.poll(r.cluster, stopWatch) })
-	for i := range r.plan.clients {
-		clients.Go(func() { r.client(i) })
-	}
-	for i, q := range r.queues {
-		for n := range producers {
-			clients.Go(func() { r.producer(q, producerNumbers+10*i+n) })
-		}
-		for n := range consumers {
-			clients.Go(func() { r.consumer(q, consumerNumbers+10*i+n) })
-		}
-	}
-	for n := range claimants {
-		clients.Go(func() { r.claimant(claimantNumbers + n) })
-	}
-	for n := range mergers {
-		clients.Go(func() { r.merger(mergerNumbers + n) })
-	}
-	if r.caching() {
-		clients.Go(func() { r.changer(changerNumber, keeping, r.caches.Change) })
-		for n := range cachers {
-			clients.Go(func() { r.cacher(cacherNumbers + n) })
-		}
-	}
-	if r.caching() { // a recovered group may lack what clients have read
-		clients.Go(func() { r.changer(nearWriter, nearPause, r.near.Change) })
-		for n := range nearReaders {
-			clients.Go(func() { r.nearReader(nearNumbers + n) })
-		}
-		clients.Go(func() { r.changer(latestWriter, time.Second, r.latest.Change) })
-		for n := range latestReaders {
-			clients.Go(func() { r.latestReader(latestNumbers + n) })
-		}
-	}
-	for n, work := range r.streams.Clients(streamNumbers) {
-		clients.Go(func() { r.streamClient(streamNumbers+n, work) })
+	clients.Go(r.runAppends)
+	clients.Go(r.countLocalReads)
+	if !r.plan.orderOnly {
+		r.startClients(&clients)
 	}
 	r.faults.play()
 	whole := r.mend()
@@ -222,6 +194,9 @@ func (r *run) live() {
 		time.Sleep(putBack)
 		r.lastReads()
 		r.lastLock()
+		if err := r.appends.ReadAll(r.anyNode(random(r.seed, "last reads"))); err != nil {
+			r.watch.violation("%v", err)
+		}
 		r.cluster.CheckDigests()
 	}
 	close(stopWatch)

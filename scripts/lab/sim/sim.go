@@ -6,8 +6,8 @@
 // So a seed that has failed fails again often, but not always: repeat it several times.
 //
 // Only tests use the package: "make sim". plan.go chooses the cluster, clients.go has the work,
-// faults.go the faults. Package history judges the replies to the clients; watch.go checks the
-// replicas and disks while the run goes on.
+// faults.go the faults. Package history judges the replies to the clients, and package appends their order across keys;
+// watch.go checks the replicas and disks while the run goes on.
 package sim
 
 import (
@@ -21,15 +21,17 @@ import (
 	"time"
 
 	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/appends"
 )
 
 // Options replace what the seed would decide.
 type Options struct {
-	Seed   uint64
-	Faults []string // only these kinds; those that the seed picks if empty
-	Store  string   // "bolt" or "wal"
-	Shape  string   // such as "2+2": how many nodes each region has
-	Dir    string   // the directory for the disks, which is not removed; default a temporary one
+	Seed     uint64
+	Faults   []string // only these kinds; those that the seed picks if empty
+	Store    string   // "bolt" or "wal"
+	Shape    string   // such as "2+2": how many nodes each region has
+	Workload string   // [OrderWorkload], or "" for all
+	Dir      string   // the directory for the disks, which is not removed; default a temporary one
 }
 
 // Result is the result of a run.
@@ -43,10 +45,14 @@ type Result struct {
 	Elements   int // elements pushed into queues
 	Swallowed  int // elements that were lost with clients that had disconnected
 	Events     int // events that REF.MERGE has acknowledged
-	Faults     map[string]int
-	Recovery   time.Duration // from the end of the last fault until all nodes served all groups
-	Violations []string
-	Log        string // the logs of the nodes, if there are violations
+	// The answered list-append transactions, those of them that only read everywhere keys, and how many reads of such keys replicas
+	// have answered at least, for any workload.
+	Transactions, EverywhereReads, LocalReads int
+	Notices                                   map[string]int // how often clients were told of such a transaction, by the means
+	Faults                                    map[string]int
+	Recovery                                  time.Duration // from the end of the last fault until all nodes served all groups
+	Violations                                []string
+	Log                                       string // the logs of the nodes, if there are violations
 }
 
 // Run makes one run.
@@ -56,6 +62,7 @@ func Run(t *testing.T, o Options) Result {
 	var recovered []time.Duration
 	var healed, far time.Duration
 	var said string
+	var order appends.Report
 	synctest.Test(t, func(t *testing.T) {
 		r := newRun(t, o)
 		r.live()
@@ -64,6 +71,7 @@ func Run(t *testing.T, o Options) Result {
 		maps.Copy(res.Faults, r.faults.count)
 		res.Violations = r.watch.violations()
 		said = fmt.Sprintf("recoveries: %+v\n%s%s", r.splits, r.cluster.Said(), r.stacks)
+		order, res.LocalReads = r.appends.Check(appends.CheckOptions{Recoveries: r.splits}), r.localReads
 		ops = r.recorder.Ops()
 		for _, s := range r.splits {
 			ops, recovered = s.Explainable(ops), append(recovered, s.Cut)
@@ -79,6 +87,8 @@ func Run(t *testing.T, o Options) Result {
 	for _, v := range report.Violations {
 		res.Violations = append(res.Violations, v.String())
 	}
+	res.Transactions, res.EverywhereReads, res.Notices = order.Transactions, order.EverywhereReads, order.Notices
+	res.Violations = append(res.Violations, order.Violations...)
 	if len(res.Violations) > 0 {
 		res.Log = said
 	}
@@ -87,8 +97,8 @@ func Run(t *testing.T, o Options) Result {
 
 func (r Result) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: %s; %d operations (%d unknown, %d refused), %d elements (%d swallowed), %d events in %v, whole again after %v; faults:",
-		r.Seed, r.What, r.Operations, r.Unknown, r.Refused, r.Elements, r.Swallowed, r.Events, r.Virtual.Round(time.Second), r.Recovery.Round(time.Millisecond))
+	fmt.Fprintf(&b, "seed %d: %s; %d operations (%d unknown, %d refused), %d elements (%d swallowed), %d events, %d transactions (%d local reads) in %v, whole again after %v; faults:",
+		r.Seed, r.What, r.Operations, r.Unknown, r.Refused, r.Elements, r.Swallowed, r.Events, r.Transactions, r.LocalReads, r.Virtual.Round(time.Second), r.Recovery.Round(time.Millisecond))
 	for _, name := range slices.Sorted(maps.Keys(r.Faults)) {
 		fmt.Fprintf(&b, " %s %d", name, r.Faults[name])
 	}

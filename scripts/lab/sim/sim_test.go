@@ -31,6 +31,7 @@ var (
 	kinds    = flag.String("faults", "", "only these kinds of faults, separated by commas")
 	store    = flag.String("store", "", "only this log store: bolt or wal")
 	shape    = flag.String("shape", "", "only this shape of cluster, such as 2+2")
+	workload = flag.String("workload", "", "\"order\" runs only the list-append transactions")
 	inTurn   = flag.Bool("in-turn", false, "one seed after the other, so that the number of them says something")
 	one      = flag.Bool("one", false, "run the first seed in this process and print what came of it: what TestSeeds runs")
 	dir      = flag.String("dir", "", "with -one, where the disks are")
@@ -55,7 +56,7 @@ func TestSeeds(t *testing.T) {
 	}
 	sweepDisks()
 	start := time.Now()
-	total := tally{faults: map[string]int{}}
+	total := tally{faults: map[string]int{}, sum: Result{Notices: map[string]int{}}}
 	jobs := make(chan uint64)
 	var workers sync.WaitGroup
 	atOnce := runtime.GOMAXPROCS(0)
@@ -85,8 +86,24 @@ func TestSeeds(t *testing.T) {
 	}
 	if total.runs == 0 {
 		t.Error("nothing was run")
-	} else if total.failed() == 0 && total.sum.Events == 0 {
+	} else if total.failed() == 0 {
+		checkCoverage(t, total.sum, *seeds > 1 || *duration > 0)
+	}
+}
+
+// minLocalShare is the least share of the reads of everywhere keys that replicas have to answer, over several seeds.
+const minLocalShare = 0.1
+
+// checkCoverage fails if runs without a violation have not exercised what they check. A single seed may have no everywhere keys.
+func checkCoverage(t *testing.T, sum Result, several bool) {
+	if sum.Events == 0 && *workload == "" {
 		t.Error("no event was merged")
+	}
+	if sum.Transactions == 0 {
+		t.Error("no list-append transaction was answered")
+	}
+	if several && float64(sum.LocalReads) <= minLocalShare*float64(sum.EverywhereReads) {
+		t.Errorf("replicas answered only %d of %d reads of everywhere keys", sum.LocalReads, sum.EverywhereReads)
 	}
 }
 
@@ -96,7 +113,7 @@ func runOne(t *testing.T) {
 	if *kinds != "" {
 		only = strings.Split(*kinds, ",")
 	}
-	line, err := json.Marshal(Run(t, Options{Seed: *first, Faults: only, Store: *store, Shape: *shape, Dir: *dir}))
+	line, err := json.Marshal(Run(t, Options{Seed: *first, Faults: only, Store: *store, Shape: *shape, Workload: *workload, Dir: *dir}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +130,7 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	}
 	defer os.RemoveAll(disks)
 	cmd := exec.Command(os.Args[0], "-test.run=^TestSeeds$", "-test.timeout=0", "-one", fmt.Sprint("-first=", seed),
-		"-faults="+*kinds, "-store="+*store, "-shape="+*shape, "-dir="+disks)
+		"-faults="+*kinds, "-store="+*store, "-shape="+*shape, "-workload="+*workload, "-dir="+disks)
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
 	var said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &said, &said
@@ -186,7 +203,7 @@ func command(seed uint64) string {
 		c += " FAULTS=" + *kinds
 	}
 	var only []string
-	for _, f := range []struct{ name, value string }{{"-store", *store}, {"-shape", *shape}} {
+	for _, f := range []struct{ name, value string }{{"-store", *store}, {"-shape", *shape}, {"-workload", *workload}} {
 		if f.value != "" {
 			only = append(only, f.name+"="+f.value)
 		}
@@ -251,6 +268,12 @@ func (y *tally) add(r Result, violation string) {
 	y.sum.Elements += r.Elements
 	y.sum.Swallowed += r.Swallowed
 	y.sum.Events += r.Events
+	y.sum.Transactions += r.Transactions
+	y.sum.EverywhereReads += r.EverywhereReads
+	y.sum.LocalReads += r.LocalReads
+	for means, n := range r.Notices {
+		y.sum.Notices[means] += n
+	}
 	y.worst = max(y.worst, r.Recovery)
 	for name, n := range r.Faults {
 		y.faults[name] += n
@@ -275,6 +298,11 @@ func (y *tally) String() string {
 		y.runs, y.virtual.Hours(), y.sum.Operations, y.sum.Unknown, y.sum.Refused, y.sum.Elements, y.sum.Swallowed, y.sum.Events, y.worst.Round(10*time.Millisecond), len(y.violations))
 	for _, name := range slices.Sorted(maps.Keys(y.faults)) {
 		fmt.Fprintf(&b, " %s %d", name, y.faults[name])
+	}
+	fmt.Fprintf(&b, "\n%d list-append transactions, %d of them reads of everywhere keys; at least %d local reads; writes revealed by:",
+		y.sum.Transactions, y.sum.EverywhereReads, y.sum.LocalReads)
+	for _, means := range slices.Sorted(maps.Keys(y.sum.Notices)) {
+		fmt.Fprintf(&b, " %s %d;", means, y.sum.Notices[means])
 	}
 	return b.String()
 }
