@@ -18,9 +18,10 @@ import (
 // CheckOptions say how strictly a history is judged.
 type CheckOptions struct {
 	// MaxSteps limits the search in each partition. A search that needs more steps is undecided,
-	// which counts as a violation. The limit is a number of steps and not a time, so that the
-	// verdict does not depend on the speed of the machine or on virtual time. Default 300,000,
-	// which take some seconds and 200 MB at worst; a usual search takes some hundred.
+	// which is a violation, or after a recovery counts against [Searches.Err].
+	// The limit is a number of steps and not a time, so that the verdict does not depend on the
+	// speed of the machine or on virtual time. Default 300,000, which take some seconds and 200 MB
+	// at worst; a usual search takes some hundred.
 	MaxSteps int
 	// MaxDuration is the longest time that an operation may take, 0 for no limit.
 	MaxDuration time.Duration
@@ -77,6 +78,7 @@ type Report struct {
 	Elements           int              // how many elements were pushed into queues
 	Swallowed          int              // how many of them were lost with clients that had disconnected
 	Events             int              // how many events REF.MERGE has acknowledged
+	Searches           Searches
 	Violations         []Violation
 }
 
@@ -101,6 +103,7 @@ func (r *Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d operations on %d keys: %d of unknown outcome, %d refused; the longest took %v; %d violations\n",
 		r.Ops, r.Keys, r.Unknowns, r.Refusals, r.Longest.Round(time.Millisecond), len(r.Violations))
+	fmt.Fprintln(&b, r.Searches)
 	if r.Elements > 0 {
 		fmt.Fprintf(&b, "%d elements were pushed into queues, of which %d were lost with clients that had disconnected\n", r.Elements, r.Swallowed)
 	}
@@ -136,6 +139,7 @@ func Check(ops []Op, o CheckOptions) Report {
 		c.report.Keys += len(p.keys)
 		c.report.Steps += results[i].steps
 		c.report.MostSteps = max(c.report.MostSteps, results[i].steps)
+		c.report.Searches.Add(results[i].searches)
 		if v := results[i].violation; v != nil {
 			c.report.Violations = append(c.report.Violations, *v)
 		}
@@ -240,6 +244,7 @@ func (c *check) list(why string, ops []*Op) {
 // judgement is the result of judging a partition.
 type judgement struct {
 	steps     int
+	searches  Searches
 	violation *Violation
 }
 
@@ -294,11 +299,14 @@ func (c *check) judge(p *partition) judgement {
 	}
 	j := newJudge(m, c.relevant(p.ops), steps)
 	v, _ := j.search(false)
-	done := judgement{steps: j.steps}
-	if v == undecided && forgiven {
-		return done
+	done := judgement{steps: j.steps, searches: Searches{Total: 1}}
+	if forgiven {
+		done.searches.Recovered = 1
 	}
-	if v != explained {
+	if v == undecided {
+		done.searches.Undecided = 1
+	}
+	if v == unexplained || v == undecided && !forgiven {
 		done.violation = c.explain(p, m, v)
 	}
 	return done

@@ -45,6 +45,7 @@ type Result struct {
 	Elements   int // elements pushed into queues
 	Swallowed  int // elements that were lost with clients that had disconnected
 	Events     int // events that REF.MERGE has acknowledged
+	Searches   history.Searches
 	// The answered list-append transactions, those of them that only read everywhere keys, and how many reads of such keys replicas
 	// have answered at least, for any workload.
 	Transactions, EverywhereReads, LocalReads int
@@ -84,6 +85,7 @@ func Run(t *testing.T, o Options) Result {
 	})
 	res.Operations, res.Unknown, res.Refused = report.Ops, report.Unknowns, report.Refusals
 	res.Elements, res.Swallowed, res.Events = report.Elements, report.Swallowed, report.Events
+	res.Searches = report.Searches
 	for _, v := range report.Violations {
 		res.Violations = append(res.Violations, v.String())
 	}

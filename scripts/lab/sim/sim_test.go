@@ -84,6 +84,9 @@ func TestSeeds(t *testing.T) {
 	for _, text := range total.violations {
 		t.Error(text)
 	}
+	if err := total.sum.Searches.Err(); err != nil {
+		t.Error(err)
+	}
 	if total.runs == 0 {
 		t.Error("nothing was run")
 	} else if total.failed() == 0 {
@@ -274,6 +277,7 @@ func (y *tally) add(r Result, violation string) {
 	for means, n := range r.Notices {
 		y.sum.Notices[means] += n
 	}
+	y.sum.Searches.Add(r.Searches)
 	y.worst = max(y.worst, r.Recovery)
 	for name, n := range r.Faults {
 		y.faults[name] += n
@@ -294,8 +298,8 @@ func (y *tally) String() string {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d runs, %.1f hours of clusters' lives, %d operations checked (%d of unknown outcome, %d refused), %d elements (%d swallowed), %d events merged, whole again after %v at most, %d violations; faults:",
-		y.runs, y.virtual.Hours(), y.sum.Operations, y.sum.Unknown, y.sum.Refused, y.sum.Elements, y.sum.Swallowed, y.sum.Events, y.worst.Round(10*time.Millisecond), len(y.violations))
+	fmt.Fprintf(&b, "%d runs, %.1f hours of clusters' lives, %d operations checked (%d of unknown outcome, %d refused), %d elements (%d swallowed), %d events merged, whole again after %v at most, %v, %d violations; faults:",
+		y.runs, y.virtual.Hours(), y.sum.Operations, y.sum.Unknown, y.sum.Refused, y.sum.Elements, y.sum.Swallowed, y.sum.Events, y.worst.Round(10*time.Millisecond), y.sum.Searches, len(y.violations))
 	for _, name := range slices.Sorted(maps.Keys(y.faults)) {
 		fmt.Fprintf(&b, " %s %d", name, y.faults[name])
 	}

@@ -142,7 +142,7 @@ func (j *judges) judge(r *rig, w *window) {
 			}
 		}
 		report := history.Check(ops, o)
-		r.measure.judged(report.Ops)
+		r.measure.judged(&report)
 		if err := report.Err(); err != nil {
 			file := filepath.Join(r.dir, fmt.Sprintf("history-%d.txt", w.number))
 			text := fmt.Sprintf("%s\n%v\n", &report, err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history"
 )
 
 // measure collects the figures of a run.
@@ -30,6 +31,7 @@ type measure struct {
 	rests    int
 	windows  int // judged histories
 	checked  int // the operations in them
+	searches history.Searches
 }
 
 // availability has the figures of one seat.
@@ -148,11 +150,12 @@ func (m *measure) seat(s seat) *availability {
 }
 
 // judged counts a judged history.
-func (m *measure) judged(ops int) {
+func (m *measure) judged(r *history.Report) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.windows++
-	m.checked += ops
+	m.checked += r.Ops
+	m.searches.Add(r.Searches)
 }
 
 // rested counts a comparison of all replicas.

@@ -51,6 +51,9 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 		j.judge(r, r.round(ctx, n, s.next()))
 	}
 	j.busy.Wait()
+	if err := r.measure.searches.Err(); err != nil {
+		r.faults.add("%v", err)
+	}
 	cancel()
 	watch.Wait()
 	return nil

@@ -1,0 +1,44 @@
+package history
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestUndecidedSearchesAfterRecoveryAreCounted: no subset of the increments that a recovery may have lost explains the read,
+// but the search reaches its limit before it has tried all.
+func TestUndecidedSearchesAfterRecoveryAreCounted(t *testing.T) {
+	var text strings.Builder
+	for i := range 20 {
+		fmt.Fprintf(&text, "%d 1-2 INCRBY n %d = 1\n", i, 1<<i)
+	}
+	text.WriteString("97 1-2 SET decided a = OK\n98 10-20 SET unaffected a = OK\n99 10-20 GET n = \"-1\"\n")
+	recovery := Recovery{Cut: 5 * time.Millisecond}
+	report := Check(recovery.Explainable(parse(t, text.String())), CheckOptions{MaxSteps: 10_000})
+	if want := (Searches{Total: 3, Recovered: 2, Undecided: 1}); report.Searches != want || report.Err() != nil {
+		t.Fatalf("got %+v and %v, want %+v and no violation", report.Searches, report.Err(), want)
+	}
+	if !strings.Contains(report.String(), "1 of 3 searches undecided") {
+		t.Errorf("the report omits the undecided search:\n%s", &report)
+	}
+	var run Searches
+	for n := 1; n <= 4; n++ {
+		if run.Add(report.Searches); (run.Err() != nil) != (n == 4) {
+			t.Errorf("after %d such histories: %v", n, run.Err())
+		}
+	}
+}
+
+func TestUndecidedLimitGrowsWithRecoveries(t *testing.T) {
+	for s, fails := range map[Searches]bool{
+		{Total: 100_000, Recovered: 1000, Undecided: 53}: false,
+		{Total: 100_000, Recovered: 1000, Undecided: 54}: true,
+		{Total: 100_000, Recovered: 10, Undecided: 4}:    true, // searches without a recovery do not raise the limit
+	} {
+		if err := s.Err(); (err != nil) != fails {
+			t.Errorf("%v: got %v, want failure: %t", s, err, fails)
+		}
+	}
+}
