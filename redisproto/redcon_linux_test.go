@@ -66,9 +66,6 @@ go mod edit -replace github.com/tidwall/redcon="$DIR" "$DIR/module/go.mod"`
 // TestRedconServesEveryClient runs TestWaysOfServing with a redcon that is broken on purpose. A client that gets the usual
 // replies is served by other code.
 func TestRedconServesEveryClient(t *testing.T) {
-	if os.Getenv(brokenRedcon) != "" {
-		return // this is that run
-	}
 	dir := t.TempDir()
 	run(t, dir, "sh", "-ec", copyRedcon)
 	path := filepath.Join(dir, "resp.go")

@@ -59,7 +59,7 @@ func TestOwnNameIsLoopback(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "gossip.advertise") {
 			t.Errorf("without an address: %v", err)
 		}
-		return
+		t.Skip("this machine has no address to advertise")
 	}
 	if err != nil {
 		t.Fatal(err)

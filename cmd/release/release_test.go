@@ -90,7 +90,7 @@ func TestVersion(t *testing.T) {
 // TestArchive: "git archive" writes the commit into archive.txt.
 func TestArchive(t *testing.T) {
 	if strings.Fields(archive)[0] != "$Format:%H" {
-		return // this is a source archive, whose commit is in the file already
+		t.Skip("this is a source archive: archive.txt has no placeholder to expand")
 	}
 	dir := t.TempDir()
 	out, err := exec.Command("sh", "-ec", `

@@ -55,18 +55,20 @@ func TestVersionsRise(t *testing.T) {
 		t.Errorf("%s, %v", v, err)
 	}
 
-	if _, err := exec.LookPath("dpkg"); err != nil {
-		return // only Debian compares the rest
-	}
-	// All packages of before had such versions.
-	last := "0+ffffff9"
-	for _, v := range r.order {
-		next := debian(v)
-		if out, err := exec.Command("dpkg", "--compare-versions", next, "gt", last).CombinedOutput(); err != nil || len(out) > 0 {
-			t.Errorf("%s is not newer than %s: %v %s", next, last, err, out)
+	t.Run("dpkg", func(t *testing.T) {
+		if _, err := exec.LookPath("dpkg"); err != nil {
+			t.Skip("dpkg is not installed")
 		}
-		last = next
-	}
+		// All packages of before had such versions.
+		last := "0+ffffff9"
+		for _, v := range r.order {
+			next := debian(v)
+			if out, err := exec.Command("dpkg", "--compare-versions", next, "gt", last).CombinedOutput(); err != nil || len(out) > 0 {
+				t.Errorf("%s is not newer than %s: %v %s", next, last, err, out)
+			}
+			last = next
+		}
+	})
 }
 
 func TestShallowClone(t *testing.T) {
