@@ -20,6 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client/clienttest"
+	"phonond/scripts/lab/proctest"
 )
 
 // who starts a node that replies to the command WHO with the given name, and returns its address.
@@ -69,6 +70,18 @@ func speaker(t *testing.T, text string) string {
 
 // testPatience is how long a client waits for a node that will answer. Nothing that works takes so long, even on a busy machine.
 const testPatience = time.Minute
+
+// timeLimit starts a clock, and returns a function that fails the test if more than limit has passed. The limit is for an
+// idle machine: see [proctest.Pace.Stretch].
+func timeLimit(t *testing.T, limit time.Duration) (check func()) {
+	pace, began := proctest.NewPace(), time.Now()
+	return func() {
+		t.Helper()
+		if took, limit := time.Since(began), pace.Stretch(limit); took > limit {
+			t.Errorf("took %v, want at most %v", took, limit)
+		}
+	}
+}
 
 // open returns a client that is closed when the test ends.
 func open(t *testing.T, cfg Config) *Client {
@@ -267,9 +280,9 @@ func TestCallsEndWithTheirContext(t *testing.T) {
 	c := open(t, Config{Addrs: []string{speaker(t, "+PONG\r\n")}, Timeout: 2 * testPatience}) // answers only the first PING of a connection
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(20*time.Millisecond, cancel)
-	began := time.Now()
-	if _, err := c.OpenProcess(ctx, ProcessOptions{}); !errors.Is(err, context.Canceled) || time.Since(began) > testPatience {
-		t.Errorf("after %v: %v", time.Since(began), err)
+	defer timeLimit(t, 2*time.Second)()
+	if _, err := c.OpenProcess(ctx, ProcessOptions{}); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }
 

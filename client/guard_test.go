@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"phonond/client/clienttest"
-	"phonond/scripts/lab/proctest"
 )
 
 // lockNode starts a node that opens sessions. It replies to LOCK.ACQUIRE with acquire if the command has the argument
@@ -54,6 +53,7 @@ func TestLockIsAskedForElsewhereWhenANodeHangs(t *testing.T) {
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), testPatience)
 	defer cancel()
+	defer timeLimit(t, 8*time.Second)()
 	l, err := p.Lock(ctx, "k", LockOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -88,16 +88,14 @@ func TestReleaseOverANodeThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.Hang()
-	pace, began := proctest.NewPace(), time.Now()
+	inTime := timeLimit(t, 5*time.Second)
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if err := p.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took > pace.Stretch(5*time.Second) {
-		t.Errorf("to release the lock and close the process took %v", took)
-	}
+	inTime()
 	received(t, second, "LOCK.RELEASE k 7")
 	received(t, second, "SESSION.CLOSE session")
 }
@@ -111,6 +109,7 @@ func TestCommandWithoutTimeEndsWhenANodeHangs(t *testing.T) {
 	go func() { failed <- c.Redis().BLPop(t.Context(), 0, "k").Err() }()
 	received(t, node, "BLPOP")
 	node.Hang()
+	defer timeLimit(t, 8*time.Second)()
 	select {
 	case err := <-failed:
 		if !errors.Is(err, errHangs) || !errors.Is(Classify(err), ErrUnknownOutcome) {

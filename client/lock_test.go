@@ -59,6 +59,7 @@ func TestLocksAreLostWhileTheMachineSleeps(t *testing.T) {
 				t.Fatal(err)
 			}
 			slept.Store(int64(time.Hour))
+			defer timeLimit(t, 3*time.Second)() // even if stretched, before the next keep-alive is due
 			select {
 			case <-l.Context().Done():
 			case <-time.After(testPatience):

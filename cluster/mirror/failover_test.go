@@ -37,7 +37,7 @@ func TestTheOldMasterIsLeftAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if conn.close(); conn.addr != tt.want || time.Since(began) >= pace.Stretch(replyTimeout/2) {
+		if conn.close(); conn.addr != tt.want || time.Since(began) >= min(pace.Stretch(replyTimeout/2), replyTimeout) {
 			t.Errorf("of %q %s was used, after %v", tt.addresses, conn.addr, time.Since(began))
 		}
 	}

@@ -33,13 +33,21 @@ func PaceOf(pids ...int) *Pace {
 	return p
 }
 
-// Stretch returns a limit for a machine that is as busy as this one has been since NewPace.
+// maxStretch caps the factor by which a limit is extended. A process that hangs hardly runs, so a few milliseconds in the
+// run queue would otherwise extend its limit without bound.
+const maxStretch = 5
+
+// Stretch returns a limit for a machine that is as busy as this one has been since NewPace, at most five times the given one.
 func (p *Pace) Stretch(limit time.Duration) time.Duration {
 	ran, waited := p.spent()
-	if ran <= p.ran || waited <= p.waited {
+	return stretch(limit, ran-p.ran, waited-p.waited)
+}
+
+func stretch(limit, ran, waited time.Duration) time.Duration {
+	if ran <= 0 || waited <= 0 {
 		return limit
 	}
-	return time.Duration(float64(limit) * (1 + float64(waited-p.waited)/float64(ran-p.ran)))
+	return time.Duration(float64(limit) * min(1+float64(waited)/float64(ran), maxStretch))
 }
 
 // spent returns for how long the threads have used a processor, and for how long they could have used one, but had to wait for it.

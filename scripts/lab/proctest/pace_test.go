@@ -1,0 +1,23 @@
+package proctest
+
+import (
+	"testing"
+	"time"
+)
+
+func TestStretchIsCapped(t *testing.T) {
+	for _, tt := range []struct {
+		name              string
+		ran, waited, want time.Duration
+	}{
+		{"no scheduler statistics", 0, 0, time.Second},
+		{"idle machine", time.Second, 0, time.Second},
+		{"a thread has exited", -time.Second, time.Second, time.Second},
+		{"a third of a processor", time.Second, 2 * time.Second, 3 * time.Second},
+		{"hung process", time.Microsecond, 10 * time.Millisecond, 5 * time.Second},
+	} {
+		if got := stretch(time.Second, tt.ran, tt.waited); got != tt.want {
+			t.Errorf("%s: a limit of 1s became %v, want %v", tt.name, got, tt.want)
+		}
+	}
+}
