@@ -84,6 +84,9 @@ func makePlan(o Options) (plan, error) {
 	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[random(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[random(o.Seed, "reads").IntN(2)]
 	p.everywhere = append([]string{"latest:", appends.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[random(o.Seed, "everywhere").IntN(4)]...)
+	if random(o.Seed, "restored everywhere").IntN(2) == 0 {
+		p.everywhere = append(p.everywhere, savedPrefix)
+	}
 	p.heldLevel = heldLevels[random(o.Seed, "held level").IntN(len(heldLevels))]
 	var err error
 	p.faults, err = pickFaults(rng, o.Faults)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"phonond/cmd/phononctl/backup"
@@ -15,6 +16,8 @@ import (
 )
 
 const (
+	// savedPrefix begins the names of the keys that are restored.
+	savedPrefix = "saved:"
 	// savedKeys is how many keys of each type are restored.
 	savedKeys = 8
 	// restoreTimeout is the time after which the operator interrupts a restore at the latest.
@@ -53,6 +56,7 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 	r.faults.pause(between(rng, 0, 20*time.Second))
 	m.damage()
 	if m.restore() {
+		m.checkEveryNode()
 		m.check()
 	}
 	return true
@@ -60,7 +64,7 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 
 // fill stores the keys. Each attempt has another prefix: a write of unknown outcome may still be executed.
 func (m *mishap) fill() error {
-	m.prefix = fmt.Sprintf("saved:%d:", m.rng.Uint32())
+	m.prefix = fmt.Sprintf("%s%d:", savedPrefix, m.rng.Uint32())
 	writes := [][]string{{"LOCK.ACQUIRE", m.lock(), "before", "3600000"}}
 	for i := range savedKeys {
 		n := fmt.Sprint(i)
@@ -179,6 +183,26 @@ func (m *mishap) cancel() {
 	if now, err := m.content(); err == nil && now != m.spoilt {
 		m.r.watch.violation("after the cancel of a restore, clients see %s, before it they saw %s", now, m.spoilt)
 	}
+}
+
+// checkEveryNode reads the restored strings through all nodes at once. If they are read everywhere, replicas may answer.
+func (m *mishap) checkEveryNode() {
+	var reads [][]string
+	for i := range savedKeys {
+		reads = append(reads, []string{"GET", m.key("text", i)})
+	}
+	var readers sync.WaitGroup
+	for _, name := range m.r.cluster.Names() {
+		readers.Go(func() {
+			replies, _ := m.r.replies(name, reads) // the node may be down
+			for i, v := range replies {
+				if !v.IsError() && v.Str != fmt.Sprint(i) {
+					m.r.watch.violation("after a restore, node %s answers with the old value %q of %s", name, v.Str, reads[i][1])
+				}
+			}
+		})
+	}
+	readers.Wait()
 }
 
 // check compares the restored keys with those of the backup, and looks at locks and fencing tokens.

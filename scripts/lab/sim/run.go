@@ -124,7 +124,7 @@ func newRun(t *testing.T, o Options) *run {
 	r.cluster.Goal, r.cluster.Settle = p.goal, p.settle
 	r.cluster.Configure = func(c *config.Config) {
 		c.DefaultPlacement, c.Reads = p.keys, p.reads
-		if !r.has("upgrade-hold") { // older nodes know no such rules
+		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureRepair { // older nodes know no such rules
 			for _, prefix := range p.everywhere {
 				c.PlacementRules = append(c.PlacementRules, placement.Rule{Prefix: prefix, Region: placement.Everywhere})
 			}

@@ -134,7 +134,8 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	defer os.RemoveAll(disks)
 	cmd := exec.Command(os.Args[0], "-test.run=^TestSeeds$", "-test.timeout=0", "-one", fmt.Sprint("-first=", seed),
 		"-faults="+*kinds, "-store="+*store, "-shape="+*shape, "-workload="+*workload, "-dir="+disks)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
+	// The data directories go into memory, too, and a run is small enough to collect garbage rarely.
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "TMPDIR="+disks, "GOGC=400")
 	var said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &said, &said
 	p, err := proctest.StartProcess(cmd)

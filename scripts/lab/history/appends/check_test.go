@@ -1,0 +1,53 @@
+package appends
+
+import (
+	"testing"
+	"time"
+
+	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/serial"
+)
+
+// at returns a transaction that is answered within a millisecond.
+func at(second time.Duration, node string, ops ...serial.Op) *txn {
+	return &txn{Txn: serial.Txn{Node: node, Call: second * time.Second, Return: second*time.Second + time.Millisecond, Ops: ops}}
+}
+
+func add(key string, value int) serial.Op { return serial.Op{Key: key, Value: value} }
+
+func read(key string, list ...int) serial.Op { return serial.Op{Key: key, List: list} }
+
+func TestRecoveryForgivesOnlyTheAnnouncedLoss(t *testing.T) {
+	recovery := history.Recovery{Lost: 10 * time.Second, Cut: 12 * time.Second, Back: 30 * time.Second, Whole: map[string]time.Duration{"apart": 35 * time.Second}}
+	announced := at(11, "kept", add("x", 1))
+	announced.Notices = []serial.Notice{{At: announced.Return}}
+	for name, c := range map[string]struct {
+		txns  []*txn
+		valid bool
+	}{
+		"write in the window is lost":     {[]*txn{announced, at(11, "kept", read("x", 1)), at(40, "kept", read("x"))}, true},
+		"write in the window survives":    {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x", 1))}, true},
+		"region apart has its own order":  {[]*txn{at(20, "apart", add("x", 1), read("x", 1)), at(20, "kept", add("x", 2)), at(40, "apart", read("x", 2))}, true},
+		"earlier write is lost":           {[]*txn{at(9, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
+		"later write is lost":             {[]*txn{at(20, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
+		"half a transaction survives":     {[]*txn{at(11, "kept", add("x", 1), add("y", 2)), at(40, "kept", read("x", 1)), at(41, "kept", read("y"))}, false},
+		"lost write comes back":           {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x")), at(41, "kept", read("x", 1))}, false},
+		"write of the region apart shows": {[]*txn{at(20, "apart", add("x", 1)), at(40, "kept", read("x", 1))}, false},
+		"old state after the return":      {[]*txn{at(20, "kept", add("x", 1)), at(40, "apart", read("x"))}, false},
+	} {
+		w := &Workload{txns: c.txns}
+		if got := w.Check(CheckOptions{Recoveries: []history.Recovery{recovery}}).Violations; c.valid != (len(got) == 0) {
+			t.Errorf("%s: violations %q", name, got)
+		}
+	}
+}
+
+func TestUnjudgedNodeKeepsItsWrites(t *testing.T) {
+	options := CheckOptions{Unjudged: func(node string, _, _ time.Duration) bool { return node == "old" }}
+	for reader, want := range map[string]int{"old": 0, "new": 1} {
+		w := &Workload{txns: []*txn{at(1, "old", add("x", 1)), at(2, reader, read("x"))}}
+		if got := w.Check(options).Violations; len(got) != want {
+			t.Errorf("stale read through the %s node: violations %q, want %d", reader, got, want)
+		}
+	}
+}
