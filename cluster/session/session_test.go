@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +108,7 @@ func TestSessionOutlivesItsConnection(t *testing.T) {
 		hangUp()
 		closed := time.Now()
 		time.Sleep(time.Minute)
+		synctest.Wait() // orders the writes of Run before the reads below
 		if since := ended.Sub(closed); since != 10*time.Second || ended.Sub(heard) > time.Second {
 			t.Errorf("it was ended %v after the connection, and heard of last %v before", since, ended.Sub(heard))
 		}
@@ -152,21 +154,22 @@ func TestPartIsKeptAliveUntilItIsNoted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lingering, stop := context.WithCancel(t.Context())
 		const ttl = 2 * time.Second
-		var heard time.Time
-		noted := false
+		var heard atomic.Pointer[time.Time]
+		var noted atomic.Bool
 		s := New(Config{
 			Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute, Lingering: lingering,
 			Owner: func(command.Call) (string, bool) { return "west", true },
 			Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
 				switch c := calls[0]; {
 				case group == "west":
-					heard = time.Now()
+					heard.Store(new(time.Now()))
 				case len(c.Args) == 3: // the part is to be opened
 					return []resp.Value{resp.List(resp.Int64(ttl.Milliseconds()), resp.Str(""), resp.Str(""), resp.Str(""), resp.Int(7))}, nil
 				default:
 					time.Sleep(5 * ttl)
-					if noted = true; time.Since(heard) >= ttl {
-						t.Errorf("the part is noted %v after its last keep-alive", time.Since(heard))
+					noted.Store(true)
+					if silent := time.Since(*heard.Load()); silent >= ttl {
+						t.Errorf("the part is noted %v after its last keep-alive", silent)
 					}
 				}
 				return []resp.Value{resp.OK}, nil
@@ -179,7 +182,7 @@ func TestPartIsKeptAliveUntilItIsNoted(t *testing.T) {
 			t.Errorf("%+v", refusal)
 		}
 		time.Sleep(time.Minute)
-		if !noted || !s.Ready([]command.Call{acquire}) {
+		if !noted.Load() || !s.Ready([]command.Call{acquire}) {
 			t.Error("the part is not opened after the client has gone")
 		}
 		stop()
