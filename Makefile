@@ -84,8 +84,11 @@ GENERATE = ./cluster/config ./docs
 # The packages that the race detector looks at: those with goroutines of their own.
 # Where tests run in bubbles of testing/synctest they get one processor: with more,
 # the detector itself breaks down now and then (golang/go#78156).
-RACE = ./client/... ./fsm/... ./redisproto/...
-RACE_IN_BUBBLES = ./scripts/lab/clustertest/... ./cluster/gossip ./cluster/group ./cluster/mux/... ./cluster/route
+# "make race", which CI runs, has the SHORT lists. "make check" has all.
+RACE_SHORT = ./cluster/mirror ./client/... ./redisproto/... ./cluster/membership
+RACE_SHORT_IN_BUBBLES = ./cluster/group ./cluster/route ./cluster ./cluster/gossip ./cluster/mux/... ./cluster/session
+RACE = $(RACE_SHORT) ./fsm/...
+RACE_IN_BUBBLES = ./scripts/lab/clustertest/... $(RACE_SHORT_IN_BUBBLES)
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .PHONY: help
@@ -118,9 +121,14 @@ test-processes: tools ## Runs the tests that take minutes: they break and fill c
 	$(GO) test $(TESTFLAGS) $(PROCESSES)
 
 .PHONY: check
-check: lint ## Does the same as lint, and looks for races in all tests that have goroutines.
+check: lint tools ## Does the same as lint, and looks for races in all tests that have goroutines.
 	$(GO) test -race -timeout 7m $(RACE)
 	$(GO) test -race -timeout 15m -cpu 1 $(RACE_IN_BUBBLES)
+
+.PHONY: race
+race: tools ## Looks for races in the packages whose tests are short: all of check but fsm and clustertest.
+	$(GO) test -race $(TESTFLAGS) $(RACE_SHORT)
+	$(GO) test -race $(TESTFLAGS) -cpu 1 $(RACE_SHORT_IN_BUBBLES)
 
 .PHONY: lint
 lint: ## Checks tracked files, format, vet, staticcheck, layers, and generated docs.
