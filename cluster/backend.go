@@ -44,7 +44,7 @@ func (b backend) serving() (r *running, refusal resp.Value) {
 // Lane keeps calls apart that this node cannot send as one request, or that would make the others wait.
 func (b backend) Lane(calls []command.Call) (lane redisproto.Lane) {
 	r, _ := b.serving()
-	if r == nil {
+	if r == nil || slices.ContainsFunc(calls, b.n.waitsForIntent) {
 		return lane
 	}
 	group, kind := r.router.Together(calls)

@@ -77,7 +77,7 @@ func firstMembers(spec system.Group, replica string) (servers []raft.Server) {
 // machine configures the state machine of a group.
 func (n *running) machine(name string, seed [2]uint64) fsm.Config {
 	conf := fsm.Config{
-		Group: name, Seed: seed, Table: systemCommands, Packing: n.packing.sizes, OpenBackup: n.backup.Keep, Places: moving.ParsePlaces,
+		Group: name, Seed: seed, Table: systemCommands, Packing: n.packing.sizes, OpenBackup: n.backup.Keep, Places: moving.ParsePlaces, Tag: route.Tag,
 		OnPanic: func(command string, p any) {
 			n.log.Error("a command panicked, which is a defect; it changed nothing", "group", name, "command", command, "panic", p)
 		},
@@ -107,7 +107,6 @@ func (n *Node) setElections(conf *group.Config, home string) {
 	name := conf.Name
 	conf.Timing, conf.Promise, conf.Promised, conf.Uptime = n.timing(home), n.promise(), n.promised, n.cfg.Uptime
 	conf.Wall, conf.LearnTime = n.clocks.Time, n.learnTime
-	conf.Tag = route.Tag
 	conf.Tell = func(to string, message []byte, done func([]byte, error)) {
 		if r := n.running.Load(); r != nil {
 			r.router.Tell(to, name, message, done)

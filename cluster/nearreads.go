@@ -56,18 +56,37 @@ func (n *Node) nearReads() *near.Reads {
 	}
 }
 
-// readEverywhere reports whether the keys of a call are read in every region.
+// readEverywhere reports whether all keys of a call are read in every region. Below feature level 5 none is: a
+// released node of this region would answer by rules that are not safe across keys.
 func (n *Node) readEverywhere(c *command.Call) bool {
+	covered, all := n.coveredKeys(c)
+	return covered > 0 && covered == all && n.supports(system.FeatureMerge)
+}
+
+// waitsForIntent reports whether a call writes, and names a key that is read in every region.
+func (n *Node) waitsForIntent(c command.Call) bool {
+	if !c.Spec.Has(command.Write) {
+		return false
+	}
+	covered, _ := n.coveredKeys(&c)
+	return covered > 0
+}
+
+// coveredKeys returns how many keys of a call are read in every region, and how many it has. Both are 0 if no key of the cluster is.
+func (n *Node) coveredKeys(c *command.Call) (covered, all int) {
 	s := n.state.Load()
 	if s == nil || len(s.Everywhere) == 0 {
-		return false
+		return 0, 0
 	}
 	var buf [8][]byte
 	keys, _ := c.Spec.Keys(buf[:0], c.Args)
-	return len(keys) > 0 && !slices.ContainsFunc(keys, func(key []byte) bool {
+	for _, key := range keys {
 		tag := string(route.Tag(key))
-		return !slices.ContainsFunc(s.Everywhere, func(prefix string) bool { return strings.HasPrefix(tag, prefix) })
-	})
+		if slices.ContainsFunc(s.Everywhere, func(prefix string) bool { return strings.HasPrefix(tag, prefix) }) {
+			covered++
+		}
+	}
+	return covered, len(keys)
 }
 
 // setEverywhere tells the groups that this node leads which keys are read in every region.
@@ -75,7 +94,7 @@ func (n *Node) setEverywhere() {
 	for n.tasks.Pause(registerEvery, false) {
 		r := n.running.Load()
 		for name, g := range r.groups {
-			if name == placement.System || !g.Leads() || !n.supports(system.FeatureRepair) || g.SetEverywhere(n.state.Load().Everywhere) == nil {
+			if name == placement.System || !g.Leads() || !n.supports(system.FeatureMerge) || g.SetEverywhere(n.state.Load().Everywhere) == nil {
 				continue
 			}
 			s, err := r.state.Latest(n.ctx) // the state here may be old

@@ -25,6 +25,7 @@ func (n *Node) Stop(ctx context.Context) {
 		}
 	})
 	for _, g := range r.groups {
+		wg.Go(func() { g.ReleaseLease(ctx) })
 		if g.Leads() {
 			wg.Go(func() {
 				if err := n.lead.HandOver(ctx, g, ""); err != nil {

@@ -8,78 +8,128 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Everywhere lists the prefixes of the keys that are read in every region: see package cluster/everywhere. The list is a part of
-// the state, so that all replicas begin and end such reads at the same entry. It is immutable: a command replaces it.
-type Everywhere []EverywherePrefix
-
-// EverywherePrefix is a prefix of such keys.
-type EverywherePrefix struct {
-	Prefix string
-	// Ended is the index of the entry that has ended these reads, 0 if they go on. Replicas that have not applied the entry may still
-	// answer them.
-	Ended uint64
+// everywhere lists the prefixes of the covered keys, which replicas read locally: see package
+// cluster/everywhere. It is replicated, so that all replicas cover the same keys at the same entry. It is
+// immutable: a command replaces it.
+type everywhere struct {
+	prefixes []everywherePrefix
+	// guarded is true if changes of covered keys need an intent. Prefixes from below feature level 5 are
+	// not guarded, because their entries must have the effect that they have on released nodes.
+	guarded bool
 }
 
-// SetEverywhere is the name of the command that replaces the list.
-const SetEverywhere = "everywhere.set"
+type everywherePrefix struct {
+	prefix string
+	ended  uint64 // index of the entry that removed an unguarded prefix, else 0
+}
+
+// GuardEverywhere is the command that sets the prefixes. Nodes propose it only from feature level 5 on.
+const GuardEverywhere = "everywhere.guard"
 
 var everywhereCommands = group("server",
-	write(SetEverywhere, -2, 0, everywhereSetCmd, "settled [prefix ...]", "Says which keys are read in every region. All replicas in use have applied the entry settled.").flags(command.Internal),
+	write(GuardEverywhere, -1, 0, everywhereGuardCmd, "[prefix ...]", "Sets the prefixes of the keys that are read in every region. Their changes need an intent.").flags(command.Internal),
+	write(DeclareIntents, 2, 0, declareIntentsCmd, "buckets", "Declares the intents that all leaseholders have acknowledged, for the rest of the entry.").flags(command.Internal),
+	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]", "Sets these prefixes in the logs of release b77a793.").flags(command.Internal),
 )
 
+func everywhereGuardCmd(t *Tx, args [][]byte) resp.Value {
+	t.everywhere = &everywhere{guarded: len(args) > 1}
+	for _, prefix := range args[1:] {
+		t.everywhere.prefixes = append(t.everywhere.prefixes, everywherePrefix{prefix: string(prefix)})
+	}
+	return resp.OK
+}
+
+// everywhereSetCmd keeps a removed prefix until all leaseholders have applied its removal, which the
+// first argument says.
 func everywhereSetCmd(t *Tx, args [][]byte) resp.Value {
 	settled, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
 		return resp.ErrSyntax
 	}
-	list := Everywhere{}
+	var list []everywherePrefix
 	for _, prefix := range args[2:] {
-		list = append(list, EverywherePrefix{Prefix: string(prefix)})
+		list = append(list, everywherePrefix{prefix: string(prefix)})
 	}
-	for _, old := range t.m.everywhere {
-		if slices.ContainsFunc(list, func(p EverywherePrefix) bool { return p.Prefix == old.Prefix }) {
+	for _, old := range t.m.everywhere.prefixes {
+		if slices.ContainsFunc(list, func(p everywherePrefix) bool { return p.prefix == old.prefix }) {
 			continue
 		}
-		if old.Ended == 0 {
-			old.Ended = t.m.applyingIndex
+		if old.ended == 0 {
+			old.ended = t.m.applyingIndex
 		}
-		if old.Ended > settled {
+		if old.ended > settled {
 			list = append(list, old)
 		}
 	}
-	t.everywhere = list
+	t.everywhere = &everywhere{prefixes: list}
 	return resp.OK
 }
 
-// Everywhere returns the prefixes of the keys that are read in every region. The caller holds off Apply.
-func (m *Machine) Everywhere() Everywhere { return m.everywhere }
-
-// Expires reports whether a key of a call, or a grant for such a key, has a deadline before a value of the cluster clock. The caller holds
-// off Apply.
-func (m *Machine) Expires(c command.Call, clock int64) bool {
-	v := View{m: m, db: c.DB}
-	var buf [8][]byte
-	keys, _ := c.Spec.Keys(buf[:0], c.Args)
-	return slices.ContainsFunc(keys, func(key []byte) bool {
-		e := v.find(key)
-		return e != nil && (e.deadline() != 0 && e.deadline() < clock || e.lock() != nil && e.lock().holders.expiries().anyBefore(clock))
-	})
+// Coverage says which keys of a state are covered. It is immutable, and may be used while entries are applied.
+type Coverage struct {
+	everywhere
+	tag  func(key []byte) []byte
+	hash hasher
 }
 
-func (e *encoder) everywhere(list Everywhere) {
+// Coverage returns the covered keys. The caller holds off Apply.
+func (m *Machine) Coverage() Coverage { return Coverage{m.everywhere, m.cfg.Tag, m.hasher()} }
+
+// Empty reports whether no key is covered.
+func (c *Coverage) Empty() bool { return len(c.prefixes) == 0 }
+
+// Guarded reports whether keys are covered, and their changes need an intent. Only then may replicas read them.
+func (c *Coverage) Guarded() bool { return c.guarded }
+
+// Equal reports whether two states of a group cover the same keys in the same way.
+func (c *Coverage) Equal(o *Coverage) bool {
+	return c.guarded == o.guarded && slices.Equal(c.prefixes, o.prefixes)
+}
+
+// Guards reports whether c is the result of [GuardEverywhere] with these prefixes.
+func (c *Coverage) Guards(prefixes []string) bool {
+	return (c.guarded || c.Empty()) && slices.EqualFunc(c.prefixes, prefixes, func(p everywherePrefix, s string) bool { return p.prefix == s })
+}
+
+// bucket returns the bucket of a covered key. Keys with one tag share a bucket, so the keys that a
+// command names predict those that it changes beside them, such as the node list of a resource.
+func (c *Coverage) bucket(key []byte) (b Bucket, covered bool) {
+	if c.tag != nil {
+		key = c.tag(key)
+	}
+	for _, p := range c.prefixes {
+		if len(key) >= len(p.prefix) && string(key[:len(p.prefix)]) == p.prefix {
+			return Bucket(c.hash.sum(key) % uint64(AllKeys)), true
+		}
+	}
+	return 0, false
+}
+
+func (e *encoder) everywhere(list []everywherePrefix) {
 	e.uvarint(uint64(len(list)))
 	for _, p := range list {
-		e.string(p.Prefix)
-		e.uvarint(p.Ended)
+		e.string(p.prefix)
+		e.uvarint(p.ended)
 	}
 }
 
-func (d *snapshotReader) everywhere() (list Everywhere) {
+func (d *snapshotReader) everywhere() (list []everywherePrefix) {
 	for range d.count() {
-		list = append(list, EverywherePrefix{d.string(), d.uvarint()})
+		list = append(list, everywherePrefix{d.string(), d.uvarint()})
 		if d.err != nil {
 			return nil
 		}
 	}
 	return list
+}
+
+func (e *encoder) guarded(m *Machine) { e.byte(byte(resp.Flag(m.everywhere.guarded).Int)) }
+
+func (d *snapshotReader) guarded(m *Machine) {
+	flag := d.byte()
+	if d.err == nil && (flag > 1 || flag == 1 && len(m.everywhere.prefixes) == 0) {
+		d.failf("it has guard flag %d with %d prefixes", flag, len(m.everywhere.prefixes))
+	}
+	m.everywhere.guarded = flag == 1
 }

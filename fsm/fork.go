@@ -15,9 +15,14 @@ import (
 func (m *Machine) Fork(stamp, wall int64) *Machine {
 	f := m.clone()
 	f.advance(&Entry{Stamp: stamp, Wall: wall}, f.term)
-	f.sum, f.cfg.Changed, f.cfg.Swapped, f.cfg.Replaced, f.cfg.SessionChanged, f.cfg.Changes = newDigest(), nil, nil, nil, nil, nil
+	f.detach()
 	f.expireDue(maxExpiries) // as the entry will do, so that versions are the same
 	return f
+}
+
+// detach prepares a clone for writes that nobody is told of.
+func (m *Machine) detach() {
+	m.sum, m.cfg.Changed, m.cfg.Swapped, m.cfg.Replaced, m.cfg.SessionChanged, m.cfg.Changes = newDigest(), nil, nil, nil, nil, nil
 }
 
 // Copy returns a copy of a fork. It costs O(1).
@@ -91,6 +96,6 @@ func (m *Machine) clone() *Machine {
 		cfg: m.cfg, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), journal: newJournal(m.journal.last), audits: m.audits,
 		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew,
 		sweepAt: m.sweepAt, index: m.index, term: m.term, unfinished: slices.Clone(m.unfinished), deletions: &deletions, moves: m.moves,
-		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), shared: m.shared,
+		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), shared: m.shared, forked: true,
 	}
 }

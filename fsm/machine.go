@@ -55,6 +55,9 @@ type Config struct {
 	OpenBackup func(b *Backup) resp.Value
 	// Places reads where keys live before and after a move. All replicas must read the same text in the same way.
 	Places func(text string) (Places, error)
+	// Tag returns the part of a key that the prefixes of covered keys apply to. It must be the same on all replicas. The
+	// default is the whole key.
+	Tag func(key []byte) []byte
 }
 
 // Machine is the state machine of one group. Only one goroutine may call Apply. Methods that read
@@ -63,16 +66,15 @@ type Config struct {
 type Machine struct {
 	cfg Config
 
-	ks       *keyspace
-	scripts  *scripts // known to EVALSHA
-	sessions *dict[sessionState]
-	draining *dict[string] // the reasons of ended sessions that have grants left, by id: see [Tx.stopSession]
-	receipts receipts      // of REF.MERGE
-	journal  *journal
-	audits   []audit // of LOCK.FORCE, the oldest first
-	moves    *moves  // nil if no keys were ever moved between groups
-	// everywhere is empty unless some keys are, or were lately, read in every region.
-	everywhere Everywhere
+	ks         *keyspace
+	scripts    *scripts // known to EVALSHA
+	sessions   *dict[sessionState]
+	draining   *dict[string] // the reasons of ended sessions that have grants left, by id: see [Tx.stopSession]
+	receipts   receipts      // of REF.MERGE
+	journal    *journal
+	audits     []audit // of LOCK.FORCE, the oldest first
+	moves      *moves  // nil if no keys were ever moved between groups
+	everywhere everywhere
 	origins    map[uint64]*origin
 	// The field unfinished has requests of which some pieces are still to come, the oldest first. All pieces of a request come in one
 	// term.
@@ -90,9 +92,12 @@ type Machine struct {
 	term      uint64     // Raft term of the last entry applied
 	sum       digest
 
-	applyingIndex uint64 // index of the entry that is being applied, for cfg.Changes
-	entryWall     int64  // time of day in that entry
-	released      int64  // grants of ended sessions that this entry has released: see [Tx.drain]
+	applyingIndex uint64  // index of the entry that is being applied, for cfg.Changes
+	entryWall     int64   // time of day in that entry
+	released      int64   // grants of ended sessions that this entry has released: see [Tx.drain]
+	intents       Buckets // that this entry has declared
+	missing       Buckets // the intents for lack of which the last call was rolled back
+	forked        bool    // this is a copy of a replica's state
 
 	reads        atomic.Uint64 // number of reads outside the log that drew random numbers, for their seeds; not part of the state
 	cloning      sync.Mutex    // held by clone, because copying a tree also writes to the original
@@ -138,7 +143,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 		m.unfinished = nil
 	}
 	m.beginEvents()
-	m.reserved, m.applyingIndex, m.shared, m.released = nil, index, m.version, 0
+	m.reserved, m.applyingIndex, m.shared, m.released, m.intents = nil, index, m.version, 0, nil
 	a := applying{Machine: m, outcomes: make([]Outcome, len(e.Requests))}
 	if e.Term != term || e.Epoch != m.epoch {
 		// The leader lost its term, or the group's epoch was raised, before the entry was in the
@@ -177,7 +182,9 @@ func (m *Machine) check(e *Entry) error {
 
 // Read replies to a reading call from the current state. The caller holds off Apply, and has made
 // sure that the state is recent enough.
-func (m *Machine) Read(c command.Call) (reply resp.Value) {
+func (m *Machine) Read(c command.Call) resp.Value { return m.read(&View{m: m, db: c.DB}, c) }
+
+func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
 	cmd := m.cfg.Table.Lookup(c.Args)
 	switch {
 	case cmd == nil || cmd.Read == nil:
@@ -188,7 +195,7 @@ func (m *Machine) Read(c command.Call) (reply resp.Value) {
 		return m.elsewhere().Reply()
 	}
 	defer m.recovered(cmd, &reply)
-	return cmd.Read(&View{m: m, db: c.DB}, c.Args)
+	return cmd.Read(v, c.Args)
 }
 
 // Refuse replies to a call that would change nothing in the current state: a reading call, or a

@@ -361,18 +361,27 @@ func moveStateCmd(v *View, _ [][]byte) resp.Value {
 	return resp.List(resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared))
 }
 
+// begins reports whether s belongs to another move than the state before it.
+func (s *moves) begins(before *moves) bool { return before == nil || s.number != before.number }
+
+// closes reports whether s closes keys that were open in the state before it.
+func (s *moves) closes(before *moves) bool {
+	return s.closed > 0 && (s.begins(before) || s.closed > before.closed || s.text != before.text)
+}
+
+// fences reports whether the state before s answers for keys that s does not: those that were closed, or those
+// that are to come, which it takes for deleted.
+func (s *moves) fences(before *moves) bool { return s.begins(before) || s.closes(before) }
+
 // commitMoves applies a change of moves.
 func (t *Tx) commitMoves() {
 	m, s := t.m, t.moves
-	begins := m.moves == nil || s.number != m.moves.number
-	closes := s.closed > 0 && (begins || s.closed > m.moves.closed || s.text != m.moves.text)
+	closes := s.closes(m.moves)
 	m.moves = s
 	if closes { // a script that has read any of these keys on a copy of the state must not change anything
 		m.version++
 	}
-	// Clients that wait for keys that are closed have to wait in another group. And a replica that does not know of the move yet would
-	// take the keys that are to come for deleted.
-	if (begins || closes) && m.cfg.Swapped != nil {
+	if closes && m.cfg.Swapped != nil { // clients that wait for these keys have to wait in another group
 		for db := range Databases {
 			m.cfg.Swapped(db, db)
 		}

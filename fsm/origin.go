@@ -59,6 +59,8 @@ const (
 	Overrun
 	// Waiting: a Wait request could not be served; nothing was applied.
 	Waiting
+	// NoIntent: the request changes covered keys for which the entry declares no intent; nothing was applied.
+	NoIntent
 )
 
 // ack drops the replies of requests below seq, which the origin has.

@@ -34,8 +34,8 @@ func pieceEntry() *Entry {
 func machineWithPieces(t *testing.T) *Machine {
 	r := newRig(t)
 	r.do("SET", "k", "v")
-	r.do(SetEverywhere, "0", "flags:")
-	r.do(SetEverywhere, "0", "config:")
+	r.do("everywhere.set", "0", "flags:")
+	r.do("everywhere.set", "0", "config:")
 	r.apply(largeRequest(100, "a long value")[:2]...)
 	return r.m
 }

@@ -12,6 +12,7 @@ import (
 type Outcome struct {
 	Status  Status
 	Replies []resp.Value // one for each call, if Status is Applied or Repeated
+	Missing Buckets      // the intents that the request needs, if Status is NoIntent
 }
 
 const (
@@ -64,7 +65,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 		if err := a.checkCommands(r.Calls); err != nil {
 			return err
 		}
-		out.Replies, out.Status = a.execute(r), Applied
+		*out = a.execute(r)
 		return nil
 	}
 	o := a.origins[r.Origin]
@@ -76,7 +77,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 	o.ack(r.Acked)
 	o.forget(r.Done)
 	if replies, ok := o.replies(r.Seq); ok {
-		*out = Outcome{Repeated, replies}
+		*out = Outcome{Status: Repeated, Replies: replies}
 		return nil
 	}
 	switch {
@@ -102,17 +103,16 @@ func (a *applying) request(i int, r *Request) (err error) {
 		o.finish(r.Seq, out.Replies) // a late copy of the request must not be executed when the keys have come back
 		return nil
 	}
-	switch r.Kind {
-	case Wait:
+	if r.Kind == Wait {
 		a.wait(i, o, r)
 		return nil
-	case Effects:
-		a.execute(r)
-		out.Replies = r.Replies
-	default:
-		out.Replies = a.execute(r)
 	}
-	out.Status = Applied
+	if *out = a.execute(r); out.Status != Applied {
+		return nil
+	}
+	if r.Kind == Effects {
+		out.Replies = r.Replies
+	}
 	o.finish(r.Seq, out.Replies)
 	return nil
 }
@@ -129,15 +129,24 @@ func (m *Machine) checkCommands(calls []command.Call) error {
 
 // execute executes the calls of a request. It serves the waiters after each call of a Run request,
 // and for other kinds once at the end.
-func (a *applying) execute(r *Request) []resp.Value {
-	replies := make([]resp.Value, len(r.Calls))
+func (a *applying) execute(r *Request) Outcome {
+	if missing := a.missingForRequest(r.Calls); len(missing) > 0 {
+		return Outcome{Status: NoIntent, Missing: missing}
+	}
+	replies, wrote := make([]resp.Value, len(r.Calls)), false
 	room := int64(readRoom)
 	if r.Kind != Run && r.Kind != Lead {
 		room = execRoom
 	}
 	for i := range r.Calls {
 		reply, writes := a.call(&r.Calls[i])
-		if !writes {
+		if a.missing != nil && !wrote {
+			return Outcome{Status: NoIntent, Missing: a.missing}
+		}
+		if a.missing != nil && r.Kind == Run {
+			break // a waiter was served since the check; the origin sends the remaining calls again
+		}
+		if wrote = wrote || writes; !writes {
 			if room -= reply.Size(); room < 0 {
 				if r.Kind == Run {
 					break
@@ -151,7 +160,7 @@ func (a *applying) execute(r *Request) []resp.Value {
 		}
 	}
 	a.serve()
-	return replies
+	return Outcome{Status: Applied, Replies: replies}
 }
 
 // call executes a call and adds it to the digest.

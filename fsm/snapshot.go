@@ -75,11 +75,12 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	}
 	if s.m.snapshotVersion() > 2 {
 		e.unfinished(s.m.unfinished)
-		e.everywhere(s.m.everywhere)
+		e.everywhere(s.m.everywhere.prefixes)
 	}
 	if s.m.snapshotVersion() > 3 {
 		e.receipts(s.m)
 		e.draining(s.m)
+		e.guarded(s.m)
 	}
 	return e.close()
 }
@@ -139,11 +140,12 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		m.moves = d.moves(m)
 	}
 	if version > 2 {
-		m.unfinished, m.everywhere = d.unfinished(), d.everywhere()
+		m.unfinished, m.everywhere.prefixes = d.unfinished(), d.everywhere()
 	}
 	if version > 3 {
 		d.receipts(m)
 		d.draining(m)
+		d.guarded(m)
 	}
 	if d.err == nil && version != m.snapshotVersion() {
 		d.failf("it has format version %d, which is not that of its content", version)
@@ -159,10 +161,10 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 
 // snapshotVersion returns the lowest format version that has room for the state.
 func (m *Machine) snapshotVersion() byte {
-	if !m.receipts.empty() || m.draining.len() > 0 {
+	if !m.receipts.empty() || m.draining.len() > 0 || m.everywhere.guarded {
 		return 4
 	}
-	if len(m.unfinished)+len(m.everywhere) > 0 {
+	if len(m.unfinished)+len(m.everywhere.prefixes) > 0 {
 		return 3
 	}
 	if m.moves != nil || slices.ContainsFunc(m.ks[:], func(d database) bool { return d.streams > 0 }) {

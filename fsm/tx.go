@@ -8,9 +8,10 @@ import (
 // View is what a reading command sees: one database at the time of the machine's clock. Expired
 // keys are invisible, even if they have not been deleted yet.
 type View struct {
-	m  *Machine
-	db int
-	tx *Tx // set while a log entry is applied, nil for a read that is not in the log
+	m     *Machine
+	db    int
+	tx    *Tx        // set while a log entry is applied, nil for a read that is not in the log
+	local *localRead // set for [Machine.ReadLocal]
 }
 
 // now returns the cluster clock in ms.
@@ -45,7 +46,11 @@ func (v *View) lookup(db int, key []byte) *item[record] {
 	t := v.tx
 	switch {
 	case t == nil:
-		return v.m.ks[db].keys.get(key)
+		n := v.m.ks[db].keys.get(key)
+		if v.local != nil {
+			v.local.record(v.m, key, n)
+		}
+		return n
 	case t.flushed[db]:
 		return nil
 	case !t.seen.valid || t.seen.db != db || string(t.seen.key) != string(key):
@@ -135,11 +140,12 @@ type Tx struct {
 	lockEvents []LockEvent
 	audits     []audit
 	receipts   []*receipt
-	evicted    int64      // receipts up to this time may be missing, 0 for none
-	moves      *moves     // nil if the command does not change them
-	everywhere Everywhere // the same
-	quiet      bool       // nobody is told of the changed keys
-	outranked  uint64     // later fencing tokens are above this one
+	evicted    int64       // receipts up to this time may be missing, 0 for none
+	moves      *moves      // nil if the command does not change them
+	everywhere *everywhere // the same
+	intents    Buckets     // that the command declares for the rest of the entry
+	quiet      bool        // nobody is told of the changed keys
+	outranked  uint64      // later fencing tokens are above this one
 
 	settingTime bool // the time of day becomes that of the entry
 
@@ -177,7 +183,7 @@ func (t *Tx) reset(m *Machine, db int) {
 	t.scripts, t.scriptsFlushed = nil, false
 	t.sessions, t.drained, t.lockEvents, t.audits = stagedSessions{}, nil, nil, nil
 	t.receipts, t.evicted = nil, 0
-	t.moves, t.everywhere, t.quiet, t.outranked = nil, nil, false, 0
+	t.moves, t.everywhere, t.intents, t.quiet, t.outranked = nil, nil, nil, false, 0
 	t.settingTime = false
 	clear(t.edits)
 	t.edits, t.editSet = t.edits[:0], nil
@@ -443,7 +449,10 @@ func (t *Tx) commit() {
 		t.commitMoves()
 	}
 	if t.everywhere != nil {
-		m.everywhere = t.everywhere
+		m.everywhere = *t.everywhere
+	}
+	if t.intents != nil {
+		m.intents = t.intents
 	}
 	if t.outranked > 0 && t.outranked > m.LastToken() {
 		m.goOnAbove(t.outranked)
@@ -482,8 +491,9 @@ func (m *Machine) keyChanged(db int, key string, old *item[record], gone bool, b
 
 // run executes a command. If the command panics, its changes are dropped and the reply is an error,
 // on every replica. Without that, each replica would stop at this entry, and stop there again after
-// every restart.
+// every restart. If the command lacks intents, its changes are dropped too, and m.missing lists them.
 func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
+	m.missing = nil
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
 	}
@@ -502,6 +512,12 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	}
 	if reply = cmd.Write(t, c.Args); reply.IsError() {
 		t.keepScripts()
+	}
+	if m.checksIntents() {
+		if m.missing = t.missingIntents(); m.missing != nil {
+			t.settle(false)
+			return errNoIntent
+		}
 	}
 	t.commit()
 	return reply

@@ -44,9 +44,7 @@ func (a *applying) serveFrom(i int) {
 		w := &a.waiters[i]
 		c, ok := a.servable(w.call, a.reserved)
 		if !ok {
-			if w.call.Queued {
-				a.reserved.add(w.call)
-			}
+			a.keepWaiting(w)
 			i++
 			continue
 		}
@@ -55,12 +53,25 @@ func (a *applying) serveFrom(i int) {
 			reply = elsewhere.Reply()
 		} else {
 			reply, _ = a.call(&c)
+			if a.missing != nil {
+				a.outcomes[w.at] = Outcome{Status: NoIntent, Missing: a.missing}
+				a.keepWaiting(w)
+				i++
+				continue
+			}
 		}
 		out := &a.outcomes[w.at]
-		*out = Outcome{Applied, []resp.Value{reply}}
+		*out = Outcome{Status: Applied, Replies: []resp.Value{reply}}
 		a.sum.request(w.request, Applied)
 		w.origin.finish(w.request.Seq, out.Replies)
 		a.waiters = slices.Delete(a.waiters, i, i+1)
+	}
+}
+
+// keepWaiting keeps younger waiters from overtaking a queued call that was not served.
+func (a *applying) keepWaiting(w *waiter) {
+	if w.call.Queued {
+		a.reserved.add(w.call)
 	}
 }
 

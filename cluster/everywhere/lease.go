@@ -3,58 +3,77 @@ package everywhere
 import (
 	"sync"
 	"time"
+
+	"phonond/fsm"
 )
 
-// Lease is what a replica may answer by itself. The zero value allows nothing.
+// Lease is what a replica may read locally. The zero value allows nothing. Times are on the replica's own clock.
 type Lease struct {
-	mu      sync.RWMutex
-	asked   time.Duration // when the replica asked for the lease, on its own clock
-	until   time.Duration
-	epoch   uint64
-	from    uint64
-	settled uint64
+	mu       sync.RWMutex
+	last     Announcement            // the latest that has arrived
+	least    [fsm.AllKeys + 1]uint64 // the index to apply before reading a bucket
+	asked    time.Duration           // when the lease was requested
+	until    time.Duration
+	clock    int64 // the cluster clock at a time after asked
+	released bool
 }
 
-// Take notes an answer of the leader. The replica had asked at a time of its own clock.
+// Learn applies an announcement. When it returns, the announcement may be acknowledged.
+func (l *Lease) Learn(a Announcement) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.learn(a)
+}
+
+func (l *Lease) learn(a Announcement) {
+	switch same := a.Leadership == l.last.Leadership; {
+	case a.Leadership < l.last.Leadership, same && a.Seq <= l.last.Seq:
+		return
+	case !same:
+		l.until, l.least[fsm.AllKeys] = 0, a.Index
+	case a.Seq > l.last.Seq+1: // any bucket may have been opened and closed in between
+		l.least[fsm.AllKeys] = a.Index
+	default:
+		for _, b := range l.last.Open {
+			if !a.Open.Has(b) {
+				l.least[b] = a.Index
+			}
+		}
+	}
+	l.last = a
+}
+
+// Take applies the response to a request that was sent at the time asked.
 func (l *Lease) Take(g Grant, asked time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.settle(g.Epoch, g.Settled)
-	if asked >= l.asked && g.Epoch == l.epoch {
-		l.asked, l.until, l.from = asked, asked+g.Length-g.Length/drift, g.From
+	l.learn(g.Announcement)
+	if until := asked + g.Length - g.Length/drift; g.Leadership == l.last.Leadership && until > l.until {
+		l.asked, l.until, l.clock = asked, until, g.Clock
 	}
 }
 
-// Settle notes that all changes up to an index are settled.
-func (l *Lease) Settle(epoch, index uint64) {
+// Release ends the lease, and makes later grants void. When it returns, the leader may be told.
+func (l *Lease) Release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.settle(epoch, index)
+	l.released = true
 }
 
-func (l *Lease) settle(epoch, index uint64) {
-	if epoch > l.epoch { // the group was recovered, so earlier leases and indexes mean nothing
-		l.epoch, l.until, l.settled = epoch, 0, 0
-	}
-	if epoch == l.epoch {
-		l.settled = max(l.settled, index)
-	}
-}
-
-// Settled returns the index up to which the changes of an epoch are settled, as far as the replica knows.
-func (l *Lease) Settled(epoch uint64) uint64 {
+// Allows reports whether the replies of a local read are linearizable. The caller reads first, and then takes the time now.
+func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if epoch != l.epoch {
-		return 0
+	if l.released || now >= l.until || f.Index < l.least[fsm.AllKeys] {
+		return false
 	}
-	return l.settled
-}
-
-// Allows reports whether the replica may answer with what it has read from its state. The state was that after the entry index, and
-// changed is the last entry that may have changed the keys. The caller asks after it has read, with the present time of its clock.
-func (l *Lease) Allows(now time.Duration, epoch, index, changed uint64) bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return epoch == l.epoch && now < l.until && index >= l.from && changed <= l.settled
+	if f.Deadline != 0 && f.Deadline <= l.clock+(now-l.asked+expiryMargin).Milliseconds() {
+		return false
+	}
+	for _, b := range f.Buckets {
+		if l.last.Open.Covers(b) || f.Index < l.least[b] {
+			return false
+		}
+	}
+	return true
 }

@@ -1,173 +1,232 @@
 package everywhere
 
 import (
-	"cmp"
-	"math"
+	"maps"
 	"slices"
 	"sync"
 	"time"
+
+	"phonond/fsm"
 )
 
-// Ledger has the leases that a leader has given, and the answers that wait until a change is settled.
+// Ledger has the leases and intents of one leadership. It sends nothing itself: its owner calls [Ledger.Step]
+// whenever [Ledger.Wake] has a token.
 type Ledger struct {
-	Uptime func() time.Duration // goes on while the machine sleeps
-	// Settled is called with the index of a change when this change and all before it are settled. It must not block.
-	Settled func(index uint64)
+	uptime func() time.Duration // goes on while the machine sleeps
+	wake   chan struct{}
 
-	mu        sync.Mutex
-	term      uint64 // in which the replica leads, or has led
-	holders   map[uint64]*holder
-	last      uint64   // the index of the latest change
-	open      []change // those that are not settled, in order
-	waiting   []waiting
-	releasing bool // a goroutine is in release
-	again     *time.Timer
+	mu      sync.Mutex
+	last    Announcement // the latest that was made
+	index   uint64       // the last applied entry that declared intents
+	buckets map[fsm.Bucket]*bucket
+	waiting []*Intent
+	holders map[uint64]*holder
+	earlier time.Duration // when the leases of earlier leaders have expired
+	rounds  []round       // announcements of new intents that some holder lacks, the oldest first
+	resend  bool
+	closed  bool
 }
 
-// earlier is the holder that stands for all leases of earlier leaders.
-const earlier = 0
-
-type holder struct {
-	applied uint64        // it answers no reads from a state before this entry
-	until   time.Duration // when its last lease ends
+// bucket is open while an intent or an entry in flight refers to it.
+type bucket struct {
+	intents, entries int
+	seq              uint64 // of the announcement that opens it
 }
 
-type change struct {
-	index uint64
+type round struct {
+	seq   uint64
 	began time.Duration
 }
 
-type waiting struct {
-	index uint64
-	f     func()
+type holder struct {
+	replica  string
+	until    time.Duration // when its last lease expires
+	heard    time.Duration // when it last asked for one
+	acked    uint64        // the last announcement that it has acknowledged
+	granted  uint64        // an announcement that came with all its unexpired leases, or preceded them
+	required uint64        // the announcement to acknowledge before its next lease: the first, or one that it let writes wait for
+	released bool
 }
 
-// Begin is called when the replica begins to lead, before it serves anybody. Up to settled, it knows that the changes are settled; last
-// is the latest change.
-func (l *Ledger) Begin(term, settled, last uint64) {
+// lacks reports whether the holder may read without knowing an announcement.
+func (h *holder) lacks(seq uint64, now time.Duration) bool {
+	return now < h.until && max(h.acked, h.granted) < seq
+}
+
+// forgetAfter is how long a silent holder is remembered.
+const forgetAfter = 5 * Length
+
+// NewLedger begins a leadership. index is its first entry, which the leader has applied.
+func NewLedger(uptime func() time.Duration, term, index uint64) *Ledger {
+	return &Ledger{
+		uptime: uptime, wake: make(chan struct{}, 1), last: Announcement{Leadership: index, Term: term, Seq: 1, Index: index}, index: index,
+		buckets: map[fsm.Bucket]*bucket{}, holders: map[uint64]*holder{}, earlier: uptime() + Length + Length/drift,
+	}
+}
+
+// Wake has a token when [Ledger.Step] has work.
+func (l *Ledger) Wake() <-chan struct{} { return l.wake }
+
+func (l *Ledger) signal() {
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Probe returns an announcement that the holder has to acknowledge before it gets a lease, if there is one. So a
+// replica that can reach the leader, but cannot be reached, gets no lease that writes would have to wait out.
+func (l *Ledger) Probe(r Request) (a Announcement, required bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.term == term { // no other replica has led since, so all leases are known
-		return
-	}
-	now := l.Uptime()
-	l.term, l.last = term, max(last, l.last)
-	l.holders = map[uint64]*holder{earlier: {applied: settled, until: now + Length + Length/drift}}
-	l.open = nil
-	if l.last > settled {
-		l.open = []change{{l.last, now}}
-	}
+	h := l.holder(r)
+	l.endRounds(l.uptime())
+	return l.last, h.acked < h.required
 }
 
-// Changed is called after an entry that has changed keys was applied, before anybody can read them.
-func (l *Ledger) Changed(index uint64) {
-	l.mu.Lock()
-	l.last = index
-	l.open = append(l.open, change{index, l.Uptime()})
-	l.release()
-}
-
-// Report notes how far a holder has come.
-func (l *Ledger) Report(r Report) {
-	l.mu.Lock()
-	if h := l.holders[r.Holder]; h != nil && r.Holder != earlier {
-		h.applied = max(h.applied, r.Applied)
-	}
-	l.release()
-}
-
-// Grant gives a holder a new lease. A majority of the voters must have confirmed since the question that this replica leads.
-func (l *Ledger) Grant(r Report) Grant {
+// Grant answers a request for a lease. Since it arrived, a quorum must have confirmed the leadership.
+func (l *Ledger) Grant(r Request, clock int64) Grant {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := l.Uptime()
-	h := l.holders[r.Holder]
-	if h == nil || h.until <= now {
-		h = &holder{applied: l.last} // the changes until now may have been settled without it
-		l.holders[r.Holder] = h
+	now, h := l.uptime(), l.holder(r)
+	l.endRounds(now)
+	g := Grant{Clock: clock, Announcement: l.last}
+	if h.released || h.acked < h.required {
+		return g
 	}
-	h.applied = max(h.applied, r.Applied)
-	g := Grant{Epoch: r.Epoch, From: h.applied, Length: Length}
-	if i := l.upTo(h.applied); i < len(l.open) {
-		g.Length = max(l.open[i].began+Length-now, 0)
+	if now >= h.until {
+		h.granted = l.last.Seq
+	}
+	g.Length = Length
+	if i := slices.IndexFunc(l.rounds, func(r round) bool { return h.lacks(r.seq, now) }); i >= 0 {
+		g.Length = max(l.rounds[i].began+Length-now, 0)
+		l.resend = true
+		l.signal()
 	}
 	h.until = max(h.until, now+g.Length+g.Length/drift)
-	g.Settled = l.settled()
 	return g
 }
 
-// After calls f when all changes up to an index are settled, which may be at once. Functions are called in the order of their indexes,
-// one after the other, and must not block.
-func (l *Ledger) After(index uint64, f func()) {
+func (l *Ledger) holder(r Request) *holder {
+	h := l.holders[r.Holder]
+	if h == nil {
+		h = &holder{replica: r.Replica, required: 1}
+		l.holders[r.Holder] = h
+	}
+	h.heard = l.uptime()
+	return h
+}
+
+// Release ends the lease of a holder. A request of that holder that is still in flight gets none.
+func (l *Ledger) Release(r Request) {
 	l.mu.Lock()
-	i, _ := slices.BinarySearchFunc(l.waiting, index+1, func(w waiting, index uint64) int { return cmp.Compare(w.index, index) })
-	l.waiting = slices.Insert(l.waiting, i, waiting{index, f})
-	l.release()
-}
-
-// settled returns the index up to which all holders have come.
-func (l *Ledger) settled() uint64 {
-	now, index := l.Uptime(), l.last
-	for id, h := range l.holders {
-		if h.until <= now {
-			delete(l.holders, id)
-		} else {
-			index = min(index, h.applied)
-		}
-	}
-	return index
-}
-
-// release calls the functions whose changes are settled. The caller holds the lock, and release unlocks it.
-func (l *Ledger) release() {
 	defer l.mu.Unlock()
-	if l.releasing {
-		return // the other goroutine looks again before it ends
+	h := l.holder(r)
+	h.until, h.released = 0, true
+	l.signal()
+}
+
+// Ack notes that a holder has acknowledged an announcement.
+func (l *Ledger) Ack(holder, seq uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if h := l.holders[holder]; h != nil && seq > h.acked {
+		h.acked = seq
+		l.signal()
 	}
-	l.releasing = true
-	for {
-		settled := l.settled()
-		var f func()
-		if n := l.upTo(settled); n > 0 {
-			index := l.open[n-1].index
-			l.open = slices.Delete(l.open, 0, n)
-			f = func() { l.Settled(index) }
-		} else if len(l.waiting) > 0 && l.waiting[0].index <= settled {
-			f = l.waiting[0].f
-			l.waiting = slices.Delete(l.waiting, 0, 1)
-		} else {
+}
+
+// Work is what [Ledger.Step] leaves to its caller.
+type Work struct {
+	Announcement Announcement
+	To           []string      // the replicas that get the announcement
+	Wait         time.Duration // until the next step, unless [Ledger.Wake] has a token earlier
+}
+
+// Step makes the next announcement if intents were opened or closed, and calls the functions of the intents that
+// have become ready, in order. Only one goroutine may call it.
+func (l *Ledger) Step() (w Work) {
+	l.mu.Lock()
+	now := l.uptime()
+	if l.announce(now) || l.resend {
+		w.Announcement, l.resend = l.last, false
+		for _, h := range l.holders {
+			if !h.released && !slices.Contains(w.To, h.replica) {
+				w.To = append(w.To, h.replica)
+			}
+		}
+		slices.Sort(w.To)
+	}
+	w.Wait = l.endRounds(now)
+	var ready []*Intent
+	l.waiting = slices.DeleteFunc(l.waiting, func(i *Intent) bool {
+		if !l.ready(i.seq, now) {
+			return false
+		}
+		ready = append(ready, i)
+		return true
+	})
+	l.mu.Unlock()
+	for _, i := range ready {
+		i.done(i, true)
+	}
+	return w
+}
+
+// announce makes the next announcement, and reports whether there is one.
+func (l *Ledger) announce(now time.Duration) bool {
+	before, opens := len(l.buckets), false
+	maps.DeleteFunc(l.buckets, func(_ fsm.Bucket, b *bucket) bool { return b.intents == 0 && b.entries == 0 })
+	for _, b := range l.buckets {
+		opens = opens || b.seq > l.last.Seq
+	}
+	if !opens && len(l.buckets) == before {
+		return false
+	}
+	l.last.Seq++
+	l.last.Index, l.last.Open = l.index, slices.Sorted(maps.Keys(l.buckets))
+	if opens {
+		l.rounds = append(l.rounds, round{l.last.Seq, now})
+	}
+	return true
+}
+
+// endRounds removes the rounds that no holder lacks, and returns the time until the next lease expires that
+// an intent may wait for.
+func (l *Ledger) endRounds(now time.Duration) (wait time.Duration) {
+	wait = forgetAfter
+	if now < l.earlier {
+		wait = l.earlier - now
+	}
+	maps.DeleteFunc(l.holders, func(_ uint64, h *holder) bool { return now-h.heard > forgetAfter })
+	for ; len(l.rounds) > 0; l.rounds = l.rounds[1:] {
+		r, lacking := l.rounds[0], false
+		for _, h := range l.holders {
+			if h.lacks(r.seq, now) {
+				lacking, wait = true, min(wait, h.until-now)
+			} else if h.until > r.began && max(h.acked, h.granted) < r.seq {
+				h.required = r.seq
+			}
+		}
+		if lacking {
 			break
 		}
-		l.mu.Unlock()
-		f()
-		l.mu.Lock()
 	}
-	l.releasing = false
-	l.lookAgain()
+	return wait
 }
 
-// upTo returns how many of the open changes have no higher index.
-func (l *Ledger) upTo(index uint64) int {
-	n, _ := slices.BinarySearchFunc(l.open, index+1, func(c change, index uint64) int { return cmp.Compare(c.index, index) })
-	return n
+// ready reports whether no replica reads without knowing an announcement.
+func (l *Ledger) ready(seq uint64, now time.Duration) bool {
+	return now >= l.earlier && seq <= l.last.Seq && (len(l.rounds) == 0 || seq < l.rounds[0].seq)
 }
 
-// lookAgain arranges that release is called when the next lease ends that a change waits for.
-func (l *Ledger) lookAgain() {
-	if len(l.open) == 0 {
-		return
+// Close ends the leadership. It fails the intents that are not ready, and all later ones.
+func (l *Ledger) Close() {
+	l.mu.Lock()
+	waiting := l.waiting
+	l.waiting, l.closed = nil, true
+	l.mu.Unlock()
+	for _, i := range waiting {
+		i.done(i, false)
 	}
-	next := time.Duration(math.MaxInt64)
-	for _, h := range l.holders {
-		if h.applied < l.last {
-			next = min(next, h.until)
-		}
-	}
-	if l.again != nil {
-		l.again.Stop()
-	}
-	l.again = time.AfterFunc(max(next-l.Uptime(), time.Millisecond), func() {
-		l.mu.Lock()
-		l.release()
-	})
 }

@@ -24,15 +24,31 @@ const (
 // For each key, waitersFor chooses as many waiters as the entry may serve. Some waiters may already
 // be in an earlier entry that is still in flight. Such waiters are chosen in addition, in case the
 // earlier entry does not serve them.
-func (g *Group) waitersFor(calls []*Proposal, offered []dbKey) []*Proposal {
+//
+// The waiters of the proposals in announced are chosen too, unless they have been answered.
+func (g *Group) waitersFor(calls, announced []*Proposal, offered []dbKey) []*Proposal {
 	t := &g.waiters
 	if t.count.Load() == 0 {
+		finish(announced, nil, errNothing)
 		return nil
 	}
 	released := g.releasedBy(calls)
+	var unused []*Proposal
+	defer func() { finish(unused, nil, errNothing) }() // after the lock is released
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.choose()
+	proposals := map[*waiter]*Proposal{}
+	for _, p := range announced {
+		w := p.waiter
+		if t.byID[w.id] != w || w.state == stateAnswered || proposals[w] != nil {
+			unused = append(unused, p)
+			continue
+		}
+		if proposals[w] = p; w.chosen != t.choices {
+			c.take(w)
+		}
+	}
 	for _, k := range released {
 		c.addQueued(t.queued[k])
 	}
@@ -83,8 +99,10 @@ func (g *Group) waitersFor(calls []*Proposal, offered []dbKey) []*Proposal {
 	}
 	requests := make([]*Proposal, len(c.waiters))
 	for i, w := range c.byAge() {
-		w.joinEntry()
-		requests[i] = g.proposal(w)
+		if requests[i] = proposals[w]; requests[i] == nil {
+			w.joinEntry()
+			requests[i] = g.proposal(w)
+		}
 	}
 	return requests
 }
@@ -154,12 +172,16 @@ func (c *choice) add(queue []*waiter, n int) {
 		if w.state == stateWaiting {
 			n--
 		}
-		w.chosen = c.t.choices
-		c.waiters = append(c.waiters, w)
-		c.bytes += len(w.request)
-		for _, k := range w.targets {
-			c.add(c.t.pops[k], 1)
-		}
+		c.take(w)
+	}
+}
+
+func (c *choice) take(w *waiter) {
+	w.chosen = c.t.choices
+	c.waiters = append(c.waiters, w)
+	c.bytes += len(w.request)
+	for _, k := range w.targets {
+		c.add(c.t.pops[k], 1)
 	}
 }
 

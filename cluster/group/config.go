@@ -43,10 +43,8 @@ type Config struct {
 	// each read waits for a log entry.
 	Ask func(replica string, promise bool, done func(Pulse, error))
 	// Tell sends a message to another replica, which gets it by [Group.Told], and calls the function done once with the answer. If Tell
-	// is nil, no keys can be read in every region. Tag returns the part of a key that decides whether a prefix applies to it; the
-	// default is the whole key.
+	// is nil, no keys can be read in every region.
 	Tell func(replica string, message []byte, done func(answer []byte, err error))
-	Tag  func(key []byte) []byte
 	// Heirs returns the nodes that ask for votes when the process of the leader on a node has ended, one after the other. If
 	// Heirs is nil, the election timeout applies.
 	Heirs func(leader string) []string

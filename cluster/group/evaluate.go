@@ -56,8 +56,9 @@ type Evaluation struct {
 	Done func(replies []resp.Value, err error)
 
 	tries     int
-	notNative bool // evaluate the script even if it is a known lock script
-	refreshed bool // this node has asked for the functions that it did not know
+	notNative bool   // evaluate the script even if it is a known lock script
+	refreshed bool   // this node has asked for the functions that it did not know
+	intent    intent // for the covered keys that earlier attempts have changed
 }
 
 // Evaluate queues a request with scripts for evaluation. e.Done gets the outcome.
@@ -135,6 +136,8 @@ func (g *Group) try(t *evaluated) {
 	t.replies = t.run(t.Request.Calls, t.Request.Kind == fsm.Exec)
 	if g.stopped.Err() != nil {
 		t.err = ErrNotLeader // the script was aborted, and its effects are not proposed
+	} else if buckets := g.predict(t.trial.effects); t.intent.lacks(buckets) {
+		t.err = &noIntentError{buckets}
 	}
 }
 
@@ -211,10 +214,10 @@ func (g *Group) run(b *scriptBatch) {
 			return
 		}
 		size, alone = size+t.size+int(resp.Size(t.replies)), alone && len(t.effects) == 0
-		// End the batch here in three cases: if a script was undone, because its partial changes are
+		// End the batch here in three cases: if a script was undone or waits for intents, because its changes are
 		// still on the fork; if the effects fill an entry; and if waiters have to be served before the
 		// next script runs.
-		if t.undone || size > maxEntryBytes || g.waiters.awaited(t.effects) {
+		if t.undone || missingIntents(t.err) != nil || size > maxEntryBytes || g.waiters.awaited(t.effects) {
 			return
 		}
 	}
@@ -258,28 +261,34 @@ func (g *Group) settleSlow(t *evaluated) {
 // proposeUnder proposes the effects of a script, which was evaluated during the given leadership.
 // If that leadership has ended, the outcome is [ErrNotLeader].
 func (g *Group) proposeUnder(c *Proposal, lead *leadership) {
-	err := g.spaceFull()
-	if err == nil {
-		err = g.queue.addProposalIf(c, func() bool { return g.lead.Load() == lead })
-	}
-	if err != nil {
+	if err := g.spaceFull(); err != nil {
 		c.Done(nil, err)
+		return
 	}
+	g.enqueue(lead, c)
 }
 
 // effects returns a proposal with the effects of an evaluation, or nil if there is nothing to
-// propose. There is nothing to propose in two cases:
+// propose. There is nothing to propose in three cases:
+//   - The effects need intents. In this case the request is evaluated again when they are ready.
 //   - The evaluation has failed. In this case effects passes the error to Done.
 //   - The evaluation can be answered like a read. In this case the caller has to answer it.
 func (g *Group) effects(t *evaluated) *Proposal {
 	switch {
+	case missingIntents(t.err) != nil:
+		g.evaluateAfter(t, missingIntents(t.err))
+		return nil
 	case t.err != nil:
 		t.Done(nil, t.err)
 		return nil
 	case t.known, len(t.trial.effects) == 0 && !t.Again && t.alone:
 		return nil
 	}
-	return &Proposal{Request: t.request(&t.Request, t.replies), Calls: t.trial.effects, Done: func(replies []resp.Value, err error) {
+	return &Proposal{Request: t.request(&t.Request, t.replies), Calls: t.trial.effects, once: true, Done: func(replies []resp.Value, err error) {
+		if missing := missingIntents(err); missing != nil {
+			g.evaluateAfter(t, missing)
+			return
+		}
 		if t.elsewhere != nil && (errors.Is(err, ErrConflict) || err == nil && replies[0].Kind == resp.None) {
 			t.Done(nil, t.elsewhere)
 			return
@@ -294,6 +303,26 @@ func (g *Group) effects(t *evaluated) *Proposal {
 		}
 		t.Done(replies, err)
 	}}
+}
+
+// evaluateAfter evaluates a request again when its intent has more buckets. The earlier effects are dropped, because
+// what they have read may change meanwhile.
+func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
+	e := t.Evaluation
+	e.tries-- // this was no conflict
+	if done := e.Done; e.intent.widened == 0 {
+		e.Done = func(replies []resp.Value, err error) {
+			e.intent.close()
+			done(replies, err)
+		}
+	}
+	e.intent.widen(t.lead, more, func(err error) {
+		if err != nil {
+			e.Done(nil, err)
+			return
+		}
+		g.Evaluate(e)
+	})
 }
 
 // answer answers an evaluation that needs no entry of its own. The parameter err is the result of a
@@ -313,7 +342,7 @@ func (t *evaluated) answer(err error) {
 
 func (g *Group) publish(messages []Message) {
 	if len(messages) > 0 && g.cfg.Publish != nil {
-		g.WhenAllSettled(func() { g.cfg.Publish(messages) })
+		g.cfg.Publish(messages)
 	}
 }
 

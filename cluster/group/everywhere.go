@@ -1,10 +1,9 @@
 package group
 
 import (
+	"context"
+	"errors"
 	"math/rand/v2"
-	"slices"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,91 +13,114 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// everywhereKeys is the part of this replica in reads that every region answers by itself: see package cluster/everywhere.
-type everywhereKeys struct {
-	prefixes atomic.Pointer[fsm.Everywhere] // as in the state, nil if there are none
-	epoch    atomic.Uint64                  // of the state
-	applying uint64                         // the index of the entry that is being applied; Group.mu guards it
-	changes  everywhere.Changes
-	ledger   everywhere.Ledger
+// leaseholder is this replica's part in local reads of covered keys: see package cluster/everywhere. The
+// leader's part is in intents.go.
+type leaseholder struct {
+	id       uint64
 	lease    everywhere.Lease
-	holder   uint64        // names this replica in reports, until it is closed
-	changed  chan struct{} // has a token when the leader has to know how far this replica has come
-	// events is the last change of these keys about which clients were notified. [Group.reportEvents] uses it.
-	events uint64
+	coverage atomic.Pointer[fsm.Coverage] // as in the state, nil if it is empty
+	renew    chan struct{}                // has a token when the lease should be renewed at once
 }
 
-func (g *Group) beginEverywhere() {
-	e := &g.everywhere
-	e.holder, e.changed = rand.Uint64()|1, make(chan struct{}, 1)
-	e.ledger.Uptime = g.cfg.Uptime
-	e.ledger.Settled = func(index uint64) { g.tellAll(everywhere.News{Settled: index}) }
-}
+func (h *leaseholder) init() { h.id, h.renew = rand.Uint64(), make(chan struct{}, 1) }
 
-// matches reports whether a key has one of the prefixes. Those that have ended count only if ended is true.
-func (g *Group) matches(list fsm.Everywhere, key []byte, ended bool) bool {
-	if g.cfg.Tag != nil {
-		key = g.cfg.Tag(key)
+// follow is called under the group's lock after the state has changed.
+func (h *leaseholder) follow(m *fsm.Machine) {
+	switch c, old := m.Coverage(), h.coverage.Load(); {
+	case c.Empty():
+		if old != nil {
+			h.coverage.Store(nil)
+		}
+	case old == nil || !c.Equal(old):
+		h.coverage.Store(new(c))
+		select {
+		case h.renew <- struct{}{}:
+		default:
+		}
 	}
-	tag := string(key)
-	return slices.ContainsFunc(list, func(p fsm.EverywherePrefix) bool {
-		return (ended || p.Ended == 0) && strings.HasPrefix(tag, p.Prefix)
+}
+
+// guarded reports whether the group uses leases and intents.
+func (h *leaseholder) guarded() bool {
+	c := h.coverage.Load()
+	return c != nil && c.Guarded()
+}
+
+// ReadEverywhere answers reading calls from the state of this replica, if they depend only on covered keys and the
+// replies are linearizable. It returns the epoch and index of that state; the index is at least least.
+func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
+	var f fsm.Footprint
+	g.readFrom(calls, func(m *fsm.Machine) {
+		replies, f, ok = m.ReadLocal(calls)
+		epoch = m.Epoch()
+	})
+	return replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)
+}
+
+// SetEverywhere returns the command that makes the group cover the keys with these prefixes and no others, or nil
+// if it does.
+func (g *Group) SetEverywhere(prefixes []string) []string {
+	var c fsm.Coverage
+	g.View(func(m *fsm.Machine) { c = m.Coverage() })
+	if c.Guards(prefixes) {
+		return nil
+	}
+	return append([]string{fsm.GuardEverywhere}, prefixes...)
+}
+
+// renewLease keeps a lease while the group has covered keys.
+func (g *Group) renewLease() {
+	if g.cfg.Tell == nil {
+		return
+	}
+	again := time.NewTimer(everywhere.Length / 4)
+	defer again.Stop()
+	for {
+		changed := g.LeaderChanged()
+		if g.holder.guarded() {
+			g.requestLease()
+			again.Reset(everywhere.Length / 4)
+		}
+		select {
+		case <-again.C:
+		case <-changed:
+		case <-g.holder.renew:
+		case <-g.stopped.Done():
+			return
+		}
+	}
+}
+
+func (g *Group) requestLease() {
+	asked := g.cfg.Uptime()
+	g.tellLeader(everywhere.Request{Holder: g.holder.id, Replica: g.cfg.Replica}, func(answer []byte, _ error) {
+		message, _ := everywhere.Parse(answer) // after an error the next renewal tries again
+		if grant, ok := message.(everywhere.Grant); ok {
+			g.holder.lease.Take(grant, asked)
+		}
 	})
 }
 
-// noteEveryKey is called if that entry may change all keys of a database, or where they live.
-func (g *Group) noteEveryKey() {
-	if g.everywhere.prefixes.Load() != nil {
-		g.everywhere.changes.All(g.everywhere.applying)
-	}
-}
+// releaseTimeout bounds how long a stopping replica waits for the leader.
+const releaseTimeout = everywhere.Length / 4
 
-// notePrefixes is called after an entry was applied, or a snapshot restored, if there are or were prefixes. The lock is held.
-func (g *Group) notePrefixes(replaced bool) {
-	e, list := &g.everywhere, g.machine.Everywhere()
-	e.epoch.Store(g.machine.Epoch())
-	old := e.prefixes.Load()
-	if old == nil && len(list) == 0 || old != nil && slices.Equal(*old, list) && !replaced {
+// ReleaseLease ends local reads for good, and tells the leader, so that no write waits for this replica.
+func (g *Group) ReleaseLease(ctx context.Context) {
+	g.holder.lease.Release()
+	if g.cfg.Tell == nil || !g.holder.guarded() {
 		return
 	}
-	e.changes.All(g.machine.Index())
-	if len(list) == 0 {
-		e.prefixes.Store(nil)
+	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+	defer cancel()
+	g.tellLeader(everywhere.Request{Holder: g.holder.id, Replica: g.cfg.Replica, Release: true}, func([]byte, error) { cancel() })
+	<-ctx.Done()
+}
+
+func (g *Group) tellLeader(r everywhere.Request, done func(answer []byte, err error)) {
+	if _, leader := g.raft.LeaderWithID(); leader != "" {
+		g.tell(string(leader), r.Append(nil), done)
 	} else {
-		e.prefixes.Store(&list)
-		e.wake()
-	}
-}
-
-// noteChange is called when an entry was applied, before anybody gets a reply that depends on it, if there are or were prefixes.
-func (g *Group) noteChange(index, term uint64) {
-	e := &g.everywhere
-	if e.changes.Newest() != index {
-		return
-	}
-	g.tellAll(everywhere.News{Committed: index, EntryTerm: term})
-	e.ledger.Changed(index)
-	e.wake()
-}
-
-// wake makes this replica report soon.
-func (e *everywhereKeys) wake() {
-	select {
-	case e.changed <- struct{}{}:
-	default:
-	}
-}
-
-// tellAll tells all replicas how far the group has come, if this one leads.
-func (g *Group) tellAll(n everywhere.News) {
-	lead := g.lead.Load()
-	if lead == nil || g.cfg.Tell == nil {
-		return
-	}
-	n.Epoch, n.Term = g.everywhere.epoch.Load(), lead.term
-	message := n.Append(nil)
-	for _, s := range g.Servers() {
-		g.tell(string(s.ID), message, func([]byte, error) {})
+		done(nil, ErrNotLeader)
 	}
 }
 
@@ -110,189 +132,23 @@ func (g *Group) tell(to string, message []byte, done func(answer []byte, err err
 	}
 }
 
+var errUnexpectedMessage = errors.New("unexpected lease message")
+
 // Told answers a message of another replica. It does not block.
-func (g *Group) Told(message []byte, done func(answer []byte, err error)) {
-	e := &g.everywhere
-	report, news, err := everywhere.ParseMessage(message)
-	switch {
-	case err != nil:
+func (g *Group) Told(b []byte, done func(answer []byte, err error)) {
+	message, err := everywhere.Parse(b)
+	if err != nil {
 		done(nil, err)
-	case news != nil:
-		e.lease.Settle(news.Epoch, news.Settled)
-		g.inbox.learn(news)
-		done(nil, nil)
-	case report.Epoch != e.epoch.Load():
-		done(nil, ErrNotLeader)
+		return
+	}
+	switch m := message.(type) {
+	case everywhere.Announcement:
+		g.holder.lease.Learn(m)
+		g.inbox.learn(m)
+		done(everywhere.AppendAck(nil, g.holder.id), nil)
+	case everywhere.Request:
+		g.grantLease(m, done)
 	default:
-		e.ledger.Report(*report)
-		g.Barrier(false, func(err error) {
-			if err != nil {
-				done(nil, err)
-				return
-			}
-			done(e.ledger.Grant(*report).Append(nil), nil)
-		})
+		done(nil, errUnexpectedMessage)
 	}
-}
-
-// keepEverywhere reports to the leader after each change of these keys, and so often that this replica always has a lease.
-func (g *Group) keepEverywhere() {
-	if g.cfg.Tell == nil {
-		return
-	}
-	again := time.NewTimer(everywhere.Length / 4)
-	defer again.Stop()
-	for {
-		changed := g.LeaderChanged()
-		if g.everywhere.prefixes.Load() != nil {
-			g.report()
-			again.Reset(everywhere.Length / 4)
-		}
-		select {
-		case <-again.C:
-		case <-changed:
-		case <-g.everywhere.changed:
-		case <-g.stopped.Done():
-			return
-		}
-	}
-}
-
-func (g *Group) report() {
-	_, leader := g.raft.LeaderWithID()
-	if leader == "" {
-		return
-	}
-	e := &g.everywhere
-	asked := g.cfg.Uptime()
-	r := everywhere.Report{Holder: e.holder}
-	g.View(func(m *fsm.Machine) { r.Epoch, r.Applied = m.Epoch(), m.Index() })
-	g.tell(string(leader), r.Append(nil), func(answer []byte, err error) {
-		if err != nil {
-			return
-		}
-		if grant, err := everywhere.ParseGrant(answer); err == nil {
-			e.lease.Take(grant, asked)
-		}
-	})
-}
-
-// ReadEverywhere answers calls that only read from the state of this replica, if no client can know a newer one. It returns the index of
-// that state, which must not be less than least.
-func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
-	e := &g.everywhere
-	if e.prefixes.Load() == nil {
-		return nil, 0, 0, false
-	}
-	now := g.Now()
-	g.readFrom(calls, func(m *fsm.Machine) {
-		if m.Index() < least || m.Lacks(calls) != nil || !g.everywhereAt(m, calls, now) {
-			return
-		}
-		for _, c := range calls {
-			replies = append(replies, m.Read(c))
-		}
-		epoch, index = m.Epoch(), m.Index()
-	})
-	if replies == nil {
-		return nil, 0, 0, false
-	}
-	return replies, epoch, index, e.lease.Allows(g.cfg.Uptime(), epoch, index, g.lastChange(calls))
-}
-
-// expiring is how long before its deadline a key is left to the leader, in ms. This replica gets the entries late, and with them the time.
-const expiring = 500
-
-// everywhereAt reports whether all keys of calls are read in every region by a state, and none is about to expire.
-func (g *Group) everywhereAt(m *fsm.Machine, calls []command.Call, now int64) bool {
-	return !slices.ContainsFunc(calls, func(c command.Call) bool {
-		var buf [8][]byte
-		keys, _ := c.Spec.Keys(buf[:0], c.Args)
-		return len(keys) == 0 || m.Expires(c, now+expiring) || slices.ContainsFunc(keys, func(key []byte) bool { return !g.matches(m.Everywhere(), key, false) })
-	})
-}
-
-// lastChange returns the last entry that may have changed what the replies to calls show, 0 if no such key is read in every region. It is
-// only called if there are prefixes.
-func (g *Group) lastChange(calls []command.Call) (index uint64) {
-	e := &g.everywhere
-	var buf [8][]byte
-	for _, c := range calls {
-		keys, _ := c.Spec.Keys(buf[:0], c.Args)
-		unnamed := len(keys) == 0 && c.Spec.Has(command.Write) // such as the end of a session, which releases locks, and a move of keys
-		if unnamed || c.Spec.RunsScript() || c.Spec.Scatter == command.AllGroups || c.Spec.Has(command.EveryKey) {
-			return e.changes.Newest()
-		}
-		for _, key := range keys {
-			index = max(index, g.lastChangeOf(key))
-		}
-	}
-	return index
-}
-
-// lastChangeOf does the same for a key.
-func (g *Group) lastChangeOf(key []byte) uint64 {
-	if list := g.everywhere.prefixes.Load(); list != nil && g.matches(*list, key, true) {
-		return g.everywhere.changes.Last(string(key))
-	}
-	return 0
-}
-
-// WhenSettled calls f when clients may get the replies to calls. For keys that are read in every region, that is when no replica answers
-// with an older state any more. The function must not block.
-func (g *Group) WhenSettled(calls []command.Call, f func()) {
-	if g.everywhere.prefixes.Load() == nil {
-		f()
-		return
-	}
-	g.after(g.lastChange(calls), f)
-}
-
-func (g *Group) after(change uint64, f func()) {
-	if change == 0 {
-		f()
-		return
-	}
-	g.everywhere.ledger.After(change, f)
-}
-
-// awaitSettled waits for the same.
-func (g *Group) awaitSettled(calls []command.Call) {
-	if g.everywhere.prefixes.Load() == nil {
-		return
-	}
-	if change := g.lastChange(calls); change > 0 {
-		settled := make(chan struct{})
-		g.after(change, func() { close(settled) })
-		<-settled
-	}
-}
-
-// WhenAllSettled calls f when no replica answers with an older state than the present one. The function must not block.
-func (g *Group) WhenAllSettled(f func()) {
-	change := uint64(0)
-	if g.everywhere.prefixes.Load() != nil {
-		change = g.everywhere.changes.Newest()
-	}
-	g.after(change, f)
-}
-
-// SetEverywhere returns the command after which the keys with these prefixes are read in every region, and no others. It returns nil if
-// that is so already.
-func (g *Group) SetEverywhere(prefixes []string) (args []string) {
-	settled := g.everywhere.lease.Settled(g.everywhere.epoch.Load())
-	var now []string
-	done := false // replicas do not answer reads of some keys any more that are still treated as if they did
-	g.View(func(m *fsm.Machine) {
-		for _, p := range m.Everywhere() {
-			if p.Ended == 0 {
-				now = append(now, p.Prefix)
-			}
-			done = done || p.Ended > 0 && p.Ended <= settled
-		}
-	})
-	if !done && slices.Equal(now, prefixes) {
-		return nil
-	}
-	return append([]string{fsm.SetEverywhere, strconv.FormatUint(settled, 10)}, prefixes...)
 }

@@ -103,6 +103,12 @@ type Proposal struct {
 	// errors of this package. It must not block, because it runs on a goroutine that serves other
 	// requests too.
 	Done func(replies []resp.Value, err error)
+
+	intent *intent // nil unless the request changes covered keys
+	// once is true if the request must not be proposed again as it is. Then Done gets a noIntentError.
+	once   bool
+	whole  *Proposal // for the last piece of a large request
+	waiter *waiter   // whose call has waited for intents: see [Group.offerAfter]
 }
 
 // Group is one replica of a Raft group.
@@ -146,10 +152,10 @@ type Group struct {
 	// transferring is true while the leadership is being handed over.
 	transferring atomic.Bool
 	// followed is true if another node has been leader since this replica started.
-	followed   atomic.Bool
-	promise    promise
-	lease      lease
-	everywhere everywhereKeys
+	followed atomic.Bool
+	promise  promise
+	lease    lease
+	holder   leaseholder
 	// heard is true if this replica has seen a leader since it started. Until then the election timeout is that of
 	// [Timing.First], then that in election, in ns.
 	heard    atomic.Bool
@@ -193,7 +199,7 @@ func Open(cfg Config) (*Group, error) {
 		g.cfg.Space = unlimitedSpace
 	}
 	g.cfg.Machine.Changed = g.changed
-	g.cfg.Machine.Swapped = g.swapped
+	g.cfg.Machine.Swapped = g.waiters.swapped
 	g.cfg.Machine.Replaced = g.fed.replaced
 	g.cfg.Machine.SessionChanged = g.sessionChanged
 	g.cfg.Machine.Queue = g.waiters.inQueue
@@ -209,7 +215,7 @@ func Open(cfg Config) (*Group, error) {
 		g.cfg.Uptime = func() time.Duration { return time.Since(started) }
 	}
 	g.promise.uptime = g.cfg.Uptime
-	g.beginEverywhere()
+	g.holder.init()
 	if cfg.Promised > 0 {
 		g.promise.until = g.cfg.Uptime() + cfg.Promised
 	}
@@ -228,7 +234,7 @@ func Open(cfg Config) (*Group, error) {
 	g.loops.Go(g.watchSpace)
 	g.loops.Go(g.keep)
 	g.loops.Go(g.keepLease)
-	g.loops.Go(g.keepEverywhere)
+	g.loops.Go(g.renewLease)
 	g.loops.Go(g.replaceLeader)
 	g.loops.Go(g.takeCensus)
 	return g, nil
@@ -515,18 +521,9 @@ func (g *Group) changed(db int, key string, by string) {
 	}()
 	g.waiters.changed(db, key)
 	g.fed.changed(key, by)
-	if list := g.everywhere.prefixes.Load(); list != nil && g.matches(*list, []byte(key), true) {
-		g.everywhere.changes.Key(key, g.everywhere.applying)
-	}
 	if w := g.watch.Load(); w != nil {
 		w.changed(db, key)
 	}
-}
-
-// swapped is called while an entry is applied that has swapped or emptied databases, or has moved keys away.
-func (g *Group) swapped(a, b int) {
-	g.waiters.swapped(a, b)
-	g.noteEveryKey()
 }
 
 // Refuse answers calls that would change nothing: see [fsm.Machine.Refuse]. If one of the calls

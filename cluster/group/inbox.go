@@ -35,9 +35,9 @@ type inbox struct {
 	promise *promise
 	waiting []raft.RPC // messages that arrived while raft was writing to the disk, in order
 	answer  chan raft.RPCResponse
-	own     chan struct{}         // has a token when this replica has to ask for votes
-	news    chan *everywhere.News // the latest that the leader has told about its progress
-	latest  *everywhere.News      // nil once raft knows it
+	own     chan struct{}                // has a token when this replica has to ask for votes
+	news    chan everywhere.Announcement // the latest of the leader, which names a committed entry
+	latest  *everywhere.Announcement     // nil once raft knows it
 	stop    chan struct{}
 	stopped chan struct{}
 }
@@ -46,7 +46,7 @@ type inbox struct {
 func newInbox(in <-chan raft.RPC, store *watchedStore, logs raft.LogStore, promise *promise) *inbox {
 	return &inbox{
 		in: in, out: make(chan raft.RPC), store: store, logs: logs, promise: promise,
-		answer: make(chan raft.RPCResponse, 1), own: make(chan struct{}, 1), news: make(chan *everywhere.News, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
+		answer: make(chan raft.RPCResponse, 1), own: make(chan struct{}, 1), news: make(chan everywhere.Announcement, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
@@ -67,7 +67,8 @@ func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 		select {
 		case rpc := <-b.in:
 			b.handle(rpc)
-		case b.latest = <-b.news:
+		case a := <-b.news:
+			b.latest = &a
 		case <-b.own:
 			b.pass(&raft.TimeoutNowRequest{RPCHeader: b.header}, nil)
 		case <-b.stop:
@@ -77,10 +78,7 @@ func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 }
 
 // learn makes raft learn soon that an entry is committed. Raft itself tells its followers with the next entries, or up to 100 ms later.
-func (b *inbox) learn(n *everywhere.News) {
-	if n.Committed == 0 {
-		return
-	}
+func (b *inbox) learn(n everywhere.Announcement) {
 	select {
 	case <-b.news: // an older one
 	default:
@@ -94,17 +92,17 @@ func (b *inbox) learn(n *everywhere.News) {
 // passNews passes the latest news to raft as a message of the leader without entries, as soon as the log here has come as far.
 func (b *inbox) passNews() {
 	n := b.latest
-	if n.Committed > b.raft.LastIndex() {
+	if n.Index > b.raft.LastIndex() {
 		return
 	}
 	b.latest = nil
 	_, leader := b.raft.LeaderWithID()
-	if n.Committed <= b.raft.AppliedIndex() || n.Term != b.raft.CurrentTerm() || b.raft.State() != raft.Follower || leader == "" {
+	if n.Index <= b.raft.AppliedIndex() || n.Term != b.raft.CurrentTerm() || b.raft.State() != raft.Follower || leader == "" {
 		return
 	}
 	header := b.header
 	header.ID, header.Addr = []byte(leader), []byte(leader)
-	b.pass(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.Term, PrevLogEntry: n.Committed, PrevLogTerm: n.EntryTerm, LeaderCommitIndex: n.Committed}, nil)
+	b.pass(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.Term, PrevLogEntry: n.Index, PrevLogTerm: n.Term, LeaderCommitIndex: n.Index}, nil)
 }
 
 // campaign makes raft ask for votes now, as if the leader had handed over the leadership.

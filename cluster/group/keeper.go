@@ -3,6 +3,7 @@ package group
 import (
 	"container/heap"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"phonond/fsm"
@@ -19,6 +20,8 @@ import (
 // still leader (see [Group.Barrier]). So every confirmed keep-alive arrived before the next leader
 // was elected, and that leader counts the time to live from a later moment.
 type sessionKeeper struct {
+	drainsCovered atomic.Bool // [Group.drainCovered] is running
+
 	mu   sync.Mutex
 	lead *leadership // nil while this replica is not leader; then no session is tracked
 	byID map[string]*keptSession

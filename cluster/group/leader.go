@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/everywhere"
 	"phonond/cluster/replicas"
 	"phonond/fsm"
 
@@ -14,9 +15,10 @@ import (
 // term, but a term may contain several leaderships. If a leadership ends while raft still considers
 // this replica the leader, the next one begins in the same term: see [Group.lostLead].
 type leadership struct {
-	term  uint64
-	clock int64     // the cluster clock when the leadership began, ms
-	start time.Time // when the leadership began, on the monotonic clock of this node
+	term   uint64
+	clock  int64     // the cluster clock when the leadership began, ms
+	start  time.Time // when the leadership began, on the monotonic clock of this node
+	ledger *everywhere.Ledger
 }
 
 // now returns the present value of the cluster clock, in ms. The leader stamps its next entry with
@@ -61,13 +63,13 @@ func (g *Group) beginTerm() {
 		clock, start := g.agreeClock()
 		learning.Wait() // the first entry that moves the clock may set the time of day ahead, and none after it
 		g.ledTerm.Store(term)
-		lead := &leadership{term: term, clock: clock, start: start}
+		lead := &leadership{term: term, clock: clock, start: start, ledger: everywhere.NewLedger(g.cfg.Uptime, term, f.Index())}
 		g.passInstants(lead)
 		g.mu.RLock()
 		g.keeper.begin(lead, g.machine)
 		g.mu.RUnlock()
-		g.everywhere.ledger.Begin(term, g.everywhere.lease.Settled(g.everywhere.epoch.Load()), g.everywhere.changes.Newest())
 		g.lead.Store(lead)
+		g.proposals.Go(func() { g.announce(lead) })
 		if g.cfg.Feed != nil {
 			g.cfg.Feed.Led()
 		}
@@ -75,6 +77,7 @@ func (g *Group) beginTerm() {
 			g.lead.Store(nil)
 			g.keeper.end(lead)
 			g.failWaiters()
+			g.leader.changed()
 			return
 		}
 		g.log.Info("leading", "term", term)

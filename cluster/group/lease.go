@@ -154,8 +154,7 @@ func (g *Group) BeginRead(clock bool, done func(Reading, error)) {
 // Ready reports whether the state can be read.
 func (r Reading) Ready() bool { return r.g != nil }
 
-// Read answers calls that only read, and waits until clients may get the replies: see [Group.WhenSettled]. If a later leader may have
-// changed the state since, the error is [ErrNotLeader].
+// Read answers calls that only read. If a later leader may have changed the state since, the error is [ErrNotLeader].
 func (r Reading) Read(calls []command.Call) ([]resp.Value, error) {
 	replies := r.g.Read(calls)
 	if r.lead != nil && !r.g.leased(r.lead) {
@@ -164,6 +163,5 @@ func (r Reading) Read(calls []command.Call) ([]resp.Value, error) {
 	if r.clock {
 		replies = r.g.exactTimes(calls, replies, false)
 	}
-	r.g.awaitSettled(calls)
 	return replies, nil
 }

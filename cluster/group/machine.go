@@ -32,12 +32,8 @@ type applied struct {
 func (m *raftFSM) Apply(l *raft.Log) any {
 	g := (*Group)(m)
 	g.asyncLog.awaitCommitted(l.Index)
-	everywhere := g.everywhere.prefixes.Load() != nil
 	done := g.apply(l)
 	if done != ErrStopped {
-		if everywhere || g.everywhere.prefixes.Load() != nil {
-			g.noteChange(l.Index, l.Term)
-		}
 		g.offerChanged()
 		g.reached(l.Index)
 	}
@@ -65,7 +61,6 @@ func (g *Group) apply(l *raft.Log) any {
 	if err == nil {
 		clock, began := g.machine.Clock(), time.Now()
 		g.beginFeed(l.Term)
-		g.everywhere.applying = l.Index
 		done.void = e.Term != l.Term || e.Epoch != g.machine.Epoch()
 		done.outcomes, err = g.machine.Apply(l.Index, l.Term, e)
 		observe(g.cfg.Timers.Apply, began)
@@ -80,9 +75,7 @@ func (g *Group) apply(l *raft.Log) any {
 		return ErrStopped
 	}
 	g.feed()
-	if len(g.machine.Everywhere()) > 0 || g.everywhere.prefixes.Load() != nil {
-		g.notePrefixes(false)
-	}
+	g.holder.follow(g.machine)
 	g.reportEvents(l.Term)
 	g.tally.follow(g.machine, g.ledTerm.Load() == l.Term)
 	g.nextDeadline.Store(g.machine.NextDeadline())
@@ -98,10 +91,7 @@ func (g *Group) apply(l *raft.Log) any {
 func (g *Group) reportEvents(term uint64) {
 	events := g.machine.TakeEvents()
 	if len(events) > 0 && g.cfg.Events != nil && g.ledTerm.Load() == term && g.raft.CurrentTerm() == term {
-		for _, e := range events {
-			g.everywhere.events = max(g.everywhere.events, g.lastChangeOf([]byte(e.Key)))
-		}
-		g.after(g.everywhere.events, func() { g.cfg.Events(events) })
+		g.cfg.Events(events)
 	}
 }
 
@@ -140,7 +130,7 @@ func (m *raftFSM) Restore(r io.ReadCloser) error {
 	g.tally.counted = restored.LastLockEvent()
 	g.machine, g.clockRef = restored, clockRef{came: time.Now(), index: restored.Index()}
 	g.nextDeadline.Store(restored.NextDeadline())
-	g.notePrefixes(true)
+	g.holder.follow(restored)
 	if c := g.cfg.Machine.Changes; c != nil {
 		c.Restart(restored)
 	}

@@ -84,7 +84,7 @@ func (q *queue) nextPiece() *Proposal {
 	piece := &Proposal{Request: fsm.AppendPiece(nil, l.Request, from, to)}
 	if to == len(l.Request) {
 		q.large = q.large[1:]
-		piece.Calls, piece.Done = l.Calls, l.Done
+		piece.Calls, piece.Done, piece.whole = l.Calls, l.Done, l.Proposal
 		return piece
 	}
 	piece.Done = func(_ []resp.Value, err error) {

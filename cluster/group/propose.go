@@ -32,20 +32,19 @@ const (
 // Propose queues a request for the next entry. c.Done gets the outcome, possibly before Propose
 // returns.
 func (g *Group) Propose(c *Proposal) {
-	if g.lead.Load() == nil {
+	lead := g.lead.Load()
+	if lead == nil {
 		c.Done(nil, ErrNotLeader)
 		return
 	}
 	if c.Clock {
 		g.withExactTimes(c)
 	}
-	err := g.admit(c)
-	if err == nil {
-		err = g.queue.addProposal(c)
-	}
-	if err != nil {
+	if err := g.admit(c); err != nil {
 		c.Done(nil, err)
+		return
 	}
+	g.submit(lead, c)
 }
 
 // propose puts the queued requests into entries whenever this replica is leader, and returns when
@@ -138,7 +137,14 @@ func (p *proposer) send(due bool) bool {
 	// The effects of scripts come first in the entry, because they were computed on the state before
 	// it. The calls of waiters come before new requests, because the waiters are older.
 	asked := len(first)+len(calls)+len(reads) > 0 // false if no client has asked for this entry
-	waiting := p.waitersFor(slices.Concat(first, calls), append(offers, p.expiredBy(stamp)...))
+	var announced []*Proposal
+	calls = slices.DeleteFunc(calls, func(c *Proposal) bool {
+		if c.waiter != nil {
+			announced = append(announced, c)
+		}
+		return c.waiter != nil
+	})
+	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(offers, p.expiredBy(stamp)...))
 	calls = slices.Concat(first, waiting, calls)
 	if len(calls)+len(reads) == 0 && !due {
 		for _, t := range answers {
@@ -152,12 +158,19 @@ func (p *proposer) send(due bool) bool {
 	for _, t := range answers {
 		reads = append(reads, t.answer)
 	}
+	var intents fsm.Buckets
+	if p.holder.guarded() { // released nodes do not know the declaration
+		intents = lead.ledger.Declare()
+	}
+	if len(intents) > 0 {
+		calls = slices.Insert(calls, 0, p.declaration(intents))
+	}
 	sent := time.Now()
 	p.sent = sent
 	p.queue.entryProposed()
 	f := p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, stamp, wall, calls)}, 0)
 	p.proposals.Go(func() {
-		p.await(f, lead, calls, reads)
+		p.await(f, lead, intents, calls, reads)
 		if f.Error() == nil {
 			observe(p.cfg.Timers.Commit, sent)
 		}
@@ -202,7 +215,7 @@ func (g *Group) entry(term uint64, stamp, wall int64, calls []*Proposal) []byte 
 
 // await waits for the outcome of an entry, and then answers the requests and reads that belong to
 // the entry.
-func (g *Group) await(f raft.ApplyFuture, lead *leadership, calls []*Proposal, reads []func(error)) {
+func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets, calls []*Proposal, reads []func(error)) {
 	if err := raftError(f.Error()); err != nil {
 		g.lostLead(lead)
 		finish(calls, reads, err)
@@ -216,8 +229,21 @@ func (g *Group) await(f raft.ApplyFuture, lead *leadership, calls []*Proposal, r
 		g.lostLead(lead)
 		finish(calls, reads, ErrNotLeader)
 	default:
+		if len(intents) > 0 {
+			lead.ledger.Applied(intents, f.Index())
+		}
 		for i, c := range calls {
-			c.Done(done.outcomes[i].Replies, statusError(done.outcomes[i].Status))
+			if c.whole != nil {
+				c = c.whole
+			}
+			switch out := &done.outcomes[i]; {
+			case out.Status != fsm.NoIntent:
+				c.Done(out.Replies, statusError(out.Status))
+			case c.once:
+				c.Done(nil, &noIntentError{out.Missing})
+			default:
+				g.submitAfter(lead, c, out.Missing)
+			}
 		}
 		finish(nil, reads, nil)
 		g.rearm()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"time"
 
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -11,9 +12,36 @@ import (
 
 var drainLimit = strconv.Itoa(fsm.DrainLimit)
 
-// endSessions ends expired sessions. Below feature level 5 an entry releases all that its sessions
-// hold, so that may take several entries.
+// endSessions ends expired sessions. It does not wait for those that hold covered keys, because the
+// end of other sessions must not wait for intents.
 func (g *Group) endSessions(lead *leadership, ids []string) {
+	ids, covered := g.splitCovered(ids)
+	if len(covered) > 0 {
+		g.loops.Go(func() { g.stopSessions(lead, covered) })
+	}
+	g.stopSessions(lead, ids)
+}
+
+// splitCovered separates the sessions whose end or next drain releases covered keys.
+func (g *Group) splitCovered(ids []string) (plain, covered []string) {
+	if g.holder.coverage.Load() == nil {
+		return ids, nil
+	}
+	for _, id := range ids {
+		g.View(func(m *fsm.Machine) {
+			if len(m.SessionBuckets(id)) > 0 {
+				covered = append(covered, id)
+			} else {
+				plain = append(plain, id)
+			}
+		})
+	}
+	return plain, covered
+}
+
+// stopSessions proposes the end of sessions, and waits for the outcome. Below feature level 5 an entry
+// releases all that its sessions hold, so that may take several entries.
+func (g *Group) stopSessions(lead *leadership, ids []string) {
 	for len(ids) > 0 {
 		var err error
 		n := len(ids)
@@ -54,11 +82,27 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	g.mu.RLock()
 	ids, *cursor = g.machine.Draining(*cursor, maxEnding)
 	g.mu.RUnlock()
+	ids, covered := g.splitCovered(ids)
+	if len(covered) > 0 && !g.keeper.drainsCovered.Swap(true) {
+		g.loops.Go(func() { g.drainCovered(lead, covered) })
+	}
 	if len(ids) == 0 {
 		return false, nil
 	}
 	err = g.proposeForSessions(lead, fsm.SessionDrain, ids, drainLimit)
 	return err == nil, err
+}
+
+// drainCovered proposes one entry that releases covered keys of ended sessions, and then wakes the keeper.
+func (g *Group) drainCovered(lead *leadership, ids []string) {
+	if g.proposeForSessions(lead, fsm.SessionDrain, ids, drainLimit) != nil {
+		select {
+		case <-time.After(keeperNap):
+		case <-g.stopped.Done():
+		}
+	}
+	g.keeper.drainsCovered.Store(false)
+	g.keeper.signal()
 }
 
 // proposeForSessions proposes one request with a call for each session, and waits for the outcome. If
@@ -75,8 +119,6 @@ func (g *Group) proposeForSessions(lead *leadership, name string, ids []string, 
 		}
 		done <- err
 	}}
-	if err := g.queue.addProposalIf(call, func() bool { return g.lead.Load() == lead }); err != nil {
-		return err
-	}
+	g.submit(lead, call)
 	return <-done
 }

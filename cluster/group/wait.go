@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"phonond/cluster/everywhere"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -35,14 +36,6 @@ func (g *Group) Wait(wait *Wait) {
 	if g.lead.Load() == nil {
 		wait.Reply(noReply, ErrNotLeader)
 		return
-	}
-	reply := wait.Reply
-	wait.Reply = func(v resp.Value, err error) {
-		if err != nil && !errors.Is(err, ErrCancelled) { // that the keys hold nothing, or are held by others, is an answer, too
-			reply(v, err)
-			return
-		}
-		g.WhenSettled([]command.Call{wait.Call.Call}, func() { reply(v, err) })
 	}
 	if wait.Call.Reads {
 		g.waitToRead(wait)
@@ -202,9 +195,10 @@ func (g *Group) followUp(next followUp) {
 		next.cancelled.Reply(noReply, ErrCancelled)
 	}
 	if w := next.propose; w != nil {
-		call := g.proposal(w)
-		if err := g.queue.addProposal(call); err != nil {
-			call.Done(nil, err)
+		if buckets := g.predict([]command.Call{w.call.Call}); len(buckets) > 0 {
+			g.offerAfter(w, buckets)
+		} else if err := g.queue.addProposal(g.proposal(w)); err != nil {
+			g.entryDone(w, nil, err)
 		}
 	}
 	if next.known || next.cancelled != nil {
@@ -215,11 +209,37 @@ func (g *Group) followUp(next followUp) {
 // proposal returns the call of a waiter as a request for the next entry. The caller has called
 // [waiter.joinEntry] for that entry.
 func (g *Group) proposal(w *waiter) *Proposal {
-	return &Proposal{Request: w.request, Done: func(replies []resp.Value, err error) { g.entryDone(w, replies, err) }}
+	return &Proposal{Request: w.request, once: true, Done: func(replies []resp.Value, err error) { g.entryDone(w, replies, err) }}
+}
+
+// offerAfter queues the call of a waiter when intents for buckets are ready. The caller has called [waiter.joinEntry].
+// [Group.waitersFor] decides whether the call is proposed, and where: another entry may serve it meanwhile, and younger
+// waiters must not stand before it.
+func (g *Group) offerAfter(w *waiter, buckets fsm.Buckets) {
+	lead := g.lead.Load()
+	if lead == nil {
+		g.entryDone(w, nil, ErrNotLeader)
+		return
+	}
+	lead.ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
+		c := &Proposal{Request: w.request, once: true, waiter: w, Done: func(replies []resp.Value, err error) {
+			i.Close()
+			g.entryDone(w, replies, err)
+		}}
+		if ready {
+			g.enqueue(lead, c)
+		} else {
+			c.Done(nil, ErrNotLeader)
+		}
+	})
 }
 
 // entryDone handles the outcome of an entry that contained the call of a waiter.
 func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
+	if missing := missingIntents(err); missing != nil {
+		g.offerAfter(w, missing.Union(g.predict([]command.Call{w.call.Call})))
+		return
+	}
 	nothing := errors.Is(err, errNothing)
 	if nothing {
 		err = ErrCancelled // the answer if the client has stopped waiting; otherwise the waiter goes on waiting

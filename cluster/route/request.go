@@ -382,19 +382,9 @@ func (r *Router) target(name string, g *group.Group) string {
 func outside(g *group.Group) bool { return g == nil || g.Leader() == "" }
 
 // local has the request done by the replica of this node, which leads the group.
-func (r *Router) local(g *group.Group, q *request, reply func(answer)) {
-	done := func(a answer) {
-		switch {
-		case a.err == nil:
-			g.WhenSettled(q.calls, func() { reply(a) })
-		case errors.Is(a.err, group.ErrConflict): // it shows that a watched key has changed
-			g.WhenAllSettled(func() { reply(a) })
-		default:
-			reply(a)
-		}
-	}
+func (r *Router) local(g *group.Group, q *request, done func(answer)) {
 	if q.wait != nil {
-		g.Wait(q.wait.attempt(reply))
+		g.Wait(q.wait.attempt(done))
 		return
 	}
 	clock := slices.ContainsFunc(q.calls, func(c command.Call) bool { return c.Spec.Has(command.Clock) })
@@ -405,13 +395,7 @@ func (r *Router) local(g *group.Group, q *request, reply func(answer)) {
 				return
 			}
 		}
-		g.BeginRead(clock, func(at group.Reading, err error) {
-			if err != nil {
-				done(answer{err: err})
-				return
-			}
-			reply(answer{at: at}) // which waits by itself
-		})
+		g.BeginRead(clock, func(at group.Reading, err error) { done(answer{at: at, err: err}) })
 		return
 	}
 	if slices.ContainsFunc(q.calls, fsm.Evaluated) {

@@ -1,0 +1,117 @@
+package everywhere
+
+import (
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"phonond/fsm"
+)
+
+// Request asks the leader for a lease, or gives it up.
+type Request struct {
+	Holder  uint64 // a random number that the replica chooses when it is opened
+	Replica string // where announcements go
+	Release bool   // the holder reads nothing any more
+}
+
+// Announcement has the open intents of a leader.
+type Announcement struct {
+	Leadership uint64 // the index of the entry with which the leader began to serve; later leaders have higher ones
+	Term       uint64 // of the leader, and of the entry Index
+	Seq        uint64 // counts the announcements of the leadership
+	Index      uint64 // a committed entry; all later changes of covered keys have an open intent, or a later one
+	Open       fsm.Buckets
+}
+
+// Grant is the response to a [Request].
+type Grant struct {
+	Length time.Duration // 0 if the holder has to acknowledge an announcement first
+	Clock  int64         // the cluster clock at the grant, in ms
+	Announcement
+}
+
+// marker is the first byte of a message. No message of release b77a793 begins with it, so those are rejected.
+const marker = 0
+
+const (
+	kindRequest byte = iota + 1
+	kindRelease
+	kindAnnouncement
+	kindGrant
+)
+
+var errMessage = errors.New("malformed lease message")
+
+func header(b []byte, kind byte, numbers ...uint64) []byte {
+	b = append(b, marker, kind)
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+// Append appends the encoded message to b.
+func (r Request) Append(b []byte) []byte {
+	kind := kindRequest
+	if r.Release {
+		kind = kindRelease
+	}
+	return append(header(b, kind, r.Holder), r.Replica...)
+}
+
+// Append appends the encoded message to b.
+func (a Announcement) Append(b []byte) []byte {
+	return a.Open.Append(header(b, kindAnnouncement, a.Leadership, a.Term, a.Seq, a.Index))
+}
+
+// Append appends the encoded message to b.
+func (g Grant) Append(b []byte) []byte {
+	return g.Announcement.Append(header(b, kindGrant, uint64(g.Length), uint64(g.Clock)))
+}
+
+// Parse decodes a [Request], an [Announcement] or a [Grant].
+func Parse(b []byte) (message any, err error) {
+	if len(b) < 2 || b[0] != marker {
+		return nil, errMessage
+	}
+	kind, b, ok := b[1], b[2:], true
+	number := func() uint64 {
+		n, used := binary.Uvarint(b)
+		ok = ok && used > 0
+		b = b[max(used, 0):]
+		return n
+	}
+	switch kind {
+	case kindRequest, kindRelease:
+		holder := number()
+		message = Request{holder, string(b), kind == kindRelease}
+	case kindAnnouncement:
+		a, valid := Announcement{Leadership: number(), Term: number(), Seq: number(), Index: number()}, false
+		a.Open, valid = fsm.ParseBuckets(b)
+		message, ok = a, ok && valid
+	case kindGrant:
+		length, clock := number(), number()
+		a, valid := Announcement{}, len(b) > 1 && b[1] == kindAnnouncement
+		if valid {
+			inner, _ := Parse(b)
+			a, valid = inner.(Announcement)
+		}
+		message, ok = Grant{time.Duration(length), int64(clock), a}, ok && valid && length <= uint64(Length)
+	}
+	if message == nil || !ok {
+		return nil, errMessage
+	}
+	return message, nil
+}
+
+// AppendAck appends the response to an announcement. It names the holder, because a restarted replica is another one.
+func AppendAck(b []byte, holder uint64) []byte { return binary.BigEndian.AppendUint64(b, holder) }
+
+// ParseAck decodes that response.
+func ParseAck(b []byte) (holder uint64, err error) {
+	if len(b) != 8 {
+		return 0, errMessage
+	}
+	return binary.BigEndian.Uint64(b), nil
+}

@@ -1,0 +1,184 @@
+package group
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"phonond/cluster/everywhere"
+	"phonond/fsm"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// noIntentError is the outcome of a request that the state machine has rolled back for lack of intents. The group
+// opens them and proposes the request again, so the error does not leave this package.
+type noIntentError struct{ missing fsm.Buckets }
+
+func (*noIntentError) Error() string { return "the request changes covered keys without an intent" }
+
+// missingIntents returns the intents whose lack has caused err, if any.
+func missingIntents(err error) fsm.Buckets {
+	if e, ok := errors.AsType[*noIntentError](err); ok {
+		return e.missing
+	}
+	return nil
+}
+
+// intent is what a request has opened so far.
+type intent struct {
+	buckets fsm.Buckets
+	widened int
+	open    *everywhere.Intent
+}
+
+// maxWidened is how often an intent grows before it is opened for all keys. So a request whose keys keep changing,
+// such as the end of a session, cannot starve.
+const maxWidened = 3
+
+// widen adds buckets to an intent. It calls done when entries declare them all, or with [ErrNotLeader].
+func (i *intent) widen(lead *leadership, more fsm.Buckets, done func(error)) {
+	if i.buckets, i.widened = i.buckets.Union(more), i.widened+1; i.widened > maxWidened {
+		i.buckets = fsm.Buckets{fsm.AllKeys}
+	}
+	lead.ledger.Open(i.buckets, func(wider *everywhere.Intent, ready bool) {
+		i.close()
+		if i.open = wider; ready {
+			done(nil)
+		} else {
+			done(ErrNotLeader)
+		}
+	})
+}
+
+// lacks reports whether the intent lacks any of buckets.
+func (i *intent) lacks(buckets fsm.Buckets) bool {
+	return slices.ContainsFunc(buckets, func(b fsm.Bucket) bool { return !i.buckets.Covers(b) })
+}
+
+func (i *intent) close() { i.open.Close() }
+
+// predict returns the buckets that calls will probably change.
+//
+// Below feature level 5 that also delays these writes until the leases of a released leader have expired.
+func (g *Group) predict(calls []command.Call) fsm.Buckets {
+	c := g.holder.coverage.Load()
+	if c == nil {
+		return nil
+	}
+	buckets := c.Predict(calls)
+	for i := range calls {
+		if calls[i].Spec.Wakes == command.OfSession && len(calls[i].Args) > 1 {
+			g.View(func(m *fsm.Machine) { buckets = buckets.Union(m.SessionBuckets(string(calls[i].Args[1]))) })
+		}
+	}
+	return buckets
+}
+
+// submit queues a proposal as soon as its intents are ready. Meanwhile it holds up no other request. If the
+// leadership has ended, the outcome is [ErrNotLeader].
+func (g *Group) submit(lead *leadership, c *Proposal) {
+	if buckets := g.predict(c.Calls); len(buckets) > 0 {
+		g.submitAfter(lead, c, buckets)
+	} else {
+		g.enqueue(lead, c)
+	}
+}
+
+// submitAfter queues a proposal when its intent has more buckets.
+func (g *Group) submitAfter(lead *leadership, c *Proposal, more fsm.Buckets) {
+	if c.intent == nil {
+		i, done := new(intent), c.Done
+		c.intent, c.Done = i, func(replies []resp.Value, err error) {
+			i.close()
+			done(replies, err)
+		}
+	}
+	c.intent.widen(lead, more, func(err error) {
+		if err != nil {
+			c.Done(nil, err)
+			return
+		}
+		g.enqueue(lead, c)
+	})
+}
+
+func (g *Group) enqueue(lead *leadership, c *Proposal) {
+	if err := g.queue.addProposalIf(c, func() bool { return g.lead.Load() == lead }); err != nil {
+		c.Done(nil, err)
+	}
+}
+
+// declaration returns the request with which an entry declares intents.
+func (g *Group) declaration(buckets fsm.Buckets) *Proposal {
+	r := fsm.Request{Kind: fsm.Lead, Calls: []command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}}}
+	return &Proposal{Request: r.Append(nil), Done: func([]resp.Value, error) {}}
+}
+
+// announce sends the intents of a leadership to the leaseholders, until the leadership ends.
+func (g *Group) announce(lead *leadership) {
+	defer lead.ledger.Close()
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for {
+		changed := g.LeaderChanged()
+		if g.lead.Load() != lead {
+			return
+		}
+		work := lead.ledger.Step()
+		for _, to := range work.To {
+			g.sendAnnouncement(lead, to, work.Announcement, func() {})
+		}
+		timer.Reset(work.Wait)
+		select {
+		case <-lead.ledger.Wake():
+		case <-timer.C:
+		case <-changed:
+		case <-g.stopped.Done():
+			return
+		}
+	}
+}
+
+// sendAnnouncement calls done when the replica has answered or failed. A lost announcement is sent again when the
+// holder renews its lease.
+func (g *Group) sendAnnouncement(lead *leadership, to string, a everywhere.Announcement, done func()) {
+	g.tell(to, a.Append(nil), func(answer []byte, _ error) {
+		if holder, err := everywhere.ParseAck(answer); err == nil {
+			lead.ledger.Ack(holder, a.Seq)
+		}
+		done()
+	})
+}
+
+// grantLease answers a replica that asks for a lease or releases it.
+func (g *Group) grantLease(r everywhere.Request, done func(answer []byte, err error)) {
+	lead := g.lead.Load()
+	if lead == nil {
+		done(nil, ErrNotLeader)
+		return
+	}
+	if r.Release {
+		lead.ledger.Release(r)
+		done(nil, nil)
+		return
+	}
+	// Holders tell from this leader's clock which keys may have expired. Until an entry has logged that clock, the next
+	// leader may continue an earlier one that is ahead of it: see [clockRef].
+	logged := func() bool { return g.Clock() > lead.clock }
+	g.Barrier(!logged(), func(err error) {
+		if err == nil && (g.lead.Load() != lead || !logged()) {
+			err = ErrNotLeader
+		}
+		if err != nil {
+			done(nil, err)
+			return
+		}
+		grant := func() { done(lead.ledger.Grant(r, lead.now()).Append(nil), nil) }
+		if a, required := lead.ledger.Probe(r); required {
+			g.sendAnnouncement(lead, r.Replica, a, grant)
+		} else {
+			grant()
+		}
+	})
+}

@@ -1,0 +1,125 @@
+package fsm
+
+import (
+	"slices"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// A command may change a covered key only in an entry that declares an intent for its bucket.
+// [Tx.missingIntents] checks that for each commit, so commands need not know about local reads. A request
+// that fails the check changes nothing, and has the status [NoIntent].
+
+// DeclareIntents is the command with which an entry begins if it may change covered keys.
+const DeclareIntents = "everywhere.intents"
+
+// errNoIntent is the reply to a call that failed the check after its request had changed something.
+var errNoIntent = resp.Err("TRYAGAIN the command changes a key that is read in every region, and was not applied")
+
+func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
+	buckets, ok := ParseBuckets(args[1])
+	if !ok {
+		return resp.ErrSyntax
+	}
+	t.intents = buckets
+	return resp.OK
+}
+
+// checksIntents reports whether commits need intents. Those of a fork do not: no replica sees them.
+func (m *Machine) checksIntents() bool { return m.everywhere.guarded && !m.forked }
+
+// missingIntents returns the buckets that the staged changes touch, and that the entry has not declared.
+func (t *Tx) missingIntents() (missing Buckets) {
+	m := t.m
+	switch {
+	case m.intents.Covers(AllKeys):
+		return nil
+	case t.swapped[0] != t.swapped[1], slices.Contains(t.flushed[:], true), t.everywhere != nil, t.moves != nil && t.moves.fences(m.moves):
+		return Buckets{AllKeys}
+	}
+	c := m.Coverage()
+	for i := range t.keys {
+		key := []byte(t.keys[i].key)
+		// No replica reads a key that is on its way into the group or out of it.
+		if b, covered := c.bucket(key); covered && !m.intents.Has(b) && m.moves.has(m.cfg.Group, key) {
+			missing = missing.Add(b)
+		}
+	}
+	return missing
+}
+
+// missingForRequest returns the intents that a request with several writes lacks. A commit can roll back only
+// its own call, so these requests are checked as a whole before the first one. A command that names keys changes
+// only keys with their tags, as routing also assumes. Other commands are tried on a copy of the state.
+func (m *Machine) missingForRequest(calls []command.Call) (missing Buckets) {
+	if !m.checksIntents() || len(calls) < 2 || m.intents.Covers(AllKeys) {
+		return nil
+	}
+	c, keyless := m.Coverage(), false
+	var buf [8][]byte
+	for _, call := range calls {
+		cmd := m.cfg.Table.Lookup(call.Args)
+		if cmd.Write == nil || !cmd.ArityOK(len(call.Args)) {
+			continue
+		}
+		keys, _ := cmd.Keys(buf[:0], call.Args)
+		keyless = keyless || len(keys) == 0
+		missing = c.addKeys(missing, keys)
+	}
+	if missing = slices.DeleteFunc(missing, m.intents.Has); keyless {
+		missing = missing.Union(m.dryRun(calls))
+	}
+	return missing
+}
+
+// dryRun executes the writes among calls on a copy of the state, and returns the intents that they lack.
+func (m *Machine) dryRun(calls []command.Call) (missing Buckets) {
+	c := m.clone()
+	c.detach()
+	c.cfg.OnPanic, c.forked = nil, false
+	c.intents, c.applyingIndex, c.entryWall, c.released = m.intents, m.applyingIndex, m.entryWall, m.released
+	for i := range calls {
+		if cmd := m.cfg.Table.Lookup(calls[i].Args); cmd.Write != nil {
+			c.run(cmd, &calls[i])
+			for _, b := range c.missing {
+				missing = missing.Add(b)
+			}
+		}
+	}
+	return missing
+}
+
+func (c *Coverage) addKeys(s Buckets, keys [][]byte) Buckets {
+	for _, key := range keys {
+		if b, covered := c.bucket(key); covered {
+			s = s.Add(b)
+		}
+	}
+	return s
+}
+
+// Predict returns the buckets that calls will probably change. A wrong result costs time, not consistency.
+func (c *Coverage) Predict(calls []command.Call) (s Buckets) {
+	var buf [8][]byte
+	for _, call := range calls {
+		switch {
+		case !call.Spec.Has(command.Write):
+		case call.Spec.Has(command.EveryKey) && call.Spec.Scatter == command.AllGroups:
+			return Buckets{AllKeys}
+		default:
+			keys, _ := call.Spec.Keys(buf[:0], call.Args)
+			s = c.addKeys(s, keys)
+		}
+	}
+	return s
+}
+
+// SessionBuckets returns the buckets of the covered keys that the next entry releases if it ends or drains a
+// session. The caller holds off Apply.
+func (m *Machine) SessionBuckets(id string) (s Buckets) {
+	if c := m.Coverage(); !c.Empty() {
+		m.SessionKeys(id, DrainLimit, func(_ int, key string) { s = c.addKeys(s, [][]byte{[]byte(key)}) })
+	}
+	return s
+}
