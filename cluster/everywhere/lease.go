@@ -60,6 +60,13 @@ func (l *Lease) Release() {
 	l.released = true
 }
 
+// Released reports whether Release was called.
+func (l *Lease) Released() bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.released
+}
+
 // Allows reports whether the replies of a local read are linearizable. The caller reads first, and then takes the time now.
 func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 	l.mu.RLock()

@@ -23,7 +23,7 @@ type Ledger struct {
 	holders map[uint64]*holder
 	earlier time.Duration // when the leases of earlier leaders have expired
 	rounds  []round       // announcements of new intents that some holder lacks, the oldest first
-	resend  bool
+	sent    time.Duration // when the latest announcement was last sent
 	closed  bool
 }
 
@@ -52,6 +52,9 @@ type holder struct {
 func (h *holder) lacks(seq uint64, now time.Duration) bool {
 	return now < h.until && max(h.acked, h.granted) < seq
 }
+
+// resendAfter is when an announcement that a holder lacks is sent again. A connection may have broken.
+const resendAfter = 200 * time.Millisecond
 
 // forgetAfter is how long a silent holder is remembered.
 const forgetAfter = 5 * Length
@@ -100,8 +103,6 @@ func (l *Ledger) Grant(r Request, clock int64) Grant {
 	g.Length = Length
 	if i := slices.IndexFunc(l.rounds, func(r round) bool { return h.lacks(r.seq, now) }); i >= 0 {
 		g.Length = max(l.rounds[i].began+Length-now, 0)
-		l.resend = true
-		l.signal()
 	}
 	h.until = max(h.until, now+g.Length+g.Length/drift)
 	return g
@@ -148,8 +149,10 @@ type Work struct {
 func (l *Ledger) Step() (w Work) {
 	l.mu.Lock()
 	now := l.uptime()
-	if l.announce(now) || l.resend {
-		w.Announcement, l.resend = l.last, false
+	announced := l.announce(now)
+	w.Wait = l.endRounds(now)
+	if announced || len(l.rounds) > 0 && now >= l.sent+resendAfter {
+		w.Announcement, l.sent = l.last, now
 		for _, h := range l.holders {
 			if !h.released && !slices.Contains(w.To, h.replica) {
 				w.To = append(w.To, h.replica)
@@ -157,7 +160,9 @@ func (l *Ledger) Step() (w Work) {
 		}
 		slices.Sort(w.To)
 	}
-	w.Wait = l.endRounds(now)
+	if len(l.rounds) > 0 {
+		w.Wait = min(w.Wait, l.sent+resendAfter-now)
+	}
 	var ready []*Intent
 	l.waiting = slices.DeleteFunc(l.waiting, func(i *Intent) bool {
 		if !l.ready(i.seq, now) {

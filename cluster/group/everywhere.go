@@ -77,7 +77,7 @@ func (g *Group) renewLease() {
 	defer again.Stop()
 	for {
 		changed := g.LeaderChanged()
-		if g.holder.guarded() {
+		if g.holder.guarded() && !g.holder.lease.Released() {
 			g.requestLease()
 			again.Reset(everywhere.Length / 4)
 		}

@@ -140,8 +140,7 @@ func (g *Group) announce(lead *leadership) {
 	}
 }
 
-// sendAnnouncement calls done when the replica has answered or failed. A lost announcement is sent again when the
-// holder renews its lease.
+// sendAnnouncement calls done when the replica has answered or failed.
 func (g *Group) sendAnnouncement(lead *leadership, to string, a everywhere.Announcement, done func()) {
 	g.tell(to, a.Append(nil), func(answer []byte, _ error) {
 		if holder, err := everywhere.ParseAck(answer); err == nil {
