@@ -41,8 +41,8 @@ func withLocalReads(t *testing.T, prepare func(*Cluster), test func(t *testing.T
 		c := &localReads{Cluster: cluster}
 		c.Wait("the leader is at home", func() bool { return strings.HasPrefix(c.Leader("east"), "east") })
 		c.home, c.away = c.connect(c.Leader("east")), c.connect("west-1")
-		c.home.run("SET config:probe 1") // a new leader waits out earlier leases
 		c.waitLocal("config:probe")
+		c.home.run("SET config:warm 1") // a new leader waits out earlier leases
 		test(t, c)
 		for _, client := range c.clients {
 			client.Close()
