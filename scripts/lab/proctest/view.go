@@ -164,3 +164,14 @@ func describe(rs []Replica) string {
 	}
 	return strings.Join(parts, ", ")
 }
+
+// LocalReads returns how many reads of everywhere keys the replicas have answered, by the region of the clients. It counts only the
+// nodes that this one can reach, and each since its start.
+func (n *Node) LocalReads() (map[string]int64, error) {
+	v, err := n.Ask("PHONON.REGIONS")
+	reads := map[string]int64{}
+	for _, region := range v.Elems {
+		reads[region.Field("name").Str] = region.Field("everywhere_reads").Int
+	}
+	return reads, err
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/appends"
 )
 
 // window is the history of one round. It has its own keys, so it can be judged when the round is
@@ -29,6 +30,7 @@ type window struct {
 	cachers   []*history.Cache
 	near      *history.Near
 	latest    *history.Latest
+	appends   *appends.Workload
 	leave     chan struct{}     // closed when clients must stop waiting
 	healed    time.Duration     // the time since start from which on there are no faults; 0 before that
 	split     *history.Recovery // how groups were recovered, nil if they were not
@@ -84,7 +86,7 @@ func (w *window) now() time.Duration { return time.Since(w.start) }
 // readBatch is how many keys are read together at the end.
 const readBatch = 64
 
-// finish reads every key through every node.
+// finish reads every key through every node, and counts the local reads.
 func (w *window) finish(r *rig) error {
 	reads := history.FinalReads(w.rec.Ops())
 	for i, k := range r.keepers {
@@ -99,8 +101,15 @@ func (w *window) finish(r *rig) error {
 				return err
 			}
 		}
+		if err := w.appends.ReadAll(k.node.ID); err != nil {
+			return err
+		}
 	}
-	return nil
+	local, err := r.keepers[0].node.LocalReads()
+	if err == nil {
+		r.serializable.sample(local)
+	}
+	return err
 }
 
 // judges judges the windows one after the other, while the next round runs.
@@ -133,6 +142,7 @@ func (w *window) checkOptions() history.CheckOptions {
 func (j *judges) judge(r *rig, w *window) {
 	j.busy.Wait()
 	j.busy.Go(func() {
+		r.checkAppends(w)
 		ops, o := w.rec.Ops(), w.checkOptions()
 		if w.split != nil {
 			ops, o.Recovered = w.split.Explainable(ops), []time.Duration{w.split.Cut}

@@ -2,7 +2,9 @@
 // killed, paused, moved and cut off. Their disks are full, slow, fail or hang. A seed decides the
 // schedule; sometimes there is one fault at a time, sometimes several. Meanwhile clients write
 // through all nodes. Their histories are judged (package history), and so are the invariants that
-// must hold at any time (watch.go).
+// must hold at any time (watch.go). Transactions over ordinary keys and keys that are read everywhere
+// are checked for strict serializability (package appends). A run of ten minutes or more goes on
+// until it has injected each class of faults that is possible (coverage.go).
 //
 // As root, every node has its own network namespace and small file system, which are removed at the
 // end. Otherwise everything runs on loopback, without the faults of networks and disks. The program

@@ -79,6 +79,17 @@ func (m *measure) injected(kind string) {
 	m.figures(kind).count++
 }
 
+// injections returns how often each fault was injected.
+func (m *measure) injections() map[string]int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	counts := map[string]int{}
+	for name, f := range m.faults {
+		counts[name] = f.count
+	}
+	return counts
+}
+
 func (m *measure) recovered(took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history/appends"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -31,17 +32,35 @@ var memberFaults = []*nemesis{
 		return s.leaveCluster(ctx, s.someone())
 	}},
 	{"place", "keys move to other regions", otherRegion, false, func(ctx context.Context, s *scene) error {
-		var moved error = errIdle
-		for range 1 + s.rng.IntN(3) {
+		moved := s.moveAppends(ctx)
+		for range s.rng.IntN(3) {
+			s.last(ctx, 0, 20*time.Second)
 			change := s.anyMove()
 			s.say("keys move: %s", strings.Join(change, " "))
-			if err := s.askAny(append([]string{"PHONON.PLACE"}, change...)...); err == nil {
-				moved = nil // after an error they may already live there, or move
-			}
-			s.last(ctx, 0, 20*time.Second)
+			_ = s.askAny(append([]string{"PHONON.PLACE"}, change...)...) // they may already live there, or another move runs
 		}
+		s.last(ctx, 0, 20*time.Second)
 		return moved
 	}},
+}
+
+// placeWithin is how long a change of the placement is retried.
+const placeWithin = 20 * time.Second
+
+// moveAppends moves the keys of the list-append workload to one region, among them keys that are read everywhere. The cluster refuses
+// the region in which they live already, so each attempt draws one.
+func (s *scene) moveAppends(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, placeWithin)
+	defer cancel()
+	var to string
+	if err := proctest.Until(ctx, func() error {
+		to = s.groups[s.rng.IntN(len(s.groups))]
+		return s.askAny("PHONON.PLACE", "PREFIX", appends.Prefix, to)
+	}); err != nil {
+		return fmt.Errorf("%w: %w", errIdle, err)
+	}
+	s.say("keys move: PREFIX %s %s", appends.Prefix, to)
+	return nil
 }
 
 // anyMove returns a change of where the keys of some clients live.
@@ -53,7 +72,7 @@ func (s *scene) anyMove() []string {
 	if s.rng.IntN(3) == 0 {
 		return []string{"DEFAULT", []string{"primary", "spread"}[s.rng.IntN(2)]}
 	}
-	prefix := []string{"w", fmt.Sprint("w", 1+s.rng.IntN(9))}[s.rng.IntN(2)] // the keys of all rounds, or of a few
+	prefix := []string{"w", fmt.Sprint("w", 1+s.rng.IntN(9)), appends.Prefix}[s.rng.IntN(3)] // "w1" has the keys of a few rounds
 	return []string{"PREFIX", prefix, where[s.rng.IntN(len(where))]}
 }
 

@@ -13,6 +13,7 @@ import (
 	"phonond/client"
 	"phonond/cmd/phononctl/backup"
 	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history/appends"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -29,14 +30,20 @@ var operatorFaults = []*nemesis{
 	{"restore", "some keys are deleted, and restored in place from a backup", nothing, false, func(ctx context.Context, s *scene) error {
 		return s.deleteAndRestore(ctx)
 	}},
+	{"everywhere", "keys cease to be read in every region, and are so again", nothing, false, func(ctx context.Context, s *scene) error {
+		return s.toggleEverywhere(ctx)
+	}},
 }
+
+// savedKeys is the prefix of the keys that are restored. They are read everywhere.
+const savedKeys = "saved:"
 
 const (
 	// allowedWithin is the time within which the cluster has to allow the next restart.
 	allowedWithin = 2 * time.Minute
 	// electedWithin is the time within which all groups have to take writes again after the end of such a node.
 	electedWithin = 15 * time.Second
-	// restoredWithin is how long a restore may take with all attempts: other faults may keep nodes down meanwhile.
+	// restoredWithin is how long a restore or a change of a rule may take with all attempts: other faults may keep nodes down meanwhile.
 	restoredWithin = 3 * time.Minute
 )
 
@@ -83,11 +90,12 @@ func (s *scene) restartAllowed(ctx context.Context, k *keeper) error {
 
 // deleteAndRestore stores keys, makes a backup, deletes and changes the keys, and restores them until that succeeds.
 func (s *scene) deleteAndRestore(ctx context.Context) error {
-	prefix, file := fmt.Sprintf("saved:%x:", s.rng.Uint32()), bytes.Buffer{}
-	store, read, damage := []string{"MSET"}, []string{"MGET"}, []string{"DEL"}
+	prefix, file := fmt.Sprintf("%s%x:", savedKeys, s.rng.Uint32()), bytes.Buffer{}
+	store, damage := []string{"MSET"}, []string{"DEL"}
+	var reads [][]string
 	for i := range 100 {
 		key := fmt.Sprint(prefix, i)
-		store, read = append(store, key, fmt.Sprint(i)), append(read, key)
+		store, reads = append(store, key, fmt.Sprint(i)), append(reads, []string{"GET", key})
 		if i%3 == 0 {
 			damage = append(damage, key)
 		}
@@ -109,7 +117,7 @@ func (s *scene) deleteAndRestore(ctx context.Context) error {
 		}); err != nil || !certain {
 			return err
 		}
-		return s.check(read)
+		return s.check(reads)
 	})
 }
 
@@ -119,13 +127,58 @@ func (s *scene) ask(args ...string) error {
 	return err
 }
 
-// check compares the restored values with their numbers.
-func (s *scene) check(read []string) error {
-	v, err := s.someone().node.Ask(read...)
-	for i, e := range v.Elems {
-		if e.Kind != resp.Bulk || e.Str != fmt.Sprint(i) {
-			s.faults.add("after a restore, %s is %v", read[i+1], e)
+// check compares the restored values with their numbers, through every node. Other faults may keep some nodes from answering, so it
+// returns an error only if none has answered all reads.
+func (s *scene) check(reads [][]string) error {
+	var errs []error
+	for _, k := range s.keepers {
+		if err := s.checkThrough(k, reads); err != nil {
+			errs = append(errs, err)
 		}
 	}
-	return err
+	if len(errs) < len(s.keepers) {
+		return nil
+	}
+	return errors.Join(errs...)
+}
+
+func (s *scene) checkThrough(k *keeper, reads [][]string) error {
+	c, err := k.node.Dial()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for i, read := range reads {
+		v, err := c.Must(read...)
+		if err != nil {
+			return err
+		}
+		if v.Kind != resp.Bulk || v.Str != fmt.Sprint(i) {
+			s.faults.add("after a restore, %s is %v through %s", read[1], v, k.node.ID)
+		}
+	}
+	return nil
+}
+
+// toggleEverywhere removes the rule of the list-append workload's everywhere keys, and sets it again.
+func (s *scene) toggleEverywhere(ctx context.Context) error {
+	// A retry is refused if an attempt of unknown outcome has taken effect.
+	steps := []struct{ where, refusal string }{{"home", "are not read in every region"}, {"everywhere", "are read in every region already"}}
+	for _, step := range slices.Repeat(steps, 1+s.rng.IntN(3)) {
+		s.say("PLACE PREFIX %s %s", appends.Everywhere, step.where)
+		placing, cancel := context.WithTimeout(ctx, restoredWithin)
+		err := proctest.Until(placing, func() error {
+			err := s.askAny("PHONON.PLACE", "PREFIX", appends.Everywhere, step.where)
+			if err != nil && strings.Contains(err.Error(), step.refusal) {
+				return nil
+			}
+			return err
+		})
+		cancel()
+		if err != nil {
+			return err
+		}
+		s.last(ctx, 0, 6*time.Second)
+	}
+	return nil
 }

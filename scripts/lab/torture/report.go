@@ -20,6 +20,7 @@ func (r *rig) progress() string {
 // report returns the report on the whole run.
 func (r *rig) report() string {
 	served, seconds := r.measure.availability()
+	coverage := describeCoverage(r.measure.injections())
 	m := r.measure
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -30,6 +31,8 @@ func (r *rig) report() string {
 	line("seed %d, %s, goal %s, reads %s, log store %q, %v with starting and judging", r.o.seed, describeTopology(r.o), r.o.goal, r.o.reads, r.o.store, took.Round(time.Second))
 	line("%d operations of %d clients, %.0f a second; %d judged in %d histories; %d connections broke", m.ops, r.o.clients, float64(m.ops)/took.Seconds(), m.checked, m.windows, m.broken)
 	line("%v", m.searches)
+	line("%v", r.serializable)
+	line("faults injected: %s", coverage)
 	line("the longest wait for an answer of a node that had no reason to be silent: %v", m.answer.Round(time.Millisecond))
 	line("%d leads, no two in one term; %d pairs of replicas compared at equal entries, all of them %d times at rest", r.leads.seen(), r.digests.compared(), m.rests)
 	line("availability on the majority's side: %s of %d seconds", share(served, seconds), seconds)

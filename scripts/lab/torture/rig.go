@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/scripts/lab/history/appends"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -35,6 +36,8 @@ type rig struct {
 	digests *digests
 	clients *clients
 
+	serializable *serializable
+
 	changing atomic.Bool // true if a fault of this round changes which replicas the groups have
 	// splits counts the beginnings and ends of recoveries. While it is odd, two regions may have different states.
 	splits atomic.Int64
@@ -56,7 +59,7 @@ var settings = []string{"--log-format=json", "--snapshot-interval=20s", "--snaps
 
 // build starts everything except the clients, and waits until the nodes are ready.
 func build(ctx context.Context, o options) (_ *rig, err error) {
-	r := &rig{o: o, began: time.Now(), disks: map[string]*disk{}, measure: newMeasure()}
+	r := &rig{o: o, began: time.Now(), disks: map[string]*disk{}, measure: newMeasure(), serializable: newSerializable()}
 	r.faults = &violations{say: r.say, first: make(chan struct{})}
 	defer func() {
 		if err != nil {
@@ -118,7 +121,7 @@ func (r *rig) makeCluster(ctx context.Context) (err error) {
 	}
 	o := proctest.Options{Program: program, Dir: r.dir, Regions: r.o.topology}
 	// The keys of every tenth round are read in every region.
-	rules := []string{latestKeys + "=everywhere", "w1=everywhere"}
+	rules := []string{latestKeys + "=everywhere", "w1=everywhere", appends.Everywhere + "=everywhere", savedKeys + "=everywhere"}
 	for _, region := range r.o.topology {
 		r.groups = append(r.groups, region.Name)
 		rules = append(rules, tagOf(region.Name)+"="+region.Name)

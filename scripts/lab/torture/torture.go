@@ -46,17 +46,36 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 		})
 	}
 	var j judges
-	end := time.Now().Add(r.o.duration)
-	for n := 1; time.Now().Before(end) && ctx.Err() == nil; n++ {
-		j.judge(r, r.round(ctx, n, s.next()))
+	rounds := 0
+	run := func(plan ...planned) {
+		if ctx.Err() == nil {
+			rounds++
+			j.judge(r, r.round(ctx, rounds, plan))
+		}
+	}
+	for end := time.Now().Add(r.o.duration); time.Now().Before(end) && ctx.Err() == nil; {
+		run(s.next()...)
+	}
+	var err error
+	if r.o.duration >= longRun {
+		for _, p := range s.uncovered(r.measure.injections()) {
+			run(p)
+		}
+		if missing := s.uncovered(r.measure.injections()); len(missing) > 0 {
+			err = fmt.Errorf("a run of %v has to inject these faults, but they had no effect: %s", r.o.duration, title(missing))
+		}
 	}
 	j.busy.Wait()
 	if err := r.measure.searches.Err(); err != nil {
 		r.faults.add("%v", err)
 	}
+	complete := ctx.Err() == nil
 	cancel()
 	watch.Wait()
-	return nil
+	if !complete {
+		return nil
+	}
+	return errors.Join(err, r.serializable.vacuous(r.o.topology))
 }
 
 // round opens a window, injects faults, waits until the cluster has recovered, and returns the
@@ -67,6 +86,7 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	r.health.setQuiet(false)
 	r.changing.Store(false)
 	c.gate.Unlock()
+	stopAppends := r.startAppends(ctx, c.window)
 
 	kind := title(plan)
 	if len(plan) > 1 {
@@ -111,6 +131,7 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	}
 	wait(ctx, calmAfter)
 
+	stopAppends()
 	close(c.window.leave)
 	c.gate.Lock() // waits until no operation is under way
 	r.health.setQuiet(true)
