@@ -2,7 +2,8 @@
 // operator does: one node after the other, while clients write. Nodes of both versions lead each
 // group in turn, and execute commands of all kinds. One upgrade is held open, so that a node can
 // still go back when all are upgraded. In the end the digests of all replicas must be equal, no
-// acknowledged write may be missing, and Go caches must have stored each event once. The releases are
+// acknowledged write may be missing, and Go caches must have stored each event once. Reads through upgraded
+// nodes must be strictly serializable, with a prefix that is read everywhere. The releases are
 // built from the history of the repository. "make upgrade" runs it.
 package upgrade
 

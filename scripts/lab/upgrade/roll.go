@@ -23,6 +23,7 @@ type rolling struct {
 	cluster  *proctest.Cluster
 	loads    []*proctest.Load
 	events   *events
+	serial   *serializable
 	carried  carried
 	ended    bool // the cluster may use the new feature level
 }
@@ -69,6 +70,10 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	defer r.events.close()
+	r.serial = &serializable{cluster: r.cluster, old: r.from, began: time.Now()}
+	if err := r.serial.place(ctx); err != nil {
+		return err
+	}
 	if err := r.sides(ctx); err != nil {
 		return fmt.Errorf("before the first node: %w", err)
 	}
@@ -129,18 +134,13 @@ func (r *rolling) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
 	nodes := r.cluster.Nodes()
-	err := r.events.during(ctx, func() error {
+	err := r.underLoad(ctx, func(func()) error {
 		if r.hold {
 			if err := r.order(nodes[0], "FINISH"); err != nil {
 				return err
 			}
 		}
-		for _, n := range nodes {
-			if err := n.Newest(ctx); err != nil {
-				return err
-			}
-		}
-		return nil
+		return r.awaitEnd(ctx)
 	})
 	if err != nil {
 		return err
@@ -149,7 +149,24 @@ func (r *rolling) finish(ctx context.Context) error {
 		return err
 	}
 	fmt.Printf("%d nodes: %d events stored once, in %d generations\n", len(nodes), r.events.count(), len(r.events.generations))
-	return nil
+	return r.serial.summarize()
+}
+
+// underLoad runs f while the caches and the list-append workload work. See [serializable.during] for switched.
+func (r *rolling) underLoad(ctx context.Context, f func(switched func()) error) error {
+	return r.serial.during(ctx, func(switched func()) error {
+		return r.events.during(ctx, func() error { return f(switched) })
+	})
+}
+
+// awaitEnd waits until all nodes work at the new feature level, and every region answers reads locally.
+func (r *rolling) awaitEnd(ctx context.Context) error {
+	for _, n := range r.cluster.Nodes() {
+		if err := n.Newest(ctx); err != nil {
+			return err
+		}
+	}
+	return r.serial.place(ctx)
 }
 
 // tooEarly returns an error if an upgraded node accepts a feature of level 4 although the cluster is below that.
@@ -214,14 +231,21 @@ func (r *rolling) tooLate(ctx context.Context, n *proctest.Node) error {
 func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
-	if err := r.events.during(ctx, func() error { return r.restart(ctx, n, program) }); err != nil {
+	err := r.underLoad(ctx, func(switched func()) error {
+		if err := r.restart(ctx, n, program, switched); err != nil || !r.ended {
+			return err
+		}
+		return r.awaitEnd(ctx) // so that the feature level rises under load
+	})
+	if err != nil {
 		return err
 	}
 	return r.sides(ctx)
 }
 
-// restart stops a node and starts it with another program, while clients of the other nodes count.
-func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string) error {
+// restart stops a node and starts it with another program, while clients of the other nodes count. It calls
+// switched while the node is down.
+func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string, switched func()) error {
 	var addrs []string
 	for _, other := range r.cluster.Others(n) {
 		addrs = append(addrs, other.RESP)
@@ -239,6 +263,7 @@ func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string)
 			return errors.Join(fmt.Errorf("it ended with code %d", code), err)
 		}
 		n.Program = program
+		switched()
 		if err := n.Start(); err != nil {
 			return err
 		}
@@ -258,19 +283,17 @@ func (r *rolling) sides(ctx context.Context) error {
 		return err
 	}
 	for _, program := range []string{r.from, r.to} {
-		led := false
+		leaders := map[string]*proctest.Node{}
 		for _, g := range groups {
-			i := slices.IndexFunc(g.Voters, func(id string) bool { return r.cluster.Node(id).Program == program })
-			if i < 0 {
-				continue
-			}
-			led = true
-			if err := r.cluster.Node(g.Voters[i]).Lead(ctx, g.Name); err != nil {
-				return err
+			if i := slices.IndexFunc(g.Voters, func(id string) bool { return r.cluster.Node(id).Program == program }); i >= 0 {
+				leaders[g.Name] = r.cluster.Node(g.Voters[i])
 			}
 		}
-		if !led {
+		if len(leaders) == 0 {
 			continue
+		}
+		if err := r.serial.during(ctx, func(func()) error { return transferLeadership(ctx, leaders) }); err != nil {
+			return err
 		}
 		for _, n := range []*proctest.Node{r.cluster.Nodes()[0], r.cluster.Nodes()[len(r.cluster.Nodes())-1]} {
 			if err := r.play(n); err != nil {
@@ -281,6 +304,16 @@ func (r *rolling) sides(ctx context.Context) error {
 			return err
 		}
 		if _, err := r.cluster.Settled(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// transferLeadership gives each group its leader.
+func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) error {
+	for group, n := range leaders {
+		if err := n.Lead(ctx, group); err != nil {
 			return err
 		}
 	}
