@@ -140,15 +140,23 @@ type Reading struct {
 }
 
 // BeginRead calls done when calls that only read can be answered. The parameter clock is that of [Group.Barrier], which
-// BeginRead uses unless there is a lease.
+// BeginRead uses unless there is a lease. With an error, the Reading is not ready.
 func (g *Group) BeginRead(clock bool, done func(Reading, error)) {
 	lead := g.lead.Load()
 	next := g.nextDeadline.Load()
+	then := func(r Reading) func(error) {
+		return func(err error) {
+			if err != nil {
+				r = Reading{}
+			}
+			done(r, err)
+		}
+	}
 	if lead != nil && !clock && g.leased(lead) && (next == 0 || lead.now() <= next) {
-		g.whenApplied(g.raft.CommitIndex(), func(err error) { done(Reading{g: g, lead: lead}, err) })
+		g.whenApplied(g.raft.CommitIndex(), then(Reading{g: g, lead: lead}))
 		return
 	}
-	g.Barrier(clock, func(err error) { done(Reading{g: g, clock: clock}, err) })
+	g.Barrier(clock, then(Reading{g: g, clock: clock}))
 }
 
 // Ready reports whether the state can be read.

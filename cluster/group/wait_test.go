@@ -398,7 +398,7 @@ func TestOutcomeOfALaterEntryIsOfTheSameWait(t *testing.T) {
 		g.queue = newQueue(1 << 20)
 		var entries [][]*Proposal
 		for range 2 {
-			entries = append(entries, g.waitersFor(nil, []dbKey{{0, "k"}}))
+			entries = append(entries, g.waitersFor(nil, nil, []dbKey{{0, "k"}}))
 		}
 		entries[0][0].Done(nil, ErrUnknownOrigin)
 		if out := <-first.got; !errors.Is(out.err, ErrUnknownOrigin) {
