@@ -19,6 +19,8 @@ type Defect struct {
 	Most  int // how many seeds may be needed to find it
 	// Faults are the only kinds of faults in the runs, "" for all. With all, it would take many more runs to find some defects.
 	Faults string
+	// Workload is the only workload in the runs, "" for all.
+	Workload string
 	// Sign is a regular expression for the first violation. Without it, any false alarm would count
 	// as found.
 	Sign string

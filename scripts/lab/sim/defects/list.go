@@ -2,14 +2,14 @@ package defects
 
 // Regular expressions for the texts of violations.
 const (
-	unexplained = `no order of the operations explains|` + miscounted // no correct cluster gives such replies
+	unexplained = `no order of the operations explains|not strictly serializable|` + miscounted // no correct cluster gives such replies
 	differ      = `has the digest|this replica's state differs`
 	forgotten   = `this is an old copy of the node's data directory` // a node finds out that it has lost entries
 	miscounted  = `elements were lost, delivered twice, made up or kept back`
 	// miscountedEvents: the payloads of REF.MERGE do not have each event once.
 	miscountedEvents = `event \S+ was (merged twice|reported as not merged|acknowledged)`
-	// staleAnywhere: a read of a key that is read in every region.
-	staleAnywhere = `answers with the old value|` + unexplained
+	// unserializable: a stale read, or a cycle of transactions.
+	unserializable = `answers with the old value|` + unexplained
 )
 
 // All has mistakes that are easily made in such a system. Some of them are known from others.
@@ -430,69 +430,121 @@ var All = []Defect{
 		Faults: "region-cut", Most: 50,
 	},
 	{
-		Name: "everywhere-new-leader", What: "a new leader does not wait for the leases of the earlier one",
-		Sign: staleAnywhere,
-		File: "cluster/everywhere/ledger.go",
-		Edits: []Edit{{
-			"map[uint64]*holder{earlier: {applied: settled, until: now + Length + Length/drift}}",
-			"map[uint64]*holder{}",
-		}},
-		Faults: "region-cut,cut,transfer", Most: 100,
+		Name: "no-intent", What: "the leader proposes a write without waiting for its intent",
+		Sign: unserializable,
+		File: "cluster/everywhere/intent.go",
+		Edits: []Edit{
+			{"closed, ready := l.closed, l.ready(i.seq, l.uptime())", "closed, ready := l.closed, true"},
+			{"b.intents > 0 && l.ready(b.seq, now)", "b.intents > 0 && now > 0"},
+		},
+		Workload: "order", Most: 20,
 	},
 	{
-		Name: "everywhere-paused", What: "a replica looks at its lease before it reads, and may be paused in between",
-		Sign: staleAnywhere,
+		Name: "no-intent-check", What: "the state machine commits an unpredicted change without an intent",
+		Sign: unserializable,
+		File: "fsm/intent.go",
+		Edits: []Edit{
+			{"return m.everywhere.guarded && !m.forked", "return false"},
+		},
+		Workload: "order", Most: 100,
+	},
+	{
+		Name: "intent-closed-early", What: "an intent is closed when its write is proposed, not when it is applied",
+		Sign: unserializable,
+		File: "cluster/everywhere/intent.go",
+		Edits: []Edit{
+			{"\t\tl.buckets[name].entries--\n", "\t\t_ = name\n"},
+			{"\tl.index = max(l.index, index)\n", ""},
+			{"\t\t\tb.entries++\n", ""},
+		},
+		Workload: "order", Most: 20,
+	},
+	{
+		Name: "lease-checked-before", What: "a replica checks its lease before the read arrives, and uses the result for some time",
+		Sign: unserializable,
 		File: "cluster/group/everywhere.go",
 		Edits: []Edit{
-			{"	now := g.Now()\n", "	now, looked := g.Now(), g.cfg.Uptime()\n	if rand.IntN(100) == 0 {\n		time.Sleep(5 * time.Second)\n	}\n"},
-			{"e.lease.Allows(g.cfg.Uptime(),", "e.lease.Allows(looked,"},
+			{"\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)", "\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(time.Duration(g.holder.checked.Load()), f)"},
+			{"\t\t\tg.holder.lease.Take(grant, asked)\n", "\t\t\tg.holder.lease.Take(grant, asked)\n\t\t\tg.holder.checked.Store(int64(g.cfg.Uptime()))\n"},
+			{"type leaseholder struct {\n", "type leaseholder struct {\n\tchecked atomic.Int64\n"},
 		},
-		Faults: "region-cut,cut", Most: 100,
+		Faults: "region-cut,cut,pause", Workload: "order", Most: 100,
 	},
 	{
-		Name: "everywhere-late-lease", What: "a replica counts its lease from when the answer came",
-		Sign: staleAnywhere,
+		Name: "two-step-transaction", What: "a transaction is applied in two entries",
+		Sign: unserializable,
+		File: "cluster/route/exec.go",
+		Edits: []Edit{
+			{"	\"slices\"\n", "	\"slices\"\n	\"time\"\n"},
+			{"	if reads := r.AsReads(calls); readOnly(reads) {\n", `	if len(watched) == 0 && len(calls) > 1 && !readOnly(calls) {
+		first := r.Exec(ctx, nil, calls[:1])
+		if first.IsError() {
+			return first
+		}
+		time.Sleep(5 * time.Millisecond)
+		if rest := r.Exec(ctx, nil, calls[1:]); !rest.IsError() {
+			return resp.List(append(first.Elems, rest.Elems...)...)
+		}
+		return resp.Err("TIMEOUT")
+	}
+	if reads := r.AsReads(calls); readOnly(reads) {
+`},
+		},
+		Workload: "order", Most: 20,
+	},
+	{
+		Name: "everywhere-new-leader", What: "a new leader does not wait out the leases of the earlier one",
+		Sign: unserializable,
+		File: "cluster/everywhere/ledger.go",
+		Edits: []Edit{
+			{"earlier: uptime() + Length + Length/drift,", "earlier: 0,"},
+		},
+		Faults: "region-cut,cut,transfer", Workload: "order", Most: 200,
+	},
+	{
+		Name: "everywhere-late-lease", What: "a replica counts its lease from the response",
+		Sign: unserializable,
 		File: "cluster/group/everywhere.go",
-		Edits: []Edit{{
-			"			e.lease.Take(grant, asked)\n",
-			"			e.lease.Take(grant, max(asked, g.cfg.Uptime()))\n",
-		}},
-		Faults: "slow-replies,cut,region-cut", Most: 200,
+		Edits: []Edit{
+			{"g.holder.lease.Take(grant, asked)", "g.holder.lease.Take(grant, max(asked, g.cfg.Uptime()))"},
+		},
+		Faults: "slow-replies,cut,region-cut", Workload: "order", Most: 400,
 	},
 	{
-		Name: "everywhere-not-caught-up", What: "a replica that had no lease for a while reads before it has applied what it has missed",
-		Sign:   staleAnywhere,
-		File:   "cluster/everywhere/ledger.go",
-		Edits:  []Edit{{"From: h.applied,", "From: r.Applied,"}},
-		Faults: "region-cut,cut,crash", Most: 100,
+		Name: "everywhere-missed-intent", What: "a replica that has missed announcements reads before it has caught up",
+		Sign: unserializable,
+		File: "cluster/everywhere/lease.go",
+		Edits: []Edit{
+			{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"},
+		},
+		Faults: "region-cut,cut", Workload: "order", Most: 100,
 	},
 	{
-		Name: "everywhere-early-settled", What: "a replica takes a change for settled when it is committed",
-		Sign:  staleAnywhere,
-		File:  "cluster/group/everywhere.go",
-		Edits: []Edit{{"e.lease.Settle(news.Epoch, news.Settled)", "e.lease.Settle(news.Epoch, max(news.Settled, news.Committed))"}},
-		Most:  50,
+		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a holder before its lease expires",
+		Sign: unserializable,
+		File: "cluster/everywhere/ledger.go",
+		Edits: []Edit{
+			{"return now < h.until && ", "return now+Length/2 < h.until && "},
+		},
+		Faults: "region-cut,cut", Workload: "order", Most: 100,
 	},
 	{
-		Name: "everywhere-forgotten-holder", What: "a leader does not wait for a replica that it has not heard of for a while, such as one that was removed",
-		Sign:   staleAnywhere,
-		File:   "cluster/everywhere/ledger.go",
-		Edits:  []Edit{{"		if h.until <= now {\n			delete", "		if h.until <= now+Length/2 {\n			delete"}},
-		Faults: "region-cut,cut,leave", Most: 100,
+		Name: "everywhere-first-key", What: "a replica checks only the first key of a read",
+		Sign: unserializable,
+		File: "cluster/everywhere/lease.go",
+		Edits: []Edit{
+			{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"},
+		},
+		Workload: "order", Most: 400,
 	},
 	{
-		Name: "everywhere-rule-off", What: "when an operator ends reads in every region, writes do not wait any more",
-		Sign:   staleAnywhere,
-		File:   "cluster/group/everywhere.go",
-		Edits:  []Edit{{"(ended || p.Ended == 0)", "p.Ended == 0"}},
-		Faults: "place", Most: 400,
-	},
-	{
-		Name: "everywhere-first-key", What: "of several reads, only the first has to be settled",
-		Sign:  staleAnywhere,
-		File:  "cluster/group/everywhere.go",
-		Edits: []Edit{{"			index = max(index, g.lastChangeOf(key))\n", "			return g.lastChangeOf(key)\n"}},
-		Most:  400,
+		Name: "everywhere-expiry", What: "a replica reads a key that may have expired at the leader",
+		Sign: unserializable,
+		File: "cluster/everywhere/lease.go",
+		Edits: []Edit{
+			{"if f.Deadline != 0 && ", "if false && "},
+		},
+		Workload: "order", Most: 100,
 	},
 	{
 		Name: "everywhere-tracked", What: "a client with CLIENT TRACKING gets what a replica near it has",
@@ -503,7 +555,7 @@ var All = []Defect{
 	},
 	{
 		Name: "everywhere-no-margin", What: "the clocks of a leader and a replica run further apart than a lease allows for",
-		Sign: staleAnywhere,
+		Sign: unserializable,
 		File: "cluster/everywhere/everywhere.go",
 		Edits: []Edit{
 			{"const drift = 50", "const drift = -10"},

@@ -85,7 +85,7 @@ func find(t *testing.T, d defects.Defect) (*exec.Cmd, *regexp.Regexp) {
 	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", program, proctest.Package("scripts/lab/sim")).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	return exec.Command(program, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.Most), "-in-turn", "-faults="+d.Faults), seed
+	return exec.Command(program, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.Most), "-in-turn", "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 
 // overlay writes the file that makes the go command compile the defect in.
