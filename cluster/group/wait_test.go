@@ -531,13 +531,13 @@ func TestAttendanceIsBounded(t *testing.T) {
 	for range 4000 {
 		calls = append(calls, &Proposal{Calls: oneCall("RPUSH", "k", "v")})
 	}
-	if got := g.waitersFor(calls, nil); len(got) != maxChosen {
+	if got := g.waitersFor(calls, nil, nil); len(got) != maxChosen {
 		t.Errorf("%d are in an entry", len(got))
 	}
-	if got := g.waitersFor(calls[:3], nil); len(got) != maxChosen {
+	if got := g.waitersFor(calls[:3], nil, nil); len(got) != maxChosen {
 		t.Errorf("%d are in the next, which has to have those before", len(got))
 	}
-	if got := g.waitersFor([]*Proposal{{Calls: []command.Call{call("GET", "k"), call("RPUSH", "other", "v")}}}, nil); len(got) != 0 {
+	if got := g.waitersFor([]*Proposal{{Calls: []command.Call{call("GET", "k"), call("RPUSH", "other", "v")}}}, nil, nil); len(got) != 0 {
 		t.Errorf("%d are in an entry that brings nothing", len(got))
 	}
 	if !slices.IsSortedFunc(g.waiters.pops[dbKey{0, "k"}], func(a, b *waiter) int { return a.wait.Since.Compare(b.wait.Since) }) {
@@ -552,7 +552,7 @@ func BenchmarkAttendWhileOthersWait(b *testing.B) {
 	}
 	calls := []*Proposal{{Calls: oneCall("SET", "k", "v")}}
 	for b.Loop() {
-		g.waitersFor(calls, nil)
+		g.waitersFor(calls, nil, nil)
 	}
 }
 

@@ -1,0 +1,252 @@
+package everywhere
+
+import (
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"phonond/fsm"
+)
+
+// rig is a leader and one replica, on one clock.
+type rig struct {
+	now    time.Duration
+	ledger *Ledger
+	lease  Lease
+}
+
+var request = Request{Holder: 7, Replica: "west"}
+
+// newRig returns a rig in which the earlier leases have expired, and the replica has a new one.
+func newRig() *rig {
+	r := &rig{now: time.Hour}
+	r.ledger = NewLedger(func() time.Duration { return r.now }, 1, 10)
+	r.now += 2 * Length
+	r.renew(true)
+	return r
+}
+
+// renew asks for a lease. Unless reachable is true, only the response arrives at the replica.
+func (r *rig) renew(reachable bool) {
+	if a, required := r.ledger.Probe(request); required && reachable {
+		r.deliver(a)
+	}
+	r.lease.Take(r.ledger.Grant(request, r.now.Milliseconds()), r.now)
+}
+
+func (r *rig) deliver(a Announcement) {
+	r.lease.Learn(a)
+	r.ledger.Ack(request.Holder, a.Seq)
+}
+
+func (r *rig) step(reachable bool) {
+	if w := r.ledger.Step(); len(w.To) > 0 && reachable {
+		r.deliver(w.Announcement)
+		r.ledger.Step()
+	}
+}
+
+// write changes a bucket in the entry index, and returns how long it waited for its intent.
+func (r *rig) write(b fsm.Bucket, index uint64, reachable bool) time.Duration {
+	var intent *Intent
+	began := r.now
+	r.ledger.Open(fsm.Buckets{b}, func(i *Intent, _ bool) { intent = i })
+	for r.step(reachable); intent == nil; r.step(reachable) {
+		r.now += Length / 20
+		r.renew(reachable)
+	}
+	r.ledger.Applied(r.ledger.Declare(), index)
+	intent.Close()
+	r.step(reachable)
+	return r.now - began
+}
+
+func (r *rig) allows(index uint64, b fsm.Bucket) bool {
+	return r.lease.Allows(r.now, fsm.Footprint{Index: index, Buckets: fsm.Buckets{b}})
+}
+
+func TestWriteBlocksOnlyItsBucket(t *testing.T) {
+	r := newRig()
+	if waited := r.write(1, 20, true); waited != 0 {
+		t.Errorf("the write waited %v", waited)
+	}
+	if r.allows(19, 1) || !r.allows(20, 1) || !r.allows(10, 2) || r.allows(9, 2) {
+		t.Errorf("before the write: %t, after it: %t, another bucket: %t, before the leadership: %t", r.allows(19, 1), r.allows(20, 1), r.allows(10, 2), r.allows(9, 2))
+	}
+}
+
+func TestUnreachableHolderDelaysWritesOnce(t *testing.T) {
+	r := newRig()
+	if waited := r.write(1, 20, false); waited < Length || waited > Length*11/10 {
+		t.Errorf("the first write waited %v", waited)
+	}
+	for index := uint64(21); index < 40; index++ {
+		r.now += Length / 4
+		r.renew(false)
+		if waited := r.write(1, index, false); waited != 0 || r.allows(index, 2) {
+			t.Fatalf("write %d waited %v; the holder may read: %t", index, waited, r.allows(index, 2))
+		}
+	}
+	if r.renew(true); r.allows(38, 2) || !r.allows(39, 2) {
+		t.Error("the holder does not read from exactly the last write on")
+	}
+}
+
+func TestReleasedHolderDelaysNoWrite(t *testing.T) {
+	r := newRig()
+	r.lease.Release()
+	r.ledger.Release(request)
+	r.renew(true) // overtaken by the release
+	if waited := r.write(1, 20, false); waited != 0 || r.allows(20, 2) {
+		t.Errorf("the write waited %v; the holder may read: %t", waited, r.allows(20, 2))
+	}
+}
+
+func TestEntryInFlightKeepsItsBucketsOpen(t *testing.T) {
+	r := newRig()
+	var intent *Intent
+	r.ledger.Open(fsm.Buckets{1}, func(i *Intent, _ bool) { intent = i })
+	if declared := r.ledger.Declare(); declared != nil {
+		t.Fatalf("declared %v before the announcement", declared)
+	}
+	r.step(true)
+	r.ledger.Declare()
+	intent.Close()
+	if r.step(true); r.allows(100, 1) {
+		t.Error("the bucket was closed while the outcome of its entry is unknown")
+	}
+}
+
+func TestCloseFailsPendingIntents(t *testing.T) {
+	r := newRig()
+	var outcomes []bool
+	note := func(_ *Intent, ready bool) { outcomes = append(outcomes, ready) }
+	r.ledger.Open(fsm.Buckets{1}, note)
+	r.ledger.Close()
+	r.ledger.Open(fsm.Buckets{2}, note)
+	if !slices.Equal(outcomes, []bool{false, false}) {
+		t.Errorf("outcomes: %v", outcomes)
+	}
+}
+
+func TestExpiringKeyIsForwarded(t *testing.T) {
+	r := newRig()
+	r.now += time.Second
+	for left, want := range map[time.Duration]bool{-time.Second: false, expiryMargin: false, expiryMargin + time.Millisecond: true} {
+		if got := r.lease.Allows(r.now, fsm.Footprint{Index: 10, Deadline: (r.now + left).Milliseconds()}); got != want {
+			t.Errorf("%v before the deadline: allowed is %t", left, got)
+		}
+	}
+}
+
+// TestNoReadMissesACommittedWrite delays, reorders and drops messages, changes leaders, and lets the clocks of the
+// replicas run 1 % slow and those of the leaders 1 % fast. After each step, no lease may allow a read from before a committed write.
+func TestNoReadMissesACommittedWrite(t *testing.T) {
+	const buckets = 3
+	allowed, writes := 0, 0
+	for seed := range uint64(100) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		var now time.Duration
+		fast, slow := func() time.Duration { return now + now/100 }, func() time.Duration { return now - now/100 }
+		index := uint64(1)
+		ledger := NewLedger(fast, 1, index)
+		leases := map[string]*Lease{"a": {}, "b": {}}
+		ids := map[string]uint64{"a": 1, "b": 2}
+		var written [buckets]uint64
+		var network []func()
+		later := func(f func()) { network = append(network, f) }
+		announce := func(l *Ledger, to string, a Announcement) {
+			later(func() {
+				leases[to].Learn(a)
+				later(func() { l.Ack(ids[to], a.Seq) })
+			})
+		}
+		for range 3000 {
+			switch l, n := ledger, rng.IntN(1000); {
+			case n < 2:
+				index++
+				ledger = NewLedger(fast, index, index)
+			case n < 150:
+				now += time.Duration(rng.Int64N(int64(Length / 5)))
+			case n < 270:
+				name, asked := []string{"a", "b"}[n%2], slow()
+				later(func() {
+					r := Request{Holder: ids[name], Replica: name}
+					if a, required := l.Probe(r); required {
+						announce(l, name, a)
+					} else if l == ledger { // else no quorum confirms the leader
+						g := l.Grant(r, 0)
+						later(func() { leases[name].Take(g, asked) })
+					}
+				})
+			case n < 300:
+				l.Open(fsm.Buckets{fsm.Bucket(n % buckets)}, func(i *Intent, _ bool) {
+					declared := l.Declare()
+					i.Close()
+					network = append(network, func() {
+						if l != ledger {
+							return // the next leader has replaced the entry
+						}
+						index++
+						writes++
+						for _, b := range declared {
+							written[b] = index
+						}
+						l.Applied(declared, index)
+					})
+				})
+			case len(network) > 0:
+				at := rng.IntN(len(network))
+				f := network[at]
+				if network = slices.Delete(network, at, at+1); rng.IntN(400) > 0 || seed%2 == 0 {
+					f()
+				}
+			}
+			w := ledger.Step()
+			for _, to := range w.To {
+				if (now/(3*Length)+time.Duration(ids[to]))%3 > 0 { // else the replica is unreachable
+					announce(ledger, to, w.Announcement)
+				}
+			}
+			for name, lease := range leases {
+				for b, at := range written {
+					f := fsm.Footprint{Index: index, Buckets: fsm.Buckets{fsm.Bucket(b)}}
+					if lease.Allows(slow(), f) {
+						allowed++
+					}
+					if f.Index = at - 1; at > 0 && lease.Allows(slow(), f) {
+						t.Fatalf("seed %d at %v: %s may read bucket %d from before entry %d", seed, now, name, b, at)
+					}
+				}
+			}
+		}
+	}
+	if allowed < 100_000 || writes < 2000 {
+		t.Errorf("only %d reads were allowed, beside %d writes", allowed, writes)
+	}
+}
+
+func TestMessagesRoundTrip(t *testing.T) {
+	a := Announcement{Leadership: 300, Term: 2, Seq: 9, Index: 400, Open: fsm.Buckets{0, 17, fsm.AllKeys}}
+	for _, m := range []interface{ Append([]byte) []byte }{request, Request{1, "east#2", true}, a, Grant{Length, 12345, a}} {
+		b := m.Append(nil)
+		if got, err := Parse(b); err != nil || !reflect.DeepEqual(got, m) {
+			t.Errorf("%+v is parsed as %+v, %v", m, got, err)
+		}
+	}
+	for name, b := range map[string][]byte{
+		"a report of b77a793": {0x81, 0x01, 1, 20},
+		"news of b77a793":     {1, 2, 20, 2, 19},
+		"half a bucket":       append(a.Append(nil), 0),
+		"unsorted buckets":    append(a.Append(nil), 0, 1),
+		"too long a lease":    Grant{Length + 1, 0, a}.Append(nil),
+		"a grant alone":       {marker, kindGrant, 1, 1},
+		"nothing":             nil,
+	} {
+		if m, err := Parse(b); err == nil {
+			t.Errorf("%s is parsed as %+v", name, m)
+		}
+	}
+}

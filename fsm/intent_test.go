@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+func parseCalls(lines ...string) (calls []command.Call) {
+	for _, line := range lines {
+		calls = append(calls, DataCommands().Call(strings.Fields(line)...))
+	}
+	return calls
+}
+
+// guardedRig returns a rig that covers the prefix "c:", after the given commands.
+func guardedRig(t *testing.T, setup ...string) *rig {
+	r := newRig(t)
+	for _, c := range parseCalls(setup...) {
+		if reply := r.call(c); reply.IsError() {
+			t.Fatalf("%s: %s", printable(c.Args), reply.Str)
+		}
+	}
+	r.do(GuardEverywhere, "c:")
+	return r
+}
+
+func (r *rig) bucketsOf(keys ...string) (s Buckets) {
+	c := r.m.Coverage()
+	for _, key := range keys {
+		s = c.addKeys(s, [][]byte{[]byte(key)})
+	}
+	return s
+}
+
+// applyWith applies requests in an entry that declares intents.
+func (r *rig) applyWith(intents Buckets, reqs ...Request) []Outcome {
+	declare := Request{Kind: Lead, Calls: []command.Call{callOf(0, DeclareIntents, string(intents.Append(nil)))}}
+	return r.apply(append([]Request{declare}, reqs...)...)[1:]
+}
+
+func (r *rig) nextRequest(kind RequestKind, lines ...string) Request {
+	r.seq++
+	return Request{Kind: kind, Origin: testOrigin, Seq: r.seq, Calls: parseCalls(lines...)}
+}
+
+func TestRequestWithoutIntentChangesNothing(t *testing.T) {
+	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.open s 60000", "LOCK.ACQUIRE c:lock me 0 SESSION s"}
+	for _, tc := range []struct {
+		kind  RequestKind
+		calls []string
+		keys  []string // nil for all
+	}{
+		{Run, []string{"SET c:a 2"}, []string{"c:a"}},
+		{Run, []string{"GET plain", "LPOP c:list"}, []string{"c:list"}},
+		{Run, []string{"INCR plain", "MSET c:a 2 c:b 2"}, []string{"c:a", "c:b"}},
+		{Exec, []string{"INCR plain", "LMOVE list c:list LEFT LEFT"}, []string{"c:list"}},
+		{Effects, []string{"INCR plain", "PEXPIRE c:a 1"}, []string{"c:a"}},
+		{Lead, []string{"session.stop s expired 200"}, []string{"c:lock"}},
+		{Exec, []string{"INCR plain", "session.stop s expired 200"}, []string{"c:lock"}},
+		{Exec, []string{"INCR plain", "FLUSHALL"}, nil},
+		{Run, []string{"SWAPDB 0 1"}, nil},
+		{Run, []string{GuardEverywhere}, nil},
+	} {
+		t.Run(strings.Join(tc.calls, ","), func(t *testing.T) {
+			r := guardedRig(t, setup...)
+			want := Buckets{AllKeys}
+			if tc.keys != nil {
+				want = r.bucketsOf(tc.keys...)
+			}
+			req, version := r.nextRequest(tc.kind, tc.calls...), r.m.StateVersion()
+			r.applyWith(want) // an intent holds only for its own entry
+			out := r.applyWith(r.bucketsOf("c:other"), req)[0]
+			if out.Status != NoIntent || !slices.Equal(out.Missing, want) || r.m.StateVersion() != version {
+				t.Fatalf("outcome %+v, want the intents %v; %d changes", out, want, r.m.StateVersion()-version)
+			}
+			wantReply(t, r.do("LRANGE", "c:list", "0", "-1"), resp.Strs("a", "b"))
+			if out = r.applyWith(want, req)[0]; out.Status != Applied || slices.ContainsFunc(out.Replies, resp.Value.IsError) {
+				t.Errorf("with the intents: %+v", out)
+			}
+		})
+	}
+}
+
+func TestWaiterWithoutIntentIsNotServed(t *testing.T) {
+	r := guardedRig(t)
+	wait := r.nextRequest(Wait, "BLMOVE list c:list LEFT LEFT 0")
+	out := r.apply(wait, r.nextRequest(Run, "RPUSH list a"))
+	if out[0].Status != NoIntent || out[1].Status != Applied {
+		t.Fatalf("outcomes: %+v", out)
+	}
+	wantReply(t, r.applyWith(out[0].Missing, wait)[0].Replies[0], resp.Str("a"))
+}
+
+// TestReleasedPrefixesNeedNoIntent: the logs of b77a793 have the effect that they had, and its prefixes are not read locally.
+func TestReleasedPrefixesNeedNoIntent(t *testing.T) {
+	r := newRig(t)
+	r.do("everywhere.set", "0", "c:")
+	wantReply(t, r.do("SET", "c:a", "1"), resp.OK)
+	c := r.m.Coverage()
+	if _, _, ok := r.m.ReadLocal(parseCalls("GET c:a")); ok || c.Guards([]string{"c:"}) {
+		t.Error("the prefix counts as guarded")
+	}
+}
+
+func TestGuardSurvivesASnapshot(t *testing.T) {
+	r := guardedRig(t)
+	var err error
+	if r.m, err = Restore(testConfig(), bytes.NewReader(written(t, r.m))); err != nil {
+		t.Fatal(err)
+	}
+	if out := r.apply(r.nextRequest(Run, "SET c:a 1"))[0]; out.Status != NoIntent {
+		t.Errorf("outcome: %+v", out)
+	}
+}
+
+func TestLocalReadRecordsEveryLookup(t *testing.T) {
+	r := guardedRig(t, "RPUSH c:ids 1", "SET c:name:1 x PX 5000", "SET c:later x PX 9000", "SET plain:1 y")
+	_, f, ok := r.m.ReadLocal(parseCalls("SORT_RO c:ids GET c:name:*", "MGET c:later c:missing"))
+	if want := r.bucketsOf("c:ids", "c:name:1", "c:later", "c:missing"); !ok || !slices.Equal(f.Buckets, want) || f.Deadline != r.clock+5000 {
+		t.Errorf("footprint %+v, %t; want the buckets %v", f, ok, want)
+	}
+	for _, line := range []string{"GET plain:1", "MGET c:later absent", "SORT_RO c:ids GET plain:*", "SORT_RO c:ids BY absent:*", "KEYS c:*", "DBSIZE"} {
+		if _, _, ok := r.m.ReadLocal(parseCalls(line)); ok {
+			t.Errorf("%s is answered locally", line)
+		}
+	}
+}

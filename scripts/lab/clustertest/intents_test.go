@@ -1,0 +1,87 @@
+package clustertest
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"phonond/fsm"
+)
+
+// TestEveryKindOfWriteIsVisibleEverywhere: also writes whose keys the leader cannot predict. Afterwards reads are local again.
+func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
+	large := strings.Repeat("x", 1<<20)
+	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+		for _, step := range []struct {
+			write []string
+			want  string
+		}{
+			{[]string{"EVAL return(redis.call('SET','config:k','script')) 0"}, "script"},
+			{[]string{"SET config:k " + large}, large},
+			{[]string{"EVAL return(redis.call('SET',KEYS[1],ARGV[1])) 1 config:k y" + large}, "y" + large},
+			{[]string{"SWAPDB 0 1"}, ""},
+			{[]string{"SET plain renamed", "RENAME plain config:k"}, "renamed"},
+			{[]string{"FLUSHALL"}, ""},
+			{[]string{"LOCK.ACQUIRE config:k me 60000 WAIT 1000"}, "me"},
+		} {
+			c.home.run(step.write...)
+			if got := c.away.run("GET config:k").Str; got != step.want {
+				t.Errorf("after %.40q the west reads %.20q", step.write, got)
+			}
+			c.waitLocal("config:k")
+		}
+	})
+}
+
+// TestBlockedMovesIntoEverywhereKeyAreServedOnce: the push does not wait for the intent of the waiters that it wakes.
+func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
+	const waiters = 5
+	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+		var blocked sync.WaitGroup
+		for i := range waiters {
+			client := c.connect(c.follower())
+			blocked.Go(func() {
+				if got := client.run("BLMOVE jobs config:jobs LEFT RIGHT 0").Str; got != fmt.Sprint(i) {
+					t.Errorf("waiter %d got %q", i, got)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		for i := range waiters + 2 {
+			if took := c.home.latency(fmt.Sprint("RPUSH jobs ", i)); took > westRTT/10 {
+				t.Errorf("push %d took %v", i, took)
+			}
+			time.Sleep(westRTT / 4)
+		}
+		blocked.Wait()
+		c.waitLocal("config:jobs")
+		if moved, left := c.away.run("LLEN config:jobs").Int, c.away.run("LLEN jobs").Int; moved != waiters || left != 2 {
+			t.Errorf("%d elements were moved, and %d are left", moved, left)
+		}
+	})
+}
+
+// TestSessionEndDoesNotWaitForAnotherSessionsIntent: while the west is cut off, an intent takes as long as a lease.
+func TestSessionEndDoesNotWaitForAnotherSessionsIntent(t *testing.T) {
+	const locks = 2*fsm.DrainLimit + 1
+	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+		covered, plain := c.home.run("SESSION.OPEN 3000").Str, c.home.run("SESSION.OPEN 3000").Str
+		var acquires []string
+		for i := range locks {
+			acquires = append(acquires, fmt.Sprintf("LOCK.ACQUIRE config:lock:%d me 0 SESSION %s", i, covered))
+		}
+		opened := time.Now()
+		c.home.run(append(acquires, "LOCK.ACQUIRE plain me 0 SESSION "+plain)...)
+		time.Sleep(2800*time.Millisecond - time.Since(opened))
+		c.Net.Cut("east", "west")
+		c.home.run("LOCK.ACQUIRE plain next 60000 WAIT 10000")
+		if took, held := time.Since(opened), c.home.run("EXISTS config:lock:0").Int; took > 3200*time.Millisecond || held != 1 {
+			t.Errorf("the ordinary lock was free after %v; the covered one was held then: %d", took, held)
+		}
+		c.Net.HealAll()
+		c.Wait("all covered locks are released", func() bool { return c.home.run("DBSIZE").Int == 2 })
+		c.waitLocal("config:lock:0")
+	})
+}
