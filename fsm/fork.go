@@ -39,7 +39,7 @@ func (m *Machine) Try(c command.Call) resp.Value { return m.try(c, false) }
 func (m *Machine) TryInScript(c command.Call) resp.Value { return m.try(c, true) }
 
 func (m *Machine) try(c command.Call, scripted bool) resp.Value {
-	m.scripted = scripted
+	m.speculative, m.scripted = true, scripted
 	cmd := m.cfg.Table.Lookup(c.Args)
 	if cmd == nil {
 		return resp.ErrInternal

@@ -32,7 +32,8 @@ var hashCommands = group("hash",
 	read("hstrlen", 3, 1, with(hstrlenCmd), "key field", "The length of the value of a field of a hash.").
 		flags(command.Fast).since("3.2.0").access("RO").complexity("O(log(N))"),
 	read("hscan", -3, 1, hscanCmd, "key cursor [MATCH pattern] [COUNT count]", "Some fields of a hash, and the cursor for the next call.").since("2.8.0").complexity("O(M) a call, O(N) in all"),
-	read("hrandfield", -2, 1, hrandfieldCmd, "key [count [WITHVALUES]]", "Fields of a hash chosen at random.").since("6.2.0").complexity("O(M*log(N))"),
+	read("hrandfield", -2, 1, hrandfieldCmd, "key [count [WITHVALUES]]", "Fields of a hash chosen at random.").
+		flags(command.Random).since("6.2.0").complexity("O(M*log(N))"),
 )
 
 // hash is a hash, as a dict of its fields.

@@ -27,7 +27,7 @@ var keyCommands = group("generic",
 	write("move", 3, 1, moveCmd, "key db", "Moves a key to another database.").
 		flags(command.Fast|command.EveryKey).since("1.0.0").wakes(command.EveryDatabase).complexity("O(1)"),
 	read("randomkey", 1, 0, randomkeyCmd, "", "The name of any key.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).join(command.AnyOne).complexity("O(log(N))"),
+		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey|command.Random).join(command.AnyOne).complexity("O(log(N))"),
 )
 
 var serverCommands = group("server",

@@ -47,7 +47,7 @@ func TestRandomDrawsHaveAGreatestSize(t *testing.T) {
 	wantReply(t, r.do("SRANDMEMBER", "s", "9223372036854775807"), resp.Strs("m"))
 }
 
-func TestDrawsBesideTheLogDiffer(t *testing.T) {
+func TestSRandMemberVariesBetweenReads(t *testing.T) {
 	r := newRig(t)
 	for i := range 100 {
 		r.do("SADD", "s", fmt.Sprint(i))

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -99,13 +98,13 @@ type Machine struct {
 	missing       Buckets // the intents for lack of which the last call was rolled back
 	forked        bool    // this is a copy of a replica's state
 
-	reads        atomic.Uint64 // number of reads outside the log that drew random numbers, for their seeds; not part of the state
-	cloning      sync.Mutex    // held by clone, because copying a tree also writes to the original
-	recent       []checkpoint  // the latest digests, at index modulo recentDigests
-	eventClasses EventClass    // classes of keyspace events that this entry collects
-	events       []Event       // of the last entry
-	scripted     bool          // on a fork: a script has called the command
-	reserved     reservedKeys  // keys for which queued calls in this entry could not be served yet
+	speculative  bool         // on a fork: calls are executed outside the log
+	cloning      sync.Mutex   // held by clone, because copying a tree also writes to the original
+	recent       []checkpoint // the latest digests, at index modulo recentDigests
+	eventClasses EventClass   // classes of keyspace events that this entry collects
+	events       []Event      // of the last entry
+	scripted     bool         // on a fork: a script has called the command
+	reserved     reservedKeys // keys for which queued calls in this entry could not be served yet
 	tx           Tx
 	room         room   // of strings that the entry has made longer
 	shared       uint64 // version up to which collections may share tree nodes with others: see [collection]

@@ -1,19 +1,40 @@
 package fsm
 
+import (
+	"math/rand/v2"
+	"slices"
+
+	"phonond/redisproto/command"
+)
+
 // random is the generator of random numbers for SPOP, SRANDMEMBER and similar commands: splitmix64,
 // which gives the same numbers on every machine and with every version of Go.
 type random struct{ state uint64 }
 
-// random returns a generator. In the log its seed is taken from the state, so that all replicas
-// draw the same numbers. For a read that is not in the log the seed is the number of such reads, so
-// that each read draws other numbers.
+// random returns a generator. In the log its seed is a function of the state, so that all replicas
+// draw the same numbers. No other replica repeats a draw outside the log: a read is answered once,
+// and of a speculative SPOP only the members are logged.
 func (v *View) random() *random {
-	seed := v.m.cfg.Seed[0] ^ v.m.version
-	if v.tx == nil {
-		return &random{seed + v.m.reads.Add(1)<<32}
+	if v.tx == nil || v.m.speculative {
+		return &random{rand.Uint64()}
 	}
-	r := &random{seed}
+	r := &random{v.m.cfg.Seed[0] ^ v.m.version}
 	return &random{r.next() ^ v.m.index<<20 ^ uint64(v.m.clock)}
+}
+
+// NeedsEvaluation reports whether the leader has to execute the calls of a writing request on a fork, and log their effects.
+func NeedsEvaluation(calls []command.Call) bool {
+	return slices.ContainsFunc(calls, Evaluated) || repeatsDraw(calls)
+}
+
+// repeatsDraw reports whether a random read is followed by another draw. In the log both would have the same seed, because a read
+// does not change the state. Commands that a script may not call stay in the log: their replies, such as fencing tokens, can depend on
+// more than their keys.
+func repeatsDraw(calls []command.Call) bool {
+	draws := func(c command.Call) bool { return c.Spec.Has(command.Random) }
+	first := slices.IndexFunc(calls, func(c command.Call) bool { return draws(c) && !c.Spec.Has(command.Write) })
+	return first >= 0 && slices.ContainsFunc(calls[first+1:], draws) &&
+		!slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Has(command.NoScript) || c.Spec.Has(command.Internal) })
 }
 
 func (r *random) next() uint64 {

@@ -20,11 +20,12 @@ var setCommands = group("set",
 	read("smismember", -3, 1, with(smismemberCmd), "key member [member ...]", "Which of the members a set has.").
 		flags(command.Fast).since("6.2.0").complexity("O(M*log(N))"),
 	write("spop", -2, 1, spopCmd, "key [count]", "Removes members chosen at random.").
-		flags(command.Fast).since("1.0.0").access("RW access delete").effect(spopEffect).complexity("O(M*log(N))"),
+		flags(command.Fast|command.Random).since("1.0.0").access("RW access delete").effect(spopEffect).complexity("O(M*log(N))"),
 	// setpop replaces an SPOP of a script in the log, with the members that the leader has drawn.
 	write("setpop", -3, 1, dropNamed[set]("spop"), "key member [member ...]", "Removes the members that SPOP has drawn.").
 		flags(command.Internal),
-	read("srandmember", -2, 1, srandmemberCmd, "key [count]", "Members of a set chosen at random.").since("1.0.0").complexity("O(M*log(N))"),
+	read("srandmember", -2, 1, srandmemberCmd, "key [count]", "Members of a set chosen at random.").
+		flags(command.Random).since("1.0.0").complexity("O(M*log(N))"),
 	write("smove", 4, 1, smoveCmd, "source destination member", "Moves a member to another set.").
 		lastKey(2, 1).flags(command.Fast).since("1.0.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
 	read("sunion", -2, 1, sunionCmd, "key [key ...]", "The members of any of the sets.").

@@ -30,7 +30,8 @@ var zsetCommands = group("sorted-set",
 		flags(command.Fast).since("2.0.0").complexity("O(log(N)^2)"),
 	read("zscan", -3, 1, zscanCmd, "key cursor [MATCH pattern] [COUNT count]", "Some members of a sorted set, and the cursor for the next call.").
 		since("2.8.0").complexity("O(M) a call, O(N) in all"),
-	read("zrandmember", -2, 1, zrandmemberCmd, "key [count [WITHSCORES]]", "Members of a sorted set chosen at random.").since("6.2.0").complexity("O(M*log(N))"),
+	read("zrandmember", -2, 1, zrandmemberCmd, "key [count [WITHSCORES]]", "Members of a sorted set chosen at random.").
+		flags(command.Random).since("6.2.0").complexity("O(M*log(N))"),
 
 	read("zrange", -4, 1, zrangeCmd, "key start stop [BYSCORE|BYLEX] [REV] "+zpageSyntax+" [WITHSCORES]", "The members of a range of ranks, scores or names.").
 		since("1.2.0").complexity("O(log(N)^2+M)"),

@@ -398,7 +398,7 @@ func (r *Router) local(g *group.Group, q *request, done func(answer)) {
 		g.BeginRead(clock, func(at group.Reading, err error) { done(answer{at: at, err: err}) })
 		return
 	}
-	if slices.ContainsFunc(q.calls, fsm.Evaluated) {
+	if fsm.NeedsEvaluation(q.calls) {
 		g.Evaluate(&group.Evaluation{Request: q.decoded, Again: q.maybe, Done: func(replies []resp.Value, err error) {
 			done(answer{replies: replies, err: err, byScripts: true})
 		}})

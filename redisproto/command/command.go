@@ -37,6 +37,7 @@ const (
 	Recent                           // the first release does not know it: refused until no node runs that release
 	NoMulti                          // not allowed in a transaction
 	NeedsEveryKey                    // only for users who may use every key, because it shows or changes keys that it does not name
+	Random                           // chooses elements at random
 )
 
 // Scatter says how to execute a command whose keys are in several groups.

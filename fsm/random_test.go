@@ -1,0 +1,41 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+// withMembers returns a rig with a set "s" of 500 members. All such rigs have applied the same log.
+func withMembers(t *testing.T) *rig {
+	r, args := newRig(t), []string{"SADD", "s"}
+	for i := range 500 {
+		args = append(args, fmt.Sprint(i))
+	}
+	r.run(r.m.cfg.Table.Call(args...))
+	return r
+}
+
+// TestReplicasDrawIndependently: replicas with equal states, such as one before and after a restart, do not repeat each other's reads.
+func TestReplicasDrawIndependently(t *testing.T) {
+	a, b := withMembers(t), withMembers(t)
+	call := a.m.cfg.Table.Call("SRANDMEMBER", "s", "-10")
+	if got := show(a.m.Read(call)); got == show(b.m.Read(call)) {
+		t.Errorf("both replicas drew %s", got)
+	}
+}
+
+// TestLoggedDrawsAreStable: the members are those that release b77a793 draws from this log.
+func TestLoggedDrawsAreStable(t *testing.T) {
+	r := withMembers(t)
+	read, pop := r.m.cfg.Table.Call("SRANDMEMBER", "s"), r.m.cfg.Table.Call("SPOP", "s")
+	r.m.Read(read)
+	r.m.Fork(r.clock, testWall).Try(pop)
+	var got []string
+	for _, v := range append(r.run(read, read, pop, pop), r.run(read)...) {
+		got = append(got, v.Str)
+	}
+	if want := []string{"367", "367", "367", "290", "164"}; !slices.Equal(got, want) {
+		t.Errorf("drew %q, want %q", got, want)
+	}
+}
