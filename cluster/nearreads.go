@@ -8,6 +8,7 @@ import (
 	"phonond/cluster/agreed"
 	"phonond/cluster/near"
 	"phonond/cluster/placement"
+	"phonond/cluster/restore"
 	"phonond/cluster/route"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
@@ -107,6 +108,15 @@ func (n *Node) setEverywhere() {
 				}
 			}
 		}
+	}
+}
+
+// invalidateReplicas keeps READONLY connections from reading the present states of the replicas if a restore or a move begins or ends with
+// the given state.
+func (n *Node) invalidateReplicas(s *system.State) {
+	old := n.state.Load()
+	if old != nil && (s.Settings[restore.Setting] != old.Settings[restore.Setting] || s.LastMove != old.LastMove || (s.Move == nil) != (old.Move == nil)) {
+		n.near.Invalidate()
 	}
 }
 

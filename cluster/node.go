@@ -313,6 +313,7 @@ func (n *Node) setState(s *system.State) error {
 	n.numberClients(n.resp, s.Nodes)
 	n.resp.SetUsers(s.Users)
 	n.scripts.Follow(s.Libraries)
+	n.invalidateReplicas(s)
 	n.restoring.set(s.Settings[restore.Setting] != "")
 	n.membership.Positions.Forget(s.Gone)
 	n.clocks.SetNodes(s.NodeIDs())

@@ -94,9 +94,6 @@ func (c *Client) await(call command.Call) bool {
 	ok := false
 	cause := c.block(timeout, func(ctx context.Context) { reply, ok = c.srv.backend.Wait(ctx, call) })
 	c.waited = 0
-	if c.near.from != nil {
-		c.near.from.Saw()
-	}
 	if cause == errGone && ok && c.ended && c.ctx.Err() == nil && !(c.wire.in.Empty() && len(c.wire.ahead) == 0) {
 		cause = nil // the client has sent all its commands at once and ended its side: it does not wait for this reply, and may still read
 	}

@@ -14,7 +14,7 @@ type Near interface {
 	// Read answers calls, from one state if together is true. Unless old is true, no reply is old. ok is false if it cannot: then
 	// [Backend] has to answer them.
 	Read(ctx context.Context, calls []command.Call, together, old bool) (replies []resp.Value, ok bool)
-	// Saw is called when the client gets replies that did not come from Read.
+	// Saw is called after commands that Read did not answer, unless they have nothing to do with data.
 	Saw()
 }
 

@@ -153,25 +153,39 @@ func (c *Client) reject(e *entry, refusal resp.Value) {
 	c.reply(refusal)
 }
 
-// execute runs a command that this node answers itself, and adds a data command to the pending
-// calls.
+// execute runs a command that this node answers itself or that blocks, and adds any other to the
+// pending calls. Every command of a client takes effect here, in [Client.do] or in [Client.exec].
 func (c *Client) execute(e *entry, args [][]byte) {
 	if e.run != nil {
-		if !e.early {
-			c.settle()
-		}
-		c.lastCmd.Store(e.spec)
-		began := time.Now()
-		v := e.run(c, args)
-		c.record(e.spec, args, v, time.Since(began)-c.waited)
-		c.waited = 0
-		c.show(e.spec, c.db, args)
-		c.reply(v)
-		if c.monitoring {
-			c.flush() // a monitor sees each of its own commands right after the reply
-		}
+		c.runLocal(e, args)
+	} else if c.submit(e, args) {
 		return
 	}
+	if !e.dataless {
+		c.sawLatest()
+	}
+}
+
+// runLocal runs a command that this node answers itself.
+func (c *Client) runLocal(e *entry, args [][]byte) {
+	if !e.early {
+		c.settle()
+	}
+	c.lastCmd.Store(e.spec)
+	began := time.Now()
+	v := e.run(c, args)
+	c.record(e.spec, args, v, time.Since(began)-c.waited)
+	c.waited = 0
+	c.show(e.spec, c.db, args)
+	c.reply(v)
+	if c.monitoring {
+		c.flush() // a monitor sees each of its own commands right after the reply
+	}
+}
+
+// submit adds a data command to the pending calls. If the command blocks, submit executes it
+// instead, and returns false.
+func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 	call := c.call(e, c.db, args)
 	if c.tracked != nil {
 		c.tracked.note(e.spec, args, false)
@@ -181,7 +195,7 @@ func (c *Client) execute(e *entry, args [][]byte) {
 	}
 	c.show(e.spec, c.db, args)
 	if e.blocks && !c.inLoop.executes && c.await(call) {
-		return
+		return false
 	}
 	c.batch.calls = append(c.batch.calls, call)
 	for _, a := range args {
@@ -190,6 +204,7 @@ func (c *Client) execute(e *entry, args [][]byte) {
 	if len(c.batch.calls) >= maxCalls || c.batch.bytes >= maxCallBytes {
 		c.settle()
 	}
+	return true
 }
 
 // longKey reports whether one of the command's keys is longer than the limit.

@@ -35,6 +35,9 @@ type entry struct {
 	early bool
 	// unqueued: see Command.Unqueued.
 	unqueued bool
+	// dataless: run neither reads nor changes data, except through [Client.exec]. After any other
+	// command, a READONLY connection reads only states that are at least as recent as that command.
+	dataless bool
 	// simple: the command never waits, and changes neither the kind of the connection nor what it may do.
 	simple bool
 	// blocks: the backend may let a call of the command wait. Many calls do not, such as those of XREADGROUP without BLOCK.
@@ -101,7 +104,8 @@ func newEntry(row Command) *entry {
 	spec := row.Spec
 	e := &entry{
 		spec: &spec, run: row.Run, early: row.Early, unqueued: row.Unqueued,
-		simple: row.Early && spec.Group == "connection" && !spec.Has(command.NoAuth) && !strings.HasPrefix(spec.Name, "command"),
+		dataless: row.Early || spec.Name == "exec" || spec.Name == "readonly" || spec.Name == "readwrite",
+		simple:   row.Early && spec.Group == "connection" && !spec.Has(command.NoAuth) && !strings.HasPrefix(spec.Name, "command"),
 	}
 	if row.Run == nil && (len(row.Subs) == 0 || spec.ArityOK(1)) {
 		panic("redisproto: command " + spec.Name + " has nothing to run")

@@ -107,7 +107,6 @@ func watch(c *Client, args [][]byte) resp.Value {
 		return resp.Err("ERR too many watched keys")
 	}
 	versions, fault := c.srv.backend.Watch(c.ctx, c.db, keys)
-	c.sawLatest() // what the client reads next must not be older than these versions
 	if fault.IsError() {
 		return fault
 	}

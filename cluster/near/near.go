@@ -47,6 +47,8 @@ type Reads struct {
 	move   lastMove
 	silent map[string]silence // of nodes that have not answered their last question
 
+	barrier atomic.Int64 // the uptime of the last call of Invalidate
+
 	answered atomic.Int64 // how many calls were answered here
 	ages     atomic.Int64 // how old the replies were together, in ns
 	latest   atomic.Int64 // how many other calls were answered here, for keys that are read in every region
@@ -98,6 +100,10 @@ func (r *Reads) moveToKnow() uint64 {
 	return number
 }
 
+// Invalidate refuses all states that the groups have had until now. The node calls it before it acts on the beginning or end of a restore
+// or a move: a replica that lags may be in the middle of one that has ended.
+func (r *Reads) Invalidate() { r.barrier.Store(int64(r.Uptime())) }
+
 // Answered returns how many calls were answered here, and how old the replies were together.
 func (r *Reads) Answered() (calls int64, ages time.Duration) {
 	return r.answered.Load(), time.Duration(r.ages.Load())
@@ -110,7 +116,7 @@ func (r *Reads) AnsweredLatest() int64 { return r.latest.Load() }
 type Client struct {
 	reads *Reads
 	since time.Duration    // when the client last got a reply that came neither from a replica here nor with a point
-	seen  map[string]point // the latest points that came with replies, by group
+	seen  map[string]point // the latest points that came with replies, by group; with a time only if the leader gave one after since
 }
 
 // Begin returns the state of a client that has just sent READONLY, and may have got replies of any group before.
@@ -119,7 +125,12 @@ func (r *Reads) Begin() *Client {
 }
 
 // Saw is called when the client gets a reply that did not come from Read: later replies must not be older.
-func (c *Client) Saw() { c.since = c.reads.Uptime() }
+func (c *Client) Saw() {
+	c.since = c.reads.Uptime()
+	for name, p := range c.seen {
+		c.seen[name] = point{epoch: p.epoch, index: p.index}
+	}
+}
 
 // Read answers calls. ok is false if it cannot: then they have to be answered like those of other clients. If together is true, all
 // calls are answered from one state. Unless old is true, it answers only those for keys that are read in every region.
@@ -155,6 +166,7 @@ func (r *Reads) Covers(calls []command.Call) bool {
 
 // each calls read for each group that has keys of the calls, and returns all replies.
 func (r *Reads) each(calls []command.Call, together bool, read func(group string, calls []command.Call) ([]resp.Value, bool)) (replies []resp.Value, ok bool) {
+	barrier := r.barrier.Load()
 	if len(calls) == 0 || !r.Able() {
 		return nil, false
 	}
@@ -181,6 +193,9 @@ func (r *Reads) each(calls []command.Call, together bool, read func(group string
 			return nil, false
 		}
 		replies, calls = append(replies, more...), calls[n:]
+	}
+	if r.barrier.Load() != barrier || !r.Able() { // a restore may have begun during the read
+		return nil, false
 	}
 	return replies, true
 }
@@ -245,14 +260,18 @@ func latestHere(g Replica, seen point, calls []command.Call) (replies []resp.Val
 
 // accepts reports whether a client that has seen the point seen may get replies from a state that was at the point p: it has to see its
 // own writes, and must not go back in time.
+//
+// Equal times do not order two events, so the comparisons are strict.
 func (c *Client) accepts(seen, p point) bool {
+	barrier := time.Duration(c.reads.barrier.Load())
+	recent := p.asked > max(c.since, barrier)
 	switch {
 	case seen.epoch > p.epoch: // the group was recovered, and the replica does not know that yet
 		return false
 	case seen.epoch < p.epoch: // the client has seen nothing of the group, or it was recovered since
-		return c.since <= p.asked
+		return recent
 	}
-	return p.index >= seen.index && c.since <= max(p.asked, seen.asked)
+	return p.index >= seen.index && (recent || seen.asked > barrier)
 }
 
 // saw notes a point that the client has seen. It has no time if it came from a replica here.

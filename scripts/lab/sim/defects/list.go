@@ -404,7 +404,7 @@ var All = []Defect{
 		Sign: `to a connection that has written`,
 		File: "cluster/near/near.go",
 		Edits: []Edit{{
-			"return p.index >= seen.index && c.since <= max(p.asked, seen.asked)",
+			"return p.index >= seen.index && (recent || seen.asked > barrier)",
 			"return p.index >= seen.index",
 		}},
 		Most: 20,

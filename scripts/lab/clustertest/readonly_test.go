@@ -1,0 +1,177 @@
+package clustertest
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/group"
+)
+
+// staleReads is a cluster with a READONLY connection to south-1, a distant node with a replica of every group. east-1 leads the system
+// group and east-2 the east's, so a test can stall the replica of the east on south-1 while that node follows the system group.
+type staleReads struct {
+	*Cluster
+	admin, reader *Client
+}
+
+func withStaleReads(t *testing.T, rules config.Rules, test func(t *testing.T, c *staleReads)) {
+	t.Helper()
+	bubbleOf(t, func(c *Cluster) {
+		c.Configure = func(conf *config.Config) { conf.MaxStaleness, conf.PlacementRules = time.Minute, rules }
+		c.Settle = time.Hour // the leaders stay where the test puts them
+		c.Net.Latency("east", "south", 70*time.Millisecond)
+		c.Net.Latency("east", "west", 300*time.Millisecond) // the south sees each step of a restore or a move from the west
+	}, func(t *testing.T, cluster *Cluster) {
+		c := &staleReads{cluster, cluster.Client("east-1"), cluster.Client("south-1")}
+		defer c.admin.Close()
+		defer c.reader.Close()
+		c.waitLevel(c.admin)
+		c.Transfer("system", "east-1")
+		c.Transfer("east", "east-2")
+		c.Transfer("west", "west-1")
+		c.Transfer("south", "west-1")
+		c.reader.run("READONLY")
+		test(t, c)
+	}, Region{"east", 3}, Region{"west", 1}, Region{"south", 1})
+}
+
+// waitLocal waits until the replica has everything and answers the reader.
+func (c *staleReads) waitLocal() {
+	c.t.Helper()
+	c.CheckDigests()
+	c.Wait("the replica answers", func() bool { return c.reader.latency("EXISTS probe") == 0 })
+}
+
+// replica returns the status of the east's replica on south-1.
+func (c *staleReads) replica() (status group.Status) {
+	for _, s := range c.Node("south-1").Statuses() {
+		if s.Group == "east" {
+			status = s
+		}
+	}
+	return status
+}
+
+// stall stops the replication to that replica once its status meets a condition.
+func (c *staleReads) stall(what string, when func(group.Status) bool) {
+	c.t.Helper()
+	c.Wait(what, func() bool { return when(c.replica()) })
+	c.Net.Cut("east-2", "south-1")
+}
+
+// expectKeys checks that each command finds a number of keys while the replica is stalled. A command that goes to the leader gets its
+// reply when the partition heals.
+func (c *staleReads) expectKeys(readers map[string]*Client, want int) {
+	var reading sync.WaitGroup
+	for command, reader := range readers {
+		reading.Go(func() {
+			defer reader.Close()
+			v := reader.run(command)
+			if strings.HasPrefix(command, "SCAN") && len(v.Elems) == 2 {
+				v = v.Elems[1] // one page, since only one group has keys
+			}
+			got := int(v.Int)
+			for _, e := range v.Elems {
+				if e.Str != "" {
+					got++
+				}
+			}
+			if got != want {
+				c.t.Errorf("%s finds %d of %d keys", command, got, want)
+			}
+		})
+	}
+	time.Sleep(time.Second)
+	c.Net.HealAll()
+	reading.Wait()
+}
+
+// readers returns a READONLY connection for each command. The replica is recent enough for all of them.
+func (c *staleReads) readers(commands ...string) map[string]*Client {
+	c.CheckDigests()
+	readers := map[string]*Client{}
+	for _, command := range commands {
+		reader := c.Client("south-1")
+		reader.run("READONLY")
+		c.Wait("the replica answers", func() bool { return reader.latency("EXISTS probe") == 0 })
+		readers[command] = reader
+	}
+	return readers
+}
+
+// TestReadOnlySeesEffectsOfNodeCommands: a node executes SESSION.CLOSE itself, not as a data command.
+func TestReadOnlySeesEffectsOfNodeCommands(t *testing.T) {
+	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
+		for _, form := range []string{
+			"SESSION.CLOSE %s",
+			"MULTI;SESSION.CLOSE %s;EXEC",
+			"MULTI;GET probe;SESSION.CLOSE %s;EXEC",
+			"GET probe;SESSION.CLOSE %s;PING",
+		} {
+			session := c.admin.run("SESSION.OPEN 60000").Str
+			c.admin.run("LOCK.ACQUIRE job me 0 SESSION " + session)
+			c.waitLocal()
+			if got := c.reader.run(strings.Split(fmt.Sprintf(form, session)+";GET job", ";")...).Str; got != "" {
+				t.Errorf("%s: the lock is still held by %q", form, got)
+			}
+		}
+		c.waitLocal()
+		if took := c.reader.latency("PING", "SELECT 0", "MULTI", "GET job", "EXEC", "READONLY", "GET job"); took > 0 {
+			t.Errorf("commands that touch no data sent a read to the leader: it took %v", took)
+		}
+	})
+}
+
+// TestReadOnlySeesOwnWriteOfTheSameInstant: a clock that does not advance between a read and a write does not order them.
+func TestReadOnlySeesOwnWriteOfTheSameInstant(t *testing.T) {
+	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
+		c.admin.run("READONLY") // on a follower, without latency
+		for i := range 20 {
+			time.Sleep(time.Duration(i%2) * time.Second)
+			c.admin.run("GET n")
+			if want, got := c.admin.run("INCR n").Int, c.admin.run("GET n").Str; got != fmt.Sprint(want) {
+				t.Errorf("read %q after writing %d", got, want)
+			}
+		}
+	})
+}
+
+// TestReadOnlyNeverSeesPartialRestore: the node learns that the restore has ended while its replica is still in the middle of it.
+func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
+	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
+		c.admin.run("MSET a 1 b 2 c 3")
+		file, _ := c.contentOf("east-1")
+		readers := c.readers("EXISTS a b c", "KEYS *", "DBSIZE")
+		whole := c.replica().Bytes
+		var restore sync.WaitGroup
+		restore.Go(func() {
+			if _, _, err := (&restoring{Cluster: c.Cluster, file: file}).run("west-1"); err != nil {
+				t.Error(err)
+			}
+		})
+		c.stall("the restore has deleted the keys", func(s group.Status) bool { return s.Bytes < whole })
+		restore.Wait()
+		c.expectKeys(readers, 3)
+	})
+}
+
+// TestReadOnlySeesAllKeysAfterMove: the node learns that the move has ended while its replica has only the beginning of it.
+func TestReadOnlySeesAllKeysAfterMove(t *testing.T) {
+	withStaleReads(t, config.Rules{{Prefix: "w:", Region: "west"}}, func(t *testing.T, c *staleReads) {
+		c.admin.run("MSET w:1 a w:2 b w:3 c", "RPUSH ids 1 2 3 1")
+		readers := c.readers("KEYS *", "DBSIZE", "SCAN 0 COUNT 100", "SORT_RO ids BY nosort GET w:*", "EXISTS w:1 w:2 w:3 ids")
+		before := c.replica()
+		c.admin.run("PHONON.PLACE PREFIX w: east")
+		c.stall("the move has begun", func(s group.Status) bool { return s.Applied > before.Applied })
+		if c.replica().Bytes != before.Bytes {
+			t.Error("the keys arrived before the replica was stalled")
+		}
+		c.keysMoved(c.admin)
+		time.Sleep(3 * time.Second) // all nodes follow the system group
+		c.expectKeys(readers, 4)
+	})
+}
