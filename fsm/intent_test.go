@@ -49,7 +49,7 @@ func (r *rig) nextRequest(kind RequestKind, lines ...string) Request {
 }
 
 func TestRequestWithoutIntentChangesNothing(t *testing.T) {
-	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.open s 60000", "LOCK.ACQUIRE c:lock me 0 SESSION s"}
+	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s 60000 n m c - 0", "LOCK.ACQUIRE c:lock me 0 SESSION s"}
 	for _, tc := range []struct {
 		kind  RequestKind
 		calls []string

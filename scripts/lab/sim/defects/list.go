@@ -468,7 +468,7 @@ var All = []Defect{
 			{"\t\t\tg.holder.lease.Take(grant, asked)\n", "\t\t\tg.holder.lease.Take(grant, asked)\n\t\t\tg.holder.checked.Store(int64(g.cfg.Uptime()))\n"},
 			{"type leaseholder struct {\n", "type leaseholder struct {\n\tchecked atomic.Int64\n"},
 		},
-		Faults: "region-cut,cut,pause", Workload: "order", Most: 100,
+		Faults: "region-cut,cut", Workload: "order", Most: 100,
 	},
 	{
 		Name: "two-step-transaction", What: "a transaction is applied in two entries",
