@@ -64,13 +64,25 @@ func (n *Node) readEverywhere(c *command.Call) bool {
 	return covered > 0 && covered == all && n.supports(system.FeatureMerge)
 }
 
-// waitsForIntent reports whether a call writes, and names a key that is read in every region.
+// waitsForIntent reports whether a call may change a key that is read in every region: it names one, or names no key at all.
 func (n *Node) waitsForIntent(c command.Call) bool {
-	if !c.Spec.Has(command.Write) {
+	if s := n.state.Load(); s == nil || len(s.Everywhere) == 0 || !c.Spec.Has(command.Write) {
 		return false
 	}
-	covered, _ := n.coveredKeys(&c)
-	return covered > 0
+	covered, all := n.coveredKeys(&c)
+	return covered > 0 || all == 0
+}
+
+// keepRegistered prepares all groups for such calls of this node.
+func (n *Node) keepRegistered() {
+	for n.tasks.Pause(registerEvery, false) {
+		if len(n.state.Load().Everywhere) == 0 {
+			continue
+		}
+		for _, name := range n.running.Load().regionNames() {
+			n.running.Load().router.KeepRegistered(n.ctx, name)
+		}
+	}
 }
 
 // coveredKeys returns how many keys of a call are read in every region, and how many it has. Both are 0 if no key of the cluster is.

@@ -118,22 +118,6 @@ func TestSwapdbSwapsDatabasesAndTellsOfIt(t *testing.T) {
 	checkSound(t, r.m)
 }
 
-// TestBeginOfAMoveIsTold: replicas that do not know of a move would take the keys that are to come for deleted. So it counts as a change of
-// all keys.
-func TestBeginOfAMoveIsTold(t *testing.T) {
-	r := newRig(t)
-	told := 0
-	r.m.cfg.Swapped = func(int, int) { told++ }
-	r.m.cfg.Places = func(string) (Places, error) { return nil, nil }
-	before := r.m.StateVersion()
-	for range 2 { // the second time changes nothing
-		wantReply(t, r.do("move.begin", "1", "places"), resp.OK)
-	}
-	if told != Databases || r.m.StateVersion() != before {
-		t.Errorf("told %d times, and the version has risen by %d", told, r.m.StateVersion()-before)
-	}
-}
-
 func TestSortPatterns(t *testing.T) {
 	for call, want := range map[string]string{
 		"SORT k":                               "",

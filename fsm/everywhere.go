@@ -92,6 +92,12 @@ func (c *Coverage) Guards(prefixes []string) bool {
 	return (c.guarded || c.Empty()) && slices.EqualFunc(c.prefixes, prefixes, func(p everywherePrefix, s string) bool { return p.prefix == s })
 }
 
+// Covers reports whether a key is covered.
+func (c *Coverage) Covers(key []byte) bool {
+	_, covered := c.bucket(key)
+	return covered
+}
+
 // bucket returns the bucket of a covered key. Keys with one tag share a bucket, so the keys that a
 // command names predict those that it changes beside them, such as the node list of a resource.
 func (c *Coverage) bucket(key []byte) (b Bucket, covered bool) {

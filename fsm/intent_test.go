@@ -49,7 +49,7 @@ func (r *rig) nextRequest(kind RequestKind, lines ...string) Request {
 }
 
 func TestRequestWithoutIntentChangesNothing(t *testing.T) {
-	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s 60000 n m c - 0", "LOCK.ACQUIRE c:lock me 0 SESSION s"}
+	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s@eu 60000 n m c - 0", "LOCK.ACQUIRE c:lock me 0 SESSION s@eu"}
 	for _, tc := range []struct {
 		kind  RequestKind
 		calls []string
@@ -60,8 +60,8 @@ func TestRequestWithoutIntentChangesNothing(t *testing.T) {
 		{Run, []string{"INCR plain", "MSET c:a 2 c:b 2"}, []string{"c:a", "c:b"}},
 		{Exec, []string{"INCR plain", "LMOVE list c:list LEFT LEFT"}, []string{"c:list"}},
 		{Effects, []string{"INCR plain", "PEXPIRE c:a 1"}, []string{"c:a"}},
-		{Lead, []string{"session.stop s expired 200"}, []string{"c:lock"}},
-		{Exec, []string{"INCR plain", "session.stop s expired 200"}, []string{"c:lock"}},
+		{Lead, []string{"session.stop s@eu expired 200"}, []string{"c:lock"}},
+		{Exec, []string{"INCR plain", "session.stop s@eu expired 200"}, []string{"c:lock"}},
 		{Exec, []string{"INCR plain", "FLUSHALL"}, nil},
 		{Run, []string{"SWAPDB 0 1"}, nil},
 		{Run, []string{GuardEverywhere}, nil},
@@ -128,5 +128,20 @@ func TestLocalReadRecordsEveryLookup(t *testing.T) {
 		if _, _, ok := r.m.ReadLocal(parseCalls(line)); ok {
 			t.Errorf("%s is answered locally", line)
 		}
+	}
+}
+
+// TestBeginOfAMoveNeedsAllIntents: a replica that does not know of a move would take the keys that are to come for deleted.
+func TestBeginOfAMoveNeedsAllIntents(t *testing.T) {
+	r := guardedRig(t)
+	r.m.cfg.Places = func(string) (Places, error) { return nil, nil }
+	begin, version := r.nextRequest(Run, "move.begin 1 places"), r.m.StateVersion()
+	if out := r.apply(begin)[0]; !slices.Equal(out.Missing, Buckets{AllKeys}) {
+		t.Fatalf("outcome: %+v", out)
+	}
+	wantReply(t, r.applyWith(Buckets{AllKeys}, begin)[0].Replies[0], resp.OK)
+	wantReply(t, r.do("move.begin", "1", "places"), resp.OK) // a repetition changes nothing
+	if r.m.StateVersion() != version {
+		t.Error("the begin of a move has changed the version of the state")
 	}
 }

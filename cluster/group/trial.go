@@ -281,6 +281,8 @@ func (t *trial) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) 
 	}
 	reply, whole := run(ctx, s)
 	switch {
+	case context.Cause(ctx) == errScriptMoving:
+		reply = resp.Err(errScriptMoving.Error())
 	case !whole || ctx.Err() != nil:
 	case reply.Size() > t.room:
 		if reply = errLongReply; !t.asOne && t.room < maxScriptReply {
@@ -307,7 +309,7 @@ var (
 	errScriptForbidden = resp.Err("ERR This Redis command is not allowed from script")
 	errScriptReadOnly  = resp.Err("ERR Write commands are not allowed from read-only scripts.")
 	errScriptWrites    = resp.Err("ERR Can not execute a script with write flag using *_ro command.")
-	errScriptMoving    = resp.Err("TRYAGAIN a key that this script does not name in KEYS is being moved to another region")
+	errScriptMoving    = errors.New("TRYAGAIN a key that this script does not name in KEYS is being moved to another region")
 	errScriptForeign   = "ERR Script attempted to access a non local key in a cluster node: "
 )
 
@@ -409,7 +411,8 @@ func (s *scriptCalls) foreign(c command.Call) (fault resp.Value) {
 	case what != "" && (lacks || !sure):
 		return resp.Err(errScriptForeign + what)
 	case lacks:
-		return errScriptMoving
+		s.stop(errScriptMoving) // TRYAGAIN promises that nothing was applied
+		return resp.Err(errScriptMoving.Error())
 	}
 	return fault
 }

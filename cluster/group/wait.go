@@ -223,7 +223,9 @@ func (g *Group) offerAfter(w *waiter, buckets fsm.Buckets) {
 	}
 	lead.ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
 		c := &Proposal{Request: w.request, once: true, waiter: w, Done: func(replies []resp.Value, err error) {
-			i.Close()
+			if !errors.Is(err, errNothing) || !g.awaitsOrdinaryKey(w) || !g.waiters.keepIntent(w, i) {
+				i.Close()
+			}
 			g.entryDone(w, replies, err)
 		}}
 		if ready {
@@ -232,6 +234,12 @@ func (g *Group) offerAfter(w *waiter, buckets fsm.Buckets) {
 			c.Done(nil, ErrNotLeader)
 		}
 	})
+}
+
+// awaitsOrdinaryKey reports whether a waiter waits for a key that others can change without an intent.
+func (g *Group) awaitsOrdinaryKey(w *waiter) bool {
+	c := g.holder.coverage.Load()
+	return c != nil && slices.ContainsFunc(w.call.Keys, func(key []byte) bool { return !c.Covers(key) })
 }
 
 // entryDone handles the outcome of an entry that contained the call of a waiter.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"phonond/cluster/everywhere"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -27,12 +28,13 @@ type waiter struct {
 	targets []dbKey // the other keys of a pop call, such as the list to which BLMOVE moves an element
 
 	state   waiterState
-	wait    *Wait  // the newest Wait with this id: the reply goes there
-	entries int    // how many entries in flight contain the call
-	chosen  uint64 // the last choice that the waiter was part of: see [choice]
-	ready   bool   // a call of XREAD that could be answered when it came, perhaps with an error
-	urgent  bool   // to be answered whatever its place in the queue: see [waiterTable.hurry]
-	place   *place // the place of its client in the queue; only queued calls have one
+	wait    *Wait              // the newest Wait with this id: the reply goes there
+	entries int                // how many entries in flight contain the call
+	chosen  uint64             // the last choice that the waiter was part of: see [choice]
+	ready   bool               // a call of XREAD that could be answered when it came, perhaps with an error
+	urgent  bool               // to be answered whatever its place in the queue: see [waiterTable.hurry]
+	place   *place             // the place of its client in the queue; only queued calls have one
+	intent  *everywhere.Intent // stays open until it is answered: see [waiterTable.keepIntent]
 }
 
 type waiterState uint8
@@ -241,12 +243,25 @@ func (t *waiterTable) entryDone(w *waiter, nothing bool) (receiver *Wait, offer 
 func (t *waiterTable) answer(w *waiter) (receiver *Wait) {
 	if w.state != stateAnswered {
 		t.dequeue(w)
+		w.intent.Close()
 		receiver, w.state = w.wait, stateAnswered
 	}
 	if w.entries == 0 {
 		delete(t.byID, w.id)
 	}
 	return receiver
+}
+
+// keepIntent leaves an intent open for a waiter, and reports whether it has. An ordinary key is not reserved while the
+// waiter's intent is announced, so a younger call may take it. With an open intent, that happens only once.
+func (t *waiterTable) keepIntent(w *waiter, i *everywhere.Intent) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[w.id] != w || w.state == stateAnswered || w.intent != nil {
+		return false
+	}
+	w.intent = i
+	return true
 }
 
 // clear empties the table and returns the receivers of the waiters that were not answered.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/placement"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -27,6 +28,7 @@ type request struct {
 	life     string // if not "", the request is void unless this is still the [Router.address] of the group
 	wait     *wait  // of a blocking call, else nil
 
+	ids     *requestIDs // that seq is from; nil for reads and blocking calls
 	seq     uint64      // the number of the request, 0 for reads
 	decoded fsm.Request // what is sent, for all but reads and blocking calls
 	body    []byte      // the same, encoded; nil for reads
@@ -100,7 +102,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		if q.err = r.number(ctx, q); q.err != nil {
 			return
 		}
-		defer r.requestIDs(q.group).finish(q.seq)
+		defer q.ids.finish(q.seq)
 	}
 	pause := firstPause
 	registered := false // just before
@@ -152,13 +154,17 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 
 // number gives a request its id and encodes it.
 func (r *Router) number(ctx context.Context, q *request) error {
-	ids := r.requestIDs(q.group)
+	origin := r.origin
+	if r.cfg.MayWait != nil && q.group != placement.System && slices.ContainsFunc(q.calls, r.cfg.MayWait) {
+		origin = r.slowOrigin
+	}
+	ids := r.requestIDs(q.group, origin)
 	seq, err := ids.begin(ctx)
 	if err != nil {
 		return &Error{Group: q.group, Cause: group.ErrBusy}
 	}
-	q.seq = seq
-	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), Origin: r.origin, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
+	q.ids, q.seq = ids, seq
+	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), Origin: origin, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
 	q.body = q.decoded.Append(make([]byte, 0, 64*len(q.calls)+32))
 	return nil
 }
@@ -193,7 +199,7 @@ func (q *request) failure(ctx context.Context, why error) *Error {
 // idsOf returns the numbering that the id of the request is from.
 func (r *Router) idsOf(q *request) *requestIDs {
 	if q.wait == nil {
-		return r.requestIDs(q.group)
+		return q.ids
 	}
 	r.waitIDs.mu.Lock()
 	defer r.waitIDs.mu.Unlock()

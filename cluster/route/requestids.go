@@ -98,3 +98,11 @@ func (r *Router) registerOrigin(ctx context.Context, ids *requestIDs, name strin
 		ids.registeredAt = time.Now()
 	}
 }
+
+// KeepRegistered makes sure that a group knows the origin of the writes that may wait for an intent. These are rare, so
+// most of them would otherwise find it forgotten, and take further round trips.
+func (r *Router) KeepRegistered(ctx context.Context, group string) {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
+	defer cancel()
+	r.registerOrigin(ctx, r.requestIDs(group, r.slowOrigin), group, time.Now().Add(-fsm.OriginIdle*time.Millisecond/2))
+}

@@ -50,6 +50,8 @@ type Config struct {
 	Query func(name string, in []byte) (out []byte, err error)
 	// Receive gets the posts of other nodes, in order. It must not block.
 	Receive func(in []byte) (out []byte, err error)
+	// MayWait, if not nil, reports whether a write may have to wait for an intent: see package cluster/everywhere.
+	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
 	Timeout time.Duration
 	Log     *slog.Logger
@@ -60,11 +62,14 @@ type Router struct {
 	// Sessions are those of this node's clients. They are set before clients are served.
 	Sessions *session.Sessions
 
-	cfg     Config
-	origin  uint64 // identifies this run of the node
-	waitIDs waitIDs
-	links   links
-	usage   usage
+	cfg    Config
+	origin uint64 // identifies this run of the node
+	// slowOrigin numbers the writes that may wait for an intent. A request in progress holds back the acknowledgements
+	// of its origin, so that ordinary writes would run out of numbers behind it.
+	slowOrigin uint64
+	waitIDs    waitIDs
+	links      links
+	usage      usage
 
 	waitConns waitConns
 	lingering context.Context
@@ -73,7 +78,7 @@ type Router struct {
 	Hurry context.CancelFunc
 
 	mu         sync.Mutex
-	idsByGroup map[string]*requestIDs
+	idsByGroup map[numbering]*requestIDs
 	leaders    map[string]string // the last known leaders of groups without a replica here
 	conns      map[*incomingLink]struct{}
 	senders    map[string]*postSender // the sources of posts, by node
@@ -89,7 +94,7 @@ type Router struct {
 // New returns a router. Call Close at the end.
 func New(cfg Config) *Router {
 	r := &Router{
-		cfg: cfg, origin: rand.Uint64(), waitIDs: waitIDs{origin: rand.Uint64()}, idsByGroup: map[string]*requestIDs{}, leaders: map[string]string{}, conns: map[*incomingLink]struct{}{},
+		cfg: cfg, origin: rand.Uint64(), slowOrigin: rand.Uint64(), waitIDs: waitIDs{origin: rand.Uint64()}, idsByGroup: map[numbering]*requestIDs{}, leaders: map[string]string{}, conns: map[*incomingLink]struct{}{},
 		senders: map[string]*postSender{},
 	}
 	eval := cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil}).Spec
@@ -138,13 +143,18 @@ func (r *Router) untrack(s *incomingLink) {
 	delete(r.conns, s)
 }
 
-func (r *Router) requestIDs(group string) *requestIDs {
+type numbering struct {
+	group  string
+	origin uint64
+}
+
+func (r *Router) requestIDs(group string, origin uint64) *requestIDs {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o := r.idsByGroup[group]
+	o := r.idsByGroup[numbering{group, origin}]
 	if o == nil {
-		o = newRequestIDs(r.origin)
-		r.idsByGroup[group] = o
+		o = newRequestIDs(origin)
+		r.idsByGroup[numbering{group, origin}] = o
 	}
 	return o
 }

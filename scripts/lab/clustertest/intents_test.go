@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,4 +85,84 @@ func TestSessionEndDoesNotWaitForAnotherSessionsIntent(t *testing.T) {
 		c.Wait("all covered locks are released", func() bool { return c.home.run("DBSIZE").Int == 2 })
 		c.waitLocal("config:lock:0")
 	})
+}
+
+// TestWaiterForEverywhereKeyIsOvertakenOnce: a younger client competes for the ordinary key of the oldest waiter.
+func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
+	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+		c.home.run("SET mutex x")
+		for _, tc := range []struct{ wait, free, take, covered string }{
+			{"BLMOVE src config:dst LEFT LEFT 10", "RPUSH src e", "LPOP src", "config:dst"},
+			{"LOCK.MULTI 2 mutex config:mutex me 60000 WAIT 10000", "DEL mutex", "SET mutex x NX", "config:mutex"},
+		} {
+			var blocked sync.WaitGroup
+			waiter := c.connect(c.follower())
+			blocked.Go(func() { waiter.run(tc.wait) })
+			overtaken := 0
+			for ; overtaken < 3; overtaken++ {
+				time.Sleep(time.Second)
+				if c.home.run(tc.free, tc.take).Str == "" {
+					break
+				}
+			}
+			blocked.Wait()
+			if served := c.away.run("EXISTS " + tc.covered).Int; overtaken > 1 || served != 1 {
+				t.Errorf("%s was overtaken %d times, and served %d times", tc.wait, overtaken, served)
+			}
+			c.waitLocal(tc.covered)
+		}
+	})
+}
+
+// TestOrdinaryWritesDoNotRunOutOfRequestIDs: more requests pass a waiting write than a node may have unacknowledged.
+func TestOrdinaryWritesDoNotRunOutOfRequestIDs(t *testing.T) {
+	const clients = 400
+	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+		var writers sync.WaitGroup
+		var waited atomic.Int64
+		c.Net.Cut("east", "west")
+		writers.Go(func() { c.home.run("SET config:k 1") })
+		time.Sleep(time.Millisecond)
+		for range clients {
+			client := c.connect(c.Leader("east"))
+			writers.Go(func() {
+				for range fsm.MaxUnacked/2/clients + 2 {
+					if client.latency("SET plain 1") > westRTT {
+						waited.Add(1)
+					}
+				}
+			})
+		}
+		writers.Wait()
+		if waited.Load() > 0 {
+			t.Errorf("%d ordinary writes waited", waited.Load())
+		}
+		c.Net.HealAll()
+	})
+}
+
+// TestScriptWithMovingKeyIsUndone: TRYAGAIN promises that nothing was applied, also if the script has written before.
+func TestScriptWithMovingKeyIsUndone(t *testing.T) {
+	bubbleOf(t, func(c *Cluster) { c.Net.Latency("east", "west", westRTT) }, func(t *testing.T, c *Cluster) {
+		admin, client := c.Client("east-1"), c.Client("east-1")
+		defer admin.Close()
+		defer client.Close()
+		c.waitLevel(admin)
+		admin.run("SET eu:x 1")
+		refused := 0
+		stop := repeat(2*time.Millisecond, func() {
+			before := client.Do("GET", "n").Str
+			v := client.Do("EVAL", "redis.call('INCR', KEYS[1]) return redis.call('GET', 'eu:x')", "1", "n")
+			if strings.HasPrefix(v.Str, "TRYAGAIN") {
+				if refused++; client.Do("GET", "n").Str != before {
+					t.Errorf("%q, but the counter has changed", v.Str)
+				}
+			}
+		})
+		c.place(admin, "PREFIX", "eu:", "west")
+		c.place(admin, "PREFIX", "eu:", "default")
+		if stop(); refused == 0 {
+			t.Error("no script met the move")
+		}
+	}, Region{"east", 3}, Region{"west", 1})
 }

@@ -41,7 +41,7 @@ var All = []Defect{
 		Edits: []Edit{{
 			"		a := r.try(q)\n",
 			`		if q.reached && !q.readOnly && q.wait == nil && r.number(ctx, q) == nil {
-			defer r.requestIDs(q.group).finish(q.seq)
+			defer q.ids.finish(q.seq)
 		}
 		a := r.try(q)
 `,
