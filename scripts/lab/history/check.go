@@ -297,8 +297,12 @@ func (c *check) judge(p *partition) judgement {
 	if forgiven {
 		steps /= 10 // too many operations may have been lost with a region: most searches that are long do not end
 	}
-	j := newJudge(m, c.relevant(p.ops), steps)
+	ops := c.relevant(p.ops)
+	j := newJudge(m, ops, steps)
 	v, _ := j.search(false)
+	if _, ok := m.(*values); ok && v == undecided && forgiven && explainedByLostSuffix(m, ops, steps/10) {
+		v = explained
+	}
 	done := judgement{steps: j.steps, searches: Searches{Total: 1}}
 	if forgiven {
 		done.searches.Recovered = 1

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -58,6 +59,39 @@ func (r *Recovery) Explainable(ops []Op) []Op {
 		}
 	}
 	return kept
+}
+
+// lateOps is how many of the last forgiven operations a node apart may have sent to the recovered group.
+const lateOps = 5
+
+// explainedByLostSuffix tries the histories that a recovery usually leaves: the forgiven operations up to some time were
+// executed with their replies, and later ones were lost. Each is a special case of ops, so one that has a linearization
+// decides the search. Without these guesses, it would try all subsets of the forgiven operations.
+func explainedByLostSuffix(m model, ops []*Op, steps int) bool {
+	forgiven := slices.DeleteFunc(slices.Clone(ops), func(op *Op) bool { return !op.Forgiven })
+	slices.SortFunc(forgiven, func(a, b *Op) int { return cmp.Compare(a.Call, b.Call) })
+	for _, late := range []int{0, lateOps} {
+		unknown := forgiven[max(len(forgiven)-late, 0):]
+		for _, last := range forgiven {
+			var guess []*Op
+			for _, op := range ops {
+				switch {
+				case !op.Forgiven || slices.Contains(unknown, op):
+					guess = append(guess, op)
+				case op.Return < last.Call:
+					kept := *op
+					kept.Outcome, kept.Reply = Answered, op.Withdrawn
+					guess = append(guess, &kept)
+				case op.Call <= last.Call:
+					guess = append(guess, op)
+				}
+			}
+			if v, _ := newJudge(m, guess, steps).search(false); v == explained {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // A node goes on opening a part of a session for this long, even if the client has its reply. A part that only the old state

@@ -23,7 +23,7 @@ func (s Searches) String() string {
 	return fmt.Sprintf("%d of %d searches undecided (%d followed a recovery)", s.Undecided, s.Total, s.Recovered)
 }
 
-// A run may leave undecidedSlack searches undecided, plus undecidedPercent of those that followed a recovery. About 2 % is usual.
+// A run may leave undecidedSlack searches undecided, plus undecidedPercent of those that followed a recovery.
 const (
 	undecidedSlack   = 3
 	undecidedPercent = 5

@@ -42,3 +42,17 @@ func TestUndecidedLimitGrowsWithRecoveries(t *testing.T) {
 		}
 	}
 }
+
+func TestLostSuffixDecidesASearch(t *testing.T) {
+	var text strings.Builder
+	for i := range 30 {
+		fmt.Fprintf(&text, "1 %d-%d INCRBY n %d = %d\n", 2*i+1, 2*i+2, 1<<i, 2<<i-1)
+	}
+	recovery := Recovery{Cut: 70 * time.Millisecond}
+	for read, undecided := range map[int]int{1<<8 - 1: 0, -1: 1} {
+		ops := parse(t, fmt.Sprintf("%s2 80-90 GET n = \"%d\"\n", &text, read))
+		if got := Check(recovery.Explainable(ops), CheckOptions{MaxSteps: 100_000}).Searches; got.Undecided != undecided {
+			t.Errorf("with the value %d: %v", read, got)
+		}
+	}
+}
