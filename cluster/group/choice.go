@@ -107,6 +107,19 @@ func (g *Group) waitersFor(calls, announced []*Proposal, offered []dbKey) []*Pro
 	return requests
 }
 
+// splitAnnounced separates the calls of waiters whose intents are ready from the other queued requests.
+func splitAnnounced(queued []*Proposal) (calls, announced []*Proposal) {
+	calls = queued[:0]
+	for _, c := range queued {
+		if c.waiter != nil {
+			announced = append(announced, c)
+		} else {
+			calls = append(calls, c)
+		}
+	}
+	return calls, announced
+}
+
 // expiredBy returns the keys that an entry with the given stamp would delete because they have
 // expired, and the keys with a lock that would expire. If there are no waiters, it returns no keys.
 func (g *Group) expiredBy(stamp int64) (expired []dbKey) {

@@ -137,13 +137,7 @@ func (p *proposer) send(due bool) bool {
 	// The effects of scripts come first in the entry, because they were computed on the state before
 	// it. The calls of waiters come before new requests, because the waiters are older.
 	asked := len(first)+len(calls)+len(reads) > 0 // false if no client has asked for this entry
-	var announced []*Proposal
-	calls = slices.DeleteFunc(calls, func(c *Proposal) bool {
-		if c.waiter != nil {
-			announced = append(announced, c)
-		}
-		return c.waiter != nil
-	})
+	calls, announced := splitAnnounced(calls)
 	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(offers, p.expiredBy(stamp)...))
 	calls = slices.Concat(first, waiting, calls)
 	if len(calls)+len(reads) == 0 && !due {

@@ -70,7 +70,7 @@ func (q *queue) addProposalIf(c *Proposal, leads func() bool) error {
 		return ErrBusy
 	}
 	q.bytes += n
-	if len(c.Request) > pieceBytes && q.mayCut() {
+	if len(c.Request) > pieceBytes && c.waiter == nil && q.mayCut() {
 		q.large = append(q.large, &largeRequest{Proposal: c})
 	} else {
 		q.calls = append(q.calls, c)
