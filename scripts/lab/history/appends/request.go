@@ -184,7 +184,7 @@ func (w *Workload) classify(r *request, replies []resp.Value) history.Outcome {
 
 // isCrossGroup reports whether a request was refused because its keys live in several groups.
 func isCrossGroup(v resp.Value) bool {
-	return v.IsError() && (strings.HasPrefix(v.Str, "CROSSSLOT") || strings.Contains(v.Str, "the script runs in"))
+	return v.IsError() && (strings.HasPrefix(v.Str, "CROSSSLOT") || strings.Contains(v.Str, "Script attempted to access a non local key"))
 }
 
 // record completes the transaction of an answered request. session has the connection's last transaction for each tag: only keys with
