@@ -199,7 +199,7 @@ func (q *request) failure(ctx context.Context, why error) *Error {
 // idsOf returns the numbering that the id of the request is from.
 func (r *Router) idsOf(q *request) *requestIDs {
 	if q.wait == nil {
-		return q.ids
+		return cmp.Or(q.ids, r.requestIDs(q.group, r.origin)) // a read has none
 	}
 	r.waitIDs.mu.Lock()
 	defer r.waitIDs.mu.Unlock()
