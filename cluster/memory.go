@@ -19,6 +19,8 @@ const (
 
 // memory measures the memory of the process. The zero value has no limit.
 type memory struct {
+	measure func() int64 // [Config.Memory]
+
 	limit atomic.Int64 // bytes; 0 for none
 	peak  atomic.Int64 // the highest measured value
 
@@ -43,7 +45,7 @@ func (m *memory) full() bool {
 	used := m.used()
 	// The Go runtime does not collect garbage earlier because of this limit.
 	due := now-m.collected.Load() >= int64(collectEvery) || used.Heap-used.Live > limit/collectPart
-	if used.Heap > limit && due && m.collecting.CompareAndSwap(false, true) {
+	if used.Heap > limit && due && m.injected() == 0 && m.collecting.CompareAndSwap(false, true) {
 		go m.collect()
 	}
 	m.over.Store(used.Live > limit)
@@ -75,10 +77,21 @@ func (n *Node) refusesGrowth(c command.Call) bool {
 // used measures the memory of the process.
 func (m *memory) used() redisproto.Memory {
 	now := redisproto.ReadMemory()
+	if live := m.injected(); live > 0 {
+		now.Heap, now.Live = live, live
+	}
 	for {
 		peak := m.peak.Load()
 		if now.Heap <= peak || m.peak.CompareAndSwap(peak, now.Heap) {
 			return now
 		}
 	}
+}
+
+// injected returns the size of the live heap that a test has set, 0 if there is none.
+func (m *memory) injected() int64 {
+	if m.measure == nil {
+		return 0
+	}
+	return m.measure()
 }

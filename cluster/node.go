@@ -79,6 +79,8 @@ type Config struct {
 	// Space returns the free and the total bytes of the disk. Default: those of the data directory's
 	// file system. With Storage, the default is a disk that always has room.
 	Space func() (free, total uint64, err error)
+	// Memory returns the bytes of live heap, in tests. If it is nil or returns 0, the process is measured.
+	Memory func() int64
 	// Uptime is a clock that goes on while the machine sleeps. It is replaced in tests.
 	Uptime func() time.Duration
 	// Settle is how long a voter of the home region must have been healthy before it gets the
@@ -182,6 +184,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.opening = &running{Node: n, groups: map[string]*group.Group{}}
 	n.feed, n.hearing.node, n.restoring = newFeed(), n, newHoldback()
 	n.near = n.nearReads()
+	n.memory.measure = cfg.Memory
 	n.memory.limit.Store(int64(cfg.Config.MaxMemory))
 	n.bus = newBus(n)
 	n.scripts = scripts.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
@@ -416,9 +419,11 @@ func (n *Node) silent() (nodes []string, mine bool) {
 // Statuses returns the state of each replica on this node, sorted by the names of the groups.
 func (n *Node) Statuses() []group.Status {
 	var all []group.Status
+	full, used := n.memory.full(), n.memory.used().Live
 	for _, g := range n.groupsHere() {
 		s := g.Status()
 		s.SlowDisk = n.lead.Slow.Lately()
+		s.MemoryUsed, s.MemoryLimit, s.MemoryFull = used, n.memory.limit.Load(), full
 		all = append(all, s)
 	}
 	slices.SortFunc(all, func(a, b group.Status) int { return cmp.Compare(a.Group, b.Group) })

@@ -69,6 +69,11 @@ type Status struct {
 	Peers         []Peer `json:",omitempty"` // on the leader: what it knows of the other replicas
 	CachedScripts int    `json:",omitempty"` // how many scripts EVALSHA can run
 
+	// The memory of the replica's node; set by the node. Nodes of older releases send none of it.
+	MemoryUsed  int64 `json:",omitempty"` // bytes of live heap
+	MemoryLimit int64 `json:",omitempty"` // max_memory; 0 for none
+	MemoryFull  bool  `json:",omitempty"` // as leader, the replica rejects writes that need memory
+
 	Elected           int64 // how often the replica has become leader since the start
 	Entries, Requests int64 // applied since the start
 	Scripts           int64 // evaluations of requests with scripts on this node, retries included

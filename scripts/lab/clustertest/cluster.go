@@ -96,6 +96,7 @@ type node struct {
 	gossip       memberlist.Transport // the transport of the running node, which may stop before it uses it
 	wall         atomic.Int64         // the error of its wall clock, in ns
 	fast         atomic.Int64         // how much faster than others its monotonic clock runs, in ppm
+	memory       atomic.Int64         // the bytes of live heap that it measures; 0 for those of the process
 
 	mu    sync.Mutex
 	disks map[string]*storage.Storage
@@ -226,6 +227,7 @@ func (c *Cluster) TryStart(name string) error {
 		Config: conf, Version: "test", Log: c.log, Network: ports, Gossip: gossip, Lookup: host.Lookup, Settle: c.Settle, Level: c.Level,
 		Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
 		Space:   c.space(n),
+		Memory:  n.memory.Load,
 		Limits:  c.Limits,
 		Fatal:   func(err error) { c.onFatal(n, err) },
 		Wall:    func() time.Time { return time.Now().Add(time.Duration(n.wall.Load())) },
@@ -332,6 +334,10 @@ func (c *Cluster) SetWall(name string, d time.Duration) { c.nodes[name].wall.Sto
 
 // SetPace makes the clock of a node by which it counts promises run faster than the others, by millionths.
 func (c *Cluster) SetPace(name string, ppm int64) { c.nodes[name].fast.Store(ppm) }
+
+// SetMemory sets how many bytes of live heap a node measures, also after a restart. Its memory is full while that is more than
+// the MaxMemory that Configure gave it, from at most 100 ms later on. With 0 it measures the process, which all nodes share.
+func (c *Cluster) SetMemory(name string, bytes int64) { c.nodes[name].memory.Store(bytes) }
 
 // Crash stops a node as kill -9 does.
 func (c *Cluster) Crash(name string) {
