@@ -69,14 +69,22 @@ func (n *Node) packingRows() (rows []redisproto.Setting) {
 	for _, size := range fsm.FixedSizes {
 		rows = append(rows, redisproto.Only(size.Name, strconv.Itoa(size.Value)))
 	}
-	for _, row := range n.packing.rows() {
+	for i, row := range n.packing.rows() {
 		kept := row.Name
 		shared := row.Setting
 		shared.Set = func(value string) (func(context.Context) error, error) {
-			if _, err := row.Set(value); err != nil {
+			// The cluster stores a plain number, because released nodes know fewer units.
+			parsed := new(packing).rows()[i]
+			parse, err := parsed.Set(value)
+			if err != nil {
 				return nil, err
 			}
-			return func(ctx context.Context) error { return n.changeSetting(ctx, kept, value) }, nil
+			return func(ctx context.Context) error {
+				if err := parse(ctx); err != nil {
+					return err
+				}
+				return n.changeSetting(ctx, kept, parsed.Get())
+			}, nil
 		}
 		rows = append(rows, shared)
 		if row.older != "" {

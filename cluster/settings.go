@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"phonond/cluster/agreed"
+	"phonond/cluster/config"
 	"phonond/cluster/placement"
 	"phonond/cluster/restore"
+	"phonond/cluster/typed"
 	"phonond/fsm"
 	"phonond/redisproto"
 )
@@ -138,9 +140,6 @@ func (n *running) followUntil(ctx context.Context, epoch uint64) bool {
 	return true
 }
 
-// logLevels are the levels of messages by Redis's names.
-var logLevels = map[string]slog.Level{"debug": slog.LevelDebug, "verbose": slog.LevelDebug, "notice": slog.LevelInfo, "warning": slog.LevelWarn, "nothing": slog.LevelError}
-
 // logLevelRow is the setting for the lowest level of the messages that are logged.
 func (n *Node) logLevelRow() redisproto.Setting {
 	level := n.cfg.LogLevel
@@ -152,20 +151,45 @@ func (n *Node) logLevelRow() redisproto.Setting {
 		Name: "loglevel",
 		Get: func() string {
 			for _, name := range []string{"debug", "notice", "warning"} {
-				if level.Level() <= logLevels[name] {
+				if named, _ := typed.Level(name); level.Level() <= named {
 					return name
 				}
 			}
 			return "nothing"
 		},
 		Set: func(v string) (func(context.Context) error, error) {
-			to, ok := logLevels[strings.ToLower(v)]
+			to, ok := typed.Level(v)
 			if !ok {
 				return nil, errors.New("argument(s) must be one of the following: debug, verbose, notice, warning, nothing")
 			}
 			return func(context.Context) error { level.Set(to); return nil }, nil
 		},
 	}
+}
+
+// alwaysOn returns a boolean setting that cannot be turned off.
+func alwaysOn(name string) redisproto.Setting {
+	row := redisproto.Only(name, "yes")
+	set := row.Set
+	row.Set = func(value string) (func(context.Context) error, error) { return set(config.YesNo(value)) }
+	return row
+}
+
+// maxMemoryRow is the setting max_memory. It logs a warning for a value that seems to lack its unit.
+func (n *Node) maxMemoryRow() redisproto.Setting {
+	row := redisproto.Bytes("maxmemory", &n.memory.limit, 0, 1<<44)
+	set := row.Set
+	row.Set = func(value string) (func(context.Context) error, error) {
+		apply, err := set(value)
+		return func(ctx context.Context) error {
+			err := apply(ctx)
+			if w := config.Size(n.memory.limit.Load()).UnitWarning(row.Name); w != "" {
+				n.log.Warn(w)
+			}
+			return err
+		}, err
+	}
+	return row
 }
 
 // settings returns the rows of CONFIG that package redisproto does not have.
@@ -178,8 +202,8 @@ func (n *Node) settings() []redisproto.Setting {
 	return append(n.packingRows(),
 		// An acknowledged write is on the disks of a majority. The setting of Redis that promises most
 		// is an append-only file that is always synced.
-		redisproto.Only("save", ""), redisproto.Only("appendonly", "yes"), redisproto.Only("appendfsync", "always"),
-		redisproto.Only("maxmemory-policy", "noeviction"), redisproto.Bytes("maxmemory", &n.memory.limit, 0, 1<<44),
+		redisproto.Only("save", ""), alwaysOn("appendonly"), redisproto.Only("appendfsync", "always"),
+		redisproto.Only("maxmemory-policy", "noeviction"), n.maxMemoryRow(),
 		redisproto.Fixed("cluster-enabled", isCluster), redisproto.Fixed("port", port), redisproto.Fixed("dir", n.cfg.Config.DataDir),
 		// StackExchange.Redis reads this setting at each connection. It concerns replicas of Redis's
 		// kind, and no node is one.

@@ -105,9 +105,10 @@ func within(n, low, high int64) error {
 // units are the suffixes of an amount of memory, with their values in bytes.
 var units = map[string]int64{
 	"": 1, "b": 1, "k": 1e3, "kb": 1 << 10, "m": 1e6, "mb": 1 << 20, "g": 1e9, "gb": 1 << 30,
+	"ki": 1 << 10, "kib": 1 << 10, "mi": 1 << 20, "mib": 1 << 20, "gi": 1 << 30, "gib": 1 << 30,
 }
 
-// parseBytes parses an amount of memory as Redis does.
+// parseBytes parses an amount of memory as Redis does, and also with the units of Kubernetes, as in 512Mi.
 func parseBytes(s string) (int64, bool) {
 	digits := len(s)
 	if i := strings.IndexFunc(s, func(r rune) bool { return r < '0' || r > '9' }); i >= 0 {

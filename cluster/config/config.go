@@ -61,7 +61,7 @@ type Config struct {
 	Disk     Disk
 	Log      Log
 
-	unknown []string // PHONOND_ variables that are not settings
+	ambiguous []string // warnings about variables and files with secrets, found by Load
 }
 
 // RESP configures the port for clients.

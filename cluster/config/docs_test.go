@@ -19,6 +19,38 @@ var update = flag.Bool("update", false, "rewrite docs/configuration.md")
 
 const docs = "../../docs"
 
+// spellings is a part of the manual, with ' in place of the backquote.
+const spellings = `
+## Values
+
+Upper and lower case do not matter in these values:
+
+| value | spellings |
+|---|---|
+| duration | '500ms', '10s', '2m', '1h30m' |
+| size | '512' is bytes. '64kb', '32mb', '1gb', '512Mi' and '1.5GiB' are powers of 1024. '64k', '32M' and '2G' are powers of 1000, as in Redis and Kubernetes |
+| true or false | 'true', 'yes', 'on', '1'; 'false', 'no', 'off', '0' |
+| log level | also 'verbose' for 'debug', 'notice' for 'info', 'warning' for 'warn', 'err' and 'nothing' for 'error' |
+
+'CONFIG SET' accepts them too, with sizes in whole numbers up to the unit 'gb'.
+
+An empty variable counts as not set. But it clears an optional setting that has no default, with a warning if the file
+has a value for it. A line end at the end of a variable is removed.
+
+## Files with secrets
+
+A node and 'phononctl' read files with passwords and gossip keys by the same rules:
+
+* Each line is one secret. 'phononctl' uses the first.
+* Blank lines and lines that begin with '#' are skipped. A file without a secret is an error.
+* Spaces around a secret are not part of it. A node also accepts a client that sends them.
+* Quotes, and a '#' later in the line, are part of a password.
+
+A line that may be meant otherwise gets a warning with its number. A password that begins with '#' can be given only in
+a variable or as 'resp.password'. In the configuration file, write passwords in single quotes: YAML gives a meaning to
+'!', '&', '*', '#' and other characters, and the node refuses to start with such a value.
+`
+
 // manual returns the text of docs/configuration.md.
 func manual() string {
 	var b strings.Builder
@@ -32,14 +64,14 @@ over a variable, a variable over the file, and the file over the default. ` + "`
 ` + "`phonond config check --config FILE`" + ` reports all mistakes in a configuration. To write
 a file, begin with [phonond.example.yaml](phonond.example.yaml).
 
-Durations are written as ` + "`500ms`, `10s` or `2m`" + `, and sizes as ` + "`64kb`, `32mb` or `1gb`" + `, in powers
-of 1024. Lists are ` + "`a,b`" + ` in a flag or variable, and ` + "`[a, b]`" + ` in the file. Settings of the
+Lists are ` + "`a,b`" + ` in a flag or variable, and ` + "`[a, b]`" + ` in the file. Settings of the
 form ` + "`NAME=VALUE;NAME=VALUE`" + ` are mappings in the file. Other users can see flags in the list of
 processes, so keep passwords and keys in files.
 
 A running node uses [new certificates and secrets](operate.md#renew-certificates-and-secrets) soon after their files have changed,
 and ` + "`log.level`" + ` on SIGHUP. All other settings need a restart.
 `)
+	b.WriteString(strings.ReplaceAll(spellings, "'", "`"))
 	section := "?"
 	for _, s := range Settings() {
 		in := ""

@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"phonond/cluster/typed"
 )
 
 // Problem is one mistake in a configuration.
@@ -101,6 +103,11 @@ func Load(args, environ []string) (*Config, error) {
 			return nil, append(l.odd, l.problems...)
 		}
 	}
+	for _, given := range env {
+		if given.text == "" && l.settings[given.key].value.String() != "" {
+			c.ambiguous = append(c.ambiguous, fmt.Sprintf("%s is empty, which clears %s of %s: unset the variable, or remove the setting", given.where, given.key, path))
+		}
+	}
 	for _, given := range slices.Concat(env, flags) {
 		l.keep(given.key, given.where, withoutStop(given.text, l.settings[given.key].value.Set(given.text)))
 	}
@@ -169,14 +176,16 @@ func (l *loader) environment(environ []string) (found []given, path string) {
 	}
 	for _, e := range environ {
 		variable, text, _ := strings.Cut(e, "=")
+		text = typed.Variable(text)
 		key, known := keys[variable]
 		switch {
+		case known && text == "" && !l.settings[key].optional(): // as if it were not set
 		case known:
 			found = append(found, given{key, variable, text})
 		case variable == envPrefix+"CONFIG":
 			path = text
 		case strings.HasPrefix(variable, envPrefix) && !fromKubernetes(variable):
-			l.c.unknown = append(l.c.unknown, variable)
+			l.c.ambiguous = append(l.c.ambiguous, variable+" names no setting and is ignored")
 		}
 	}
 	return found, path

@@ -306,12 +306,12 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 }
 
 func TestSizes(t *testing.T) {
-	for text, want := range map[string]Size{"0": 0, "512": 512, "512b": 512, "64kb": 65536, "32MB": 32 << 20, "1 mb": 1 << 20, "2 GiB": 2 << 30, "1gb": 1 << 30} {
+	for text, want := range map[string]Size{"0": 0, "512": 512, "512b": 512, "64kb": 65536, "32MB": 32 << 20, "1 mb": 1 << 20, "2 GiB": 2 << 30, "1gb": 1 << 30, "2G": 2e9, "0.25Gi": 1 << 28} {
 		if got, err := parseSize(text); err != nil || got != want {
 			t.Errorf("%s: %d, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "kb", "-1", "1.5mb", "1 0mb x", "1tb", "99999999999gb"} {
+	for _, text := range []string{"", "kb", "-1", "1.5", "1.024mb", "1,5gb", "1 0mb x", "1pb", "99999999999gb"} {
 		if got, err := parseSize(text); err == nil {
 			t.Errorf("%q is taken for %d", text, got)
 		}

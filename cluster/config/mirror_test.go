@@ -87,7 +87,7 @@ func TestMirrorMistakes(t *testing.T) {
 		{"{west: {addresses: [h], password: hunter2, password_file: " + closed + "}}", "mirror.west.password_file: is set beside mirror.west.password: keep one"},
 		{"{east: {addresses: [h], password:hunter2}}", "mirror.east.password: write a space between the colon and the value"},
 		{"{east: {addresses: [h], password: *hunter2}}", "anchors are not supported: write a text that begins with * or & in quotes"},
-		{"{east: {addresses: [h], password: [hunter2]}}", "mirror.east.password: one value was expected"},
+		{"{east: {addresses: [h], password: [hunter2]}}", "mirror.east.password: YAML does not read this as a text"},
 	} {
 		_, inFile := loadText(t, twoRegions+"mirror: "+tt.mirror)
 		_, byFlag := loadText(t, twoRegions, "--mirror", tt.mirror)

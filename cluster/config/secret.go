@@ -56,9 +56,22 @@ func (s Secrets) MarshalText() ([]byte, error) { return []byte(s.String()), nil 
 // LogValue returns only their number.
 func (s Secrets) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
-func secret(p *Secret) value {
-	return scalar[Secret]{p, func(s string) (Secret, error) { return Secret(s), nil }, Secret.String, fine[Secret], "text"}
+// password is the value of a setting with a password.
+type password struct{ p *Secret }
+
+func secret(p *Secret) value { return password{p} }
+
+func (v password) Set(s string) error {
+	if s != "" && strings.TrimSpace(s) == "" {
+		return errors.New("has only spaces or line ends: give a password")
+	}
+	*v.p = Secret(typed.Variable(strings.ReplaceAll(s, "\r\n", "\n")))
+	return nil
 }
+
+func (v password) String() string { return v.p.String() }
+func (v password) check() error   { return nil }
+func (v password) kind() string   { return "text" }
 
 // maxFile is the highest length of a configuration file, and of one with secrets or certificates, in bytes. A longer file must
 // be a wrong one.
@@ -96,7 +109,7 @@ const maxPasswords = 16
 
 // readSecrets sets the passwords and keys that are in files of their own.
 func (c *Config) readSecrets() (problems Problems) {
-	read := func(key, path string, taken bool, set func(string) error) {
+	read := func(key, path string, taken bool, set func([]byte) error) {
 		if path == "" {
 			return
 		}
@@ -106,46 +119,70 @@ func (c *Config) readSecrets() (problems Problems) {
 			b, err = readSecret(path)
 		}
 		if err == nil {
-			err = set(string(b))
+			err = set(b)
 		}
 		if err != nil {
 			problems = append(problems, Problem{Key: key, Text: err.Error()})
 		}
 	}
-	readPassword := func(key, path string, p *Secret, most int) {
-		read(key, path, *p != "", func(s string) error {
-			lines := slices.DeleteFunc(strings.Split(strings.ReplaceAll(s, "\r\n", "\n"), "\n"), func(line string) bool { return line == "" })
-			switch {
-			case len(lines) == 0:
-				return fmt.Errorf("%s is empty", path)
-			case len(lines) > most:
-				return fmt.Errorf("%s has %d lines, at most %d can be used here", path, len(lines), most)
-			}
-			*p = Secret(strings.Join(lines, "\n"))
-			return nil
-		})
+	passwords := func(path string, data []byte, most int) ([]typed.Secret, error) {
+		lines, warnings, err := typed.Secrets(path, data)
+		c.ambiguous = append(c.ambiguous, warnings...)
+		if len(lines) > most {
+			return nil, fmt.Errorf("%s:%d: the file has %d lines with passwords, at most %d can be used here", path, lines[most].Line, len(lines), most)
+		}
+		return lines, err
 	}
-	readPassword("resp.password_file", c.RESP.PasswordFile, &c.RESP.Password, maxPasswords)
-	read("resp.users_file", c.RESP.UsersFile, false, func(s string) error {
-		c.RESP.users = Secret(s)
-		_, err := acl.ParseFile(s)
+	read("resp.password_file", c.RESP.PasswordFile, c.RESP.Password != "", func(data []byte) error {
+		lines, err := passwords(c.RESP.PasswordFile, data, maxPasswords)
+		var all []string
+		for _, line := range lines {
+			// Clients of released nodes send the spaces around a password, and must not be locked out by an upgrade.
+			all = append(all, line.Text, line.Raw)
+		}
+		c.RESP.Password = Secret(strings.Join(slices.Compact(all), "\n"))
 		return err
+	})
+	read("resp.users_file", c.RESP.UsersFile, false, func(data []byte) error {
+		c.RESP.users = Secret(data)
+		if _, err := acl.ParseFile(string(data)); err != nil {
+			return fmt.Errorf("%s: %w", c.RESP.UsersFile, err)
+		}
+		return nil
 	})
 	for _, region := range c.Mirror.Regions() {
 		m := c.Mirror[region]
 		if region == c.Region || m.Password != "" { // the nodes of other regions have their files
-			readPassword("mirror."+region+".password_file", m.PasswordFile, &m.Password, 1)
-			c.Mirror[region] = m
+			read("mirror."+region+".password_file", m.PasswordFile, m.Password != "", func(data []byte) error {
+				lines, err := passwords(m.PasswordFile, data, 1)
+				if err == nil {
+					m.Password = Secret(lines[0].Text)
+					c.Mirror[region] = m
+				}
+				return err
+			})
 		}
 	}
-	read("gossip.keys_file", c.Gossip.KeysFile, len(c.Gossip.Keys) > 0, func(s string) error {
-		c.Gossip.Keys = strings.Fields(s)
-		if len(c.Gossip.Keys) == 0 {
-			return fmt.Errorf("%s is empty", c.Gossip.KeysFile)
-		}
-		return nil
+	read("gossip.keys_file", c.Gossip.KeysFile, len(c.Gossip.Keys) > 0, func(data []byte) (err error) {
+		c.Gossip.Keys, err = gossipKeysIn(c.Gossip.KeysFile, data)
+		return err
 	})
 	return problems
+}
+
+// gossipKeysIn returns the keys in a file. No line is ambiguous there, because base64 has no # and no spaces.
+func gossipKeysIn(path string, data []byte) (keys Secrets, err error) {
+	lines, _, err := typed.Secrets(path, data)
+	for _, line := range lines {
+		text, _, _ := strings.Cut(line.Text, "#")
+		for key := range strings.FieldsSeq(text) {
+			if _, err := gossipKey(key); err != nil {
+				return nil, fmt.Errorf("%s:%d: the key %w", path, line.Line, err)
+			}
+			keys = append(keys, key)
+		}
+	}
+	return keys, err
 }
 
 // SecretFiles returns the files with certificates and secrets that this node uses.

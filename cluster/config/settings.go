@@ -28,6 +28,11 @@ func (s Setting) Env() string {
 // Kind describes the valid values: "duration, 100ms to 10m".
 func (s Setting) Kind() string { return s.value.kind() }
 
+// optional reports whether the setting may be empty.
+func (s Setting) optional() bool {
+	return s.Default == "" && s.Key != "region" && s.Key != "regions" && s.Key != "data_dir"
+}
+
 const httpDefault = "127.0.0.1:8379"
 
 const envPrefix = "PHONOND_"
@@ -94,7 +99,7 @@ func (c *Config) settings() []Setting {
 		{"resp.advertise", "", "The address that clients are given for this node. Default: resp.listen, or the host of cluster.advertise if the node listens on all " +
 			"addresses.", target(&c.RESP.Advertise)},
 		{"resp.password", "", "The password that clients need. Without one, only clients on this machine are accepted, and with resp.tls.client_ca also those with a certificate.", secret(&c.RESP.Password)},
-		{"resp.password_file", "", "A file with the password, instead of resp.password. If it has several lines, clients may use any of them. Other users must not be able to read it.", path(&c.RESP.PasswordFile)},
+		{"resp.password_file", "", "A file with the password, instead of resp.password. If it has several lines, clients may use any of them. Blank lines and comments are skipped. Other users must not be able to read it.", path(&c.RESP.PasswordFile)},
 		{"resp.users_file", "", "A file with the users that a new cluster begins with, in the format of Redis's ACL files. It must be equal on all nodes. Later, ACL SETUSER changes them. Other users of the machine must not be able to read the file.", path(&c.RESP.UsersFile)},
 		{"resp.tls.cert", "", "The server's certificate chain, a PEM file.", path(&c.RESP.TLS.Cert)},
 		{"resp.tls.key", "", "The certificate's key, a PEM file. Other users must not be able to read it.", path(&c.RESP.TLS.Key)},
@@ -115,7 +120,7 @@ func (c *Config) settings() []Setting {
 		{"resp.max_key", "64kb", "The highest length of a key. Commands with longer keys get an error.", size(&c.RESP.MaxKey, 64, 16<<20)},
 		{"resp.max_tracked", "1000000", "How many keys the node remembers for clients with CLIENT TRACKING. A key counts once for each client that has read it, and once more for " +
 			"each 256 bytes of its name. Above the limit, clients are told to read some keys again. 0 means no limit.", count(&c.RESP.MaxTracked, 0, 1_000_000_000)},
-		{"resp.debug", "no", "Which clients may use DEBUG: none, those on this machine, or all.", choice(&c.RESP.Debug, "no", "local", "yes")},
+		{"resp.debug", "no", "Which clients may use DEBUG: none, those on this machine, or all.", synonyms(choice(&c.RESP.Debug, "no", "local", "yes"), YesNo)},
 		{"resp.cluster_enabled", "false", "Whether the node presents itself as a Redis Cluster instead of a single Redis: INFO has cluster_enabled:1, and CLUSTER NODES and " +
 			"CLUSTER INFO describe the cluster. Some programs do not start without that. Every node accepts every command in either case.", truth(&c.RESP.ClusterEnabled)},
 
@@ -155,7 +160,7 @@ func (c *Config) settings() []Setting {
 		{"disk.reserve", "64mb", "The size of a file in data_dir that the node deletes when the disk is full, to have some space left. It is at most half of disk.low. 0 " +
 			"means no such file.", size(&c.Disk.Reserve, 0, 1<<40)},
 
-		{"log.level", "info", "The lowest level of the messages that are logged.", choice(&c.Log.Level, "debug", "info", "warn", "error")},
+		{"log.level", "info", "The lowest level of the messages that are logged.", synonyms(choice(&c.Log.Level, "debug", "info", "warn", "error"), levelName)},
 		{"log.format", "text", "The format of the log, which goes to standard error.", choice(&c.Log.Format, "text", "json")},
 	}
 }

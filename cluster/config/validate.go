@@ -191,25 +191,36 @@ func count3(a, b, c string) (n int) {
 func (c *Config) GossipKeys() ([][]byte, error) {
 	var keys [][]byte
 	for i, s := range c.Gossip.Keys {
-		k, err := base64.StdEncoding.DecodeString(s)
-		switch {
-		case err != nil: // err would quote a part of the key
-			return nil, fmt.Errorf("key %d is not base64", i+1)
-		case len(k) != 16 && len(k) != 24 && len(k) != 32:
-			return nil, fmt.Errorf("key %d has %d bytes, not 16, 24 or 32", i+1, len(k))
+		k, err := gossipKey(s)
+		if err != nil {
+			return nil, fmt.Errorf("key %d %w", i+1, err)
 		}
 		keys = append(keys, k)
 	}
 	return keys, nil
 }
 
+// gossipKey decodes a key. The error is the predicate of a sentence.
+func gossipKey(s string) ([]byte, error) {
+	k, err := base64.StdEncoding.DecodeString(s)
+	switch {
+	case err != nil: // err would quote a part of the key
+		return nil, errors.New("is not base64")
+	case len(k) != 16 && len(k) != 24 && len(k) != 32:
+		return nil, fmt.Errorf("has %d bytes, not 16, 24 or 32", len(k))
+	}
+	return k, nil
+}
+
 // Warnings returns sentences for operators about settings that are valid but may not do what is
 // expected. The configuration must be valid.
 func (c *Config) Warnings() []string {
-	var warnings []string
+	warnings := slices.Clone(c.ambiguous)
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
-	for _, v := range c.unknown {
-		warn("%s names no setting and is ignored", v)
+	for _, w := range []string{c.MaxMemory.UnitWarning("max_memory"), c.RESP.MaxBuffers.UnitWarning("resp.max_buffers"), c.Disk.Low.UnitWarning("disk.low")} {
+		if w != "" {
+			warnings = append(warnings, w)
+		}
 	}
 	for _, port := range [][2]string{{"resp.listen", c.RESP.Listen}, {"resp.replica_listen", c.RESP.ReplicaListen}} {
 		switch key, addr := port[0], port[1]; {

@@ -105,7 +105,7 @@ func target(p *string) value {
 
 func addressOrOff(p *string) value {
 	parse := func(s string) (string, error) {
-		if strings.EqualFold(strings.TrimSpace(s), Off) {
+		if on, ok := typed.Bool(s); ok && !on {
 			return Off, nil
 		}
 		return s, nil
@@ -187,7 +187,7 @@ func ranged[T int | time.Duration | Size](p *T, parse func(string) (T, error), f
 
 func count(p *int, lo, hi int) value {
 	parse := func(s string) (int, error) {
-		n, err := strconv.Atoi(s)
+		n, err := strconv.Atoi(strings.ReplaceAll(strings.TrimSpace(s), "_", ""))
 		if err != nil {
 			return 0, fmt.Errorf("%q is not a number", s)
 		}
@@ -221,49 +221,70 @@ func shortDuration(d time.Duration) string {
 
 func size(p *Size, lo, hi Size) value { return ranged(p, parseSize, Size.String, lo, hi, "size") }
 
-// Size is a number of bytes. As in redis.conf, it is written as 512, 64kb, 32mb or 1gb, in powers of
-// 1024.
+// Size is a number of bytes. [typed.Size] says how it is written.
 type Size int64
 
-var sizeUnits = []struct {
-	suffix string
-	bytes  Size
-}{{"gib", 1 << 30}, {"mib", 1 << 20}, {"kib", 1 << 10}, {"gb", 1 << 30}, {"mb", 1 << 20}, {"kb", 1 << 10}, {"b", 1}, {"", 1}}
-
 func parseSize(s string) (Size, error) {
-	lower := typed.Compact(s)
-	for _, u := range sizeUnits {
-		digits, ok := strings.CutSuffix(lower, u.suffix)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseInt(digits, 10, 64)
-		if err != nil || n < 0 || Size(n) > (1<<62)/u.bytes {
-			break
-		}
-		return Size(n) * u.bytes, nil
+	n, ok := typed.Size(s)
+	if !ok {
+		return 0, fmt.Errorf("%q is not a size such as 64kb, 32mb or 1gb", s)
 	}
-	return 0, fmt.Errorf("%q is not a size such as 64kb, 32mb or 1gb", s)
+	return Size(n), nil
 }
 
 // String returns the size in the largest unit without a remainder.
 func (s Size) String() string {
-	for _, u := range sizeUnits {
-		if s != 0 && u.bytes > 1 && s%u.bytes == 0 && len(u.suffix) == 2 {
-			return strconv.FormatInt(int64(s/u.bytes), 10) + u.suffix
+	for i, unit := range []string{"gb", "mb", "kb"} {
+		if bytes := Size(1) << (30 - 10*i); s != 0 && s%bytes == 0 {
+			return strconv.FormatInt(int64(s/bytes), 10) + unit
 		}
 	}
 	return strconv.FormatInt(int64(s), 10)
 }
 
+// UnitWarning returns a warning if the value of a limit is so small that its unit was probably left out, else "".
+func (s Size) UnitWarning(setting string) string {
+	if s == 0 || s >= 1<<20 {
+		return ""
+	}
+	return fmt.Sprintf("%s is only %d bytes: if you mean more, write a unit, as in 512mb", setting, int64(s))
+}
+
 func truth(p *bool) value {
 	parse := func(s string) (bool, error) {
-		if s != "true" && s != "false" {
+		b, ok := typed.Bool(s)
+		if !ok {
 			return false, fmt.Errorf("%q is not true or false", s)
 		}
-		return s == "true", nil
+		return b, nil
 	}
 	return scalar[bool]{p, parse, strconv.FormatBool, fine[bool], "true or false"}
+}
+
+// YesNo returns yes or no for any spelling of a boolean, and other texts as they are.
+func YesNo(s string) string {
+	switch b, ok := typed.Bool(s); {
+	case !ok:
+		return s
+	case b:
+		return "yes"
+	}
+	return "no"
+}
+
+// levelName returns the name that log.level has for any spelling of a level, and other texts as they are.
+func levelName(s string) string {
+	if level, ok := typed.Level(s); ok {
+		return level.String()
+	}
+	return s
+}
+
+// synonyms has a choice accept the texts that canonical turns into one of its options.
+func synonyms(v scalar[string], canonical func(string) string) value {
+	parse := v.parse
+	v.parse = func(s string) (string, error) { return parse(canonical(s)) }
+	return v
 }
 
 // items is a list, written as a,b,c in a flag or variable.

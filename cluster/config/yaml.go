@@ -43,7 +43,7 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	case errors.Is(err, io.EOF):
 		return nil, nil
 	case err != nil && strings.Contains(err.Error(), "anchor"): // the error quotes the text, which may be a password
-		return nil, errors.New("anchors are not supported: write a text that begins with * or & in quotes")
+		return nil, &lineError{aliasLine(data), errors.New("anchors are not supported: write a text that begins with * or & in quotes")}
 	case err != nil:
 		return nil, err
 	}
@@ -51,6 +51,18 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 		return nil, at(&more, errors.New("more than one document: keep what is above the line ---"))
 	}
 	return root.Content[0], nil
+}
+
+// alias matches a line with a value that begins with *.
+var alias = regexp.MustCompile(`(?m)^[^#\n]*(?:[:-]\s|[\[,])\s*\*`)
+
+// aliasLine returns the line of the first alias, or 0. The error of the library does not have it.
+func aliasLine(data []byte) int {
+	match := alias.FindIndex(data)
+	if match == nil {
+		return 0
+	}
+	return 1 + bytes.Count(data[:match[1]], []byte("\n"))
 }
 
 // file applies a configuration file. It returns false if the file is not YAML.
@@ -123,6 +135,8 @@ func (t table) read(n *yaml.Node, prefix string) (wrong Problems) {
 			wrong = append(wrong, problemsOf(key, setYAML(s.value, v))...)
 		case t.isSection(key):
 			wrong = append(wrong, t.read(v, key+".")...)
+		case i > 0 && v.Tag == "!!null" && n.Style == yaml.FlowStyle && n.Content[i-2].Value == "password": // k may be the rest of it
+			fail(k.Line, prefix+"password", "write a password that has a comma in quotes")
 		case glued: // the text after the colon may be a password
 			fail(k.Line, name, "write a space between the colon and the value")
 		default:
@@ -186,6 +200,9 @@ func setYAML(v value, n *yaml.Node) error {
 		return at(n, own.setYAML(n))
 	}
 	s, err := stringOf(n)
+	if _, secret := v.(password); secret && (err != nil || n.Anchor != "") {
+		err = errors.New("YAML does not read this as a text: write the password in single quotes")
+	}
 	if err == nil {
 		err = withoutStop(s, v.Set(s))
 	}
@@ -204,6 +221,9 @@ func stringOf(n *yaml.Node) (string, error) {
 		return "", at(n, errors.New("one value was expected, not a list or a mapping"))
 	case n.Tag == "!!null":
 		return "", at(n, errors.New("has no value: give one, or remove the line"))
+	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains([]string{"!!str", "!!int", "!!float", "!!bool"}, n.Tag),
+		n.Value == "" && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) == 0:
+		return "", at(n, errors.New("YAML does not read this as a text: write a value that begins with !, | or > in quotes"))
 	}
 	return n.Value, nil
 }

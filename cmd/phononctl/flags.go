@@ -23,21 +23,23 @@ type connection struct {
 	timeout                time.Duration
 	tls                    bool
 	cacert, cert, key, sni string
+
+	warnings []string // about the lines of passwordFile
 }
 
 // defaultTimeout is longer than a node keeps a command while a group elects its leader.
 const defaultTimeout = 20 * time.Second
 
 func (o *connection) flags(fs *pflag.FlagSet) {
-	fs.StringVar(&o.addr, "addr", cmp.Or(os.Getenv("PHONONCTL_ADDR"), "127.0.0.1:6379"), "`HOST:PORT[,HOST:PORT]` of nodes, also in PHONONCTL_ADDR; the first that answers is asked")
-	fs.StringVar(&o.user, "user", os.Getenv("PHONONCTL_USER"), "`NAME` of the user, if not the default user, also in PHONONCTL_USER")
+	fs.StringVar(&o.addr, "addr", cmp.Or(typed.Getenv("PHONONCTL_ADDR"), "127.0.0.1:6379"), "`HOST:PORT[,HOST:PORT]` of nodes, also in PHONONCTL_ADDR; the first that answers is asked")
+	fs.StringVar(&o.user, "user", typed.Getenv("PHONONCTL_USER"), "`NAME` of the user, if not the default user, also in PHONONCTL_USER")
 	fs.StringVar(&o.password, "password", "", "`PASSWORD` of the user. Other users of this machine can see it; in PHONONCTL_PASSWORD they cannot")
-	fs.StringVar(&o.passwordFile, "password-file", os.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` whose first line is the password, as that of a node, also in PHONONCTL_PASSWORD_FILE")
+	fs.StringVar(&o.passwordFile, "password-file", typed.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` with the password, read as a node reads it, also in PHONONCTL_PASSWORD_FILE")
 	timeVar(fs, &o.timeout, "timeout", defaultTimeout, "longest time for the command; for lock, mirror, import, export, backup, restore and recover: for each request to the cluster")
 	fs.BoolVar(&o.tls, "tls", false, "use TLS")
-	fs.StringVar(&o.cacert, "cacert", os.Getenv("PHONONCTL_CACERT"), "`FILE` with the authorities to trust, instead of the system's, also in PHONONCTL_CACERT; implies --tls")
-	fs.StringVar(&o.cert, "cert", os.Getenv("PHONONCTL_CERT"), "`FILE` with the client's certificate, also in PHONONCTL_CERT; implies --tls")
-	fs.StringVar(&o.key, "key", os.Getenv("PHONONCTL_KEY"), "`FILE` with the key of the client's certificate, also in PHONONCTL_KEY; implies --tls")
+	fs.StringVar(&o.cacert, "cacert", typed.Getenv("PHONONCTL_CACERT"), "`FILE` with the authorities to trust, instead of the system's, also in PHONONCTL_CACERT; implies --tls")
+	fs.StringVar(&o.cert, "cert", typed.Getenv("PHONONCTL_CERT"), "`FILE` with the client's certificate, also in PHONONCTL_CERT; implies --tls")
+	fs.StringVar(&o.key, "key", typed.Getenv("PHONONCTL_KEY"), "`FILE` with the key of the client's certificate, also in PHONONCTL_KEY; implies --tls")
 	fs.StringVar(&o.sni, "sni", "", "`NAME` in the server's certificate, if not the host's; implies --tls")
 }
 
@@ -66,7 +68,7 @@ func (d *duration) Set(s string) error {
 
 // findPassword returns the password of --password, of PHONONCTL_PASSWORD, or of the file, in this order.
 func (o *connection) findPassword() (string, error) {
-	password := cmp.Or(o.password, os.Getenv("PHONONCTL_PASSWORD"))
+	password := cmp.Or(o.password, typed.Getenv("PHONONCTL_PASSWORD"))
 	if password != "" || o.passwordFile == "" {
 		return password, nil
 	}
@@ -74,11 +76,12 @@ func (o *connection) findPassword() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("--password-file: %w", err)
 	}
-	first, _, _ := strings.Cut(string(typed.Text(text)), "\n")
-	if first = strings.TrimSpace(first); first == "" {
-		return "", fmt.Errorf("--password-file: the first line of %s is empty", o.passwordFile)
+	secrets, warnings, err := typed.Secrets(o.passwordFile, text)
+	if err != nil {
+		return "", fmt.Errorf("--password-file: %w", err)
 	}
-	return first, nil
+	o.warnings = warnings
+	return secrets[0].Text, nil
 }
 
 // config returns the client's configuration from the flags and variables.

@@ -7,9 +7,12 @@ import (
 	"testing"
 )
 
-// TestPasswordFile: a node's file of passwords has the present one in its first line.
+// TestPasswordFile: a node's file of passwords begins with the present one.
 func TestPasswordFile(t *testing.T) {
-	for text, want := range map[string]string{"sesame\n": "sesame", "new\r\nold\n": "new", "sesame": "sesame", "\xef\xbb\xbfsesame\r\n": "sesame", "\xff\xfeo\x00n\x00e\x00\n\x00": "one", "": "", "\nold\n": ""} {
+	for text, want := range map[string]string{
+		"sesame\n": "sesame", "new\r\nold\n": "new", "sesame": "sesame", "\xef\xbb\xbfsesame\r\n": "sesame", "\xff\xfeo\x00n\x00e\x00\n\x00": "one", "": "", "\nold\n": "old",
+		"# rotated in May\n \n#old\nnew \n": "new", "#only\n": "",
+	} {
 		path := filepath.Join(t.TempDir(), "password")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -24,5 +27,22 @@ func TestPasswordFile(t *testing.T) {
 	}
 	if _, err := (&connection{passwordFile: "/no/such/file"}).findPassword(); err == nil || !strings.Contains(err.Error(), "/no/such/file") {
 		t.Error(err)
+	}
+}
+
+func TestVariablesWithCarriageReturn(t *testing.T) {
+	t.Setenv("PHONONCTL_PASSWORD", "sesame\r")
+	if got, err := new(connection).findPassword(); got != "sesame" || err != nil {
+		t.Errorf("the password is %q, %v", got, err)
+	}
+	t.Setenv(redisPassword, "sesame\r")
+	s, _, err := redisServer("redis://127.0.0.1:1", 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := s.Open(0, nil)
+	defer c.Close()
+	if got := c.Options().Password; got != "sesame" {
+		t.Errorf("the password of the Redis is %q", got)
 	}
 }

@@ -138,6 +138,9 @@ func (a *app) connect(c *cobra.Command) error {
 		return err
 	}
 	if os.Getenv(keeperPipe) == "" { // the first process has printed the warnings already
+		for _, w := range a.connection.warnings {
+			fmt.Fprintln(a.stderr, "phononctl: warning:", w)
+		}
 		for _, name := range a.line.idle {
 			if c.Annotations[changes] != "" && slices.Contains([]string{"dry-run", "cancel", "force"}, name) {
 				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name) // it would do more than was meant

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"phonond/client"
+	"phonond/cluster/typed"
 	"phonond/cmd/phononctl/transfer"
 	"phonond/redisproto/farewell"
 )
@@ -74,7 +74,7 @@ func redisServer(address string, workers int) (s transfer.Server, db string, err
 		return s, "", errors.New("the URL of the Redis has a parameter with a wrong value")
 	}
 	if o.Password == "" {
-		o.Password = os.Getenv(redisPassword)
+		o.Password = typed.Getenv(redisPassword)
 	}
 	o.Protocol, o.MaxRetries, o.PoolSize = 2, -1, workers+1
 	o.ReadTimeout, o.ContextTimeoutEnabled = client.DefaultTimeout, true
