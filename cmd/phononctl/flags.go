@@ -2,10 +2,12 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -25,7 +27,11 @@ type connection struct {
 	cacert, cert, key, sni string
 
 	warnings []string // about the lines of passwordFile
+
+	dial dialFunc // nil for TCP; tests dial into a simulated network
 }
+
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
 // defaultTimeout is longer than a node keeps a command while a group elects its leader.
 const defaultTimeout = 20 * time.Second
@@ -90,7 +96,7 @@ func (o *connection) config() (cfg client.Config, err error) {
 	for i := range addrs {
 		addrs[i] = strings.TrimSpace(addrs[i])
 	}
-	cfg = client.Config{Addrs: addrs, Username: o.user, Timeout: o.timeout, PoolSize: 2}
+	cfg = client.Config{Addrs: addrs, Username: o.user, Timeout: o.timeout, PoolSize: 2, Dial: o.dial}
 	if cfg.Password, err = o.findPassword(); err != nil {
 		return cfg, err
 	}

@@ -70,7 +70,7 @@ func (a *app) move(ctx context.Context, verb string, m *moving) error {
 	if err != nil {
 		return exitCode{exitUsage, err.Error()}
 	}
-	other, db, err := redisServer(m.url, o.Workers)
+	other, db, err := redisServer(m.url, o.Workers, a.dial)
 	if err != nil {
 		return exitCode{exitUsage, map[string]string{"import": "--from: ", "export": "--to: "}[verb] + err.Error()}
 	}

@@ -49,6 +49,7 @@ type app struct {
 	line           commandLine
 	client         *client.Client // connects when it is first used
 	out            printer
+	stdin          io.Reader
 	stdout, stderr io.Writer
 }
 
@@ -56,12 +57,17 @@ func main() { os.Exit(Run(os.Args[1:], os.Stdout, os.Stderr)) }
 
 // Run runs phononctl and returns its exit code.
 func Run(args []string, stdout, stderr io.Writer) int {
-	a := &app{stdout: stdout, stderr: stderr}
+	a := &app{stdin: os.Stdin, stdout: stdout, stderr: stderr}
+	return a.execute(context.Background(), args)
+}
+
+// execute runs a command line and returns its exit code.
+func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.commands()
 	var err error
 	if a.line, err = readLine(root, args); err == nil {
 		root.SetArgs(a.line.args())
-		err = root.Execute()
+		err = root.ExecuteContext(ctx)
 	}
 	return a.report(err)
 }

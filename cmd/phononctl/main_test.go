@@ -273,7 +273,7 @@ func TestUsage(t *testing.T) {
 
 func TestAURLNamesADatabase(t *testing.T) {
 	for _, url := range []string{"redis://a/4", "redis://a?db=4", "redis://a/4?db=4", "rediss://a?skip_verify=true&db=4"} {
-		if _, db, err := redisServer(url, 1); db != "4" || err != nil {
+		if _, db, err := redisServer(url, 1, nil); db != "4" || err != nil {
 			t.Errorf("%s: database %q, %v", url, db, err)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -109,7 +108,7 @@ func remains(left client.Remains) (rows [][]string) {
 // confirm asks the person at the terminal.
 func (a *app) confirm(question string) error {
 	fmt.Fprint(a.stderr, question)
-	answer, err := bufio.NewReader(os.Stdin).ReadString('\n')
+	answer, err := bufio.NewReader(a.stdin).ReadString('\n')
 	if strings.EqualFold(strings.TrimSpace(answer), "yes") {
 		return nil
 	}

@@ -52,7 +52,7 @@ const redisDial = 5 * time.Second
 
 // redisServer returns the server of a URL, and the database that the URL names. The errors do not show the URL, because
 // it may have a password.
-func redisServer(address string, workers int) (s transfer.Server, db string, err error) {
+func redisServer(address string, workers int, dial dialFunc) (s transfer.Server, db string, err error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Hostname() == "" || u.Scheme != "redis" && u.Scheme != "rediss" || u.Fragment != "" {
 		return s, "", errors.New("name the Redis as redis://HOST:PORT, or rediss://HOST:PORT for TLS; characters such as / and # of a password are written %2F and %23 there")
@@ -83,7 +83,10 @@ func redisServer(address string, workers int) (s transfer.Server, db string, err
 	return transfer.Server{Name: net.JoinHostPort(host, port), Open: func(db int, greet transfer.Greeting) *redis.Client {
 		o := *o
 		o.DB, o.OnConnect, o.DialTimeout = db, greet, redisDial
-		o.Dialer = farewell.Listen(redis.NewDialer(&o))
+		if o.Dialer = dial; dial == nil {
+			o.Dialer = redis.NewDialer(&o)
+		}
+		o.Dialer = farewell.Listen(o.Dialer)
 		return redis.NewClient(&o)
 	}}, db, nil
 }
