@@ -36,7 +36,7 @@ func TestVariablesWithCarriageReturn(t *testing.T) {
 		t.Errorf("the password is %q, %v", got, err)
 	}
 	t.Setenv(redisPassword, "sesame\r")
-	s, _, err := redisServer("redis://127.0.0.1:1", 1)
+	s, _, err := redisServer("redis://127.0.0.1:1", 1, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
