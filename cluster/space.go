@@ -143,6 +143,9 @@ func (d *disk) lookLocked() {
 	if free > m.full {
 		now.Room = free - m.full
 	}
+	if free > m.low {
+		now.Headroom = free - m.low
+	}
 	d.now.Store(&now)
 	if now.Level == was.Level {
 		return

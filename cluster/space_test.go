@@ -79,7 +79,7 @@ func TestDiskLevels(t *testing.T) {
 			f.set(step.free*mib, nil)
 			time.Sleep(2 * spaceFresh)
 			room := max(step.free, 8) - 8
-			if got := d.space(); got != (group.Space{Level: step.want, Free: step.free * mib, Room: room * mib}) {
+			if got := d.space(); got != (group.Space{Level: step.want, Free: step.free * mib, Room: room * mib, Headroom: (max(step.free, 64) - 64) * mib}) {
 				t.Errorf("with %d MiB: %+v, not %v", step.free, got, step.want)
 			}
 		}

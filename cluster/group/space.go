@@ -46,6 +46,8 @@ type Space struct {
 	Free  uint64 // bytes that any process may still write
 	Room  uint64 // bytes that may be written before the level is SpaceFull
 	Slow  bool   // writes take so long that no group should depend on this disk
+
+	Headroom uint64 `json:",omitempty"` // bytes that may be written before the level is SpaceLow; 0 if unknown
 }
 
 // Describe describes the space to people.
