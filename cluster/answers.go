@@ -17,6 +17,8 @@ func (n *Node) answers() map[string]peers.Answer {
 		"follow": n.confirmEpoch,
 		// which certificates here should be replaced
 		"certificates": peers.JSON(func(struct{}) ([]string, error) { return n.endingCertificates(), nil }),
+		// what is wrong with the configuration files here
+		"config": peers.JSON(func(struct{}) (string, error) { return n.configProblem(), nil }),
 		// the wall clock here, and the time of day in the groups that this node leads
 		"clock": peers.JSON(func(struct{}) (clocks.Answer, error) { return n.ownClock(), nil }),
 		// waits until a key has changed in a group that this node leads

@@ -90,6 +90,7 @@ func (n *Node) openCommands() {
 		Mirror:  func() *mirror.Mirror { return n.running.Load().mirror },
 		Mirrors: n.mirrors, Nodes: n.nodes, Heard: heard,
 		Certificates: n.askCertificates,
+		BadConfigs:   n.askConfigs,
 		ReadClocks:   n.readClocks,
 		SetTime:      func(group string) (time.Duration, error) { return n.running.Load().setTime(group) },
 	}

@@ -59,6 +59,8 @@ type Config struct {
 	LogLevel *slog.LevelVar
 	// Fatal is called when the node cannot go on; see [group.Config]. It should end the process.
 	Fatal func(error)
+	// CheckConfig reads the configuration again, and returns an error if the node would not start with it. It may be nil.
+	CheckConfig func() error
 
 	// ClusterTLS and ClientTLS protect the two ports. Nil means plain.
 	ClusterTLS *tls.Config

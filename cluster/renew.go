@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"phonond/cluster/agreed"
 	"phonond/cluster/config"
+	"phonond/cluster/health"
 	"phonond/cluster/peers"
 )
 
@@ -121,6 +123,31 @@ func (n *Node) askCertificates() (list []string) {
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		for _, text := range answers[node] {
 			list = append(list, fmt.Sprintf("node %s: %s", node, text))
+		}
+	}
+	return list
+}
+
+// configProblem returns why this node would not start again with its files, on one line, or "".
+func (n *Node) configProblem() string {
+	if n.cfg.CheckConfig == nil {
+		return ""
+	}
+	if err := n.cfg.CheckConfig(); err != nil {
+		return strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	return ""
+}
+
+// askConfigs returns the nodes that would not start again. Nodes of older releases do not answer.
+func (n *Node) askConfigs() (list []health.Need) {
+	if n.cfg.CheckConfig == nil { // the nodes run in one process, and have no files
+		return nil
+	}
+	answers := peers.AskAllJSON[string](n.peers, "config", nil)
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		if problem := answers[node]; problem != "" {
+			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may not start again: %s", node, problem)})
 		}
 	}
 	return list

@@ -22,8 +22,14 @@ func oddCharacters(data []byte) (found Problems) {
 	for line := range bytes.Lines(data) {
 		number++
 		text, _, _ := strings.Cut(strings.TrimRight(string(line), "\r\n"), " #")
-		if start := strings.TrimSpace(text); strings.HasPrefix(start, "#") || secretLine(start) {
+		switch start := strings.TrimSpace(text); {
+		case strings.HasPrefix(start, "#"), start == "":
 			continue
+		case strings.HasPrefix(start, "```"):
+			found = append(found, Problem{line: number, Text: "the line is a code fence of Markdown: remove it"})
+			continue
+		case secretLine(start):
+			text = text[:strings.Index(text, start)] // its indentation is no secret
 		}
 		column, indented := 0, true
 		for _, r := range text {

@@ -17,6 +17,8 @@ func TestOddCharacters(t *testing.T) {
 		"as it should be":       {"", "", ""},
 		"a tab":                 {"  listen", "\tlisten", ":7: character 1 of the line is a tab: use spaces to indent"},
 		"spaces and a tab":      {"  east", "  \teast", ":5: character 3 of the line is a tab"},
+		"a tab before a secret": {"  listen", "  debug: no\n\tpassword: a\n  listen", ":8: character 1 of the line is a tab"},
+		"a code fence":          {"node: a", "```yaml\nnode: a", ":1: the line is a code fence"},
 		"a tab behind a key":    {"node: a", "node:\ta", ""},
 		"a no-break space":      {"region: east", "region:\u00a0east", ":2: character 8 of the line is a no-break space: type a space"},
 		"in the indentation":    {"  listen", "\u00a0 listen", ":7: character 1 of the line is a no-break space"},

@@ -16,38 +16,50 @@ Reads a node's configuration as "phonond server" would, from the file, PHONOND_
 variables and flags, and says what is wrong with it. It starts nothing.
 `
 
+// DataCheck compares a configuration with its data directory. It returns a warning for each setting that has no effect on
+// the existing cluster, and an error if the node would not start.
+type DataCheck func(*Config) (ignored []string, err error)
+
 // Command runs "phonond config" with the given arguments. It returns the exit code: 0 for a valid
-// configuration, 1 for an invalid one, 2 for wrong usage. existing compares it with the data directory. It returns a warning
-// for each setting that has no effect on the existing cluster, and an error if the node would not start.
-func Command(args, environ []string, stdout, stderr io.Writer, existing func(*Config) (ignored []string, err error)) int {
+// configuration, 1 for an invalid one, 2 for wrong usage.
+func Command(args, environ []string, stdout, stderr io.Writer, existing DataCheck) int {
 	if len(args) == 0 || args[0] != "check" {
 		fmt.Fprint(stderr, commandUsage)
 		return 2
 	}
-	c, err := Load(args[1:], environ)
+	warnings, err := Check(args[1:], environ, existing)
 	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprint(stdout, commandUsage, "\nFlags:\n")
 		Usage(stdout) // there is nowhere to report an error of stdout
 		return 0
 	}
+	if err != nil {
+		fmt.Fprintln(stderr, err)
+		return 1
+	}
+	for _, w := range warnings {
+		fmt.Fprintln(stderr, "warning:", w)
+	}
+	fmt.Fprintln(stdout, "OK")
+	return 0
+}
+
+// Check does what [Load] does, and also checks the certificates, and the data directory unless existing is nil.
+func Check(args, environ []string, existing DataCheck) (warnings []string, err error) {
+	c, err := Load(args, environ)
 	if c != nil && c.Validate() == nil { // else a certificate may seem to be for another node
 		found := Problems(nil)
 		errors.As(err, &found)
 		err = append(found, c.checkFiles()...).errOrNil()
 	}
 	var ignored []string
-	if err == nil {
+	if err == nil && existing != nil {
 		ignored, err = existing(c)
 	}
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
+		return nil, err
 	}
-	for _, w := range slices.Concat(c.Warnings(), c.planned(), c.ending(time.Now()), ignored) {
-		fmt.Fprintln(stderr, "warning:", w)
-	}
-	fmt.Fprintln(stdout, "OK")
-	return 0
+	return slices.Concat(c.Warnings(), c.planned(), c.ending(time.Now()), ignored), nil
 }
 
 // checkFiles checks the certificates and keys by loading them.

@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/clocks"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
+	"phonond/cluster/health"
 	"phonond/cluster/lasthour"
 	"phonond/cluster/lead"
 	"phonond/cluster/membership"
@@ -54,7 +55,9 @@ type Commands struct {
 	Heard   func() []gossip.Member // what gossip says of the nodes
 
 	Certificates func() []string // which certificates of any node should be replaced
-	ReadClocks   func()          // reads the clocks of all nodes anew
+	// BadConfigs returns the nodes that would not start again with the files that they have, and why.
+	BadConfigs func() []health.Need
+	ReadClocks func() // reads the clocks of all nodes anew
 	// SetTime sets the time of day of a group to that of most nodes. It returns by how much it has changed.
 	SetTime func(group string) (by time.Duration, err error)
 }

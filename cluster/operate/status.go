@@ -8,6 +8,7 @@ import (
 
 	"phonond/cluster/backup"
 	"phonond/cluster/config"
+	"phonond/cluster/health"
 	"phonond/cluster/roster"
 	"phonond/cluster/survey"
 	"phonond/cluster/upgrade"
@@ -18,14 +19,20 @@ import (
 // PHONON.STATUS
 func (c *Commands) status([][]byte) resp.Value {
 	var (
-		asked        sync.WaitGroup
-		mirrors      map[string]mirrorAnswer
-		certificates []string
+		asked      sync.WaitGroup
+		mirrors    map[string]mirrorAnswer
+		files      []string
+		badConfigs []health.Need
 	)
 	asked.Go(func() { mirrors = c.askMirrors(mirrorQuery{}) })
-	asked.Go(func() { certificates = c.Certificates() })
+	asked.Go(func() { files = c.Certificates() })
+	asked.Go(func() { badConfigs = c.BadConfigs() })
 	groups := c.Survey.Groups()
 	asked.Wait()
+	for _, bad := range badConfigs { // any group can say that a node must not stop
+		files = append(files, bad.Why)
+		groups[0].Health.Needed = append(groups[0].Health.Needed, bad)
+	}
 	state := c.State.Load()
 	places := placesAfter(state)
 	return resp.Fields(
@@ -47,7 +54,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"last_backup", max(backup.Last(state).Unix(), 0),
 		"back_to", upgrade.BackTo(state),
 		"members_paused", state.Settings[roster.MembersPaused] != "",
-		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), c.clockWarnings(), mirrorWarnings(mirrors), certificates, c.upgradeWarnings(state))...),
+		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state))...),
 		"health", healthList(groups),
 	)
 }

@@ -21,7 +21,7 @@ import (
 // connection is how to reach the cluster: the flags that all commands have. Those for TLS have redis-cli's names.
 type connection struct {
 	addr, user, password   string
-	passwordFile           string
+	passwordFile, defaults string
 	timeout                time.Duration
 	tls                    bool
 	cacert, cert, key, sni string
@@ -33,11 +33,14 @@ type connection struct {
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
+const defaultAddr = "127.0.0.1:6379"
+
 // defaultTimeout is longer than a node keeps a command while a group elects its leader.
 const defaultTimeout = 20 * time.Second
 
 func (o *connection) flags(fs *pflag.FlagSet) {
-	fs.StringVar(&o.addr, "addr", cmp.Or(typed.Getenv("PHONONCTL_ADDR"), "127.0.0.1:6379"), "`HOST:PORT[,HOST:PORT]` of nodes, also in PHONONCTL_ADDR; the first that answers is asked")
+	fs.StringVar(&o.addr, "addr", typed.Getenv("PHONONCTL_ADDR"), "`HOST:PORT[,HOST:PORT]` of nodes, also in PHONONCTL_ADDR; the first that answers is asked. Without it and --config, "+defaultAddr)
+	fs.StringVar(&o.defaults, "config", typed.Getenv("PHONONCTL_CONFIG"), "`DIRECTORY` that \"phonond init\" has written for clients, or none, also in PHONONCTL_CONFIG. On a node, /etc/phonond")
 	fs.StringVar(&o.user, "user", typed.Getenv("PHONONCTL_USER"), "`NAME` of the user, if not the default user, also in PHONONCTL_USER")
 	fs.StringVar(&o.password, "password", "", "`PASSWORD` of the user. Other users of this machine can see it; in PHONONCTL_PASSWORD they cannot")
 	fs.StringVar(&o.passwordFile, "password-file", typed.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` with the password, read as a node reads it, also in PHONONCTL_PASSWORD_FILE")
@@ -90,8 +93,12 @@ func (o *connection) findPassword() (string, error) {
 	return secrets[0].Text, nil
 }
 
-// config returns the client's configuration from the flags and variables.
+// config returns the client's configuration from the flags, the variables and the file of defaults.
 func (o *connection) config() (cfg client.Config, err error) {
+	if err := o.applyDefaults(); err != nil {
+		return cfg, err
+	}
+	o.addr = cmp.Or(o.addr, defaultAddr)
 	addrs := strings.Split(o.addr, ",")
 	for i := range addrs {
 		addrs[i] = strings.TrimSpace(addrs[i])

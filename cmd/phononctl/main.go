@@ -190,6 +190,8 @@ const changes = "changes"
 
 var changing = map[string]string{changes: "yes"}
 
+const dialAdvice = "Is phonond running there? Name other nodes with --addr HOST:PORT,HOST:PORT. Use --cacert FILE or --tls if the port speaks TLS, and only then."
+
 // advice returns what to do about an error.
 func advice(err error) string {
 	var dial *client.DialError
@@ -202,8 +204,10 @@ func advice(err error) string {
 		return "Ask the node by a name in its certificate, or give such a name with --sni."
 	case errors.As(err, &dial) && strings.Contains(err.Error(), ": DENIED "):
 		return "The node serves only its own machine until it has a password: run phononctl there, or set resp.password."
+	case errors.As(err, &dial) && defaultsUnreadable():
+		return dialAdvice + "\nOn a node of \"phonond init\", phononctl needs no flags if it runs as root or in the group phonond."
 	case errors.As(err, &dial):
-		return "Is phonond running there? Name other nodes with --addr HOST:PORT,HOST:PORT. Use --cacert FILE or --tls if the port speaks TLS, and only then."
+		return dialAdvice
 	case errors.Is(err, errRedisPassword):
 		return "Give the password of the Redis in the URL, or in " + redisPassword + "."
 	case errors.Is(err, errRedisRefuses):

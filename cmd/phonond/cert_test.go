@@ -110,3 +110,61 @@ func TestCertOfOddNames(t *testing.T) {
 		}
 	}
 }
+
+// TestCertKeepsGoodCertificates: a second run with a part of the arguments renews, and one that contradicts the first is refused.
+func TestCertKeepsGoodCertificates(t *testing.T) {
+	dir := t.TempDir()
+	cert := func(args string) (int, string) {
+		var out strings.Builder
+		return run(t.Context(), append([]string{"cert", "--dir", dir}, strings.Fields(args)...), nil, &out, &out), out.String()
+	}
+	// describe returns the identity and the DNS names in the certificates of a node.
+	describe := func(node string) string {
+		var parts []string
+		for _, file := range []string{"node", "resp"} {
+			path := filepath.Join(dir, "nodes", node, file)
+			pair, err := tls.LoadX509KeyPair(path+".crt", path+".key")
+			if err != nil {
+				return "none"
+			}
+			for _, uri := range pair.Leaf.URIs {
+				parts = append(parts, uri.String())
+			}
+			parts = append(parts, pair.Leaf.DNSNames...)
+		}
+		return strings.Join(parts, " ")
+	}
+	const good = "phonond://prod/east/a a.example.com localhost"
+	for _, tt := range []struct {
+		args, remove string // remove is a file that is missing during the run
+		code         int
+		says         string
+		node, want   string
+	}{
+		{"--cluster prod east/a=a.example.com", "", 0, "", "a", good},
+		{"east/a=a.example.com", "", 0, "", "a", good},
+		{"--cluster prod east/a", "", 0, "", "a", good},
+		{"west/b", "", 0, "", "b", "phonond://prod/west/b b localhost"},
+		{"--cluster test east/a", "", 1, "cluster prod", "a", good},
+		{"--cluster test east/c", "", 1, "cluster prod", "c", "none"},
+		{"east/c west/a", "", 1, "phonond://prod/east/a", "c", "none"},
+		{"east/a", "password", 1, "password is missing", "a", good},
+		{"east/a", "cluster-ca.crt", 1, "cluster-ca.crt is missing", "a", good},
+		{"east/a=new.example.com", "", 0, "keeps a.example.com", "a", "phonond://prod/east/a new.example.com a.example.com localhost"},
+		{"--force west/a=new.example.com", "", 0, "", "a", "phonond://prod/west/a new.example.com localhost"},
+	} {
+		move := func(from, to string) {
+			if tt.remove == "" {
+				return
+			}
+			if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		move(tt.remove, "away")
+		if code, text := cert(tt.args); code != tt.code || !strings.Contains(text, tt.says) || describe(tt.node) != tt.want {
+			t.Errorf("%s: exit code %d, %s, node %s has %q; want %d, %q, %q", tt.args, code, text, tt.node, describe(tt.node), tt.code, tt.says, tt.want)
+		}
+		move("away", tt.remove)
+	}
+}

@@ -11,6 +11,7 @@ import (
 
 	"phonond/cluster"
 	"phonond/cluster/config"
+	"phonond/cmd/phonond/provision"
 	"phonond/cmd/release"
 )
 
@@ -21,8 +22,10 @@ const usage = `Usage: phonond COMMAND [flags]
 
   server --config FILE    run one node of a cluster
   dev                     run a whole cluster in this process, on loopback
+  init REGION=HOST,...    write the files of each node of a cluster, and of its clients
+  install DIRECTORY       install the files of a node on this machine, and start it
   config check            check a configuration
-  cert REGION/NODE ...    make certificates, keys and a password for a cluster
+  cert REGION/NODE ...    make only the certificates, keys and password
   version                 print the version
 
 "phonond COMMAND --help" lists the flags.
@@ -49,7 +52,11 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	case "config":
 		return config.Command(args, environ, stdout, stderr, cluster.CheckData)
 	case "cert":
-		return runCert(args, stdout, stderr)
+		return provision.Cert(args, stdout, stderr)
+	case "init":
+		return provision.Init(args, stdout, stderr)
+	case "install":
+		return provision.Install(args, stdout, stderr, cluster.CheckData)
 	case "version", "--version":
 		fmt.Fprintln(stdout, "phonond", release.Version(version))
 		return 0

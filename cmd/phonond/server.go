@@ -90,6 +90,12 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		}
 		die(log, conf.DataDir, err)
 	}}
+	nc.CheckConfig = func() error {
+		_, err := config.Check(args, environ, func(next *config.Config) ([]string, error) {
+			return nil, membership.CheckIdentity(next.DataDir, next.Node, next.Region)
+		})
+		return err
+	}
 	if nc.ClusterTLS, err = conf.ClusterTLS(); err == nil {
 		nc.ClientTLS, err = conf.RESPTLS()
 	}

@@ -26,5 +26,5 @@ below() {
 "$program" --help
 case $program in
 *phononctl) below ;;
-*) for name in server dev config cert; do about "$name"; done ;;
+*) for name in server dev init install config cert; do about "$name"; done ;;
 esac

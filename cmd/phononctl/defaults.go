@@ -1,0 +1,70 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"phonond/cluster/typed"
+)
+
+// defaultsFile is the name of the file with defaults for the flags of a connection. "phonond init" writes it.
+const defaultsFile = "phononctl.conf"
+
+// nodeDefaults is where a node has that file. It is a variable for tests.
+var nodeDefaults = "/etc/phonond/" + defaultsFile
+
+// applyDefaults takes from a file what no flag or variable has set.
+//
+// The file of the node applies only if the command line trusts no authority of its own. So the node's password is sent
+// only to servers with a certificate of the node's cluster.
+func (o *connection) applyDefaults() error {
+	path := o.defaults
+	switch info, err := os.Stat(path); {
+	case path == "none", path == "" && (o.tls || o.cacert != ""):
+		return nil
+	case path == "":
+		path = nodeDefaults
+	case err == nil && info.IsDir():
+		path = filepath.Join(path, defaultsFile)
+	}
+	data, err := os.ReadFile(path)
+	switch {
+	case o.defaults == "" && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
+		return nil
+	case err != nil:
+		return fmt.Errorf("--config: %w", err)
+	}
+	fields := map[string]*string{"addr": &o.addr, "user": &o.user, "sni": &o.sni}
+	files := map[string]*string{"password-file": &o.passwordFile, "cacert": &o.cacert, "cert": &o.cert, "key": &o.key}
+	for i, line := range strings.Split(string(typed.Text(data)), "\n") {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		name, value, _ := strings.Cut(line, "=")
+		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
+		field := fields[name]
+		if files[name] != nil {
+			field = files[name]
+		}
+		if field == nil || value == "" { // the line may have a password
+			return fmt.Errorf("%s:%d: write NAME=VALUE, where NAME is addr, user, password-file, cacert, cert, key or sni", path, i+1)
+		}
+		if files[name] != nil && !filepath.IsAbs(value) {
+			value = filepath.Join(filepath.Dir(path), value)
+		}
+		if *field == "" {
+			*field = value
+		}
+	}
+	return nil
+}
+
+// defaultsUnreadable reports whether this machine may be a node whose defaults this user cannot read.
+func defaultsUnreadable() bool {
+	_, err := os.ReadFile(nodeDefaults)
+	return errors.Is(err, fs.ErrPermission)
+}

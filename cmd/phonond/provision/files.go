@@ -1,0 +1,128 @@
+package provision
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"phonond/cluster/durable"
+)
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// copyFile copies a file. Only its owner may read the copy, unless it is a certificate: Prometheus and other clients read
+// those, too.
+func copyFile(to, from string) error {
+	data, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	mode := os.FileMode(0o600)
+	if strings.HasSuffix(to, ".crt") {
+		mode = 0o644
+	}
+	return os.WriteFile(to, data, mode)
+}
+
+// copyTree copies a file, or a directory with all that it holds, if it exists.
+func copyTree(to, from string) error {
+	switch info, err := os.Stat(from); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case !info.IsDir():
+		return copyFile(to, from)
+	}
+	entries, err := os.ReadDir(from)
+	if err == nil {
+		err = os.MkdirAll(to, 0o700)
+	}
+	for _, e := range entries {
+		err = errors.Join(err, copyTree(filepath.Join(to, e.Name()), filepath.Join(from, e.Name())))
+	}
+	return err
+}
+
+// staging is a directory in which files are made and checked before they replace those of its parent. While it is open,
+// no other process can stage files for the same parent.
+type staging struct {
+	dir, parent string
+	lock        *os.File
+}
+
+// replaced is the prefix of a directory that has been moved aside for its successor.
+const replaced = ".replaced-"
+
+// stage opens an empty staging directory. It repairs what an interrupted commit has left.
+func stage(parent string) (s *staging, err error) {
+	s = &staging{dir: filepath.Join(parent, ".staging"), parent: parent}
+	if s.lock, err = os.Open(parent); err != nil {
+		return nil, err
+	}
+	if err = syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		return nil, errors.Join(fmt.Errorf("lock %s, which another phonond may be writing: %w", parent, err), s.lock.Close())
+	}
+	if err = s.clean(); err == nil {
+		err = os.Mkdir(s.dir, 0o700)
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.lock.Close())
+	}
+	return s, nil
+}
+
+// clean removes the staging directory and the directories that were replaced. One without a successor is moved back.
+func (s *staging) clean() error {
+	entries, err := os.ReadDir(s.parent)
+	for _, e := range entries {
+		name, aside := strings.CutPrefix(e.Name(), replaced)
+		switch old, path := filepath.Join(s.parent, e.Name()), filepath.Join(s.parent, name); {
+		case !aside:
+		case exists(path):
+			err = errors.Join(err, os.RemoveAll(old))
+		default:
+			err = errors.Join(err, os.Rename(old, path))
+		}
+	}
+	return errors.Join(err, os.RemoveAll(s.dir))
+}
+
+func (s *staging) close() error { return errors.Join(s.clean(), s.lock.Close()) }
+
+// commit moves files and directories to the parent, in this order. Each of them is the old or the new one as a whole, also
+// after a crash.
+func (s *staging) commit(names ...string) error {
+	err := filepath.WalkDir(s.dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		return errors.Join(f.Sync(), f.Close())
+	})
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		path := filepath.Join(s.parent, name)
+		if info, err := os.Lstat(path); err == nil && info.IsDir() {
+			if err := os.Rename(path, filepath.Join(s.parent, replaced+name)); err != nil {
+				return err
+			}
+		}
+		if err := os.Rename(filepath.Join(s.dir, name), path); err != nil {
+			return err
+		}
+	}
+	return durable.SyncDir(s.parent)
+}

@@ -1,0 +1,229 @@
+package provision
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/authority"
+)
+
+const initUsage = `Usage: phonond init [flags] [REGION=HOST,HOST ...]
+
+Writes a directory for each node of a cluster, with its configuration, certificates and secrets, and one for clients. Copy a
+node's directory to its machine, and run "phonond install" there.
+
+An argument may also be the dict of phonon.configure in Python or JSON, such as {"us-east-1": ["host1", "host2:6380"]}, or a
+file with it. A port is that for clients. A node's id is the first part of its host's name; REGION/NODE=HOST,NAME,... chooses
+another id, and further names by which clients reach the node.
+
+The directory remembers all input. Run the command again to add nodes or to change settings. Every run renews the certificates,
+and keeps the authorities, the gossip key and the password.
+
+`
+
+// extraDir holds files of the operator that every node gets, such as that of resp.users_file.
+const extraDir = "extra"
+
+// initOptions are the flags of init. Those that are not given are zero, and the plan keeps its values.
+type initOptions struct {
+	dir, cluster                string
+	days                        int
+	force                       bool
+	nodes, remove, set, clients []string
+}
+
+// Init runs "phonond init", and returns its exit code.
+func Init(args []string, stdout, stderr io.Writer) int {
+	var o initOptions
+	flags := newFlags("init", initUsage, stderr)
+	flags.StringVar(&o.dir, "dir", "phonond-cluster", "`directory` for the files")
+	flags.StringVar(&o.cluster, "cluster", "", "the cluster's `name` (default phonond)")
+	flags.IntVar(&o.days, "days", 0, "for how many `days` the certificates are valid (default 365)")
+	flags.BoolVar(&o.force, "force", false, forceUsage+"; also overwrite edited configuration files")
+	repeated := func(to *[]string, name, usage string) {
+		flags.Func(name, usage, func(s string) error { *to = append(*to, s); return nil })
+	}
+	repeated(&o.nodes, "regions", "`REGION=HOST,HOST;REGION=HOST`, or what else an argument may be")
+	repeated(&o.set, "set", "`SETTING=VALUE` for all nodes, such as max_memory=4gb; may be repeated. An empty value removes the setting")
+	repeated(&o.remove, "remove", "forget a `node` that has left the cluster, and delete its directory")
+	repeated(&o.clients, "clients", "`names` of further clients that get a directory, such as billing,reports")
+	return execute(flags, args, func(args []string) error {
+		o.nodes = append(o.nodes, args...)
+		var report strings.Builder // it is true only if the run succeeds
+		err := o.run(&report, stderr)
+		if err == nil {
+			fmt.Fprint(stdout, report.String())
+		}
+		return err
+	})
+}
+
+// run makes all files in a staging directory, checks them as a node would, and only then replaces the old ones.
+func (o *initOptions) run(report, stderr io.Writer) (err error) {
+	if !exists(o.dir) {
+		if err := os.MkdirAll(o.dir, 0o700); err != nil {
+			return err
+		}
+		defer os.Remove(o.dir) // succeeds only if it has stayed empty
+	}
+	s, err := stage(o.dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.close()) }()
+	p, err := readPlan(filepath.Join(o.dir, planFile))
+	if err != nil {
+		return err
+	}
+	known, oldRegions := slices.Clone(p.Nodes), p.regions()
+	if err := o.apply(p, report); err != nil {
+		return usageError{err}
+	}
+	m := certMaker{dir: o.dir, cluster: p.Cluster, days: p.Days, clients: p.Clients, force: o.force}
+	certified := slices.Clone(p.Nodes)
+	if err := m.prepare(certified, report); err != nil {
+		return err
+	}
+	p.Cluster = m.cluster
+	for _, n := range p.Nodes {
+		path := filepath.Join(m.nodeDir(n.ID), configFile)
+		if text, err := os.ReadFile(path); err == nil && edited(text) && !o.force {
+			return fmt.Errorf("%s has been edited: give its changes as --set SETTING=VALUE, and overwrite it with --force", path)
+		}
+	}
+
+	outputs := slices.Concat(sharedFiles, []string{planFile, "nodes", "clients"})
+	for _, name := range outputs {
+		if err := copyTree(filepath.Join(s.dir, name), filepath.Join(o.dir, name)); err != nil {
+			return err
+		}
+	}
+	m.dir = s.dir
+	for _, id := range o.remove {
+		if err := os.RemoveAll(m.nodeDir(id)); err != nil {
+			return err
+		}
+	}
+	end, err := o.write(p, &m, certified)
+	if err != nil {
+		return errors.New(strings.ReplaceAll(err.Error(), s.dir, o.dir))
+	}
+	warnings, err := checkNodes(p, &m)
+	if err != nil {
+		return err
+	}
+	// The plan goes before the directories, so that any later run completes an interrupted one.
+	if err := s.commit(outputs...); err != nil {
+		return err
+	}
+	for _, w := range warnings {
+		fmt.Fprintln(stderr, "warning:", w)
+	}
+	m.dir = o.dir
+	summarize(report, p, &m, known, oldRegions, end)
+	return nil
+}
+
+// apply changes a plan by the command line.
+func (o *initOptions) apply(p *plan, notes io.Writer) error {
+	p.Cluster, p.Days = cmp.Or(o.cluster, p.Cluster), cmp.Or(o.days, p.Days)
+	for _, name := range splitList(strings.Join(o.clients, ",")) {
+		if !slices.Contains(p.Clients, name) {
+			p.Clients = append(p.Clients, name)
+		}
+	}
+	for _, assignment := range o.set {
+		if err := p.set(assignment); err != nil {
+			return err
+		}
+	}
+	var nodes []node
+	for _, arg := range o.nodes {
+		more, err := parseNodes(arg)
+		if err != nil {
+			return err
+		}
+		nodes = append(nodes, more...)
+	}
+	if err := p.add(nodes, notes); err != nil {
+		return err
+	}
+	for _, id := range o.remove {
+		if err := p.remove(id); err != nil {
+			return err
+		}
+	}
+	return p.check()
+}
+
+// write writes all files to m's directory. It returns when the certificates expire.
+func (o *initOptions) write(p *plan, m *certMaker, certified []node) (end time.Time, err error) {
+	for _, n := range p.Nodes {
+		if err := copyTree(m.nodeDir(n.ID), filepath.Join(o.dir, extraDir)); err != nil {
+			return end, err
+		}
+	}
+	if end, err = m.make(certified); err != nil {
+		return end, err
+	}
+	files := map[string][]byte{filepath.Join(m.dir, planFile): p.encode()}
+	for _, n := range p.Nodes {
+		dir := m.nodeDir(n.ID)
+		files[filepath.Join(dir, configFile)], files[filepath.Join(dir, ctlFile)] = p.nodeConfig(n), p.ctlConfig(n)
+		if p.needsClientCerts() {
+			err = errors.Join(err, m.servers.Client(filepath.Join(dir, "client"), n.ID, authority.For(time.Until(end))))
+		}
+	}
+	for _, name := range p.Clients {
+		dir := m.clientDir(name)
+		files[filepath.Join(dir, ctlFile)], files[filepath.Join(dir, hostsFile)] = p.ctlConfig(node{}), p.clientHosts()
+	}
+	for path, data := range files {
+		err = errors.Join(err, os.WriteFile(path, data, 0o600))
+	}
+	return end, err
+}
+
+// checkNodes checks the directory of each node, and returns each warning once.
+func checkNodes(p *plan, m *certMaker) (all []string, err error) {
+	for _, n := range p.Nodes {
+		warnings, err := checkNodeDir(m.nodeDir(n.ID), nil)
+		if err != nil {
+			return nil, fmt.Errorf("nothing was changed, because node %s would not start:\n%w", n.ID, err)
+		}
+		for _, w := range warnings {
+			if !slices.Contains(all, w) {
+				all = append(all, w)
+			}
+		}
+	}
+	return all, nil
+}
+
+// summarize says what was written, and what to do next. known and oldRegions are those of the run before.
+func summarize(w io.Writer, p *plan, m *certMaker, known []node, oldRegions []string, end time.Time) {
+	for _, n := range p.Nodes {
+		state := "new"
+		if slices.ContainsFunc(known, func(o node) bool { return o.ID == n.ID }) {
+			state = "renewed"
+		}
+		fmt.Fprintf(w, "%s: for %s in %s (%s)\n", m.nodeDir(n.ID), n.Hosts[0], n.Region, state)
+	}
+	for _, name := range p.Clients {
+		fmt.Fprintf(w, "%s: for clients\n", m.clientDir(name))
+	}
+	for _, region := range p.regions() {
+		if len(known) > 0 && !slices.Contains(oldRegions, region) {
+			fmt.Fprintf(w, "Region %s is new. If the cluster runs already, first type: phononctl region add %s\n", region, region)
+		}
+	}
+	fmt.Fprintf(w, "Copy each node's directory to its machine, and run \"phonond install DIRECTORY\" there.\n"+
+		"The certificates end on %s. Keep %s in a safe place: it can make others.\n", end.Format(time.DateOnly), m.dir)
+}

@@ -1,0 +1,170 @@
+package provision
+
+import (
+	"bytes"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"phonond/cluster/config"
+	"phonond/cluster/mux"
+)
+
+const installUsage = `Usage: phonond install [flags] DIRECTORY
+
+Installs a node's directory of "phonond init" on this machine, as root. It checks the files, copies them to /etc/phonond so that
+the user phonond can read them, and has systemd enable and start the node. A node that runs reloads its certificates and secrets.
+
+`
+
+// service is the name of the unit for systemd, and of the user and the group that run it.
+const service = "phonond"
+
+// installer copies the files of a node to where it reads them.
+type installer struct {
+	to       string
+	group    int // may read the files
+	force    bool
+	existing config.DataCheck
+}
+
+// Install runs "phonond install", and returns its exit code.
+func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck) int {
+	in := installer{to: installed, existing: existing}
+	flags := newFlags("install", installUsage, stderr)
+	flags.BoolVar(&in.force, "force", false, "replace the files of another node or authority, newer ones, and an edited configuration")
+	noStart := flags.Bool("no-start", false, "only copy the files, for another supervisor than systemd")
+	return execute(flags, args, func(args []string) error {
+		if len(args) != 1 {
+			return usageError{errors.New("name one directory of a node")}
+		}
+		if os.Geteuid() != 0 {
+			return errors.New("only root can install a node: use sudo")
+		}
+		group, err := user.LookupGroup(service)
+		if err != nil {
+			return fmt.Errorf(`%w: install the package, or type "useradd --system --user-group %s"`, err, service)
+		}
+		if in.group, err = strconv.Atoi(group.Gid); err != nil {
+			return err
+		}
+		if err := in.copy(args[0], stdout, stderr); err != nil || *noStart {
+			return err
+		}
+		for _, verb := range []string{"enable", "reload-or-restart"} {
+			if out, err := exec.Command("systemctl", verb, service).CombinedOutput(); err != nil {
+				return fmt.Errorf("the files are installed, but systemctl %s %s failed: %w\n%s", verb, service, err, out)
+			}
+		}
+		fmt.Fprintln(stdout, `The node runs. "phononctl status" shows the cluster as soon as all of its first nodes run.`)
+		return nil
+	})
+}
+
+// copy installs the files of a directory. It changes nothing if the node would not start with them.
+func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
+	text, err := os.ReadFile(filepath.Join(from, configFile))
+	if err != nil {
+		return fmt.Errorf("%s is not the directory of a node, such as phonond-cluster/nodes/NODE: %w", from, err)
+	}
+	if err := os.MkdirAll(in.to, 0o750); err != nil {
+		return err
+	}
+	s, err := stage(in.to)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.close()) }()
+	old, err := os.ReadFile(filepath.Join(in.to, configFile))
+	changed := err == nil && !bytes.Equal(old, text)
+	if !in.force {
+		if err := in.checkSuccessor(from); err != nil {
+			return fmt.Errorf("%w. Nothing was changed; --force installs %s all the same", err, from)
+		}
+		if changed && edited(old) {
+			return fmt.Errorf("%s has been edited: give its changes to \"phonond init --set\", and overwrite it with --force", filepath.Join(in.to, configFile))
+		}
+	}
+	entries, err := os.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, e := range entries {
+		if name := e.Name(); !strings.HasPrefix(name, ".") {
+			names = append(names, name)
+			err = errors.Join(err, copyTree(filepath.Join(s.dir, name), filepath.Join(from, name)))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	warnings, err := checkNodeDir(s.dir, in.existing)
+	if err != nil {
+		return fmt.Errorf("nothing was changed, because the node would not start:\n%w", err)
+	}
+	if err := errors.Join(filepath.WalkDir(s.dir, in.share), os.Chown(in.to, -1, in.group), os.Chmod(in.to, 0o750)); err != nil {
+		return err
+	}
+	if err := s.commit(names...); err != nil {
+		return err
+	}
+	for _, w := range warnings {
+		fmt.Fprintln(stderr, "warning:", w)
+	}
+	fmt.Fprintf(stdout, "The files of %s are in %s.\n", from, in.to)
+	if changed {
+		fmt.Fprintln(stdout, "The configuration has changed. A node that was running uses it from its next start.")
+	}
+	return nil
+}
+
+// share lets the group read a file or a directory, and nobody else.
+func (in installer) share(path string, d fs.DirEntry, err error) error {
+	if err != nil {
+		return err
+	}
+	mode := os.FileMode(0o640)
+	if d.IsDir() {
+		mode = 0o750
+	}
+	return errors.Join(os.Chown(path, -1, in.group), os.Chmod(path, mode))
+}
+
+// checkSuccessor returns an error if the certificate in a directory is no renewal of the installed one.
+func (in installer) checkSuccessor(from string) error {
+	old, err := readCertificate(filepath.Join(in.to, "node.crt"))
+	if old == nil {
+		return err
+	}
+	next, err := readCertificate(filepath.Join(from, "node.crt"))
+	if next == nil { // the check of the configuration reports that
+		return err
+	}
+	was, _ := mux.Certified(old) // the zero identity differs from every valid one
+	now, _ := mux.Certified(next)
+	authorities, err := os.ReadFile(filepath.Join(in.to, "cluster-ca.crt"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	trusted := x509.NewCertPool()
+	known := trusted.AppendCertsFromPEM(authorities)
+	_, err = next.Verify(x509.VerifyOptions{Roots: trusted})
+	switch {
+	case was != now:
+		return fmt.Errorf("this machine is %s, and the directory is for %s", was.URI(), now.URI())
+	case known && errors.As(err, new(x509.UnknownAuthorityError)):
+		return errors.New("another authority has signed the new certificate, so the other nodes would refuse it")
+	case next.NotBefore.Before(old.NotBefore):
+		return errors.New("the installed certificate is newer than that in the directory")
+	}
+	return nil
+}

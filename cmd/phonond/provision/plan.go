@@ -1,0 +1,204 @@
+package provision
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/cluster/config"
+	"phonond/cluster/mux"
+	"phonond/cluster/typed"
+)
+
+const (
+	planFile    = "cluster.json"
+	planVersion = 1
+)
+
+// plan is the input of all runs of init. docs/formats.md describes its file.
+type plan struct {
+	Version  int               `json:"version"`
+	Cluster  string            `json:"cluster"`
+	Days     int               `json:"days"`
+	Clients  []string          `json:"clients"`
+	Nodes    []node            `json:"nodes"` // the regions are in the order of their first nodes
+	Settings map[string]string `json:"settings,omitempty"`
+}
+
+// readPlan reads a plan. If there is none, it returns one without nodes.
+func readPlan(path string) (*plan, error) {
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return &plan{Version: planVersion, Days: defaultDays, Clients: []string{defaultClient}}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	p := new(plan)
+	dec := json.NewDecoder(bytes.NewReader(typed.Text(data)))
+	dec.DisallowUnknownFields()
+	err = dec.Decode(p)
+	if p.Version > planVersion || err == nil && p.Version != planVersion {
+		return nil, fmt.Errorf("%s has version %d, and this phonond knows version %d", path, p.Version, planVersion)
+	}
+	if err == nil {
+		err = p.check()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return p, nil
+}
+
+func (p *plan) encode() []byte {
+	data, err := json.MarshalIndent(p, "", "  ")
+	if err != nil {
+		panic(err) // this type can always be encoded
+	}
+	return append(data, '\n')
+}
+
+// check returns an error for nodes that cannot form a cluster.
+func (p *plan) check() error {
+	if len(p.Nodes) == 0 {
+		return errors.New("name the regions and hosts: REGION=HOST,HOST")
+	}
+	ids, hosts := map[string]bool{}, map[string]bool{}
+	for _, n := range p.Nodes {
+		if !mux.ValidName(n.ID) || len(n.Hosts) == 0 || ids[n.ID] {
+			return fmt.Errorf("node %q needs a host, and an id of its own of at most %d characters: name it as REGION/NODE=HOST", n.ID, config.MaxName)
+		}
+		host := n.Hosts[0]
+		if hosts[host] {
+			return twice(host)
+		}
+		if len(p.Nodes) > 1 && (host == "localhost" || net.ParseIP(host).IsLoopback()) {
+			return fmt.Errorf(`other nodes cannot reach %s: name each machine as the others know it. "phonond dev" runs a cluster on one machine`, host)
+		}
+		ids[n.ID], hosts[host] = true, true
+	}
+	return nil
+}
+
+func twice(host string) error {
+	return fmt.Errorf(`%s is listed twice, but a machine runs one node. "phonond dev" runs a cluster on one machine`, host)
+}
+
+// add adds the nodes that the plan does not have, and updates the addresses of the others.
+func (p *plan) add(nodes []node, notes io.Writer) error {
+	all := slices.Concat(p.Nodes, nodes)
+	for i, n := range nodes {
+		host := n.Hosts[0]
+		if slices.ContainsFunc(nodes[:i], func(o node) bool { return o.Hosts[0] == host }) {
+			return twice(host)
+		}
+		if n.ID != "" && slices.ContainsFunc(nodes[:i], func(o node) bool { return o.ID == n.ID }) {
+			return fmt.Errorf("node %s is named twice", n.ID)
+		}
+		at := slices.IndexFunc(p.Nodes, func(o node) bool { return o.ID == n.ID || n.ID == "" && o.Hosts[0] == host })
+		if at < 0 {
+			n.ID = cmp.Or(n.ID, defaultID(host, all))
+			p.Nodes = append(p.Nodes, n)
+			continue
+		}
+		old := &p.Nodes[at]
+		if old.Region != n.Region {
+			return fmt.Errorf("node %s is in region %s, not %s, and a node keeps its region", old.ID, old.Region, n.Region)
+		}
+		before := old.clientAddr()
+		if n.ID != "" {
+			old.Hosts = n.Hosts
+		}
+		old.Port = cmp.Or(n.Port, old.Port)
+		if old.clientAddr() != before {
+			fmt.Fprintf(notes, "Node %s moves from %s to %s.\n", old.ID, before, old.clientAddr())
+		}
+	}
+	order := p.regions()
+	if !slices.IsSortedFunc((&plan{Nodes: nodes}).regions(), func(a, b string) int { return slices.Index(order, a) - slices.Index(order, b) }) {
+		fmt.Fprintf(notes, "The regions keep their order: %s. \"phononctl region primary\" chooses another primary region.\n", strings.Join(order, ", "))
+	}
+	return nil
+}
+
+// defaultID returns the first label of a host's name, or all of it if another node has the same first label.
+func defaultID(host string, all []node) string {
+	if net.ParseIP(host) != nil {
+		return strings.NewReplacer(".", "-", ":", "-").Replace(host)
+	}
+	label, _, _ := strings.Cut(host, ".")
+	if slices.ContainsFunc(all, func(o node) bool {
+		return o.Hosts[0] != host && (o.ID == label || strings.HasPrefix(o.Hosts[0]+".", label+"."))
+	}) {
+		return host
+	}
+	return label
+}
+
+func (p *plan) remove(id string) error {
+	at := slices.IndexFunc(p.Nodes, func(n node) bool { return n.ID == id })
+	if at < 0 {
+		return fmt.Errorf("--remove: there is no node %s", id)
+	}
+	// The region keeps its place in the order.
+	region := p.Nodes[at].Region
+	if next := slices.IndexFunc(p.Nodes[at+1:], func(n node) bool { return n.Region == region }); next >= 0 {
+		p.Nodes[at] = p.Nodes[at+1+next]
+		at += 1 + next
+	}
+	p.Nodes = slices.Delete(p.Nodes, at, at+1)
+	return nil
+}
+
+// ownSettings follow from the other arguments of init, or are secrets, which do not belong in a command line.
+var ownSettings = []string{"node", "region", "regions", "cluster.", "gossip.", "resp.listen", "resp.advertise", "resp.password", "resp.password_file", "resp.tls.cert", "resp.tls.key"}
+
+// set applies SETTING=VALUE. An empty value removes the setting.
+func (p *plan) set(assignment string) error {
+	name, value, ok := strings.Cut(assignment, "=")
+	if !ok {
+		return errors.New("--set needs SETTING=VALUE")
+	}
+	all := config.Settings()
+	at := slices.IndexFunc(all, func(s config.Setting) bool { return s.Key == name || s.Flag() == name })
+	if at < 0 {
+		return fmt.Errorf("--set: there is no setting %s; docs/configuration.md lists them", name)
+	}
+	key := all[at].Key
+	if slices.ContainsFunc(ownSettings, func(own string) bool { return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own) }) {
+		return fmt.Errorf("--set: init chooses %s itself", key)
+	}
+	if p.Settings == nil {
+		p.Settings = map[string]string{}
+	}
+	if p.Settings[key] = value; value == "" {
+		delete(p.Settings, key)
+	}
+	return nil
+}
+
+// regions returns the names of the regions in their order.
+func (p *plan) regions() (names []string) {
+	for _, n := range p.Nodes {
+		if !slices.Contains(names, n.Region) {
+			names = append(names, n.Region)
+		}
+	}
+	return names
+}
+
+// addressOn returns the node's port for clients on a host.
+func (n node) addressOn(host string) string {
+	return net.JoinHostPort(host, strconv.Itoa(cmp.Or(n.Port, clientPort)))
+}
+
+func (n node) clientAddr() string { return n.addressOn(n.Hosts[0]) }
