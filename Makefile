@@ -112,6 +112,12 @@ try-packages: build packages ## Installs and upgrades the package on a clean Deb
 	scripts/package/try.sh $(DEBIAN)
 	scripts/package/try-python.sh
 
+.PHONY: deploy
+deploy: ## Follows docs/deploy.md to bring up a cluster with TLS in network namespaces, as root on Debian.
+	@scripts/install-tools.sh deploy
+	scripts/package/build.sh
+	$(GO) run ./scripts/lab deploy -package "$$(ls -t bin/phonond_*.deb | head -1)"
+
 .PHONY: test
 test: tools ## Runs all tests that take seconds, and first installs the redis-server that some compare with.
 	$(GO) test $(TESTFLAGS) $(LONGEST) $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),$(TESTED))

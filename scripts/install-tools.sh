@@ -2,7 +2,7 @@
 # Installs what the tests and "make torture" need besides Go: redis-server, whose
 # replies are compared with, and the tools that come with it; on Linux also what
 # makes networks and file systems, and breaks them. With the argument "clients" also
-# what "make clients" needs. With "alerts", "packages" or "try-packages" it installs
+# what "make clients" needs. With "alerts", "deploy", "packages" or "try-packages" it installs
 # what the target of that name needs. Does nothing where the tools are in PATH.
 set -eu
 
@@ -40,6 +40,12 @@ if [ "${1-}" = packages ]; then
 	need help2man help2man
 	need dpkg dpkg-deb
 	module setuptools wheel
+fi
+if [ "${1-}" = deploy ]; then
+	need help2man help2man
+	need openssl openssl
+	need systemd systemctl
+	need procps kill
 fi
 if [ "${1-}" = try-packages ]; then
 	need debootstrap debootstrap

@@ -5,9 +5,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -106,5 +108,16 @@ func TestSecretsAreRenewed(t *testing.T) {
 	})
 	if err := early.Get(ctx, "k").Err(); err != nil {
 		t.Errorf("the client from before: %v", err)
+	}
+
+	// The node keeps running with a damaged key, but says that it must not be restarted.
+	for _, damaged := range []bool{false, true} {
+		if damaged {
+			put("resp.key", "cut off")
+		}
+		status, err := early.Do(ctx, "PHONON.STATUS").Result()
+		if n := strings.Count(fmt.Sprint(status), "config check fails on node a"); err != nil || damaged != (n == 2) { // a warning, and a reason for may-restart
+			t.Errorf("the key is damaged: %v; the status is %v, %v", damaged, status, err)
+		}
 	}
 }

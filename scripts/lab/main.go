@@ -15,6 +15,7 @@ import (
 	"phonond/scripts/lab/compat"
 	"phonond/scripts/lab/console"
 	"phonond/scripts/lab/crowds"
+	"phonond/scripts/lab/deploy"
 	"phonond/scripts/lab/life"
 	"phonond/scripts/lab/mirror"
 	"phonond/scripts/lab/moves"
@@ -38,6 +39,7 @@ var programs = []struct {
 	{"moves", "moves a million keys to another region while clients work on them", moves.Run},
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
 	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", updates.Run},
+	{"deploy", "follows docs/deploy.md to bring up a cluster with TLS in network namespaces", deploy.Run},
 	{"pods", "fills nodes with the memory of the manifest for Kubernetes, and measures what they need", pods.Run},
 	{"rollout", "creates and updates nodes as Kubernetes does by the manifest, under load", pods.Rollout},
 	{"hostile", "attacks a node with idle connections, clients that never read, and garbage", crowds.Hostile},
