@@ -77,7 +77,7 @@ func (n *Node) openCommands() {
 	n.moves = moving.Moves{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Survey: n.survey, Router: router, Groups: n.groupsHere,
 		Tell:  func(ctx context.Context, epoch uint64) { n.running.Load().confirm(ctx, epoch) },
-		Ended: n.operate.ResyncMirrors, // a late packet of the old group may have brought an older value back
+		Ended: n.operate.AnnounceMove,
 	}
 	n.libraries = scripts.Commands{
 		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: router, Groups: n.groupsHere,

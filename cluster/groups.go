@@ -50,7 +50,7 @@ func (n *running) openGroup(g *membership.Genesis, spec system.Group, number uin
 	}
 	n.groups[spec.Name] = opened
 	if changes := conf.Machine.Changes; changes != nil {
-		n.mirror.Add(opened, changes)
+		n.mirror.Add(mirrorSource{opened, n.Node, time.Now()}, changes)
 	}
 	n.tasks.Go(func() { events.run(n.ctx) })
 	return nil

@@ -1,7 +1,12 @@
 package cluster
 
 import (
+	"time"
+
+	"phonond/cluster/group"
 	"phonond/cluster/mirror"
+	"phonond/cluster/replicas"
+	"phonond/cluster/roster"
 	"phonond/fsm"
 )
 
@@ -28,10 +33,45 @@ func (n *running) openMirror() (err error) {
 		return nil
 	}
 	n.mirror, err = mirror.New(mirror.Config{
-		Cluster: n.state.Load().ID, Node: n.self.ID, Target: *n.target,
-		Owner: func(key []byte) string { return n.table.Load().Region(key) }, Log: n.log,
+		Cluster: n.state.Load().ID, Node: n.self.ID, Target: *n.target, Layout: mirrorLayout{n.Node}, Log: n.log,
 	})
 	return err
+}
+
+// mirrorLayout implements [mirror.Layout].
+type mirrorLayout struct{ node *Node }
+
+func (l mirrorLayout) Groups() []string        { return l.node.state.Load().RegionNames() }
+func (l mirrorLayout) Owner(key []byte) string { return l.node.table.Load().Region(key) }
+func (l mirrorLayout) Moving() bool            { return l.node.table.Load().Moving() }
+
+// mirrorSource implements [mirror.Source].
+type mirrorSource struct {
+	*group.Group
+	node   *Node
+	opened time.Time
+}
+
+// SinceLeader counts from the opening of a replica that has never heard from a leader.
+func (s mirrorSource) SinceLeader() time.Duration {
+	if d := s.LastContact(); d >= 0 {
+		return d
+	}
+	return time.Since(s.opened)
+}
+
+// Life returns the first replica number of the group's present life. An outdated replica returns its own number, which is
+// outdated as a life, too.
+func (s mirrorSource) Life() uint64 {
+	state := s.node.state.Load()
+	if g := state.Group(s.Name()); g != nil && !roster.Outdated(state, s.Name(), s.Replica()) {
+		return g.Born
+	}
+	return replicas.Number(s.Replica())
+}
+
+func (s mirrorSource) Outdated(life uint64) bool {
+	return roster.Outdated(s.node.state.Load(), s.Name(), replicas.Name(s.node.self.ID, life))
 }
 
 // changes returns the list in which a data group's machine notes changed keys for the mirror. It is nil

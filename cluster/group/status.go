@@ -119,14 +119,20 @@ func (g *Group) Status() Status {
 	s.Settled = g.settled(lead)
 	s.Leases = g.cfg.Promise > 0
 	s.Leased = s.Leases && g.lease.until.Load() > int64(g.cfg.Uptime()-g.cfg.Promise)
-	switch last := g.raft.LastContact(); {
-	case s.State == "leader":
-	case last.IsZero():
-		s.LastContact = -1
-	default:
-		s.LastContact = time.Since(last)
-	}
+	s.LastContact = g.LastContact()
 	return s
+}
+
+// LastContact returns the time since the leader's last message: -1 if there was none, 0 on the leader itself.
+func (g *Group) LastContact() time.Duration {
+	switch last := g.raft.LastContact(); {
+	case g.raft.State() == raft.Leader:
+		return 0
+	case last.IsZero():
+		return -1
+	default:
+		return time.Since(last)
+	}
 }
 
 // Elections returns how often this replica has become leader since the start, and the present term.

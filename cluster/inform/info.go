@@ -256,7 +256,7 @@ func (c *Commands) infoMirror() []redisproto.Field {
 	last, state := mirror.Status{ErrorMs: -1}, mirror.OK
 	for _, s := range list {
 		last.LagMs, last.Waiting = max(last.LagMs, s.LagMs), last.Waiting+s.Waiting
-		if state == mirror.OK {
+		if state == mirror.OK || state == mirror.Resync && s.State != mirror.OK {
 			state = s.State
 		}
 		if s.ErrorMs >= 0 && (last.ErrorMs < 0 || s.ErrorMs < last.ErrorMs) {

@@ -104,7 +104,7 @@ var (
 	sessionsEnded = counter("sessions_ended_total", "Sessions that ended while this node led.")
 	completions   = gauge("completions", "On the leader: resources whose last reference is gone, and whose work is not done yet.", "group")
 
-	mirrorLag     = gauge("mirror_lag_seconds", "The age of the oldest change that the region's Redis lacks.", "group")
+	mirrorLag     = gauge("mirror_lag_seconds", "The age of the oldest change that the region's Redis lacks, or the time since the replica heard from a leader if that is longer.", "group")
 	mirrorWaiting = gauge("mirror_waiting_keys", "Keys that are not copied yet.", "group")
 	mirrorOK      = gauge("mirror_ok", "1 if the copy works.", "group")
 

@@ -1,8 +1,10 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"phonond/fsm"
@@ -101,10 +103,16 @@ func (c *copier) nextCursor() cursor {
 	if epoch != c.epoch {
 		at = position{} // the data that is being sent is from the previous epoch
 	}
-	return cursor{
+	last := c.conn.cursor
+	next := cursor{
 		cluster: c.mirror.cfg.Cluster, epoch: epoch, version: at.version, index: at.index, seen: seen, offset: offset,
-		writer: c.mirror.cfg.Node, beat: c.conn.cursor.beat + 1, choice: c.conn.choice,
+		writer: c.mirror.cfg.Node, beat: last.beat + 1, choice: c.conn.choice,
+		life: c.life, ownership: c.ownership.published, changed: last.changed, basis: c.ownership.basis,
 	}
+	if next.life != cmp.Or(last.life, firstLife) || next.ownership != last.ownership {
+		next.changed = strconv.FormatUint(next.beat, 10)
+	}
+	return next
 }
 
 // deleteByScript deletes keys from a target without free memory, and updates the cursor, even if

@@ -52,14 +52,17 @@ type copier struct {
 	mayReplace      bool // a resync was requested, so keys from before the first copy may be replaced
 	outage          outage
 
-	// The next five fields describe what the target has. They are valid only while the target's
+	// The next seven fields describe what the target has. They are valid only while the target's
 	// cursor is equal to c.written: see resume.
 
 	written cursor   // the cursor as this node wrote it last
-	epoch   uint64   // the group's epoch that the fields below belong to
+	life    string   // the group's life that the fields below belong to
+	epoch   uint64   // and its epoch
 	reached position // all changes up to here are copied, except for what the sweeps have yet to do
 	sweeps  []*sweep // those that are not finished
 	offset  int64    // unix time minus cluster clock, in ms, with which the deadlines in the target were computed
+
+	ownership ownership
 
 	lastBeat   time.Time // when copyAll last sent a transaction; after beatEvery it sends an empty one
 	incomplete bool      // some keys are not copied because the target lacks their database
@@ -128,7 +131,7 @@ func (c *copier) database(db int) (int, bool) {
 	return to, ok && !slices.Contains(c.conn.missingDBs, to)
 }
 
-func (c *copier) cursorKey() string { return c.mirror.cfg.Target.Prefix + cursorKey + c.group }
+func (c *copier) cursorKey() string { return c.mirror.cursorKey(c.group) }
 
 // checkCluster returns an error if the cursor belongs to another cluster.
 func (c *copier) checkCluster() error {
@@ -149,6 +152,7 @@ func (c *copier) standBy(ctx context.Context) error {
 	c.changes.Keep(false)
 	conn := c.conn
 	first, last, since := conn.cursor.version, conn.cursor, time.Now()
+	defer c.update(func(n *condition) { n.unattended = time.Time{} })
 	for {
 		behind, ahead := c.compareReplica(conn.cursor)
 		c.noteSuccess(Standby)
@@ -158,6 +162,12 @@ func (c *copier) standBy(ctx context.Context) error {
 		if conn.cursor.beat != last.beat && (conn.cursor.seen != last.seen || !ahead) {
 			last, since = conn.cursor, time.Now()
 		}
+		c.update(func(n *condition) {
+			n.unattended = time.Time{}
+			if behind {
+				n.unattended = since
+			}
+		})
 		// If the cursor names no writer, this node may take over at once. If somebody has deleted
 		// the cursor, only the last writer may do so. The other nodes wait for the timeout: they may
 		// have missed the cursor's last updates, so their replicas may be older than the target.
@@ -181,31 +191,6 @@ func (c *copier) standBy(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-// compareReplica compares two replicas: this node's replica as it is now, and the writer's replica
-// as it was when the writer last updated the target. If this node's replica is behind, the node must
-// not write to the target. If this node's replica is ahead, it has entries that the writer's replica
-// lacked at that time.
-//
-// It also removes from the list of changes what the target already has.
-func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
-	if at.exists() {
-		last := c.known
-		c.known = at
-		if last.epoch > at.epoch || last.epoch == at.epoch && last.seen > at.seen {
-			// The target has lost its last writes, for example in a fail-over.
-			c.known.epoch, c.known.seen = last.epoch, last.seen
-		}
-	}
-	for more := true; more; {
-		c.source.View(func(m *fsm.Machine) {
-			behind = c.known.epoch > m.Epoch() || c.known.epoch == m.Epoch() && c.known.seen > m.StateVersion()
-			ahead = at.epoch < m.Epoch() || at.epoch == m.Epoch() && at.seen < m.StateVersion()
-			more = at.epoch == m.Epoch() && c.changes.Done(at.version)
-		})
-	}
-	return behind, ahead
 }
 
 // takeOver makes this node the writer.
@@ -259,13 +244,17 @@ func (c *copier) resign(ctx context.Context) {
 // resignTimeout is how long a node that shuts down waits for the target.
 const resignTimeout = 300 * time.Millisecond
 
-// copy copies until an error: errMoved when another node has taken over.
+// copy copies until an error: errMoved when another node has taken over. It returns nil when the node
+// has learnt of another life of the group.
 func (c *copier) copy(ctx context.Context) error {
 	c.resume()
 	// Do not set n.state here: noteSuccess does so when a step has succeeded.
 	c.update(func(n *condition) { n.role, n.target, n.writer = Writer, c.conn.addr, c.conn.cursor.writer })
 	began, first := time.Now(), c.conn.cursor.version
-	for {
+	for c.life == c.replicaLife() {
+		if err := c.followOwnership(ctx); err != nil {
+			return err
+		}
 		if c.resync.Swap(false) {
 			c.mayReplace = true
 			c.startResync()
@@ -294,6 +283,7 @@ func (c *copier) copy(ctx context.Context) error {
 			return err
 		}
 	}
+	return nil
 }
 
 // wait returns after d, after a change, or when a resync is requested.
@@ -327,12 +317,12 @@ func (c *copier) checkKeys(ctx context.Context) error {
 	for db := range fsm.Databases {
 		to, ok := c.database(db)
 		for from := ""; ok && from != "0"; {
-			keys, next, err := c.scan(ctx, c.conn, to, max(from, "0"), false)
+			keys, next, err := c.scan(ctx, c.conn, to, max(from, "0"))
 			if err != nil {
 				return err
 			}
 			if len(keys) > 0 {
-				if ours, err := c.othersCopy(ctx); ours || err != nil {
+				if ours, err := c.readCursors(ctx, c.conn); len(ours) > 0 || err != nil {
 					return err
 				}
 				return fmt.Errorf("%w: database %d has keys that this mirror has not written, such as %q: give the mirror a prefix of its own, empty the Redis, "+
@@ -342,20 +332,4 @@ func (c *copier) checkKeys(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// othersCopy reports whether the target has a cursor of this cluster for any group that has a
-// replica on this node.
-func (c *copier) othersCopy(ctx context.Context) (bool, error) {
-	for _, other := range c.mirror.all() {
-		p := c.conn.redis.Pipeline()
-		reply := p.Do(ctx, readCursor(other.cursorKey())...)
-		if _, err := p.Exec(ctx); err != nil {
-			return false, classify(err)
-		}
-		if at, err := parseCursor(reply.Val()); err == nil && at.cluster == c.mirror.cfg.Cluster {
-			return true, nil
-		}
-	}
-	return false, nil
 }

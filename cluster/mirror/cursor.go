@@ -19,13 +19,23 @@ type cursor struct {
 	writer  string // the id of the writer, "" for none
 	beat    uint64 // grows by one with each update of the cursor
 	choice  string // a checksum of what is copied: see [Target.choice]
+
+	// The fields below are "" until a release newer than b77a793 has written the cursor. See ownership.go.
+
+	life      string // the life of the writer's replica, in decimal
+	ownership string // which keys the writer takes to be the group's
+	changed   string // the beat with which life or ownership last changed, "" if neither ever has
+	basis     string // what all cursors published when the last resync began
 }
+
+// firstLife is the life of a group that was never recovered.
+const firstLife = "0"
 
 // cursorKey is the middle part of a cursor's key: before it is the target's prefix, after it the
 // group's name.
 const cursorKey = "phonond:mirror:"
 
-var cursorFields = []string{"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice"}
+var cursorFields = []string{"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice", "life", "ownership", "changed", "basis"}
 
 // errCursor is returned for a hash that is not a valid cursor.
 var errCursor = errors.New("is not a cursor of the mirror")
@@ -41,7 +51,7 @@ func (c cursor) compare(o cursor) int {
 
 // values returns the values in the order of cursorFields.
 func (c cursor) values() []any {
-	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.beat, c.choice}
+	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.beat, c.choice, c.life, c.ownership, c.changed, c.basis}
 }
 
 // write returns the command that stores the cursor.
@@ -67,7 +77,7 @@ func parseCursor(reply any) (c cursor, err error) {
 	if len(list) != len(cursorFields) {
 		return c, errCursor
 	}
-	var text [9]string
+	text := make([]string, len(list))
 	none := 0
 	for i, v := range list {
 		s, ok := v.(string)
@@ -80,6 +90,7 @@ func parseCursor(reply any) (c cursor, err error) {
 		return c, nil
 	}
 	c.cluster, c.writer, c.choice = text[0], text[6], text[8]
+	c.life, c.ownership, c.changed, c.basis = text[9], text[10], text[11], text[12]
 	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.beat} {
 		if *p, err = strconv.ParseUint(text[i], 10, 64); err != nil {
 			return cursor{}, fmt.Errorf("%w: its %s is %q", errCursor, cursorFields[i], text[i])

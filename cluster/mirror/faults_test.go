@@ -280,10 +280,10 @@ func TestForeignKeysOfAnotherGroup(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
-	target.Set(t.Context(), "somebodys.key", "1", 0)
+	target.Set(t.Context(), "moves.1", "1", 0)
 	c := newCluster(t)
 	m, r := c.prepare("a", Target{Addresses: []string{addr}})
-	m.cfg.Owner = func([]byte) string { return "west" }
+	m.cfg.Layout.(*layout).moved.Store(true)
 	m.Add(r, r.changes)
 	await(t, "the refusal", func() bool { return m.Status()[0].State == Refused })
 	if n := target.DBSize(t.Context()).Val(); n != 1 {

@@ -27,6 +27,9 @@
 // cursor keeps the version from before the missing changes, so that the next writer sweeps again if
 // this one fails. A full resync sweeps every database and sends all keys.
 //
+// Moves and recoveries change which group has which keys. Each writer then does a full resync: see
+// ownership.go.
+//
 // The reasons are in docs/adr/0019-the-mirror-is-fenced-by-its-cursor.md, the fields of the cursor
 // in docs/formats.md.
 //
@@ -50,6 +53,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/redis/go-redis/v9/logging"
 
@@ -113,6 +117,22 @@ type Source interface {
 	View(f func(*fsm.Machine))
 	// Now returns the cluster clock in ms, as far as this node knows it.
 	Now() int64
+	// SinceLeader returns how long the replica has not heard from a leader, 0 on the leader.
+	SinceLeader() time.Duration
+	// Life identifies the recovery of the group that the replica belongs to, 0 for none.
+	Life() uint64
+	// Outdated reports whether this node knows that a recovery has replaced a life of the group.
+	Outdated(life uint64) bool
+}
+
+// Layout is what this node knows of all groups. It may be out of date.
+type Layout interface {
+	// Groups returns the names of the groups that can have keys.
+	Groups() []string
+	// Owner returns the name of the group that a key lives in.
+	Owner(key []byte) string
+	// Moving reports whether keys are being moved between groups.
+	Moving() bool
 }
 
 // Config has the settings of a [Mirror].
@@ -120,12 +140,11 @@ type Config struct {
 	Cluster string // the cluster's id
 	Node    string // the id of this node
 	Target  Target
-	// Owner returns the name of the group that a key lives in.
-	Owner func(key []byte) string
-	Log   *slog.Logger
+	Layout  Layout
+	Log     *slog.Logger
 }
 
-// ErrConfig is returned if the configuration lacks an address, the cluster's id, or Owner.
+// ErrConfig is returned if the configuration lacks an address, the cluster's id, or the layout.
 var ErrConfig = errors.New("mirror: invalid configuration")
 
 // Mirror copies the keys of some groups. It is safe for concurrent use.
@@ -163,7 +182,7 @@ func (m *Mirror) target() *Target {
 
 // New returns a mirror that copies nothing until [Mirror.Add] is called.
 func New(cfg Config) (*Mirror, error) {
-	if len(cfg.Target.Addresses) == 0 || cfg.Cluster == "" || cfg.Owner == nil {
+	if len(cfg.Target.Addresses) == 0 || cfg.Cluster == "" || cfg.Layout == nil {
 		return nil, ErrConfig
 	}
 	if len(cfg.Target.Include) == 0 {
@@ -254,6 +273,8 @@ func (m *Mirror) Resync(group string) error {
 	}
 	return nil
 }
+
+func (m *Mirror) cursorKey(group string) string { return m.cfg.Target.Prefix + cursorKey + group }
 
 func (m *Mirror) all() []*copier {
 	m.mu.Lock()

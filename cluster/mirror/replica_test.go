@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"log/slog"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +20,8 @@ import (
 // cluster has the log of one group. Its replicas apply the entries when the test says so.
 type cluster struct {
 	t       *testing.T
+	name    string
+	epoch   uint64
 	entries []*fsm.Entry
 	began   time.Time
 	term    uint64
@@ -27,7 +31,7 @@ type cluster struct {
 // newCluster returns a cluster that is a second old. At an age of 0 ms the first entry does not move
 // the clock, the time of day is only known from the second one on, and mirrors send all deadlines again.
 func newCluster(t *testing.T) *cluster {
-	return &cluster{t: t, began: time.Now().Add(-time.Second), term: 1}
+	return &cluster{t: t, name: "east", epoch: 1, began: time.Now().Add(-time.Second), term: 1}
 }
 
 // do appends an entry with one command for database db.
@@ -38,7 +42,7 @@ func (c *cluster) do(db int, args ...string) {
 	}
 	now := time.Now()
 	c.entries = append(c.entries, &fsm.Entry{
-		Epoch: 1, Term: c.term, Stamp: now.Sub(c.began).Milliseconds(), Wall: now.UnixMilli() + c.ahead, Requests: []fsm.Request{{Kind: fsm.Lead, Calls: []command.Call{call}}},
+		Epoch: c.epoch, Term: c.term, Stamp: now.Sub(c.began).Milliseconds(), Wall: now.UnixMilli() + c.ahead, Requests: []fsm.Request{{Kind: fsm.Lead, Calls: []command.Call{call}}},
 	})
 }
 
@@ -48,9 +52,19 @@ type replica struct {
 	mu      sync.RWMutex
 	machine *fsm.Machine
 	changes *fsm.Changes
+
+	life     uint64
+	outdated []uint64     // the lives that its node knows to be outdated
+	silence  atomic.Int64 // a time.Duration
 }
 
-func (r *replica) Name() string { return "east" }
+func (r *replica) Name() string { return r.c.name }
+
+func (r *replica) Life() uint64 { return r.life }
+
+func (r *replica) Outdated(life uint64) bool { return slices.Contains(r.outdated, life) }
+
+func (r *replica) SinceLeader() time.Duration { return time.Duration(r.silence.Load()) }
 
 func (r *replica) View(f func(*fsm.Machine)) {
 	r.mu.RLock()
@@ -71,7 +85,7 @@ func (c *cluster) newReplica(m *Mirror) *replica {
 }
 
 func (r *replica) config() fsm.Config {
-	return fsm.Config{Group: "east", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands(), Changes: r.changes}
+	return fsm.Config{Group: r.c.name, Seed: [2]uint64{1, 2}, Table: fsm.DataCommands(), Changes: r.changes, Places: parsePlaces}
 }
 
 // install gives a replica the state of another, as a snapshot does.
@@ -139,7 +153,7 @@ func (c *cluster) startAt(node string, target Target, upTo int) (*Mirror, *repli
 func (c *cluster) prepare(node string, target Target) (*Mirror, *replica) {
 	c.t.Helper()
 	m, err := New(Config{
-		Cluster: "c1", Node: node, Target: target, Owner: func([]byte) string { return "east" }, Log: slog.New(slog.NewTextHandler(c.t.Output(), nil)),
+		Cluster: "c1", Node: node, Target: target, Layout: new(layout), Log: slog.New(slog.NewTextHandler(c.t.Output(), nil)),
 	})
 	if err != nil {
 		c.t.Fatal(err)

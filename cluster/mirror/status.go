@@ -20,7 +20,7 @@ type Status struct {
 	Writer string `json:"writer"` // the writer according to the cursor, "" if there is none
 
 	LagEntries uint64 `json:"lag_entries"` // the number of log entries since the oldest change that the target lacks
-	LagMs      int64  `json:"lag_ms"`      // the age of that change, or of the oldest unfinished sweep if that is greater
+	LagMs      int64  `json:"lag_ms"`      // the greatest of: the age of that change, of the oldest unfinished sweep, and of the replica
 	Waiting    int    `json:"waiting"`     // changed keys that are not copied yet, and keys that the sweeps have not reached
 
 	Copied   uint64 `json:"copied"`  // keys copied since the node started
@@ -48,6 +48,7 @@ type State string
 const (
 	OK          State = "ok"
 	Resync      State = "resync"      // a sweep is running
+	Stale       State = "stale"       // the replica is not up to date, so changes may be missing that this node does not know
 	Unreachable State = "unreachable" // the target does not answer
 	Incomplete  State = "incomplete"  // the target lacks a database; its keys are not copied
 	Full        State = "full"        // the target has no free memory; keys are still deleted
@@ -73,6 +74,9 @@ type condition struct {
 	clock   int64  // the cluster clock of that entry
 
 	sweeps []sweep // copied from the copier by noteSuccess
+
+	// unattended is when the cursor last moved, while this node's replica is too old to take over.
+	unattended time.Time
 }
 
 // Comparison is the result of comparing the target with a group's keys, or the progress so far.
@@ -129,7 +133,33 @@ func (c *copier) status() Status {
 			s.LagMs = max(s.LagMs, time.Since(w.began).Milliseconds())
 		}
 	})
+	age, reason := c.replicaAge()
+	if age > heartbeatSlack {
+		s.LagMs = max(s.LagMs, age.Milliseconds())
+	}
+	if age >= staleAfter && (s.State == OK || s.State == Resync || s.State == Incomplete) {
+		s.State, s.Error, s.ErrorMs = Stale, reason, 0
+	}
 	return s
+}
+
+const (
+	// heartbeatSlack is the silence of a leader that does not count as lag, so that a copy that has caught up reports 0.
+	heartbeatSlack = time.Second
+	// staleAfter is the age from which a replica is stale. An ordinary election or takeover is over by then.
+	staleAfter = takeoverTimeout + beatEvery
+)
+
+// replicaAge returns for how long the group may have had changes that the target lacks and this node does not know, and why.
+func (c *copier) replicaAge() (age time.Duration, reason string) {
+	c.mu.Lock()
+	unattended := c.condition.unattended
+	c.mu.Unlock()
+	age, reason = c.source.SinceLeader(), "the replica on this node has not heard from a leader for %v: see \"phononctl status\""
+	if !unattended.IsZero() && age < staleAfter && time.Since(unattended) > max(age, takeoverTimeout) {
+		age, reason = time.Since(unattended), "no node has copied for %v, and the replica on this node has to catch up first"
+	}
+	return age, fmt.Sprintf(reason, age.Round(time.Second))
 }
 
 // outage remembers which errors were logged since the target began to fail. The copier tries again

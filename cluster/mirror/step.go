@@ -47,7 +47,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		c.findGaps(m)
 		for _, ch := range c.changes.Take(page) {
 			s := taken{change: ch}
-			if !ch.All && m.GaveAway([]byte(ch.Key)) {
+			if !concerns(m, &ch) {
 				continue // another group copies it
 			}
 			if !ch.All {
@@ -158,7 +158,7 @@ func (c *copier) freeMemory(ctx context.Context) error {
 		c.source.View(func(m *fsm.Machine) {
 			changes = c.changes.Take(page)
 			for _, ch := range changes {
-				if m.GaveAway([]byte(ch.Key)) {
+				if !concerns(m, &ch) {
 					continue
 				}
 				if _, toCopy := payload(m, ch.DB, ch.Key); ch.All || toCopy {

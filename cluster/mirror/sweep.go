@@ -28,19 +28,20 @@ type sweep struct {
 // resume finds out what the target lacks. It is called each time this node begins to copy, also
 // after an error, and when the group has a new epoch.
 func (c *copier) resume() {
-	at := c.conn.cursor
-	if at == c.written && at.choice == c.conn.choice { // nobody else has written to the target, and the settings are the same
+	at, life := c.conn.cursor, c.replicaLife()
+	if at == c.written && at.choice == c.conn.choice && life == c.life { // nobody else has written to the target, and the settings are the same
 		for _, s := range c.sweeps {
 			s.scanFrom = "0" // the server may have restarted, which makes its SCAN cursors invalid
 		}
 		c.changes.Keep(len(c.sweeps) == 0)
 		return
 	}
-	c.written, c.sweeps = at, nil
+	c.written, c.sweeps, c.life = at, nil, life
+	c.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
 	c.changes.Keep(true)
 	c.source.View(func(m *fsm.Machine) {
 		c.epoch, c.offset = m.Epoch(), at.offset
-		if at.epoch != c.epoch || at.version == 0 || at.choice != c.conn.choice {
+		if !sameLife(at.life, life) || at.epoch != c.epoch || at.version == 0 || at.choice != c.conn.choice {
 			c.offset = m.Offset()
 			c.startResync()
 			return
@@ -132,7 +133,7 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 	c.source.View(func(m *fsm.Machine) {
 		next = m.Images(s.db, s.readFrom, page, func(key string, i fsm.Image) {
 			s.read++
-			if i.Version() > s.newerThan && (!s.withDeadline || i.ExpireAt() != 0) && c.mirror.Wanted(s.db, key) && copiesValue(key, i) {
+			if i.Version() > s.newerThan && (!s.withDeadline || i.ExpireAt() != 0) && c.isCopied(m, s.db, key, i) {
 				list = append(list, item{key, i})
 			}
 		})
@@ -158,7 +159,7 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 // copied. It does one page of the SCAN.
 func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 	to, _ := c.database(s.db)
-	keys, next, err := c.scan(ctx, c.conn, to, s.scanFrom, true)
+	keys, next, err := c.scan(ctx, c.conn, to, s.scanFrom)
 	if err != nil {
 		return err
 	}
@@ -167,7 +168,7 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 		n := min(page, len(keys))
 		c.source.View(func(m *fsm.Machine) {
 			for _, key := range keys[:n] {
-				if _, toCopy := payload(m, s.db, key); !toCopy && !m.GaveAway([]byte(key)) {
+				if c.isExtra(m, s.db, key) {
 					d.remove(to, c.mirror.cfg.Target.Prefix+key)
 				}
 			}
@@ -184,16 +185,15 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 }
 
 // scan returns a page of the target's keys that match the filter, without the prefix. from and next
-// are cursors of SCAN; next is "0" at the end. If own is true, it returns only keys that belong to
-// this copier's group.
-func (c *copier) scan(ctx context.Context, conn *connection, db int, from string, own bool) (keys []string, next string, err error) {
+// are cursors of SCAN; next is "0" at the end.
+func (c *copier) scan(ctx context.Context, conn *connection, db int, from string) (keys []string, next string, err error) {
 	if slices.Contains(conn.missingDBs, db) {
 		return nil, "0", nil
 	}
 	prefix := c.mirror.cfg.Target.Prefix
 	found, next, err := conn.scan(ctx, db, from, prefix)
 	for _, key := range found {
-		if key = strings.TrimPrefix(key, prefix); c.mirror.filter.copies(key) && (!own || c.mirror.cfg.Owner([]byte(key)) == c.group) {
+		if key = strings.TrimPrefix(key, prefix); c.mirror.filter.copies(key) {
 			keys = append(keys, key)
 		}
 	}

@@ -83,7 +83,7 @@ func newTorture(t *testing.T, seed uint64) *torture {
 	for i := range many {
 		r.cluster.do(3+i%2, "SET", fmt.Sprint("many.", i), strings.Repeat("x", 1000))
 	}
-	m, err := New(Config{Cluster: "c1", Node: "none", Target: Target{Addresses: []string{"none"}}, Owner: func([]byte) string { return "east" }})
+	m, err := New(Config{Cluster: "c1", Node: "none", Target: Target{Addresses: []string{"none"}}, Layout: new(layout)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -77,6 +78,9 @@ func (c *copier) updateComparison(f func(*Comparison)) {
 }
 
 func (c *copier) verifyAll(ctx context.Context) error {
+	if age, reason := c.replicaAge(); age >= staleAfter { // a target that equals this replica may differ from the cluster
+		return errors.New(reason)
+	}
 	conn, err := c.mirror.target().dial(ctx, c.cursorKey())
 	if err != nil {
 		return err
@@ -129,7 +133,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []place, 
 		var list []item
 		v.source.View(func(m *fsm.Machine) {
 			cursor = m.Images(db, cursor, page, func(key string, i fsm.Image) {
-				if v.mirror.Wanted(db, key) && copiesValue(key, i) {
+				if v.isCopied(m, db, key, i) {
 					list = append(list, item{key, i})
 				}
 			})
@@ -144,14 +148,14 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []place, 
 		v.updateComparison(func(r *Comparison) { r.Compared += uint64(len(list)) })
 	}
 	for from := ""; from != "0"; {
-		keys, next, err := v.scan(ctx, v.conn, to, max(from, "0"), true)
+		keys, next, err := v.scan(ctx, v.conn, to, max(from, "0"))
 		if err != nil {
 			return nil, err
 		}
 		for n := 0; n < len(keys); n += page {
 			v.source.View(func(m *fsm.Machine) {
 				for _, key := range keys[n:min(n+page, len(keys))] {
-					if _, toCopy := payload(m, db, key); !toCopy {
+					if v.isExtra(m, db, key) {
 						suspects = append(suspects, place{db, key})
 					}
 				}
@@ -162,16 +166,18 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []place, 
 	return suspects, nil
 }
 
-// catchUp waits until all changes that this node has applied are in the target.
+// catchUp waits until all changes that this node has applied are in the target, and no resync is due.
 func (v *verifier) catchUp(ctx context.Context) error {
-	var version uint64
-	v.source.View(func(m *fsm.Machine) { version = m.StateVersion() })
+	var epoch, version uint64
+	v.source.View(func(m *fsm.Machine) { epoch, version = m.Epoch(), m.StateVersion() })
 	for began := time.Now(); ; {
 		if err := v.conn.watch(ctx); err != nil {
 			return err
 		}
-		if v.conn.cursor.version >= version {
-			return nil
+		if at := v.conn.cursor; sameLife(at.life, v.replicaLife()) && at.epoch >= epoch && at.version >= version {
+			if due, err := v.resyncDue(ctx); !due || err != nil {
+				return err
+			}
 		}
 		if time.Since(began) > catchUpTime {
 			return fmt.Errorf("the copy does not catch up with the cluster: see \"phononctl mirror status\"")
@@ -182,6 +188,17 @@ func (v *verifier) catchUp(ctx context.Context) error {
 		case <-time.After(beatEvery / 4):
 		}
 	}
+}
+
+// resyncDue reports whether a move or a recovery has ended that the cursor does not cover yet.
+func (v *verifier) resyncDue(ctx context.Context) (bool, error) {
+	if v.mirror.cfg.Layout.Moving() {
+		return false, nil
+	}
+	var own string
+	v.source.View(func(m *fsm.Machine) { own = m.Ownership() })
+	others, err := v.readOthers(ctx, v.conn)
+	return v.conn.cursor.basis != basisOf(own, others), err
 }
 
 // recheck compares the suspects again, and counts those that still differ. Keys that changed during
@@ -203,7 +220,7 @@ func (v *verifier) recheck(ctx context.Context, suspects []place, last bool) (re
 			changed := false
 			v.source.View(func(m *fsm.Machine) {
 				now, there := payload(m, s.db, s.key)
-				changed = there != toCopy || there && now.Version() != i.Version()
+				changed = !m.Serves([]byte(s.key)) || there != toCopy || there && now.Version() != i.Version()
 			})
 			if changed || i.ExpireAt() != 0 && differs == missing && v.expires(i) {
 				if !last {

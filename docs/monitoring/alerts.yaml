@@ -142,7 +142,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The Redis that mirrors group {{ $labels.group }} near {{ $labels.instance }} does not follow"
-          action: "phononctl mirror status says why."
+          action: "phononctl mirror status says why. If the state is stale, the node may be partitioned from the group's leader."
 
       - alert: PhonondClientsRefused
         expr: increase(phonond_client_connections_total{outcome="refused"}[5m]) > 0

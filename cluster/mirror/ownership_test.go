@@ -1,0 +1,216 @@
+package mirror
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/fsm"
+)
+
+// TestDiscardedWritesToMovedKeys: a partitioned region keeps writing to keys that the recovered group moves away meanwhile.
+// The new owner has no change that would correct them.
+func TestDiscardedWritesToMovedKeys(t *testing.T) {
+	t.Parallel()
+	for name, discarded := range map[string]struct {
+		command    []string
+		key, value string
+	}{
+		"extra":     {[]string{"SET", "moves.50", "discarded"}, "moves.50", "discarded"},
+		"missing":   {[]string{"DEL", "moves.1"}, "moves.1", ""},
+		"different": {[]string{"SET", "moves.1", "discarded"}, "moves.1", "discarded"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRegion(t)
+			recovered := r.fork(r.east, 7)
+			move("1", recovered, r.west, fsm.AllSlots)
+			write(r.west, "SET", "moves.2", "2")
+			r.layout.moved.Store(true)
+			r.awaitValue("moves.2", "2")
+			r.awaitIdle()
+
+			write(r.east, discarded.command...)
+			r.awaitValue(discarded.key, discarded.value)
+			r.replaceEast(recovered)
+			r.expectEqual()
+		})
+	}
+}
+
+// TestLaggingSourceOfAMove: the replica of the old group applies a write after the new group's newer value was copied.
+func TestLaggingSourceOfAMove(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	leader := r.east.c.newReplica(r.mirror)
+	write(leader, "SET", "moves.1", "old")
+	old := len(leader.c.entries)
+	move("1", leader, r.west, fsm.AllSlots)
+	write(r.west, "SET", "moves.1", "new")
+	r.layout.moved.Store(true)
+	r.awaitValue("moves.1", "new")
+	r.awaitIdle()
+
+	r.east.follow(old)
+	r.awaitValue("moves.1", "old")
+	r.east.follow(0)
+	r.expectEqual()
+}
+
+// TestOutdatedRoutingTable: a sweep deletes no keys of another group, although the node's routing table assigns them to this one.
+func TestOutdatedRoutingTable(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	move("1", r.east, r.west, fsm.AllSlots)
+	write(r.east, "move.begin", "2", "west>west")
+	write(r.west, "move.begin", "2", "west>west")
+	r.expectEqual()
+	write(r.east, "FLUSHDB")
+	r.awaitValue("stays.1", "")
+	r.expectEqual()
+	for _, s := range r.mirror.Status() {
+		if s.Deleted > 1 {
+			t.Errorf("group %s has deleted %d keys, want only stays.1", s.Group, s.Deleted)
+		}
+	}
+}
+
+// TestDeletionBeforeAMoveStalls: a key is deleted just before its slot is closed, and the move does not end.
+func TestDeletionBeforeAMoveStalls(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	r.layout.moving.Store(true)
+	r.mirror.Remove("east")
+	write(r.east, "DEL", "moves.1")
+	move("1", r.east, r.west, 10)
+	r.west.follow(0)
+	r.mirror.Add(r.east, r.east.changes)
+	r.expectEqual()
+}
+
+// TestMoveDoesNotResyncForEachStep: the cost of a move must not be its steps times the keys of the cluster.
+func TestMoveDoesNotResyncForEachStep(t *testing.T) {
+	t.Parallel()
+	const steps = 20
+	r := newRegion(t)
+	r.layout.moving.Store(true)
+	for i := range steps {
+		move("1", r.east, r.west, i+1)
+		write(r.west, "SET", fmt.Sprint("moves.", i), "2")
+		r.awaitValue(fmt.Sprint("moves.", i), "2")
+	}
+	r.layout.moving.Store(false)
+	r.expectEqual()
+	for _, s := range r.mirror.Status() {
+		if s.Resyncs > steps/2 {
+			t.Errorf("group %s had %d resyncs in a move of %d steps", s.Group, s.Resyncs, steps)
+		}
+	}
+}
+
+// TestVerifyWaitsForTheResyncAfterAMove: differences that the mirror is about to correct are not reported.
+func TestVerifyWaitsForTheResyncAfterAMove(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	r.target.Set(t.Context(), "moves.50", "left over", 0)
+	move("1", r.east, r.west, fsm.AllSlots)
+	r.west.follow(0)
+	r.layout.moved.Store(true)
+	for _, c := range verifyGroups(t, r.mirror) {
+		if !c.Equal() {
+			t.Errorf("%+v", c)
+		}
+	}
+}
+
+func verifyGroups(t *testing.T, m *Mirror) []Comparison {
+	t.Helper()
+	m.Verify()
+	await(t, "the comparisons", func() bool {
+		running := false
+		for _, c := range m.Verified() {
+			running = running || c.Running
+		}
+		return !running
+	})
+	if len(m.Verified()) != len(m.Status()) {
+		t.Fatalf("the comparisons are %+v", m.Verified())
+	}
+	return m.Verified()
+}
+
+// TestLivesWithTheSameEpoch: a group was recovered on both sides of a partition. Epochs and versions do not say which life won.
+func TestLivesWithTheSameEpoch(t *testing.T) {
+	t.Parallel()
+	for name, writes := range map[string]int{"winner has fewer writes": 1, "winner has more writes": 9} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRegion(t)
+			loser, winner := r.fork(r.east, 7), r.fork(r.east, 8)
+			winner.outdated = []uint64{0, 7}
+			r.replaceEast(loser)
+			for i := range 5 {
+				write(loser, "SET", fmt.Sprint("loser.", i), "1")
+			}
+			r.expectEqual()
+			await(t, "the cursor", func() bool {
+				at := r.target.HGetAll(t.Context(), cursorKey+"east").Val()
+				return at["version"] == at["seen"]
+			})
+			for i := range writes {
+				write(winner, "SET", fmt.Sprint("winner.", i), "1")
+			}
+			r.replaceEast(winner)
+			r.expectEqual()
+		})
+	}
+}
+
+// TestEmptyReplicaOfANewLife: a replica that waits for its first snapshot deletes nothing, and reports that nobody copies.
+func TestEmptyReplicaOfANewLife(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	recovered := r.fork(r.east, 7)
+	write(recovered, "DEL", "moves.1")
+	empty := recovered.c.newReplica(r.mirror)
+	empty.life, empty.outdated = recovered.life, recovered.outdated
+	r.replaceEast(empty)
+	await(t, "the state stale", func() bool { return r.mirror.Status()[0].State == Stale })
+	if s := r.mirror.Status()[0]; s.Role != Standby || s.Deleted > 0 || s.LagMs < takeoverTimeout.Milliseconds() {
+		t.Errorf("the status is %+v", s)
+	}
+	empty.install(recovered)
+	r.expectEqual()
+}
+
+// TestLagIncludesTimeWithoutLeader: a partitioned replica lists no changes, so its list says nothing about the lag.
+func TestLagIncludesTimeWithoutLeader(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	for _, step := range []struct {
+		silence time.Duration
+		lagMs   int64
+		state   State
+	}{
+		{100 * time.Millisecond, 0, OK},
+		{2 * time.Second, 2000, OK},
+		{70 * time.Second, 70_000, Stale},
+	} {
+		r.east.silence.Store(int64(step.silence))
+		if s := r.mirror.Status()[0]; s.LagMs != step.lagMs || s.State != step.state {
+			t.Errorf("after %v without a leader: %+v, want state %s and %d ms", step.silence, s, step.state, step.lagMs)
+		}
+	}
+	const reason = "has not heard from a leader for 1m10s"
+	if s := r.mirror.Status()[0]; !strings.Contains(s.Error, reason) {
+		t.Errorf("the error is %q", s.Error)
+	}
+	if list := verifyGroups(t, r.mirror); !strings.Contains(list[0].Error, reason) || !list[1].Equal() {
+		t.Errorf("the comparisons are %+v", list)
+	}
+	r.east.silence.Store(0)
+	if s := r.mirror.Status()[0]; s.LagMs != 0 || s.State != OK {
+		t.Errorf("with a leader again: %+v", s)
+	}
+}
