@@ -18,6 +18,8 @@ import (
 type mirrorQuery struct {
 	Do     string `json:"do"`     // "resync", "verify", or "" to do nothing
 	Region string `json:"region"` // the region whose nodes do it; "" for all
+	// Moved marks the resync at the end of a move. Only release b77a793 and older ones need it, and they do not know this field.
+	Moved bool `json:"moved,omitempty"`
 }
 
 // mirrorAnswer is a node's answer to a mirrorQuery.
@@ -32,7 +34,7 @@ func (c *Commands) answerMirror(q mirrorQuery) mirrorAnswer {
 	if m == nil {
 		return mirrorAnswer{}
 	}
-	if q.Region == "" || q.Region == c.Region {
+	if !q.Moved && (q.Region == "" || q.Region == c.Region) {
 		switch q.Do {
 		case "resync":
 			_ = m.Resync("") // it fails only if this node has no replica to copy from
@@ -49,8 +51,8 @@ func (c *Commands) askMirrors(q mirrorQuery) map[string]mirrorAnswer {
 	return peers.AskAllJSON[mirrorAnswer](c.Peers, "mirror", q)
 }
 
-// ResyncMirrors has the mirrors of all regions compared as a whole.
-func (c *Commands) ResyncMirrors() { c.askMirrors(mirrorQuery{Do: "resync"}) }
+// AnnounceMove makes the nodes of older releases resync their mirrors after a move. Other nodes notice a move by themselves.
+func (c *Commands) AnnounceMove() { c.askMirrors(mirrorQuery{Do: "resync", Moved: true}) }
 
 // askMirrored asks all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that the command is about.
 func (c *Commands) askMirrored(do string, args [][]byte) (answers map[string]mirrorAnswer, regions []string, refusal resp.Value) {
@@ -73,6 +75,40 @@ func (c *Commands) askMirrored(do string, args [][]byte) (answers map[string]mir
 		return nil, nil, resp.Err(fmt.Sprintf("ERR there is no mirror in region %q, only in %s", q.Region, strings.Join(regions, ", ")))
 	}
 	return answers, []string{q.Region}, refusal
+}
+
+// askComplete is askMirrored for the regions that are to have replicas of all groups. In the others, a retry would wait in vain for
+// a node that copies.
+func (c *Commands) askComplete(do string, args [][]byte) (answers map[string]mirrorAnswer, regions []string, refusal resp.Value) {
+	answers, all, refusal := c.askMirrored(do, args)
+	if refusal.IsError() {
+		return nil, nil, refusal
+	}
+	var reasons []string
+	for _, region := range all {
+		if reason := withoutReplicas(c.State.Load(), region); reason != "" {
+			reasons = append(reasons, fmt.Sprintf("the mirror of region %s is not kept up to date: %s", region, reason))
+		} else {
+			regions = append(regions, region)
+		}
+	}
+	if regions == nil {
+		refusal = resp.Err("ERR " + strings.Join(reasons, "; "))
+	}
+	return answers, regions, refusal
+}
+
+// withoutReplicas says why a region is not to have replicas of all groups. It returns "" if it is.
+func withoutReplicas(s *system.State, region string) string {
+	switch {
+	case slices.Contains(s.Witnesses, region):
+		return "it is a witness region"
+	case !slices.Contains(s.Homes(), region):
+		return "the region was removed"
+	case !slices.ContainsFunc(s.Nodes, func(n system.Node) bool { return n.Region == region && !n.Leaving }):
+		return "the region has no nodes"
+	}
+	return ""
 }
 
 // mirrored returns the regions that have a mirror. A region has one if its nodes say so; if none of them answers, this node's
@@ -143,7 +179,7 @@ func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.haveMirror
 // haveMirrors starts something on the node that copies to the region's mirror, or on all nodes of the
 // region if none copies.
 func (c *Commands) haveMirrors(do string, args [][]byte) resp.Value {
-	answers, regions, refusal := c.askMirrored(do, args)
+	answers, regions, refusal := c.askComplete(do, args)
 	if refusal.IsError() {
 		return refusal
 	}
@@ -167,7 +203,7 @@ func (c *Commands) haveMirrors(do string, args [][]byte) resp.Value {
 
 // PHONON.MIRROR VERIFIED [region]
 func (c *Commands) showVerified(args [][]byte) resp.Value {
-	answers, regions, refusal := c.askMirrored("", args)
+	answers, regions, refusal := c.askComplete("", args)
 	if refusal.IsError() {
 		return refusal
 	}

@@ -139,6 +139,35 @@ func TestMirror(t *testing.T) {
 	}
 }
 
+// TestMirrorOfARemovedRegion: the configuration still names the mirror. Commands skip it, or say why they cannot.
+func TestMirrorOfARemovedRegion(t *testing.T) {
+	addr := proctest.RunRedis(t)
+	c := start(t, spreading, "--mirror", fmt.Sprintf("{us-east-1: {addresses: [%q]}, us-west-1: {addresses: [%q]}}", addr, proctest.RunRedis(t)))
+	r := &mirrorRig{T: t, node: dial(t, c.Node("us-east-1-1").RESP), copy: dial(t, addr)}
+	must(t, c.Node("us-east-1-1").Newest(within(t, patience)))
+	do(t, r.node, "PHONON.REGION", "REMOVE", "us-west-1", "FORCE")
+	r.until("the nodes of the region to leave", func() (any, bool) {
+		v := do(t, r.node, "PHONON.MIRROR", "STATUS", "us-west-1")
+		return v, len(v.Elems) == 0
+	})
+	for _, command := range []string{"RESYNC", "VERIFY", "VERIFIED"} {
+		const want = "ERR the mirror of region us-west-1 is not kept up to date: the region was removed"
+		if v, err := r.node.Do("PHONON.MIRROR", command, "us-west-1"); err != nil || v.Str != want {
+			t.Fatalf("%s: %+v, %v", command, v, err)
+		}
+	}
+	for _, command := range []string{"RESYNC", "VERIFY"} {
+		r.until(command+" of all regions", func() (any, bool) {
+			v, err := r.node.Do("PHONON.MIRROR", command)
+			return v, err == nil && v.Str == "OK"
+		})
+	}
+	r.write("User.1", "a")
+	if n := r.verify(); n != 0 {
+		t.Errorf("%d keys differ", n)
+	}
+}
+
 // TestMirrorThatHangsDelaysNoStop stops the writer while the mirror does not answer, and then the
 // node that would take over.
 func TestMirrorThatHangsDelaysNoStop(t *testing.T) {
