@@ -197,7 +197,7 @@ func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names [
 	for {
 		list, next, err := a.someLocks(ctx, args)
 		for _, l := range list {
-			if l.Native || strings.HasSuffix(l.Key, ".lock") { // with a pattern, the node lists all strings
+			if l.Native || strings.HasSuffix(l.Key, ".lock") { // with a pattern, the node lists strings of SET NX, too
 				names = append(names, l.Key)
 			}
 		}

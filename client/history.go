@@ -26,6 +26,11 @@ type Event struct {
 	Group string `json:"group"` // "" if it is about the whole node
 	Who   string `json:"who"`   // the user, for what an operator did
 	Node  string `json:"node"`  // the node that it is about, "" if that is the one that tells it
+
+	// Entries of the audit log have the client's address, and an outcome: "ok", "denied", "reply 0", or "error" with the first word
+	// of the error.
+	Client  string `json:"client"`
+	Outcome string `json:"outcome"`
 }
 
 // History returns the last hour of each node that answers, or what came after a Unix time in seconds.

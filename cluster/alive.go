@@ -14,7 +14,7 @@ import (
 // of each group was read. In a process that hangs, it does not return; the caller is a watchdog. The
 // client's connection is in memory, so it needs neither a file descriptor nor a password.
 func (n *Node) Alive() error {
-	client, err := n.dialInside("")
+	client, err := n.dialInside("", "")
 	if err != nil {
 		return err
 	}
@@ -30,9 +30,9 @@ func (n *Node) Alive() error {
 }
 
 // dialInside connects to this node as a user, who needs no password. The user "" may do everything.
-func (n *Node) dialInside(user string) (net.Conn, error) {
+func (n *Node) dialInside(user, addr string) (net.Conn, error) {
 	client, server := net.Pipe()
-	if !n.inside.give(redisproto.Inside(server, user)) {
+	if !n.inside.give(redisproto.Inside(server, user, addr)) {
 		client.Close()
 		return nil, errors.New("the node stops")
 	}

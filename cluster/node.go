@@ -122,6 +122,7 @@ type Node struct {
 
 	metrics   *metrics.Metrics
 	hour      *lasthour.Sampler
+	audit     lasthour.Audit
 	certified atomic.Pointer[certified]
 
 	membership *membership.Membership
@@ -211,6 +212,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.hour = lasthour.NewSampler(lasthour.Source{
 		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.used().Heap }, Silent: n.silent,
 	}, n.cfg.Uptime)
+	n.audit.Log, n.audit.History = n.log, &n.hour.Recorder
 	n.openCommands()
 	if n.disk.space().Level == group.SpaceFull {
 		if err := n.openResp(); err != nil {
@@ -252,6 +254,7 @@ func (n *Node) openPorts() error {
 	n.tasks.Go(n.watchCertificates)
 	n.tasks.Go(func() { n.hour.Run(n.ctx) })
 	n.tasks.Go(func() { n.hour.Watch(n.ctx) })
+	n.tasks.Go(func() { n.audit.Run(n.ctx) })
 	return nil
 }
 

@@ -127,9 +127,10 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.WriteTimeout = conf.RESP.WriteTimeout
 	rc.Debug = conf.RESP.Debug
 	rc.Databases = fsm.Databases
-	rc.Logger = n.log
+	rc.Logger, rc.Audit = n.log, n.audit.Record
 	rc.Commands, rc.Mode = n.commands(), inform.Mode(conf)
 	rc.Settings = n.settings()
+	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.refusesGrowth
 	rc.RefuseRecent = n.refuseRecent
 	rc.Near, rc.ReadLatest = func() redisproto.Near { return n.near.Begin() }, n.near.ReadLatest

@@ -18,7 +18,7 @@ var hyperloglogCommands = recent(group("hyperloglog",
 	write("pfdebug", 3, 2, pfdebugCmd, "GETREG|DECODE|ENCODING|TODENSE key", "Shows how a HyperLogLog is stored, or stores it in the dense form.").
 		flags(command.DenyOOM|command.Admin).since("2.8.9").refuse(pfdebugRefuse).access("RW access").complexity("O(1)"),
 	read("pfselftest", 1, 0, pfselftestCmd, "", "Checks that estimates are as good as they should be.").
-		flags(command.Admin|command.HideAccess).since("2.8.9").complexity("O(1)"),
+		flags(command.Admin|command.HideAccess).audit(command.AuditNever).since("2.8.9").complexity("O(1)"),
 ))
 
 var (

@@ -34,9 +34,9 @@ var serverCommands = group("server",
 	read("dbsize", 1, 0, dbsizeCmd, "", "How many keys the database has.").
 		flags(command.Fast|command.EveryKey).scatter(command.AllGroups).since("1.0.0").categories("keyspace").complexity("O(1)"),
 	write("flushdb", -1, 0, flushdbCmd, "[ASYNC|SYNC]", "Deletes all keys of the database.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).categories("keyspace", "dangerous").wakes(command.QueuedCalls).complexity("O(M)"),
+		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
 	write("flushall", -1, 0, flushallCmd, "[ASYNC|SYNC]", "Deletes all keys of all databases.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).categories("keyspace", "dangerous").wakes(command.QueuedCalls).complexity("O(M)"),
+		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
 	read("time", 1, 0, timeCmd, "", "The cluster's time of day: unix seconds, and microseconds of the second.").
 		flags(command.Fast|command.Clock|command.HideAccess).since("2.6.0").complexity("O(1)"),
 )

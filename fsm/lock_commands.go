@@ -15,12 +15,12 @@ import (
 var lockCommands = group("lock",
 	write(lockAcquire, -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
 		"Takes a lock for an owner, or waits for it: the fencing token, the time for which the owner holds the lock, and how often it has to release it; nil if another owner holds it.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
 	write(lockMulti, -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
 		"Takes all of several locks, or none. The reply is that of LOCK.ACQUIRE, with one fencing token for all of them.").
-		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(M*log(N))"),
+		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(M*log(N))"),
 	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps a lock from now on: 1, or 0 if the lock was lost.").
-		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).complexity("O(log(N))"),
+		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).strict(strictRenew).complexity("O(log(N))"),
 	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases a lock, and others with the same token: how often the first one still has to be released, nil if it was lost.").
 		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).refuse(releaseRefuse).complexity("O(log(N))"),
 	write("lock.undo", -3, 1, undoCmd, "key token [key ...]", "Undoes a grant whose client had disconnected before the reply, unless another call of the same owner has got the same grant.").
@@ -28,14 +28,18 @@ var lockCommands = group("lock",
 	read("lock.check", 3, 1, checkCmd, "key token", "Whether the lock is held with a token.").
 		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
 	read("lock.info", 2, 1, infoCmd, "key", "Who holds a lock, until when, and who waits for it.").
-		flags(command.NoScript|command.Clock).complexity("O(N)"),
+		flags(command.NoScript|command.Clock).showsOwners().complexity("O(N)"),
 	read("lock.list", -2, 0, lockListCmd, "cursor [MATCH pattern] [COUNT count] [OLDER milliseconds] [NOTTL]",
 		"Some locks and semaphores, and the cursor for the next call.").
-		flags(command.NoScript|command.Clock|command.NeedsEveryKey).scatter(command.AllGroups).join(command.Pages).complexity("O(M) a call, O(N) in all"),
+		flags(command.NoScript|command.Clock|command.NeedsEveryKey).scatter(command.AllGroups).join(command.Pages).showsOwners().complexity("O(M) a call, O(N) in all"),
 	write("lock.force", -3, 1, forceCmd, "key token [REASON text]", "Takes a lock from the holder with a token, and keeps a record of that.").
-		flags(command.NoScript|command.Admin).refuse(forceRefuse).signed(alwaysSigned).complexity("O(log(N))"),
+		flags(command.NoScript|command.Admin).refuse(forceRefuse).signed(alwaysSigned).strict(strictForce).tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
+	write(lockRevoke, -3, 1, revokeCmd, "key token [REASON text]", "The form that LOCK.FORCE has in the log: it refuses an ordinary string, and records no value.").
+		flags(command.Internal).refuse(revokeRefuse).signed(alwaysSigned),
+	write(lockExtend, 4, 1, extendCmd, "key token milliseconds", "The form that LOCK.RENEW and SEM.RENEW have in the log if the user may not read the key: it renews only a native lock.").
+		flags(command.Internal|command.Clock).refuse(extendRefuse),
 	read("lock.audit", -1, 0, lockAuditCmd, "[COUNT count]", "The locks that LOCK.FORCE has taken away, the latest first.").
-		flags(command.NoScript|command.Admin|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
+		flags(command.NoScript|command.Admin|command.NeedsEveryKey).audit(command.AuditNever).showsOwners().scatter(command.AllGroups).complexity("O(M)"),
 )
 
 const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [META text] [WAIT milliseconds]"
@@ -44,9 +48,9 @@ const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [MET
 var semCommands = group("lock",
 	write(semAcquire, -4, 1, claimCmd, "key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
 		"Takes permits of a semaphore, or waits for them: the fencing token, the time for which the owner holds them, and how many it holds; nil if there are not enough.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
 	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps permits from now on: 1, or 0 if they were lost.").
-		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).complexity("O(log(N))"),
+		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).strict(strictRenew).complexity("O(log(N))"),
 	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token: 0, or nil if they were lost.").
 		flags(command.Fast|command.NoScript|command.LostIsNil).refuse(releaseRefuse).complexity("O(log(N))"),
 	read("sem.check", 3, 1, checkCmd, "key token", "Whether permits are held with a token.").
@@ -54,7 +58,7 @@ var semCommands = group("lock",
 	write("sem.limit", 3, 1, semLimitCmd, "key limit", "Sets the number of permits for good. 0 deletes the semaphore when nobody holds it.").
 		flags(command.DenyOOM|command.NoScript).complexity("O(log(N))"),
 	read("sem.info", 2, 1, infoCmd, "key", "Who holds permits of a semaphore, until when, and who waits for them.").
-		flags(command.NoScript|command.Clock).complexity("O(N)"),
+		flags(command.NoScript|command.Clock).showsOwners().complexity("O(N)"),
 )
 
 var errToken = resp.Err("ERR the token is not a number")
@@ -154,8 +158,9 @@ func (t *Tx) release(key, token []byte) resp.Value {
 		t.putLock(key, l)
 		return resp.Int64(h.holds)
 	}
+	told := t.withoutValue(key, h)
 	t.endGrant(key, l, h, true)
-	t.addLockEvent(lockReleased, key, h, "")
+	t.addLockEvent(lockReleased, key, told, "")
 	return resp.Int(0)
 }
 
@@ -196,13 +201,21 @@ func forceCmd(t *Tx, args [][]byte) resp.Value {
 	if reply, ok := forceRefuse(&t.View, args); ok {
 		return reply
 	}
+	return t.force(args, true)
+}
+
+// force ends the grant that a valid call of LOCK.FORCE names. Its record has the owner only if withOwner is true.
+func (t *Tx) force(args [][]byte, withOwner bool) resp.Value {
 	reason, _ := forceReason(args)
 	l, h, _ := findHolder(&t.View, args[1], args[2], resp.Int(0))
-	t.audits = append(t.audits, audit{
-		wall: t.wallNow(), db: t.db, key: string(args[1]), owner: h.owner[:min(len(h.owner), maxMeta)], holder: h.client, token: h.token, reason: reason, client: t.client,
-	})
+	a := audit{wall: t.wallNow(), db: t.db, key: string(args[1]), holder: h.client, token: h.token, reason: reason, client: t.client}
+	if withOwner {
+		a.owner = h.owner[:min(len(h.owner), maxMeta)]
+	}
+	t.audits = append(t.audits, a)
+	told := t.withoutValue(args[1], h)
 	t.endGrant(args[1], l, h, false)
-	t.addLockEvent(lockForced, args[1], h, reason)
+	t.addLockEvent(lockForced, args[1], told, reason)
 	t.countLoss(h.session)
 	return resp.Int(1)
 }

@@ -34,9 +34,9 @@ var scriptCommands = group("scripting",
 		read("script|exists", -3, 0, scriptExistsCmd, "sha1 [sha1 ...]", "Which scripts EVALSHA knows.").
 			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").join(command.InAll).complexity("O(M)"),
 		write("script|flush", -2, 0, scriptFlushCmd, "[ASYNC|SYNC]", "Makes EVALSHA forget all scripts.").
-			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").scripting(command.ForgetScripts).complexity("O(M)"),
+			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").scripting(command.ForgetScripts).audit(command.AuditAlways).showArgs().complexity("O(M)"),
 		read("script|kill", 2, 0, scriptKillCmd, "", "Ends scripts that have run for long. They change nothing.").
-			flags(command.NoScript|command.HideAccess|command.AllowBusy).scatter(command.AllGroups).since("2.6.0").scripting(command.KillScripts).complexity("O(1)"),
+			flags(command.NoScript|command.HideAccess|command.AllowBusy).scatter(command.AllGroups).since("2.6.0").scripting(command.KillScripts).audit(command.AuditAlways).complexity("O(1)"),
 	).since("2.6.0"),
 )
 

@@ -7,7 +7,7 @@ import (
 
 var swapdbCommands = group("server",
 	write("swapdb", 3, 0, swapdbCmd, "index1 index2", "Exchanges two databases.").
-		flags(command.Fast|command.EveryKey|command.NeedsEveryKey).scatter(command.AllGroups).since("4.0.0").categories("keyspace", "dangerous").wakes(command.AllWaiters).complexity("O(1)"),
+		flags(command.Fast|command.EveryKey|command.NeedsEveryKey).scatter(command.AllGroups).since("4.0.0").categories("keyspace", "dangerous").wakes(command.AllWaiters).showArgs().complexity("O(1)"),
 )
 
 func swapdbCmd(t *Tx, args [][]byte) resp.Value {

@@ -218,6 +218,17 @@ func (c Command) level(f func(args [][]byte) int) Command { c.CallLevel = f; ret
 
 func (c Command) rewrite(f func(args [][]byte) [][]byte) Command { c.Rewrite = f; return c }
 
+func (c Command) audit(policy command.AuditPolicy) Command { c.Audit.Policy = policy; return c }
+
+// showArgs declares that no argument contains a secret or a value, so that the audit log shows them.
+func (c Command) showArgs() Command { c.Audit.Show = command.ShowAll; return c }
+
+func (c Command) strict(f func(mayRead bool) string) Command { c.Strict = f; return c }
+
+func (c Command) tooLong(f func(args [][]byte) string) Command { c.TooLong = f; return c }
+
+func (c Command) showsOwners() Command { c.ShowsOwners = true; return c }
+
 func (c Command) since(version string) Command { c.Since = version; return c }
 
 func (c Command) refuse(f func(*View, [][]byte) (resp.Value, bool)) Command { c.Refuse = f; return c }

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -19,16 +18,17 @@ func aclCommands() Command {
 	return Command{
 		Spec: container("acl", -2, "server", "6.0.0", "Commands about users and their rights."),
 		Subs: []Command{
-			row("acl|setuser", -3, own|command.Admin, aclSetUser, "6.0.0", "O(N)", "username [rule [rule ...]]", "Creates or changes a user, on all nodes."),
-			row("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and ends their connections."),
-			row("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the rights of a user."),
-			row("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users."),
-			row("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "", "Lists the names of the users."),
-			row("acl|log", -2, own|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]", "Shows which logins and commands this node has refused."),
+			row("acl|setuser", -3, own|command.Admin, aclSetUser, "6.0.0", "O(N)", "username [rule [rule ...]]", "Creates or changes a user, on all nodes.").showing(showRule),
+			row("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and ends their connections.").ShowArgs(),
+			row("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the rights of a user.").Query(),
+			row("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users.").Query(),
+			row("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "", "Lists the names of the users.").Query(),
+			row("acl|log", -2, own|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]", "Shows which logins and commands this node has refused.").
+				ChangesIf(resetsLog).ShowArgs(),
 			row("acl|dryrun", -4, own|command.Admin, aclDryRun, "7.0.0", "O(1)", "username command [arg [arg ...]]",
-				"Says whether a user may execute a command, without executing it."),
+				"Says whether a user may execute a command, without executing it.").Query(),
 			row("acl|load", 2, own|command.Admin, aclLoad, "6.0.0", "O(1)", "", "Always refused: the cluster keeps the users."),
-			row("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: the cluster keeps the users."),
+			row("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: the cluster keeps the users.").Query(),
 			categories(row("acl|whoami", 2, own, aclWhoAmI, "6.0.0", "O(1)", "", "Returns the user of this connection.")),
 			categories(row("acl|cat", -2, own, aclCat, "6.0.0", "O(1)", "[category]", "Lists the access categories, or the commands in one.")),
 			categories(row("acl|genpass", -2, own, aclGenPass, "6.0.0", "O(1)", "[bits]", "Makes a random password.")),
@@ -85,7 +85,9 @@ func (c *Client) changeUsers(change func(users map[string]string) error) resp.Va
 	})
 	var rule *acl.Error
 	switch {
-	case errors.As(err, &rule):
+	case errors.As(err, &rule) && strings.IndexAny(rule.Rule, "#!") == 0: // as in Redis, the client gets its own hash back
+		return resp.Err("ERR Error in ACL SETUSER modifier " + quoted([]byte(rule.Rule)) + ": " + rule.Err.Error())
+	case rule != nil:
 		return resp.Err("ERR Error in ACL SETUSER modifier " + oneLine.Replace(rule.Error()))
 	case err != nil:
 		return resp.Err("ERR " + oneLine.Replace(err.Error()))
@@ -116,21 +118,14 @@ func (s *Server) administered(rules map[string]string) bool {
 
 // ReadUsers returns the rules of users as they are stored: without passwords in plain text. It returns an error if a rule is
 // invalid, or if no user could change users.
-func (s *Server) ReadUsers(rules map[string]string) (map[string]string, error) {
+func (s *Server) ReadUsers(lines []acl.Line) (map[string]string, error) {
 	users := map[string]string{}
-	for _, name := range slices.Sorted(maps.Keys(rules)) {
-		u := s.catalog.New(name)
-		words, err := acl.Split(rules[name])
-		for i := 0; i < len(words) && err == nil; i++ {
-			err = u.Apply(words[i])
-		}
-		if rule := (*acl.Error)(nil); errors.As(err, &rule) { // without the text of the rule, which may have a password
-			err = fmt.Errorf("rule %d: %w", 1+slices.Index(words, rule.Rule), rule.Err)
-		}
+	for _, line := range lines {
+		u, err := s.catalog.UserOf(line)
 		if err != nil {
-			return nil, fmt.Errorf("user %s: %w", name, err)
+			return nil, err
 		}
-		users[name] = u.String()
+		users[line.User] = u.String()
 	}
 	if !s.administered(users) {
 		return nil, errors.New("none of these users can log in and execute ACL SETUSER: add one that can, or nobody could change the users later")

@@ -58,6 +58,10 @@ func (d *denials) note(c *Client, n denial) {
 	d.latest = d.latest[:min(len(d.latest), int(d.max.Load()))]
 }
 
+func resetsLog(args [][]byte) bool {
+	return len(args) == 3 && bytes.EqualFold(args[2], []byte("RESET"))
+}
+
 // ACL LOG [count|RESET]
 func aclLog(c *Client, args [][]byte) resp.Value {
 	d := &c.srv.denials
@@ -67,7 +71,7 @@ func aclLog(c *Client, args [][]byte) resp.Value {
 	switch {
 	case len(args) > 3:
 		return errSubcommand(args)
-	case len(args) == 3 && bytes.EqualFold(args[2], []byte("RESET")):
+	case resetsLog(args):
 		d.latest = nil
 		return resp.OK
 	case len(args) == 3:

@@ -2,6 +2,7 @@ package redisproto
 
 import (
 	"bytes"
+	"strconv"
 
 	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
@@ -63,8 +64,8 @@ func hello(c *Client, args [][]byte) resp.Value {
 			}
 			args = args[3:]
 		case bytes.EqualFold(args[0], []byte("SETNAME")) && len(args) > 1:
-			if !c.setName(args[1]) {
-				return errBadName
+			if refusal := c.setName(args[1]); refusal.IsError() {
+				return refusal
 			}
 			args = args[2:]
 		default:
@@ -102,18 +103,25 @@ func plain(text []byte) bool {
 
 // CLIENT SETNAME name
 func clientSetName(c *Client, args [][]byte) resp.Value {
-	if !c.setName(args[2]) {
-		return errBadName
-	}
-	return resp.OK
+	return c.setName(args[2])
 }
 
-func (c *Client) setName(name []byte) bool {
-	if !plain(name) {
-		return false
+// maxLabel is the limit for the name of a client, and for the name and version of its library, in bytes.
+const maxLabel = 4096
+
+func errLongLabel(label string) resp.Value {
+	return resp.Err("ERR " + label + " is longer than " + strconv.Itoa(maxLabel) + " bytes")
+}
+
+func (c *Client) setName(name []byte) resp.Value {
+	switch {
+	case len(name) > maxLabel:
+		return errLongLabel("the client's name")
+	case !plain(name):
+		return errBadName
 	}
 	c.change(func() { c.name = string(name) })
-	return true
+	return resp.OK
 }
 
 // CLIENT GETNAME
@@ -133,6 +141,9 @@ func clientSetInfo(c *Client, args [][]byte) resp.Value {
 		field, label = &c.libVer, "lib-ver"
 	default:
 		return resp.Err("ERR Unrecognized option " + quoted(args[2]))
+	}
+	if len(args[3]) > maxLabel {
+		return errLongLabel(label)
 	}
 	if !plain(args[3]) {
 		return resp.Err("ERR " + label + " cannot contain spaces, newlines or special characters.")

@@ -132,6 +132,9 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	}
 	if in, ok := conn.(*insider); ok {
 		c.account.inside = in
+		if in.addr != "" {
+			c.addr, c.name = in.addr, "console:"+cmp.Or(in.user, defaultUser)
+		}
 	}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	out := &replyQueue{Conn: detachable(conn), timeout: s.cfg.WriteTimeout, wg: &s.wg, ctx: s.ctx, open: s.open, stats: &s.stats, buffers: &s.buffers}

@@ -111,6 +111,12 @@ type Config struct {
 	// ResetStats, which may be nil, is called by CONFIG RESETSTAT after the server has
 	// reset its own counters. Default nil.
 	ResetStats func()
+	// FilterLocks returns what a client may see of the reply to a command with [command.Spec.ShowsOwners]. It is
+	// required if there is such a command.
+	FilterLocks func(name string, args [][]byte, reply resp.Value, mayRead func(key string) bool) resp.Value
+	// Audit, which may be nil, records a call of an administrative or destructive command, before the
+	// client gets the reply. Default nil.
+	Audit func(AuditEntry)
 	// Logger receives the warnings and errors for operators. Default: nothing is logged.
 	Logger *slog.Logger
 

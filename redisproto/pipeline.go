@@ -84,6 +84,7 @@ func (c *Client) dispatch(args [][]byte) {
 	case c.multi != nil && e.spec.Has(command.NoMulti):
 		c.reject(e, resp.Err("ERR Command not allowed inside a transaction"))
 	case c.account.rights.Load() == nil && !e.spec.Has(command.NoAuth):
+		c.auditDenied(e.spec, args)
 		c.reject(e, resp.ErrNoAuth)
 	case c.confined(e):
 		c.reject(e, errConfined(e))
@@ -93,6 +94,7 @@ func (c *Client) dispatch(args [][]byte) {
 		c.srv.stats.KeyLimit.Add(1)
 		c.reject(e, resp.Err(fmt.Sprintf("ERR key is too long, the limit is %d bytes", c.srv.cfg.MaxKey)))
 	case c.denies(e, args):
+	case e.spec.TooLong != nil && c.tooLong(e, args):
 	case c.tooRecent(e, args):
 	case c.multi != nil && !e.unqueued && e.spec.Has(command.DenyOOM) && c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.db, Args: args}):
 		c.reject(e, resp.ErrNoMemory)
@@ -102,6 +104,15 @@ func (c *Client) dispatch(args [][]byte) {
 	default:
 		c.execute(e, args)
 	}
+}
+
+// tooLong refuses a call with a name or note above its limit, and returns whether it has done so.
+func (c *Client) tooLong(e *entry, args [][]byte) bool {
+	refusal := e.spec.TooLong(args)
+	if refusal != "" {
+		c.reject(e, resp.Err(refusal))
+	}
+	return refusal != ""
 }
 
 // tooRecent refuses a command that some nodes may not know, and returns whether it has done so.
@@ -116,27 +127,6 @@ func (c *Client) tooRecent(e *entry, args [][]byte) bool {
 	}
 	c.reject(e, refusal)
 	return true
-}
-
-// call returns the call of a data command. It contains the client's signature if the command's
-// spec asks for it.
-func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
-	call := command.Call{Spec: e.spec, DB: db, Args: args}
-	if e.spec.Rewrite != nil {
-		call.Args = e.spec.Rewrite(args)
-	}
-	mark := ""
-	if c.tracked != nil {
-		mark = c.tracked.options.Load().mark
-	}
-	if mark != "" || e.spec.Signed != nil && e.spec.Signed(args) {
-		user := ""
-		if u := c.account.rights.Load(); e.spec.RunsScript() && !u.Unlimited() {
-			user = u.Name
-		}
-		call.Client = new(command.Signature(c.addr, c.name, user, mark))
-	}
-	return call
 }
 
 // reject answers a command with an error instead of executing it. Inside MULTI, EXEC will then
@@ -175,9 +165,10 @@ func (c *Client) runLocal(e *entry, args [][]byte) {
 	began := time.Now()
 	v := e.run(c, args)
 	c.record(e.spec, args, v, time.Since(began)-c.waited)
+	c.audit(e.spec, c.db, args, v)
 	c.waited = 0
 	c.show(e.spec, c.db, args)
-	c.reply(v)
+	c.reply(c.visible(e.spec, args, v))
 	if c.monitoring {
 		c.flush() // a monitor sees each of its own commands right after the reply
 	}
@@ -257,7 +248,7 @@ func (c *Client) deliver(replies []resp.Value) {
 		}
 		if !c.drop.all && !c.drop.this {
 			if i < len(c.batch.calls) {
-				reply = c.visible(c.batch.calls[i].Spec, reply)
+				reply = c.visible(c.batch.calls[i].Spec, c.batch.calls[i].Args, reply)
 			}
 			c.write(reply)
 		}
@@ -308,7 +299,11 @@ func (s *Server) do(ctx context.Context, calls []command.Call) []resp.Value {
 // recordCalls counts the pending calls, which were executed together.
 func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
 	for i := range c.batch.calls {
-		c.record(c.batch.calls[i].Spec, c.batch.calls[i].Args, replies[i], took/time.Duration(len(c.batch.calls)))
+		call := &c.batch.calls[i]
+		c.record(call.Spec, call.Args, replies[i], took/time.Duration(len(c.batch.calls)))
+		if call.Spec.Auditable() {
+			c.audit(call.Spec, call.DB, call.Args, replies[i])
+		}
 	}
 }
 

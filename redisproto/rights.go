@@ -25,6 +25,7 @@ func (c *Client) denies(e *entry, args [][]byte) bool {
 		context = "multi"
 	}
 	c.srv.denials.note(c, denial{reason: reasons[why], context: context, object: objectOf(e, what), user: u.Name})
+	c.auditDenied(e.spec, args)
 	c.reject(e, deniedText(why, e))
 	return true
 }
@@ -199,8 +200,11 @@ func (s *Server) Denies(user string, args [][]byte) (refusal resp.Value) {
 	return resp.Err("ERR The user executing the script can't run this command or subcommand")
 }
 
-// visible returns the reply to a call without the names of keys that the client's user may not read.
-func (c *Client) visible(spec *command.Spec, reply resp.Value) resp.Value {
+// visible returns the reply to a call without the names and values of keys that the client's user may not read.
+func (c *Client) visible(spec *command.Spec, args [][]byte, reply resp.Value) resp.Value {
+	if spec.ShowsOwners {
+		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.mayGet)
+	}
 	u := c.account.rights.Load()
 	if u == nil || u.Unlimited() || !showsNames(spec) {
 		return reply
@@ -216,6 +220,16 @@ func (c *Client) visible(spec *command.Spec, reply resp.Value) resp.Value {
 		return resp.List(reply.Elems[0], hide(reply.Elems[1]))
 	}
 	return hide(reply)
+}
+
+// mayGet reports whether the client may read a string with GET.
+func (c *Client) mayGet(key string) bool {
+	u := c.account.rights.Load()
+	if u == nil || u.Unlimited() {
+		return u != nil
+	}
+	why, _ := u.Check(&acl.Call{ID: c.srv.table.byName["get"].id, Keys: []acl.Key{{Name: key, Access: acl.Read}}})
+	return why == acl.Allowed
 }
 
 // MayUseAll reports whether the client's user may do everything.

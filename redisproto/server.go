@@ -106,6 +106,7 @@ func New(cfg Config, backend Backend) (*Server, error) {
 	s.meter.init(s.table)
 	s.rates.stats = &s.stats
 	s.settings = s.newSettings()
+	s.table.named([]byte("config|set")).spec.Audit.Show = s.showSetting
 	for range cmp.Or(cfg.loops, 1+runtime.GOMAXPROCS(0)/coresPerLoop) {
 		s.loops = append(s.loops, &loop{srv: s})
 	}

@@ -176,6 +176,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	if u := c.account.rights.Load(); u != c.multi.rights {
 		for _, cmd := range queue {
 			if why, _ := c.srv.check(u, cmd.entry, cmd.args); why != acl.Allowed {
+				c.auditDenied(cmd.spec, cmd.args)
 				return resp.Err("NOPERM the rights of this user have changed since MULTI: it may not execute '" + cmd.spec.Name + "' with these arguments")
 			}
 		}
@@ -194,6 +195,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		began := time.Now()
 		outcome := c.exec(calls)
 		took = time.Since(began) / time.Duration(max(len(calls), 1))
+		c.auditExec(calls, outcome)
 		switch {
 		case outcome.IsError() && outcome.Str == resp.ErrNoMemory.Str:
 			return resp.Err("EXECABORT Transaction discarded because of: " + outcome.Str)
@@ -222,7 +224,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 			replies[0] = resp.ErrInternal // the backend broke its contract
 		}
 		c.record(cmd.spec, cmd.args, replies[0], took)
-		c.reply(c.visible(cmd.spec, replies[0]))
+		c.reply(c.visible(cmd.spec, cmd.args, replies[0]))
 		replies = replies[1:]
 	}
 	c.settle()

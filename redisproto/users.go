@@ -17,11 +17,13 @@ const defaultUser = "default"
 type insider struct {
 	net.Conn
 	user string
+	addr string // of the browser for which the console acts, "" for none
 }
 
 // Inside marks the server's end of a connection from within the process. Its client has the rights of a user and needs no
-// password. With the user "" it may do everything.
-func Inside(conn net.Conn, user string) net.Conn { return &insider{conn, user} }
+// password. With the user "" it may do everything. If addr is not "", the console acts for a browser with that address,
+// which records then show as the client's.
+func Inside(conn net.Conn, user, addr string) net.Conn { return &insider{conn, user, addr} }
 
 // users are all users with their rights. They are replaced as a whole.
 type users struct {

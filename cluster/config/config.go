@@ -116,8 +116,8 @@ func (r *RESP) Passwords() []string {
 	return slices.DeleteFunc(strings.Split(r.Password.Reveal(), "\n"), func(line string) bool { return line == "" })
 }
 
-// Users returns the rules of the users in UsersFile, by name.
-func (r *RESP) Users() map[string]string {
+// Users returns the lines of UsersFile.
+func (r *RESP) Users() []acl.Line {
 	users, _ := acl.ParseFile(r.users.Reveal()) // Load has checked it
 	return users
 }

@@ -58,7 +58,7 @@ func duration(d time.Duration) string {
 
 // Console serves the pages.
 type Console struct {
-	dial func(user string) (net.Conn, error)
+	dial func(user, addr string) (net.Conn, error)
 	mux  http.ServeMux
 
 	mu    sync.Mutex
@@ -78,8 +78,9 @@ const (
 	times = 5
 )
 
-// New returns a console for a node. dial connects to it as a user, without a password.
-func New(dial func(user string) (net.Conn, error)) *Console {
+// New returns a console for a node. dial connects to it as a user, without a password. addr is that of the browser if the
+// connection is for an action, and "" if it is for pages.
+func New(dial func(user, addr string) (net.Conn, error)) *Console {
 	s := &Console{dial: dial, users: map[string]*user{}, shown: map[string]shownPage{}}
 	s.mux.HandleFunc("GET /{$}", s.page("overview", readOverview))
 	s.mux.HandleFunc("GET /hour", s.page("hour", readHour))
@@ -216,9 +217,11 @@ func (s *Console) action(do func(ctx context.Context, admin *user, f url.Values)
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		u, err := s.user(r)
+		name, _, _ := r.BasicAuth()
+		u, err := s.connect(name, r.RemoteAddr) // not a shared connection: the audit log has to name this browser
 		done := ""
 		if err == nil {
+			defer u.client.Close()
 			done, err = do(ctx, u, r.PostForm)
 		}
 		if err != nil {

@@ -19,7 +19,7 @@ const evil = `<script>alert("x")</script>`
 func open(t *testing.T, replies map[string]any) *Console {
 	t.Helper()
 	node := clienttest.Start(t, replies)
-	c := New(func(string) (net.Conn, error) { return net.Dial("tcp", node.Addr) })
+	c := New(func(_, _ string) (net.Conn, error) { return net.Dial("tcp", node.Addr) })
 	t.Cleanup(c.Close)
 	return c
 }

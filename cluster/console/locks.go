@@ -77,9 +77,20 @@ func (l lock) Taken() (n int64) {
 	return n
 }
 
+// Forcible reports whether the page offers to take the lock. A string of SET NX that never expires may as well be data.
+func (l lock) Forcible() bool { return l.Native || l.FreeMs >= 0 || strings.HasSuffix(l.Key, ".lock") }
+
+// errNoLock is the error for a key that holds data.
+var errNoLock = errors.New("this key holds data, and is not a lock")
+
+func holdsData(err error) bool { return err != nil && strings.Contains(err.Error(), "WRONGTYPE") }
+
 func readLock(ctx context.Context, admin *user, q url.Values) (any, error) {
 	key := q.Get("key")
 	info, err := admin.Lock(ctx, key)
+	if holdsData(err) {
+		return nil, errNoLock
+	}
 	if errors.Is(err, redis.Nil) {
 		info, err = client.LockInfo{Key: key}, nil // nobody holds it
 	}
@@ -139,6 +150,10 @@ func forceLock(ctx context.Context, admin *user, f url.Values) (string, error) {
 	}
 	if strings.TrimSpace(f.Get("reason")) == "" {
 		return "", errors.New("say why: the reason is kept for others")
+	}
+	// During an upgrade, LOCK.FORCE still deletes any string. Other errors do not count: the user may lack the right to LOCK.INFO.
+	if _, err := admin.Lock(ctx, f.Get("key")); holdsData(err) {
+		return "", errNoLock
 	}
 	taken, err := admin.ForceLock(ctx, f.Get("key"), token, f.Get("reason"))
 	if err == nil && !taken {

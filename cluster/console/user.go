@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -39,16 +40,23 @@ func (s *Console) user(r *http.Request) (*user, error) {
 			time.AfterFunc(timeout, func() { u.client.Close() }) // it may be in use
 		}
 	}
+	u, err := s.connect(name, "")
+	if err == nil {
+		s.users[name] = u
+	}
+	return u, err
+}
+
+// connect returns new connections of a user.
+func (s *Console) connect(name, addr string) (*user, error) {
 	c, err := client.New(client.Config{
 		Addrs: []string{"node:0"}, Timeout: timeout, PoolSize: 4,
-		Dial: func(context.Context, string, string) (net.Conn, error) { return s.dial(name) },
+		Dial: func(context.Context, string, string) (net.Conn, error) { return s.dial(name, addr) },
 	})
 	if err != nil {
 		return nil, err
 	}
-	u := &user{Admin: c.Admin(), client: c}
-	s.users[name] = u
-	return u, nil
+	return &user{Admin: c.Admin(), client: c}, nil
 }
 
 // hourFresh is how old the last hour may be. The nodes add values every ten seconds.
@@ -71,8 +79,8 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 	audits, _ := u.Audits(ctx) // the user may not see them
 	for _, a := range audits {
 		if a.TimeMs > since.UnixMilli() {
-			what := fmt.Sprintf("lock %s was taken from %s: %s", a.Key, a.Owner, a.Reason)
-			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Who: a.Client})
+			what := fmt.Sprintf("lock %s was taken from %s: %s", a.Key, cmp.Or(a.Owner, a.Holder, "its holder"), a.Reason)
+			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Client: a.Client})
 		}
 	}
 	u.hour, u.asked = slices.Concat(all, []client.NodeHistory{forced}), time.Now()

@@ -73,6 +73,9 @@ type Config struct {
 	Space func() Space
 	// Denies returns an error if a user may not execute a command of a script. If Denies is nil, every user may do everything.
 	Denies func(user string, args [][]byte) resp.Value
+	// Audit, if not nil, is called for each administrative or destructive command that a script has executed, and for each command
+	// that it was denied. The call has the signature of the script's client, and may lack its Spec.
+	Audit func(call command.Call, reply resp.Value, denied bool)
 	// RefuseRecent returns the reply to a script's call with a [command.Spec.Level] while some nodes may not know it.
 	// If RefuseRecent is nil, all nodes do.
 	RefuseRecent func(level int) resp.Value

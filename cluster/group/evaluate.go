@@ -301,6 +301,7 @@ func (g *Group) effects(t *evaluated) *Proposal {
 		if err == nil {
 			g.publish(t.messages)
 		}
+		t.auditCalls(err)
 		t.Done(replies, err)
 	}}
 }
@@ -337,6 +338,7 @@ func (t *evaluated) answer(err error) {
 		return
 	}
 	t.g.publish(t.messages)
+	t.auditCalls(nil)
 	t.Done(t.replies, nil)
 }
 

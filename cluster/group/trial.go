@@ -60,6 +60,7 @@ type trial struct {
 	clock    bool               // the replies depend on the time
 	effects  []command.Call
 	messages []Message
+	audited  []auditedCall
 	begun    int   // how many effects there were when the script began
 	size     int   // of effects, in bytes
 	instant  int64 // what TIME replies to the call that is being run, Unix µs; 0 until it is asked
@@ -275,6 +276,7 @@ func (t *trial) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) 
 	defer stop(nil)
 	s.stop = stop
 	effects, messages, size, before := len(t.effects), len(t.messages), t.size, t.fork
+	audited := len(t.audited)
 	t.begun = effects
 	if t.asOne { // the calls after the script need a fork without its changes
 		before = t.fork.Copy()
@@ -292,6 +294,7 @@ func (t *trial) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) 
 		return reply
 	}
 	t.effects, t.messages, t.size, t.fork, t.undone = t.effects[:effects], t.messages[:messages], size, before, true
+	t.audited = t.audited[:audited]
 	return reply
 }
 
@@ -342,6 +345,7 @@ type scriptCalls struct {
 func (s *scriptCalls) call(args [][]byte) resp.Value {
 	if s.user != "" && s.g.cfg.Denies != nil {
 		if denied := s.g.cfg.Denies(s.user, args); denied.IsError() {
+			s.g.audit(command.Call{DB: s.db, Args: args, Client: s.client}, denied, true)
 			return denied
 		}
 	}
@@ -387,7 +391,11 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 		}
 	}
 	s.wrote = s.wrote || cmd.Has(command.Write)
-	return s.record(c, s.fork.TryInScript)
+	reply := s.record(c, s.fork.TryInScript)
+	if cmd.Auditable() {
+		s.noteAudited(c, reply)
+	}
+	return reply
 }
 
 // waitTime returns how long a call of a command for streams would wait, and a negative number for others.

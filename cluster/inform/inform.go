@@ -80,7 +80,7 @@ func (c *Commands) Rows() []redisproto.Command {
 	}
 	top := redisproto.Command{
 		Spec: command.Spec{
-			Name: "lock.top", Arity: -1, Flags: command.Local | command.NoScript | command.NeedsEveryKey, Group: "lock", Complexity: "O(M)",
+			Name: "lock.top", Arity: -1, Flags: command.Local | command.NoScript | command.NeedsEveryKey, Group: "lock", Complexity: "O(M)", ShowsOwners: true,
 			Syntax:  "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text]]",
 			Summary: "The keys that were waited for longest. With BY, the locks that are held longest, or are waited for longest or by most clients.",
 		},

@@ -14,7 +14,7 @@ const (
 	// Every is the time between two values of a series.
 	Every = 10 * time.Second
 	kept  = int(time.Hour / Every)
-	// maxEvents is how many events are kept. The oldest are dropped.
+	// maxEvents is how many events are kept, and how many entries of the audit log besides.
 	maxEvents = 500
 )
 
@@ -40,6 +40,11 @@ type Event struct {
 	Group string `json:"group"` // "" if it is about the whole node
 	Who   string `json:"who"`   // the user, for what an operator did
 	Node  string `json:"node"`  // the node that it is about, "" if it is this one
+
+	// Only entries of the audit log have these: see [redisproto.AuditEntry].
+	Client  string `json:"client,omitempty"`
+	Outcome string `json:"outcome,omitempty"`
+	command string // the name
 }
 
 // History is what a node tells of its last hour.
@@ -58,6 +63,7 @@ type Recorder struct {
 	at     time.Time // when these values came
 	series map[Name]*[kept]int64
 	events []Event
+	audit  []Event
 }
 
 // Note stores the present values. A series that is not among them gets [Missing].
@@ -118,10 +124,11 @@ func (r *Recorder) Since(after int64) (h History) {
 		h.Series = append(h.Series, Series{name, values})
 	}
 	slices.SortFunc(h.Series, func(a, b Series) int { return cmp.Or(cmp.Compare(a.What, b.What), cmp.Compare(a.Group, b.Group)) })
-	for _, e := range r.events {
+	for _, e := range slices.Concat(r.events, r.audit) {
 		if e.At > max(after, last-3600)*1000 {
 			h.Events = append(h.Events, e)
 		}
 	}
+	slices.SortStableFunc(h.Events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 	return h
 }

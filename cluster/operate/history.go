@@ -1,14 +1,12 @@
 package operate
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"phonond/cluster/lasthour"
 	"phonond/cluster/peers"
-	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
 
@@ -38,59 +36,10 @@ func (c *Commands) history(args [][]byte) resp.Value {
 			series = append(series, resp.Fields("what", s.What, "group", s.Group, "values", resp.List(values...)))
 		}
 		for _, e := range h.Events {
-			events = append(events, resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node))
+			events = append(events, resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node, "client", e.Client, "outcome", e.Outcome))
 		}
 		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(lasthour.Every/time.Second),
 			"series", resp.List(series...), "events", resp.List(events...)))
 	}
 	return resp.List(list...)
-}
-
-// noting returns commands that note in the history of this node what they have changed, and for whom.
-func (c *Commands) noting(rows []redisproto.Command) []redisproto.Command {
-	for i := range rows {
-		row := &rows[i]
-		if row.Subs != nil {
-			row.Subs = c.noting(row.Subs)
-		}
-		if run := row.Run; run != nil {
-			row.Run = func(client *redisproto.Client, args [][]byte) resp.Value {
-				reply := run(client, args)
-				if !reply.IsError() && changes(args) {
-					c.Hour.Tell(lasthour.Event{At: time.Now().UnixMilli(), What: strings.Join(words(args), " "), Who: client.User()})
-				}
-				return reply
-			}
-		}
-	}
-	return rows
-}
-
-func words(args [][]byte) (list []string) {
-	for _, a := range args {
-		list = append(list, strings.ToValidUTF8(string(a), "?"))
-	}
-	return list
-}
-
-// showing are the subcommands that change nothing.
-var showing = []string{"list", "status", "verified"}
-
-// changes reports whether a command for operators changes the cluster.
-func changes(args [][]byte) bool {
-	w := strings.Fields(strings.ToLower(strings.Join(words(args), " ")))
-	if slices.Contains(w, "dryrun") {
-		return false
-	}
-	switch w[0] {
-	case "phonon.transfer-leader":
-		return true
-	case "phonon.recover":
-		return len(w) > 2
-	case "phonon.clock":
-		return len(w) > 1
-	case "phonon.node", "phonon.region", "phonon.place", "phonon.upgrade", "phonon.mirror":
-		return len(w) > 1 && !slices.Contains(showing, w[1])
-	}
-	return false
 }

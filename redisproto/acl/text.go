@@ -3,6 +3,7 @@ package acl
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -44,7 +45,7 @@ func Join(words []string) ([]string, error) {
 		}
 	}
 	if open != "" {
-		return nil, redisError("Unmatched parenthesis in acl selector starting at '" + strings.Fields(open)[0] + "'.")
+		return nil, redisError("Unmatched parenthesis in acl selector starting at '" + hidePasswords(strings.Fields(open)[0]) + "'.")
 	}
 	return rules, nil
 }
@@ -52,10 +53,18 @@ func Join(words []string) ([]string, error) {
 // Split returns the rules in a text.
 func Split(text string) ([]string, error) { return Join(strings.Fields(text)) }
 
-// ParseFile returns the rules by user of a text with lines such as "user alice on >secret ~app:* +@all". This is the format
-// of Redis's ACL files and of ACL LIST. Empty lines, and those that begin with #, are left out.
-func ParseFile(text string) (map[string]string, error) {
-	users := map[string]string{}
+// Line is a line of an ACL file.
+type Line struct {
+	Number int // from 1
+	User   string
+	Rules  []string
+}
+
+// ParseFile returns the lines of a text such as "user alice on >secret ~app:* +@all". This is the format of Redis's ACL
+// files and of ACL LIST. Empty lines, and those that begin with #, are left out.
+func ParseFile(text string) ([]Line, error) {
+	var lines []Line
+	users := map[string]bool{}
 	for i, line := range strings.Split(text, "\n") {
 		words := strings.Fields(line)
 		if len(words) == 0 || words[0][0] == '#' {
@@ -68,13 +77,71 @@ func ParseFile(text string) (map[string]string, error) {
 		if err := CheckName(name); err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
-		if _, twice := users[name]; twice {
+		if users[name] {
 			return nil, fmt.Errorf("line %d: user %s has a line already", i+1, name)
 		}
-		if _, err := Join(words[2:]); err != nil {
+		rules, err := Join(words[2:])
+		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
-		users[name] = strings.Join(words[2:], " ")
+		users[name], lines = true, append(lines, Line{i + 1, name, rules})
 	}
-	return users, nil
+	return lines, nil
+}
+
+// UserOf returns the user that a line describes. An error names the line and the invalid rule, unless that may be a password.
+func (c *Catalog) UserOf(l Line) (*User, error) {
+	u := c.New(l.User)
+	for i, rule := range l.Rules {
+		err := u.Apply(rule)
+		switch {
+		case err == nil:
+		case l.mayBePassword(i):
+			return nil, fmt.Errorf("line %d: user %s: rule %d is not shown, since it may be a password, which needs a > in front and has no spaces: %w",
+				l.Number, l.User, i+1, errors.Unwrap(err))
+		default:
+			return nil, fmt.Errorf("line %d: user %s: rule %w", l.Number, l.User, err)
+		}
+	}
+	return u, nil
+}
+
+// mayBePassword reports whether a rule may be a password that lacks its ">", or the part of one after a space.
+func (l Line) mayBePassword(i int) bool {
+	needsNone := slices.ContainsFunc(l.Rules, func(r string) bool { return IsPassword(r) || strings.EqualFold(r, "nopass") })
+	return Redact(l.Rules[i]) == "" && (!needsNone || i > 0 && IsPassword(l.Rules[i-1]))
+}
+
+// hidePasswords returns a rule, which may be a selector, without its passwords and hashes.
+func hidePasswords(rule string) string {
+	if IsPassword(rule) {
+		return rule[:1] + "(hidden)"
+	}
+	for i := 1; i < len(rule) && rule[0] == '('; i++ {
+		if IsPassword(rule[i:]) && (i == 1 || rule[i-1] == ' ') {
+			return rule[:i+1] + "(hidden)"
+		}
+	}
+	return rule
+}
+
+// IsPassword reports whether a rule adds or removes a password, or the hash of one.
+func IsPassword(rule string) bool { return rule != "" && strings.ContainsRune("><#!", rune(rule[0])) }
+
+// keywords are the rules that are a single word.
+var keywords = strings.Fields(`on off nopass resetpass reset clearselectors sanitize-payload skip-sanitize-payload
+	allcommands nocommands allkeys resetkeys allchannels resetchannels`)
+
+// Redact returns what a log may show of a rule, or of a part of a selector. Of a password or its hash, that is the first character. For
+// a word that is no rule it returns "": it may be a password without its ">".
+func Redact(rule string) string {
+	if IsPassword(rule) {
+		return hidePasswords(rule)
+	}
+	for word := range strings.FieldsSeq(strings.Trim(rule, "()")) {
+		if !strings.ContainsRune("+-~%&", rune(word[0])) && !slices.Contains(keywords, strings.ToLower(word)) {
+			return ""
+		}
+	}
+	return rule
 }

@@ -54,11 +54,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	rule := e.Rule
-	if rule != "" && strings.ContainsRune("><", rune(rule[0])) {
-		rule = rule[:1] + "(hidden)"
-	}
-	return fmt.Sprintf("'%s': %v", rule, e.Err)
+	return fmt.Sprintf("'%s': %v", hidePasswords(e.Rule), e.Err)
 }
 
 func (e *Error) Unwrap() error { return e.Err }
@@ -115,7 +111,7 @@ func (u *User) apply(rule string) error {
 	if inner, ok := strings.CutPrefix(rule, "("); ok {
 		return u.addSelector(strings.TrimSuffix(inner, ")"))
 	}
-	if rule != "" && strings.ContainsRune("><#!", rune(rule[0])) {
+	if IsPassword(rule) {
 		return u.applyPassword(rule[0], rule[1:])
 	}
 	return u.selectors[0].apply(u.catalog, rule)

@@ -131,6 +131,14 @@ type Spec struct {
 	// A new option of a released command has to become an internal command this way. An older node does not check
 	// CallLevel, and forwards the option to a leader of any release, so in the log it must stay a syntax error.
 	Rewrite func(args [][]byte) [][]byte
+	// Strict returns the internal command that takes the place of a client's call from [LevelMerge] on, "" for none. It has the
+	// same arguments. mayRead says whether the client may read the first key with GET. Strict may be nil.
+	Strict func(mayRead bool) string
+	// TooLong returns the error for a call with a name or note above its limit, else "". It may be nil. The client's node checks
+	// that, because the state machine has to apply the longer ones that are in old logs.
+	TooLong func(args [][]byte) string
+	// ShowsOwners says that the reply has owners of locks, which are the values of their keys.
+	ShowsOwners bool
 	// LastChannel is the position of the last shard channel, -1 for the last argument, 0 for
 	// none. The first shard channel is the first argument. COMMAND INFO needs the positions,
 	// because in a Redis Cluster shard channels belong to slots, as keys do.
@@ -147,6 +155,7 @@ type Spec struct {
 	Join      Join
 	Wakes     Wakes
 	Scripting Scripting
+	Audit     Audit
 
 	// Access is what the command does to its keys, in the words of COMMAND INFO. "" stands for
 	// "RO access" if the command reads, and for "RW access update" if it writes.
@@ -316,8 +325,23 @@ func (c *Call) Mark() string {
 		return ""
 	}
 	_, rest, _ := strings.Cut(*c.Client, "\x00")
-	_, mark, _ := strings.Cut(rest, "\x00")
+	_, rest, _ = strings.Cut(rest, "\x00")
+	mark, _, _ := strings.Cut(rest, "\x00")
 	return mark
+}
+
+// WithAccount adds the name of a user who may do everything to a [Signature]. It needs [LevelMerge]: older nodes would take the
+// name for a part of the mark.
+func WithAccount(signature, user string) string {
+	return signature + "\x00\x00\x00"[strings.Count(signature, "\x00"):] + user
+}
+
+// Account returns the user who has sent a script, whatever its rights, or "" if the call does not name it.
+func (c *Call) Account() string {
+	if user := c.User(); user != "" || c.Client == nil || strings.Count(*c.Client, "\x00") < 3 {
+		return user
+	}
+	return (*c.Client)[strings.LastIndexByte(*c.Client, 0)+1:]
 }
 
 // KeyChange is a key that was stored or deleted, in any database.

@@ -15,8 +15,8 @@ import (
 
 // rights are the commands to which a user needs the right for each page and action, as docs/operate.md says. A form makes it an action.
 var rights = []struct{ path, form, commands string }{
-	{"/", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place ref.pending"},
-	{"/node?name=east-1", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place ref.pending"},
+	{"/", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place|list ref.pending"},
+	{"/node?name=east-1", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place|list ref.pending"},
 	{"/group?name=east", "", "phonon.groups"},
 	{"/hour", "", "phonon.history"},
 	{"/hour.json", "", "phonon.history"},

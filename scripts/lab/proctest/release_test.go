@@ -1,9 +1,12 @@
 package proctest_test
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -24,6 +27,12 @@ func TestDataOfTheRelease(t *testing.T) {
 	c := startCluster(t, proctest.GoldenCluster(program, dir))
 	text, err := os.ReadFile(released + ".txt")
 	must(t, err)
+	text = ordinaryString.ReplaceAllFunc(text, func(info []byte) []byte {
+		if m := ordinaryString.FindSubmatch(info); !bytes.HasSuffix(m[1], []byte(".lock")) {
+			return fmt.Appendf(nil, "> LOCK.CHECK %s %s\n1\n", m[1], m[2])
+		}
+		return info
+	})
 	want := strings.SplitAfter(string(text), "> ")
 	for _, n := range c.Nodes() {
 		answers, err := dial(t, n.RESP).Transcript(proctest.Commands(string(text)))
@@ -44,3 +53,7 @@ func TestDataOfTheRelease(t *testing.T) {
 		t.Errorf("a new lock has token %d, one of the release %d", token, newest)
 	}
 }
+
+// ordinaryString matches the release's LOCK.INFO of a string that was not stored as a lock, with the key and its token. LOCK.INFO refuses
+// such a key, so LOCK.CHECK verifies the token.
+var ordinaryString = regexp.MustCompile(`> LOCK\.INFO (\S+)\n.*"native" 0 .*"token" (\d+) .*"held-ms" -1 .*\n`)

@@ -1,0 +1,44 @@
+package redisproto
+
+import (
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// call returns the call of a data command. It contains the client's signature if the command's
+// spec asks for it.
+func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
+	call := command.Call{Spec: e.spec, DB: db, Args: args}
+	if e.spec.Rewrite != nil {
+		call.Args = e.spec.Rewrite(args)
+	}
+	if e.spec.Strict != nil {
+		if name := e.spec.Strict(c.MayUseAll() || c.mayGet(string(args[1]))); name != "" && c.srv.supports(command.LevelMerge) {
+			call.Args = append([][]byte{[]byte(name)}, args[1:]...)
+		}
+	}
+	mark := ""
+	if c.tracked != nil {
+		mark = c.tracked.options.Load().mark
+	}
+	if mark != "" || e.spec.Signed != nil && e.spec.Signed(args) {
+		call.Client = new(c.signature(e.spec, mark))
+	}
+	return call
+}
+
+// signature returns the signature of a call. That of a script names the user: for its rights, or else for the audit log.
+func (c *Client) signature(spec *command.Spec, mark string) string {
+	u := c.account.rights.Load()
+	if spec.RunsScript() && !u.Unlimited() {
+		return command.Signature(c.addr, c.name, u.Name, mark)
+	}
+	signature := command.Signature(c.addr, c.name, "", mark)
+	if spec.RunsScript() && u.Name != defaultUser && c.srv.supports(command.LevelMerge) {
+		return command.WithAccount(signature, u.Name)
+	}
+	return signature
+}
+
+// supports reports whether the cluster works at a feature level, or above it.
+func (s *Server) supports(level int) bool { return s.cfg.RefuseRecent(level).Kind == resp.None }

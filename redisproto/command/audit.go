@@ -1,0 +1,93 @@
+package command
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// AuditPolicy says which calls of a command the audit log records.
+type AuditPolicy byte
+
+const (
+	// AuditByFlags records the calls of a command that is administrative, or that writes and needs every key.
+	AuditByFlags AuditPolicy = iota
+	// AuditAlways is for a destructive command whose flags do not say so.
+	AuditAlways
+	// AuditDenied records only denied calls. It is for the bulk steps of an operation whose start and end are recorded.
+	AuditDenied
+	// AuditNever is for an administrative command that changes nothing, or only its own connection.
+	AuditNever
+)
+
+// Audit says how the audit log treats a command. With the zero value, an administrative command is recorded, and its arguments
+// are hidden.
+type Audit struct {
+	Policy AuditPolicy
+	// When reports whether a call may change something. If it is nil, every call may, except a dry run.
+	When func(args [][]byte) bool
+	// Show returns what the log may have of args[i], or "" to hide it. If it is nil, all arguments are hidden.
+	Show func(args [][]byte, i int) string
+}
+
+// ShowAll is the [Audit.Show] of a command whose arguments contain neither secrets nor values.
+func ShowAll(args [][]byte, i int) string { return string(args[i][:min(len(args[i]), maxAuditArg+1)]) }
+
+// Auditable reports whether the audit log records some calls of the command.
+func (s *Spec) Auditable() bool {
+	if s.Audit.Policy == AuditByFlags {
+		return s.Has(Admin) || s.Has(Write|NeedsEveryKey)
+	}
+	return s.Audit.Policy != AuditNever
+}
+
+// Audits reports whether the audit log records a call, whose number of arguments fits the spec.
+func (s *Spec) Audits(args [][]byte, denied bool) bool {
+	switch {
+	case !s.Auditable() || s.dryRun(args):
+		return false
+	case s.Audit.Policy == AuditDenied:
+		return denied
+	}
+	return s.Audit.When == nil || s.Audit.When(args)
+}
+
+// dryRun reports whether a call has the option DRYRUN. Required arguments are not options: a prefix may have that name.
+func (s *Spec) dryRun(args [][]byte) bool {
+	return s.Arity < 0 && strings.Contains(s.Syntax, "[DRYRUN]") &&
+		slices.ContainsFunc(args[-s.Arity:], func(arg []byte) bool { return bytes.EqualFold(arg, []byte("DRYRUN")) })
+}
+
+// The bounds of one argument in the audit log, and of a whole call, in bytes.
+const (
+	maxAuditArg  = 128
+	maxAuditText = 1024
+)
+
+// AuditText returns a call as the audit log shows it: one line of printable ASCII, of bounded length.
+func (s *Spec) AuditText(args [][]byte) string {
+	var b strings.Builder
+	b.WriteString(strings.ToUpper(strings.ReplaceAll(s.Name, "|", " ")))
+	for i := 1 + strings.Count(s.Name, "|"); i < len(args); i++ {
+		if s.Audit.Show == nil || b.Len() > maxAuditText {
+			fmt.Fprintf(&b, " (%d hidden)", len(args)-i)
+			break
+		}
+		b.WriteByte(' ')
+		switch shown := s.Audit.Show(args, i); {
+		case len(args[i]) == 0:
+			b.WriteString(`""`)
+		case shown == "":
+			b.WriteString("(hidden)")
+		case len(shown) > maxAuditArg:
+			b.WriteString(strconv.QuoteToASCII(shown[:maxAuditArg]) + "...")
+		case shown[0] == '(' || strings.ContainsFunc(shown, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' }):
+			b.WriteString(strconv.QuoteToASCII(shown))
+		default:
+			b.WriteString(shown)
+		}
+	}
+	return b.String()
+}
