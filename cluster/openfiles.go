@@ -2,9 +2,9 @@ package cluster
 
 // How many open files a node needs besides those of its clients. Measured numbers were always lower.
 const (
-	filesOfNode  = 96 // listeners, small files, handshakes, HTTP, the spare descriptors of package durable
-	filesOfGroup = 32 // segments of the log, one snapshot that is written and one that is sent
-	filesOfPeer  = 16 // connections of all groups with another node
+	filesOfNode  = 128 // listeners, small files, handshakes, HTTP, the spare descriptors of package durable
+	filesOfGroup = 32  // segments of the log, one snapshot that is written and one that is sent
+	filesOfPeer  = 16  // connections of all groups with another node
 )
 
 // clientLimit returns how many clients may connect, so that the node itself does not run out of open

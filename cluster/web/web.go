@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
-	"sync/atomic"
 	"time"
 )
 
@@ -45,20 +44,22 @@ var ErrNoGroup = errors.New("there is no such group")
 const (
 	// probeTimeout is the longest time for a probe. Supervisors usually give up a moment later.
 	probeTimeout = 5 * time.Second
-	// maxConns is the highest number of connections. Further ones are closed at once.
-	maxConns = 32
 	// headerTimeout is how long a client may take to send the head of a request, and idleTimeout how long it may be silent
 	// between two requests.
 	headerTimeout = 5 * time.Second
 	idleTimeout   = time.Minute
 	maxHeader     = 16 << 10
+	// readTimeout is how long a client may take to send a whole request, and writeTimeout how long until it has read the reply.
+	// Profiles extend the latter by their duration.
+	readTimeout  = 10 * time.Second
+	writeTimeout = time.Minute
 )
 
 // Server serves the HTTP port.
 type Server struct {
 	cfg   Config
 	http  http.Server
-	conns atomic.Int64
+	conns connSet
 	alive shared
 }
 
@@ -69,14 +70,16 @@ func New(cfg Config) *Server {
 	mux.HandleFunc("GET /livez", s.livez)
 	mux.HandleFunc("GET /servez", probe(cfg.Serves, "serving"))
 	mux.HandleFunc("GET /readyz", probe(cfg.Ready, "ready"))
-	mux.Handle("/", s.private("", cfg.Console)) // the node checks each command of the console
-	mux.Handle("GET /metrics", s.private("info", cfg.Metrics))
+	mux.Handle("/", s.private("", make(limiter, maxConsoleRequests).wrap(cfg.Console))) // the node checks each command of the console
+	mux.Handle("GET /metrics", s.private("info", make(limiter, maxScrapes).wrap(cfg.Metrics)))
+	profiles := make(limiter, maxProfiles)
 	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
-		mux.Handle("/debug/pprof/"+path, s.private("debug", page))
+		mux.Handle("/debug/pprof/"+path, s.private("debug", profiles.wrap(page)))
 	}
 	s.http = http.Server{
 		Handler: mux, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
-		ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug), ConnState: s.limit,
+		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
+		ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug), ConnState: s.conns.track,
 	}
 	if cfg.TLS != nil {
 		s.http.TLSConfig = &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -111,18 +114,6 @@ func (s *Server) Serve(ln net.Listener) error {
 
 // Close closes the listener and all connections.
 func (s *Server) Close() error { return s.http.Close() }
-
-// limit closes connections above the limit.
-func (s *Server) limit(c net.Conn, state http.ConnState) {
-	switch state {
-	case http.StateNew:
-		if s.conns.Add(1) > maxConns {
-			c.Close()
-		}
-	case http.StateClosed, http.StateHijacked:
-		s.conns.Add(-1)
-	}
-}
 
 func (s *Server) livez(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -137,38 +136,5 @@ func TestWhoMaySeeMetrics(t *testing.T) {
 				t.Errorf("%s, %s: %d %q, want %d", name, path, code, body, test.want)
 			}
 		}
-	}
-}
-
-// TestConnectionsAreBounded opens as many connections as are allowed, and one more.
-func TestConnectionsAreBounded(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := server(nil)
-	go s.Serve(ln)
-	defer s.Close()
-	ask := func() (net.Conn, error) {
-		c, err := net.Dial("tcp", ln.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
-		io.WriteString(c, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		_, err = io.ReadFull(c, make([]byte, len("HTTP/1.1 200 OK")))
-		return c, err
-	}
-	var last net.Conn
-	for range maxConns {
-		if last, err = ask(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := ask(); err == nil {
-		t.Error("one more connection is served")
-	}
-	last.Close()
-	for _, err = ask(); err != nil && t.Context().Err() == nil; _, err = ask() { // until the server has seen the end
 	}
 }
