@@ -68,6 +68,9 @@ var (
 	errNoNode = errors.New("there is no such node")
 	// errOlder is returned if the node that was asked does not judge the groups. During an upgrade, others do.
 	errOlder = errors.New("it runs an older release, which cannot tell; name a node that is upgraded with --addr")
+	// errMinority is returned if the node that was asked may be on the smaller side of a partition. The nodes that do not
+	// answer it may be the majority of a group then.
+	errMinority = errors.New("it reaches neither that node nor a majority of its group, so it cannot tell; name another node with --addr")
 )
 
 // askRestart asks once, or until the answer is yes or ctx ends. The node that is asked may be the one that was restarted last,
@@ -78,7 +81,7 @@ func (a *app) askRestart(ctx context.Context, node string, wait bool) (answer re
 		var next restartAnswer
 		asked := a.within(ctx, func(ctx context.Context) (err error) {
 			for range strings.Split(a.addr, ",") {
-				if next, err = mayRestart(ctx, a.client.Admin(), node); !errors.Is(err, errOlder) {
+				if next, err = mayRestart(ctx, a.client.Admin(), node); !errors.Is(err, errOlder) && !errors.Is(err, errMinority) {
 					return err
 				}
 				if err := a.askAnother(); err != nil {
@@ -148,6 +151,24 @@ func mayRestart(ctx context.Context, admin client.Admin, node string) (restartAn
 		return answer, fmt.Errorf("node %s was asked: %w", status.Node, errOlder)
 	}
 	answer.Why = append(answer.Why, status.Needs(node)...)
+	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool { return mayBeMajority(g, node) }) {
+		return answer, fmt.Errorf("node %s was asked: %w", status.Node, errMinority)
+	}
 	answer.May = len(answer.Why) == 0
 	return answer, nil
+}
+
+// mayBeMajority reports whether a node may serve a group beyond a partition: so many voters are unreachable, it among them,
+// that they are a majority.
+func mayBeMajority(g client.GroupHealth, node string) bool {
+	var voters, unreachable []string
+	for _, r := range g.Replicas {
+		if r.Voter {
+			voters = append(voters, r.Node)
+			if r.Trouble == "does not answer" {
+				unreachable = append(unreachable, r.Node)
+			}
+		}
+	}
+	return len(unreachable) > len(voters)/2 && slices.Contains(unreachable, node)
 }

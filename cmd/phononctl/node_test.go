@@ -69,6 +69,9 @@ var restartable = map[string]any{
 
 func TestMayRestart(t *testing.T) {
 	older := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}}
+	unreachable := func(node string) m { return m{"node", node, "voter", 1, "trouble", "does not answer"} }
+	partitioned := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a", "health",
+		l{m{"group", "system", "replicas", l{m{"node", "use1-a", "voter", 1}, unreachable("use1-b"), unreachable("use1-c")}}}}}
 	for _, tt := range []struct {
 		args           string
 		node           map[string]any
@@ -82,6 +85,7 @@ func TestMayRestart(t *testing.T) {
 		{"use1-b -o json", restartable, exitFailed, `"may_restart": false`, ""},
 		{"use1-b --wait --timeout 2s", restartable, exitFailed, "no: group system", "waiting: group system would stop"},
 		{"use1-x --wait", restartable, exitUnsure, "", `there is no such node: "use1-x", only use1-a, use1-b`},
+		{"use1-b", partitioned, exitUnsure, "", "neither that node nor a majority"},
 		{"use1-a", older, exitUnsure, "", "it runs an older release"},
 		{"use1-a --wait --timeout 10ms", nil, exitUnsure, "", "node: "},
 		{"", restartable, exitUsage, "", "usage: phononctl node "},
