@@ -50,7 +50,7 @@ func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
 // openCommands gives the packages whose commands this node answers what they need of it.
 func (n *Node) openCommands() {
 	n.peers = &peers.Peers{Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() }}
-	n.survey = &survey.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.closed}
+	n.survey = &survey.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.closed, Paused: func() error { return n.resp.Paused() }}
 	n.membership.Peers, n.membership.Survey = n.peers, n.survey
 	n.lead = &lead.Lead{
 		Node: n.self.ID, Region: n.self.Region, Settle: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,

@@ -53,6 +53,7 @@ func (n *Node) source() metrics.Source {
 		},
 		Disk:         func() (group.Space, bool) { return n.disk.space(), n.disk.watched() },
 		Memory:       func() (used, limit int64) { return n.memory.used().Heap, n.memory.limit.Load() },
+		MemoryFull:   n.memory.full,
 		Certificates: n.certificateEnds,
 		Backup:       func() time.Time { return backup.Last(n.state.Load()) },
 		Clocks:       n.clocks.Findings,

@@ -429,6 +429,9 @@ func (n *Node) Statuses() []group.Status {
 		s := g.Status()
 		s.SlowDisk = n.lead.Slow.Lately()
 		s.MemoryUsed, s.MemoryLimit, s.MemoryFull = used, n.memory.limit.Load(), full
+		if err := n.rejectsClients(); err != nil {
+			s.ClientRefusal = err.Error()
+		}
 		all = append(all, s)
 	}
 	slices.SortFunc(all, func(a, b group.Status) int { return cmp.Compare(a.Group, b.Group) })

@@ -11,10 +11,7 @@ import (
 	"phonond/cluster/agreed"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
-	"phonond/cluster/placement"
 	"phonond/cluster/tasks"
-	"phonond/cluster/web"
-	"phonond/fsm"
 )
 
 // errStopping is the answer to probes from the moment when the node is told to stop.
@@ -44,28 +41,6 @@ func (n *Node) closed() error {
 		return errClosed
 	}
 	return nil
-}
-
-// serves returns nil if this node serves clients now. Trouble in other regions does not count, because this node cannot cure
-// it. With the name of a group it returns nil if that group answers.
-func (n *Node) serves(ctx context.Context, name string) error {
-	r, err := n.up()
-	switch {
-	case err != nil:
-		return err
-	case name == "":
-		if g := r.groups[n.self.Region]; g != nil && g.Leader() == "" {
-			return fmt.Errorf("group %s has no leader", g.Name())
-		}
-		return nil
-	case n.state.Load().Group(name) == nil:
-		return web.ErrNoGroup
-	case name == placement.System:
-		_, err := r.state.Read(ctx)
-		return err
-	}
-	_, err = r.router.Run(ctx, name, fsm.Call("DBSIZE"))
-	return err
 }
 
 // ReadyNow returns nil if this node has what it is to have, so that another one may stop. With the name of a group it returns

@@ -67,7 +67,8 @@ func (s *Server) setPause(next *pause) {
 func (c *Client) hold(spec *command.Spec) bool {
 	for {
 		p := c.srv.pause.Load()
-		if p == nil || !p.all && !mayWrite(spec) {
+		// The watchdog and the console have to work during a pause.
+		if p == nil || (!p.all || c.account.inside != nil) && !mayWrite(spec) {
 			return true
 		}
 		left := time.Until(p.until)

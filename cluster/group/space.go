@@ -258,7 +258,11 @@ func (g *Group) spaceFull() error {
 // state grow. Such a request was not applied.
 var ErrNoMemory = errors.New("the leader's memory is full")
 
-// admit returns an error if the disks or this node's memory have no room for a request.
+// sampleWrite stands for the writes of clients.
+var sampleWrite = Proposal{Request: (&fsm.Request{Kind: fsm.Run, Origin: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
+
+// admit returns an error if the disks or this node's memory have no room for a request. Health reports ask it about
+// [sampleWrite], so they cover every check that is added here.
 func (g *Group) admit(c *Proposal) error {
 	if g.cfg.MemoryFull() && g.grows(c) {
 		return ErrNoMemory

@@ -69,10 +69,13 @@ type Status struct {
 	Peers         []Peer `json:",omitempty"` // on the leader: what it knows of the other replicas
 	CachedScripts int    `json:",omitempty"` // how many scripts EVALSHA can run
 
-	// The memory of the replica's node; set by the node. Nodes of older releases send none of it.
-	MemoryUsed  int64 `json:",omitempty"` // bytes of live heap
-	MemoryLimit int64 `json:",omitempty"` // max_memory; 0 for none
-	MemoryFull  bool  `json:",omitempty"` // as leader, the replica rejects writes that need memory
+	// Nodes of release b77a793 do not send the fields below.
+	Refusal string `json:",omitempty"` // on the leader: why it would reject a write now
+	// The replica's node sets these.
+	ClientRefusal string `json:",omitempty"` // why the node holds or rejects its own clients
+	MemoryUsed    int64  `json:",omitempty"` // bytes of live heap
+	MemoryLimit   int64  `json:",omitempty"` // max_memory; 0 for none
+	MemoryFull    bool   `json:",omitempty"` // as leader, the replica rejects writes that need memory
 
 	Elected           int64 // how often the replica has become leader since the start
 	Entries, Requests int64 // applied since the start
@@ -102,6 +105,13 @@ func (g *Group) Status() Status {
 	}
 	lead := g.lead.Load()
 	s.Serving = lead != nil && lead.term == s.Term
+	if s.Serving {
+		if err := g.admit(&sampleWrite); err != nil {
+			s.Refusal = err.Error()
+		}
+	} else if s.State == "leader" {
+		s.Refusal = "it has not applied the first entry of its term"
+	}
 	g.mu.RLock()
 	s.Epoch, s.Applied, s.Digest, s.Clock = g.machine.Epoch(), g.machine.Index(), g.machine.Digest(), g.machine.Clock()
 	s.Token = g.machine.LastToken()

@@ -79,12 +79,24 @@ func Judge(name, leader string, reports []Report) Group {
 		g.Replicas = append(g.Replicas, replica(&reports[i], lead))
 	}
 	g.count()
-	if leader == "" {
+	switch {
+	case leader == "":
 		g.Readable, g.Writable, g.Why = false, false, "it has no leader"
-	} else if g.Writable && lead != nil && lead.Space.Level != group.SpaceOK {
-		g.Writable, g.Why = false, fmt.Sprintf("the disk of its leader %s is %s", leader, lead.Space.Level)
+	case lead == nil:
+	case lead.Space.Level != group.SpaceOK: // released leaders report no refusal
+		g.RejectWrites(fmt.Sprintf("the disk of its leader %s is %s", leader, lead.Space.Level))
+	case lead.Refusal != "":
+		g.RejectWrites(fmt.Sprintf("%s rejects writes: %s", leader, lead.Refusal))
 	}
 	return g
+}
+
+// RejectWrites marks a group as not writable, unless it is already. That does not change which nodes may stop: a restart may
+// be the remedy.
+func (g *Group) RejectWrites(why string) {
+	if g.Writable {
+		g.Writable, g.Why = false, why
+	}
 }
 
 // Led judges a group from the status of its leader alone.

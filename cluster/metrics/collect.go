@@ -55,6 +55,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	used, limit := c.Memory()
 	out.set(memoryUsed, float64(used))
 	out.set(memoryLimit, float64(limit))
+	out.set(memoryFull, truth(c.MemoryFull()))
 	for use, end := range c.Certificates() {
 		out.set(certificates, unix(end), use)
 	}

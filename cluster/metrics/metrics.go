@@ -17,7 +17,7 @@ import (
 	"phonond/redisproto"
 )
 
-// Source is what a node tells about itself. All functions have to return at once: a scrape never waits for other nodes.
+// Source is what a node tells about itself. Only Serves and Ready may wait for other nodes, and only briefly.
 type Source struct {
 	Node, Region, Version string
 
@@ -29,6 +29,7 @@ type Source struct {
 	Mirrors      func() []mirror.Status
 	Disk         func() (space group.Space, watched bool)
 	Memory       func() (used, limit int64)
+	MemoryFull   func() bool
 	Certificates func() map[string]time.Time // when they end, by what they are for
 	Backup       func() time.Time            // the last one; zero if there was none
 	Clocks       func() *clocks.Findings

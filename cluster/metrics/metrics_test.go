@@ -31,7 +31,7 @@ func source() Source {
 			return []mirror.Status{{Group: "a", State: mirror.OK, LagMs: 1500, Waiting: 3}}
 		},
 		Disk:   func() (group.Space, bool) { return group.Space{Free: 5, Level: group.SpaceFull, Slow: true}, true },
-		Memory: func() (int64, int64) { return 7, 8 },
+		Memory: func() (int64, int64) { return 7, 8 }, MemoryFull: func() bool { return true },
 		Certificates: func() map[string]time.Time {
 			return map[string]time.Time{"clients": time.UnixMilli(1_800_000_000_500)}
 		},

@@ -69,7 +69,7 @@ var (
 
 	leads         = gauge("group_leads", "1 if this node leads the group and serves its requests.", "group")
 	hasLeader     = gauge("group_has_leader", "1 if the replica here knows a leader.", "group")
-	writable      = gauge("group_writable", "On the leader: 1 if the group accepts all writes, 0 if its voters cannot store them, or a backup is being restored.", "group")
+	writable      = gauge("group_writable", "On the leader: 1 if the group accepts all writes, 0 if the leader rejects some, as with full memory, its voters cannot store them, or a backup is being restored.", "group")
 	spare         = gauge("group_spare_voters", "On the leader, if there are three voters or more: how many may fail until the group cannot be written, or waits for a slow disk. Below 0 it cannot be written already.", "group")
 	elected       = counter("group_elected_total", "How often this node has become leader.", "group")
 	term          = gauge("group_term", "The term. It grows with each election.", "group")
@@ -113,6 +113,7 @@ var (
 	diskSlow      = gauge("disk_slow", "1 if log writes take so long that no group should depend on this disk.")
 	memoryUsed    = gauge("memory_used_bytes", "Memory in use, as used_memory in INFO.")
 	memoryLimit   = gauge("memory_limit_bytes", "The setting max_memory, 0 for none.")
+	memoryFull    = gauge("memory_full", "1 if the live heap exceeds max_memory: the groups that this node leads reject writes with OOM.")
 	certificates  = gauge("certificate_end_timestamp_seconds", "When a certificate of this node ends. use is clients, nodes or mirror.", "use")
 	backupTime    = gauge("last_backup_timestamp_seconds", "When the last backup of the cluster was made, 0 if there was none.")
 	clockAhead    = gauge("clock_ahead_seconds", "How far the clock of this node is ahead of the median of all nodes' clocks; below 0 if it is behind.")

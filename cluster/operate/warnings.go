@@ -45,7 +45,7 @@ func (c *Commands) warnings(state *system.State, groups []survey.Group) (list []
 	case state.Move != nil:
 		list = append(list, "keys are being moved to other regions; phononctl place --list says how far they are")
 	}
-	return slices.Concat(list, healthWarnings(groups), c.silenceWarnings(state, groups, silent), fullDisks(groups), slowDisks(groups), roster.Warnings(state, c.Mirrors))
+	return slices.Concat(list, healthWarnings(groups), c.silenceWarnings(state, groups, silent), survey.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), roster.Warnings(state, c.Mirrors))
 }
 
 // silentNodes returns the nodes that do not answer, with the groups of which they have replicas. A node may have none.

@@ -222,6 +222,9 @@ func (t *Table) Owners(regions []string) []string {
 	return slices.DeleteFunc(slices.Clone(regions), func(r string) bool { return !t.regions[r] })
 }
 
+// Primary returns the region of all keys to which no rule applies, "" if they are spread or being moved.
+func (t *Table) Primary() string { return t.primary }
+
 // Epoch returns the number of the table, which grows with each change.
 func (t *Table) Epoch() uint64 { return t.epoch }
 

@@ -22,6 +22,8 @@ type Survey struct {
 	Here  func() []group.Status // the state of each replica on this node
 	// Closed returns the reason why all groups reject the commands of clients, nil if they do not.
 	Closed func() error
+	// Paused returns the reason why this node holds the writes of its own clients, nil if it does not.
+	Paused func() error
 }
 
 // Replica is the state of one replica, as reported by its node.
@@ -93,6 +95,9 @@ func (s *Survey) Groups() []Group {
 			g.add(state, id, answers)
 		}
 		g.judge(closed)
+		if err := s.Paused(); err != nil {
+			g.Health.RejectWrites(fmt.Sprintf("node %s: %v", s.Peers.Self, err))
+		}
 		list = append(list, g)
 	}
 	return list

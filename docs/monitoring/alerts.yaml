@@ -24,7 +24,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} runs, but does not serve clients"
-          action: "phononctl status says what it waits for."
+          action: "phononctl status on that node says why: a group is unreachable, its clients are paused or too many, or it is starting."
 
       - alert: PhonondGroupWithoutLeader
         # No replica hears from a leader. That the leader itself is missing here may only mean that it is no target yet.
@@ -41,7 +41,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Group {{ $labels.group }} can be read, but not written"
-          action: "phononctl status says which nodes cannot store entries. Make room on their disks, or start them."
+          action: "phononctl status says why. Free memory or disk space on the nodes that it names, or start them."
 
       - alert: PhonondRestoreUnfinished
         expr: max(phonond_restoring) == 1
@@ -104,6 +104,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses nine tenths of max_memory"
           action: "Beyond the limit, clients get the error OOM. Delete keys, or raise the limit on all nodes."
+
+      - alert: PhonondMemoryFull
+        expr: phonond_memory_full == 1
+        for: 15s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is above max_memory: a group that it leads, or is elected to lead, rejects writes"
+          action: "Delete keys, or raise the limit on all nodes."
 
       - alert: PhonondCertificateEnds
         expr: phonond_certificate_end_timestamp_seconds - time() < 14 * 86400

@@ -64,7 +64,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	}()
 	o := proctest.Options{
 		Regions: []proctest.Region{{Name: "east", Nodes: 3}},
-		Flags:   []string{"--max-memory=1mb", fmt.Sprint("--resp-max-clients=", maxClients)},
+		Flags:   []string{fmt.Sprint("--resp-max-clients=", maxClients)},
 		Host: func(id, region string) (h proctest.Host, err error) {
 			path := filepath.Join(dir, id)
 			disk, err := proctest.NewDisk(path+".disk", diskSize)
@@ -101,10 +101,21 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 	setClock := func(ahead string) func() error {
 		return func() error { return os.WriteFile(wallFile(dir, nodes[0].ID), []byte(ahead), 0o600) }
 	}
+	limitMemory := func(limit string) func() error {
+		return func() (errs error) {
+			for _, n := range nodes {
+				_, err := n.Ask("CONFIG", "SET", "maxmemory", limit)
+				errs = errors.Join(errs, err)
+			}
+			return errs
+		}
+	}
+	memoryAlerts := []string{"PhonondGroupNotWritable", "PhonondMemoryAlmostFull", "PhonondMemoryFull"}
 	var fire []string
 	for _, s := range []step{
-		{"certificates that end soon, a small limit of memory, and no backup", func() error { return nil },
-			[]string{"PhonondBackupOld", "PhonondCertificateEnds", "PhonondMemoryAlmostFull"}, nil},
+		{"certificates that end soon, and no backup", func() error { return nil }, []string{"PhonondBackupOld", "PhonondCertificateEnds"}, nil},
+		{"the memory of all nodes is full", limitMemory("1mb"), memoryAlerts, nil},
+		{"the limit is lifted", limitMemory("0"), nil, memoryAlerts},
 		{"the clock of a node is an hour ahead", setClock("1h"), []string{"PhonondClockWrong"}, nil},
 		{"it is right again", setClock("0s"), nil, []string{"PhonondClockWrong"}},
 		{"the disk of a node is full", disks[nodes[1].ID].Fill, []string{"PhonondDiskLow", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"}, nil},
@@ -145,7 +156,7 @@ func slowDisk(n, via *proctest.Node) error {
 	go func() {
 		defer c.Close()
 		for err == nil && n.Running() {
-			_, err = c.Do("FLUSHDB") // which needs no memory
+			_, err = c.Do("FLUSHDB")
 			time.Sleep(20 * time.Millisecond)
 		}
 	}()
