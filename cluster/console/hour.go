@@ -72,8 +72,19 @@ func micros(v int64) string {
 	return (time.Duration(v) * time.Microsecond).Round(10 * time.Microsecond).String()
 }
 
-// happened has events, the latest first. The page shows those in Earlier only on request.
-type happened struct{ Latest, Earlier []client.Event }
+// happened has the entries of the audit log apart from the other events, so that many commands do not hide a failure.
+type happened struct{ Other, Audit eventList }
+
+// eventList has events, the latest first. The page shows those in Earlier only on request.
+type eventList struct{ Latest, Earlier []client.Event }
+
+func (l *eventList) add(e client.Event) {
+	if len(l.Latest) < shownEvents {
+		l.Latest = append(l.Latest, e)
+	} else {
+		l.Earlier = append(l.Earlier, e)
+	}
+}
 
 const shownEvents = 25
 
@@ -90,8 +101,15 @@ func events(all []client.NodeHistory, node string) happened {
 		list = slices.DeleteFunc(list, func(e client.Event) bool { return e.Node != node })
 	}
 	slices.SortStableFunc(list, func(a, b client.Event) int { return cmp.Compare(b.At, a.At) })
-	n := min(len(list), shownEvents)
-	return happened{list[:n], list[n:]}
+	var h happened
+	for _, e := range list {
+		if e.Who != "" || e.Outcome != "" { // nodes of older releases name only the user
+			h.Audit.add(e)
+		} else {
+			h.Other.add(e)
+		}
+	}
+	return h
 }
 
 // curves answers with the last hour for the charts.

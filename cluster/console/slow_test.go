@@ -76,7 +76,7 @@ func TestSlowEvents(t *testing.T) {
 		}
 		return 2_000
 	})
-	got := events(all, "c").Latest
+	got := events(all, "c").Other.Latest
 	if len(got) != 2 || got[1].At != 660_000 || got[1].What != "the node became slow: of a hundred writes to its disk, one took up to 300ms (usually 2ms)" || got[0].At != 770_000 {
 		t.Errorf("%+v", got)
 	}
