@@ -193,6 +193,8 @@ type Remains struct {
 	Silent   []string  `json:"silent"`   // the nodes that do not answer
 	// First is the group that has to be recovered before this one, "" if there is none.
 	First string `json:"first,omitempty"`
+	// Shortage says which nodes lack the memory or the disk space for a copy of the group, "" if none does.
+	Shortage string `json:"shortage,omitempty"`
 }
 
 // Remnant is a replica of such a group.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/fsm"
+	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
 
@@ -24,8 +25,10 @@ func (c *Commands) beginAbove(last uint64) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if missing := c.Survey.Unaware(fsm.RaiseTokens); len(missing) > 0 {
-		return resp.Err(fmt.Sprintf("ERR fencing tokens can only be raised when all nodes are there and run a release that can do it; these do not answer, or run an older release: %s", strings.Join(missing, ", ")))
+	if c.State.Load().Features < system.FeatureMembers { // from that level on every node knows the command, so a dead one is no obstacle
+		if missing := c.Survey.Unaware(fsm.RaiseTokens); len(missing) > 0 {
+			return resp.Err(fmt.Sprintf("ERR fencing tokens can only be raised when all nodes are there and run a release that can do it; these do not answer, or run an older release: %s", strings.Join(missing, ", ")))
+		}
 	}
 	return c.onAllGroups(fsm.RaiseTokens, strconv.FormatUint(token, 10))
 }

@@ -1,10 +1,12 @@
 package operate
 
 import (
+	"slices"
 	"strings"
 
 	"phonond/cluster/clocks"
 	"phonond/cluster/roster"
+	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
 
@@ -49,5 +51,21 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 	}
 	// The clock of the leader that wrote the last entry may have been ahead by clocks.Limit.
 	since := max(0, list[0].Wall-clocks.Limit.Milliseconds())
-	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(silent...), "first", first)
+	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(silent...), "first", first,
+		"shortage", c.shortage(name, list[0].Replica, silent))
+}
+
+// shortage says which nodes lack the memory or the disk space for the replicas that a recovery gives them, "" if none does. That
+// is no reason to refuse it: the group serves from the nodes that have room.
+func (c *Commands) shortage(name, from string, silent []string) string {
+	before := c.State.Load()
+	up := slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return slices.Contains(silent, id) })
+	after, err := system.Decode(before.Encode())
+	if err != nil || roster.Recover(after, name, from, up, c.Mirrors) != nil {
+		return "" // the recovery itself reports this
+	}
+	if err := c.Survey.CheckCopies(before, after); err != nil {
+		return err.Error()
+	}
+	return ""
 }

@@ -35,9 +35,9 @@ func (c *Commands) mustAnswer(id string) error {
 	return nil
 }
 
-// PHONON.NODE STAY node
+// PHONON.NODE STAY node. It is forced, because the way back must not be refused.
 func (c *Commands) keepNode(args [][]byte) resp.Value {
-	return c.changeNodes(args, forced(args), func(s *system.State, id string) error { return roster.Stay(s, id, c.Mirrors) })
+	return c.changeNodes(args, true, func(s *system.State, id string) error { return roster.Stay(s, id, c.Mirrors) })
 }
 
 // membersOf returns the replicas that the groups with a leader have.
@@ -68,7 +68,9 @@ func (c *Commands) removeNode(args [][]byte) resp.Value {
 	if c.State.Load().Features < system.FeatureMembers { // perhaps only because of the node that is removed
 		level = c.Member.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
 	}
-	return c.changeNodes(args, forced(args), func(s *system.State, id string) error {
+	node := c.State.Load().Node(string(args[2]))
+	leaving := node != nil && node.Leaving // the operator has accepted the cluster without it
+	return c.changeNodes(args, forced(args) || leaving, func(s *system.State, id string) error {
 		if _, err := c.Survey.Node(c.Peers.Ctx, id); err == nil {
 			return fmt.Errorf("%w: node %s is up; have it leave, so that its replicas move before they are missing: phononctl node leave %s", roster.ErrRefused, id, id)
 		}
@@ -104,7 +106,7 @@ func onlyTried(options [][]byte) (dry, ok bool) {
 }
 
 // changeNodes changes the nodes or regions of the cluster, and replies which replicas move. The change gets the third
-// argument. Changes that make the cluster weaker are refused, unless they are forced.
+// argument. Unless it is forced, a change is refused if it makes the cluster weaker, or if nodes cannot take their new replicas.
 func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.State, name string) error) resp.Value {
 	dry, ok := onlyTried(args[3:])
 	if !ok {
@@ -116,7 +118,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 	groups := c.Survey.Groups()
 	for _, g := range groups {
 		if g.Name == placement.System && g.Leader == "" && g.Spare() < 0 { // waiting would not help
-			return resp.Err("ERR the nodes cannot be changed while group system has no leader: " + g.WhyNoLeader())
+			return resp.Err("ERR the nodes cannot be changed while group system has no leader: " + whyNoLeader(c.State.Load(), groups, &g))
 		}
 	}
 	members := membersOf(groups)
@@ -125,12 +127,11 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 		if err := change(s, string(args[2])); err != nil {
 			return err
 		}
-		objection = ""
-		if weaker := roster.Weaker(before, s, c.Mirrors); len(weaker) > 0 && !force {
-			objection = "afterwards, " + strings.Join(weaker, "; ") + ". --force does it all the same"
-			if !dry {
-				return fmt.Errorf("%w: %s", roster.ErrRefused, objection)
-			}
+		if !force {
+			objection = c.objection(before, s)
+		}
+		if objection != "" && !dry {
+			return fmt.Errorf("%w: %s", roster.ErrRefused, objection)
 		}
 		return nil
 	})
@@ -142,4 +143,21 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 		moves = append(moves, "this would be refused: "+objection)
 	}
 	return resp.Strs(moves...)
+}
+
+// objection returns why a change of the nodes needs FORCE, "" if it does not.
+func (c *Commands) objection(before, after *system.State) string {
+	var reasons []string
+	if weaker := roster.Weaker(before, after, c.Mirrors); len(weaker) > 0 {
+		reasons = append(reasons, "afterwards, "+strings.Join(weaker, "; "))
+	}
+	if len(after.Nodes) >= len(before.Nodes) { // the replicas of a removed node are lost already, and waiting would not save them
+		if err := c.Survey.CheckCopies(before, after); err != nil {
+			reasons = append(reasons, err.Error())
+		}
+	}
+	if len(reasons) == 0 {
+		return ""
+	}
+	return strings.Join(reasons, "; ") + ". --force does it all the same"
 }

@@ -21,18 +21,19 @@ func (c *Commands) warnings(state *system.State, groups []survey.Group) (list []
 	if id := state.Settings[restore.Setting]; id != "" {
 		list = append(list, restore.Parse(id).Advice())
 	}
+	list = append(list, c.importWarnings(state, groups)...)
 	silent := silentNodes(groups)
 	for _, node := range state.Nodes {
 		if node.Leaving && silent[node.ID] == nil {
-			list = append(list, fmt.Sprintf("node %s is leaving: do not switch it off before it is gone from phononctl members", node.ID))
+			list = append(list, c.leaveWarning(state, groups, node))
 		}
 	}
 	if state.Settings[roster.MembersPaused] != "" {
-		list = append(list, "changes of members are paused; phononctl node resume goes on with them")
+		list = append(list, `changes of members are paused; "phononctl node resume" continues them`)
 	}
 	for _, g := range groups {
 		list = append(list, replicaWarnings(state, &g)...)
-		list = append(list, leaderWarnings(state, &g)...)
+		list = append(list, leaderWarnings(state, groups, &g)...)
 	}
 	if refusals := c.Member.Refusals.Load(); refusals != nil {
 		for _, addr := range slices.Sorted(maps.Keys(*refusals)) {
@@ -87,10 +88,10 @@ func replicaWarnings(state *system.State, g *survey.Group) (list []string) {
 }
 
 // leaderWarnings says that a group has no leader, or one away from home.
-func leaderWarnings(state *system.State, g *survey.Group) []string {
+func leaderWarnings(state *system.State, groups []survey.Group, g *survey.Group) []string {
 	switch leader := state.Node(g.Leader); {
 	case leader == nil:
-		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, g.WhyNoLeader())}
+		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, whyNoLeader(state, groups, g))}
 	case leader.Region != g.Home && slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home }):
 		return []string{fmt.Sprintf("group %s is led from region %s, its home is %s: the lead moves there by itself when a voter there has been well for half a minute", g.Name, leader.Region, g.Home)}
 	}
@@ -132,14 +133,14 @@ func (c *Commands) silenceWarnings(state *system.State, groups []survey.Group, s
 		}
 		switch node := state.Node(id); {
 		case node == nil: // it was removed a moment ago, and is about to leave its groups
-		case node.Leaving:
-			list = append(list, fmt.Sprintf("node %s is leaving, and does not answer: it has left, or, if this stays here, phononctl node remove %s", id, id))
+		case node.Leaving && allLed(groups):
+			list = append(list, fmt.Sprintf("node %s is leaving, and does not answer: it has left, or, if this stays here, %s", id, c.removeAdvice(state, groups, node)))
 		case slices.ContainsFunc(groups, func(g survey.Group) bool { return g.Health.Hears(id) }):
 			list = append(list, fmt.Sprintf("node %s does not answer node %s, but has answered others a moment ago: if this stays, check the network between the two", id, c.Peers.Self))
 		case slices.ContainsFunc(silent[id], leaderless):
 			list = append(list, what+": start it again, with its data directory; if it runs, check the network between it and node "+c.Peers.Self)
 		default:
-			list = append(list, fmt.Sprintf("%s: start it again, with an empty data_dir if its disk is lost; only if it will never come back, phononctl node remove %s", what, id))
+			list = append(list, fmt.Sprintf("%s: start it again, with an empty data_dir if its disk is lost; only if it will never come back, %s", what, c.removeAdvice(state, groups, node)))
 		}
 	}
 	return list

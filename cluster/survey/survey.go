@@ -166,8 +166,8 @@ func (g *Group) judge(closed error) {
 // Spare returns how many more voters may be away until no leader can be elected. It is below 0 if that is so already.
 func (g *Group) Spare() int { return (len(g.Voters)-1)/2 - len(g.Away) }
 
-// WhyNoLeader says what to do about a group without a leader.
-func (g *Group) WhyNoLeader() string {
+// WhyNoLeader says what to do about a group without a leader. recovery is what helps if its voters are lost.
+func (g *Group) WhyNoLeader(recovery string) string {
 	if g.Spare() >= 0 {
 		return "its voters elect one; if this stays, check the network between the nodes"
 	}
@@ -177,9 +177,9 @@ func (g *Group) WhyNoLeader() string {
 	}
 	start := slices.DeleteFunc(slices.Clone(g.Away), func(id string) bool { return slices.Contains(g.Removed, id) }) // a removed node would end itself
 	if len(g.Away)-len(start) > (len(g.Voters)-1)/2 {
-		return why + "too many of them were removed from the cluster: phononctl recover " + g.Name
+		return why + "too many of them were removed from the cluster: " + recovery
 	}
-	return why + fmt.Sprintf("start %s again, with the old data directory, or check the network if they run; only if they are lost, phononctl recover %s", strings.Join(start, ", "), g.Name)
+	return why + fmt.Sprintf("start %s again, with the old data directory, or check the network if they run; only if they are lost, %s", strings.Join(start, ", "), recovery)
 }
 
 // WhyNoLease says why a leader with the setting reads: lease has no lease.

@@ -29,8 +29,8 @@ func TestVotersDuringAChange(t *testing.T) {
 	} {
 		g := &Group{Name: "a"}
 		g.count(spec, tt.answers)
-		if !slices.Equal(g.Away, strings.Fields(tt.away)) || g.Spare() != tt.spare || !strings.Contains(g.WhyNoLeader(), tt.says) {
-			t.Errorf("%s: %v are away, %d to spare: %s", name, g.Away, g.Spare(), g.WhyNoLeader())
+		if !slices.Equal(g.Away, strings.Fields(tt.away)) || g.Spare() != tt.spare || !strings.Contains(g.WhyNoLeader("phononctl recover a"), tt.says) {
+			t.Errorf("%s: %v are away, %d to spare: %s", name, g.Away, g.Spare(), g.WhyNoLeader("phononctl recover a"))
 		}
 	}
 }
@@ -38,11 +38,11 @@ func TestVotersDuringAChange(t *testing.T) {
 // TestRemovedNodesAreNotStarted: a node that was removed ends itself when it is started, so it cannot help a group.
 func TestRemovedNodesAreNotStarted(t *testing.T) {
 	g := &Group{Name: "a", Voters: []string{"a1", "a2", "b1"}, Away: []string{"a1", "a2"}, Removed: []string{"a1"}}
-	if why := g.WhyNoLeader(); !strings.Contains(why, "; start a2 again") {
+	if why := g.WhyNoLeader("phononctl recover a"); !strings.Contains(why, "; start a2 again") {
 		t.Error(why)
 	}
 	g.Removed = g.Away
-	if why := g.WhyNoLeader(); strings.Contains(why, "start ") || !strings.HasSuffix(why, "phononctl recover a") {
+	if why := g.WhyNoLeader("phononctl recover a"); strings.Contains(why, "start ") || !strings.HasSuffix(why, "phononctl recover a") {
 		t.Error(why)
 	}
 }

@@ -110,10 +110,12 @@ func (l Levels) Warning(s *system.State) string {
 	}
 	switch {
 	case s.Features >= system.Features:
+	case behind != "" && Held(s):
+		return "these nodes run an older release or do not answer, so " + missing + ": " + behind + `; the upgrade is held open until "phononctl upgrade finish"`
 	case behind != "":
 		return "these nodes run an older release or do not answer, so " + missing + ": " + behind
 	case Held(s):
-		return "all nodes run the new release, but the upgrade is held open, so " + missing + ": phononctl upgrade finish"
+		return "all nodes run the new release, but the upgrade is held open, so " + missing + `: "phononctl upgrade finish"`
 	}
 	return ""
 }

@@ -33,7 +33,7 @@ func TestUpgrade(t *testing.T) {
 		"from 0.2.0, beside b77a793":  {3, "", Levels{"a": newest, "b": 4, "c": 3}, "0.2.0", 3, "", "can do: b, c"},
 		"last node, not held":         {3, "", all, "0.2.0", newest, "", ""},
 		"last node, held":             {3, "yes", all, "0.2.0", 3, "", "phononctl upgrade finish"},
-		"last node from 0.1.0 held":   {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: phononctl upgrade finish"},
+		"last node from 0.1.0 held":   {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: \"phononctl upgrade finish\""},
 		"ended":                       {newest, "", all, "", newest, "too late to go back to release b77a793", ""},
 		"ended, a node is down":       {newest, "", Levels{"a": newest}, "", newest, "too late", ""},
 		"ended, an old setting":       {newest, "yes", all, "", newest, "too late", ""},

@@ -29,8 +29,11 @@ type moving struct {
 	exclude, dbs      []string
 	replace, skip     bool
 	dryRun, trust     bool
+	force             bool // of import only
 	parallel          int
 }
+
+const defaultParallel = 8
 
 func (m *moving) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&m.match, "match", "", "copy only keys that match a `PATTERN`")
@@ -40,7 +43,7 @@ func (m *moving) flags(fs *pflag.FlagSet) {
 	fs.BoolVar(&m.skip, "skip", false, "leave keys and libraries of functions that exist with other values as they are")
 	fs.BoolVar(&m.dryRun, "dry-run", false, "write nothing, only report what would be copied and what would not")
 	fs.BoolVar(&m.trust, "no-verify", false, "do not compare all keys afterwards")
-	fs.IntVar(&m.parallel, "parallel", 8, "`NUMBER` of batches to copy at the same time; fewer disturb other clients less")
+	fs.IntVar(&m.parallel, "parallel", defaultParallel, "`NUMBER` of batches to copy at the same time; fewer disturb other clients less")
 	fs.StringVar(&m.state, "state", "", "`FILE` with the progress, from which an interrupted copy continues; default: a file in this directory, named after the Redis")
 }
 
@@ -49,7 +52,17 @@ func (a *app) importKeys() *cobra.Command {
 	c := &cobra.Command{Use: "import --from URL", Short: "copy the keys and functions of a Redis into the cluster", Args: words(0, 0), Annotations: changing}
 	c.Flags().StringVar(&m.url, "from", "", "`URL` of the Redis: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password also in "+redisPassword)
 	m.flags(c.Flags())
-	c.RunE = a.untimed(func(ctx context.Context, _ []string) error { return a.move(ctx, "import", &m) })
+	c.Flags().BoolVar(&m.force, "force", false, "import although the nodes seem to lack memory or disk space for the keys")
+	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports that status lists; the keys that were copied stay")
+	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
+		switch {
+		case !*cancel:
+			return a.move(ctx, "import", &m)
+		case m.url != "" || m.dryRun:
+			return usageError{errors.New("--cancel abandons all interrupted imports: use it without --from and --dry-run")}
+		}
+		return a.cancelImports(ctx)
+	})
 	return c
 }
 
@@ -96,10 +109,17 @@ func (a *app) move(ctx context.Context, verb string, m *moving) error {
 	}
 	show := newProgress(a.stderr)
 	o.Say = show.say
+	record := &importRecord{a: a, flags: *m, source: other.Name, say: show.say}
+	if verb == "import" {
+		o.Prepare = record.prepare
+	}
 	c := transfer.New(o)
 	done := show.follow(c.Progress)
 	r, err := c.Run(ctx)
 	done()
+	if verb == "import" {
+		record.finish(ctx, err)
+	}
 	switch {
 	case errors.Is(err, context.Canceled):
 		return errors.New("interrupted" + resume(o, r))

@@ -89,7 +89,7 @@ func remains(left client.Remains) (rows [][]string) {
 	}
 	if len(left.Silent) > 0 {
 		rows = append(rows, []string{"These nodes do not answer: " + strings.Join(left.Silent, ", ") + ". If you can start them again, or restore their network, do that instead."},
-			[]string{"If they are up and only cut off, they may still serve clients. What these write is lost when the nodes are back."})
+			[]string{"If they may be up behind a partition, stop them first. Otherwise they keep serving clients: both sides can grant the same lock until the link is back, and then all their writes since the partition began are lost."})
 	}
 	since := ""
 	if left.Wall > 0 {
@@ -98,6 +98,9 @@ func remains(left client.Remains) (rows [][]string) {
 	rows = append(rows, []string{fmt.Sprintf("The group would go on from replica %s. Writes that were acknowledged%s may be lost.", left.From, since)})
 	if left.Group != "system" {
 		rows = append(rows, []string{"Clients lose the locks that they have in this group, and are told."})
+	}
+	if left.Shortage != "" {
+		rows = append(rows, []string{"Some nodes cannot take a copy of the group (" + left.Shortage + "). Make room first, or the group may reject writes."})
 	}
 	if left.First != "" {
 		rows = append(rows, []string{"Recover the group " + left.First + " before it: phononctl recover " + left.First})

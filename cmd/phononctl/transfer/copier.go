@@ -58,6 +58,9 @@ type Options struct {
 	NoVerify bool     // do not compare the keys after the copy
 	// State is the file with the progress. Empty: an interrupted copy starts from the beginning.
 	State string
+	// Prepare, if not nil, is called before anything is written to the target, also in a dry run. It gets an estimate of what the
+	// copy adds. An error ends the copy.
+	Prepare func(context.Context, []Growth) error
 	// Say is called with messages for people.
 	Say func(string)
 	// Workers is the number of pages that are copied at the same time, over one connection each. Default 8.
@@ -145,6 +148,9 @@ func (c *Copier) run(ctx context.Context) error {
 		return err
 	}
 	if err := c.survey(ctx); err != nil {
+		return err
+	}
+	if err := c.prepare(ctx); err != nil {
 		return err
 	}
 	if err := c.raiseTokens(ctx); err != nil {

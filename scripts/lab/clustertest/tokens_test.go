@@ -4,14 +4,17 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"phonond/fsm/system"
 )
 
-// TestRaisedTokens: an older node would stop at such an entry, so all nodes are asked first whether
-// they support it.
+// TestRaisedTokens: a node of release 0.1.0 would stop at such an entry, so all nodes are asked first whether they support it,
+// unless the feature level proves that.
 func TestRaisedTokens(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	bubbleOf(t, func(c *Cluster) { c.Configure, c.Level = Spread, system.FeatureBase }, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
+		client.Do("PHONON.UPGRADE", "HOLD")
 		const above = 1<<48 + 1_000_000
 		keys := map[string]string{"east": c.keyIn("east"), "west": c.keyIn("west")}
 		c.Crash("west-2")
@@ -25,7 +28,12 @@ func TestRaisedTokens(t *testing.T) {
 		}
 		c.Start("west-2")
 		c.WaitReady("west-2")
-		c.Wait("west-2 answers east-1 again", func() bool { return client.Do("PHONON.RAISE-TOKENS", fmt.Sprint(above)).Str == "OK" })
+		client.Do("PHONON.UPGRADE", "FINISH")
+		c.waitLevel(client)
+		c.Crash("west-2")
+		if v := client.Do("PHONON.RAISE-TOKENS", fmt.Sprint(above)); v.Str != "OK" {
+			t.Errorf("with a node down, after the upgrade: %+v", v)
+		}
 		for region, key := range keys {
 			if v := client.Do("LOCK.ACQUIRE", "{"+key+"}another", "me", "1000"); v.Elems[0].Int <= above {
 				t.Errorf("group %s gives token %d", region, v.Elems[0].Int)
