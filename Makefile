@@ -27,6 +27,8 @@ CLIENTS ?=
 UPGRADE ?=
 # Given to "make updates", such as UPDATES="-servers b77a793": go run ./scripts/lab updates -help
 UPDATES ?=
+# Given to "make operations", such as OPERATIONS="-v -run TestOperationTable/import".
+OPERATIONS ?=
 # Given to "make pods", such as PODS="-max-memory 1gb -limit 2560".
 PODS ?=
 # Given to "make rollout", such as ROLLOUT="-short -data 16" for the part that "make test-processes" plays.
@@ -193,6 +195,10 @@ rollout: ## Creates, updates and adds nodes as Kubernetes does by the manifest, 
 .PHONY: life
 life: ## Plays a month of an operator, and restores a backup elsewhere after each step.
 	$(GO) run ./scripts/lab life $(LIFE)
+
+.PHONY: operations
+operations: ## Injects each fault at each step of each long operation, and runs the advice of status.
+	$(GO) test -C cmd/phononctl -count=1 -timeout 4h -run TestOperationTable -table.sample 0 $(OPERATIONS)
 
 .PHONY: moves
 moves: ## Moves a million keys to another region while clients work on them.

@@ -16,3 +16,9 @@ func (c *Cluster) Operator(node string, protocol int) (*client.Client, error) {
 		},
 	})
 }
+
+// Password is the password of the default user.
+const Password = password
+
+// Addr returns the address at which a node serves clients.
+func (c *Cluster) Addr(node string) string { return addr(node, c.port(respPort)) }

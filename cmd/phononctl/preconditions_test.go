@@ -1,0 +1,155 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/scripts/lab/clustertest"
+)
+
+func operationNamed(name string) operation {
+	return operations[slices.IndexFunc(operations, func(op operation) bool { return op.name == name })]
+}
+
+// expect runs phononctl, and checks its exit code and a part of its output.
+func (s *scene) expect(code int, text string, args ...string) {
+	s.t.Helper()
+	got, stdout, stderr := s.phononctl(s.t.Context(), args...)
+	if got != code || !strings.Contains(stdout+stderr, text) {
+		s.t.Fatalf("phononctl %s: exit code %d, want %d and %q\n%s%s", strings.Join(args, " "), got, code, text, stdout, stderr)
+	}
+}
+
+func TestImportChecksCapacity(t *testing.T) {
+	withScene(t, operationNamed("import"), func(s *scene) {
+		prepareImport(s)
+		args := []string{"import", "--from", s.sourceURL(), "--replace", "--state", filepath.Join(s.dir, "state")}
+		refused := func(why string) {
+			s.t.Helper()
+			s.expect(exitOK, "The import would be refused: not enough capacity: "+why, append(args, "--dry-run")...)
+			s.expect(exitFailed, "nothing was copied: not enough capacity: "+why, args...)
+			if !maps.Equal(s.keys(), s.before) || warns(s.status(), "import") {
+				s.t.Fatalf("the refused import has changed keys, or was recorded: %q", s.status().Warnings)
+			}
+		}
+		s.inject(diskLow, "west-2")
+		time.Sleep(time.Second)
+		refused("west-2 needs")
+		s.repair()
+		s.c.SetMemory("north-1", maxMemory-200<<10) // the new keys have 300 KiB
+		refused("north-1 needs")
+		s.expect(exitOK, "copied", append(args, "--exclude", "app:w*")...)
+		s.c.SetMemory("north-1", maxMemory-1)
+		s.expect(exitOK, "copied", append(args, "--force")...)
+		s.expect(exitOK, "copied", args...) // the cluster has all keys, so it needs no more room
+		s.checkKeys(forward)
+	})
+}
+
+// An import that stops at an existing key would stop there again, so status must not advise the same command.
+func TestStatusAdvisesSkipAfterConflict(t *testing.T) {
+	withScene(t, operationNamed("import"), func(s *scene) {
+		prepareImport(s)
+		s.expect(exitFailed, "the target has the key", "import", "--from", s.sourceURL(), "--match", "app:*", "--state", filepath.Join(s.dir, "my state"))
+		status := s.status()
+		if warns(status, clustertest.Password) {
+			s.t.Errorf("status shows the password of the source: %q", status.Warnings)
+		}
+		offers := s.advice(status)
+		if len(offers) != 2 || !slices.Contains(offers[0], "--skip") {
+			s.t.Fatalf("status advises %q", offers)
+		}
+		s.must(offers[0]...)
+		maps.Copy(s.after, s.before)
+		s.checkKeys(forward)
+		if status := s.status(); warns(status, "import") {
+			s.t.Errorf("the import is complete: %q", status.Warnings)
+		}
+	})
+}
+
+func TestLeaveChecksTheNodesThatGetReplicas(t *testing.T) {
+	withScene(t, operationNamed("leave-node"), func(s *scene) {
+		prepareKeys(s)
+		for _, tt := range []struct {
+			kind faultKind
+			why  string
+		}{{diskLow, "of disk space"}, {memoryFull, "of memory"}, {nodeDies, "do not answer: east-2"}} {
+			s.inject(tt.kind, "east-2")
+			time.Sleep(3 * time.Second)
+			s.expect(exitOK, tt.why, "node", "leave", "east-1", "--dry-run")
+			s.expect(exitFailed, tt.why, "node", "leave", "east-1")
+			if status := s.status(); warns(status, "is leaving") {
+				s.t.Fatalf("the leave was refused: %q", status.Warnings)
+			}
+			s.repair()
+		}
+		s.inject(memoryFull, "east-2")
+		s.expect(exitOK, "Node east-1 leaves", "node", "leave", "east-1", "--force")
+	})
+}
+
+func TestRecoverWarnsOfNodesWithoutRoom(t *testing.T) {
+	withScene(t, operationNamed("recover"), func(s *scene) {
+		prepareLoss(s)
+		s.must("recover", "system")
+		s.inject(diskLow, s.c.Names()...)
+		time.Sleep(time.Second)
+		s.expect(exitOK, "Some nodes cannot take a copy of the group (not enough capacity: west-2 needs", "recover", "east", "--dry-run")
+	})
+}
+
+// TestRecoverDuringPartition shows what docs/lost-region.md and the command say of an old side that was not stopped.
+func TestRecoverDuringPartition(t *testing.T) {
+	op := operationNamed("recover")
+	op.regions = op.regions[:2]
+	withScene(t, op, func(s *scene) {
+		old, recovered := s.c.Client("east-1"), s.c.Client("west-1")
+		defer old.Close()
+		defer recovered.Close()
+		write := func(key string) {
+			if v := old.Do("SET", key, "v"); v.Str != "OK" {
+				s.t.Fatalf("SET %s: %+v", key, v)
+			}
+		}
+		write("before-partition")
+		s.c.CheckDigests()
+		s.c.Net.Cut("east", "west")
+		time.Sleep(5 * time.Second)
+		write("before-recovery")
+		for _, text := range []string{"stop them first", "both sides can grant the same lock", "all their writes since the partition began are lost"} {
+			s.expect(exitOK, text, "recover", "system", "--dry-run")
+		}
+		s.must("recover", "system")
+		s.must("recover", "east")
+		write("after-recovery")
+
+		acquire := func(c *clustertest.Client, owner string) int64 {
+			v := c.Do("LOCK.ACQUIRE", "job", owner, "3600000")
+			if len(v.Elems) == 0 || c.Do("LOCK.CHECK", "job", fmt.Sprint(v.Elems[0].Int)).Int != 1 {
+				s.t.Fatalf("the %s side does not grant the lock: %+v", owner, v)
+			}
+			return v.Elems[0].Int
+		}
+		newToken, oldToken := acquire(recovered, "recovered"), acquire(old, "old")
+		if newToken <= oldToken {
+			s.t.Errorf("the recovered side has token %d, the old side %d", newToken, oldToken)
+		}
+
+		s.c.Net.HealAll()
+		s.c.Wait("the old side has the recovered state", func() bool { return old.Do("LOCK.CHECK", "job", fmt.Sprint(newToken)).Int == 1 })
+		if v := old.Do("LOCK.CHECK", "job", fmt.Sprint(oldToken)); v.Int != 0 {
+			s.t.Errorf("the old side's token is still valid: %+v", v)
+		}
+		for key, want := range map[string]int64{"before-partition": 1, "before-recovery": 0, "after-recovery": 0} {
+			if v := old.Do("EXISTS", key); v.IsError() || v.Int != want {
+				s.t.Errorf("EXISTS %s: %+v, want %d", key, v, want)
+			}
+		}
+	})
+}

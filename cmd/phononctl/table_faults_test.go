@@ -1,0 +1,146 @@
+package main
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+type faultKind int
+
+const (
+	noFault faultKind = iota
+	nodeDies
+	diskLow
+	memoryFull
+	partition
+)
+
+// fault is a column of the table.
+type fault struct {
+	name    string
+	kind    faultKind
+	victims func(*scene) []string
+}
+
+var faults = []fault{
+	{"first-node-dies", nodeDies, func(s *scene) []string { return []string{s.op.first} }},
+	{"target-dies", nodeDies, func(s *scene) []string { return []string{s.op.target} }},
+	{"target-disk-low", diskLow, func(s *scene) []string { return []string{s.op.target} }},
+	{"all-disks-low", diskLow, func(s *scene) []string { return s.c.Names() }},
+	{"target-memory-full", memoryFull, func(s *scene) []string { return []string{s.op.target} }},
+	{"all-memory-full", memoryFull, func(s *scene) []string { return s.c.Names() }},
+	{"first-region-partitioned", partition, func(s *scene) []string { return s.nodesIn(regionOf(s.op.first)) }},
+	{"other-region-partitioned", partition, func(s *scene) []string { return s.nodesIn(s.op.otherRegion) }},
+}
+
+// The disks and the memory of the nodes.
+const (
+	diskSize   = 100 << 30
+	diskLowMax = 200 << 20 // free bytes of a low disk
+	maxMemory  = 1 << 30
+	memoryIdle = 1 << 20
+)
+
+func regionOf(node string) string {
+	region, _, _ := strings.Cut(node, "-")
+	return region
+}
+
+func (s *scene) nodesIn(region string) []string {
+	return slices.DeleteFunc(s.c.Names(), func(node string) bool { return regionOf(node) != region })
+}
+
+// space is the Space of the cluster.
+func (s *scene) space(node string) (free, total uint64, err error) {
+	if s.suffers(node) == diskLow {
+		return diskLowMax, diskSize, nil
+	}
+	return diskSize / 2, diskSize, nil
+}
+
+// suffers returns the fault that is in force on a node.
+func (s *scene) suffers(node string) faultKind {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.faulty[node]
+}
+
+// inForce reports whether any node suffers one of these faults.
+func (s *scene) inForce(kinds ...faultKind) bool {
+	return slices.ContainsFunc(s.c.Names(), func(node string) bool { return slices.Contains(kinds, s.suffers(node)) })
+}
+
+// inject starts a fault on some nodes. A partition separates their region from the other regions and from the operator.
+func (s *scene) inject(kind faultKind, nodes ...string) {
+	for _, node := range nodes {
+		s.mu.Lock()
+		if s.faulty[node] != nodeDies {
+			s.faulty[node] = kind
+		}
+		s.mu.Unlock()
+		switch kind {
+		case nodeDies:
+			s.crash(node)
+		case memoryFull:
+			s.c.SetMemory(node, 2*maxMemory)
+		case partition:
+			s.c.Net.Isolate(regionOf(node))
+		}
+	}
+}
+
+// repair ends all faults. Dead nodes are started again, unless they were removed from the cluster.
+func (s *scene) repair() {
+	members := s.members()
+	s.mu.Lock()
+	faulty := maps.Clone(s.faulty)
+	clear(s.faulty)
+	s.mu.Unlock()
+	s.note("the fault is repaired")
+	s.c.Net.HealAll()
+	for node, kind := range faulty {
+		s.c.SetMemory(node, memoryIdle)
+		if kind == nodeDies && slices.Contains(members, node) {
+			s.c.Start(node)
+		}
+	}
+	time.Sleep(2 * time.Second) // nodes measure their disks and memory at intervals, and leaders poll them
+	for _, node := range members {
+		s.c.Wait(node+" has started", func() bool { return s.c.Node(node) == nil || s.answers(node) })
+	}
+}
+
+func (s *scene) answers(node string) bool {
+	conn := s.c.Client(node)
+	defer conn.Close()
+	v, err := conn.Try("PHONON.MEMBERS")
+	return err == nil && !v.IsError()
+}
+
+// exclusively runs f, which starts or stops a node. A mutex would not do: virtual time stands still while one is awaited.
+func (s *scene) exclusively(f func()) {
+	s.power <- struct{}{}
+	defer func() { <-s.power }()
+	f()
+}
+
+// crash kills a node if it runs.
+func (s *scene) crash(node string) {
+	s.exclusively(func() {
+		if s.c.Node(node) != nil {
+			s.c.Crash(node)
+		}
+	})
+}
+
+// restart stops and starts a node, as an upgrade does.
+func (s *scene) restart(node string) {
+	s.exclusively(func() {
+		if s.c.Node(node) != nil {
+			s.c.Stop(node)
+			s.c.Start(node)
+		}
+	})
+}

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/scripts/lab/clustertest"
+)
+
+// keySet has the dumps of keys, by "DATABASE KEY".
+type keySet map[string]string
+
+// Operations concern the keys that begin with "app:". The letter behind the colon is the region: east or west.
+var otherKeys = []string{"other:e", "other:w"}
+
+// fill writes the keys app:eN and app:wN for N from first to last, in two databases. Some values are so long that backups and
+// moves need several batches.
+func fill(c *clustertest.Cluster, node, version string, first, last int) {
+	conn := c.Client(node)
+	defer conn.Close()
+	var commands [][]string
+	for n := first; n <= last; n++ {
+		commands = append(commands, []string{"SELECT", strconv.Itoa(n % 2)})
+		for _, key := range []string{fmt.Sprint("app:e", n), fmt.Sprint("app:w", n)} {
+			commands = append(commands, []string{"DEL", key})
+			switch n % 3 {
+			case 0:
+				commands = append(commands, []string{"SET", key, strings.Repeat(version, 150<<10)})
+			case 1:
+				commands = append(commands, []string{"HSET", key, "version", version})
+			case 2:
+				commands = append(commands, []string{"RPUSH", key, version, key})
+			}
+		}
+	}
+	conn.Pipeline(commands...)
+}
+
+// fillAll writes the keys that the operation concerns, and the others.
+func (s *scene) fillAll() {
+	fill(s.c, s.reachable(), "a", 1, 6)
+	for _, key := range otherKeys {
+		s.do("SET", key, key)
+	}
+}
+
+// do runs a command as an application would. It returns the text of the reply, and whether that is no error.
+func (s *scene) do(args ...string) (string, bool) {
+	conn := s.c.Client(s.reachable())
+	defer conn.Close()
+	v := conn.Do(args...)
+	return v.Str, !v.IsError()
+}
+
+func readKeys(c *clustertest.Cluster, node string) (keySet, error) {
+	conn := c.Client(node)
+	defer conn.Close()
+	keys := keySet{}
+	for _, db := range []string{"0", "1"} {
+		conn.Do("SELECT", db)
+		names := conn.Do("KEYS", "*")
+		if names.IsError() {
+			return nil, fmt.Errorf("KEYS: %s", names.Str)
+		}
+		for _, name := range names.Elems {
+			dump := conn.Do("DUMP", name.Str)
+			if dump.IsError() {
+				return nil, fmt.Errorf("DUMP %s: %s", name.Str, dump.Str)
+			}
+			keys[db+" "+name.Str] = dump.Str
+		}
+	}
+	return keys, nil
+}
+
+func (s *scene) keys() keySet {
+	s.t.Helper()
+	keys, err := readKeys(s.c, s.reachable())
+	if err != nil {
+		s.t.Fatalf("the keys cannot be read: %v", err)
+	}
+	return keys
+}
+
+// differing returns the keys that are in neither of two sets as they are in this one, or that only this one lacks.
+func (k keySet) differing(a, b keySet) (names []string) {
+	all := maps.Clone(k)
+	maps.Copy(all, a)
+	maps.Copy(all, b)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if k[name] != a[name] && k[name] != b[name] {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// checkKeys compares the keys with those that an outcome promises.
+func (s *scene) checkKeys(o outcome) {
+	s.t.Helper()
+	a, b := s.before, s.after
+	switch o {
+	case forward:
+		a = s.after
+	case back:
+		b = s.before
+	}
+	if names := s.keys().differing(a, b); len(names) > 0 {
+		s.t.Fatalf("the operation went %s, but these keys are missing, wrong or left over: %q", o, names)
+	}
+}
+
+// checkWrites writes and deletes a key with each prefix. While disks are low or memory is full, only deletions have to work.
+func (s *scene) checkWrites(prefixes ...string) {
+	s.t.Helper()
+	for _, prefix := range prefixes {
+		reply, ok := s.do("SET", prefix+"-probe", "x")
+		noRoom := strings.HasPrefix(reply, "MISCONF") && s.inForce(diskLow) || strings.HasPrefix(reply, "OOM") && s.inForce(memoryFull)
+		if !ok && !noRoom {
+			s.t.Fatalf("SET %s-probe: %s", prefix, reply)
+		}
+		if reply, ok := s.do("DEL", prefix+"-probe"); !ok {
+			s.t.Fatalf("DEL %s-probe: %s", prefix, reply)
+		}
+	}
+}
+
+// checkOthers checks that the keys which the operation does not concern are available.
+func (s *scene) checkOthers() {
+	s.t.Helper()
+	for _, key := range otherKeys {
+		if _, exists := s.before["0 "+key]; !exists {
+			continue
+		}
+		if reply, _ := s.do("GET", key); reply != key {
+			s.t.Fatalf("GET %s: %q", key, reply)
+		}
+		s.checkWrites(key)
+	}
+}
+
+// checkOpen checks that the cluster serves all keys, and has the right ones.
+func (s *scene) checkOpen(o outcome) {
+	s.t.Helper()
+	s.checkKeys(o)
+	s.checkWrites("app:e", "app:w", "other:e", "other:w")
+}

@@ -1,0 +1,174 @@
+package main
+
+import (
+	"context"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"phonond/client"
+	"phonond/cluster/placement"
+	"phonond/fsm/system"
+	"phonond/scripts/lab/clustertest"
+)
+
+// operation is a row of the table.
+type operation struct {
+	name    string
+	regions []clustertest.Region
+	goal    placement.Goal
+	level   int // if not 0, the cluster is held at this feature level
+
+	// The victims of faults.
+	first       string // the node that phononctl talks to
+	target      string // a node that gets data
+	otherRegion string // besides that of first
+
+	leaving    []string // the nodes that the operation takes out of the cluster
+	background bool     // the cluster continues the operation without phononctl
+	losesNodes bool     // nodes are lost before the operation, so the operator may recover groups
+
+	// The faults whose repair the operation may wait for although all groups have a quorum, and the warning that asks for it.
+	waitsFor  []faultKind
+	waitsWith string
+
+	prepare func(*scene) // sets before and after
+	run     func(context.Context, *scene)
+	outcome func(*scene, client.Status) outcome // called while all groups have a quorum
+}
+
+func topology(east, west, north int) []clustertest.Region {
+	return []clustertest.Region{{Name: "east", Nodes: east}, {Name: "west", Nodes: west}, {Name: "north", Nodes: north}}
+}
+
+// With the goal region, every group keeps its quorum under every fault of the table.
+var operations = []operation{
+	{
+		name: "import", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		waitsFor: []faultKind{diskLow, memoryFull}, waitsWith: `when there is room, "phononctl import`,
+		prepare: prepareImport,
+		run: func(ctx context.Context, s *scene) {
+			s.try(ctx, "import", "--from", s.sourceURL(), "--replace", "--parallel", "1", "--state", filepath.Join(s.dir, "import.json"))
+		},
+		outcome: func(s *scene, status client.Status) outcome {
+			o := byKeys("phononctl import")(s, status)
+			if o == underWay && !warns(status, "phononctl import") && s.ran("import --cancel") {
+				return abandoned
+			}
+			return o
+		},
+	},
+	{
+		name: "leave-node", regions: topology(3, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "east-3", otherRegion: "west",
+		leaving: []string{"east-1"}, background: true, prepare: prepareKeys, run: command("node leave east-1"), outcome: byMembers,
+	},
+	{
+		name: "leave-region", regions: topology(2, 2, 1), goal: placement.GoalNode, first: "west-1", target: "north-1", otherRegion: "north",
+		leaving: []string{"west-1", "west-2"}, background: true, prepare: prepareKeys, run: command("region remove west --force"), outcome: byMembers,
+	},
+	{
+		name: "recover", regions: topology(2, 2, 2), goal: placement.GoalNode, first: "west-1", target: "north-2", otherRegion: "north",
+		losesNodes: true, prepare: prepareLoss,
+		run: func(ctx context.Context, s *scene) {
+			_ = s.try(ctx, "recover", "system") && s.try(ctx, "recover", "east")
+		},
+		outcome: func(*scene, client.Status) outcome { return forward },
+	},
+	{
+		name: "upgrade", regions: topology(2, 2, 2), goal: placement.GoalRegion, level: system.FeatureRepair, first: "east-1", target: "west-1", otherRegion: "west",
+		waitsFor: []faultKind{partition}, waitsWith: "run an older release or do not answer",
+		prepare: prepareKeys,
+		run: func(ctx context.Context, s *scene) {
+			for _, node := range []string{"east-1", "west-1"} {
+				if !s.try(ctx, "node", "may-restart", node, "--wait") {
+					return
+				}
+				s.restart(node)
+			}
+			s.try(ctx, "upgrade", "finish")
+		},
+		outcome: func(_ *scene, status client.Status) outcome {
+			if status.BackTo != "" {
+				return underWay
+			}
+			return forward
+		},
+	},
+}
+
+func command(line string) func(context.Context, *scene) {
+	return func(ctx context.Context, s *scene) { s.try(ctx, strings.Fields(line)...) }
+}
+
+// ran reports whether the operator has run a command.
+func (s *scene) ran(line string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.story, func(l string) bool { return strings.Contains(l, "$ phononctl "+line) })
+}
+
+// prepareKeys prepares an operation that changes no key.
+func prepareKeys(s *scene) {
+	s.fillAll()
+	s.before = s.keys()
+	s.after = s.before
+}
+
+// sourceNode is the server from which keys are imported.
+const sourceNode = "source-1"
+
+func (s *scene) sourceURL() string {
+	return "redis://:" + clustertest.Password + "@" + s.source.Addr(sourceNode)
+}
+
+func prepareImport(s *scene) {
+	prepareKeys(s)
+	s.source = clustertest.New(s.t, clustertest.Region{Name: "source", Nodes: 1})
+	s.source.StartAll()
+	fill(s.source, sourceNode, "b", 4, 9)
+	imported, err := readKeys(s.source, sourceNode)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.after = maps.Clone(s.before)
+	maps.Copy(s.after, imported)
+	s.t.Setenv(redisPassword, clustertest.Password) // the advice of status has no password
+}
+
+// prepareLoss loses the first region and one more node, and with them the quorum of the groups system and east.
+func prepareLoss(s *scene) {
+	prepareKeys(s)
+	s.c.CheckDigests() // all replicas have all keys, so the recovery may lose none
+	s.inject(nodeDies, "east-1", "east-2", "north-1")
+	s.c.Wait("the quorum is lost", func() bool { return s.c.Leader("system") == "" && s.c.Leader("east") == "" })
+}
+
+// byKeys tells the outcome of an operation that changes keys. While status has a warning that matches pending, it is under way.
+func byKeys(pending string) func(*scene, client.Status) outcome {
+	return func(s *scene, status client.Status) outcome {
+		if warns(status, pending) {
+			return underWay
+		}
+		switch keys := s.keys(); {
+		case maps.Equal(keys, s.after):
+			return forward
+		case maps.Equal(keys, s.before):
+			return back
+		default:
+			s.note("keys that are not as before: %q; not as after: %q", keys.differing(s.before, s.before), keys.differing(s.after, s.after))
+			return underWay
+		}
+	}
+}
+
+// byMembers tells the outcome of an operation that takes nodes out of the cluster.
+func byMembers(s *scene, status client.Status) outcome {
+	switch {
+	case warns(status, "is leaving"):
+		return underWay
+	case slices.ContainsFunc(s.members(), func(id string) bool { return slices.Contains(s.op.leaving, id) }):
+		return back
+	}
+	return forward
+}

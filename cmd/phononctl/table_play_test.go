@@ -1,0 +1,248 @@
+package main
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/client"
+	shell "phonond/redisproto/words"
+)
+
+// outcome says how an operation has ended.
+type outcome string
+
+const (
+	underWay  outcome = ""
+	forward   outcome = "forward"
+	back      outcome = "back"
+	abandoned outcome = "half way" // an import that the operator has given up: each key is as before, or imported
+)
+
+type result struct {
+	steps        []string
+	outcome      outcome
+	alternatives int  // how many ways status offered at first
+	repaired     bool // the operation could not end until the fault was repaired
+}
+
+func playCase(t *testing.T, op operation, c tableCase) (r result) {
+	withScene(t, op, func(s *scene) { r = s.play(c) })
+	return r
+}
+
+// play runs an operation, injects the fault, and follows the advice of status with the fault in force. The case fails if
+//   - advice is refused, or status has none while the operation does not end;
+//   - keys that the operation does not concern are unavailable while their groups have a quorum;
+//   - the cluster is not open at the end, or its keys are neither those before the operation nor those after it;
+//   - the cluster does not become healthy once the fault is repaired.
+func (s *scene) play(c tableCase) (r result) {
+	s.op.prepare(s)
+	r.steps = s.runUntil(c)
+	if c.step == 0 {
+		if r.outcome = s.op.outcome(s, s.status()); r.outcome != forward {
+			s.t.Fatalf("without a fault, the operation did not complete: %q", s.status().Warnings)
+		}
+		s.checkOpen(forward)
+		return r
+	}
+	time.Sleep(3 * time.Second) // an operator does not react before the groups have elected leaders
+	s.followAdvice(c.choice, &r)
+	s.checkOpen(r.outcome)
+	s.repair()
+	s.awaitHealth()
+	s.checkOpen(r.outcome)
+	s.c.CheckDigests()
+	return r
+}
+
+// quiet is how long no step may have happened for an operation to count as complete.
+const quiet = 5 * time.Second
+
+// runUntil runs the operation, and injects the fault at the step of the case. The number of steps varies a little from run to
+// run: if there are too few, the fault follows the last one.
+func (s *scene) runUntil(c tableCase) (steps []string) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	defer cancel()
+	s.mu.Lock()
+	s.recording, s.changed, s.stopAt, s.stepAt = true, true, c.step, time.Now()
+	if c.kill {
+		s.kill = func() {
+			s.c.Net.Crash(operatorHost)
+			cancel()
+		}
+	}
+	s.mu.Unlock()
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		s.op.run(ctx, s)
+	}()
+	select {
+	case <-s.reached:
+	case <-exited:
+		s.awaitQuiet()
+	}
+	s.mu.Lock()
+	s.recording, steps = false, s.steps
+	s.mu.Unlock()
+	if c.step > 0 {
+		s.note("step %d, %s: %s; phononctl is killed: %t", len(steps), steps[len(steps)-1], c.fault.name, c.kill)
+		s.inject(c.fault.kind, c.fault.victims(s)...)
+	}
+	close(s.injected)
+	<-exited
+	return steps
+}
+
+// awaitQuiet returns at the step of the case, or when the cluster takes no more steps.
+func (s *scene) awaitQuiet() {
+	for {
+		s.mu.Lock()
+		left := quiet - time.Since(s.stepAt)
+		s.mu.Unlock()
+		if left <= 0 {
+			return
+		}
+		select {
+		case <-s.reached:
+			return
+		case <-time.After(left):
+		}
+	}
+}
+
+// The operator reads status at this interval, and gives up after so many rounds.
+const (
+	adviceEvery  = 2 * time.Second
+	adviceRounds = 30
+	idleRounds   = 4 // how many rounds an operation gets to end by itself before the operator intervenes
+)
+
+// followAdvice plays the operator until the operation has ended.
+func (s *scene) followAdvice(choice int, r *result) {
+	var status client.Status
+	var offers [][]string
+	idle, wait := 0, 0
+	for range adviceRounds {
+		status = s.status()
+		s.note("status:\n    %s", strings.Join(status.Warnings, "\n    "))
+		if hasQuorum(status) {
+			s.checkOthers()
+			if r.outcome = s.op.outcome(s, status); r.outcome != underWay {
+				return
+			}
+		}
+		if offers = s.advice(status); r.alternatives == 0 && len(offers) > 0 {
+			if r.alternatives = len(offers); s.op.background {
+				r.alternatives++ // to let it continue
+			}
+			if choice %= r.alternatives; choice == len(offers) {
+				choice, wait = 0, idleRounds
+			}
+		}
+		switch {
+		case len(offers) > 0 && wait == 0:
+			s.follow(offers[choice])
+			choice, idle = 0, 0
+		case idle >= idleRounds && s.mayWaitForRepair(status):
+			if hasQuorum(status) {
+				s.checkOpen(abandoned) // the operation waits, but has locked nothing
+			}
+			s.repair()
+			r.repaired = true
+		default:
+			idle, wait = idle+1, max(wait-1, 0)
+			time.Sleep(adviceEvery)
+		}
+	}
+	s.t.Fatalf("the operation does not end; status advises %q", offers)
+}
+
+// follow runs advice. It may be refused only if it was overtaken: status does not print it any more.
+func (s *scene) follow(command []string) {
+	ok := s.try(s.t.Context(), command...)
+	time.Sleep(1500 * time.Millisecond) // status may ask another node, which takes up to a second to learn of a change
+	if !ok && slices.ContainsFunc(s.advice(s.status()), func(c []string) bool { return slices.Equal(c, command) }) {
+		s.t.Fatalf("status advises \"phononctl %s\", which fails", strings.Join(command, " "))
+	}
+}
+
+var (
+	quotedCommand = regexp.MustCompile(`"phononctl ([^"]+)"`)
+	showsOnly     = regexp.MustCompile(`^(status|members|groups|regions|place --list)$`)
+)
+
+// advice returns the commands in the warnings that change something, and whose conditions hold. It runs those that only show
+// something.
+func (s *scene) advice(status client.Status) (offers [][]string) {
+	for _, warning := range status.Warnings {
+		for _, match := range quotedCommand.FindAllStringSubmatchIndex(warning, -1) {
+			text := warning[match[2]:match[3]]
+			command := s.split(text)
+			clause := warning[strings.LastIndex(warning[:match[0]], ";")+1 : match[0]]
+			switch {
+			case showsOnly.MatchString(text):
+				s.must(command...)
+			case s.holds(clause, command) && !slices.ContainsFunc(offers, func(c []string) bool { return slices.Equal(c, command) }):
+				offers = append(offers, command)
+			}
+		}
+	}
+	return offers
+}
+
+func (s *scene) split(line string) (args []string) {
+	split, ok := shell.Split([]byte(line))
+	if !ok {
+		s.t.Fatalf("unbalanced quotes in %s", line)
+	}
+	for _, word := range split {
+		args = append(args, string(word))
+	}
+	return args
+}
+
+// holds reports whether the condition is true that a warning states before a command.
+func (s *scene) holds(clause string, command []string) bool {
+	switch {
+	case strings.Contains(clause, "only if it will never come back"): // node remove NODE
+		return s.suffers(command[2]) == nodeDies
+	case strings.Contains(clause, "only if they are lost"): // recover GROUP
+		return s.op.losesNodes
+	}
+	return !strings.HasPrefix(clause, " when ")
+}
+
+func hasQuorum(status client.Status) bool {
+	return !warns(status, "has no leader")
+}
+
+func warns(status client.Status, pattern string) bool {
+	return slices.ContainsFunc(status.Warnings, regexp.MustCompile(pattern).MatchString)
+}
+
+// mayWaitForRepair reports whether status asks for the repair of the fault, and has a right to: the fault itself has cost a group
+// its quorum, or the operation is one that cannot do without what has failed. The death of one node must never cost the quorum.
+func (s *scene) mayWaitForRepair(status client.Status) bool {
+	if !hasQuorum(status) {
+		return warns(status, "has no leader: .*start ") && (s.op.losesNodes && s.inForce(nodeDies) || s.inForce(partition))
+	}
+	return s.inForce(s.op.waitsFor...) && warns(status, s.op.waitsWith)
+}
+
+// awaitHealth waits until status has nothing to say about any operation or fault.
+func (s *scene) awaitHealth() {
+	const trouble = `phononctl (restore|import|place|recover|upgrade)|is leaving|^group \S+: |does not answer|were recovered`
+	var status client.Status
+	for range 120 {
+		if status = s.status(); status.Healthy && !warns(status, trouble) {
+			return
+		}
+		time.Sleep(time.Second)
+	}
+	s.t.Fatalf("the fault is repaired, but the cluster is not healthy: %q", status.Warnings)
+}

@@ -1,0 +1,294 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/client"
+	"phonond/cluster/config"
+	"phonond/cluster/membership"
+	"phonond/cluster/replicas"
+	"phonond/cluster/storage"
+	"phonond/scripts/lab/clustertest"
+)
+
+// scene is the cluster of one case, and the phononctl processes that run against it.
+type scene struct {
+	t      *testing.T
+	op     operation
+	c      *clustertest.Cluster
+	source *clustertest.Cluster // what an import reads, else nil
+	dir    string
+	began  time.Time
+
+	before, after keySet // the keys without and with the operation
+
+	power    chan struct{} // see exclusively
+	reached  chan struct{} // closed at the step of the case
+	injected chan struct{} // closed when the fault is in force
+	exiting  sync.WaitGroup
+
+	mu        sync.Mutex
+	faulty    map[string]faultKind
+	disks     map[string]*storage.Storage
+	entries   map[entryID]bool
+	recording bool
+	steps     []string
+	stepAt    time.Time // of the last step
+	changed   bool      // an entry was stored since the last command that counted as a step
+	stopAt    int       // the step of the case
+	kill      func()    // called at that step, if not nil
+	story     []string
+}
+
+// operatorHost is the machine on which phononctl runs.
+const operatorHost = "operator"
+
+// withScene starts the cluster of an operation in a bubble.
+func withScene(t *testing.T, op operation, test func(*scene)) {
+	// The first signal.Notify of a process starts goroutines that never end, which must not belong to a bubble.
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP)
+	signal.Stop(signals)
+
+	synctest.Test(t, func(t *testing.T) {
+		s := &scene{
+			t: t, op: op, c: clustertest.New(t, op.regions...), dir: t.TempDir(), began: time.Now(),
+			power: make(chan struct{}, 1), reached: make(chan struct{}), injected: make(chan struct{}),
+			faulty: map[string]faultKind{}, disks: map[string]*storage.Storage{}, entries: map[entryID]bool{},
+		}
+		s.c.Goal, s.c.Level, s.c.Settle = op.goal, op.level, 3*time.Second
+		s.c.Space, s.c.Storage, s.c.Fatal = s.space, s.storage, s.exit
+		s.c.Configure = func(c *config.Config) {
+			c.MaxMemory = maxMemory
+			c.PlacementRules = config.Rules{{Prefix: "app:w", Region: "west"}, {Prefix: "other:w", Region: "west"}}
+		}
+		for _, node := range s.c.Names() {
+			s.c.SetMemory(node, memoryIdle)
+		}
+		s.c.Net.Host(operatorHost, "")
+		defer s.close()
+		if op.level == 0 {
+			s.c.StartAll()
+		} else {
+			s.startHeld()
+		}
+		test(s)
+	})
+}
+
+// startHeld starts a cluster whose upgrade is held open. One node is down until then, so that the upgrade cannot end first.
+func (s *scene) startHeld() {
+	nodes := s.c.Names()
+	for _, node := range nodes {
+		s.c.Start(node)
+	}
+	last := nodes[len(nodes)-1]
+	s.c.Wait("the cluster is made", func() bool { return s.answers(last) })
+	s.c.Crash(last)
+	s.c.WaitReady(nodes[:len(nodes)-1]...)
+	s.must("upgrade", "hold")
+	s.c.Start(last)
+	s.c.WaitReady(nodes...)
+}
+
+func (s *scene) close() {
+	s.exiting.Wait()
+	if s.t.Failed() {
+		s.t.Logf("what happened:\n%s", strings.Join(s.story, "\n"))
+	}
+	if s.source != nil {
+		s.source.Crash(sourceNode) // else it would run through the minutes that Close waits
+	}
+	s.c.Close()
+}
+
+// exit ends a node that ends itself. Only one that has left the cluster may.
+func (s *scene) exit(node string, err error) {
+	if !errors.Is(err, membership.ErrLeft) && !errors.Is(err, membership.ErrReplaced) {
+		s.t.Errorf("node %s ends itself: %v", node, err)
+	}
+	s.exiting.Go(func() { s.crash(node) })
+}
+
+// note adds a line to what a failed case prints.
+func (s *scene) note(format string, args ...any) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.story = append(s.story, fmt.Sprintf("%8v  ", time.Since(s.began).Round(time.Millisecond))+fmt.Sprintf(format, args...))
+}
+
+// The steps of an operation are the log entries of all groups, and the first command that phononctl sends after any of them.
+
+type entryID struct {
+	group       string
+	term, index uint64
+}
+
+// countedLog reports each entry when the first replica stores it.
+type countedLog struct {
+	raft.LogStore
+	s     *scene
+	group string
+}
+
+func (l countedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
+
+func (l countedLog) StoreLogs(entries []*raft.Log) error {
+	l.s.mu.Lock()
+	for _, e := range entries {
+		if id := (entryID{l.group, e.Term, e.Index}); !l.s.entries[id] {
+			l.s.entries[id], l.s.changed = true, true
+			l.s.step("entry of " + l.group)
+		}
+	}
+	l.s.mu.Unlock()
+	return l.LogStore.StoreLogs(entries)
+}
+
+// storage is the Storage of the cluster.
+func (s *scene) storage(node, dir string) (*storage.Storage, error) {
+	group, _, err := replicas.OfDir(dir)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	path := node + "/" + dir
+	if s.disks[path] == nil {
+		s.disks[path] = storage.Memory()
+		s.disks[path].Logs = countedLog{s.disks[path].Logs, s, group}
+	}
+	return s.disks[path], err
+}
+
+// countedConn reports the commands of phononctl before they are sent.
+type countedConn struct {
+	net.Conn
+	s *scene
+}
+
+func (c countedConn) Write(b []byte) (int, error) {
+	c.s.mu.Lock()
+	hit := false
+	if lines := bytes.SplitN(b, []byte("\r\n"), 4); c.s.changed && len(lines) == 4 { // *COUNT, $LENGTH, the name, the rest
+		c.s.changed = false
+		hit = c.s.step(fmt.Sprintf("command %.20s", lines[2]))
+	}
+	c.s.mu.Unlock()
+	if hit {
+		<-c.s.injected
+	}
+	return c.Conn.Write(b)
+}
+
+// step counts a step, and reports whether it is that of the case. The caller holds mu.
+func (s *scene) step(what string) bool {
+	if !s.recording {
+		return false
+	}
+	s.steps, s.stepAt = append(s.steps, what), time.Now()
+	if len(s.steps) != s.stopAt {
+		return false
+	}
+	s.recording = false
+	if s.kill != nil {
+		s.kill()
+	}
+	close(s.reached)
+	return true
+}
+
+// phononctl runs the program. It knows the addresses of all nodes, and its user answers yes.
+func (s *scene) phononctl(ctx context.Context, args ...string) (code int, stdout, stderr string) {
+	addrs := []string{s.c.Addr(s.op.first)}
+	for _, node := range s.c.Names() {
+		if node != s.op.first {
+			addrs = append(addrs, s.c.Addr(node))
+		}
+	}
+	return s.phononctlAt(ctx, strings.Join(addrs, ","), args...)
+}
+
+func (s *scene) phononctlAt(ctx context.Context, addrs string, args ...string) (code int, stdout, stderr string) {
+	var out, errs bytes.Buffer
+	a := &app{stdin: strings.NewReader("yes\n"), stdout: &out, stderr: &errs}
+	host := s.c.Net.Host(operatorHost, "") // a killed process keeps the crashed host, and so cannot clean up
+	a.dial = func(ctx context.Context, _, addr string) (net.Conn, error) {
+		if s.source != nil && addr == s.source.Addr(sourceNode) {
+			return s.source.Net.Host(operatorHost, "").Dial(ctx, addr)
+		}
+		conn, err := host.Dial(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		return countedConn{conn, s}, nil
+	}
+	code = a.execute(ctx, slices.Concat([]string{"--addr", addrs, "--password", clustertest.Password}, args))
+	return code, out.String(), errs.String()
+}
+
+// try runs a command of the operator, and reports whether it has succeeded.
+func (s *scene) try(ctx context.Context, args ...string) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	s.note("$ phononctl %s", strings.Join(args, " "))
+	code, stdout, stderr := s.phononctl(ctx, args...)
+	s.note("exit code %d\n%s%s", code, stdout, stderr)
+	return code == exitOK
+}
+
+// must runs a command that has to succeed.
+func (s *scene) must(args ...string) {
+	s.t.Helper()
+	if !s.try(s.t.Context(), args...) {
+		s.t.Fatalf("phononctl %s failed", strings.Join(args, " "))
+	}
+}
+
+// reachable returns a running node that the operator can reach. It avoids the nodes that an operation takes out of the cluster.
+func (s *scene) reachable() string {
+	for _, node := range s.c.Names() {
+		if s.c.Node(node) != nil && s.suffers(node) != partition && !slices.Contains(s.op.leaving, node) {
+			return node
+		}
+	}
+	s.t.Fatal("no node can be reached")
+	return ""
+}
+
+// show runs a command that shows something, and decodes its output.
+func (s *scene) show(v any, args ...string) {
+	s.t.Helper()
+	_, stdout, stderr := s.phononctlAt(s.t.Context(), s.c.Addr(s.reachable()), append(args, "-o", "json")...)
+	if err := json.Unmarshal([]byte(stdout), v); err != nil {
+		s.t.Fatalf("phononctl %s: %v\n%s", strings.Join(args, " "), err, stderr)
+	}
+}
+
+func (s *scene) status() (status client.Status) {
+	s.show(&status, "status")
+	return status
+}
+
+func (s *scene) members() (ids []string) {
+	var members []client.Member
+	s.show(&members, "members")
+	for _, m := range members {
+		ids = append(ids, m.ID)
+	}
+	return ids
+}

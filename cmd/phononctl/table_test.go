@@ -1,0 +1,111 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+)
+
+var (
+	tableSample = flag.Int("table.sample", 1, "TestOperationTable: cases for each operation and kind of fault; 0 for the whole table")
+	tableSeed   = flag.Uint64("table.seed", 1, "TestOperationTable: chooses the sample, and the cases in which phononctl is killed")
+)
+
+// tableCase is one cell of the table.
+type tableCase struct {
+	step  int // from 1; 0 for the undisturbed run
+	fault fault
+	kill  bool // phononctl is killed at the step, else it continues under the fault
+	// choice selects the first advice to follow, modulo the number of alternatives that status offers.
+	choice int
+}
+
+// tally counts the cases of the table.
+type tally struct {
+	sync.Mutex
+	cells, cases, failed, repaired int
+	outcomes                       map[outcome]int
+}
+
+// TestOperationTable runs each long operation against a cluster in virtual time, injects a fault at one of its steps, and then
+// runs the advice that status prints. See [scene.play] for what is checked.
+//
+// By default it runs a sample. To repeat a case, give -table.sample 0, the same seed, and -run with its name up to the fault.
+func TestOperationTable(t *testing.T) {
+	n := &tally{outcomes: map[outcome]int{}}
+	t.Cleanup(func() {
+		fmt.Printf("operation table: %d cases of %d cells (operation × step × fault): %d forward, %d back, %d abandoned, %d failed; %d waited for the repair of the fault\n",
+			n.cases, n.cells, n.outcomes[forward], n.outcomes[back], n.outcomes[abandoned], n.failed, n.repaired)
+	})
+	for i, op := range operations {
+		t.Run(op.name, func(t *testing.T) {
+			steps := playCase(t, op, tableCase{}).steps
+			t.Logf("%d steps: %q", len(steps), steps)
+			if t.Failed() {
+				return
+			}
+			n.cells += len(steps) * len(faults)
+			cases := allCases(len(steps))
+			if *tableSample > 0 {
+				cases = sample(cases, rand.New(rand.NewPCG(*tableSeed, uint64(i))))
+			}
+			for _, c := range cases {
+				t.Run(fmt.Sprintf("step-%02d/%s", c.step, c.fault.name), func(t *testing.T) {
+					alternatives := n.play(t, op, c)
+					for c.choice = 1; *tableSample == 0 && c.choice < alternatives; c.choice++ {
+						n.play(t, op, c)
+					}
+				})
+			}
+		})
+	}
+}
+
+// play runs and counts a case. It returns the number of alternatives that status offered at first.
+func (n *tally) play(t *testing.T, op operation, c tableCase) (alternatives int) {
+	t.Run(fmt.Sprint("choice-", c.choice), func(t *testing.T) {
+		var r result
+		defer func() {
+			n.Lock()
+			defer n.Unlock()
+			n.cases++
+			if t.Failed() {
+				n.failed++
+				return
+			}
+			n.outcomes[r.outcome]++
+			if r.repaired {
+				n.repaired++
+			}
+			t.Logf("%s; waited for the repair: %t", r.outcome, r.repaired)
+			alternatives = r.alternatives
+		}()
+		r = playCase(t, op, c)
+	})
+	return alternatives
+}
+
+// allCases returns the cells of an operation. phononctl is killed in every second one, so each step and each fault has both.
+func allCases(steps int) (cases []tableCase) {
+	for step := 1; step <= steps; step++ {
+		for i, f := range faults {
+			cases = append(cases, tableCase{step: step, fault: f, kill: (uint64(step+i)+*tableSeed)%2 == 0})
+		}
+	}
+	return cases
+}
+
+// sample returns some cases for each kind of fault.
+func sample(all []tableCase, rng *rand.Rand) (cases []tableCase) {
+	taken := map[faultKind]int{}
+	for _, i := range rng.Perm(len(all)) {
+		if c := all[i]; taken[c.fault.kind] < *tableSample {
+			taken[c.fault.kind]++
+			c.choice = rng.IntN(6)
+			cases = append(cases, c)
+		}
+	}
+	return cases
+}
