@@ -219,6 +219,9 @@ func summarize(w io.Writer, p *plan, m *certMaker, known []node, oldRegions []st
 	for _, name := range p.Clients {
 		fmt.Fprintf(w, "%s: for clients\n", m.clientDir(name))
 	}
+	if regions := p.regions(); len(known) == 0 && len(regions) > 1 { // a tool may have sorted the keys of the dict
+		fmt.Fprintf(w, "The regions are in the order %s. By default, keys live in the first that is no witness.\n", strings.Join(regions, ", "))
+	}
 	for _, region := range p.regions() {
 		if len(known) > 0 && !slices.Contains(oldRegions, region) {
 			fmt.Fprintf(w, "Region %s is new. If the cluster runs already, first type: phononctl region add %s\n", region, region)

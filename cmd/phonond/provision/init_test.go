@@ -234,3 +234,9 @@ func TestInitAdoptsDirectoryOfCert(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstInitReportsOrderOfRegions(t *testing.T) {
+	if code, out := runInit(t.TempDir(), "west=a east=b"); code != 0 || !strings.Contains(out, "in the order west, east") {
+		t.Errorf("exit code %d, %s", code, out)
+	}
+}
