@@ -157,7 +157,7 @@ type Upgrade struct {
 // Places says where keys live.
 type Places struct {
 	Rules []Place `json:"rules"` // the last one is for keys to which no other applies, and has no prefix
-	// MovedPercent says how far the present move of keys is, 100 if there is none.
+	// MovedPercent says how far the present move of keys is, 100 if there is none. It is unknown, and 0, while a group is Unreachable.
 	MovedPercent int  `json:"moved_percent"`
 	Paused       bool `json:"paused"`
 	// Move is the number of the latest move, and Slots says how far it is. While both stay the same and Still is true, no
@@ -165,6 +165,10 @@ type Places struct {
 	Move  uint64 `json:"move"`
 	Slots int    `json:"slots"`
 	Still bool   `json:"still"`
+	// Cancelled is true while the keys of a cancelled move go back. MovedPercent is about that then.
+	Cancelled bool `json:"cancelled"`
+	// Unreachable has the groups that did not say how far they are with the present move.
+	Unreachable []string `json:"unreachable"`
 }
 
 // Place says where the keys with a prefix live.

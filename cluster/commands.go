@@ -75,7 +75,7 @@ func (n *Node) openCommands() {
 	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router}
 	n.backup.Readers.Served = n.served
 	n.moves = moving.Moves{
-		Log: n.log, Tasks: &n.tasks, State: &n.state, Survey: n.survey, Router: router, Groups: n.groupsHere,
+		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Groups: n.groupsHere,
 		Tell:  func(ctx context.Context, epoch uint64) { n.running.Load().confirm(ctx, epoch) },
 		Ended: n.operate.AnnounceMove,
 	}

@@ -49,7 +49,7 @@ func (n *running) open(g *membership.Genesis) error {
 }
 
 func (n *running) openRouter() {
-	for _, answers := range []map[string]peers.Answer{n.answers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.libraries.Answers()} {
+	for _, answers := range []map[string]peers.Answer{n.answers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Answers()} {
 		n.peers.Answers(answers)
 	}
 	n.router = route.New(route.Config{

@@ -157,6 +157,19 @@ func (m *Machine) Moves() (s MoveState) {
 	return s
 }
 
+// ClosedSlots returns, for each group of which this one knows it, a slot below which that group has closed the keys that leave
+// it in the latest move. The caller holds off Apply.
+func (m *Machine) ClosedSlots() map[string]int {
+	if m.moves == nil {
+		return nil
+	}
+	closed := map[string]int{m.cfg.Group: m.moves.closed}
+	for _, o := range m.moves.opened {
+		closed[o.from] = o.slot
+	}
+	return closed
+}
+
 // KeyName is a key and its database.
 type KeyName struct {
 	DB  int
@@ -186,6 +199,28 @@ func (b *Backup) Leaves(f func(k KeyName, to string, slot int, size int64) bool)
 		}
 	}
 	b.m.receiptsWithoutKey()(visit)
+}
+
+// LeavingBytes returns about how much memory the keys take that would leave this group, by their new groups. It looks at up to sample
+// keys of each database. They are in the order of a keyed hash, so these stand for the others.
+func (b *Backup) LeavingBytes(places Places, sample int) map[string]int64 {
+	total := map[string]int64{}
+	var buf []byte
+	for db := range b.m.ks {
+		keys, seen, sizes := b.m.ks[db].keys, 0, map[string]int64{}
+		keys.each(func(key string, v record) bool {
+			buf = append(buf[:0], key...)
+			if from, to, _ := places.Of(buf); from == b.m.cfg.Group && to != from {
+				sizes[to] += v.bytes(key)
+			}
+			seen++
+			return seen < sample
+		})
+		for to, size := range sizes {
+			total[to] += int64(float64(size) * float64(keys.len()) / float64(seen))
+		}
+	}
+	return total
 }
 
 // Strangers returns up to limit keys that the group has stored, and that live in other groups.
@@ -225,6 +260,8 @@ var moveCommands = group("server",
 	write("move.clear", -4, 0, moveClearCmd, "number slot database [key ...]", "Deletes keys that have left the group. With slot, which may be 0, no others are left in the slots below.").
 		flags(command.Internal),
 	write("move.settle", 3, 0, moveSettleCmd, "number places", "Ends a move in a group that has missed a part of it. Its keys that live elsewhere are then to be deleted.").flags(command.Internal),
+	write(MoveHalt, 3, 0, moveHaltCmd, "number places", "Stops the move before this one where it is. Replies with the groups whose keys are open here, each with the slot below which they are.").
+		flags(command.Internal),
 	read("move.state", 1, 0, moveStateCmd, "", "How far the group is: the number of the latest move, and the slots below which keys are closed, and deleted.").
 		flags(command.Internal),
 )
@@ -271,8 +308,8 @@ func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// moveSettleCmd is for a group that was recovered from a state in which a move had not ended, which has ended since: the other
-// groups have the keys that moved. In places, no key moves.
+// moveSettleCmd tells a group which keys it has after a move that it has not completed: the move was halted, or the group was
+// recovered from a state before its end. In places, no key moves.
 func moveSettleCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	s := moves{number: n, text: string(args[2]), closed: AllSlots}
@@ -288,6 +325,35 @@ func moveSettleCmd(t *Tx, args [][]byte) resp.Value {
 		t.endOrphans()
 	}
 	return resp.OK
+}
+
+// MoveHalt is the name of the command with which the cancellation of a move begins. It needs feature level 5.
+const MoveHalt = "move.halt"
+
+// moveHaltCmd gives a move the next number and changes nothing else. That fences the leaders that still work on the move: the
+// group rejects their commands, so its reply stays true.
+func moveHaltCmd(t *Tx, args [][]byte) resp.Value {
+	n, err := strconv.ParseUint(string(args[1]), 10, 64)
+	s, old := moves{text: string(args[2])}, t.m.moves
+	switch {
+	case err != nil, old != nil && old.number > n:
+		return errMove
+	case old != nil && old.number+1 >= n:
+		s = *old
+	default: // the move has not begun here
+		if s.places, err = t.m.parsePlaces(s.text); err != nil {
+			return errMove
+		}
+	}
+	if s.number != n {
+		s.number = n
+		t.moves = &s
+	}
+	var list []resp.Value
+	for _, o := range s.opened {
+		list = append(list, resp.Str(o.from), resp.Int(o.slot))
+	}
+	return resp.List(list...)
 }
 
 func moveCloseCmd(t *Tx, args [][]byte) resp.Value {

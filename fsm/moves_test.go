@@ -169,3 +169,60 @@ func TestElsewhereIsUnderstood(t *testing.T) {
 		t.Errorf("a machine without places reads the snapshot: %v", err)
 	}
 }
+
+// TestHaltFencesMove: after a halt the group rejects the commands of the move, and has the same keys as before.
+func TestHaltFencesMove(t *testing.T) {
+	from, to := movingRig(t, "eu"), movingRig(t, "us")
+	from.do("MOVE.CLOSE", "1", "10")
+	to.do("MOVE.OPEN", "1", "eu", "5")
+	for range 2 { // again, as after a change of leader
+		from.do(MoveHalt, "2", "m to us")
+		if v := to.do(MoveHalt, "2", "m to us"); len(v.Elems) != 2 || v.Elems[0].Str != "eu" || v.Elems[1].Int != 5 {
+			t.Errorf("the halt replies %+v", v)
+		}
+	}
+	for _, late := range []resp.Value{from.do("MOVE.CLOSE", "1", "20"), from.do("MOVE.CLEAR", "1", "10", "0"), to.do("MOVE.OPEN", "1", "eu", "10"), to.do(MoveHalt, "1", "m to us")} {
+		if late.Str != errMove.Str {
+			t.Errorf("a late command gets %+v", late)
+		}
+	}
+	for key, want := range map[string][2]bool{"mine": {false, true}, "m-closed": {false, false}, "m-still-here": {true, false}} {
+		if got := [2]bool{!from.do("GET", key).IsError(), !to.do("GET", key).IsError()}; got != want {
+			t.Errorf("%s is served by the old and the new group: %v, want %v", key, got, want)
+		}
+	}
+	if v := to.do(MoveHalt, "4", "m to us"); v.IsError() || len(v.Elems) != 0 || to.m.Moves().Number != 4 {
+		t.Errorf("the halt of a move that has not begun: %+v, %+v", v, to.m.Moves())
+	}
+}
+
+// TestLoadedGrantsAdmitSession: a group without room must not refuse the session of a key that a move has closed and stored.
+func TestLoadedGrantsAdmitSession(t *testing.T) {
+	from, to := movingRig(t, "eu"), movingRig(t, "us")
+	put := []string{"SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0"}
+	from.do(put...)
+	from.do("LOCK.ACQUIRE", "m-lock", "me", "0", "SESSION", "s@eu")
+	if !to.m.Grows(DataCommands().Call(put...)) {
+		t.Error("a new session needs no room")
+	}
+	for block := range from.m.Backup().MoveBlocks(64, []KeyName{{0, "m-lock"}}) {
+		to.do(MoveLoad, "1", string(block))
+	}
+	if to.m.Grows(DataCommands().Call(put...)) {
+		t.Error("the session of a loaded lock needs room")
+	}
+}
+
+func TestLeavingBytes(t *testing.T) {
+	r := movingRig(t, "eu")
+	for i := range 2000 {
+		r.do("SET", fmt.Sprintf("%c%04d", "ms"[i%2], i), "value")
+	}
+	want := r.m.Bytes() / 2
+	if got := r.m.Backup().LeavingBytes(testPlaces{}, 2000); len(got) != 1 || got["us"] != want {
+		t.Errorf("%v, want %d", got, want)
+	}
+	if got := r.m.Backup().LeavingBytes(testPlaces{}, 500)["us"]; got < want*8/10 || got > want*12/10 {
+		t.Errorf("from a sample: %d, want about %d", got, want)
+	}
+}

@@ -12,7 +12,7 @@ import (
 // SESSION.OPEN, a node makes one or more of these calls: see package cluster/session.
 var sessionCommands = group("session",
 	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session; with born, a part of the session with that number. With limit, an older part ends as by SESSION.STOP. Replies OK, 0 if the session was already open, or nil while an ended session with the id has grants.").
-		flags(command.Internal|command.DenyOOM),
+		flags(command.Internal).grows(sessionPutGrows),
 	write("session.part", -3, 0, sessionPartCmd, "id group [born]", "Registers a part of a session in another group; with born, the number of the session, marks that part as open.").
 		flags(command.Internal).refuse(sessionPartRefuse),
 	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
@@ -81,6 +81,16 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	t.putSession(s)
 	return resp.OK
+}
+
+// sessionPutGrows admits a session without room if a move has stored its grants here already: their keys are closed until it is open.
+func sessionPutGrows(v *View, args [][]byte) bool {
+	for g := range v.m.grantsOf(string(args[1])) {
+		if !v.m.moves.has(v.m.cfg.Group, []byte(g.key)) {
+			return false
+		}
+	}
+	return true
 }
 
 // partOpenTimeout is the time in ms that a node has for opening a part. After that, another node

@@ -13,7 +13,10 @@ import (
 
 // copied waits until the latest entries of some groups are also outside their home regions. A region that is lost must not take
 // keys with it that were written long ago, and have just moved there.
-func (m *mover) copied(groups map[string]bool) error {
+func (m *mover) copied(groups map[string]int64) error {
+	if m.uncopied {
+		return nil
+	}
 	began := time.Now()
 	defer func() { m.waited += time.Since(began) }()
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, copyTimeout)
@@ -24,6 +27,15 @@ func (m *mover) copied(groups map[string]bool) error {
 		}
 	}
 	return nil
+}
+
+// awaitCopies does the same before the old copies of keys are deleted. It gives up after [copyTimeout], because commands on all
+// keys wait for that step.
+func (m *mover) awaitCopies(groups map[string]int64) {
+	if err := m.copied(groups); err != nil {
+		m.uncopied = m.returning
+		m.Log.Warn("some keys have moved without a copy outside their region", "group", m.from.Name(), "error", err)
+	}
 }
 
 // copyTimeout is how long a piece waits for the copies of the one before.
@@ -43,13 +55,13 @@ func (m *mover) copiedAway(ctx context.Context, name string) error {
 	}
 	want := uint64(0) // the last entry of the leader when this began
 	for len(away) > 0 {
-		logs := m.askLogs(ctx, spec, func(leader uint64, logs map[string]uint64) bool {
-			if want == 0 {
-				want = leader
+		logs := map[string]uint64{}
+		if m.askReplicas(ctx, spec, func(node string, s group.Status) bool {
+			if logs[node] = s.LastLog; want == 0 && s.Serving {
+				want = s.LastLog
 			}
 			return want > 0 && slices.ContainsFunc(away, func(id string) bool { return logs[id] >= want })
-		})
-		if logs {
+		}) {
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -64,9 +76,9 @@ func (m *mover) copiedAway(ctx context.Context, name string) error {
 // retryCopies is the time between two looks at the logs of other nodes.
 const retryCopies = 20 * time.Millisecond
 
-// askLogs asks the nodes with replicas of a group for the last entries of their logs, until enough returns true, which gets
-// those that are known, and that of the leader or 0. It returns false if all have answered before, or after a second.
-func (m *mover) askLogs(ctx context.Context, spec *system.Group, enough func(leader uint64, logs map[string]uint64) bool) bool {
+// askReplicas asks the nodes with replicas of a group for their status, until enough returns true. The status is zero for a node that
+// has not answered within a second. askReplicas returns false if enough never returns true.
+func (m *mover) askReplicas(ctx context.Context, spec *system.Group, enough func(node string, s group.Status) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	nodes := spec.Replicas()
@@ -86,13 +98,8 @@ func (m *mover) askLogs(ctx context.Context, spec *system.Group, enough func(lea
 			answers <- answer{id, all[i]}
 		}()
 	}
-	leader, logs := uint64(0), map[string]uint64{}
 	for range nodes {
-		a := <-answers
-		if logs[a.node] = a.LastLog; a.Serving {
-			leader = a.LastLog
-		}
-		if enough(leader, logs) {
+		if a := <-answers; enough(a.node, a.Status) {
 			return true
 		}
 	}

@@ -3,10 +3,8 @@ package moving
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,7 +13,6 @@ import (
 	"phonond/cluster/session"
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/resp"
 )
 
 const (
@@ -40,6 +37,10 @@ type mover struct {
 	move   uint64 // its number
 	text   string // where keys live before and after the move
 	places fsm.Places
+	// returning is set if the keys go back after a cancel. They do so without the room and the copies that a move waits for,
+	// or there would be no way out of such a wait.
+	returning bool
+	uncopied  bool // the mover has given up waiting for copies
 
 	mu       sync.Mutex
 	changed  map[int]map[fsm.KeyName]string // keys that have changed since keys was made: by slot, with their new groups
@@ -60,7 +61,7 @@ type leavingKey struct {
 }
 
 // run moves keys until none is left. It stops half-way if an operator has paused moves and no key is closed, if this node leads the group
-// no longer or stops, or after an error, such as a group that does not answer or has no room. [Moves.Run] calls it again a second later,
+// no longer or stops, if the move is cancelled, or after an error, such as a group that does not answer or has no room. [Moves.Run] calls it again a second later,
 // on the node that leads then.
 func (m *mover) run() error {
 	if m.progress().Cleared == fsm.AllSlots {
@@ -84,7 +85,7 @@ func (m *mover) run() error {
 			return nil
 		case at.Closed == at.Cleared && m.State.Load().Settings[roster.MovesPaused] != "":
 			return nil
-		case !m.from.Leads() || m.Tasks.Ctx.Err() != nil:
+		case !m.from.Leads() || m.superseded():
 			return nil
 		}
 		if at.Cleared >= m.known || at.Closed > m.known {
@@ -95,9 +96,17 @@ func (m *mover) run() error {
 		if err := m.piece(at); err != nil {
 			return err
 		}
+		m.noteResult(m.from.Name(), m.move, nil)
 		took := time.Since(began) - m.waited
-		m.Tasks.Pause(max(took, giveWay*(took-2*m.idle)), false)
+		for left := max(took, giveWay*(took-2*m.idle)); left > 0 && !m.superseded(); left -= lookEvery {
+			m.Tasks.Pause(min(left, lookEvery), false)
+		}
 	}
+}
+
+// superseded reports whether the move was cancelled, or the node stops.
+func (m *mover) superseded() bool {
+	return m.State.Load().LastMove != m.move || m.Tasks.Ctx.Err() != nil
 }
 
 // number returns the number of the move for commands.
@@ -115,37 +124,6 @@ func (m *mover) progress() (s fsm.MoveState) {
 		return fsm.MoveState{}
 	}
 	return s
-}
-
-// toOthers calls f for the groups of all other regions at once.
-func (m *mover) toOthers(f func(name string) error) error {
-	others := m.others()
-	errs := make([]error, len(others))
-	var running sync.WaitGroup
-	for i, name := range others {
-		running.Go(func() { errs[i] = f(name) })
-	}
-	running.Wait()
-	return errors.Join(errs...)
-}
-
-// tell sends a command to a group, which has to accept it.
-func (m *mover) tell(name string, args ...string) error {
-	_, err := m.send(name, fsm.DataCommands().Call(args...))
-	return err
-}
-
-func (m *mover) send(name string, c command.Call) (resp.Value, error) {
-	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, moveTimeout)
-	defer cancel()
-	replies, err := m.Router().Run(ctx, name, []command.Call{c})
-	if err == nil && replies[0].IsError() {
-		err = errors.New(strings.TrimPrefix(replies[0].Str, "ERR "))
-	}
-	if err != nil {
-		return resp.Value{}, fmt.Errorf("group %s: %w", name, err)
-	}
-	return replies[0], nil
 }
 
 // note is called for each key that changes in the group.
@@ -211,22 +189,25 @@ func (m *mover) look(from int) {
 
 // piece moves the keys of the next slots.
 func (m *mover) piece(at fsm.MoveState) error {
-	end, size, to := at.Cleared, int64(0), map[string]bool{}
-	for end < m.known && (size < pieceBytes || end < at.Closed) {
+	resumed := at.Closed > at.Cleared // clients wait for the closed keys, so nothing may hold them up, and no others join them
+	end, size, to := at.Cleared, int64(0), map[string]int64{}
+	for end < m.known && (end < at.Closed || !resumed && size < pieceBytes) {
 		for _, k := range m.keys[end] {
 			size += k.size
-			to[k.to] = true
+			to[k.to] += k.size
 		}
 		end++
 	}
-	if at.Closed == at.Cleared { // else clients wait for these keys
+	if !resumed && !m.returning {
 		if err := m.copied(to); err != nil {
 			return err
 		}
 	}
 	began := time.Now()
-	if err := m.toOthers(func(name string) error { return m.tell(name, "move.room") }); err != nil { // a group without room refuses this: ask before keys are closed
-		return err
+	if !resumed {
+		if err := forEach(m.others(), func(name string) error { return m.room(name, to[name]) }); err != nil {
+			return err
+		}
 	}
 	slot := strconv.Itoa(end)
 	token, err := m.send(m.from.Name(), fsm.DataCommands().Call("move.close", m.number(), slot))
@@ -245,7 +226,7 @@ func (m *mover) piece(at fsm.MoveState) error {
 		slot = strconv.Itoa(end)
 	}
 	state, leaving := m.content(), m.leaving(at.Cleared, end)
-	if err := m.toOthers(func(name string) error {
+	if err := forEach(m.others(), func(name string) error {
 		if err := m.tell(name, fsm.RaiseTokens, strconv.FormatInt(token.Int, 10)); err != nil {
 			return err
 		}
@@ -257,11 +238,9 @@ func (m *mover) piece(at fsm.MoveState) error {
 		return err
 	}
 	for name := range leaving { // keys may have come since the last look
-		to[name] = true
+		to[name] += keyBytes
 	}
-	if err := m.copied(to); err != nil { // the node with the copies went down this moment, and commands on all keys wait
-		m.Log.Warn("some keys have moved without a copy outside their region", "group", m.from.Name(), "error", err)
-	}
+	m.awaitCopies(to)
 	return m.clear(leaving, slot)
 }
 
@@ -288,7 +267,14 @@ func (m *mover) leaving(from, end int) map[string][]fsm.KeyName {
 
 // load stores keys in their new group, where they stay invisible until their slots are opened.
 func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
-	for _, id := range state.Sessions(keys) {
+	for block := range state.MoveBlocks(fsm.BackupBlock/4, keys) {
+		c := command.Call{Args: [][]byte{[]byte(fsm.MoveLoad), []byte(m.number()), slices.Clone(block)}}
+		c.Spec = &fsm.DataCommands().Lookup(c.Args).Spec
+		if _, err := m.send(to, c); err != nil {
+			return err
+		}
+	}
+	for _, id := range state.Sessions(keys) { // after the keys: then a group without room accepts their sessions
 		refusal := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
 		if session.Lost(refusal) { // a part that was opened too late would hold the keys until its time is over
 			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, moveTimeout)
@@ -297,13 +283,6 @@ func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 		}
 		if refusal.IsError() {
 			return errors.New(refusal.Str)
-		}
-	}
-	for block := range state.MoveBlocks(fsm.BackupBlock/4, keys) {
-		c := command.Call{Args: [][]byte{[]byte(fsm.MoveLoad), []byte(m.number()), slices.Clone(block)}}
-		c.Spec = &fsm.DataCommands().Lookup(c.Args).Spec
-		if _, err := m.send(to, c); err != nil {
-			return err
 		}
 	}
 	for chunk := range state.ReceiptChunks(fsm.BackupBlock/4, keys) {
@@ -338,29 +317,4 @@ func (m *mover) clear(moved map[string][]fsm.KeyName, slot string) error {
 		}
 	}
 	return nil
-}
-
-// settle deletes the keys that the group has from before they moved.
-func (m *mover) settle() error {
-	var at fsm.MoveState
-	m.from.View(func(machine *fsm.Machine) { at = machine.Moves() })
-	if at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
-		return nil
-	}
-	if err := m.tell(m.from.Name(), "move.settle", m.number(), m.text); err != nil {
-		return err
-	}
-	m.from.View(func(machine *fsm.Machine) { at = machine.Moves() })
-	if at.Number != m.move || at.Text != m.text {
-		return errors.New("another node leads the group")
-	}
-	for {
-		strangers, slot := m.content().Strangers(knownKeys), "0"
-		if len(strangers) < knownKeys {
-			slot = strconv.Itoa(fsm.AllSlots)
-		}
-		if err := m.clear(map[string][]fsm.KeyName{"": strangers}, slot); err != nil || slot != "0" {
-			return err
-		}
-	}
 }

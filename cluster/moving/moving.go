@@ -5,8 +5,12 @@ package moving
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"phonond/cluster/agreed"
@@ -18,6 +22,7 @@ import (
 	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -26,11 +31,15 @@ type Moves struct {
 	Log    *slog.Logger
 	Tasks  *tasks.Tasks
 	State  *agreed.State
+	Table  *atomic.Pointer[route.Table]
+	Peers  *peers.Peers
 	Survey *survey.Survey
 	Router func() *route.Router
 	Groups func() map[string]*group.Group          // the replicas on this node
 	Tell   func(ctx context.Context, epoch uint64) // waits until the other nodes use a state, or ctx ends
 	Ended  func()                                  // is called when a move has ended
+
+	stalls sync.Map // a [stall] by the name of a group, while the latest attempt of this node for it has failed
 }
 
 // lookEvery is how often a node looks for keys that have to move.
@@ -38,7 +47,7 @@ const lookEvery = time.Second
 
 // Run moves keys until the node stops.
 func (m *Moves) Run() {
-	var said sync.Map // the last error of each group: the same one is not logged again
+	m.Tasks.Go(m.followProgress)
 	known := uint64(0)
 	for m.Tasks.Pause(lookEvery, m.State.Load().Move != nil) {
 		s := m.State.Load()
@@ -53,74 +62,92 @@ func (m *Moves) Run() {
 		var moving sync.WaitGroup
 		groups := m.Groups()
 		for name, g := range groups {
-			if name == placement.System || !g.Leads() {
-				continue
+			if name != placement.System && g.Leads() {
+				moving.Go(func() { m.noteResult(name, s.Move.Number, m.work(s, g)) })
 			}
-			moving.Go(func() {
-				one := mover{Moves: m, from: g, move: s.Move.Number, text: textOf(s)}
-				err := one.run()
-				if err == nil || m.Tasks.Ctx.Err() != nil {
-					return
-				}
-				if last, _ := said.Swap(name, err.Error()); last != err.Error() {
-					m.Log.Warn("keys could not be moved yet", "group", name, "error", err)
-				}
-			})
 		}
 		moving.Wait()
 		if g := groups[placement.System]; g != nil && g.Leads() {
-			m.end()
+			m.noteResult(placement.System, s.Move.Number, m.advance(s))
 		}
 	}
 }
 
-// end ends the present move if all groups are done with it. It is called on the leader of the system group.
-func (m *Moves) end() {
-	s := m.State.Load()
-	if s.Move == nil {
-		return
+// work does the part of the present move that is up to the leader of a group.
+func (m *Moves) work(s *system.State, g *group.Group) error {
+	one := mover{Moves: m, from: g, move: s.Move.Number, text: textOf(s)}
+	switch s.Move.RollbackStep() {
+	case system.RollbackHalt:
+		return nil
+	case system.RollbackSettle:
+		return one.settleHalted(s.Move.Rollback)
+	case system.RollbackReturn:
+		one.returning = true
 	}
-	if _, least, _ := m.Slots(s.Move.Number); least < fsm.AllSlots {
-		return
+	return one.run()
+}
+
+// advance ends the present move, or begins the next step of a rollback, if all groups are ready for it. It is called on the
+// leader of the system group.
+func (m *Moves) advance(s *system.State) (err error) {
+	var next *system.Rollback
+	if s.Move.RollbackStep() == system.RollbackHalt {
+		if next, err = m.halt(s); err != nil {
+			return err
+		}
+	} else if m.Progress(s.Move.Number).Least < fsm.AllSlots {
+		return nil
 	}
+	if r := s.Move.Rollback; s.Move.RollbackStep() == system.RollbackSettle && len(r.Moved) > 0 {
+		next = &system.Rollback{Step: system.RollbackReturn, Abandoned: r.Abandoned, Moved: r.Moved}
+	}
+	ended := false
 	if _, err := m.State.Change(m.Tasks.Ctx, func(now *system.State) error {
-		if now.Move != nil && now.Move.Number == s.Move.Number {
+		switch ended = false; {
+		case now.Move == nil || now.Move.Number != s.Move.Number:
+		case next != nil:
+			now.BeginMove(now.Places(), next)
+		default:
 			now.EndMove()
+			ended = true
 		}
 		return nil
-	}); err != nil {
-		m.Log.Warn("could not end a move of keys", "error", err)
-		return
+	}); err != nil || !ended {
+		return err
 	}
-	m.Log.Info("keys have moved", "move", s.Move.Number)
+	m.Log.Info("keys have moved", "move", s.Move.Number, "cancelled", s.Move.Rollback != nil)
 	m.Ended()
+	return nil
 }
 
-// Slots returns how many slots the groups are done with in a move: all of them together, and the one that is behind,
-// because it has most keys to move. still is true if no key is on its way.
-func (m *Moves) Slots(move uint64) (slots, least int, still bool) {
-	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, peers.Timeout)
+// tell sends a command to a group, which has to accept it.
+func (m *Moves) tell(name string, args ...string) error {
+	_, err := m.send(name, fsm.DataCommands().Call(args...))
+	return err
+}
+
+func (m *Moves) send(name string, c command.Call) (resp.Value, error) {
+	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, moveTimeout)
 	defer cancel()
-	names := m.State.Load().RegionNames()
-	states := make([]resp.Value, len(names))
-	var asking sync.WaitGroup
+	replies, err := m.Router().Run(ctx, name, []command.Call{c})
+	switch {
+	case err != nil:
+		return resp.Value{}, err // it names the group
+	case replies[0].IsError():
+		return resp.Value{}, fmt.Errorf("group %s: %s", name, strings.TrimPrefix(replies[0].Str, "ERR "))
+	}
+	return replies[0], nil
+}
+
+// forEach calls f for some groups at once.
+func forEach(names []string, f func(name string) error) error {
+	errs := make([]error, len(names))
+	var running sync.WaitGroup
 	for i, name := range names {
-		asking.Go(func() { states[i] = m.Router().RunOne(ctx, 0, name, "move.state") })
+		running.Go(func() { errs[i] = f(name) })
 	}
-	asking.Wait()
-	still, least = true, fsm.AllSlots
-	for _, v := range states {
-		done := 0
-		switch {
-		case len(v.Elems) != 3:
-			still = false
-		case uint64(v.Elems[0].Int) == move:
-			done = int(v.Elems[2].Int)
-			still = still && v.Elems[1].Int == v.Elems[2].Int
-		}
-		slots, least = slots+done, min(least, done)
-	}
-	return slots, least, still
+	running.Wait()
+	return errors.Join(errs...)
 }
 
 // settle ends the latest move in the groups that this node leads, and that were recovered from a state before its end.

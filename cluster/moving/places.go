@@ -2,6 +2,7 @@ package moving
 
 import (
 	"encoding/json"
+	"maps"
 
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
@@ -30,14 +31,20 @@ func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
 		}
 		return table.AfterMove(s.LastMove), nil
 	}
-	places, err := newPlaces(s.Epoch, s.Places(), s.Move.Places)
+	places, err := describe(s).places(s.Epoch)
 	if err != nil {
 		return nil, err
 	}
-	if now != nil && now.Progress().Move() == s.Move.Number {
-		return places.During(now.Progress()), nil
+	progress := func(number uint64) *route.Progress {
+		if now != nil && now.Progress().Move() == number {
+			return now.Progress()
+		}
+		return route.NewProgress(number)
 	}
-	return places.During(route.NewProgress(s.Move.Number)), nil
+	if n := s.Move.Number; s.Move.RollbackStep() == system.RollbackHalt && (now == nil || now.Progress().Move() != n) {
+		return places.During(progress(n - 1).Halt()), nil
+	}
+	return places.During(progress(s.Move.Number)), nil
 }
 
 func newTable(epoch uint64, p system.Places) (*route.Table, error) {
@@ -54,21 +61,35 @@ func newTable(epoch uint64, p system.Places) (*route.Table, error) {
 	return route.NewTable(epoch, ranges(p.Slots), ranges(p.Spread), rules)
 }
 
-func newPlaces(epoch uint64, before, after system.Places) (p route.Places, err error) {
-	if p.Before, err = newTable(epoch, before); err == nil {
-		p.After, err = newTable(epoch, after)
-	}
-	return p, err
-}
-
 // placesText is the text by which groups know a move. It stays in their logs and snapshots.
 type placesText struct {
 	Before system.Places `json:"before"`
 	After  system.Places `json:"after"`
+	// Halted and Return are set during a rollback: see [route.Places].
+	Halted map[string]map[string]int `json:"halted,omitzero"`
+	Return bool                      `json:"return,omitempty"`
+}
+
+// describe returns the places of the present move.
+func describe(s *system.State) placesText {
+	t := placesText{Before: s.Places(), After: s.Move.Destination()}
+	if r := s.Move.Rollback; r != nil && r.Step != system.RollbackHalt {
+		t.Halted, t.Return = map[string]map[string]int{}, r.Step == system.RollbackReturn
+		maps.Copy(t.Halted, r.Moved) // which is nil if no key had moved
+	}
+	return t
+}
+
+func (t placesText) places(epoch uint64) (p route.Places, err error) {
+	p.Halted, p.Return = t.Halted, t.Return
+	if p.Before, err = newTable(epoch, t.Before); err == nil {
+		p.After, err = newTable(epoch, t.After)
+	}
+	return p, err
 }
 
 func textOf(s *system.State) string {
-	text, err := json.Marshal(placesText{s.Places(), s.Move.Places})
+	text, err := json.Marshal(describe(s))
 	if err != nil {
 		panic(err) // this type can always be encoded
 	}
@@ -81,5 +102,5 @@ func ParsePlaces(text string) (fsm.Places, error) {
 	if err := json.Unmarshal([]byte(text), &t); err != nil {
 		return nil, err
 	}
-	return newPlaces(0, t.Before, t.After)
+	return t.places(0)
 }

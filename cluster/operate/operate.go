@@ -97,6 +97,7 @@ func (c *Commands) Rows() []redisproto.Command {
 			row("phonon.place|prefix", -4, "O(N)", "prefix region|spread|default|everywhere|home [DRYRUN]", "Moves the keys with a prefix to a region, or has them read in every region: what changes.", c.placePrefix).ShowArgs(),
 			row("phonon.place|default", -3, "O(N)", "primary|spread [DRYRUN]", "Moves the keys without a rule: what changes.", c.placeDefault).ShowArgs(),
 			row("phonon.place|list", 2, "O(N)", "", "The rules, and how far the present move of keys is.", c.listPlaces).Query(),
+			row("phonon.place|cancel", -2, "O(N)", "[DRYRUN]", "Stops the present move of keys, and moves those back that have moved: what will happen.", c.cancelMove).ShowArgs(),
 			row("phonon.place|pause", 2, "O(N)", "", "Stops the moves of keys.", c.set(roster.MovesPaused, "yes")),
 			row("phonon.place|resume", 2, "O(N)", "", "Continues the moves of keys.", c.set(roster.MovesPaused, "")),
 		),

@@ -2,11 +2,13 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"phonond/cluster/config"
+	"phonond/cluster/moving"
 	"phonond/cluster/peers"
 	"phonond/cluster/placement"
 	"phonond/cluster/restore"
@@ -79,10 +81,20 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 	if !ok {
 		return resp.ErrSyntax
 	}
-	if c.State.Load().Settings[restore.Setting] != "" {
-		return resp.Err("ERR a backup is being restored: wait until it is complete")
-	}
-	before, after, err := c.State.Compare(c.Peers.Ctx, dry, func(_, s *system.State) error { return change(s) })
+	before, after, err := c.State.Compare(c.Peers.Ctx, dry, func(before, s *system.State) error {
+		if s.Settings[restore.Setting] != "" {
+			return errors.New("a backup is being restored: wait until it is complete")
+		}
+		if err := change(s); err != nil || s.LastMove == before.LastMove {
+			return err
+		}
+		if err := upgrade.Check(s, system.FeatureMembers); err != nil { // older nodes do not know the commands of the check
+			return err
+		}
+		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
+		defer cancel()
+		return c.Moves.Check(ctx, s)
+	})
 	if err != nil {
 		return resp.Err("ERR " + roster.Reason(err))
 	}
@@ -117,13 +129,16 @@ func partedBy(after *system.State) string {
 func (c *Commands) listPlaces([][]byte) resp.Value {
 	s := c.latest() // a backup relies on it: on a node that has not heard of a move, no key would be on its way
 	paused := s.Settings[roster.MovesPaused] != ""
-	places, percent, slots, still := s.Places(), 100, 0, true
+	places, percent, at := s.Places(), 100, moving.Progress{Still: true}
 	if s.Move != nil {
-		least := 0
-		slots, least, still = c.Moves.Slots(s.Move.Number)
-		places, percent, still = s.Move.Places, min(99, 100*least/fsm.AllSlots), still && paused
+		at = c.Moves.Progress(s.Move.Number)
+		places, percent, at.Still = s.Move.Places, min(99, 100*at.Least/fsm.AllSlots), at.Still && paused
+		if step := s.Move.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these
+			percent, at.Still = 0, false
+		}
 	}
-	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMove, "slots", slots, "still", still)
+	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMove, "slots", at.Slots, "still", at.Still,
+		"cancelled", s.Move != nil && s.Move.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...))
 }
 
 // latest returns the latest state of the group system, or the one that this node uses if that has no leader.

@@ -40,12 +40,7 @@ func (c *Commands) warnings(state *system.State, groups []survey.Group) (list []
 			list = append(list, fmt.Sprintf("regions lists %s, but the node there refuses this one: %s", addr, (*refusals)[addr]))
 		}
 	}
-	switch {
-	case state.Move != nil && state.Settings[roster.MovesPaused] != "":
-		list = append(list, "the move of keys is paused; phononctl place --resume goes on with it")
-	case state.Move != nil:
-		list = append(list, "keys are being moved to other regions; phononctl place --list says how far they are")
-	}
+	list = append(list, c.moveWarnings(state, groups)...)
 	return slices.Concat(list, healthWarnings(groups), c.silenceWarnings(state, groups, silent), survey.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), roster.Warnings(state, c.Mirrors))
 }
 

@@ -43,7 +43,7 @@ func ReadIn(s *system.State, prefix, where string) error {
 }
 
 // errMoving refuses a change before the present rules are looked at: the operator sees those that hold after the move.
-var errMoving = refuse("keys are being moved already: phononctl place --list says how far they are")
+var errMoving = refuse("keys are being moved already: phononctl place --list says how far they are, and phononctl place --cancel moves them back")
 
 // Place changes where the keys with a prefix live, and begins the move of those that there are. where is a region, Spread
 // or Default, which also ends reads in every region.
@@ -122,9 +122,28 @@ func begin(s *system.State, to system.Places) error {
 	if slices.Equal(from.Slots, to.Slots) && slices.Equal(from.Spread, to.Spread) && slices.Equal(slices.SortedFunc(slices.Values(from.Rules), byPrefix), to.Rules) {
 		return refuse("these keys live there already")
 	}
-	s.LastMove++
-	s.Move = &system.Move{Number: s.LastMove, Places: to}
+	s.BeginMove(to, nil)
 	return nil
+}
+
+// CancelMove begins the rollback of the present move, unless that has begun. It also ends a pause, which would hold up the rollback.
+func CancelMove(s *system.State, mirrors Mirrors) error {
+	if s.Move == nil {
+		return refuse("no keys are being moved: phononctl place --list says where they live. To undo a move that has ended, place the keys again")
+	}
+	if s.Settings[MovesPaused] != "" {
+		s.Settings[MovesPaused] = ""
+	}
+	if s.Move.Rollback != nil {
+		return nil
+	}
+	s.BeginMove(s.Places(), &system.Rollback{Step: system.RollbackHalt, Abandoned: s.Move.Places})
+	owner, primary := s.Group(CommonOwner(s)), s.Group(placement.System).Home
+	if owner == nil || owner.Home == primary {
+		return nil
+	}
+	owner.Home = primary // the primary region has changed during the move
+	return plan(s, mirrors)
 }
 
 // deal spreads the slots over the groups in which keys can be at home.

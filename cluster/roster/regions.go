@@ -161,7 +161,7 @@ func ownsKeys(s *system.State, name string) bool {
 	}
 	places := []system.Places{s.Places()}
 	if s.Move != nil {
-		places = append(places, s.Move.Places)
+		places = append(places, s.Move.Destination())
 	}
 	return slices.ContainsFunc(places, func(p system.Places) bool {
 		return owns(p.Slots) || owns(p.Spread) || slices.ContainsFunc(p.Rules, func(rule system.Rule) bool { return rule.Region == name })

@@ -9,7 +9,13 @@ import (
 )
 
 // Places are two tables: where keys live before and after a move.
-type Places struct{ Before, After *Table }
+type Places struct {
+	Before, After *Table
+	// Halted is not nil if the move was cancelled and has stopped. Halted[from][to] is the slot below which the keys had moved from one
+	// group to another by then. With Return they move back, else no key moves.
+	Halted map[string]map[string]int
+	Return bool
+}
 
 // Of implements [fsm.Places].
 func (p Places) Of(key []byte) (from, to string, slot int) {
@@ -17,21 +23,37 @@ func (p Places) Of(key []byte) (from, to string, slot int) {
 	if from, to = p.Before.place(tag), p.After.place(tag); from == to {
 		return from, to, 0 // the key does not move
 	}
-	return from, to, int(slotOf(tag))
+	switch slot = int(slotOf(tag)); {
+	case p.Halted == nil:
+		return from, to, slot
+	case slot >= p.Halted[from][to]:
+		return from, from, 0
+	case p.Return:
+		return to, from, slot
+	}
+	return to, to, 0
 }
 
 // Progress is what a node has heard of a move: up to which slot each group has closed the keys that leave it. It may be
 // behind, which costs a call for such a key a detour.
 type Progress struct {
 	move   uint64
+	first  uint64                         // the number that the move had before it was halted, else move
 	closed atomic.Pointer[map[string]int] // the map never changes
 }
 
 // NewProgress returns the progress of a move that has just begun.
 func NewProgress(move uint64) *Progress {
-	p := &Progress{move: move}
+	p := &Progress{move: move, first: move}
 	p.closed.Store(&map[string]int{})
 	return p
+}
+
+// Halt returns the progress of a move that gets the next number, because it is cancelled: see [fsm.MoveHalt]. Groups use either number.
+func (p *Progress) Halt() *Progress {
+	next := &Progress{move: p.move + 1, first: p.move}
+	next.closed.Store(p.closed.Load())
+	return next
 }
 
 // Move returns the number of the move, 0 if there is none.
@@ -42,9 +64,9 @@ func (p *Progress) Move() uint64 {
 	return p.move
 }
 
-// hear notes what a group has replied, and reports whether it is news.
-func (p *Progress) hear(e *fsm.Elsewhere) bool {
-	for p != nil && e.Move == p.move {
+// Note notes which slots a group has closed, and reports whether that is news.
+func (p *Progress) Note(e *fsm.Elsewhere) bool {
+	for p != nil && p.first <= e.Move && e.Move <= p.move {
 		old := p.closed.Load()
 		if (*old)[e.Group] >= e.Closed {
 			return false
@@ -130,7 +152,7 @@ type detour struct {
 
 // note notes that a group does not have the keys of some calls.
 func (d *detour) note(table *Table, away *fsm.Elsewhere) {
-	d.news = table.progress.hear(away) || d.news
+	d.news = table.progress.Note(away) || d.news
 	d.away = true
 }
 

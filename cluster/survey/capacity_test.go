@@ -24,9 +24,22 @@ func TestCheckCapacity(t *testing.T) {
 	} {
 		a, b, other := c.node, c.node, group.Status{Group: "c", Space: group.Space{Level: group.SpaceFull}}
 		a.Group, b.Group = "a", "b"
-		err := checkCapacity(map[string][]group.Status{"n1": {a, b}, "n2": {other}}, map[string]int64{"a": 10 * mib, "b": 20 * mib, "c": -1})
+		err := checkCapacity(map[string][]group.Status{"n1": {a, b}, "n2": {other}}, map[string]int64{"a": 10 * mib, "b": 20 * mib, "c": -1}, nil)
 		if (err == nil) != (c.want == "") || err != nil && fmt.Sprint(err) != "not enough capacity: "+c.want {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
+		}
+	}
+}
+
+// TestMoveWithinNodeNeedsNoMemory: a node with replicas of both groups keeps its size, but must not be full.
+func TestMoveWithinNodeNeedsNoMemory(t *testing.T) {
+	for used, fits := range map[int64]bool{90: true, 101: false} {
+		from := group.Status{Group: "from", Space: group.Space{Room: 1000}, MemoryLimit: 100, MemoryUsed: used}
+		to := from
+		to.Group = "to"
+		err := checkCapacity(map[string][]group.Status{"n1": {from, to}}, map[string]int64{"to": 50}, map[string]int64{"from": 50})
+		if (err == nil) != fits {
+			t.Errorf("with %d of 100 bytes used: %v", used, err)
 		}
 	}
 }

@@ -46,5 +46,5 @@ func checkCopies(nodes map[string][]group.Status, before, after *system.State) e
 	if len(silent) > 0 {
 		return fmt.Errorf("these nodes would get replicas or votes, but do not answer: %s", strings.Join(slices.Sorted(maps.Keys(silent)), ", "))
 	}
-	return checkCapacity(added, sizes)
+	return checkCapacity(added, sizes, nil)
 }

@@ -7,12 +7,14 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"phonond/client"
 )
 
 // placing are the flags of place. At most one of them, besides dry, may be given.
 type placing struct {
-	byDefault           string
-	list, pause, resume bool
+	byDefault                   string
+	list, pause, resume, cancel bool
 }
 
 func (a *app) place() *cobra.Command {
@@ -25,7 +27,8 @@ func (a *app) place() *cobra.Command {
 			"  phononctl place eu: default          they live where the keys without a rule do\n" +
 			"  phononctl place config: everywhere   every region reads them without asking another one\n" +
 			"  phononctl place config: home         only their own region does\n" +
-			"  phononctl place --default spread     the keys without a rule live in all regions",
+			"  phononctl place --default spread     the keys without a rule live in all regions\n" +
+			"  phononctl place --cancel             the keys of the present move go back",
 	}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		switch {
@@ -41,6 +44,9 @@ func (a *app) place() *cobra.Command {
 		case len(args) > 0:
 		case p == (placing{byDefault: p.byDefault}) && p.byDefault != "":
 			return m.do(ctx, moved{Region: p.byDefault}, "The keys without a rule move. \"phononctl place --list\" says how far they are.", "PHONON.PLACE", "DEFAULT", p.byDefault)
+		case p == placing{cancel: true}:
+			m.announce = false
+			return m.do(ctx, moved{}, "The move is cancelled. \"phononctl place --list\" says how far the keys are on their way back.", "PHONON.PLACE", "CANCEL")
 		case m.dry:
 		case p == placing{list: true}:
 			return a.listPlaces(ctx)
@@ -49,14 +55,15 @@ func (a *app) place() *cobra.Command {
 		case p == placing{resume: true}:
 			return a.pauseMoves(ctx, "RESUME", "Keys move again; \"phononctl place --list\" says how far they are.")
 		}
-		return usageError{errors.New("usage: phononctl place PREFIX REGION|spread|default|everywhere|home, or one of --default, --list, --pause and --resume")}
+		return usageError{errors.New("usage: phononctl place PREFIX REGION|spread|default|everywhere|home, or one of --default, --list, --pause, --resume and --cancel")}
 	})
 	fs := c.Flags()
 	fs.StringVar(&p.byDefault, "default", "", "where the keys without a rule live: `primary|spread`")
 	fs.BoolVar(&p.list, "list", false, "list where keys live, and how far their move is")
 	fs.BoolVar(&p.pause, "pause", false, "stop the moves of keys")
 	fs.BoolVar(&p.resume, "resume", false, "go on with the moves of keys")
-	fs.BoolVar(&m.dry, "dry-run", false, "change nothing, only say what a move means for commands with several keys")
+	fs.BoolVar(&p.cancel, "cancel", false, "stop the present move for good, and move its keys back")
+	fs.BoolVar(&m.dry, "dry-run", false, "change nothing, only check a move, and say what it means for commands with several keys")
 	return c
 }
 
@@ -69,15 +76,29 @@ func (a *app) listPlaces(ctx context.Context) error {
 		for _, r := range places.Rules {
 			rows = append(rows, []string{r.Prefix, r.Region})
 		}
-		switch {
-		case places.MovedPercent == 100:
-		case places.Paused:
-			rows = append(rows, []string{fmt.Sprintf("%d %% have moved; phononctl place --resume goes on", places.MovedPercent)})
-		default:
-			rows = append(rows, []string{fmt.Sprintf("%d %% have moved", places.MovedPercent)})
+		if places.MovedPercent < 100 {
+			rows = append(rows, []string{moveProgress(places)})
 		}
 		return rows
 	})
+}
+
+// moveProgress says how far the present move is.
+func moveProgress(p client.Places) string {
+	text := fmt.Sprintf("%d %% have moved", p.MovedPercent)
+	switch {
+	case len(p.Unreachable) > 0:
+		text = "progress unknown: no answer from group " + strings.Join(p.Unreachable, ", ")
+	case p.Cancelled:
+		text += " back"
+	}
+	if p.Cancelled {
+		text = "the move is cancelled; " + text
+	}
+	if p.Paused {
+		text += "; phononctl place --resume goes on"
+	}
+	return text
 }
 
 func (a *app) pauseMoves(ctx context.Context, verb, done string) error {

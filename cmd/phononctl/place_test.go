@@ -13,6 +13,8 @@ func TestPlaceOutput(t *testing.T) {
 		"PHONON.PLACE PREFIX eu: default DRYRUN":   l{},
 		"PHONON.PLACE DEFAULT spread DRYRUN":       clienttest.Error("ERR keys are being moved already"),
 		"PHONON.PLACE LIST":                        l{"rules", l{l{"prefix", "eu:", "region", "eu-west-1"}, l{"prefix", "", "region", "us-east-1"}}, "moved_percent", 42, "paused", 1},
+		"PHONON.PLACE CANCEL":                      l{"the keys go back"},
+		"PHONON.PLACE CANCEL DRYRUN":               l{"the keys go back"},
 		"PHONON.PLACE PAUSE":                       clienttest.Status("OK"),
 	}).Addr
 	for _, tt := range []struct {
@@ -25,6 +27,9 @@ func TestPlaceOutput(t *testing.T) {
 		{"place --default spread", exitFailed, "keys are being moved already"},
 		{"place --list", exitOK, "PREFIX  REGION\neu:     eu-west-1\n-       us-east-1\n42 % have moved; phononctl place --resume goes on\n"},
 		{"place --pause", exitOK, "No key moves until you type \"phononctl place --resume\". Until then, commands that need moved keys together with others fail.\n"},
+		{"place --cancel", exitOK, "the keys go back\nThe move is cancelled. \"phononctl place --list\" says how far the keys are on their way back.\n"},
+		{"place --cancel --dry-run", exitOK, "the keys go back\nNothing was changed.\n"},
+		{"place --cancel eu: eu-west-1", exitUsage, "usage: phononctl place PREFIX"},
 		{"place --pause --resume", exitUsage, "usage: phononctl place PREFIX"},
 		{"place --list eu: eu-west-1", exitUsage, "usage: phononctl place PREFIX"},
 		{"place --list --dry-run", exitUsage, "usage: phononctl place PREFIX"},
@@ -32,5 +37,15 @@ func TestPlaceOutput(t *testing.T) {
 		{"place", exitUsage, "usage: phononctl place PREFIX"},
 	} {
 		expectRun(t, node, tt.args, tt.code, tt.want)
+	}
+}
+
+func TestPlaceListProgress(t *testing.T) {
+	for want, fields := range map[string]l{
+		"progress unknown: no answer from group us-east-1": {"moved_percent", 0, "unreachable", l{"us-east-1"}},
+		"the move is cancelled; 42 % have moved back":      {"moved_percent", 42, "cancelled", 1},
+	} {
+		node := clienttest.Start(t, map[string]any{"PHONON.PLACE LIST": append(l{"rules", l{l{"prefix", "", "region", "us-east-1"}}}, fields...)}).Addr
+		expectRun(t, node, "place --list", exitOK, "PREFIX  REGION\n-       us-east-1\n"+want+"\n")
 	}
 }

@@ -74,28 +74,6 @@ type State struct {
 	LastMove uint64 `json:"last_move,omitempty"`
 }
 
-// Places say where keys live. Their fields are described in [State].
-type Places struct {
-	Slots  []Slots `json:"slots"`
-	Rules  []Rule  `json:"rules,omitempty"`
-	Spread []Slots `json:"spread,omitempty"`
-}
-
-// Move is a change of where keys live.
-type Move struct {
-	Number uint64 `json:"number"`
-	Places        // after the move
-}
-
-// Places returns where keys live, or lived before the present move.
-func (s *State) Places() Places { return Places{s.Slots, s.Rules, s.Spread} }
-
-// EndMove makes the places after the present move those of the state.
-func (s *State) EndMove() {
-	s.Slots, s.Rules, s.Spread = s.Move.Slots, s.Move.Rules, s.Move.Spread
-	s.Move = nil
-}
-
 // Numbers is a range of the numbers of replicas.
 type Numbers struct {
 	First uint64 `json:"first"`

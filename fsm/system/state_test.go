@@ -52,6 +52,21 @@ func TestStoredStateIsRead(t *testing.T) {
 	}
 }
 
+func TestStoredRollbackIsRead(t *testing.T) {
+	text, err := os.ReadFile("testdata/rollback.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := Decode(string(text))
+	if err != nil || s.Encode()+"\n" != string(text) || s.Move.RollbackStep() != RollbackReturn {
+		t.Fatalf("%v: %s became %+v", err, text, s)
+	}
+	s.Features = FeatureRepair
+	if _, err := Decode(s.Encode()); err == nil {
+		t.Error("a rollback is accepted at a level whose nodes would ignore it")
+	}
+}
+
 func TestStatesThatContradictThemselvesAreRefused(t *testing.T) {
 	for what, spoil := range map[string]func(*State){
 		"a newer level":            func(s *State) { s.Features = Features + 1 },

@@ -56,7 +56,7 @@ func (s *State) validate() error {
 	regions := names(s.Regions, func(r *Region) string { return r.Name })
 	places := s.Places().validate(regions)
 	if places == nil && s.Move != nil {
-		places = s.Move.validate(regions)
+		places = errors.Join(s.Move.validate(regions), s.Move.Rollback.validate(s.Features, regions))
 	}
 	nodes := names(s.Nodes, func(n *Node) string { return n.ID })
 	groups := names(s.Groups, func(g *Group) string { return g.Name })
@@ -75,6 +75,18 @@ func (p Places) validate(regions []string) error {
 		ruled, spread = append([]string{""}, regions...), validateSlots(p.Spread, regions)
 	}
 	return errors.Join(validateSlots(p.Slots, regions), spread, known("region", ruled, names(p.Rules, func(r *Rule) string { return r.Region })))
+}
+
+func (r *Rollback) validate(level int, regions []string) error {
+	switch {
+	case r == nil:
+		return nil
+	case level < FeatureMerge:
+		return fmt.Errorf("a move is cancelled at feature level %d, which does not support it", level)
+	case r.Step != RollbackHalt && r.Step != RollbackSettle && r.Step != RollbackReturn:
+		return fmt.Errorf("step %q of a rollback is unknown", r.Step)
+	}
+	return r.Abandoned.validate(regions)
 }
 
 // validateSlots checks that the ranges cover every slot once, in order, and name existing regions.

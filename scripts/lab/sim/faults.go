@@ -422,7 +422,7 @@ func changeRegions(r *run, rng *rand.Rand) bool {
 	return done
 }
 
-// moveKeys moves the keys of some clients to other groups, a few times.
+// moveKeys moves the keys of some clients to other groups, a few times, and cancels some of the moves.
 func moveKeys(r *run, rng *rand.Rand) bool {
 	regions := r.groups()[1:]
 	done := false
@@ -445,6 +445,10 @@ func moveKeys(r *run, rng *rand.Rand) bool {
 		}
 		refusal, err := r.ask(r.anyNode(rng), append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
 		done = done || err == nil && refusal == ""
+		if rng.IntN(3) == 0 { // a move of few keys takes some round trips
+			r.faults.pause(between(rng, 0, time.Second))
+			r.ask(r.anyNode(rng), "PHONON.PLACE", "CANCEL")
+		}
 		r.faults.pause(between(rng, 0, 10*time.Second))
 	}
 	return done
