@@ -239,6 +239,7 @@ neighbours: tools ## Measures how long clients wait while another one does large
 
 .PHONY: mirror
 mirror: tools ## Breaks clusters and the Redis of each region, and compares them.
+	@$(if $(if $(filter chaos paused outage steady,$(MIRROR)),$(filter regions,$(MIRROR)),all),scripts/install-tools.sh alerts,true)
 	$(GO) run ./scripts/lab mirror $(MIRROR)
 
 .PHONY: backups

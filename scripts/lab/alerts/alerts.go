@@ -6,15 +6,12 @@ package alerts
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,7 +23,6 @@ import (
 )
 
 const (
-	rules = "docs/monitoring/alerts.yaml"
 	// patience is how long an alert may take to fire. Delays of more than 15 s are left out.
 	patience = time.Minute
 	// diskSize is the size of each node's disk.
@@ -91,11 +87,11 @@ type step struct {
 }
 
 func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[string]*proctest.Disk) error {
-	p, err := startPrometheus(c, dir)
+	p, err := proctest.StartPrometheus(c, dir, true)
 	if err != nil {
 		return err
 	}
-	defer p.process.Kill()
+	defer p.Kill()
 	nodes := c.Nodes()
 	kill := func(n *proctest.Node) func() error { return func() error { return c.Kill(n) } }
 	setClock := func(ahead string) func() error {
@@ -134,7 +130,7 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		}
 		fire = slices.DeleteFunc(append(fire, s.want...), func(name string) bool { return slices.Contains(s.ends, name) })
 		slices.Sort(fire)
-		if err := p.await(ctx, fire); err != nil {
+		if err := await(ctx, p, fire); err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
 		}
 		fmt.Printf("%-70s %4.1f s  %s\n", s.what, time.Since(began).Seconds(), strings.Join(s.want, ", "))
@@ -178,78 +174,15 @@ func crowd(addr string) error {
 	return errors.New("the node accepts more clients than it should")
 }
 
-// prometheus is a running server.
-type prometheus struct {
-	process *proctest.Process
-	url     string
-}
-
-// startPrometheus has a Prometheus watch the cluster, with the rules of the manual. Delays of more than 15 s are left out.
-func startPrometheus(c *proctest.Cluster, dir string) (*prometheus, error) {
-	text, err := os.ReadFile(rules)
-	if err != nil {
-		return nil, fmt.Errorf("run it in the directory of the project: %w", err)
-	}
-	quick := regexp.MustCompile(`(?m)^ +for: (30s|\d+[mh])\n`).ReplaceAll(text, nil)
-	conf := "global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [alerts.yaml]\n" +
-		"scrape_configs:\n- job_name: phonond\n  static_configs:\n  - targets:\n"
-	for _, n := range c.Nodes() {
-		conf += fmt.Sprintf("    - %q\n", n.HTTP)
-	}
-	for name, text := range map[string][]byte{"alerts.yaml": quick, "prometheus.yaml": []byte(conf)} {
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			return nil, err
-		}
-	}
-	addr, err := proctest.FreeAddr()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.Command("prometheus", "--config.file="+filepath.Join(dir, "prometheus.yaml"), "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr)
-	process, err := proctest.StartProcess(cmd)
-	return &prometheus{process, "http://" + addr}, err
-}
-
 // await waits until exactly these alerts fire.
-func (p *prometheus) await(ctx context.Context, want []string) error {
+func await(ctx context.Context, p *proctest.Prometheus, want []string) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return proctest.Until(ctx, func() error {
-		got, err := p.firing(ctx)
+		got, err := p.Firing(ctx)
 		if err == nil && !slices.Equal(got, want) {
 			err = fmt.Errorf("these alerts fire: %v, want %v", got, want)
 		}
 		return err
 	})
-}
-
-// firing returns the names of the alerts that fire, sorted.
-func (p *prometheus) firing(ctx context.Context) (names []string, err error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url+"/api/v1/alerts", nil)
-	if err != nil {
-		return nil, err
-	}
-	reply, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return nil, err
-	}
-	defer reply.Body.Close()
-	var page struct {
-		Data struct {
-			Alerts []struct {
-				State  string
-				Labels map[string]string
-			}
-		}
-	}
-	if err := json.NewDecoder(reply.Body).Decode(&page); err != nil {
-		return nil, err
-	}
-	for _, a := range page.Data.Alerts {
-		if a.State == "firing" {
-			names = append(names, a.Labels["alertname"])
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names), nil
 }

@@ -41,8 +41,8 @@ var readers = map[string]func(key string) []string{
 const databases = 16
 
 // readAll reads all keys of a server.
-func readAll(addr string) (keyspace, error) {
-	c, err := proctest.Dial(addr)
+func readAll(addr, password string) (keyspace, error) {
+	c, err := proctest.DialAs(addr, password)
 	if err != nil {
 		return nil, err
 	}

@@ -6,50 +6,76 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
+	"phonond/scripts/lab/netns"
 	"phonond/scripts/lab/proctest"
 )
 
-// lab is a cluster of two regions with two nodes each. Each region has a target.
+// lab is a cluster whose regions have two nodes and a target each.
 type lab struct {
 	*proctest.Cluster
 	targets []*target
 	config  string // the value of the nodes' setting mirror
 	began   time.Time
+	dir     string // for any files
+	groups  int    // how many have keys
+
+	network  *netns.Network // nil on loopback
+	password string         // of the cluster's clients
 }
 
-// regions are the regions of every cluster here.
+// regions are the regions of every cluster on loopback.
 var regions = []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}
 
 // withLab starts a cluster with mirrors, and calls use. The target of region west has other numbers
-// for the databases, a prefix, and keys that are not the mirror's.
-func withLab(ctx context.Context, use func(*lab) error) error {
+// for the databases, a prefix, and keys that are not the mirror's. If apart is true, there is a third
+// region, and each node has a network namespace.
+func withLab(ctx context.Context, apart bool, use func(*lab) error) (err error) {
 	dir, err := os.MkdirTemp("", "phonond-mirror-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	l := &lab{targets: []*target{
+	l := &lab{dir: dir, targets: []*target{
 		{region: "east"},
 		{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 2: 2, 5: 0, 6: 6}},
 	}}
+	o := proctest.Options{Regions: regions}
+	var redisFlags []string
+	if apart {
+		if l.network, err = netns.New(); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, l.network.Close()) }()
+		if o, err = l.inNamespaces(); err != nil {
+			return err
+		}
+		l.targets = append(l.targets, &target{region: "north"})
+		redisFlags = []string{"--bind", "127.0.0.1", l.network.Gateway(), "--protected-mode", "no"}
+	}
 	l.config = "default_placement: spread\nmirror:\n"
 	for _, t := range l.targets {
 		t.dir = filepath.Join(dir, t.region)
 		if err := os.Mkdir(t.dir, 0o700); err != nil {
 			return err
 		}
-		if t.redis, err = proctest.StartRedis(ctx, t.dir); err != nil {
+		if t.redis, err = proctest.StartRedis(ctx, t.dir, redisFlags...); err != nil {
 			return err
 		}
 		defer func() { t.redis.Kill() }()
 		if err := t.settle(); err != nil {
 			return err
 		}
+		t.addr = t.redis.Addr
+		if apart {
+			t.addr = strings.Replace(t.addr, "127.0.0.1", l.network.Gateway(), 1)
+		}
 		l.config += t.config()
 	}
-	return proctest.With(ctx, proctest.Options{Regions: regions, Config: l.config}, func(c *proctest.Cluster) error {
+	o.Config, l.groups = l.config, len(o.Regions)
+	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
 		l.Cluster, l.began = c, time.Now()
 		return use(l)
 	})
@@ -63,7 +89,7 @@ func (l *lab) say(format string, args ...any) {
 // status is the status of a group's copy as one node reports it.
 type status struct {
 	region, node, group, role, state, writer, err string
-	lag, waiting, copied                          int64
+	lag, lagMs, waiting, copied                   int64
 }
 
 // statuses reads the status of all copies from the first node that answers.
@@ -85,7 +111,7 @@ func (l *lab) statuses() (list []status, err error) {
 			text := func(name string) string { return e.Field(name).Str }
 			list = append(list, status{
 				region: text("region"), node: text("node"), group: text("group"), role: text("role"), state: text("state"), writer: text("writer"), err: text("error"),
-				lag: e.Field("lag_entries").Int, waiting: e.Field("waiting").Int, copied: e.Field("copied").Int,
+				lag: e.Field("lag_entries").Int, lagMs: e.Field("lag_ms").Int, waiting: e.Field("waiting").Int, copied: e.Field("copied").Int,
 			})
 		}
 		return list, nil
@@ -123,7 +149,7 @@ func (l *lab) caughtUp(ctx context.Context) error {
 				return fmt.Errorf("%s copies %s to the target of %s: %s, %d entries behind, %d keys wait; last error: %q", s.node, s.group, s.region, s.state, s.lag, s.waiting, s.err)
 			}
 		}
-		if want := len(regions) * len(l.targets); writers != want {
+		if want := l.groups * len(l.targets); writers != want {
 			return fmt.Errorf("there are %d writers, not %d: %+v", writers, want, list)
 		}
 		return nil
@@ -163,13 +189,13 @@ const shown = 20
 
 // compare compares the keys with plain commands.
 func (l *lab) compare() error {
-	cluster, err := readAll(l.Nodes()[0].Addr())
+	cluster, err := readAll(l.Nodes()[0].Addr(), l.password)
 	if err != nil {
 		return err
 	}
 	var wrong []string
 	for _, t := range l.targets {
-		found, err := readAll(t.redis.Addr)
+		found, err := readAll(t.redis.Addr, "")
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@
 //   - paused: a writer that is paused for a while must not change the target afterwards
 //   - outage: throughput, latency and memory while the targets do not answer
 //   - steady: how far the targets are behind at a constant rate of writes
+//   - regions: partitions, moves, recoveries and a restore in three regions; needs root and Prometheus
 //
 // The package cluster/mirror explains cursors, writers and takeovers.
 package mirror
@@ -14,6 +15,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"time"
 
@@ -22,8 +24,9 @@ import (
 
 // part is a part of the program. Each has a cluster of its own.
 type part struct {
-	name string
-	run  func(context.Context, *lab) error
+	name  string
+	apart bool // see withLab
+	run   func(context.Context, *lab) error
 }
 
 // Run runs the program with the arguments of the command line.
@@ -57,10 +60,11 @@ func Run(ctx context.Context, args []string) error {
 	even := many
 	even.rate = *steadyRate
 	parts := []part{
-		{"chaos", chaos{rate: *rate, duration: *duration, every: *every, stopped: *stopped, seed: *seed}.run},
-		{"paused", paused{rate: *rate, stopped: *stopped}.run},
-		{"outage", outage{load: many, duration: *out, round: min(*out/2, 15*time.Second)}.run},
-		{"steady", steady{load: even, duration: *steadyFor}.run},
+		{"chaos", false, chaos{rate: *rate, duration: *duration, every: *every, stopped: *stopped, seed: *seed}.run},
+		{"paused", false, paused{rate: *rate, stopped: *stopped}.run},
+		{"outage", false, outage{load: many, duration: *out, round: min(*out/2, 15*time.Second)}.run},
+		{"steady", false, steady{load: even, duration: *steadyFor}.run},
+		{"regions", true, func(ctx context.Context, l *lab) error { return runRegions(ctx, l, *short) }},
 	}
 	for _, name := range fs.Args() {
 		if !slices.ContainsFunc(parts, func(p part) bool { return p.name == name }) {
@@ -71,8 +75,15 @@ func Run(ctx context.Context, args []string) error {
 		if fs.NArg() > 0 && !slices.Contains(fs.Args(), p.name) {
 			continue
 		}
+		if p.apart && os.Geteuid() != 0 {
+			if fs.NArg() > 0 {
+				return fmt.Errorf("%s needs root, for network namespaces", p.name)
+			}
+			fmt.Printf("%s is skipped: it needs root, for network namespaces\n", p.name)
+			continue
+		}
 		fmt.Printf("%s (seed %d)\n", p.name, *seed)
-		if err := withLab(ctx, func(l *lab) error { return p.run(ctx, l) }); err != nil {
+		if err := withLab(ctx, p.apart, func(l *lab) error { return p.run(ctx, l) }); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 type target struct {
 	region    string
 	redis     *proctest.Redis
+	addr      string      // at which the nodes reach it
 	dir       string      // the directory of its data
 	databases map[int]int // maps the cluster's databases to those of the target; nil for the same numbers
 	prefix    string
@@ -26,7 +27,7 @@ var strangers = []string{"User.1", "stranger", "phonon_Update.of.others"}
 
 // config returns the part of a node's configuration about the target.
 func (t *target) config() string {
-	text := fmt.Sprintf("  %s:\n    addresses: [%q]\n", t.region, t.redis.Addr)
+	text := fmt.Sprintf("  %s:\n    addresses: [%q]\n", t.region, t.addr)
 	if t.prefix != "" {
 		text += fmt.Sprintf("    prefix: %q\n", t.prefix)
 	}

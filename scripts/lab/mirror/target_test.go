@@ -145,7 +145,7 @@ func must(t *testing.T, c *proctest.Conn, args ...string) resp.Value {
 
 func read(t *testing.T, addr string) keyspace {
 	t.Helper()
-	all, err := readAll(addr)
+	all, err := readAll(addr, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package proctest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,7 @@ func (n *Node) choose() (err error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	if n.host.Move != nil {
-		n.HTTP = "127.0.0.1:8379" // the host has a loopback of its own
+		n.HTTP = cmp.Or(n.host.HTTP, "127.0.0.1:8379") // the host has a loopback of its own
 		n.RESP, n.Cluster, n.Gossip, err = n.host.Move()
 		return err
 	}

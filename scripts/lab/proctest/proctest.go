@@ -65,6 +65,8 @@ type Host struct {
 	DataDir string
 	// Move returns new addresses for the node: for clients, for nodes, and for gossip.
 	Move func() (resp, cluster, gossip string, err error)
+	// HTTP is the address for probes and metrics of a host with Move. Default: on its loopback.
+	HTTP string
 	// Enter is the beginning of a command line that runs the rest of it on the host. It must
 	// replace itself by that command and keep the process id, as nsenter does.
 	Enter []string

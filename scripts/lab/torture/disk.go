@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 
+	"phonond/scripts/lab/netns"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -33,18 +34,18 @@ func newImage(mount string, size int64) (*disk, error) {
 	if err := errors.Join(f.Truncate(size), f.Close()); err != nil {
 		return nil, err
 	}
-	err = command("", "mkfs.ext4", "-q", "-m", "0", image)
+	err = netns.Command("", "mkfs.ext4", "-q", "-m", "0", image)
 	if err == nil {
-		err = command("", "mount", "-o", "loop", image, mount)
+		err = netns.Command("", "mount", "-o", "loop", image, mount)
 	}
 	return &disk{&proctest.Disk{Mount: mount}, true}, err
 }
 
 // hang freezes the file system: every write waits until thaw.
-func (d *disk) hang() error { return command("", "fsfreeze", "-f", d.Mount) }
+func (d *disk) hang() error { return netns.Command("", "fsfreeze", "-f", d.Mount) }
 
 // thaw ends hang. It returns an error if the file system is not frozen.
-func thaw(mount string) error { return command("", "fsfreeze", "-u", mount) }
+func thaw(mount string) error { return netns.Command("", "fsfreeze", "-u", mount) }
 
 // mountPoints returns all mount points.
 func mountPoints() ([]string, error) {

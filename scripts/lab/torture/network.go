@@ -3,7 +3,11 @@ package torture
 import (
 	"context"
 	"time"
+
+	"phonond/scripts/lab/netns"
 )
+
+type direction = netns.Direction
 
 // networkFaults are the faults between nodes. Clients can still reach all nodes, except those whose
 // interface is off.
@@ -94,11 +98,11 @@ func (s *scene) separate(ctx context.Context, a, b []*keeper) error {
 // lose drops the packets of some directions for a while.
 func (s *scene) lose(ctx context.Context, list []direction) (err error) {
 	s.health.drop(list, 1)
-	if err := s.lab.drop(list); err != nil {
+	if err := s.lab.Drop(list); err != nil {
 		return err
 	}
 	defer func() {
-		err = s.lab.restore(list)
+		err = s.lab.Restore(list)
 		s.health.drop(list, -1)
 	}()
 	s.last(ctx, 2*time.Second, 40*time.Second)
@@ -110,11 +114,11 @@ func (s *scene) linkDown(ctx context.Context, k *keeper, least, most time.Durati
 	s.say("link of %s down", k.node.ID)
 	s.health.ail(k.node.ID, cutOff)
 	s.clients.window.linkDown(k.node.ID)
-	if err := s.lab.link(k.node.ID, false); err != nil {
+	if err := s.lab.Link(k.node.ID, false); err != nil {
 		return err
 	}
 	defer func() {
-		err = s.lab.link(k.node.ID, true)
+		err = s.lab.Link(k.node.ID, true)
 		s.health.recover(k.node.ID, cutOff)
 	}()
 	s.last(ctx, least, most)

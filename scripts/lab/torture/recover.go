@@ -49,8 +49,8 @@ var recoveryFaults = []*nemesis{
 			return func() error {
 				s.say("%s are back", names(in))
 				defer s.health.drop(list, -1)
-				return s.lab.restore(list)
-			}, s.lab.drop(list)
+				return s.lab.Restore(list)
+			}, s.lab.Drop(list)
 		})
 	}},
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/netns"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -21,7 +22,7 @@ type rig struct {
 	dir   string
 	began time.Time
 
-	lab      *lab             // the network, nil on loopback
+	lab      *netns.Network   // the network, nil on loopback
 	disks    map[string]*disk // the disk of each node; empty on loopback
 	password string           // the password of clients
 
@@ -47,9 +48,6 @@ type rig struct {
 	stopped sync.Once
 }
 
-// clusterName is the name that proctest gives to the cluster. It is in the certificates.
-const clusterName = "proctest"
-
 // startTimeout is how long the start of the cluster may take.
 const startTimeout = 90 * time.Second
 
@@ -71,7 +69,7 @@ func build(ctx context.Context, o options) (_ *rig, err error) {
 			return nil, err
 		}
 	}
-	if r.dir, err = os.MkdirTemp(o.dir, fmt.Sprintf("%s%d-", labPrefix, os.Getpid())); err != nil {
+	if r.dir, err = os.MkdirTemp(o.dir, fmt.Sprintf("%s%d-", netns.Prefix, os.Getpid())); err != nil {
 		return nil, err
 	}
 	r.say("seed %d, %s", o.seed, r.dir)
@@ -131,15 +129,15 @@ func (r *rig) makeCluster(ctx context.Context) (err error) {
 	if r.o.store != "" {
 		o.Flags = append(o.Flags, "--log-store="+r.o.store)
 	}
-	var made *secrets
+	var made *netns.Secrets
 	if !r.o.loopback {
-		if r.lab, err = newLab(); err != nil {
+		if r.lab, err = netns.New(); err != nil {
 			return err
 		}
-		if made, err = newSecrets(r.dir); err != nil {
+		if made, err = netns.NewSecrets(r.dir); err != nil {
 			return err
 		}
-		r.password, o.Password = made.password, made.password
+		r.password, o.Password = made.Password, made.Password
 	}
 	o.Host = func(node, region string) (proctest.Host, error) { return r.host(node, region, made) }
 	r.cluster, err = proctest.New(o)
@@ -157,16 +155,16 @@ const (
 )
 
 // host creates the namespace and the disk of a node.
-func (r *rig) host(node, region string, s *secrets) (h proctest.Host, err error) {
+func (r *rig) host(node, region string, s *netns.Secrets) (h proctest.Host, err error) {
 	h.Flags = []string{"--wall-file=" + r.wallFile(node)}
 	if r.lab == nil {
 		return h, nil
 	}
-	bridge, err := r.lab.bridgeOf(region, r.dir, r.o.distance)
+	bridge, err := r.lab.BridgeOf(region, r.dir, r.o.distance)
 	if err != nil {
 		return h, err
 	}
-	if err := r.lab.add(node, bridge); err != nil {
+	if err := r.lab.Add(node, bridge); err != nil {
 		return h, err
 	}
 	// The first node of each region leads its group at first. Its disk can hang, which needs a file
@@ -180,13 +178,13 @@ func (r *rig) host(node, region string, s *secrets) (h proctest.Host, err error)
 		return h, err
 	}
 	r.disks[node] = d
-	secret, err := s.flags(clusterName, region, node)
+	secret, err := s.Flags(region, node)
 	if err != nil {
 		return h, err
 	}
-	h.DataDir, h.Enter, h.Flags = d.DataDir(), r.lab.enter(node), append(h.Flags, secret...)
+	h.DataDir, h.Enter, h.Flags = d.DataDir(), r.lab.Enter(node), append(h.Flags, secret...)
 	h.Move = func() (resp, cluster, gossip string, err error) {
-		addr, err := r.lab.move(node)
+		addr, err := r.lab.Move(node)
 		return addr + ":" + respPort, addr + ":" + clusterPort, addr + ":" + gossipPort, err
 	}
 	return h, nil
@@ -289,7 +287,7 @@ func (r *rig) close() {
 		}
 	}
 	if r.lab != nil {
-		if err := r.lab.close(); err != nil {
+		if err := r.lab.Close(); err != nil {
 			fmt.Fprintln(os.Stderr, "torture: namespaces are left behind:", err)
 		}
 	}

@@ -1,4 +1,6 @@
-package torture
+// Package netns runs the nodes of a cluster in network namespaces, between which packets can be dropped
+// or delayed. It needs root.
+package netns
 
 import (
 	"context"
@@ -15,15 +17,15 @@ import (
 	"time"
 )
 
-// labPrefix is the beginning of all names that a lab creates in the system. The id of its process
+// Prefix is the beginning of all names that a network creates in the system. The id of its process
 // follows.
-const labPrefix = "phtort-"
+const Prefix = "phtort-"
 
 // commandTimeout is the time-out of every system command.
 const commandTimeout = 20 * time.Second
 
-// command runs a system command.
-func command(stdin string, name string, args ...string) error {
+// Command runs a system command.
+func Command(stdin string, name string, args ...string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
@@ -38,17 +40,17 @@ func command(stdin string, name string, args ...string) error {
 func commands(lines ...string) error {
 	for _, line := range lines {
 		words := strings.Fields(line)
-		if err := command("", words[0], words[1:]...); err != nil {
+		if err := Command("", words[0], words[1:]...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// lab is a network inside this machine. Each host is a network namespace. A pair of interfaces
+// Network is a network inside this machine. Each host is a network namespace. A pair of interfaces
 // connects it to a bridge in another namespace, the hub. This process is connected to the bridge,
 // too, but stays in its own namespace. The hub drops the packets that have to be lost.
-type lab struct {
+type Network struct {
 	prefix  string                // the beginning of the namespaces' names
 	subnet  string                // the subnet without the last number
 	home    string                // the first region
@@ -58,11 +60,11 @@ type lab struct {
 	mu      sync.Mutex
 	hosts   map[string]string // addresses
 	address int               // the last number of the newest address
-	cut     map[direction]int // how many faults drop the packets of a direction
+	cut     map[Direction]int // how many faults drop the packets of a direction
 }
 
-// direction is a pair of hosts: the packets from one to the other.
-type direction struct{ from, to string }
+// Direction is a pair of hosts: the packets from the first to the second.
+type Direction [2]string
 
 // The addresses. This process has the first one of a subnet that nothing else on this machine uses.
 const (
@@ -72,16 +74,16 @@ const (
 	lastHost  = 250
 )
 
-// newLab creates the network without hosts.
-func newLab() (_ *lab, err error) {
+// New creates the network without hosts.
+func New() (_ *Network, err error) {
 	pid := os.Getpid()
-	l := &lab{prefix: labPrefix + strconv.Itoa(pid), hosts: map[string]string{}, far: map[string]*farRegion{}, address: firstHost - 1, cut: map[direction]int{}}
+	l := &Network{prefix: Prefix + strconv.Itoa(pid), hosts: map[string]string{}, far: map[string]*farRegion{}, address: firstHost - 1, cut: map[Direction]int{}}
 	if l.subnet, err = freeSubnet(); err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			l.close()
+			l.Close()
 		}
 	}()
 	hub, mine := l.namespace("hub"), "pht"+strconv.Itoa(pid)
@@ -120,14 +122,17 @@ func freeSubnet() (string, error) {
 	return "", errors.New("all subnets that were tried are in use")
 }
 
-func (l *lab) namespace(host string) string { return l.prefix + "-" + host }
+// Gateway returns the address at which the hosts reach this process.
+func (l *Network) Gateway() string { return l.subnet + strconv.Itoa(labMine) }
 
-func (l *lab) nft(script string) error {
-	return command(script, "ip", "netns", "exec", l.namespace("hub"), "nft", "-f", "-")
+func (l *Network) namespace(host string) string { return l.prefix + "-" + host }
+
+func (l *Network) nft(script string) error {
+	return Command(script, "ip", "netns", "exec", l.namespace("hub"), "nft", "-f", "-")
 }
 
-// add creates a host without an address, at one of the hub's bridges.
-func (l *lab) add(host, bridge string) error {
+// Add creates a host without an address, at one of the hub's bridges.
+func (l *Network) Add(host, bridge string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	hub, ns := l.namespace("hub"), l.namespace(host)
@@ -142,13 +147,13 @@ func (l *lab) add(host, bridge string) error {
 	)
 }
 
-// enter returns the beginning of a command line that runs the rest of it on a host.
-func (l *lab) enter(host string) []string {
+// Enter returns the beginning of a command line that runs the rest of it on a host.
+func (l *Network) Enter(host string) []string {
 	return []string{"nsenter", "--net=" + filepath.Join("/run/netns", l.namespace(host)), "--"}
 }
 
-// move gives a host a new address, and returns it.
-func (l *lab) move(host string) (string, error) {
+// Move gives a host a new address, and returns it.
+func (l *Network) Move(host string) (string, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	used := map[string]bool{}
@@ -177,8 +182,8 @@ func (l *lab) move(host string) (string, error) {
 	return addr, l.apply()
 }
 
-// link switches a host's interface off or on.
-func (l *lab) link(host string, up bool) error {
+// Link switches a host's interface off or on.
+func (l *Network) Link(host string, up bool) error {
 	state := "down"
 	if up {
 		state = "up"
@@ -186,11 +191,13 @@ func (l *lab) link(host string, up bool) error {
 	return commands("ip -n " + l.namespace(host) + " link set eth0 " + state)
 }
 
-// drop makes the hub drop the packets of some directions. It ends when restore was called as often.
-func (l *lab) drop(list []direction) error    { return l.change(list, 1) }
-func (l *lab) restore(list []direction) error { return l.change(list, -1) }
+// Drop makes the hub drop the packets of some directions. It ends when Restore was called as often.
+func (l *Network) Drop(list []Direction) error { return l.change(list, 1) }
 
-func (l *lab) change(list []direction, by int) error {
+// Restore ends a Drop.
+func (l *Network) Restore(list []Direction) error { return l.change(list, -1) }
+
+func (l *Network) change(list []Direction, by int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, d := range list {
@@ -202,10 +209,10 @@ func (l *lab) change(list []direction, by int) error {
 }
 
 // apply configures what the hub drops.
-func (l *lab) apply() error {
+func (l *Network) apply() error {
 	var pairs []string
 	for d := range l.cut {
-		if from, to := l.hosts[d.from], l.hosts[d.to]; from != "" && to != "" {
+		if from, to := l.hosts[d[0]], l.hosts[d[1]]; from != "" && to != "" {
 			pairs = append(pairs, from+" . "+to)
 		}
 	}
@@ -216,8 +223,8 @@ func (l *lab) apply() error {
 	return l.nft(script)
 }
 
-// close removes the network. No process may run on any host.
-func (l *lab) close() error {
+// Close removes the network. No process may run on any host.
+func (l *Network) Close() error {
 	var errs []error
 	for _, far := range l.regions {
 		errs = append(errs, far.close())
@@ -229,38 +236,7 @@ func (l *lab) close() error {
 func removeNamespaces(prefix string) error {
 	paths, err := filepath.Glob(filepath.Join("/run/netns", prefix+"-*"))
 	for _, p := range paths {
-		err = errors.Join(err, command("", "ip", "netns", "del", filepath.Base(p)))
+		err = errors.Join(err, Command("", "ip", "netns", "del", filepath.Base(p)))
 	}
 	return err
-}
-
-// sweep removes the remains of earlier runs that were killed. Their names have the ids of processes
-// that do not exist any more.
-func sweep() error {
-	var errs []error
-	leftover := func(name string) bool {
-		rest, ok := strings.CutPrefix(name, labPrefix)
-		pid, _, _ := strings.Cut(rest, "-")
-		if _, err := strconv.Atoi(pid); !ok || err != nil {
-			return false
-		}
-		_, err := os.Stat("/proc/" + pid)
-		return errors.Is(err, os.ErrNotExist)
-	}
-	mounts, err := mountPoints()
-	errs = append(errs, err)
-	for _, m := range mounts {
-		if leftover(filepath.Base(filepath.Dir(m))) {
-			thaw(m)
-			errs = append(errs, command("", "umount", m))
-		}
-	}
-	names, err := filepath.Glob(filepath.Join("/run/netns", labPrefix+"*"))
-	errs = append(errs, err)
-	for _, n := range names {
-		if leftover(filepath.Base(n)) {
-			errs = append(errs, command("", "ip", "netns", "del", filepath.Base(n)))
-		}
-	}
-	return errors.Join(errs...)
 }

@@ -1,4 +1,4 @@
-package torture
+package netns
 
 import (
 	"errors"
@@ -18,8 +18,8 @@ type farRegion struct {
 	inputs    []io.Closer // the programs end when these are closed
 }
 
-// bridgeOf returns the bridge for a host of a region. Only the first region is near the hub, and so near this process.
-func (l *lab) bridgeOf(region, dir string, distance time.Duration) (string, error) {
+// BridgeOf returns the bridge for a host of a region. Only the first region is near the hub, and so near this process.
+func (l *Network) BridgeOf(region, dir string, distance time.Duration) (string, error) {
 	if l.home == "" {
 		l.home = region
 	}
@@ -36,7 +36,7 @@ func (l *lab) bridgeOf(region, dir string, distance time.Duration) (string, erro
 	return l.far[region].bridge, nil
 }
 
-func (l *lab) newFarRegion(number int, dir string, delay time.Duration) (*farRegion, error) {
+func (l *Network) newFarRegion(number int, dir string, delay time.Duration) (*farRegion, error) {
 	hub, n := l.namespace("hub"), strconv.Itoa(number)
 	far := &farRegion{bridge: "br" + n}
 	l.regions = append(l.regions, far)
@@ -52,11 +52,11 @@ func (l *lab) newFarRegion(number int, dir string, delay time.Duration) (*farReg
 		return nil, err
 	}
 	socket := filepath.Join(dir, "vde"+n)
-	if err := far.run(l.enter("hub"), "vde_switch", "--hub", "--tap", "far"+n, "--sock", socket); err != nil {
+	if err := far.run(l.Enter("hub"), "vde_switch", "--hub", "--tap", "far"+n, "--sock", socket); err != nil {
 		return nil, err
 	}
 	time.Sleep(500 * time.Millisecond) // until it listens
-	return far, far.run(l.enter("hub"), "wirefilter", "-v", socket+":tap://near"+n, "-d", strconv.FormatInt(delay.Milliseconds(), 10))
+	return far, far.run(l.Enter("hub"), "wirefilter", "-v", socket+":tap://near"+n, "-d", strconv.FormatInt(delay.Milliseconds(), 10))
 }
 
 // run starts a program in a namespace.

@@ -1,0 +1,57 @@
+package netns
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"os"
+	"path/filepath"
+	"time"
+
+	"phonond/cluster/authority"
+	"phonond/cluster/mux"
+)
+
+// Secrets are the files that nodes need when they do not run on loopback.
+type Secrets struct {
+	dir      string
+	ca       *authority.Authority
+	valid    authority.Validity
+	Password string // of clients
+}
+
+// clusterName is the name that proctest gives to the cluster. It is in the certificates.
+const clusterName = "proctest"
+
+// certLife is how long certificates are valid before and after now. It is longer than any run,
+// because some faults change the clocks.
+const certLife = 30 * 24 * time.Hour
+
+// NewSecrets creates a certificate authority, keys for gossip and a password.
+func NewSecrets(dir string) (*Secrets, error) {
+	s := &Secrets{dir: dir, valid: authority.Validity{From: time.Now().Add(-certLife), To: time.Now().Add(certLife)}, Password: rand.Text()}
+	var err error
+	if s.ca, _, err = authority.Open(s.file("ca"), "torture", s.valid); err != nil {
+		return nil, err
+	}
+	gossip := make([]byte, 32)
+	rand.Read(gossip)
+	for name, text := range map[string]string{"gossip.keys": base64.StdEncoding.EncodeToString(gossip), "password": s.Password} {
+		if err := os.WriteFile(s.file(name), []byte(text+"\n"), 0o600); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+func (s *Secrets) file(name string) string { return filepath.Join(s.dir, name) }
+
+// Flags returns the settings of one node, and creates its certificate.
+func (s *Secrets) Flags(region, node string) ([]string, error) {
+	if err := s.ca.Node(s.file(node), mux.Identity{ClusterName: clusterName, Region: region, Node: node}, s.valid); err != nil {
+		return nil, err
+	}
+	return []string{
+		"--cluster-tls-cert=" + s.file(node+".crt"), "--cluster-tls-key=" + s.file(node+".key"), "--cluster-tls-ca=" + s.file("ca.crt"),
+		"--gossip-keys-file=" + s.file("gossip.keys"), "--resp-password-file=" + s.file("password"),
+	}, nil
+}
