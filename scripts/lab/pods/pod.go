@@ -24,12 +24,19 @@ type pod struct {
 	name    string
 	dir     string            // the disk
 	addrs   map[string]string // by the names of the ports
-	process *proctest.Process // nil before the first start
+	process *proctest.Process // nil while the pod has no container
 	ready   atomic.Bool
 	stuck   atomic.Bool        // the liveness probe has failed too often
 	ended   context.CancelFunc // ends the probes
 	asking  sync.WaitGroup     // the probes
+
+	revision    int        // of the template from which it was created, 0 if it does not exist
+	terminating chan error // not nil from its deletion until the controller has got the outcome
+	pending     bool       // no machine can run it
 }
+
+// available reports whether Kubernetes counts on the pod.
+func (p *pod) available() bool { return p.ready.Load() && p.terminating == nil }
 
 // newPod prepares a pod, whose addresses stay the same: they stand for its names.
 func newPod(name, dir string, c *manifest.Container) (*pod, error) {
@@ -134,8 +141,7 @@ func (p *pod) retire(service *service) {
 }
 
 // stop ends the container as the manifest says. It fails if the node takes longer than it may.
-func (p *pod) stop(spec manifest.Pod, service *service) error {
-	p.retire(service)
+func (p *pod) stop(spec manifest.Pod) error {
 	killed := time.After(time.Duration(spec.Grace) * time.Second)
 	time.Sleep(time.Duration(spec.Containers[0].Lifecycle.PreStop.Sleep.Seconds) * time.Second)
 	if err := p.process.Terminate(); err != nil {

@@ -16,12 +16,12 @@ import (
 	"phonond/scripts/lab/proctest"
 )
 
-// Rollout plays the rules of Kubernetes on real processes, which it starts by the manifest: it creates the pods, updates them from the
-// last to the first, the next one as soon as the probe of the last one says that it is ready, and deletes one. Clients write
-// meanwhile through the Service. The program fails if a write fails or is lost, or if a pod does not get ready. "make rollout" runs it.
+// Rollout plays the rules of Kubernetes on real processes, which it starts by the manifest: it creates the pods, updates them with
+// the script beside the manifest, deletes them, and adds some. Clients write meanwhile through the Service. The program fails if a
+// write fails or is lost, if a pod does not get ready, or if an update takes down a second node. "make rollout" runs it.
 func Rollout(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("rollout", flag.ContinueOnError)
-	short := fs.Bool("short", false, "only create the pods, and update them while each loses its disk")
+	short := fs.Bool("short", false, "only create the pods, and update them while one is down and each loses its disk")
 	data := fs.Int("data", 250, "`MiB` that the nodes have at first, and that each empty disk has to get")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -36,7 +36,7 @@ func Rollout(ctx context.Context, args []string) error {
 		return err
 	}
 	defer s.close()
-	s.patience = proctest.Patience + time.Duration(*data)*time.Second // on a busy machine, it takes long to fill a disk
+	s.timeout = proctest.Patience + time.Duration(*data)*time.Second // on a busy machine, it takes long to fill a disk
 	if err := s.play(*short, *data); err != nil {
 		for _, p := range s.pods {
 			err = fmt.Errorf("%w\n%s", err, p.tail())
@@ -60,7 +60,7 @@ type step struct {
 // play does one step after the other under load.
 func (s *set) play(short bool, mib int) error {
 	began := time.Now()
-	if err := s.create(s.pods...); err != nil {
+	if err := s.run(s.allReady); err != nil {
 		return err
 	}
 	fmt.Printf("%d new pods are ready after %v\n", len(s.pods), time.Since(began).Round(time.Second))
@@ -68,11 +68,15 @@ func (s *set) play(short bool, mib int) error {
 		return err
 	}
 	l := startLoad(s.options(), s.fail)
-	steps := []step{{"an update, each pod with an empty disk", func() error { return s.update(true, s.pods...) }}}
+	steps := []step{{"an update while a pod is down, each pod with an empty disk", func() error {
+		s.loseDisks = true
+		defer func() { s.loseDisks = false }()
+		return s.updateDuringOutage()
+	}}}
 	if !short {
 		steps = append(steps,
-			step{"an update", func() error { return s.update(false, s.pods...) }},
-			step{"the end of a pod", func() error { return s.replace(s.pods[0], false) }},
+			step{"an update", func() error { return s.update(nil) }},
+			step{"the end of a pod", func() error { return s.restart(s.pods[0]) }},
 			step{"five nodes instead of three", func() error { return s.more(5) }},
 			step{"three nodes instead of five", func() error { return s.fewer(3) }})
 	}
@@ -89,6 +93,14 @@ func (s *set) play(short bool, mib int) error {
 		return err
 	}
 	fmt.Printf("%d writes, none failed or was lost\n", written)
+	if short {
+		return nil
+	}
+	began = time.Now()
+	if err := s.restart(s.pods...); err != nil {
+		return fmt.Errorf("a cold start: %w", err)
+	}
+	fmt.Printf("all pods were deleted together, and are ready after %v\n", time.Since(began).Round(time.Second))
 	return nil
 }
 

@@ -21,7 +21,6 @@ func (s *set) more(replicas int) error {
 	if err != nil {
 		return err
 	}
-	old := s.pods
 	more, err := s.grow(replicas)
 	if err != nil {
 		return err
@@ -34,10 +33,7 @@ func (s *set) more(replicas int) error {
 		return err
 	}
 	s.list()
-	if err := s.create(more...); err != nil {
-		return err
-	}
-	return s.update(false, old...)
+	return s.update(nil)
 }
 
 // list writes the names of all pods into the setting "regions".
@@ -70,7 +66,7 @@ func (s *set) fewer(replicas int) error {
 		}
 	}
 	s.list()
-	return s.update(false, s.pods...)
+	return s.update(nil)
 }
 
 // leave has a node leave the cluster, and waits until it has ended itself. Kubernetes starts it again until the pod is deleted: then

@@ -30,14 +30,16 @@ var errNoPod = errors.New("connection refused: the service has no pod that is re
 
 // learn changes later where connections go.
 func (s *service) learn(p *pod, ready bool) {
-	time.AfterFunc(serviceDelay, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.ready = slices.DeleteFunc(s.ready, func(q *pod) bool { return q == p })
-		if ready {
-			s.ready = append(s.ready, p)
-		}
-	})
+	time.AfterFunc(serviceDelay, func() { s.set(p, ready) })
+}
+
+func (s *service) set(p *pod, ready bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ready = slices.DeleteFunc(s.ready, func(q *pod) bool { return q == p })
+	if ready {
+		s.ready = append(s.ready, p)
+	}
 }
 
 // open returns an error if a connection would be refused.

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -22,22 +21,31 @@ import (
 // set is the StatefulSet, as its controller sees it.
 type set struct {
 	*manifest.Set
-	ctx      context.Context // ends with the first write that fails
-	fail     context.CancelCauseFunc
-	dir      string // for disks, secrets and logs
-	program  string
-	pods     []*pod
-	service  *service
-	password string
-	patience time.Duration // for a pod to become ready
+	ctx       context.Context // ends with the first write that fails
+	fail      context.CancelCauseFunc
+	dir       string // for disks, secrets and logs
+	program   string
+	pods      []*pod
+	service   *service
+	password  string
+	timeout   time.Duration // for a pod to become ready
+	revision  int           // of the template, from 1
+	loseDisks bool          // each deleted pod loses its disk
+	kubectl   kubectl
 }
 
 // newSet prepares all that the manifest names.
 func newSet(ctx context.Context, dir string) (s *set, err error) {
-	s = &set{dir: dir}
+	s = &set{dir: dir, revision: 1, kubectl: kubectl{dir: dir}}
 	s.ctx, s.fail = context.WithCancelCause(ctx)
 	if s.Set, err = manifest.Read(manifest.Dir); err != nil {
 		return nil, fmt.Errorf("run this in the root of the repository: %w", err)
+	}
+	if s.Spec.Policy != "Parallel" {
+		return nil, errors.New("a new cluster needs all its nodes at once: podManagementPolicy has to be Parallel")
+	}
+	if err := proctest.BuildFrom(ctx, ".", "./cmd/phononctl", filepath.Join(dir, "phononctl")); err != nil {
+		return nil, err
 	}
 	if s.program, err = proctest.Build(ctx, dir); err != nil {
 		return nil, err
@@ -113,29 +121,10 @@ func (s *set) start(p *pod) error {
 	return p.start(s.program, &c, strings.NewReplacer(replaced...), s.service)
 }
 
-// await waits until pods are ready.
-func (s *set) await(pods ...*pod) error {
-	ctx, cancel := context.WithTimeout(s.ctx, s.patience)
-	defer cancel()
-	for _, p := range pods {
-		var fault error
-		err := proctest.Until(ctx, func() error {
-			if fault = s.fault(); fault != nil || p.ready.Load() {
-				return nil
-			}
-			return fmt.Errorf("%s is not ready", p.name)
-		})
-		if err := errors.Join(fault, err, s.failure()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // fault returns an error if Kubernetes would restart a container.
 func (s *set) fault() (err error) {
 	for _, p := range s.pods {
-		if p.process != nil {
+		if p.process != nil && p.terminating == nil {
 			err = errors.Join(err, p.fault())
 		}
 	}
@@ -146,44 +135,6 @@ func (s *set) fault() (err error) {
 func (s *set) failure() error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)
-	}
-	return nil
-}
-
-// create starts pods in the order of the manifest: all together, or each when the one before it is ready.
-func (s *set) create(pods ...*pod) error {
-	for _, p := range pods {
-		if err := s.start(p); err != nil {
-			return err
-		}
-		if s.Spec.Policy != "Parallel" {
-			if err := s.await(p); err != nil {
-				return err
-			}
-		}
-	}
-	return s.await(pods...)
-}
-
-// replace deletes a pod, and starts it again, perhaps with an empty disk.
-func (s *set) replace(p *pod, empty bool) error {
-	if err := p.stop(s.Spec.Template.Spec, s.service); err != nil {
-		return err
-	}
-	if empty {
-		if err := errors.Join(os.RemoveAll(p.dir), os.Mkdir(p.dir, 0o700)); err != nil {
-			return err
-		}
-	}
-	return s.create(p)
-}
-
-// update replaces pods, the last one first.
-func (s *set) update(empty bool, pods ...*pod) error {
-	for _, p := range slices.Backward(pods) {
-		if err := s.replace(p, empty); err != nil {
-			return err
-		}
 	}
 	return nil
 }

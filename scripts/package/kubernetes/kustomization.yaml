@@ -5,6 +5,10 @@
 #   kubectl exec phonond-0 -- phononctl status
 #
 # To renew the certificates, run both commands again: the nodes use the new files without a restart.
+# After any other change, such as a new image:
+#
+#   kubectl apply -k . && ./update.sh
+#
 resources: [phonond.yaml]
 images:
   - name: phonond # the image from the Dockerfile, in your registry

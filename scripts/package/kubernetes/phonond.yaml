@@ -43,7 +43,11 @@ metadata:
 spec:
   serviceName: phonond-nodes
   replicas: 3
-  podManagementPolicy: Parallel # the cluster is made when all nodes are up; updates go on one by one
+  podManagementPolicy: Parallel # the cluster is made when all nodes are up, and a pod that is down must not keep others from starting
+  # A rolling update of parallel pods would delete one while another is down, and ignore the budget. update.sh replaces them.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null # removes the default from a set that exists
   selector:
     matchLabels: {app: phonond}
   template:
@@ -100,7 +104,7 @@ spec:
             httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
-          readinessProbe: # an update stops the next pod only when this one has all that it is to have
+          readinessProbe: # the budget lets another pod be evicted only when this one has caught up
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5

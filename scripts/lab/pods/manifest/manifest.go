@@ -19,11 +19,13 @@ const Dir = "scripts/package/kubernetes"
 type Set struct {
 	Metadata struct{ Name string }
 	Spec     struct {
-		ServiceName string `yaml:"serviceName"`
-		Replicas    int
-		Policy      string `yaml:"podManagementPolicy"`
-		Template    struct{ Spec Pod }
+		ServiceName    string `yaml:"serviceName"`
+		Replicas       int
+		Policy         string                `yaml:"podManagementPolicy"`
+		UpdateStrategy struct{ Type string } `yaml:"updateStrategy"`
+		Template       struct{ Spec Pod }
 	}
+	MaxUnavailable int `yaml:"-"` // of the PodDisruptionBudget, which precedes the set in the file
 }
 
 // Pod is what all pods have in common.
@@ -72,19 +74,27 @@ func Read(dir string) (*Set, error) {
 		return nil, err
 	}
 	defer file.Close()
+	s := new(Set)
 	for dec := yaml.NewDecoder(file); ; {
 		var document yaml.Node
 		if err := dec.Decode(&document); err != nil {
 			return nil, fmt.Errorf("%s has no StatefulSet: %w", file.Name(), err)
 		}
-		var kind struct{ Kind string }
+		var kind struct {
+			Kind string
+			Spec struct {
+				MaxUnavailable int `yaml:"maxUnavailable"`
+			}
+		}
 		if err := document.Decode(&kind); err != nil {
 			return nil, err
+		}
+		if kind.Kind == "PodDisruptionBudget" {
+			s.MaxUnavailable = kind.Spec.MaxUnavailable
 		}
 		if kind.Kind != "StatefulSet" {
 			continue
 		}
-		s := new(Set)
 		if err := document.Decode(s); err != nil {
 			return nil, err
 		}

@@ -1,0 +1,51 @@
+#!/bin/sh
+# Replaces the pods that "kubectl apply" has outdated, one at a time, and never while another node is down. It uses the current
+# context and namespace of kubectl. It may be interrupted, and run again.
+set -eu
+
+# say prints a message, unless it is the previous one.
+said=
+say() {
+	[ "$1" = "$said" ] || echo "$1"
+	said=$1
+}
+
+# may_restart POD succeeds if all other nodes answer and agree. Kubernetes notices a dead node only after up to a minute.
+may_restart() {
+	for other in $(echo "$pods" | awk -v pod="$1" '$1 != pod { print $1 }'); do
+		if ! why=$(kubectl exec "$other" -- phononctl node may-restart "$1" 2>&1); then
+			why="$other: $why"
+			return 1
+		fi
+	done
+}
+
+# evict POD deletes a pod within the disruption budget, which also counts the pods that a drain takes down.
+evict() {
+	why=$(echo '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$1"'"}}' |
+		kubectl create --raw "/api/v1/namespaces/$namespace/pods/$1/eviction" -f - 2>&1)
+}
+
+while :; do
+	status=$(kubectl get statefulset phonond -o 'jsonpath={.metadata.namespace}:{.metadata.generation}:{.status.observedGeneration}:{.status.updateRevision}:{.spec.replicas}:{.status.updatedReplicas}:{.status.readyReplicas}')
+	IFS=: read -r namespace generation observed revision replicas updated ready <<-END
+		$status
+	END
+	if [ "$observed" = "$generation" ]; then # else the revision is not yet that of the last apply
+		if [ "$updated" = "$replicas" ] && [ "$ready" = "$replicas" ]; then
+			echo "all $replicas pods are up to date and ready"
+			exit
+		fi
+		pods=$(kubectl get pods -l app=phonond --no-headers -o 'custom-columns=:.metadata.name,:.metadata.labels.controller-revision-hash,:.metadata.deletionTimestamp')
+		news="waiting for all pods to be ready"
+		for pod in $(echo "$pods" | awk -v revision="$revision" '$2 != revision && $3 == "<none>" { print $1 }' | sort -r); do
+			if may_restart "$pod" && evict "$pod"; then
+				news="replacing $pod"
+				break
+			fi
+			news="waiting with $pod: $why"
+		done
+		say "$news"
+	fi
+	sleep 2
+done
