@@ -36,7 +36,11 @@ func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.openAll()
 		n := r.leader()
+		for _, s := range r.servers { // without a delay, the scheduler decides whether a request is in time for the next piece
+			r.net.Latency(n.name, string(s.ID), time.Millisecond)
+		}
 		n.must("SET", "k", "v")
+		large := large + large // 40 pieces: a request waits for at most two round trips, with two pieces in each
 		req := n.request(call("SET", "large", large))
 		done, between := n.submit(req), 0
 		for ; len(done) == 0; between++ {
@@ -46,7 +50,7 @@ func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 				t.Fatal(out.err)
 			}
 		}
-		if out := <-done; out.err != nil || between < 5 {
+		if out := <-done; out.err != nil || between < 8 {
 			t.Errorf("%v, %d requests meanwhile", out.err, between)
 		}
 		r.level()
