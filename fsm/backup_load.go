@@ -33,6 +33,9 @@ func openBackupCmd(v *View, _ [][]byte) resp.Value {
 	if v.m.cfg.OpenBackup == nil || v.tx != nil {
 		return resp.ErrInternal
 	}
+	if v.m.Restoring().Phase == RestoreApplying {
+		return resp.Err("TRYAGAIN the region has only a part of its keys, because a backup is being restored")
+	}
 	return v.m.cfg.OpenBackup(v.m.Backup())
 }
 
@@ -53,6 +56,29 @@ type BackupItem struct {
 // Expired reports whether the key has expired at a time of day, in Unix ms. Then it is not loaded.
 func (i *BackupItem) Expired(now int64) bool { return i.Ends != 0 && i.Ends <= now }
 
+// Nodelist reports whether the item belongs to the node list of a resource.
+func (i *BackupItem) Nodelist() bool {
+	return bytes.HasPrefix(i.Key, []byte(phononPrefix)) && bytes.HasSuffix(i.Key, []byte(nodelistSuffix))
+}
+
+// Memory returns about how much memory each item of a block takes when it is loaded.
+func (b Block) Memory() (sizes []int64, err error) {
+	content, err := b.content()
+	if err != nil {
+		return nil, err
+	}
+	for item, err := range backupItems(content, hasher{}) {
+		if err != nil {
+			return nil, err
+		}
+		sizes = append(sizes, item.record.bytes(item.key))
+	}
+	if len(sizes) != countItems(content) {
+		return nil, fmt.Errorf("%w: the length of an item is wrong", ErrBlock)
+	}
+	return sizes, nil
+}
+
 // content checks the version and the checksum of a block, and returns what is between them.
 func (b Block) content() ([]byte, error) {
 	n := len(b) - blockTrailer
@@ -66,11 +92,15 @@ func (b Block) content() ([]byte, error) {
 }
 
 // Items returns the items in a block. It does not look at their values.
-func (b Block) Items() (list []BackupItem, err error) {
-	rest, err := b.content()
+func (b Block) Items() ([]BackupItem, error) {
+	content, err := b.content()
 	if err != nil {
 		return nil, err
 	}
+	return splitItems(content)
+}
+
+func splitItems(rest []byte) (list []BackupItem, err error) {
 	for len(rest) > 0 {
 		length, used := binary.Uvarint(rest)
 		if used <= 0 || length > uint64(len(rest)-used) {

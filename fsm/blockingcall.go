@@ -169,7 +169,7 @@ func (c *BlockingCall) valid(v *View) bool { return c.claim != nil && c.ttl <= l
 // key, the first one from which it can take elements. The keys before this one are left out, because a key that
 // holds another type would cause an error.
 func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute command.Call, ok bool) {
-	if m.Lacks([]command.Call{c.Call}) != nil {
+	if m.Lacks([]command.Call{c.Call}) != nil || m.Fenced(c.Call) {
 		return c.Call, true
 	}
 	v := &View{m: m, db: c.DB}

@@ -35,7 +35,8 @@ func (t *Tx) missingIntents() (missing Buckets) {
 	switch {
 	case m.intents.Covers(AllKeys):
 		return nil
-	case t.swapped[0] != t.swapped[1], slices.Contains(t.flushed[:], true), t.everywhere != nil, t.moves != nil && t.moves.fences(m.moves):
+	case t.swapped[0] != t.swapped[1], slices.Contains(t.flushed[:], true), t.everywhere != nil, t.moves != nil && t.moves.fences(m.moves),
+		t.restoring != nil && t.restoring.fences(m.restoring):
 		return Buckets{AllKeys}
 	}
 	c := m.Coverage()

@@ -71,8 +71,9 @@ type Machine struct {
 	draining   *dict[string] // the reasons of ended sessions that have grants left, by id: see [Tx.stopSession]
 	receipts   receipts      // of REF.MERGE
 	journal    *journal
-	audits     []audit // of LOCK.FORCE, the oldest first
-	moves      *moves  // nil if no keys were ever moved between groups
+	audits     []audit        // of LOCK.FORCE, the oldest first
+	moves      *moves         // nil if no keys were ever moved between groups
+	restoring  *stagedRestore // nil unless a restore in place is under way
 	everywhere everywhere
 	origins    map[uint64]*origin
 	// The field unfinished has requests of which some pieces are still to come, the oldest first. All pieces of a request come in one
@@ -96,6 +97,7 @@ type Machine struct {
 	released      int64   // grants of ended sessions that this entry has released: see [Tx.drain]
 	intents       Buckets // that this entry has declared
 	missing       Buckets // the intents for lack of which the last call was rolled back
+	atomic        bool    // a transaction or the effects of a script are being applied: see [Machine.run]
 	forked        bool    // this is a copy of a replica's state
 
 	speculative  bool         // on a fork: calls are executed outside the log
@@ -192,6 +194,8 @@ func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
 		return resp.ErrArity(cmd.Name)
 	case m.lacks(cmd, c.Args):
 		return m.elsewhere().Reply()
+	case m.fenced(cmd, &c):
+		return ErrRestoring
 	}
 	defer m.recovered(cmd, &reply)
 	return cmd.Read(v, c.Args)
@@ -209,6 +213,8 @@ func (m *Machine) Refuse(c command.Call) (reply resp.Value, ok bool) {
 	defer m.recovered(cmd, &reply)
 	v := &View{m: m, db: c.DB}
 	switch {
+	case m.fenced(cmd, &c):
+		return ErrRestoring, true
 	case cmd.Read != nil:
 		return cmd.Read(v, c.Args), true
 	case cmd.Refuse != nil:

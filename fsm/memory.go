@@ -75,7 +75,7 @@ func (l list) bytes() int64 { return listBytes + l.listElems.bytes }
 // Bytes returns about how much memory the keys, scripts and sessions take. The number is the same
 // on all replicas, and is not computed by the call. The caller holds off Apply.
 func (m *Machine) Bytes() int64 {
-	n := m.scripts.bySHA.bytes + m.sessions.bytes + m.draining.bytes
+	n := m.scripts.bySHA.bytes + m.sessions.bytes + m.draining.bytes + m.restoring.bytes()
 	for i := range m.ks {
 		n += m.ks[i].keys.bytes
 	}

@@ -51,6 +51,7 @@ func machineWithReceipts(t *testing.T) *Machine {
 	r.do("REF.MERGE", "doc", "a", "", "1", "TYPE", "sum")
 	r.clock += 70
 	r.do("REF.MERGE", "other", "c", "", "2")
+	r.stage("user:", blocksOf(t, r.m, BackupBlock))
 	r.do(GuardEverywhere, "config:")
 	return r.m
 }

@@ -103,7 +103,15 @@ func (a *applying) request(i int, r *Request) (err error) {
 		o.finish(r.Seq, out.Replies) // a late copy of the request must not be executed when the keys have come back
 		return nil
 	}
-	if r.Kind == Wait {
+	switch {
+	case r.Kind == Effects && a.Fenced(r.Calls...):
+		out.Status = Conflict
+		return nil
+	case r.Kind == Exec && a.Fenced(r.Calls...):
+		out.Replies, out.Status = slices.Repeat([]resp.Value{ErrRestoring}, len(r.Calls)), Applied
+		o.finish(r.Seq, out.Replies)
+		return nil
+	case r.Kind == Wait:
 		a.wait(i, o, r)
 		return nil
 	}
@@ -139,7 +147,9 @@ func (a *applying) execute(r *Request) Outcome {
 		room = execRoom
 	}
 	for i := range r.Calls {
+		a.atomic = r.Kind == Exec || r.Kind == Effects
 		reply, writes := a.call(&r.Calls[i])
+		a.atomic = false
 		if a.missing != nil && !wrote {
 			return Outcome{Status: NoIntent, Missing: a.missing}
 		}

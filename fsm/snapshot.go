@@ -81,6 +81,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		e.receipts(s.m)
 		e.draining(s.m)
 		e.guarded(s.m)
+		e.restoring(s.m.restoring)
 	}
 	return e.close()
 }
@@ -146,6 +147,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		d.receipts(m)
 		d.draining(m)
 		d.guarded(m)
+		m.restoring = d.restoring()
 	}
 	if d.err == nil && version != m.snapshotVersion() {
 		d.failf("it has format version %d, which is not that of its content", version)
@@ -161,7 +163,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 
 // snapshotVersion returns the lowest format version that has room for the state.
 func (m *Machine) snapshotVersion() byte {
-	if !m.receipts.empty() || m.draining.len() > 0 || m.everywhere.guarded {
+	if !m.receipts.empty() || m.draining.len() > 0 || m.everywhere.guarded || m.restoring != nil {
 		return 4
 	}
 	if len(m.unfinished)+len(m.everywhere.prefixes) > 0 {

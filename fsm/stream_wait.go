@@ -22,6 +22,8 @@ func (m *Machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok b
 	switch {
 	case elsewhere != nil && c.Grouped:
 		return elsewhere.Reply(), true
+	case c.Grouped && m.Fenced(c.Call):
+		return ErrRestoring, true
 	case c.Grouped:
 		return m.groupGone(c)
 	case !c.Reads:

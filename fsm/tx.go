@@ -140,12 +140,13 @@ type Tx struct {
 	lockEvents []LockEvent
 	audits     []audit
 	receipts   []*receipt
-	evicted    int64       // receipts up to this time may be missing, 0 for none
-	moves      *moves      // nil if the command does not change them
-	everywhere *everywhere // the same
-	intents    Buckets     // that the command declares for the rest of the entry
-	quiet      bool        // nobody is told of the changed keys
-	outranked  uint64      // later fencing tokens are above this one
+	evicted    int64          // receipts up to this time may be missing, 0 for none
+	moves      *moves         // nil if the command does not change them
+	restoring  *stagedRestore // the same
+	everywhere *everywhere    // the same
+	intents    Buckets        // that the command declares for the rest of the entry
+	quiet      bool           // nobody is told of the changed keys
+	outranked  uint64         // later fencing tokens are above this one
 
 	settingTime bool // the time of day becomes that of the entry
 
@@ -184,7 +185,7 @@ func (t *Tx) reset(m *Machine, db int) {
 	t.sessions, t.drained, t.lockEvents, t.audits = stagedSessions{}, nil, nil, nil
 	t.receipts, t.evicted = nil, 0
 	t.moves, t.everywhere, t.intents, t.quiet, t.outranked = nil, nil, nil, false, 0
-	t.settingTime = false
+	t.restoring, t.settingTime = nil, false
 	clear(t.edits)
 	t.edits, t.editSet = t.edits[:0], nil
 	t.seen.valid, t.seen.item = false, nil
@@ -448,6 +449,9 @@ func (t *Tx) commit() {
 	if t.moves != nil {
 		t.commitMoves()
 	}
+	if t.restoring != nil {
+		t.commitRestore()
+	}
 	if t.everywhere != nil {
 		m.everywhere = *t.everywhere
 	}
@@ -496,6 +500,9 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	m.missing = nil
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
+	}
+	if !m.atomic && m.fenced(cmd, c) { // an atomic request has passed the fence as a whole
+		return ErrRestoring
 	}
 	t := &m.tx
 	t.reset(m, c.DB)

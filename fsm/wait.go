@@ -78,8 +78,8 @@ func (a *applying) keepWaiting(w *waiter) {
 // Poppable reports whether a key holds a list or a sorted set, so that a pop call can take elements
 // from it. For a stream it returns false: see [Machine.Ready]. The caller holds off Apply.
 func (m *Machine) Poppable(db int, key string) bool {
-	if !m.moves.has(m.cfg.Group, []byte(key)) {
-		return true // the answer is that the key is elsewhere
+	if !m.moves.has(m.cfg.Group, []byte(key)) || m.fencedKey(db, []byte(key)) {
+		return true // the answer is that the key is elsewhere, or is being restored
 	}
 	e := (&View{m: m}).findIn(db, []byte(key))
 	return e != nil && (e.kind() == kindList || e.kind() == kindZSet)

@@ -130,6 +130,10 @@ func (g *Group) try(t *evaluated) {
 		t.replies = make([]resp.Value, len(t.Request.Calls)) // only the log shows whether an earlier attempt was applied
 		return
 	}
+	if t.Request.Kind == fsm.Exec && t.fork.Fenced(t.Request.Calls...) {
+		t.replies = slices.Repeat([]resp.Value{fsm.ErrRestoring}, len(t.Request.Calls))
+		return
+	}
 	ctx, running, end := g.runningScripts.begin(g.stopped)
 	defer end()
 	t.ctx, t.running = ctx, running

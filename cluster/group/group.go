@@ -464,10 +464,10 @@ func (g *Group) readFrom(calls []command.Call, f func(m *fsm.Machine)) {
 }
 
 // ReadAt answers calls that only read, from the present state of this replica. It returns the index of that state, or 0 if the state
-// has another epoch, is older than the entry least, or lacks keys of the calls.
+// has another epoch, is older than the entry least, or lacks keys of the calls or is restoring them.
 func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
 	g.readFrom(calls, func(m *fsm.Machine) {
-		if m.Epoch() != epoch || m.Index() < least || m.Lacks(calls) != nil {
+		if m.Epoch() != epoch || m.Index() < least || m.Lacks(calls) != nil || m.Fenced(calls...) {
 			return
 		}
 		for _, c := range calls {

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/replicas"
+	"phonond/fsm"
 )
 
 // counters are the statistics of a group.
@@ -115,6 +116,9 @@ func (g *Group) Status() Status {
 	g.mu.RLock()
 	s.Epoch, s.Applied, s.Digest, s.Clock = g.machine.Epoch(), g.machine.Index(), g.machine.Digest(), g.machine.Clock()
 	s.Token = g.machine.LastToken()
+	if s.Serving && g.machine.Restoring().Phase >= fsm.RestoreFenced {
+		s.Refusal = "a restore blocks the keys that it replaces"
+	}
 	s.Bytes, s.CachedScripts, s.Reaped = g.machine.Bytes(), g.machine.Scripts(), g.machine.ExpiredKeys()
 	g.mu.RUnlock()
 	for _, server := range g.Servers() {

@@ -283,8 +283,8 @@ func (t *trial) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) 
 	}
 	reply, whole := run(ctx, s)
 	switch {
-	case context.Cause(ctx) == errScriptMoving:
-		reply = resp.Err(errScriptMoving.Error())
+	case context.Cause(ctx) == errScriptMoving, context.Cause(ctx) == errScriptFenced:
+		reply = resp.Err(context.Cause(ctx).Error())
 	case !whole || ctx.Err() != nil:
 	case reply.Size() > t.room:
 		if reply = errLongReply; !t.asOne && t.room < maxScriptReply {
@@ -312,6 +312,7 @@ var (
 	errScriptForbidden = resp.Err("ERR This Redis command is not allowed from script")
 	errScriptReadOnly  = resp.Err("ERR Write commands are not allowed from read-only scripts.")
 	errScriptWrites    = resp.Err("ERR Can not execute a script with write flag using *_ro command.")
+	errScriptFenced    = errors.New(fsm.ErrRestoring.Str)
 	errScriptMoving    = errors.New("TRYAGAIN a key that this script does not name in KEYS is being moved to another region")
 	errScriptForeign   = "ERR Script attempted to access a non local key in a cluster node: "
 )
@@ -406,7 +407,7 @@ func waitTime(cmd *fsm.Command, args [][]byte) (ms int64, fault resp.Value) {
 	return fsm.BlockTimeout(args)
 }
 
-// foreign returns an error if the group does not have all keys that a call needs.
+// foreign returns an error if the group does not have all keys that a call needs, or is restoring one.
 func (s *scriptCalls) foreign(c command.Call) (fault resp.Value) {
 	what := ""
 	if s.g.cfg.Elsewhere != nil {
@@ -421,6 +422,9 @@ func (s *scriptCalls) foreign(c command.Call) (fault resp.Value) {
 	case lacks:
 		s.stop(errScriptMoving) // TRYAGAIN promises that nothing was applied
 		return resp.Err(errScriptMoving.Error())
+	case s.fork.Fenced(c):
+		s.stop(errScriptFenced) // so does LOADING
+		return fsm.ErrRestoring
 	}
 	return fault
 }

@@ -127,6 +127,9 @@ func (g *Group) ready(w *waiter) bool {
 	if g.machine.Lacks([]command.Call{w.call.Call}) != nil {
 		return true // the answer is where the key is: its queue is there, too
 	}
+	if g.machine.Fenced(w.call.Call) {
+		return true
+	}
 	holds := once(g.machine.Holds)
 	return !slices.ContainsFunc(w.keys, func(k dbKey) bool {
 		next := g.waiters.next(k, holds)

@@ -1,0 +1,248 @@
+package fsm
+
+import (
+	"slices"
+	"strconv"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// A restore in place is a two-phase commit (ADR 35). A group first stages the backup's items beside its keys. Only a group that
+// has staged all of them deletes a key, and what remains to be done then needs no room and nothing from outside the group.
+
+// RestorePhase says how far a group is with a restore in place.
+type RestorePhase byte
+
+// The phases, in their order.
+const (
+	RestoreNone     RestorePhase = iota
+	RestoreStaging               // clients notice nothing
+	RestoreFenced                // calls on the keys that will be replaced get [ErrRestoring]
+	RestorePrepared              // all items are staged
+	RestoreApplying              // keys are being replaced; the restore cannot be aborted
+)
+
+// stagedRestore is a group's part of a restore in place. It is immutable: a command replaces it.
+type stagedRestore struct {
+	RestoreState
+	number uint64 // higher for a later restore
+	block  uint64 // number of the last block that was staged
+	// The staged items, in chunks. Node lists are applied last: see [Tx.restoreReferences].
+	keys, nodelists []string
+	deleted         keyCursor // how far the present keys are deleted
+	// stored is the key of the last item that was applied, if that item was stored. Further parts of its value may follow.
+	stored *dbKey
+}
+
+// RestoreState is the restore in place that a group takes part in.
+type RestoreState struct {
+	ID     string
+	Prefix string // of the keys that are replaced
+	Phase  RestorePhase
+}
+
+// Restoring returns the restore in place, or the zero value if there is none. The caller holds off Apply.
+func (m *Machine) Restoring() RestoreState {
+	if m.restoring == nil {
+		return RestoreState{}
+	}
+	return m.restoring.RestoreState
+}
+
+// The names of the commands. Nodes propose them only at feature level 5.
+const (
+	RestoreBegin      = "restore.begin"
+	RestoreStage      = "restore.stage"
+	RestoreFence      = "restore.fence"
+	RestorePrepare    = "restore.prepare"
+	RestoreApply      = "restore.apply"
+	RestoreAbort      = "restore.abort"
+	RestoreID         = "restore.id"
+	RestoreCompare    = "restore.compare"
+	RestoreReferences = "restore.references"
+)
+
+// Only the commands that add data are refused when memory or disk space is short, so a restore can always be ended.
+var restoreCommands = group("server",
+	write(RestoreBegin, 4, 0, restoreBeginCmd, "id number prefix", "Begins a restore in place, in place of one with a lower number.").flags(command.Internal),
+	write(RestoreStage, 4, 0, withRestore(restoreStageCmd), "id block items", "Stages the items of a block, unless a block with this number or a higher one is staged. Number 0 is always staged.").
+		flags(command.Internal|command.DenyOOM),
+	write(RestoreFence, 2, 0, withRestore(restoreTo(RestoreFenced)), "id", "Rejects calls on the keys that the restore replaces.").flags(command.Internal),
+	write(RestorePrepare, 2, 0, withRestore(restoreTo(RestorePrepared)), "id", "Says that all items are staged.").flags(command.Internal),
+	write(RestoreApply, 2, 0, withRestore(restoreApplyCmd), "id", "Replaces some keys. Replies 1 if more are left.").flags(command.Internal),
+	write(RestoreAbort, 2, 0, restoreAbortCmd, "id", "Drops what is staged, unless a key has been replaced.").flags(command.Internal),
+	read(RestoreID, 1, 0, restoreIDCmd, "", "The id of the restore in place, empty if there is none.").flags(command.Internal),
+	read(RestoreCompare, 3, 0, restoreCompareCmd, "prefix cursor", "Counts some of the keys that a restore in place would delete, and names the held ones.").flags(command.Internal),
+	write(RestoreReferences, 2, 0, restoreReferencesCmd, "items", "Stores node lists of a backup with new generations. Replies with the number of keys.").
+		flags(command.Internal|command.DenyOOM),
+)
+
+// ErrRestoreEnded is the reply to a command of a restore that was cancelled, or that another one has replaced. phononctl knows it by
+// its first words.
+var ErrRestoreEnded = resp.Err("ERR this restore has ended: it was cancelled, or another one has begun since")
+
+func restoreBeginCmd(t *Tx, args [][]byte) resp.Value {
+	number, err := strconv.ParseUint(string(args[2]), 10, 64)
+	switch old := t.m.restoring; {
+	case err != nil || len(args[1]) == 0:
+		return resp.ErrSyntax
+	case old == nil:
+	case old.ID == string(args[1]):
+		return resp.OK
+	case old.Phase == RestoreApplying:
+		return resp.Err("TRYAGAIN an earlier restore is being applied")
+	case old.number >= number:
+		return ErrRestoreEnded
+	}
+	t.restoring = &stagedRestore{RestoreState: RestoreState{string(args[1]), string(args[3]), RestoreStaging}, number: number}
+	return resp.OK
+}
+
+// withRestore returns the function of a row that changes the restore which its first argument names. f gets a copy, which is
+// stored unless f fails.
+func withRestore(f func(t *Tx, s *stagedRestore, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
+	return func(t *Tx, args [][]byte) resp.Value {
+		if t.m.restoring == nil || t.m.restoring.ID != string(args[1]) {
+			return ErrRestoreEnded
+		}
+		s := *t.m.restoring
+		reply := f(t, &s, args)
+		if !reply.IsError() {
+			t.restoring = &s
+		}
+		return reply
+	}
+}
+
+func restoreTo(phase RestorePhase) func(*Tx, *stagedRestore, [][]byte) resp.Value {
+	return func(_ *Tx, s *stagedRestore, _ [][]byte) resp.Value {
+		s.Phase = max(s.Phase, phase)
+		return resp.OK
+	}
+}
+
+// restoreStageCmd decodes the items, so that none can fail when it is applied. It replies with the number of keys.
+func restoreStageCmd(t *Tx, s *stagedRestore, args [][]byte) resp.Value {
+	block, err := strconv.ParseUint(string(args[2]), 10, 64)
+	items, damaged := splitItems(args[3])
+	if err != nil || damaged != nil {
+		return errBackupItem
+	}
+	var keys, nodelists []byte
+	count := 0
+	for _, i := range items {
+		if !i.More {
+			count++
+		}
+		if i.Nodelist() {
+			nodelists = append(nodelists, i.Raw...)
+		} else {
+			keys = append(keys, i.Raw...)
+		}
+	}
+	for _, err := range backupItems(slices.Concat(keys, nodelists), t.m.hasher()) {
+		if err != nil {
+			return errBackupItem
+		}
+	}
+	switch {
+	case block != 0 && block <= s.block:
+	case s.Phase >= RestorePrepared:
+		return ErrRestoreEnded
+	default:
+		s.block, s.keys, s.nodelists = block, withChunk(s.keys, keys), withChunk(s.nodelists, nodelists)
+	}
+	return resp.Int(count)
+}
+
+func withChunk(chunks []string, chunk []byte) []string {
+	if len(chunk) == 0 {
+		return chunks
+	}
+	return append(slices.Clip(chunks), string(chunk)) // earlier states share the array
+}
+
+func restoreAbortCmd(t *Tx, args [][]byte) resp.Value {
+	if s := t.m.restoring; s != nil && s.ID == string(args[1]) && s.Phase != RestoreApplying {
+		t.restoring = &stagedRestore{}
+	}
+	return resp.OK
+}
+
+func restoreIDCmd(v *View, _ [][]byte) resp.Value { return resp.Str(v.m.Restoring().ID) }
+
+// commitRestore applies a change of the restore.
+func (t *Tx) commitRestore() {
+	m, fences := t.m, t.restoring.fences(t.m.restoring)
+	if m.restoring = t.restoring; m.restoring.Phase == RestoreNone {
+		m.restoring = nil
+	}
+	if fences && m.cfg.Swapped != nil { // clients that wait for these keys get their error
+		for db := range Databases {
+			m.cfg.Swapped(db, db)
+		}
+	}
+}
+
+// bytes returns about how much memory the staged items take.
+func (s *stagedRestore) bytes() (n int64) {
+	if s == nil {
+		return 0
+	}
+	for _, chunks := range [][]string{s.keys, s.nodelists} {
+		for _, chunk := range chunks {
+			n += int64(len(chunk))
+		}
+	}
+	return n
+}
+
+func (e *encoder) restoring(s *stagedRestore) {
+	if s == nil {
+		e.byte(byte(RestoreNone))
+		return
+	}
+	e.byte(byte(s.Phase))
+	e.string(s.ID)
+	e.string(s.Prefix)
+	for _, n := range []uint64{s.number, s.block, uint64(s.deleted.db), s.deleted.hash} {
+		e.uvarint(n)
+	}
+	if s.stored == nil {
+		e.byte(Databases)
+	} else {
+		e.byte(byte(s.stored.db))
+		e.string(s.stored.key)
+	}
+	for _, chunks := range [][]string{s.keys, s.nodelists} {
+		e.uvarint(uint64(len(chunks)))
+		for _, chunk := range chunks {
+			e.string(chunk)
+			e.spill()
+		}
+	}
+}
+
+func (d *snapshotReader) restoring() *stagedRestore {
+	s := &stagedRestore{}
+	if s.Phase = RestorePhase(d.byte()); s.Phase == RestoreNone {
+		return nil
+	}
+	s.ID, s.Prefix, s.number, s.block = d.string(), d.string(), d.uvarint(), d.uvarint()
+	deleted, hash, stored := d.uvarint(), d.uvarint(), d.byte()
+	if d.err == nil && (s.Phase > RestoreApplying || deleted > Databases || stored > Databases) {
+		d.failf("it has a restore in phase %d, at databases %d and %d", s.Phase, deleted, stored)
+	}
+	if s.deleted = (keyCursor{int(deleted), hash}); stored < Databases {
+		s.stored = &dbKey{int(stored), d.string()}
+	}
+	for _, chunks := range []*[]string{&s.keys, &s.nodelists} {
+		for range d.count() {
+			if *chunks = append(*chunks, d.string()); d.err != nil {
+				return nil
+			}
+		}
+	}
+	return s
+}

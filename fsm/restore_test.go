@@ -1,0 +1,226 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// blocksOf returns the items of a backup, in blocks of about size bytes.
+func blocksOf(t testing.TB, m *Machine, size int) (blocks []string) {
+	for b := range m.Backup().Blocks(size) {
+		items, err := b.content()
+		if err != nil {
+			t.Fatal(err)
+		}
+		blocks = append(blocks, string(items))
+	}
+	return blocks
+}
+
+func (r *rig) restoreStep(args ...string) int64 {
+	r.t.Helper()
+	v := r.do(args...)
+	if v.IsError() {
+		r.t.Fatalf("%s: %s", args[0], v.Str)
+	}
+	return v.Int
+}
+
+// stage stages each block twice, as a client does that has lost a reply.
+func (r *rig) stage(prefix string, blocks []string) {
+	r.t.Helper()
+	r.restoreStep(RestoreBegin, "id", "1", prefix)
+	for i, b := range blocks {
+		r.restoreStep(RestoreStage, "id", fmt.Sprint(i+1), b)
+		r.restoreStep(RestoreStage, "id", fmt.Sprint(i+1), b)
+	}
+}
+
+// applyRestore reloads the machine from its snapshot before each step.
+func (r *rig) applyRestore() {
+	r.t.Helper()
+	r.restoreStep(RestorePrepare, "id")
+	for more := true; more; more = r.restoreStep(RestoreApply, "id") == 1 {
+		var snapshot bytes.Buffer
+		r.m.Snapshot().WriteTo(&snapshot)
+		m, err := Restore(r.m.cfg, &snapshot)
+		if err != nil || m.Snapshot().Sum() != r.m.Snapshot().Sum() {
+			r.t.Fatalf("the snapshot differs from the state: %v", err)
+		}
+		r.m = m
+	}
+}
+
+func TestRestoreReplacesKeysWithThePrefix(t *testing.T) {
+	r := newRig(t)
+	long := strings.Repeat("x", 3*BackupBlock)
+	r.must("SET p:long "+long, "RPUSH p:list a b c", "SET p:held "+long, "SET other old", "LOCK.ACQUIRE p:released me 60000")
+	blocks := blocksOf(t, r.m, BackupBlock)
+	r.must("FLUSHALL", "SET other new", "SET p:list text", "SET p:held mine NX PX 60000")
+	for i := range 2 * scanStep {
+		r.m.ks[3].put(fmt.Sprint("p:", i), nil, record{value: textValue("x")})
+	}
+	r.stage("p:", blocks)
+	r.applyRestore()
+	if got := r.do("GET", "p:long").Str; got != long {
+		t.Errorf("a value in several blocks has %d bytes of %d", len(got), len(long))
+	}
+	r.want(r.apply(r.next(Run, "LLEN p:list", "GET p:held", "GET other", "EXISTS p:released", "DBSIZE")), ":3 $4 mine $3 new :0 :4")
+	if n, _ := r.m.DBSize(3); n != 0 || r.m.restoring != nil {
+		t.Errorf("%d keys are left in database 3; restore %+v", n, r.m.Restoring())
+	}
+}
+
+func TestRestoreDeletesNothingBeforeItIsPrepared(t *testing.T) {
+	r := newRig(t)
+	r.must("SET k old")
+	blocks := blocksOf(t, r.m, BackupBlock)
+	r.must("SET k new")
+	empty := r.m.Bytes()
+	r.stage("", blocks)
+	wantReply(t, r.do(RestoreStage, "id", "9", blocks[0][:len(blocks[0])-1]), errBackupItem)
+	r.restoreStep(RestoreFence, "id")
+	wantReply(t, r.do(RestoreApply, "id"), ErrUnprepared)
+	wantReply(t, r.do(RestoreBegin, "earlier", "0", ""), ErrRestoreEnded)
+	r.restoreStep(RestoreAbort, "id")
+	wantReply(t, r.do(RestorePrepare, "id"), ErrRestoreEnded)
+	if got := r.do("GET", "k").Str; got != "new" || r.m.Bytes() != empty {
+		t.Errorf("after the abort: %q, %d bytes instead of %d", got, r.m.Bytes(), empty)
+	}
+
+	r.stage("", blocks)
+	r.restoreStep(RestorePrepare, "id")
+	r.restoreStep(RestoreApply, "id")
+	r.restoreStep(RestoreAbort, "id")
+	if !r.do(RestoreBegin, "later", "2", "").IsError() || r.m.Restoring().Phase != RestoreApplying {
+		t.Errorf("a restore that has deleted keys was given up: %+v", r.m.Restoring())
+	}
+}
+
+func TestFenceRejectsOnlyWhatIsReplaced(t *testing.T) {
+	r := newRig(t)
+	r.must("SET p:k 1", "SET other 1", "SET p:plain me NX PX 60000")
+	token := r.must("LOCK.ACQUIRE p:lock me 60000").Elems[0].Int
+	r.stage("p:", nil)
+	r.must("INCR p:k")
+	r.restoreStep(RestoreFence, "id")
+	for line, rejected := range map[string]bool{
+		"GET p:k": true, "SET p:new 1": true, "MGET other p:k": true, "RENAME other p:new": true, "FLUSHALL": true, "SWAPDB 0 1": true, "MOVE p:plain 1": true,
+		"REF.ACQUIRE p:r me": true, "LOCK.ACQUIRE p:free me 0": true,
+		"GET other": false, "INCR other": false, "DBSIZE": false, "PEXPIRE p:plain 1000": false, fmt.Sprint("LOCK.CHECK p:lock ", token): false,
+	} {
+		if got := r.line(line); equal(got, ErrRestoring) != rejected || !rejected && got.IsError() {
+			t.Errorf("%s: %s", line, show(got))
+		}
+	}
+	loading := "-" + ErrRestoring.Str
+	r.want(r.apply(r.next(Run, "INCR other", "INCR p:k", "INCR other")), ":3 "+loading+" :4")
+	r.want(r.apply(r.next(Exec, "INCR other", "INCR p:k")), loading+" "+loading)
+	r.want(r.apply(r.next(Effects, "INCR other", "INCR p:k")), fmt.Sprint("status ", Conflict))
+	r.want(r.apply(r.next(Exec, "DEL p:plain", "SET p:plain next NX PX 1000", "GET other")), ":1 +OK $1 4")
+	r.want(r.apply(r.next(Wait, "BLPOP p:list 0")), loading)
+	r.restoreStep(RestorePrepare, "id")
+	r.restoreStep(RestoreApply, "id")
+	wantReply(t, r.do("KEYS", "*"), ErrRestoring)
+}
+
+func TestFenceNeedsAnIntentForAllKeys(t *testing.T) {
+	r := guardedRig(t)
+	r.stage("", nil)
+	if out := r.apply(r.next(Run, RestoreFence+" id"))[0]; out.Status != NoIntent || !out.Missing.Covers(AllKeys) {
+		t.Errorf("%+v", out)
+	}
+}
+
+// viewsDatabase adds the payload of each generation once, as the manual advises.
+type viewsDatabase struct{ views, generation int64 }
+
+// drain executes all completions of the resource "page".
+func (d *viewsDatabase) drain(r *rig) {
+	r.t.Helper()
+	r.do("SESSION.PUT", "executor@eu", "5000", "executor", "", "client", "", "0")
+	for {
+		v := r.do("REF.WAITLAST", "page", "executor", "SESSION", "executor@eu")
+		if len(v.Elems) == 0 {
+			return
+		}
+		if n, _ := parseInt([]byte(v.Elems[3].Str)); v.Elems[1].Int > d.generation {
+			d.views, d.generation = d.views+n, v.Elems[1].Int
+		}
+		r.must(fmt.Sprint("REF.DONE page ", v.Elems[2].Int))
+	}
+}
+
+func TestRestoredUpdatesAreStoredOnce(t *testing.T) {
+	end := func(r *rig, owner string) { r.restoreStep("SESSION.END", owner+"@eu", "") }
+	for name, c := range map[string]struct {
+		since func(r *rig, d *viewsDatabase)
+		want  int64
+	}{
+		"stored since the backup": {func(r *rig, d *viewsDatabase) { end(r, "a"); d.drain(r) }, 101},
+		"lost by FLUSHALL":        {func(r *rig, _ *viewsDatabase) { r.must("FLUSHALL") }, 101},
+		"pending with more":       {func(r *rig, _ *viewsDatabase) { r.must("INCRBY page 10"); end(r, "a") }, 111},
+		"still in use":            {func(r *rig, _ *viewsDatabase) { r.must("INCRBY page 10") }, 111},
+		"a later one is in use":   {func(r *rig, d *viewsDatabase) { end(r, "a"); d.drain(r); r.join("page", "a"); r.must("INCRBY page 10") }, 111},
+	} {
+		for _, prefix := range []string{"", "page", "phonon_"} {
+			r, d := newRig(t), &viewsDatabase{}
+			r.join("page", "a")
+			r.must("INCRBY page 1")
+			blocks := blocksOf(t, r.m, 1)
+			slices.Reverse(blocks)
+			c.since(r, d)
+			r.stage(prefix, blocks)
+			r.applyRestore()
+			r.join("page", "b")
+			r.must("INCRBY page 100")
+			end(r, "b")
+			r.do("SESSION.END", "a@eu", "")
+			want := c.want
+			if name == "lost by FLUSHALL" && prefix == "phonon_" {
+				want-- // the payload does not have the prefix
+			}
+			if d.drain(r); d.views != want || r.do("DBSIZE").Int != 0 {
+				t.Errorf("%s, prefix %q: %d views, want %d; keys %s", name, prefix, d.views, want, show(r.do("KEYS", "*")))
+			}
+		}
+	}
+}
+
+func TestReferencesInANewClusterGetANewGeneration(t *testing.T) {
+	old := newRig(t)
+	generation := old.join("page", "a")
+	old.must("INCRBY page 1")
+	blocks := blocksOf(t, old.m, 1)
+	for _, d := range []*viewsDatabase{{}, {1, generation}} { // the old cluster may have stored it
+		r := newRig(t)
+		r.must(fmt.Sprint(RaiseTokens, " ", old.m.LastToken()+100))
+		for _, command := range []string{LoadBackup, RestoreReferences} {
+			for _, b := range blocks {
+				if strings.Contains(b, nodelistSuffix) == (command == RestoreReferences) {
+					r.restoreStep(command, b)
+				}
+			}
+		}
+		if got := r.join("page", "b"); got <= generation || r.do("REF.COUNT", "page").Int != 2 {
+			t.Errorf("generation %d after %d, %s references", got, generation, show(r.do("REF.COUNT", "page")))
+		}
+		r.must("INCRBY page 100", "SESSION.END b@eu expired", "SESSION.END "+restoredSession("a@eu")+"@eu expired")
+		if d.drain(r); d.views != 101 {
+			t.Errorf("%d views, want 101", d.views)
+		}
+	}
+}
+
+func TestRestoredNodelistWithoutSessionsGetsANewGeneration(t *testing.T) {
+	r := newRig(t)
+	generation := r.must("REF.ACQUIRE page a").Elems[1].Int
+	r.stage("", blocksOf(t, r.m, BackupBlock))
+	r.applyRestore()
+	if got := r.join("page", "b"); got <= generation {
+		t.Errorf("generation %d after %d", got, generation)
+	}
+}
