@@ -72,7 +72,7 @@ func (n *Node) openCommands() {
 			return n.memory.used(), n.memory.peak.Load(), n.memory.limit.Load()
 		},
 	}
-	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router}
+	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
 	n.backup.Readers.Served = n.served
 	n.moves = moving.Moves{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Groups: n.groupsHere,

@@ -9,6 +9,7 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/metrics"
 	"phonond/cluster/mirror"
+	"phonond/cluster/restore"
 	"phonond/cluster/web"
 	"phonond/redisproto"
 )
@@ -40,11 +41,12 @@ func (n *Node) openHTTP() {
 func (n *Node) source() metrics.Source {
 	return metrics.Source{
 		Node: n.self.ID, Region: n.self.Region, Version: n.cfg.Version,
-		Serves: func() error { return n.serves(n.ctx, "") },
-		Ready:  func() error { return n.ReadyNow(n.ctx, "") },
-		Closed: n.closed,
-		Server: func() *redisproto.Server { return n.resp },
-		Groups: n.groupsHere,
+		Serves:    func() error { return n.serves(n.ctx, "") },
+		Ready:     func() error { return n.ReadyNow(n.ctx, "") },
+		Closed:    n.closed,
+		Restoring: func() bool { s := n.state.Load(); return s != nil && restore.Active(s.Settings) },
+		Server:    func() *redisproto.Server { return n.resp },
+		Groups:    n.groupsHere,
 		Mirrors: func() []mirror.Status {
 			if r := n.running.Load(); r != nil {
 				return r.mirrorStatus()

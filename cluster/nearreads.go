@@ -127,7 +127,7 @@ func (n *Node) setEverywhere() {
 // the given state.
 func (n *Node) invalidateReplicas(s *system.State) {
 	old := n.state.Load()
-	if old != nil && (s.Settings[restore.Setting] != old.Settings[restore.Setting] || s.LastMove != old.LastMove || (s.Move == nil) != (old.Move == nil)) {
+	if old != nil && (restore.Active(s.Settings) != restore.Active(old.Settings) || s.LastMove != old.LastMove || (s.Move == nil) != (old.Move == nil)) {
 		n.near.Invalidate()
 	}
 }

@@ -123,7 +123,7 @@ func (n *Node) run(r *running) {
 	n.retire(n.state.Load()) // before anybody uses a replica from the time before its group was recovered
 	links := n.mux.Handle(mux.Link, "")
 	n.tasks.Go(func() { r.router.Serve(links) })
-	for _, task := range []func(){n.membership.TellPositions, n.watchClocks, n.followSystem, n.membership.FindAgain, n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.membership.CompleteChanges, n.lead.ChangeMembers, n.keepReplicas, n.moves.Run, n.setEverywhere, n.keepRegistered, n.becomeReady} {
+	for _, task := range []func(){n.membership.TellPositions, n.watchClocks, n.followSystem, n.membership.FindAgain, n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.membership.CompleteChanges, n.lead.ChangeMembers, n.keepReplicas, n.moves.Run, n.backup.Run, n.setEverywhere, n.keepRegistered, n.becomeReady} {
 		n.tasks.Go(task)
 	}
 }

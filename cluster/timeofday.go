@@ -120,7 +120,7 @@ func (n *running) setAhead() {
 	for name, g := range n.groups {
 		at, begun := g.Time()
 		behind := time.Duration(now-at) * time.Millisecond
-		if !known || !begun || behind <= clocks.Limit || !g.Leads() || len(n.survey.Unaware(fsm.SetTime)) > 0 {
+		if !known || !begun || behind <= clocks.Limit || !g.Leads() || n.survey.Supported(fsm.SetTime) != nil {
 			continue
 		}
 		if _, err := n.setTime(name); err == nil {

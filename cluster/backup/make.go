@@ -3,7 +3,6 @@ package backup
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,10 +23,10 @@ func (c *Commands) Keep(b *fsm.Backup) resp.Value {
 
 // PHONON.BACKUP OPEN region [restore-id]
 //
-// A restore in place names itself. It first makes a backup of what the cluster has.
+// Only a restore that names itself may read a cluster that is closed.
 func (c *Commands) open(args [][]byte) resp.Value {
-	if regions := c.State.Load().RegionNames(); !slices.Contains(regions, string(args[2])) {
-		return resp.Err(fmt.Sprintf("ERR there is no region %q, only %s", args[2], strings.Join(regions, ", ")))
+	if reply := c.unknownRegion(args[2]); reply.IsError() {
+		return reply
 	}
 	if id := c.underWay(); id != "" && (len(args) < 4 || string(args[3]) != id) {
 		return resp.Err("ERR the cluster has only a part of its keys, or is about to get others, because a backup is being restored: phononctl status says more")

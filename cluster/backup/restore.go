@@ -1,8 +1,6 @@
 package backup
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -10,9 +8,9 @@ import (
 
 	"phonond/cluster/restore"
 	"phonond/cluster/route"
+	"phonond/cluster/upgrade"
 	"phonond/fsm"
 	"phonond/fsm/system"
-	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -26,12 +24,12 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 	if err != nil || id == "" {
 		return resp.ErrSyntax
 	}
-	if refusal := c.mayLoad(token); refusal.IsError() {
-		return refusal
+	if reply := c.mayLoad(token); reply.IsError() {
+		return reply
 	}
-	old, refusal := c.stopEarlier()
-	if refusal.IsError() {
-		return refusal
+	old, reply := c.stopEarlier()
+	if reply.IsError() {
+		return reply
 	}
 	if reply := c.setRestore(old, id); reply.IsError() {
 		return reply
@@ -55,19 +53,20 @@ func (c *Commands) mayLoad(token uint64) resp.Value {
 	if _, err := fsm.TokensAbove(token); err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if c.State.Load().Move != nil {
-		return resp.Err("ERR keys are being moved to other regions: wait until that is done; phononctl place --list says how far it is")
+	s := c.State.Load()
+	if s.Move != nil {
+		return refusal(errMoving)
 	}
-	if missing := c.Survey.Unaware(fsm.LoadBackup); len(missing) > 0 {
-		return resp.Err("ERR a backup can only be restored when all nodes are up and run a release that can do it; these do not answer, or run an older release: " + strings.Join(missing, ", "))
+	if err := upgrade.Check(s, upgrade.Needs(fsm.LoadBackup)); err != nil {
+		return resp.Err("ERR a backup cannot be restored during this upgrade: " + err.Error())
 	}
 	return resp.OK
 }
 
 // stopEarlier stops the restore under way, and returns its id. If there is none, the id is "", and the cluster has to be empty.
-func (c *Commands) stopEarlier() (id string, refusal resp.Value) {
+func (c *Commands) stopEarlier() (id string, reply resp.Value) {
 	id = c.underWay()
-	if err := restore.Parse(id).Empty(); err != nil {
+	if err := restore.MayLoad(c.State.Load().Settings); err != nil {
 		return id, resp.Err("ERR " + err.Error())
 	}
 	if id == "" {
@@ -77,9 +76,9 @@ func (c *Commands) stopEarlier() (id string, refusal resp.Value) {
 		id = c.underWay() // another one may have begun during this look
 	}
 	if id != "" {
-		refusal = c.stopRestore(id)
+		reply = c.stopRestore(id)
 	}
-	return id, refusal
+	return id, reply
 }
 
 // underWay returns the id of the restore under way, "" for none.
@@ -109,28 +108,34 @@ func (c *Commands) stopRestore(id string) resp.Value {
 // may still execute commands of clients. The setting is then as before, so that clients do not see what
 // an interrupted restore has loaded.
 func (c *Commands) setRestore(before, id string) resp.Value {
-	_, missing, err := c.stepRestore(ifStill(before, restore.Parse(id)))
-	_, noAnswer := errors.AsType[*route.Error](err)
-	switch {
-	case noAnswer:
-		return route.Refusal(err)
+	switch missing, err := c.swapSetting(before, id); {
 	case err != nil:
-		return resp.Err("ERR " + err.Error())
+		return refusal(err)
 	case len(missing) > 0 && id != "":
-		c.stepRestore(ifStill(id, restore.Parse(before)))
+		c.swapSetting(id, before)
 		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they reject commands meanwhile: " + strings.Join(missing, ", ") + ". Nodes that have just started may need some seconds: try again")
 	}
 	return resp.OK
 }
 
-// onAllGroups executes a command in each region's group.
-func (c *Commands) onAllGroups(args ...string) resp.Value {
-	for _, group := range c.State.Load().RegionNames() {
-		if reply := c.Router().RunOne(c.Peers.Ctx, 0, group, args...); reply.IsError() {
-			return reply
+// swapSetting changes the setting, unless another restore has begun. When it returns, no node executes a command that the new state does
+// not allow, except for those that are missing.
+func (c *Commands) swapSetting(before, id string) (missing []string, err error) {
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		switch {
+		case s.Settings[restore.Setting] != before, id != "" && s.Settings[restore.InPlaceSetting] != "":
+			return restore.ErrEnded
+		case id == "":
+			delete(s.Settings, restore.Setting)
+		default:
+			settingsOf(s)[restore.Setting] = id
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
-	return resp.OK
+	return c.State.UseAll(c.Peers.Ctx, s.Epoch), nil
 }
 
 // refuseKeys returns an error if the cluster has any key.
@@ -157,7 +162,7 @@ func loading(s *system.State, id string) bool {
 // by its first words.
 func (c *Commands) notThisRestore(id string) resp.Value {
 	if !loading(c.State.Load(), id) {
-		return resp.Err("ERR " + errEnded.Error())
+		return refusal(restore.ErrEnded)
 	}
 	return resp.OK
 }
@@ -202,6 +207,9 @@ func (c *Commands) Late(s *system.State) bool {
 // PHONON.RESTORE LOAD id block
 func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	id := string(args[2])
+	if inPlace(args[2]) {
+		return c.stageBlock(restore.ID(id), "0", args[3])
+	}
 	defer c.loads.begin(id)() // before the look at the id: see followUntil
 	if reply := c.notThisRestore(id); reply.IsError() {
 		return reply
@@ -210,22 +218,32 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	table, byGroup := c.Table.Load(), map[string][][]byte{}
-	for _, i := range items {
-		region := table.Region(i.Key)
-		byGroup[region] = append(byGroup[region], i.Raw)
+	if upgrade.Check(c.State.Load(), system.FeatureMerge) != nil {
+		return c.sendItems(items, fsm.LoadBackup)
 	}
-	return c.sumOfGroups(byGroup, func(raw [][]byte) command.Call {
-		call := command.Call{Args: [][]byte{[]byte(fsm.LoadBackup), bytes.Join(raw, nil)}}
-		call.Spec = &fsm.DataCommands().Lookup(call.Args).Spec
-		return call
-	})
+	var keys, nodelists []fsm.BackupItem
+	for _, i := range items {
+		if i.Nodelist() {
+			nodelists = append(nodelists, i)
+		} else {
+			keys = append(keys, i)
+		}
+	}
+	loaded := c.sendItems(keys, fsm.LoadBackup)
+	if loaded.IsError() {
+		return loaded
+	}
+	reply := c.sendItems(nodelists, fsm.RestoreReferences)
+	if !reply.IsError() {
+		reply.Int += loaded.Int
+	}
+	return reply
 }
 
 // PHONON.RESTORE END id
 func (c *Commands) endRestore(args [][]byte) resp.Value {
-	if restore.Parse(string(args[2])).Phase != restore.Loading {
-		return c.endInPlace(string(args[2]))
+	if inPlace(args[2]) {
+		return c.endInPlace(restore.ID(string(args[2])))
 	}
 	epoch, reply := c.openAgain(string(args[2]))
 	if !reply.IsError() {
@@ -249,18 +267,27 @@ func (c *Commands) openAgain(id string) (epoch uint64, reply resp.Value) {
 
 // PHONON.RESTORE CANCEL [id]
 func (c *Commands) cancelRestore(args [][]byte) resp.Value {
-	id := c.underWay()
-	switch {
-	case id == "":
-		return resp.Err("ERR no restore is under way")
-	case len(args) > 2 && string(args[2]) != id:
-		return resp.Err("ERR " + errEnded.Error())
+	s, err := c.State.Latest(c.Peers.Ctx)
+	if err != nil {
+		return refusal(err)
 	}
-	switch s := restore.Parse(id); s.Phase {
-	case restore.Held:
-		return c.endInPlace(id)
-	case restore.Replacing:
-		return resp.Err("ERR " + s.Empty().Error())
+	id, inPlace, named := s.Settings[restore.Setting], restore.InPlaceOf(s.Settings).ID, ""
+	if len(args) > 2 {
+		named = string(args[2])
+	}
+	switch phase := restore.Parse(id).Phase; {
+	case inPlace != "" && named == "":
+		return c.cancelInPlace(inPlace)
+	case named != "" && (restore.ID(named) == inPlace || restore.WasCommitted(s.Settings, restore.ID(named))):
+		return c.cancelInPlace(restore.ID(named))
+	case id == "" && inPlace == "":
+		return resp.Err("ERR no restore is under way")
+	case named != "" && named != id:
+		return refusal(restore.ErrEnded)
+	case phase == restore.Held:
+		return c.setRestore(id, "")
+	case phase == restore.Replacing:
+		return resp.Err("ERR some keys are missing: " + restore.Advice(s.Settings))
 	}
 	if reply := c.stopRestore(id); reply.IsError() {
 		return reply

@@ -1,12 +1,10 @@
 package backup
 
 import (
-	"fmt"
 	"strconv"
-	"strings"
 
+	"phonond/cluster/upgrade"
 	"phonond/fsm"
-	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
 
@@ -25,10 +23,8 @@ func (c *Commands) beginAbove(last uint64) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if c.State.Load().Features < system.FeatureMembers { // from that level on every node knows the command, so a dead one is no obstacle
-		if missing := c.Survey.Unaware(fsm.RaiseTokens); len(missing) > 0 {
-			return resp.Err(fmt.Sprintf("ERR fencing tokens can only be raised when all nodes are there and run a release that can do it; these do not answer, or run an older release: %s", strings.Join(missing, ", ")))
-		}
+	if err := upgrade.Check(c.State.Load(), upgrade.Needs(fsm.RaiseTokens)); err != nil {
+		return resp.Err("ERR fencing tokens cannot be raised during this upgrade: " + err.Error())
 	}
 	return c.onAllGroups(fsm.RaiseTokens, strconv.FormatUint(token, 10))
 }

@@ -31,7 +31,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	out.set(ready, truth(c.Ready() == nil))
 	out.set(serve, truth(c.Serves() == nil))
 	closed := c.Closed()
-	out.set(restoring, truth(closed != nil))
+	out.set(restoring, truth(c.Restoring()))
 	if server := c.Server(); server != nil {
 		out.server(server)
 	}

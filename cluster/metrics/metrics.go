@@ -26,6 +26,7 @@ type Source struct {
 	Closed       func() error              // why all groups reject the commands of clients, nil if they do not
 	Server       func() *redisproto.Server // nil before the port for clients is open
 	Groups       func() map[string]*group.Group
+	Restoring    func() bool
 	Mirrors      func() []mirror.Status
 	Disk         func() (space group.Space, watched bool)
 	Memory       func() (used, limit int64)

@@ -22,11 +22,12 @@ func source() Source {
 	none := func() int64 { return 0 }
 	return Source{
 		Node: "a-1", Region: "a", Version: "v",
-		Serves: func() error { return nil },
-		Ready:  func() error { return nil },
-		Closed: func() error { return errors.New("a backup is being restored") },
-		Server: func() *redisproto.Server { return nil },
-		Groups: func() map[string]*group.Group { return nil },
+		Serves:    func() error { return nil },
+		Ready:     func() error { return nil },
+		Closed:    func() error { return errors.New("a backup is being restored") },
+		Restoring: func() bool { return true },
+		Server:    func() *redisproto.Server { return nil },
+		Groups:    func() map[string]*group.Group { return nil },
 		Mirrors: func() []mirror.Status {
 			return []mirror.Status{{Group: "a", State: mirror.OK, LagMs: 1500, Waiting: 3}}
 		},

@@ -47,7 +47,7 @@ var (
 	ready = gauge("ready", "1 if the node has what it is to have, as /readyz says. Then another node may be restarted.")
 	serve = gauge("serving", "1 if the node serves clients, as /servez says.")
 
-	restoring = gauge("restoring", "1 while a backup is being restored, or a restore was interrupted: clients get the error LOADING.")
+	restoring = gauge("restoring", "1 while a backup is being restored, or a restore was interrupted: clients may get the error LOADING.")
 
 	commands        = counter("commands_total", "Commands of this node's clients. The outcome is ok, failed (an error reply) or rejected (not executed).", "command", "outcome")
 	commandDuration = histogram("command_duration_seconds", "How long clients waited for a command, without the time for which it was blocked.", "command")

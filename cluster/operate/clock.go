@@ -71,8 +71,8 @@ func (c *Commands) correct(g clocks.Group, dry bool) resp.Value {
 
 // maySetTime returns an error if the time of the groups cannot be set by the clocks of the nodes.
 func (c *Commands) maySetTime(f *clocks.Findings) error {
-	if missing := c.Survey.Unaware(fsm.SetTime); len(missing) > 0 {
-		return fmt.Errorf("all nodes have to be up and to run a release that can do it; these do not answer, or run an older release: %s", strings.Join(missing, ", "))
+	if err := c.Survey.Supported(fsm.SetTime); err != nil {
+		return err
 	}
 	if !f.Agreed {
 		return errors.New("the clocks of the nodes differ, and it is not known which are right: correct them first, with NTP")

@@ -18,8 +18,8 @@ import (
 // This file has the warnings of PHONON.STATUS: the problems that an operator should look at, each with what helps.
 
 func (c *Commands) warnings(state *system.State, groups []survey.Group) (list []string) {
-	if id := state.Settings[restore.Setting]; id != "" {
-		list = append(list, restore.Parse(id).Advice())
+	if restore.Active(state.Settings) {
+		list = append(list, restore.Advice(state.Settings))
 	}
 	list = append(list, c.importWarnings(state, groups)...)
 	silent := silentNodes(groups)

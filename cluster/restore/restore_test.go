@@ -1,43 +1,79 @@
 package restore
 
 import (
+	"errors"
+	"math"
 	"strings"
 	"testing"
 )
 
-func TestTexts(t *testing.T) {
-	if text := (State{Replacing, strings.Repeat("x", 26), strings.Repeat("\xff", maxPrefix)}).String(); len(text) > 4096 {
-		t.Errorf("a text has %d bytes", len(text))
+func TestInPlaceText(t *testing.T) {
+	longest := InPlace{Committed, strings.Repeat("x", maxID), math.MaxUint64, strings.Repeat("\xff", maxPrefix)}
+	if n := len(longest.String()); n > 4096 {
+		t.Errorf("a text has %d bytes", n)
 	}
-	for _, s := range []State{{}, {Phase: Loading, id: "ABC"}, {Held, "ABC", ""}, {Replacing, "ABC", "user: \x00\xff\""}} {
-		if got := Parse(s.String()); got != s {
-			t.Errorf("%+v became %q and %+v", s, s, got)
+	for _, r := range []InPlace{longest, {Staging, "ABC", 0, ""}, {Fenced, "ABC", 7, "user: \x00\xff\"é\n"}} {
+		if got := InPlaceOf(map[string]string{InPlaceSetting: r.String()}); got != r || ID(r.String()) != r.ID {
+			t.Errorf("%+v became %q and %+v", r, r, got)
+		}
+	}
+	const stored = `fenced ABC 7 "user:"`
+	if got := InPlaceOf(map[string]string{InPlaceSetting: stored}); got != (InPlace{Fenced, "ABC", 7, "user:"}) {
+		t.Errorf("%s is read as %+v", stored, got)
+	}
+}
+
+// TestReleasedStatesAreResumed: a cluster that b77a793 has left without some of its keys stays closed until they are there.
+func TestReleasedStatesAreResumed(t *testing.T) {
+	const partial = `replacing old "user:"`
+	for _, tt := range []struct {
+		before, prefix string
+		begins         bool
+		rolledBack     string
+	}{
+		{"", "user:", true, ""}, {`held old ""`, "user:", true, ""}, {"old", "", false, ""}, {"", strings.Repeat("x", maxPrefix+1), false, ""},
+		{partial, "user:", true, partial}, {partial, "", true, partial}, {partial, "user:1", false, ""}, {partial, "other:", false, ""},
+	} {
+		for _, commit := range []bool{false, true} {
+			settings := map[string]string{Setting: tt.before}
+			if err := Begin(settings, InPlace{ID: "new", Prefix: tt.prefix}); (err == nil) != tt.begins {
+				t.Errorf("%q, then %q: %v", tt.before, tt.prefix, err)
+			} else if err != nil {
+				continue
+			}
+			want := tt.rolledBack
+			if commit {
+				Commit(settings, "new")
+				want = ""
+			}
+			if End(settings); settings[Setting] != want || settings[InPlaceSetting] != "" {
+				t.Errorf("%q, then %q, committed %v: %v", tt.before, tt.prefix, commit, settings)
+			}
+		}
+	}
+	for text, refused := range map[string]bool{"": false, "id": false, `held old ""`: true, partial: true} {
+		if err := MayLoad(map[string]string{Setting: text}); (err != nil) != refused {
+			t.Errorf("%q: %v", text, err)
 		}
 	}
 }
 
-// TestWhatMayFollow: a cluster without some of its keys stays closed until they are there.
-func TestWhatMayFollow(t *testing.T) {
-	part := State{Replacing, "old", "user:"}
-	for _, tt := range []struct {
-		before State
-		prefix string
-		want   Phase // None for an error
-	}{
-		{State{}, "user:", Held}, {State{Held, "old", ""}, "user:", Held}, {State{Phase: Loading, id: "old"}, "", None},
-		{State{}, strings.Repeat("x", maxPrefix+1), None}, {part, "user:", Replacing}, {part, "", Replacing}, {part, "user:1", None}, {part, "other:", None},
-	} {
-		next, err := tt.before.Hold("new", tt.prefix)
-		if err != nil {
-			next = State{}
-		}
-		if next.Phase != tt.want || err == nil && (next.id != "new" || next.prefix != tt.prefix) {
-			t.Errorf("%+v, then %q: %+v, %v", tt.before, tt.prefix, next, err)
-		}
+func TestCommitIsFinal(t *testing.T) {
+	settings := map[string]string{}
+	if err := errors.Join(Begin(settings, InPlace{ID: "a"}), Begin(settings, InPlace{ID: "b"})); err != nil {
+		t.Fatal(err)
 	}
-	for phase, refused := range map[Phase]bool{None: false, Loading: false, Held: true, Replacing: true} {
-		if err := (State{Phase: phase}).Empty(); (err != nil) != refused {
-			t.Errorf("phase %d: %v", phase, err)
-		}
+	if err := Commit(settings, "a"); !errors.Is(err, ErrEnded) {
+		t.Errorf("commit of a restore that was taken over: %v", err)
+	}
+	if err := errors.Join(Commit(settings, "b"), Fence(settings, "b"), Renew(settings, "b")); err != nil || InPlaceOf(settings).Step != Committed {
+		t.Errorf("late steps: %v, %v", err, settings)
+	}
+	if Begin(settings, InPlace{ID: "c"}) == nil || MayLoad(settings) == nil {
+		t.Error("another restore begins while one is committed")
+	}
+	End(settings)
+	if err := Commit(settings, "b"); err != nil || Active(settings) {
+		t.Errorf("a late retry of the commit: %v, %v", err, settings)
 	}
 }

@@ -241,7 +241,7 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 	case !slices.Contains([]string{"FLUSH", "APPEND", "REPLACE"}, policy):
 		return resp.Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
 	}
-	restored, fault := c.parse(client.Context(), args[2])
+	restored, fault := c.Parse(client.Context(), args[2])
 	if fault.IsError() {
 		return fault
 	}
@@ -257,8 +257,8 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 	}))
 }
 
-// parse loads the libraries in the payload of FUNCTION DUMP.
-func (c *Commands) parse(ctx context.Context, payload []byte) (list []system.Library, fault resp.Value) {
+// Parse loads the libraries in the payload of FUNCTION DUMP.
+func (c *Commands) Parse(ctx context.Context, payload []byte) (list []system.Library, fault resp.Value) {
 	codes, fault := fsm.ParseLibraries(payload)
 	if fault.IsError() {
 		return nil, fault

@@ -3,40 +3,36 @@ package survey
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"phonond/cluster/peers"
 	"phonond/cluster/placement"
-	"phonond/cluster/restore"
 	"phonond/cluster/upgrade"
 	"phonond/fsm"
 )
 
-// Unaware returns the nodes that have not confirmed that they know a command. A node that finds an
-// unknown command in the log stops. If all of them know it, but may still go back to a release that does not, the reason stands in
-// the place of their names.
-func (s *Survey) Unaware(command string) (nodes []string) {
+// Supported returns an error unless all nodes have confirmed that they know a command, and cannot go back to a release that does
+// not. A node that finds an unknown command in the log stops.
+func (s *Survey) Supported(command string) error {
 	know := peers.AskAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
 		_, err := s.Peers.Ask(ctx, node, "knows", []byte(command))
 		return struct{}{}, err
 	})
 	state := s.State.Load()
-	for _, node := range state.Nodes {
-		if _, ok := know[node.ID]; !ok {
-			nodes = append(nodes, node.ID)
-		}
+	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, ok := know[id]; return ok })
+	if len(missing) > 0 {
+		slices.Sort(missing)
+		return fmt.Errorf("all nodes have to be up and to run a release that can do it; these do not answer, or run an older release: %s", strings.Join(missing, ", "))
 	}
-	if err := upgrade.Check(state, upgrade.Needs(command)); err != nil && len(nodes) == 0 {
-		return []string{"none, but " + err.Error()}
-	}
-	slices.Sort(nodes)
-	return nodes
+	return upgrade.Check(state, upgrade.Needs(command))
 }
 
 // knows answers the question of another node. The answer for no is an error, because that is also what
-// nodes of older releases reply.
+// nodes of older releases reply. Those of b77a793 ask before a restore in place, which this node obeys: see restore.Held.
 func knows(command []byte) error {
-	if string(command) != restore.HoldCommand && fsm.DataCommands().Lookup([][]byte{command}) == nil {
+	if string(command) != "phonon.restore|hold" && fsm.DataCommands().Lookup([][]byte{command}) == nil {
 		return errors.New("the command is unknown")
 	}
 	return nil

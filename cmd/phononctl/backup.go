@@ -161,11 +161,11 @@ func (p printer) summary(s backup.Summary) error {
 
 func (a *app) restore() *cobra.Command {
 	cancel, inPlace := false, replacing{}
-	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Short: "load a backup into an empty cluster, or in place of the keys; clients are rejected meanwhile", Args: words(0, 1), Annotations: changing}
-	c.Flags().BoolVar(&cancel, "cancel", false, "delete what an interrupted restore has loaded, and let clients in")
+	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Short: "load a backup into an empty cluster, or in place of the keys", Args: words(0, 1), Annotations: changing}
+	c.Flags().BoolVar(&cancel, "cancel", false, "roll back a restore that is under way, or was interrupted")
 	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "delete the keys that the cluster has, and load those of the backup in their place")
 	c.Flags().StringVar(&inPlace.prefix, "prefix", "", "with --replace: do that only for keys that begin with this `TEXT`")
-	c.Flags().BoolVar(&inPlace.dryRun, "dry-run", false, "with --replace: change nothing, only report what would be deleted and stored")
+	c.Flags().BoolVar(&inPlace.dryRun, "dry-run", false, "with --replace: change nothing, only check, and report what would be deleted and stored")
 	c.Flags().StringVar(&inPlace.save, "save", "", "with --replace: new `FILE` for a backup of what the cluster has before, or none; default: one in this directory")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)

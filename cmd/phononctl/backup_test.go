@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -325,14 +326,20 @@ func (r *backupRig) restoreInPlace() {
 	r.ctl(exitFailed, "the cluster is as it was", "restore", "--replace", "--save", "missing/file", "good")
 	r.ctl(exitOK, "", "restore", "--replace", "--dry-run", "good")
 	args := []string{"restore", "--replace", "--save", "before", "good"}
-	code, stderr := r.during("DELETE", func(cancel func()) { cancel() }, args...)
-	r.check(exitFailed, "Run the same command again, which begins anew. To go back instead: phononctl restore --replace before", code, stderr, args)
-	r.ctl(exitFailed, "some keys are missing", "restore", "--cancel")
-	r.ctl(exitFailed, "some keys are missing", "restore", "good")
-	r.ctl(exitFailed, "clients are still rejected: ", "restore", "--replace", "--prefix", "user:", "good")
-	code, stderr = r.during("CHECK", func(cancel func()) { cancel() }, args...)
-	r.check(exitFailed, "interrupted\nThis command has changed nothing, but clients are still rejected: ", code, stderr, args)
-	r.ctl(exitOK, "", "restore", "--replace", "--dry-run", "good")
+	for _, word := range []string{"STAGE", "FENCE"} {
+		code, stderr := r.during(word, func(cancel func()) { cancel() }, args...)
+		r.check(exitFailed, "the cluster is as it was: interrupted", code, stderr, args)
+	}
+	code, stderr := r.during("COMMIT", func(cancel func()) { cancel() }, args...)
+	r.check(exitFailed, "completes it by itself: phononctl status says when it has. To go back afterwards: phononctl restore --replace before", code, stderr, args)
+	if err := proctest.Until(r.Context(), func() error {
+		if v, err := r.conn.Must("PHONON.RESTORE", "STATE"); err != nil || v.Elems[1].Str != "" {
+			return fmt.Errorf("the restore is under way: %+v, %v", v, err)
+		}
+		return nil
+	}); err != nil {
+		r.Fatal(err)
+	}
 	r.ctl(exitOK, "", "restore", "--replace", "before")
 	if v, err := r.conn.Must("GET", "user:1"); err != nil || v.Str != "new" {
 		r.Errorf("the keys from before are not back: %+v, %v", v, err)
@@ -342,7 +349,7 @@ func (r *backupRig) restoreInPlace() {
 		r.Errorf("the key was not deleted: %+v, %v", v, err)
 	}
 	r.ctl(exitOK, "", "restore", "--replace", "--save", "none", "good")
-	if files, err := filepath.Glob("before-restore-*.backup"); err != nil || len(files) != 1 {
+	if files, err := filepath.Glob("before-restore-*.backup"); err != nil || len(files) != 2 {
 		r.Errorf("files with the keys from before: %q, %v", files, err)
 	}
 }
@@ -371,19 +378,19 @@ func (r *backupRig) filesToKeep() {
 // twoRestoresInPlace: the one that begins later wins, and the first one does not advise to undo it.
 func (r *backupRig) twoRestoresInPlace() {
 	args := []string{"restore", "--replace", "--save", "none", "good"}
-	for _, word := range []string{"REPLACE", "DELETE", "LOAD"} {
+	for _, word := range []string{"STAGE", "FENCE", "COMMIT"} {
 		code, stderr := r.during(word, func(func()) { r.ctl(exitOK, "", args...) }, args...)
 		r.check(exitFailed, "another restore has taken over", code, stderr, args)
-		if !strings.Contains(stderr, "nothing needs to be done") || strings.Contains(stderr, "again") {
+		if !strings.Contains(stderr, "this command has changed nothing") || strings.Contains(stderr, "again") {
 			r.Errorf("overtaken before %s, it says:\n%s", word, stderr)
 		}
 	}
 }
 
-// prefixes: a pattern is no prefix. Clients are not held back for it.
+// prefixes: a pattern is no prefix. No key is fenced for it.
 func (r *backupRig) prefixes() {
 	args := []string{"restore", "--replace", "--save", "none", "--prefix", "li*", "good"}
-	code, stderr := r.during("HOLD", func(func()) { r.Error("clients were held back") }, args...)
+	code, stderr := r.during("FENCE", func(func()) { r.Error("keys were fenced") }, args...)
 	r.check(exitFailed, `neither the backup nor the cluster has a key that begins with "li*"`, code, stderr, args)
 
 	r.do("SET", "user:1", "new") // only the cluster has it

@@ -37,9 +37,9 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replacing) error {
 	}
 	saved := false
 	j, done := a.job()
-	r, closed, err := j.Replace(ctx, in, o.prefix, o.dryRun, func(write func(io.Writer) error) error {
+	r, pending, err := j.Replace(ctx, in, o.prefix, o.dryRun, func(write func(io.Writer) error) error {
 		if o.save == "none" {
-			return backup.Unsaved(write)
+			return nil
 		}
 		err := o.unused() // again: the look before may have been long ago
 		if err == nil {
@@ -56,21 +56,27 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replacing) error {
 	switch {
 	case err == nil:
 		return a.replaced(r, o)
-	case errors.Is(err, backup.ErrOvertaken):
-		return fmt.Errorf("%w: this command has ended, and nothing needs to be done", err)
+	case errors.Is(err, backup.ErrCommitted):
+		return fmt.Errorf("%v\nThe cluster completes it by itself: phononctl status says when it has%s", err, o.undo(saved))
+	case errors.Is(err, backup.ErrRolledBack):
+		return fmt.Errorf("%w: this command has changed nothing", err)
 	case ctx.Err() != nil:
 		err = errors.New("interrupted")
 	case errors.Is(err, backup.ErrFile) || errors.Is(err, backup.ErrVersion):
 		err = fileError(name, err)
 	}
-	if !closed {
-		return unchanged(ctx, j, err)
+	if pending {
+		return fmt.Errorf("%v\nIt is not known whether the restore is committed. The cluster replaces all of these keys or none by itself: phononctl status says when it has%s", err, o.undo(saved))
 	}
-	advice := "Run the same command again, which begins anew"
-	if saved {
-		advice += fmt.Sprintf(". To go back instead: phononctl restore --replace %s%s", o.prefixFlag(), o.save)
+	return unchanged(ctx, j, err)
+}
+
+// undo says how to get the keys from before the restore back.
+func (o replacing) undo(saved bool) string {
+	if !saved {
+		return ""
 	}
-	return fmt.Errorf("%v\nThe cluster rejects clients until the keys are restored. %s", err, advice)
+	return fmt.Sprintf(". To go back afterwards: phononctl restore --replace %s%s", o.prefixFlag(), o.save)
 }
 
 // keepBackup returns an error if what the cluster has before would take the place of the backup that is restored.
@@ -93,8 +99,8 @@ func (o replacing) unused() error {
 	return fmt.Errorf("--save: %s exists already, and may be a backup that is still needed: name a new file", o.save)
 }
 
-// keepOther does the same as [replacing.unused] before clients are held back. After an interrupted restore the file exists,
-// and is not written again.
+// keepOther does the same as [replacing.unused] before the restore begins. After an interrupted restore of an earlier release
+// the file exists, and is not written again.
 func (a *app) keepOther(ctx context.Context, o replacing) error {
 	err := o.unused()
 	if err == nil {
@@ -110,13 +116,13 @@ func (a *app) keepOther(ctx context.Context, o replacing) error {
 	return err
 }
 
-// unchanged returns the error of a restore that has changed nothing. An earlier one may have left the cluster closed.
+// unchanged returns the error of a restore that has changed nothing. It, or another one, may still be under way.
 func unchanged(ctx context.Context, j *backup.Job, err error) error {
 	switch s, failed := j.StateAfter(ctx); {
 	case failed != nil:
 		return fmt.Errorf("this command has changed nothing: %w", err) // main adds its advice for err
 	case s.ID != "":
-		return fmt.Errorf("%v\nThis command has changed nothing, but clients are still rejected: %s", err, s.Advice)
+		return fmt.Errorf("%v\nThis command has changed nothing, but %s", err, s.Advice)
 	}
 	return fmt.Errorf("the cluster is as it was: %w", err)
 }

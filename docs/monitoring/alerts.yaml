@@ -48,8 +48,8 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "A backup is being restored for ten minutes, or the restore was interrupted: clients get the error LOADING"
-          action: "If phononctl restore does not run any more, type it again with the same arguments. phononctl status says whether phononctl restore --cancel lets clients in instead."
+          summary: "A backup is being restored for ten minutes, or the restore was interrupted: clients may get the error LOADING"
+          action: "phononctl status names the step of the restore, and the command that ends it."
 
       - alert: PhonondGroupWithoutSpare
         expr: max by (group) (phonond_group_spare_voters) == 0

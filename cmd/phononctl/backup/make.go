@@ -25,8 +25,8 @@ type Progress struct {
 type Job struct {
 	Client   *client.Client
 	progress atomic.Pointer[Progress]
-	inPlace  string                // the id of a restore in place, which first makes a backup
-	seen     func(fsm.Block) error // gets the blocks of a backup that is made or checked
+	reached  atomic.Bool // a node has answered a step: until then an error is not retried, since the address may be wrong
+	closedBy string      // the id of a restore that has closed the cluster, which lets this job read it
 }
 
 // Progress returns how far the job is.
@@ -35,6 +35,16 @@ func (j *Job) Progress() Progress {
 		return *p
 	}
 	return Progress{}
+}
+
+// show adds to the progress.
+func (j *Job) show(phase string, keys int) {
+	p := j.Progress()
+	if p.Phase != phase {
+		p = Progress{Phase: phase}
+	}
+	p.Done += int64(keys)
+	j.progress.Store(&p)
 }
 
 // Summary says what a backup contains.
@@ -67,6 +77,8 @@ type opened struct {
 	Reader string
 	Keys   int64
 }
+
+var errUnexpected = errors.New("the node sent a reply of an unexpected form")
 
 var errMoving = errors.New("keys are being moved between regions, and the backup could miss some: stop that with \"phononctl place --pause\", and go on after the backup with \"phononctl place --resume\"")
 
@@ -148,11 +160,6 @@ func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSumma
 		if err := b.Count(&s.BackupCounts); err != nil { // a restore would refuse the block
 			return fmt.Errorf("region %s: %w", name, err)
 		}
-		if j.seen != nil {
-			if err := j.seen(b); err != nil {
-				return err
-			}
-		}
 		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(s.Keys), Total: g.Keys, Bytes: out.n})
 		return out.block(b)
 	})
@@ -186,8 +193,8 @@ func (j *Job) read(ctx context.Context, name string, begin func(opened) error, b
 
 func (j *Job) open(ctx context.Context, name string) (g opened, err error) {
 	args := []any{"PHONON.BACKUP", "OPEN", name}
-	if j.inPlace != "" {
-		args = append(args, j.inPlace)
+	if j.closedBy != "" {
+		args = append(args, j.closedBy)
 	}
 	v, err := j.Client.Do(ctx, args...)
 	if err != nil {
@@ -199,7 +206,7 @@ func (j *Job) open(ctx context.Context, name string) (g opened, err error) {
 	g.TimeMs, _ = m["time-ms"].(int64)
 	g.Keys, _ = m["keys"].(int64)
 	if g.Reader, _ = m["reader"].(string); g.Reader == "" {
-		return g, errors.New("the node sent a reply of an unexpected form")
+		return g, errUnexpected
 	}
 	return g, nil
 }

@@ -1,17 +1,16 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 
-	"phonond/client"
+	"github.com/redis/go-redis/v9"
+
 	"phonond/fsm"
 )
 
@@ -20,237 +19,164 @@ type Replacement struct {
 	Summary  Summary `json:"backup"`
 	Places   []Place `json:"places"`
 	Kept     int     `json:"kept"`               // keys that clients hold, and resources with references
-	Repeated bool    `json:"repeated,omitempty"` // an earlier one was interrupted, so that keys were missing
+	Repeated bool    `json:"repeated,omitempty"` // a restore of an earlier release was interrupted, so that keys were missing
 	Saved    string  `json:"saved,omitempty"`    // the file with the keys from before
 	TookMs   int64   `json:"took_ms"`
 }
 
-// Place is a database in a region, with numbers of keys.
-type Place struct {
-	Region   string `json:"region"`
-	Database int    `json:"database"`
-	Deleted  int    `json:"deleted"`
-	Stored   int    `json:"stored"`
-}
+// ErrCommitted is wrapped by the error of a restore in place that the cluster completes by itself.
+var ErrCommitted = errors.New("the restore is committed")
+
+// ErrRolledBack is returned for a restore in place that has ended before its commit, without this job's doing.
+var ErrRolledBack = errors.New("the restore was cancelled, its lease has expired, or another restore has taken over")
+
+const (
+	// renewEvery is well within the lease that the cluster grants.
+	renewEvery = 5 * time.Second
+	// pollEvery is how often a job asks whether the cluster has replaced the keys.
+	pollEvery = 100 * time.Millisecond
+)
 
 // replacement is a restore in place under way.
 type replacement struct {
-	*Job
-	id string // of this restore, in the states of the cluster; empty before it begins
-	*held
+	*plan
 	Replacement
-	ending bool // the backup is restored, and clients are to be let in
-	places map[Place]*Place
-	dry    bool
+	id   string
+	file io.ReadSeeker
 }
 
-// Replace restores the keys of a backup that begin with prefix, in place of those that the cluster has. It holds clients
-// back meanwhile. save gets a function that writes a backup of what the cluster has before. If dry is set, nothing changes,
-// and save is not called. If Replace returns an error, closed says whether the cluster may still reject clients because of this
-// restore. For an earlier one, see [Job.State].
-func (j *Job) Replace(ctx context.Context, file io.ReadSeeker, prefix string, dry bool, save func(func(io.Writer) error) error) (_ Replacement, closed bool, err error) {
+// Replace restores the keys of a backup that begin with prefix, in place of those that the cluster has. save gets a function that
+// writes a backup of what the cluster has before. If dry is set, nothing changes, and save is not called.
+//
+// If Replace returns an error, no key has changed unless pending is true. Then the outcome is not known, or the error wraps
+// [ErrCommitted]. In both cases the cluster ends the restore by itself.
+func (j *Job) Replace(ctx context.Context, file io.ReadSeeker, prefix string, dry bool, save func(func(io.Writer) error) error) (_ Replacement, pending bool, err error) {
 	began := time.Now()
-	r := &replacement{Job: j, held: newHeld(prefix), places: map[Place]*Place{}, dry: dry, Replacement: Replacement{Places: []Place{}}}
-	if err = r.check(ctx, file); err == nil {
-		closed, err = r.run(ctx, file, save)
+	r := &replacement{plan: j.newPlan(prefix, true), id: rand.Text(), file: file}
+	if err = r.check(ctx); err == nil && !dry {
+		pending, err = r.run(ctx, save)
 	}
-	if closed && r.id != "" {
-		closed, err = r.after(ctx, err)
-	}
-	for _, p := range r.places {
-		r.Places = append(r.Places, *p)
-	}
-	slices.SortFunc(r.Places, func(a, b Place) int {
-		return strings.Compare(fmt.Sprintf("%s %2d", a.Region, a.Database), fmt.Sprintf("%s %2d", b.Region, b.Database))
-	})
-	r.Kept, r.TookMs = len(r.keys)+len(r.resources), time.Since(began).Milliseconds()
-	return r.Replacement, closed, err
+	r.Places, r.Kept, r.TookMs = r.sortedPlaces(), r.kept, time.Since(began).Milliseconds()
+	return r.Replacement, pending, err
 }
 
 // Unsaved is the argument save of [Job.Replace] for those who do not keep what the cluster has before.
-func Unsaved(write func(io.Writer) error) error { return write(io.Discard) }
+func Unsaved(func(io.Writer) error) error { return nil }
 
-func (r *replacement) run(ctx context.Context, file io.ReadSeeker, save func(func(io.Writer) error) error) (closed bool, err error) {
-	if r.dry {
-		if err := r.look(ctx, io.Discard); err != nil {
-			return false, err
-		}
-		return false, r.exchange(ctx, file)
-	}
-	id := rand.Text()
-	if r.inPlace, err = r.step(ctx, "HOLD", id, r.prefix); err != nil {
-		return errors.Is(err, client.ErrUnknownOutcome), err
-	}
-	r.id = id
-	if r.Repeated = strings.HasPrefix(r.inPlace, "replacing "); r.Repeated { // the file of the first attempt has all keys
-		save = Unsaved
-	}
-	if err := r.prepare(ctx, save); err != nil {
-		// This fails if some keys are missing, or if the reply to REPLACE was lost: then the id is another one.
-		_, failed := r.step(context.WithoutCancel(ctx), "CANCEL", r.inPlace)
-		return failed != nil, err
-	}
-	if err = r.exchange(ctx, file); err == nil {
-		r.ending = true
-		_, err = r.step(ctx, "END", r.inPlace)
-	}
-	return err != nil, err
-}
-
-// prepare saves what the cluster has, and announces the change.
-func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) error) error) error {
-	if err := save(func(w io.Writer) error { return r.look(ctx, w) }); err != nil {
-		return err
-	}
-	id, err := r.step(ctx, "REPLACE", r.inPlace, r.Summary.token(time.Now()))
+// check reads the whole backup, and returns an error if the cluster cannot restore it, or if neither of them has a key with the
+// prefix. Nothing changes.
+func (r *replacement) check(ctx context.Context) (err error) {
+	_, err = r.step(ctx, "CHECK", r.prefix)
 	if err == nil {
-		r.inPlace = id
+		err = r.compare(ctx)
 	}
-	return err
-}
-
-// step sends a command of the restore.
-func (j *Job) step(ctx context.Context, args ...any) (reply string, err error) {
-	v, err := j.Client.Do(ctx, append([]any{"PHONON.RESTORE"}, args...)...)
-	reply, _ = v.(string)
-	return reply, err
-}
-
-// look notes what clients hold, while a backup is written.
-func (r *replacement) look(ctx context.Context, w io.Writer) error {
-	r.seen = r.note
-	defer func() { r.seen = nil }()
-	_, err := r.Make(ctx, w)
-	return err
-}
-
-// exchange deletes the present keys, and stores those of the backup. In a dry run it only counts them.
-func (r *replacement) exchange(ctx context.Context, file io.ReadSeeker) error {
-	regions, err := r.Client.Admin().Regions(ctx)
+	if unknownCommand(err) {
+		return errors.New("the node runs an older release: upgrade the cluster, or use the phononctl of its release")
+	} else if err != nil {
+		return err
+	}
+	if r.Summary, err = r.verify(ctx, r.file, r.addBlock); err != nil {
+		return err
+	}
+	s, err := r.State(ctx)
 	if err != nil {
 		return err
 	}
-	for _, region := range regions {
-		if err := r.read(ctx, region.Name, func(opened) error { return nil }, func(_ opened, b fsm.Block) error { return r.deleteKeys(ctx, region.Name, b) }); err != nil {
+	if r.Repeated = s.Partial(); r.prefix != "" && len(r.places)+len(r.sent)+r.kept == 0 && !r.Repeated {
+		return fmt.Errorf("neither the backup nor the cluster has a key that begins with %q: a prefix is the beginning of a key, not a pattern", r.prefix)
+	}
+	r.closedBy = s.ID
+	if err = r.checkCapacity(ctx); redis.HasErrorPrefix(err, noCapacity) {
+		return fmt.Errorf("%w\nThe backup is staged beside the present keys. Free some room, raise the limit, or restore it in parts with --prefix", err)
+	}
+	return err
+}
+
+func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) error) (pending bool, err error) {
+	commit, err := r.prepare(ctx, save)
+	sent := err == nil
+	if sent {
+		_, err = r.step(ctx, commit...)
+	}
+	if err != nil {
+		switch failed := r.cancel(ctx); {
+		case redis.HasErrorPrefix(failed, committed): // only the reply was lost
+		case redis.HasErrorPrefix(err, ended):
+			return false, ErrRolledBack
+		case failed == nil || redis.HasErrorPrefix(failed, ended) || redis.HasErrorPrefix(failed, noRestore):
+			return false, err
+		default:
+			return sent, err
+		}
+	}
+	if err := r.await(ctx); err != nil {
+		return true, fmt.Errorf("%w, but not complete yet: %w", ErrCommitted, err)
+	}
+	return false, nil
+}
+
+// prepare stages the backup, fences the keys and saves them. It returns the command that commits.
+func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) error) error) (commit []any, err error) {
+	if _, err := r.step(ctx, "OPEN", r.id, r.prefix); err != nil {
+		return nil, err
+	}
+	defer r.keepRenewing(ctx)()
+	number := 0
+	functions, err := eachBlock(r.file, func(b fsm.Block) error {
+		b, n, err := b.Only(r.sends)
+		if err != nil || n == 0 {
+			return cmp.Or(err, ctx.Err())
+		}
+		number++
+		r.show("staging", n)
+		_, err = r.step(ctx, "STAGE", r.id, number, []byte(b))
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := r.step(ctx, "FENCE", r.id); err != nil {
+		return nil, err
+	}
+	if !r.Repeated { // else the file of the first attempt has all keys
+		err = save(func(w io.Writer) error { _, err := r.Make(ctx, w); return err })
+	}
+	commit = []any{"COMMIT", r.id, r.Summary.token(time.Now())}
+	if functions != nil && r.prefix == "" {
+		commit = append(commit, functions)
+	}
+	return commit, err
+}
+
+// keepRenewing renews the lease until stop is called.
+func (r *replacement) keepRenewing(ctx context.Context) (stop func()) {
+	ctx, stop = context.WithCancel(ctx)
+	go func() {
+		for sleep(ctx, renewEvery) == nil {
+			r.step(ctx, "RENEW", r.id) // if the lease has expired, the next step says so
+		}
+	}()
+	return stop
+}
+
+// cancel rolls the restore back, also if ctx has ended.
+func (r *replacement) cancel(ctx context.Context) error {
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer stop()
+	_, err := r.step(ctx, "CANCEL", r.id)
+	return err
+}
+
+// await waits until the cluster has replaced the keys.
+func (r *replacement) await(ctx context.Context) error {
+	r.show("replacing", 0)
+	for {
+		s, err := r.State(ctx)
+		if err != nil || s.InPlace != r.id {
+			return err
+		}
+		if err := sleep(ctx, pollEvery); err != nil {
 			return err
 		}
 	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	in, _, err := newReader(file)
-	if err != nil {
-		return err
-	}
-	functions, wanted := []byte(nil), r.restores()
-	err = in.each(parts{
-		group:     func(Group) error { return nil },
-		functions: func(dump []byte) error { functions = dump; return nil },
-		block:     func(b fsm.Block) error { return r.storeKeys(ctx, b, wanted) },
-	})
-	if err == nil && functions != nil && r.prefix == "" && !r.dry {
-		_, err = r.Client.Do(ctx, "FUNCTION", "RESTORE", functions, "FLUSH")
-	}
-	return err
-}
-
-// place returns the numbers of a database in a region.
-func (r *replacement) place(region string, db int) *Place {
-	at := Place{Region: region, Database: db}
-	if r.places[at] == nil {
-		p := at
-		r.places[at] = &p
-	}
-	return r.places[at]
-}
-
-// batch is how many keys one command names.
-const batch = 1000
-
-func (r *replacement) deleteKeys(ctx context.Context, region string, b fsm.Block) error {
-	items, err := b.Items()
-	if err != nil {
-		return err
-	}
-	byDB := map[int][]any{}
-	for _, i := range items {
-		if !i.More && r.replaces(i) {
-			byDB[i.DB] = append(byDB[i.DB], i.Key)
-			r.place(region, i.DB).Deleted++
-		}
-	}
-	for _, db := range slices.Sorted(maps.Keys(byDB)) {
-		for keys := range slices.Chunk(byDB[db], batch) {
-			if r.dry {
-				continue
-			}
-			if _, err := r.step(ctx, append([]any{"DELETE", r.inPlace, db}, keys...)...); err != nil {
-				return err
-			}
-		}
-	}
-	r.show(r.phase("deleting"), len(items))
-	return ctx.Err()
-}
-
-func (r *replacement) storeKeys(ctx context.Context, b fsm.Block, wanted func(fsm.BackupItem) bool) error {
-	now := time.Now().UnixMilli()
-	var stored []fsm.BackupItem
-	some, n, err := b.Only(func(i fsm.BackupItem) bool {
-		if !wanted(i) {
-			return false
-		}
-		if !i.More && !i.Expired(now) {
-			stored = append(stored, i)
-		}
-		return true
-	})
-	if err != nil || n == 0 {
-		return err
-	}
-	for items := range slices.Chunk(stored, batch) {
-		if err := r.countStored(ctx, items); err != nil {
-			return err
-		}
-	}
-	if !r.dry {
-		_, err = r.step(ctx, "LOAD", r.inPlace, []byte(some))
-	}
-	r.show(r.phase("restoring"), n)
-	return err
-}
-
-// countStored counts keys by the regions in which they live.
-func (r *replacement) countStored(ctx context.Context, items []fsm.BackupItem) error {
-	args := []any{"PHONON.RESTORE", "REGIONS"}
-	for _, i := range items {
-		args = append(args, i.Key)
-	}
-	v, err := r.Client.Do(ctx, args...)
-	if err != nil {
-		return err
-	}
-	regions, _ := v.([]any)
-	for n, region := range regions {
-		r.place(fmt.Sprint(region), items[n].DB).Stored++
-	}
-	return nil
-}
-
-// phase names what is done with keys.
-func (r *replacement) phase(name string) string {
-	if r.dry {
-		return "comparing"
-	}
-	return name
-}
-
-// show adds to the progress.
-func (r *replacement) show(phase string, items int) {
-	p := r.Progress()
-	if p.Phase != phase {
-		p = Progress{Phase: phase}
-	}
-	p.Done += int64(items)
-	r.progress.Store(&p)
 }

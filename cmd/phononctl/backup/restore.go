@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -16,7 +17,12 @@ import (
 )
 
 // Verify reads a whole backup, decodes every key in it, and returns what it contains.
-func (j *Job) Verify(ctx context.Context, in io.Reader) (s Summary, err error) {
+func (j *Job) Verify(ctx context.Context, in io.Reader) (Summary, error) {
+	return j.verify(ctx, in, func(context.Context, fsm.Block) error { return nil })
+}
+
+// verify also passes each good block to visit.
+func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Context, fsm.Block) error) (s Summary, err error) {
 	began := time.Now()
 	r, h, err := newReader(in)
 	if err != nil {
@@ -40,13 +46,8 @@ func (j *Job) Verify(ctx context.Context, in io.Reader) (s Summary, err error) {
 		if err := b.Count(&s.Groups[len(s.Groups)-1].BackupCounts); err != nil {
 			return fmt.Errorf("%w: it is damaged near byte %d: %s", ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
 		}
-		if j.seen != nil {
-			if err := j.seen(b); err != nil {
-				return err
-			}
-		}
 		j.progress.Store(&Progress{Phase: "checking", Done: s.Keys(), Bytes: r.n}) // how many there are is not known yet
-		return ctx.Err()
+		return cmp.Or(ctx.Err(), visit(ctx, b))
 	}})
 	if err == nil {
 		if _, high := fsm.TokensAbove(s.token(began)); high != nil {
@@ -71,44 +72,18 @@ type Restored struct {
 	Restored int64 `json:"restored"` // keys; the others have expired since the backup was made
 }
 
-// ended is how the error of a node begins if the restore was cancelled, or another one has begun since.
-const ended = "this restore has ended"
-
 // Restore checks a backup and loads it into an empty cluster. Until it succeeds, the cluster rejects clients. If
 // Restore returns an error, begun says whether the cluster may still reject clients because of this restore. begun
 // is false if the restore was cancelled, or if another one has begun since.
 func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begun bool, err error) {
-	if r.Summary, err = j.Verify(ctx, file); err != nil {
-		return r, false, err
-	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return r, false, err
-	}
-	in, _, err := newReader(file)
-	if err != nil {
+	if r.Summary, err = j.checkEmpty(ctx, file); err != nil {
 		return r, false, err
 	}
 	began, id := time.Now(), rand.Text()
 	if _, err := j.Client.Do(ctx, "PHONON.RESTORE", "BEGIN", id, r.token(began)); err != nil {
 		return r, errors.Is(err, client.ErrUnknownOutcome), err
 	}
-	done, functions := int64(0), []byte(nil)
-	err = in.each(parts{group: func(Group) error { return nil }, functions: func(dump []byte) error { functions = dump; return nil }, block: func(b fsm.Block) error {
-		v, err := j.Client.Do(ctx, "PHONON.RESTORE", "LOAD", id, []byte(b))
-		if err != nil {
-			return err
-		}
-		n, _ := v.(int64)
-		r.Restored += n
-		items, err := b.Items()
-		for _, i := range items {
-			if !i.More {
-				done++
-			}
-		}
-		j.progress.Store(&Progress{Phase: "restoring", Done: done, Total: r.Keys(), Bytes: in.n})
-		return err
-	}})
+	functions, err := j.load(ctx, file, id, &r)
 	if err == nil && functions != nil { // after the keys: a restore that is cancelled leaves no functions
 		_, err = j.Client.Do(ctx, "FUNCTION", "RESTORE", functions, "FLUSH")
 	}
@@ -117,4 +92,51 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	}
 	r.TookMs = time.Since(began).Milliseconds()
 	return r, !redis.HasErrorPrefix(err, ended), err
+}
+
+// checkEmpty verifies a backup, and returns an error if an empty cluster has no room for it.
+func (j *Job) checkEmpty(ctx context.Context, file io.Reader) (Summary, error) {
+	if _, err := j.step(ctx, "CAPACITY"); err != nil { // an older release cannot tell; BEGIN reports any other error
+		return j.Verify(ctx, file)
+	}
+	state, err := j.State(ctx)
+	if err != nil || state.ID != "" { // what an interrupted restore has loaded would count as used
+		return j.Verify(ctx, file)
+	}
+	p := j.newPlan("", false)
+	s, err := j.verify(ctx, file, p.addBlock)
+	if err == nil {
+		err = p.checkCapacity(ctx)
+	}
+	return s, err
+}
+
+// load sends the blocks of a backup, and returns its functions. Node lists come last: the cluster ends their generations when it
+// stores them, and needs their payloads for that.
+func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restored) (functions []byte, err error) {
+	send := func(b fsm.Block) error {
+		v, err := j.Client.Do(ctx, "PHONON.RESTORE", "LOAD", id, []byte(b))
+		n, _ := v.(int64)
+		r.Restored += n
+		j.progress.Store(&Progress{Phase: "restoring", Done: r.Restored, Total: r.Keys()})
+		return err
+	}
+	var last []fsm.Block
+	functions, err = eachBlock(file, func(b fsm.Block) error {
+		nodelists, n, err := b.Only(func(i fsm.BackupItem) bool { return i.Nodelist() })
+		if err == nil && n > 0 {
+			last = append(last, nodelists)
+			b, _, err = b.Only(func(i fsm.BackupItem) bool { return !i.Nodelist() })
+		}
+		if err != nil {
+			return err
+		}
+		return send(b)
+	})
+	for _, b := range last {
+		if err == nil {
+			err = send(b)
+		}
+	}
+	return functions, err
 }

@@ -173,7 +173,7 @@ func TestInterruptedRestore(t *testing.T) {
 		}
 		half()
 		to.Crash("solo-2") // the id of the restore is in the state of the cluster
-		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "do not answer, or run an older release: solo-2") {
+		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "have not confirmed that they reject commands meanwhile: solo-2") {
 			t.Errorf("with a node down: %v", err)
 		}
 		to.Start("solo-2")

@@ -147,13 +147,16 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 		file, _ := c.contentOf("east-1")
 		readers := c.readers("EXISTS a b c", "KEYS *", "DBSIZE")
 		whole := c.replica().Bytes
+		c.admin.run("DEL b")
+		c.Wait("the replica has the deletion", func() bool { return c.replica().Bytes < whole })
+		damaged := c.replica().Bytes
 		var restore sync.WaitGroup
 		restore.Go(func() {
 			if _, _, err := (&restoring{Cluster: c.Cluster, file: file}).run("west-1"); err != nil {
 				t.Error(err)
 			}
 		})
-		c.stall("the restore has deleted the keys", func(s group.Status) bool { return s.Bytes < whole })
+		c.stall("the backup is staged", func(s group.Status) bool { return s.Bytes > damaged })
 		restore.Wait()
 		c.expectKeys(readers, 3)
 	})

@@ -10,10 +10,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"phonond/client"
+	"phonond/cluster/config"
+	"phonond/cluster/restore"
 	"phonond/cmd/phononctl/backup"
+	"phonond/fsm"
+	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
 
@@ -69,15 +74,15 @@ func TestRestoreInPlace(t *testing.T) {
 		held := admin.Do("LOCK.ACQUIRE", "leased", "me", "0", "SESSION", session).Elems[0].Int
 		admin.Do("SET", "key-2", "mine", "NX", "EX", "1000")
 		waits := make(chan resp.Value, 1)
-		go func() { waits <- blocked.Do("LOCK.ACQUIRE", "leased", "other", "1000", "WAIT", "0") }()
-		c.Wait("a client waits", func() bool { return len(admin.Do("LOCK.INFO", "leased").Field("queue").Elems) == 1 })
+		go func() { waits <- blocked.Do("BLPOP", "queue", "0") }()
+		synctest.Wait()
 
 		got, _, err := r.run("west-1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if v := <-waits; !strings.HasPrefix(v.Str, "LOADING") {
-			t.Errorf("the client that has waited for a lock got %+v", v)
+			t.Errorf("the client that has waited for an element got %+v", v)
 		}
 		if got.Kept != 2 || len(got.Places) != 2 || got.Places[0].Deleted+got.Places[1].Deleted != 2 || got.Places[0].Stored+got.Places[1].Stored != keys {
 			t.Errorf("%+v", got)
@@ -124,55 +129,211 @@ func (c cutAt) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// TestRestoreInPlaceIsInterrupted at each of its requests: clients see the old keys, or the new ones, or an error. The same
-// command ends what was begun.
-func TestRestoreInPlaceIsInterrupted(t *testing.T) {
-	withBackup(t, 50_000, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
-		r := &restoring{Cluster: c, file: file}
-		outcomes := map[string]int{}
-		for at := int64(1); outcomes["new"] == 0; at++ {
-			admin.Do("FLUSHALL")
-			admin.Do("MSET", "a", "1", "b", "2", "c", "3")
-			ctx, cancel := context.WithCancel(context.Background())
-			left := new(atomic.Int64)
-			left.Store(at)
-			cl, err := client.New(client.Config{Addrs: []string{addr("solo-2", respPort)}, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
-				conn, err := c.Net.Host("client", "").Dial(ctx, addr)
-				return cutAt{conn, left, cancel}, err
-			}})
-			if err != nil {
+// interrupted runs a restore whose client calls fault before a given request. It returns whether the restore got that far.
+func (r *restoring) interrupted(ctx context.Context, at int64, fault func(), nodes ...string) (reached, pending bool, err error) {
+	left := new(atomic.Int64)
+	left.Store(at)
+	var addrs []string
+	for _, node := range nodes {
+		addrs = append(addrs, addr(node, respPort))
+	}
+	cl, err := client.New(client.Config{Addrs: addrs, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
+		conn, err := r.Net.Host("operator", "").Dial(ctx, addr)
+		return cutAt{conn, left, fault}, err
+	}})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer cl.Close()
+	_, pending, err = (&backup.Job{Client: cl}).Replace(ctx, bytes.NewReader(r.file), r.prefix, false, r.save)
+	return left.Load() <= 0, pending, err
+}
+
+// TestRestoreInPlaceEndsWithoutOperator: whatever fails at any request, the cluster ends with the old keys or the new ones, and
+// the command has said which.
+func TestRestoreInPlaceEndsWithoutOperator(t *testing.T) {
+	for _, fault := range []string{"ctrl-C", "the client dies", "the leader dies"} {
+		withBackup(t, 100, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+			r, outcomes := &restoring{Cluster: c, file: file}, map[int64]int{}
+			for at, reached := int64(1), true; reached; at++ {
+				c.Transfer("solo", "solo-2")
+				admin.Do("FLUSHALL")
+				admin.Do("MSET", "a", "1", "b", "2", "c", "3")
+				ctx, cancel := context.WithCancel(context.Background())
+				var pending bool
+				var err error
+				reached, pending, err = r.interrupted(ctx, at, map[string]func(){
+					"ctrl-C":          cancel,
+					"the client dies": func() { c.Net.Isolate("operator"); cancel() },
+					"the leader dies": func() { c.Crash("solo-2") },
+				}[fault], "solo-2", "solo-3")
+				cancel()
+				c.Wait("the restore ends", func() bool { v := admin.Do("PHONON.RESTORE", "STATE"); return !v.IsError() && v.Field("id").Str == "" })
+				c.Wait("the keys are open", func() bool { return !admin.Do("GET", "a").IsError() })
+				keys := admin.Do("DBSIZE").Int
+				if outcomes[keys]++; keys != 3 && keys != 60 || !pending && (keys == 60) != (err == nil) {
+					t.Fatalf("%s at request %d: %d keys; pending %v, %v", fault, at, keys, pending, err)
+				}
+				c.Net.HealAll()
+				if c.Node("solo-2") == nil {
+					c.Start("solo-2")
+					c.WaitReady("solo-2")
+				}
+			}
+			if outcomes[3] == 0 || outcomes[60] < 2 || fault == "the leader dies" && outcomes[60] < 8 {
+				t.Errorf("%s: outcomes by number of keys: %v", fault, outcomes)
+			}
+			c.CheckDigests()
+		})
+	}
+}
+
+// TestRestoreInPlaceBlocksOnlyItsPrefix looks at the cluster while the present keys are saved, for longer than the lease.
+func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
+	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+		admin.Do("SET", "key-lock", "me", "NX", "EX", "1000")
+		waiter, waits := c.Client("solo-3"), make(chan resp.Value, 1)
+		defer waiter.Close()
+		go func() { waits <- waiter.Do("BLPOP", "queue", "0") }()
+		j, done := c.job("solo-2")
+		defer done()
+		_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", false, func(func(io.Writer) error) error {
+			time.Sleep(2 * restore.Lease)
+			const script = "redis.call('INCR','n') return redis.call('GET',ARGV[1])"
+			for command, blocked := range map[string]bool{
+				"GET|key-1": true, "SET|key-new|1": true, "EVAL|" + script + "|0|key-1": true, "MULTI;INCR|n;GET|key-1;EXEC": true, "MULTI;GET|n;GET|key-1;EXEC": true,
+				"MULTI;INCR|n;EVAL|return 1|1|key-1;EXEC": true, "XREADGROUP|GROUP|g|c|BLOCK|0|STREAMS|key-s|>": true, "LOCK.ACQUIRE|key-free|me|0|WAIT|0": true,
+				"INCR|n": false, "EVAL|" + script + "|0|other": false, "RPUSH|queue|x": false, "EXPIRE|key-lock|2000": false, "SESSION.OPEN|5000": false,
+			} {
+				var v resp.Value
+				for _, call := range strings.Split(command, ";") {
+					v = admin.Do(strings.Split(call, "|")...)
+				}
+				if strings.HasPrefix(v.Str, "LOADING") != blocked || v.IsError() != blocked {
+					t.Errorf("%s: %+v", command, v)
+				}
+			}
+			if err := c.Node("solo-1").ReadyNow(context.Background(), ""); err != nil {
+				t.Errorf("a node is not ready: %v", err)
+			}
+			if v := admin.Do("PHONON.STATUS"); v.Field("healthy").Int != 0 || !strings.Contains(fmt.Sprint(v.Field("warnings")), `"phononctl restore --cancel"`) {
+				t.Errorf("status: %+v", v)
+			}
+			return nil
+		})
+		if n, popped := admin.Do("GET", "n").Str, <-waits; err != nil || n != "2" || len(popped.Elems) != 2 {
+			t.Errorf("%v; n is %s; the waiter got %+v", err, n, popped)
+		}
+	})
+}
+
+// TestRestoreInPlaceWithoutRoom: it is refused beforehand, also as a dry run. If room runs out later, it is rolled back or completed.
+func TestRestoreInPlaceWithoutRoom(t *testing.T) {
+	const limit = 100 << 20
+	for _, short := range []string{"memory", "disk space"} {
+		var used atomic.Int64
+		bubbleOf(t, func(c *Cluster) {
+			c.Configure = func(c *config.Config) { c.MaxMemory, c.Disk.Low = limit, limit }
+			c.Space = func(string) (free, total uint64, err error) { return uint64(2*limit - used.Load()), 100 * limit, nil }
+		}, func(t *testing.T, c *Cluster) {
+			for _, node := range c.Names() {
+				c.SetMemory(node, 1) // instead of the heap of the test
+			}
+			use := func(bytes int64) {
+				if short == "disk space" {
+					used.Store(bytes)
+					return
+				}
+				for _, node := range c.Names() {
+					c.SetMemory(node, bytes)
+				}
+			}
+			admin := c.Client("solo-1")
+			defer admin.Close()
+			c.waitLevel(admin)
+			c.fill(admin, 1000)
+			file, _ := c.contentOf("solo-1")
+			r := &restoring{Cluster: c, file: file, prefix: "key-"}
+			damage := func() {
+				use(1)
+				c.Wait("there is room", func() bool { return !admin.Do("SET", "key-1", "damaged").IsError() })
+			}
+			damage()
+			for _, n := range []int64{limit - 1<<10, limit + 1<<20} {
+				use(n)
+				time.Sleep(time.Second) // a measurement is reused
+				for _, dry := range []bool{true, false} {
+					j, done := c.job("solo-1")
+					_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, r.save)
+					done()
+					if err == nil || !strings.Contains(err.Error(), "solo-1 needs") || !strings.Contains(err.Error(), short) || admin.Do("GET", "key-1").Str != "damaged" {
+						t.Fatalf("%s, dry run %v: %v", short, dry, err)
+					}
+				}
+			}
+			restored := 0
+			for at, reached := int64(1), true; reached; at++ {
+				damage()
+				var err error
+				reached, _, err = r.interrupted(context.Background(), at, func() { use(limit + 1<<20); time.Sleep(2 * time.Second) }, "solo-2")
+				got := admin.Do("GET", "key-1")
+				if admin.Do("DBSIZE").Int != 60 || got.IsError() || (got.Str == "damaged") != (err != nil) {
+					t.Fatalf("%s runs out at request %d: %.20q, %v", short, at, got.Str, err)
+				}
+				if reached && err == nil {
+					restored++
+				}
+			}
+			if restored == 0 {
+				t.Errorf("no restore was completed without %s", short)
+			}
+		}, Region{"solo", 3})
+	}
+}
+
+// TestReleasedCommandsRestoreInPlace sends what the phononctl of b77a793 sends.
+func TestReleasedCommandsRestoreInPlace(t *testing.T) {
+	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+		admin.Do("FLUSHALL")
+		admin.Do("SET", "key-new", "1")
+		step := func(args ...string) resp.Value {
+			v := admin.Do(append([]string{"PHONON.RESTORE"}, args...)...)
+			if v.IsError() {
+				t.Fatalf("%s: %s", args[0], v.Str)
+			}
+			return v
+		}
+		for _, last := range []string{"CANCEL", "END"} {
+			id := step("REPLACE", step("HOLD", last, "key-").Str, "1").Str
+			time.Sleep(2 * restore.Lease)
+			deleted, stored := step("DELETE", id, "0", "key-new").Int, int64(0)
+			if err := backup.Read(bytes.NewReader(file), func(backup.Group) {}, func(b fsm.Block) error {
+				stored += step("LOAD", id, string(b)).Int
+				return nil
+			}); err != nil {
 				t.Fatal(err)
 			}
-			_, closed, err := (&backup.Job{Client: cl}).Replace(ctx, bytes.NewReader(file), "", false, r.save)
-			cl.Close()
-			cancel()
-			v := admin.Do("DBSIZE")
-			what := map[int64]string{3: "old", 60: "new"}[v.Int]
-			if strings.HasPrefix(v.Str, "LOADING") {
-				what = "closed"
-			}
-			outcomes[what]++
-			if what == "" || what == "closed" && !closed || what == "old" && err == nil {
-				t.Fatalf("interrupted at request %d: %+v; %v, %v", at, v, closed, err)
-			}
-			if what != "closed" {
-				continue
-			}
-			if v := admin.Do("PHONON.RESTORE", "CANCEL"); v.Str == "OK" && admin.Do("DBSIZE").Int != 3 {
-				t.Fatalf("interrupted at request %d: after the cancel, clients see %d keys", at, admin.Do("DBSIZE").Int)
-			}
-			if v := admin.Do("PHONON.RESTORE", "BEGIN", "id", "1"); !v.IsError() {
-				t.Fatalf("interrupted at request %d: an ordinary restore deletes the keys", at)
-			}
-			if _, _, err := r.run("solo-3"); err != nil || admin.Do("DBSIZE").Int != 60 {
-				t.Fatalf("interrupted at request %d, and repeated: %v", at, err)
+			step(last, id)
+			if keys := admin.Do("DBSIZE").Int; deleted != 1 || stored != 60 || keys != map[string]int64{"CANCEL": 1, "END": 60}[last] {
+				t.Errorf("%s: %d deleted, %d stored, %d keys", last, deleted, stored, keys)
 			}
 		}
-		if outcomes["old"] < 5 || outcomes["closed"] < 5 {
-			t.Errorf("%v", outcomes)
-		}
-		c.CheckDigests()
 	})
+}
+
+func TestRestoreInPlaceDuringAHeldUpgrade(t *testing.T) {
+	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureRepair }, func(t *testing.T, c *Cluster) {
+		admin := c.Client("solo-1")
+		defer admin.Close()
+		if v := admin.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
+			t.Fatal(v.Str)
+		}
+		file, _ := c.contentOf("solo-1")
+		_, _, err := (&restoring{Cluster: c, file: file}).run("solo-1")
+		if err == nil || !strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") || !strings.Contains(err.Error(), "phononctl upgrade finish") {
+			t.Errorf("%v", err)
+		}
+	}, Region{"solo", 3})
 }
 
 // TestTwoRestoresInPlaceAtOnce: the cluster has the keys of one of them.
@@ -200,21 +361,22 @@ func TestTwoRestoresInPlaceAtOnce(t *testing.T) {
 	})
 }
 
-// TestDryRunOfARestoreInPlace: it says what a restore would do, also that it would be refused.
+// TestDryRunOfARestoreInPlace: it reports the numbers of the restore, and changes nothing. Neither needs all nodes.
 func TestDryRunOfARestoreInPlace(t *testing.T) {
 	withBackup(t, 500, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+		admin.Do("FLUSHALL")
+		admin.Do("MSET", "key-1", "1", "key-new", "2", "other", "3")
+		c.Crash("solo-2")
+		c.Wait("the group has a leader", func() bool {
+			return !admin.Do("SET", "other", "3").IsError() && !admin.Do("PHONON.RESTORE", "STATE").IsError()
+		})
 		j, done := c.job("solo-1")
 		defer done()
-		try := func() error {
-			_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "", true, nil)
-			return err
-		}
-		if err := try(); err != nil || j.Progress().Phase != "comparing" {
-			t.Errorf("%v; it says that it is %s", err, j.Progress().Phase)
-		}
-		c.Crash("solo-2")
-		if err := try(); err == nil || !strings.Contains(err.Error(), "do not answer, or run an older release: solo-2") {
-			t.Errorf("with a node down: %v", err)
+		for _, dry := range []bool{true, false} {
+			got, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, backup.Unsaved)
+			if keys := admin.Do("DBSIZE").Int; err != nil || fmt.Sprint(got.Places) != "[{solo 0 2 60}]" || (keys == 3) != dry {
+				t.Errorf("dry run %v: %v, %v; %d keys", dry, got.Places, err, keys)
+			}
 		}
 	})
 }

@@ -352,10 +352,10 @@ var All = []Defect{
 	{
 		Name: "damage-stays", What: "a restore in place does not delete the keys that are there",
 		Sign: `after the restore clients see`,
-		File: "cmd/phononctl/backup/replace.go",
+		File: "fsm/restore_apply.go",
 		Edits: []Edit{{
-			"if !i.More && r.replaces(i) {",
-			"if !i.More && r.replaces(i) && i.Held {",
+			"if t.db = db; !t.keeps(db, key, e) {",
+			"if t.db = db; false {",
 		}},
 		Faults: "restore", Most: 20,
 	},

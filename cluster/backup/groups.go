@@ -1,0 +1,122 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"phonond/cluster/route"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// This file has what both kinds of restore share.
+
+var errMoving = errors.New("keys are being moved to other regions: wait until that is done; phononctl place --list says how far it is")
+
+// refusal returns the reply for an error. If a group did not answer, its first word tells the client whether to retry.
+func refusal(err error) resp.Value {
+	if _, unanswered := errors.AsType[*route.Error](err); unanswered {
+		return route.Refusal(err)
+	}
+	return resp.Err("ERR " + err.Error())
+}
+
+func okUnless(err error) resp.Value {
+	if err != nil {
+		return refusal(err)
+	}
+	return resp.OK
+}
+
+// settingsOf returns the settings of a state, for changing them.
+func settingsOf(s *system.State) map[string]string {
+	if s.Settings == nil {
+		s.Settings = map[string]string{}
+	}
+	return s.Settings
+}
+
+func (c *Commands) unknownRegion(name []byte) resp.Value {
+	if regions := c.State.Load().RegionNames(); !slices.Contains(regions, string(name)) {
+		return resp.Err(fmt.Sprintf("ERR there is no region %q, only %s", name, strings.Join(regions, ", ")))
+	}
+	return resp.OK
+}
+
+// capacity returns an error unless the groups have room. The arguments are pairs of a region and a number of bytes.
+func (c *Commands) capacity(args [][]byte) resp.Value {
+	if len(args)%2 != 0 {
+		return resp.ErrSyntax
+	}
+	bytes := map[string]int64{}
+	for pair := range slices.Chunk(args, 2) {
+		n, err := strconv.ParseUint(string(pair[1]), 10, 50)
+		if err != nil {
+			return resp.ErrNotInteger
+		}
+		if reply := c.unknownRegion(pair[0]); reply.IsError() {
+			return reply
+		}
+		bytes[string(pair[0])] = int64(n)
+	}
+	if len(bytes) == 0 {
+		return resp.OK
+	}
+	return okUnless(c.Survey.CheckCapacity(bytes))
+}
+
+// onAllGroups executes a command in each region's group, side by side, and returns the first error.
+func (c *Commands) onAllGroups(args ...string) resp.Value {
+	calls := map[string][]string{}
+	for _, group := range c.State.Load().RegionNames() {
+		calls[group] = args
+	}
+	if reply := c.sumOfGroups(calls); reply.IsError() {
+		return reply
+	}
+	return resp.OK
+}
+
+// sendItems executes a command in the groups in which the items' keys live, with each group's items as the last argument.
+func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value {
+	table, raw := c.Table.Load(), map[string][]byte{}
+	for _, i := range items {
+		group := table.Region(i.Key)
+		raw[group] = append(raw[group], i.Raw...)
+	}
+	calls := map[string][]string{}
+	for group := range raw {
+		calls[group] = append(slices.Clip(args), string(raw[group]))
+	}
+	return c.sumOfGroups(calls)
+}
+
+// sumOfGroups executes a call in each of some groups, side by side. It replies with the sum of the replies, or with an error.
+func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
+	var (
+		wg    sync.WaitGroup
+		mu    sync.Mutex
+		total = resp.Int(0)
+	)
+	for group, args := range calls {
+		wg.Go(func() {
+			reply := c.Router().RunOne(c.Peers.Ctx, 0, group, args...)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case total.IsError():
+			case reply.IsError():
+				total = reply
+			default:
+				total.Int += reply.Int
+			}
+		})
+	}
+	wg.Wait()
+	return total
+}

@@ -1,0 +1,200 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/fsm"
+)
+
+// Place is a database in a region, with numbers of keys.
+type Place struct {
+	Region   string `json:"region"`
+	Database int    `json:"database"`
+	Deleted  int    `json:"deleted"`
+	Stored   int    `json:"stored"`
+}
+
+// plan predicts what a restore does and how much room it needs. The groups decide on each key when they replace it, so the numbers
+// are off by what clients change meanwhile.
+type plan struct {
+	*Job
+	prefix  string
+	inPlace bool
+	places  map[Place]*Place
+	held    map[fsm.KeyName]bool // keys that clients hold
+	inUse   map[fsm.KeyName]bool // resources to which sessions have references
+	kept    int                  // those of both that have the prefix
+	// By region: the size of the items that are sent, and by how much the keys' memory grows.
+	sent, growth map[string]int64
+}
+
+func (j *Job) newPlan(prefix string, inPlace bool) *plan {
+	return &plan{
+		Job: j, prefix: prefix, inPlace: inPlace, places: map[Place]*Place{}, held: map[fsm.KeyName]bool{}, inUse: map[fsm.KeyName]bool{},
+		sent: map[string]int64{}, growth: map[string]int64{},
+	}
+}
+
+// sends reports whether the cluster needs an item of the backup. A node list says whether its resource's key is a payload.
+func (p *plan) sends(i fsm.BackupItem) bool {
+	name, _ := fsm.ResourceOf(string(i.Key))
+	return strings.HasPrefix(string(i.Key), p.prefix) || i.Nodelist() && strings.HasPrefix(name, p.prefix)
+}
+
+// stores reports whether a restore in place stores a key that it is sent.
+func (p *plan) stores(i fsm.BackupItem) bool {
+	key := string(i.Key)
+	name, ofResource := fsm.ResourceOf(key)
+	if !ofResource {
+		name = key
+	}
+	grant := i.Lock && (!ofResource || i.Nodelist())
+	return !grant && strings.HasPrefix(key, p.prefix) && !p.held[fsm.KeyName{DB: i.DB, Key: key}] && !p.inUse[fsm.KeyName{DB: i.DB, Key: name}]
+}
+
+// compare counts the keys that the cluster has.
+func (p *plan) compare(ctx context.Context) error {
+	regions, err := p.Client.Admin().Regions(ctx)
+	if err != nil {
+		return err
+	}
+	for _, region := range regions {
+		for cursor, more := "", true; more; more = cursor != "" {
+			v, err := p.step(ctx, "COMPARE", region.Name, p.prefix, cursor)
+			if err != nil {
+				return fmt.Errorf("region %s: %w", region.Name, err)
+			}
+			page := mapping(v)
+			cursor, _ = page["cursor"].(string)
+			p.addPresent(region.Name, page)
+		}
+	}
+	return nil
+}
+
+func (p *plan) addPresent(region string, page map[string]any) {
+	db, _ := page["database"].(int64)
+	deleted, _ := page["deleted"].(int64)
+	bytes, _ := page["bytes"].(int64)
+	held, _ := page["held"].([]any)
+	if deleted > 0 {
+		p.place(region, int(db)).Deleted += int(deleted)
+	}
+	p.growth[region] -= bytes
+	for _, key := range held {
+		i := fsm.BackupItem{DB: int(db), Key: fmt.Append(nil, key)}
+		p.held[fsm.KeyName{DB: i.DB, Key: string(i.Key)}] = true
+		if name, _ := fsm.ResourceOf(string(i.Key)); i.Nodelist() {
+			p.inUse[fsm.KeyName{DB: i.DB, Key: name}] = true
+		}
+		if p.sends(i) {
+			p.kept++
+		}
+	}
+	p.show("comparing", int(deleted))
+}
+
+// addBlock counts the keys in a block of the backup.
+func (p *plan) addBlock(ctx context.Context, b fsm.Block) error {
+	b, _, err := b.Only(p.sends)
+	if err != nil {
+		return err
+	}
+	items, err := b.Items()
+	if err != nil {
+		return err
+	}
+	sizes, err := b.Memory()
+	if err != nil {
+		return err
+	}
+	regions, err := p.regionsOf(ctx, items)
+	if err != nil {
+		return err
+	}
+	now := time.Now().UnixMilli()
+	for n, i := range items {
+		p.sent[regions[n]] += int64(len(i.Raw))
+		if i.Expired(now) || p.inPlace && !p.stores(i) {
+			continue
+		}
+		if p.growth[regions[n]] += sizes[n]; !i.More {
+			p.place(regions[n], i.DB).Stored++
+		}
+	}
+	return nil
+}
+
+// batch is how many keys one command names.
+const batch = 1000
+
+// regionsOf returns the region in which each item's key lives.
+func (j *Job) regionsOf(ctx context.Context, items []fsm.BackupItem) (regions []string, err error) {
+	for items := range slices.Chunk(items, batch) {
+		args := []any{"REGIONS"}
+		for _, i := range items {
+			args = append(args, i.Key)
+		}
+		v, err := j.step(ctx, args...)
+		if err != nil {
+			return nil, err
+		}
+		names, _ := v.([]any)
+		if len(names) != len(items) {
+			return nil, errUnexpected
+		}
+		for _, name := range names {
+			regions = append(regions, fmt.Sprint(name))
+		}
+	}
+	return regions, nil
+}
+
+// checkCapacity returns an error unless the nodes have room for the restore. In place they have the staged items beside the present
+// keys, and later the new keys instead of both.
+func (p *plan) checkCapacity(ctx context.Context) error {
+	args := []any{"CAPACITY"}
+	for _, region := range slices.Sorted(maps.Keys(p.sent)) {
+		args = append(args, region, max(p.sent[region], p.growth[region]))
+	}
+	_, err := p.step(ctx, args...)
+	return err
+}
+
+// place returns the numbers of a database in a region.
+func (p *plan) place(region string, db int) *Place {
+	at := Place{Region: region, Database: db}
+	if p.places[at] == nil {
+		p.places[at] = &Place{Region: region, Database: db}
+	}
+	return p.places[at]
+}
+
+func (p *plan) sortedPlaces() []Place {
+	list := []Place{}
+	for _, place := range p.places {
+		list = append(list, *place)
+	}
+	slices.SortFunc(list, func(a, b Place) int { return cmp.Or(cmp.Compare(a.Region, b.Region), a.Database-b.Database) })
+	return list
+}
+
+// eachBlock calls f for the blocks of a backup, and returns its functions, nil if it has none.
+func eachBlock(file io.ReadSeeker, f func(fsm.Block) error) (functions []byte, err error) {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	in, _, err := newReader(file)
+	if err != nil {
+		return nil, err
+	}
+	err = in.each(parts{group: func(Group) error { return nil }, functions: func(dump []byte) error { functions = dump; return nil }, block: f})
+	return functions, err
+}
