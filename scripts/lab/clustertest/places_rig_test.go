@@ -1,0 +1,219 @@
+package clustertest
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/redisproto/resp"
+)
+
+// moveRig is a cluster of 2+2 nodes whose keys with the prefix eu: take a few pieces to move from east to west.
+type moveRig struct {
+	*Cluster
+	admin *Client
+	free  sync.Map // the free bytes of disks by node, unless there is plenty
+}
+
+const (
+	moveKeys = 24 // of each kind
+	lowDisk  = 512 << 20
+	moveRTT  = 40 * time.Millisecond
+)
+
+var movePayload = strings.Repeat("x", 24<<10)
+
+func withMoveRig(t *testing.T, via string, test func(t *testing.T, r *moveRig)) {
+	t.Helper()
+	r := &moveRig{}
+	bubbleOf(t, func(c *Cluster) {
+		r.Cluster = c
+		c.Configure = func(conf *config.Config) { conf.MaxMemory, conf.Disk.Low = memoryLimit, 2*lowDisk }
+		c.Net.Latency("east", "west", moveRTT)
+		c.Space = func(node string) (free, total uint64, err error) {
+			if free, ok := r.free.Load(node); ok {
+				return free.(uint64), 100 << 30, nil
+			}
+			return 50 << 30, 100 << 30, nil
+		}
+	}, func(t *testing.T, c *Cluster) {
+		r.admin = c.Client(via)
+		defer r.admin.Close()
+		c.waitLevel(r.admin)
+		r.each(func(key string) []string { return []string{"SET", key + ":payload", movePayload} })
+		test(t, r)
+	}, twoByTwo...)
+}
+
+// must sends a command until it succeeds.
+func (r *moveRig) must(args ...string) (v resp.Value) {
+	r.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		if v = r.admin.Do(args...); !v.IsError() {
+			return v
+		} else if time.Now().After(deadline) {
+			r.t.Fatalf("%.60q: %s", args, v.Str)
+		}
+	}
+}
+
+// each sends a command for each of the keys, which are in different slots.
+func (r *moveRig) each(command func(key string) []string) []resp.Value {
+	r.t.Helper()
+	var commands [][]string
+	for i := range moveKeys {
+		commands = append(commands, command(fmt.Sprint("eu:", i)))
+	}
+	replies := r.admin.Pipeline(commands...)
+	for i, v := range replies {
+		if v.IsError() {
+			r.t.Fatalf("%.60q: %s", commands[i], v.Str)
+		}
+	}
+	return replies
+}
+
+func (r *moveRig) list() resp.Value { return r.admin.Do("PHONON.PLACE", "LIST") }
+
+// begin begins the move, and returns when some of the keys have moved.
+func (r *moveRig) begin() {
+	r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
+	r.Wait("some keys have moved", func() bool { return r.list().Field("moved_percent").Int > 0 })
+}
+
+// limit makes the disks of nodes low, or their memory full.
+func (r *moveRig) limit(resource string, nodes ...string) (undo func()) {
+	for _, node := range nodes {
+		if resource == "disk" {
+			r.free.Store(node, uint64(lowDisk))
+		} else {
+			r.SetMemory(node, memoryLimit+1)
+		}
+	}
+	return func() {
+		for _, node := range nodes {
+			r.free.Delete(node)
+			r.SetMemory(node, 0)
+		}
+	}
+}
+
+// warned waits for a warning of PHONON.STATUS with a text, and returns it.
+func (r *moveRig) warned(text string) string {
+	r.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
+		warnings := r.admin.Do("PHONON.STATUS").Field("warnings").Elems
+		for _, w := range warnings {
+			if strings.Contains(w.Str, text) {
+				return w.Str
+			}
+		}
+		if time.Now().After(deadline) {
+			r.t.Fatalf("no warning says %q: %+v", text, warnings)
+		}
+	}
+}
+
+// rolledBack waits for the end of a rollback, and checks that all keys are whole, and in the east only.
+func (r *moveRig) rolledBack() {
+	r.t.Helper()
+	r.keysMoved(r.admin)
+	if rules := r.list().Field("rules").Elems; len(rules) != 1 || rules[0].Field("region").Str != "east" {
+		r.t.Fatalf("the rules are %+v", rules)
+	}
+	if n := r.keysIn(r.admin, "west"); n != 0 {
+		r.t.Errorf("%d keys are left in the west", n)
+	}
+	for i, v := range r.each(func(key string) []string { return []string{"GET", key + ":payload"} }) {
+		if v.Str != movePayload {
+			r.t.Errorf("payload %d has %d bytes", i, len(v.Str))
+		}
+	}
+}
+
+// holdings are locks and references of sessions, and clients that wait.
+type holdings struct {
+	*moveRig
+	open, closing string // sessions; the second one is closed during the rollback
+	locks, refs   []resp.Value
+	first, second <-chan resp.Value // wait for a lock
+	pop           <-chan resp.Value
+}
+
+func (r *moveRig) hold(via string) *holdings {
+	h := &holdings{moveRig: r, open: r.must("SESSION.OPEN", "3600000").Str, closing: r.must("SESSION.OPEN", "3600000").Str}
+	h.locks = r.each(func(key string) []string {
+		return []string{"LOCK.ACQUIRE", key + ":held", "me", "0", "SESSION", h.open}
+	})
+	h.refs = r.each(func(key string) []string { return []string{"REF.ACQUIRE", key, "me", "SESSION", h.open} })
+	r.each(func(key string) []string {
+		return []string{"LOCK.ACQUIRE", key + ":freed", "me", "0", "SESSION", h.closing}
+	})
+	r.each(func(key string) []string { return []string{"SET", key + ":deleted", "x"} })
+	h.first = r.waiting(via, "LOCK.ACQUIRE", "eu:0:held", "first", "60000", "WAIT", "0")
+	h.second = r.waiting(via, "LOCK.ACQUIRE", "eu:0:held", "second", "60000", "WAIT", "0")
+	h.pop = r.waiting(via, "BLPOP", "eu:queue", "0")
+	return h
+}
+
+// check checks the holdings after a rollback, and releases them.
+func (h *holdings) check(t *testing.T) {
+	t.Helper()
+	for i := range moveKeys {
+		key := fmt.Sprint("eu:", i)
+		got := h.admin.Pipeline([]string{"LOCK.CHECK", key + ":held", fmt.Sprint(h.locks[i].Elems[0].Int)}, []string{"REF.TOUCH", key, "me"},
+			[]string{"EXISTS", key + ":freed"}, []string{"EXISTS", key + ":deleted"})
+		if got[0].Int != 1 || len(got[1].Elems) != 3 || got[1].Elems[2].Int != h.refs[i].Elems[1].Int || got[2].Int+got[3].Int != 0 {
+			t.Errorf("%s: the lock, the reference, the lock of the closed session and the deleted key: %+v", key, got)
+		}
+	}
+	h.must("RPUSH", "eu:queue", "job")
+	if v := soon(t, "BLPOP", h.pop); len(v.Elems) != 2 {
+		t.Errorf("BLPOP: %+v", v)
+	}
+	token := h.locks[0].Elems[0].Int
+	for _, waiter := range []<-chan resp.Value{h.first, h.second} {
+		h.must("LOCK.RELEASE", "eu:0:held", fmt.Sprint(token))
+		v := soon(t, "the next waiter", waiter)
+		if len(v.Elems) != 3 || v.Elems[0].Int <= token {
+			t.Fatalf("a waiter gets %+v after the token %d", v, token)
+		}
+		token = v.Elems[0].Int
+	}
+	h.must("LOCK.RELEASE", "eu:0:held", fmt.Sprint(token))
+	h.must("SESSION.CLOSE", h.open)
+}
+
+// count increments counters until check is called, which compares them with the replies.
+func (r *moveRig) count(via string) (check func()) {
+	r.each(func(key string) []string { return []string{"SET", key + ":count", "0"} })
+	var acked, unknown [moveKeys]int
+	var stop atomic.Bool
+	var working sync.WaitGroup
+	working.Go(func() {
+		client := r.Client(via)
+		defer client.Close()
+		for n := 0; !stop.Load(); n = (n + 1) % moveKeys {
+			if v := client.Do("INCR", fmt.Sprint("eu:", n, ":count")); !v.IsError() {
+				acked[n]++
+			} else if strings.HasPrefix(v.Str, "TIMEOUT") {
+				unknown[n]++
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	})
+	return func() {
+		stop.Store(true)
+		working.Wait()
+		for i, v := range r.each(func(key string) []string { return []string{"GET", key + ":count"} }) {
+			if n, _ := strconv.Atoi(v.Str); n < acked[i] || n > acked[i]+unknown[i] {
+				r.t.Errorf("counter %d is %q after %d increments, and %d with unknown outcome", i, v.Str, acked[i], unknown[i])
+			}
+		}
+	}
+}
