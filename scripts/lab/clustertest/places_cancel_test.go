@@ -13,21 +13,23 @@ import (
 
 var allCancels = flag.Bool("all-cancels", false, "interrupt moves and their rollbacks at many more points")
 
-// TestCancelMoveAtEachStep cancels a move one round trip later each time, so that the halt meets each step of a piece. The rollback is
+// TestCancelMoveAtEachStep cancels a move one entry of the target later each time, so that the halt meets keys in transit. The rollback is
 // paused before keys return: by then each key has to be served, and stored once.
 func TestCancelMoveAtEachStep(t *testing.T) {
 	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
-		for delay := time.Duration(0); delay < 8*moveRTT; delay += moveRTT {
+		r.Transfer("east", "east-1")
+		r.Transfer("system", "east-2") // a node that leads both would complete its piece before the halt
+		for step := range uint64(8) {
 			h, checkCounters := r.hold("east-2"), r.count("west-2")
 			keys := r.must("DBSIZE").Int
+			before := r.lastEntry("west")
 			r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
-			r.Wait("keys are being stored", func() bool { return r.keysIn(r.admin, "west") > 0 })
-			time.Sleep(delay)
+			r.Wait("the target has logged the step", func() bool { return r.lastEntry("west") > before+step })
 			r.must("PHONON.PLACE", "CANCEL")
 			r.must("PHONON.PLACE", "PAUSE")
 			r.Wait("the keys are about to return", func() bool { return r.list().Field("still").Int == 1 })
 			if n := r.keysIn(r.admin, "east") + r.keysIn(r.admin, "west"); n != int(keys) {
-				t.Errorf("after %v: %d keys are stored, want %d", delay, n, keys)
+				t.Errorf("step %d: %d keys are stored, want %d", step, n, keys)
 			}
 			r.must("SESSION.CLOSE", h.closing)
 			r.each(func(key string) []string { return []string{"DEL", key + ":deleted"} })
@@ -55,11 +57,11 @@ func TestCancelMoveUnderFaults(t *testing.T) {
 		inject func(*moveRig) (undo func())
 		always bool
 	}{
-		"leader of source and system crashes": {crash("east-1"), true},
-		"leader of target crashes":            {crash("west-1"), false},
-		"copy of source crashes":              {crash("west-2"), true},
-		"all disks are low":                   {func(r *moveRig) func() { return r.limit("disk", all...) }, false},
-		"all memory is full":                  {func(r *moveRig) func() { return r.limit("memory", all...) }, true},
+		"leader of source crashes": {crash("east-1"), true},
+		"leader of target crashes": {crash("west-1"), false},
+		"copy of source crashes":   {crash("west-2"), true},
+		"all disks are low":        {func(r *moveRig) func() { return r.limit("disk", all...) }, false},
+		"all memory is full":       {func(r *moveRig) func() { return r.limit("memory", all...) }, true},
 		"partition": {func(r *moveRig) func() {
 			r.Net.Cut("east", "west")
 			time.Sleep(10 * time.Second)
@@ -77,9 +79,9 @@ func TestCancelMoveUnderFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
 				for step := range 3 { // halt, settle, return
-					for _, delay := range delays {
+					for i, delay := range delays {
 						t.Logf("step %d, after %v", step, delay)
-						r.Transfer("system", "east-1")
+						r.Transfer("system", []string{"east-1", "west-1"}[(step+i)%2])
 						r.Transfer("east", "east-1")
 						r.Transfer("west", "west-1")
 						h, checkCounters := r.hold("east-2"), r.count("east-2")

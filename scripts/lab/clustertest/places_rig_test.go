@@ -80,6 +80,16 @@ func (r *moveRig) each(command func(key string) []string) []resp.Value {
 
 func (r *moveRig) list() resp.Value { return r.admin.Do("PHONON.PLACE", "LIST") }
 
+// lastEntry returns the index of the last entry that the leader of a group has logged.
+func (r *moveRig) lastEntry(group string) (index uint64) {
+	for _, s := range r.Node(r.Leader(group)).Statuses() {
+		if s.Group == group {
+			index = s.LastLog
+		}
+	}
+	return index
+}
+
 // begin begins the move, and returns when some of the keys have moved.
 func (r *moveRig) begin() {
 	r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
