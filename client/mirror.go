@@ -9,8 +9,9 @@ type MirrorStatus struct {
 	Group  string `json:"group"`
 	Target string `json:"target"` // host:port
 	Role   string `json:"role"`   // writer or standby
-	// State is ok, resync, stale, unreachable, incomplete, full, refused or error. It is off if the node's configuration has no mirror,
-	// and unknown if the node does not answer. In that case only Region, Node and Error are set.
+	// State is ok, resync, stale, unreachable, incomplete, full, refused or error. It is off if the node's
+	// configuration has no mirror, and unknown if the node does not answer. In that case only
+	// Region, Node and Error are set.
 	State      string `json:"state"`
 	Writer     string `json:"writer"` // the node that copies, according to the target
 	LagEntries uint64 `json:"lag_entries"`

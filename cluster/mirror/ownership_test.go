@@ -26,10 +26,9 @@ func TestDiscardedWritesToMovedKeys(t *testing.T) {
 			r := newRegion(t)
 			recovered := r.fork(r.east, 7)
 			move("1", recovered, r.west, fsm.AllSlots)
-			write(r.west, "SET", "moves.2", "2")
+			r.west.follow(0)
 			r.layout.moved.Store(true)
-			r.awaitValue("moves.2", "2")
-			r.awaitIdle()
+			r.awaitResyncOfWest()
 
 			write(r.east, discarded.command...)
 			r.awaitValue(discarded.key, discarded.value)
@@ -49,8 +48,7 @@ func TestLaggingSourceOfAMove(t *testing.T) {
 	move("1", leader, r.west, fsm.AllSlots)
 	write(r.west, "SET", "moves.1", "new")
 	r.layout.moved.Store(true)
-	r.awaitValue("moves.1", "new")
-	r.awaitIdle()
+	r.awaitResyncOfWest()
 
 	r.east.follow(old)
 	r.awaitValue("moves.1", "old")
@@ -97,8 +95,9 @@ func TestMoveDoesNotResyncForEachStep(t *testing.T) {
 	r.layout.moving.Store(true)
 	for i := range steps {
 		move("1", r.east, r.west, i+1)
-		write(r.west, "SET", fmt.Sprint("moves.", i), "2")
-		r.awaitValue(fmt.Sprint("moves.", i), "2")
+		r.west.follow(0)
+		write(r.east, "SET", "stays.1", fmt.Sprint("step ", i))
+		r.awaitValue("stays.1", fmt.Sprint("step ", i))
 	}
 	r.layout.moving.Store(false)
 	r.expectEqual()

@@ -132,6 +132,15 @@ func (r *region) awaitValue(key, value string) {
 	await(r.t, fmt.Sprintf("%s to be %q", key, value), func() bool { return r.target.Get(r.t.Context(), key).Val() == value })
 }
 
+// awaitResyncOfWest waits until group west has finished the resync that its own part of the first move causes.
+func (r *region) awaitResyncOfWest() {
+	r.t.Helper()
+	await(r.t, "the resync of west", func() bool {
+		at := r.target.HGetAll(r.t.Context(), cursorKey+"west").Val()
+		return at["basis"] != "" && at["version"] != "0"
+	})
+}
+
 // awaitIdle waits until the node copies both groups, and has nothing to do.
 func (r *region) awaitIdle() {
 	r.t.Helper()
