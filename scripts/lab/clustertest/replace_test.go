@@ -322,18 +322,20 @@ func TestReleasedCommandsRestoreInPlace(t *testing.T) {
 }
 
 func TestRestoreInPlaceDuringAHeldUpgrade(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureRepair }, func(t *testing.T, c *Cluster) {
-		admin := c.Client("solo-1")
-		defer admin.Close()
-		if v := admin.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
-			t.Fatal(v.Str)
-		}
-		file, _ := c.contentOf("solo-1")
-		_, _, err := (&restoring{Cluster: c, file: file}).run("solo-1")
-		if err == nil || !strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") || !strings.Contains(err.Error(), "phononctl upgrade finish") {
-			t.Errorf("%v", err)
-		}
-	}, Region{"solo", 3})
+	for _, level := range []int{system.FeatureMembers, system.FeatureRepair} {
+		bubbleOf(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
+			admin := c.Client("solo-1")
+			defer admin.Close()
+			if v := admin.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
+				t.Fatal(v.Str)
+			}
+			file, _ := c.contentOf("solo-1")
+			_, _, err := (&restoring{Cluster: c, file: file}).run("solo-1")
+			if err == nil || !strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") || !strings.Contains(err.Error(), "phononctl upgrade finish") {
+				t.Errorf("level %d: %v", level, err)
+			}
+		}, Region{"solo", 3})
+	}
 }
 
 // TestTwoRestoresInPlaceAtOnce: the cluster has the keys of one of them.

@@ -171,17 +171,30 @@ func (m *mishap) attempt() error {
 	defer cancel()
 	j, done := m.job()
 	defer done()
-	_, _, err := j.Replace(ctx, bytes.NewReader(m.file.Bytes()), m.prefix, false, backup.Unsaved)
+	_, pending, err := j.Replace(ctx, bytes.NewReader(m.file.Bytes()), m.prefix, false, backup.Unsaved)
+	if pending {
+		m.spoilt = ""
+	}
+	if err != nil {
+		m.checkWhole("a restore that has failed")
+	}
 	return err
 }
 
-// cancel lets clients in again if nothing has changed yet.
+// cancel rolls back a restore that is not committed.
 func (m *mishap) cancel() {
-	if _, err := m.send([][]string{{"PHONON.RESTORE", "CANCEL"}}); err != nil || m.spoilt == "" {
+	if _, err := m.send([][]string{{"PHONON.RESTORE", "CANCEL"}}); err == nil {
+		m.checkWhole("the cancel of a restore")
+	}
+}
+
+// checkWhole checks that no key has changed, unless a restore may have been committed.
+func (m *mishap) checkWhole(after string) {
+	if m.spoilt == "" {
 		return
 	}
 	if now, err := m.content(); err == nil && now != m.spoilt {
-		m.r.watch.violation("after the cancel of a restore, clients see %s, before it they saw %s", now, m.spoilt)
+		m.r.watch.violation("after %s, clients see %s, before it they saw %s", after, now, m.spoilt)
 	}
 }
 
