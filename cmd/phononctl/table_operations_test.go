@@ -45,6 +45,37 @@ func topology(east, west, north int) []clustertest.Region {
 // With the goal region, every group keeps its quorum under every fault of the table.
 var operations = []operation{
 	{
+		name: "restore", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		prepare: func(s *scene) {
+			s.backUp()
+			s.do("FLUSHALL")
+			s.before = s.keys()
+		},
+		run:     func(ctx context.Context, s *scene) { s.try(ctx, "restore", s.backupFile()) },
+		outcome: byKeys("restore"),
+	},
+	{
+		name: "restore-in-place", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		prepare: prepareReplace,
+		run: func(ctx context.Context, s *scene) {
+			s.try(ctx, "restore", "--replace", "--prefix", "app:", "--save", filepath.Join(s.dir, "saved"), s.backupFile())
+		},
+		outcome: byKeys("restore"),
+	},
+	{
+		name: "move", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		background: true, prepare: prepareKeys, run: command("place app:e west"),
+		outcome: func(_ *scene, status client.Status) outcome {
+			switch {
+			case warns(status, "move of keys|keys .*are being moved"):
+				return underWay
+			case strings.Contains(status.PlacementRules, "app:e=west"):
+				return forward
+			}
+			return back
+		},
+	},
+	{
 		name: "import", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
 		waitsFor: []faultKind{diskLow, memoryFull}, waitsWith: `when there is room, "phononctl import`,
 		prepare: prepareImport,
@@ -113,6 +144,25 @@ func prepareKeys(s *scene) {
 	s.fillAll()
 	s.before = s.keys()
 	s.after = s.before
+}
+
+func (s *scene) backupFile() string { return filepath.Join(s.dir, "backup") }
+
+// backUp makes the backup that is to be restored.
+func (s *scene) backUp() {
+	s.fillAll()
+	s.after = s.keys()
+	s.must("backup", s.backupFile())
+}
+
+// prepareReplace changes, adds and deletes keys after the backup. One of the new keys lacks the prefix, and has to stay.
+func prepareReplace(s *scene) {
+	s.backUp()
+	fill(s.c, s.reachable(), "b", 4, 9)
+	s.do("DEL", "app:e2", "app:w2")
+	s.do("SET", "other:new", "v")
+	s.before = s.keys()
+	s.after["0 other:new"] = s.before["0 other:new"]
 }
 
 // sourceNode is the server from which keys are imported.

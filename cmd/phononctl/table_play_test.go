@@ -236,7 +236,7 @@ func (s *scene) mayWaitForRepair(status client.Status) bool {
 
 // awaitHealth waits until status has nothing to say about any operation or fault.
 func (s *scene) awaitHealth() {
-	const trouble = `phononctl (restore|import|place|recover|upgrade)|is leaving|^group \S+: |does not answer|were recovered`
+	const trouble = `restore|move of keys|phononctl (import|place|recover|upgrade)|is leaving|^group \S+: |does not answer|were recovered`
 	var status client.Status
 	for range 120 {
 		if status = s.status(); status.Healthy && !warns(status, trouble) {
