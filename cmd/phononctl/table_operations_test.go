@@ -112,7 +112,7 @@ var operations = []operation{
 		prepare: prepareKeys,
 		run: func(ctx context.Context, s *scene) {
 			for _, node := range []string{"east-1", "west-1"} {
-				if !s.try(ctx, "node", "may-restart", node, "--wait") {
+				if !s.try(ctx, "node", "may-restart", node, "--wait", "--timeout", "15s") {
 					return
 				}
 				s.restart(node)

@@ -236,7 +236,12 @@ func (s *scene) phononctlAt(ctx context.Context, addrs string, args ...string) (
 		}
 		return countedConn{conn, s}, nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // virtual time would run on for ever
+	defer cancel()
 	code = a.execute(ctx, slices.Concat([]string{"--addr", addrs, "--password", clustertest.Password}, args))
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		s.t.Errorf("phononctl %s hangs", strings.Join(args, " "))
+	}
 	return code, out.String(), errs.String()
 }
 
