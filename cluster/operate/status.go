@@ -54,7 +54,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"last_backup", max(backup.Last(state).Unix(), 0),
 		"back_to", upgrade.BackTo(state),
 		"members_paused", state.Settings[roster.MembersPaused] != "",
-		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state))...),
+		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
 		"health", healthList(groups),
 	)
 }

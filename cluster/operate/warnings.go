@@ -191,8 +191,8 @@ func (c *Commands) clockWarnings() (list []string) {
 }
 
 // upgradeWarnings says which nodes the upgrade of the cluster waits for.
-func (c *Commands) upgradeWarnings(state *system.State) []string {
-	if state.Features < system.Features {
+func (c *Commands) upgradeWarnings(state *system.State, groups []survey.Group) []string {
+	if state.Features < system.Features && systemLed(groups) { // without a leader, nothing can end the upgrade
 		if text := c.Member.Levels("").Warning(state); text != "" {
 			return []string{text}
 		}

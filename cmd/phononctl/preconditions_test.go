@@ -12,10 +12,6 @@ import (
 	"phonond/scripts/lab/clustertest"
 )
 
-func operationNamed(name string) operation {
-	return operations[slices.IndexFunc(operations, func(op operation) bool { return op.name == name })]
-}
-
 // expect runs phononctl, and checks its exit code and a part of its output.
 func (s *scene) expect(code int, text string, args ...string) {
 	s.t.Helper()

@@ -128,6 +128,22 @@ var operations = []operation{
 	},
 }
 
+// tableRows returns the rows of the table: the operations, and two of them again in a cluster of two regions, where a partition
+// costs some groups their quorum.
+func tableRows() []operation {
+	rows := slices.Clone(operations)
+	for _, name := range []string{"restore-in-place", "move"} {
+		op := operationNamed(name)
+		op.name, op.regions, op.goal = name+"-2x2", op.regions[:2], placement.GoalNode
+		rows = append(rows, op)
+	}
+	return rows
+}
+
+func operationNamed(name string) operation {
+	return operations[slices.IndexFunc(operations, func(op operation) bool { return op.name == name })]
+}
+
 func command(line string) func(context.Context, *scene) {
 	return func(ctx context.Context, s *scene) { s.try(ctx, strings.Fields(line)...) }
 }

@@ -39,7 +39,7 @@ func TestOperationTable(t *testing.T) {
 		fmt.Printf("operation table: %d cases of %d cells (operation × step × fault): %d forward, %d back, %d abandoned, %d failed; %d waited for the repair of the fault\n",
 			n.cases, n.cells, n.outcomes[forward], n.outcomes[back], n.outcomes[abandoned], n.failed, n.repaired)
 	})
-	for i, op := range operations {
+	for i, op := range tableRows() {
 		t.Run(op.name, func(t *testing.T) {
 			steps := playCase(t, op, tableCase{}).steps
 			t.Logf("%d steps: %q", len(steps), steps)
