@@ -94,7 +94,14 @@ func (s *scene) runUntil(c tableCase) (steps []string) {
 		s.inject(c.fault.kind, c.fault.victims(s)...)
 	}
 	close(s.injected)
-	<-exited
+	select {
+	case <-exited:
+	case <-time.After(30 * time.Second):
+		if !hasQuorum(s.status()) {
+			cancel() // ctrl-C: a command may wait for a quorum as long as its user does
+		}
+		<-exited
+	}
 	return steps
 }
 
