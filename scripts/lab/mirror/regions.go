@@ -132,6 +132,7 @@ func (s *scenario) alert(ctx context.Context, fires bool) error {
 // ctl runs phononctl against a node.
 func (s *scenario) ctl(ctx context.Context, node string, args ...string) error {
 	cmd := exec.CommandContext(ctx, s.phononctl, append([]string{"--addr", s.Node(node).RESP}, args...)...)
+	cmd.Dir = s.dir // a restore in place writes a backup there
 	cmd.Env = append(os.Environ(), "PHONONCTL_PASSWORD="+s.password)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("phononctl %s: %w\n%s", strings.Join(args, " "), err, out)
