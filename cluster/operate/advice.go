@@ -3,9 +3,11 @@ package operate
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"phonond/cluster/placement"
 	"phonond/cluster/replicas"
+	"phonond/cluster/restore"
 	"phonond/cluster/roster"
 	"phonond/cluster/survey"
 	"phonond/cluster/upgrade"
@@ -34,6 +36,16 @@ func rehearse(state *system.State, groups []survey.Group, change func(*system.St
 		return nil
 	}
 	return after
+}
+
+// restoreWarning says how far a restore is, and how to cancel it. That takes a change of the group system, and for a restore into
+// an empty cluster a deletion in every group.
+func restoreWarning(state *system.State, groups []survey.Group) string {
+	text := restore.Advice(state.Settings)
+	if !systemLed(groups) || state.Settings[restore.Setting] != "" && !allLed(groups) {
+		return strings.Replace(text, restore.IfInterrupted, "when the groups have leaders, and "+restore.IfInterrupted, 1)
+	}
+	return text
 }
 
 // leaveWarning says that a node is leaving, and how to keep it.

@@ -19,7 +19,7 @@ import (
 
 func (c *Commands) warnings(state *system.State, groups []survey.Group) (list []string) {
 	if restore.Active(state.Settings) {
-		list = append(list, restore.Advice(state.Settings))
+		list = append(list, restoreWarning(state, groups))
 	}
 	list = append(list, c.importWarnings(state, groups)...)
 	silent := silentNodes(groups)

@@ -136,7 +136,7 @@ func (r InPlace) Keys() string {
 }
 
 func (r InPlace) advice() string {
-	const back = `; no key has changed yet; if phononctl restore was interrupted, "phononctl restore --cancel" rolls it back`
+	const back = `; no key has changed yet; ` + IfInterrupted + `, "phononctl restore --cancel" rolls it back`
 	switch r.Step {
 	case Staging:
 		return "a restore of " + r.Keys() + " is staging the backup" + back

@@ -59,9 +59,12 @@ func MayLoad(settings map[string]string) error {
 	return nil
 }
 
+// IfInterrupted is the condition that stands before the commands in [Advice].
+const IfInterrupted = "if phononctl restore was interrupted"
+
 // Advice says what the restore means for clients, and what an operator can do. It is "" if there is none.
 func Advice(settings map[string]string) string {
-	const closed = "a backup is being restored, and clients get the error LOADING; if phononctl restore was interrupted, run "
+	const closed = "a backup is being restored, and clients get the error LOADING; " + IfInterrupted + ", run "
 	switch s := Parse(settings[Setting]); {
 	case settings[InPlaceSetting] != "":
 		return InPlaceOf(settings).advice()

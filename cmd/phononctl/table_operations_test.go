@@ -128,11 +128,11 @@ var operations = []operation{
 	},
 }
 
-// tableRows returns the rows of the table: the operations, and two of them again in a cluster of two regions, where a partition
+// tableRows returns the rows of the table: the operations, and three of them again in a cluster of two regions, where a partition
 // costs some groups their quorum.
 func tableRows() []operation {
 	rows := slices.Clone(operations)
-	for _, name := range []string{"restore-in-place", "move"} {
+	for _, name := range []string{"restore", "restore-in-place", "move"} {
 		op := operationNamed(name)
 		op.name, op.regions, op.goal = name+"-2x2", op.regions[:2], placement.GoalNode
 		rows = append(rows, op)
