@@ -62,7 +62,7 @@ func (s *scene) play(c tableCase) (r result) {
 // quiet is how long no step may have happened for an operation to count as complete.
 const quiet = 5 * time.Second
 
-// runUntil runs the operation, and injects the fault at the step of the case. The number of steps varies a little from run to
+// runUntil runs the operation, and injects the fault at the step of the case. The number of steps varies with the elections of a
 // run: if there are too few, the fault follows the last one.
 func (s *scene) runUntil(c tableCase) (steps []string) {
 	ctx, cancel := context.WithCancel(s.t.Context())

@@ -239,6 +239,7 @@ func (s *scene) phononctlAt(ctx context.Context, addrs string, args ...string) (
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // virtual time would run on for ever
 	defer cancel()
 	code = a.execute(ctx, slices.Concat([]string{"--addr", addrs, "--password", clustertest.Password}, args))
+	*a = app{} // cobra keeps the flags of every command in a global map, and through the dialer the whole cluster
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		s.t.Errorf("phononctl %s hangs", strings.Join(args, " "))
 	}
