@@ -22,7 +22,9 @@ var lockCommands = group("lock",
 	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps a lock from now on: 1, or 0 if the lock was lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).strict(strictRenew).complexity("O(log(N))"),
 	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases a lock, and others with the same token: how often the first one still has to be released, nil if it was lost.").
-		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).refuse(releaseRefuse).complexity("O(log(N))"),
+		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).refuse(releaseRefuse).strict(strictRelease).complexity("O(log(N))"),
+	write(lockUnlock, -3, 1, unlockCmd, "key token [key ...]", "The form that LOCK.RELEASE and SEM.RELEASE have in the log if the user may not read the key: it deletes no data.").
+		flags(command.Internal).moreKeys(releaseKeys).refuse(unlockRefuse),
 	write("lock.undo", -3, 1, undoCmd, "key token [key ...]", "Undoes a grant whose client had disconnected before the reply, unless another call of the same owner has got the same grant.").
 		flags(command.Internal).moreKeys(releaseKeys),
 	read("lock.check", 3, 1, checkCmd, "key token", "Whether the lock is held with a token.").
@@ -52,7 +54,7 @@ var semCommands = group("lock",
 	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps permits from now on: 1, or 0 if they were lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).strict(strictRenew).complexity("O(log(N))"),
 	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token: 0, or nil if they were lost.").
-		flags(command.Fast|command.NoScript|command.LostIsNil).refuse(releaseRefuse).complexity("O(log(N))"),
+		flags(command.Fast|command.NoScript|command.LostIsNil).refuse(releaseRefuse).strict(strictRelease).complexity("O(log(N))"),
 	read("sem.check", 3, 1, checkCmd, "key token", "Whether permits are held with a token.").
 		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
 	write("sem.limit", 3, 1, semLimitCmd, "key limit", "Sets the number of permits for good. 0 deletes the semaphore when nobody holds it.").

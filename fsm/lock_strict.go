@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strconv"
 
 	"phonond/redisproto/resp"
@@ -11,6 +12,7 @@ import (
 const (
 	lockRevoke = "lock.revoke"
 	lockExtend = "lock.extend"
+	lockUnlock = "lock.unlock"
 )
 
 func strictForce(bool) string { return lockRevoke }
@@ -21,6 +23,20 @@ func strictRenew(mayRead bool) string {
 		return ""
 	}
 	return lockExtend
+}
+
+// strictRelease keeps a user from deleting data by guessing its token.
+func strictRelease(mayRead bool) string {
+	if mayRead {
+		return ""
+	}
+	return lockUnlock
+}
+
+// isData reports whether a key has a string that is no lock.
+func (v *View) isData(key []byte) bool {
+	e := v.plainString(key)
+	return e != nil && !usedAsLock(string(key), e.str(), e.plain() != nil)
 }
 
 // plainString returns the record of a key if it is a string without a lock record, else nil.
@@ -49,7 +65,7 @@ func revokeCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func revokeRefuse(v *View, args [][]byte) (resp.Value, bool) {
-	if e := v.plainString(args[1]); e != nil && !usedAsLock(string(args[1]), e.str(), e.plain() != nil) {
+	if v.isData(args[1]) {
 		return errNoLock, true
 	}
 	return forceRefuse(v, args)
@@ -67,6 +83,30 @@ func extendRefuse(v *View, args [][]byte) (resp.Value, bool) {
 		return reply, true
 	}
 	return resp.Int(0), v.plainString(args[1]) != nil
+}
+
+// withoutData returns the arguments of LOCK.RELEASE without the further keys that have data.
+func (v *View) withoutData(args [][]byte) [][]byte {
+	return slices.Concat(args[:3], slices.DeleteFunc(slices.Clone(releaseKeys(args)), v.isData))
+}
+
+func unlockCmd(t *Tx, args [][]byte) resp.Value {
+	if args = t.withoutData(args); !t.isData(args[1]) {
+		return releaseCmd(t, args)
+	}
+	if len(args) > 3 { // the first lock was lost, but the others are still released
+		if reply := releaseCmd(t, slices.Concat(args[:1], args[3:4], args[2:3], args[4:])); reply.IsError() {
+			return reply
+		}
+	}
+	return resp.Null
+}
+
+func unlockRefuse(v *View, args [][]byte) (resp.Value, bool) {
+	if args = v.withoutData(args); v.isData(args[1]) {
+		return resp.Null, len(args) == 3
+	}
+	return releaseRefuse(v, args)
 }
 
 // maxOwner is the limit for the name of an owner or a process, in bytes.

@@ -19,7 +19,7 @@ func aclCommands() Command {
 		Spec: container("acl", -2, "server", "6.0.0", "Commands about users and their rights."),
 		Subs: []Command{
 			row("acl|setuser", -3, own|command.Admin, aclSetUser, "6.0.0", "O(N)", "username [rule [rule ...]]", "Creates or changes a user, on all nodes.").showing(showRule),
-			row("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and ends their connections.").ShowArgs(),
+			row("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and ends their connections.").showing(showUser),
 			row("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the rights of a user.").Query(),
 			row("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users.").Query(),
 			row("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "", "Lists the names of the users.").Query(),

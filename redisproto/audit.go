@@ -51,11 +51,28 @@ func (c Command) showing(show func(args [][]byte, i int) string) Command {
 
 // showRule is the [command.Audit.Show] of ACL SETUSER.
 func showRule(args [][]byte, i int) string {
+	if i == 2 {
+		return showUser(args, i)
+	}
+	return redactRule(command.ShowAll(args, i))
+}
+
+// showUser shows the name of a user, unless that may be a misplaced password.
+func showUser(args [][]byte, i int) string {
 	arg := command.ShowAll(args, i)
-	if i == 2 && acl.CheckName(arg) == nil && !acl.IsPassword(arg) {
+	if acl.CheckName(arg) == nil && !acl.IsPassword(arg) && !strings.Contains(arg, ">") {
 		return arg
 	}
-	return acl.Redact(arg)
+	return redactRule(arg)
+}
+
+// redactRule also cuts off a password that follows a rule without a space.
+func redactRule(rule string) string {
+	rule = acl.Redact(rule)
+	if i := strings.IndexByte(rule, '>'); i > 0 {
+		return rule[:i] + acl.Redact(rule[i:])
+	}
+	return rule
 }
 
 // showSetting is the [command.Audit.Show] of CONFIG SET: the names of settings, without their values.

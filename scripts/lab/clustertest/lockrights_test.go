@@ -74,6 +74,11 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 				t.Errorf("after LOCK.FORCE, %s exists: %t", key, left)
 			}
 		}
+		data := tokenOf("data")
+		locker.Pipeline([]string{"LOCK.RELEASE", "data", data}, []string{"SEM.RELEASE", "data", data}, []string{"LOCK.RELEASE", "native", data, "data"})
+		if admin.Do("EXISTS", "data").Int != 1 {
+			t.Error("a release has deleted data")
+		}
 		locker.Do("LOCK.RELEASE", "for-ever", tokenOf("for-ever"))
 		events, audit := admin.Do("EVENTS", "*", "FROM", "0"), admin.Do("LOCK.AUDIT")
 		if shows(events, secret) || shows(audit, secret) || !shows(events, "for-ever") || len(audit.Elems) != 2 {
