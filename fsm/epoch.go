@@ -15,6 +15,9 @@ package fsm
 func (m *Machine) BeginEpoch(known uint64) {
 	next := max(known, m.LastToken())>>tokenBits + 1
 	m.goOnAbove(next << tokenBits)
+	if m.Restoring().Phase < RestorePrepared { // staged blocks may be missing
+		m.restoring = nil
+	}
 	for db := range m.ks {
 		var locks []string
 		for key, e := range m.ks[db].keys.each {

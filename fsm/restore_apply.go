@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"phonond/redisproto/resp"
 )
@@ -17,8 +16,8 @@ type keyCursor struct {
 	hash uint64
 }
 
-// scanKeys calls f for some keys of one database that have a prefix, and returns the position after them.
-func (m *Machine) scanKeys(at keyCursor, prefix string, f func(db int, key string, e *record)) keyCursor {
+// scanKeys calls f for some keys of one database, and returns the position after them.
+func (m *Machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) keyCursor {
 	for at.db < Databases && m.ks[at.db].keys.len() == 0 {
 		at = keyCursor{db: at.db + 1}
 	}
@@ -26,7 +25,7 @@ func (m *Machine) scanKeys(at keyCursor, prefix string, f func(db int, key strin
 		return at
 	}
 	next := m.ks[at.db].keys.scan(at.hash, scanStep, func(key string, e record) {
-		if strings.HasPrefix(key, prefix) && !m.expired(&e) {
+		if !m.expired(&e) {
 			f(at.db, key, &e)
 		}
 	})
@@ -61,11 +60,11 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 			return resp.ErrSyntax
 		}
 	}
-	database, deleted, bytes, held := 0, 0, int64(0), []string{}
-	at = v.m.scanKeys(at, "", func(db int, key string, e *record) {
+	prefix, database, deleted, bytes, held := string(args[1]), 0, 0, int64(0), []string{}
+	at = v.m.scanKeys(at, func(db int, key string, e *record) {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
-		switch covered := strings.HasPrefix(key, string(args[1])); {
+		switch covered := Restores(prefix, key); {
 		case e.held() && (covered || nodelist): // the payload may have the prefix
 			held = append(held, key)
 		case covered && !v.keeps(db, key, e):
@@ -79,19 +78,18 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 	return resp.Fields("cursor", cursor, "database", database, "deleted", deleted, "bytes", bytes, "held", resp.Strs(held...))
 }
 
-// ErrUnprepared is the reply to [RestoreApply] before [RestorePrepare].
-var ErrUnprepared = resp.Err("ERR the group has not staged the whole backup")
+var errUnprepared = resp.Err("ERR the group has not staged the whole backup")
 
 // restoreApplyCmd first deletes the present keys, so that the group never has both them and the decoded items.
 func restoreApplyCmd(t *Tx, s *stagedRestore, _ [][]byte) resp.Value {
 	if s.Phase < RestorePrepared {
-		return ErrUnprepared
+		return errUnprepared
 	}
 	s.Phase = RestoreApplying
 	switch {
 	case s.deleted.db < Databases:
-		s.deleted = t.m.scanKeys(s.deleted, s.Prefix, func(db int, key string, e *record) {
-			if t.db = db; !t.keeps(db, key, e) {
+		s.deleted = t.m.scanKeys(s.deleted, func(db int, key string, e *record) {
+			if t.db = db; Restores(s.Prefix, key) && !t.keeps(db, key, e) {
 				t.delete([]byte(key))
 			}
 		})
@@ -146,7 +144,12 @@ func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
 	case nodelist && l != nil:
 		t.restoreReferences(s, r, &i.record)
 		return false
-	case !s.covers([]byte(i.key)), l != nil && l.mode != completions:
+	case !s.covers([]byte(i.key)):
+		return false
+	case l != nil && l.permanent:
+		t.putLock([]byte(i.key), lock{mode: l.mode, permanent: true, limit: l.limit})
+		return false
+	case l != nil && l.mode != completions:
 		return false
 	case nodelist:
 		i.record.token = t.newToken() // the old generation may have been stored

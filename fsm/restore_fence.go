@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -15,10 +16,17 @@ func (s *stagedRestore) fences(before *stagedRestore) bool {
 	return s.Phase >= RestoreFenced && (before == nil || before.Phase < RestoreFenced)
 }
 
-// covers reports whether a key has the prefix of the restore.
-func (s *stagedRestore) covers(key []byte) bool {
-	return len(key) >= len(s.Prefix) && string(key[:len(s.Prefix)]) == s.Prefix
+// Restores reports whether a restore in place with a prefix covers a key. The updates of a resource that are not stored yet go with
+// its payload. Its references do not: those without a session could not be told from stale ones.
+func Restores(prefix, key string) bool {
+	if strings.HasPrefix(key, prefix) {
+		return true
+	}
+	name, ok := ResourceOf(key)
+	return ok && strings.HasPrefix(name, prefix) && (strings.HasSuffix(key, completionsSuffix) || strings.HasSuffix(key, ".times_modified"))
 }
+
+func (s *stagedRestore) covers(key []byte) bool { return Restores(s.Prefix, string(key)) }
 
 // Fenced reports whether a restore in place rejects any of the calls. The caller holds off Apply.
 func (m *Machine) Fenced(calls ...command.Call) bool {

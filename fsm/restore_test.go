@@ -83,7 +83,7 @@ func TestRestoreDeletesNothingBeforeItIsPrepared(t *testing.T) {
 	r.stage("", blocks)
 	wantReply(t, r.do(RestoreStage, "id", "9", blocks[0][:len(blocks[0])-1]), errBackupItem)
 	r.restoreStep(RestoreFence, "id")
-	wantReply(t, r.do(RestoreApply, "id"), ErrUnprepared)
+	wantReply(t, r.do(RestoreApply, "id"), errUnprepared)
 	wantReply(t, r.do(RestoreBegin, "earlier", "0", ""), ErrRestoreEnded)
 	r.restoreStep(RestoreAbort, "id")
 	wantReply(t, r.do(RestorePrepare, "id"), ErrRestoreEnded)
@@ -97,6 +97,39 @@ func TestRestoreDeletesNothingBeforeItIsPrepared(t *testing.T) {
 	r.restoreStep(RestoreAbort, "id")
 	if !r.do(RestoreBegin, "later", "2", "").IsError() || r.m.Restoring().Phase != RestoreApplying {
 		t.Errorf("a restore that has deleted keys was given up: %+v", r.m.Restoring())
+	}
+}
+
+func TestRecoveryDropsAnUnpreparedRestore(t *testing.T) {
+	for step, kept := range map[string]bool{RestoreFence: false, RestorePrepare: true} {
+		r := newRig(t)
+		r.stage("", nil)
+		r.restoreStep(step, "id")
+		if r.m.BeginEpoch(0); r.do(RestorePrepare, "id").IsError() == kept {
+			t.Errorf("after %s: %+v", step, r.m.Restoring())
+		}
+	}
+}
+
+func TestPrefixRestoresCompletionsAndLimits(t *testing.T) {
+	r := newRig(t)
+	r.join("other", "a")
+	for _, name := range []string{"p:done", "p:open"} {
+		r.must("SET "+name+" payload", "REF.ACQUIRE "+name+" a SESSION a@eu", "REF.TOUCH "+name+" a MODIFIED")
+	}
+	r.must("REF.RELEASE p:done a", "SEM.LIMIT p:sem 1", "SEM.ACQUIRE p:sem me 60000")
+	blocks := blocksOf(t, r.m, BackupBlock)
+	r.must("FLUSHALL")
+	r.stage("p:", blocks)
+	r.applyRestore()
+	for _, name := range []string{"p:done", "p:open"} {
+		if c := (&View{m: r.m}).completions(resource(name)); len(c) != 1 || c[0].payload.Str != "payload" || c[0].modifications != 1 {
+			t.Errorf("%s has the completions %+v", name, c)
+		}
+	}
+	r.must("SEM.ACQUIRE p:sem first 60000")
+	if v := r.line("SEM.ACQUIRE p:sem second 60000"); len(v.Elems) > 0 {
+		t.Errorf("a second permit of one: %s", show(v))
 	}
 }
 

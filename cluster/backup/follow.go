@@ -28,13 +28,17 @@ func (c *Commands) Run() {
 			}
 		}
 		following.Wait()
-		r := restore.InPlaceOf(c.State.Load().Settings)
+		s := c.State.Load()
+		r := restore.InPlaceOf(s.Settings)
 		switch expired, g := lease.expired(r), groups[placement.System]; {
 		case g == nil || !g.Leads():
 			lease = leaseWatch{} // a new leader grants a whole lease: renewals fail while there is none
 		case r.Step == restore.Committed && c.applied(r.ID):
 			c.end(r, "a restore in place is complete")
-		case r.Step != restore.Committed && expired:
+		case r.Step == restore.Committed:
+		case r.Outdated(lastRecovery(s)):
+			c.end(r, "a restore in place was rolled back, because a group was recovered")
+		case expired:
 			c.end(r, "a restore in place was rolled back, because its client has stopped")
 		}
 	}
@@ -66,9 +70,6 @@ func (c *Commands) follow(g *group.Group) {
 	for reply.Int == 1 && g.Leads() {
 		reply = run(fsm.RestoreApply)
 	}
-	if reply.Str == fsm.ErrUnprepared.Str && !run(fsm.RestoreAbort).IsError() {
-		c.Log.Error("a recovered group has lost a part of the staged backup, and keeps its keys: run the restore again", "group", g.Name())
-	}
 }
 
 // applied reports whether all groups are done with a restore.
@@ -83,14 +84,18 @@ func (c *Commands) applied(id string) bool {
 
 // end ends a restore, unless it has changed.
 func (c *Commands) end(r restore.InPlace, message string) {
-	_, err := c.State.Change(c.Tasks.Ctx, func(s *system.State) error {
+	s, err := c.State.Change(c.Tasks.Ctx, func(s *system.State) error {
 		if restore.InPlaceOf(s.Settings) != r {
 			return restore.ErrEnded
 		}
-		restore.End(s.Settings)
+		restore.End(s.Settings, lastRecovery(s))
 		return nil
 	})
-	if err == nil {
+	switch {
+	case err != nil: // the next round tries again
+	case restore.Doubtful(s.Settings) == r.ID:
+		c.Log.Error("a group was recovered during a restore in place, and may have kept its old keys: run the restore again", "id", r.ID, "prefix", r.Prefix)
+	default:
 		c.Log.Info(message, "id", r.ID, "prefix", r.Prefix)
 	}
 }

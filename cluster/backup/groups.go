@@ -16,7 +16,7 @@ import (
 
 // This file has what both kinds of restore share.
 
-var errMoving = errors.New("keys are being moved to other regions: wait until that is done; phononctl place --list says how far it is")
+var errMoving = errors.New("keys are being moved to other regions: that has to end first; phononctl status says how")
 
 // refusal returns the reply for an error. If a group did not answer, its first word tells the client whether to retry.
 func refusal(err error) resp.Value {

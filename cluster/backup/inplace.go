@@ -24,7 +24,16 @@ func begin(s *system.State, r restore.InPlace) error {
 	if s.Move != nil {
 		return errMoving
 	}
+	r.Recovery = lastRecovery(s)
 	return restore.Begin(settingsOf(s), r)
+}
+
+// lastRecovery returns a number that each recovery of a group raises.
+func lastRecovery(s *system.State) (n uint64) {
+	for _, g := range s.Groups {
+		n = max(n, g.Born)
+	}
+	return n
 }
 
 // PHONON.RESTORE CHECK prefix
@@ -57,7 +66,7 @@ func (c *Commands) state([][]byte) resp.Value {
 	if id == "" {
 		id = s.Settings[restore.InPlaceSetting]
 	}
-	return resp.Fields("id", id, "advice", restore.Advice(s.Settings), "in-place", restore.InPlaceOf(s.Settings).ID)
+	return resp.Fields("id", id, "advice", restore.Advice(s.Settings), "in-place", restore.InPlaceOf(s.Settings).ID, "doubtful", restore.Doubtful(s.Settings))
 }
 
 // PHONON.RESTORE OPEN id prefix
@@ -149,7 +158,7 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 		if len(libraries) > 0 && !restore.WasCommitted(s.Settings, id) {
 			s.Libraries = libraries
 		}
-		return restore.Commit(settingsOf(s), id)
+		return restore.Commit(settingsOf(s), id, lastRecovery(s))
 	})
 	if errors.Is(err, errUnprepared) {
 		return prepared
@@ -165,7 +174,7 @@ func (c *Commands) cancelInPlace(id string) resp.Value {
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		committed = restore.WasCommitted(s.Settings, id)
 		if !committed && restore.InPlaceOf(s.Settings).ID == id {
-			restore.End(s.Settings)
+			restore.End(s.Settings, lastRecovery(s))
 		}
 		return nil
 	})

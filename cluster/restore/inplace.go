@@ -13,6 +13,8 @@ const (
 	InPlaceSetting = "restore-in-place"
 	// committedSetting has the id of the last restore in place that was committed. It answers retries after that has ended.
 	committedSetting = "restore-committed"
+	// doubtfulSetting has the id of the last one that was complete only after a recovery.
+	doubtfulSetting = "restore-doubtful"
 )
 
 // Lease is how long a restore in place outlives the last renewal by its client, unless it is committed.
@@ -21,7 +23,7 @@ const Lease = 30 * time.Second
 // Limits that keep the text within the 4096 bytes of a setting.
 const (
 	maxPrefix = 1000
-	maxID     = 40
+	maxID     = 32
 )
 
 // Step is how far a restore in place is.
@@ -38,6 +40,7 @@ type InPlace struct {
 	Step     Step // "" if there is none
 	ID       string
 	Renewals uint64 // of the lease; 0 if it has none
+	Recovery uint64 // identifies the last recovery of any group before the restore began
 	Prefix   string
 }
 
@@ -47,14 +50,17 @@ var ErrEnded = errors.New("this restore has ended: it was cancelled, or another 
 // InPlaceOf returns the restore in place in the settings.
 func InPlaceOf(settings map[string]string) (r InPlace) {
 	if text := settings[InPlaceSetting]; text != "" {
-		fmt.Sscanf(text, "%s %s %d %q", &r.Step, &r.ID, &r.Renewals, &r.Prefix) // only String writes it
+		fmt.Sscanf(text, "%s %s %d %d %q", &r.Step, &r.ID, &r.Renewals, &r.Recovery, &r.Prefix) // only String writes it
 	}
 	return r
 }
 
 func (r InPlace) String() string {
-	return fmt.Sprint(r.Step, " ", r.ID, " ", r.Renewals, " ", strconv.QuoteToASCII(r.Prefix))
+	return fmt.Sprint(r.Step, " ", r.ID, " ", r.Renewals, " ", r.Recovery, " ", strconv.QuoteToASCII(r.Prefix))
 }
+
+// Outdated reports whether a group was recovered since the restore began. That group may have lost any part of it.
+func (r InPlace) Outdated(recovery uint64) bool { return r.ID != "" && r.Recovery != recovery }
 
 // ID returns the id in the argument of a command, which is an id or the text of a state.
 func ID(arg string) string {
@@ -72,6 +78,8 @@ func Begin(settings map[string]string, r InPlace) error {
 		return fmt.Errorf("the id of a restore has 1 to %d printable ASCII characters, and no spaces", maxID)
 	case len(r.Prefix) > maxPrefix:
 		return fmt.Errorf("the prefix is longer than %d bytes", maxPrefix)
+	case now.ID == r.ID && now.Outdated(r.Recovery):
+		return ErrEnded
 	case now.ID == r.ID:
 		return nil
 	case now.Step == Committed:
@@ -110,7 +118,10 @@ func Fence(settings map[string]string, id string) error {
 }
 
 // Commit is called when all groups have staged their keys.
-func Commit(settings map[string]string, id string) error {
+func Commit(settings map[string]string, id string, recovery uint64) error {
+	if !WasCommitted(settings, id) && InPlaceOf(settings).Outdated(recovery) {
+		return ErrEnded
+	}
 	return update(settings, id, func(r *InPlace) { r.Step, settings[committedSetting] = Committed, id })
 }
 
@@ -119,9 +130,16 @@ func WasCommitted(settings map[string]string, id string) bool {
 	return id != "" && settings[committedSetting] == id
 }
 
+// Doubtful returns the id of the last restore after whose commit a group was recovered. That group may have its old keys.
+func Doubtful(settings map[string]string) string { return settings[doubtfulSetting] }
+
 // End ends a restore: it is complete if it is committed, and else rolled back.
-func End(settings map[string]string) {
-	if InPlaceOf(settings).Step == Committed || Parse(settings[Setting]).Phase == Held {
+func End(settings map[string]string, recovery uint64) {
+	r := InPlaceOf(settings)
+	if r.Step == Committed && r.Outdated(recovery) {
+		settings[doubtfulSetting] = r.ID
+	}
+	if r.Step == Committed || Parse(settings[Setting]).Phase == Held {
 		delete(settings, Setting)
 	}
 	delete(settings, InPlaceSetting)

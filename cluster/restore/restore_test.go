@@ -8,17 +8,17 @@ import (
 )
 
 func TestInPlaceText(t *testing.T) {
-	longest := InPlace{Committed, strings.Repeat("x", maxID), math.MaxUint64, strings.Repeat("\xff", maxPrefix)}
+	longest := InPlace{Committed, strings.Repeat("x", maxID), math.MaxUint64, math.MaxUint64, strings.Repeat("\xff", maxPrefix)}
 	if n := len(longest.String()); n > 4096 {
 		t.Errorf("a text has %d bytes", n)
 	}
-	for _, r := range []InPlace{longest, {Staging, "ABC", 0, ""}, {Fenced, "ABC", 7, "user: \x00\xff\"é\n"}} {
+	for _, r := range []InPlace{longest, {Staging, "ABC", 0, 0, ""}, {Fenced, "ABC", 7, 3, "user: \x00\xff\"é\n"}} {
 		if got := InPlaceOf(map[string]string{InPlaceSetting: r.String()}); got != r || ID(r.String()) != r.ID {
 			t.Errorf("%+v became %q and %+v", r, r, got)
 		}
 	}
-	const stored = `fenced ABC 7 "user:"`
-	if got := InPlaceOf(map[string]string{InPlaceSetting: stored}); got != (InPlace{Fenced, "ABC", 7, "user:"}) {
+	const stored = `fenced ABC 7 3 "user:"`
+	if got := InPlaceOf(map[string]string{InPlaceSetting: stored}); got != (InPlace{Fenced, "ABC", 7, 3, "user:"}) {
 		t.Errorf("%s is read as %+v", stored, got)
 	}
 }
@@ -43,10 +43,10 @@ func TestReleasedStatesAreResumed(t *testing.T) {
 			}
 			want := tt.rolledBack
 			if commit {
-				Commit(settings, "new")
+				Commit(settings, "new", 0)
 				want = ""
 			}
-			if End(settings); settings[Setting] != want || settings[InPlaceSetting] != "" {
+			if End(settings, 0); settings[Setting] != want || settings[InPlaceSetting] != "" {
 				t.Errorf("%q, then %q, committed %v: %v", tt.before, tt.prefix, commit, settings)
 			}
 		}
@@ -63,17 +63,17 @@ func TestCommitIsFinal(t *testing.T) {
 	if err := errors.Join(Begin(settings, InPlace{ID: "a"}), Begin(settings, InPlace{ID: "b"})); err != nil {
 		t.Fatal(err)
 	}
-	if err := Commit(settings, "a"); !errors.Is(err, ErrEnded) {
+	if err := Commit(settings, "a", 0); !errors.Is(err, ErrEnded) {
 		t.Errorf("commit of a restore that was taken over: %v", err)
 	}
-	if err := errors.Join(Commit(settings, "b"), Fence(settings, "b"), Renew(settings, "b")); err != nil || InPlaceOf(settings).Step != Committed {
+	if err := errors.Join(Commit(settings, "b", 0), Fence(settings, "b"), Renew(settings, "b")); err != nil || InPlaceOf(settings).Step != Committed {
 		t.Errorf("late steps: %v, %v", err, settings)
 	}
 	if Begin(settings, InPlace{ID: "c"}) == nil || MayLoad(settings) == nil {
 		t.Error("another restore begins while one is committed")
 	}
-	End(settings)
-	if err := Commit(settings, "b"); err != nil || Active(settings) {
+	End(settings, 0)
+	if err := Commit(settings, "b", 0); err != nil || Active(settings) {
 		t.Errorf("a late retry of the commit: %v, %v", err, settings)
 	}
 }

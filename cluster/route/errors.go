@@ -99,7 +99,8 @@ func Refusal(err error) resp.Value {
 var (
 	errMoving = resp.Err("TRYAGAIN keys of this command are being moved to another region, nothing was applied")
 	// errPartMoving is for commands that other groups have applied to their keys.
-	errPartMoving = resp.Err("TIMEOUT some keys of this command are being moved to another region, and only the others were changed")
+	errPartMoving    = resp.Err("TIMEOUT some keys of this command are being moved to another region, and only the others were changed")
+	errPartRestoring = resp.Err("TIMEOUT some keys of this command are being restored, and only those in other regions were changed")
 )
 
 // noSpaceReply returns the error reply for a request that was refused for want of disk space. It

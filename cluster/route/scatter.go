@@ -34,7 +34,7 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 	if err != nil {
 		return resp.Value{}, err
 	}
-	return join(c.Spec.Join, replies), nil
+	return join(c.Spec, replies), nil
 }
 
 var errSwapMoving = resp.Err("TRYAGAIN SWAPDB has to wait until all keys are moved: phononctl place --list says how far they are")
@@ -65,11 +65,15 @@ func (p *pipeline) combinedError(c command.Call) *Error {
 
 // join joins the replies of several groups: to the first error if there is one, or as the row of
 // the command says.
-func join(how command.Join, replies []resp.Value) resp.Value {
+func join(spec *command.Spec, replies []resp.Value) resp.Value {
 	if i := slices.IndexFunc(replies, resp.Value.IsError); i >= 0 {
+		applied := spec.Has(command.Write) && slices.ContainsFunc(replies, func(v resp.Value) bool { return !v.IsError() })
+		if applied && replies[i].Str == fsm.ErrRestoring.Str {
+			return errPartRestoring
+		}
 		return replies[i]
 	}
-	switch how {
+	switch spec.Join {
 	case command.AnyOne:
 		return anyOne(replies)
 	case command.InAll:
@@ -133,7 +137,7 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 	if err := p.combinedError(c); err != nil {
 		return resp.Value{}, err
 	}
-	total := join(c.Spec.Join, replies)
+	total := join(c.Spec, replies)
 	if total.Kind != resp.Array {
 		return total, nil
 	}

@@ -324,6 +324,7 @@ func (r *backupRig) restoreInPlace() {
 	r.do("SET", "user:1", "new")
 	r.ctl(exitUsage, "", "restore", "--prefix", "user:", "good")
 	r.ctl(exitFailed, "the cluster is as it was", "restore", "--replace", "--save", "missing/file", "good")
+	r.ctl(exitFailed, "no file can be made", "restore", "--replace", "--dry-run", "--save", "missing/file", "good")
 	r.ctl(exitOK, "", "restore", "--replace", "--dry-run", "good")
 	args := []string{"restore", "--replace", "--save", "before", "good"}
 	for _, word := range []string{"STAGE", "FENCE"} {

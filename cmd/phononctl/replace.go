@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -32,6 +33,9 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replacing) error {
 	if err := a.keepOther(ctx, o); err != nil {
 		return err
 	}
+	if err := o.writable(); err != nil {
+		return fmt.Errorf("the cluster is as it was: %w", err)
+	}
 	if o.save == "" {
 		o.save = "before-restore-" + time.Now().UTC().Format("20060102T150405.000Z") + ".backup"
 	}
@@ -56,6 +60,8 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replacing) error {
 	switch {
 	case err == nil:
 		return a.replaced(r, o)
+	case errors.Is(err, backup.ErrRecovered):
+		return err
 	case errors.Is(err, backup.ErrCommitted):
 		return fmt.Errorf("%v\nThe cluster completes it by itself: phononctl status says when it has%s", err, o.undo(saved))
 	case errors.Is(err, backup.ErrRolledBack):
@@ -91,6 +97,18 @@ func (o replacing) keepBackup(in *os.File) error {
 	return nil
 }
 
+// writable returns an error if the file for what the cluster has before cannot be made.
+func (o replacing) writable() error {
+	if o.save == "none" {
+		return nil
+	}
+	f, err := os.CreateTemp(filepath.Dir(o.save), ".phononctl-*")
+	if err != nil {
+		return fmt.Errorf("--save: no file can be made in the directory %s: %w", filepath.Dir(o.save), errors.Unwrap(err))
+	}
+	return errors.Join(f.Close(), os.Remove(f.Name()))
+}
+
 // unused returns an error if the file for what the cluster has before exists: it may be the only good backup.
 func (o replacing) unused() error {
 	if _, err := os.Stat(o.save); err != nil || o.save == "none" {
@@ -124,7 +142,7 @@ func unchanged(ctx context.Context, j *backup.Job, err error) error {
 	case s.ID != "":
 		return fmt.Errorf("%v\nThis command has changed nothing, but %s", err, s.Advice)
 	}
-	return fmt.Errorf("the cluster is as it was: %w", err)
+	return fmt.Errorf("the cluster is as it was: %v", err) // without %w: main's advice for an unknown outcome would be wrong
 }
 
 func (o replacing) prefixFlag() string {
@@ -150,6 +168,9 @@ func (a *app) replaced(r backup.Replacement, o replacing) error {
 	}
 	if r.Kept > 0 {
 		fmt.Fprintf(a.stderr, "phononctl: locks and resources that clients hold, and that stay as they are: %d\n", r.Kept)
+	}
+	if n := len(r.Skipped); n > 0 {
+		fmt.Fprintf(a.stderr, "phononctl: resources that are in use, and do not get the backup's updates: %d, such as %q (-o json names all). To get these too, stop their workers and restore again\n", n, r.Skipped[:min(n, 5)])
 	}
 	return nil
 }

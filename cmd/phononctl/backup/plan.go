@@ -31,6 +31,7 @@ type plan struct {
 	held    map[fsm.KeyName]bool // keys that clients hold
 	inUse   map[fsm.KeyName]bool // resources to which sessions have references
 	kept    int                  // those of both that have the prefix
+	skipped map[string]bool      // see [Replacement.Skipped]
 	// By region: the size of the items that are sent, and by how much the keys' memory grows.
 	sent, growth map[string]int64
 }
@@ -38,17 +39,17 @@ type plan struct {
 func (j *Job) newPlan(prefix string, inPlace bool) *plan {
 	return &plan{
 		Job: j, prefix: prefix, inPlace: inPlace, places: map[Place]*Place{}, held: map[fsm.KeyName]bool{}, inUse: map[fsm.KeyName]bool{},
-		sent: map[string]int64{}, growth: map[string]int64{},
+		skipped: map[string]bool{}, sent: map[string]int64{}, growth: map[string]int64{},
 	}
 }
 
 // sends reports whether the cluster needs an item of the backup. A node list says whether its resource's key is a payload.
 func (p *plan) sends(i fsm.BackupItem) bool {
 	name, _ := fsm.ResourceOf(string(i.Key))
-	return strings.HasPrefix(string(i.Key), p.prefix) || i.Nodelist() && strings.HasPrefix(name, p.prefix)
+	return fsm.Restores(p.prefix, string(i.Key)) || i.Nodelist() && strings.HasPrefix(name, p.prefix)
 }
 
-// stores reports whether a restore in place stores a key that it is sent.
+// stores reports whether a restore in place stores a key that it is sent, and notes updates that it skips.
 func (p *plan) stores(i fsm.BackupItem) bool {
 	key := string(i.Key)
 	name, ofResource := fsm.ResourceOf(key)
@@ -56,7 +57,14 @@ func (p *plan) stores(i fsm.BackupItem) bool {
 		name = key
 	}
 	grant := i.Lock && (!ofResource || i.Nodelist())
-	return !grant && strings.HasPrefix(key, p.prefix) && !p.held[fsm.KeyName{DB: i.DB, Key: key}] && !p.inUse[fsm.KeyName{DB: i.DB, Key: name}]
+	if grant || !fsm.Restores(p.prefix, key) {
+		return false
+	}
+	held, inUse := p.held[fsm.KeyName{DB: i.DB, Key: key}], p.inUse[fsm.KeyName{DB: i.DB, Key: name}]
+	if inUse && !ofResource || (inUse || held) && i.Lock {
+		p.skipped[name] = true
+	}
+	return !held && !inUse
 }
 
 // compare counts the keys that the cluster has.

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -20,15 +22,20 @@ type Replacement struct {
 	Places   []Place `json:"places"`
 	Kept     int     `json:"kept"`               // keys that clients hold, and resources with references
 	Repeated bool    `json:"repeated,omitempty"` // a restore of an earlier release was interrupted, so that keys were missing
-	Saved    string  `json:"saved,omitempty"`    // the file with the keys from before
-	TookMs   int64   `json:"took_ms"`
+	// Skipped names the resources whose payload or completions in the backup are not restored, because they have others.
+	Skipped []string `json:"skipped,omitempty"`
+	Saved   string   `json:"saved,omitempty"` // the file with the keys from before
+	TookMs  int64    `json:"took_ms"`
 }
 
 // ErrCommitted is wrapped by the error of a restore in place that the cluster completes by itself.
 var ErrCommitted = errors.New("the restore is committed")
 
+// ErrRecovered is returned for a restore in place that has ended, but perhaps not in all groups.
+var ErrRecovered = errors.New("a group was recovered during the restore, and may have kept its old keys: run the restore again")
+
 // ErrRolledBack is returned for a restore in place that has ended before its commit, without this job's doing.
-var ErrRolledBack = errors.New("the restore was cancelled, its lease has expired, or another restore has taken over")
+var ErrRolledBack = errors.New("the restore was cancelled, its lease has expired, a group was recovered, or another restore has taken over")
 
 const (
 	// renewEvery is well within the lease that the cluster grants.
@@ -49,13 +56,14 @@ type replacement struct {
 // writes a backup of what the cluster has before. If dry is set, nothing changes, and save is not called.
 //
 // If Replace returns an error, no key has changed unless pending is true. Then the outcome is not known, or the error wraps
-// [ErrCommitted]. In both cases the cluster ends the restore by itself.
+// [ErrCommitted] or [ErrRecovered]. In all cases the cluster ends the restore by itself.
 func (j *Job) Replace(ctx context.Context, file io.ReadSeeker, prefix string, dry bool, save func(func(io.Writer) error) error) (_ Replacement, pending bool, err error) {
 	began := time.Now()
 	r := &replacement{plan: j.newPlan(prefix, true), id: rand.Text(), file: file}
 	if err = r.check(ctx); err == nil && !dry {
 		pending, err = r.run(ctx, save)
 	}
+	r.Skipped = slices.Sorted(maps.Keys(r.skipped))
 	r.Places, r.Kept, r.TookMs = r.sortedPlaces(), r.kept, time.Since(began).Milliseconds()
 	return r.Replacement, pending, err
 }
@@ -109,8 +117,11 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 			return sent, err
 		}
 	}
-	if err := r.await(ctx); err != nil {
+	switch s, err := r.await(ctx); {
+	case err != nil:
 		return true, fmt.Errorf("%w, but not complete yet: %w", ErrCommitted, err)
+	case s.Doubtful == r.id:
+		return true, ErrRecovered
 	}
 	return false, nil
 }
@@ -168,15 +179,15 @@ func (r *replacement) cancel(ctx context.Context) error {
 }
 
 // await waits until the cluster has replaced the keys.
-func (r *replacement) await(ctx context.Context) error {
+func (r *replacement) await(ctx context.Context) (State, error) {
 	r.show("replacing", 0)
 	for {
 		s, err := r.State(ctx)
 		if err != nil || s.InPlace != r.id {
-			return err
+			return s, err
 		}
 		if err := sleep(ctx, pollEvery); err != nil {
-			return err
+			return s, err
 		}
 	}
 }

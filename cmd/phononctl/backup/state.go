@@ -56,9 +56,10 @@ func unknownCommand(err error) bool { return redis.HasErrorPrefix(err, "unknown 
 
 // State is the restore that is under way in a cluster, or that was interrupted.
 type State struct {
-	ID      string // empty if there is none
-	InPlace string // the id of the restore in place, empty if there is none
-	Advice  string // what an operator can do
+	ID       string // empty if there is none
+	InPlace  string // the id of the restore in place, empty if there is none
+	Doubtful string // the id of the last one after whose commit a group was recovered
+	Advice   string // what an operator can do
 }
 
 // Partial reports whether a restore of an earlier release has left keys missing, so that only a restore in place lets clients in.
@@ -70,6 +71,7 @@ func (j *Job) State(ctx context.Context) (s State, err error) {
 	m := mapping(v)
 	s.ID, _ = m["id"].(string)
 	s.InPlace, _ = m["in-place"].(string)
+	s.Doubtful, _ = m["doubtful"].(string)
 	s.Advice, _ = m["advice"].(string)
 	return s, err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -289,6 +290,86 @@ func TestRestoreInPlaceWithoutRoom(t *testing.T) {
 			}
 		}, Region{"solo", 3})
 	}
+}
+
+// TestWriteAcrossGroupsDuringRestore: LOADING would promise that nothing was applied.
+func TestWriteAcrossGroupsDuringRestore(t *testing.T) {
+	configured(t, westPrefix, func(t *testing.T, c *Cluster) {
+		admin := c.Client("east-1")
+		defer admin.Close()
+		c.waitLevel(admin)
+		admin.Do("PHONON.RESTORE", "HOLD", "id", "key-")
+		if v := admin.Do("MSET", "key-1", "x", "w:1", "x"); !strings.HasPrefix(v.Str, "TIMEOUT ") || admin.Do("GET", "w:1").Str != "x" {
+			t.Errorf("MSET: %+v", v)
+		}
+		if v := admin.Do("MGET", "key-1", "w:1"); !strings.HasPrefix(v.Str, "LOADING ") {
+			t.Errorf("MGET: %+v", v)
+		}
+	}, twoByTwo...)
+}
+
+func westPrefix(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "w:", Region: "west"}} }
+
+// TestRecoveryDuringRestore: west goes on from a replica that has missed the restore from some request on. It keeps its keys,
+// and the restore fails.
+func TestRecoveryDuringRestore(t *testing.T) {
+	outcomes := map[string]int{}
+	for _, lagsFrom := range []string{"OPEN", "STAGE"} {
+		for _, lostAt := range []string{"FENCE", "COMMIT", "STATE"} {
+			configured(t, westPrefix, func(t *testing.T, c *Cluster) {
+				far, near := slices.Min(c.voters("west")), "east-1"
+				if far == near {
+					near = "east-2"
+				}
+				admin := c.Client(near)
+				defer admin.Close()
+				c.waitLevel(admin)
+				admin.Do("MSET", "w:1", "backup", "w:2", "backup")
+				file, _ := c.contentOf(near)
+				admin.Do("MSET", "w:1", "damaged", "w:2", "damaged")
+				time.Sleep(time.Second) // for the far replica
+				var lags, lost atomic.Bool
+				cl, err := client.New(client.Config{Addrs: []string{addr(near, respPort)}, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
+					conn, err := c.Net.Host("operator", "").Dial(ctx, addr)
+					return watchedConn{conn, func(request string) {
+						if strings.Contains(request, "RESTORE") && strings.Contains(request, "\n"+lagsFrom+"\r") && !lags.Swap(true) {
+							c.Crash(far)
+						}
+						if lags.Load() && strings.Contains(request, "\n"+lostAt+"\r") && !lost.Swap(true) {
+							c.Crash("west-1")
+							c.Crash("west-2")
+							c.Start(far)
+							c.recover(admin, "west")
+						}
+					}}, err
+				}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer cl.Close()
+				_, _, err = (&backup.Job{Client: cl}).Replace(context.Background(), bytes.NewReader(file), "w:", false, backup.Unsaved)
+				c.Wait("the keys are open", func() bool { return !admin.Do("GET", "w:1").IsError() })
+				got := admin.Do("GET", "w:1").Str + " " + admin.Do("GET", "w:2").Str
+				if outcomes[fmt.Sprint(err)]++; !lost.Load() || got != "damaged damaged" || err == nil {
+					t.Errorf("lags from %s, lost at %s: %s, %v", lagsFrom, lostAt, got, err)
+				}
+			}, Region{"east", 3}, Region{"west", 2})
+		}
+	}
+	if outcomes[backup.ErrRecovered.Error()] == 0 || outcomes[backup.ErrRolledBack.Error()] == 0 {
+		t.Errorf("outcomes: %v", outcomes)
+	}
+}
+
+// watchedConn shows each request to a function before it is sent.
+type watchedConn struct {
+	net.Conn
+	see func(request string)
+}
+
+func (c watchedConn) Write(b []byte) (int, error) {
+	c.see(string(b))
+	return c.Conn.Write(b)
 }
 
 // TestReleasedCommandsRestoreInPlace sends what the phononctl of b77a793 sends.

@@ -354,7 +354,7 @@ var All = []Defect{
 		Sign: `after the restore clients see`,
 		File: "fsm/restore_apply.go",
 		Edits: []Edit{{
-			"if t.db = db; !t.keeps(db, key, e) {",
+			"if t.db = db; Restores(s.Prefix, key) && !t.keeps(db, key, e) {",
 			"if t.db = db; false {",
 		}},
 		Faults: "restore", Most: 20,
