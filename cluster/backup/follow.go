@@ -48,11 +48,14 @@ func (c *Commands) Run() {
 func (c *Commands) follow(g *group.Group) {
 	var here fsm.RestoreState
 	g.View(func(m *fsm.Machine) { here = m.Restoring() })
-	if known := restore.InPlaceOf(c.State.Load().Settings); here.Phase == fsm.RestoreNone || known.ID == here.ID && known.Step != restore.Committed && here.Phase != fsm.RestoreApplying {
+	if here.Phase == fsm.RestoreNone {
 		return
 	}
 	run := func(command string) resp.Value { return c.Router().RunOne(c.Tasks.Ctx, 0, g.Name(), command, here.ID) }
 	if here.Phase != fsm.RestoreApplying {
+		if known := restore.InPlaceOf(c.State.Load().Settings); known.ID == here.ID && known.Step != restore.Committed {
+			return
+		}
 		// The system group knew the restore before this group did. So if its latest state has another one, this one has ended.
 		s, err := c.State.Latest(c.Tasks.Ctx)
 		if err != nil {
