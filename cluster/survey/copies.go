@@ -1,10 +1,12 @@
 package survey
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"phonond/cluster/group"
 	"phonond/fsm/system"
@@ -13,8 +15,23 @@ import (
 // CheckCopies returns an error unless the nodes can take the replicas that a change adds: each node has to answer, and to have
 // memory and disk space for a copy of the groups.
 func (s *Survey) CheckCopies(before, after *system.State) error {
-	return checkCopies(s.Nodes(), before, after)
+	for deadline := time.Now().Add(startGrace); ; {
+		err := checkCopies(s.Nodes(), before, after)
+		if !errors.Is(err, errSilent) || time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-s.Peers.Ctx.Done():
+			return err
+		case <-time.After(startGrace / 25):
+		}
+	}
 }
+
+// startGrace is how long a node may take to answer. One that has just joined is a member before it has opened its replicas.
+const startGrace = 5 * time.Second
+
+var errSilent = errors.New("these nodes would get replicas or votes, but do not answer")
 
 func checkCopies(nodes map[string][]group.Status, before, after *system.State) error {
 	sizes := map[string]int64{}
@@ -44,7 +61,7 @@ func checkCopies(nodes map[string][]group.Status, before, after *system.State) e
 		}
 	}
 	if len(silent) > 0 {
-		return fmt.Errorf("these nodes would get replicas or votes, but do not answer: %s", strings.Join(slices.Sorted(maps.Keys(silent)), ", "))
+		return fmt.Errorf("%w: %s", errSilent, strings.Join(slices.Sorted(maps.Keys(silent)), ", "))
 	}
 	return checkCapacity(added, sizes, nil)
 }
