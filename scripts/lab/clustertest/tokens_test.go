@@ -8,8 +8,8 @@ import (
 	"phonond/fsm/system"
 )
 
-// TestRaisedTokens: a node of release 0.1.0 would stop at such an entry, so all nodes are asked first whether they support it,
-// unless the feature level proves that.
+// TestRaisedTokens: a node of release 0.1.0 would stop at such an entry, so it needs a feature level at which all nodes know it.
+// From then on a node may be down.
 func TestRaisedTokens(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) { c.Configure, c.Level = Spread, system.FeatureBase }, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
@@ -18,7 +18,7 @@ func TestRaisedTokens(t *testing.T) {
 		const above = 1<<48 + 1_000_000
 		keys := map[string]string{"east": c.keyIn("east"), "west": c.keyIn("west")}
 		c.Crash("west-2")
-		if v := client.Do("PHONON.RAISE-TOKENS", fmt.Sprint(above)); !v.IsError() || !strings.Contains(v.Str, "do not answer, or run an older release: west-2") {
+		if v := client.Do("PHONON.RAISE-TOKENS", fmt.Sprint(above)); !v.IsError() || !strings.Contains(v.Str, "phononctl upgrade finish") {
 			t.Errorf("with a node down: %+v", v)
 		}
 		for region, key := range keys {

@@ -167,7 +167,7 @@ var harmless = strings.Fields(`
 	cluster|keyslot cluster|myid cluster|nodes cluster|shards cluster|slots command|count command|docs command|getkeys
 	command|getkeysandflags command|help command|info command|list config|help dbsize discard echo exec function|help
 	function|kill hello latency|help lolwut memory|doctor memory|help memory|malloc-stats memory|purge memory|stats module|help
-	multi object|help phonon.backup|help phonon.mirror|help phonon.node|help phonon.place|help phonon.region|help
+	multi object|help phonon.backup|help phonon.import|help phonon.mirror|help phonon.node|help phonon.place|help phonon.region|help
 	phonon.restore|help phonon.upgrade|help ping pubsub|channels pubsub|help pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub
 	punsubscribe quit readonly readwrite reset scan script|debug script|exists script|flush script|help script|kill script|load select session.close
 	session.info session.keepalive session.open slowlog|help sunsubscribe time unsubscribe unwatch wait xgroup|help xinfo|help`)
