@@ -89,7 +89,9 @@ func (w *Workload) forgive(r history.Recovery) {
 			t = t.cause
 		}
 		_, apart := r.Whole[t.Node]
-		return at >= r.Lost && (t.Call <= r.Cut || apart && t.Call <= whole)
+		// A request that was sent over the broken link may reach the old leader when the link is back.
+		late := t.Outcome == history.Unknown && t.Call <= r.Back && at >= r.Back && at <= whole
+		return late || at >= r.Lost && (t.Call <= r.Cut || apart && t.Call <= whole)
 	}
 	lostKeys := map[string]bool{}
 	for _, t := range w.txns {

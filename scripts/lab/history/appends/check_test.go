@@ -21,19 +21,27 @@ func TestRecoveryForgivesOnlyTheAnnouncedLoss(t *testing.T) {
 	recovery := history.Recovery{Lost: 10 * time.Second, Cut: 12 * time.Second, Back: 30 * time.Second, Whole: map[string]time.Duration{"apart": 35 * time.Second}}
 	announced := at(11, "kept", add("x", 1))
 	announced.Notices = []serial.Notice{{At: announced.Return}}
+	timedOut := func(revealed time.Duration) *txn {
+		t := at(13, "kept", add("x", 1))
+		t.Outcome, t.Return, t.Notices = history.Unknown, history.Never, []serial.Notice{{At: revealed * time.Second}}
+		return t
+	}
 	for name, c := range map[string]struct {
 		txns  []*txn
 		valid bool
 	}{
-		"write in the window is lost":     {[]*txn{announced, at(11, "kept", read("x", 1)), at(40, "kept", read("x"))}, true},
-		"write in the window survives":    {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x", 1))}, true},
-		"region apart has its own order":  {[]*txn{at(20, "apart", add("x", 1), read("x", 1)), at(20, "kept", add("x", 2)), at(40, "apart", read("x", 2))}, true},
-		"earlier write is lost":           {[]*txn{at(9, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
-		"later write is lost":             {[]*txn{at(20, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
-		"half a transaction survives":     {[]*txn{at(11, "kept", add("x", 1), add("y", 2)), at(40, "kept", read("x", 1)), at(41, "kept", read("y"))}, false},
-		"lost write comes back":           {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x")), at(41, "kept", read("x", 1))}, false},
-		"write of the region apart shows": {[]*txn{at(20, "apart", add("x", 1)), at(40, "kept", read("x", 1))}, false},
-		"old state after the return":      {[]*txn{at(20, "kept", add("x", 1)), at(40, "apart", read("x"))}, false},
+		"late request reaches the old leader": {[]*txn{timedOut(31), at(40, "kept", read("x"))}, true},
+		"revealed during the partition":       {[]*txn{timedOut(20), at(40, "kept", read("x"))}, false},
+		"revealed after the return":           {[]*txn{timedOut(36), at(40, "kept", read("x"))}, false},
+		"write in the window is lost":         {[]*txn{announced, at(11, "kept", read("x", 1)), at(40, "kept", read("x"))}, true},
+		"write in the window survives":        {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x", 1))}, true},
+		"region apart has its own order":      {[]*txn{at(20, "apart", add("x", 1), read("x", 1)), at(20, "kept", add("x", 2)), at(40, "apart", read("x", 2))}, true},
+		"earlier write is lost":               {[]*txn{at(9, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
+		"later write is lost":                 {[]*txn{at(20, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
+		"half a transaction survives":         {[]*txn{at(11, "kept", add("x", 1), add("y", 2)), at(40, "kept", read("x", 1)), at(41, "kept", read("y"))}, false},
+		"lost write comes back":               {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x")), at(41, "kept", read("x", 1))}, false},
+		"write of the region apart shows":     {[]*txn{at(20, "apart", add("x", 1)), at(40, "kept", read("x", 1))}, false},
+		"old state after the return":          {[]*txn{at(20, "kept", add("x", 1)), at(40, "apart", read("x"))}, false},
 	} {
 		w := &Workload{txns: c.txns}
 		if got := w.Check(CheckOptions{Recoveries: []history.Recovery{recovery}}).Violations; c.valid != (len(got) == 0) {
