@@ -32,9 +32,11 @@ func (l lease) closedBy(t time.Duration) bool {
 
 // sessionOps are the operations on one session.
 type sessionOps struct {
-	id  string
-	ttl time.Duration
-	ops []*Op
+	id string
+	// doubtful is the id of a session whose opening a recovery may have lost.
+	doubtful string
+	ttl      time.Duration
+	ops      []*Op
 }
 
 // isSession reports whether a command is about a session itself.
@@ -65,6 +67,8 @@ func (c *check) leases(ops []Op) map[string]lease {
 			s.ttl, _ = millis(op.Args[1])
 			if op.Outcome == Answered {
 				s.id = op.Reply.Str
+			} else if op.Forgiven {
+				s.doubtful = op.Withdrawn.Str
 			}
 		}
 		s.ops = append(s.ops, op)
@@ -73,6 +77,8 @@ func (c *check) leases(ops []Op) map[string]lease {
 	for _, s := range order {
 		if s.id != "" {
 			known[s.id] = c.lease(s)
+		} else if s.doubtful != "" {
+			known[s.doubtful] = lease{until: Never, ops: s.ops} // it has no bounds, but its client may close it
 		}
 	}
 	return known

@@ -1,0 +1,20 @@
+package history
+
+import (
+	"testing"
+	"time"
+
+	"phonond/redisproto/resp"
+)
+
+// TestSessionOpenedInTheLossWindowMayBeClosed: a clean end defers a completion, so the model of references has to know of it.
+func TestSessionOpenedInTheLossWindowMayBeClosed(t *testing.T) {
+	recovery := Recovery{Lost: 2 * time.Second, Cut: 4 * time.Second, Back: 20 * time.Second}
+	ops := recovery.Explainable([]Op{
+		{Args: []string{"SESSION.OPEN", "2000", "ID", "s"}, Call: 3 * time.Second, Return: 3 * time.Second, Outcome: Answered, Reply: resp.Str("s@east")},
+		{Args: []string{"SESSION.CLOSE", "s@east"}, Call: 13 * time.Second, Return: 13 * time.Second, Outcome: Answered, Reply: resp.Int(1)},
+	})
+	if l := new(check).leases(ops)["s@east"]; l.closedBy(12*time.Second) || !l.closedBy(13*time.Second) || l.from != 0 || l.until != Never {
+		t.Errorf("%+v", l)
+	}
+}
