@@ -65,7 +65,7 @@ func (n *Node) openCommands() {
 	heard := func() []gossip.Member { return n.gossip.Members() }
 	run := make([]byte, 20)
 	rand.Read(run) // never fails
-	n.inform = inform.Commands{
+	n.inform = inform.InfoCommands{
 		Source: n.source(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Nodes: n.nodes, Heard: heard,
 		Process: func() (now redisproto.Memory, peak, limit int64) {

@@ -24,8 +24,8 @@ import (
 // openGroup opens this node's replica of a group. A replica without a number is one of those with which
 // the group began.
 func (n *running) openGroup(g *membership.Genesis, spec system.Group, number uint64) error {
-	name := replicas.Name(n.self.ID, number)
-	dir := replicas.Dir(spec.Name, name)
+	name := replicas.ReplicaName(n.self.ID, number)
+	dir := replicas.ReplicaDir(spec.Name, name)
 	storage, err := n.storage(dir)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func firstMembers(spec system.Group, replica string) (servers []raft.Server) {
 		}
 	}
 	switch {
-	case replicas.Number(replica) == 0:
+	case replicas.ReplicaNumber(replica) == 0:
 		add(raft.Voter, spec.Voters)
 		add(raft.Nonvoter, spec.Learners)
 	case slices.Contains(spec.First, replica):

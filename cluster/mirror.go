@@ -67,11 +67,11 @@ func (s mirrorSource) Life() uint64 {
 	if g := state.Group(s.Name()); g != nil && !roster.Outdated(state, s.Name(), s.Replica()) {
 		return g.Born
 	}
-	return replicas.Number(s.Replica())
+	return replicas.ReplicaNumber(s.Replica())
 }
 
 func (s mirrorSource) Outdated(life uint64) bool {
-	return roster.Outdated(s.node.state.Load(), s.Name(), replicas.Name(s.node.self.ID, life))
+	return roster.Outdated(s.node.state.Load(), s.Name(), replicas.ReplicaName(s.node.self.ID, life))
 }
 
 // changes returns the list in which a data group's machine notes changed keys for the mirror. It is nil

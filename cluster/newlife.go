@@ -27,7 +27,7 @@ func (n *Node) rescueSystem(q membership.Rescue) error {
 	if old == nil || old.Replica() != q.Replica {
 		return errors.New("another operator has just recovered the group system")
 	}
-	if err := upgrade.Check(n.state.Load(), system.FeatureMembers); err != nil {
+	if err := upgrade.CheckFeatureLevel(n.state.Load(), system.FeatureMembers); err != nil {
 		return err
 	}
 	text := old.Read(agreed.Call("SYS.STATE"))[0].Str
@@ -67,8 +67,8 @@ func (n *running) renew(old *group.Group, spec func(m *fsm.Machine) (*system.Gro
 		if now, to.Calls, err = spec(m); err != nil {
 			return to, err
 		}
-		to.Replica, to.Token = replicas.Name(n.self.ID, now.Numbers[n.self.ID]), token
-		dir = replicas.Dir(old.Name(), to.Replica)
+		to.Replica, to.Token = replicas.ReplicaName(n.self.ID, now.Numbers[n.self.ID]), token
+		dir = replicas.ReplicaDir(old.Name(), to.Replica)
 		to.Storage, err = n.openStorage(dir)
 		return to, err
 	})
@@ -99,7 +99,7 @@ func (n *running) leaveLife(old *group.Group) {
 // forgetFormer notes that a replica from an earlier life is closed, and must not be opened again.
 func (n *running) forgetFormer(old *group.Group) error {
 	n.regroup(func(next *running) { delete(next.former, old.Name()) })
-	n.identity.Drop(replicas.Dir(old.Name(), old.Replica()))
+	n.identity.Drop(replicas.ReplicaDir(old.Name(), old.Replica()))
 	n.log.Info("closed a replica from the time before its group was recovered", "group", old.Name(), "replica", old.Replica())
 	return n.identity.Save(n.cfg.Config.DataDir)
 }

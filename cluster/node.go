@@ -147,7 +147,7 @@ type Node struct {
 	operate    operate.Commands
 	moves      moving.Moves
 	backup     backup.Commands
-	inform     inform.Commands
+	inform     inform.InfoCommands
 	// restoring is set while a backup is restored: commands on data are rejected.
 	restoring *holdback
 	retiring  atomic.Bool // set when the node is told to stop
@@ -209,7 +209,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.metrics = metrics.New(n.source())
-	n.hour = lasthour.NewSampler(lasthour.Source{
+	n.hour = lasthour.NewSampler(lasthour.SampleSource{
 		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.used().Heap }, Silent: n.silent,
 	}, n.cfg.Uptime)
 	n.audit.Log, n.audit.History = n.log, &n.hour.Recorder

@@ -23,7 +23,7 @@ func (n *Node) refuseRecent(level int) (refusal resp.Value) {
 		return refusal
 	case n.running.Load() == nil:
 		return n.loading()
-	case upgrade.Held(n.state.Load()):
+	case upgrade.UpgradeHeld(n.state.Load()):
 		return errHeldCommand
 	}
 	return resp.ErrRecent

@@ -42,7 +42,7 @@ func (n *running) deleteReplica(g *group.Group) {
 	if err := g.Close(); err != nil {
 		n.log.Error("could not close the group's storage", "group", g.Name(), "error", err)
 	}
-	dir := replicas.Dir(g.Name(), g.Replica())
+	dir := replicas.ReplicaDir(g.Name(), g.Replica())
 	n.identity.Drop(dir)
 	if err := n.identity.Save(n.cfg.Config.DataDir); err != nil {
 		n.log.Error("could not note that a replica was removed", "group", g.Name(), "error", err)
@@ -60,7 +60,7 @@ func (n *running) sweep() {
 	dropped := slices.Clone(n.identity.Dropped)
 	n.renewing.End()
 	for _, dir := range dropped {
-		name, _, err := replicas.OfDir(dir)
+		name, _, err := replicas.ParseReplicaDir(dir)
 		if _, missing := os.Stat(n.pathOf(dir)); err != nil || missing != nil || !n.whole(name) {
 			continue
 		}

@@ -53,7 +53,7 @@ func (s *stream) Accept() (net.Conn, error) {
 func (s *stream) Dial(node raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.open, min(timeout, raftDial))
 	defer cancel()
-	if err := s.acquaint(ctx, replicas.Node(string(node))); err != nil {
+	if err := s.acquaint(ctx, replicas.ReplicaNode(string(node))); err != nil {
 		return nil, err
 	}
 	c, err := s.mux.DialNode(ctx, string(node), mux.Raft, s.group, 0)

@@ -94,7 +94,7 @@ func commands(t *testing.T) string {
 			add(s)
 		}
 	}
-	for _, c := range slices.Concat(new(operate.Commands).Rows(), new(backup.Commands).Rows(), new(inform.Commands).Rows(), []redisproto.Command{new(scripts.Commands).Row()}) {
+	for _, c := range slices.Concat(new(operate.Commands).Rows(), new(backup.Commands).Rows(), new(inform.InfoCommands).Rows(), []redisproto.Command{new(scripts.Commands).Row()}) {
 		for _, sub := range c.Subs {
 			sub.Group = c.Group
 			add(sub.Spec)

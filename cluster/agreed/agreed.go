@@ -72,7 +72,7 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 		if now.Encode() == before {
 			return now, nil
 		}
-		if err := upgrade.Check(now, system.FeatureMembers); err != nil {
+		if err := upgrade.CheckFeatureLevel(now, system.FeatureMembers); err != nil {
 			return nil, err
 		}
 		replies, err := s.Run(ctx, placement.System, Call("SYS.CHANGE", strconv.FormatUint(now.Epoch, 10), now.Encode()))
@@ -98,7 +98,7 @@ func (s *State) Compare(ctx context.Context, dry bool, change func(before, now *
 		if err = change(before, now); err != nil {
 			return err
 		}
-		if early := upgrade.Check(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // else Decode may refuse the state with a text that is not for operators
+		if early := upgrade.CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // else Decode may refuse the state with a text that is not for operators
 			return early
 		}
 		if after, err = system.Decode(now.Encode()); dry && err == nil {

@@ -18,7 +18,7 @@ import (
 
 // begin adds a restore in place to a state, if the cluster can take one now.
 func begin(s *system.State, r restore.InPlace) error {
-	if err := upgrade.Check(s, system.FeatureMerge); err != nil {
+	if err := upgrade.CheckFeatureLevel(s, system.FeatureMerge); err != nil {
 		return fmt.Errorf("a backup cannot be restored in place during an upgrade: %w", err)
 	}
 	if s.Move != nil {
@@ -50,7 +50,7 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
 	}
-	if err := upgrade.Check(c.State.Load(), system.FeatureMerge); err != nil {
+	if err := upgrade.CheckFeatureLevel(c.State.Load(), system.FeatureMerge); err != nil {
 		return refusal(err)
 	}
 	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))

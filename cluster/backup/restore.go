@@ -57,7 +57,7 @@ func (c *Commands) mayLoad(token uint64) resp.Value {
 	if s.Move != nil {
 		return refusal(errMoving)
 	}
-	if err := upgrade.Check(s, upgrade.Needs(fsm.LoadBackup)); err != nil {
+	if err := upgrade.CheckFeatureLevel(s, upgrade.RequiredFeatureLevel(fsm.LoadBackup)); err != nil {
 		return resp.Err("ERR a backup cannot be restored during this upgrade: " + err.Error())
 	}
 	return resp.OK
@@ -218,7 +218,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if upgrade.Check(c.State.Load(), system.FeatureMerge) != nil {
+	if upgrade.CheckFeatureLevel(c.State.Load(), system.FeatureMerge) != nil {
 		return c.sendItems(items, fsm.LoadBackup)
 	}
 	var keys, nodelists []fsm.BackupItem

@@ -23,7 +23,7 @@ func (c *Commands) beginAbove(last uint64) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if err := upgrade.Check(c.State.Load(), upgrade.Needs(fsm.RaiseTokens)); err != nil {
+	if err := upgrade.CheckFeatureLevel(c.State.Load(), upgrade.RequiredFeatureLevel(fsm.RaiseTokens)); err != nil {
 		return resp.Err("ERR fencing tokens cannot be raised during this upgrade: " + err.Error())
 	}
 	return c.onAllGroups(fsm.RaiseTokens, strconv.FormatUint(token, 10))

@@ -180,7 +180,7 @@ func (g *Group) FirstLead() bool { return g.Leads() && !g.followed.Load() }
 // Leader returns the id of the node that this replica regards as leader, "" for none.
 func (g *Group) Leader() string {
 	_, id := g.raft.LeaderWithID()
-	return replicas.Node(string(id))
+	return replicas.ReplicaNode(string(id))
 }
 
 // LeaderChanged returns a channel that is closed when the results of [Group.Leader] or

@@ -73,7 +73,7 @@ func (g *Group) replaceLeader() {
 		if dead == "" || string(dead) == g.cfg.Replica || g.cfg.Heirs == nil {
 			continue
 		}
-		turn := slices.Index(g.cfg.Heirs(replicas.Node(string(dead))), g.cfg.Node)
+		turn := slices.Index(g.cfg.Heirs(replicas.ReplicaNode(string(dead))), g.cfg.Node)
 		if since := time.Now(); turn >= 0 && g.refuses(addr) {
 			g.succeed(dead, turn, since)
 		}

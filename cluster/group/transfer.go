@@ -95,7 +95,7 @@ func (g *Group) exalt(ctx context.Context, lead *leadership, heir raft.Server) e
 func (g *Group) voter(node string) (raft.Server, error) {
 	for _, s := range g.Servers() {
 		switch {
-		case replicas.Node(string(s.ID)) != node:
+		case replicas.ReplicaNode(string(s.ID)) != node:
 		case s.Suffrage != raft.Voter:
 			return s, fmt.Errorf("node %s is no voter of group %s", node, g.cfg.Name)
 		default:

@@ -23,7 +23,7 @@ var errNoCluster = resp.Err("ERR This instance has cluster support disabled")
 var guessing = map[string]bool{"rueidis": true, "valkey": true}
 
 // unlessGuessed makes a subcommand of CLUSTER answer such libraries as a single Redis does, unless resp.cluster_enabled is set.
-func (c *Commands) unlessGuessed(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
+func (c *InfoCommands) unlessGuessed(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(client *redisproto.Client, args [][]byte) resp.Value {
 		if !c.Config.RESP.ClusterEnabled && guessing[client.Library()] {
 			return errNoCluster
@@ -34,12 +34,12 @@ func (c *Commands) unlessGuessed(run func(*redisproto.Client, [][]byte) resp.Val
 
 // shard is a region's group as Redis Cluster shows it.
 type shard struct {
-	survey.Group
+	survey.GroupView
 	slots []system.Slots
 }
 
 // shards returns the groups of the regions, in the order of the regions.
-func (c *Commands) shards() []shard {
+func (c *InfoCommands) shards() []shard {
 	state := c.State.Load()
 	groups := c.Survey.Groups()
 	var list []shard
@@ -47,7 +47,7 @@ func (c *Commands) shards() []shard {
 		s := shard{}
 		for _, g := range groups {
 			if g.Name == r.Name {
-				s.Group = g
+				s.GroupView = g
 			}
 		}
 		for _, slots := range state.Slots {
@@ -61,9 +61,9 @@ func (c *Commands) shards() []shard {
 }
 
 // members returns the shard's nodes, the leader first.
-func (s *shard) members() []survey.Replica {
+func (s *shard) members() []survey.ReplicaView {
 	list := slices.Clone(s.Replicas)
-	slices.SortStableFunc(list, func(a, b survey.Replica) int {
+	slices.SortStableFunc(list, func(a, b survey.ReplicaView) int {
 		switch {
 		case a.Node == s.Leader:
 			return -1
@@ -82,7 +82,7 @@ func redisID(node string) string {
 }
 
 // endpoint returns the address of a node for clients.
-func (c *Commands) endpoint(id string) (host string, port int) {
+func (c *InfoCommands) endpoint(id string) (host string, port int) {
 	for _, node := range c.Nodes() {
 		if node.ID == id {
 			h, p, _ := net.SplitHostPort(node.RESPAddr)
@@ -94,13 +94,13 @@ func (c *Commands) endpoint(id string) (host string, port int) {
 }
 
 // CLUSTER MYID
-func (c *Commands) clusterMyID([][]byte) resp.Value { return resp.Str(redisID(c.Peers.Self)) }
+func (c *InfoCommands) clusterMyID([][]byte) resp.Value { return resp.Str(redisID(c.Peers.Self)) }
 
 // CLUSTER KEYSLOT key
 func clusterKeySlot(args [][]byte) resp.Value { return resp.Int(int(route.Slot(args[2]))) }
 
 // CLUSTER INFO
-func (c *Commands) clusterInfo([][]byte) resp.Value {
+func (c *InfoCommands) clusterInfo([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return fieldLines(c.infoCluster())
 	}
@@ -140,7 +140,7 @@ func fieldLines(fields []redisproto.Field) resp.Value {
 }
 
 // CLUSTER NODES
-func (c *Commands) clusterNodes([][]byte) resp.Value {
+func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return errNoCluster
 	}
@@ -177,7 +177,7 @@ func (c *Commands) clusterNodes([][]byte) resp.Value {
 }
 
 // CLUSTER SLOTS
-func (c *Commands) clusterSlots([][]byte) resp.Value {
+func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, s := range c.shards() {
 		if s.Leader == "" {
@@ -196,7 +196,7 @@ func (c *Commands) clusterSlots([][]byte) resp.Value {
 }
 
 // CLUSTER SHARDS
-func (c *Commands) clusterShards([][]byte) resp.Value {
+func (c *InfoCommands) clusterShards([][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, s := range c.shards() {
 		var slots, nodes []resp.Value

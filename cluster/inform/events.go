@@ -33,7 +33,7 @@ const (
 
 // parseEvents parses key|prefix* FROM cursor [COUNT n] [BLOCK ms]. The cursor is 0 for the oldest
 // event that is kept, $ for events from now on, or the cursor of the last reply.
-func (c *Commands) parseEvents(db int, args [][]byte) (q eventsQuery, fault resp.Value) {
+func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, fault resp.Value) {
 	q = eventsQuery{db: db, pattern: string(args[1]), cursor: map[string]string{}, count: defaultEvents, block: -1}
 	if !strings.EqualFold(string(args[2]), "FROM") || len(args)%2 != 0 {
 		return q, resp.ErrSyntax
@@ -101,7 +101,7 @@ func (q *eventsQuery) String() string {
 }
 
 // EVENTS key|prefix* FROM cursor [COUNT n] [BLOCK ms]
-func (c *Commands) readEvents(client *redisproto.Client, args [][]byte) resp.Value {
+func (c *InfoCommands) readEvents(client *redisproto.Client, args [][]byte) resp.Value {
 	q, fault := c.parseEvents(client.DB(), args)
 	if fault.IsError() {
 		return fault
@@ -126,7 +126,7 @@ func (q *eventsQuery) reply() resp.Value {
 
 // readOnce asks the groups in parallel and moves the cursor. When one group has events, it does not
 // wait for the others.
-func (c *Commands) readOnce(ctx context.Context, q *eventsQuery, wait time.Duration) resp.Value {
+func (c *InfoCommands) readOnce(ctx context.Context, q *eventsQuery, wait time.Duration) resp.Value {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -155,6 +155,6 @@ func (c *Commands) readOnce(ctx context.Context, q *eventsQuery, wait time.Durat
 }
 
 // told asks one group for its events.
-func (c *Commands) told(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
+func (c *InfoCommands) told(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
 	return c.Router().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count), strconv.FormatInt(wait.Milliseconds(), 10))
 }

@@ -25,31 +25,31 @@ import (
 type section struct {
 	name   string
 	extra  bool // only in "all" and "everything"
-	fields func(c *Commands) []redisproto.Field
+	fields func(c *InfoCommands) []redisproto.Field
 }
 
 // infoSections are the sections of INFO, in Redis's order.
 var infoSections = []section{
-	{"server", false, (*Commands).infoServer},
-	{"clients", false, func(c *Commands) []redisproto.Field { return c.Server().InfoClients() }},
-	{"memory", false, (*Commands).infoMemory},
-	{"persistence", false, (*Commands).infoPersistence},
-	{"stats", false, (*Commands).infoStats},
-	{"replication", false, (*Commands).infoReplication},
+	{"server", false, (*InfoCommands).infoServer},
+	{"clients", false, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoClients() }},
+	{"memory", false, (*InfoCommands).infoMemory},
+	{"persistence", false, (*InfoCommands).infoPersistence},
+	{"stats", false, (*InfoCommands).infoStats},
+	{"replication", false, (*InfoCommands).infoReplication},
 	{"CPU", false, infoCPU},
-	{"modules", false, func(*Commands) []redisproto.Field { return nil }},
-	{"commandstats", true, func(c *Commands) []redisproto.Field { return c.Server().InfoCommandStats() }},
-	{"errorstats", false, func(c *Commands) []redisproto.Field { return c.Server().InfoErrorStats() }},
-	{"latencystats", true, func(c *Commands) []redisproto.Field { return c.Server().InfoLatencyStats() }},
-	{"cluster", false, (*Commands).infoCluster},
-	{"phonond", false, (*Commands).infoPhonond},
-	{"locks", false, (*Commands).infoLocks},
-	{"mirror", false, (*Commands).infoMirror},
-	{"keyspace", false, (*Commands).infoKeyspace},
+	{"modules", false, func(*InfoCommands) []redisproto.Field { return nil }},
+	{"commandstats", true, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoCommandStats() }},
+	{"errorstats", false, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoErrorStats() }},
+	{"latencystats", true, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoLatencyStats() }},
+	{"cluster", false, (*InfoCommands).infoCluster},
+	{"phonond", false, (*InfoCommands).infoPhonond},
+	{"locks", false, (*InfoCommands).infoLocks},
+	{"mirror", false, (*InfoCommands).infoMirror},
+	{"keyspace", false, (*InfoCommands).infoKeyspace},
 }
 
 // INFO [section [section ...]]
-func (c *Commands) info(args [][]byte) resp.Value {
+func (c *InfoCommands) info(args [][]byte) resp.Value {
 	wanted := map[string]bool{}
 	for _, a := range args[1:] {
 		wanted[strings.ToLower(string(a))] = true
@@ -84,7 +84,7 @@ func Mode(conf *config.Config) string {
 	return "standalone"
 }
 
-func (c *Commands) infoServer() []redisproto.Field {
+func (c *InfoCommands) infoServer() []redisproto.Field {
 	_, port, _ := net.SplitHostPort(c.Config.RESPAddr())
 	now := time.Now()
 	up := int64(now.Sub(c.Started).Seconds())
@@ -99,7 +99,7 @@ func (c *Commands) infoServer() []redisproto.Field {
 }
 
 // infoMemory reports the memory of the whole process. The data are only a part of it.
-func (c *Commands) infoMemory() []redisproto.Field {
+func (c *InfoCommands) infoMemory() []redisproto.Field {
 	m, peak, limit := c.Process()
 	u := readUsage()
 	if u.resident == 0 {
@@ -132,7 +132,7 @@ func amount(name string, n int64) []redisproto.Field {
 
 // infoStats adds the counters of this node's replicas to those of the server. Fields for things that
 // phonond does not do, such as forks, are 0.
-func (c *Commands) infoStats() []redisproto.Field {
+func (c *InfoCommands) infoStats() []redisproto.Field {
 	expired := int64(0)
 	for _, s := range c.Survey.Here() {
 		expired += s.Reaped
@@ -141,7 +141,7 @@ func (c *Commands) infoStats() []redisproto.Field {
 		field("sync_full", 0), field("sync_partial_ok", 0), field("sync_partial_err", 0), field("total_forks", 0), field("latest_fork_usec", 0))
 }
 
-func infoCPU(*Commands) []redisproto.Field {
+func infoCPU(*InfoCommands) []redisproto.Field {
 	u := readUsage()
 	return []redisproto.Field{
 		field("used_cpu_sys", fmt.Sprintf("%.6f", u.system.Seconds())), field("used_cpu_user", fmt.Sprintf("%.6f", u.user.Seconds())),
@@ -149,7 +149,7 @@ func infoCPU(*Commands) []redisproto.Field {
 	}
 }
 
-func (c *Commands) infoPersistence() []redisproto.Field {
+func (c *InfoCommands) infoPersistence() []redisproto.Field {
 	loading := 0
 	if c.Router() == nil || c.Closed() != nil {
 		loading = 1
@@ -175,7 +175,7 @@ func (c *Commands) infoPersistence() []redisproto.Field {
 
 // infoReplication always reports a master without replicas, because every node accepts writes. Tools
 // that ask look for replicas of Redis's kind.
-func (c *Commands) infoReplication() []redisproto.Field {
+func (c *InfoCommands) infoReplication() []redisproto.Field {
 	return []redisproto.Field{
 		field("role", "master"), field("connected_slaves", 0), field("master_failover_state", "no-failover"), field("master_replid", c.RunID),
 		field("master_replid2", strings.Repeat("0", len(c.RunID))), field("master_repl_offset", 0), field("second_repl_offset", -1),
@@ -183,7 +183,7 @@ func (c *Commands) infoReplication() []redisproto.Field {
 	}
 }
 
-func (c *Commands) infoCluster() []redisproto.Field {
+func (c *InfoCommands) infoCluster() []redisproto.Field {
 	enabled := 0
 	if c.Config.RESP.ClusterEnabled {
 		enabled = 1
@@ -191,7 +191,7 @@ func (c *Commands) infoCluster() []redisproto.Field {
 	return []redisproto.Field{field("cluster_enabled", enabled)}
 }
 
-func (c *Commands) infoPhonond() []redisproto.Field {
+func (c *InfoCommands) infoPhonond() []redisproto.Field {
 	list := []redisproto.Field{field("node", c.Peers.Self), field("region", c.Region)}
 	if s := c.State.Load(); s != nil {
 		list = append(list, field("cluster_id", s.ID), field("state_epoch", s.Epoch), field("default_placement", string(roster.DefaultPlacement(s))))
@@ -205,7 +205,7 @@ func (c *Commands) infoPhonond() []redisproto.Field {
 }
 
 // infoKeyspace counts the keys of each database in the whole cluster.
-func (c *Commands) infoKeyspace() []redisproto.Field {
+func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 	router := c.Router()
 	if router == nil {
 		return nil
@@ -247,7 +247,7 @@ func (c *Commands) infoKeyspace() []redisproto.Field {
 const infoTimeout = 500 * time.Millisecond
 
 // infoMirror returns the worst values of all copies, and a field for each copy.
-func (c *Commands) infoMirror() []redisproto.Field {
+func (c *InfoCommands) infoMirror() []redisproto.Field {
 	list := c.Mirrors()
 	if list == nil {
 		return nil

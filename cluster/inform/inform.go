@@ -19,9 +19,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Commands are the commands that inform programs. The fields are what they need of the node. Only INFO is called before the node
+// InfoCommands are the commands that inform programs. The fields are what they need of the node. Only INFO is called before the node
 // runs.
-type Commands struct {
+type InfoCommands struct {
 	metrics.Source
 	Config  *config.Config
 	Started time.Time
@@ -42,7 +42,7 @@ type Commands struct {
 // for Redis Cluster, which find the nodes by SLOTS or SHARDS. Other programs call NODES or INFO to find out whether this is a Redis
 // Cluster. Without resp.cluster_enabled, NODES replies like a single Redis. INFO replies cluster_enabled:0 instead of an error,
 // because ioredis's cluster client treats an error as a failed node. See also unlessGuessed.
-func (c *Commands) Rows() []redisproto.Command {
+func (c *InfoCommands) Rows() []redisproto.Command {
 	row := func(name string, arity int, since, complexity, syntax, summary string, run func(args [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
 			Spec: command.Spec{Name: name, Arity: arity, Flags: command.Local | command.Stale, Since: since, Complexity: complexity, Syntax: syntax, Summary: summary},
@@ -90,4 +90,4 @@ func (c *Commands) Rows() []redisproto.Command {
 }
 
 // owners returns the groups that can have keys.
-func (c *Commands) owners() []string { return c.Table.Load().Owners(c.State.Load().RegionNames()) }
+func (c *InfoCommands) owners() []string { return c.Table.Load().Owners(c.State.Load().RegionNames()) }

@@ -26,7 +26,7 @@ func (idle) Loading() (resp.Value, bool) { return resp.Value{}, false }
 // say sends lines to a node, and returns the last of as many lines of replies.
 func say(t *testing.T, conf *config.Config, lines ...string) string {
 	t.Helper()
-	c := &Commands{Config: conf}
+	c := &InfoCommands{Config: conf}
 	rc := redisproto.DefaultConfig()
 	rc.Commands, rc.Mode = c.Rows(), Mode(conf)
 	srv, err := redisproto.New(rc, idle{})
@@ -78,7 +78,7 @@ func TestLibrariesThatGuessSeeOneRedis(t *testing.T) {
 // TestLastSaveIsRecent: alerts fire if the last save was long ago.
 func TestLastSaveIsRecent(t *testing.T) {
 	now := time.Now()
-	c := &Commands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
+	c := &InfoCommands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
 	c.Source = metrics.Source{Disk: func() (group.Space, bool) { return group.Space{}, false }, Backup: func() (never time.Time) { return never }}
 	for _, f := range c.infoPersistence() {
 		if f.Name == "rdb_last_save_time" && f.Value >= fmt.Sprint(now.Unix()) {

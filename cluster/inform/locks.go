@@ -16,7 +16,7 @@ import (
 const defaultTop = 10
 
 // LOCK.TOP [COUNT n] [BY HELD|WAITED|WANTED [CLIENT text]]
-func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
+func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
 	count, by, of := defaultTop, "", ""
 	for i := 1; i < len(args); i += 2 {
 		if i+1 == len(args) {
@@ -59,7 +59,7 @@ func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value
 }
 
 // infoLocks sums up the locks, permits and references of the groups that this node leads or has led.
-func (c *Commands) infoLocks() []redisproto.Field {
+func (c *InfoCommands) infoLocks() []redisproto.Field {
 	var t group.Tally
 	waiting, sessions := 0, 0
 	for _, g := range c.Groups() {

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// usage is what the process uses of its machine.
-type usage struct {
+// processUsage is what the process uses of its machine.
+type processUsage struct {
 	resident, machine int64 // bytes; 0 if unknown
 	system, user      time.Duration
 }
 
-func readUsage() (u usage) {
+func readUsage() (u processUsage) {
 	if text, err := os.ReadFile("/proc/self/statm"); err == nil {
 		if fields := bytes.Fields(text); len(fields) > 1 {
 			pages, _ := strconv.ParseInt(string(fields[1]), 10, 64)

@@ -4,10 +4,10 @@ package inform
 
 import "time"
 
-// usage is what the process uses of its machine.
-type usage struct {
+// processUsage is what the process uses of its machine.
+type processUsage struct {
 	resident, machine int64 // bytes; 0 if unknown
 	system, user      time.Duration
 }
 
-func readUsage() usage { return usage{} }
+func readUsage() processUsage { return processUsage{} }

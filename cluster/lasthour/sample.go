@@ -10,8 +10,8 @@ import (
 	"phonond/redisproto"
 )
 
-// Source is what a node tells of itself. All functions but Silent return at once.
-type Source struct {
+// SampleSource is what a node tells of itself. All functions but Silent return at once.
+type SampleSource struct {
 	Server func() *redisproto.Server // nil before the port for clients is open
 	Groups func() map[string]*group.Group
 	Memory func() int64
@@ -21,7 +21,7 @@ type Source struct {
 
 // Sampler measures a node for a [Recorder].
 type Sampler struct {
-	Source
+	SampleSource
 	Recorder
 
 	mu      sync.Mutex
@@ -35,8 +35,8 @@ type Sampler struct {
 }
 
 // NewSampler returns a sampler that measures nothing yet.
-func NewSampler(s Source, uptime func() time.Duration) *Sampler {
-	return &Sampler{Source: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Spread{}, syncs: map[string]*Spread{}}
+func NewSampler(s SampleSource, uptime func() time.Duration) *Sampler {
+	return &Sampler{SampleSource: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Spread{}, syncs: map[string]*Spread{}}
 }
 
 // Timers returns what measures the commits of a group, and its writes to the disk.

@@ -69,7 +69,7 @@ func (c *changer) look(l *Lead, g *group.Group) {
 	case err != nil:
 		l.Log.Warn("could not change the members of the group", "group", g.Name(), "step", step, "error", err)
 	case step.Do != "":
-		l.Log.Info("changed the members of the group", "group", g.Name(), "step", step.Do, "replica", step.Name)
+		l.Log.Info("changed the members of the group", "group", g.Name(), "step", step.Do, "replica", step.ReplicaName)
 	case step.Waits != c.waits:
 		l.Log.Info("the members of the group have to be changed, which waits", "group", g.Name(), "until", step.Waits)
 	}
@@ -98,7 +98,7 @@ func (l *Lead) changeMember(g *group.Group, since uint64) (step replicas.Step, e
 		return step, agreed.ErrNotUp
 	}
 	voters, learners := roster.Names(s.Group(g.Name()))
-	step = replicas.Next(g.Replica(), g.Members(since), voters, learners)
+	step = replicas.NextStep(g.Replica(), g.Members(since), voters, learners)
 	if step.Do == "" {
 		return step, nil
 	}

@@ -20,7 +20,7 @@ func (m *Membership) CompleteChanges() {
 		if g := m.Groups()[placement.System]; g == nil || !g.Leads() {
 			continue
 		}
-		if s := m.State.Load(); s.Features < system.Features && !upgrade.Held(s) {
+		if s := m.State.Load(); s.Features < system.Features && !upgrade.UpgradeHeld(s) {
 			m.RaiseLevel()
 		}
 		for _, node := range m.State.Load().Nodes {

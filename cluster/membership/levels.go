@@ -16,7 +16,7 @@ func (m *Membership) RaiseLevel() {
 	if level < system.FeatureMembers || level <= m.State.Load().Features {
 		return
 	}
-	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { upgrade.Raise(s, level); return nil })
+	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { upgrade.RaiseFeatureLevel(s, level); return nil })
 	switch {
 	case err != nil:
 		m.Log.Warn("could not raise the feature level", "error", err)
@@ -32,7 +32,7 @@ func (m *Membership) Supported(lost string) int {
 }
 
 // Levels asks the nodes for the feature levels that they support. The lost node is not asked.
-func (m *Membership) Levels(lost string) upgrade.Levels {
+func (m *Membership) Levels(lost string) upgrade.FeatureLevels {
 	return peers.AskAll(m.Peers, func(ctx context.Context, node string) (int, error) {
 		switch node {
 		case lost:

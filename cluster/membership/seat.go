@@ -54,13 +54,13 @@ func (m *Membership) giveSeat(a *hello, h hello) bool {
 		if level = min(h.Features, m.Supported(node.ID)); level < system.FeatureMembers {
 			return false
 		}
-		if upgrade.Held(state) {
-			a.Wait = upgrade.ErrHeld.Error()
+		if upgrade.UpgradeHeld(state) {
+			a.Wait = upgrade.ErrUpgradeHeld.Error()
 			return true
 		}
 	}
 	state, err = m.State.Change(ctx, func(s *system.State) error {
-		upgrade.Raise(s, level)
+		upgrade.RaiseFeatureLevel(s, level)
 		switch old := s.Node(node.ID); {
 		case old == nil:
 			return roster.Join(s, node, m.Config.Mirror.Has)

@@ -98,8 +98,8 @@ func (m *mover) run() error {
 		}
 		m.noteResult(m.from.Name(), m.move, nil)
 		took := time.Since(began) - m.waited
-		for left := max(took, giveWay*(took-2*m.idle)); left > 0 && !m.superseded(); left -= lookEvery {
-			m.Tasks.Pause(min(left, lookEvery), false)
+		for left := max(took, giveWay*(took-2*m.idle)); left > 0 && !m.superseded(); left -= migrationPollInterval {
+			m.Tasks.Pause(min(left, migrationPollInterval), false)
 		}
 	}
 }

@@ -42,14 +42,14 @@ type Moves struct {
 	stalls sync.Map // a [stall] by the name of a group, while the latest attempt of this node for it has failed
 }
 
-// lookEvery is how often a node looks for keys that have to move.
-const lookEvery = time.Second
+// migrationPollInterval is how often a node looks for keys that have to move.
+const migrationPollInterval = time.Second
 
 // Run moves keys until the node stops.
 func (m *Moves) Run() {
 	m.Tasks.Go(m.followProgress)
 	known := uint64(0)
-	for m.Tasks.Pause(lookEvery, m.State.Load().Move != nil) {
+	for m.Tasks.Pause(migrationPollInterval, m.State.Load().Move != nil) {
 		s := m.State.Load()
 		if s.Move == nil {
 			m.settle(s)

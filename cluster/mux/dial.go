@@ -20,7 +20,7 @@ func (m *Mux) Plain() bool { return m.security.Load() == nil }
 // DialNode is [Mux.Dial] with the last known address of a node. For Raft, node is the name of a replica.
 func (m *Mux) DialNode(ctx context.Context, node string, s Service, group string, epoch uint64) (net.Conn, error) {
 	if m.cfg.Resolve != nil {
-		if addr, ok := m.cfg.Resolve(replicas.Node(node)); ok {
+		if addr, ok := m.cfg.Resolve(replicas.ReplicaNode(node)); ok {
 			return m.Dial(ctx, addr, node, s, group, epoch)
 		}
 	}
@@ -110,7 +110,7 @@ func (m *Mux) exchange(ctx context.Context, c *conn, p Preamble) error {
 		if err != nil {
 			return err
 		}
-		if id.ClusterName != m.cfg.Self.ClusterName || p.To != "" && id.Node != replicas.Node(p.To) {
+		if id.ClusterName != m.cfg.Self.ClusterName || p.To != "" && id.Node != replicas.ReplicaNode(p.To) {
 			return fmt.Errorf("%w: the certificate there is that of %s", ErrIdentity, id.URI())
 		}
 	}

@@ -339,7 +339,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
 		return nil, refuse(ErrWrongCluster, "node %s belongs to cluster %s", self.Node, ours)
 	case ours.IsZero() && p.Service != Hello:
 		return nil, refuse(ErrWrongCluster, "node %s belongs to no cluster yet", self.Node)
-	case replicas.Node(p.To) != self.Node && p.To != "":
+	case replicas.ReplicaNode(p.To) != self.Node && p.To != "":
 		return nil, refuse(ErrWrongNode, "this is node %s", self.Node)
 	}
 	want := service{p.Service, p.Group, ""}

@@ -100,7 +100,7 @@ func (p *Preamble) check() error {
 		return fmt.Errorf("%w: %v is unknown", errPreamble, p.Service)
 	case !ValidName(p.From) || !ValidName(p.Region):
 		return fmt.Errorf("%w: the caller does not say who and where it is", errPreamble)
-	case p.Group != "" && !ValidName(p.Group) || p.To != "" && !ValidName(replicas.Node(p.To)) || p.Service != Raft && replicas.Node(p.To) != p.To:
+	case p.Group != "" && !ValidName(p.Group) || p.To != "" && !ValidName(replicas.ReplicaNode(p.To)) || p.Service != Raft && replicas.ReplicaNode(p.To) != p.To:
 		return fmt.Errorf("%w: a name is not well formed", errPreamble)
 	case p.To == "" && p.Service != Hello:
 		return fmt.Errorf("%w: %v needs the id of the node that it is for", errPreamble, p.Service)

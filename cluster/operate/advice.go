@@ -17,18 +17,18 @@ import (
 // A command in a warning stands in double quotes, is complete, and is printed only if the cluster would accept it, or behind the
 // condition under which it would. TestOperationTable of phononctl runs them.
 
-func allLed(groups []survey.Group) bool {
-	return !slices.ContainsFunc(groups, func(g survey.Group) bool { return g.Leader == "" })
+func allLed(groups []survey.GroupView) bool {
+	return !slices.ContainsFunc(groups, func(g survey.GroupView) bool { return g.Leader == "" })
 }
 
-func systemLed(groups []survey.Group) bool {
-	return slices.ContainsFunc(groups, func(g survey.Group) bool { return g.Name == placement.System && g.Leader != "" })
+func systemLed(groups []survey.GroupView) bool {
+	return slices.ContainsFunc(groups, func(g survey.GroupView) bool { return g.Name == placement.System && g.Leader != "" })
 }
 
 // rehearse returns the state after a change of the nodes, or nil if [Commands.changeNodes] would refuse it even with FORCE.
-func rehearse(state *system.State, groups []survey.Group, change func(*system.State) error) *system.State {
+func rehearse(state *system.State, groups []survey.GroupView, change func(*system.State) error) *system.State {
 	after, err := system.Decode(state.Encode())
-	if err != nil || !systemLed(groups) || upgrade.Check(state, system.FeatureMembers) != nil {
+	if err != nil || !systemLed(groups) || upgrade.CheckFeatureLevel(state, system.FeatureMembers) != nil {
 		return nil
 	}
 	roster.Adopt(after, membersOf(groups))
@@ -40,7 +40,7 @@ func rehearse(state *system.State, groups []survey.Group, change func(*system.St
 
 // restoreWarning says how far a restore is, and how to cancel it. That takes a change of the group system, and for a restore into
 // an empty cluster a deletion in every group.
-func restoreWarning(state *system.State, groups []survey.Group) string {
+func restoreWarning(state *system.State, groups []survey.GroupView) string {
 	text := restore.Advice(state.Settings)
 	if !systemLed(groups) || state.Settings[restore.Setting] != "" && !allLed(groups) {
 		return strings.Replace(text, restore.IfInterrupted, "when the groups have leaders, and "+restore.IfInterrupted, 1)
@@ -49,7 +49,7 @@ func restoreWarning(state *system.State, groups []survey.Group) string {
 }
 
 // leaveWarning says that a node is leaving, and how to keep it.
-func (c *Commands) leaveWarning(state *system.State, groups []survey.Group, node system.Node) string {
+func (c *Commands) leaveWarning(state *system.State, groups []survey.GroupView, node system.Node) string {
 	text := fmt.Sprintf("node %s is leaving: do not switch it off before it is gone from phononctl members", node.ID)
 	if region := state.Region(node.Region); region != nil && region.Removed && !slices.Contains(state.Witnesses, node.Region) {
 		if rehearse(state, groups, func(s *system.State) error { return roster.AddRegion(s, node.Region, nil, c.Mirrors) }) != nil {
@@ -62,7 +62,7 @@ func (c *Commands) leaveWarning(state *system.State, groups []survey.Group, node
 }
 
 // removeAdvice says how to remove a node that does not answer.
-func (c *Commands) removeAdvice(state *system.State, groups []survey.Group, node *system.Node) string {
+func (c *Commands) removeAdvice(state *system.State, groups []survey.GroupView, node *system.Node) string {
 	if !allLed(groups) {
 		return "remove it when all groups have a leader"
 	}
@@ -81,10 +81,10 @@ func (c *Commands) removeAdvice(state *system.State, groups []survey.Group, node
 }
 
 // whyNoLeader says what to do about a group without a leader.
-func whyNoLeader(state *system.State, groups []survey.Group, g *survey.Group) string {
-	hasData := slices.ContainsFunc(g.Replicas, func(r survey.Replica) bool { return r.Answered && r.LastLog > 0 })
+func whyNoLeader(state *system.State, groups []survey.GroupView, g *survey.GroupView) string {
+	hasData := slices.ContainsFunc(g.Replicas, func(r survey.ReplicaView) bool { return r.Answered && r.LastLog > 0 })
 	if from := state.Group(g.Name); from != nil && from.From != "" && !hasData {
-		if node := replicas.Node(from.From); slices.Contains(g.Quiet, node) {
+		if node := replicas.ReplicaNode(from.From); slices.Contains(g.Quiet, node) {
 			return fmt.Sprintf("it was recovered from the replica of node %s, which no other node has copied yet; start %s again, with the old data directory, or check the network if it runs; if it is lost, restore a backup", node, node)
 		}
 		return "it was recovered a moment ago, and is about to elect one"

@@ -101,7 +101,7 @@ func (c *Commands) changeImports(change func(*system.State) error) resp.Value {
 }
 
 // importWarnings says how to continue each import that is not complete.
-func (c *Commands) importWarnings(state *system.State, groups []survey.Group) (list []string) {
+func (c *Commands) importWarnings(state *system.State, groups []survey.GroupView) (list []string) {
 	names := imports(state)
 	if len(names) == 0 {
 		return nil

@@ -24,7 +24,7 @@ func (c *Commands) cancelMove(args [][]byte) resp.Value {
 		if err := roster.CancelMove(s, c.Mirrors); err != nil {
 			return err
 		}
-		return upgrade.Check(s, system.FeatureMerge)
+		return upgrade.CheckFeatureLevel(s, system.FeatureMerge)
 	})
 	if err != nil {
 		return resp.Err("ERR " + roster.Reason(err))
@@ -38,8 +38,8 @@ func (c *Commands) cancelMove(args [][]byte) resp.Value {
 		lines = append(lines, "the keys go back only when all groups can be written, or were recovered: "+why+". "+whileBlocked)
 	}
 	for _, g := range groups {
-		away := slices.DeleteFunc(slices.Clone(g.Replicas), func(r survey.Replica) bool { return r.Region == g.Home })
-		if g.Name != placement.System && len(away) > 0 && !slices.ContainsFunc(away, func(r survey.Replica) bool { return r.Answered }) {
+		away := slices.DeleteFunc(slices.Clone(g.Replicas), func(r survey.ReplicaView) bool { return r.Region == g.Home })
+		if g.Name != placement.System && len(away) > 0 && !slices.ContainsFunc(away, func(r survey.ReplicaView) bool { return r.Answered }) {
 			lines = append(lines, fmt.Sprintf("keys that go back to group %s have no copy outside region %s until node %s is up", g.Name, g.Home, away[0].Node))
 		}
 	}
@@ -49,10 +49,10 @@ func (c *Commands) cancelMove(args [][]byte) resp.Value {
 const whileBlocked = "Until then each key is served by the group that has it, except those that were in transit"
 
 // blockingGroups says which groups cannot log the steps of a move, "" if all can. A low disk or full memory does not keep them from it.
-func blockingGroups(groups []survey.Group) string {
+func blockingGroups(groups []survey.GroupView) string {
 	var reasons []string
 	for _, g := range groups {
-		i := slices.IndexFunc(g.Replicas, func(r survey.Replica) bool { return r.Node == g.Leader })
+		i := slices.IndexFunc(g.Replicas, func(r survey.ReplicaView) bool { return r.Node == g.Leader })
 		full := 0
 		for _, r := range g.Replicas {
 			if r.Voter && r.Space.Level == group.SpaceFull {
@@ -70,7 +70,7 @@ func blockingGroups(groups []survey.Group) string {
 }
 
 // moveWarnings says what holds up the present move of keys, and how to go on or back.
-func (c *Commands) moveWarnings(state *system.State, groups []survey.Group) []string {
+func (c *Commands) moveWarnings(state *system.State, groups []survey.GroupView) []string {
 	if state.Move == nil {
 		return nil
 	}

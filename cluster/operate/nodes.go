@@ -41,7 +41,7 @@ func (c *Commands) keepNode(args [][]byte) resp.Value {
 }
 
 // membersOf returns the replicas that the groups with a leader have.
-func membersOf(groups []survey.Group) map[string]roster.Members {
+func membersOf(groups []survey.GroupView) map[string]roster.Members {
 	members := map[string]roster.Members{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
@@ -51,9 +51,9 @@ func membersOf(groups []survey.Group) map[string]roster.Members {
 			m := roster.Members{}
 			for _, replica := range r.Members() {
 				if replica.Voter {
-					m.Voters = append(m.Voters, replica.Name)
+					m.Voters = append(m.Voters, replica.ReplicaName)
 				} else {
-					m.Learners = append(m.Learners, replica.Name)
+					m.Learners = append(m.Learners, replica.ReplicaName)
 				}
 			}
 			members[g.Name] = m
@@ -81,7 +81,7 @@ func (c *Commands) removeNode(args [][]byte) resp.Value {
 				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to get one. --force removes the node all the same", roster.ErrRefused, group, id)
 			}
 		}
-		upgrade.Raise(s, level)
+		upgrade.RaiseFeatureLevel(s, level)
 		return roster.Remove(s, id, c.Mirrors)
 	})
 }

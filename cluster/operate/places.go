@@ -60,7 +60,7 @@ func (c *Commands) readIn(options [][]byte, prefix, where string) resp.Value {
 		return resp.ErrSyntax
 	}
 	_, after, err := c.State.Compare(c.Peers.Ctx, dry, func(_, s *system.State) error {
-		if err := upgrade.Check(s, system.FeatureRepair); err != nil {
+		if err := upgrade.CheckFeatureLevel(s, system.FeatureRepair); err != nil {
 			return err
 		}
 		return roster.ReadIn(s, prefix, where)
@@ -88,7 +88,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		if err := change(s); err != nil || s.LastMove == before.LastMove {
 			return err
 		}
-		if err := upgrade.Check(s, system.FeatureMembers); err != nil { // older nodes do not know the commands of the check
+		if err := upgrade.CheckFeatureLevel(s, system.FeatureMembers); err != nil { // older nodes do not know the commands of the check
 			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)

@@ -47,7 +47,7 @@ func (c *Commands) regions([][]byte) resp.Value {
 		asked  sync.WaitGroup
 		near   trips
 		used   locality
-		groups = map[string]survey.Group{}
+		groups = map[string]survey.GroupView{}
 	)
 	asked.Go(func() { near = c.measureTrips() })
 	asked.Go(func() { used = c.locality() })
@@ -107,7 +107,7 @@ func (c *Commands) groups([][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-func showReplica(g *survey.Group, r *survey.Replica) resp.Value {
+func showReplica(g *survey.GroupView, r *survey.ReplicaView) resp.Value {
 	suffrage, condition, lag, contact := "learner", r.State, int64(-1), int64(-1)
 	if r.Voter {
 		suffrage = "voter"

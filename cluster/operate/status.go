@@ -50,9 +50,9 @@ func (c *Commands) status([][]byte) resp.Value {
 		"witness_regions", strings.Join(state.Witnesses, ","),
 		"nodes", len(state.Nodes),
 		"groups", len(state.Groups),
-		"healthy", !slices.ContainsFunc(groups, func(g survey.Group) bool { return !g.Health.Writable }),
+		"healthy", !slices.ContainsFunc(groups, func(g survey.GroupView) bool { return !g.Health.Writable }),
 		"last_backup", max(backup.Last(state).Unix(), 0),
-		"back_to", upgrade.BackTo(state),
+		"back_to", upgrade.RollbackRelease(state),
 		"members_paused", state.Settings[roster.MembersPaused] != "",
 		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
 		"health", healthList(groups),
@@ -81,7 +81,7 @@ func rulesAtHome(state *system.State) string {
 }
 
 // healthList returns the judgement on each group.
-func healthList(groups []survey.Group) resp.Value {
+func healthList(groups []survey.GroupView) resp.Value {
 	var list []resp.Value
 	for _, g := range groups {
 		var replicas, needed []resp.Value

@@ -16,7 +16,7 @@ func (c *Commands) upgradeStatus([][]byte) resp.Value {
 	if s.Features < system.Features {
 		behind = c.Member.Levels("").Behind(s)
 	}
-	return resp.Fields("features", s.Features, "newest", system.Features, "back_to", upgrade.BackTo(s), "held", upgrade.Held(s), "behind", resp.Strs(behind...))
+	return resp.Fields("features", s.Features, "newest", system.Features, "back_to", upgrade.RollbackRelease(s), "held", upgrade.UpgradeHeld(s), "behind", resp.Strs(behind...))
 }
 
 // PHONON.UPGRADE HOLD
@@ -33,11 +33,11 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	}
 	err := check()
 	if err == nil {
-		_, err = c.State.Share(ctx, upgrade.Setting, "yes")
+		_, err = c.State.Share(ctx, upgrade.UpgradeHeldSetting, "yes")
 	}
 	if err == nil {
 		if err = check(); err != nil { // the level was raised meanwhile. The setting would hold the next upgrade
-			_, undone := c.State.Share(ctx, upgrade.Setting, "")
+			_, undone := c.State.Share(ctx, upgrade.UpgradeHeldSetting, "")
 			err = errors.Join(err, undone)
 		}
 	}
@@ -52,8 +52,8 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 func (c *Commands) finishUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
-	if c.State.Load().Settings[upgrade.Setting] != "" {
-		if _, err := c.State.Share(ctx, upgrade.Setting, ""); err != nil {
+	if c.State.Load().Settings[upgrade.UpgradeHeldSetting] != "" {
+		if _, err := c.State.Share(ctx, upgrade.UpgradeHeldSetting, ""); err != nil {
 			return resp.Err("ERR " + resp.OneLine(err.Error()))
 		}
 	}

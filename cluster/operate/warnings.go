@@ -17,7 +17,7 @@ import (
 
 // This file has the warnings of PHONON.STATUS: the problems that an operator should look at, each with what helps.
 
-func (c *Commands) warnings(state *system.State, groups []survey.Group) (list []string) {
+func (c *Commands) warnings(state *system.State, groups []survey.GroupView) (list []string) {
 	if restore.Active(state.Settings) {
 		list = append(list, restoreWarning(state, groups))
 	}
@@ -45,7 +45,7 @@ func (c *Commands) warnings(state *system.State, groups []survey.Group) (list []
 }
 
 // silentNodes returns the nodes that do not answer, with the groups of which they have replicas. A node may have none.
-func silentNodes(groups []survey.Group) map[string][]string {
+func silentNodes(groups []survey.GroupView) map[string][]string {
 	silent := map[string][]string{}
 	for _, g := range groups {
 		for _, id := range g.Quiet {
@@ -63,7 +63,7 @@ func silentNodes(groups []survey.Group) map[string][]string {
 }
 
 // replicaWarnings says that the members of a group are being changed, and that its leader has no lease.
-func replicaWarnings(state *system.State, g *survey.Group) (list []string) {
+func replicaWarnings(state *system.State, g *survey.GroupView) (list []string) {
 	for _, r := range g.Replicas {
 		if r.Node != g.Leader {
 			continue
@@ -83,7 +83,7 @@ func replicaWarnings(state *system.State, g *survey.Group) (list []string) {
 }
 
 // leaderWarnings says that a group has no leader, or one away from home.
-func leaderWarnings(state *system.State, groups []survey.Group, g *survey.Group) []string {
+func leaderWarnings(state *system.State, groups []survey.GroupView, g *survey.GroupView) []string {
 	switch leader := state.Node(g.Leader); {
 	case leader == nil:
 		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, whyNoLeader(state, groups, g))}
@@ -95,7 +95,7 @@ func leaderWarnings(state *system.State, groups []survey.Group, g *survey.Group)
 
 // healthWarnings says which groups cannot be written, which ones could not after one more failure, and which replicas lack
 // entries.
-func healthWarnings(groups []survey.Group) (list []string) {
+func healthWarnings(groups []survey.GroupView) (list []string) {
 	var tight []string
 	for _, g := range groups {
 		if g.Leader != "" && !g.Health.Writable {
@@ -117,9 +117,9 @@ func healthWarnings(groups []survey.Group) (list []string) {
 }
 
 // silenceWarnings says what to do about each node that does not answer.
-func (c *Commands) silenceWarnings(state *system.State, groups []survey.Group, silent map[string][]string) (list []string) {
+func (c *Commands) silenceWarnings(state *system.State, groups []survey.GroupView, silent map[string][]string) (list []string) {
 	leaderless := func(name string) bool {
-		return slices.ContainsFunc(groups, func(g survey.Group) bool { return g.Name == name && g.Leader == "" })
+		return slices.ContainsFunc(groups, func(g survey.GroupView) bool { return g.Name == name && g.Leader == "" })
 	}
 	for _, id := range slices.Sorted(maps.Keys(silent)) {
 		what := fmt.Sprintf("node %s does not answer, which has replicas of %s", id, strings.Join(silent[id], ", "))
@@ -130,7 +130,7 @@ func (c *Commands) silenceWarnings(state *system.State, groups []survey.Group, s
 		case node == nil: // it was removed a moment ago, and is about to leave its groups
 		case node.Leaving && allLed(groups):
 			list = append(list, fmt.Sprintf("node %s is leaving, and does not answer: it has left, or, if this stays here, %s", id, c.removeAdvice(state, groups, node)))
-		case slices.ContainsFunc(groups, func(g survey.Group) bool { return g.Health.Hears(id) }):
+		case slices.ContainsFunc(groups, func(g survey.GroupView) bool { return g.Health.Hears(id) }):
 			list = append(list, fmt.Sprintf("node %s does not answer node %s, but has answered others a moment ago: if this stays, check the network between the two", id, c.Peers.Self))
 		case slices.ContainsFunc(silent[id], leaderless):
 			list = append(list, what+": start it again, with its data directory; if it runs, check the network between it and node "+c.Peers.Self)
@@ -142,7 +142,7 @@ func (c *Commands) silenceWarnings(state *system.State, groups []survey.Group, s
 }
 
 // fullDisks returns a warning for each node whose disk is low or full.
-func fullDisks(groups []survey.Group) (list []string) {
+func fullDisks(groups []survey.GroupView) (list []string) {
 	disks := map[string]group.Space{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
@@ -158,7 +158,7 @@ func fullDisks(groups []survey.Group) (list []string) {
 }
 
 // slowDisks returns a warning for each node whose disk was slow lately.
-func slowDisks(groups []survey.Group) (warnings []string) {
+func slowDisks(groups []survey.GroupView) (warnings []string) {
 	slow, tooSlow := map[string]time.Duration{}, map[string]bool{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
@@ -191,7 +191,7 @@ func (c *Commands) clockWarnings() (list []string) {
 }
 
 // upgradeWarnings says which nodes the upgrade of the cluster waits for.
-func (c *Commands) upgradeWarnings(state *system.State, groups []survey.Group) []string {
+func (c *Commands) upgradeWarnings(state *system.State, groups []survey.GroupView) []string {
 	if state.Features < system.Features && systemLed(groups) { // without a leader, nothing can end the upgrade
 		if text := c.Member.Levels("").Warning(state); text != "" {
 			return []string{text}

@@ -13,8 +13,8 @@ func TestNames(t *testing.T) {
 		number uint64
 		name   string
 	}{{"c", 0, "c"}, {"c", 7, "c#7"}, {"eu-1.a_b", 1 << 63, "eu-1.a_b#9223372036854775808"}} {
-		if got := Name(tt.node, tt.number); got != tt.name || Node(got) != tt.node || Number(got) != tt.number {
-			t.Errorf("node %s, number %d: %s of node %s, want %s", tt.node, tt.number, got, Node(got), tt.name)
+		if got := ReplicaName(tt.node, tt.number); got != tt.name || ReplicaNode(got) != tt.node || ReplicaNumber(got) != tt.number {
+			t.Errorf("node %s, number %d: %s of node %s, want %s", tt.node, tt.number, got, ReplicaNode(got), tt.name)
 		}
 	}
 }
@@ -31,7 +31,7 @@ func parse(s string) (leader string, members []Member) {
 		if name, leads := strings.CutSuffix(f, "!"); leads {
 			f, leader = name, name
 		}
-		m.Name = f
+		m.ReplicaName = f
 		members = append(members, m)
 	}
 	return leader, members
@@ -62,8 +62,8 @@ func TestSteps(t *testing.T) {
 		{"the leader stays", "a! b c d", "b c d", "", "waits: replica a has to hand over the leadership first"},
 	} {
 		leader, members := parse(tt.members)
-		s := Next(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners))
-		got := strings.TrimSpace(string(s.Do) + " " + s.Name)
+		s := NextStep(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners))
+		got := strings.TrimSpace(string(s.Do) + " " + s.ReplicaName)
 		if s.Waits != "" {
 			got = "waits: " + s.Waits
 		}
@@ -82,9 +82,9 @@ func TestStepsKeepAMajority(t *testing.T) {
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		var members []Member
 		for i, name := range names[:1+rnd.IntN(5)] {
-			members = append(members, Member{Name: name, Voter: i == 0 || rnd.IntN(4) > 0, Up: true})
+			members = append(members, Member{ReplicaName: name, Voter: i == 0 || rnd.IntN(4) > 0, Up: true})
 		}
-		leader := members[0].Name
+		leader := members[0].ReplicaName
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		names = append([]string{leader}, slices.DeleteFunc(names, func(s string) bool { return s == leader })...)
 		n := 1 + rnd.IntN(5)
@@ -97,10 +97,10 @@ func TestStepsKeepAMajority(t *testing.T) {
 		for steps := 0; ; steps++ {
 			calm := steps > 50
 			for i := range members {
-				members[i].Up = members[i].Name == leader || open(members, members[i].Name) && (calm || rnd.IntN(5) > 0)
+				members[i].Up = members[i].ReplicaName == leader || open(members, members[i].ReplicaName) && (calm || rnd.IntN(5) > 0)
 			}
 			before := majorityUp(members)
-			s := Next(leader, members, voters, learners)
+			s := NextStep(leader, members, voters, learners)
 			if s.Do == "" {
 				if calm && s.Waits != "" {
 					t.Fatalf("seed %d: all are up, and the group waits: %s", seed, s.Waits)
@@ -119,7 +119,7 @@ func TestStepsKeepAMajority(t *testing.T) {
 			}
 		}
 		for _, m := range members {
-			if m.Voter != slices.Contains(voters, m.Name) || m.Voter == slices.Contains(learners, m.Name) {
+			if m.Voter != slices.Contains(voters, m.ReplicaName) || m.Voter == slices.Contains(learners, m.ReplicaName) {
 				t.Fatalf("seed %d: got %+v, want voters %v and learners %v", seed, members, voters, learners)
 			}
 		}
@@ -131,7 +131,7 @@ func TestStepsKeepAMajority(t *testing.T) {
 
 // open reports whether a node has opened a replica: a node has only one, and deletes the old one first.
 func open(members []Member, name string) bool {
-	return Node(name) == name || !slices.ContainsFunc(members, func(m Member) bool { return m.Name == Node(name) })
+	return ReplicaNode(name) == name || !slices.ContainsFunc(members, func(m Member) bool { return m.ReplicaName == ReplicaNode(name) })
 }
 
 func majorityUp(members []Member) bool {
@@ -148,10 +148,10 @@ func majorityUp(members []Member) bool {
 }
 
 func take(members []Member, s Step) []Member {
-	i := slices.IndexFunc(members, func(m Member) bool { return m.Name == s.Name })
+	i := slices.IndexFunc(members, func(m Member) bool { return m.ReplicaName == s.ReplicaName })
 	switch s.Do {
 	case Add:
-		return append(members, Member{Name: s.Name, Up: true})
+		return append(members, Member{ReplicaName: s.ReplicaName, Up: true})
 	case Remove:
 		return slices.Delete(members, i, i+1)
 	}

@@ -22,10 +22,10 @@ func Reason(err error) string { return strings.TrimPrefix(err.Error(), ErrRefuse
 // Names returns the names of the replicas that a group should have.
 func Names(g *system.Group) (voters, learners []string) {
 	for _, node := range g.Voters {
-		voters = append(voters, replicas.Name(node, g.Numbers[node]))
+		voters = append(voters, replicas.ReplicaName(node, g.Numbers[node]))
 	}
 	for _, node := range g.Learners {
-		learners = append(learners, replicas.Name(node, g.Numbers[node]))
+		learners = append(learners, replicas.ReplicaName(node, g.Numbers[node]))
 	}
 	return voters, learners
 }
@@ -38,7 +38,7 @@ func Placed(s *system.State, group string, members []replicas.Member) bool {
 	}
 	voters, learners := Names(spec)
 	for _, m := range members {
-		if m.Voter != slices.Contains(voters, m.Name) || m.Voter == slices.Contains(learners, m.Name) {
+		if m.Voter != slices.Contains(voters, m.ReplicaName) || m.Voter == slices.Contains(learners, m.ReplicaName) {
 			return false
 		}
 	}

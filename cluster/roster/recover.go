@@ -32,7 +32,7 @@ func Recover(s *system.State, name, from string, up []string, mirrors Mirrors) e
 		return refuse("group %s has no place", name)
 	}
 	g.Voters, g.Learners, g.Leaders, g.Numbers = next.Voters, next.Learners, next.Leaders, nil
-	if first := replicas.Node(from); !slices.Contains(g.Replicas(), first) {
+	if first := replicas.ReplicaNode(from); !slices.Contains(g.Replicas(), first) {
 		g.Learners = append(g.Learners, first) // which has the data
 	}
 	if name == placement.System {
@@ -109,7 +109,7 @@ func Awaits(s *system.State, node string, mirrors Mirrors) string {
 // Outdated reports whether a replica is from an earlier life of its group, or from a life that an operator began on the lost side
 // of a cut, while another one recovered the system group on this side.
 func Outdated(s *system.State, group, replica string) bool {
-	g, number := s.Group(group), replicas.Number(replica)
+	g, number := s.Group(group), replicas.ReplicaNumber(replica)
 	void := func(n system.Numbers) bool { return n.First <= number && number <= n.Last }
 	return g != nil && (number < g.Born || slices.ContainsFunc(s.Void, void))
 }

@@ -37,7 +37,7 @@ func AddRegion(s *system.State, name string, up []string, mirrors Mirrors) error
 	g := s.Group(name)
 	var ready []string
 	for _, node := range g.Voters {
-		g.First = append(g.First, replicas.Name(node, g.Numbers[node]))
+		g.First = append(g.First, replicas.ReplicaName(node, g.Numbers[node]))
 		if slices.Contains(up, node) {
 			ready = append(ready, node)
 		}

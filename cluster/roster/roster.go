@@ -119,7 +119,7 @@ func take(s *system.State, g *system.Group, now Members) {
 	g.Numbers = map[string]uint64{}
 	nodes := func(names []string) (list []string) {
 		for _, name := range names {
-			node, number := replicas.Node(name), replicas.Number(name)
+			node, number := replicas.ReplicaNode(name), replicas.ReplicaNumber(name)
 			if n := s.Node(node); n == nil || number < n.Incarnation>>seatBits {
 				continue
 			}
@@ -136,7 +136,7 @@ func take(s *system.State, g *system.Group, now Members) {
 // Renumber gives a node's replica of a group a new number, because the node has deleted the data of the
 // replica with this name.
 func Renumber(s *system.State, group, name string) error {
-	if g, node := s.Group(group), replicas.Node(name); g != nil && slices.Contains(g.Replicas(), node) && replicas.Name(node, g.Numbers[node]) == name {
+	if g, node := s.Group(group), replicas.ReplicaNode(name); g != nil && slices.Contains(g.Replicas(), node) && replicas.ReplicaName(node, g.Numbers[node]) == name {
 		number(s, g, node)
 	}
 	return nil
@@ -232,7 +232,7 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	}
 	had := g.Replicas()
 	g.Voters, g.Learners, g.Leaders = next.Voters, next.Learners, next.Leaders
-	if first := replicas.Node(g.From); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
+	if first := replicas.ReplicaNode(g.From); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
 		g.Learners = append(slices.Clone(g.Learners), first) // which may be the only one that has the data
 	}
 	now := g.Replicas()

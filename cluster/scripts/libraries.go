@@ -88,7 +88,7 @@ func (c *Commands) change(ctx context.Context, change func(list []system.Library
 			return refusedLibrary{resp.Err(fmt.Sprintf("ERR the libraries would take %d bytes together, at most %d are possible", size, system.MaxLibraries))}
 		case len(list) > 0 || len(s.Libraries) > 0:
 			s.Libraries = list
-			upgrade.Raise(s, level)
+			upgrade.RaiseFeatureLevel(s, level)
 		}
 		return nil
 	})

@@ -26,7 +26,7 @@ func (s *Survey) Supported(command string) error {
 		slices.Sort(missing)
 		return fmt.Errorf("all nodes have to be up and to run a release that can do it; these do not answer, or run an older release: %s", strings.Join(missing, ", "))
 	}
-	return upgrade.Check(state, upgrade.Needs(command))
+	return upgrade.CheckFeatureLevel(state, upgrade.RequiredFeatureLevel(command))
 }
 
 // knows answers the question of another node. The answer for no is an error, because that is also what

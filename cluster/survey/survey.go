@@ -26,8 +26,8 @@ type Survey struct {
 	Paused func() error
 }
 
-// Replica is the state of one replica, as reported by its node.
-type Replica struct {
+// ReplicaView is the state of one replica, as reported by its node.
+type ReplicaView struct {
 	Node, Region string
 	Voter        bool
 	group.Status // zero if the node did not answer
@@ -35,13 +35,13 @@ type Replica struct {
 	Silent       bool // the node did not answer; else it may just not have opened the replica yet
 }
 
-// Group is the state of a group, put together from the reports of its replicas.
-type Group struct {
+// GroupView is the state of a group, put together from the reports of its replicas.
+type GroupView struct {
 	Name, Home, Leader string
 	Term, Epoch        uint64
 	LastLog            uint64 // the leader's last entry
 	Token              uint64 // the highest fencing token in the state of any replica
-	Replicas           []Replica
+	Replicas           []ReplicaView
 	Voters, Away       []string // the nodes that vote now, and those of them that do not answer
 	Quiet              []string // nodes of the cluster that do not answer, with or without a replica of this group
 	Removed            []string // nodes with replicas that are not in the cluster any more
@@ -76,14 +76,14 @@ func (s *Survey) Node(ctx context.Context, node string) (all []group.Status, err
 func (s *Survey) Nodes() map[string][]group.Status { return peers.AskAll(s.Peers, s.Node) }
 
 // Groups returns the state of all groups.
-func (s *Survey) Groups() []Group {
+func (s *Survey) Groups() []GroupView {
 	state := s.State.Load()
 	answers := s.Nodes()
 	closed := s.Closed()
 	quiet := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, up := answers[id]; return up })
-	var list []Group
+	var list []GroupView
 	for _, spec := range state.Groups {
-		g := Group{Name: spec.Name, Home: spec.Home, Quiet: quiet}
+		g := GroupView{Name: spec.Name, Home: spec.Home, Quiet: quiet}
 		latest := g.count(&spec, answers)
 		ids := spec.Replicas()
 		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is to be removed may still vote, or lead
@@ -104,9 +104,9 @@ func (s *Survey) Groups() []Group {
 }
 
 // add adds what a node has answered about its replica.
-func (g *Group) add(state *system.State, id string, answers map[string][]group.Status) {
+func (g *GroupView) add(state *system.State, id string, answers map[string][]group.Status) {
 	all, up := answers[id]
-	r := Replica{Node: id, Voter: slices.Contains(g.Voters, id), Silent: !up}
+	r := ReplicaView{Node: id, Voter: slices.Contains(g.Voters, id), Silent: !up}
 	if node := state.Node(id); node != nil {
 		r.Region = node.Region
 	} else {
@@ -128,7 +128,7 @@ func (g *Group) add(state *system.State, id string, answers map[string][]group.S
 
 // count finds out who votes, from the replica that knows most, and who of them answers. While members
 // change these are others than in the state of the system group. It returns the status of that replica.
-func (g *Group) count(spec *system.Group, answers map[string][]group.Status) (latest group.Status) {
+func (g *GroupView) count(spec *system.Group, answers map[string][]group.Status) (latest group.Status) {
 	here := map[string]bool{}
 	for id, all := range answers {
 		for _, s := range all {
@@ -154,7 +154,7 @@ func (g *Group) count(spec *system.Group, answers map[string][]group.Status) (la
 }
 
 // judge judges the group when all reports are there. closed says why it rejects the commands of clients, nil if it does not.
-func (g *Group) judge(closed error) {
+func (g *GroupView) judge(closed error) {
 	reports := make([]health.Report, len(g.Replicas))
 	for i, r := range g.Replicas {
 		reports[i] = health.Report{Node: r.Node, Voter: r.Voter, Silent: r.Silent, Answered: r.Answered, Opening: !r.Silent && !r.Answered, Status: r.Status}
@@ -164,10 +164,10 @@ func (g *Group) judge(closed error) {
 }
 
 // Spare returns how many more voters may be away until no leader can be elected. It is below 0 if that is so already.
-func (g *Group) Spare() int { return (len(g.Voters)-1)/2 - len(g.Away) }
+func (g *GroupView) Spare() int { return (len(g.Voters)-1)/2 - len(g.Away) }
 
 // WhyNoLeader says what to do about a group without a leader. recovery is what helps if its voters are lost.
-func (g *Group) WhyNoLeader(recovery string) string {
+func (g *GroupView) WhyNoLeader(recovery string) string {
 	if g.Spare() >= 0 {
 		return "its voters elect one; if this stays, check the network between the nodes"
 	}
@@ -183,7 +183,7 @@ func (g *Group) WhyNoLeader(recovery string) string {
 }
 
 // WhyNoLease says why a leader with the setting reads: lease has no lease.
-func (g *Group) WhyNoLease() string {
+func (g *GroupView) WhyNoLease() string {
 	var down, unset []string
 	for _, r := range g.Replicas {
 		switch {

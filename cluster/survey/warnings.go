@@ -6,7 +6,7 @@ import (
 )
 
 // NodeWarnings returns a warning for each node whose memory is full, or that holds or rejects its own clients.
-func NodeWarnings(groups []Group) (list []string) {
+func NodeWarnings(groups []GroupView) (list []string) {
 	seen := map[string]bool{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {

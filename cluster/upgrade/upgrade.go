@@ -10,34 +10,36 @@ import (
 	"phonond/fsm/system"
 )
 
-// Setting is the setting of the system group that keeps an upgrade open while it is not empty. Nodes of every release store
+// UpgradeHeldSetting is the setting of the system group that keeps an upgrade open while it is not empty. Nodes of every release store
 // it, but only those that support [system.FeatureRepair] obey it.
-const Setting = "upgrade-held"
+const UpgradeHeldSetting = "upgrade-held"
 
 // releases has the oldest release that works at each feature level before the highest one.
 var releases = map[int]string{
 	system.FeatureBase: "0.1.0", system.FeatureSpread: "0.2.0", system.FeatureMembers: "0.2.0", system.FeatureRepair: "b77a793",
 }
 
-// BackTo returns the oldest release that all nodes could go back to, "" if that is the present one.
-func BackTo(s *system.State) string { return releases[s.Features] }
+// RollbackRelease returns the oldest release that all nodes could go back to, "" if that is the present one.
+func RollbackRelease(s *system.State) string { return releases[s.Features] }
 
-// Held reports whether an operator keeps the upgrade of a cluster open.
-func Held(s *system.State) bool { return s.Settings[Setting] != "" && s.Features < system.Features }
+// UpgradeHeld reports whether an operator keeps the upgrade of a cluster open.
+func UpgradeHeld(s *system.State) bool {
+	return s.Settings[UpgradeHeldSetting] != "" && s.Features < system.Features
+}
 
-// Raise makes the cluster work at a level that all nodes support, unless the upgrade is held open.
-func Raise(s *system.State, level int) {
-	if !Held(s) {
+// RaiseFeatureLevel makes the cluster work at a level that all nodes support, unless the upgrade is held open.
+func RaiseFeatureLevel(s *system.State, level int) {
+	if !UpgradeHeld(s) {
 		s.Features = max(s.Features, level)
 	}
 }
 
-// Levels are the highest feature levels that nodes support, by node. A node is missing if it does not answer, or runs release
+// FeatureLevels are the highest feature levels that nodes support, by node. A node is missing if it does not answer, or runs release
 // 0.1.0.
-type Levels map[string]int
+type FeatureLevels map[string]int
 
 // Supported returns the highest level that all nodes support. The node lost does not count; lost is "" if all nodes count.
-func (l Levels) Supported(s *system.State, lost string) int {
+func (l FeatureLevels) Supported(s *system.State, lost string) int {
 	lowest := system.Features
 	for _, node := range s.Nodes {
 		if node.ID != lost {
@@ -48,7 +50,7 @@ func (l Levels) Supported(s *system.State, lost string) int {
 }
 
 // Behind returns the nodes that have not confirmed the highest level.
-func (l Levels) Behind(s *system.State) (nodes []string) {
+func (l FeatureLevels) Behind(s *system.State) (nodes []string) {
 	for _, node := range s.Nodes {
 		if l[node.ID] < system.Features {
 			nodes = append(nodes, node.ID)
@@ -58,7 +60,7 @@ func (l Levels) Behind(s *system.State) (nodes []string) {
 }
 
 // CheckHold returns an error if the upgrade of a cluster cannot be held open.
-func (l Levels) CheckHold(s *system.State) error {
+func (l FeatureLevels) CheckHold(s *system.State) error {
 	if s.Features >= system.Features {
 		return fmt.Errorf("it is too late to go back to release %s: the cluster already uses what only newer releases know. Hold the next upgrade as soon as its first node runs the new release",
 			releases[system.Features-1])
@@ -75,25 +77,25 @@ func (l Levels) CheckHold(s *system.State) error {
 	return nil
 }
 
-// ErrHeld is returned if a change needs a higher feature level while the upgrade is held open.
-var ErrHeld = errors.New("no node could go back to its old release afterwards, and an operator holds the upgrade open: end it with phononctl upgrade finish")
+// ErrUpgradeHeld is returned if a change needs a higher feature level while the upgrade is held open.
+var ErrUpgradeHeld = errors.New("no node could go back to its old release afterwards, and an operator holds the upgrade open: end it with phononctl upgrade finish")
 
 // errLevel is returned for some seconds after an upgrade, too: no node knows yet what the others run.
 var errLevel = errors.New("the nodes are still finding out whether all of them run a release that can do this: try again in some seconds; if this stays, phononctl status names those that run an older one or do not answer")
 
-// Check returns an error while a cluster works below a level.
-func Check(s *system.State, level int) error {
+// CheckFeatureLevel returns an error while a cluster works below a level.
+func CheckFeatureLevel(s *system.State, level int) error {
 	switch {
 	case s.Features >= level:
 		return nil
-	case Held(s):
-		return ErrHeld
+	case UpgradeHeld(s):
+		return ErrUpgradeHeld
 	}
 	return errLevel
 }
 
-// Needs returns the feature level from which on a command may be in the log that release 0.1.0 does not know.
-func Needs(command string) int {
+// RequiredFeatureLevel returns the feature level from which on a command may be in the log that release 0.1.0 does not know.
+func RequiredFeatureLevel(command string) int {
 	switch command {
 	case "move.tokens", "backup.load": // release 0.2.0 knows them
 		return system.FeatureMembers
@@ -102,7 +104,7 @@ func Needs(command string) int {
 }
 
 // Warning says what an operator should know of an upgrade that is under way, "" for nothing.
-func (l Levels) Warning(s *system.State) string {
+func (l FeatureLevels) Warning(s *system.State) string {
 	behind := strings.Join(l.Behind(s), ", ")
 	missing := "the cluster does not use what only the newest release can do"
 	if s.Features < system.FeatureMembers {
@@ -110,11 +112,11 @@ func (l Levels) Warning(s *system.State) string {
 	}
 	switch {
 	case s.Features >= system.Features:
-	case behind != "" && Held(s):
+	case behind != "" && UpgradeHeld(s):
 		return "these nodes run an older release or do not answer, so " + missing + ": " + behind + `; the upgrade is held open until "phononctl upgrade finish"`
 	case behind != "":
 		return "these nodes run an older release or do not answer, so " + missing + ": " + behind
-	case Held(s):
+	case UpgradeHeld(s):
 		return "all nodes run the new release, but the upgrade is held open, so " + missing + `: "phononctl upgrade finish"`
 	}
 	return ""

@@ -163,7 +163,7 @@ func (l countedLog) StoreLogs(entries []*raft.Log) error {
 
 // storage is the Storage of the cluster.
 func (s *scene) storage(node, dir string) (*storage.Storage, error) {
-	group, _, err := replicas.OfDir(dir)
+	group, _, err := replicas.ParseReplicaDir(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	path := node + "/" + dir

@@ -34,7 +34,7 @@ func (l *lives) of(group, replica string) life {
 	at, ok := l.replicas[key]
 	if !ok {
 		at = life{group, l.now[group]}
-		if slices.Contains(l.apart, replicas.Node(replica)) {
+		if slices.Contains(l.apart, replicas.ReplicaNode(replica)) {
 			if l.returning {
 				return life{group + " " + replica, 0}
 			}
