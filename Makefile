@@ -88,7 +88,7 @@ GENERATE = ./cluster/config ./docs
 # the detector itself breaks down now and then (golang/go#78156).
 # "make race", which CI runs, has the SHORT lists. "make check" has all.
 RACE_SHORT = ./cluster/mirror ./client/... ./redisproto/... ./cluster/membership
-RACE_SHORT_IN_BUBBLES = ./cluster/group ./cluster/route ./cluster ./cluster/gossip ./cluster/mux/... ./cluster/session
+RACE_SHORT_IN_BUBBLES = ./cluster/group ./cluster/route ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/session
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./scripts/lab/clustertest/... $(RACE_SHORT_IN_BUBBLES)
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2

@@ -4,23 +4,23 @@ import (
 	"context"
 	"strconv"
 
-	"phonond/cluster/clocks"
-	"phonond/cluster/peers"
+	"phonond/cluster/clock"
+	"phonond/cluster/rpc"
 )
 
 // answers has what this node answers other nodes, by the names of their questions.
-func (n *Node) answers() map[string]peers.Answer {
-	return map[string]peers.Answer{
+func (n *Node) answers() map[string]rpc.Answer {
+	return map[string]rpc.Answer{
 		// goes on with the system group from the replica here
-		"rescue": peers.Try(n.rescueSystem),
+		"rescue": rpc.Try(n.rescueSystem),
 		// waits until this node has applied an epoch of the system group's state
 		"follow": n.confirmEpoch,
 		// which certificates here should be replaced
-		"certificates": peers.JSON(func(struct{}) ([]string, error) { return n.endingCertificates(), nil }),
+		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return n.endingCertificates(), nil }),
 		// what is wrong with the configuration files here
-		"config": peers.JSON(func(struct{}) (string, error) { return n.configProblem(), nil }),
+		"config": rpc.JSON(func(struct{}) (string, error) { return n.configProblem(), nil }),
 		// the wall clock here, and the time of day in the groups that this node leads
-		"clock": peers.JSON(func(struct{}) (clocks.Answer, error) { return n.ownClock(), nil }),
+		"clock": rpc.JSON(func(struct{}) (clock.Answer, error) { return n.ownClock(), nil }),
 		// waits until a key has changed in a group that this node leads
 		"changes": n.answerChanges,
 		// reads from a replica here, for clients that accept old replies

@@ -8,17 +8,15 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/backup"
+	"phonond/cluster/admin"
+	"phonond/cluster/admin/backup"
 	"phonond/cluster/gossip"
-	"phonond/cluster/inform"
-	"phonond/cluster/lead"
+	"phonond/cluster/health"
 	"phonond/cluster/mirror"
-	"phonond/cluster/moving"
-	"phonond/cluster/operate"
-	"phonond/cluster/peers"
+	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
-	"phonond/cluster/scripts"
-	"phonond/cluster/survey"
+	"phonond/cluster/rpc"
+	"phonond/cluster/scripting"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
@@ -49,10 +47,10 @@ func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
 
 // openCommands gives the packages whose commands this node answers what they need of it.
 func (n *Node) openCommands() {
-	n.peers = &peers.Peers{Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() }}
-	n.survey = &survey.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.closed, Paused: func() error { return n.resp.Paused() }}
+	n.peers = &rpc.Peers{Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() }}
+	n.survey = &health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.closed, Paused: func() error { return n.resp.Paused() }}
 	n.membership.Peers, n.membership.Survey = n.peers, n.survey
-	n.lead = &lead.Lead{
+	n.lead = &rebalance.Lead{
 		Node: n.self.ID, Region: n.self.Region, Settle: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,
 		Survey: n.survey, Writes: &n.disk.writes, Space: n.disk.space, Groups: n.groupsHere, Follow: n.follow,
 	}
@@ -65,7 +63,7 @@ func (n *Node) openCommands() {
 	heard := func() []gossip.Member { return n.gossip.Members() }
 	run := make([]byte, 20)
 	rand.Read(run) // never fails
-	n.inform = inform.InfoCommands{
+	n.inform = admin.InfoCommands{
 		Source: n.source(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Nodes: n.nodes, Heard: heard,
 		Process: func() (now redisproto.Memory, peak, limit int64) {
@@ -74,16 +72,16 @@ func (n *Node) openCommands() {
 	}
 	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
 	n.backup.Readers.Served = n.served
-	n.moves = moving.Moves{
+	n.moves = rebalance.Moves{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Groups: n.groupsHere,
 		Tell:  func(ctx context.Context, epoch uint64) { n.running.Load().confirm(ctx, epoch) },
 		Ended: n.operate.AnnounceMove,
 	}
-	n.libraries = scripts.Commands{
+	n.libraries = scripting.Commands{
 		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: router, Groups: n.groupsHere,
 		Supported: func() int { return n.membership.Supported("") }, MemoryFull: n.memory.full,
 	}
-	n.operate = operate.Commands{
+	n.operate = admin.Commands{
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Clocks: n.clocks, Moves: &n.moves, Hour: &n.hour.Recorder, Lead: n.lead,
 		Member: n.membership, Router: router, NearReads: n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,

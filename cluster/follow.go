@@ -3,8 +3,8 @@ package cluster
 import (
 	"time"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
@@ -22,7 +22,7 @@ func (n *Node) followSystem() {
 		if local := r.groups[placement.System]; local != nil {
 			if index, _ := local.Digest(); index != seen {
 				seen = index
-				n.follow(local.Read(agreed.Call("SYS.STATE"))[0])
+				n.follow(local.Read(metadata.Call("SYS.STATE"))[0])
 			}
 		} else if text, err := r.state.Read(n.ctx); err == nil { // the system group was recovered while this node was off
 			n.follow(text)

@@ -6,14 +6,12 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/config"
 	"phonond/cluster/group"
-	"phonond/cluster/lead"
 	"phonond/cluster/membership"
-	"phonond/cluster/moving"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/replicas"
+	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
 	"phonond/fsm"
 	"phonond/fsm/system"
@@ -24,8 +22,8 @@ import (
 // openGroup opens this node's replica of a group. A replica without a number is one of those with which
 // the group began.
 func (n *running) openGroup(g *membership.Genesis, spec system.Group, number uint64) error {
-	name := replicas.ReplicaName(n.self.ID, number)
-	dir := replicas.ReplicaDir(spec.Name, name)
+	name := placement.ReplicaName(n.self.ID, number)
+	dir := placement.ReplicaDir(spec.Name, name)
 	storage, err := n.storage(dir)
 	if err != nil {
 		return err
@@ -66,7 +64,7 @@ func firstMembers(spec system.Group, replica string) (servers []raft.Server) {
 		}
 	}
 	switch {
-	case replicas.ReplicaNumber(replica) == 0:
+	case placement.ReplicaNumber(replica) == 0:
 		add(raft.Voter, spec.Voters)
 		add(raft.Nonvoter, spec.Learners)
 	case slices.Contains(spec.First, replica):
@@ -78,7 +76,7 @@ func firstMembers(spec system.Group, replica string) (servers []raft.Server) {
 // machine configures the state machine of a group.
 func (n *running) machine(name string, seed [2]uint64) fsm.Config {
 	conf := fsm.Config{
-		Group: name, Seed: seed, Table: systemCommands, Packing: n.packing.sizes, OpenBackup: n.backup.Keep, Places: moving.ParsePlaces, Tag: route.Tag,
+		Group: name, Seed: seed, Table: systemCommands, Packing: n.packing.sizes, OpenBackup: n.backup.Keep, Places: rebalance.ParsePlaces, Tag: route.Tag,
 		OnPanic: func(command string, p any) {
 			n.log.Error("a command panicked, which is a defect; it changed nothing", "group", name, "command", command, "panic", p)
 		},
@@ -112,15 +110,15 @@ func (n *Node) setElections(conf *group.Config, home string) {
 		if r := n.running.Load(); r != nil {
 			r.router.Tell(to, name, message, done)
 		} else {
-			done(nil, agreed.ErrNotUp)
+			done(nil, metadata.ErrNotUp)
 		}
 	}
-	conf.Heirs = func(leader string) []string { return lead.Heirs(n.state.Load(), name, leader) }
+	conf.Heirs = func(leader string) []string { return rebalance.Heirs(n.state.Load(), name, leader) }
 	conf.Ask = func(to string, promise bool, done func(group.Pulse, error)) {
 		if r := n.running.Load(); r != nil {
 			r.router.Ask(to, name, promise, done)
 		} else {
-			done(group.Pulse{}, agreed.ErrNotUp)
+			done(group.Pulse{}, metadata.ErrNotUp)
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/upgrade"
 	"phonond/redisproto/resp"
 )
 
@@ -48,7 +48,7 @@ var errNoFeed = resp.Err("ERR CLIENT TRACKING needs the present release on all n
 func (h *hearing) begin(ctx context.Context, r *running) (refusal resp.Value) {
 	switch {
 	case r.recent():
-	case upgrade.UpgradeHeld(r.state.Load()):
+	case metadata.UpgradeHeld(r.state.Load()):
 		return errHeldCommand
 	default:
 		return errNoFeed

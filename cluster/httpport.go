@@ -3,14 +3,13 @@ package cluster
 import (
 	"time"
 
-	"phonond/cluster/backup"
+	"phonond/cluster/admin/backup"
 	"phonond/cluster/config"
 	"phonond/cluster/console"
+	"phonond/cluster/console/httpserver"
 	"phonond/cluster/group"
 	"phonond/cluster/metrics"
 	"phonond/cluster/mirror"
-	"phonond/cluster/restore"
-	"phonond/cluster/web"
 	"phonond/redisproto"
 )
 
@@ -26,7 +25,7 @@ func (n *Node) openHTTP() {
 		return
 	}
 	n.console = console.New(n.dialInside)
-	n.web = web.New(web.Config{TLS: n.clientTLS(), Alive: n.Alive, Serves: n.serves, Ready: n.ReadyNow, Metrics: n.metrics.Handler(n.log), Console: n.console, Log: n.log,
+	n.web = httpserver.New(httpserver.Config{TLS: n.clientTLS(), Alive: n.Alive, Serves: n.serves, Ready: n.ReadyNow, Metrics: n.metrics.Handler(n.log), Console: n.console, Log: n.log,
 		NeedsCertificate: func() bool { c := n.certified.Load().clients; return c != nil && c.ClientCAs != nil },
 		HasPassword:      n.resp.HasPassword, Login: n.resp.Accepts, Allowed: n.resp.MayRun,
 	})
@@ -44,7 +43,7 @@ func (n *Node) source() metrics.Source {
 		Serves:    func() error { return n.serves(n.ctx, "") },
 		Ready:     func() error { return n.ReadyNow(n.ctx, "") },
 		Closed:    n.closed,
-		Restoring: func() bool { s := n.state.Load(); return s != nil && restore.Active(s.Settings) },
+		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Active(s.Settings) },
 		Server:    func() *redisproto.Server { return n.resp },
 		Groups:    n.groupsHere,
 		Mirrors: func() []mirror.Status {

@@ -9,7 +9,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
-	"phonond/cluster/roster"
+	"phonond/cluster/metadata"
 	"phonond/cluster/storage"
 	"phonond/fsm/system"
 )
@@ -63,10 +63,10 @@ func ignored(conf *config.Config, s *system.State) (list []string) {
 		compare("survival_goal", string(conf.SurvivalGoal), s.Goal, "phononctl survive changes the cluster")
 	}
 	if by := conf.DefaultPlacement; by != "" && len(s.Regions) > 1 {
-		compare("default_placement", string(by), string(roster.DefaultPlacement(s)), "phononctl place --default changes the cluster")
+		compare("default_placement", string(by), string(metadata.DefaultPlacement(s)), "phononctl place --default changes the cluster")
 	}
 	if len(conf.PlacementRules) > 0 {
-		compare("placement_rules", conf.PlacementRules.Sorted().String(), config.Rules(roster.Rules(s)).Sorted().String(), "phononctl place changes the cluster")
+		compare("placement_rules", conf.PlacementRules.Sorted().String(), config.Rules(metadata.Rules(s)).Sorted().String(), "phononctl place changes the cluster")
 	}
 	return list
 }

@@ -9,8 +9,8 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/roster"
 	"phonond/fsm/system"
 )
 
@@ -48,7 +48,7 @@ func TestClustersOf64484a1KeepSpreading(t *testing.T) {
 			t.Errorf("%s is in %s, not %s", key, got, want)
 		}
 	}
-	if by := roster.DefaultPlacement(&g.State); by != placement.DefaultSpread {
+	if by := metadata.DefaultPlacement(&g.State); by != placement.DefaultSpread {
 		t.Errorf("it says %s", by)
 	}
 	if list := Ignored(conf); len(list) > 0 {

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/metadata"
 	"phonond/cluster/mirror"
-	"phonond/cluster/replicas"
-	"phonond/cluster/roster"
+	"phonond/cluster/placement"
 	"phonond/fsm"
 )
 
@@ -64,14 +64,14 @@ func (s mirrorSource) SinceLeader() time.Duration {
 // outdated as a life, too.
 func (s mirrorSource) Life() uint64 {
 	state := s.node.state.Load()
-	if g := state.Group(s.Name()); g != nil && !roster.Outdated(state, s.Name(), s.Replica()) {
+	if g := state.Group(s.Name()); g != nil && !metadata.Outdated(state, s.Name(), s.Replica()) {
 		return g.Born
 	}
-	return replicas.ReplicaNumber(s.Replica())
+	return placement.ReplicaNumber(s.Replica())
 }
 
 func (s mirrorSource) Outdated(life uint64) bool {
-	return roster.Outdated(s.node.state.Load(), s.Name(), replicas.ReplicaName(s.node.self.ID, life))
+	return metadata.Outdated(s.node.state.Load(), s.Name(), placement.ReplicaName(s.node.self.ID, life))
 }
 
 // changes returns the list in which a data group's machine notes changed keys for the mirror. It is nil

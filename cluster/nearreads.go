@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cluster/agreed"
-	"phonond/cluster/near"
+	"phonond/cluster/admin/backup"
+	"phonond/cluster/localread"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/restore"
 	"phonond/cluster/route"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
@@ -16,11 +16,11 @@ import (
 )
 
 // nearReads returns what answers the reads of clients from the replicas here. It works when the node runs.
-func (n *Node) nearReads() *near.Reads {
-	return &near.Reads{
+func (n *Node) nearReads() *localread.Reads {
+	return &localread.Reads{
 		MaxAge: n.cfg.Config.MaxStaleness, Uptime: n.cfg.Uptime, Position: dataCommands.Call("position"),
 		Able: func() bool { return n.running.Load() != nil && !n.restoring.Load() && n.supports(system.FeatureRepair) },
-		Replica: func(group string) near.Replica {
+		Replica: func(group string) localread.Replica {
 			if g := n.groupsHere()[group]; g != nil {
 				return g
 			}
@@ -31,7 +31,7 @@ func (n *Node) nearReads() *near.Reads {
 		Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
 			r := n.running.Load()
 			if r == nil {
-				return nil, agreed.ErrNotUp
+				return nil, metadata.ErrNotUp
 			}
 			return r.router.Run(ctx, group, calls)
 		},
@@ -127,7 +127,7 @@ func (n *Node) setEverywhere() {
 // the given state.
 func (n *Node) invalidateReplicas(s *system.State) {
 	old := n.state.Load()
-	if old != nil && (restore.Active(s.Settings) != restore.Active(old.Settings) || s.LastMove != old.LastMove || (s.Move == nil) != (old.Move == nil)) {
+	if old != nil && (backup.Active(s.Settings) != backup.Active(old.Settings) || s.LastMove != old.LastMove || (s.Move == nil) != (old.Move == nil)) {
 		n.near.Invalidate()
 	}
 }

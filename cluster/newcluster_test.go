@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/clocks"
+	"phonond/cluster/clock"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
 	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/roster"
-	"phonond/cluster/scripts"
+	"phonond/cluster/scripting"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 )
@@ -35,8 +35,8 @@ func unstarted(t *testing.T, id, region string) *Node {
 	conf.DataDir = t.TempDir()
 	n := &Node{
 		restoring: newHoldback(),
-		cfg:       Config{Config: conf, Log: log, Wall: time.Now, Uptime: uptime}, log: log, book: book, self: seat(id, region), scripts: scripts.New(conf.Scripts, log, nil, nil),
-		clocks: clocks.New(id, uptime),
+		cfg:       Config{Config: conf, Log: log, Wall: time.Now, Uptime: uptime}, log: log, book: book, self: seat(id, region), scripts: scripting.New(conf.Scripts, log, nil, nil),
+		clocks: clock.New(id, uptime),
 	}
 	if err := n.openMembership(); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestMirrorMakesReplicas(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.cfg.Config.Mirror = mirrors
-		warnings := strings.Join(roster.Warnings(&g.State, n.mirrors), "\n")
+		warnings := strings.Join(metadata.Warnings(&g.State, n.mirrors), "\n")
 		if here := len(g.State.Group("east").Learners); early && (here != 2 || warnings != "") ||
 			!early && (here != 1 || !strings.Contains(warnings, "one replica for the mirror of west")) {
 			t.Errorf("mirror before the cluster: %v: %d replicas in west, warnings %q", early, here, warnings)

@@ -4,12 +4,10 @@ import (
 	"errors"
 	"fmt"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/group"
 	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/replicas"
-	"phonond/cluster/upgrade"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
@@ -27,10 +25,10 @@ func (n *Node) rescueSystem(q membership.Rescue) error {
 	if old == nil || old.Replica() != q.Replica {
 		return errors.New("another operator has just recovered the group system")
 	}
-	if err := upgrade.CheckFeatureLevel(n.state.Load(), system.FeatureMembers); err != nil {
+	if err := metadata.CheckFeatureLevel(n.state.Load(), system.FeatureMembers); err != nil {
 		return err
 	}
-	text := old.Read(agreed.Call("SYS.STATE"))[0].Str
+	text := old.Read(metadata.Call("SYS.STATE"))[0].Str
 	if text == "" { // the replica was started without a leader, and has not applied its log yet
 		text = n.state.Load().Encode()
 	}
@@ -40,7 +38,7 @@ func (n *Node) rescueSystem(q membership.Rescue) error {
 	n.retireReplica(old)
 	var next *system.State
 	err := r.renew(old, func(m *fsm.Machine) (_ *system.Group, change []command.Call, err error) {
-		if next, change, err = q.Plan(m.Read(agreed.Call("SYS.STATE")[0]).Str, n.state.Load(), n.mirrors); err != nil {
+		if next, change, err = q.Plan(m.Read(metadata.Call("SYS.STATE")[0]).Str, n.state.Load(), n.mirrors); err != nil {
 			return nil, nil, err
 		}
 		return next.Group(placement.System), change, nil
@@ -67,8 +65,8 @@ func (n *running) renew(old *group.Group, spec func(m *fsm.Machine) (*system.Gro
 		if now, to.Calls, err = spec(m); err != nil {
 			return to, err
 		}
-		to.Replica, to.Token = replicas.ReplicaName(n.self.ID, now.Numbers[n.self.ID]), token
-		dir = replicas.ReplicaDir(old.Name(), to.Replica)
+		to.Replica, to.Token = placement.ReplicaName(n.self.ID, now.Numbers[n.self.ID]), token
+		dir = placement.ReplicaDir(old.Name(), to.Replica)
 		to.Storage, err = n.openStorage(dir)
 		return to, err
 	})
@@ -99,7 +97,7 @@ func (n *running) leaveLife(old *group.Group) {
 // forgetFormer notes that a replica from an earlier life is closed, and must not be opened again.
 func (n *running) forgetFormer(old *group.Group) error {
 	n.regroup(func(next *running) { delete(next.former, old.Name()) })
-	n.identity.Drop(replicas.ReplicaDir(old.Name(), old.Replica()))
+	n.identity.Drop(placement.ReplicaDir(old.Name(), old.Replica()))
 	n.log.Info("closed a replica from the time before its group was recovered", "group", old.Name(), "replica", old.Replica())
 	return n.identity.Save(n.cfg.Config.DataDir)
 }

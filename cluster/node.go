@@ -18,32 +18,28 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"phonond/cluster/agreed"
-	"phonond/cluster/backup"
-	"phonond/cluster/clocks"
+	"phonond/cluster/admin"
+	"phonond/cluster/admin/backup"
+	"phonond/cluster/clock"
 	"phonond/cluster/config"
 	"phonond/cluster/console"
+	"phonond/cluster/console/httpserver"
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
-	"phonond/cluster/inform"
-	"phonond/cluster/lasthour"
-	"phonond/cluster/lead"
+	"phonond/cluster/health"
+	"phonond/cluster/localread"
 	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
 	"phonond/cluster/mirror"
-	"phonond/cluster/moving"
-	"phonond/cluster/mux"
-	"phonond/cluster/near"
-	"phonond/cluster/operate"
-	"phonond/cluster/peers"
 	"phonond/cluster/placement"
-	"phonond/cluster/restore"
+	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
-	"phonond/cluster/scripts"
+	"phonond/cluster/rpc"
+	"phonond/cluster/scripting"
 	"phonond/cluster/storage"
-	"phonond/cluster/survey"
 	"phonond/cluster/tasks"
-	"phonond/cluster/web"
+	"phonond/cluster/transport"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -68,7 +64,7 @@ type Config struct {
 	GossipKeys [][]byte
 
 	// Network opens the listeners and connections. Default: TCP.
-	Network mux.Network
+	Network transport.Network
 	// Gossip replaces the sockets of gossip, and Lookup the resolver, in tests.
 	Gossip memberlist.Transport
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
@@ -110,44 +106,44 @@ type Node struct {
 	incarnation atomic.Uint64
 	started     time.Time
 
-	clocks *clocks.Clocks
+	clocks *clock.Clocks
 
 	book    *gossip.Book
-	mux     *mux.Mux
+	mux     *transport.Mux
 	gossip  *gossip.Gossip
 	resp    *redisproto.Server
-	inside  *inside     // for connections from within the process
-	web     *web.Server // nil without http.listen
+	inside  *inside            // for connections from within the process
+	web     *httpserver.Server // nil without http.listen
 	console *console.Console
 
 	metrics   *metrics.Metrics
-	hour      *lasthour.Sampler
-	audit     lasthour.Audit
+	hour      *metrics.Sampler
+	audit     metrics.Audit
 	certified atomic.Pointer[certified]
 
 	membership *membership.Membership
-	state      agreed.State
-	peers      *peers.Peers
-	survey     *survey.Survey
-	lead       *lead.Lead
+	state      metadata.State
+	peers      *rpc.Peers
+	survey     *health.Survey
+	lead       *rebalance.Lead
 	table      atomic.Pointer[route.Table]
 	running    atomic.Pointer[running] // nil until the node has found its cluster and opened its groups
 	opening    *running                // becomes the first value of running; used only by the start, and by a stop after a start that failed
 	fencing    fencing
-	near       *near.Reads
+	near       *localread.Reads
 	ports      atomic.Bool    // set when mux and gossip are open
 	target     *mirror.Target // this region's Redis; nil without a mirror
 	bus        *bus
 	feed       *feed
 	hearing    hearing
-	scripts    scripts.Scripts
-	libraries  scripts.Commands
+	scripts    scripting.Scripts
+	libraries  scripting.Commands
 	events     atomic.Uint32 // the fsm.EventClass of notify-keyspace-events
 	packing    packing
-	operate    operate.Commands
-	moves      moving.Moves
+	operate    admin.Commands
+	moves      rebalance.Moves
 	backup     backup.Commands
-	inform     inform.InfoCommands
+	inform     admin.InfoCommands
 	// restoring is set while a backup is restored: commands on data are rejected.
 	restoring *holdback
 	retiring  atomic.Bool // set when the node is told to stop
@@ -172,7 +168,7 @@ type Node struct {
 // room.
 func Start(cfg Config) (_ *Node, err error) {
 	if cfg.Network == nil {
-		cfg.Network = mux.TCP()
+		cfg.Network = transport.TCP()
 	}
 	if cfg.Wall == nil {
 		cfg.Wall = time.Now
@@ -190,7 +186,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.memory.measure = cfg.Memory
 	n.memory.limit.Store(int64(cfg.Config.MaxMemory))
 	n.bus = newBus(n)
-	n.scripts = scripts.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
+	n.scripts = scripting.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.tasks.Ctx = n.ctx
 	defer func() {
@@ -209,7 +205,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.metrics = metrics.New(n.source())
-	n.hour = lasthour.NewSampler(lasthour.SampleSource{
+	n.hour = metrics.NewSampler(metrics.SampleSource{
 		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.used().Heap }, Silent: n.silent,
 	}, n.cfg.Uptime)
 	n.audit.Log, n.audit.History = n.log, &n.hour.Recorder
@@ -305,7 +301,7 @@ func (n *Node) findAndJoin() error {
 // setState applies a state of the system group: where keys live, where nodes are, and the settings of
 // all nodes.
 func (n *Node) setState(s *system.State) error {
-	table, err := moving.Table(s, n.table.Load())
+	table, err := rebalance.Table(s, n.table.Load())
 	if err != nil {
 		return err
 	}
@@ -322,7 +318,7 @@ func (n *Node) setState(s *system.State) error {
 	n.resp.SetUsers(s.Users)
 	n.scripts.Follow(s.Libraries)
 	n.invalidateReplicas(s)
-	n.restoring.set(s.Settings[restore.Setting] != "")
+	n.restoring.set(s.Settings[backup.Setting] != "")
 	n.membership.Positions.Forget(s.Gone)
 	n.clocks.SetNodes(s.NodeIDs())
 	n.state.Store(s)
@@ -364,14 +360,14 @@ func (n *Node) Ready(ctx context.Context) error {
 func (n *Node) allLed(ctx context.Context) error {
 	r := n.running.Load()
 	if r == nil {
-		return agreed.ErrNotUp
+		return metadata.ErrNotUp
 	}
 	text, err := r.state.Read(ctx)
 	if err != nil {
 		return err
 	}
 	if text.Kind != resp.Bulk {
-		return agreed.ErrNotUp // the system group has a leader, but no state yet
+		return metadata.ErrNotUp // the system group has a leader, but no state yet
 	}
 	n.follow(text)
 	for _, name := range r.regionNames() {

@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"time"
 
-	"phonond/cluster/clocks"
+	"phonond/cluster/admin"
+	"phonond/cluster/clock"
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
-	"phonond/cluster/inform"
 	"phonond/cluster/membership"
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -45,7 +45,7 @@ func (n *Node) openData() error {
 		ID: id.Node, Region: id.Region, Seat: id.Seat, Incarnation: id.Incarnation, Version: n.cfg.Version,
 		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
 	}
-	n.clocks = clocks.New(n.self.ID, n.cfg.Uptime)
+	n.clocks = clock.New(n.self.ID, n.cfg.Uptime)
 	n.book, err = gossip.OpenBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
 	if errors.Is(err, gossip.ErrBook) {
 		return fmt.Errorf("%w: remove it: the node then finds the others by its configuration", err)
@@ -88,16 +88,16 @@ func (n *Node) shortenPromise() {
 // openMux opens the port between nodes, and answers the hellos of nodes that have no cluster yet.
 func (n *Node) openMux() (err error) {
 	conf := n.cfg.Config
-	n.mux, err = mux.New(mux.Config{
+	n.mux, err = transport.New(transport.Config{
 		Network: n.cfg.Network, Addr: conf.Cluster.Listen, TLS: n.cfg.ClusterTLS, Log: n.log,
-		Self:    mux.Identity{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
+		Self:    transport.Identity{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
 		Resolve: n.book.Addr, Trust: n.membership.Acquaint,
 	})
 	if err != nil {
 		return err
 	}
 	n.membership.Mux = n.mux
-	hellos := n.mux.Handle(mux.Hello, "")
+	hellos := n.mux.Handle(transport.Hello, "")
 	n.tasks.Go(func() { n.membership.AnswerHellos(hellos) })
 	return nil
 }
@@ -128,7 +128,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.Debug = conf.RESP.Debug
 	rc.Databases = fsm.Databases
 	rc.Logger, rc.Audit = n.log, n.audit.Record
-	rc.Commands, rc.Mode = n.commands(), inform.Mode(conf)
+	rc.Commands, rc.Mode = n.commands(), admin.Mode(conf)
 	rc.Settings = n.settings()
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.refusesGrowth

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
+	"phonond/cluster/metadata"
 	"phonond/cluster/tasks"
 )
 
@@ -27,7 +27,7 @@ func (n *Node) up() (*running, error) {
 	case n.retiring.Load() || n.ctx.Err() != nil:
 		return nil, errStopping
 	case r == nil:
-		return nil, agreed.ErrNotUp
+		return nil, metadata.ErrNotUp
 	}
 	return r, n.closed()
 }

@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"phonond/cluster/upgrade"
+	"phonond/cluster/metadata"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -23,7 +23,7 @@ func (n *Node) refuseRecent(level int) (refusal resp.Value) {
 		return refusal
 	case n.running.Load() == nil:
 		return n.loading()
-	case upgrade.UpgradeHeld(n.state.Load()):
+	case metadata.UpgradeHeld(n.state.Load()):
 		return errHeldCommand
 	}
 	return resp.ErrRecent

@@ -8,7 +8,6 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
-	"phonond/cluster/replicas"
 )
 
 // closeAfter returns how long this node waits before it deletes a replica that its group has removed. During
@@ -42,7 +41,7 @@ func (n *running) deleteReplica(g *group.Group) {
 	if err := g.Close(); err != nil {
 		n.log.Error("could not close the group's storage", "group", g.Name(), "error", err)
 	}
-	dir := replicas.ReplicaDir(g.Name(), g.Replica())
+	dir := placement.ReplicaDir(g.Name(), g.Replica())
 	n.identity.Drop(dir)
 	if err := n.identity.Save(n.cfg.Config.DataDir); err != nil {
 		n.log.Error("could not note that a replica was removed", "group", g.Name(), "error", err)
@@ -60,7 +59,7 @@ func (n *running) sweep() {
 	dropped := slices.Clone(n.identity.Dropped)
 	n.renewing.End()
 	for _, dir := range dropped {
-		name, _, err := replicas.ParseReplicaDir(dir)
+		name, _, err := placement.ParseReplicaDir(dir)
 		if _, missing := os.Stat(n.pathOf(dir)); err != nil || missing != nil || !n.whole(name) {
 			continue
 		}

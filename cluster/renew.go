@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/config"
 	"phonond/cluster/health"
-	"phonond/cluster/peers"
+	"phonond/cluster/metadata"
+	"phonond/cluster/rpc"
 )
 
 // certified has the TLS configurations of the ports, and of the connections to the region's Redis. Each is nil for plain connections.
@@ -44,7 +44,7 @@ func (n *Node) Renew(conf *config.Config) error {
 	r, now := n.running.Load(), n.certified.Load()
 	switch {
 	case r == nil:
-		return agreed.ErrNotUp
+		return metadata.ErrNotUp
 	case (nodes == nil) != (now.nodes == nil):
 		return fmt.Errorf("cluster.tls was turned on or off: %w", errNeedsRestart)
 	case (clients == nil) != (now.clients == nil):
@@ -119,7 +119,7 @@ func (n *Node) endingCertificates() (list []string) {
 
 // askCertificates returns a warning for each certificate of any node that should be replaced.
 func (n *Node) askCertificates() (list []string) {
-	answers := peers.AskAllJSON[[]string](n.peers, "certificates", nil)
+	answers := rpc.AskAllJSON[[]string](n.peers, "certificates", nil)
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		for _, text := range answers[node] {
 			list = append(list, fmt.Sprintf("node %s: %s", node, text))
@@ -144,7 +144,7 @@ func (n *Node) askConfigs() (list []health.Need) {
 	if n.cfg.CheckConfig == nil { // the nodes run in one process, and have no files
 		return nil
 	}
-	answers := peers.AskAllJSON[string](n.peers, "config", nil)
+	answers := rpc.AskAllJSON[string](n.peers, "config", nil)
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		if problem := answers[node]; problem != "" {
 			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may not start again: %s", node, problem)})

@@ -7,8 +7,8 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/membership"
-	"phonond/cluster/replicas"
-	"phonond/cluster/roster"
+	"phonond/cluster/metadata"
+	"phonond/cluster/placement"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/fsm/system"
@@ -49,17 +49,17 @@ func (n *Node) keepReplica(s *system.State, spec system.Group, removed map[strin
 	defer n.renewing.End()
 	r := n.running.Load()
 	wanted := slices.Contains(spec.Replicas(), n.self.ID)
-	name := replicas.ReplicaName(n.self.ID, spec.Numbers[n.self.ID])
+	name := placement.ReplicaName(n.self.ID, spec.Numbers[n.self.ID])
 	old := r.former[spec.Name]
 	switch here := r.groups[spec.Name]; {
-	case old != nil && !roster.Outdated(s, spec.Name, old.Replica()): // the state is from before the recovery: the next look has a later one
+	case old != nil && !metadata.Outdated(s, spec.Name, old.Replica()): // the state is from before the recovery: the next look has a later one
 	case old != nil && wanted && old.Replica() == spec.From:
 		r.renew(old, func(*fsm.Machine) (*system.Group, []command.Call, error) { return &spec, nil, nil })
 	case old != nil:
 		r.leaveLife(old)
-	case here == nil && wanted && slices.Contains(n.identity.Dropped, replicas.ReplicaDir(spec.Name, name)):
+	case here == nil && wanted && slices.Contains(n.identity.Dropped, placement.ReplicaDir(spec.Name, name)):
 		// The node was to stay when it had just deleted the replica. An empty one must not vote in its place.
-		if _, err := r.state.Change(n.ctx, func(s *system.State) error { return roster.Renumber(s, spec.Name, name) }); err != nil {
+		if _, err := r.state.Change(n.ctx, func(s *system.State) error { return metadata.Renumber(s, spec.Name, name) }); err != nil {
 			n.log.Error("could not get a new replica", "group", spec.Name, "error", err)
 		}
 	case here == nil && wanted:
@@ -87,7 +87,7 @@ func (n *running) settled(s *system.State) bool {
 	for _, spec := range s.Groups {
 		want := ""
 		if slices.Contains(spec.Replicas(), n.self.ID) {
-			want = replicas.ReplicaName(n.self.ID, spec.Numbers[n.self.ID])
+			want = placement.ReplicaName(n.self.ID, spec.Numbers[n.self.ID])
 		}
 		have := ""
 		if g := n.groups[spec.Name]; g != nil {
@@ -117,21 +117,21 @@ func (n *running) openReplica(spec system.Group) error {
 func (n *running) openGroups(g *membership.Genesis) error {
 	dirs := slices.Clone(n.identity.Groups)
 	for _, spec := range g.State.Groups {
-		dir := replicas.ReplicaDir(spec.Name, replicas.ReplicaName(n.self.ID, g.Numbers[spec.Name]))
+		dir := placement.ReplicaDir(spec.Name, placement.ReplicaName(n.self.ID, g.Numbers[spec.Name]))
 		if slices.Contains(spec.Replicas(), n.self.ID) && !slices.Contains(dirs, dir) && !slices.Contains(n.identity.Dropped, dir) {
 			dirs = append(dirs, dir)
 		}
 	}
 	for _, dir := range dirs {
-		name, number, err := replicas.ParseReplicaDir(dir)
+		name, number, err := placement.ParseReplicaDir(dir)
 		state := n.state.Load()
 		now, first := state.Group(name), g.State.Group(name)
-		switch replica := replicas.ReplicaName(n.self.ID, number); {
+		switch replica := placement.ReplicaName(n.self.ID, number); {
 		case err != nil || first == nil && number == 0:
 			return fmt.Errorf("%s lists group %q, which the cluster does not have: %s", membership.IdentityFile, dir, storage.Advice)
 		case now == nil:
 			continue // keepReplicas opens it when this node knows the group
-		case roster.Outdated(state, name, replica) && now.From != replica:
+		case metadata.Outdated(state, name, replica) && now.From != replica:
 			n.identity.Drop(dir) // the group was recovered while this node was off
 			continue
 		}
@@ -159,15 +159,15 @@ func (n *running) complete() error {
 		if number == 0 {
 			continue
 		}
-		want := replicas.Member{ReplicaName: replicas.ReplicaName(n.self.ID, number), Voter: slices.Contains(spec.Voters, n.self.ID)}
+		want := placement.Member{ReplicaName: placement.ReplicaName(n.self.ID, number), Voter: slices.Contains(spec.Voters, n.self.ID)}
 		if g := n.groups[spec.Name]; g == nil || g.Replica() != want.ReplicaName || !slices.Contains(g.Configured(), want) {
-			if s.Settings[roster.MembersPaused] != "" {
+			if s.Settings[metadata.MembersPaused] != "" {
 				return fmt.Errorf("the replica of group %s is not copied while changes of members are paused: phononctl node resume", spec.Name)
 			}
 			return fmt.Errorf("the replica of group %s is being copied", spec.Name)
 		}
 	}
-	if name := roster.Awaits(s, n.self.ID, n.mirrors); name != "" {
+	if name := metadata.Awaits(s, n.self.ID, n.mirrors); name != "" {
 		return fmt.Errorf("group %s was recovered without this node, which gets a new replica of it in a moment", name)
 	}
 	return nil

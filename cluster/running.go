@@ -8,12 +8,12 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
 	"phonond/cluster/mirror"
-	"phonond/cluster/mux"
-	"phonond/cluster/peers"
 	"phonond/cluster/placement"
-	"phonond/cluster/roster"
 	"phonond/cluster/route"
+	"phonond/cluster/rpc"
+	"phonond/cluster/transport"
 	"phonond/fsm/system"
 )
 
@@ -49,7 +49,7 @@ func (n *running) open(g *membership.Genesis) error {
 }
 
 func (n *running) openRouter() {
-	for _, answers := range []map[string]peers.Answer{n.answers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Answers()} {
+	for _, answers := range []map[string]rpc.Answer{n.answers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Answers()} {
 		n.peers.Answers(answers)
 	}
 	n.router = route.New(route.Config{
@@ -60,7 +60,7 @@ func (n *running) openRouter() {
 		Life:     n.lifeOf,
 		Commands: dataCommands, System: systemCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
-			return n.mux.DialNode(ctx, node, mux.Link, "", 0)
+			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
 		},
 		Query: n.peers.Answer, MayWait: n.waitsForIntent,
 		Receive: n.bus.receive, Timeout: n.cfg.Config.RequestTimeout, Log: n.log,
@@ -93,7 +93,7 @@ func (n *Node) retire(s *system.State) {
 		return
 	}
 	for name, g := range r.groups {
-		if roster.Outdated(s, name, g.Replica()) {
+		if metadata.Outdated(s, name, g.Replica()) {
 			n.retireReplica(g)
 		}
 	}
@@ -121,7 +121,7 @@ func (n *Node) retireReplica(g *group.Group) {
 func (n *Node) run(r *running) {
 	n.running.Store(r)
 	n.retire(n.state.Load()) // before anybody uses a replica from the time before its group was recovered
-	links := n.mux.Handle(mux.Link, "")
+	links := n.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { r.router.Serve(links) })
 	for _, task := range []func(){n.membership.TellPositions, n.watchClocks, n.followSystem, n.membership.FindAgain, n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.membership.CompleteChanges, n.lead.ChangeMembers, n.keepReplicas, n.moves.Run, n.backup.Run, n.setEverywhere, n.keepRegistered, n.becomeReady} {
 		n.tasks.Go(task)

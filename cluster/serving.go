@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"phonond/cluster/console/httpserver"
 	"phonond/cluster/placement"
-	"phonond/cluster/web"
 	"phonond/fsm"
 )
 
@@ -23,7 +23,7 @@ func (n *Node) serves(ctx context.Context, name string) error {
 	case err != nil:
 		return err
 	case name != "" && n.state.Load().Group(name) == nil:
-		return web.ErrNoGroup
+		return httpserver.ErrNoGroup
 	}
 	if err := n.rejectsClients(); err != nil {
 		return fmt.Errorf("node %s: %w", n.self.ID, err)

@@ -11,11 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/agreed"
+	"phonond/cluster/admin/backup"
 	"phonond/cluster/config"
+	"phonond/cluster/config/input"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/restore"
-	"phonond/cluster/typed"
 	"phonond/fsm"
 	"phonond/redisproto"
 )
@@ -79,7 +79,7 @@ func classLetters(c fsm.EventClass) string {
 // changeSetting changes a setting of all nodes in the system group.
 func (n *Node) changeSetting(ctx context.Context, name, value string) error {
 	if n.running.Load() == nil {
-		return agreed.ErrNotUp
+		return metadata.ErrNotUp
 	}
 	_, err := n.state.Share(ctx, name, value)
 	return err
@@ -127,9 +127,9 @@ func (n *running) confirm(ctx context.Context, epoch uint64) (missing []string) 
 func (n *running) followUntil(ctx context.Context, epoch uint64) bool {
 	pause := time.NewTicker(followPause)
 	defer pause.Stop()
-	for s := n.state.Load(); s.Epoch < epoch || n.backup.Late(s) || s.Settings[restore.Setting] != "" && !n.restoring.quiet(); s = n.state.Load() {
+	for s := n.state.Load(); s.Epoch < epoch || n.backup.Late(s) || s.Settings[backup.Setting] != "" && !n.restoring.quiet(); s = n.state.Load() {
 		if local := n.groups[placement.System]; local != nil {
-			n.follow(local.Read(agreed.Call("SYS.STATE"))[0])
+			n.follow(local.Read(metadata.Call("SYS.STATE"))[0])
 		}
 		select {
 		case <-ctx.Done():
@@ -151,14 +151,14 @@ func (n *Node) logLevelRow() redisproto.Setting {
 		Name: "loglevel",
 		Get: func() string {
 			for _, name := range []string{"debug", "notice", "warning"} {
-				if named, _ := typed.Level(name); level.Level() <= named {
+				if named, _ := input.Level(name); level.Level() <= named {
 					return name
 				}
 			}
 			return "nothing"
 		},
 		Set: func(v string) (func(context.Context) error, error) {
-			to, ok := typed.Level(v)
+			to, ok := input.Level(v)
 			if !ok {
 				return nil, errors.New("argument(s) must be one of the following: debug, verbose, notice, warning, nothing")
 			}

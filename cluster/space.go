@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
-	"phonond/cluster/pace"
+	"phonond/cluster/storage"
 )
 
 // spaceEvery is how often a node checks its disk in the background. spaceFresh is how old the result
@@ -25,7 +25,7 @@ type disk struct {
 	reserve uint64
 	stat    func() (free, total uint64, err error)
 	log     *slog.Logger
-	writes  pace.Disk // judges how long they take
+	writes  storage.Disk // judges how long they take
 
 	now  atomic.Pointer[group.Space]
 	seen atomic.Int64  // the time of the last check, ns since start

@@ -7,15 +7,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/mux"
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
+	"phonond/cluster/transport"
 )
 
 // stream opens raft's connections for one group. A replica's address, as raft sees it, is its name; the
 // stream looks up where that node is for each connection.
 type stream struct {
 	net.Listener
-	mux      *mux.Mux
+	mux      *transport.Mux
 	acquaint func(ctx context.Context, node string) error // called before each connection
 	node     string
 	group    string
@@ -47,20 +47,20 @@ func (s *stream) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return mux.WithProgress(c, mux.RaftIdle), nil
+	return transport.WithProgress(c, transport.RaftIdle), nil
 }
 
 func (s *stream) Dial(node raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.open, min(timeout, raftDial))
 	defer cancel()
-	if err := s.acquaint(ctx, replicas.ReplicaNode(string(node))); err != nil {
+	if err := s.acquaint(ctx, placement.ReplicaNode(string(node))); err != nil {
 		return nil, err
 	}
-	c, err := s.mux.DialNode(ctx, string(node), mux.Raft, s.group, 0)
+	c, err := s.mux.DialNode(ctx, string(node), transport.Raft, s.group, 0)
 	if err != nil {
 		return nil, err
 	}
-	return mux.WithProgress(c, mux.RaftIdle), nil
+	return transport.WithProgress(c, transport.RaftIdle), nil
 }
 
 func (s *stream) Addr() net.Addr { return &net.UnixAddr{Name: s.node, Net: "node"} }

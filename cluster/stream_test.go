@@ -8,12 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 	"phonond/scripts/lab/clustertest/simnet"
 )
 
 // silent is a network on which every connection attempt hangs.
-type silent struct{ mux.Network }
+type silent struct{ transport.Network }
 
 func (silent) Dial(ctx context.Context, _ string) (net.Conn, error) {
 	<-ctx.Done()
@@ -24,9 +24,9 @@ func (silent) Dial(ctx context.Context, _ string) (net.Conn, error) {
 // dials the other nodes. In a partition of real nodes that led to 150 open sockets.
 func TestRaftGivesUpDiallingSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, err := mux.New(mux.Config{
+		m, err := transport.New(transport.Config{
 			Network: silent{simnet.New().Host("a", "east")}, Addr: "a:1", Log: slog.New(slog.DiscardHandler),
-			Self:    mux.Identity{ClusterName: "c", Region: "east", Node: "a"},
+			Self:    transport.Identity{ClusterName: "c", Region: "east", Node: "a"},
 			Resolve: func(string) (string, bool) { return "b:1", true },
 		})
 		if err != nil {

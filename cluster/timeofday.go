@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/clocks"
-	"phonond/cluster/peers"
+	"phonond/cluster/clock"
 	"phonond/cluster/placement"
+	"phonond/cluster/rpc"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -19,8 +19,8 @@ import (
 const clocksEvery = 5 * time.Second
 
 // ownClock is what this node reports of its clock.
-func (n *Node) ownClock() clocks.Answer {
-	a := clocks.Answer{Wall: n.cfg.Wall().UnixMilli(), Groups: map[string]int64{}}
+func (n *Node) ownClock() clock.Answer {
+	a := clock.Answer{Wall: n.cfg.Wall().UnixMilli(), Groups: map[string]int64{}}
 	for name := range n.groupsHere() {
 		if at, ok := n.Time(name); ok {
 			a.Groups[name] = a.Wall + at.UnixMilli() - n.cfg.Wall().UnixMilli() // the clock was read some time ago if the machine is busy
@@ -99,14 +99,14 @@ func (n *Node) watchClocks() {
 // readClocks reads the clocks of all nodes.
 func (n *Node) readClocks() {
 	n.readOwnClock()
-	peers.AskAll(n.peers, func(ctx context.Context, node string) (a clocks.Answer, err error) {
+	rpc.AskAll(n.peers, func(ctx context.Context, node string) (a clock.Answer, err error) {
 		if node == n.self.ID {
 			return a, nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, peers.Timeout/2) // a late answer says little
+		ctx, cancel := context.WithTimeout(ctx, rpc.Timeout/2) // a late answer says little
 		defer cancel()
 		asked := n.cfg.Uptime()
-		if a, err = peers.AskJSON[clocks.Answer](ctx, n.peers, node, "clock", nil); err == nil {
+		if a, err = rpc.AskJSON[clock.Answer](ctx, n.peers, node, "clock", nil); err == nil {
 			n.clocks.Heard(node, a, asked)
 		}
 		return a, err
@@ -120,7 +120,7 @@ func (n *running) setAhead() {
 	for name, g := range n.groups {
 		at, begun := g.Time()
 		behind := time.Duration(now-at) * time.Millisecond
-		if !known || !begun || behind <= clocks.Limit || !g.Leads() || n.survey.Supported(fsm.SetTime) != nil {
+		if !known || !begun || behind <= clock.Limit || !g.Leads() || n.survey.Supported(fsm.SetTime) != nil {
 			continue
 		}
 		if _, err := n.setTime(name); err == nil {

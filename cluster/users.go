@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"log/slog"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 )
@@ -16,7 +16,7 @@ import (
 func (b backend) ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error {
 	r := b.n.running.Load()
 	if r == nil {
-		return agreed.ErrNotUp
+		return metadata.ErrNotUp
 	}
 	s, err := r.state.Change(ctx, func(s *system.State) error {
 		if s.Users == nil {

@@ -12,10 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/cluster/backup"
-	"phonond/cluster/inform"
-	"phonond/cluster/operate"
-	"phonond/cluster/scripts"
+	"phonond/cluster/admin"
+	"phonond/cluster/admin/backup"
+	"phonond/cluster/scripting"
 	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
@@ -94,7 +93,7 @@ func commands(t *testing.T) string {
 			add(s)
 		}
 	}
-	for _, c := range slices.Concat(new(operate.Commands).Rows(), new(backup.Commands).Rows(), new(inform.InfoCommands).Rows(), []redisproto.Command{new(scripts.Commands).Row()}) {
+	for _, c := range slices.Concat(new(admin.Commands).Rows(), new(backup.Commands).Rows(), new(admin.InfoCommands).Rows(), []redisproto.Command{new(scripting.Commands).Row()}) {
 		for _, sub := range c.Subs {
 			sub.Group = c.Group
 			add(sub.Spec)

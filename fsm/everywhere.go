@@ -9,7 +9,7 @@ import (
 )
 
 // everywhere lists the prefixes of the covered keys, which replicas read locally: see package
-// cluster/everywhere. It is replicated, so that all replicas cover the same keys at the same entry. It is
+// cluster/localread/everywhere. It is replicated, so that all replicas cover the same keys at the same entry. It is
 // immutable: a command replaces it.
 type everywhere struct {
 	prefixes []everywherePrefix

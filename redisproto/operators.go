@@ -7,7 +7,7 @@ import (
 
 const forOperators = command.Admin | command.Local | command.Stale | command.NoScript
 
-// ForOperators returns a command about the cluster that each node answers by itself. The commands themselves are in cluster/operate.
+// ForOperators returns a command about the cluster that each node answers by itself. The commands themselves are in cluster/admin.
 // The audit log records it without its arguments, unless the row says otherwise: see [Command.Query] and [Command.ShowArgs].
 func ForOperators(name string, arity int, complexity, syntax, summary string, run func(args [][]byte) resp.Value) Command {
 	return Command{

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cluster/typed"
+	"phonond/cluster/config/input"
 )
 
 // Problem is one mistake in a configuration.
@@ -176,7 +176,7 @@ func (l *loader) environment(environ []string) (found []given, path string) {
 	}
 	for _, e := range environ {
 		variable, text, _ := strings.Cut(e, "=")
-		text = typed.Variable(text)
+		text = input.Variable(text)
 		key, known := keys[variable]
 		switch {
 		case known && text == "" && !l.settings[key].optional(): // as if it were not set

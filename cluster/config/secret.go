@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cluster/typed"
+	"phonond/cluster/config/input"
 	"phonond/redisproto/acl"
 )
 
@@ -65,7 +65,7 @@ func (v password) Set(s string) error {
 	if s != "" && strings.TrimSpace(s) == "" {
 		return errors.New("has only spaces or line ends: give a password")
 	}
-	*v.p = Secret(typed.Variable(strings.ReplaceAll(s, "\r\n", "\n")))
+	*v.p = Secret(input.Variable(strings.ReplaceAll(s, "\r\n", "\n")))
 	return nil
 }
 
@@ -88,7 +88,7 @@ func readFile(path string) ([]byte, error) {
 	if err == nil && len(b) > maxFile {
 		err = fmt.Errorf("%s is longer than %d bytes", path, maxFile)
 	}
-	return typed.Text(b), err
+	return input.Text(b), err
 }
 
 // readSecret reads a file that other users must not be able to read. Its group may: service managers
@@ -125,8 +125,8 @@ func (c *Config) readSecrets() (problems Problems) {
 			problems = append(problems, Problem{Key: key, Text: err.Error()})
 		}
 	}
-	passwords := func(path string, data []byte, most int) ([]typed.Secret, error) {
-		lines, warnings, err := typed.Secrets(path, data)
+	passwords := func(path string, data []byte, most int) ([]input.Secret, error) {
+		lines, warnings, err := input.Secrets(path, data)
 		c.ambiguous = append(c.ambiguous, warnings...)
 		if len(lines) > most {
 			return nil, fmt.Errorf("%s:%d: the file has %d lines with passwords, at most %d can be used here", path, lines[most].Line, len(lines), most)
@@ -172,7 +172,7 @@ func (c *Config) readSecrets() (problems Problems) {
 
 // gossipKeysIn returns the keys in a file. No line is ambiguous there, because base64 has no # and no spaces.
 func gossipKeysIn(path string, data []byte) (keys Secrets, err error) {
-	lines, _, err := typed.Secrets(path, data)
+	lines, _, err := input.Secrets(path, data)
 	for _, line := range lines {
 		text, _, _ := strings.Cut(line.Text, "#")
 		for key := range strings.FieldsSeq(text) {

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 )
 
 // Identity returns what this node's certificate must say if its id is node.
-func (c *Config) Identity(node string) mux.Identity {
-	return mux.Identity{ClusterName: c.Cluster.Name, Region: c.Region, Node: node}
+func (c *Config) Identity(node string) transport.Identity {
+	return transport.Identity{ClusterName: c.Cluster.Name, Region: c.Region, Node: node}
 }
 
 // ClusterTLS loads the certificate and the authorities of cluster.tls, for package mux. If they are not
@@ -29,10 +29,10 @@ func (c *Config) ClusterTLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster.tls.ca: %w", err)
 	}
-	named, err := mux.Certified(cert.Leaf)
+	named, err := transport.Certified(cert.Leaf)
 	self := c.Identity(c.Node)
 	if err == nil && named != self {
-		err = fmt.Errorf("%w: it names %s, this node is %s", mux.ErrIdentity, named.URI(), self.URI())
+		err = fmt.Errorf("%w: it names %s, this node is %s", transport.ErrIdentity, named.URI(), self.URI())
 	}
 	if err == nil {
 		// A node both dials and accepts connections, so its certificate must be valid for both.

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 )
 
 // authority signs certificates for tests.
@@ -114,14 +114,14 @@ func (a *authority) node(t *testing.T, n, uri string, change func(*x509.Certific
 // that package cover what it refuses.
 func TestNodesOfAClusterMeet(t *testing.T) {
 	ca := newAuthority(t)
-	open := func(node string) *mux.Mux {
+	open := func(node string) *transport.Mux {
 		conf, err := ca.node(t, node, "phonond://phonond/east/"+node, nil).ClusterTLS()
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, err := mux.New(mux.Config{
-			Network: mux.TCP(), Addr: "127.0.0.1:0", TLS: conf, Log: slog.New(slog.DiscardHandler),
-			Self: mux.Identity{ClusterName: "phonond", Region: "east", Node: node},
+		m, err := transport.New(transport.Config{
+			Network: transport.TCP(), Addr: "127.0.0.1:0", TLS: conf, Log: slog.New(slog.DiscardHandler),
+			Self: transport.Identity{ClusterName: "phonond", Region: "east", Node: node},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -130,7 +130,7 @@ func TestNodesOfAClusterMeet(t *testing.T) {
 		return m
 	}
 	n1, n2 := open("n1"), open("n2")
-	hellos := n2.Handle(mux.Hello, "")
+	hellos := n2.Handle(transport.Hello, "")
 	called := make(chan string, 1)
 	go func() {
 		c, err := hellos.Accept()
@@ -138,11 +138,11 @@ func TestNodesOfAClusterMeet(t *testing.T) {
 			called <- err.Error()
 			return
 		}
-		peer, _ := mux.Peer(c)
+		peer, _ := transport.Peer(c)
 		called <- peer.From
 		c.Close()
 	}()
-	c, err := n1.Dial(t.Context(), n2.Addr().String(), "n2", mux.Hello, "", 0)
+	c, err := n1.Dial(t.Context(), n2.Addr().String(), "n2", transport.Hello, "", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func TestClusterTLSRefusesAtStart(t *testing.T) {
 		}
 	}
 	c := ca.node(t, "n1", "phonond://phonond/east/n2", nil)
-	if _, err := c.ClusterTLS(); !errors.Is(err, mux.ErrIdentity) {
+	if _, err := c.ClusterTLS(); !errors.Is(err, transport.ErrIdentity) {
 		t.Errorf("another node's certificate: %v", err)
 	}
 	if p, err := Default().ClusterTLS(); p != nil || err != nil {

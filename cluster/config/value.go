@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"phonond/cluster/typed"
+	"phonond/cluster/config/input"
 )
 
 // value reads and writes a field of a Config as text. Flags, variables and most values in the file have
@@ -105,7 +105,7 @@ func target(p *string) value {
 
 func addressOrOff(p *string) value {
 	parse := func(s string) (string, error) {
-		if on, ok := typed.Bool(s); ok && !on {
+		if on, ok := input.Bool(s); ok && !on {
 			return Off, nil
 		}
 		return s, nil
@@ -198,7 +198,7 @@ func count(p *int, lo, hi int) value {
 
 func duration(p *time.Duration, lo, hi time.Duration) value {
 	parse := func(s string) (time.Duration, error) {
-		d, err := typed.Duration(s)
+		d, err := input.Duration(s)
 		if err != nil {
 			return 0, fmt.Errorf("%q is not a duration such as 500ms, 10s or 2m", s)
 		}
@@ -221,11 +221,11 @@ func shortDuration(d time.Duration) string {
 
 func size(p *Size, lo, hi Size) value { return ranged(p, parseSize, Size.String, lo, hi, "size") }
 
-// Size is a number of bytes. [typed.Size] says how it is written.
+// Size is a number of bytes. [input.Size] says how it is written.
 type Size int64
 
 func parseSize(s string) (Size, error) {
-	n, ok := typed.Size(s)
+	n, ok := input.Size(s)
 	if !ok {
 		return 0, fmt.Errorf("%q is not a size such as 64kb, 32mb or 1gb", s)
 	}
@@ -252,7 +252,7 @@ func (s Size) UnitWarning(setting string) string {
 
 func truth(p *bool) value {
 	parse := func(s string) (bool, error) {
-		b, ok := typed.Bool(s)
+		b, ok := input.Bool(s)
 		if !ok {
 			return false, fmt.Errorf("%q is not true or false", s)
 		}
@@ -263,7 +263,7 @@ func truth(p *bool) value {
 
 // YesNo returns yes or no for any spelling of a boolean, and other texts as they are.
 func YesNo(s string) string {
-	switch b, ok := typed.Bool(s); {
+	switch b, ok := input.Bool(s); {
 	case !ok:
 		return s
 	case b:
@@ -274,7 +274,7 @@ func YesNo(s string) string {
 
 // levelName returns the name that log.level has for any spelling of a level, and other texts as they are.
 func levelName(s string) string {
-	if level, ok := typed.Level(s); ok {
+	if level, ok := input.Level(s); ok {
 		return level.String()
 	}
 	return s

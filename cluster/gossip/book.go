@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"phonond/cluster/durable"
+	"phonond/cluster/storage/atomicfile"
 )
 
 // ErrBook is returned when a file is not an address book. Such a file can be deleted: it only helps to
@@ -44,7 +44,7 @@ func OpenBook(path string, log *slog.Logger) (*Book, error) {
 	if path == "" {
 		return b, nil
 	}
-	data, err := durable.Read(path)
+	data, err := atomicfile.Read(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return b, nil
 	}
@@ -127,7 +127,7 @@ func (b *Book) save() {
 	}
 	data, err := json.MarshalIndent(bookFile{bookVersion, b.sorted()}, "", "  ")
 	if err == nil {
-		err = durable.Replace(b.path, append(data, '\n'))
+		err = atomicfile.Replace(b.path, append(data, '\n'))
 	}
 	if err != nil {
 		b.log.Warn("gossip: address book not written", "path", b.path, "err", err)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"phonond/cluster/pace"
+	"phonond/cluster/storage"
 
 	"github.com/hashicorp/raft"
 )
@@ -27,7 +27,7 @@ import (
 type asyncLog struct {
 	*watchedStore
 	raft  atomic.Pointer[raft.Raft] // nil until raft runs
-	waits pace.Waits                // of entries that a majority of the voters would have without this replica
+	waits storage.Waits             // of entries that a majority of the voters would have without this replica
 
 	mu             sync.Mutex
 	unwritten      []*raft.Log   // entries whose writing has not begun

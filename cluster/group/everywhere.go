@@ -7,13 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/everywhere"
+	"phonond/cluster/localread/everywhere"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-// leaseholder is this replica's part in local reads of covered keys: see package cluster/everywhere. The
+// leaseholder is this replica's part in local reads of covered keys: see package cluster/localread/everywhere. The
 // leader's part is in intents.go.
 type leaseholder struct {
 	id       uint64

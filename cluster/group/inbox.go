@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/everywhere"
+	"phonond/cluster/localread/everywhere"
 )
 
 // inbox passes the messages of other replicas on to raft, one after the other.

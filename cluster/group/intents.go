@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/everywhere"
+	"phonond/cluster/localread/everywhere"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/everywhere"
-	"phonond/cluster/replicas"
+	"phonond/cluster/localread/everywhere"
+	"phonond/cluster/placement"
 	"phonond/fsm"
 
 	"github.com/hashicorp/raft"
@@ -180,7 +180,7 @@ func (g *Group) FirstLead() bool { return g.Leads() && !g.followed.Load() }
 // Leader returns the id of the node that this replica regards as leader, "" for none.
 func (g *Group) Leader() string {
 	_, id := g.raft.LeaderWithID()
-	return replicas.ReplicaNode(string(id))
+	return placement.ReplicaNode(string(id))
 }
 
 // LeaderChanged returns a channel that is closed when the results of [Group.Leader] or

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 )
 
 // changeTimeout is how long a change of the members may wait for an earlier change.
@@ -14,11 +14,11 @@ const changeTimeout = 10 * time.Second
 
 // Configured returns the members of the group as far as this replica knows them. It does not set
 // their field Up.
-func (g *Group) Configured() []replicas.Member {
+func (g *Group) Configured() []placement.Member {
 	servers := g.Servers()
-	members := make([]replicas.Member, len(servers))
+	members := make([]placement.Member, len(servers))
 	for i, s := range servers {
-		members[i] = replicas.Member{ReplicaName: string(s.ID), Voter: s.Suffrage == raft.Voter}
+		members[i] = placement.Member{ReplicaName: string(s.ID), Voter: s.Suffrage == raft.Voter}
 	}
 	return members
 }
@@ -26,7 +26,7 @@ func (g *Group) Configured() []replicas.Member {
 // Members asks all members of the group whether they are up, and returns the members with the
 // answers. It is meant for the leader. A member is up if it follows this leader, has applied the
 // entry with the given index, and has room on its disk.
-func (g *Group) Members(index uint64) []replicas.Member {
+func (g *Group) Members(index uint64) []placement.Member {
 	term := g.raft.CurrentTerm()
 	members := g.Configured()
 	type answer struct {
@@ -71,7 +71,7 @@ func (g *Group) SetChanging(waits string) { g.changing.Store(&waits) }
 
 // Change makes one change of the members, and returns when the group has committed it. Only one
 // goroutine may call Change. The error is [ErrTransferring] while the leadership is being handed over.
-func (g *Group) Change(s replicas.Step) error {
+func (g *Group) Change(s placement.Step) error {
 	select {
 	case g.members <- struct{}{}:
 		defer func() { <-g.members }()
@@ -83,13 +83,13 @@ func (g *Group) Change(s replicas.Step) error {
 	g.dropLease()
 	id, addr := raft.ServerID(s.ReplicaName), raft.ServerAddress(s.ReplicaName)
 	switch s.Do {
-	case replicas.Add:
+	case placement.Add:
 		return g.raft.AddNonvoter(id, addr, 0, changeTimeout).Error()
-	case replicas.Promote:
+	case placement.Promote:
 		return g.raft.AddVoter(id, addr, 0, changeTimeout).Error()
-	case replicas.Demote:
+	case placement.Demote:
 		return g.raft.DemoteVoter(id, 0, changeTimeout).Error()
-	case replicas.Remove:
+	case placement.Remove:
 		return g.raft.RemoveServer(id, 0, changeTimeout).Error()
 	}
 	return fmt.Errorf("unknown change of members %q", s.Do)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 )
 
 // TestMembersAreSettled: a leader shows new members at once, but must not pass them off as final before a majority has
@@ -17,7 +17,7 @@ func TestMembersAreSettled(t *testing.T) {
 		r.wait("the first members are final", func() bool { return leader.Status().Settled })
 		r.net.Isolate(leader.name)
 		changed := make(chan error, 1)
-		go func() { changed <- leader.Change(replicas.Step{Do: replicas.Remove, ReplicaName: r.follower().name}) }()
+		go func() { changed <- leader.Change(placement.Step{Do: placement.Remove, ReplicaName: r.follower().name}) }()
 		r.wait("the leader has new members", func() bool { return len(leader.Status().Replicas) == 2 })
 		if s := leader.Status(); s.Settled || !s.Serving {
 			t.Errorf("settled: %v, serving: %v", s.Settled, s.Serving)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 )
 
 // A voter replaces the leader early when the leader's process has ended. Raft alone would wait for the election timeout,
@@ -73,7 +73,7 @@ func (g *Group) replaceLeader() {
 		if dead == "" || string(dead) == g.cfg.Replica || g.cfg.Heirs == nil {
 			continue
 		}
-		turn := slices.Index(g.cfg.Heirs(replicas.ReplicaNode(string(dead))), g.cfg.Node)
+		turn := slices.Index(g.cfg.Heirs(placement.ReplicaNode(string(dead))), g.cfg.Node)
 		if since := time.Now(); turn >= 0 && g.refuses(addr) {
 			g.succeed(dead, turn, since)
 		}

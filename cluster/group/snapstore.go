@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/durable"
 	"phonond/cluster/storage"
+	"phonond/cluster/storage/atomicfile"
 )
 
 // watchedSnapshots watches the writes of snapshots. A failed write to the log stops the node. But a
@@ -45,7 +45,7 @@ const stateFile = "state.bin"
 // List returns the snapshots. The library leaves out snapshots that it cannot open. So List first
 // frees spare file descriptors, and no snapshot is left out for want of a descriptor.
 func (s *watchedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
-	err = durable.Lend(func() error {
+	err = atomicfile.Lend(func() error {
 		list, err = s.SnapshotStore.List()
 		return err
 	})
@@ -55,7 +55,7 @@ func (s *watchedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
 // Open opens a snapshot. If that fails, Open also stores the error in the field unreadable, because
 // raft reports only that no snapshot could be read.
 func (s *watchedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCloser, err error) {
-	err = durable.Opening(func() (err error) {
+	err = atomicfile.Opening(func() (err error) {
 		meta, r, err = s.SnapshotStore.Open(id)
 		return err
 	})
@@ -83,7 +83,7 @@ func (s *watchedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 	defer func() { s.begun = time.Now() }()
 	var sink raft.SnapshotSink
 	err := s.write("creating a snapshot", func() error {
-		return durable.Lend(func() (err error) {
+		return atomicfile.Lend(func() (err error) {
 			sink, err = s.SnapshotStore.Create(v, index, term, c, ci, t)
 			return err
 		})
@@ -100,7 +100,7 @@ func (s *watchedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 // set back, because the name of a snapshot contains the time.
 func (s *watchedSnapshots) write(what string, f func() error) error {
 	err := s.w.tryWrite(what, f)
-	if err != nil && !noRoom(err) && !durable.NoDescriptor(err) && !errors.Is(err, fs.ErrExist) {
+	if err != nil && !noRoom(err) && !atomicfile.NoDescriptor(err) && !errors.Is(err, fs.ErrExist) {
 		s.w.failed(what, err)
 	}
 	return err
@@ -113,7 +113,7 @@ func (s *watchedSnapshots) sweep() error {
 		return nil
 	}
 	return s.w.timed("removing a snapshot", func() error {
-		list, err := durable.Open(func() ([]os.DirEntry, error) { return os.ReadDir(s.dir) })
+		list, err := atomicfile.Open(func() ([]os.DirEntry, error) { return os.ReadDir(s.dir) })
 		if err != nil {
 			return err
 		}
@@ -129,7 +129,7 @@ func (s *watchedSnapshots) sweep() error {
 			if err := os.Truncate(filepath.Join(path, stateFile), 0); !errors.Is(err, os.ErrNotExist) {
 				errs = append(errs, err)
 			}
-			errs = append(errs, durable.Opening(func() error { return os.RemoveAll(path) }))
+			errs = append(errs, atomicfile.Opening(func() error { return os.RemoveAll(path) }))
 		}
 		return errors.Join(errs...)
 	})
@@ -142,7 +142,7 @@ func (s *watchedSnapshots) sync(id string) error {
 		return nil
 	}
 	return s.write("writing a snapshot", func() error {
-		f, err := durable.Open(func() (*os.File, error) {
+		f, err := atomicfile.Open(func() (*os.File, error) {
 			return os.OpenFile(filepath.Join(s.dir, id+storage.Unfinished, stateFile), os.O_WRONLY, 0)
 		})
 		if err != nil {
@@ -205,7 +205,7 @@ func (k *watchedSink) Write(b []byte) (n int, err error) {
 }
 
 func (k *watchedSink) Close() error {
-	err := k.s.write("closing a snapshot", func() error { return durable.Lend(k.SnapshotSink.Close) })
+	err := k.s.write("closing a snapshot", func() error { return atomicfile.Lend(k.SnapshotSink.Close) })
 	return errors.Join(err, k.s.done(k.ID(), err != nil))
 }
 

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 	"phonond/fsm"
 
 	"github.com/hashicorp/raft"
@@ -226,7 +226,7 @@ func (e *NoSpaceError) add(replica string, s Space) {
 	if e.Where != "" {
 		e.Where += ", "
 	}
-	e.Where += fmt.Sprintf("%s (%d MiB free)", replicas.ReplicaNode(replica), s.Free>>20)
+	e.Where += fmt.Sprintf("%s (%d MiB free)", placement.ReplicaNode(replica), s.Free>>20)
 }
 
 func (e *NoSpaceError) level() Level {

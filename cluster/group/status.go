@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 	"phonond/fsm"
 )
 
@@ -124,9 +124,9 @@ func (g *Group) Status() Status {
 	for _, server := range g.Servers() {
 		s.Replicas = append(s.Replicas, string(server.ID))
 		if server.Suffrage == raft.Voter {
-			s.Voters = append(s.Voters, replicas.ReplicaNode(string(server.ID)))
+			s.Voters = append(s.Voters, placement.ReplicaNode(string(server.ID)))
 		} else {
-			s.Learners = append(s.Learners, replicas.ReplicaNode(string(server.ID)))
+			s.Learners = append(s.Learners, placement.ReplicaNode(string(server.ID)))
 		}
 	}
 	s.Recent, s.Done, s.Peers = g.logEnds.oldest(), g.raft.AppliedIndex(), g.Peers()
@@ -188,9 +188,9 @@ func stateName(s raft.RaftState) string {
 }
 
 // Members returns the members of the group that a leader reports.
-func (s *Status) Members() (members []replicas.Member) {
+func (s *Status) Members() (members []placement.Member) {
 	for _, name := range s.Replicas {
-		members = append(members, replicas.Member{ReplicaName: name, Voter: slices.Contains(s.Voters, replicas.ReplicaNode(name))})
+		members = append(members, placement.Member{ReplicaName: name, Voter: slices.Contains(s.Voters, placement.ReplicaNode(name))})
 	}
 	return members
 }

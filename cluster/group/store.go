@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/pace"
 	"phonond/cluster/storage"
 
 	"github.com/hashicorp/raft"
@@ -40,7 +39,7 @@ type watchedStore struct {
 	space     func() Space
 	fatal     func(error)
 	took      Observer // gets how long entries take to write
-	writes    pace.Writes
+	writes    storage.Writes
 
 	raftRunning atomic.Bool // raft has been started
 	// When the end of the log is deleted, truncatedAt is set to the index of the first deleted entry.

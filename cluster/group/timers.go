@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 )
 
 // Observer gets durations in seconds. A histogram of Prometheus is one.
@@ -44,7 +44,7 @@ func (g *Group) Peers() []Peer {
 	for _, s := range g.Servers() {
 		if string(s.ID) != g.cfg.Replica {
 			p := g.retained.peer(s.ID)
-			p.Node, p.Replica, p.Voter = replicas.ReplicaNode(string(s.ID)), string(s.ID), s.Suffrage == raft.Voter
+			p.Node, p.Replica, p.Voter = placement.ReplicaNode(string(s.ID)), string(s.ID), s.Suffrage == raft.Voter
 			p.Space = g.voterSpace(string(s.ID))
 			list = append(list, p)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 )
 
 // probeEvery is a pause in the transfer of the leadership. The leader asks its heir, the voter that
@@ -95,7 +95,7 @@ func (g *Group) exalt(ctx context.Context, lead *leadership, heir raft.Server) e
 func (g *Group) voter(node string) (raft.Server, error) {
 	for _, s := range g.Servers() {
 		switch {
-		case replicas.ReplicaNode(string(s.ID)) != node:
+		case placement.ReplicaNode(string(s.ID)) != node:
 		case s.Suffrage != raft.Voter:
 			return s, fmt.Errorf("node %s is no voter of group %s", node, g.cfg.Name)
 		default:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 )
 
 // transport is raft's network transport with these differences:
@@ -94,7 +94,7 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *
 		args.Entries, resp.Success = nil, true
 		return nil
 	case <-t.stopped: // raft still runs: an error makes it pause, so that it does not retry in a tight loop
-		return fmt.Errorf("node %s could not store %d entries after entry %d, and this group is stopping", replicas.ReplicaNode(string(id)), len(args.Entries), args.PrevLogEntry)
+		return fmt.Errorf("node %s could not store %d entries after entry %d, and this group is stopping", placement.ReplicaNode(string(id)), len(args.Entries), args.PrevLogEntry)
 	}
 }
 
@@ -179,7 +179,7 @@ func votes(c raft.Configuration, id raft.ServerID) bool {
 // InstallSnapshot sends a snapshot to a follower that needs one.
 func (t transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.space(string(id)).Level == SpaceFull {
-		return fmt.Errorf("snapshot not sent to node %s: %w there", replicas.ReplicaNode(string(id)), ErrNoSpace)
+		return fmt.Errorf("snapshot not sent to node %s: %w there", placement.ReplicaNode(string(id)), ErrNoSpace)
 	}
 	t.log.installs(id, args.LastLogIndex)
 	err := t.NetworkTransport.InstallSnapshot(id, to, args, resp, data)

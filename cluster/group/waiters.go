@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"phonond/cluster/everywhere"
+	"phonond/cluster/localread/everywhere"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )

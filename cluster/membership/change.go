@@ -3,8 +3,8 @@ package membership
 import (
 	"time"
 
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/upgrade"
 	"phonond/fsm/system"
 )
 
@@ -20,7 +20,7 @@ func (m *Membership) CompleteChanges() {
 		if g := m.Groups()[placement.System]; g == nil || !g.Leads() {
 			continue
 		}
-		if s := m.State.Load(); s.Features < system.Features && !upgrade.UpgradeHeld(s) {
+		if s := m.State.Load(); s.Features < system.Features && !metadata.UpgradeHeld(s) {
 			m.RaiseLevel()
 		}
 		for _, node := range m.State.Load().Nodes {

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"phonond/cluster/roster"
+	"phonond/cluster/metadata"
 	"phonond/fsm/system"
 )
 
@@ -41,7 +41,7 @@ func (b *returning) look(m *Membership) {
 				return fmt.Errorf("group %s has not gone on yet", g.Name)
 			}
 		}
-		return roster.Return(s, now, m.Config.Mirror.Has)
+		return metadata.Return(s, now, m.Config.Mirror.Has)
 	}); err != nil {
 		m.Log.Warn("could not give replicas of the recovered groups to the nodes that are up", "error", err)
 		return

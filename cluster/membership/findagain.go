@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 )
 
 const meetEvery = 10 * time.Second
@@ -25,7 +25,7 @@ func (m *Membership) FindAgain() {
 				if h.Cluster != "" { // a node without a cluster is about to join this one, and compares settings that do not matter then
 					reason = h.Refused
 				}
-				if errors.Is(err, mux.ErrWrongCluster) {
+				if errors.Is(err, transport.ErrWrongCluster) {
 					reason = "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
 				}
 				if reason != "" && reason != refused[addr] {

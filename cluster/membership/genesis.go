@@ -8,11 +8,10 @@ import (
 	"fmt"
 	"slices"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/config"
-	"phonond/cluster/mux"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/roster"
+	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
 )
@@ -31,7 +30,7 @@ type Genesis struct {
 // sorts first.
 func Make(conf *config.Config, nodes []system.Node, users map[string]string) (g *Genesis, warnings []string, err error) {
 	regions := conf.Homes()
-	plan, err := placement.Plan(roster.Seats(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, conf.SurvivalGoal)
+	plan, err := placement.Plan(metadata.Seats(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, conf.SurvivalGoal)
 	if err != nil {
 		return nil, nil, fmt.Errorf("the cluster cannot be made: %w", err)
 	}
@@ -87,7 +86,7 @@ func placeKeys(s *system.State, conf *config.Config) {
 }
 
 // clusterID returns the cluster's id as package mux needs it.
-func (g *Genesis) clusterID() (id mux.ClusterID, err error) {
+func (g *Genesis) clusterID() (id transport.ClusterID, err error) {
 	b, err := hex.DecodeString(g.State.ID)
 	if err != nil || len(b) != len(id) {
 		return id, fmt.Errorf("%s: cluster id %q is malformed", genesisFile, g.State.ID)
@@ -125,7 +124,7 @@ func (m *Membership) Register() (done bool) {
 	if err != nil {
 		panic(err) // this type can always be encoded
 	}
-	for _, call := range [][]command.Call{agreed.Call("SYS.INIT", first.Encode()), agreed.Call("SYS.NODE", string(self))} {
+	for _, call := range [][]command.Call{metadata.Call("SYS.INIT", first.Encode()), metadata.Call("SYS.NODE", string(self))} {
 		replies, err := m.State.Run(m.Tasks.Ctx, placement.System, call)
 		if err != nil {
 			return false

@@ -11,8 +11,8 @@ import (
 	"net"
 	"time"
 
-	"phonond/cluster/clocks"
-	"phonond/cluster/mux"
+	"phonond/cluster/clock"
+	"phonond/cluster/transport"
 	"phonond/fsm/system"
 )
 
@@ -36,7 +36,7 @@ type hello struct {
 	// Positions has the last known position of each node, by its seat.
 	Positions map[string]reach `json:"positions,omitempty"`
 	// Clock is set in answers. Older releases do not send it.
-	Clock *clocks.Answer `json:"clock,omitempty"`
+	Clock *clock.Answer `json:"clock,omitempty"`
 	// Genesis is set in the answer to a node that belongs to the cluster.
 	Genesis *Genesis `json:"genesis,omitempty"`
 	// Refused is set in the answer to a node that does not belong to the cluster. It has the reason.
@@ -84,7 +84,7 @@ func readHello(r io.Reader) (h hello, err error) {
 func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	c, err := m.Mux.Dial(ctx, addr, "", mux.Hello, "", 0)
+	c, err := m.Mux.Dial(ctx, addr, "", transport.Hello, "", 0)
 	if err != nil {
 		return hello{}, err
 	}
@@ -119,7 +119,7 @@ func (m *Membership) AnswerHellos(ln net.Listener) {
 			if err != nil {
 				return
 			}
-			if peer, ok := mux.Peer(c); !ok || peer.From != h.Node.ID {
+			if peer, ok := transport.Peer(c); !ok || peer.From != h.Node.ID {
 				return // the hello has another id than the connection
 			}
 			m.heard(h)

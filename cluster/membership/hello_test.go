@@ -13,9 +13,9 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
@@ -40,7 +40,7 @@ func unstarted(t *testing.T, self system.Node) *Membership {
 		t.Fatal(err)
 	}
 	return &Membership{
-		Config: conf, Log: log, Book: book, Positions: positions, State: new(agreed.State),
+		Config: conf, Log: log, Book: book, Positions: positions, State: new(metadata.State),
 		Self: func() system.Node { return self }, Running: func() bool { return false }, Follow: func(resp.Value) {},
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"phonond/cluster/durable"
 	"phonond/cluster/storage"
+	"phonond/cluster/storage/atomicfile"
 )
 
 // Identity says which node a data directory belongs to. It is written at the first start.
@@ -116,7 +116,7 @@ func randomHex(n int) string {
 // readJSON reads a file of the data directory. Its error names the file, and says what to do if it is
 // damaged.
 func readJSON(path string, v any) error {
-	b, err := durable.Read(path)
+	b, err := atomicfile.Read(path)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func writeJSON(path string, v any) error {
 	if err != nil {
 		return err
 	}
-	if err := durable.Replace(path, append(b, '\n')); err != nil {
+	if err := atomicfile.Replace(path, append(b, '\n')); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 	"phonond/fsm/system"
 )
 
@@ -28,10 +28,10 @@ const (
 )
 
 // Find returns the genesis and the id of this node's cluster.
-func (m *Membership) Find(ctx context.Context) (*Genesis, mux.ClusterID, error) {
+func (m *Membership) Find(ctx context.Context) (*Genesis, transport.ClusterID, error) {
 	g, err := m.findCluster(ctx)
 	if err != nil {
-		return nil, mux.ClusterID{}, err
+		return nil, transport.ClusterID{}, err
 	}
 	id, err := g.clusterID()
 	if err != nil {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/roster"
 	"phonond/fsm/system"
 )
 
@@ -45,7 +45,7 @@ func (m *Membership) letGo(id string) {
 		if node := s.Node(id); node == nil || !node.Leaving {
 			return nil
 		}
-		return roster.Remove(s, id, m.Config.Mirror.Has)
+		return metadata.Remove(s, id, m.Config.Mirror.Has)
 	})
 	if err != nil {
 		m.Log.Warn("could not remove a node that leaves", "other", id, "error", err)

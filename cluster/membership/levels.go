@@ -4,9 +4,8 @@ import (
 	"context"
 	"strconv"
 
-	"phonond/cluster/agreed"
-	"phonond/cluster/peers"
-	"phonond/cluster/upgrade"
+	"phonond/cluster/metadata"
+	"phonond/cluster/rpc"
 	"phonond/fsm/system"
 )
 
@@ -16,7 +15,7 @@ func (m *Membership) RaiseLevel() {
 	if level < system.FeatureMembers || level <= m.State.Load().Features {
 		return
 	}
-	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { upgrade.RaiseFeatureLevel(s, level); return nil })
+	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { metadata.RaiseFeatureLevel(s, level); return nil })
 	switch {
 	case err != nil:
 		m.Log.Warn("could not raise the feature level", "error", err)
@@ -32,11 +31,11 @@ func (m *Membership) Supported(lost string) int {
 }
 
 // Levels asks the nodes for the feature levels that they support. The lost node is not asked.
-func (m *Membership) Levels(lost string) upgrade.FeatureLevels {
-	return peers.AskAll(m.Peers, func(ctx context.Context, node string) (int, error) {
+func (m *Membership) Levels(lost string) metadata.FeatureLevels {
+	return rpc.AskAll(m.Peers, func(ctx context.Context, node string) (int, error) {
 		switch node {
 		case lost:
-			return 0, agreed.ErrNotUp
+			return 0, metadata.ErrNotUp
 		case m.Self().ID:
 			return system.Features, nil
 		}

@@ -7,15 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/agreed"
-	"phonond/cluster/clocks"
+	"phonond/cluster/clock"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
-	"phonond/cluster/mux"
-	"phonond/cluster/peers"
-	"phonond/cluster/survey"
+	"phonond/cluster/health"
+	"phonond/cluster/metadata"
+	"phonond/cluster/rpc"
 	"phonond/cluster/tasks"
+	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -32,19 +32,19 @@ type Membership struct {
 	Uptime func() time.Duration // a clock that goes on while the machine sleeps
 
 	Tasks     *tasks.Tasks
-	Mux       *mux.Mux
+	Mux       *transport.Mux
 	Book      *gossip.Book
-	Clocks    *clocks.Clocks
+	Clocks    *clock.Clocks
 	Positions *Positions
-	State     *agreed.State
-	Peers     *peers.Peers
-	Survey    *survey.Survey
+	State     *metadata.State
+	Peers     *rpc.Peers
+	Survey    *health.Survey
 
 	Self     func() system.Node             // this node's description of itself
 	Running  func() bool                    // whether this node has opened its groups
 	Groups   func() map[string]*group.Group // its replicas, by the names of their groups
 	Follow   func(state resp.Value)         // uses a reply to SYS.STATE, unless this node has a later state
-	Clock    func() clocks.Answer           // this node's clock
+	Clock    func() clock.Answer            // this node's clock
 	DiskFull func() bool
 
 	// Waits says why other nodes have not given this one a seat yet, and Refusals why nodes that the configuration lists
@@ -56,14 +56,14 @@ type Membership struct {
 }
 
 // Answers has what this node answers other nodes.
-func (m *Membership) Answers() map[string]peers.Answer {
-	return map[string]peers.Answer{
+func (m *Membership) Answers() map[string]rpc.Answer {
+	return map[string]rpc.Answer{
 		// the feature level that this node supports
 		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, system.Features, 10), nil },
 		// where the log of a replica ends
 		"end": m.endOf,
 		// stores the position that the other node reports
-		"position": peers.Try(func(s statement) error {
+		"position": rpc.Try(func(s statement) error {
 			m.Positions.note(s)
 			m.catchUp(s)
 			return nil

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"sync"
 
-	"phonond/cluster/durable"
 	"phonond/cluster/group"
+	"phonond/cluster/storage/atomicfile"
 	"phonond/fsm/system"
 )
 
@@ -40,7 +40,7 @@ type Positions struct {
 // OpenPositions reads the positions that this node has saved.
 func OpenPositions(dir, seat string) (*Positions, error) {
 	p := &Positions{path: filepath.Join(dir, positionsFile), seat: seat, known: map[string]reach{}, here: reach{}, met: map[string]bool{}}
-	b, err := durable.Read(p.path)
+	b, err := atomicfile.Read(p.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return p, nil
 	}

@@ -10,11 +10,10 @@ import (
 	"strconv"
 	"time"
 
-	"phonond/cluster/agreed"
 	"phonond/cluster/group"
-	"phonond/cluster/peers"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/roster"
+	"phonond/cluster/rpc"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
 )
@@ -38,7 +37,7 @@ type Survivor struct {
 // survivors asks all nodes for their replicas of a group. It returns those that answer, the one with the
 // latest entries first, and the nodes that do not answer. Without any replica, it returns an error.
 func (m *Membership) survivors(name string) (list []Survivor, silent []string, err error) {
-	answers := peers.AskAll(m.Peers, func(ctx context.Context, node string) (e end, err error) {
+	answers := rpc.AskAll(m.Peers, func(ctx context.Context, node string) (e end, err error) {
 		out, err := m.Peers.Ask(ctx, node, "end", []byte(name))
 		if err != nil {
 			return e, err
@@ -52,7 +51,7 @@ func (m *Membership) survivors(name string) (list []Survivor, silent []string, e
 		case !ok:
 			silent = append(silent, node.ID)
 		case e.Position.Index == 0: // no replica, or one that has not got any data yet
-		case !roster.Outdated(state, name, e.Replica):
+		case !metadata.Outdated(state, name, e.Replica):
 			list = append(list, Survivor{node.ID, e})
 		}
 	}
@@ -111,7 +110,7 @@ func (m *Membership) Recoverable(name string) (list []Survivor, silent []string,
 
 // Recover has a group go on from a replica, which an operator has chosen.
 func (m *Membership) Recover(name, from string) error {
-	if roster.Outdated(m.State.Load(), name, from) {
+	if metadata.Outdated(m.State.Load(), name, from) {
 		return outdated(name)
 	}
 	if _, err := m.unled(name, true); err != nil {
@@ -135,7 +134,7 @@ func (m *Membership) Recover(name, from string) error {
 }
 
 func outdated(name string) error {
-	return fmt.Errorf("%w: another operator has just recovered group %s", roster.ErrRefused, name)
+	return fmt.Errorf("%w: another operator has just recovered group %s", metadata.ErrRefused, name)
 }
 
 // recoverTimeout is how long the state of the system group may take to change.
@@ -147,10 +146,10 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 	defer cancel()
 	if name != placement.System {
 		_, err := m.State.Change(ctx, func(s *system.State) error {
-			if roster.Outdated(s, name, from.Replica) {
+			if metadata.Outdated(s, name, from.Replica) {
 				return outdated(name)
 			}
-			return roster.Recover(s, name, from.Replica, up, m.Config.Mirror.Has)
+			return metadata.Recover(s, name, from.Replica, up, m.Config.Mirror.Has)
 		})
 		return err
 	}
@@ -177,12 +176,12 @@ type Rescue struct {
 func (r *Rescue) Plan(replica string, known *system.State, mirrors func(region string) bool) (*system.State, []command.Call, error) {
 	next, last, err := latestOf(replica, known)
 	if err == nil {
-		err = roster.Recover(next, placement.System, r.Replica, r.Up, mirrors)
+		err = metadata.Recover(next, placement.System, r.Replica, r.Up, mirrors)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	return next, agreed.Call("SYS.CHANGE", strconv.FormatUint(last, 10), next.Encode()), nil
+	return next, metadata.Call("SYS.CHANGE", strconv.FormatUint(last, 10), next.Encode()), nil
 }
 
 // latestOf returns the state from which the system group goes on, and the epoch of the one that its replica has. If the replica

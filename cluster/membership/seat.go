@@ -7,10 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/agreed"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/roster"
-	"phonond/cluster/upgrade"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -35,7 +33,7 @@ const (
 func (m *Membership) giveSeat(a *hello, h hello) bool {
 	node := h.Node
 	if !m.Running() {
-		a.Wait = agreed.ErrNotUp.Error()
+		a.Wait = metadata.ErrNotUp.Error()
 		return true
 	}
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, seatTimeout)
@@ -54,26 +52,26 @@ func (m *Membership) giveSeat(a *hello, h hello) bool {
 		if level = min(h.Features, m.Supported(node.ID)); level < system.FeatureMembers {
 			return false
 		}
-		if upgrade.UpgradeHeld(state) {
-			a.Wait = upgrade.ErrUpgradeHeld.Error()
+		if metadata.UpgradeHeld(state) {
+			a.Wait = metadata.ErrUpgradeHeld.Error()
 			return true
 		}
 	}
 	state, err = m.State.Change(ctx, func(s *system.State) error {
-		upgrade.RaiseFeatureLevel(s, level)
+		metadata.RaiseFeatureLevel(s, level)
 		switch old := s.Node(node.ID); {
 		case old == nil:
-			return roster.Join(s, node, m.Config.Mirror.Has)
+			return metadata.Join(s, node, m.Config.Mirror.Has)
 		case old.Seat == node.Seat:
 			return nil
 		case old.Seat != lost:
 			return errTaken
 		}
-		return roster.Replace(s, node)
+		return metadata.Replace(s, node)
 	})
 	switch {
-	case errors.Is(err, roster.ErrRefused):
-		a.Refused = fmt.Sprintf("node %s cannot join: %s", node.ID, roster.Reason(err))
+	case errors.Is(err, metadata.ErrRefused):
+		a.Refused = fmt.Sprintf("node %s cannot join: %s", node.ID, metadata.Reason(err))
 	case err != nil:
 		a.Wait = err.Error()
 	default:
@@ -122,7 +120,7 @@ var errTaken = errors.New("another process with the same id has just got the sea
 // newerState returns the latest state of the system group if its leader answers in time.
 func (m *Membership) newerState() (*system.State, error) {
 	if !m.Running() {
-		return nil, agreed.ErrNotUp
+		return nil, metadata.ErrNotUp
 	}
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, seatTimeout)
 	defer cancel()

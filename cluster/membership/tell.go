@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 	"phonond/fsm/system"
 )
 
@@ -58,7 +58,7 @@ func (m *Membership) tell(ctx context.Context, told map[string]reach) {
 	now := reach{}
 	for name, g := range m.Groups() {
 		if at, ok := g.Position(); ok {
-			now[replicas.ReplicaDir(name, g.Replica())] = at
+			now[placement.ReplicaDir(name, g.Replica())] = at
 		}
 	}
 	m.Positions.told(now)

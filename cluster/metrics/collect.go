@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"phonond/cluster/clocks"
+	"phonond/cluster/clock"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
 	"phonond/cluster/mirror"
@@ -189,7 +189,7 @@ func (s sink) health(g health.Group) {
 	}
 }
 
-func (s sink) clocks(node string, f *clocks.Findings) {
+func (s sink) clocks(node string, f *clock.Findings) {
 	for _, c := range f.Clocks {
 		if c.Node == node {
 			s.set(clockAhead, c.Ahead.Seconds())

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"phonond/cluster/clocks"
+	"phonond/cluster/clock"
 	"phonond/cluster/group"
 	"phonond/cluster/mirror"
 	"phonond/redisproto"
@@ -33,7 +33,7 @@ type Source struct {
 	MemoryFull   func() bool
 	Certificates func() map[string]time.Time // when they end, by what they are for
 	Backup       func() time.Time            // the last one; zero if there was none
-	Clocks       func() *clocks.Findings
+	Clocks       func() *clock.Findings
 
 	// These count since the start.
 	FencingRejects, MessagesLost, EventsDropped, ReadsEverywhere func() int64

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	dto "github.com/prometheus/client_model/go"
 
-	"phonond/cluster/clocks"
+	"phonond/cluster/clock"
 	"phonond/cluster/group"
 	"phonond/cluster/mirror"
 	"phonond/redisproto"
@@ -37,11 +37,11 @@ func source() Source {
 			return map[string]time.Time{"clients": time.UnixMilli(1_800_000_000_500)}
 		},
 		Backup: func() time.Time { return time.Time{} },
-		Clocks: func() *clocks.Findings {
-			return &clocks.Findings{
+		Clocks: func() *clock.Findings {
+			return &clock.Findings{
 				Agreed: true,
-				Clocks: []clocks.Clock{{Node: "a-1", Ahead: -1500 * time.Millisecond}, {Node: "a-2", Ahead: time.Hour}},
-				Groups: []clocks.Group{{Name: "a", Leader: "a-1", Ahead: time.Minute}, {Name: "b", Leader: "a-2"}},
+				Clocks: []clock.Clock{{Node: "a-1", Ahead: -1500 * time.Millisecond}, {Node: "a-2", Ahead: time.Hour}},
+				Groups: []clock.Group{{Name: "a", Leader: "a-1", Ahead: time.Minute}, {Name: "b", Leader: "a-2"}},
 			}
 		},
 		NearReads: func() (int64, time.Duration) { return 1, time.Second }, ReadsEverywhere: func() int64 { return 1 },

@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // difference says how a key of the target differs from the cluster's.
@@ -62,10 +62,10 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 	for n, it := range list {
 		key := v.mirror.cfg.Target.Prefix + it.key
 		left[n] = p.Do(ctx, "PTTL", key)
-		values[n] = p.Do(ctx, remote.Types[it.image.Type()].Read(key)...)
+		values[n] = p.Do(ctx, upstream.Types[it.image.Type()].Read(key)...)
 	}
 	back := p.Do(ctx, "SELECT", v.conn.home)
-	if _, err := p.Exec(ctx); err != nil && !remote.IsReply(err) {
+	if _, err := p.Exec(ctx); err != nil && !upstream.IsReply(err) {
 		return err
 	}
 	if err := errors.Join(clock.Err(), back.Err()); err != nil {
@@ -121,10 +121,10 @@ func equal(i fsm.Image, reply any) bool {
 			ours = append(ours, value)
 		}
 	}
-	theirs := remote.Texts(nil, reply)
+	theirs := upstream.Texts(nil, reply)
 	if kind == "zset" {
-		remote.TidyScores(ours)
-		remote.TidyScores(theirs)
+		upstream.TidyScores(ours)
+		upstream.TidyScores(theirs)
 	}
-	return remote.Equal(kind, ours, theirs)
+	return upstream.Equal(kind, ours, theirs)
 }

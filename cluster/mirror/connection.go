@@ -16,9 +16,8 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"phonond/fsm"
-	"phonond/redisproto/farewell"
 	"phonond/redisproto/glob"
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // Timeouts of the target. After a timeout the copier connects again.
@@ -127,7 +126,7 @@ func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, err
 		MaxRetries: -1, DialerRetries: 1, DialTimeout: dialTimeout,
 		ReadTimeout: replyTimeout, WriteTimeout: replyTimeout, ContextTimeoutEnabled: true, PoolSize: 1,
 	}
-	o.Dialer = farewell.Listen(redis.NewDialer(o))
+	o.Dialer = upstream.Listen(redis.NewDialer(o))
 	conn.client = redis.NewClient(o)
 	conn.redis = conn.client.Conn()
 	// Cancelling ctx does not end the wait for a reply, closing the connection does. It stays open
@@ -153,7 +152,7 @@ func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, err
 // explain adds a hint to the error of a new connection if the reason may be a wrong setting of TLS.
 func (t *Target) explain(err error) error {
 	var op *net.OpError
-	var why *farewell.Error
+	var why *upstream.Error
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	switch {
 	case errors.As(err, &why):
@@ -183,7 +182,7 @@ func (conn *connection) checkServer(ctx context.Context) error {
 	if err != nil {
 		return classify(err)
 	}
-	info := remote.Info(text)
+	info := upstream.Info(text)
 	switch {
 	case info["phonond_version"] != "":
 		return fmt.Errorf("%w: it is a node of phonond", errRefused)
@@ -357,7 +356,7 @@ func (conn *connection) ask(ctx context.Context, db int, args ...any) (reply *re
 
 // length returns the number of elements of a key, or the bytes of a string.
 func (conn *connection) length(ctx context.Context, db int, key, kind string) (int, error) {
-	n, err := conn.ask(ctx, db, remote.Types[kind].Length, key)
+	n, err := conn.ask(ctx, db, upstream.Types[kind].Length, key)
 	if err != nil {
 		return 0, err
 	}
@@ -376,7 +375,7 @@ func (conn *connection) scan(ctx context.Context, db int, from, prefix string) (
 		return nil, "", errors.New("the reply of the target to SCAN is invalid")
 	}
 	next, _ = reply[0].(string)
-	return remote.Texts(nil, reply[1]), next, nil
+	return upstream.Texts(nil, reply[1]), next, nil
 }
 
 // scanCount is how many keys the target examines for one SCAN.
@@ -384,7 +383,7 @@ const scanCount = 1000
 
 // classify wraps an error reply in errFull or errRefused if it means one of them.
 func classify(err error) error {
-	if err == nil || !remote.IsReply(err) {
+	if err == nil || !upstream.IsReply(err) {
 		return err
 	}
 	text := err.Error()

@@ -13,7 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -209,7 +209,7 @@ func targetContents(t *testing.T, addr string) map[string]content {
 					list = append(list, flat[i]+"\x00"+flat[i+1])
 				}
 			case "stream":
-				for _, e := range remote.Texts(nil, c.Do(ctx, "XRANGE", key, "-", "+").Val()) {
+				for _, e := range upstream.Texts(nil, c.Do(ctx, "XRANGE", key, "-", "+").Val()) {
 					list = append(list, e+"\x00")
 				}
 			}

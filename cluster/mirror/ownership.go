@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // The copiers of all groups write to one target, each by what its own replica knows. A replica that lags, or whose life is
@@ -81,7 +81,7 @@ func (c *copier) readCursors(ctx context.Context, conn *connection) (map[string]
 		p.Do(ctx, readCursor(c.mirror.cursorKey(group))...)
 	}
 	replies, err := p.Exec(ctx)
-	if err != nil && !remote.IsReply(err) {
+	if err != nil && !upstream.IsReply(err) {
 		return nil, err
 	}
 	cursors := map[string]cursor{}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm"
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // Status is the state of the copy of one group's keys, as one node sees it.
@@ -213,7 +213,7 @@ func (c *copier) noteError(err error) {
 		state = Full
 	case errors.Is(err, errRefused):
 		state = Refused
-	case !remote.IsReply(err):
+	case !upstream.IsReply(err):
 		state = Unreachable
 	}
 	c.update(func(n *condition) { n.state, n.err, n.errAt = state, err.Error(), time.Now() })

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -74,7 +74,7 @@ func (r *Router) addressed(payload []byte) (name string, g *group.Group, body []
 			return "", nil, nil, ErrRefused
 		}
 	}
-	if g = r.cfg.Groups()[name]; g == nil || replicas.ReplicaNumber(g.Replica()) < life {
+	if g = r.cfg.Groups()[name]; g == nil || placement.ReplicaNumber(g.Replica()) < life {
 		return "", nil, nil, ErrNoReplica
 	}
 	return name, g, body, nil

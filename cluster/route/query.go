@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 )
 
 // Query sends a query to another node, about something that is in no group's state, such as the
@@ -48,7 +48,7 @@ func (r *Router) query(payload []byte) answer {
 
 // Ask asks a replica of a group for its pulse, perhaps with a promise. The replica is given by its name.
 func (r *Router) Ask(to, name string, promise bool, done func(group.Pulse, error)) {
-	l := r.links.get(replicas.ReplicaNode(to))
+	l := r.links.get(placement.ReplicaNode(to))
 	if l == nil {
 		done(group.Pulse{}, ErrUnreachable)
 		return
@@ -97,7 +97,7 @@ func (r *Router) addressee(payload []byte) (g *group.Group, rest []byte, err err
 // Tell sends a message to another replica of a group, which gets it by [group.Group.Told]. It calls done once with the answer, and does not
 // block.
 func (r *Router) Tell(to, name string, message []byte, done func(answer []byte, err error)) {
-	l := r.links.get(replicas.ReplicaNode(to))
+	l := r.links.get(placement.ReplicaNode(to))
 	if l == nil {
 		done(nil, ErrUnreachable)
 		return

@@ -50,7 +50,7 @@ type Config struct {
 	Query func(name string, in []byte) (out []byte, err error)
 	// Receive gets the posts of other nodes, in order. It must not block.
 	Receive func(in []byte) (out []byte, err error)
-	// MayWait, if not nil, reports whether a write may have to wait for an intent: see package cluster/everywhere.
+	// MayWait, if not nil, reports whether a write may have to wait for an intent: see package cluster/localread/everywhere.
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
 	Timeout time.Duration

@@ -8,7 +8,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"phonond/cluster/durable"
+	"phonond/cluster/storage/atomicfile"
 )
 
 // boltFile is the file with the log and the votes.
@@ -26,7 +26,7 @@ func OpenBolt(dir string, log *slog.Logger) (*Storage, error) {
 		if err := prepareBolt(file); err != nil {
 			return nil, err
 		}
-		store, err := durable.Open(func() (*raftboltdb.BoltStore, error) {
+		store, err := atomicfile.Open(func() (*raftboltdb.BoltStore, error) {
 			return raftboltdb.New(raftboltdb.Options{
 				Path: file,
 				BoltOptions: &bbolt.Options{

@@ -10,7 +10,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"phonond/cluster/durable"
+	"phonond/cluster/storage/atomicfile"
 )
 
 // A bbolt file begins with two meta pages, which are written in turn, in the machine's byte order.
@@ -36,7 +36,7 @@ const (
 // than its meta data say. bbolt does not check that; it would panic later on a goroutine of its
 // own, or read beyond the end and be killed. A missing or empty file is left to bbolt.
 func prepareBolt(path string) error {
-	return durable.Opening(func() error { return prepareOnce(path) })
+	return atomicfile.Opening(func() error { return prepareOnce(path) })
 }
 
 func prepareOnce(path string) error {

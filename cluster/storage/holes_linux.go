@@ -5,7 +5,7 @@ import (
 	"os"
 	"syscall"
 
-	"phonond/cluster/durable"
+	"phonond/cluster/storage/atomicfile"
 )
 
 // fillHoles allocates disk space for the full length of a file. bbolt makes its files longer than
@@ -22,7 +22,7 @@ func fillHoles(path string) error {
 	if s, ok := info.Sys().(*syscall.Stat_t); !ok || s.Blocks*512 >= info.Size() {
 		return nil
 	}
-	f, err := durable.Open(func() (*os.File, error) { return os.OpenFile(path, os.O_RDWR, 0) })
+	f, err := atomicfile.Open(func() (*os.File, error) { return os.OpenFile(path, os.O_RDWR, 0) })
 	if err != nil {
 		return err
 	}

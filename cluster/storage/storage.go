@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"phonond/cluster/durable"
+	"phonond/cluster/storage/atomicfile"
 
 	"github.com/hashicorp/raft"
 	bolterrors "go.etcd.io/bbolt/errors"
@@ -128,7 +128,7 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 	// Sync the directories too. Otherwise a power failure could remove new files, and a snapshot
 	// that was renamed just before the node stopped.
 	for _, d := range []string{filepath.Join(dir, SnapshotDir), dir, filepath.Dir(dir)} {
-		if err := durable.SyncDir(d); err != nil {
+		if err := atomicfile.SyncDir(d); err != nil {
 			return nil, errors.Join(err, store.Close())
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"phonond/cluster/durable"
+	"phonond/cluster/storage/atomicfile"
 )
 
 // walRepair stands between raft-wal and the disk. Before the library opens a log, walRepair
@@ -60,7 +60,7 @@ const (
 
 // Create creates a segment. When it returns, the segment's name is on the disk.
 func (r *walRepair) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	f, err := durable.Open(func() (types.WritableFile, error) { return r.VFS.Create(dir, name, size) })
+	f, err := atomicfile.Open(func() (types.WritableFile, error) { return r.VFS.Create(dir, name, size) })
 	if err != nil {
 		return nil, r.note(fmt.Errorf("%s: %w", name, err))
 	}
@@ -78,19 +78,19 @@ func (r *walRepair) Delete(dir, name string) error { return synced(dir, r.VFS.De
 
 // OpenReader opens a segment.
 func (r *walRepair) OpenReader(dir, name string) (types.ReadableFile, error) {
-	return durable.Open(func() (types.ReadableFile, error) { return r.VFS.OpenReader(dir, name) })
+	return atomicfile.Open(func() (types.ReadableFile, error) { return r.VFS.OpenReader(dir, name) })
 }
 
 // OpenWriter opens the newest segment.
 func (r *walRepair) OpenWriter(dir, name string) (types.WritableFile, error) {
-	return durable.Open(func() (types.WritableFile, error) { return r.VFS.OpenWriter(dir, name) })
+	return atomicfile.Open(func() (types.WritableFile, error) { return r.VFS.OpenWriter(dir, name) })
 }
 
 // synced completes the creation or removal of a file. The library syncs the directory last, and
 // does not try again if there is no file descriptor for that; then synced does it.
 func synced(dir string, err error) error {
-	if durable.NoDescriptor(err) {
-		return durable.SyncDir(dir)
+	if atomicfile.NoDescriptor(err) {
+		return atomicfile.SyncDir(dir)
 	}
 	return err
 }
@@ -105,7 +105,7 @@ func (r *walRepair) CommitState(s types.PersistentState) error {
 
 // Load returns the list of segments, after it has checked and repaired them.
 func (r *walRepair) Load(dir string) (types.PersistentState, error) {
-	s, err := durable.Open(func() (types.PersistentState, error) { return r.MetaStore.Load(dir) })
+	s, err := atomicfile.Open(func() (types.PersistentState, error) { return r.MetaStore.Load(dir) })
 	if err != nil {
 		return s, err
 	}

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"phonond/cluster/typed"
+	"phonond/cluster/config/input"
 )
 
 // defaultsFile is the name of the file with defaults for the flags of a connection. "phonond init" writes it.
@@ -40,7 +40,7 @@ func (o *connection) applyDefaults() error {
 	}
 	fields := map[string]*string{"addr": &o.addr, "user": &o.user, "sni": &o.sni}
 	files := map[string]*string{"password-file": &o.passwordFile, "cacert": &o.cacert, "cert": &o.cert, "key": &o.key}
-	for i, line := range strings.Split(string(typed.Text(data)), "\n") {
+	for i, line := range strings.Split(string(input.Text(data)), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

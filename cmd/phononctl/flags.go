@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"phonond/client"
-	"phonond/cluster/typed"
+	"phonond/cluster/config/input"
 )
 
 // connection is how to reach the cluster: the flags that all commands have. Those for TLS have redis-cli's names.
@@ -39,16 +39,16 @@ const defaultAddr = "127.0.0.1:6379"
 const defaultTimeout = 20 * time.Second
 
 func (o *connection) flags(fs *pflag.FlagSet) {
-	fs.StringVar(&o.addr, "addr", typed.Getenv("PHONONCTL_ADDR"), "`HOST:PORT[,HOST:PORT]` of nodes, also in PHONONCTL_ADDR; the first that answers is asked. Without it and --config, "+defaultAddr)
-	fs.StringVar(&o.defaults, "config", typed.Getenv("PHONONCTL_CONFIG"), "`DIRECTORY` that \"phonond init\" has written for clients, or none, also in PHONONCTL_CONFIG. On a node, /etc/phonond")
-	fs.StringVar(&o.user, "user", typed.Getenv("PHONONCTL_USER"), "`NAME` of the user, if not the default user, also in PHONONCTL_USER")
+	fs.StringVar(&o.addr, "addr", input.Getenv("PHONONCTL_ADDR"), "`HOST:PORT[,HOST:PORT]` of nodes, also in PHONONCTL_ADDR; the first that answers is asked. Without it and --config, "+defaultAddr)
+	fs.StringVar(&o.defaults, "config", input.Getenv("PHONONCTL_CONFIG"), "`DIRECTORY` that \"phonond init\" has written for clients, or none, also in PHONONCTL_CONFIG. On a node, /etc/phonond")
+	fs.StringVar(&o.user, "user", input.Getenv("PHONONCTL_USER"), "`NAME` of the user, if not the default user, also in PHONONCTL_USER")
 	fs.StringVar(&o.password, "password", "", "`PASSWORD` of the user. Other users of this machine can see it; in PHONONCTL_PASSWORD they cannot")
-	fs.StringVar(&o.passwordFile, "password-file", typed.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` with the password, read as a node reads it, also in PHONONCTL_PASSWORD_FILE")
+	fs.StringVar(&o.passwordFile, "password-file", input.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` with the password, read as a node reads it, also in PHONONCTL_PASSWORD_FILE")
 	timeVar(fs, &o.timeout, "timeout", defaultTimeout, "longest time for the command; for lock, mirror, import, export, backup, restore and recover: for each request to the cluster")
 	fs.BoolVar(&o.tls, "tls", false, "use TLS")
-	fs.StringVar(&o.cacert, "cacert", typed.Getenv("PHONONCTL_CACERT"), "`FILE` with the authorities to trust, instead of the system's, also in PHONONCTL_CACERT; implies --tls")
-	fs.StringVar(&o.cert, "cert", typed.Getenv("PHONONCTL_CERT"), "`FILE` with the client's certificate, also in PHONONCTL_CERT; implies --tls")
-	fs.StringVar(&o.key, "key", typed.Getenv("PHONONCTL_KEY"), "`FILE` with the key of the client's certificate, also in PHONONCTL_KEY; implies --tls")
+	fs.StringVar(&o.cacert, "cacert", input.Getenv("PHONONCTL_CACERT"), "`FILE` with the authorities to trust, instead of the system's, also in PHONONCTL_CACERT; implies --tls")
+	fs.StringVar(&o.cert, "cert", input.Getenv("PHONONCTL_CERT"), "`FILE` with the client's certificate, also in PHONONCTL_CERT; implies --tls")
+	fs.StringVar(&o.key, "key", input.Getenv("PHONONCTL_KEY"), "`FILE` with the key of the client's certificate, also in PHONONCTL_KEY; implies --tls")
 	fs.StringVar(&o.sni, "sni", "", "`NAME` in the server's certificate, if not the host's; implies --tls")
 }
 
@@ -67,7 +67,7 @@ func (d *duration) String() string { return time.Duration(*d).String() }
 func (d *duration) Type() string   { return "TIME" }
 
 func (d *duration) Set(s string) error {
-	v, err := typed.Duration(s)
+	v, err := input.Duration(s)
 	if err != nil {
 		return errors.New("a time has a number and a unit, such as 500ms, 30s, 5m or 2h")
 	}
@@ -77,7 +77,7 @@ func (d *duration) Set(s string) error {
 
 // findPassword returns the password of --password, of PHONONCTL_PASSWORD, or of the file, in this order.
 func (o *connection) findPassword() (string, error) {
-	password := cmp.Or(o.password, typed.Getenv("PHONONCTL_PASSWORD"))
+	password := cmp.Or(o.password, input.Getenv("PHONONCTL_PASSWORD"))
 	if password != "" || o.passwordFile == "" {
 		return password, nil
 	}
@@ -85,7 +85,7 @@ func (o *connection) findPassword() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("--password-file: %w", err)
 	}
-	secrets, warnings, err := typed.Secrets(o.passwordFile, text)
+	secrets, warnings, err := input.Secrets(o.passwordFile, text)
 	if err != nil {
 		return "", fmt.Errorf("--password-file: %w", err)
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"phonond/client"
-	"phonond/cluster/typed"
+	"phonond/cluster/config/input"
 	"phonond/cmd/phononctl/transfer"
-	"phonond/redisproto/farewell"
+	"phonond/redisproto/upstream"
 )
 
 // clusterServer returns the cluster that the flags name.
@@ -74,7 +74,7 @@ func redisServer(address string, workers int, dial dialFunc) (s transfer.Server,
 		return s, "", errors.New("the URL of the Redis has a parameter with a wrong value")
 	}
 	if o.Password == "" {
-		o.Password = typed.Getenv(redisPassword)
+		o.Password = input.Getenv(redisPassword)
 	}
 	o.Protocol, o.MaxRetries, o.PoolSize = 2, -1, workers+1
 	o.ReadTimeout, o.ContextTimeoutEnabled = client.DefaultTimeout, true
@@ -86,7 +86,7 @@ func redisServer(address string, workers int, dial dialFunc) (s transfer.Server,
 		if o.Dialer = dial; dial == nil {
 			o.Dialer = redis.NewDialer(&o)
 		}
-		o.Dialer = farewell.Listen(o.Dialer)
+		o.Dialer = upstream.Listen(o.Dialer)
 		return redis.NewClient(&o)
 	}}, db, nil
 }

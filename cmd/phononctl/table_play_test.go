@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"phonond/client"
-	shell "phonond/redisproto/words"
+	shell "phonond/redisproto/splitargs"
 )
 
 // outcome says how an operation has ended.

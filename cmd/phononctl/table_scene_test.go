@@ -22,7 +22,7 @@ import (
 	"phonond/client"
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 	"phonond/cluster/storage"
 	"phonond/scripts/lab/clustertest"
 )
@@ -163,7 +163,7 @@ func (l countedLog) StoreLogs(entries []*raft.Log) error {
 
 // storage is the Storage of the cluster.
 func (s *scene) storage(node, dir string) (*storage.Storage, error) {
-	group, _, err := replicas.ParseReplicaDir(dir)
+	group, _, err := placement.ParseReplicaDir(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	path := node + "/" + dir

@@ -18,11 +18,11 @@ import (
 
 	"phonond/cluster"
 	"phonond/cluster/config"
+	"phonond/cluster/config/input"
 	"phonond/cluster/membership"
-	"phonond/cluster/mux"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
-	"phonond/cluster/typed"
+	"phonond/cluster/transport"
 	"phonond/cmd/release"
 )
 
@@ -133,7 +133,7 @@ func (d *devCluster) region(name string) int {
 func (d *devCluster) setLatency(s string) error {
 	pair, value, ok := strings.Cut(s, "=")
 	a, b, ok2 := strings.Cut(pair, ":")
-	rtt, err := typed.Duration(value)
+	rtt, err := input.Duration(value)
 	if !ok || !ok2 || a == b || err != nil || rtt < 0 || rtt > 2*time.Second {
 		return errors.New("write it as REGION:REGION=70ms, two regions and at most 2s")
 	}
@@ -336,7 +336,7 @@ func (d *devCluster) start(conf *config.Config, stderr io.Writer, fatal func(err
 				regionOf[addr] = r.Name
 			}
 		}
-		nc.Network = mux.Delay(mux.TCP(), func(addr string) time.Duration {
+		nc.Network = transport.Delay(transport.TCP(), func(addr string) time.Duration {
 			return d.latency[[2]string{conf.Region, regionOf[addr]}] / 2
 		})
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cluster/authority"
+	"phonond/cluster/transport/pki"
 )
 
 // TestSecretsAreRenewed changes the certificate and the password for clients while one is connected.
@@ -28,9 +28,9 @@ func TestSecretsAreRenewed(t *testing.T) {
 		}
 	}
 	certify := func() {
-		a, _, err := authority.Open(file("ca"), "clients", authority.For(time.Hour))
+		a, _, err := pki.Open(file("ca"), "clients", pki.For(time.Hour))
 		if err == nil {
-			err = a.Server(file("resp"), []string{"127.0.0.1"}, authority.For(time.Hour))
+			err = a.Server(file("resp"), []string{"127.0.0.1"}, pki.For(time.Hour))
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"phonond/fsm/lua/lib"
 	"phonond/fsm/lua/vm"
 	"phonond/redisproto/resp"
-	"phonond/redisproto/words"
+	"phonond/redisproto/splitargs"
 )
 
 // Library is a compiled library of functions. Several goroutines may use it at once.
@@ -69,7 +69,7 @@ func LibraryName(code string) (name string, fault resp.Value) {
 		return "", resp.Err("ERR Missing library metadata")
 	}
 	line, _, ended := strings.Cut(code, "\n")
-	parts, closed := words.Split([]byte(line))
+	parts, closed := splitargs.Split([]byte(line))
 	if !ended || !closed {
 		return "", resp.Err("ERR Invalid library metadata")
 	}

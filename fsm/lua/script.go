@@ -7,7 +7,7 @@ import (
 
 	"phonond/fsm/lua/vm"
 	"phonond/redisproto/resp"
-	"phonond/redisproto/words"
+	"phonond/redisproto/splitargs"
 )
 
 // Flags are the flags in the first line of a script, "#!lua flags=...".
@@ -94,7 +94,7 @@ func shebang(text string) (flags Flags, body string, fault resp.Value) {
 	if end < 0 {
 		return flags, "", resp.Err("ERR Invalid script shebang")
 	}
-	parts, ok := words.Split([]byte(text[:end]))
+	parts, ok := splitargs.Split([]byte(text[:end]))
 	if !ok {
 		return flags, "", resp.Err("ERR Invalid engine in script shebang")
 	}

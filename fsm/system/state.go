@@ -135,7 +135,7 @@ type Group struct {
 	Voters   []string `json:"voters"`
 	Learners []string `json:"learners,omitempty"`
 	Leaders  []string `json:"leaders"` // the voters that should lead, in order of preference
-	// Numbers has the numbers of the replicas by their nodes: see package cluster/replicas. A replica
+	// Numbers has the numbers of the replicas by their nodes: see package cluster/placement. A replica
 	// with which the cluster began has none.
 	Numbers map[string]uint64 `json:"numbers,omitempty"`
 	// Born is the first number of a replica of the present life of the group, 0 in its first life. A life

@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidwall/redcon"
 
-	"phonond/redisproto/words"
+	"phonond/redisproto/splitargs"
 )
 
 const (
@@ -115,7 +115,7 @@ func arguments(command []byte, count int) ([][]byte, error) {
 // written anew in the form in which programs send commands. redcon has a reader for lines, too, but other quotes and blanks,
 // and the memory that it takes grows with the square of the length.
 func line(command []byte) ([][]byte, error) {
-	split, ok := words.Split(bytes.TrimSuffix(command[:len(command)-1], []byte("\r")))
+	split, ok := splitargs.Split(bytes.TrimSuffix(command[:len(command)-1], []byte("\r")))
 	switch {
 	case !ok:
 		return nil, ProtocolError("unbalanced quotes in request")

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/words"
+	"phonond/redisproto/splitargs"
 	"phonond/scripts/lab/respclient"
 )
 
@@ -65,7 +65,7 @@ func reference(lim Limits, auth bool, in []byte) (list []string, err error) {
 			if !ok {
 				return list, nil
 			}
-			words, ok := words.Split(bytes.TrimSuffix(line, []byte("\r")))
+			words, ok := splitargs.Split(bytes.TrimSuffix(line, []byte("\r")))
 			switch {
 			case !ok:
 				return list, ProtocolError("unbalanced quotes in request")

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // verdict is the result of comparing a key.
@@ -150,7 +150,7 @@ var errDiffers = errors.New("the values differ")
 // compareLarge compares a large value piece by piece. The values are equal if the target has each piece of the source
 // and the lengths are equal.
 func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, error) {
-	to, how := c.to.db(c.target(db)), remote.Types[it.kind]
+	to, how := c.to.db(c.target(db)), upstream.Types[it.kind]
 	err := c.from.pieces(ctx, db, it, min(pieceBytes, c.to.maxArg), func(at int64, elems []string) error {
 		if err := c.takes(at, elems); err != nil {
 			return err // the target does not accept a request with elements of this length

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"phonond/redisproto/glob"
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 var (
@@ -190,7 +190,7 @@ func (c *Copier) survey(ctx context.Context) error {
 	}
 	for _, db := range dbs {
 		err := c.to.db(c.target(db)).Ping(ctx).Err()
-		if remote.IsReply(err) && strings.Contains(err.Error(), "DB index") { // "DB index is out of range" or "invalid DB index"
+		if upstream.IsReply(err) && strings.Contains(err.Error(), "DB index") { // "DB index is out of range" or "invalid DB index"
 			c.lost.skipAll("the target has no such database", db, c.from.databases[db])
 			total -= c.from.databases[db]
 			continue

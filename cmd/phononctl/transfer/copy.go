@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // reasonKeyLong is the reason in the report for keys that are too long.
@@ -61,7 +61,7 @@ func (c *Copier) choose(ctx context.Context, p page, t *Tally) ([]item, error) {
 	all, err := c.from.look(ctx, p.from.DB, keys)
 	items := all[:0]
 	for _, it := range all {
-		_, known := remote.Types[it.kind]
+		_, known := upstream.Types[it.kind]
 		switch {
 		case it.kind == "":
 			t.Gone++
@@ -152,7 +152,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			busy = append(busy, items[i])
 		case keyIsLong(err):
 			t.skip(reasonKeyLong, db, items[i].key)
-		case values[i].kind == "stream" && remote.IsReply(err) && strings.Contains(err.Error(), "Bad data format"):
+		case values[i].kind == "stream" && upstream.IsReply(err) && strings.Contains(err.Error(), "Bad data format"):
 			t.skip("the target has an older version, which cannot read this stream", db, items[i].key)
 		default:
 			return err
@@ -174,7 +174,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 const absoluteSince = 50000
 
 func keyIsLong(err error) bool {
-	return remote.IsReply(err) && strings.Contains(err.Error(), "key is too long")
+	return upstream.IsReply(err) && strings.Contains(err.Error(), "key is too long")
 }
 
 // settle decides what to do with keys that exist in the target. A key with an equal value needs no copy: often an

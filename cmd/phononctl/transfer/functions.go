@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // ErrLibrary is returned when the target has a library of functions with the same name and other code, and
@@ -77,4 +77,4 @@ func (m *side) libraries(ctx context.Context) ([]redis.Library, error) {
 }
 
 // refuses reports whether an error is a reply that a retry would not change.
-func refuses(err error) bool { return remote.IsReply(err) && !passes(err) }
+func refuses(err error) bool { return upstream.IsReply(err) && !passes(err) }

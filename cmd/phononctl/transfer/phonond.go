@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // This file handles what phonond has and Redis does not: sessions that hold locks and references, and fencing tokens.
@@ -127,7 +127,7 @@ func (c *Copier) raiseTokens(ctx context.Context) error {
 		return fmt.Errorf("cannot read the last fencing token of %s: %w", c.from.Name, err)
 	}
 	err = c.to.db(0).Do(ctx, "phonon.raise-tokens", strconv.FormatInt(token, 10)).Err()
-	if remote.IsReply(err) && strings.Contains(err.Error(), "unknown command") {
+	if upstream.IsReply(err) && strings.Contains(err.Error(), "unknown command") {
 		err = fmt.Errorf("the release of %s has no command for this: update all of its nodes first", c.to.Name)
 	}
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // A batch has at most batchBytes, unless it is a single large value. A value of more than largeBytes is read in pieces.
@@ -49,7 +49,7 @@ func (m *side) look(ctx context.Context, db int, keys []string) ([]item, error) 
 		items[i] = item{key: k, kind: kind}
 		if m.sizes {
 			items[i].size = sizes[i].Val()
-		} else if how, ok := remote.Types[kind]; ok {
+		} else if how, ok := upstream.Types[kind]; ok {
 			sizes[i] = redis.NewIntCmd(ctx, how.Length, k)
 			p.Process(ctx, sizes[i])
 		}
@@ -84,7 +84,7 @@ func (m *side) read(ctx context.Context, db int, items []item) ([]value, error) 
 	}
 	replies, dumps, ttls := make([]*redis.Cmd, len(items)), make([]*redis.StringCmd, len(items)), make([]*redis.IntCmd, len(items))
 	for i, it := range items {
-		replies[i] = p.Do(ctx, remote.Types[it.kind].Read(it.key)...)
+		replies[i] = p.Do(ctx, upstream.Types[it.kind].Read(it.key)...)
 		if it.kind == "stream" {
 			dumps[i] = p.Dump(ctx, it.key)
 		}
@@ -98,7 +98,7 @@ func (m *side) read(ctx context.Context, db int, items []item) ([]value, error) 
 	values, now := make([]value, len(items)), time.Now()
 	for i, it := range items {
 		reply, err := replies[i].Result()
-		v := value{kind: it.kind, elems: remote.Texts(nil, reply), at: now, late: now.Sub(asked).Milliseconds()}
+		v := value{kind: it.kind, elems: upstream.Texts(nil, reply), at: now, late: now.Sub(asked).Milliseconds()}
 		if err == nil && it.kind == "stream" {
 			v.elems = append(v.elems, "") // an empty stream is a value, too
 			v.dumped, err = dumps[i].Result()
@@ -118,7 +118,7 @@ func (m *side) read(ctx context.Context, db int, items []item) ([]value, error) 
 			return nil, err
 		}
 		if v.kind == "zset" {
-			remote.TidyScores(v.elems)
+			upstream.TidyScores(v.elems)
 		}
 		values[i] = v
 	}
@@ -177,7 +177,7 @@ const (
 // before the piece. The limit most is for pieces of strings, in bytes. An element of a set, hash or sorted set may be
 // in two pieces, because SCAN may return it twice.
 func (m *side) pieces(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
-	c, how := m.db(db), remote.Types[it.kind]
+	c, how := m.db(db), upstream.Types[it.kind]
 	length, err := c.Do(ctx, how.Length, it.key).Int64()
 	if err != nil || length == 0 {
 		return err
@@ -205,7 +205,7 @@ func (m *side) pieces(ctx context.Context, db int, it item, most int64, take fun
 			at += int64(len(elems))
 		}
 		if it.kind == "zset" {
-			remote.TidyScores(elems)
+			upstream.TidyScores(elems)
 		}
 		switch {
 		case redis.HasErrorPrefix(err, "WRONGTYPE"):

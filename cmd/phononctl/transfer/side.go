@@ -17,7 +17,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // Server is the source or the target.
@@ -63,7 +63,7 @@ func meet(ctx context.Context, s Server) (*side, error) {
 	if err != nil {
 		return m, fmt.Errorf("%s: %w", s.Name, err)
 	}
-	info := remote.Info(text)
+	info := upstream.Info(text)
 	m.id = cmp.Or(s.ID, info["run_id"])
 	_, m.phonond = info["phonond_version"]
 	m.cluster = info["cluster_enabled"] == "1"
@@ -109,7 +109,7 @@ func (m *side) greet(ctx context.Context, c *redis.Conn) error {
 	if err != nil {
 		return err
 	}
-	run := remote.Info(info)["run_id"]
+	run := upstream.Info(info)["run_id"]
 	if !m.run.CompareAndSwap(nil, &run) && *m.run.Load() != run {
 		return restarted{m.Name}
 	}
@@ -186,7 +186,7 @@ func send(ctx context.Context, p redis.Pipeliner) error {
 	if p.Len() == 0 {
 		return nil
 	}
-	if _, err := p.Exec(ctx); err != nil && !remote.IsReply(err) {
+	if _, err := p.Exec(ctx); err != nil && !upstream.IsReply(err) {
 		return err
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/durable"
+	"phonond/cluster/storage/atomicfile"
 )
 
 // place is a position in the source: a database and a SCAN cursor.
@@ -84,7 +84,7 @@ func (c *Copier) recall(fresh state) (state, error) {
 	if !c.keeps() {
 		return fresh, nil
 	}
-	data, err := durable.Read(c.o.State)
+	data, err := atomicfile.Read(c.o.State)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fresh, nil
 	}
@@ -133,7 +133,7 @@ func (c *Copier) taken() bool {
 		return false
 	}
 	var now state
-	data, err := durable.Read(c.o.State)
+	data, err := atomicfile.Read(c.o.State)
 	return err == nil && json.Unmarshal(data, &now) == nil && now.Run != c.state.Run
 }
 
@@ -146,7 +146,7 @@ func (c *Copier) write() error {
 	data, err := json.MarshalIndent(c.state, "", "  ")
 	c.mu.Unlock()
 	if err == nil {
-		err = durable.Replace(c.o.State, append(data, '\n'))
+		err = atomicfile.Replace(c.o.State, append(data, '\n'))
 	}
 	return err
 }

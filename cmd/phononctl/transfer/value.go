@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm/rdb"
-	"phonond/redisproto/remote"
+	"phonond/redisproto/upstream"
 )
 
 // value is the value of a key.
@@ -80,4 +80,6 @@ func appendScore(b []byte, text string, asBits bool) []byte {
 }
 
 // equal reports whether two values are the same.
-func (v value) equal(w value) bool { return v.kind == w.kind && remote.Equal(v.kind, v.elems, w.elems) }
+func (v value) equal(w value) bool {
+	return v.kind == w.kind && upstream.Equal(v.kind, v.elems, w.elems)
+}

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/authority"
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
+	"phonond/cluster/transport/pki"
 )
 
 const certUsage = `Usage: phonond cert [flags] REGION/NODE[=HOST[,HOST...]] ...
@@ -56,8 +56,8 @@ type certMaker struct {
 	dir, cluster   string
 	days           int
 	clients        []string
-	force          bool                 // replace certificates that say something else
-	nodes, servers *authority.Authority // sign for the ports of nodes and of clients
+	force          bool           // replace certificates that say something else
+	nodes, servers *pki.Authority // sign for the ports of nodes and of clients
 }
 
 // node is a node, and the names and addresses by which it is reached.
@@ -109,7 +109,7 @@ func parseCertNodes(args []string) (nodes []node, err error) {
 	for _, arg := range args {
 		name, hosts, _ := strings.Cut(arg, "=")
 		region, id, ok := strings.Cut(name, "/")
-		if !ok || !mux.ValidName(region) || !mux.ValidName(id) {
+		if !ok || !transport.ValidName(region) || !transport.ValidName(id) {
 			return nil, fmt.Errorf("%q is not REGION/NODE or REGION/NODE=HOST", arg)
 		}
 		if slices.ContainsFunc(nodes, func(n node) bool { return n.ID == id }) {
@@ -126,7 +126,7 @@ func (m *certMaker) checkOptions() error {
 		return errors.New("--days must be from 1 to 3650")
 	}
 	for _, name := range append([]string{m.cluster}, m.clients...) {
-		if !mux.ValidName(name) {
+		if !transport.ValidName(name) {
 			return fmt.Errorf("%q is not a name: use letters, digits, '.', '_' and '-'", name)
 		}
 	}
@@ -139,8 +139,8 @@ func (m *certMaker) checkOptions() error {
 func (m *certMaker) nodeDir(id string) string     { return filepath.Join(m.dir, "nodes", id) }
 func (m *certMaker) clientDir(name string) string { return filepath.Join(m.dir, "clients", name) }
 
-func (m *certMaker) identity(n node) mux.Identity {
-	return mux.Identity{ClusterName: m.cluster, Region: n.Region, Node: n.ID}
+func (m *certMaker) identity(n node) transport.Identity {
+	return transport.Identity{ClusterName: m.cluster, Region: n.Region, Node: n.ID}
 }
 
 // make writes the files, after [certMaker.prepare]. It returns when the certificates expire.
@@ -159,7 +159,7 @@ func (m *certMaker) make(nodes []node) (end time.Time, err error) {
 			return end, err
 		}
 	}
-	valid := authority.For(time.Duration(m.days) * day)
+	valid := pki.For(time.Duration(m.days) * day)
 	for _, n := range nodes {
 		dir := m.nodeDir(n.ID)
 		if err := m.fill(dir, "cluster-ca.crt", "clients-ca.crt", "gossip.keys", "password"); err != nil {
@@ -184,8 +184,8 @@ func (m *certMaker) make(nodes []node) (end time.Time, err error) {
 	return valid.To, nil
 }
 
-func (m *certMaker) signer(file, name string) (*authority.Authority, error) {
-	a, _, err := authority.Open(filepath.Join(m.dir, file), name, authority.For(authorityLife))
+func (m *certMaker) signer(file, name string) (*pki.Authority, error) {
+	a, _, err := pki.Open(filepath.Join(m.dir, file), name, pki.For(authorityLife))
 	return a, err
 }
 

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 )
 
 // prepare compares what is to be made with the certificates that the directory has, so that none is replaced by one that
@@ -64,12 +64,12 @@ func (m *certMaker) prepare(nodes []node, notes io.Writer) error {
 }
 
 // issued returns the identities in the certificates of the directory, by node.
-func (m *certMaker) issued() (map[string]mux.Identity, error) {
+func (m *certMaker) issued() (map[string]transport.Identity, error) {
 	entries, err := os.ReadDir(filepath.Join(m.dir, "nodes"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	all := map[string]mux.Identity{}
+	all := map[string]transport.Identity{}
 	for _, e := range entries {
 		if !e.IsDir() {
 			continue
@@ -81,7 +81,7 @@ func (m *certMaker) issued() (map[string]mux.Identity, error) {
 		if cert == nil {
 			continue
 		}
-		if id, err := mux.Certified(cert); err == nil { // else no node can use it
+		if id, err := transport.Certified(cert); err == nil { // else no node can use it
 			all[e.Name()] = id
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"phonond/cluster/durable"
+	"phonond/cluster/storage/atomicfile"
 )
 
 func exists(path string) bool {
@@ -124,5 +124,5 @@ func (s *staging) commit(names ...string) error {
 			return err
 		}
 	}
-	return durable.SyncDir(s.parent)
+	return atomicfile.SyncDir(s.parent)
 }

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
-	"phonond/cluster/mux"
-	"phonond/cluster/typed"
+	"phonond/cluster/config/input"
+	"phonond/cluster/transport"
 )
 
 // clientPort is the port of a host that has none.
@@ -29,14 +29,14 @@ func parseNodes(arg string) ([]node, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%q is neither REGION=HOST,HOST nor a file with a dict: %w", arg, err)
 		}
-		return parseDict(arg+":", string(typed.Text(data)))
+		return parseDict(arg+":", string(input.Text(data)))
 	}
 	var nodes []node
 	for part := range strings.SplitSeq(strings.TrimRight(arg, "; "), ";") {
 		name, list, _ := strings.Cut(part, "=")
 		region, id, named := strings.Cut(strings.TrimSpace(name), "/")
 		hosts := splitList(list)
-		if len(hosts) == 0 || named && !mux.ValidName(id) {
+		if len(hosts) == 0 || named && !transport.ValidName(id) {
 			return nil, fmt.Errorf("%q is not REGION=HOST,HOST or REGION/NODE=HOST", part)
 		}
 		for i, host := range hosts {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/authority"
+	"phonond/cluster/transport/pki"
 )
 
 const initUsage = `Usage: phonond init [flags] [REGION=HOST,HOST ...]
@@ -178,7 +178,7 @@ func (o *initOptions) write(p *plan, m *certMaker, certified []node) (end time.T
 		dir := m.nodeDir(n.ID)
 		files[filepath.Join(dir, configFile)], files[filepath.Join(dir, ctlFile)] = p.nodeConfig(n), p.ctlConfig(n)
 		if p.needsClientCerts() {
-			err = errors.Join(err, m.servers.Client(filepath.Join(dir, "client"), n.ID, authority.For(time.Until(end))))
+			err = errors.Join(err, m.servers.Client(filepath.Join(dir, "client"), n.ID, pki.For(time.Until(end))))
 		}
 	}
 	for _, name := range p.Clients {

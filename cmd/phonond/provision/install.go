@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 )
 
 const installUsage = `Usage: phonond install [flags] DIRECTORY
@@ -149,8 +149,8 @@ func (in installer) checkSuccessor(from string) error {
 	if next == nil { // the check of the configuration reports that
 		return err
 	}
-	was, _ := mux.Certified(old) // the zero identity differs from every valid one
-	now, _ := mux.Certified(next)
+	was, _ := transport.Certified(old) // the zero identity differs from every valid one
+	now, _ := transport.Certified(next)
 	authorities, err := os.ReadFile(filepath.Join(in.to, "cluster-ca.crt"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

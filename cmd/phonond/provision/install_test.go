@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/authority"
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
+	"phonond/cluster/transport/pki"
 )
 
 func TestInstallAcceptsOnlyARenewal(t *testing.T) {
@@ -47,10 +47,10 @@ func TestInstallAcceptsOnlyARenewal(t *testing.T) {
 	write(t, filepath.Join(a, "node.key"), "cut off")
 	refused(a, "would not start")
 
-	ca, _, err := authority.Open(filepath.Join(ours, "cluster-ca"), "", authority.Validity{})
+	ca, _, err := pki.Open(filepath.Join(ours, "cluster-ca"), "", pki.Validity{})
 	if err == nil {
-		older := authority.Validity{From: time.Now().Add(-day), To: time.Now().Add(day)}
-		err = ca.Node(filepath.Join(a, "node"), mux.Identity{ClusterName: "prod", Region: "east", Node: "a"}, older)
+		older := pki.Validity{From: time.Now().Add(-day), To: time.Now().Add(day)}
+		err = ca.Node(filepath.Join(a, "node"), transport.Identity{ClusterName: "prod", Region: "east", Node: "a"}, older)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -15,8 +15,8 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
-	"phonond/cluster/mux"
-	"phonond/cluster/typed"
+	"phonond/cluster/config/input"
+	"phonond/cluster/transport"
 )
 
 const (
@@ -44,7 +44,7 @@ func readPlan(path string) (*plan, error) {
 		return nil, err
 	}
 	p := new(plan)
-	dec := json.NewDecoder(bytes.NewReader(typed.Text(data)))
+	dec := json.NewDecoder(bytes.NewReader(input.Text(data)))
 	dec.DisallowUnknownFields()
 	err = dec.Decode(p)
 	if p.Version > planVersion || err == nil && p.Version != planVersion {
@@ -74,7 +74,7 @@ func (p *plan) check() error {
 	}
 	ids, hosts := map[string]bool{}, map[string]bool{}
 	for _, n := range p.Nodes {
-		if !mux.ValidName(n.ID) || len(n.Hosts) == 0 || ids[n.ID] {
+		if !transport.ValidName(n.ID) || len(n.Hosts) == 0 || ids[n.ID] {
 			return fmt.Errorf("node %q needs a host, and an id of its own of at most %d characters: name it as REGION/NODE=HOST", n.ID, config.MaxName)
 		}
 		host := n.Hosts[0]

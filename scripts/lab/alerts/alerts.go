@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/authority"
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
+	"phonond/cluster/transport/pki"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -47,8 +47,8 @@ func Run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	valid := authority.For(24 * time.Hour) // which is too short for the alert
-	ca, _, err := authority.Open(filepath.Join(dir, "ca"), "alerts", valid)
+	valid := pki.For(24 * time.Hour) // which is too short for the alert
+	ca, _, err := pki.Open(filepath.Join(dir, "ca"), "alerts", valid)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func Run(ctx context.Context, args []string) (err error) {
 			}
 			disks[id], h.DataDir = disk, disk.DataDir()
 			h.Flags = []string{"--cluster-tls-cert=" + path + ".crt", "--cluster-tls-key=" + path + ".key", "--cluster-tls-ca=" + filepath.Join(dir, "ca.crt"), "--wall-file=" + wallFile(dir, id)}
-			return h, ca.Node(path, mux.Identity{ClusterName: "proctest", Region: region, Node: id}, valid)
+			return h, ca.Node(path, transport.Identity{ClusterName: "proctest", Region: region, Node: id}, valid)
 		},
 	}
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error { return watch(ctx, c, dir, disks) })

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/everywhere"
+	"phonond/cluster/localread/everywhere"
 	"phonond/cluster/placement"
 	"phonond/redisproto/resp"
 )

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"phonond/client"
+	restore "phonond/cluster/admin/backup"
 	"phonond/cluster/config"
-	"phonond/cluster/restore"
 	"phonond/cmd/phononctl/backup"
 	"phonond/fsm"
 	"phonond/fsm/system"

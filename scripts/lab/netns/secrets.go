@@ -7,15 +7,15 @@ import (
 	"path/filepath"
 	"time"
 
-	"phonond/cluster/authority"
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
+	"phonond/cluster/transport/pki"
 )
 
 // Secrets are the files that nodes need when they do not run on loopback.
 type Secrets struct {
 	dir      string
-	ca       *authority.Authority
-	valid    authority.Validity
+	ca       *pki.Authority
+	valid    pki.Validity
 	Password string // of clients
 }
 
@@ -28,9 +28,9 @@ const certLife = 30 * 24 * time.Hour
 
 // NewSecrets creates a certificate authority, keys for gossip and a password.
 func NewSecrets(dir string) (*Secrets, error) {
-	s := &Secrets{dir: dir, valid: authority.Validity{From: time.Now().Add(-certLife), To: time.Now().Add(certLife)}, Password: rand.Text()}
+	s := &Secrets{dir: dir, valid: pki.Validity{From: time.Now().Add(-certLife), To: time.Now().Add(certLife)}, Password: rand.Text()}
 	var err error
-	if s.ca, _, err = authority.Open(s.file("ca"), "torture", s.valid); err != nil {
+	if s.ca, _, err = pki.Open(s.file("ca"), "torture", s.valid); err != nil {
 		return nil, err
 	}
 	gossip := make([]byte, 32)
@@ -47,7 +47,7 @@ func (s *Secrets) file(name string) string { return filepath.Join(s.dir, name) }
 
 // Flags returns the settings of one node, and creates its certificate.
 func (s *Secrets) Flags(region, node string) ([]string, error) {
-	if err := s.ca.Node(s.file(node), mux.Identity{ClusterName: clusterName, Region: region, Node: node}, s.valid); err != nil {
+	if err := s.ca.Node(s.file(node), transport.Identity{ClusterName: clusterName, Region: region, Node: node}, s.valid); err != nil {
 		return nil, err
 	}
 	return []string{

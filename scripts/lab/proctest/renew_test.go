@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
-	"phonond/cluster/authority"
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
+	"phonond/cluster/transport/pki"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -19,10 +19,10 @@ import (
 // proves that the others, which were never restarted, use them.
 func TestNewAuthorityWithoutRestart(t *testing.T) {
 	t.Parallel()
-	dir, valid := t.TempDir(), authority.For(patience)
+	dir, valid := t.TempDir(), pki.For(patience)
 	file := func(name string) string { return filepath.Join(dir, name) }
-	open := func(name string) (*authority.Authority, []byte) {
-		a, made, err := authority.Open(file(name), name, valid)
+	open := func(name string) (*pki.Authority, []byte) {
+		a, made, err := pki.Open(file(name), name, valid)
 		must(t, err)
 		if !made {
 			t.Fatalf("%s exists", name)
@@ -38,8 +38,8 @@ func TestNewAuthorityWithoutRestart(t *testing.T) {
 		must(t, os.WriteFile(file(name+".part"), text, 0o600))
 		must(t, os.Rename(file(name+".part"), file(name)))
 	}
-	certify := func(a *authority.Authority, id, region string) {
-		must(t, a.Node(file(id), mux.Identity{ClusterName: "proctest", Region: region, Node: id}, valid))
+	certify := func(a *pki.Authority, id, region string) {
+		must(t, a.Node(file(id), transport.Identity{ClusterName: "proctest", Region: region, Node: id}, valid))
 	}
 	put("ca.crt", oldText)
 	c := startCluster(t, proctest.Options{

@@ -18,8 +18,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cluster/authority"
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
+	"phonond/cluster/transport/pki"
 	"phonond/scripts/lab/proctest"
 )
 
@@ -28,7 +28,7 @@ type renewed struct {
 	*testing.T
 	*proctest.Cluster
 	dir      string
-	ca       *authority.Authority
+	ca       *pki.Authority
 	roots    *x509.CertPool
 	login    sync.RWMutex // held for reading while a client logs in with the password
 	password string       // of the user "app"
@@ -36,9 +36,9 @@ type renewed struct {
 }
 
 // certify makes new certificates for a node, in the place of the old ones.
-func (r *renewed) certify(id, region string, v authority.Validity) error {
+func (r *renewed) certify(id, region string, v pki.Validity) error {
 	path := filepath.Join(r.dir, id)
-	return errors.Join(r.ca.Node(path+"-node", mux.Identity{ClusterName: "proctest", Region: region, Node: id}, v), r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v))
+	return errors.Join(r.ca.Node(path+"-node", transport.Identity{ClusterName: "proctest", Region: region, Node: id}, v), r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v))
 }
 
 // work has a client do its commands until the context ends.
@@ -75,13 +75,13 @@ func (r *renewed) page(node *proctest.Node, path string) (string, error) {
 func TestCertificatesAndPasswordsEnd(t *testing.T) {
 	r := &renewed{T: t, dir: t.TempDir(), roots: x509.NewCertPool()}
 	var err error
-	r.ca, _, err = authority.Open(filepath.Join(r.dir, "ca"), "renewal", authority.For(time.Hour))
+	r.ca, _, err = pki.Open(filepath.Join(r.dir, "ca"), "renewal", pki.For(time.Hour))
 	must(t, err)
 	pem, err := os.ReadFile(filepath.Join(r.dir, "ca.crt"))
 	must(t, err)
 	r.roots.AppendCertsFromPEM(pem)
 	end := time.Now().Add(25 * time.Second)
-	short := authority.Validity{From: end.Add(-2 * time.Minute), To: end} // these are in the last quarter of their life
+	short := pki.Validity{From: end.Add(-2 * time.Minute), To: end} // these are in the last quarter of their life
 	users := filepath.Join(r.dir, "users")
 	must(t, os.WriteFile(users, []byte("user default on nopass ~* &* +@all\nuser app on >first ~count +@all\n"), 0o600))
 	r.Cluster = startCluster(t, proctest.Options{
@@ -137,7 +137,7 @@ func TestCertificatesAndPasswordsEnd(t *testing.T) {
 	}
 
 	for _, node := range r.Nodes() {
-		must(t, r.certify(node.ID, node.Region, authority.For(time.Hour)))
+		must(t, r.certify(node.ID, node.Region, pki.For(time.Hour)))
 	}
 	// A password is replaced while both are valid.
 	must(t, admin.Do(ctx, "ACL", "SETUSER", "app", ">second").Err())

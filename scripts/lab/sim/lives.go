@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/replicas"
+	"phonond/cluster/placement"
 )
 
 // life identifies a group between two recoveries. Each recovery begins a new life with new replicas. The entries and terms of
@@ -34,7 +34,7 @@ func (l *lives) of(group, replica string) life {
 	at, ok := l.replicas[key]
 	if !ok {
 		at = life{group, l.now[group]}
-		if slices.Contains(l.apart, replicas.ReplicaNode(replica)) {
+		if slices.Contains(l.apart, placement.ReplicaNode(replica)) {
 			if l.returning {
 				return life{group + " " + replica, 0}
 			}

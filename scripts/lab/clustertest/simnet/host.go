@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/cluster/mux"
+	"phonond/cluster/transport"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 	connectTimeout = 127 * time.Second
 )
 
-// Host is a machine on the network. It implements mux.Network.
+// Host is a machine on the network. It implements transport.Network.
 type Host struct {
 	net    *Network
 	name   string
@@ -33,7 +33,7 @@ type Host struct {
 	nextPort  int
 }
 
-var _ mux.Network = (*Host)(nil)
+var _ transport.Network = (*Host)(nil)
 
 // Name returns the name of the host.
 func (h *Host) Name() string { return h.name }

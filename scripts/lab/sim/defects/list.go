@@ -140,7 +140,7 @@ var All = []Defect{
 	{
 		Name: "replica-without-number", What: "a node with an empty disk votes in the place of the replica that it has lost",
 		Sign:  unexplained + `|goes back from term|votes for|` + differ,
-		File:  "cluster/replicas/names.go",
+		File:  "cluster/placement/names.go",
 		Edits: []Edit{{"	if number == 0 {\n", "	if number < 1<<63 {\n"}},
 		Most:  200,
 	},
@@ -372,7 +372,7 @@ var All = []Defect{
 	{
 		Name: "time-stays-wrong", What: "the command that sets the time of day only says what it would do",
 		Sign: `the time of day cannot be set`,
-		File: "cluster/operate/clock.go",
+		File: "cluster/admin/clock.go",
 		Edits: []Edit{{
 			"	if !dry {\n",
 			"	if !dry && by == 0 {\n",
@@ -382,7 +382,7 @@ var All = []Defect{
 	{
 		Name: "hold-is-ignored", What: "an upgrade ends although an operator holds it open",
 		Sign: `was held open, and has ended`,
-		File: "cluster/upgrade/upgrade.go",
+		File: "cluster/metadata/upgrade.go",
 		Edits: []Edit{{
 			`s.Settings[Setting] != "" && s.Features < system.Features`,
 			`s.Settings[Setting] != "" && s.Features < 0`,
@@ -402,7 +402,7 @@ var All = []Defect{
 	{
 		Name: "near-lacks-own-writes", What: "a replica near a client answers although it may lack what the client has written",
 		Sign: `to a connection that has written`,
-		File: "cluster/near/near.go",
+		File: "cluster/localread/near.go",
 		Edits: []Edit{{
 			"return p.index >= seen.index && (recent || seen.asked > barrier)",
 			"return p.index >= seen.index",
@@ -412,7 +412,7 @@ var All = []Defect{
 	{
 		Name: "near-goes-back", What: "a replica near a client answers although the client has seen a later state",
 		Sign: `answers a connection with value`,
-		File: "cluster/near/near.go",
+		File: "cluster/localread/near.go",
 		Edits: []Edit{
 			{"return p.index >= seen.index && ", "return "},
 			{"least = max(least, seen.index)", "least = p.index"},
@@ -422,7 +422,7 @@ var All = []Defect{
 	{
 		Name: "near-too-old", What: "a replica near a client answers however old its state is",
 		Sign: `after the write of value`,
-		File: "cluster/near/near.go",
+		File: "cluster/localread/near.go",
 		Edits: []Edit{
 			{"ok && age <= r.MaxAge && c.accepts", "ok && c.accepts"},
 			{"p.asked == 0 || age > r.MaxAge || seen.epoch", "p.asked == 0 || seen.epoch"},
@@ -432,7 +432,7 @@ var All = []Defect{
 	{
 		Name: "no-intent", What: "the leader proposes a write without waiting for its intent",
 		Sign: unserializable,
-		File: "cluster/everywhere/intent.go",
+		File: "cluster/localread/everywhere/intent.go",
 		Edits: []Edit{
 			{"closed, ready := l.closed, l.ready(i.seq, l.uptime())", "closed, ready := l.closed, true"},
 			{"b.intents > 0 && l.ready(b.seq, now)", "b.intents > 0 && now > 0"},
@@ -451,7 +451,7 @@ var All = []Defect{
 	{
 		Name: "intent-closed-early", What: "an intent is closed when its write is proposed, not when it is applied",
 		Sign: unserializable,
-		File: "cluster/everywhere/intent.go",
+		File: "cluster/localread/everywhere/intent.go",
 		Edits: []Edit{
 			{"\t\tl.buckets[name].entries--\n", "\t\t_ = name\n"},
 			{"\tl.index = max(l.index, index)\n", ""},
@@ -495,7 +495,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-new-leader", What: "a new leader does not wait out the leases of the earlier one",
 		Sign: unserializable,
-		File: "cluster/everywhere/ledger.go",
+		File: "cluster/localread/everywhere/ledger.go",
 		Edits: []Edit{
 			{"earlier: uptime() + Length + Length/drift,", "earlier: 0,"},
 		},
@@ -513,7 +513,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-missed-intent", What: "a replica that has missed announcements reads before it has caught up",
 		Sign: unserializable,
-		File: "cluster/everywhere/lease.go",
+		File: "cluster/localread/everywhere/lease.go",
 		Edits: []Edit{
 			{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"},
 		},
@@ -522,7 +522,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a holder before its lease expires",
 		Sign: unserializable,
-		File: "cluster/everywhere/ledger.go",
+		File: "cluster/localread/everywhere/ledger.go",
 		Edits: []Edit{
 			{"return now < h.until && ", "return now+Length/2 < h.until && "},
 		},
@@ -531,7 +531,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-first-key", What: "a replica checks only the first key of a read",
 		Sign: unserializable,
-		File: "cluster/everywhere/lease.go",
+		File: "cluster/localread/everywhere/lease.go",
 		Edits: []Edit{
 			{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"},
 		},
@@ -540,7 +540,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-expiry", What: "a replica reads a key that may have expired at the leader",
 		Sign: unserializable,
-		File: "cluster/everywhere/lease.go",
+		File: "cluster/localread/everywhere/lease.go",
 		Edits: []Edit{
 			{"if f.Deadline != 0 && ", "if false && "},
 		},
@@ -556,7 +556,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-no-margin", What: "the clocks of a leader and a replica run further apart than a lease allows for",
 		Sign: unserializable,
-		File: "cluster/everywhere/everywhere.go",
+		File: "cluster/localread/everywhere/everywhere.go",
 		Edits: []Edit{
 			{"const drift = 50", "const drift = -10"},
 		},
@@ -572,7 +572,7 @@ var All = []Defect{
 	{
 		Name: "receipts-stay", What: "receipts do not move with their resource",
 		Sign:   miscountedEvents,
-		File:   "cluster/moving/mover.go",
+		File:   "cluster/rebalance/mover.go",
 		Edits:  []Edit{{"state.ReceiptChunks(fsm.BackupBlock/4, keys)", "state.ReceiptChunks(fsm.BackupBlock/4, nil)"}},
 		Faults: "place", Most: 50,
 	},

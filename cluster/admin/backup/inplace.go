@@ -1,0 +1,251 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"phonond/cluster/metadata"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// This file has the commands with which phononctl restores a backup in place (ADR 35). All of them are idempotent, and any node
+// may execute each, so a restore goes on when a node fails.
+
+// begin adds a restore in place to a state, if the cluster can take one now.
+func begin(s *system.State, r InPlace) error {
+	if err := metadata.CheckFeatureLevel(s, system.FeatureMerge); err != nil {
+		return fmt.Errorf("a backup cannot be restored in place during an upgrade: %w", err)
+	}
+	if s.Move != nil {
+		return errMoving
+	}
+	r.Recovery = lastRecovery(s)
+	return Begin(settingsOf(s), r)
+}
+
+// lastRecovery returns a number that each recovery of a group raises.
+func lastRecovery(s *system.State) (n uint64) {
+	for _, g := range s.Groups {
+		n = max(n, g.Born)
+	}
+	return n
+}
+
+// PHONON.RESTORE CHECK prefix
+func (c *Commands) check(args [][]byte) resp.Value {
+	s, err := c.State.Latest(c.Peers.Ctx)
+	if err == nil {
+		err = begin(s, InPlace{ID: "check", Prefix: string(args[2])})
+	}
+	return okUnless(err)
+}
+
+// PHONON.RESTORE COMPARE region prefix cursor
+func (c *Commands) compare(args [][]byte) resp.Value {
+	if reply := c.unknownRegion(args[2]); reply.IsError() {
+		return reply
+	}
+	if err := metadata.CheckFeatureLevel(c.State.Load(), system.FeatureMerge); err != nil {
+		return refusal(err)
+	}
+	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
+}
+
+// PHONON.RESTORE STATE
+func (c *Commands) state([][]byte) resp.Value {
+	s, err := c.State.Latest(c.Peers.Ctx)
+	if err != nil {
+		return refusal(err)
+	}
+	id := s.Settings[Setting]
+	if id == "" {
+		id = s.Settings[InPlaceSetting]
+	}
+	return resp.Fields("id", id, "advice", Advice(s.Settings), "in-place", InPlaceOf(s.Settings).ID, "doubtful", Doubtful(s.Settings))
+}
+
+// PHONON.RESTORE OPEN id prefix
+func (c *Commands) openRestore(args [][]byte) resp.Value {
+	return c.beginInPlace(InPlace{ID: string(args[2]), Prefix: string(args[3]), Renewals: 1})
+}
+
+func (c *Commands) beginInPlace(r InPlace) resp.Value {
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error { return begin(s, r) })
+	if err != nil {
+		return refusal(err)
+	}
+	return c.onAllGroups(fsm.RestoreBegin, r.ID, strconv.FormatUint(s.Epoch, 10), r.Prefix)
+}
+
+// PHONON.RESTORE RENEW id
+func (c *Commands) renew(args [][]byte) resp.Value { return c.step(Renew, string(args[2])) }
+
+// PHONON.RESTORE STAGE id number block
+func (c *Commands) stage(args [][]byte) resp.Value {
+	if n, err := strconv.ParseUint(string(args[3]), 10, 64); err != nil || n == 0 {
+		return resp.ErrNotInteger
+	}
+	return c.stageBlock(string(args[2]), string(args[3]), args[4])
+}
+
+func (c *Commands) stageBlock(id, number string, block fsm.Block) resp.Value {
+	if reply := c.notInPlace(id); reply.IsError() {
+		return reply
+	}
+	items, err := block.Items()
+	if err != nil {
+		return refusal(err)
+	}
+	return c.sendItems(items, fsm.RestoreStage, id, number)
+}
+
+// notInPlace returns an error unless the restore in place with this id is under way. Otherwise this node knows where its keys live.
+func (c *Commands) notInPlace(id string) resp.Value {
+	if id != "" && InPlaceOf(c.State.Load().Settings).ID == id {
+		return resp.OK
+	}
+	s, err := c.State.Latest(c.Peers.Ctx)
+	switch {
+	case err != nil:
+		return refusal(err)
+	case id == "" || InPlaceOf(s.Settings).ID != id:
+		return refusal(ErrEnded)
+	}
+	return resp.Err("TRYAGAIN this node does not know the restore yet")
+}
+
+// PHONON.RESTORE FENCE id
+func (c *Commands) fence(args [][]byte) resp.Value {
+	if reply := c.step(Fence, string(args[2])); reply.IsError() {
+		return reply
+	}
+	return c.onAllGroups(fsm.RestoreFence, string(args[2]))
+}
+
+// PHONON.RESTORE COMMIT id token [functions]
+func (c *Commands) commit(args [][]byte) resp.Value {
+	if len(args) > 5 {
+		return resp.ErrSyntax
+	}
+	var libraries []system.Library
+	if len(args) == 5 {
+		var fault resp.Value
+		if libraries, fault = c.Libraries(c.Peers.Ctx, args[4]); fault.IsError() {
+			return fault
+		}
+	}
+	return c.commitInPlace(string(args[2]), args[3], libraries)
+}
+
+// commitInPlace prepares all groups, and then records the decision. Libraries, if there are any, replace those of the cluster.
+func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Library) resp.Value {
+	prepared := c.step(Fence, id)
+	if !prepared.IsError() && token != nil {
+		prepared = c.raiseTokens([][]byte{nil, token})
+	}
+	if !prepared.IsError() {
+		prepared = c.onAllGroups(fsm.RestorePrepare, id)
+	}
+	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		if prepared.IsError() && !WasCommitted(s.Settings, id) { // else this is a retry, and groups may be done
+			return errUnprepared
+		}
+		if len(libraries) > 0 && !WasCommitted(s.Settings, id) {
+			s.Libraries = libraries
+		}
+		return Commit(settingsOf(s), id, lastRecovery(s))
+	})
+	if errors.Is(err, errUnprepared) {
+		return prepared
+	}
+	return okUnless(err)
+}
+
+var errUnprepared = errors.New("a group is not prepared")
+
+// cancelInPlace rolls a restore back, unless it is committed. A group that cannot be reached follows later: see [Commands.Run].
+func (c *Commands) cancelInPlace(id string) resp.Value {
+	committed := false
+	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		committed = WasCommitted(s.Settings, id)
+		if !committed && InPlaceOf(s.Settings).ID == id {
+			End(s.Settings, lastRecovery(s))
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return refusal(err)
+	case committed:
+		return resp.Err("ERR the restore is committed, and cannot be rolled back: the cluster completes it by itself. To undo it, restore the file with the keys from before")
+	}
+	c.onAllGroups(fsm.RestoreAbort, id)
+	return resp.OK
+}
+
+// step changes the settings.
+func (c *Commands) step(change func(settings map[string]string, id string) error, id string) resp.Value {
+	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error { return change(settingsOf(s), id) })
+	return okUnless(err)
+}
+
+// PHONON.RESTORE REGIONS key [key ...]
+func (c *Commands) regionsOf(args [][]byte) resp.Value {
+	table, regions := c.Table.Load(), make([]resp.Value, len(args)-2)
+	for i, key := range args[2:] {
+		regions[i] = resp.Str(table.Region(key))
+	}
+	return resp.List(regions...)
+}
+
+// The phononctl of release b77a793 sends HOLD, REPLACE, DELETE, LOAD and END. They are mapped to the steps above, without a lease.
+
+// PHONON.RESTORE HOLD id prefix
+func (c *Commands) hold(args [][]byte) resp.Value {
+	r := InPlace{Step: Fenced, ID: string(args[2]), Prefix: string(args[3])}
+	reply := c.beginInPlace(r)
+	if reply.IsError() {
+		return reply
+	}
+	if reply = c.fence(args); reply.IsError() {
+		return reply
+	}
+	return resp.Str(r.String())
+}
+
+// PHONON.RESTORE REPLACE id token
+func (c *Commands) replace(args [][]byte) resp.Value {
+	reply := c.notInPlace(ID(string(args[2])))
+	if !reply.IsError() {
+		reply = c.raiseTokens(args[2:])
+	}
+	if reply.IsError() {
+		return reply
+	}
+	return resp.Str(string(args[2]))
+}
+
+// PHONON.RESTORE DELETE id database key [key ...]
+//
+// The groups find these keys by themselves, after the commit.
+func (c *Commands) delete(args [][]byte) resp.Value {
+	if reply := c.notInPlace(ID(string(args[2]))); reply.IsError() {
+		return reply
+	}
+	return resp.Int(len(args) - 4)
+}
+
+// inPlace reports whether the id in a command is the reply of HOLD.
+func inPlace(id []byte) bool { return strings.HasPrefix(string(id), string(Fenced)+" ") }
+
+// endInPlace commits a restore, and waits until it is complete.
+func (c *Commands) endInPlace(id string) resp.Value {
+	reply := c.commitInPlace(id, nil, nil)
+	for !reply.IsError() && InPlaceOf(c.State.Load().Settings).ID == id && c.Tasks.Pause(followEvery, true) {
+	}
+	return reply
+}

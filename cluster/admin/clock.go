@@ -1,0 +1,109 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"phonond/cluster/clock"
+	"phonond/cluster/placement"
+	"phonond/cluster/route"
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+)
+
+// PHONON.CLOCK [SET [DRYRUN]]
+//
+// SET replies with the groups whose time was wrong.
+func (c *Commands) clock(args [][]byte) resp.Value {
+	set, dry := false, false
+	for i, a := range args[1:] {
+		switch word := strings.ToUpper(string(a)); {
+		case i == 0 && word == "SET":
+			set = true
+		case i == 1 && word == "DRYRUN":
+			dry = true
+		default:
+			return resp.ErrSyntax
+		}
+	}
+	c.ReadClocks()
+	f := c.Clocks.Findings()
+	if !set {
+		return c.listClocks(f)
+	}
+	if err := c.maySetTime(f); err != nil {
+		return resp.Err("ERR the time cannot be set: " + err.Error())
+	}
+	var done []resp.Value
+	for _, g := range f.Groups {
+		if !g.Wrong {
+			continue
+		}
+		row := c.correct(g, dry)
+		if row.IsError() {
+			return row
+		}
+		done = append(done, row)
+	}
+	return resp.List(done...)
+}
+
+// correct sets the time of a group, or only says what that would mean.
+func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
+	expires, by := c.expiring(g.Name), -g.Ahead
+	if expires.IsError() {
+		return expires
+	}
+	if !dry {
+		var err error
+		if by, err = c.SetTime(g.Name); err != nil {
+			return route.Refusal(err)
+		}
+		if (by + g.Ahead).Abs() > clock.Limit {
+			return resp.Err(fmt.Sprintf("ERR the leader of group %s has just changed, or the time was set a moment ago: look at it again", g.Name))
+		}
+		c.Log.Info("an operator has set the time of day", "group", g.Name, "by", by)
+	}
+	return resp.Fields("group", g.Name, "moved_ms", by.Milliseconds(), "expiring_keys", expires.Int)
+}
+
+// maySetTime returns an error if the time of the groups cannot be set by the clocks of the nodes.
+func (c *Commands) maySetTime(f *clock.Findings) error {
+	if err := c.Survey.Supported(fsm.SetTime); err != nil {
+		return err
+	}
+	if !f.Agreed {
+		return errors.New("the clocks of the nodes differ, and it is not known which are right: correct them first, with NTP")
+	}
+	return nil
+}
+
+// expiring counts the keys of a group that have a deadline.
+func (c *Commands) expiring(group string) resp.Value {
+	if group == placement.System {
+		return resp.Int(0)
+	}
+	reply := c.Router().RunOne(c.Peers.Ctx, 0, group, "keyspace")
+	if reply.IsError() {
+		return reply
+	}
+	total := int64(0)
+	for _, db := range reply.Elems { // database, keys, keys with a deadline, mean time to live
+		total += db.Elems[2].Int
+	}
+	return resp.Int64(total)
+}
+
+func (c *Commands) listClocks(f *clock.Findings) resp.Value {
+	var nodes, groups []resp.Value
+	for _, c := range f.Clocks {
+		nodes = append(nodes, resp.Fields("node", c.Node, "known", c.Known, "ahead_ms", c.Ahead.Milliseconds(), "error_ms", c.Error.Milliseconds(), "wrong", c.Wrong))
+	}
+	for _, g := range f.Groups {
+		groups = append(groups, resp.Fields("group", g.Name, "leader", g.Leader, "ahead_ms", g.Ahead.Milliseconds(), "wrong", g.Wrong))
+	}
+	now, _ := c.Clocks.Now()
+	return resp.Fields("agreed", f.Agreed, "time", time.UnixMilli(now).UTC().Format(time.RFC3339), "nodes", resp.List(nodes...), "groups", resp.List(groups...))
+}

@@ -1,0 +1,221 @@
+package admin
+
+import (
+	"crypto/sha1"
+	"encoding/hex"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/cluster/health"
+	"phonond/cluster/route"
+	"phonond/fsm/system"
+	"phonond/redisproto"
+	"phonond/redisproto/resp"
+)
+
+var errNoCluster = resp.Err("ERR This instance has cluster support disabled")
+
+// guessing has the names that rueidis and valkey-go give themselves. By default, they ask every server for its slots. If it has some,
+// they take it for a Redis Cluster, and then panic at commands with keys in different slots.
+var guessing = map[string]bool{"rueidis": true, "valkey": true}
+
+// unlessGuessed makes a subcommand of CLUSTER answer such libraries as a single Redis does, unless resp.cluster_enabled is set.
+func (c *InfoCommands) unlessGuessed(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
+	return func(client *redisproto.Client, args [][]byte) resp.Value {
+		if !c.Config.RESP.ClusterEnabled && guessing[client.Library()] {
+			return errNoCluster
+		}
+		return run(client, args)
+	}
+}
+
+// shard is a region's group as Redis Cluster shows it.
+type shard struct {
+	health.GroupView
+	slots []system.Slots
+}
+
+// shards returns the groups of the regions, in the order of the regions.
+func (c *InfoCommands) shards() []shard {
+	state := c.State.Load()
+	groups := c.Survey.Groups()
+	var list []shard
+	for _, r := range state.Regions {
+		s := shard{}
+		for _, g := range groups {
+			if g.Name == r.Name {
+				s.GroupView = g
+			}
+		}
+		for _, slots := range state.Slots {
+			if slots.Region == r.Name {
+				s.slots = append(s.slots, slots)
+			}
+		}
+		list = append(list, s)
+	}
+	return list
+}
+
+// members returns the shard's nodes, the leader first.
+func (s *shard) members() []health.ReplicaView {
+	list := slices.Clone(s.Replicas)
+	slices.SortStableFunc(list, func(a, b health.ReplicaView) int {
+		switch {
+		case a.Node == s.Leader:
+			return -1
+		case b.Node == s.Leader:
+			return 1
+		}
+		return 0
+	})
+	return list
+}
+
+// redisID returns a node's id in Redis's form: 40 hex digits.
+func redisID(node string) string {
+	sum := sha1.Sum([]byte(node))
+	return hex.EncodeToString(sum[:])
+}
+
+// endpoint returns the address of a node for clients.
+func (c *InfoCommands) endpoint(id string) (host string, port int) {
+	for _, node := range c.Nodes() {
+		if node.ID == id {
+			h, p, _ := net.SplitHostPort(node.RESPAddr)
+			host = h
+			port, _ = strconv.Atoi(p)
+		}
+	}
+	return host, port
+}
+
+// CLUSTER MYID
+func (c *InfoCommands) clusterMyID([][]byte) resp.Value { return resp.Str(redisID(c.Peers.Self)) }
+
+// CLUSTER KEYSLOT key
+func clusterKeySlot(args [][]byte) resp.Value { return resp.Int(int(route.Slot(args[2]))) }
+
+// CLUSTER INFO
+func (c *InfoCommands) clusterInfo([][]byte) resp.Value {
+	if !c.Config.RESP.ClusterEnabled {
+		return fieldLines(c.infoCluster())
+	}
+	assigned, ok, size := 0, 0, 0
+	for _, s := range c.shards() {
+		count := 0
+		for _, r := range s.slots {
+			count += int(r.Last) - int(r.First) + 1
+		}
+		assigned += count
+		if s.Leader != "" {
+			ok += count
+		}
+		if count > 0 {
+			size++
+		}
+	}
+	state := "ok"
+	if ok < assigned {
+		state = "fail"
+	}
+	cluster := c.State.Load()
+	return fieldLines([]redisproto.Field{
+		field("cluster_enabled", 1), field("cluster_state", state), field("cluster_slots_assigned", assigned), field("cluster_slots_ok", ok),
+		field("cluster_slots_pfail", 0), field("cluster_slots_fail", assigned-ok), field("cluster_known_nodes", len(cluster.Nodes)),
+		field("cluster_size", size), field("cluster_current_epoch", cluster.Epoch), field("cluster_my_epoch", cluster.Epoch),
+	})
+}
+
+// fieldLines returns fields in the form of INFO: one line for each.
+func fieldLines(fields []redisproto.Field) resp.Value {
+	var b strings.Builder
+	for _, f := range fields {
+		fmt.Fprintf(&b, "%s:%s\r\n", f.Name, f.Value)
+	}
+	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
+}
+
+// CLUSTER NODES
+func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
+	if !c.Config.RESP.ClusterEnabled {
+		return errNoCluster
+	}
+	shards := c.shards()
+	alive := map[string]bool{c.Peers.Self: true}
+	for _, m := range c.Heard() {
+		alive[m.ID] = alive[m.ID] || m.Alive
+	}
+	var b strings.Builder
+	for _, node := range c.Nodes() {
+		flags, master, slots, epoch := "slave", "-", "", uint64(0)
+		for _, s := range shards {
+			switch {
+			case s.Leader == node.ID:
+				flags, master, epoch = "master", "-", s.Term
+				for _, r := range s.slots {
+					slots += fmt.Sprintf(" %d-%d", r.First, r.Last)
+				}
+			case s.Name == node.Region && s.Leader != "" && flags == "slave":
+				master, epoch = redisID(s.Leader), s.Term
+			}
+		}
+		link := "connected"
+		if node.ID == c.Peers.Self {
+			flags = "myself," + flags
+		}
+		if !alive[node.ID] {
+			flags, link = flags+",fail?", "disconnected"
+		}
+		_, bus, _ := net.SplitHostPort(node.ClusterAddr)
+		fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n", redisID(node.ID), node.RESPAddr, bus, flags, master, epoch, link, slots)
+	}
+	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
+}
+
+// CLUSTER SLOTS
+func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
+	list := resp.EmptyArray
+	for _, s := range c.shards() {
+		if s.Leader == "" {
+			continue // like Redis, which leaves out slots without a node that serves them
+		}
+		for _, r := range s.slots {
+			entry := []resp.Value{resp.Int(int(r.First)), resp.Int(int(r.Last))}
+			for _, m := range s.members() {
+				host, port := c.endpoint(m.Node)
+				entry = append(entry, resp.List(resp.Str(host), resp.Int(port), resp.Str(redisID(m.Node)), resp.EmptyArray))
+			}
+			list.Elems = append(list.Elems, resp.List(entry...))
+		}
+	}
+	return list
+}
+
+// CLUSTER SHARDS
+func (c *InfoCommands) clusterShards([][]byte) resp.Value {
+	list := resp.EmptyArray
+	for _, s := range c.shards() {
+		var slots, nodes []resp.Value
+		for _, r := range s.slots {
+			slots = append(slots, resp.Int(int(r.First)), resp.Int(int(r.Last)))
+		}
+		for _, m := range s.members() {
+			host, port := c.endpoint(m.Node)
+			role, health := "replica", "online"
+			if m.Node == s.Leader {
+				role = "master"
+			}
+			if !m.Answered {
+				health = "failed"
+			}
+			nodes = append(nodes, resp.Fields("id", redisID(m.Node), "port", port, "ip", host, "endpoint", host,
+				"role", role, "replication-offset", m.LastLog, "health", health))
+		}
+		list.Elems = append(list.Elems, resp.Fields("slots", resp.List(slots...), "nodes", resp.List(nodes...)))
+	}
+	return list
+}

@@ -1,0 +1,193 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"phonond/cluster/placement"
+	"phonond/cluster/rpc"
+	"phonond/fsm/system"
+)
+
+// This file measures the round trips between regions. They say what a write costs that has to reach the nodes of
+// another region.
+
+const (
+	speakers = 2 // how many nodes of each region measure
+	attempts = 3 // of each measurement; the shortest counts, because the first one may have to connect
+)
+
+// trips are the round trips between regions.
+type trips map[[2]string]time.Duration
+
+func between(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
+
+// measureTrips has nodes of each region measure the round trips to the other regions. Pairs of regions that cannot
+// reach each other are missing.
+func (c *Commands) measureTrips() trips {
+	state := c.State.Load()
+	asked := map[string][]string{} // by region
+	var nodes []string
+	for _, node := range state.Nodes {
+		if len(asked[node.Region]) < speakers {
+			asked[node.Region] = append(asked[node.Region], node.ID)
+			nodes = append(nodes, node.ID)
+		}
+	}
+	if len(asked) < 2 {
+		return nil
+	}
+	t := trips{}
+	for from, answer := range rpc.AskAll(c.Peers, func(ctx context.Context, node string) (map[string]time.Duration, error) {
+		if !slices.Contains(nodes, node) {
+			return nil, nil
+		}
+		return rpc.AskJSON[map[string]time.Duration](ctx, c.Peers, node, "trips", nodes)
+	}) {
+		for to, took := range answer {
+			pair := between(state.Node(from).Region, state.Node(to).Region)
+			if best, known := t[pair]; !known || took < best {
+				t[pair] = took
+			}
+		}
+	}
+	return t
+}
+
+// tripsTo measures the round trips to those of the nodes that are in other regions.
+func (c *Commands) tripsTo(nodes []string) map[string]time.Duration {
+	state := c.State.Load()
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout/2)
+	defer cancel()
+	var mu sync.Mutex
+	var measuring sync.WaitGroup
+	to := map[string]time.Duration{}
+	for _, id := range nodes {
+		if node := state.Node(id); node == nil || node.Region == c.Region {
+			continue
+		}
+		measuring.Go(func() {
+			for range attempts {
+				began := time.Now()
+				if _, err := c.Peers.Ask(ctx, id, "features", nil); err != nil {
+					return
+				}
+				mu.Lock()
+				if best, known := to[id]; !known || time.Since(began) < best {
+					to[id] = time.Since(began)
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	measuring.Wait()
+	return to
+}
+
+// of describes the round trips from a region, such as "us-west-1=70ms,eu-west-1=81ms".
+func (t trips) of(region string, others []string) string {
+	var list []string
+	for _, other := range others {
+		if took, known := t[between(region, other)]; known && other != region {
+			list = append(list, fmt.Sprintf("%s=%v", other, took.Round(time.Millisecond/10)))
+		}
+	}
+	return strings.Join(list, ",")
+}
+
+// write returns how long a write in a group waits for other regions. The leader needs the answers of half of the other
+// voters. ok is false if a round trip is not known.
+func (t trips) write(s *system.State, g *system.Group) (wait time.Duration, ok bool) {
+	if len(g.Leaders) == 0 {
+		return 0, false
+	}
+	home := s.Node(g.Leaders[0]).Region
+	var waits []time.Duration
+	for _, id := range g.Voters {
+		if region := s.Node(id).Region; region == home {
+			waits = append(waits, 0)
+		} else if took, known := t[between(home, region)]; known {
+			waits = append(waits, took)
+		} else {
+			return 0, false
+		}
+	}
+	slices.Sort(waits)
+	return waits[len(waits)/2], true
+}
+
+// farthest returns the longest round trip from the home of a group to another region with a replica. ok is false if it is not known.
+func (t trips) farthest(s *system.State, g *system.Group) (longest time.Duration, ok bool) {
+	for _, id := range g.Replicas() {
+		if region := s.Node(id).Region; region != g.Home {
+			took, known := t[between(g.Home, region)]
+			if !known {
+				return 0, false
+			}
+			longest = max(longest, took)
+		}
+	}
+	return longest, true
+}
+
+// writesEverywhere says how long writes of keys with a prefix take while these are read in every region, or after that has ended, a line
+// for each group that has such keys.
+func (c *Commands) writesEverywhere(s *system.State, prefix string, everywhere bool) (list []string) {
+	owners := map[string]bool{}
+	for i := range placement.MaxRegions * 4 { // if keys are spread, those with the same prefix are in many groups
+		owners[c.Table.Load().Region([]byte(prefix+strconv.Itoa(i)))] = true
+	}
+	t := c.measureTrips()
+	for _, name := range slices.Sorted(maps.Keys(owners)) {
+		g := s.Group(name)
+		if g == nil {
+			continue
+		}
+		home, ok := t.write(s, g)
+		farthest, known := t.farthest(s, g)
+		before, after := home, home+farthest
+		if !everywhere {
+			before, after = after, before
+		}
+		if ok && known {
+			list = append(list, fmt.Sprintf("group %s: a write of these keys will wait %v for other regions, instead of %v", name, after.Round(time.Millisecond), before.Round(time.Millisecond)))
+		} else {
+			list = append(list, fmt.Sprintf("group %s: how long a write of these keys will wait is not known, because a region cannot be reached", name))
+		}
+	}
+	return list
+}
+
+// costs says what a change of the replicas changes for writes, a line for each group.
+func (c *Commands) costs(before, after *system.State) (list []string) {
+	regions := func(s *system.State, g *system.Group) (list []string) {
+		for _, id := range g.Voters {
+			list = append(list, s.Node(id).Region)
+		}
+		slices.Sort(list)
+		return append(list, g.Home)
+	}
+	var t trips
+	for i := range after.Groups {
+		now := &after.Groups[i]
+		was := before.Group(now.Name)
+		if was == nil || slices.Equal(regions(before, was), regions(after, now)) {
+			continue
+		}
+		if t == nil {
+			t = c.measureTrips()
+		}
+		old, ok := t.write(before, was)
+		wait, known := t.write(after, now)
+		if ok && known && max(old-wait, wait-old) >= time.Millisecond {
+			list = append(list, fmt.Sprintf("group %s: a write will wait %v for other regions, instead of %v", now.Name, wait.Round(time.Millisecond), old.Round(time.Millisecond)))
+		}
+	}
+	return list
+}

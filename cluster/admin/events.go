@@ -1,0 +1,160 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/redisproto"
+	"phonond/redisproto/resp"
+)
+
+// eventsQuery has the arguments of an EVENTS command, and the events found so far.
+type eventsQuery struct {
+	db      int
+	pattern string
+	cursor  map[string]string // by group: the index of the last event, or "$" for the latest
+	count   int
+	block   time.Duration // -1: do not wait; 0: no limit
+	events  []resp.Value
+}
+
+const (
+	defaultEvents = 100
+	maxEventsRead = 10_000
+	// eventsStep is how long one request to a group waits for events. A replica that has lost the
+	// leadership gets no events, and notices the loss only at the next request.
+	eventsStep = time.Second
+)
+
+// parseEvents parses key|prefix* FROM cursor [COUNT n] [BLOCK ms]. The cursor is 0 for the oldest
+// event that is kept, $ for events from now on, or the cursor of the last reply.
+func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, fault resp.Value) {
+	q = eventsQuery{db: db, pattern: string(args[1]), cursor: map[string]string{}, count: defaultEvents, block: -1}
+	if !strings.EqualFold(string(args[2]), "FROM") || len(args)%2 != 0 {
+		return q, resp.ErrSyntax
+	}
+	for i := 4; i < len(args); i += 2 {
+		v, err := strconv.ParseInt(string(args[i+1]), 10, 64)
+		switch name := strings.ToUpper(string(args[i])); {
+		case name != "COUNT" && name != "BLOCK":
+			return q, resp.ErrSyntax
+		case err != nil || v < 0 || name == "COUNT" && (v < 1 || v > maxEventsRead):
+			return q, resp.Err("ERR COUNT is a number from 1 to " + strconv.Itoa(maxEventsRead) + ", BLOCK one of milliseconds, 0 for ever")
+		case name == "COUNT":
+			q.count = int(v)
+		default:
+			q.block = time.Duration(min(v, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
+		}
+	}
+	groups := c.owners()
+	if !strings.HasSuffix(q.pattern, "*") {
+		groups = []string{c.Table.Load().Region(args[1])}
+	}
+	return q, q.start(string(args[3]), groups)
+}
+
+// start sets the cursor for the groups that are asked.
+func (q *eventsQuery) start(from string, groups []string) (fault resp.Value) {
+	first := "0"
+	if from == "$" {
+		first = from
+	}
+	for _, g := range groups {
+		q.cursor[g] = first
+	}
+	if from == first {
+		return fault
+	}
+	for _, part := range strings.Split(from, ",") {
+		g, index, ok := strings.Cut(part, ":")
+		if _, err := strconv.ParseUint(index, 10, 63); !ok || err != nil {
+			return resp.Err("ERR FROM is 0, $, or the cursor of a reply")
+		}
+		if _, known := q.cursor[g]; known {
+			q.cursor[g] = index
+		}
+	}
+	return fault
+}
+
+// eventsPattern returns the prefix in a call of EVENTS, if it has one instead of a key.
+func eventsPattern(args [][]byte) [][]byte {
+	if !bytes.HasSuffix(args[1], []byte("*")) {
+		return nil
+	}
+	return args[1:2]
+}
+
+// String returns the cursor for the reply.
+func (q *eventsQuery) String() string {
+	var parts []string
+	for g, index := range q.cursor {
+		parts = append(parts, g+":"+index)
+	}
+	slices.Sort(parts)
+	return strings.Join(parts, ",")
+}
+
+// EVENTS key|prefix* FROM cursor [COUNT n] [BLOCK ms]
+func (c *InfoCommands) readEvents(client *redisproto.Client, args [][]byte) resp.Value {
+	q, fault := c.parseEvents(client.DB(), args)
+	if fault.IsError() {
+		return fault
+	}
+	reply := c.readOnce(client.Context(), &q, 0) // events that exist, and the index that "$" stands for
+	if q.block < 0 || len(q.events) > 0 || reply.IsError() {
+		return reply
+	}
+	if instead, ok := client.Block(q.block, func(ctx context.Context) {
+		for ctx.Err() == nil && len(q.events) == 0 && !reply.IsError() {
+			reply = c.readOnce(ctx, &q, eventsStep)
+		}
+	}); !ok {
+		return instead
+	}
+	return q.reply()
+}
+
+func (q *eventsQuery) reply() resp.Value {
+	return resp.List(resp.Str(q.String()), resp.List(q.events...))
+}
+
+// readOnce asks the groups in parallel and moves the cursor. When one group has events, it does not
+// wait for the others.
+func (c *InfoCommands) readOnce(ctx context.Context, q *eventsQuery, wait time.Duration) resp.Value {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		group string
+		reply resp.Value
+	}
+	answers := make(chan answer, len(q.cursor))
+	for group, since := range q.cursor {
+		go func() { answers <- answer{group, c.told(ctx, q, group, since, wait)} }()
+	}
+	for range len(q.cursor) {
+		a := <-answers
+		switch {
+		case a.reply.IsError():
+			return a.reply
+		case len(a.reply.Elems) == 0 || len(q.events)+len(a.reply.Elems)-1 > q.count:
+			continue // these events do not fit into COUNT; the next call gets them
+		}
+		q.cursor[a.group] = strconv.FormatInt(a.reply.Elems[0].Int, 10)
+		q.events = append(q.events, a.reply.Elems[1:]...)
+		if wait > 0 && len(q.events) > 0 {
+			break
+		}
+	}
+	return q.reply()
+}
+
+// told asks one group for its events.
+func (c *InfoCommands) told(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
+	return c.Router().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count), strconv.FormatInt(wait.Milliseconds(), 10))
+}

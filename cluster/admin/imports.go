@@ -1,0 +1,127 @@
+package admin
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"phonond/cluster/health"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// phononctl import writes keys as any client does. The cluster only keeps a record of each import that is not complete, so that
+// PHONON.STATUS can say that keys are missing, and how to continue.
+
+// importSetting begins the names of the settings with these records. A value has the arguments of phononctl import.
+const importSetting = "import:"
+
+// The limits leave room for the other settings.
+const (
+	maxImports    = 16
+	maxImportArgs = 2048
+)
+
+func importName(source []byte) string {
+	sum := sha256.Sum256(source)
+	return fmt.Sprintf("%s%x", importSetting, sum[:8])
+}
+
+// imports returns the names of the records.
+func imports(s *system.State) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Settings)), func(name string) bool { return !strings.HasPrefix(name, importSetting) })
+}
+
+// PHONON.IMPORT CHECK [key bytes ...]
+func (c *Commands) checkImport(args [][]byte) resp.Value {
+	if len(args)%2 != 0 {
+		return resp.ErrSyntax
+	}
+	table, growth := c.Table.Load(), map[string]int64{}
+	for pair := range slices.Chunk(args[2:], 2) {
+		bytes, err := strconv.ParseUint(string(pair[1]), 10, 44) // the sum cannot overflow
+		if err != nil {
+			return resp.ErrSyntax
+		}
+		group := table.Region(pair[0])
+		growth[group] = min(growth[group]+int64(bytes), 1<<50)
+	}
+	if err := c.Survey.CheckCapacity(growth); err != nil {
+		return resp.Err("OOM " + err.Error())
+	}
+	return resp.OK
+}
+
+// PHONON.IMPORT BEGIN source arguments
+func (c *Commands) beginImport(args [][]byte) resp.Value {
+	name, line := importName(args[2]), string(args[3])
+	if line == "" || len(line) > maxImportArgs || !utf8.ValidString(line) || strings.ContainsFunc(line, unicode.IsControl) {
+		return resp.Err(fmt.Sprintf("ERR the arguments of an import have to be one line of text, of at most %d bytes", maxImportArgs))
+	}
+	return c.changeImports(func(s *system.State) error {
+		if s.Settings[name] == "" && len(imports(s)) >= maxImports {
+			return fmt.Errorf("%d other imports are not complete: finish them, or run phononctl import --cancel", maxImports)
+		}
+		if s.Settings == nil {
+			s.Settings = map[string]string{}
+		}
+		s.Settings[name] = line
+		return nil
+	})
+}
+
+// PHONON.IMPORT END [source]
+func (c *Commands) endImport(args [][]byte) resp.Value {
+	if len(args) > 3 {
+		return resp.ErrSyntax
+	}
+	return c.changeImports(func(s *system.State) error {
+		for _, name := range imports(s) {
+			if len(args) == 2 || name == importName(args[2]) {
+				delete(s.Settings, name)
+			}
+		}
+		return nil
+	})
+}
+
+func (c *Commands) changeImports(change func(*system.State) error) resp.Value {
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
+	defer cancel()
+	if _, err := c.State.Change(ctx, change); err != nil {
+		return resp.Err("ERR " + resp.OneLine(err.Error()))
+	}
+	return resp.OK
+}
+
+// importWarnings says how to continue each import that is not complete.
+func (c *Commands) importWarnings(state *system.State, groups []health.GroupView) (list []string) {
+	names := imports(state)
+	if len(names) == 0 {
+		return nil
+	}
+	oneByte := map[string]int64{}
+	for _, name := range state.RegionNames() {
+		oneByte[name] = 1
+	}
+	when := "if phononctl import was interrupted"
+	if !allLed(groups) {
+		when = "when all groups have a leader"
+	} else if c.Survey.CheckCapacity(oneByte) != nil {
+		when = "when there is room"
+	}
+	for _, name := range names {
+		text := fmt.Sprintf("an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, state.Settings[name])
+		if systemLed(groups) {
+			text += `; "phononctl import --cancel" abandons it and keeps the keys that were copied`
+		}
+		list = append(list, text)
+	}
+	return list
+}

@@ -1,0 +1,272 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/group"
+	"phonond/cluster/metadata"
+	"phonond/cluster/mirror"
+	"phonond/fsm"
+	"phonond/redisproto"
+	"phonond/redisproto/resp"
+)
+
+// section is a part of INFO.
+type section struct {
+	name   string
+	extra  bool // only in "all" and "everything"
+	fields func(c *InfoCommands) []redisproto.Field
+}
+
+// infoSections are the sections of INFO, in Redis's order.
+var infoSections = []section{
+	{"server", false, (*InfoCommands).infoServer},
+	{"clients", false, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoClients() }},
+	{"memory", false, (*InfoCommands).infoMemory},
+	{"persistence", false, (*InfoCommands).infoPersistence},
+	{"stats", false, (*InfoCommands).infoStats},
+	{"replication", false, (*InfoCommands).infoReplication},
+	{"CPU", false, infoCPU},
+	{"modules", false, func(*InfoCommands) []redisproto.Field { return nil }},
+	{"commandstats", true, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoCommandStats() }},
+	{"errorstats", false, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoErrorStats() }},
+	{"latencystats", true, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoLatencyStats() }},
+	{"cluster", false, (*InfoCommands).infoCluster},
+	{"phonond", false, (*InfoCommands).infoPhonond},
+	{"locks", false, (*InfoCommands).infoLocks},
+	{"mirror", false, (*InfoCommands).infoMirror},
+	{"keyspace", false, (*InfoCommands).infoKeyspace},
+}
+
+// INFO [section [section ...]]
+func (c *InfoCommands) info(args [][]byte) resp.Value {
+	wanted := map[string]bool{}
+	for _, a := range args[1:] {
+		wanted[strings.ToLower(string(a))] = true
+	}
+	all := wanted["all"] || wanted["everything"]
+	usual := all || len(wanted) == 0 || wanted["default"]
+	var b strings.Builder
+	for _, s := range infoSections {
+		if !all && !(usual && !s.extra) && !wanted[strings.ToLower(s.name)] {
+			continue
+		}
+		if b.Len() > 0 {
+			b.WriteString("\r\n")
+		}
+		fmt.Fprintf(&b, "# %s%s\r\n", strings.ToUpper(s.name[:1]), s.name[1:])
+		for _, f := range s.fields(c) {
+			fmt.Fprintf(&b, "%s:%s\r\n", f.Name, f.Value)
+		}
+	}
+	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
+}
+
+func field[T int | int64 | uint64 | string](name string, v T) redisproto.Field {
+	return redisproto.Field{Name: name, Value: fmt.Sprint(v)}
+}
+
+// Mode returns whether a node presents itself as a single Redis or as a Redis Cluster, in the words of INFO and HELLO.
+func Mode(conf *config.Config) string {
+	if conf.RESP.ClusterEnabled {
+		return "cluster"
+	}
+	return "standalone"
+}
+
+func (c *InfoCommands) infoServer() []redisproto.Field {
+	_, port, _ := net.SplitHostPort(c.Config.RESPAddr())
+	now := time.Now()
+	up := int64(now.Sub(c.Started).Seconds())
+	executable, _ := os.Executable()
+	return []redisproto.Field{
+		field("redis_version", redisproto.DefaultConfig().Version), field("redis_git_sha1", "00000000"), field("redis_git_dirty", 0), field("redis_build_id", "0"),
+		field("redis_mode", Mode(c.Config)), field("phonond_version", c.Version),
+		field("os", runtime.GOOS+" "+runtime.GOARCH), field("arch_bits", strconv.IntSize), field("go_version", runtime.Version()), field("process_id", os.Getpid()),
+		field("run_id", c.RunID), field("tcp_port", port), field("server_time_usec", now.UnixMicro()), field("uptime_in_seconds", up), field("uptime_in_days", up/86400),
+		field("executable", executable), field("config_file", ""),
+	}
+}
+
+// infoMemory reports the memory of the whole process. The data are only a part of it.
+func (c *InfoCommands) infoMemory() []redisproto.Field {
+	m, peak, limit := c.Process()
+	u := readUsage()
+	if u.resident == 0 {
+		u.resident = m.Mapped
+	}
+	data, scripts := int64(0), 0
+	for _, s := range c.Survey.Here() {
+		data, scripts = data+s.Bytes, max(scripts, s.CachedScripts) // each group has the scripts that were used with its keys
+	}
+	list := slices.Concat(amount("used_memory", m.Heap), amount("used_memory_rss", u.resident), amount("used_memory_peak", peak))
+	list = append(list, field("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(m.Heap)/float64(max(peak, 1)))),
+		field("used_memory_overhead", m.Overhead), field("used_memory_dataset", data),
+		field("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", 100*float64(data)/float64(max(m.Heap, 1)))))
+	list = append(list, amount("total_system_memory", u.machine)...)
+	list = append(list, amount("maxmemory", limit)...)
+	return append(list, field("maxmemory_policy", "noeviction"), field("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(u.resident)/float64(max(m.Heap, 1)))),
+		field("mem_fragmentation_bytes", u.resident-m.Heap), field("mem_clients_normal", c.Server().ClientBuffers()), field("mem_allocator", "go"),
+		field("lazyfree_pending_objects", 0), field("number_of_cached_scripts", scripts))
+}
+
+// amount returns a number of bytes twice, as Redis does: as a number, and in a form for people.
+func amount(name string, n int64) []redisproto.Field {
+	text, units := fmt.Sprintf("%dB", n), "KMGT"
+	for size := float64(n); size >= 1024 && units != ""; units = units[1:] {
+		size /= 1024
+		text = fmt.Sprintf("%.2f%c", size, units[0])
+	}
+	return []redisproto.Field{field(name, n), field(name+"_human", text)}
+}
+
+// infoStats adds the counters of this node's replicas to those of the server. Fields for things that
+// phonond does not do, such as forks, are 0.
+func (c *InfoCommands) infoStats() []redisproto.Field {
+	expired := int64(0)
+	for _, s := range c.Survey.Here() {
+		expired += s.Reaped
+	}
+	return append(c.Server().InfoStats(), field("expired_keys", expired), field("evicted_keys", 0),
+		field("sync_full", 0), field("sync_partial_ok", 0), field("sync_partial_err", 0), field("total_forks", 0), field("latest_fork_usec", 0))
+}
+
+func infoCPU(*InfoCommands) []redisproto.Field {
+	u := readUsage()
+	return []redisproto.Field{
+		field("used_cpu_sys", fmt.Sprintf("%.6f", u.system.Seconds())), field("used_cpu_user", fmt.Sprintf("%.6f", u.user.Seconds())),
+		field("used_cpu_sys_children", "0.000000"), field("used_cpu_user_children", "0.000000"),
+	}
+}
+
+func (c *InfoCommands) infoPersistence() []redisproto.Field {
+	loading := 0
+	if c.Router() == nil || c.Closed() != nil {
+		loading = 1
+	}
+	// An acknowledged write is on the disks of a majority. Redis has no field for that, so tools look
+	// at the time of the last save, and at the fields of the append-only file.
+	disk, watched := c.Disk()
+	status := "ok"
+	if disk.Level == group.SpaceFull {
+		status = "err"
+	}
+	list := []redisproto.Field{
+		field("loading", loading), field("async_loading", 0), field("rdb_changes_since_last_save", 0), field("rdb_bgsave_in_progress", 0),
+		field("rdb_last_save_time", time.Now().Unix()), field("rdb_last_bgsave_status", "ok"),
+		field("aof_enabled", 1), field("aof_rewrite_in_progress", 0), field("aof_last_bgrewrite_status", "ok"), field("aof_last_write_status", status),
+		field("last_backup_time", max(c.Backup().Unix(), 0)),
+	}
+	if watched {
+		list = append(list, field("disk_level", disk.Level.String()), field("disk_free", disk.Free))
+	}
+	return list
+}
+
+// infoReplication always reports a master without replicas, because every node accepts writes. Tools
+// that ask look for replicas of Redis's kind.
+func (c *InfoCommands) infoReplication() []redisproto.Field {
+	return []redisproto.Field{
+		field("role", "master"), field("connected_slaves", 0), field("master_failover_state", "no-failover"), field("master_replid", c.RunID),
+		field("master_replid2", strings.Repeat("0", len(c.RunID))), field("master_repl_offset", 0), field("second_repl_offset", -1),
+		field("repl_backlog_active", 0), field("repl_backlog_size", 0), field("repl_backlog_first_byte_offset", 0), field("repl_backlog_histlen", 0),
+	}
+}
+
+func (c *InfoCommands) infoCluster() []redisproto.Field {
+	enabled := 0
+	if c.Config.RESP.ClusterEnabled {
+		enabled = 1
+	}
+	return []redisproto.Field{field("cluster_enabled", enabled)}
+}
+
+func (c *InfoCommands) infoPhonond() []redisproto.Field {
+	list := []redisproto.Field{field("node", c.Peers.Self), field("region", c.Region)}
+	if s := c.State.Load(); s != nil {
+		list = append(list, field("cluster_id", s.ID), field("state_epoch", s.Epoch), field("default_placement", string(metadata.DefaultPlacement(s))))
+	}
+	list = append(list, field("messages_lost", c.MessagesLost()), field("events_dropped", c.EventsDropped()))
+	for _, s := range c.Survey.Here() {
+		list = append(list, field("group_"+s.Group, fmt.Sprintf("state=%s,leader=%s,term=%d,last_log=%d,commit=%d,entries=%d,requests=%d,scripts=%d,script_retries=%d,waiting=%d,snapshots=%d,snapshot_bytes=%d,snapshot_stall_us=%d,snapshot_ms=%d,restore_ms=%d",
+			s.State, s.Leader, s.Term, s.LastLog, s.Commit, s.Entries, s.Requests, s.Scripts, s.ScriptRetries, s.Waiting, s.Snapshots, s.SnapshotBytes, s.SnapshotStall.Microseconds(), s.SnapshotTook.Milliseconds(), s.RestoreTook.Milliseconds())))
+	}
+	return list
+}
+
+// infoKeyspace counts the keys of each database in the whole cluster.
+func (c *InfoCommands) infoKeyspace() []redisproto.Field {
+	router := c.Router()
+	if router == nil {
+		return nil
+	}
+	// Clients ask for this when they connect: a quick reply that lacks a group is better than a late
+	// one.
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, infoTimeout)
+	defer cancel()
+	var sizes [fsm.Databases]struct{ keys, expires, ttls int64 }
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, name := range c.owners() {
+		wg.Go(func() {
+			replies, err := router.Run(ctx, name, fsm.Call("KEYSPACE"))
+			if err != nil || replies[0].IsError() {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, db := range replies[0].Elems { // database, keys, keys with a deadline, mean time to live
+				size := &sizes[db.Elems[0].Int]
+				size.keys += db.Elems[1].Int
+				size.expires += db.Elems[2].Int
+				size.ttls += db.Elems[2].Int * db.Elems[3].Int
+			}
+		})
+	}
+	wg.Wait()
+	var list []redisproto.Field
+	for db, s := range sizes {
+		if s.keys > 0 {
+			list = append(list, field(fmt.Sprintf("db%d", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", s.keys, s.expires, s.ttls/max(s.expires, 1))))
+		}
+	}
+	return list
+}
+
+// infoTimeout is how long INFO waits for the groups.
+const infoTimeout = 500 * time.Millisecond
+
+// infoMirror returns the worst values of all copies, and a field for each copy.
+func (c *InfoCommands) infoMirror() []redisproto.Field {
+	list := c.Mirrors()
+	if list == nil {
+		return nil
+	}
+	var groups []redisproto.Field
+	last, state := mirror.Status{ErrorMs: -1}, mirror.OK
+	for _, s := range list {
+		last.LagMs, last.Waiting = max(last.LagMs, s.LagMs), last.Waiting+s.Waiting
+		if state == mirror.OK || state == mirror.Resync && s.State != mirror.OK {
+			state = s.State
+		}
+		if s.ErrorMs >= 0 && (last.ErrorMs < 0 || s.ErrorMs < last.ErrorMs) {
+			last.Error, last.ErrorMs = s.Error, s.ErrorMs
+		}
+		groups = append(groups, field("mirror_group_"+s.Group, fmt.Sprintf("role=%s,state=%s,lag_entries=%d,lag_ms=%d,waiting=%d,copied=%d,deleted=%d,commands=%d,resyncs=%d",
+			s.Role, s.State, s.LagEntries, s.LagMs, s.Waiting, s.Copied, s.Deleted, s.Commands, s.Resyncs)))
+	}
+	return append([]redisproto.Field{
+		field("mirror_state", string(state)), field("mirror_lag_ms", last.LagMs), field("mirror_waiting", last.Waiting),
+		field("mirror_last_error", last.Error), field("mirror_last_error_ms", last.ErrorMs),
+	}, groups...)
+}

@@ -1,0 +1,89 @@
+package admin
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/group"
+	"phonond/cluster/metrics"
+	"phonond/cluster/route"
+	"phonond/redisproto"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// idle is a backend of a node without data.
+type idle struct{ redisproto.Backend }
+
+func (idle) Specs() []*command.Spec      { return nil }
+func (idle) Loading() (resp.Value, bool) { return resp.Value{}, false }
+
+// say sends lines to a node, and returns the last of as many lines of replies.
+func say(t *testing.T, conf *config.Config, lines ...string) string {
+	t.Helper()
+	c := &InfoCommands{Config: conf}
+	rc := redisproto.DefaultConfig()
+	rc.Commands, rc.Mode = c.Rows(), Mode(conf)
+	srv, err := redisproto.New(rc, idle{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer srv.Close()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go srv.Serve(ln)
+	conn, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	replies := bufio.NewReader(conn)
+	last := ""
+	for _, line := range lines {
+		if _, err := io.WriteString(conn, line+"\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		if last, err = replies.ReadString('\n'); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return last
+}
+
+// TestLibrariesThatGuessSeeOneRedis: rueidis and valkey-go take a server for a Redis Cluster if CLUSTER SLOTS answers.
+func TestLibrariesThatGuessSeeOneRedis(t *testing.T) {
+	const refused, slot = "-ERR This instance has cluster support disabled\r\n", ":12182\r\n"
+	for _, tt := range []struct {
+		library string
+		enabled bool
+		want    string
+	}{
+		{"rueidis", false, refused}, {"valkey", false, refused}, {"go-redis(,go1.26)", false, slot}, {"rueidis", true, slot},
+	} {
+		conf := config.Default()
+		conf.RESP.ClusterEnabled = tt.enabled
+		if got := say(t, conf, "CLIENT SETINFO LIB-NAME "+tt.library, "CLUSTER KEYSLOT foo"); got != tt.want {
+			t.Errorf("%s, %v: %q", tt.library, tt.enabled, got)
+		}
+	}
+}
+
+// TestLastSaveIsRecent: alerts fire if the last save was long ago.
+func TestLastSaveIsRecent(t *testing.T) {
+	now := time.Now()
+	c := &InfoCommands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
+	c.Source = metrics.Source{Disk: func() (group.Space, bool) { return group.Space{}, false }, Backup: func() (never time.Time) { return never }}
+	for _, f := range c.infoPersistence() {
+		if f.Name == "rdb_last_save_time" && f.Value >= fmt.Sprint(now.Unix()) {
+			return
+		}
+	}
+	t.Error("the last save was long ago")
+}

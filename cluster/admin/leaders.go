@@ -1,0 +1,71 @@
+package admin
+
+import (
+	"slices"
+	"strings"
+
+	"phonond/cluster/clock"
+	"phonond/cluster/metadata"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// PHONON.TRANSFER-LEADER group [node]
+func (c *Commands) transferLeader(args [][]byte) resp.Value {
+	name, to := string(args[1]), ""
+	switch {
+	case len(args) > 3:
+		return resp.ErrArity("phonon.transfer-leader")
+	case c.State.Load().Group(name) == nil:
+		return c.State.NoGroup(args[1])
+	case len(args) == 3:
+		to = string(args[2])
+	}
+	if err := c.Lead.Give(name, to); err != nil {
+		return resp.Err("ERR " + err.Error())
+	}
+	return resp.OK
+}
+
+// PHONON.RECOVER group [FROM replica]
+func (c *Commands) recover(args [][]byte) resp.Value {
+	name := string(args[1])
+	switch {
+	case c.State.Load().Group(name) == nil:
+		return c.State.NoGroup(args[1])
+	case len(args) == 4 && strings.EqualFold(string(args[2]), "FROM"):
+		if err := c.Member.Recover(name, string(args[3])); err != nil {
+			return resp.Err("ERR " + metadata.Reason(err))
+		}
+		return resp.OK
+	case len(args) != 2:
+		return resp.ErrSyntax
+	}
+	list, silent, first, err := c.Member.Recoverable(name)
+	if err != nil {
+		return resp.Err("ERR " + err.Error())
+	}
+	var found []resp.Value
+	for _, s := range list {
+		found = append(found, resp.Fields("node", s.Node, "replica", s.Replica, "term", s.Position.Term, "index", s.Position.Index, "wall", s.Wall))
+	}
+	// The clock of the leader that wrote the last entry may have been ahead by clock.Limit.
+	since := max(0, list[0].Wall-clock.Limit.Milliseconds())
+	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(silent...), "first", first,
+		"shortage", c.shortage(name, list[0].Replica, silent))
+}
+
+// shortage says which nodes lack the memory or the disk space for the replicas that a recovery gives them, "" if none does. That
+// is no reason to refuse it: the group serves from the nodes that have room.
+func (c *Commands) shortage(name, from string, silent []string) string {
+	before := c.State.Load()
+	up := slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return slices.Contains(silent, id) })
+	after, err := system.Decode(before.Encode())
+	if err != nil || metadata.Recover(after, name, from, up, c.Mirrors) != nil {
+		return "" // the recovery itself reports this
+	}
+	if err := c.Survey.CheckCopies(before, after); err != nil {
+		return err.Error()
+	}
+	return ""
+}

@@ -1,0 +1,278 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/mirror"
+	"phonond/cluster/rpc"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// mirrorQuery is a question to a node about its region's mirror.
+type mirrorQuery struct {
+	Do     string `json:"do"`     // "resync", "verify", or "" to do nothing
+	Region string `json:"region"` // the region whose nodes do it; "" for all
+	// Moved marks the resync at the end of a move. Only release b77a793 and older ones need it, and they do not know this field.
+	Moved bool `json:"moved,omitempty"`
+}
+
+// mirrorAnswer is a node's answer to a mirrorQuery.
+type mirrorAnswer struct {
+	Mirror   bool                `json:"mirror"` // whether the node's configuration has one
+	Copies   []mirror.Status     `json:"copies"`
+	Compared []mirror.Comparison `json:"compared"`
+}
+
+func (c *Commands) answerMirror(q mirrorQuery) mirrorAnswer {
+	m := c.Mirror()
+	if m == nil {
+		return mirrorAnswer{}
+	}
+	if !q.Moved && (q.Region == "" || q.Region == c.Region) {
+		switch q.Do {
+		case "resync":
+			_ = m.Resync("") // it fails only if this node has no replica to copy from
+		case "verify":
+			m.Verify()
+		}
+	}
+	return mirrorAnswer{true, m.Status(), m.Verified()}
+}
+
+// askMirrors asks all nodes. Nodes that do not answer, or are too old for the question, are missing
+// from the result.
+func (c *Commands) askMirrors(q mirrorQuery) map[string]mirrorAnswer {
+	return rpc.AskAllJSON[mirrorAnswer](c.Peers, "mirror", q)
+}
+
+// AnnounceMove makes the nodes of older releases resync their mirrors after a move. Other nodes notice a move by themselves.
+func (c *Commands) AnnounceMove() { c.askMirrors(mirrorQuery{Do: "resync", Moved: true}) }
+
+// askMirrored asks all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that the command is about.
+func (c *Commands) askMirrored(do string, args [][]byte) (answers map[string]mirrorAnswer, regions []string, refusal resp.Value) {
+	q := mirrorQuery{Do: do}
+	switch len(args) {
+	case 2:
+	case 3:
+		q.Region = string(args[2])
+	default:
+		return nil, nil, resp.ErrArity("phonon.mirror|" + strings.ToLower(string(args[1])))
+	}
+	answers = c.askMirrors(q)
+	regions = c.mirrored(answers)
+	switch {
+	case regions == nil:
+		return nil, nil, resp.Err("ERR no region has a mirror: it is a setting of that name")
+	case q.Region == "":
+		return answers, regions, refusal
+	case !slices.Contains(regions, q.Region):
+		return nil, nil, resp.Err(fmt.Sprintf("ERR there is no mirror in region %q, only in %s", q.Region, strings.Join(regions, ", ")))
+	}
+	return answers, []string{q.Region}, refusal
+}
+
+// askComplete is askMirrored for the regions that are to have replicas of all groups. In the others, a retry would wait in vain for
+// a node that copies.
+func (c *Commands) askComplete(do string, args [][]byte) (answers map[string]mirrorAnswer, regions []string, refusal resp.Value) {
+	answers, all, refusal := c.askMirrored(do, args)
+	if refusal.IsError() {
+		return nil, nil, refusal
+	}
+	var reasons []string
+	for _, region := range all {
+		if reason := withoutReplicas(c.State.Load(), region); reason != "" {
+			reasons = append(reasons, fmt.Sprintf("the mirror of region %s is not kept up to date: %s", region, reason))
+		} else {
+			regions = append(regions, region)
+		}
+	}
+	if regions == nil {
+		refusal = resp.Err("ERR " + strings.Join(reasons, "; "))
+	}
+	return answers, regions, refusal
+}
+
+// withoutReplicas says why a region is not to have replicas of all groups. It returns "" if it is.
+func withoutReplicas(s *system.State, region string) string {
+	switch {
+	case slices.Contains(s.Witnesses, region):
+		return "it is a witness region"
+	case !slices.Contains(s.Homes(), region):
+		return "the region was removed"
+	case !slices.ContainsFunc(s.Nodes, func(n system.Node) bool { return n.Region == region && !n.Leaving }):
+		return "the region has no nodes"
+	}
+	return ""
+}
+
+// mirrored returns the regions that have a mirror. A region has one if its nodes say so; if none of them answers, this node's
+// configuration decides.
+func (c *Commands) mirrored(answers map[string]mirrorAnswer) (regions []string) {
+	state := c.State.Load()
+	for _, region := range state.RegionNames() {
+		has, answered := c.Mirrors(region), false
+		for _, node := range state.Nodes {
+			if a, ok := answers[node.ID]; ok && node.Region == region {
+				has = a.Mirror || answered && has
+				answered = true
+			}
+		}
+		if has {
+			regions = append(regions, region)
+		}
+	}
+	return regions
+}
+
+// PHONON.MIRROR STATUS [region]
+func (c *Commands) showMirrors(args [][]byte) resp.Value {
+	answers, regions, refusal := c.askMirrored("", args)
+	if refusal.IsError() {
+		return refusal
+	}
+	list := resp.EmptyArray
+	for _, region := range regions {
+		var rows []resp.Value
+		for _, node := range c.Nodes() {
+			if node.Region == region {
+				a, answered := answers[node.ID]
+				rows = append(rows, mirrorRows(node, a, answered)...)
+			}
+		}
+		slices.SortStableFunc(rows, func(a, b resp.Value) int { return cmp.Compare(a.Field("group").Str, b.Field("group").Str) })
+		list.Elems = append(list.Elems, rows...)
+	}
+	return list
+}
+
+// mirrorRows returns the rows of a node in STATUS: its copies, or the reason why it has none.
+func mirrorRows(node system.Node, a mirrorAnswer, answered bool) (rows []resp.Value) {
+	none := func(state, reason string) []resp.Value {
+		return []resp.Value{resp.Fields("region", node.Region, "node", node.ID, "group", "", "state", state, "error", reason)}
+	}
+	switch {
+	case !answered:
+		return none("unknown", "the node does not answer")
+	case !a.Mirror:
+		return none("off", "the node has no mirror in its configuration")
+	}
+	for _, s := range a.Copies {
+		rows = append(rows, resp.Fields("region", node.Region, "node", node.ID, "group", s.Group, "target", s.Target,
+			"role", string(s.Role), "state", string(s.State), "writer", s.Writer, "lag_entries", s.LagEntries, "lag_ms", s.LagMs, "waiting", s.Waiting,
+			"copied", s.Copied, "deleted", s.Deleted, "commands", s.Commands, "resyncs", s.Resyncs, "error", s.Error, "error_ms", s.ErrorMs))
+	}
+	return rows
+}
+
+// PHONON.MIRROR RESYNC [region]
+func (c *Commands) resyncMirrors(args [][]byte) resp.Value { return c.haveMirrors("resync", args) }
+
+// PHONON.MIRROR VERIFY [region]
+func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.haveMirrors("verify", args) }
+
+// haveMirrors starts something on the node that copies to the region's mirror, or on all nodes of the
+// region if none copies.
+func (c *Commands) haveMirrors(do string, args [][]byte) resp.Value {
+	answers, regions, refusal := c.askComplete(do, args)
+	if refusal.IsError() {
+		return refusal
+	}
+	done := map[string]bool{}
+	for _, node := range c.State.Load().Nodes {
+		for _, s := range answers[node.ID].Copies {
+			if s.Role == mirror.Writer || s.Writer == "" {
+				done[node.Region+" "+s.Group] = true
+			}
+		}
+	}
+	for _, region := range regions {
+		for _, group := range c.State.Load().RegionNames() {
+			if !done[region+" "+group] {
+				return resp.Err(fmt.Sprintf("TRYAGAIN no node that answers copies group %s in region %s: another takes over within seconds", group, region))
+			}
+		}
+	}
+	return resp.OK
+}
+
+// PHONON.MIRROR VERIFIED [region]
+func (c *Commands) showVerified(args [][]byte) resp.Value {
+	answers, regions, refusal := c.askComplete("", args)
+	if refusal.IsError() {
+		return refusal
+	}
+	list := resp.EmptyArray
+	for _, region := range regions {
+		for _, group := range c.State.Load().RegionNames() {
+			list.Elems = append(list.Elems, c.comparisons(region, group, answers)...)
+		}
+	}
+	return list
+}
+
+// comparisons returns the rows of a region and a group in VERIFIED.
+func (c *Commands) comparisons(region, group string, answers map[string]mirrorAnswer) (rows []resp.Value) {
+	for _, node := range c.Nodes() {
+		for _, found := range answers[node.ID].Compared {
+			if node.Region == region && found.Group == group {
+				rows = append(rows, resp.Fields("region", region, "node", node.ID, "group", group, "running", found.Running, "compared", found.Compared, "keys", found.Keys,
+					"missing", found.Missing, "extra", found.Extra, "different", found.Different, "ttl", found.TTL, "examples", resp.Strs(found.Examples...),
+					"error", found.Error, "took_ms", found.TookMs, "uncovered", found.Uncovered, "uncovered_examples", resp.Strs(found.UncoveredExamples...)))
+			}
+		}
+	}
+	if rows == nil {
+		rows = []resp.Value{resp.Fields("region", region, "node", "", "group", group, "running", false, "error", "no node that answers has compared it")}
+	}
+	return rows
+}
+
+// lateMirror is the lag from which on an operator is warned.
+const lateMirror = time.Minute
+
+// urgency ranks the state of a copy: 0 needs no attention, 3 needs it most.
+func urgency(s mirror.Status) int {
+	switch {
+	case s.State == mirror.Refused:
+		return 3
+	case s.LagMs > lateMirror.Milliseconds():
+		return 2
+	case s.State != mirror.OK && s.State != mirror.Resync:
+		return 1
+	}
+	return 0
+}
+
+// mirrorWarnings lists the nodes whose copy fails or is late, with the most urgent problem of each.
+func mirrorWarnings(answers map[string]mirrorAnswer) (list []string) {
+	for _, id := range slices.Sorted(maps.Keys(answers)) {
+		if len(answers[id].Copies) == 0 {
+			continue
+		}
+		worst := slices.MaxFunc(answers[id].Copies, func(a, b mirror.Status) int {
+			return cmp.Or(cmp.Compare(urgency(a), urgency(b)), cmp.Compare(a.LagMs, b.LagMs))
+		})
+		text := ""
+		switch urgency(worst) {
+		case 3:
+			text = fmt.Sprintf("node %s: the mirror refuses it", id)
+		case 2:
+			text = fmt.Sprintf("node %s: the mirror is %v behind, state %s", id, (time.Duration(worst.LagMs) * time.Millisecond).Round(time.Second), worst.State)
+		case 1:
+			text = fmt.Sprintf("node %s: the mirror has the state %s", id, worst.State)
+		default:
+			continue
+		}
+		if worst.State != mirror.OK && worst.State != mirror.Resync && worst.Error != "" { // in the states OK and Resync, the error is an old one
+			text += ": " + worst.Error
+		}
+		list = append(list, text)
+	}
+	return list
+}

@@ -1,0 +1,162 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"phonond/cluster/health"
+	"phonond/cluster/metadata"
+	"phonond/cluster/placement"
+	"phonond/cluster/rpc"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// PHONON.NODE LEAVE node [FORCE] [DRYRUN]
+func (c *Commands) leaveNode(args [][]byte) resp.Value {
+	return c.changeNodes(args, forced(args), func(s *system.State, id string) error {
+		if s.Node(id) != nil {
+			if err := c.mustAnswer(id); err != nil {
+				return err
+			}
+		}
+		return metadata.Leave(s, id, c.Mirrors)
+	})
+}
+
+// mustAnswer returns an error if a node is down that has to move its replicas.
+func (c *Commands) mustAnswer(id string) error {
+	if _, err := c.Survey.Node(c.Peers.Ctx, id); err != nil {
+		return fmt.Errorf("%w: node %s does not answer: start it again, or, if it is lost, remove it: phononctl node remove %s", metadata.ErrRefused, id, id)
+	}
+	return nil
+}
+
+// PHONON.NODE STAY node. It is forced, because the way back must not be refused.
+func (c *Commands) keepNode(args [][]byte) resp.Value {
+	return c.changeNodes(args, true, func(s *system.State, id string) error { return metadata.Stay(s, id, c.Mirrors) })
+}
+
+// membersOf returns the replicas that the groups with a leader have.
+func membersOf(groups []health.GroupView) map[string]metadata.Members {
+	members := map[string]metadata.Members{}
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if r.Node != g.Leader || !r.Settled {
+				continue
+			}
+			m := metadata.Members{}
+			for _, replica := range r.Members() {
+				if replica.Voter {
+					m.Voters = append(m.Voters, replica.ReplicaName)
+				} else {
+					m.Learners = append(m.Learners, replica.ReplicaName)
+				}
+			}
+			members[g.Name] = m
+		}
+	}
+	return members
+}
+
+// PHONON.NODE REMOVE node [FORCE] [DRYRUN]
+func (c *Commands) removeNode(args [][]byte) resp.Value {
+	level := 0
+	if c.State.Load().Features < system.FeatureMembers { // perhaps only because of the node that is removed
+		level = c.Member.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
+	}
+	node := c.State.Load().Node(string(args[2]))
+	leaving := node != nil && node.Leaving // the operator has accepted the cluster without it
+	return c.changeNodes(args, forced(args) || leaving, func(s *system.State, id string) error {
+		if _, err := c.Survey.Node(c.Peers.Ctx, id); err == nil {
+			return fmt.Errorf("%w: node %s is up; have it leave, so that its replicas move before they are missing: phononctl node leave %s", metadata.ErrRefused, id, id)
+		}
+		if node := s.Node(id); node != nil && !forced(args) {
+			ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout)
+			defer cancel()
+			if group := c.Member.Needing(ctx, s, node); group != "" {
+				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to get one. --force removes the node all the same", metadata.ErrRefused, group, id)
+			}
+		}
+		metadata.RaiseFeatureLevel(s, level)
+		return metadata.Remove(s, id, c.Mirrors)
+	})
+}
+
+// forced reports whether the arguments of a command have the word FORCE.
+func forced(args [][]byte) bool {
+	return slices.ContainsFunc(args[3:], func(a []byte) bool { return strings.EqualFold(string(a), "FORCE") })
+}
+
+// onlyTried reports whether the options of a command have the word DRYRUN. ok is false if there is an unknown option.
+func onlyTried(options [][]byte) (dry, ok bool) {
+	for _, o := range options {
+		switch strings.ToUpper(string(o)) {
+		case "FORCE":
+		case "DRYRUN":
+			dry = true
+		default:
+			return false, false
+		}
+	}
+	return dry, true
+}
+
+// changeNodes changes the nodes or regions of the cluster, and replies which replicas move. The change gets the third
+// argument. Unless it is forced, a change is refused if it makes the cluster weaker, or if nodes cannot take their new replicas.
+func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.State, name string) error) resp.Value {
+	dry, ok := onlyTried(args[3:])
+	if !ok {
+		return resp.ErrSyntax
+	}
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
+	defer cancel()
+	objection := ""
+	groups := c.Survey.Groups()
+	for _, g := range groups {
+		if g.Name == placement.System && g.Leader == "" && g.Spare() < 0 { // waiting would not help
+			return resp.Err("ERR the nodes cannot be changed while group system has no leader: " + whyNoLeader(c.State.Load(), groups, &g))
+		}
+	}
+	members := membersOf(groups)
+	before, after, err := c.State.Compare(ctx, dry, func(before, s *system.State) error {
+		metadata.Adopt(s, members)
+		if err := change(s, string(args[2])); err != nil {
+			return err
+		}
+		if !force {
+			objection = c.objection(before, s)
+		}
+		if objection != "" && !dry {
+			return fmt.Errorf("%w: %s", metadata.ErrRefused, objection)
+		}
+		return nil
+	})
+	if err != nil {
+		return resp.Err("ERR " + metadata.Reason(err))
+	}
+	moves := append(metadata.Moves(before, after), c.costs(before, after)...)
+	if objection != "" {
+		moves = append(moves, "this would be refused: "+objection)
+	}
+	return resp.Strs(moves...)
+}
+
+// objection returns why a change of the nodes needs FORCE, "" if it does not.
+func (c *Commands) objection(before, after *system.State) string {
+	var reasons []string
+	if weaker := metadata.Weaker(before, after, c.Mirrors); len(weaker) > 0 {
+		reasons = append(reasons, "afterwards, "+strings.Join(weaker, "; "))
+	}
+	if len(after.Nodes) >= len(before.Nodes) { // the replicas of a removed node are lost already, and waiting would not save them
+		if err := c.Survey.CheckCopies(before, after); err != nil {
+			reasons = append(reasons, err.Error())
+		}
+	}
+	if len(reasons) == 0 {
+		return ""
+	}
+	return strings.Join(reasons, "; ") + ". --force does it all the same"
+}

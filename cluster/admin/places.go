@@ -1,0 +1,173 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"phonond/cluster/admin/backup"
+	"phonond/cluster/config"
+	"phonond/cluster/metadata"
+	"phonond/cluster/placement"
+	"phonond/cluster/rebalance"
+	"phonond/cluster/rpc"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// PHONON.PLACE PREFIX prefix region|spread|default|everywhere|home [DRYRUN]
+func (c *Commands) placePrefix(args [][]byte) resp.Value {
+	prefix, where := string(args[2]), string(args[3])
+	if trap := config.TrapIn(prefix); trap != "" {
+		return resp.Err("ERR " + trap)
+	}
+	if len(prefix) > int(c.Config.RESP.MaxKey) {
+		return resp.Err(fmt.Sprintf("ERR no key is as long as this prefix: the limit is %d bytes", c.Config.RESP.MaxKey))
+	}
+	if word := strings.ToLower(where); (word == placement.Everywhere || word == metadata.Home) && !slices.ContainsFunc(c.State.Load().RegionNames(), func(r string) bool { return strings.EqualFold(r, word) }) {
+		return c.readIn(args[4:], prefix, word)
+	}
+	return c.place(args[4:], func(s *system.State) error {
+		for _, region := range append(s.RegionNames(), s.Witnesses...) {
+			if strings.EqualFold(region, where) {
+				return metadata.Place(s, prefix, region, c.Mirrors)
+			}
+		}
+		if word := strings.ToLower(where); word == metadata.Spread || word == metadata.Default {
+			return metadata.Place(s, prefix, word, c.Mirrors)
+		}
+		return metadata.Place(s, prefix, where, c.Mirrors)
+	})
+}
+
+// PHONON.PLACE DEFAULT primary|spread [DRYRUN]
+func (c *Commands) placeDefault(args [][]byte) resp.Value {
+	where := placement.Default(strings.ToLower(string(args[2])))
+	if where != placement.DefaultPrimary && where != placement.DefaultSpread {
+		return resp.Err(fmt.Sprintf("ERR the keys without a rule live in one region or in all: write %s or %s", placement.DefaultPrimary, placement.DefaultSpread))
+	}
+	return c.place(args[3:], func(s *system.State) error { return metadata.PlaceDefault(s, where, c.Mirrors) })
+}
+
+// readIn changes whether the keys with a prefix are read in every region, and says what that means for writes.
+func (c *Commands) readIn(options [][]byte, prefix, where string) resp.Value {
+	dry, ok := dryRun(options)
+	if !ok {
+		return resp.ErrSyntax
+	}
+	_, after, err := c.State.Compare(c.Peers.Ctx, dry, func(_, s *system.State) error {
+		if err := metadata.CheckFeatureLevel(s, system.FeatureRepair); err != nil {
+			return err
+		}
+		return metadata.ReadIn(s, prefix, where)
+	})
+	if err != nil {
+		return resp.Err("ERR " + metadata.Reason(err))
+	}
+	return resp.Strs(c.writesEverywhere(after, prefix, where == placement.Everywhere)...)
+}
+
+func dryRun(options [][]byte) (dry, ok bool) {
+	dry = len(options) == 1 && strings.EqualFold(string(options[0]), "DRYRUN")
+	return dry, dry || len(options) == 0
+}
+
+func (c *Commands) place(options [][]byte, change func(s *system.State) error) resp.Value {
+	dry, ok := dryRun(options)
+	if !ok {
+		return resp.ErrSyntax
+	}
+	before, after, err := c.State.Compare(c.Peers.Ctx, dry, func(before, s *system.State) error {
+		if backup.Active(s.Settings) {
+			return errors.New("a backup is being restored: wait until it is complete")
+		}
+		if err := change(s); err != nil || s.LastMove == before.LastMove {
+			return err
+		}
+		if err := metadata.CheckFeatureLevel(s, system.FeatureMembers); err != nil { // older nodes do not know the commands of the check
+			return err
+		}
+		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
+		defer cancel()
+		return c.Moves.Check(ctx, s)
+	})
+	if err != nil {
+		return resp.Err("ERR " + metadata.Reason(err))
+	}
+	lines := metadata.Moves(before, after)
+	if after.Move != nil {
+		lines = append(lines, partedBy(after))
+	}
+	if after.Settings[metadata.MovesPaused] != "" {
+		lines = append(lines, "the moves of keys are paused: phononctl place --resume goes on with them")
+	}
+	return resp.Strs(lines...)
+}
+
+// partedBy says what a change of where keys live means for commands with several keys.
+func partedBy(after *system.State) string {
+	var regions []string
+	for _, r := range slices.Concat(after.Move.Slots, after.Move.Spread) {
+		regions = append(regions, r.Region)
+	}
+	for _, r := range after.Move.Rules {
+		if r.Region != "" {
+			regions = append(regions, r.Region)
+		}
+	}
+	if !slices.ContainsFunc(regions, func(r string) bool { return r != regions[0] }) {
+		return "afterwards, all keys are in one region, so a transaction or script can use any of them"
+	}
+	return "afterwards, a transaction or script can use the keys that move only together with keys of the same region"
+}
+
+// PHONON.PLACE LIST
+func (c *Commands) listPlaces([][]byte) resp.Value {
+	s := c.latest() // a backup relies on it: on a node that has not heard of a move, no key would be on its way
+	paused := s.Settings[metadata.MovesPaused] != ""
+	places, percent, at := s.Places(), 100, rebalance.Progress{Still: true}
+	if s.Move != nil {
+		at = c.Moves.Progress(s.Move.Number)
+		places, percent, at.Still = s.Move.Places, min(99, 100*at.Least/fsm.AllSlots), at.Still && paused
+		if step := s.Move.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these
+			percent, at.Still = 0, false
+		}
+	}
+	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMove, "slots", at.Slots, "still", at.Still,
+		"cancelled", s.Move != nil && s.Move.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...))
+}
+
+// latest returns the latest state of the group system, or the one that this node uses if that has no leader.
+func (c *Commands) latest() *system.State {
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout)
+	defer cancel()
+	if s, err := c.State.Latest(ctx); err == nil {
+		return s
+	}
+	return c.State.Load()
+}
+
+// listRules returns the rules, and where the keys without a rule live as the rule for an empty prefix.
+func listRules(s *system.State, p system.Places) resp.Value {
+	home := func(name string) string {
+		if g := s.Group(name); g != nil {
+			return g.Home
+		}
+		return string(placement.DefaultSpread)
+	}
+	var rules []resp.Value
+	for _, r := range p.Rules {
+		rules = append(rules, resp.Fields("prefix", r.Prefix, "region", home(r.Region)))
+	}
+	for _, prefix := range s.Everywhere {
+		rules = append(rules, resp.Fields("prefix", prefix, "region", placement.Everywhere))
+	}
+	where := home(p.Slots[0].Region)
+	if slices.ContainsFunc(p.Slots, func(r system.Slots) bool { return r.Region != p.Slots[0].Region }) {
+		where = string(placement.DefaultSpread)
+	}
+	return resp.List(append(rules, resp.Fields("prefix", "", "region", where))...)
+}

@@ -1,0 +1,74 @@
+package admin
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"phonond/cluster/config"
+	"phonond/cluster/metadata"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// changeRegion changes a region. Its name may have other upper and lower case letters than that of the region.
+func (c *Commands) changeRegion(args [][]byte, force bool, change func(s *system.State, name string) error) resp.Value {
+	return c.changeNodes(args, force, func(s *system.State, name string) error {
+		for _, known := range append(s.RegionNames(), s.Witnesses...) {
+			if strings.EqualFold(known, name) {
+				name = known
+			}
+		}
+		if err := config.CheckRegion(name); err != nil {
+			return fmt.Errorf("%w: %w", metadata.ErrRefused, err)
+		}
+		return change(s, name)
+	})
+}
+
+// makeRegion returns a command that changes what a region is to the cluster.
+func (c *Commands) makeRegion(change func(s *system.State, name string, mirrors metadata.Mirrors) error) func([][]byte) resp.Value {
+	return func(args [][]byte) resp.Value {
+		return c.changeRegion(args, forced(args), func(s *system.State, name string) error { return change(s, name, c.Mirrors) })
+	}
+}
+
+// PHONON.REGION SURVIVE node|region [FORCE] [DRYRUN]
+func (c *Commands) survive(args [][]byte) resp.Value {
+	return c.changeNodes(args, forced(args), func(s *system.State, goal string) error { return metadata.Survive(s, goal, c.Mirrors) })
+}
+
+// PHONON.REGION ADD region [DRYRUN]
+func (c *Commands) addRegion(args [][]byte) resp.Value {
+	up := slices.Collect(maps.Keys(c.Survey.Nodes()))
+	added := ""
+	reply := c.changeRegion(args, true, func(s *system.State, name string) error { // forced, because a new region has no node, and there is a warning about that
+		if metadata.Reserved(name) {
+			return fmt.Errorf("%w: phononctl place has another use for the word %s: choose another name", metadata.ErrRefused, strings.ToLower(name))
+		}
+		added = name
+		return metadata.AddRegion(s, name, up, c.Mirrors)
+	})
+	if !reply.IsError() && c.State.Load().Group(added) != nil {
+		_, _ = c.Router().Run(c.Peers.Ctx, added, fsm.Call("DBSIZE")) // wait until its group has a leader, so that PHONON.STATUS has nothing to say
+	}
+	return reply
+}
+
+// PHONON.REGION REMOVE region [FORCE] [DRYRUN]
+func (c *Commands) removeRegion(args [][]byte) resp.Value {
+	empty := !slices.ContainsFunc(c.State.Load().Nodes, func(node system.Node) bool { return strings.EqualFold(node.Region, string(args[2])) })
+	return c.changeRegion(args, forced(args) || empty, func(s *system.State, name string) error { // without nodes, nothing gets weaker
+		for _, node := range s.Nodes {
+			if node.Region != name {
+				continue
+			}
+			if err := c.mustAnswer(node.ID); err != nil {
+				return err
+			}
+		}
+		return metadata.RemoveRegion(s, name, c.Mirrors)
+	})
+}

@@ -1,0 +1,148 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+
+	"phonond/cluster/health"
+	"phonond/cluster/metadata"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// This file has the commands that only show something, besides PHONON.STATUS.
+
+// PHONON.MEMBERS
+func (c *Commands) members([][]byte) resp.Value {
+	alive := map[string]bool{c.Peers.Self: true}
+	known := map[string]bool{c.Peers.Self: true}
+	for _, m := range c.Heard() {
+		known[m.ID], alive[m.ID] = true, alive[m.ID] || m.Alive
+	}
+	answers := c.Survey.Nodes() // because gossip may need minutes to find out that a node is down
+	var list []resp.Value
+	for _, node := range c.Nodes() {
+		status := "unknown"
+		switch _, answers := answers[node.ID]; {
+		case alive[node.ID] && !answers:
+			status = "suspect"
+		case alive[node.ID]:
+			status = "alive"
+		case known[node.ID]:
+			status = "dead"
+		}
+		list = append(list, resp.Fields(
+			"id", node.ID, "region", node.Region, "status", status, "cluster_addr", node.ClusterAddr, "resp_addr", node.RESPAddr,
+			"gossip_addr", node.GossipAddr, "version", node.Version, "incarnation", node.Incarnation, "self", node.ID == c.Peers.Self,
+		))
+	}
+	return resp.List(list...)
+}
+
+// PHONON.REGIONS
+func (c *Commands) regions([][]byte) resp.Value {
+	state := c.State.Load()
+	var (
+		asked  sync.WaitGroup
+		near   trips
+		used   locality
+		groups = map[string]health.GroupView{}
+	)
+	asked.Go(func() { near = c.measureTrips() })
+	asked.Go(func() { used = c.locality() })
+	for _, g := range c.Survey.Groups() {
+		groups[g.Name] = g
+	}
+	asked.Wait()
+	nodes := map[string]int{}
+	for _, node := range state.Nodes {
+		nodes[node.Region]++
+	}
+	all := append(state.Homes(), state.Witnesses...)
+	var list []resp.Value
+	for _, r := range state.Regions {
+		if metadata.Vacant(state, r.Name) {
+			continue
+		}
+		g := groups[r.Name]
+		list = append(list, resp.Fields("name", r.Name, "goal", state.Goal, "epoch", g.Epoch, "slots", slotsOf(state, r.Name),
+			"leader", g.Leader, "nodes", nodes[r.Name], "token", g.Token, "home", g.Home, "round_trips", near.of(r.Name, all),
+			"from_afar", used.afar(r.Name), "near_reads", used.near[r.Name].NearReads, "near_age", used.nearAge(r.Name), "everywhere_reads", used.near[r.Name].Everywhere,
+			"wanted", used.wanted(r.Name, c.Table.Load()), "wanted_everywhere", used.wantedEverywhere(r.Name, c.Table.Load())))
+	}
+	for _, name := range state.Witnesses {
+		list = append(list, resp.Fields("name", name, "goal", state.Goal, "nodes", nodes[name], "witness", true, "round_trips", near.of(name, all)))
+	}
+	return resp.List(list...)
+}
+
+// slotsOf returns the slots of a region's group, such as "0-8191".
+func slotsOf(state *system.State, region string) string {
+	var slots []string
+	for _, s := range state.Slots {
+		if s.Region == region {
+			slots = append(slots, fmt.Sprintf("%d-%d", s.First, s.Last))
+		}
+	}
+	return strings.Join(slots, ",")
+}
+
+// PHONON.GROUPS
+func (c *Commands) groups([][]byte) resp.Value {
+	state := c.State.Load()
+	var list []resp.Value
+	for _, g := range c.Survey.Groups() {
+		var replicas []resp.Value
+		for _, r := range g.Replicas {
+			replicas = append(replicas, showReplica(&g, &r))
+		}
+		leaderRegion := ""
+		if node := state.Node(g.Leader); node != nil {
+			leaderRegion = node.Region
+		}
+		list = append(list, resp.Fields("group", g.Name, "epoch", g.Epoch, "leader", g.Leader, "leader_region", leaderRegion,
+			"home_region", g.Home, "term", g.Term, "replicas", resp.List(replicas...)))
+	}
+	return resp.List(list...)
+}
+
+func showReplica(g *health.GroupView, r *health.ReplicaView) resp.Value {
+	suffrage, condition, lag, contact := "learner", r.State, int64(-1), int64(-1)
+	if r.Voter {
+		suffrage = "voter"
+	}
+	switch {
+	case !r.Answered:
+		condition = "unreachable"
+	case g.Leader != "":
+		lag = max(int64(g.LastLog)-int64(r.LastLog), 0)
+	}
+	if r.Answered && r.LastContact >= 0 {
+		contact = r.LastContact.Milliseconds()
+	}
+	return resp.Fields("node", r.Node, "region", r.Region, "suffrage", suffrage, "state", condition,
+		"last_log", r.LastLog, "applied", r.Commit, "lag", lag, "last_contact_ms", contact)
+}
+
+// PHONON.DIGEST [group]
+func (c *Commands) digests(args [][]byte) resp.Value {
+	if len(args) > 2 {
+		return resp.ErrArity("phonon.digest")
+	}
+	if len(args) == 2 && c.State.Load().Group(string(args[1])) == nil {
+		return c.State.NoGroup(args[1])
+	}
+	var list []resp.Value
+	for _, g := range c.Survey.Groups() {
+		if len(args) == 2 && g.Name != string(args[1]) {
+			continue
+		}
+		for _, r := range g.Replicas {
+			if r.Answered {
+				list = append(list, resp.Fields("group", g.Name, "node", r.Node, "index", r.Applied, "digest", fmt.Sprintf("%016x", r.Digest)))
+			}
+		}
+	}
+	return resp.List(list...)
+}

@@ -1,0 +1,65 @@
+package admin
+
+import (
+	"context"
+	"errors"
+
+	"phonond/cluster/metadata"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// PHONON.UPGRADE STATUS
+func (c *Commands) upgradeStatus([][]byte) resp.Value {
+	s := c.State.Load()
+	var behind []string
+	if s.Features < system.Features {
+		behind = c.Member.Levels("").Behind(s)
+	}
+	return resp.Fields("features", s.Features, "newest", system.Features, "back_to", metadata.RollbackRelease(s), "held", metadata.UpgradeHeld(s), "behind", resp.Strs(behind...))
+}
+
+// PHONON.UPGRADE HOLD
+func (c *Commands) holdUpgrade([][]byte) resp.Value {
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
+	defer cancel()
+	levels := c.Member.Levels("")
+	check := func() error {
+		s, err := c.State.Latest(ctx)
+		if err != nil {
+			return err
+		}
+		return levels.CheckHold(s)
+	}
+	err := check()
+	if err == nil {
+		_, err = c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes")
+	}
+	if err == nil {
+		if err = check(); err != nil { // the level was raised meanwhile. The setting would hold the next upgrade
+			_, undone := c.State.Share(ctx, metadata.UpgradeHeldSetting, "")
+			err = errors.Join(err, undone)
+		}
+	}
+	if err != nil {
+		return resp.Err("ERR " + resp.OneLine(err.Error()))
+	}
+	return c.upgradeStatus(nil)
+}
+
+// PHONON.UPGRADE FINISH. If some nodes are not upgraded yet, the cluster waits for them, as it does without HOLD. So a node that
+// has lost its disk, and cannot get its seat while the upgrade is held, does not prevent the end.
+func (c *Commands) finishUpgrade([][]byte) resp.Value {
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
+	defer cancel()
+	if c.State.Load().Settings[metadata.UpgradeHeldSetting] != "" {
+		if _, err := c.State.Share(ctx, metadata.UpgradeHeldSetting, ""); err != nil {
+			return resp.Err("ERR " + resp.OneLine(err.Error()))
+		}
+	}
+	if s := c.State.Load(); s.Features < system.Features {
+		c.Member.RaiseLevel()
+		c.State.UseAll(ctx, c.State.Load().Epoch)
+	}
+	return c.upgradeStatus(nil)
+}

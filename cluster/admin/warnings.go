@@ -1,0 +1,201 @@
+package admin
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/admin/backup"
+	"phonond/cluster/group"
+	"phonond/cluster/health"
+	"phonond/cluster/metadata"
+	"phonond/cluster/storage"
+	"phonond/fsm/system"
+)
+
+// This file has the warnings of PHONON.STATUS: the problems that an operator should look at, each with what helps.
+
+func (c *Commands) warnings(state *system.State, groups []health.GroupView) (list []string) {
+	if backup.Active(state.Settings) {
+		list = append(list, restoreWarning(state, groups))
+	}
+	list = append(list, c.importWarnings(state, groups)...)
+	silent := silentNodes(groups)
+	for _, node := range state.Nodes {
+		if node.Leaving && silent[node.ID] == nil {
+			list = append(list, c.leaveWarning(state, groups, node))
+		}
+	}
+	if state.Settings[metadata.MembersPaused] != "" {
+		list = append(list, `changes of members are paused; "phononctl node resume" continues them`)
+	}
+	for _, g := range groups {
+		list = append(list, replicaWarnings(state, &g)...)
+		list = append(list, leaderWarnings(state, groups, &g)...)
+	}
+	if refusals := c.Member.Refusals.Load(); refusals != nil {
+		for _, addr := range slices.Sorted(maps.Keys(*refusals)) {
+			list = append(list, fmt.Sprintf("regions lists %s, but the node there refuses this one: %s", addr, (*refusals)[addr]))
+		}
+	}
+	list = append(list, c.moveWarnings(state, groups)...)
+	return slices.Concat(list, healthWarnings(groups), c.silenceWarnings(state, groups, silent), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.Warnings(state, c.Mirrors))
+}
+
+// silentNodes returns the nodes that do not answer, with the groups of which they have replicas. A node may have none.
+func silentNodes(groups []health.GroupView) map[string][]string {
+	silent := map[string][]string{}
+	for _, g := range groups {
+		for _, id := range g.Quiet {
+			if silent[id] == nil {
+				silent[id] = []string{}
+			}
+		}
+		for _, r := range g.Replicas {
+			if r.Silent {
+				silent[r.Node] = append(silent[r.Node], g.Name)
+			}
+		}
+	}
+	return silent
+}
+
+// replicaWarnings says that the members of a group are being changed, and that its leader has no lease.
+func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
+	for _, r := range g.Replicas {
+		if r.Node != g.Leader {
+			continue
+		}
+		switch {
+		case state.Settings[metadata.MembersPaused] != "" || metadata.Placed(state, g.Name, r.Members()):
+		case r.Changing != "":
+			list = append(list, fmt.Sprintf("group %s: %s", g.Name, r.Changing))
+		default:
+			list = append(list, fmt.Sprintf("group %s: its replicas are being moved", g.Name))
+		}
+		if r.Leases && !r.Leased && len(r.Voters) > 1 {
+			list = append(list, fmt.Sprintf("group %s: its leader has the setting reads: lease, but asks the other voters before each read, because %s", g.Name, g.WhyNoLease()))
+		}
+	}
+	return list
+}
+
+// leaderWarnings says that a group has no leader, or one away from home.
+func leaderWarnings(state *system.State, groups []health.GroupView, g *health.GroupView) []string {
+	switch leader := state.Node(g.Leader); {
+	case leader == nil:
+		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, whyNoLeader(state, groups, g))}
+	case leader.Region != g.Home && slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home }):
+		return []string{fmt.Sprintf("group %s is led from region %s, its home is %s: the lead moves there by itself when a voter there has been well for half a minute", g.Name, leader.Region, g.Home)}
+	}
+	return nil
+}
+
+// healthWarnings says which groups cannot be written, which ones could not after one more failure, and which replicas lack
+// entries.
+func healthWarnings(groups []health.GroupView) (list []string) {
+	var tight []string
+	for _, g := range groups {
+		if g.Leader != "" && !g.Health.Writable {
+			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
+		}
+		if g.Leader != "" && g.Planned > 2 && g.Health.Spare == 0 { // with fewer voters, metadata.Warnings says so
+			tight = append(tight, g.Name)
+		}
+		for _, r := range g.Health.Replicas {
+			if r.Behind {
+				list = append(list, fmt.Sprintf("group %s: the replica on node %s %s", g.Name, r.Node, r.Trouble))
+			}
+		}
+	}
+	if len(tight) > 0 {
+		list = append(list, "these groups cannot spare one more voter: "+strings.Join(tight, ", ")+"; phononctl node may-restart says which nodes may be restarted")
+	}
+	return list
+}
+
+// silenceWarnings says what to do about each node that does not answer.
+func (c *Commands) silenceWarnings(state *system.State, groups []health.GroupView, silent map[string][]string) (list []string) {
+	leaderless := func(name string) bool {
+		return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == name && g.Leader == "" })
+	}
+	for _, id := range slices.Sorted(maps.Keys(silent)) {
+		what := fmt.Sprintf("node %s does not answer, which has replicas of %s", id, strings.Join(silent[id], ", "))
+		if len(silent[id]) == 0 { // its groups were recovered without it
+			what = fmt.Sprintf("node %s does not answer, and gets replicas again when it is up", id)
+		}
+		switch node := state.Node(id); {
+		case node == nil: // it was removed a moment ago, and is about to leave its groups
+		case node.Leaving && allLed(groups):
+			list = append(list, fmt.Sprintf("node %s is leaving, and does not answer: it has left, or, if this stays here, %s", id, c.removeAdvice(state, groups, node)))
+		case slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Health.Hears(id) }):
+			list = append(list, fmt.Sprintf("node %s does not answer node %s, but has answered others a moment ago: if this stays, check the network between the two", id, c.Peers.Self))
+		case slices.ContainsFunc(silent[id], leaderless):
+			list = append(list, what+": start it again, with its data directory; if it runs, check the network between it and node "+c.Peers.Self)
+		default:
+			list = append(list, fmt.Sprintf("%s: start it again, with an empty data_dir if its disk is lost; only if it will never come back, %s", what, c.removeAdvice(state, groups, node)))
+		}
+	}
+	return list
+}
+
+// fullDisks returns a warning for each node whose disk is low or full.
+func fullDisks(groups []health.GroupView) (list []string) {
+	disks := map[string]group.Space{}
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if r.Answered && r.Space.Level != group.SpaceOK {
+				disks[r.Node] = r.Space
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(disks)) {
+		list = append(list, fmt.Sprintf("node %s: its disk is %s", id, disks[id].Describe()))
+	}
+	return list
+}
+
+// slowDisks returns a warning for each node whose disk was slow lately.
+func slowDisks(groups []health.GroupView) (warnings []string) {
+	slow, tooSlow := map[string]time.Duration{}, map[string]bool{}
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if r.Answered && r.SlowDisk {
+				slow[r.Node], tooSlow[r.Node] = max(slow[r.Node], r.LogWrite), r.Space.Slow
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(slow)) {
+		so := "its groups get another leader where that is faster"
+		if tooSlow[id] {
+			so = "no group should depend on it: look for other programs that use this disk, or replace it"
+		}
+		is := "is slow"
+		if slow[id] < storage.Slow {
+			is = "was slow in the last minutes"
+		}
+		warnings = append(warnings, fmt.Sprintf("node %s: its disk %s: a write takes %v at the moment; %s", id, is, slow[id].Round(time.Millisecond), so))
+	}
+	return warnings
+}
+
+// clockWarnings returns what is wrong with clocks and with the time of day of groups.
+func (c *Commands) clockWarnings() (list []string) {
+	faults := c.Clocks.Findings().Faults()
+	for _, of := range slices.Sorted(maps.Keys(faults)) {
+		list = append(list, faults[of])
+	}
+	return list
+}
+
+// upgradeWarnings says which nodes the upgrade of the cluster waits for.
+func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
+	if state.Features < system.Features && systemLed(groups) { // without a leader, nothing can end the upgrade
+		if text := c.Member.Levels("").Warning(state); text != "" {
+			return []string{text}
+		}
+	}
+	return nil
+}

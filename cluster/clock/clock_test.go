@@ -1,0 +1,236 @@
+package clock
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// start is the right time when the uptime is 0, in Unix ms.
+const start = 1_700_000_000_000
+
+// world has the clocks of some nodes, as seen from a-1.
+type world struct {
+	*Clocks
+	up   time.Duration
+	fast map[string]time.Duration // by how much the clock of a node is ahead of the right time
+	away map[string]bool          // nodes that do not answer, or do not report their clocks
+	trip time.Duration            // how long a question and its answer take
+}
+
+// newWorld makes the nodes a-1, a-2, and so on.
+func newWorld(fast ...time.Duration) *world {
+	w := &world{up: time.Hour, fast: map[string]time.Duration{}, away: map[string]bool{}}
+	w.Clocks = New("a-1", func() time.Duration { return w.up })
+	var names []string
+	for i, by := range fast {
+		names = append(names, fmt.Sprint("a-", i+1))
+		w.fast[names[i]] = by
+	}
+	w.SetNodes(names)
+	w.read()
+	return w
+}
+
+func (w *world) right() int64 { return start + w.up.Milliseconds() }
+
+// read reads all clocks once.
+func (w *world) read() {
+	for _, node := range w.nodes {
+		if w.away[node] {
+			continue
+		}
+		asked := w.up
+		if node != w.node {
+			w.up += w.trip / 2
+		}
+		a := Answer{Wall: w.right() + w.fast[node].Milliseconds()}
+		if node != w.node {
+			w.up += w.trip / 2
+		}
+		w.Heard(node, a, asked)
+	}
+}
+
+// wrong returns the nodes whose clocks are wrong.
+func (w *world) wrong() string {
+	var names []string
+	for _, c := range w.Findings().Clocks {
+		if c.Wrong {
+			names = append(names, c.Node)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+func TestTheMajorityIsRight(t *testing.T) {
+	const s, h = time.Second, time.Hour
+	for _, tt := range []struct {
+		what   string
+		fast   []time.Duration
+		agreed bool
+		wrong  string
+	}{
+		{"one node", []time.Duration{0}, true, ""},
+		{"two that agree", []time.Duration{0, s / 10}, true, ""},
+		{"two that differ", []time.Duration{0, h}, false, "a-1 a-2"},
+		{"the asking node is ahead", []time.Duration{h, 0, 0}, true, "a-1"},
+		{"another one is behind", []time.Duration{0, -h, 0}, true, "a-2"},
+		{"two of five are wrong in the same way", []time.Duration{h, h, 0, 0, s / 10}, true, "a-1 a-2"},
+		{"two against two", []time.Duration{h, h, 0, 0}, false, "a-1 a-2 a-3 a-4"},
+		{"one of four", []time.Duration{0, 0, 0, -h}, true, "a-4"},
+		{"all differ", []time.Duration{0, h, 2 * h}, false, "a-1 a-3"},
+		{"all differ a little", []time.Duration{0, s / 10, s / 5, 3 * s / 10}, true, ""},
+	} {
+		w := newWorld(tt.fast...)
+		ms, agreed := w.Now()
+		if agreed != tt.agreed || w.wrong() != tt.wrong {
+			t.Errorf("%s: agreed %v, %q are wrong", tt.what, agreed, w.wrong())
+		}
+		if off := ms - w.right(); agreed && (off < 0 || off > 200) {
+			t.Errorf("%s: the time is wrong by %d ms", tt.what, off)
+		}
+	}
+}
+
+// TestTimeOfAnEntry: if no time has a majority, the time of a group goes on, and only a clock that differs by little
+// corrects it.
+func TestTimeOfAnEntry(t *testing.T) {
+	const hour = 3_600_000
+	for _, tt := range []struct {
+		what       string
+		fast       []time.Duration
+		last, want int64 // compared with the right time
+	}{
+		{"a majority sets it ahead", []time.Duration{time.Hour, 0, 0}, -24 * hour, 0},
+		{"a majority brings it back", []time.Duration{time.Hour, 0, 0}, hour, 0},
+		{"a wrong clock without a majority", []time.Duration{time.Hour, 0}, 100, 100},
+		{"a right clock without a majority", []time.Duration{0, time.Hour}, 100, 0},
+		{"neither is near", []time.Duration{0, time.Hour}, -24 * hour, -24 * hour},
+	} {
+		w := newWorld(tt.fast...)
+		if got := w.Time(w.right()+tt.last) - w.right(); got != tt.want {
+			t.Errorf("%s: it is off by %d ms, want %d", tt.what, got, tt.want)
+		}
+	}
+	// The time of a new group begins with the earliest clock: it can be set ahead later.
+	w := newWorld(time.Hour, 0)
+	if got := w.Time(5000) - w.right(); got != 0 {
+		t.Errorf("the first time is off by %d ms", got)
+	}
+}
+
+// TestNodesThatSayNothing: nodes that are down, and those of an older release, do not report their clocks.
+func TestNodesThatSayNothing(t *testing.T) {
+	w := newWorld(0, 0, time.Hour, 0)
+	w.away["a-2"], w.away["a-4"] = true, true
+	w.up += lately + time.Second
+	w.read()
+	if _, agreed := w.Now(); agreed {
+		t.Error("one of two clocks is the majority")
+	}
+	if known := slices.IndexFunc(w.Findings().Clocks, func(c Clock) bool { return !c.Known }); known != 1 {
+		t.Errorf("the clock of a-2 is known: %+v", w.Findings().Clocks)
+	}
+	w.fast["a-3"] = 0
+	w.read()
+	if ms, agreed := w.Now(); !agreed || ms != w.right() {
+		t.Errorf("two clocks agree on %d ms too much: %v", ms-w.right(), agreed)
+	}
+	w.away["a-3"] = true
+	w.up += lately + time.Second
+	w.read()
+	if _, agreed := w.Now(); agreed {
+		t.Error("one of four clocks is the majority")
+	}
+	w.SetNodes([]string{"a-1"})
+	if _, agreed := w.Now(); !agreed {
+		t.Error("the clock of the only node is not right")
+	}
+}
+
+// TestJumps: a clock that somebody sets moves nobody's time, not even before the next reading.
+func TestJumps(t *testing.T) {
+	w := newWorld(0, 0, 0)
+	for _, name := range []string{"a-1", "a-2", "a-3"} {
+		for _, by := range []time.Duration{time.Hour, -24 * time.Hour, 0} {
+			w.fast[name] = by
+			for range 2 {
+				if ms, agreed := w.Now(); !agreed || ms != w.right() {
+					t.Errorf("%s is %v ahead: the time is wrong by %d ms, agreed %v", name, by, ms-w.right(), agreed)
+				}
+				w.up += 5 * time.Second
+				w.read()
+			}
+			if wrong := w.wrong(); wrong != map[bool]string{true: "", false: name}[by == 0] {
+				t.Errorf("%s is %v ahead, and %q are wrong", name, by, wrong)
+			}
+		}
+	}
+}
+
+// TestSlowAnswers: an answer that took long says little, so it does not replace one that came at once. It never makes a
+// right clock wrong.
+func TestSlowAnswers(t *testing.T) {
+	w := newWorld(0, 0, 0)
+	for range 100 {
+		w.up += 5 * time.Second
+		asked := w.up
+		a := Answer{Wall: w.right()} // read at once, and the answer is late
+		w.up += 2 * time.Second
+		w.Heard("a-2", a, asked)
+		w.Heard("a-3", a, asked)
+		w.Heard("a-1", Answer{Wall: w.right()}, w.up)
+		ms, agreed := w.Now()
+		if off := ms - w.right(); !agreed || off != 0 || w.wrong() != "" {
+			t.Fatalf("the time is off by %d ms, agreed %v, and these are wrong: %q", off, agreed, w.wrong())
+		}
+	}
+	w.Heard("a-2", Answer{Wall: w.right() + 3_600_000}, w.up-2*time.Second)
+	if w.wrong() != "a-2" {
+		t.Errorf("a clock was set an hour ahead, and %q are wrong", w.wrong())
+	}
+}
+
+// TestAClockAtTheLimit is reported once, not again and again.
+func TestAClockAtTheLimit(t *testing.T) {
+	w := newWorld(0, 0, Limit+10*time.Millisecond)
+	for _, tt := range []struct {
+		ahead time.Duration
+		wrong string
+	}{{Limit - 50*time.Millisecond, "a-3"}, {Limit / 3, ""}, {Limit - 50*time.Millisecond, ""}} {
+		w.fast["a-3"] = tt.ahead
+		w.up += time.Second
+		w.read()
+		if w.wrong() != tt.wrong {
+			t.Errorf("%v ahead: %q are wrong", tt.ahead, w.wrong())
+		}
+	}
+}
+
+// TestGroups: a leader reports the time of its groups by its own clock, which may be wrong.
+func TestGroups(t *testing.T) {
+	w := newWorld(0, 0, time.Hour)
+	w.Heard("a-3", Answer{Wall: w.right() + 3_600_000, Groups: map[string]int64{"east": w.right(), "west": w.right() + 3_600_000}}, w.up)
+	for i, want := range []Group{{"east", "a-3", 0, false}, {"west", "a-3", time.Hour, true}} {
+		if got := w.Findings().Groups[i]; got != want {
+			t.Errorf("%+v, want %+v", got, want)
+		}
+	}
+}
+
+// TestSlowAnswersDoNotOutvote: the answers of two nodes come late, so that their clocks seem to be behind. That of a third was read well.
+func TestSlowAnswersDoNotOutvote(t *testing.T) {
+	w := newWorld(0)
+	w.SetNodes([]string{"a-1", "a-2", "a-3"})
+	for node, late := range map[string]time.Duration{"a-2": 7 * time.Second, "a-3": 14 * time.Second} {
+		asked, a := w.up, Answer{Wall: w.right()}
+		w.up += late
+		w.Heard(node, a, asked)
+	}
+	if now, ok := w.Now(); !ok || now-w.right() < -100 || now-w.right() > 100 {
+		t.Errorf("the time is %d ms ahead, agreed: %t", now-w.right(), ok)
+	}
+}

@@ -1,0 +1,51 @@
+package clock
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Faults describes wrong clocks, and groups whose time is wrong, by what they concern.
+func (f *Findings) Faults() map[string]string {
+	faults := map[string]string{}
+	for _, c := range f.Clocks {
+		if c.Wrong && f.Agreed {
+			faults["the clock of node "+c.Node] = fmt.Sprintf("node %s: its clock is %s the clocks of most nodes: correct it, with NTP", c.Node, ahead(c.Ahead))
+		} else if c.Wrong {
+			faults["the clocks of the nodes"] = "the clocks of the nodes differ, and it is not known which are right: " + compared(f.Clocks) + ". Correct them, with NTP"
+		}
+	}
+	for _, g := range f.Groups {
+		switch {
+		case !g.Wrong:
+		case g.Ahead > 0:
+			faults["the time of group "+g.Name] = fmt.Sprintf("group %s: its time of day is %s the clocks of most nodes; this says what a correction means: phononctl clock set --dry-run", g.Name, ahead(g.Ahead))
+		default:
+			faults["the time of group "+g.Name] = fmt.Sprintf("group %s: its time of day is %s the clocks of most nodes; it is set ahead when all nodes answer and run this release", g.Name, ahead(g.Ahead))
+		}
+	}
+	return faults
+}
+
+// compared describes clocks of which none is known to be right.
+func compared(list []Clock) string {
+	list = slices.DeleteFunc(slices.Clone(list), func(c Clock) bool { return !c.Known })
+	slices.SortFunc(list, func(a, b Clock) int { return cmp.Compare(a.Ahead, b.Ahead) })
+	var texts []string
+	for _, c := range list[1:] {
+		texts = append(texts, fmt.Sprintf("that of %s is %s that of %s", c.Node, ahead(c.Ahead-list[0].Ahead), list[0].Node))
+	}
+	return strings.Join(texts, ", ")
+}
+
+// ahead describes a difference, such as "1h0m0.2s behind".
+func ahead(d time.Duration) string {
+	size := d.Abs().Round(Limit / 5).String()
+	if d < 0 {
+		return size + " behind"
+	}
+	return size + " ahead of"
+}

@@ -1,0 +1,89 @@
+// Package input reads what people type, as editors and habits write it.
+package input
+
+import (
+	"bytes"
+	"encoding/binary"
+	"log/slog"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf16"
+)
+
+// Text returns the text of a file without a byte order mark, and in UTF-8 if the mark is that of UTF-16. Editors on
+// Windows write both.
+func Text(b []byte) []byte {
+	if text, marked := bytes.CutPrefix(b, []byte("\xef\xbb\xbf")); marked {
+		return text
+	}
+	var order binary.ByteOrder
+	switch {
+	case bytes.HasPrefix(b, []byte("\xff\xfe")):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(b, []byte("\xfe\xff")):
+		order = binary.BigEndian
+	default:
+		return b
+	}
+	units := make([]uint16, 0, len(b)/2)
+	for i := 2; i+1 < len(b); i += 2 {
+		units = append(units, order.Uint16(b[i:]))
+	}
+	return []byte(string(utf16.Decode(units)))
+}
+
+// Compact returns a number with its unit, such as "10 MB", as Go and redis.conf write it.
+func Compact(s string) string { return strings.ToLower(strings.Join(strings.Fields(s), "")) }
+
+// Duration reads a time such as "10 s".
+func Duration(s string) (time.Duration, error) { return time.ParseDuration(Compact(s)) }
+
+// Bool reads true, yes, on or 1, and false, no, off or 0, in any case.
+func Bool(s string) (value, ok bool) {
+	switch strings.ToLower(strings.TrimSpace(s)) {
+	case "true", "yes", "on", "1":
+		return true, true
+	case "false", "no", "off", "0":
+		return false, true
+	}
+	return false, false
+}
+
+var levels = map[string]slog.Level{
+	"debug": slog.LevelDebug, "verbose": slog.LevelDebug, "info": slog.LevelInfo, "notice": slog.LevelInfo,
+	"warn": slog.LevelWarn, "warning": slog.LevelWarn, "error": slog.LevelError, "err": slog.LevelError, "nothing": slog.LevelError,
+}
+
+// Level reads a log level by its name in Go, Python, syslog or Redis, in any case.
+func Level(s string) (level slog.Level, ok bool) {
+	level, ok = levels[strings.ToLower(strings.TrimSpace(s))]
+	return level, ok
+}
+
+// units has the values of the suffixes of a size. A single letter is a power of 1000, as in Redis and Kubernetes.
+var units = map[string]int64{
+	"": 1, "b": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12,
+	"kb": 1 << 10, "mb": 1 << 20, "gb": 1 << 30, "tb": 1 << 40,
+	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
+	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
+}
+
+// A fraction has at most two digits, because 1.024 is 1024 in many countries.
+var sizeForm = regexp.MustCompile(`^\+?(\d+)(?:\.(\d\d?))?([a-z]*)$`)
+
+// Size reads a number of bytes such as 512, 64kb, 2G, 512Mi or "1.5 GiB".
+func Size(s string) (n int64, ok bool) {
+	m := sizeForm.FindStringSubmatch(Compact(s))
+	if m == nil {
+		return 0, false
+	}
+	whole, err := strconv.ParseInt(m[1], 10, 64)
+	unit := units[m[3]]
+	if err != nil || unit == 0 || whole > (1<<62)/unit || m[2] != "" && unit == 1 {
+		return 0, false
+	}
+	hundredths, _ := strconv.ParseInt((m[2] + "00")[:2], 10, 64) // these are digits
+	return whole*unit + hundredths*unit/100, true
+}

@@ -1,0 +1,75 @@
+package input
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"unicode"
+)
+
+// Variable returns the value of an environment variable without the line end that a file from Windows or a Kubernetes
+// secret leaves there.
+func Variable(value string) string { return strings.TrimRight(value, "\r\n") }
+
+// Getenv is [os.Getenv] followed by [Variable].
+func Getenv(name string) string { return Variable(os.Getenv(name)) }
+
+// Secret is a line of a file with passwords or keys.
+type Secret struct {
+	Line int
+	Text string // without the spaces around it
+	Raw  string // with them
+}
+
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
+// Secrets parses a file with one secret in each line. Every program reads such files through it, so that all find the
+// same secrets. Blank lines and lines that begin with # are skipped. A file without a secret is an error: it must not
+// turn authentication off. The warnings are about lines that may be meant otherwise. No message has a part of a line.
+func Secrets(path string, data []byte) (secrets []Secret, warnings []string, err error) {
+	comment := 0
+	for i, raw := range strings.Split(lineEnds.Replace(string(Text(data))), "\n") {
+		text := strings.TrimSpace(raw)
+		if text == "" {
+			continue
+		}
+		if doubt := ambiguity(raw, text); doubt != "" {
+			warnings = append(warnings, fmt.Sprintf("%s:%d: %s", path, i+1, doubt))
+		}
+		if text[0] == '#' {
+			comment = i + 1
+			continue
+		}
+		secrets = append(secrets, Secret{Line: i + 1, Text: text, Raw: raw})
+	}
+	switch {
+	case len(secrets) > 0:
+		return secrets, warnings, nil
+	case comment > 0:
+		return nil, nil, fmt.Errorf("%s:%d: the line begins with #, so it is a comment, and the file has no secret: "+
+			"add one, or give a password that begins with # in a variable instead of this file", path, comment)
+	}
+	return nil, nil, fmt.Errorf("%s is empty", path)
+}
+
+// ambiguity says how a line is read if its author may have meant something else, or returns "". text is the line without
+// the spaces around it, and is not empty.
+func ambiguity(raw, text string) string {
+	first, last := text[0], text[len(text)-1]
+	switch {
+	case first == '#':
+		if rest := strings.TrimLeft(text, "#"); rest == "" || strings.ContainsAny(rest, " \t") {
+			return ""
+		}
+		return "the line begins with #, so it is a comment and not a password: remove it, or write a space after the #"
+	case strings.Contains(text, " #"), strings.Contains(text, "\t#"):
+		return "the # and the text after it are part of the password: put a comment on a line of its own"
+	case len(text) > 1 && first == last && (first == '"' || first == '\''):
+		return "the quotes are part of the password"
+	case strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }):
+		return "an invisible character is part of the password"
+	case raw != text:
+		return "the spaces around the password are not part of it: remove them"
+	}
+	return ""
+}

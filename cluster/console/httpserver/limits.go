@@ -1,0 +1,102 @@
+package httpserver
+
+import (
+	"crypto/tls"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// maxConns is the highest number of connections. A further one evicts another, because it may be a probe: that is not known
+	// before its request is read.
+	maxConns = 64
+	// minConnAge is how long a connection is safe from eviction. Without it, clients that reconnect at once would evict a
+	// probe before it is answered.
+	minConnAge = 250 * time.Millisecond
+	// maxStreams is the highest number of concurrent requests on an HTTP/2 connection.
+	maxStreams = 16
+)
+
+// The highest numbers of requests in progress. A handler may outlive its connection, so maxConns does not bound them. Each kind
+// has its own limit, so that the console cannot starve scrapes.
+const (
+	maxConsoleRequests = 32
+	maxScrapes         = 8
+	maxProfiles        = 8
+)
+
+// connSet bounds the number of connections.
+type connSet struct {
+	mu   sync.Mutex
+	open []trackedConn // the oldest first
+}
+
+type trackedConn struct {
+	net.Conn
+	host     string
+	accepted time.Time
+}
+
+// track is the hook [http.Server.ConnState]. The server accepts no connection while it runs for a new one, so further clients
+// wait in the listen backlog, in order.
+func (s *connSet) track(c net.Conn, state http.ConnState) {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn() // closing a TLS connection writes to it, which may block
+	}
+	switch state {
+	case http.StateNew:
+		for wait := s.admit(c); wait > 0; wait = s.admit(c) {
+			time.Sleep(wait)
+		}
+	case http.StateClosed, http.StateHijacked:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.open = slices.DeleteFunc(s.open, func(t trackedConn) bool { return t.Conn == c })
+	}
+}
+
+// admit adds a connection, or returns how long it takes until another one may be evicted for it.
+func (s *connSet) admit(c net.Conn) (wait time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.open) >= maxConns {
+		i := s.victim()
+		if wait := minConnAge - time.Since(s.open[i].accepted); wait > 0 {
+			return wait
+		}
+		s.open[i].Close()
+		s.open = slices.Delete(s.open, i, i+1)
+	}
+	host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // addresses without a port count as one host
+	s.open = append(s.open, trackedConn{c, host, time.Now()})
+	return 0
+}
+
+// victim returns the index of the oldest connection of the host that has most.
+func (s *connSet) victim() int {
+	counts, most := map[string]int{}, 0
+	for _, c := range s.open {
+		counts[c.host]++
+		most = max(most, counts[c.host])
+	}
+	return slices.IndexFunc(s.open, func(c trackedConn) bool { return counts[c.host] == most })
+}
+
+// limiter bounds the number of requests in progress by its capacity.
+type limiter chan struct{}
+
+func (l limiter) wrap(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case l <- struct{}{}:
+			defer func() { <-l }()
+			h.ServeHTTP(w, r)
+		default:
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "too many requests are in progress", http.StatusServiceUnavailable)
+		}
+	})
+}

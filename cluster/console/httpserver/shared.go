@@ -1,0 +1,44 @@
+package httpserver
+
+import (
+	"context"
+	"fmt"
+	"sync"
+)
+
+// shared runs a check that may hang. All who ask meanwhile wait for the same result, so that a process that hangs does not
+// collect goroutines.
+type shared struct {
+	check func() error
+
+	mu    sync.Mutex
+	under *result // the check that has not ended, or nil
+}
+
+type result struct {
+	err  error
+	done chan struct{}
+}
+
+func (s *shared) wait(ctx context.Context) error {
+	s.mu.Lock()
+	r := s.under
+	if r == nil {
+		r = &result{done: make(chan struct{})}
+		s.under = r
+		go func() {
+			r.err = s.check()
+			s.mu.Lock()
+			s.under = nil
+			s.mu.Unlock()
+			close(r.done)
+		}()
+	}
+	s.mu.Unlock()
+	select {
+	case <-r.done:
+		return r.err
+	case <-ctx.Done():
+		return fmt.Errorf("the check did not end: %w", ctx.Err())
+	}
+}

@@ -1,0 +1,65 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"phonond/cluster/group"
+)
+
+// diskCopies is how often new data is on a replica's disk at worst: in the log, and in two snapshots.
+const diskCopies = 3
+
+// CheckCapacity returns an error unless each node has the memory and the disk space for its replicas to grow by so many bytes.
+// Nodes that do not answer are not checked.
+func (s *Survey) CheckCapacity(bytesByGroup map[string]int64) error {
+	return checkCapacity(s.Nodes(), bytesByGroup, nil)
+}
+
+// CheckMove does the same for keys that move between groups. They leave piece by piece, so a node with replicas of both groups needs no
+// more memory for them.
+func (s *Survey) CheckMove(arriving, leaving map[string]int64) error {
+	return checkCapacity(s.Nodes(), arriving, leaving)
+}
+
+func checkCapacity(nodes map[string][]group.Status, bytesByGroup, leaving map[string]int64) error {
+	var short []string
+	for _, node := range slices.Sorted(maps.Keys(nodes)) {
+		replicas, need, freed := nodes[node], int64(0), int64(0)
+		for _, r := range replicas {
+			need += max(bytesByGroup[r.Group], 0)
+			freed += leaving[r.Group]
+		}
+		if need == 0 {
+			continue
+		}
+		r := replicas[0] // all report the same memory and disk
+		if free := r.MemoryLimit - r.MemoryUsed; r.MemoryLimit > 0 && max(need-freed, 0) > free {
+			short = append(short, fmt.Sprintf("%s needs %s of memory and has %s below max_memory", node, size(need), size(max(free, 0))))
+		}
+		if free := diskHeadroom(r.Space); diskCopies*need > free {
+			short = append(short, fmt.Sprintf("%s needs %s of disk space and has %s above disk.low", node, size(diskCopies*need), size(free)))
+		}
+	}
+	if len(short) > 0 {
+		return fmt.Errorf("not enough capacity: %s", strings.Join(short, "; "))
+	}
+	return nil
+}
+
+func diskHeadroom(s group.Space) int64 {
+	if s.Level != group.SpaceOK {
+		return 0
+	}
+	return int64(cmp.Or(s.Headroom, s.Room)) // older releases report only Room
+}
+
+func size(bytes int64) string {
+	if bytes < 1<<20 {
+		return fmt.Sprintf("%d KiB", (bytes+1023)>>10)
+	}
+	return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20))
+}

@@ -1,0 +1,67 @@
+package health
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/fsm/system"
+)
+
+// CheckCopies returns an error unless the nodes can take the replicas that a change adds: each node has to answer, and to have
+// memory and disk space for a copy of the groups.
+func (s *Survey) CheckCopies(before, after *system.State) error {
+	for deadline := time.Now().Add(startGrace); ; {
+		err := checkCopies(s.Nodes(), before, after)
+		if !errors.Is(err, errSilent) || time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-s.Peers.Ctx.Done():
+			return err
+		case <-time.After(startGrace / 25):
+		}
+	}
+}
+
+// startGrace is how long a node may take to answer. One that has just joined is a member before it has opened its replicas.
+const startGrace = 5 * time.Second
+
+var errSilent = errors.New("these nodes would get replicas or votes, but do not answer")
+
+func checkCopies(nodes map[string][]group.Status, before, after *system.State) error {
+	sizes := map[string]int64{}
+	for _, replicas := range nodes {
+		for _, r := range replicas {
+			sizes[r.Group] = max(sizes[r.Group], r.Bytes, 1) // an empty group needs room, too
+		}
+	}
+	added, silent := map[string][]group.Status{}, map[string]bool{}
+	for _, g := range after.Groups {
+		was := before.Group(g.Name)
+		if was == nil {
+			continue // a new group has nothing to copy
+		}
+		for _, node := range g.Replicas() {
+			replicas, up := nodes[node]
+			copied := !slices.Contains(was.Replicas(), node)
+			promoted := slices.Contains(g.Voters, node) && !slices.Contains(was.Voters, node)
+			switch {
+			case !up && (copied || promoted):
+				silent[node] = true
+			case copied && len(replicas) > 0:
+				r := replicas[0] // for the memory and the disk of the node
+				r.Group = g.Name
+				added[node] = append(added[node], r)
+			}
+		}
+	}
+	if len(silent) > 0 {
+		return fmt.Errorf("%w: %s", errSilent, strings.Join(slices.Sorted(maps.Keys(silent)), ", "))
+	}
+	return checkCapacity(added, sizes, nil)
+}

@@ -1,0 +1,64 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/cluster/group"
+	"phonond/fsm/system"
+)
+
+// TestVotersDuringAChange: while the members of a group change, the present voters decide how many nodes have to be up,
+// not the planned ones.
+func TestVotersDuringAChange(t *testing.T) {
+	spec := &system.Group{Name: "a", Voters: []string{"a3", "a4", "a5"}}
+	status := func(term uint64, voters ...string) []group.Status {
+		return []group.Status{{Group: "b"}, {Group: "a", Term: term, Voters: voters}}
+	}
+	for name, tt := range map[string]struct {
+		answers map[string][]group.Status
+		away    string
+		spare   int
+		says    string
+	}{
+		"all are up":               {map[string][]group.Status{"a1": status(2, "a1", "a2", "a3"), "a2": status(2, "a1", "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 1, "elect one"},
+		"two are left":             {map[string][]group.Status{"a2": status(3, "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 0, "elect one"},
+		"one of two is down":       {map[string][]group.Status{"a3": status(3, "a2", "a3"), "a4": status(0)}, "a2", -1, "voters a2, a3 have to be up; start a2 again"},
+		"none is known to be left": {nil, "a3 a4 a5", -2, "start a3, a4, a5 again"},
+	} {
+		g := &GroupView{Name: "a"}
+		g.count(spec, tt.answers)
+		if !slices.Equal(g.Away, strings.Fields(tt.away)) || g.Spare() != tt.spare || !strings.Contains(g.WhyNoLeader("phononctl recover a"), tt.says) {
+			t.Errorf("%s: %v are away, %d to spare: %s", name, g.Away, g.Spare(), g.WhyNoLeader("phononctl recover a"))
+		}
+	}
+}
+
+// TestRemovedNodesAreNotStarted: a node that was removed ends itself when it is started, so it cannot help a group.
+func TestRemovedNodesAreNotStarted(t *testing.T) {
+	g := &GroupView{Name: "a", Voters: []string{"a1", "a2", "b1"}, Away: []string{"a1", "a2"}, Removed: []string{"a1"}}
+	if why := g.WhyNoLeader("phononctl recover a"); !strings.Contains(why, "; start a2 again") {
+		t.Error(why)
+	}
+	g.Removed = g.Away
+	if why := g.WhyNoLeader("phononctl recover a"); strings.Contains(why, "start ") || !strings.HasSuffix(why, "phononctl recover a") {
+		t.Error(why)
+	}
+}
+
+func TestWhyNoLease(t *testing.T) {
+	voter := func(node string, silent, leases bool) ReplicaView {
+		return ReplicaView{Node: node, Voter: true, Silent: silent, Answered: !silent, Status: group.Status{Leases: leases}}
+	}
+	for want, others := range map[string][]ReplicaView{
+		"these do not answer: a2, a3":                                           {voter("a2", true, false), voter("a3", true, false), voter("a4", false, true)},
+		"these do not answer: a2; these do not have the setting: a3":            {voter("a2", true, false), voter("a3", false, false)},
+		"another leader yet, which takes a moment after a change of the leader": {voter("a2", false, true), voter("a3", false, true)},
+	} {
+		g := &GroupView{Leader: "a1", Replicas: append(others, voter("a1", false, true), ReplicaView{Node: "b1", Silent: true})}
+		if why := g.WhyNoLease(); !strings.HasSuffix(why, want) {
+			t.Errorf("%s, want %s", why, want)
+		}
+	}
+}

@@ -1,0 +1,28 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+)
+
+// NodeWarnings returns a warning for each node whose memory is full, or that holds or rejects its own clients.
+func NodeWarnings(groups []GroupView) (list []string) {
+	seen := map[string]bool{}
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if !r.Answered || seen[r.Node] {
+				continue
+			}
+			seen[r.Node] = true
+			if r.MemoryFull {
+				list = append(list, fmt.Sprintf("node %s: its memory is full (%d MiB, max_memory is %d MiB), so a group that it leads, or is elected to lead, "+
+					"rejects writes with OOM: delete keys, or raise max_memory on all nodes", r.Node, r.MemoryUsed>>20, r.MemoryLimit>>20))
+			}
+			if r.ClientRefusal != "" {
+				list = append(list, fmt.Sprintf("node %s: %s", r.Node, r.ClientRefusal))
+			}
+		}
+	}
+	slices.Sort(list)
+	return list
+}

@@ -1,0 +1,262 @@
+package localread
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// world is a group whose state is a number: how many writes it has. A replica of it is on this node.
+type world struct {
+	now            time.Duration
+	leader, here   state
+	leads, cut     bool
+	paused         time.Duration // how long the replica takes to read
+	asked          int           // how often the leader was asked
+	leased         time.Duration // see ReadEverywhere
+	move           uint64        // the latest one that the node knows
+	moving         bool          // it is under way
+	heardOf        uint64        // the latest one that the replica knows
+	answersOfOther func(b []byte) ([]byte, error)
+	reads          *Reads
+}
+
+type state struct{ epoch, index uint64 }
+
+func (w *world) Leads() bool { return w.leads }
+
+func (w *world) KnowsMove(number uint64) bool { return w.heardOf >= number }
+
+func (w *world) Reached(epoch, index uint64) bool {
+	return w.here.epoch == epoch && w.here.index >= index
+}
+
+func (w *world) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Value, uint64) {
+	if !w.Reached(epoch, least) {
+		return nil, 0
+	}
+	w.now += w.paused
+	return slices.Repeat([]resp.Value{resp.Int64(int64(w.here.index))}, len(calls)), w.here.index
+}
+
+// ReadEverywhere answers while the replica has a lease, which ends at w.leased.
+func (w *world) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
+	return slices.Repeat([]resp.Value{resp.Int64(int64(w.here.index))}, len(calls)), w.here.epoch, w.here.index, w.now < w.leased && w.here.index >= least
+}
+
+func get(spec command.Flags) command.Call {
+	return command.Call{Spec: &command.Spec{Name: "get", Flags: spec, Since: "1.0.0"}, Args: [][]byte{[]byte("get"), []byte("k")}}
+}
+
+const trip = 70 * time.Millisecond
+
+func newWorld() *world {
+	w := &world{now: time.Hour, leader: state{1, 10}, here: state{1, 10}}
+	w.reads = &Reads{
+		MaxAge: 5 * time.Second, Uptime: func() time.Duration { return w.now }, Able: func() bool { return true },
+		Replica:    func(string) Replica { return w },
+		AsReads:    func(calls []command.Call) []command.Call { return calls },
+		Owner:      func(command.Call) (string, bool) { return "g", true },
+		Everywhere: func(*command.Call) bool { return w.leased > 0 },
+		Move:       func() (uint64, bool) { return w.move, w.moving },
+		Run: func(_ context.Context, _ string, calls []command.Call) ([]resp.Value, error) {
+			if w.asked++; w.cut {
+				return nil, errors.New("no leader")
+			}
+			w.now += trip
+			position := resp.List(resp.Int64(int64(w.leader.epoch)), resp.Int64(int64(w.leader.index)))
+			return append([]resp.Value{position}, slices.Repeat([]resp.Value{resp.Int64(int64(w.leader.index))}, len(calls)-1)...), nil
+		},
+		Later: func(f func(context.Context)) {
+			before := w.now // the question does not hold up the client
+			f(context.Background())
+			w.now = before
+		},
+		Spec:       func([][]byte) *command.Spec { return get(command.ReadOnly).Spec },
+		Neighbours: func(string) []string { return []string{"other"} },
+		Ask:        func(_ context.Context, _ string, b []byte) ([]byte, error) { return w.answersOfOther(b) },
+	}
+	return w
+}
+
+// write is a write of the client, which the leader has applied.
+func (w *world) write(c *Client) {
+	w.leader.index++
+	w.now += trip
+	c.Saw()
+}
+
+// read returns the state that the client sees, and whether that came without a question to the leader.
+func (w *world) read(t *testing.T, c *Client) (index int64, near bool) {
+	t.Helper()
+	before := w.now
+	replies, ok := c.Read(t.Context(), []command.Call{get(command.ReadOnly)}, false, true)
+	if !ok {
+		return 0, false
+	}
+	return replies[0].Int, w.now-before < trip
+}
+
+func TestClientSeesItsOwnWritesAndNeverGoesBack(t *testing.T) {
+	w := newWorld()
+	c := w.reads.Begin()
+	w.read(t, c)
+	for range 3 {
+		if _, near := w.read(t, c); !near {
+			t.Error("the leader was asked although the replica has everything")
+		}
+	}
+	w.write(c)
+	if index, _ := w.read(t, c); index != 11 {
+		t.Errorf("after its own write, the client sees state %d", index)
+	}
+	if index, near := w.read(t, c); index != 11 || near {
+		t.Errorf("state %d, near: %t, while the replica lacks what the client has seen", index, near)
+	}
+	w.here.index = 11
+	if index, near := w.read(t, c); index != 11 || !near {
+		t.Errorf("state %d, near: %t, when the replica has caught up", index, near)
+	}
+	w.leader.index, w.here.index = 20, 15
+	if index, _ := w.read(t, c); index != 15 {
+		t.Errorf("state %d instead of 15, which is new enough", index)
+	}
+	w.here.index = 12 // a new replica, which still gets its entries
+	if index, _ := w.read(t, c); index < 15 {
+		t.Errorf("after state 15, the client sees %d", index)
+	}
+}
+
+func TestAgeIsBounded(t *testing.T) {
+	w := newWorld()
+	c := w.reads.Begin()
+	w.read(t, c)
+	w.read(t, c)
+	w.cut = true
+	w.now += 4 * time.Second
+	if _, near := w.read(t, c); !near {
+		t.Error("the state is four seconds old, and was refused")
+	}
+	w.paused = 2 * time.Second
+	if index, _ := w.read(t, c); index != 0 {
+		t.Error("the process was paused while it read, and the reply is too old")
+	}
+	w.paused = 0
+	w.now += 2 * time.Second
+	if index, _ := w.read(t, c); index != 0 {
+		t.Error("the state is older than the bound, and was shown")
+	}
+	w.cut = false
+	if index, _ := w.read(t, c); index != 10 {
+		t.Errorf("state %d when the leader can be reached again", index)
+	}
+}
+
+// TestRecoveredGroup: the group has lost its last entries, and the replica here has them still.
+func TestRecoveredGroup(t *testing.T) {
+	w := newWorld()
+	c := w.reads.Begin()
+	w.read(t, c)
+	w.read(t, c)
+	w.leader = state{2, 8}
+	w.write(c)
+	if index, _ := w.read(t, c); index != 9 {
+		t.Errorf("state %d of the recovered group", index)
+	}
+	if index, _ := w.read(t, c); index != 9 {
+		t.Errorf("state %d after the client has seen the recovered group", index)
+	}
+	w.here = w.leader
+	for range 2 {
+		w.read(t, c)
+	}
+	if index, near := w.read(t, c); index != 9 || !near {
+		t.Errorf("state %d, near: %t, when the replica has the new life", index, near)
+	}
+}
+
+// TestReplicaOnAnotherNode: its replies are as old as that node says, and a node that does not answer is left alone for a while.
+func TestReplicaOnAnotherNode(t *testing.T) {
+	w, other := newWorld(), newWorld()
+	w.reads.Replica = func(string) Replica { return nil }
+	asked := 0
+	w.answersOfOther = func(b []byte) ([]byte, error) {
+		asked++
+		other.now = w.now + 12345*time.Hour // its clock has another beginning
+		return other.reads.Answer(b)
+	}
+	c := w.reads.Begin()
+	for range 3 {
+		w.read(t, c)
+	}
+	if index, near := w.read(t, c); index != 10 || !near {
+		t.Errorf("state %d, near: %t", index, near)
+	}
+	w.write(c)
+	if index, _ := w.read(t, c); index != 11 {
+		t.Errorf("after its own write, the client sees state %d", index)
+	}
+	w.answersOfOther = func([]byte) ([]byte, error) { asked++; return nil, errors.New("it hangs") }
+	asked = 0
+	for range 5 {
+		if index, _ := w.read(t, c); index != 11 {
+			t.Errorf("state %d from the leader", index)
+		}
+	}
+	if asked != maxLate {
+		t.Errorf("a node that does not answer was asked %d times", asked)
+	}
+	for _, b := range [][]byte{nil, {1}, {200, 1, 'g'}, question{group: "g"}.append(nil), []byte("g\x00\x00\x00\x01\x00\x01\x03set")} {
+		if _, err := other.reads.Answer(b); err == nil {
+			t.Errorf("%q is no question", b)
+		}
+	}
+}
+
+func TestOnlyPlainReadsMayBeOld(t *testing.T) {
+	w := newWorld()
+	c := w.reads.Begin()
+	for _, flags := range []command.Flags{command.Write, command.ReadOnly | command.Clock, command.ReadOnly | command.Internal, command.ReadOnly | command.Blocking} {
+		if _, ok := c.Read(t.Context(), []command.Call{get(flags)}, false, true); ok {
+			t.Errorf("a command with the flags %x was answered", flags)
+		}
+	}
+	w.reads.Owner = func(c command.Call) (string, bool) { return string(c.Args[1]), true }
+	two := []command.Call{get(command.ReadOnly), get(command.ReadOnly)}
+	two[1].Args = [][]byte{[]byte("get"), []byte("elsewhere")}
+	if _, ok := c.Read(t.Context(), two, true, true); ok {
+		t.Error("a transaction was answered from two states")
+	}
+	if replies, ok := c.Read(t.Context(), two, false, true); !ok || len(replies) != 2 {
+		t.Errorf("%v for keys of two groups", replies)
+	}
+}
+
+// TestReplicaHasToKnowOfAMove: without that, it would take keys that are to come for deleted.
+func TestReplicaHasToKnowOfAMove(t *testing.T) {
+	w := newWorld()
+	c := w.reads.Begin()
+	w.read(t, c)
+	look := func(when string, want bool) {
+		t.Helper()
+		w.read(t, c) // the replica has the state that this question shows
+		if _, near := w.read(t, c); near != want {
+			t.Errorf("%s: near is %t", when, near)
+		}
+	}
+	w.move, w.moving = 1, true
+	look("the replica does not know of the move", false)
+	w.heardOf = 1
+	look("it knows of the move", true)
+	w.heardOf, w.moving = 0, false
+	look("the move has just ended, and the replica has a state from before it", false)
+	w.now += w.reads.MaxAge / 2
+	look("such a state is not too old yet", false)
+	w.now += w.reads.MaxAge
+	look("a group that was made after the last move", true)
+}

@@ -1,0 +1,192 @@
+package metadata
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"phonond/cluster/placement"
+	"phonond/fsm/system"
+)
+
+// AddRegion adds a region, which gets a group of its own. The keys stay where they are. The new group begins on nodes
+// of other regions, because there are none in the region yet; up are those that answer. A witness region, or one that
+// was removed, becomes an ordinary region again, and its keys are at home there.
+func AddRegion(s *system.State, name string, up []string, mirrors Mirrors) error {
+	r := s.Region(name)
+	switch {
+	case r != nil && !r.Removed:
+		return refuse("there is a region %s already", name)
+	case r == nil && len(s.Regions) >= placement.MaxRegions:
+		return refuse("there are %d regions, which is the highest number", len(s.Regions))
+	}
+	s.Witnesses = without(s.Witnesses, name)
+	if r != nil {
+		r.Removed = false
+		if name != CommonOwner(s) { // whose keys are at home in the primary region
+			s.Group(name).Home = name
+		}
+		return plan(s, mirrors)
+	}
+	s.Regions = append(slices.Clone(s.Regions), system.Region{Name: name, Epoch: 1})
+	s.Groups = append(slices.Clone(s.Groups), system.Group{Name: name, Home: name})
+	if err := plan(s, mirrors); err != nil {
+		return err
+	}
+	g := s.Group(name)
+	var ready []string
+	for _, node := range g.Voters {
+		g.First = append(g.First, placement.ReplicaName(node, g.Numbers[node]))
+		if slices.Contains(up, node) {
+			ready = append(ready, node)
+		}
+	}
+	if len(ready) <= len(g.Voters)/2 {
+		return refuse("more than half of the nodes that would vote in its group have to be up: %s", strings.Join(g.Voters, ", "))
+	}
+	return nil
+}
+
+// RemoveRegion removes a region. Its nodes leave the cluster, and its keys get the nearest region as their home.
+func RemoveRegion(s *system.State, name string, mirrors Mirrors) error {
+	if slices.Contains(s.Witnesses, name) {
+		for _, n := range s.Nodes {
+			if n.Region == name {
+				return refuse("witness region %s has the node %s: have it leave first: phononctl node leave %s", name, n.ID, n.ID)
+			}
+		}
+		s.Witnesses = without(s.Witnesses, name)
+		return plan(s, mirrors)
+	}
+	if err := vacate(s, name); err != nil {
+		return err
+	}
+	s.Nodes = slices.Clone(s.Nodes)
+	for i := range s.Nodes {
+		if s.Nodes[i].Region == name {
+			s.Nodes[i].Leaving = true
+		}
+	}
+	return plan(s, mirrors)
+}
+
+// Witness makes a region a witness region, which votes but is the home of no group. There need not be a region with
+// this name yet.
+func Witness(s *system.State, name string, mirrors Mirrors) error {
+	if slices.Contains(s.Witnesses, name) {
+		return refuse("region %s is a witness region already", name)
+	}
+	if slices.Contains(s.Homes(), name) {
+		if err := vacate(s, name); err != nil {
+			return err
+		}
+	}
+	s.Witnesses = append(slices.Clone(s.Witnesses), name)
+	return plan(s, mirrors)
+}
+
+// vacate gives the groups that are at home in a region the nearest other region as their home.
+func vacate(s *system.State, name string) error {
+	homes := s.Homes()
+	switch {
+	case !slices.Contains(homes, name):
+		return unknownRegion(s, name)
+	case s.Group(placement.System).Home == name && len(homes) > 1:
+		return refuse("region %s is the primary region: choose another one first: phononctl region primary NAME", name)
+	case len(homes) == 1:
+		return refuse("region %s is the only one that can have keys", name)
+	}
+	distance := placement.ByOrder(homes)
+	others := without(homes, name)
+	nearest := slices.MinFunc(others, func(a, b string) int { return distance(name, a) - distance(name, b) })
+	s.Regions, s.Groups = slices.Clone(s.Regions), slices.Clone(s.Groups)
+	s.Region(name).Removed = true
+	for i := range s.Groups {
+		if s.Groups[i].Home == name {
+			s.Groups[i].Home = nearest
+		}
+	}
+	return nil
+}
+
+// Primary makes a region the home of the system group, and of the keys that no rule places if one group has all of
+// them. Keys that a rule places in that group move with them.
+func Primary(s *system.State, name string, mirrors Mirrors) error {
+	first := s.Group(placement.System)
+	switch {
+	case slices.Contains(s.Witnesses, name):
+		return refuse("region %s is a witness region, where no key can be at home: phononctl region add %s makes it an ordinary one", name, name)
+	case !slices.Contains(s.Homes(), name):
+		return unknownRegion(s, name)
+	case first.Home == name:
+		return refuse("region %s is the primary region already", name)
+	case !slices.ContainsFunc(s.Nodes, func(n system.Node) bool { return n.Region == name && !n.Leaving }):
+		return refuse("region %s has no node: start one there first", name)
+	}
+	s.Groups = slices.Clone(s.Groups)
+	s.Group(placement.System).Home = name
+	to := s.Places()
+	if s.Move != nil { // the keys have to be in the primary region when they have moved
+		to = s.Move.Places
+	}
+	if owner := commonOwner(to); owner != "" {
+		s.Group(owner).Home = name
+	}
+	return plan(s, mirrors)
+}
+
+// CommonOwner returns the group that has all keys that no rule places, or "" if they are spread. It is at home in the
+// primary region, like the system group.
+func CommonOwner(s *system.State) string { return commonOwner(s.Places()) }
+
+func commonOwner(p system.Places) string {
+	owner := p.Slots[0].Region
+	if slices.ContainsFunc(p.Slots, func(r system.Slots) bool { return r.Region != owner }) {
+		return ""
+	}
+	return owner
+}
+
+// Vacant reports whether a region was removed and its group can have no keys.
+func Vacant(s *system.State, name string) bool {
+	r := s.Region(name)
+	return r != nil && r.Removed && !ownsKeys(s, name)
+}
+
+// ownsKeys reports whether a group can have keys, or is about to.
+func ownsKeys(s *system.State, name string) bool {
+	owns := func(ranges []system.Slots) bool {
+		return slices.ContainsFunc(ranges, func(o system.Slots) bool { return o.Region == name })
+	}
+	places := []system.Places{s.Places()}
+	if s.Move != nil {
+		places = append(places, s.Move.Destination())
+	}
+	return slices.ContainsFunc(places, func(p system.Places) bool {
+		return owns(p.Slots) || owns(p.Spread) || slices.ContainsFunc(p.Rules, func(rule system.Rule) bool { return rule.Region == name })
+	})
+}
+
+// Survive changes what the cluster survives.
+func Survive(s *system.State, goal string, mirrors Mirrors) error {
+	g, err := placement.ParseGoal(strings.ToLower(goal))
+	if err != nil {
+		return refuse("%v", err)
+	}
+	s.Goal = string(g)
+	if err = planGoal(s, mirrors); errors.Is(err, placement.ErrImpossible) {
+		return refuse("%v", err) // the advice to choose the other goal would be of no use
+	}
+	return err
+}
+
+// nodeRegions returns the regions in which nodes can be.
+func nodeRegions(s *system.State) []string { return append(s.Homes(), s.Witnesses...) }
+
+func unknownRegion(s *system.State, name string) error {
+	return refuse("there is no region %q, only %s", name, strings.Join(nodeRegions(s), ", "))
+}
+
+func without(list []string, name string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return s == name })
+}

@@ -1,0 +1,212 @@
+package metadata
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/cluster/placement"
+	"phonond/fsm/system"
+)
+
+func TestRegions(t *testing.T) {
+	s := made(t, "a1", "a2", "a3", "b1", "b2")
+	up := []string{"a1", "a2", "b1", "b2"}
+	homes := func() string {
+		var list []string
+		for _, g := range s.Groups {
+			list = append(list, g.Name+" in "+g.Home)
+		}
+		return strings.Join(list, ", ")
+	}
+	for _, tt := range []struct {
+		what   string
+		change func() error
+		want   string
+	}{
+		{"a new region", func() error { return AddRegion(s, "c", up, noMirrors) }, "system in a, a in a, b in b, c in c"},
+		{"its first nodes", func() error {
+			return errors.Join(Join(s, node("c1"), noMirrors), Join(s, node("c2"), noMirrors), Join(s, node("c3"), noMirrors))
+		}, "system in a, a in a, b in b, c in c"},
+		{"another primary region", func() error { return Primary(s, "c", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"the goal region", func() error { return Survive(s, "Region", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"the goal node", func() error { return Survive(s, "node", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"a region is removed", func() error { return RemoveRegion(s, "b", noMirrors) }, "system in c, a in c, b in a, c in c"},
+		{"and comes back", func() error { return AddRegion(s, "b", nil, noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"one only votes", func() error { return Witness(s, "a", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"it has a home again, but not for all keys", func() error { return AddRegion(s, "a", nil, noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"and only votes again", func() error { return Witness(s, "a", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"so does a new one", func() error { return Witness(s, "w", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"which is removed", func() error { return RemoveRegion(s, "w", noMirrors) }, "system in c, a in c, b in b, c in c"},
+	} {
+		if err := tt.change(); err != nil {
+			t.Fatalf("%s: %v", tt.what, err)
+		}
+		valid(t, s)
+		if got := homes(); got != tt.want {
+			t.Errorf("%s: %s, want %s", tt.what, got, tt.want)
+		}
+	}
+	if g := s.Group("c"); len(g.First) != 3 || describe(g) != "c1#6 c2#8 c3#10 / b1#1" && len(g.Voters) != 3 {
+		t.Errorf("group c has %s, and began with %v", describe(g), g.First)
+	}
+
+	for _, tt := range []struct {
+		err  error
+		says string
+	}{
+		{AddRegion(s, "c", up, noMirrors), "there is a region c already"},
+		{AddRegion(made(t, "a1"), "d", nil, noMirrors), "more than half of the nodes that would vote in its group have to be up"},
+		{RemoveRegion(s, "c", noMirrors), "region c is the primary region: choose another one first"},
+		{RemoveRegion(s, "a", noMirrors), "witness region a has the node a1: have it leave first"},
+		{RemoveRegion(s, "x", noMirrors), `there is no region "x", only b, c, a`},
+		{RemoveRegion(made(t, "a1"), "a", noMirrors), "region a is the only one that can have keys"},
+		{Primary(s, "a", noMirrors), "region a is a witness region, where no key can be at home"},
+		{Primary(s, "x", noMirrors), `there is no region "x", only b, c, a`},
+		{Primary(s, "c", noMirrors), "region c is the primary region already"},
+		{Witness(s, "a", noMirrors), "region a is a witness region already"},
+		{Survive(s, "zone", noMirrors), `unknown survival goal "zone"`},
+		{Survive(made(t, "a1", "b1"), "region", noMirrors), "add nodes in a third region, or in a witness region"},
+	} {
+		if strings.Contains(tt.err.Error(), "phononctl survive") {
+			t.Errorf("%v: the goal is node already", tt.err)
+		}
+		if !errors.Is(tt.err, ErrRefused) || !strings.Contains(tt.err.Error(), tt.says) {
+			t.Errorf("%v, want %q", tt.err, tt.says)
+		}
+	}
+}
+
+// TestThePrimaryRegionChangesWhileKeysMove: the keys without a rule are at home there when they have moved, and a second move
+// is refused whatever it asks for.
+func TestThePrimaryRegionChangesWhileKeysMove(t *testing.T) {
+	s := made(t, "a1", "a2", "b1", "b2")
+	for _, where := range []placement.Default{placement.DefaultSpread, placement.DefaultPrimary} {
+		if err := PlaceDefault(s, where, noMirrors); err != nil {
+			t.Fatal(err)
+		}
+		for _, err := range []error{PlaceDefault(s, where, noMirrors), Place(s, "x:", Default, noMirrors), Place(s, "x:", "a", noMirrors)} {
+			if !errors.Is(err, errMoving) {
+				t.Errorf("a second move is answered with %v", err)
+			}
+		}
+		primary := "b"
+		if s.Group(placement.System).Home == primary {
+			primary = "a"
+		}
+		if err := Primary(s, primary, noMirrors); err != nil {
+			t.Fatal(err)
+		}
+		s.EndMove()
+		valid(t, s)
+		if owner := CommonOwner(s); where == placement.DefaultPrimary && s.Group(owner).Home != primary {
+			t.Errorf("the keys are in region %s, and the primary region is %s", s.Group(owner).Home, primary)
+		}
+	}
+}
+
+// TestPlace follows the places of keys through changes of regions.
+func TestPlace(t *testing.T) {
+	s := made(t, "a1", "a2", "b1", "b2", "c1", "c2")
+	place := func(prefix, where string) func() error {
+		return func() error {
+			err := Place(s, prefix, where, noMirrors)
+			if err == nil {
+				s.EndMove()
+			}
+			return err
+		}
+	}
+	for _, tt := range []struct {
+		what   string
+		change func() error
+		want   string // the rules, or the beginning of the refusal
+	}{
+		{"keys are spread", place("jobs:", Spread), "jobs:= over a,b,c"},
+		{"and spread again", place("jobs:", Spread), "refused: these keys live there already"},
+		{"a region is added", func() error { return AddRegion(s, "d", []string{"a1", "a2", "b1", "b2", "c1", "c2"}, noMirrors) }, "jobs:= over a,b,c"},
+		{"they are spread over it, too", place("jobs:", Spread), "jobs:= over a,b,c,d"},
+		{"they go back", place("jobs:", Default), ""},
+		{"others go to a region", place("eu:", "b"), "eu:=b"},
+		{"which becomes the primary one", func() error { return Primary(s, "b", noMirrors) }, "eu:=b"},
+		{"and has them together with all others", place("eu:", "b"), "eu:=a"},
+	} {
+		got := ""
+		if err := tt.change(); err != nil {
+			got = err.Error()
+		} else {
+			for _, r := range s.Rules {
+				got += r.Prefix + "=" + r.Region
+			}
+			if s.Spread != nil {
+				var owners []string
+				for _, r := range s.Spread {
+					owners = append(owners, r.Region)
+				}
+				got += " over " + strings.Join(owners, ",")
+			}
+		}
+		if got != tt.want {
+			t.Errorf("%s: %q, want %q", tt.what, got, tt.want)
+		}
+	}
+}
+
+// TestRegionsStayConsistent changes random clusters. Each accepted change has to lead to a valid state in which every group
+// has voters and a leader on nodes that stay.
+func TestRegionsStayConsistent(t *testing.T) {
+	for seed := range uint64(300) {
+		rnd := rand.New(rand.NewPCG(seed, 7))
+		s := made(t, "a1", "a2", "b1", "b2")
+		for step := range 40 {
+			region := string(rune('a' + rnd.IntN(5)))
+			next, err := system.Decode(s.Encode())
+			if err != nil {
+				t.Fatal(err)
+			}
+			var up []string
+			for _, n := range s.Nodes {
+				up = append(up, n.ID)
+			}
+			what := rnd.IntN(8)
+			switch what {
+			case 0:
+				err = AddRegion(next, region, up, noMirrors)
+			case 1:
+				err = RemoveRegion(next, region, noMirrors)
+			case 2:
+				err = Primary(next, region, noMirrors)
+			case 3:
+				err = Witness(next, region, noMirrors)
+			case 4:
+				err = Survive(next, []string{"node", "region"}[rnd.IntN(2)], noMirrors)
+			case 5, 6:
+				id := fmt.Sprint(region, step+3)
+				err = Join(next, system.Node{ID: id, Region: region, Seat: id}, noMirrors)
+			case 7:
+				i := slices.IndexFunc(next.Nodes, func(n system.Node) bool { return n.Leaving })
+				if i < 0 {
+					continue
+				}
+				err = Remove(next, next.Nodes[i].ID, noMirrors)
+			}
+			if errors.Is(err, ErrRefused) {
+				continue
+			}
+			if err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			if s, err = system.Decode(next.Encode()); err != nil {
+				t.Fatalf("seed %d, step %d, change %d: %v", seed, step, what, err)
+			}
+			for _, g := range s.Groups {
+				if len(g.Leaders) == 0 || slices.ContainsFunc(g.Voters, func(id string) bool { return s.Node(id).Leaving }) {
+					t.Fatalf("seed %d, step %d, change %d: group %+v", seed, step, what, g)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,268 @@
+package metadata
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/cluster/placement"
+	"phonond/fsm/system"
+)
+
+func noMirrors(string) bool { return false }
+
+func node(id string) system.Node {
+	return system.Node{ID: id, Region: id[:1], Seat: "disk of " + id, Incarnation: 3}
+}
+
+// made returns the state of a new cluster with the given nodes. The first letter of a node is its region.
+func made(t *testing.T, ids ...string) *system.State {
+	t.Helper()
+	s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: 1, Goal: "node"}
+	var regions []string
+	for _, id := range ids {
+		s.Nodes = append(s.Nodes, node(id))
+		if !slices.Contains(regions, id[:1]) {
+			regions = append(regions, id[:1])
+			s.Regions = append(s.Regions, system.Region{Name: id[:1], Epoch: 1})
+		}
+	}
+	s.Slots = []system.Slots{{Last: 16383, Region: regions[0]}}
+	p, err := placement.Plan(Seats(s.Nodes, nil, noMirrors), regions, placement.GoalNode)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, g := range p.Groups {
+		s.Groups = append(s.Groups, system.Group{Name: g.Name, Home: g.Home, Voters: g.Voters, Learners: g.Learners, Leaders: g.Leaders})
+	}
+	return s
+}
+
+// valid checks a state as the system group does.
+func valid(t *testing.T, s *system.State) {
+	t.Helper()
+	if _, err := system.Decode(s.Encode()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// describe prints the replicas of a group with their numbers.
+func describe(g *system.Group) string {
+	var parts []string
+	for _, list := range [][]string{g.Voters, g.Learners} {
+		var names []string
+		for _, id := range slices.Sorted(slices.Values(list)) {
+			if n := g.Numbers[id]; n != 0 {
+				id += fmt.Sprint("#", n)
+			}
+			names = append(names, id)
+		}
+		parts = append(parts, strings.Join(names, " "))
+	}
+	return strings.Join(parts, " / ")
+}
+
+func TestChanges(t *testing.T) {
+	s := made(t, "a1", "a2", "a3")
+	for _, tt := range []struct {
+		what   string
+		change func() error
+		group  string // the group of region a afterwards
+	}{
+		{"a fourth node follows", func() error { return Join(s, node("a4"), noMirrors) }, "a1 a2 a3 / a4#3"},
+		{"it gets the vote of one that leaves", func() error { return Leave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
+		{"it loses it if that one stays at once", func() error {
+			Adopt(s, map[string]Members{"a": {[]string{"a1", "a2", "a3"}, []string{"a4#3"}}})
+			return Stay(s, "a1", noMirrors)
+		}, "a1 a2 a3 / a4#3"},
+		{"and gets it again", func() error { return Leave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
+		{"who stays later gets a new replica", func() error {
+			Adopt(s, map[string]Members{"a": {[]string{"a2", "a3", "a4#3"}, nil}})
+			return Stay(s, "a1", noMirrors)
+		}, "a2 a3 a4#3 / a1#4"},
+		{"a lost disk", func() error { n := node("a2"); n.Seat = "new"; return Replace(s, n) }, "a2#7 a3 a4#3 / a1#4"},
+		{"a lost node", func() error { return Remove(s, "a3", noMirrors) }, "a1#4 a2#7 a4#3 / "},
+	} {
+		if err := tt.change(); err != nil {
+			t.Fatalf("%s: %v", tt.what, err)
+		}
+		valid(t, s)
+		if got := describe(s.Group("a")); got != tt.group {
+			t.Errorf("%s: the group has %s, want %s", tt.what, got, tt.group)
+		}
+	}
+	if a2, a4 := s.Node("a2").Incarnation, s.Node("a4").Incarnation; a4 < 1<<32 || a2 < a4+1<<32 {
+		t.Errorf("a4 and the new disk of a2 count from %d and %d", a4, a2)
+	}
+	want := []system.Seat{{Node: "a2", Mark: "disk of a2"}, {Node: "a3", Mark: "disk of a3"}}
+	if !slices.Equal(s.Gone, want) {
+		t.Errorf("gone are %v, want %v", s.Gone, want)
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	s := made(t, "a1", "a2", "a3")
+	for _, tt := range []struct {
+		err  error
+		says string
+	}{
+		{Join(s, node("b1"), noMirrors), "there is no region b, only a"},
+		{Leave(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
+		{Remove(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
+		{Stay(s, "a1", noMirrors), "node a1 is not leaving"},
+		{Leave(made(t, "a1"), "a1", noMirrors), "no other node would be left to keep the data"},
+		{Replace(s, system.Node{ID: "a1", Region: "b", Seat: "new"}), "node a1 is in region a, not b"},
+	} {
+		if !errors.Is(tt.err, ErrRefused) || !strings.Contains(tt.err.Error(), tt.says) {
+			t.Errorf("%v, want %q", tt.err, tt.says)
+		}
+	}
+	before := made(t, "a1", "a2", "a3")
+	if err := Remove(s, "a1", noMirrors); err != nil {
+		t.Fatal(err)
+	}
+	if weaker := Weaker(before, s, noMirrors); len(weaker) != 1 || !strings.Contains(weaker[0], "no node to spare") {
+		t.Errorf("weaker: %q", weaker)
+	}
+}
+
+// TestOneNodeMovesOneVoter changes random clusters node by node. One more or one fewer node may change one
+// voter of a group at most, unless the number of voters changes.
+func TestOneNodeMovesOneVoter(t *testing.T) {
+	for seed := range uint64(300) {
+		rnd := rand.New(rand.NewPCG(seed, 2))
+		s := made(t, "a1", "a2", "a3", "b1", "b2", "c1")
+		numbers := map[string]bool{}
+		for i := range 20 {
+			before, err := system.Decode(s.Encode())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(s.Nodes) < 4 || rnd.IntN(2) == 0 {
+				err = Join(s, node(fmt.Sprintf("%c%d", 'a'+rnd.IntN(3), 10+i)), noMirrors)
+			} else {
+				err = Remove(s, s.Nodes[rnd.IntN(len(s.Nodes))].ID, noMirrors)
+			}
+			if err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			valid(t, s)
+			for _, g := range s.Groups {
+				was := before.Group(g.Name)
+				lost := 0
+				for _, id := range was.Voters {
+					if s.Node(id) != nil && !slices.Contains(g.Voters, id) {
+						lost++
+					}
+				}
+				if lost > 1+max(0, len(was.Voters)-len(g.Voters)) {
+					t.Errorf("seed %d: group %s had the voters %v, now %v", seed, g.Name, was.Voters, g.Voters)
+				}
+				for id, n := range g.Numbers {
+					if name := fmt.Sprint(g.Name, id, n); was.Numbers[id] != n && numbers[name] {
+						t.Errorf("seed %d: group %s: the number %d is given to %s again", seed, g.Name, n, id)
+					} else {
+						numbers[name] = true
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestRecover(t *testing.T) {
+	s := made(t, "a1", "a2", "b1", "b2")
+	for _, tt := range []struct {
+		what          string
+		change        func() error
+		system, group string // the system group and that of region a afterwards, by their nodes
+	}{
+		{"region a is lost", func() error { return Recover(s, "system", "b1", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "a1 a2 b2 / "},
+		{"and its group recovered", func() error { return Recover(s, "a", "b2", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "b1 b2 / "},
+		{"one node is back, another away", func() error { return Return(s, []string{"a2", "b1"}, noMirrors) }, "a2 b1 b2 / ", "a2 b1 b2 / "},
+		{"all are back", func() error { return Return(s, []string{"a1", "a2", "b1", "b2"}, noMirrors) }, "a1 a2 b1 / b2", "a1 a2 b2 / "},
+	} {
+		if err := tt.change(); err != nil {
+			t.Fatalf("%s: %v", tt.what, err)
+		}
+		valid(t, s)
+		for name, want := range map[string]string{"system": tt.system, "a": tt.group} {
+			g := *s.Group(name)
+			g.Numbers = nil
+			if got := describe(&g); got != want {
+				t.Errorf("%s: group %s is on %s, want %s", tt.what, name, got, want)
+			}
+		}
+	}
+	if a := s.Group("a"); a.From != "" || !Outdated(s, "a", "b2") || Outdated(s, "a", fmt.Sprint("a1#", a.Numbers["a1"])) {
+		t.Errorf("%+v", a)
+	}
+}
+
+// TestTheOnlyDataStays: a change of the nodes must not take a recovered group from the node on which it goes on.
+func TestTheOnlyDataStays(t *testing.T) {
+	s := made(t, "a1", "a2", "b1", "b2")
+	if err := errors.Join(Recover(s, "a", "b2", []string{"b1", "b2"}, noMirrors), Leave(s, "b2", noMirrors)); err != nil {
+		t.Fatal(err)
+	}
+	valid(t, s)
+	if a := s.Group("a"); !slices.Contains(a.Learners, "b2") || a.Numbers["b2"] < a.Born {
+		t.Errorf("%+v", a)
+	}
+}
+
+// TestAdoptLostReplica: the group still has the replica that a node has lost with its disk. The node must not get that
+// name again.
+func TestAdoptLostReplica(t *testing.T) {
+	s := made(t, "a1", "a2", "a3")
+	now := map[string]Members{"a": {[]string{"a1", "a2", "a3"}, nil}}
+	n := node("a2")
+	n.Seat = "new"
+	if err := Replace(s, n); err != nil {
+		t.Fatal(err)
+	}
+	Adopt(s, now)
+	if got := describe(s.Group("a")); got != "a1 a3 / " {
+		t.Errorf("it adopts %s", got)
+	}
+	if err := Primary(s, "a", noMirrors); !errors.Is(err, ErrRefused) {
+		t.Fatal(err)
+	}
+	if err := Survive(s, "node", noMirrors); err != nil {
+		t.Fatal(err)
+	}
+	if got := describe(s.Group("a")); !strings.Contains(got, "a2#") {
+		t.Errorf("the group has %s", got)
+	}
+}
+
+func TestMoves(t *testing.T) {
+	before := &system.State{Groups: []system.Group{
+		{Name: "system", Voters: []string{"a-1", "a-2", "a-3"}, Learners: []string{"a-4"}},
+		{Name: "a", Voters: []string{"a-1", "a-2", "a-3"}, Learners: []string{"a-4"}},
+		{Name: "b", Voters: []string{"b-1"}},
+	}}
+	after := &system.State{Groups: []system.Group{
+		{Name: "system", Voters: []string{"a-4", "a-3", "a-2"}, Learners: []string{"a-1"}},
+		{Name: "a", Voters: []string{"a-2", "a-3", "a-4"}, Learners: []string{"a-5"}},
+		{Name: "b", Voters: []string{"b-1"}},
+	}}
+	want := []string{"group system: a-1 becomes a learner, a-4 becomes a voter", "group a: a-1 leaves, a-4 becomes a voter, a-5 becomes a learner"}
+	if got := Moves(before, after); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	after.Nodes = []system.Node{{ID: "a-1", Leaving: true}}
+	before.Witnesses, after.Regions = []string{"w"}, []system.Region{{Name: "w"}}
+	want = []string{"region w stops being a witness region", "group system: a-1 leaves, a-4 becomes a voter", want[1]}
+	if got := Moves(before, after); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	before.Regions, after.Witnesses = []system.Region{{Name: "b"}}, []string{"b", "x"}
+	want = append([]string{want[0], "region x is new: a witness region without nodes, until some join there"}, want[1:]...)
+	if got := Moves(before, after); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

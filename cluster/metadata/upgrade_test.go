@@ -1,0 +1,70 @@
+package metadata
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"phonond/fsm/system"
+)
+
+func stateOf(level int, held string) *system.State {
+	return &system.State{Features: level, Settings: map[string]string{UpgradeHeldSetting: held}, Nodes: []system.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}}}
+}
+
+// TestUpgrade goes through the steps of upgrades from each older release.
+func TestUpgrade(t *testing.T) {
+	newest := system.Features
+	all := FeatureLevels{"a": newest, "b": newest, "c": newest}
+	for name, tt := range map[string]struct {
+		level   int
+		held    string
+		levels  FeatureLevels
+		back    string
+		raised  int    // what Raise makes of the level
+		hold    string // a part of the error of CheckHold
+		warning string
+	}{
+		"first node":                  {1, "", FeatureLevels{"a": newest}, "0.1.0", 1, "", "backups cannot be restored: b, c"},
+		"first node, from 0.2.0":      {3, "", FeatureLevels{"a": newest, "b": 3, "c": 3}, "0.2.0", 3, "", "only the newest release can do: b, c"},
+		"three releases":              {1, "", FeatureLevels{"a": newest, "b": 3}, "0.1.0", 1, "upgrade them first: b", "restored: b, c"},
+		"first node, from b77a793":    {4, "", FeatureLevels{"a": newest, "b": 4, "c": 4}, "b77a793", 4, "", "only the newest release can do: b, c"},
+		"last node from b77a793 held": {4, "yes", all, "b77a793", 4, "", "phononctl upgrade finish"},
+		"from 0.2.0, beside b77a793":  {3, "", FeatureLevels{"a": newest, "b": 4, "c": 3}, "0.2.0", 3, "", "can do: b, c"},
+		"last node, not held":         {3, "", all, "0.2.0", newest, "", ""},
+		"last node, held":             {3, "yes", all, "0.2.0", 3, "", "phononctl upgrade finish"},
+		"last node from 0.1.0 held":   {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: \"phononctl upgrade finish\""},
+		"ended":                       {newest, "", all, "", newest, "too late to go back to release b77a793", ""},
+		"ended, a node is down":       {newest, "", FeatureLevels{"a": newest}, "", newest, "too late", ""},
+		"ended, an old setting":       {newest, "yes", all, "", newest, "too late", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := stateOf(tt.level, tt.held)
+			if back := RollbackRelease(s); back != tt.back {
+				t.Errorf("back to %q", back)
+			}
+			if w := tt.levels.Warning(s); (w == "") != (tt.warning == "") || !strings.Contains(w, tt.warning) {
+				t.Errorf("warning %q", w)
+			}
+			if err := tt.levels.CheckHold(s); (err == nil) != (tt.hold == "") || err != nil && !strings.Contains(err.Error(), tt.hold) {
+				t.Errorf("hold: %v, not %q", err, tt.hold)
+			}
+			if RaiseFeatureLevel(s, tt.levels.Supported(s, "")); s.Features != tt.raised {
+				t.Errorf("raised to %d, not %d", s.Features, tt.raised)
+			}
+		})
+	}
+}
+
+// TestCheck: what needs a higher level names the command that ends an upgrade only if that is what is missing.
+func TestCheck(t *testing.T) {
+	if err := CheckFeatureLevel(stateOf(3, "yes"), 3); err != nil {
+		t.Error(err)
+	}
+	if err := CheckFeatureLevel(stateOf(1, "yes"), 3); !errors.Is(err, ErrUpgradeHeld) {
+		t.Error(err)
+	}
+	if err := CheckFeatureLevel(stateOf(1, ""), 3); err == nil || errors.Is(err, ErrUpgradeHeld) {
+		t.Error(err)
+	}
+}

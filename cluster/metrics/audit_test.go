@@ -1,0 +1,50 @@
+package metrics
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/redisproto"
+)
+
+// TestAuditFloodDisplacesOnlyItself also checks that the level of the log does not matter.
+func TestAuditFloodDisplacesOnlyItself(t *testing.T) {
+	var log strings.Builder
+	a := Audit{Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError + 4})), History: new(Recorder)}
+	record := func(times int, user, name, outcome string) {
+		for range times {
+			a.Record(redisproto.AuditEntry{User: user, Name: name, Command: name, Outcome: outcome})
+		}
+	}
+	a.History.Tell(Event{At: time.Now().UnixMilli(), What: "started"})
+	record(1, "root", "flushall", redisproto.AuditOK)
+	record(1, "tests", "swapdb", redisproto.AuditOK)
+	record(2*maxEvents, "tests", "flushdb", redisproto.AuditOK)
+	record(1000, "guest", "flushall", redisproto.AuditDenied)
+	record(1, "app", "flushall", redisproto.AuditDenied)
+	a.endPeriod()
+	record(1, "guest", "swapdb", redisproto.AuditDenied)
+
+	events, kept := a.History.Since(0).Events, map[string]int{}
+	for _, e := range events {
+		kept[e.Who+" "+e.What]++
+	}
+	for event, want := range map[string]int{
+		" started": 1, "root flushall": 1, "tests swapdb": 1, "app flushall (denied)": 1,
+		"guest flushall (denied)": maxDenials, "guest 980 more commands (denied)": 1, "guest swapdb (denied)": 1,
+	} {
+		if kept[event] != want {
+			t.Errorf("%q is kept %d times, want %d", event, kept[event], want)
+		}
+	}
+	if len(events) != maxEvents+1 {
+		t.Errorf("%d events are kept", len(events))
+	}
+	for text, want := range map[string]int{"command=flushdb": 2 * maxEvents, "user=guest": maxDenials + 2, "suppressed=980": 1} {
+		if n := strings.Count(log.String(), text); n != want {
+			t.Errorf("the log has %s %d times, want %d", text, n, want)
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package metrics
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/redisproto"
+)
+
+// SampleSource is what a node tells of itself. All functions but Silent return at once.
+type SampleSource struct {
+	Server func() *redisproto.Server // nil before the port for clients is open
+	Groups func() map[string]*group.Group
+	Memory func() int64
+	// Silent asks all nodes, and returns those that do not answer. mine is false if another node of the cluster notes them.
+	Silent func() (nodes []string, mine bool)
+}
+
+// Sampler measures a node for a [Recorder].
+type Sampler struct {
+	SampleSource
+	Recorder
+
+	mu      sync.Mutex
+	commits map[string]*Spread // by group
+	syncs   map[string]*Spread
+
+	calls   []int64 // of clients, by how long they took, at the last look
+	waits   map[string]group.Histogram
+	entries map[string]int64
+	elected map[string]int64
+}
+
+// NewSampler returns a sampler that measures nothing yet.
+func NewSampler(s SampleSource, uptime func() time.Duration) *Sampler {
+	return &Sampler{SampleSource: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Spread{}, syncs: map[string]*Spread{}}
+}
+
+// Timers returns what measures the commits of a group, and its writes to the disk.
+func (s *Sampler) Timers(name string) (commits, syncs *Spread) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.commits[name] == nil {
+		s.commits[name], s.syncs[name] = new(Spread), new(Spread)
+	}
+	return s.commits[name], s.syncs[name]
+}
+
+// Run measures until ctx ends.
+func (s *Sampler) Run(ctx context.Context) {
+	s.waits, s.entries, s.elected = map[string]group.Histogram{}, map[string]int64{}, map[string]int64{}
+	s.Tell(Event{At: time.Now().UnixMilli(), What: "the node has started"})
+	s.values() // later values are differences
+	second := time.NewTicker(time.Second)
+	defer second.Stop()
+	for last := s.Uptime() / Every; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-second.C:
+			s.elections(now)
+			if slot := s.Uptime() / Every; slot != last {
+				last = slot
+				s.Note(now, s.values())
+			}
+		}
+	}
+}
+
+// elections notes which groups this node has begun to lead.
+func (s *Sampler) elections(now time.Time) {
+	for name, g := range s.Groups() {
+		elected, term := g.Elections()
+		if elected > s.elected[name] {
+			s.Tell(Event{At: now.UnixMilli(), Group: name, What: fmt.Sprintf("the node leads group %s in term %d", name, term)})
+		}
+		s.elected[name] = elected
+	}
+}
+
+// values measures what has happened since the last call.
+func (s *Sampler) values() map[Name]int64 {
+	seconds := int64(Every / time.Second)
+	v := map[Name]int64{{What: "memory"}: s.Memory()}
+	if server := s.Server(); server != nil {
+		calls := server.Durations()
+		since := make([]int64, len(calls))
+		total := int64(0)
+		for i, n := range calls {
+			if i < len(s.calls) {
+				since[i] = max(n-s.calls[i], 0) // CONFIG RESETSTAT sets them to 0
+			}
+			total += since[i]
+		}
+		s.calls = calls
+		top := func(i int) int64 { return redisproto.DurationTop(i).Microseconds() }
+		v[Name{What: "commands"}] = total / seconds
+		v[Name{What: "command-p50"}], v[Name{What: "command-p99"}] = percentile(since, top, 50), percentile(since, top, 99)
+		v[Name{What: "clients"}] = int64(server.ClientCount())
+	}
+	for name, g := range s.Groups() {
+		commits, syncs := s.Timers(name)
+		_, _, v[Name{"sync-p99", name}] = syncs.Take()
+		_, _, commit := commits.Take()
+		entries := g.Entries()
+		if g.Leads() {
+			v[Name{"commits", name}], v[Name{"commit-p99", name}] = max(entries-s.entries[name], 0)/seconds, commit
+			v[Name{"sessions", name}], v[Name{"waiting", name}] = int64(g.Sessions()), int64(g.Waiters())
+			v[Name{"lock-wait-p99", name}] = s.lockWait(name, g.Tally().Wait)
+		}
+		s.entries[name] = entries
+	}
+	return v
+}
+
+// lockWait returns for how long clients have waited for locks lately, in µs.
+func (s *Sampler) lockWait(name string, now group.Histogram) int64 {
+	since, last := make([]int64, len(now.Counts)), s.waits[name]
+	for i, n := range now.Counts {
+		since[i] = n - last.Counts[i]
+	}
+	s.waits[name] = now
+	bounds := group.Bounds()
+	return percentile(since, func(i int) int64 { return bounds[min(i, len(bounds)-1)].Microseconds() }, 99)
+}

@@ -1,0 +1,49 @@
+package placement
+
+// This part has the names of replicas. The name of a replica is its id and its address in Raft.
+
+import (
+	"strconv"
+	"strings"
+)
+
+// mark separates the node from the number. It occurs in no node id.
+const mark = "#"
+
+// ReplicaName returns the name of a node's replica of a group. The number is 0 for the replicas with which the
+// cluster began. Every later replica gets a number that no other replica ever has. So a node whose disk
+// was replaced does not get messages for the replica that it has lost: an empty replica would vote as
+// if the lost one had never voted.
+func ReplicaName(node string, number uint64) string {
+	if number == 0 {
+		return node
+	}
+	return node + mark + strconv.FormatUint(number, 10)
+}
+
+// ReplicaNumber returns the number of a replica.
+func ReplicaNumber(name string) uint64 {
+	_, text, _ := strings.Cut(name, mark)
+	number, _ := strconv.ParseUint(text, 10, 64) // 0 if there is none
+	return number
+}
+
+// ReplicaNode returns the node of a replica.
+func ReplicaNode(name string) string {
+	node, _, _ := strings.Cut(name, mark)
+	return node
+}
+
+// ReplicaDir returns the name of a replica's directory: that of its group, and the number if it has one.
+func ReplicaDir(group, name string) string {
+	return group + strings.TrimPrefix(name, ReplicaNode(name))
+}
+
+// ParseReplicaDir returns the group and the number of the replica in a directory.
+func ParseReplicaDir(dir string) (group string, number uint64, err error) {
+	group, text, numbered := strings.Cut(dir, mark)
+	if numbered {
+		number, err = strconv.ParseUint(text, 10, 64)
+	}
+	return group, number, err
+}

@@ -1,0 +1,160 @@
+package placement
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestNames(t *testing.T) {
+	for _, tt := range []struct {
+		node   string
+		number uint64
+		name   string
+	}{{"c", 0, "c"}, {"c", 7, "c#7"}, {"eu-1.a_b", 1 << 63, "eu-1.a_b#9223372036854775808"}} {
+		if got := ReplicaName(tt.node, tt.number); got != tt.name || ReplicaNode(got) != tt.node || ReplicaNumber(got) != tt.number {
+			t.Errorf("node %s, number %d: %s of node %s, want %s", tt.node, tt.number, got, ReplicaNode(got), tt.name)
+		}
+	}
+}
+
+// parse reads members such as "a b! c- d~": a voter, the leader, a voter that is down, and a learner. A
+// learner that is behind is "d~-".
+func parse(s string) (leader string, members []Member) {
+	for f := range strings.FieldsSeq(s) {
+		f, down := strings.CutSuffix(f, "-")
+		m := Member{Voter: true, Up: !down}
+		if name, learner := strings.CutSuffix(f, "~"); learner {
+			f, m.Voter = name, false
+		}
+		if name, leads := strings.CutSuffix(f, "!"); leads {
+			f, leader = name, name
+		}
+		m.ReplicaName = f
+		members = append(members, m)
+	}
+	return leader, members
+}
+
+func TestSteps(t *testing.T) {
+	for _, tt := range []struct{ name, members, voters, learners, want string }{
+		{"nothing to do", "a! b c d~", "a b c", "d", ""},
+		{"nothing to do with a voter down", "a! b c-", "a b c", "", ""},
+		{"a lost voter goes first", "a! b c-", "a b c#1", "", "remove c"},
+		{"then its successor comes", "a! b", "a b c#1", "", "add c#1"},
+		{"and gets the log", "a! b c#1~-", "a b c#1", "", "waits: replica c#1 has not got all entries yet"},
+		{"and a vote", "a! b c#1~", "a b c#1", "", "promote c#1"},
+		{"no vote while one of two is down", "a! b- c#1~", "a b c#1", "", "waits: replica c#1 becomes a voter when 2 voters are up, and 1 are"},
+		{"a second voter", "a! b~", "a b", "", "promote b"},
+		{"a lost voter stays while another is down", "a! b- c- d e- c#1~-", "a b c#1 d e", "", "waits: replica c, which is lost or replaced, is removed when 3 other voters are up, and 2 are; replica c#1 has not got all entries yet"},
+		{"a lost learner", "a! b d~-", "a b", "d#4", "remove d"},
+		{"a voter that is up is replaced later", "a! b c", "a b d", "", "add d"},
+		{"when the other votes", "a! b c d", "a b d", "", "remove c"},
+		{"but not while a further one is down", "a! b- c d-", "a b d", "", "waits: replica c can lose its vote when 2 other voters are up, and 1 are"},
+		{"a voter becomes a learner", "a! b c d", "a b d", "c", "demote c"},
+		{"a voter whose node gets another replica goes first", "a! b c", "a b c#1", "", "remove c"},
+		{"unless the others are no majority", "a! b- c c#1~-", "a b c#1", "", "waits: replica c, which is lost or replaced, is removed when 2 other voters are up, and 1 are; replica c#1 has not got all entries yet"},
+		{"the leader hands over to others", "a! b c", "a#1 b c", "", "add a#1"},
+		{"and has no vote after that", "a! b c a#1~-", "a#1 b c", "", "waits: replica a has to hand over the leadership first; replica a#1 has not got all entries yet"},
+		{"at once if it is lost", "a! b c- d~", "a b d", "c", "demote c"},
+		{"but not while it is needed", "a! b- c- d~", "a b d", "c", "waits: replica d becomes a voter when 3 voters are up, and 1 are"},
+		{"the leader stays", "a! b c d", "b c d", "", "waits: replica a has to hand over the leadership first"},
+	} {
+		leader, members := parse(tt.members)
+		s := NextStep(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners))
+		got := strings.TrimSpace(string(s.Do) + " " + s.ReplicaName)
+		if s.Waits != "" {
+			got = "waits: " + s.Waits
+		}
+		if got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+// TestStepsKeepAMajority replaces random members while others go down and come up. After each step a majority of
+// the voters has to be up if it was before, and once all are up the group gets its wanted members.
+func TestStepsKeepAMajority(t *testing.T) {
+	for seed := range uint64(2000) {
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		names := strings.Fields("a b c d e f g h")
+		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+		var members []Member
+		for i, name := range names[:1+rnd.IntN(5)] {
+			members = append(members, Member{ReplicaName: name, Voter: i == 0 || rnd.IntN(4) > 0, Up: true})
+		}
+		leader := members[0].ReplicaName
+		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+		names = append([]string{leader}, slices.DeleteFunc(names, func(s string) bool { return s == leader })...)
+		n := 1 + rnd.IntN(5)
+		for i := range names[1:] { // some nodes get another replica
+			if rnd.IntN(4) == 0 {
+				names[1+i] += "#1"
+			}
+		}
+		voters, learners := names[:n], names[n:n+rnd.IntN(3)]
+		for steps := 0; ; steps++ {
+			calm := steps > 50
+			for i := range members {
+				members[i].Up = members[i].ReplicaName == leader || open(members, members[i].ReplicaName) && (calm || rnd.IntN(5) > 0)
+			}
+			before := majorityUp(members)
+			s := NextStep(leader, members, voters, learners)
+			if s.Do == "" {
+				if calm && s.Waits != "" {
+					t.Fatalf("seed %d: all are up, and the group waits: %s", seed, s.Waits)
+				}
+				if calm {
+					break
+				}
+				continue
+			}
+			members = take(members, s)
+			if before && !majorityUp(members) {
+				t.Fatalf("seed %d: no majority is up after %v of %+v", seed, s, members)
+			}
+			if steps > 200 {
+				t.Fatalf("seed %d: no end", seed)
+			}
+		}
+		for _, m := range members {
+			if m.Voter != slices.Contains(voters, m.ReplicaName) || m.Voter == slices.Contains(learners, m.ReplicaName) {
+				t.Fatalf("seed %d: got %+v, want voters %v and learners %v", seed, members, voters, learners)
+			}
+		}
+		if len(members) != len(voters)+len(learners) {
+			t.Fatalf("seed %d: got %+v, want voters %v and learners %v", seed, members, voters, learners)
+		}
+	}
+}
+
+// open reports whether a node has opened a replica: a node has only one, and deletes the old one first.
+func open(members []Member, name string) bool {
+	return ReplicaNode(name) == name || !slices.ContainsFunc(members, func(m Member) bool { return m.ReplicaName == ReplicaNode(name) })
+}
+
+func majorityUp(members []Member) bool {
+	voting, up := 0, 0
+	for _, m := range members {
+		if m.Voter {
+			voting++
+			if m.Up {
+				up++
+			}
+		}
+	}
+	return up >= quorum(voting)
+}
+
+func take(members []Member, s Step) []Member {
+	i := slices.IndexFunc(members, func(m Member) bool { return m.ReplicaName == s.ReplicaName })
+	switch s.Do {
+	case Add:
+		return append(members, Member{ReplicaName: s.ReplicaName, Up: true})
+	case Remove:
+		return slices.Delete(members, i, i+1)
+	}
+	members[i].Voter = s.Do == Promote
+	return members
+}

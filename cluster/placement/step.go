@@ -1,0 +1,140 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Member is a member of a group as its leader sees it.
+type Member struct {
+	ReplicaName string
+	Voter       bool
+	// Up says that the replica has answered in time and has the leader's last committed entry.
+	Up bool
+}
+
+// Action is a change of a group's members.
+type Action string
+
+const (
+	Add     Action = "add"     // as a learner
+	Promote Action = "promote" // a learner to a voter
+	Demote  Action = "demote"  // a voter to a learner
+	Remove  Action = "remove"
+)
+
+// Step is the next change of a group's members. Without an action, nothing is left to do, or Waits says
+// why nothing can be done at present.
+type Step struct {
+	Do          Action
+	ReplicaName string
+	Waits       string
+	// HandOver says that the leader has to hand over the leadership, because it is to be replaced.
+	HandOver bool
+}
+
+// NextStep returns the step that brings a group nearer to the wanted members. It takes only steps after
+// which a majority of the voters is up, so that the next entry can be committed: Raft counts by the new
+// members at once. So a lost voter is removed before its successor gets a vote, and a voter that is up
+// is replaced the other way round.
+//
+// leader is the name of the leader's replica. It never removes or demotes itself: it has to hand over
+// the leadership first.
+func NextStep(leader string, members []Member, voters, learners []string) Step {
+	voting, up := 0, 0
+	for _, m := range members {
+		if m.Voter {
+			voting++
+			if m.Up {
+				up++
+			}
+		}
+	}
+	find := func(name string) *Member {
+		if i := slices.IndexFunc(members, func(m Member) bool { return m.ReplicaName == name }); i >= 0 {
+			return &members[i]
+		}
+		return nil
+	}
+	var waits []string
+	wait := func(format string, args ...any) { waits = append(waits, fmt.Sprintf(format, args...)) }
+	handOver := false
+	leave := func() {
+		handOver = true
+		wait("replica %s has to hand over the leadership first", leader)
+	}
+	wanted := slices.Concat(voters, learners)
+
+	// A lost voter that is to be a learner loses its vote at once, like one that is removed. The system
+	// group has such a voter if a node is switched off while it leaves. If a group of three kept that vote,
+	// only two of its voters would be up, too few to give a vote to the successor.
+	for _, m := range members {
+		if m.Voter && !m.Up && m.ReplicaName != leader && !slices.Contains(voters, m.ReplicaName) && slices.Contains(learners, m.ReplicaName) && up >= quorum(voting-1) {
+			return Step{Do: Demote, ReplicaName: m.ReplicaName}
+		}
+	}
+	// Of the replicas that are not wanted, first remove the lost ones, the learners, and those whose node is
+	// to have a new replica: the node opens the new one only when it has deleted the old one. The other
+	// unwanted replicas are voters that are up. They stay until all wanted replicas are in their places.
+	for _, m := range members {
+		again := slices.ContainsFunc(wanted, func(name string) bool { return ReplicaNode(name) == ReplicaNode(m.ReplicaName) })
+		if slices.Contains(wanted, m.ReplicaName) || m.Up && m.Voter && !again {
+			continue
+		}
+		rest := up
+		if m.Voter && m.Up {
+			rest--
+		}
+		switch {
+		case m.Voter && rest < quorum(voting-1):
+			wait("replica %s, which is lost or replaced, is removed when %d other voters are up, and %d are", m.ReplicaName, quorum(voting-1), rest)
+		case m.ReplicaName == leader:
+			leave()
+		default:
+			return Step{Do: Remove, ReplicaName: m.ReplicaName}
+		}
+	}
+	for _, name := range wanted {
+		if find(name) == nil {
+			return Step{Do: Add, ReplicaName: name}
+		}
+	}
+	for _, name := range voters {
+		switch m := find(name); {
+		case m.Voter:
+		case !m.Up:
+			wait("replica %s has not got all entries yet", name)
+		case voting > 1 && up < quorum(voting+1):
+			wait("replica %s becomes a voter when %d voters are up, and %d are", name, quorum(voting+1), up)
+		default:
+			return Step{Do: Promote, ReplicaName: name}
+		}
+	}
+	if len(waits) > 0 {
+		return Step{Waits: strings.Join(waits, "; "), HandOver: handOver}
+	}
+	for _, m := range members {
+		if !m.Voter || slices.Contains(voters, m.ReplicaName) {
+			continue
+		}
+		rest := up
+		if m.Up {
+			rest--
+		}
+		switch {
+		case m.ReplicaName == leader:
+			leave()
+		case rest < quorum(voting-1):
+			wait("replica %s can lose its vote when %d other voters are up, and %d are", m.ReplicaName, quorum(voting-1), rest)
+		case slices.Contains(learners, m.ReplicaName):
+			return Step{Do: Demote, ReplicaName: m.ReplicaName}
+		default:
+			return Step{Do: Remove, ReplicaName: m.ReplicaName}
+		}
+	}
+	return Step{Waits: strings.Join(waits, "; "), HandOver: handOver}
+}
+
+// quorum returns how many of n voters are a majority.
+func quorum(n int) int { return n/2 + 1 }

@@ -1,0 +1,106 @@
+package rebalance
+
+import (
+	"encoding/json"
+	"maps"
+
+	"phonond/cluster/placement"
+	"phonond/cluster/route"
+	"phonond/fsm"
+	"phonond/fsm/system"
+)
+
+// Table returns where keys live by a state. now is the present table, nil at first.
+func Table(s *system.State, now *route.Table) (*route.Table, error) {
+	table, err := placesOf(s, now)
+	if err != nil {
+		return nil, err
+	}
+	homes := map[string]string{}
+	for _, g := range s.Groups {
+		homes[g.Name] = g.Home
+	}
+	return table.WithHomes(homes), nil
+}
+
+func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
+	if s.Move == nil {
+		table, err := newTable(s.Epoch, s.Places())
+		if err != nil {
+			return nil, err
+		}
+		return table.AfterMove(s.LastMove), nil
+	}
+	places, err := describe(s).places(s.Epoch)
+	if err != nil {
+		return nil, err
+	}
+	progress := func(number uint64) *route.Progress {
+		if now != nil && now.Progress().Move() == number {
+			return now.Progress()
+		}
+		return route.NewProgress(number)
+	}
+	if n := s.Move.Number; s.Move.RollbackStep() == system.RollbackHalt && (now == nil || now.Progress().Move() != n) {
+		return places.During(progress(n - 1).Halt()), nil
+	}
+	return places.During(progress(s.Move.Number)), nil
+}
+
+func newTable(epoch uint64, p system.Places) (*route.Table, error) {
+	ranges := func(list []system.Slots) (ranges []placement.Range) {
+		for _, r := range list {
+			ranges = append(ranges, placement.Range(r))
+		}
+		return ranges
+	}
+	rules := make([]placement.Rule, len(p.Rules))
+	for i, r := range p.Rules {
+		rules[i] = placement.Rule(r)
+	}
+	return route.NewTable(epoch, ranges(p.Slots), ranges(p.Spread), rules)
+}
+
+// placesText is the text by which groups know a move. It stays in their logs and snapshots.
+type placesText struct {
+	Before system.Places `json:"before"`
+	After  system.Places `json:"after"`
+	// Halted and Return are set during a rollback: see [route.Places].
+	Halted map[string]map[string]int `json:"halted,omitzero"`
+	Return bool                      `json:"return,omitempty"`
+}
+
+// describe returns the places of the present move.
+func describe(s *system.State) placesText {
+	t := placesText{Before: s.Places(), After: s.Move.Destination()}
+	if r := s.Move.Rollback; r != nil && r.Step != system.RollbackHalt {
+		t.Halted, t.Return = map[string]map[string]int{}, r.Step == system.RollbackReturn
+		maps.Copy(t.Halted, r.Moved) // which is nil if no key had moved
+	}
+	return t
+}
+
+func (t placesText) places(epoch uint64) (p route.Places, err error) {
+	p.Halted, p.Return = t.Halted, t.Return
+	if p.Before, err = newTable(epoch, t.Before); err == nil {
+		p.After, err = newTable(epoch, t.After)
+	}
+	return p, err
+}
+
+func textOf(s *system.State) string {
+	text, err := json.Marshal(describe(s))
+	if err != nil {
+		panic(err) // this type can always be encoded
+	}
+	return string(text)
+}
+
+// ParsePlaces reads the text by which groups know a move.
+func ParsePlaces(text string) (fsm.Places, error) {
+	var t placesText
+	if err := json.Unmarshal([]byte(text), &t); err != nil {
+		return nil, err
+	}
+	return t.places(0)
+}

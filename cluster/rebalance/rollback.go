@@ -1,0 +1,79 @@
+package rebalance
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"sync"
+
+	"phonond/fsm"
+	"phonond/fsm/system"
+)
+
+// halt stops a cancelled move in all groups that may own keys, and returns the next step of the rollback. A key has moved if and only
+// if its new group has opened it: only that group knows whether clients have changed it there.
+func (m *Moves) halt(s *system.State) (*system.Rollback, error) {
+	table, err := Table(s, nil)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	moved := map[string]map[string]int{}
+	call := []string{fsm.MoveHalt, strconv.FormatUint(s.Move.Number, 10), textOf(s)}
+	err = forEach(table.Owners(s.RegionNames()), func(to string) error {
+		opened, err := m.send(to, fsm.DataCommands().Call(call...))
+		mu.Lock()
+		defer mu.Unlock()
+		for pair := range slices.Chunk(opened.Elems, 2) {
+			from := pair[0].Str
+			if moved[from] == nil {
+				moved[from] = map[string]int{}
+			}
+			moved[from][to] = int(pair[1].Int)
+		}
+		return err
+	})
+	return &system.Rollback{Step: system.RollbackSettle, Abandoned: s.Move.Rollback.Abandoned, Moved: moved}, err
+}
+
+// settleHalted has the group serve the keys that it had closed and no other group had opened. It deletes the copies of keys that other
+// groups have: else one that a client deletes there would be back after the rollback.
+func (m *mover) settleHalted(r *system.Rollback) error {
+	var at fsm.MoveState
+	m.from.View(func(machine *fsm.Machine) { at = machine.Moves() })
+	if at.Number < m.move {
+		opened := map[string]int64{}
+		for to, slot := range r.Moved[m.from.Name()] {
+			if slot > at.Cleared {
+				opened[to] = keyBytes
+			}
+		}
+		m.awaitCopies(opened)
+	}
+	return m.settle()
+}
+
+// settle tells the group where keys live, and deletes those that it has stored and does not own.
+func (m *mover) settle() error {
+	var at fsm.MoveState
+	m.from.View(func(machine *fsm.Machine) { at = machine.Moves() })
+	if at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
+		return nil
+	}
+	if err := m.tell(m.from.Name(), "move.settle", m.number(), m.text); err != nil {
+		return err
+	}
+	m.from.View(func(machine *fsm.Machine) { at = machine.Moves() })
+	if at.Number != m.move || at.Text != m.text {
+		return errors.New("another node leads the group")
+	}
+	for {
+		strangers, slot := m.content().Strangers(knownKeys), "0"
+		if len(strangers) < knownKeys {
+			slot = strconv.Itoa(fsm.AllSlots)
+		}
+		if err := m.clear(map[string][]fsm.KeyName{"": strangers}, slot); err != nil || slot != "0" {
+			return err
+		}
+	}
+}

@@ -1,0 +1,127 @@
+package scripting
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"phonond/cluster/group"
+	"phonond/fsm/lua"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// functions are the functions that FCALL can call, by their names in lower case.
+type functions map[string]function
+
+type function struct {
+	system.Function
+	library *library
+}
+
+// library is a library that is compiled when one of its functions is called for the first time.
+type library struct {
+	code    string
+	compile func() (*lua.Library, resp.Value)
+}
+
+// Follow applies the libraries from the system group's state. Calls that have begun go on with the function that they
+// have. Libraries that have not changed stay compiled.
+func (s Scripts) Follow(list []system.Library) {
+	compiled := map[string]*library{}
+	for _, f := range *s.functions.Load() {
+		compiled[f.library.code] = f.library
+	}
+	all := functions{}
+	for _, l := range list {
+		code := string(l.Code)
+		of := compiled[code]
+		if of == nil {
+			of = &library{code, sync.OnceValues(func() (*lua.Library, resp.Value) { return s.CompileLibrary(code) })}
+		}
+		for _, f := range l.Functions {
+			all[strings.ToLower(f.Name)] = function{f, of}
+		}
+	}
+	s.functions.Store(&all)
+}
+
+func (s Scripts) Function(name string) (f group.Function, ok bool) {
+	known, ok := (*s.functions.Load())[strings.ToLower(name)]
+	if !ok {
+		return f, false
+	}
+	return group.Function{
+		Name:  known.Name,
+		Flags: group.ScriptFlags{Declared: true, NoWrites: slices.Contains(known.Flags, "no-writes"), AllowOOM: slices.Contains(known.Flags, "allow-oom")},
+		Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, whole bool) {
+			l, fault := known.library.compile()
+			if fault.IsError() {
+				return fault, true
+			}
+			return s.Call(ctx, host{s, user, call}, l, known.Name, keys, argv)
+		},
+	}, true
+}
+
+func (s Scripts) Refresh(done func()) {
+	go func() {
+		s.refresh()
+		done()
+	}()
+}
+
+// newLibrary loads a library, and returns it as the system group stores it. fault is an error reply if that fails.
+func (s Scripts) newLibrary(ctx context.Context, name, code string) (l system.Library, fault resp.Value) {
+	compiled, fault := s.CompileLibrary(code)
+	if fault.IsError() {
+		return l, fault
+	}
+	list, fault := s.Functions(ctx, host{scripts: s}, compiled)
+	l = system.Library{Name: name, Code: []byte(code)}
+	for _, f := range list {
+		l.Functions = append(l.Functions, system.Function(f))
+	}
+	return l, fault
+}
+
+// joinLibraries returns the libraries of both lists, sorted by name. fault is an error reply if two of them have the same function.
+func joinLibraries(list, more []system.Library) (joined []system.Library, fault resp.Value) {
+	taken := map[string]bool{}
+	for _, l := range list {
+		for _, f := range l.Functions {
+			taken[strings.ToLower(f.Name)] = true
+		}
+	}
+	for _, l := range more {
+		for _, f := range l.Functions {
+			name := strings.ToLower(f.Name)
+			if taken[name] {
+				return nil, resp.Err("ERR Function " + f.Name + " already exists")
+			}
+			taken[name] = true
+		}
+	}
+	joined = slices.Concat(list, more)
+	slices.SortFunc(joined, func(a, b system.Library) int { return strings.Compare(a.Name, b.Name) })
+	return joined, fault
+}
+
+// withoutLibraries returns the libraries of a list whose names no library of the other list has, and the first name that both
+// have, or "".
+func withoutLibraries(list, others []system.Library) (left []system.Library, both string) {
+	names := map[string]bool{}
+	for _, l := range others {
+		names[l.Name] = true
+	}
+	for _, l := range list {
+		switch {
+		case !names[l.Name]:
+			left = append(left, l)
+		case both == "":
+			both = l.Name
+		}
+	}
+	return left, both
+}

@@ -1,0 +1,281 @@
+package scripting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"phonond/cluster/group"
+	"phonond/cluster/metadata"
+	"phonond/cluster/route"
+	"phonond/cluster/rpc"
+	"phonond/fsm"
+	"phonond/fsm/lua"
+	"phonond/fsm/system"
+	"phonond/redisproto"
+	"phonond/redisproto/command"
+	"phonond/redisproto/glob"
+	"phonond/redisproto/resp"
+)
+
+// Commands are the FUNCTION commands. The fields are what they need of the node. They are called only when the node runs.
+type Commands struct {
+	Scripts Scripts
+	State   *metadata.State
+	Peers   *rpc.Peers
+	Router  func() *route.Router
+	Groups  func() map[string]*group.Group // the replicas on this node
+	// Supported returns the highest feature level that all nodes support.
+	Supported  func() int
+	MemoryFull func() bool
+}
+
+// Row returns the command for the server. FCALL is a command on data.
+func (c *Commands) Row() redisproto.Command {
+	row := func(name string, arity int, complexity, syntax, summary string, flags command.Flags, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
+		return redisproto.Command{
+			Spec: command.Spec{Name: name, Arity: arity, Flags: flags | command.Local | command.NoScript, Since: "7.0.0", Complexity: complexity, Syntax: syntax, Summary: summary},
+			Run:  run,
+		}
+	}
+	// A function has the rights of whoever calls it, and its code may contain anything. So users who may only use keys of their own
+	// neither change nor see libraries.
+	const shared = command.NeedsEveryKey
+	return redisproto.Command{
+		Spec: command.Spec{Name: "function", Arity: -2, Flags: command.Local | command.NoScript, Group: "scripting", Since: "7.0.0", Summary: "The libraries of functions."},
+		Subs: []redisproto.Command{
+			row("function|load", -3, "O(N)", "[REPLACE] code", "Makes the functions of a library known to FCALL, on all nodes; its name.", shared|command.Write|command.DenyOOM, c.load),
+			row("function|delete", 3, "O(N)", "library", "Deletes a library with its functions.", shared|command.Write, c.delete).ShowArgs(),
+			row("function|flush", -2, "O(N)", "[ASYNC|SYNC]", "Deletes all libraries.", shared|command.Write, c.flush).ShowArgs(),
+			row("function|list", -2, "O(N)", "[LIBRARYNAME pattern] [WITHCODE]", "The libraries and their functions.", shared, c.list),
+			row("function|dump", 2, "O(N)", "", "All libraries, in the form that FUNCTION RESTORE reads, here or in Redis 7.0.", shared, c.dump),
+			row("function|restore", -3, "O(N)", "payload [FLUSH|APPEND|REPLACE]", "Loads the libraries that FUNCTION DUMP has returned, here or in Redis 7.0.", shared|command.Write|command.DenyOOM, c.restore),
+			row("function|kill", 2, "O(1)", "", "Does the same as SCRIPT KILL.", command.AllowBusy, c.kill).Audited(),
+			row("function|stats", 2, "O(N)", "", "The function that has run for longest on any node, and how many functions there are.", shared|command.AllowBusy, c.stats),
+		},
+	}
+}
+
+// Answers returns the answers to what these commands ask other nodes.
+func (c *Commands) Answers() map[string]rpc.Answer {
+	return map[string]rpc.Answer{
+		// the function that has run for longest here
+		"function": rpc.JSON(func(struct{}) (runningFunction, error) { return c.longest(), nil }),
+	}
+}
+
+// refusedLibrary is the error reply to a change of the libraries.
+type refusedLibrary struct{ reply resp.Value }
+
+func (r refusedLibrary) Error() string { return r.reply.Str }
+
+// change changes the libraries of the cluster, and waits for the nodes that can be reached. The function change may be
+// called several times, each time with the latest libraries. If it returns an error reply, nothing is changed.
+func (c *Commands) change(ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value)) (fault resp.Value) {
+	level := 0
+	if c.State.Load().Features < system.FeatureMembers { // perhaps only because the cluster has just begun
+		level = c.Supported()
+	}
+	s, err := c.State.Change(ctx, func(s *system.State) error {
+		list, fault := change(s.Libraries)
+		switch size := system.LibrariesSize(list); {
+		case fault.IsError():
+			return refusedLibrary{fault}
+		case size > system.MaxLibraries:
+			return refusedLibrary{resp.Err(fmt.Sprintf("ERR the libraries would take %d bytes together, at most %d are possible", size, system.MaxLibraries))}
+		case len(list) > 0 || len(s.Libraries) > 0:
+			s.Libraries = list
+			metadata.RaiseFeatureLevel(s, level)
+		}
+		return nil
+	})
+	var refused refusedLibrary
+	switch {
+	case errors.As(err, &refused):
+		return refused.reply
+	case err != nil:
+		return resp.Err("ERR " + resp.OneLine(err.Error()))
+	}
+	c.State.UseAll(ctx, s.Epoch)
+	return fault
+}
+
+// FUNCTION LOAD [REPLACE] code
+func (c *Commands) load(client *redisproto.Client, args [][]byte) resp.Value {
+	options, code := args[2:len(args)-1], string(args[len(args)-1])
+	for _, option := range options {
+		if !strings.EqualFold(string(option), "REPLACE") {
+			return resp.Err("ERR Unknown option given: " + resp.OneLine(string(option)))
+		}
+	}
+	name, fault := lua.LibraryName(code)
+	switch {
+	case c.MemoryFull():
+		return resp.ErrNoMemory
+	case fault.IsError():
+		return fault
+	}
+	var loaded *system.Library
+	fault = c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
+		others, replaced := withoutLibraries(list, []system.Library{{Name: name}})
+		if replaced != "" && len(options) == 0 {
+			return nil, resp.Err("ERR Library '" + name + "' already exists")
+		}
+		if loaded == nil {
+			l, fault := c.Scripts.newLibrary(client.Context(), name, code)
+			if fault.IsError() {
+				return nil, fault
+			}
+			loaded = &l
+		}
+		return joinLibraries(others, []system.Library{*loaded})
+	})
+	if fault.IsError() {
+		return fault
+	}
+	return resp.Str(name)
+}
+
+// FUNCTION DELETE library
+func (c *Commands) delete(client *redisproto.Client, args [][]byte) resp.Value {
+	fault := c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
+		others, deleted := withoutLibraries(list, []system.Library{{Name: string(args[2])}})
+		if deleted == "" {
+			return nil, resp.Err("ERR Library not found")
+		}
+		return others, resp.Value{}
+	})
+	return okUnless(fault)
+}
+
+func okUnless(fault resp.Value) resp.Value {
+	if fault.IsError() {
+		return fault
+	}
+	return resp.OK
+}
+
+// FUNCTION FLUSH [ASYNC|SYNC]
+func (c *Commands) flush(client *redisproto.Client, args [][]byte) resp.Value {
+	switch {
+	case len(args) > 3:
+		return errSubcommand(args)
+	case len(args) == 3 && !strings.EqualFold(string(args[2]), "SYNC") && !strings.EqualFold(string(args[2]), "ASYNC"):
+		return resp.Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
+	}
+	return okUnless(c.change(client.Context(), func([]system.Library) (none []system.Library, fault resp.Value) { return none, fault }))
+}
+
+func errSubcommand(args [][]byte) resp.Value {
+	return resp.Err("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try FUNCTION HELP.")
+}
+
+// FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]
+func (c *Commands) list(_ *redisproto.Client, args [][]byte) resp.Value {
+	pattern, named, code := "*", false, false
+	for i := 2; i < len(args); i++ {
+		switch option := string(args[i]); {
+		case !code && strings.EqualFold(option, "WITHCODE"):
+			code = true
+		case named || !strings.EqualFold(option, "LIBRARYNAME"):
+			return resp.Err("ERR Unknown argument " + resp.OneLine(option))
+		case i+1 == len(args):
+			return resp.Err("ERR library name argument was not given")
+		default:
+			i++
+			pattern, named = strings.ToLower(string(args[i])), true
+		}
+	}
+	list := []resp.Value{}
+	for _, l := range c.State.Load().Libraries {
+		if !glob.Match(pattern, strings.ToLower(l.Name)) {
+			continue
+		}
+		functions := []resp.Value{}
+		for _, f := range l.Functions {
+			functions = append(functions, describeFunction(f))
+		}
+		about := []any{"library_name", l.Name, "engine", "LUA", "functions", resp.List(functions...)}
+		if code {
+			about = append(about, "library_code", string(l.Code))
+		}
+		list = append(list, resp.Fields(about...))
+	}
+	return resp.List(list...)
+}
+
+func describeFunction(f system.Function) resp.Value {
+	description, flags := resp.Null, resp.Value{Kind: resp.Set}
+	if f.Description != nil {
+		description = resp.Str(string(f.Description))
+	}
+	for _, name := range f.Flags {
+		flags.Elems = append(flags.Elems, resp.Status(name))
+	}
+	return resp.Fields("name", f.Name, "description", description, "flags", flags)
+}
+
+// FUNCTION DUMP
+func (c *Commands) dump(*redisproto.Client, [][]byte) resp.Value {
+	var codes []string
+	for _, l := range c.State.Load().Libraries {
+		codes = append(codes, string(l.Code))
+	}
+	return resp.Str(string(fsm.DumpLibraries(codes)))
+}
+
+// FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]
+func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value {
+	policy := "APPEND"
+	if len(args) == 4 {
+		policy = strings.ToUpper(string(args[3]))
+	}
+	switch {
+	case c.MemoryFull():
+		return resp.ErrNoMemory
+	case len(args) > 4:
+		return errSubcommand(args)
+	case !slices.Contains([]string{"FLUSH", "APPEND", "REPLACE"}, policy):
+		return resp.Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
+	}
+	restored, fault := c.Parse(client.Context(), args[2])
+	if fault.IsError() {
+		return fault
+	}
+	return okUnless(c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
+		if policy == "FLUSH" {
+			list = nil
+		}
+		others, replaced := withoutLibraries(list, restored)
+		if replaced != "" && policy == "APPEND" {
+			return nil, resp.Err("ERR Library " + replaced + " already exists")
+		}
+		return joinLibraries(others, restored)
+	}))
+}
+
+// Parse loads the libraries in the payload of FUNCTION DUMP.
+func (c *Commands) Parse(ctx context.Context, payload []byte) (list []system.Library, fault resp.Value) {
+	codes, fault := fsm.ParseLibraries(payload)
+	if fault.IsError() {
+		return nil, fault
+	}
+	named := map[string]bool{}
+	for _, code := range codes {
+		name, fault := lua.LibraryName(code)
+		switch {
+		case fault.IsError():
+			return nil, fault
+		case named[name]:
+			return nil, resp.Err("ERR Library '" + name + "' already exists")
+		}
+		l, fault := c.Scripts.newLibrary(ctx, name, code)
+		if fault.IsError() {
+			return nil, fault
+		}
+		list, named[name] = append(list, l), true
+	}
+	return joinLibraries(nil, list)
+}

@@ -1,0 +1,79 @@
+// Package scripting runs the scripts and functions of clients for the groups of a node, and has the FUNCTION commands, which change the
+// libraries of functions.
+package scripting
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"phonond/cluster/config"
+	"phonond/cluster/group"
+	"phonond/fsm"
+	"phonond/fsm/lua"
+	"phonond/redisproto/resp"
+)
+
+// Scripts runs the scripts and functions of all groups on a node.
+type Scripts struct {
+	*lua.Engine
+	log       *slog.Logger
+	functions *atomic.Pointer[functions]
+	// mayCall reports whether a user may execute a command: see [redisproto.Server.MayCall].
+	mayCall func(user string, args [][]byte) (allowed, known bool)
+	// refresh gets the functions that the cluster has now.
+	refresh func()
+}
+
+// New returns scripts without functions: see [Scripts.Follow].
+func New(limits config.Scripts, log *slog.Logger, mayCall func(user string, args [][]byte) (allowed, known bool), refresh func()) Scripts {
+	engine := lua.New(lua.Limits{Time: limits.Time, Steps: int64(limits.Steps), Memory: int(limits.Memory)})
+	s := Scripts{engine, log, new(atomic.Pointer[functions]), mayCall, refresh}
+	s.functions.Store(&functions{})
+	return s
+}
+
+// lockForms has the well-known lock scripts, which state machines execute without an interpreter. The
+// key is the script's form: see vm.Form.
+var lockForms = sync.OnceValue(func() map[string]string {
+	engine, forms := lua.New(lua.Limits{}), map[string]string{}
+	for _, text := range fsm.LockScripts() {
+		forms[engine.Form(text, text)] = text
+	}
+	return forms
+})
+
+func (s Scripts) LockScript(sha, text string) string {
+	if form := s.Form(sha, text); form != "" {
+		return lockForms()[form]
+	}
+	return ""
+}
+
+func (s Scripts) Flags(text string) group.ScriptFlags {
+	f, _ := s.Engine.Flags(text)
+	return group.ScriptFlags{Declared: f.Shebang, NoWrites: f.NoWrites, AllowOOM: f.AllowOOM}
+}
+
+func (s Scripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+	return s.Engine.Run(ctx, host{s, user, call}, sha, text, keys, argv)
+}
+
+// host is the interface of one script to the node.
+type host struct {
+	scripts Scripts
+	user    string // whose rights the script has, "" if it may do everything
+	call    func([][]byte) resp.Value
+}
+
+func (h host) Call(args [][]byte) resp.Value { return h.call(args) }
+
+func (h host) Allowed(args [][]byte) (allowed, known bool) { return h.scripts.mayCall(h.user, args) }
+
+// scriptLevels are the levels of redis.log.
+var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
+
+func (h host) Log(level int, message string) {
+	h.scripts.log.Log(context.Background(), scriptLevels[min(max(level, 0), len(scriptLevels)-1)], "a script says", "message", message)
+}

@@ -1,0 +1,108 @@
+package storage
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const ms = time.Millisecond
+
+func TestFaster(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		mine   time.Duration
+		others map[string]time.Duration
+		want   []string
+	}{
+		{"one slow disk", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 200 * ms}, []string{"b", "c"}},
+		{"nobody is clearly faster", 600 * ms, map[string]time.Duration{"b": 400 * ms, "c": 500 * ms}, nil},
+		{"a new leader would wait for a slow disk, too", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 500 * ms}, nil},
+		{"or for a node that is down, or of an older release", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 0}, nil},
+		{"three of five", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 5 * ms, "d": 5 * ms, "e": 500 * ms}, []string{"b", "c", "d"}},
+		{"two of five", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 5 * ms, "d": 500 * ms, "e": 500 * ms}, nil},
+		{"no disk is slow", 20 * ms, map[string]time.Duration{"b": 1 * ms, "c": 1 * ms}, nil},
+		{"two voters, which always wait for each other", 600 * ms, map[string]time.Duration{"b": 5 * ms}, nil},
+		{"a single voter", 600 * ms, nil, nil},
+	} {
+		if got := slices.Sorted(maps.Keys(Faster(tc.mine, tc.others))); !slices.Equal(got, tc.want) {
+			t.Errorf("%s: %v, not %v", tc.name, got, tc.want)
+		}
+	}
+}
+
+// TestWaitsAddUp: many short waits are as bad as a long one, unless there is much time between them.
+func TestWaitsAddUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var w Waits
+		wait := func(n int, each, pause time.Duration) {
+			for range n {
+				w.Begin()
+				time.Sleep(each)
+				w.End()
+				time.Sleep(pause)
+			}
+		}
+		wait(10, 500*ms, 100*ms)
+		if got := w.Recent(); got < 4800*ms || got > 5*time.Second {
+			t.Errorf("%v after five seconds of waiting", got)
+		}
+		time.Sleep(6 * time.Minute)
+		if got := w.Recent(); got != 0 {
+			t.Errorf("%v after minutes without waits", got)
+		}
+		wait(20, 500*ms, time.Minute)
+		if got := w.Recent(); got > time.Second {
+			t.Errorf("%v after a short wait each minute", got)
+		}
+		w.Begin()
+		time.Sleep(4 * time.Second)
+		if got := w.Recent(); got < 4*time.Second {
+			t.Errorf("%v in a wait that lasts for four seconds", got)
+		}
+		w.End()
+		if got := w.Total(); got != 19*time.Second {
+			t.Errorf("%v in all", got)
+		}
+	})
+}
+
+func TestWritesAreAveraged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var w Writes
+		write := func(n int, took time.Duration) {
+			for range n {
+				w.Begin()
+				time.Sleep(took)
+				w.End(0)
+			}
+		}
+		if got := w.Recent(); got != 0 {
+			t.Errorf("%v without writes", got)
+		}
+		write(1, 0)
+		if got := w.Recent(); got <= 0 || got > ms {
+			t.Errorf("%v after a write that took no time: 0 means that nothing is known", got)
+		}
+		write(10, 600*ms)
+		if got := w.Recent(); got < 500*ms || got > 600*ms {
+			t.Errorf("%v after writes of 600 ms", got)
+		}
+		write(20, ms)
+		if got := w.Recent(); got > 5*ms {
+			t.Errorf("%v after writes of 1 ms", got)
+		}
+		w.Begin()
+		time.Sleep(3 * time.Second)
+		if got := w.Recent(); got != 3*time.Second {
+			t.Errorf("%v while a write hangs", got)
+		}
+		w.End(0)
+		time.Sleep(time.Hour)
+		if got := w.Recent(); got != 0 {
+			t.Errorf("%v an hour after the last write", got)
+		}
+	})
+}

@@ -1,0 +1,111 @@
+package transport
+
+import (
+	"net"
+	"sync"
+	"time"
+)
+
+// RaftIdle is how long a Raft connection may stand still within a request before it fails. It is far
+// longer than the pauses of a node that is up, and far shorter than the hours that raft allows for a
+// large snapshot.
+const RaftIdle = 30 * time.Second
+
+// progressChunk is how many bytes of a write must be sent within the limit.
+const progressChunk = 64 << 10
+
+// WithProgress returns c with a limit on standing still within a message. A write fails if no bytes are
+// sent for limit. A read fails if no bytes arrive for limit in the middle of a message, that is, if
+// this side has read something since its last write. A read for the start of a request or an answer may
+// wait without limit, and so may an idle connection in a pool.
+//
+// It is meant for protocols in which the two sides send in turn, such as Raft without pipelining. While
+// raft receives a snapshot, it sets no deadline of its own.
+//
+// The error is a timeout (os.ErrDeadlineExceeded). Deadlines that the caller sets also apply.
+func WithProgress(c net.Conn, limit time.Duration) net.Conn {
+	return &progress{Conn: c, limit: limit}
+}
+
+type progress struct {
+	net.Conn
+	limit time.Duration
+
+	mu        sync.Mutex
+	midway    bool      // bytes were read since the last write
+	readBy    time.Time // the caller's deadlines
+	writeBy   time.Time
+	readIdle  time.Time // the deadlines that follow from limit
+	writeIdle time.Time
+}
+
+func (p *progress) Read(b []byte) (int, error) {
+	p.mu.Lock()
+	p.readIdle = time.Time{}
+	if p.midway {
+		p.readIdle = time.Now().Add(p.limit)
+	}
+	err := p.Conn.SetReadDeadline(earliest(p.readBy, p.readIdle))
+	p.mu.Unlock()
+	if err != nil {
+		return 0, err
+	}
+	n, err := p.Conn.Read(b)
+	if n > 0 {
+		p.mu.Lock()
+		p.midway = true
+		p.mu.Unlock()
+	}
+	return n, err
+}
+
+func (p *progress) Write(b []byte) (int, error) {
+	written := 0
+	for {
+		p.mu.Lock()
+		p.midway = false
+		p.writeIdle = time.Now().Add(p.limit)
+		err := p.Conn.SetWriteDeadline(earliest(p.writeBy, p.writeIdle))
+		p.mu.Unlock()
+		if err != nil {
+			return written, err
+		}
+		n, err := p.Conn.Write(b[written:min(len(b), written+progressChunk)])
+		written += n
+		if err != nil || written == len(b) {
+			return written, err
+		}
+	}
+}
+
+func (p *progress) SetReadDeadline(t time.Time) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.readBy = t
+	return p.Conn.SetReadDeadline(earliest(t, p.readIdle))
+}
+
+func (p *progress) SetWriteDeadline(t time.Time) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.writeBy = t
+	return p.Conn.SetWriteDeadline(earliest(t, p.writeIdle))
+}
+
+func (p *progress) SetDeadline(t time.Time) error {
+	if err := p.SetReadDeadline(t); err != nil {
+		return err
+	}
+	return p.SetWriteDeadline(t)
+}
+
+// NetConn returns the wrapped connection, for Peer.
+func (p *progress) NetConn() net.Conn { return p.Conn }
+
+// earliest returns the earlier of two deadlines. The zero time means no deadline.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,385 @@
+// Package transport puts all connections between nodes on one port: those of the Raft groups, those for
+// forwarded commands, and the first messages between nodes without a cluster. A connection begins with
+// mutual TLS and a preamble, which names the two nodes, the cluster, the service, the group and its
+// epoch. If the preamble does not fit, the node refuses the connection before it reads anything of the
+// service, and the dialler gets the reason as an error.
+//
+// Each node has one [Mux]. Its groups and links get their listeners and connections from it. The Mux
+// never reads or writes the services' data, and never dials again after an error.
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/cluster/placement"
+)
+
+// ErrClosed is returned after Close. It also matches net.ErrClosed.
+var ErrClosed = fmt.Errorf("mux: %w", net.ErrClosed)
+
+// Limits bound the resources that other nodes can use. Zero means the default.
+type Limits struct {
+	// Handshakes is how many accepted connections may be in their handshake at once. Further
+	// connections are closed immediately. Default: 256.
+	Handshakes int
+	// PerPeer is how many accepted connections one node may have open. Default: 512, which is enough
+	// for some hundred groups with a few connections each.
+	PerPeer int
+	// Handshake limits the time for TLS, preamble and answer together. It is also how long an accepted
+	// connection waits until its service accepts it. Default: 5 s.
+	Handshake time.Duration
+	// Dial limits the time for a whole call of Dial. Default: 10 s.
+	Dial time.Duration
+}
+
+func (l Limits) withDefaults() Limits {
+	if l.Handshakes == 0 {
+		l.Handshakes = 256
+	}
+	if l.PerPeer == 0 {
+		l.PerPeer = 512
+	}
+	if l.Handshake == 0 {
+		l.Handshake = 5 * time.Second
+	}
+	if l.Dial == 0 {
+		l.Dial = 10 * time.Second
+	}
+	return l
+}
+
+// Config is what a Mux is made from.
+type Config struct {
+	Network Network
+	Addr    string // where to listen, "host:port"
+	// TLS has the node's certificate and the cluster's authorities as RootCAs, or as ClientCAs if these
+	// differ. Nil means plain connections, which prove nothing about the other node: use that only on
+	// loopback.
+	TLS  *tls.Config
+	Self Identity
+	Log  *slog.Logger
+	// Resolve returns a node's address for DialNode.
+	Resolve func(node string) (addr string, ok bool)
+	// EpochOf returns this node's epoch of a group. If it is nil or returns false, every epoch is
+	// accepted.
+	EpochOf func(group string) (uint64, bool)
+	// OnHigherEpoch is called when a preamble or a refusal shows that another node has a newer epoch of
+	// a group. Many goroutines call it, and each call delays a connection. It may be nil.
+	OnHigherEpoch func(group string, epoch uint64)
+	// Trust is called before a connection of Raft is accepted, and may first ask the other node
+	// something. If it returns an error, the connection is refused, and the other node dials again. It
+	// may be nil.
+	Trust  func(ctx context.Context, node string) error
+	Limits Limits
+}
+
+// Mux is this node's end of all connections between nodes.
+type Mux struct {
+	cfg      Config
+	limits   Limits
+	security atomic.Pointer[security] // nil without TLS
+	listener net.Listener
+
+	ctx    context.Context // ends when the Mux is closed
+	cancel context.CancelFunc
+	work   sync.WaitGroup // the accept loop and the handshakes
+
+	mu         sync.Mutex
+	cluster    ClusterID
+	handshakes int
+	services   map[service]*listener
+	open       map[net.Conn]struct{} // all open network connections
+	peers      map[string]int        // the number of accepted connections, by node
+}
+
+// service identifies a listener.
+type service struct {
+	Service
+	group   string
+	replica string // the name of this node's replica of the group, for Raft
+}
+
+func (s service) String() string {
+	if s.group == "" {
+		return s.Service.String()
+	}
+	if s.replica != "" {
+		return fmt.Sprintf("%v for replica %s of group %s", s.Service, s.replica, s.group)
+	}
+	return fmt.Sprintf("%v for group %s", s.Service, s.group)
+}
+
+// New opens the port and begins to accept connections. Connections for services that are not registered
+// yet are refused with ErrUnknownService.
+func New(cfg Config) (*Mux, error) {
+	if err := cfg.Self.check(cfg.TLS != nil); err != nil {
+		return nil, err
+	}
+	m := &Mux{
+		cfg:      cfg,
+		limits:   cfg.Limits.withDefaults(),
+		cluster:  cfg.Self.Cluster,
+		services: make(map[service]*listener),
+		open:     make(map[net.Conn]struct{}),
+		peers:    make(map[string]int),
+	}
+	if cfg.TLS != nil {
+		if err := m.Renew(cfg.TLS); err != nil {
+			return nil, err
+		}
+	}
+	ln, err := cfg.Network.Listen(cfg.Addr)
+	if err != nil {
+		return nil, fmt.Errorf("mux: %w", err)
+	}
+	m.listener = ln
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.work.Go(m.acceptLoop)
+	return m, nil
+}
+
+// Addr returns the address of the port.
+func (m *Mux) Addr() net.Addr { return m.listener.Addr() }
+
+// SetCluster sets the cluster's id when the node has found its cluster. Open connections are not
+// checked again.
+func (m *Mux) SetCluster(id ClusterID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.cluster = id
+}
+
+func (m *Mux) clusterID() ClusterID {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.cluster
+}
+
+// Close closes the port and all accepted and dialled connections, and waits for all goroutines. The
+// listeners from Handle then return net.ErrClosed.
+func (m *Mux) Close() error {
+	m.cancel()
+	err := m.listener.Close()
+	m.mu.Lock()
+	services := make([]*listener, 0, len(m.services))
+	for _, l := range m.services {
+		services = append(services, l)
+	}
+	for raw := range m.open {
+		m.work.Go(func() { raw.Close() }) // in parallel, because closing a delayed connection takes a while
+	}
+	m.mu.Unlock()
+	for _, l := range services {
+		l.Close()
+	}
+	m.work.Wait()
+	if errors.Is(err, net.ErrClosed) {
+		return nil
+	}
+	return err
+}
+
+// After an error such as too many open files, accepting is tried again after a pause between these
+// limits.
+const (
+	acceptPauseMin = 5 * time.Millisecond
+	acceptPauseMax = time.Second
+)
+
+func (m *Mux) acceptLoop() {
+	pause := acceptPauseMin
+	for {
+		raw, err := m.listener.Accept()
+		if m.ctx.Err() != nil {
+			if err == nil {
+				raw.Close()
+			}
+			return
+		}
+		if err != nil {
+			m.cfg.Log.Warn("accepting connections between nodes failed", "err", err, "pause", pause)
+			select {
+			case <-time.After(pause):
+			case <-m.ctx.Done():
+				return
+			}
+			pause = min(2*pause, acceptPauseMax)
+			continue
+		}
+		pause = acceptPauseMin
+		if !m.beginHandshake(raw) {
+			m.cfg.Log.Debug("connection closed: too many handshakes", "addr", raw.RemoteAddr())
+			raw.Close()
+			continue
+		}
+		m.work.Go(func() {
+			defer m.endHandshake()
+			m.handshake(raw)
+		})
+	}
+}
+
+func (m *Mux) beginHandshake(raw net.Conn) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ctx.Err() != nil || m.handshakes == m.limits.Handshakes {
+		return false
+	}
+	m.handshakes++
+	m.open[raw] = struct{}{}
+	return true
+}
+
+func (m *Mux) endHandshake() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.handshakes--
+}
+
+// handshake checks an accepted connection and passes it to its service.
+func (m *Mux) handshake(raw net.Conn) {
+	c := &conn{Conn: raw, raw: raw, mux: m}
+	deadline := time.Now().Add(m.limits.Handshake)
+	l, err := m.greet(c, deadline)
+	if err != nil {
+		c.Close()
+		m.logRefused(c, err)
+		return
+	}
+	l.deliver(c, deadline)
+}
+
+// logRefused logs a connection that was not accepted. If the other end did not prove or name a node,
+// the level is low: such connections can arrive at any rate.
+func (m *Mux) logRefused(c *conn, err error) {
+	log := m.cfg.Log.With("addr", c.raw.RemoteAddr(), "err", err)
+	switch p := c.peer; {
+	case m.ctx.Err() != nil:
+	case p.From != "" && (p.Cluster.IsZero() || m.clusterID().IsZero()):
+		// One of the two does not know yet that the cluster was made.
+		log.Debug("connection between nodes refused", "other", p.From, "service", p.Service)
+	case errors.Is(err, ErrUnknownService):
+		// This is normal while a node starts or gets a replica, and the other node dials again.
+		log.Debug("connection between nodes refused", "other", p.From, "service", p.Service, "group", p.Group)
+	case p.From != "":
+		log.Warn("connection between nodes refused", "other", p.From, "region", p.Region, "service", p.Service, "group", p.Group)
+	case errors.Is(err, io.EOF):
+		log.Debug("connection closed without a preamble")
+	default:
+		log.Info("connection between nodes failed")
+	}
+}
+
+// greet does the acceptor's part of the handshake. After an error the caller has to close the
+// connection. If possible, the other node has been sent the reason.
+func (m *Mux) greet(c *conn, deadline time.Time) (*listener, error) {
+	if err := c.raw.SetDeadline(deadline); err != nil {
+		return nil, err
+	}
+	var caller *x509.Certificate
+	if s := m.security.Load(); s != nil {
+		secure := tls.Server(c.raw, s.accept)
+		if err := secure.HandshakeContext(m.ctx); err != nil {
+			return nil, err
+		}
+		c.Conn = secure
+		caller = secure.ConnectionState().PeerCertificates[0]
+	}
+	// Read the whole preamble before refusing anything. Otherwise a dialler that is still writing would
+	// get a broken connection instead of the reason.
+	p, err := readPreamble(c.Conn)
+	if errors.Is(err, errPreamble) {
+		return nil, m.answer(c, refuse(ErrBadPreamble, "%v", err))
+	} else if err != nil {
+		return nil, err
+	}
+	c.peer = p
+	l, refusal := m.admit(c, caller)
+	if refusal != nil {
+		return nil, m.answer(c, refusal)
+	}
+	if _, err := c.Conn.Write([]byte{0}); err != nil {
+		return nil, err
+	}
+	return l, c.raw.SetDeadline(time.Time{})
+}
+
+// answer sends a refusal, and returns it as the error to log.
+func (m *Mux) answer(c *conn, r *Refusal) error {
+	_, err := c.Conn.Write(r.append(nil))
+	return errors.Join(r, err)
+}
+
+// admit checks a preamble. If it accepts, the connection counts towards PerPeer until it is closed.
+func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
+	self, p := m.cfg.Self, c.peer
+	if caller != nil {
+		id, err := Certified(caller)
+		if err != nil {
+			return nil, refuse(ErrIdentity, "%v", err)
+		}
+		if id.ClusterName != self.ClusterName || id.Region != p.Region || id.Node != p.From {
+			return nil, refuse(ErrIdentity, "the certificate is that of %s", id.URI())
+		}
+	}
+	ours := m.clusterID()
+	stranger := p.Service == Hello && (ours.IsZero() || p.Cluster.IsZero())
+	switch {
+	case p.Cluster != ours && !stranger:
+		return nil, refuse(ErrWrongCluster, "node %s belongs to cluster %s", self.Node, ours)
+	case ours.IsZero() && p.Service != Hello:
+		return nil, refuse(ErrWrongCluster, "node %s belongs to no cluster yet", self.Node)
+	case placement.ReplicaNode(p.To) != self.Node && p.To != "":
+		return nil, refuse(ErrWrongNode, "this is node %s", self.Node)
+	}
+	want := service{p.Service, p.Group, ""}
+	if p.Service == Raft {
+		want.replica = p.To
+	}
+	m.mu.Lock()
+	l := m.services[want]
+	m.mu.Unlock()
+	if l == nil {
+		return nil, refuse(ErrUnknownService, "node %s has no %v", self.Node, want)
+	}
+	if m.cfg.Trust != nil && p.Service == Raft {
+		if err := m.cfg.Trust(m.ctx, p.From); err != nil {
+			return nil, refuse(ErrUnknownService, "node %s takes no messages of Raft from node %s yet: %v", self.Node, p.From, err)
+		}
+	}
+	if m.cfg.EpochOf != nil {
+		epoch, known := m.cfg.EpochOf(p.Group)
+		if known && p.Epoch < epoch {
+			r := refuse(ErrStaleEpoch, "group %s is in epoch %d, not %d", p.Group, epoch, p.Epoch)
+			r.Epoch = epoch
+			return nil, r
+		}
+		if known && p.Epoch > epoch {
+			m.higherEpoch(p.Group, p.Epoch)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.peers[p.From] >= m.limits.PerPeer {
+		return nil, refuse(ErrBusy, "node %s has %d connections here", p.From, m.limits.PerPeer)
+	}
+	m.peers[p.From]++
+	c.counted = true
+	return l, nil
+}
+
+func (m *Mux) higherEpoch(group string, epoch uint64) {
+	if m.cfg.OnHigherEpoch != nil {
+		m.cfg.OnHigherEpoch(group, epoch)
+	}
+}

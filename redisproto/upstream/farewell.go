@@ -1,0 +1,105 @@
+// Package upstream keeps the error that a Redis server sends before it closes a connection. A
+// server that accepts no more clients, or none from other machines, sends an error at once and
+// closes the connection, without waiting for a command. A client that is just sending a command
+// would otherwise only see that the connection is broken.
+package upstream
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// Error is the error of a connection that the server closed after it had sent the reason.
+type Error struct {
+	Said string // the reason that the server sent, without the dash
+	Err  error  // the error of the connection
+}
+
+func (e *Error) Error() string { return "the server has closed the connection: " + e.Said }
+
+// Is reports whether the connection failed with target. Error has no method Unwrap, because
+// go-redis unwraps errors and would drop the reason.
+func (e *Error) Is(target error) bool { return errors.Is(e.Err, target) }
+
+// Dialer opens connections.
+type Dialer = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// Listen returns a dialer whose connections fail with an [Error] if the server has sent a
+// reason.
+func Listen(dial Dialer) Dialer {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		raw, err := dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		c := &conn{Conn: raw}
+		if s, ok := raw.(syscall.Conn); ok { // go-redis uses it to check whether an idle connection is closed
+			return struct {
+				*conn
+				syscall.Conn
+			}{c, s}, nil
+		}
+		return c, nil
+	}
+}
+
+// longest bounds the error of the server, in bytes. Redis needs 900 to explain its protected
+// mode.
+const longest = 2 << 10
+
+// lastRead is how long a failed Write waits for the reason of the server.
+const lastRead = time.Second
+
+type conn struct {
+	net.Conn
+	mu    sync.Mutex
+	heard []byte // all bytes received, while they may be the reason for closing
+	more  bool   // something else was received, so there is no reason to report
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.hear(b[:n])
+	return n, c.explain(err)
+}
+
+func (c *conn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, net.ErrClosed) {
+		said := make([]byte, longest)
+		_ = c.Conn.SetReadDeadline(time.Now().Add(lastRead))
+		n, _ := c.Conn.Read(said)
+		c.hear(said[:n])
+	}
+	return n, c.explain(err)
+}
+
+func (c *conn) hear(b []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.more || len(b) == 0 {
+		return
+	}
+	c.heard = append(c.heard, b...)
+	end := bytes.IndexByte(c.heard, '\n')
+	if behind := end >= 0 && end < len(c.heard)-1; behind || c.heard[0] != '-' || len(c.heard) > longest {
+		c.heard, c.more = nil, true
+	}
+}
+
+// explain adds the reason to err, if the server has sent a single error and nothing else.
+func (c *conn) explain(err error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil || !bytes.HasSuffix(c.heard, []byte("\n")) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) {
+		return err
+	}
+	return &Error{strings.TrimSpace(string(c.heard[1:])), err}
+}

@@ -1,0 +1,69 @@
+package upstream
+
+import (
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"testing"
+)
+
+// serve starts a server that reads the given number of bytes from each connection, sends text
+// and closes the connection. It returns the address.
+func serve(t *testing.T, text string, commands int) string {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
+	go func() {
+		for {
+			c, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			io.CopyN(io.Discard, c, int64(commands))
+			io.WriteString(c, text)
+			c.Close()
+		}
+	}()
+	return ln.Addr().String()
+}
+
+func TestFarewell(t *testing.T) {
+	const ping = "PING\r\n"
+	for _, tc := range []struct {
+		name, text string
+		commands   int
+		want       string
+	}{
+		{"before a command", "-ERR max number of clients reached\r\n", 0, "ERR max number of clients reached"},
+		{"after a command", "-DENIED Redis is running in protected mode\r\n", len(ping), "DENIED Redis is running in protected mode"},
+		{"nothing", "", 0, ""},
+		{"a reply", "+PONG\r\n", len(ping), ""},
+		{"two errors", "-ERR one\r\n-ERR two\r\n", len(ping), ""},
+		{"no end", "-" + strings.Repeat("x", 1<<20), 0, ""},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			var d net.Dialer
+			c, err := Listen(d.DialContext)(t.Context(), "tcp", serve(t, tc.text, tc.commands))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			for err == nil { // the network decides whether a write or a read fails first
+				if _, err = io.WriteString(c, ping); err == nil && tc.commands > 0 {
+					_, err = io.ReadAll(c)
+					if err == nil {
+						_, err = c.Read(make([]byte, 1))
+					}
+				}
+			}
+			var said *Error
+			if got := errors.As(err, &said); got != (tc.want != "") || got && said.Said != tc.want {
+				t.Errorf("%v", err)
+			}
+		})
+	}
+}

@@ -1,0 +1,98 @@
+package upstream
+
+// This part has what the two programs that copy keys to or from a Redis share: the mirror, and phononctl import and
+// export. It knows which commands read a value, what their replies contain, and whether two values are equal. The clients
+// must use version 2 of the protocol.
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Type has the commands that read values of one type.
+type Type struct {
+	whole  []any  // without the key, which follows the command's name
+	Length string // the number of elements, or the bytes of a string
+	Scan   string // reads parts; empty: parts are read by their positions
+}
+
+// Types has the types of values that can be copied, by their names in the reply to TYPE.
+var Types = map[string]Type{
+	"string": {[]any{"get"}, "strlen", ""},
+	"list":   {[]any{"lrange", 0, -1}, "llen", ""},
+	"set":    {[]any{"smembers"}, "scard", "sscan"},
+	"hash":   {[]any{"hgetall"}, "hlen", "hscan"},
+	"zset":   {[]any{"zrange", 0, -1, "withscores"}, "zcard", "zscan"},
+	"stream": {[]any{"xrange", "-", "+"}, "xlen", ""}, // without its groups
+}
+
+// Read returns the command that reads a whole value. [Texts] has the elements in its reply.
+func (t Type) Read(key string) []any { return slices.Insert(slices.Clone(t.whole), 1, any(key)) }
+
+// Texts appends the texts in a reply, also those in nested lists.
+func Texts(dst []string, reply any) []string {
+	switch r := reply.(type) {
+	case string:
+		return append(dst, r)
+	case []any:
+		dst = slices.Grow(dst, len(r))
+		for _, e := range r {
+			dst = Texts(dst, e)
+		}
+	}
+	return dst
+}
+
+// TidyScores formats the scores of a sorted set in the same way, because versions of Redis format them differently.
+func TidyScores(elems []string) {
+	for i := 1; i < len(elems); i += 2 {
+		if f, err := strconv.ParseFloat(elems[i], 64); err == nil {
+			elems[i] = strconv.FormatFloat(f+0, 'g', -1, 64) // +0 turns -0 into 0
+		}
+	}
+}
+
+// Equal reports whether two values of a type have the same elements. The order in which a server returns those of a set,
+// hash or sorted set does not matter. The scores have to be tidy.
+func Equal(kind string, a, b []string) bool {
+	width := 1 // of an element
+	switch kind {
+	case "set":
+	case "hash", "zset":
+		width = 2
+	default:
+		return slices.Equal(a, b)
+	}
+	values := make(map[string]string, len(a)/width)
+	for e := range slices.Chunk(a, width) {
+		values[e[0]] = e[len(e)-1]
+	}
+	for e := range slices.Chunk(b, width) {
+		if v, ok := values[e[0]]; !ok || v != e[len(e)-1] {
+			return false
+		}
+	}
+	return len(a) == len(b)
+}
+
+// Info returns the fields in the reply to INFO.
+func Info(text string) map[string]string {
+	fields := map[string]string{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			fields[name] = value
+		}
+	}
+	return fields
+}
+
+// IsReply reports whether an error is a reply of the server, such as an error reply or [redis.Nil], and not an error of the
+// connection.
+func IsReply(err error) bool {
+	var reply redis.Error
+	return errors.As(err, &reply)
+}

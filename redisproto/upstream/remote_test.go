@@ -1,0 +1,33 @@
+package upstream
+
+import "testing"
+
+func TestEqual(t *testing.T) {
+	for _, c := range []struct {
+		kind string
+		a, b []string
+		want bool
+	}{
+		{"string", []string{"a"}, []string{"a"}, true},
+		{"list", []string{"a", "b"}, []string{"b", "a"}, false},
+		{"set", []string{"a", "b"}, []string{"b", "a"}, true},
+		{"set", []string{"a", "b"}, []string{"a"}, false},
+		{"set", []string{"a"}, []string{"a", "b"}, false},
+		{"hash", []string{"a", "1", "b", "2"}, []string{"b", "2", "a", "1"}, true},
+		{"hash", []string{"a", "1", "b", "2"}, []string{"a", "2", "b", "1"}, false},
+		{"zset", []string{"a", "1"}, []string{"b", "1"}, false},
+		{"set", nil, nil, true},
+	} {
+		if got := Equal(c.kind, c.a, c.b); got != c.want {
+			t.Errorf("%s %q and %q: %v", c.kind, c.a, c.b, got)
+		}
+	}
+}
+
+func TestTidyScores(t *testing.T) {
+	elems := []string{"1.0", "1.0", "a", "-0", "b", "1e+2", "c", "inf"}
+	TidyScores(elems)
+	if !Equal("list", elems, []string{"1.0", "1", "a", "0", "b", "100", "c", "+Inf"}) {
+		t.Error(elems)
+	}
+}
