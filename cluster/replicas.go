@@ -159,8 +159,8 @@ func (n *running) complete() error {
 		if number == 0 {
 			continue
 		}
-		want := placement.Member{ReplicaName: placement.ReplicaName(n.self.ID, number), Voter: slices.Contains(spec.Voters, n.self.ID)}
-		if g := n.groups[spec.Name]; g == nil || g.Replica() != want.ReplicaName || !slices.Contains(g.Configured(), want) {
+		want := placement.Member{Name: placement.ReplicaName(n.self.ID, number), Voter: slices.Contains(spec.Voters, n.self.ID)}
+		if g := n.groups[spec.Name]; g == nil || g.Replica() != want.Name || !slices.Contains(g.Configured(), want) {
 			if s.Settings[metadata.MembersPaused] != "" {
 				return fmt.Errorf("the replica of group %s is not copied while changes of members are paused: phononctl node resume", spec.Name)
 			}

@@ -50,9 +50,9 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 			m := metadata.Members{}
 			for _, replica := range r.Members() {
 				if replica.Voter {
-					m.Voters = append(m.Voters, replica.ReplicaName)
+					m.Voters = append(m.Voters, replica.Name)
 				} else {
-					m.Learners = append(m.Learners, replica.ReplicaName)
+					m.Learners = append(m.Learners, replica.Name)
 				}
 			}
 			members[g.Name] = m

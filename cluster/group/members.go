@@ -18,7 +18,7 @@ func (g *Group) Configured() []placement.Member {
 	servers := g.Servers()
 	members := make([]placement.Member, len(servers))
 	for i, s := range servers {
-		members[i] = placement.Member{ReplicaName: string(s.ID), Voter: s.Suffrage == raft.Voter}
+		members[i] = placement.Member{Name: string(s.ID), Voter: s.Suffrage == raft.Voter}
 	}
 	return members
 }
@@ -35,11 +35,11 @@ func (g *Group) Members(index uint64) []placement.Member {
 	}
 	answers := make(chan answer, len(members))
 	for i, m := range members {
-		if m.ReplicaName == g.cfg.Replica || g.cfg.Ask == nil {
-			answers <- answer{i, m.ReplicaName == g.cfg.Replica}
+		if m.Name == g.cfg.Replica || g.cfg.Ask == nil {
+			answers <- answer{i, m.Name == g.cfg.Replica}
 			continue
 		}
-		g.cfg.Ask(m.ReplicaName, false, func(p Pulse, err error) {
+		g.cfg.Ask(m.Name, false, func(p Pulse, err error) {
 			answers <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != SpaceFull}
 		})
 	}
@@ -81,7 +81,7 @@ func (g *Group) Change(s placement.Step) error {
 	g.stepping.Store(true) // set this before raft uses the new members: see settled
 	defer g.stepping.Store(false)
 	g.dropLease()
-	id, addr := raft.ServerID(s.ReplicaName), raft.ServerAddress(s.ReplicaName)
+	id, addr := raft.ServerID(s.Name), raft.ServerAddress(s.Name)
 	switch s.Do {
 	case placement.Add:
 		return g.raft.AddNonvoter(id, addr, 0, changeTimeout).Error()

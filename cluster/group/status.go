@@ -190,7 +190,7 @@ func stateName(s raft.RaftState) string {
 // Members returns the members of the group that a leader reports.
 func (s *Status) Members() (members []placement.Member) {
 	for _, name := range s.Replicas {
-		members = append(members, placement.Member{ReplicaName: name, Voter: slices.Contains(s.Voters, placement.ReplicaNode(name))})
+		members = append(members, placement.Member{Name: name, Voter: slices.Contains(s.Voters, placement.ReplicaNode(name))})
 	}
 	return members
 }

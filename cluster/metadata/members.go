@@ -37,7 +37,7 @@ func Placed(s *system.State, group string, members []placement.Member) bool {
 	}
 	voters, learners := Names(spec)
 	for _, m := range members {
-		if m.Voter != slices.Contains(voters, m.ReplicaName) || m.Voter == slices.Contains(learners, m.ReplicaName) {
+		if m.Voter != slices.Contains(voters, m.Name) || m.Voter == slices.Contains(learners, m.Name) {
 			return false
 		}
 	}

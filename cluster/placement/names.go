@@ -10,7 +10,7 @@ import (
 // mark separates the node from the number. It occurs in no node id.
 const mark = "#"
 
-// ReplicaName returns the name of a node's replica of a group. The number is 0 for the replicas with which the
+// Name returns the name of a node's replica of a group. The number is 0 for the replicas with which the
 // cluster began. Every later replica gets a number that no other replica ever has. So a node whose disk
 // was replaced does not get messages for the replica that it has lost: an empty replica would vote as
 // if the lost one had never voted.

@@ -31,7 +31,7 @@ func parse(s string) (leader string, members []Member) {
 		if name, leads := strings.CutSuffix(f, "!"); leads {
 			f, leader = name, name
 		}
-		m.ReplicaName = f
+		m.Name = f
 		members = append(members, m)
 	}
 	return leader, members
@@ -63,7 +63,7 @@ func TestSteps(t *testing.T) {
 	} {
 		leader, members := parse(tt.members)
 		s := NextStep(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners))
-		got := strings.TrimSpace(string(s.Do) + " " + s.ReplicaName)
+		got := strings.TrimSpace(string(s.Do) + " " + s.Name)
 		if s.Waits != "" {
 			got = "waits: " + s.Waits
 		}
@@ -82,9 +82,9 @@ func TestStepsKeepAMajority(t *testing.T) {
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		var members []Member
 		for i, name := range names[:1+rnd.IntN(5)] {
-			members = append(members, Member{ReplicaName: name, Voter: i == 0 || rnd.IntN(4) > 0, Up: true})
+			members = append(members, Member{Name: name, Voter: i == 0 || rnd.IntN(4) > 0, Up: true})
 		}
-		leader := members[0].ReplicaName
+		leader := members[0].Name
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		names = append([]string{leader}, slices.DeleteFunc(names, func(s string) bool { return s == leader })...)
 		n := 1 + rnd.IntN(5)
@@ -97,7 +97,7 @@ func TestStepsKeepAMajority(t *testing.T) {
 		for steps := 0; ; steps++ {
 			calm := steps > 50
 			for i := range members {
-				members[i].Up = members[i].ReplicaName == leader || open(members, members[i].ReplicaName) && (calm || rnd.IntN(5) > 0)
+				members[i].Up = members[i].Name == leader || open(members, members[i].Name) && (calm || rnd.IntN(5) > 0)
 			}
 			before := majorityUp(members)
 			s := NextStep(leader, members, voters, learners)
@@ -119,7 +119,7 @@ func TestStepsKeepAMajority(t *testing.T) {
 			}
 		}
 		for _, m := range members {
-			if m.Voter != slices.Contains(voters, m.ReplicaName) || m.Voter == slices.Contains(learners, m.ReplicaName) {
+			if m.Voter != slices.Contains(voters, m.Name) || m.Voter == slices.Contains(learners, m.Name) {
 				t.Fatalf("seed %d: got %+v, want voters %v and learners %v", seed, members, voters, learners)
 			}
 		}
@@ -131,7 +131,7 @@ func TestStepsKeepAMajority(t *testing.T) {
 
 // open reports whether a node has opened a replica: a node has only one, and deletes the old one first.
 func open(members []Member, name string) bool {
-	return ReplicaNode(name) == name || !slices.ContainsFunc(members, func(m Member) bool { return m.ReplicaName == ReplicaNode(name) })
+	return ReplicaNode(name) == name || !slices.ContainsFunc(members, func(m Member) bool { return m.Name == ReplicaNode(name) })
 }
 
 func majorityUp(members []Member) bool {
@@ -148,10 +148,10 @@ func majorityUp(members []Member) bool {
 }
 
 func take(members []Member, s Step) []Member {
-	i := slices.IndexFunc(members, func(m Member) bool { return m.ReplicaName == s.ReplicaName })
+	i := slices.IndexFunc(members, func(m Member) bool { return m.Name == s.Name })
 	switch s.Do {
 	case Add:
-		return append(members, Member{ReplicaName: s.ReplicaName, Up: true})
+		return append(members, Member{Name: s.Name, Up: true})
 	case Remove:
 		return slices.Delete(members, i, i+1)
 	}

@@ -8,8 +8,8 @@ import (
 
 // Member is a member of a group as its leader sees it.
 type Member struct {
-	ReplicaName string
-	Voter       bool
+	Name  string
+	Voter bool
 	// Up says that the replica has answered in time and has the leader's last committed entry.
 	Up bool
 }
@@ -27,9 +27,9 @@ const (
 // Step is the next change of a group's members. Without an action, nothing is left to do, or Waits says
 // why nothing can be done at present.
 type Step struct {
-	Do          Action
-	ReplicaName string
-	Waits       string
+	Do    Action
+	Name  string
+	Waits string
 	// HandOver says that the leader has to hand over the leadership, because it is to be replaced.
 	HandOver bool
 }
@@ -52,7 +52,7 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		}
 	}
 	find := func(name string) *Member {
-		if i := slices.IndexFunc(members, func(m Member) bool { return m.ReplicaName == name }); i >= 0 {
+		if i := slices.IndexFunc(members, func(m Member) bool { return m.Name == name }); i >= 0 {
 			return &members[i]
 		}
 		return nil
@@ -70,16 +70,16 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 	// group has such a voter if a node is switched off while it leaves. If a group of three kept that vote,
 	// only two of its voters would be up, too few to give a vote to the successor.
 	for _, m := range members {
-		if m.Voter && !m.Up && m.ReplicaName != leader && !slices.Contains(voters, m.ReplicaName) && slices.Contains(learners, m.ReplicaName) && up >= quorum(voting-1) {
-			return Step{Do: Demote, ReplicaName: m.ReplicaName}
+		if m.Voter && !m.Up && m.Name != leader && !slices.Contains(voters, m.Name) && slices.Contains(learners, m.Name) && up >= quorum(voting-1) {
+			return Step{Do: Demote, Name: m.Name}
 		}
 	}
 	// Of the replicas that are not wanted, first remove the lost ones, the learners, and those whose node is
 	// to have a new replica: the node opens the new one only when it has deleted the old one. The other
 	// unwanted replicas are voters that are up. They stay until all wanted replicas are in their places.
 	for _, m := range members {
-		again := slices.ContainsFunc(wanted, func(name string) bool { return ReplicaNode(name) == ReplicaNode(m.ReplicaName) })
-		if slices.Contains(wanted, m.ReplicaName) || m.Up && m.Voter && !again {
+		again := slices.ContainsFunc(wanted, func(name string) bool { return ReplicaNode(name) == ReplicaNode(m.Name) })
+		if slices.Contains(wanted, m.Name) || m.Up && m.Voter && !again {
 			continue
 		}
 		rest := up
@@ -88,16 +88,16 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		}
 		switch {
 		case m.Voter && rest < quorum(voting-1):
-			wait("replica %s, which is lost or replaced, is removed when %d other voters are up, and %d are", m.ReplicaName, quorum(voting-1), rest)
-		case m.ReplicaName == leader:
+			wait("replica %s, which is lost or replaced, is removed when %d other voters are up, and %d are", m.Name, quorum(voting-1), rest)
+		case m.Name == leader:
 			leave()
 		default:
-			return Step{Do: Remove, ReplicaName: m.ReplicaName}
+			return Step{Do: Remove, Name: m.Name}
 		}
 	}
 	for _, name := range wanted {
 		if find(name) == nil {
-			return Step{Do: Add, ReplicaName: name}
+			return Step{Do: Add, Name: name}
 		}
 	}
 	for _, name := range voters {
@@ -108,14 +108,14 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		case voting > 1 && up < quorum(voting+1):
 			wait("replica %s becomes a voter when %d voters are up, and %d are", name, quorum(voting+1), up)
 		default:
-			return Step{Do: Promote, ReplicaName: name}
+			return Step{Do: Promote, Name: name}
 		}
 	}
 	if len(waits) > 0 {
 		return Step{Waits: strings.Join(waits, "; "), HandOver: handOver}
 	}
 	for _, m := range members {
-		if !m.Voter || slices.Contains(voters, m.ReplicaName) {
+		if !m.Voter || slices.Contains(voters, m.Name) {
 			continue
 		}
 		rest := up
@@ -123,14 +123,14 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 			rest--
 		}
 		switch {
-		case m.ReplicaName == leader:
+		case m.Name == leader:
 			leave()
 		case rest < quorum(voting-1):
-			wait("replica %s can lose its vote when %d other voters are up, and %d are", m.ReplicaName, quorum(voting-1), rest)
-		case slices.Contains(learners, m.ReplicaName):
-			return Step{Do: Demote, ReplicaName: m.ReplicaName}
+			wait("replica %s can lose its vote when %d other voters are up, and %d are", m.Name, quorum(voting-1), rest)
+		case slices.Contains(learners, m.Name):
+			return Step{Do: Demote, Name: m.Name}
 		default:
-			return Step{Do: Remove, ReplicaName: m.ReplicaName}
+			return Step{Do: Remove, Name: m.Name}
 		}
 	}
 	return Step{Waits: strings.Join(waits, "; "), HandOver: handOver}

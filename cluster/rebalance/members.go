@@ -68,7 +68,7 @@ func (c *changer) look(l *Lead, g *group.Group) {
 	case err != nil:
 		l.Log.Warn("could not change the members of the group", "group", g.Name(), "step", step, "error", err)
 	case step.Do != "":
-		l.Log.Info("changed the members of the group", "group", g.Name(), "step", step.Do, "replica", step.ReplicaName)
+		l.Log.Info("changed the members of the group", "group", g.Name(), "step", step.Do, "replica", step.Name)
 	case step.Waits != c.waits:
 		l.Log.Info("the members of the group have to be changed, which waits", "group", g.Name(), "until", step.Waits)
 	}
