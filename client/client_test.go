@@ -20,7 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client/clienttest"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // who starts a node that replies to the command WHO with the given name, and returns its address.

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // cluster has two regions with one node each. The examples find it in PHONOND_ADDR.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"phonond/cluster/transport"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 )
 
 // silent is a network on which every connection attempt hangs.

@@ -1,5 +1,5 @@
-// Package docs_test keeps the pages in docs true: it makes those that tables in
-// the code can tell, and compares what others say with the code.
+// Package docs_test keeps the manual in sync with the code: it generates the reference pages from
+// tables in the code, and checks the claims of the written pages.
 package docs_test
 
 import (
@@ -9,12 +9,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"golang.org/x/mod/modfile"
 )
 
-// TestLayers compares the imports of all packages with the block in
-// architecture.md. There, a package imports only what is listed below it.
+// TestLayers compares the imports of all packages in the workspace with the "layers" block in
+// architecture.md, in which a package may import only those listed below it.
 func TestLayers(t *testing.T) {
 	page, err := os.ReadFile("architecture.md")
 	if err != nil {
@@ -22,20 +20,11 @@ func TestLayers(t *testing.T) {
 	}
 	block := regexp.MustCompile("(?s)```layers\n(.*?)```").FindSubmatch(page)
 	if block == nil {
-		t.Fatal("architecture.md has no block of layers")
+		t.Fatal("architecture.md has no \"layers\" block")
 	}
-	list := exec.Command("go", "list", "-f", "{{if .GoFiles}}{{.ImportPath}}:{{range .Imports}} {{.}}{{end}}{{end}}", "../...")
-	list.Stderr = os.Stderr
-	out, err := list.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	gomod, err := os.ReadFile("../go.mod")
-	if err != nil {
-		t.Fatal(err)
-	}
-	code, _ := layers(out, modfile.ModulePath(gomod)+"/")
-	allowed, order := layers(block[1], "")
+	out := goList(t, "../scripts", "-f", "{{if .GoFiles}}{{.ImportPath}}:{{range .Imports}} {{.}}{{end}}{{end}}", "work")
+	code, _ := layers(out, strings.TrimSpace(goList(t, "..", "-m"))+"/")
+	allowed, order := layers(string(block[1]), "")
 	for pkg, imports := range code {
 		if !slices.Contains(order, pkg) {
 			t.Errorf("package %s is not in architecture.md", pkg)
@@ -48,24 +37,63 @@ func TestLayers(t *testing.T) {
 	}
 	for at, pkg := range order {
 		if _, ok := code[pkg]; !ok {
-			t.Errorf("architecture.md lists package %s, which there is not", pkg)
+			t.Errorf("architecture.md lists package %s, which does not exist", pkg)
 		}
 		for _, i := range allowed[pkg] {
 			switch {
 			case !slices.Contains(code[pkg], i):
-				t.Errorf("%s does not import %s any more: take it out of architecture.md", pkg, i)
+				t.Errorf("%s does not import %s: remove the import from architecture.md", pkg, i)
 			case slices.Index(order, i) <= at:
-				t.Errorf("%s is above %s in architecture.md: arrows go down only", i, pkg)
+				t.Errorf("%s is above %s in architecture.md: a package may import only those listed below it", i, pkg)
 			}
 		}
 	}
 }
 
-// layers reads lines of "package: import import". Ours begin with prefix, which is
-// taken off.
-func layers(text []byte, prefix string) (imports map[string][]string, order []string) {
+// TestMainModuleHasNoTestOnlyDependencies checks that the binaries or the client use every direct
+// requirement of go.mod, and that the main module's tests need no other module of this repository.
+func TestMainModuleHasNoTestOnlyDependencies(t *testing.T) {
+	const module = "{{with .Module}}{{.Path}}{{end}}"
+	shipped := strings.Fields(goList(t, "..", "-deps", "-f", module, "./cmd/...", "./client/..."))
+	const direct = "{{with .Module}}{{if not .Indirect}}{{.Path}}{{end}}{{end}}"
+	required := strings.Fields(goList(t, "..", "-deps", "-test", "-f", direct, "./..."))
+	slices.Sort(required)
+	for _, path := range slices.Compact(required) {
+		if !slices.Contains(shipped, path) {
+			t.Errorf("only tests use %s: move them to the module in scripts/lab", path)
+		}
+	}
+}
+
+// TestWorkspaceUsesShippedVersions checks that no other module raises the version of a dependency:
+// "make test" would then test other code than "make build" ships.
+func TestWorkspaceUsesShippedVersions(t *testing.T) {
+	const format = "{{with .Module}}{{.Path}}@{{.Version}}{{end}}"
+	tested := strings.Fields(goList(t, "../scripts", "-deps", "-f", format, "../cmd/...", "../client/..."))
+	for module := range strings.FieldsSeq(goList(t, "..", "-deps", "-f", format, "./cmd/...", "./client/...")) {
+		if !slices.Contains(tested, module) {
+			t.Fatalf("the binaries use %s, but the workspace in scripts/go.work selects another version", module)
+		}
+	}
+}
+
+// goList runs "go list" in dir. It uses the workspace only if dir is inside it.
+func goList(t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	cmd := exec.Command("go", append([]string{"list"}, args...)...)
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "GOWORK="), os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go list in %s: %v", dir, err)
+	}
+	return string(out)
+}
+
+// layers parses lines of the form "package: import import". It keeps only the imports that start
+// with prefix, and strips the prefix.
+func layers(text string, prefix string) (imports map[string][]string, order []string) {
 	imports = map[string][]string{}
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(text) {
 		pkg, list, ok := strings.Cut(strings.TrimPrefix(line, prefix), ":")
 		if !ok {
 			continue

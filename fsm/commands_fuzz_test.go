@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // maxFuzzCommands is the maximum number of commands in one input.

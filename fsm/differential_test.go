@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 var differ = flag.Int("differ", 20000, "how many random commands are compared with Redis")

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestLibrariesGoToRedisAndBack: a real server restores what DumpLibraries returns, and ParseLibraries reads what that server

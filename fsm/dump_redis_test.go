@@ -9,7 +9,7 @@ import (
 
 	"phonond/fsm/rdb"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestRestoreTakesDumpsOfRedis checks that RESTORE accepts the dumps of a real server, for every

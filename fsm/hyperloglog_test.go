@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestSketchesAreThoseOfRedis compares the stored strings byte for byte, while random elements take them from empty to

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // edits are commands that change a value, by the key that has it. {n} stands for a number up to

@@ -9,8 +9,8 @@ import (
 	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/respclient"
 )
 
 // redisConn is a connection to a real redis-server.

@@ -6,7 +6,7 @@ import (
 
 	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestKeysOfOptionsAgainstRedis checks the keys of SORT and GEORADIUS with wrong arguments. COMMAND GETKEYS only

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // streamEdits are commands that change a stream. {n} stands for a number up to about a thousand, {c} for

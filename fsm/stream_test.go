@@ -10,7 +10,7 @@ import (
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // checkStream checks that the parts of a stream fit each other.

@@ -7,7 +7,7 @@ import (
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 func TestLookup(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 var update = flag.Bool("update", false, "rewrite the files in testdata")

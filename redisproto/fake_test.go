@@ -15,7 +15,7 @@ import (
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 // memory is a backend that keeps strings and lists in maps.

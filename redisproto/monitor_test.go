@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 // monitored returns what a monitor sees of a script, without times and addresses.

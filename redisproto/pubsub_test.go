@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 func TestPubSubAnswersLikeRedis(t *testing.T) {

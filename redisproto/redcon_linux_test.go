@@ -92,7 +92,7 @@ func TestRedconServesEveryClient(t *testing.T) {
 func run(t *testing.T, dir, name string, args ...string) {
 	t.Helper()
 	command := exec.Command(name, args...)
-	command.Env = append(os.Environ(), brokenRedcon+"=1", "DIR="+dir)
+	command.Env = append(os.Environ(), brokenRedcon+"=1", "DIR="+dir, "GOWORK=off") // a workspace rejects -modfile
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", command, err, out)
 	}

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // realRedis starts a redis-server and returns the path of its Unix socket. It does not use TCP,

@@ -13,7 +13,7 @@ import (
 	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 // party has several clients of one server, by their names.

@@ -9,7 +9,7 @@ import (
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 func TestTransactionsAnswerLikeRedis(t *testing.T) {

@@ -9,6 +9,7 @@
 set -eu
 
 cd "$(dirname "$0")/.."
+export GOWORK="$PWD/scripts/go.work"
 duration=${1:-30s}
 pattern=${2:-.}
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/gossip"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 )
 
 // simNode is a member on a simulated host.

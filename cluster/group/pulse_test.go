@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 )
 
 const pulsePort = 7380

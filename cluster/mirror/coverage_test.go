@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // verified runs a comparison that must find no differences.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestMissingDatabase: if the target lacks a database, only the keys of that database are not

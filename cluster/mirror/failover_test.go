@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestTheOldMasterIsLeftAlone: after a fail-over the old master comes back as a master, and is the

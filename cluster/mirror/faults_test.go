@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // await waits until f returns true.

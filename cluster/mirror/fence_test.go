@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"phonond/fsm"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestATakeoverBeforeTheNextLook: another node takes over after a transaction, before the WATCH

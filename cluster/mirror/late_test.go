@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestTransactionThatComesTooLate: a transaction that is executed after its deadline deletes the

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestAFullTargetGetsAllPages: the memory of the target is used up during a full resync.

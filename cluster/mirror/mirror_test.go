@@ -14,7 +14,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/upstream"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestCopies runs random commands in several databases: the target gets the same keys.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"phonond/fsm"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestAnEmptiedTargetIsFilledWhileNothingChanges: the writer reads the cursor even if it has

@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // places says where the keys "moves.N" live before and after a move. N is their slot. All other keys live in east.

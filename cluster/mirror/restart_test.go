@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestRestartedWriterDoesNotGoBack: a writer was killed and restarted. The cursor still names it,

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestLargeValueTakesLongerThanTakeoverTimeout: a standby node must not take over meanwhile, or no

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // logged is a log that can be read while it is written.

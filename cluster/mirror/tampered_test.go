@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // makeLarge makes the hash large.1. It is so large that only the difference is sent when a field

@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestTheManualsUserIsEnough creates the user with the ACL SETUSER of docs/mirror.md. As that

@@ -18,7 +18,7 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 
 	"github.com/hashicorp/raft"
 )

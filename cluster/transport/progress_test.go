@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/transport"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 )
 
 func TestProgress(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/transport"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 )
 
 // stream opens the Raft connections of a group through a Mux. The addresses of servers are their ids.

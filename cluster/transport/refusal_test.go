@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/transport"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 )
 
 func TestRefusals(t *testing.T) {

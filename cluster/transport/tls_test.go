@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"phonond/cluster/transport"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 )
 
 // authority signs certificates for a test.

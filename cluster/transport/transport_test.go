@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"phonond/cluster/transport"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simnet"
 )
 
 var cluster = transport.ClusterID{1}

@@ -17,7 +17,7 @@ import (
 	"testing"
 
 	"phonond/client"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // backupRig is a cluster of one node that has keys, and a backup of them.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"phonond/client"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestMain makes the test program behave like phononctl if it is started under that name.

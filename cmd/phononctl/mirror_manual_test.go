@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"phonond/client"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // payloads has a resource for each way in which clients name them.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/clustertest"
+	"phonond/scripts/harness/clustertest"
 )
 
 // expect runs phononctl, and checks its exit code and a part of its output.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/scripts/lab/clustertest"
+	"phonond/scripts/harness/clustertest"
 )
 
 // keySet has the dumps of keys, by "DATABASE KEY".

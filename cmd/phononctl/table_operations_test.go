@@ -10,7 +10,7 @@ import (
 	"phonond/client"
 	"phonond/cluster/placement"
 	"phonond/fsm/system"
-	"phonond/scripts/lab/clustertest"
+	"phonond/scripts/harness/clustertest"
 )
 
 // operation is a row of the table.

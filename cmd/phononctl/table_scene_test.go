@@ -24,7 +24,7 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
-	"phonond/scripts/lab/clustertest"
+	"phonond/scripts/harness/clustertest"
 )
 
 // scene is the cluster of one case, and the phononctl processes that run against it.

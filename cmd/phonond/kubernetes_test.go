@@ -10,18 +10,18 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/pods/manifest"
+	"phonond/scripts/harness/kubemanifest"
 )
 
 // TestKubernetes: each pod of the manifest has a valid configuration, with the secrets that the manifest gives it, and phononctl
 // finds its own there. A node has the time that it needs to stop.
 func TestKubernetes(t *testing.T) {
-	files, secrets := filepath.Join("../..", manifest.Dir), t.TempDir()
-	set, err := manifest.Read(files)
+	files, secrets := filepath.Join("../..", kubemanifest.Dir), t.TempDir()
+	set, err := kubemanifest.Read(files)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := manifest.Secrets(files, t.TempDir(), secrets, func(args ...string) error {
+	if err := kubemanifest.Secrets(files, t.TempDir(), secrets, func(args ...string) error {
 		var out strings.Builder
 		if run(t.Context(), append([]string{"cert"}, args...), nil, io.Discard, &out) != 0 {
 			return errors.New(out.String())

@@ -13,7 +13,7 @@ import (
 
 	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // echo is a host without a state.

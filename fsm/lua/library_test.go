@@ -9,7 +9,7 @@ import (
 
 	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 // listed returns functions as FUNCTION LIST shows them.

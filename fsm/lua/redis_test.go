@@ -10,8 +10,8 @@ import (
 
 	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/respclient"
 )
 
 // realRedis is a connection to a real server. It also serves as a host.

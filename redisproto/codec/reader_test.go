@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"phonond/redisproto/splitargs"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 // smallLimits are so low that short inputs reach every limit.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 // every contains a value of each kind, with its encodings in both protocols.

@@ -9,23 +9,23 @@ import (
 	"fmt"
 	"os"
 
-	"phonond/scripts/lab/alerts"
-	"phonond/scripts/lab/backups"
-	"phonond/scripts/lab/clients"
-	"phonond/scripts/lab/compat"
-	"phonond/scripts/lab/console"
-	"phonond/scripts/lab/crowds"
-	"phonond/scripts/lab/deploy"
-	"phonond/scripts/lab/life"
-	"phonond/scripts/lab/mirror"
-	"phonond/scripts/lab/moves"
-	"phonond/scripts/lab/neighbours"
-	"phonond/scripts/lab/pods"
-	"phonond/scripts/lab/proctest"
-	"phonond/scripts/lab/snapshots"
-	"phonond/scripts/lab/torture"
-	"phonond/scripts/lab/updates"
-	"phonond/scripts/lab/upgrade"
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/bench/backup"
+	"phonond/scripts/lab/bench/noisyneighbor"
+	"phonond/scripts/lab/bench/snapshot"
+	"phonond/scripts/lab/chaos"
+	"phonond/scripts/lab/compat/clients"
+	"phonond/scripts/lab/compat/commands"
+	"phonond/scripts/lab/e2e/alerts"
+	"phonond/scripts/lab/e2e/console"
+	"phonond/scripts/lab/e2e/deploy"
+	"phonond/scripts/lab/e2e/exactlyonce"
+	"phonond/scripts/lab/e2e/kubernetes"
+	"phonond/scripts/lab/e2e/lifecycle"
+	"phonond/scripts/lab/e2e/migration"
+	"phonond/scripts/lab/e2e/mirror"
+	"phonond/scripts/lab/e2e/stress"
+	"phonond/scripts/lab/e2e/upgrade"
 )
 
 // programs are the subcommands.
@@ -33,25 +33,25 @@ var programs = []struct {
 	name, what string
 	run        func(ctx context.Context, args []string) error
 }{
-	{"torture", "causes 29 kinds of faults in a cluster, and checks what its clients saw", torture.Run},
+	{"torture", "causes 29 kinds of faults in a cluster, and checks what its clients saw", chaos.Run},
 	{"mirror", "causes faults in clusters and in the Redis of each region, and compares them", mirror.Run},
-	{"life", "replaces every node of a cluster, then its region, while clients hold locks", life.Run},
-	{"moves", "moves a million keys to another region while clients work on them", moves.Run},
+	{"life", "replaces every node of a cluster, then its region, while clients hold locks", lifecycle.Run},
+	{"moves", "moves a million keys to another region while clients work on them", migration.Run},
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
-	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", updates.Run},
+	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", exactlyonce.Run},
 	{"deploy", "follows docs/deploy.md to bring up a cluster with TLS in network namespaces", deploy.Run},
-	{"pods", "fills nodes with the memory of the manifest for Kubernetes, and measures what they need", pods.Run},
-	{"rollout", "creates and updates nodes as Kubernetes does by the manifest, under load", pods.Rollout},
-	{"hostile", "attacks a node with idle connections, clients that never read, and garbage", crowds.Hostile},
-	{"waiters", "has 10,000 clients wait for one lock", crowds.Waiters},
-	{"sessions", "keeps 100,000 sessions in one group, which then end at the same time", crowds.Sessions},
-	{"neighbours", "measures how long clients wait while another one does large work", neighbours.Run},
-	{"compat", "compares replies with those of a real redis-server", compat.Run},
+	{"pods", "fills nodes with the memory of the manifest for Kubernetes, and measures what they need", kubernetes.Run},
+	{"rollout", "creates and updates nodes as Kubernetes does by the manifest, under load", kubernetes.Rollout},
+	{"hostile", "attacks a node with idle connections, clients that never read, and garbage", stress.Hostile},
+	{"waiters", "has 10,000 clients wait for one lock", stress.Waiters},
+	{"sessions", "keeps 100,000 sessions in one group, which then end at the same time", stress.Sessions},
+	{"neighbours", "measures how long clients wait while another one does large work", noisyneighbor.Run},
+	{"compat", "compares replies with those of a real redis-server", commands.Run},
 	{"clients", "runs typical programs with real clients and job queues", clients.Run},
 	{"console", "opens every page of the console in a browser, and does what operators do there", console.Run},
 	{"alerts", "breaks a cluster as the alerts for Prometheus describe, and checks that these fire", alerts.Run},
-	{"backups", "measures what a backup costs, beside BGSAVE of a redis-server", backups.Run},
-	{"snapshots", "measures what snapshots, keys and restarts cost", snapshots.Run},
+	{"backups", "measures what a backup costs, beside BGSAVE of a redis-server", backup.Run},
+	{"snapshots", "measures what snapshots, keys and restarts cost", snapshot.Run},
 }
 
 func main() {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"phonond/cmd/phononctl/transfer"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestFunctions copies libraries of functions from a Redis to a cluster, and from there to another Redis. A library with other code

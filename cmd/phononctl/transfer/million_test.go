@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"phonond/cmd/phononctl/transfer"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 var manyKeys = flag.Int("keys", 20_000, "how many keys TestManyKeys imports; make import has a million")

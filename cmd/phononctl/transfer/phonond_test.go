@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestFromAnotherCluster imports keys from another phonond cluster. It checks that the next fencing tokens of the

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // The paths of phonond and phononctl, which are built once for all tests.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"phonond/cmd/phononctl/transfer"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // large writes large values, which the copier reads in pieces, and some unusual keys and values.

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"phonond/client"
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestTotalsAreTheInputs checks that the total of each user is the sum of the user's amounts in the input. Of eight

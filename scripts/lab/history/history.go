@@ -25,7 +25,7 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 // Outcome says what the client knows about an operation.

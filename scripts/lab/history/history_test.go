@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/respclient"
+	"phonond/scripts/harness/respclient"
 )
 
 // redisError is an error reply as go-redis returns it.

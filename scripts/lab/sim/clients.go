@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/scripts/lab/clustertest"
+	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/lab/history"
 )
 

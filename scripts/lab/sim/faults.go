@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"phonond/cluster/placement"
-	"phonond/scripts/lab/clustertest/simdisk"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/simdisk"
+	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history/appends"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"phonond/scripts/lab/clustertest"
+	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/lab/history"
 )
 

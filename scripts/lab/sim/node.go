@@ -4,7 +4,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"phonond/scripts/lab/clustertest/simdisk"
+	"phonond/scripts/harness/simdisk"
 )
 
 // node is a node with its supervisor.

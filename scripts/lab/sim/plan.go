@@ -10,8 +10,8 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
-	"phonond/scripts/lab/clustertest"
-	"phonond/scripts/lab/clustertest/simdisk"
+	"phonond/scripts/harness/clustertest"
+	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/lab/history/appends"
 )
 

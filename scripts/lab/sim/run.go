@@ -18,9 +18,9 @@ import (
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
 	"phonond/fsm/system"
-	"phonond/scripts/lab/clustertest"
-	"phonond/scripts/lab/clustertest/simdisk"
-	"phonond/scripts/lab/clustertest/simnet"
+	"phonond/scripts/harness/clustertest"
+	"phonond/scripts/harness/simdisk"
+	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/appends"
 )

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group"
-	"phonond/scripts/lab/clustertest"
+	"phonond/scripts/harness/clustertest"
 )
 
 // pollEvery is how often the state of the replicas is read, in virtual time.

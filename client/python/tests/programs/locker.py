@@ -1,4 +1,4 @@
-"""For each line of input, takes the lock, then gives it back: see scripts/lab/clients/hung.go.
+"""For each line of input, takes the lock, then gives it back: see scripts/lab/compat/clients/hung.go.
 
 Arguments: the key, and the nodes with commas between them. The first one is used as long as it answers.
 """

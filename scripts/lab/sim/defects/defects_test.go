@@ -18,7 +18,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 )
 
 // TestDefectsFitTheCode: the defects have to change with the code. It checks the types of each changed package, which takes much less

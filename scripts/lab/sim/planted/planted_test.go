@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/proctest"
+	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/sim/defects"
 )
 

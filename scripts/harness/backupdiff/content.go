@@ -1,0 +1,132 @@
+// Package backupdiff compares what two backups contain. It is for a cluster and another one that got its keys by a restore.
+package backupdiff
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"phonond/cmd/phononctl/backup"
+	"phonond/fsm"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+var table = fsm.DataCommands()
+
+// Content is what a backup contains.
+type Content struct {
+	Token  uint64 // the highest fencing token
+	TimeMs int64  // when the first region was copied, in Unix ms
+	keys   map[name]entry
+}
+
+type name struct {
+	db  int
+	key string
+}
+
+// entry is what a key has. A time of 0 means that the key or its grant does not end.
+type entry struct {
+	value   string
+	holders string // with their tokens
+	left    int64  // ms until the key ends, or the first of its grants
+}
+
+// Of reads a backup.
+func Of(file io.Reader) (*Content, error) {
+	c := &Content{keys: map[name]entry{}}
+	// With one seed, all machines store the fields of a hash in the same order.
+	m := fsm.New(fsm.Config{Group: "content", Table: table})
+	begin := func(g backup.Group) {
+		c.Token = max(c.Token, g.Token)
+		if c.TimeMs == 0 {
+			c.TimeMs = g.TimeMs
+		}
+	}
+	err := backup.Read(file, begin, func(b fsm.Block) error {
+		items, err := b.Items()
+		if err != nil {
+			return err
+		}
+		raw := []byte(nil)
+		for _, i := range items {
+			c.keys[name{i.DB, string(i.Key)}] = entry{}
+			raw = append(raw, i.Raw...)
+		}
+		e := fsm.Entry{Epoch: m.Epoch(), Term: 1, Stamp: 1, Wall: c.TimeMs, Requests: []fsm.Request{{Kind: fsm.Lead, Calls: []command.Call{table.Call(fsm.LoadBackup, string(raw))}}}}
+		done, err := m.Apply(m.Index()+1, 1, &e)
+		if err == nil && done[0].Replies[0].IsError() {
+			err = errors.New(done[0].Replies[0].Str)
+		}
+		return err
+	})
+	for n := range c.keys {
+		c.keys[n] = look(m, n)
+	}
+	return c, err
+}
+
+func look(m *fsm.Machine, n name) (e entry) {
+	ask := func(args ...string) resp.Value {
+		call := table.Call(append(args, n.key)...)
+		call.DB = n.db
+		return m.Read(call)
+	}
+	e.value = ask("dump").Str
+	e.left = max(ask("pttl").Int, 0)
+	info := ask("lock.info")
+	if info.IsError() {
+		return e // the key has a type that nobody holds
+	}
+	for _, h := range info.Field("holders").Elems {
+		e.holders += fmt.Sprint(h.Field("owner").Str, " ", h.Field("token").Int, "; ")
+		if ends := h.Field("expires-in-ms").Int; ends > 0 && (e.left == 0 || ends < e.left) {
+			e.left = ends
+		}
+		if h.Field("session").Str != "" && e.left == 0 {
+			e.left = 1 // it ends soon after a restore, because its client does not know the new session
+		}
+	}
+	return e
+}
+
+// Differences compares the content with that of the restored cluster, from a later backup. It leaves out what has expired
+// meanwhile.
+func (c *Content) Differences(restored *Content) (list []string) {
+	passed := restored.TimeMs - c.TimeMs
+	for n, e := range c.keys {
+		got, ok := restored.keys[n]
+		switch {
+		case ok && got.value == e.value && got.holders == e.holders:
+		case e.left > 0 && e.left <= passed:
+		case !ok:
+			list = append(list, fmt.Sprintf("database %d: %q is missing", n.db, n.key))
+		default:
+			list = append(list, fmt.Sprintf("database %d: %q is %.50q, held by %q, and was %.50q, held by %q", n.db, n.key, got.value, got.holders, e.value, e.holders))
+		}
+	}
+	for n := range restored.keys {
+		if _, ok := c.keys[n]; !ok {
+			list = append(list, fmt.Sprintf("database %d: %q was not there", n.db, n.key))
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// Check returns an error if the restored cluster has other keys, or if its tokens do not rise.
+func (c *Content) Check(restored *Content) error {
+	if len(c.keys) == 0 {
+		return errors.New("the backup has no keys")
+	}
+	if restored.Token <= c.Token {
+		return fmt.Errorf("the restored cluster has token %d after %d", restored.Token, c.Token)
+	}
+	if list := c.Differences(restored); len(list) > 0 {
+		return fmt.Errorf("%d keys differ, such as\n%s", len(list), strings.Join(list[:min(len(list), 10)], "\n"))
+	}
+	return nil
+}

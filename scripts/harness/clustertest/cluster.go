@@ -1,0 +1,560 @@
+// Package clustertest runs a whole cluster in the process of a test, in virtual time. Start it
+// inside a testing/synctest bubble, cut its network, crash its nodes, and wait for conditions. Disks
+// are in memory and keep everything that was written, unless a test has its own. Only tests use it.
+package clustertest
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+	"github.com/redis/go-redis/v9/logging"
+
+	"phonond/cluster"
+	"phonond/cluster/config"
+	"phonond/cluster/group"
+	"phonond/cluster/placement"
+	"phonond/cluster/storage"
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/respclient"
+	"phonond/scripts/harness/simnet"
+)
+
+// The ports of every node.
+const (
+	respPort    = 6379
+	clusterPort = 7379
+	gossipPort  = 7946
+)
+
+const password = "sesame"
+
+// Region is a region with its number of nodes: region "us" with two nodes has us-1 and us-2.
+type Region struct {
+	Name  string
+	Nodes int
+}
+
+// Cluster is a cluster under test.
+type Cluster struct {
+	t     testing.TB
+	Net   *simnet.Network
+	made  time.Time
+	nodes map[string]*node
+	dir   string
+	log   *slog.Logger
+	lines logLines
+
+	mu      sync.Mutex
+	regions config.Regions
+	moved   int // a number added to every port
+	// Settle is how long a voter at home must work without faults before it gets the lead back.
+	Settle time.Duration
+	// Level is the highest feature level at which the cluster starts, 0 for that of this release.
+	Level int
+	// Goal is the survival goal, "node" by default.
+	Goal placement.Goal
+
+	// The fields below may be nil. Configure changes the settings of a node before it starts.
+	// Network wraps the network of a node.
+	// Storage returns the storage of a node for a group, Space the space on its disk. Limits
+	// changes the limits of groups. Fatal is called when a node ends itself; without it the test
+	// fails then.
+	Configure func(*config.Config)
+	Network   func(network) network
+	Storage   func(node, group string) (*storage.Storage, error)
+	Space     func(node string) (free, total uint64, err error)
+	Limits    func(*group.Limits)
+	Fatal     func(node string, err error)
+}
+
+// network opens the ports and connections of a node.
+type network interface {
+	Listen(addr string) (net.Listener, error)
+	Dial(ctx context.Context, addr string) (net.Conn, error)
+}
+
+// Spread is a value for Configure: keys live in all regions.
+func Spread(c *config.Config) { c.DefaultPlacement = placement.DefaultSpread }
+
+// node is one node of the cluster, running or not.
+type node struct {
+	name, region string
+	running      atomic.Pointer[cluster.Node]
+	gossip       memberlist.Transport // the transport of the running node, which may stop before it uses it
+	wall         atomic.Int64         // the error of its wall clock, in ns
+	fast         atomic.Int64         // how much faster than others its monotonic clock runs, in ppm
+	memory       atomic.Int64         // the bytes of live heap that it measures; 0 for those of the process
+
+	mu    sync.Mutex
+	disks map[string]*storage.Storage
+	fatal error
+}
+
+// New returns a cluster whose nodes are not started yet.
+func New(t testing.TB, regions ...Region) *Cluster {
+	logging.Disable() // clients in an outage write a line for each attempt, which would bury the failures of tests
+	c := &Cluster{
+		t: t, made: time.Now(), Net: simnet.New(), nodes: map[string]*node{}, dir: t.TempDir(), Settle: 30 * time.Second, Goal: placement.GoalNode,
+	}
+	c.log = slog.New(slog.NewTextHandler(&c.lines, &slog.HandlerOptions{Level: slog.LevelInfo}))
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the logs of the nodes:\n%s", c.Said())
+		}
+	})
+	for _, r := range regions {
+		conf := config.Region{Name: r.Name}
+		for i := range r.Nodes {
+			name := fmt.Sprintf("%s-%d", r.Name, i+1)
+			c.nodes[name] = &node{name: name, region: r.Name, disks: map[string]*storage.Storage{}}
+			conf.Hosts = append(conf.Hosts, addr(name, clusterPort))
+		}
+		c.regions = append(c.regions, conf)
+	}
+	return c
+}
+
+// logLines keeps the logs of the nodes, which are shown if the test fails.
+type logLines struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logLines) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+// Said returns the logs of the nodes.
+func (c *Cluster) Said() string {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	return c.lines.text.String()
+}
+
+func addr(host string, port int) string { return fmt.Sprintf("%s:%d", host, port) }
+
+// Move gives all nodes new addresses. No node may be running.
+func (c *Cluster) Move() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.moved += 10
+	regions := slices.Clone(c.regions) // a copy, because nodes that are starting read the old list
+	for i, r := range regions {
+		regions[i].Hosts = nil
+		for n := range r.Hosts {
+			regions[i].Hosts = append(regions[i].Hosts, addr(fmt.Sprintf("%s-%d", r.Name, n+1), clusterPort+c.moved))
+		}
+	}
+	c.regions = regions
+}
+
+// port returns the current number of a port.
+func (c *Cluster) port(first int) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return first + c.moved
+}
+
+// Names returns the names of all nodes, sorted.
+func (c *Cluster) Names() []string {
+	var names []string
+	for name := range c.nodes {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// StartAll starts every node and waits until every group has a leader.
+func (c *Cluster) StartAll() {
+	c.t.Helper()
+	for _, name := range c.Names() {
+		c.Start(name)
+	}
+	c.WaitReady(c.Names()...)
+}
+
+// Start starts a node with the data on its disk.
+func (c *Cluster) Start(name string) {
+	c.t.Helper()
+	if err := c.TryStart(name); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// TryStart does the same as Start, but returns an error instead of failing the test.
+func (c *Cluster) TryStart(name string) error {
+	n := c.nodes[name]
+	host := c.Net.Host(name, n.region)
+	gossip, err := host.Gossip(c.port(gossipPort))
+	if err != nil {
+		return err
+	}
+	conf := config.Default()
+	conf.Node, conf.Region, conf.DataDir = name, n.region, filepath.Join(c.dir, name)
+	c.mu.Lock()
+	conf.Regions = c.regions
+	c.mu.Unlock()
+	conf.SurvivalGoal = c.Goal
+	conf.HTTP.Listen = config.Off
+	conf.Disk.Reserve = 0         // there is no real disk to keep room on
+	conf.RESP.Password = password // the clients are on other hosts, which need a password
+	conf.RESP.Listen, conf.Cluster.Listen, conf.Gossip.Listen = addr(name, c.port(respPort)), addr(name, c.port(clusterPort)), addr(name, c.port(gossipPort))
+	if c.Configure != nil {
+		c.Configure(conf)
+	}
+	var ports network = host
+	if c.Network != nil {
+		ports = c.Network(host)
+	}
+	made := c.made
+	running, err := cluster.Start(cluster.Config{
+		Config: conf, Version: "test", Log: c.log, Network: ports, Gossip: gossip, Lookup: host.Lookup, Settle: c.Settle, Level: c.Level,
+		Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
+		Space:   c.space(n),
+		Memory:  n.memory.Load,
+		Limits:  c.Limits,
+		Fatal:   func(err error) { c.onFatal(n, err) },
+		Wall:    func() time.Time { return time.Now().Add(time.Duration(n.wall.Load())) },
+		Uptime: func() time.Duration {
+			up := time.Since(made)
+			return up + up/1e6*time.Duration(n.fast.Load())
+		},
+	})
+	if err != nil {
+		gossip.Shutdown()
+		c.Net.Crash(name)
+		return err
+	}
+	n.gossip = gossip
+	n.running.Store(running)
+	return nil
+}
+
+func (c *Cluster) space(n *node) func() (free, total uint64, err error) {
+	if c.Space == nil {
+		return nil
+	}
+	return func() (uint64, uint64, error) { return c.Space(n.name) }
+}
+
+func (c *Cluster) storage(n *node, name string) (*storage.Storage, error) {
+	if c.Storage != nil {
+		return c.Storage(n.name, name)
+	}
+	return n.disk(name)
+}
+
+// disk returns the storage of a node for a group. It survives crashes.
+func (n *node) disk(name string) (*storage.Storage, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.disks[name] == nil {
+		n.disks[name] = storage.Memory()
+	}
+	return n.disks[name], nil
+}
+
+// Add makes a further node, which is not started yet. Its configuration lists the other nodes.
+func (c *Cluster) Add(name, region string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.nodes[name] = &node{name: name, region: region, disks: map[string]*storage.Storage{}}
+}
+
+// Forget removes a node that is down, and will not come back.
+func (c *Cluster) Forget(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.nodes, name)
+}
+
+// Disk is what a node has stored.
+type Disk struct {
+	dir    string
+	groups map[string]*storage.Storage
+}
+
+// Wipe gives an empty disk to a node that is down, and returns the old one.
+func (c *Cluster) Wipe(name string) Disk {
+	c.t.Helper()
+	old := Disk{dir: filepath.Join(c.t.TempDir(), name)}
+	if err := os.Rename(filepath.Join(c.dir, name), old.dir); err != nil {
+		c.t.Fatal(err)
+	}
+	n := c.nodes[name]
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	old.groups, n.disks = n.disks, map[string]*storage.Storage{}
+	return old
+}
+
+// Restore gives a node that is down the disk that it had before.
+func (c *Cluster) Restore(name string, old Disk) {
+	c.t.Helper()
+	c.Wipe(name)
+	if err := os.Rename(old.dir, filepath.Join(c.dir, name)); err != nil {
+		c.t.Fatal(err)
+	}
+	n := c.nodes[name]
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.disks = old.groups
+}
+
+func (c *Cluster) onFatal(n *node, err error) {
+	if c.Fatal != nil {
+		c.Fatal(n.name, err)
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.fatal == nil {
+		n.fatal = err
+	}
+}
+
+// SetWall sets the error of a node's wall clock.
+func (c *Cluster) SetWall(name string, d time.Duration) { c.nodes[name].wall.Store(int64(d)) }
+
+// SetPace makes the clock of a node by which it counts promises run faster than the others, by millionths.
+func (c *Cluster) SetPace(name string, ppm int64) { c.nodes[name].fast.Store(ppm) }
+
+// SetMemory sets how many bytes of live heap a node measures, also after a restart. Its memory is full while that is more than
+// the MaxMemory that Configure gave it, from at most 100 ms later on. With 0 it measures the process, which all nodes share.
+func (c *Cluster) SetMemory(name string, bytes int64) { c.nodes[name].memory.Store(bytes) }
+
+// Crash stops a node as kill -9 does.
+func (c *Cluster) Crash(name string) {
+	c.Net.Crash(name)
+	n := c.nodes[name]
+	n.running.Swap(nil).Kill()
+	n.gossip.Shutdown()
+}
+
+// Stop stops a node as SIGTERM does.
+func (c *Cluster) Stop(name string) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	n := c.nodes[name]
+	n.running.Swap(nil).Stop(ctx)
+	n.gossip.Shutdown()
+	c.Net.Crash(name)
+}
+
+// Close stops all nodes, and checks that none had a fatal error. After that nothing of the cluster
+// runs any more.
+func (c *Cluster) Close() {
+	c.t.Helper()
+	c.Net.HealAll()
+	for _, name := range c.Names() {
+		if c.nodes[name].running.Load() != nil {
+			c.Crash(name)
+		}
+		if err := c.nodes[name].fatal; err != nil {
+			c.t.Errorf("node %s: %v", name, err)
+		}
+	}
+	time.Sleep(5 * time.Minute) // virtual time, in which the last timers of the libraries fire
+}
+
+// Node returns a running node, nil if it does not run.
+func (c *Cluster) Node(name string) *cluster.Node { return c.nodes[name].running.Load() }
+
+// WaitReady waits until the given nodes reach a leader of every group.
+func (c *Cluster) WaitReady(names ...string) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	for _, name := range names {
+		if err := c.nodes[name].running.Load().Ready(ctx); err != nil {
+			c.t.Fatalf("node %s: %v", name, err)
+		}
+	}
+}
+
+// Leader returns the node that leads a group and serves requests for it, "" if there is none.
+func (c *Cluster) Leader(group string) string {
+	for _, name := range c.Names() {
+		if n := c.nodes[name].running.Load(); n != nil && n.Leads(group) {
+			return name
+		}
+	}
+	return ""
+}
+
+// Wait waits until a condition holds, for at most five minutes of virtual time.
+func (c *Cluster) Wait(what string, ok func() bool) {
+	c.t.Helper()
+	for range 5 * 60 * 100 {
+		if ok() {
+			return
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	c.t.Fatalf("waited in vain: %s", what)
+}
+
+// Transfer transfers the lead of a group to a node, and waits until the node leads.
+func (c *Cluster) Transfer(group, to string) {
+	c.t.Helper()
+	c.Wait(fmt.Sprintf("%s leads %s", to, group), func() bool {
+		if c.Leader(group) == to {
+			return true
+		}
+		client := c.Client(to)
+		defer client.Close()
+		client.Do("PHONON.TRANSFER-LEADER", group, to)
+		return c.Leader(group) == to
+	})
+}
+
+// CheckDigests waits until all replicas have applied all entries, and compares the replicas of
+// every group.
+func (c *Cluster) CheckDigests() {
+	c.t.Helper()
+	var diverged string
+	c.Wait("equal digests", func() bool {
+		diverged = ""
+		at := map[string]string{}
+		same := true
+		for _, name := range c.Names() {
+			n := c.nodes[name].running.Load()
+			if n == nil {
+				continue
+			}
+			for _, s := range n.Statuses() {
+				have := fmt.Sprintf("%d %016x", s.Applied, s.Digest)
+				if want, ok := at[s.Group]; ok && want != have {
+					same = false
+					diverged = fmt.Sprintf("group %s: node %s has %s, another %s", s.Group, name, have, want)
+				}
+				at[s.Group] = have
+			}
+		}
+		return same
+	})
+	if diverged != "" {
+		c.t.Error(diverged)
+	}
+}
+
+// Client is the connection of a Redis client.
+type Client struct {
+	t    testing.TB
+	conn net.Conn
+	r    *bufio.Reader
+}
+
+// Client connects to a node.
+func (c *Cluster) Client(name string) *Client {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	client, err := c.Dial(ctx, name)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return client
+}
+
+// Dial does the same as Client, but returns an error instead of failing the test.
+func (c *Cluster) Dial(ctx context.Context, name string) (*Client, error) {
+	conn, err := c.Net.Host("client", "").Dial(ctx, addr(name, c.port(respPort)))
+	if err != nil {
+		return nil, err
+	}
+	client := &Client{c.t, conn, bufio.NewReader(conn)}
+	if at, ok := ctx.Deadline(); ok {
+		conn.SetDeadline(at)
+		defer conn.SetDeadline(time.Time{})
+	}
+	v, err := client.Try("AUTH", password)
+	if err == nil && v.IsError() {
+		err = errors.New(v.Str)
+	}
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return client, nil
+}
+
+// SetDeadline sets the time until which commands wait for their replies.
+func (c *Client) SetDeadline(at time.Time) { c.conn.SetDeadline(at) }
+
+// Close closes the connection.
+func (c *Client) Close() { c.conn.Close() }
+
+// HangUp ends the connection, but a reply that is already on its way is still received.
+func (c *Client) HangUp() {
+	c.conn.SetReadDeadline(time.Now().Add(2 * time.Second))
+	c.conn.(interface{ CloseWrite() error }).CloseWrite()
+}
+
+// Do sends a command and returns its reply. The test fails if the connection breaks.
+func (c *Client) Do(args ...string) resp.Value {
+	c.t.Helper()
+	v, err := c.Try(args...)
+	if err != nil {
+		c.t.Fatalf("%v: %v", args, err)
+	}
+	return v
+}
+
+// Try does the same as Do, but returns an error instead of failing the test.
+func (c *Client) Try(args ...string) (resp.Value, error) {
+	if _, err := c.conn.Write(respclient.AppendCommand(nil, args...)); err != nil {
+		return resp.Value{}, err
+	}
+	return respclient.Read(c.r)
+}
+
+// Next returns what the node sends next without being asked.
+func (c *Client) Next() (resp.Value, error) { return respclient.Read(c.r) }
+
+// Pipeline sends several commands together and returns all replies.
+func (c *Client) Pipeline(commands ...[]string) []resp.Value {
+	c.t.Helper()
+	replies, err := c.TryPipeline(commands)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return replies
+}
+
+// TryPipeline does the same as Pipeline, but may return an error, with the replies received before
+// it.
+func (c *Client) TryPipeline(commands [][]string) ([]resp.Value, error) {
+	var b []byte
+	for _, args := range commands {
+		b = respclient.AppendCommand(b, args...)
+	}
+	if _, err := c.conn.Write(b); err != nil {
+		return nil, err
+	}
+	replies := make([]resp.Value, 0, len(commands))
+	for range commands {
+		v, err := respclient.Read(c.r)
+		if err != nil {
+			return replies, err
+		}
+		replies = append(replies, v)
+	}
+	return replies, nil
+}

@@ -1,0 +1,273 @@
+package clustertest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"phonond/client"
+	"phonond/cluster/storage"
+	"phonond/scripts/harness/simdisk"
+)
+
+// onDisks runs a test whose nodes have simulated disks, on which a write takes 2 to 6 ms.
+func onDisks(t *testing.T, test func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk), regions ...Region) {
+	t.Helper()
+	disks := map[string]*simdisk.Disk{}
+	bubbleOf(t, func(c *Cluster) {
+		for i, name := range c.Names() {
+			at := filepath.Join(t.TempDir(), name)
+			if err := os.Mkdir(at, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			disks[name] = simdisk.New(at, simdisk.WAL, rand.New(rand.NewPCG(1, uint64(i))))
+			wellAgain(disks[name])
+		}
+		c.Storage = func(node, group string) (*storage.Storage, error) { return disks[node].Storage(group) }
+	}, func(t *testing.T, c *Cluster) {
+		test(t, c, disks)
+	}, regions...)
+	for _, d := range disks {
+		d.Close()
+	}
+}
+
+func wellAgain(d *simdisk.Disk) { d.Slow(2*time.Millisecond, 6*time.Millisecond) }
+
+// slow makes a disk as slow as one with three syncs a second.
+func slow(d *simdisk.Disk) { d.Slow(500*time.Millisecond, 700*time.Millisecond) }
+
+// writers write to a group until they are stopped.
+type writers struct {
+	stop    chan struct{}
+	running sync.WaitGroup
+	mu      sync.Mutex
+	longest time.Duration // that a write has taken since the last call of worst
+}
+
+func (c *Cluster) write(key string, via ...string) *writers {
+	w := &writers{stop: make(chan struct{})}
+	for _, node := range via {
+		w.running.Go(func() {
+			client := c.Client(node)
+			defer client.Close()
+			for {
+				select {
+				case <-w.stop:
+					return
+				case <-time.After(300 * time.Millisecond):
+				}
+				began := time.Now()
+				if v := client.Do("INCR", key); v.IsError() {
+					c.t.Errorf("INCR over %s: %+v", node, v)
+				}
+				w.mu.Lock()
+				w.longest = max(w.longest, time.Since(began))
+				w.mu.Unlock()
+			}
+		})
+	}
+	return w
+}
+
+// worst returns the longest time that a write has taken since the last call.
+func (w *writers) worst() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	defer func() { w.longest = 0 }()
+	return w.longest
+}
+
+func (w *writers) end() {
+	close(w.stop)
+	w.running.Wait()
+}
+
+// elections returns how often a leader of a group was elected.
+func (c *Cluster) elections(group string) (n int64) {
+	for _, name := range c.Names() {
+		for _, s := range c.Node(name).Statuses() {
+			if s.Group == group {
+				n += s.Elected
+			}
+		}
+	}
+	return n
+}
+
+func (c *Cluster) warned(node, text string) bool {
+	client := c.Client(node)
+	defer client.Close()
+	v := client.Do("PHONON.STATUS")
+	return strings.Contains(fmt.Sprintf("%+v", v), text)
+}
+
+// TestLeaderLeavesItsSlowDisk: clients notice a pause, and then the disk of the new leader.
+func TestLeaderLeavesItsSlowDisk(t *testing.T) {
+	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+		old := c.Leader("solo")
+		w := c.write("key", c.Names()...)
+		defer w.end()
+		time.Sleep(5 * time.Second)
+		if c.warned(old, "is slow") {
+			t.Error("a warning before the disk is slow")
+		}
+		slow(disks[old])
+		began := time.Now()
+		c.Wait("another leader", func() bool { l := c.Leader("solo"); return l != "" && l != old })
+		if took := time.Since(began); took > 6*time.Second {
+			t.Errorf("the lead moved after %v", took)
+		}
+		time.Sleep(3 * time.Second) // the slow node learns late who leads
+		if took := w.worst(); took > 4*time.Second {
+			t.Errorf("a write took %v while the lead moved", took)
+		}
+		time.Sleep(10 * time.Second)
+		if took := w.worst(); took > 100*time.Millisecond {
+			t.Errorf("a write took %v with the new leader", took)
+		}
+		if !c.warned(old, "node "+old+": its disk is slow") {
+			t.Error("no warning")
+		}
+		if said := strings.Count(c.Said(), "the disk of this node is slow"); said != 1 {
+			t.Errorf("the log says it %d times", said)
+		}
+	}, Region{"solo", 3})
+}
+
+// TestLeadStaysWhereNobodyIsFaster: no lead moves if all disks are slow, or one is for a moment.
+func TestLeadStaysWhereNobodyIsFaster(t *testing.T) {
+	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+		leader := c.Leader("solo")
+		elected := c.elections("solo")
+		w := c.write("key", c.Names()...)
+		defer w.end()
+		slow(disks[leader])
+		time.Sleep(1500 * time.Millisecond)
+		wellAgain(disks[leader])
+		time.Sleep(10 * time.Second)
+		if c.warned(leader, "is slow") {
+			t.Error("a warning after a moment")
+		}
+		for _, d := range disks {
+			d.Slow(100*time.Millisecond, 200*time.Millisecond)
+		}
+		time.Sleep(30 * time.Second)
+		if n := c.elections("solo"); c.Leader("solo") != leader || n != elected {
+			t.Errorf("%s leads, not %s, after %d elections", c.Leader("solo"), leader, n-elected)
+		}
+		for _, d := range disks {
+			wellAgain(d)
+		}
+	}, Region{"solo", 3})
+}
+
+// TestLeadDoesNotGoBackAndForth: the disk at home is slow again and again. The lead leaves it once.
+func TestLeadDoesNotGoBackAndForth(t *testing.T) {
+	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+		home := "east-1"
+		c.Transfer("east", home)
+		elected := c.elections("east")
+		w := c.write("key", "west-1")
+		for range 2 {
+			slow(disks[home])
+			time.Sleep(8 * time.Second)
+			wellAgain(disks[home])
+			time.Sleep(40 * time.Second) // longer than a voter at home has to be well to get the lead back
+		}
+		if n := c.elections("east") - elected; n != 1 || c.Leader("east") == home {
+			t.Errorf("%d elections, and %s leads", n, c.Leader("east"))
+		}
+		w.end()
+		c.Wait("the lead to return to a disk that stays well", func() bool {
+			time.Sleep(10 * time.Second)
+			return c.Leader("east") == home
+		})
+	}, Region{"east", 1}, Region{"west", 2})
+}
+
+// TestTransferSaysWhatHappened gives the lead from one node to the next, while the disk of the leader is very slow.
+func TestTransferSaysWhatHappened(t *testing.T) {
+	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+		w := c.write("key", c.Names()...)
+		defer w.end()
+		names := c.Names()
+		for i := range 9 {
+			old := c.Leader("solo")
+			to, via := names[(slices.Index(names, old)+1)%3], c.Client(names[i%3])
+			disks[old].Slow(time.Second, 2*time.Second)
+			time.Sleep(500 * time.Millisecond)
+			said := via.Do("PHONON.TRANSFER-LEADER", "solo", to).Str
+			via.Close()
+			// When a node has had its turn, it knows its disk, and may give the lead to another node at the same moment.
+			leader := c.Leader("solo")
+			if moved := said == "OK" && leader == to; !moved && (i < 3 || !strings.Contains(said, "node "+leader+" was elected")) {
+				t.Errorf("%d, from %s to %s: %q, and %s leads", i, old, to, said, leader)
+			}
+			wellAgain(disks[old])
+			time.Sleep(5 * time.Second)
+		}
+		old := c.Leader("solo")
+		away := names[(slices.Index(names, old)+1)%3]
+		c.Net.Isolate(away)
+		client := c.Client(old)
+		defer client.Close()
+		if said := client.Do("PHONON.TRANSFER-LEADER", "solo", away).Str; !strings.Contains(said, "not handed over: node "+away+" does not answer") || c.Leader("solo") != old {
+			t.Errorf("to a node that is cut off: %q, and %s leads", said, c.Leader("solo"))
+		}
+		c.Net.HealAll()
+	}, Region{"solo", 3})
+}
+
+// TestNoGroupShouldDependOnASlowDisk: a follower's disk hardly takes writes. Clients do not notice, but they would if another
+// voter stopped.
+func TestNoGroupShouldDependOnASlowDisk(t *testing.T) {
+	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+		all := c.Names()
+		leader := c.Leader("solo")
+		bad, good := all[(slices.Index(all, leader)+1)%3], all[(slices.Index(all, leader)+2)%3]
+		w := c.write("key", all...)
+		defer w.end()
+		c.complete(strings.Join(all, " "))
+		spare := func(s client.Status) int {
+			return s.Health[slices.IndexFunc(s.Health, func(g client.GroupHealth) bool { return g.Group == "solo" })].Spare
+		}
+
+		slow(disks[bad])
+		time.Sleep(5 * time.Second)
+		c.says(leader, "a short pause is no slow disk", func(s client.Status) bool { return needed(s, all...) == "" && spare(s) == 1 })
+		time.Sleep(15 * time.Second)
+		for _, node := range all {
+			c.says(node, "only the slow node may be restarted", func(s client.Status) bool {
+				return s.Healthy && s.Needs(bad) == nil && len(s.Needs(leader)) > 0 && spare(s) == 0 &&
+					strings.Contains(strings.Join(s.Needs(good), "\n"), "group solo would hardly take writes: "+bad+" has a very slow disk") &&
+					strings.Contains(strings.Join(s.Warnings, "\n"), "node "+bad+": its disk is slow")
+			})
+		}
+		slices.Sort(all)
+		c.complete(strings.Join(slices.DeleteFunc(slices.Clone(all), func(id string) bool { return id == bad }), " "))
+
+		wellAgain(disks[bad])
+		time.Sleep(30 * time.Second)
+		c.says(leader, "the disk has to stay well", func(s client.Status) bool { return spare(s) == 0 })
+		time.Sleep(40 * time.Second)
+		c.says(leader, "any node may be restarted", func(s client.Status) bool { return needed(s, all...) == "" && spare(s) == 1 })
+		c.complete(strings.Join(all, " "))
+
+		for _, d := range disks {
+			d.Slow(260*time.Millisecond, 300*time.Millisecond)
+		}
+		time.Sleep(30 * time.Second)
+		c.says(leader, "a restart makes no difference where all disks are slow", func(s client.Status) bool { return needed(s, all...) == "" && spare(s) == 0 })
+		c.complete(strings.Join(all, " "))
+		for _, d := range disks {
+			wellAgain(d)
+		}
+	}, Region{"solo", 3})
+}

@@ -1,0 +1,318 @@
+package clustertest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/respclient"
+)
+
+// cachingClient keeps what it has read until it is told that the key may have changed.
+type cachingClient struct {
+	*Client
+	name  string // of the node
+	done  sync.WaitGroup
+	reply chan resp.Value
+
+	mu     sync.Mutex
+	values map[string]string
+	asked  string // the key whose value the next reply has, "" for none
+	told   int    // how often the client was told that any key may have changed
+}
+
+// caching connects a client that tracks keys, with options of CLIENT TRACKING.
+func (c *Cluster) caching(node string, options ...string) *cachingClient {
+	c.t.Helper()
+	k := &cachingClient{Client: c.Client(node), name: node, reply: make(chan resp.Value, 1), values: map[string]string{}}
+	k.Do("HELLO", "3")
+	k.done.Go(k.read)
+	c.Wait("tracking at "+node, func() bool {
+		v := k.ask("", append([]string{"CLIENT", "TRACKING", "ON"}, options...)...)
+		if v.IsError() && !strings.Contains(v.Str, "needs the present release on all nodes") {
+			c.t.Fatalf("CLIENT TRACKING at %s: %+v", node, v)
+		}
+		return v.Str == "OK"
+	})
+	return k
+}
+
+// read handles all that comes over the connection, in its order.
+func (k *cachingClient) read() {
+	defer close(k.reply)
+	for {
+		v, err := respclient.Read(k.r)
+		if err != nil {
+			return
+		}
+		k.mu.Lock()
+		push := len(v.Elems) == 2 && v.Elems[0].Str == "invalidate"
+		switch {
+		case push && v.Elems[1].Kind == resp.Nil:
+			clear(k.values)
+			k.told++
+		case push:
+			for _, key := range v.Elems[1].Elems {
+				delete(k.values, key.Str)
+			}
+		case k.asked != "" && !v.IsError():
+			k.values[k.asked] = v.Str
+		}
+		k.mu.Unlock()
+		if !push {
+			k.reply <- v
+		}
+	}
+}
+
+// ask sends a command. Its reply is cached as the value of key, unless that is "".
+func (k *cachingClient) ask(key string, args ...string) resp.Value {
+	k.mu.Lock()
+	k.asked = key
+	k.mu.Unlock()
+	if _, err := k.conn.Write(respclient.AppendCommand(nil, args...)); err != nil {
+		return resp.Err(err.Error())
+	}
+	v, ok := <-k.reply
+	if !ok {
+		return resp.Err("the connection is closed")
+	}
+	return v
+}
+
+func (k *cachingClient) cached(key string) (value string, ok bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	value, ok = k.values[key]
+	return value, ok
+}
+
+func (k *cachingClient) warnings() int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.told
+}
+
+func (k *cachingClient) close() {
+	k.Close()
+	for range k.reply { // the reader may hold a reply
+	}
+	k.done.Wait()
+}
+
+// TestCachesHearOfEveryChange: whatever changes a key, on whichever node and in whichever region, each client that
+// has read it is told.
+func TestCachesHearOfEveryChange(t *testing.T) {
+	spreading(t, func(t *testing.T, c *Cluster) {
+		keys := []string{c.keyIn("east"), c.keyIn("west")}
+		var caches []*cachingClient
+		for _, name := range c.Names() {
+			caches = append(caches, c.caching(name))
+		}
+		writer := c.Client("west-2")
+		defer writer.Close()
+		for _, key := range keys {
+			for _, change := range [][]string{
+				{"SET", key, "1"}, {"APPEND", key, "2"}, {"SET", key, "3", "PX", "500"}, {}, // the key expires
+				{"EVAL", "return redis.call('SET', KEYS[1], 4)", "1", key}, {"SWAPDB", "0", "1"}, {"SWAPDB", "0", "1"},
+				{"DEL", key}, {"MSET", key, "5"}, {"FLUSHDB"}, {"SET", key, "6"}, {"FLUSHALL"},
+			} {
+				for _, k := range caches {
+					if v := k.ask(key, "GET", key); v.IsError() {
+						t.Fatalf("GET at %s: %+v", k.name, v)
+					}
+				}
+				if len(change) > 0 {
+					if v := writer.Do(change...); v.IsError() {
+						t.Fatalf("%v: %+v", change, v)
+					}
+				}
+				for _, k := range caches {
+					c.Wait(fmt.Sprintf("news of %q of %s at %s", change, key, k.name), func() bool { _, ok := k.cached(key); return !ok })
+				}
+			}
+			for _, k := range caches {
+				k.ask(key, "GET", key)
+			}
+			writer.Pipeline([]string{"MULTI"}, []string{"SET", key, "7"}, []string{"EXEC"})
+			for _, k := range caches {
+				c.Wait("news of a transaction at "+k.name, func() bool { _, ok := k.cached(key); return !ok })
+			}
+		}
+		for _, k := range caches {
+			k.close()
+		}
+	}, twoByTwo...)
+}
+
+// TestNoLoopLeavesOutOwnChanges: a client with NOLOOP hears of the changes of others alone, also if its commands
+// are executed on another node, in a transaction or by a script.
+func TestNoLoopLeavesOutOwnChanges(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		for _, name := range c.Names() {
+			own, other := c.caching(name, "NOLOOP"), c.caching(name)
+			before := own.warnings()
+			for _, change := range [][]string{{"SET", "k", "1"}, {"EVAL", "return redis.call('SET', KEYS[1], 2)", "1", "k"}, {"DEL", "k"}} {
+				own.ask("k", "GET", "k")
+				other.ask("k", "GET", "k")
+				if v := own.ask("", change...); v.IsError() {
+					t.Fatalf("%v: %+v", change, v)
+				}
+				c.Wait("news for the other client", func() bool { _, ok := other.cached("k"); return !ok })
+				if _, ok := own.cached("k"); !ok || own.warnings() > before {
+					t.Errorf("a client at %s was told of its own %v", name, change)
+				}
+				other.ask("", "SET", "k", "other")
+				c.Wait("news for the client with NOLOOP", func() bool { _, ok := own.cached("k"); return !ok })
+			}
+			own.close()
+			other.close()
+		}
+	}, twoByTwo...)
+}
+
+// TestCachesForgetWithLostLeader: a change may have got lost with its leader, or been made while nobody was told.
+func TestCachesForgetWithLostLeader(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		leader := c.Leader("east")
+		away := "west-1"
+		k := c.caching(away)
+		defer k.close()
+		k.ask("k", "GET", "k")
+		c.Crash(leader)
+		c.Wait("the cache to be emptied", func() bool { _, ok := k.cached("k"); return !ok })
+		c.Wait("a new leader", func() bool { return c.Leader("east") != "" })
+		c.Wait("a value", func() bool { return !k.ask("k", "GET", "k").IsError() })
+		w := c.Client("west-2")
+		defer w.Close()
+		w.Do("SET", "k", "1")
+		c.Wait("news from the new leader", func() bool { _, ok := k.cached("k"); return !ok })
+	}, Region{"east", 3}, Region{"west", 2})
+}
+
+// TestCachesForgetBehindCutLink: a node that hears of no changes cannot vouch for what its clients have.
+func TestCachesForgetBehindCutLink(t *testing.T) {
+	bubble(t, func(t *testing.T, c *Cluster) {
+		k := c.caching("west-2")
+		defer k.close()
+		k.ask("k", "GET", "k")
+		time.Sleep(time.Minute)
+		if _, ok := k.cached("k"); !ok || k.warnings() > 0 {
+			t.Error("the client was told to forget a key that nobody has changed")
+		}
+		c.Net.Isolate("west-2")
+		c.Net.Heal("west-2", "client")
+		began := time.Now()
+		c.Wait("the cache to be emptied", func() bool { _, ok := k.cached("k"); return !ok })
+		if took := time.Since(began); took > maxStale {
+			t.Errorf("the client kept a value for %v behind a cut link", took)
+		}
+		c.Net.HealAll()
+		c.Wait("a value", func() bool { return !k.ask("k", "GET", "k").IsError() })
+		w := c.Client("east-1")
+		defer w.Close()
+		w.Do("SET", "k", "1")
+		c.Wait("news after the link is mended", func() bool { _, ok := k.cached("k"); return !ok })
+	}, twoByTwo...)
+}
+
+// maxStale is how long a client may keep an old value at most: as long as its node may hear nothing of a group, and
+// a little for the news to arrive.
+const maxStale = 4 * time.Second
+
+// TestCachesAreNeverStaleForLong: clients on all nodes read from their caches while others write, a leader is
+// stopped and comes back, and links are cut. Values only grow, so a cached one that is lower than what was written
+// long before is stale.
+func TestCachesAreNeverStaleForLong(t *testing.T) {
+	spreading(t, func(t *testing.T, c *Cluster) {
+		const keys = 8
+		name := func(i int) string { return fmt.Sprint("count-", i) }
+		type write struct {
+			value int64
+			at    time.Time
+		}
+		var mu sync.Mutex
+		written := map[string][]write{} // by key, in the order of their acknowledgement
+		least := func(key string, at time.Time) (value int64) {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, w := range written[key] {
+				if w.at.Before(at) {
+					value = max(value, w.value)
+				}
+			}
+			return value
+		}
+		var stop atomic.Bool
+		var hits, checked atomic.Int64
+		var running sync.WaitGroup
+		stopped := c.Leader("east")
+		for i, node := range c.Names() {
+			if node == stopped {
+				continue
+			}
+			k, w := c.caching(node), c.Client(node)
+			random := rand.New(rand.NewPCG(uint64(i), 1))
+			running.Go(func() {
+				defer k.close()
+				for !stop.Load() {
+					key := name(random.IntN(keys))
+					now := time.Now()
+					if text, ok := k.cached(key); ok {
+						hits.Add(1)
+						value, _ := strconv.ParseInt(text, 10, 64)
+						if want := least(key, now.Add(-maxStale)); value < want {
+							t.Errorf("%s: a client at %s has %d of %s, although %d was written %v ago", now.Format("05.000"), k.name, value, key, want, maxStale)
+						}
+						checked.Add(1)
+					} else {
+						k.ask(key, "GET", key)
+					}
+					time.Sleep(5 * time.Millisecond)
+				}
+			})
+			running.Go(func() {
+				defer w.Close()
+				for !stop.Load() {
+					key := name(random.IntN(keys))
+					v, err := w.Try("INCR", key)
+					if err != nil {
+						t.Errorf("INCR at %s: %v", node, err)
+						return
+					}
+					if !v.IsError() {
+						mu.Lock()
+						written[key] = append(written[key], write{v.Int, time.Now()})
+						mu.Unlock()
+					}
+					time.Sleep(200 * time.Millisecond)
+				}
+			})
+		}
+		time.Sleep(5 * time.Second)
+		c.Stop(stopped)
+		time.Sleep(10 * time.Second)
+		c.Start(stopped)
+		c.WaitReady(stopped)
+		c.Crash(stopped)
+		time.Sleep(10 * time.Second)
+		c.Start(stopped)
+		c.WaitReady(stopped)
+		c.Net.Cut("west-1", "east-2")
+		c.Net.Cut("west-1", "east-3")
+		time.Sleep(10 * time.Second)
+		c.Net.HealAll()
+		time.Sleep(10 * time.Second)
+		stop.Store(true)
+		running.Wait()
+		if checked.Load() < 1000 {
+			t.Errorf("only %d values came from caches", hits.Load())
+		}
+	}, Region{"east", 3}, Region{"west", 2})
+}

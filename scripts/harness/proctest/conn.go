@@ -1,0 +1,159 @@
+package proctest
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/respclient"
+)
+
+// Patience is the longest time for which a test waits for a reply or a condition. Nothing that works
+// takes so long, even on a busy machine.
+const Patience = 2 * time.Minute
+
+// The time-outs of a connection, and the setting request_timeout of the nodes, "" for its default. A
+// connection waits longer than any node tries a request, so a reply that comes later is lost.
+var dialTimeout, replyTimeout, requestTimeout = timeouts()
+
+// timeouts returns other time-outs for tests than for the programs of scripts/lab, which judge commands
+// that failed. A command of a test must not fail because the machine is busy, so nodes try it for as
+// long as they can.
+func timeouts() (dial, reply time.Duration, request string) {
+	if testing.Testing() {
+		return Patience, Patience, "1m"
+	}
+	return 5 * time.Second, 20 * time.Second, ""
+}
+
+// Conn is a plain client connection. It never sends a command again and never reconnects, so a test
+// sees everything that a client can meet.
+type Conn struct {
+	c   net.Conn
+	r   *bufio.Reader
+	buf []byte
+}
+
+// Dial connects to a node's port for clients.
+func Dial(addr string) (*Conn, error) {
+	c, err := net.DialTimeout("tcp", addr, dialTimeout)
+	if err != nil {
+		return nil, err
+	}
+	return &Conn{c: c, r: bufio.NewReader(c)}, nil
+}
+
+// DialAs does the same with a password, "" for none.
+func DialAs(addr, password string) (*Conn, error) {
+	c, err := Dial(addr)
+	if err != nil || password == "" {
+		return c, err
+	}
+	if _, err := c.Must("AUTH", password); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close closes the connection. A command that waits for its reply fails.
+func (c *Conn) Close() error { return c.c.Close() }
+
+// HangUp ends the connection, but a reply that is already on its way is still received.
+func (c *Conn) HangUp() {
+	c.c.SetReadDeadline(time.Now().Add(2 * time.Second))
+	c.c.(*net.TCPConn).CloseWrite()
+}
+
+// Do sends a command and returns its reply, which may be an error reply. err is an error of the
+// connection.
+func (c *Conn) Do(args ...string) (resp.Value, error) {
+	c.c.SetDeadline(time.Now().Add(replyTimeout))
+	c.buf = respclient.AppendCommand(c.buf[:0], args...)
+	if _, err := c.c.Write(c.buf); err != nil {
+		return resp.Value{}, err
+	}
+	return respclient.Read(c.r)
+}
+
+// Send sends a command without waiting for its reply: see [Conn.Wait].
+func (c *Conn) Send(args ...string) error {
+	c.c.SetDeadline(time.Time{})
+	c.buf = respclient.AppendCommand(c.buf[:0], args...)
+	_, err := c.c.Write(c.buf)
+	return err
+}
+
+// Wait waits for the reply to the command that Send has sent, until ctx ends.
+func (c *Conn) Wait(ctx context.Context) (resp.Value, error) {
+	defer context.AfterFunc(ctx, func() { c.c.SetDeadline(time.Unix(1, 0)) })()
+	return respclient.Read(c.r)
+}
+
+// Next waits for the next data from the node, such as a message.
+func (c *Conn) Next() (resp.Value, error) {
+	c.c.SetDeadline(time.Now().Add(replyTimeout))
+	return respclient.Read(c.r)
+}
+
+// Pipe sends several commands together and returns their replies, which may be error replies. With
+// an error it returns the replies received before it.
+func (c *Conn) Pipe(commands [][]string) (replies []resp.Value, err error) {
+	c.c.SetDeadline(time.Now().Add(replyTimeout))
+	c.buf = c.buf[:0]
+	for _, args := range commands {
+		c.buf = respclient.AppendCommand(c.buf, args...)
+	}
+	if _, err := c.c.Write(c.buf); err != nil {
+		return nil, err
+	}
+	for range commands {
+		v, err := respclient.Read(c.r)
+		if err != nil {
+			return replies, err
+		}
+		replies = append(replies, v)
+	}
+	return replies, nil
+}
+
+// Type sends several lines together, each a command as one types it into redis-cli, and returns the
+// replies.
+func (c *Conn) Type(lines ...string) (replies []resp.Value, err error) {
+	c.c.SetDeadline(time.Now().Add(replyTimeout))
+	if _, err := c.c.Write([]byte(strings.Join(lines, "\r\n") + "\r\n")); err != nil {
+		return nil, err
+	}
+	for range lines {
+		v, err := respclient.Read(c.r)
+		if err != nil {
+			return replies, err
+		}
+		replies = append(replies, v)
+	}
+	return replies, nil
+}
+
+// Must does the same as Do, but returns an error reply as an error.
+func (c *Conn) Must(args ...string) (resp.Value, error) {
+	v, err := c.Do(args...)
+	if err == nil && v.IsError() {
+		err = fmt.Errorf("%s: %s", args[0], v.Str)
+	}
+	return v, err
+}
+
+// Ask sends one command over a new connection. See [Conn.Must].
+func Ask(addr string, args ...string) (resp.Value, error) {
+	c, err := Dial(addr)
+	if err != nil {
+		return resp.Value{}, err
+	}
+	defer c.Close()
+	return c.Must(args...)
+}

@@ -1,0 +1,22 @@
+package proctest_test
+
+import (
+	"testing"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// TestAddressesAreGivenOnce: the address of a server that is stopped for a while must not go to another one.
+func TestAddressesAreGivenOnce(t *testing.T) {
+	given := map[string]bool{}
+	for range 500 {
+		addr, err := proctest.FreeAddr()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if given[addr] {
+			t.Fatalf("%s was given twice", addr)
+		}
+		given[addr] = true
+	}
+}

@@ -1,0 +1,36 @@
+// Package redisdiff lists all replies of phonond that differ from Redis 7.0, with the reasons.
+// scripts/lab/compat/commands allows these differences and no others, and docs/commands.md shows the list.
+// The package imports only redisproto/resp.
+package redisdiff
+
+import "phonond/redisproto/resp"
+
+// Case is one command with its two replies.
+type Case struct {
+	Args      []string
+	Want, Got resp.Value // the replies of Redis and of phonond
+	// Absent is true if the client watches a key that did not exist.
+	Absent bool
+}
+
+// Difference is one kind of difference.
+type Difference struct {
+	Commands []string // their names as in the tables of commands, such as "client|list"
+	What     string   // the difference, as a sentence for the docs
+	Why      string   // the reason, as a sentence for the docs
+	// Is reports whether a reply of one of the commands shows this difference and no other one.
+	Is func(c Case) bool
+}
+
+// Find returns the listed difference that explains a case of a command, or nil.
+func Find(name string, c Case) *Difference {
+	for i := range Table {
+		d := &Table[i]
+		for _, n := range d.Commands {
+			if n == name && d.Is(c) {
+				return d
+			}
+		}
+	}
+	return nil
+}

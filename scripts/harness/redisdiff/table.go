@@ -1,0 +1,468 @@
+package redisdiff
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/redisproto/resp"
+)
+
+// Table has all differences.
+var Table = []Difference{
+	{
+		Commands: []string{"object|encoding"},
+		What:     "A hash or a set has the encoding that Redis would choose if one command had stored all of it. A string that `SETBIT` or `BITFIELD` leaves as it was keeps its own. In a transaction, and behind a write of the same pipeline, the encoding is that of a value stored by one command, by Redis's default settings.",
+		Why:      "What a value was before is not part of the replicated state.",
+		Is:       func(c Case) bool { return c.Want.Kind == resp.Bulk && c.Got.Kind == resp.Bulk },
+	},
+	{
+		Commands: []string{"object|refcount"},
+		What:     "The number of references is 1.",
+		Why:      "Keys never share values, not even small integers.",
+		Is:       func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Int == 1 },
+	},
+	{
+		Commands: []string{"object|idletime"},
+		What:     "The idle time is 0.",
+		Why:      "Reads leave no trace in the state.",
+		Is: func(c Case) bool {
+			return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer && c.Got.Int < c.Want.Int
+		},
+	},
+	{
+		Commands: []string{"sscan", "hscan", "zscan"},
+		What:     "A cursor that no reply has given may find nothing in a small set, hash or sorted set.",
+		Why:      "Redis returns all elements of a small value, whatever the cursor is.",
+		Is: func(c Case) bool {
+			return len(c.Args) > 2 && strings.Trim(c.Args[2], "+0") != "" && len(c.Want.Elems) == 2 && len(c.Got.Elems) == 2 &&
+				c.Want.Elems[0].Str == "0" && c.Got.Elems[0].Str == "0" && len(c.Got.Elems[1].Elems) == 0
+		},
+	},
+	{
+		Commands: []string{"command|getkeys", "command|getkeysandflags"},
+		What:     "If the argument for the number of keys is not a number, it counts as 0.",
+		Why:      "Redis uses the digits at its beginning. Both refuse the command itself.",
+		Is: func(c Case) bool {
+			return len(c.Args) > 4 && numbered.MatchString(c.Args[2]) && !wholeNumber.MatchString(c.Args[4])
+		},
+	},
+	{
+		Commands: []string{"command", "command|info"},
+		What: "There are no tips and no notes, CLIENT has two subcommands of Redis 7.2, CLUSTER has only its views, and TIME, EVAL, FCALL and their like and SCRIPT LOAD " +
+			"are not among the commands for nodes that are loading or without a leader. No command has the flag no_async_loading.",
+		Why: "Clients do not use the texts. The other entries describe what phonond does.",
+		Is:  sameInfo,
+	},
+	{
+		Commands: []string{"exec"},
+		What:     "`EXEC` may reply nil although a watched key did not exist at `WATCH` and does not exist now.",
+		Why: "Of deleted keys only 1024 versions are kept. Several keys share one, and the deletion of one of them counts for all. FLUSHDB, FLUSHALL and SWAPDB " +
+			"leave one for all keys of a database from which any may have gone. The client tries again.",
+		Is: func(c Case) bool {
+			return c.Absent && c.Want.Kind == resp.Array && (c.Got.Kind == resp.Nil || c.Got.Kind == resp.NilArray)
+		},
+	},
+	{
+		Commands: []string{"exec"},
+		What:     "A transaction does not fail if one SWAPDB has taken a watched key away and another has brought it back.",
+		Why:      "The versions of the key are compared, and the key has not changed.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"publish", "spublish", "exec"},
+		What:     "If a client of RESP3 publishes a message to itself in a transaction, the message arrives after the reply to EXEC.",
+		Why:      "Redis 7.0 sends it in the middle of that reply, which no client can read; since 7.2 it does as phonond.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"},
+		What:     "Every script begins with the default settings of cjson, such as cjson.encode_sparse_array.",
+		Why:      "In Redis, a change stays until the server ends. Here, another leader may run the next script, and would not know of it.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"monitor"},
+		What:     "Commands that scripts call are not shown.",
+		Why:      "MONITOR shows what the clients of this node send. The leader of the keys' group runs the script.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"eval", "eval_ro"},
+		What:     "If keys live in several groups, KEYS, SCAN, DBSIZE and RANDOMKEY see only the keys of the script's group.",
+		Why:      "A script is run by the leader of one group, as Redis Cluster runs it on one node.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"delex", "set"},
+		What:     "Of the conditions of Redis 8.4, there is IFEQ, and IFNE for DELEX, but none that compares digests. There is no DIGEST.",
+		Why:      "The value of a lock is short, so its owner can compare all of it.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"script|debug"},
+		What:     "YES and SYNC are refused.",
+		Why:      "The leader of the keys' group runs a script without a pause, so it cannot stop for a debugger.",
+		Is: func(c Case) bool {
+			return c.Want.Kind == resp.Simple && strings.HasPrefix(c.Got.Str, "ERR scripts cannot be debugged")
+		},
+	},
+	{
+		Commands: []string{"del", "unlink", "exists", "touch", "mget", "mset", "dbsize", "keys", "scan", "randomkey", "flushdb", "flushall", "swapdb"},
+		What:     "Where keys live in several regions, a transaction that has such a command and needs more than one of them is refused with CROSSSLOT at EXEC.",
+		Why:      "A transaction is one entry of one group's log.",
+		Is:       func(Case) bool { return false }, // the program sends it separately
+	},
+	{
+		Commands: []string{"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"},
+		What:     "If one transaction, script, SWAPDB or push fills several keys, clients are served in the order of their arrival, each from the first of its keys.",
+		Why:      "Redis goes by the order in which the keys were filled, or, at SWAPDB, by that of a hash table.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"},
+		What:     "A client that waits for a key is also served when SORT or GEORADIUS with STORE, ZUNIONSTORE, ZINTERSTORE, ZDIFFSTORE, ZRANGESTORE or GEOSEARCHSTORE puts a list or a sorted set in the place of another value.",
+		Why:      "Redis wakes waiting clients only if the key did not exist before. Otherwise they keep waiting, although the list has elements.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"eval", "eval_ro", "fcall", "fcall_ro"},
+		What:     "There are no coroutines in scripts, no string.dump, and INFO, COMMAND, PUBSUB, CLUSTER, SLOWLOG, MEMORY DOCTOR and STATS, LASTSAVE, LOLWUT, READONLY, READWRITE and ASKING are unknown there.",
+		Why:      "A script is run by the leader of its keys' group, which knows no connection, and every script has to end.",
+		Is: func(c Case) bool {
+			return strings.Contains(c.Args[1], "type(coroutine)") && c.Want.Str == "table" && strings.Contains(c.Got.Str, "nonexistent global variable 'coroutine'") ||
+				strings.HasPrefix(c.Got.Str, "ERR Unknown Redis command called from script") && nodeCommand.MatchString(c.Args[1])
+		},
+	},
+	{
+		Commands: []string{"config|set"},
+		What:     "The class m of notify-keyspace-events, for keys that were not found, is accepted, but there are no such events.",
+		Why:      "Events are found by changes of the state, and a read changes nothing.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"wait"},
+		What:     "The reply is how many replicas a majority needs besides the leader, or how many the client asks for if that is less. Every acknowledged write is on at least that many.",
+		Why:      "Raft answers a write when a majority has it.",
+		Is:       func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer },
+	},
+	{
+		Commands: []string{"latency|doctor"},
+		What:     "The advice is in other words.",
+		Why:      "It is a text for people.",
+		Is:       func(c Case) bool { return c.Want.Kind == c.Got.Kind && !c.Got.IsError() },
+	},
+	{
+		Commands: []string{"sort", "sort_ro", "eval", "eval_ro"},
+		What:     "A valid number is never refused because of an earlier command.",
+		Why:      "Redis reads numbers by strtod, and may find an error in errno that an earlier command has left there.",
+		Is: func(c Case) bool {
+			return strings.HasPrefix(c.Want.Str, "ERR One or more scores can't be converted into double") && !c.Got.IsError()
+		},
+	},
+	{
+		Commands: []string{"sort", "sort_ro"},
+		What:     "With ALPHA, BY and LIMIT, elements of equal weight keep the order that they have in the key, as they do without LIMIT.",
+		Why:      "Redis sorts with another algorithm when there is a LIMIT, and that one exchanges equal elements.",
+		Is: func(c Case) bool {
+			return has(c.Args, "ALPHA") && has(c.Args, "BY") && has(c.Args, "LIMIT") &&
+				c.Want.Kind == resp.Array && c.Got.Kind == resp.Array && len(c.Want.Elems) == len(c.Got.Elems)
+		},
+	},
+	{
+		Commands: []string{"geosearch", "geosearchstore", "georadius", "georadius_ro", "georadiusbymember", "georadiusbymember_ro"},
+		What:     "Of points that are equally near, COUNT prefers those that a search without COUNT lists first.",
+		Why:      "Redis sorts with another algorithm when there is a COUNT, and that one exchanges equal elements.",
+		Is: func(c Case) bool {
+			return has(c.Args, "COUNT") && c.Want.Kind == resp.Array && c.Got.Kind == resp.Array && len(c.Want.Elems) == len(c.Got.Elems)
+		},
+	},
+	{
+		Commands: []string{"geosearchstore", "georadius", "georadiusbymember"},
+		What:     "A distance that STOREDIST stores may differ in its last digits.",
+		Why:      "All replicas have to store the same number, so phonond does not use the sines of the machine's C library, as Redis does.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"module|load", "module|loadex", "module|unload"},
+		What:     "They are refused with another error text, and no setting allows them.",
+		Why:      "All replicas have to execute a command in the same way. A module cannot guarantee that.",
+		Is: func(c Case) bool {
+			const refused = "ERR MODULE command not allowed"
+			return strings.HasPrefix(c.Want.Str, refused) && strings.HasPrefix(c.Got.Str, refused)
+		},
+	},
+	{
+		Commands: []string{"exec", "eval", "evalsha", "fcall"},
+		What:     "No command is answered with BUSY, nor EXEC with EXECABORT, because a script takes long.",
+		Why:      "A slow script does not stop other commands.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"object|help", "memory|help", "slowlog|help", "latency|help", "script|help", "client|help", "command|help", "config|help", "pubsub|help",
+			"cluster|help", "module|help", "function|help", "xgroup|help", "xinfo|help"},
+		What: "HELP lists what phonond has, in its own words.",
+		Why:  "It is a text for people.",
+		Is:   func(c Case) bool { return c.Want.Kind == c.Got.Kind && c.Got.Kind == resp.Array },
+	},
+	{
+		Commands: []string{"zscan"},
+		What:     "In a small sorted set, whole scores of 1e17 and more are shown with all digits.",
+		Why:      "Redis does so while a set is packed; what it was before is not part of the replicated state.",
+		Is:       func(c Case) bool { return equal(numbers(c.Want), numbers(c.Got)) },
+	},
+	{
+		Commands: []string{"zadd", "zincrby", "zscore", "zmscore", "zrange", "zrevrange", "zrangebyscore", "zrevrangebyscore", "zscan", "zpopmin", "zpopmax",
+			"zmpop", "bzpopmin", "bzpopmax", "bzmpop", "zunion", "zinter", "zdiff", "zrandmember"},
+		What: "The score -0 becomes 0 in every sorted set.",
+		Why:  "It does so in Redis when the set is small, and equals 0 in the others; here scores do not depend on the encoding.",
+		Is:   func(c Case) bool { return equal(zeros(c.Want), zeros(c.Got)) },
+	},
+	{
+		Commands: []string{"dump", "restore"},
+		What:     "DUMP returns a [format](formats.md#dump) of phonond's own, which Redis does not read, unless the key holds a stream. RESTORE reads it, and what Redis 7.0 dumps.",
+		Why:      "A dump may be older than the program, and Redis's format changes with its versions.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"xinfo|stream"},
+		What:     "`radix-tree-keys` is the number of blocks of entries, and `radix-tree-nodes` one more.",
+		Why:      "The blocks are in another kind of tree.",
+		Is:       func(c Case) bool { return equal(treeless(c.Want), treeless(c.Got)) },
+	},
+	{
+		Commands: []string{"xadd", "xtrim"},
+		What:     "With ~ and entries of more than 40 bytes, more or fewer may be removed.",
+		Why:      "Only whole blocks are removed. In Redis, a block also has at most 4096 bytes, but numbers take less or more space there.",
+		Is: func(c Case) bool {
+			return has(c.Args, "~") && c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer
+		},
+	},
+	{
+		Commands: []string{"xread", "xreadgroup"},
+		What:     "A client that waits for several streams gets the entries of all that one transaction has filled.",
+		Why:      "Redis returns the entries of the stream that was filled first, and the client asks again for the others.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"client|tracking"},
+		What:     "Clients are told that any key may have changed also after SWAPDB, after CLIENT TRACKING in a transaction, when a group gets another leader, and when their node hears nothing of a group for three seconds.",
+		Why:      "In these cases a key may have changed without the node's knowledge. Redis does not tell clients of SWAPDB, although it changes the values of keys.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"client|tracking"},
+		What: "An invalidation may have several keys, each once. The keys that a script names count as read by its client, and no others. " +
+			"With NOLOOP, a client goes on hearing of a key that it has changed itself, and hears of its own changes when they are those of a session that ends.",
+		Why: "The news comes from other nodes, for many keys at once, and while the client may be reading a key again. The leader runs a script, and does not report what that reads.",
+		Is:  func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"client|tracking"},
+		What:     "With BCAST, a client hears only of keys that its user may read, and has 1024 prefixes at most. With REDIRECT, a user without full rights chooses among its own connections.",
+		Why:      "A user should not see the keys of others, nor disturb their clients. Each prefix is compared with all others of the client.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"debug"},
+		What:     "There are SLEEP and HELP only.",
+		Why:      "The other subcommands look into a Redis server, or break it.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"shutdown", "replicaof", "slaveof"},
+		What:     "SHUTDOWN is refused, and REPLICAOF accepts NO ONE only.",
+		Why:      "A node ends by a signal. The nodes of a cluster have the same data by Raft, and follow no Redis.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"save", "bgsave", "bgrewriteaof", "lastsave"},
+		What:     "They do nothing, and LASTSAVE returns the present time.",
+		Why:      "Every acknowledged write is on the disks of a majority. Nodes write snapshots and shorten their logs by themselves.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"config|get", "config|set"},
+		What:     "There are only the settings that have a meaning here, and some of them cannot be changed. `lua-time-limit` has no effect, and `requirepass` does not show the password.",
+		Why:      "The others are about files, replicas and data structures of Redis. A node is [configured](configuration.md) by its file.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"info", "role", "lolwut", "memory|usage", "memory|stats", "memory|doctor", "memory|malloc-stats", "command|docs", "command|info"},
+		What:     "They tell of phonond: its memory and its commands, and a node has no replicas.",
+		Why:      "Tools can read the replies, because their form is that of Redis.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"cluster|info", "cluster|myid", "cluster|nodes", "cluster|slots", "cluster|shards", "cluster|keyslot"},
+		What:     "SLOTS, SHARDS, KEYSLOT and MYID answer, though INFO says cluster_enabled:0, and show the groups of the regions as shards. INFO answers cluster_enabled:0 instead of an error. NODES and INFO describe the cluster with resp.cluster_enabled. Without it, rueidis and valkey-go get Redis's error from all.",
+		Why:      "Programs that are set up for Redis Cluster find their nodes, and all others see one Redis. Those two libraries would take any server with slots for a Redis Cluster.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"readonly", "readwrite"},
+		What:     "They are accepted whether or not the server presents itself as a Redis Cluster. After READONLY, replicas answer GET and other reads, and the replies may be as old as max_staleness.",
+		Why:      "Every client may read [in its own region](reads.md#accept-old-replies).",
+		Is:       func(c Case) bool { return c.Want.IsError() && c.Got.Str == "OK" },
+	},
+	{
+		Commands: []string{"append", "setrange", "setbit", "getbit", "bitfield", "bitfield_ro", "restore"},
+		What:     "A string has at most 16 MiB. Beyond that, clients get the errors that Redis gives at 512 MiB.",
+		Why:      "Every replica holds all strings in memory, and an entry of the log holds what a command brings. The other [limits](operate.md#limits) are settings, with narrower defaults than Redis's.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"lcs"},
+		What:     "Strings whose lengths make a product of more than 2^24 are refused, in the words that Redis has for too little memory.",
+		Why:      "The time and memory grow with that product, and the group waits meanwhile. The limit of Redis is eight times as high.",
+		Is: func(c Case) bool {
+			return strings.HasPrefix(c.Got.Str, "ERR Insufficient memory, transient memory for LCS")
+		},
+	},
+	{
+		Commands: []string{"srandmember", "hrandfield", "zrandmember"},
+		What:     "More than 1048576 draws, or than 64 MiB of them, are refused.",
+		Why:      "With a negative count, even a small set can have a reply of any length.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"exec"},
+		What:     "In a transaction that writes, the replies to reads may take 16 MiB in all. Reads beyond that are answered with an error.",
+		Why:      "Every replica keeps the replies until the client's node has them.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"},
+		What:     "A script that meets a [limit](#scripts) ends with an error, and changes nothing. One that `SCRIPT KILL` ends has changed nothing either.",
+		Why:      "Its changes and its reply are one entry of the log, which every replica holds in memory. Redis lets a script run for ever, and does not end one that has written.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"acl|getuser", "acl|list", "acl|load", "acl|save", "acl|setuser"},
+		What:     "The rules for commands are shown as they were given, not in their shortest form. `LOAD` is refused and `SAVE` does nothing. A single first argument, as in `+select|0`, cannot be allowed. After any change some user must still have the right to `ACL SETUSER`.",
+		Why:      "The cluster stores the users. There is no file in which an operator could repair them.",
+		Is:       func(c Case) bool { return c.Got.Kind == c.Want.Kind || c.Got.IsError() },
+	},
+	{
+		Commands: []string{"keys", "scan", "randomkey", "flushall", "flushdb", "swapdb", "function|load", "function|restore", "function|delete", "function|flush",
+			"function|list", "function|dump", "function|stats"},
+		What: "For users without the rule `~*`: `KEYS` and `SCAN` leave out the keys that the user may not read, the others are refused.",
+		Why:  "A user should neither see nor delete the keys of others, nor change the functions that others call.",
+		Is:   func(c Case) bool { return strings.HasPrefix(c.Got.Str, "NOPERM ") },
+	},
+	{
+		Commands: []string{"fcall", "fcall_ro"},
+		What:     "Each call finds the variables of its library as they were when the library was loaded.",
+		Why:      "The calls of a function run side by side, and on different nodes.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"function|load", "function|restore", "function|delete", "function|flush"},
+		What:     "In a transaction, they are executed after the commands on data, among them `FCALL`. All libraries together may take 1 MiB, and each 100,000 steps of Lua to register its functions. Names of functions that differ only in case are the same.",
+		Why:      "The cluster keeps the libraries apart from the keys, the same on all nodes. Redis takes such names within a library, and calls one of the functions.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"function|kill", "script|kill"},
+		What:     "Both end scripts and functions, on all nodes.",
+		Why:      "Several of them may run at once.",
+		Is:       func(Case) bool { return false }, // the program does not send it
+	},
+	{
+		Commands: []string{"pfcount"},
+		What:     "The estimate is not stored in the value. In Redis `GET` shows it afterwards, in the bytes 9 to 16, and `EXEC` fails for clients that watch the key.",
+		Why:      "A read changes nothing, and needs no entry in the log. An estimate that a Redis has stored is used.",
+		Is:       func(Case) bool { return false }, // the program counts copies
+	},
+	{
+		Commands: []string{"eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"},
+		What:     "Scripts and functions that may not write may call `PFCOUNT`.",
+		Why:      "It only reads. In Redis it stores the estimate.",
+		Is: func(c Case) bool {
+			return strings.EqualFold(c.Args[0], "EVAL_RO") && strings.Contains(strings.ToUpper(c.Args[1]), "'PFCOUNT'")
+		},
+	},
+	{
+		Commands: []string{"pfadd"},
+		What:     "If the registers of the value are damaged, no element is added.",
+		Why:      "A command that fails changes nothing. Redis keeps the elements before the one that met the damage.",
+		Is:       func(Case) bool { return false }, // the program has no damaged values
+	},
+	{
+		Commands: []string{"xread", "xreadgroup"},
+		What:     "A client that waits goes on waiting when an entry is removed by the command or transaction that has added it. XGROUP SETID can bring a waiting client older entries.",
+		Why:      "The client gets what the stream has for it after each change. Redis replies an empty list, and looks only after new entries.",
+		Is:       func(Case) bool { return false },
+	},
+	{
+		Commands: []string{"exec"},
+		What:     "A transaction also fails if only the consumer groups or the last id of a watched stream have changed.",
+		Why:      "A key has one version, by which mirrors find all that has changed. Redis does not count XREADGROUP, XACK, XCLAIM, XAUTOCLAIM, XGROUP and XSETID.",
+		Is:       func(Case) bool { return false },
+	},
+}
+
+// numbered has the commands whose second argument is the number of their keys.
+var numbered = regexp.MustCompile(`(?i)^(eval|fcall)`)
+
+var wholeNumber = regexp.MustCompile(`^[0-9]+$`)
+
+// nodeCommand is a command that only a node can answer.
+var nodeCommand = regexp.MustCompile(`(?i)call\(\s*'(info|command|pubsub|cluster|slowlog|memory|lastsave|lolwut|readonly|readwrite|asking)'`)
+
+// treeless returns the description of a stream without the size of Redis's tree.
+func treeless(v resp.Value) resp.Value {
+	elems := v.Elems
+	v.Elems = nil
+	for i, e := range elems {
+		if i > 0 && strings.HasPrefix(elems[i-1].Str, "radix-tree-") {
+			e = resp.Int(0)
+		}
+		v.Elems = append(v.Elems, e)
+	}
+	return v
+}
+
+// has reports whether a command has an option.
+func has(args []string, option string) bool {
+	return slices.ContainsFunc(args, func(a string) bool { return strings.EqualFold(a, option) })
+}
+
+// zeros returns v with 0 instead of -0.
+func zeros(v resp.Value) resp.Value {
+	if v.Str == "-0" {
+		v.Str = "0"
+	}
+	elems := v.Elems
+	v.Elems = nil
+	for _, e := range elems {
+		v.Elems = append(v.Elems, zeros(e))
+	}
+	return v
+}
+
+// numbers returns v with all numbers in one format.
+func numbers(v resp.Value) resp.Value {
+	if f, err := strconv.ParseFloat(v.Str, 64); err == nil {
+		v.Str = strconv.FormatFloat(f, 'g', -1, 64)
+	}
+	elems := v.Elems
+	v.Elems = nil
+	for _, e := range elems {
+		v.Elems = append(v.Elems, numbers(e))
+	}
+	return v
+}
+
+func equal(a, b resp.Value) bool {
+	if a.Kind != b.Kind || a.Int != b.Int || a.Str != b.Str || len(a.Elems) != len(b.Elems) {
+		return false
+	}
+	for i := range a.Elems {
+		if !equal(a.Elems[i], b.Elems[i]) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,320 @@
+//go:build unix
+
+// Package backup measures what a backup costs: its time beside that of BGSAVE of a redis-server with
+// the same keys, the memory that it takes, and how much slower and later other clients are served
+// meanwhile. Then it restores the backup and compares the number of keys. "make backups" runs it.
+package backup
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// options are the flags of the command line.
+type options struct {
+	keys, value, clients, rounds int
+	each                         time.Duration
+}
+
+// Run runs the program with the arguments of the command line.
+func Run(ctx context.Context, args []string) error {
+	var o options
+	fs := flag.NewFlagSet("backups", flag.ContinueOnError)
+	fs.IntVar(&o.keys, "keys", 1_000_000, "how many `keys`")
+	fs.IntVar(&o.value, "value", 16, "`bytes` of a value")
+	fs.IntVar(&o.clients, "clients", 16, "`clients` that write meanwhile")
+	fs.IntVar(&o.rounds, "rounds", 3, "how many `times` each is measured; the median counts")
+	fs.DurationVar(&o.each, "time", 10*time.Second, "how long the clients write without a backup")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	one := proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}, Host: func(node, _ string) (h proctest.Host, err error) {
+		if node == newcomer { // which has processors of its own where it matters
+			h.Enter = []string{"nice", "-n", "19"}
+		}
+		return h, nil
+	}}
+	return proctest.With(ctx, one, func(from *proctest.Cluster) error {
+		return proctest.With(ctx, proctest.Options{Regions: []proctest.Region{{Name: "b", Nodes: 1}}}, func(to *proctest.Cluster) error {
+			return measure(ctx, o, from, to)
+		})
+	})
+}
+
+// run has what the measurements share.
+type run struct {
+	options
+	from      *proctest.Cluster
+	first     []*proctest.Node // to which the clients connect
+	redis     *proctest.Redis
+	phononctl string
+	file      string
+}
+
+func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err error) {
+	dir, err := os.MkdirTemp("", "phonond-backups-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	r := run{options: o, from: from, first: slices.Clone(from.Nodes()), phononctl: filepath.Join(dir, "phononctl"), file: filepath.Join(dir, "backup")}
+	if out, err := exec.CommandContext(ctx, "go", "build", "-o", r.phononctl, proctest.Package("cmd/phononctl")).CombinedOutput(); err != nil {
+		return fmt.Errorf("go build: %w\n%s", err, out)
+	}
+	if r.redis, err = proctest.StartRedis(ctx, dir); err != nil {
+		return err
+	}
+	defer r.redis.Kill()
+	for _, addr := range []string{r.redis.Addr, from.Nodes()[0].RESP} {
+		if err := r.load(addr); err != nil {
+			return err
+		}
+	}
+	fmt.Printf("%d keys with values of %d bytes\n\n", o.keys, o.value)
+	var saves, backups []time.Duration
+	for range o.rounds {
+		took, err := r.bgsave(ctx)
+		if err != nil {
+			return err
+		}
+		saves = append(saves, took)
+		u, err := r.backup(ctx)
+		if err != nil {
+			return err
+		}
+		backups = append(backups, u.took)
+		fmt.Printf("BGSAVE %v; backup %v, phononctl took %d MiB, the nodes at most %d MiB more than before\n",
+			took.Round(time.Millisecond), u.took.Round(time.Millisecond), u.phononctl>>20, u.nodes>>20)
+	}
+	save, backup := median(saves), median(backups)
+	fmt.Printf("median: BGSAVE %v, backup %v: %.2f times as long\n\n", save.Round(time.Millisecond), backup.Round(time.Millisecond), backup.Seconds()/save.Seconds())
+	if err := r.beside(ctx); err != nil {
+		return err
+	}
+	if err := r.joining(ctx); err != nil {
+		return err
+	}
+	return r.restore(ctx, to)
+}
+
+func median(list []time.Duration) time.Duration {
+	list = slices.Sorted(slices.Values(list))
+	return list[len(list)/2]
+}
+
+// load stores the keys, a thousand at a time.
+func (r *run) load(addr string) error {
+	c, err := proctest.Dial(addr)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	value := strings.Repeat("v", r.value)
+	for i := 0; i < r.keys; {
+		var batch [][]string
+		for ; i < r.keys && len(batch) < 1000; i++ {
+			batch = append(batch, []string{"SET", fmt.Sprintf("key:%012d", i), value})
+		}
+		if _, err := c.Pipe(batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// bgsave returns how long the redis-server takes to save its keys.
+func (r *run) bgsave(ctx context.Context) (time.Duration, error) {
+	began := time.Now()
+	if _, err := proctest.Ask(r.redis.Addr, "BGSAVE"); err != nil {
+		return 0, err
+	}
+	err := proctest.Until(ctx, func() error {
+		info, err := proctest.Ask(r.redis.Addr, "INFO", "persistence")
+		if err == nil && strings.Contains(info.Str, "rdb_bgsave_in_progress:1") {
+			err = errors.New("BGSAVE has not ended")
+		}
+		return err
+	})
+	return time.Since(began), err
+}
+
+// usage is what a backup costs.
+type usage struct {
+	took             time.Duration
+	phononctl, nodes int64 // bytes; of the nodes the most that one of them has more than before
+}
+
+func (r *run) backup(ctx context.Context) (u usage, err error) {
+	before, err := r.from.Memory()
+	if err != nil {
+		return u, err
+	}
+	cmd := exec.CommandContext(ctx, r.phononctl, "--addr", r.from.Nodes()[0].RESP, "backup", r.file)
+	began := time.Now()
+	out, done := []byte(nil), make(chan struct{})
+	go func() {
+		defer close(done)
+		out, err = cmd.CombinedOutput()
+		u.took = time.Since(began)
+	}()
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for running := true; running; {
+		select {
+		case <-done:
+			running = false
+		case <-tick.C:
+		}
+		now, err := r.from.Memory()
+		if err != nil {
+			return u, err
+		}
+		for id, m := range now {
+			u.nodes = max(u.nodes, m.Resident-before[id].Resident)
+		}
+	}
+	if err != nil {
+		return u, fmt.Errorf("%w\n%s", err, out)
+	}
+	u.phononctl = cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10
+	return u, nil
+}
+
+// beside has clients write without and with backups, in turns.
+func (r *run) beside(ctx context.Context) error {
+	var alone, busy []float64
+	var pause time.Duration
+	for range r.rounds {
+		rate, longest, err := r.write(func() error { time.Sleep(r.each); return nil })
+		if err != nil {
+			return err
+		}
+		alone = append(alone, rate)
+		fmt.Printf("%.0f writes/s, longest pause %v; ", rate, longest.Round(time.Millisecond))
+		rate, longest, err = r.write(func() error {
+			for began := time.Now(); time.Since(began) < r.each; {
+				if _, err := r.backup(ctx); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		busy, pause = append(busy, rate), max(pause, longest)
+		fmt.Printf("beside backups %.0f writes/s, longest pause %v\n", rate, longest.Round(time.Millisecond))
+	}
+	slices.Sort(alone)
+	slices.Sort(busy)
+	fmt.Printf("median: %.2f of the writes, longest pause %v\n\n", busy[len(busy)/2]/alone[len(alone)/2], pause.Round(time.Millisecond))
+	return nil
+}
+
+// write has the clients write until f returns. It returns the writes per second, and the longest time
+// that a client waited for a reply.
+func (r *run) write(f func() error) (rate float64, longest time.Duration, err error) {
+	var (
+		wg    sync.WaitGroup
+		mu    sync.Mutex
+		total int
+		errs  error
+	)
+	stop := make(chan struct{})
+	began := time.Now()
+	for i := range r.clients {
+		wg.Go(func() {
+			n, most, err := r.writer(i, stop)
+			mu.Lock()
+			defer mu.Unlock()
+			total, longest, errs = total+n, max(longest, most), errors.Join(errs, err)
+		})
+	}
+	err = f()
+	close(stop)
+	wg.Wait()
+	return float64(total) / time.Since(began).Seconds(), longest, errors.Join(err, errs)
+}
+
+func (r *run) writer(i int, stop <-chan struct{}) (n int, longest time.Duration, err error) {
+	c, err := proctest.Dial(r.first[i%len(r.first)].RESP)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer c.Close()
+	value := strings.Repeat("w", r.value)
+	for ; ; n++ {
+		select {
+		case <-stop:
+			return n, longest, nil
+		default:
+		}
+		began := time.Now()
+		if _, err := c.Must("SET", fmt.Sprintf("key:%012d", (i*7919+n*104729)%r.keys), value); err != nil {
+			return n, longest, err
+		}
+		longest = max(longest, time.Since(began))
+	}
+}
+
+// newcomer is the node that joins.
+const newcomer = "a-4"
+
+// joining has clients write while a further node joins and copies all keys.
+func (r *run) joining(ctx context.Context) error {
+	alone, _, err := r.write(func() error { time.Sleep(r.each); return nil })
+	if err != nil {
+		return err
+	}
+	n, err := r.from.Add(newcomer, "a")
+	if err != nil {
+		return err
+	}
+	var took time.Duration
+	busy, longest, err := r.write(func() error {
+		began := time.Now()
+		if err := n.Start(); err != nil {
+			return err
+		}
+		defer func() { took = time.Since(began) }()
+		return n.Ready(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	fmt.Printf("a node joins in %v: %.0f writes/s meanwhile, %.2f of those before, longest pause %v\n\n", took.Round(time.Millisecond), busy, busy/alone, longest.Round(time.Millisecond))
+	return nil
+}
+
+func (r *run) restore(ctx context.Context, to *proctest.Cluster) error {
+	if _, err := r.backup(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	addr := to.Nodes()[0].RESP
+	if out, err := exec.CommandContext(ctx, r.phononctl, "--addr", addr, "restore", r.file).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
+	}
+	took := time.Since(began)
+	size, err := proctest.Ask(addr, "DBSIZE")
+	if err != nil {
+		return err
+	}
+	if int(size.Int) != r.keys {
+		return fmt.Errorf("%d keys were restored, want %d", size.Int, r.keys)
+	}
+	fmt.Printf("restored in %v: %.0f keys/s\n", took.Round(time.Millisecond), float64(r.keys)/took.Seconds())
+	return nil
+}

@@ -1,0 +1,225 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// everywhere measures reads and writes of keys that are read in every region, and what their writer costs other clients.
+const everywhere = "everywhere"
+
+// The prefixes of the keys. Both kinds live in the region "near".
+const (
+	everywhereKeys = "config:"
+	ordinaryKeys   = "plain:"
+)
+
+const (
+	writeSamples = 15
+	// lonePause separates lone writes, so that none shares a round trip with the previous one.
+	lonePause = 150 * time.Millisecond
+	// writeInterval paces the writer beside unrelated clients. It exceeds roundTrip, so both kinds of keys reach this rate.
+	writeInterval = 100 * time.Millisecond
+)
+
+// twoRegionNames has the regions of [startTwoRegions], in the order of their nodes.
+var twoRegionNames = []string{"near", "far"}
+
+// unrelatedWorks touch no key that is read everywhere.
+var unrelatedWorks = []struct {
+	name string
+	work work
+}{
+	{"SET", works["set"]},
+	{"EVAL", func(int) []request {
+		return []request{ask(":", "EVAL", `return redis.call("incr", KEYS[1])`, "1", someKey("n"))}
+	}},
+}
+
+// compareEverywhere prints three tables for each program.
+func (s *servers) compareEverywhere(ctx context.Context, o options) error {
+	for _, program := range append([]string{o.program}, o.beside...) {
+		fmt.Printf("%s, with %v between two regions:\n\n", program, roundTrip)
+		if err := s.measureEverywhere(ctx, o, program); err != nil {
+			return fmt.Errorf("%s: %w", program, err)
+		}
+	}
+	return nil
+}
+
+func (s *servers) measureEverywhere(ctx context.Context, o options, program string) error {
+	cluster, stop, err := startTwoRegions(ctx, program, s.dir, everywhereKeys+"=everywhere")
+	if err != nil {
+		return err
+	}
+	defer stop()
+	if err := awaitLocalReads(ctx, cluster); err != nil {
+		return err
+	}
+	measured, err := printReads(ctx, cluster, o.each/8)
+	if err != nil {
+		return err
+	}
+	if err := printWrites(ctx, cluster, measured); err != nil {
+		return err
+	}
+	return printUnrelated(ctx, o, cluster.Addr(0))
+}
+
+// awaitLocalReads stores the keys that are read, and waits until the rule is in effect on every node of the far region.
+func awaitLocalReads(ctx context.Context, cluster *proctest.Dev) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	if _, err := proctest.Ask(cluster.Addr(0), "MSET", everywhereKeys+"read", "v", ordinaryKeys+"read", "v"); err != nil {
+		return err
+	}
+	return proctest.Until(ctx, func() error {
+		for node := nodesOfRegion; node < 2*nodesOfRegion; node++ {
+			began := time.Now()
+			if _, err := proctest.Ask(cluster.Addr(node), "GET", everywhereKeys+"read"); err != nil {
+				return err
+			}
+			if time.Since(began) >= roundTrip {
+				return fmt.Errorf("node %s does not answer reads of %s locally", cluster.Addr(node), everywhereKeys)
+			}
+		}
+		return nil
+	})
+}
+
+// printReads prints the latency of GET on the slowest node of each region, measured for d on each node. It returns the round
+// trip between the regions as a client sees it: the latency of an ordinary GET in the far region.
+func printReads(ctx context.Context, cluster *proctest.Dev, d time.Duration) (measured time.Duration, err error) {
+	fmt.Println("| `GET` on the slowest node of | `everywhere` key, p50/p99 ms | ordinary key, p50/p99 ms |\n|---|--:|--:|")
+	for i, name := range twoRegionNames {
+		fmt.Printf("| %s |", name)
+		for _, prefix := range []string{everywhereKeys, ordinaryKeys} {
+			get := func(int) []request { return []request{ask("$1\r\nv", "GET", prefix+"read")} }
+			var slowest result
+			for node := range nodesOfRegion {
+				r, err := drive(ctx, cluster.Addr(i*nodesOfRegion+node), nil, get, 1, d)
+				if err != nil {
+					return 0, err
+				}
+				if r.p50 > slowest.p50 {
+					slowest = r
+				}
+			}
+			fmt.Printf(" %s/%s |", millis(slowest.p50), millis(slowest.p99))
+			measured = slowest.p50
+		}
+		fmt.Println()
+	}
+	fmt.Println()
+	return measured, nil
+}
+
+// printWrites prints the median latency of SET from each region, and how many round trips the rule adds.
+func printWrites(ctx context.Context, cluster *proctest.Dev, measured time.Duration) error {
+	fmt.Printf("| `SET` from | `everywhere` key, p50 ms | ordinary key, p50 ms | difference, in measured round trips of %s ms |\n|---|--:|--:|--:|\n", millis(measured))
+	for i, name := range twoRegionNames {
+		for _, mode := range []struct {
+			name string
+			lone bool
+		}{{"lone", true}, {"back to back", false}} {
+			var p50 [2]time.Duration
+			for j, prefix := range []string{everywhereKeys, ordinaryKeys} {
+				var err error
+				if p50[j], err = medianWrite(ctx, cluster.Addr(i*nodesOfRegion), prefix+name, mode.lone); err != nil {
+					return err
+				}
+			}
+			fmt.Printf("| %s, %s | %s | %s | %.2f |\n", name, mode.name, millis(p50[0]), millis(p50[1]), float64(p50[0]-p50[1])/float64(measured))
+		}
+	}
+	fmt.Println()
+	return nil
+}
+
+// medianWrite returns the median latency of SET. Lone writes go to a new key each, after a pause; others to one key, without a pause.
+func medianWrite(ctx context.Context, addr, prefix string, lone bool) (time.Duration, error) {
+	conn, err := proctest.Dial(addr)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	var times []time.Duration
+	for i := 0; i < writeSamples && ctx.Err() == nil; i++ {
+		key := prefix
+		if lone {
+			key = fmt.Sprint(prefix, i)
+			time.Sleep(lonePause)
+		}
+		began := time.Now()
+		if _, err := conn.Must("SET", key, fmt.Sprint(i)); err != nil {
+			return 0, err
+		}
+		times = append(times, time.Since(began))
+	}
+	return summary(times).p50, ctx.Err()
+}
+
+// printUnrelated prints the throughput of unrelated work beside a writer of each kind of key. The ratio is the median over
+// pairs of short rounds, whose order alternates, so that a change in the load of the machine affects both kinds alike.
+func printUnrelated(ctx context.Context, o options, addr string) error {
+	fmt.Println("| unrelated work | beside a writer of an `everywhere` key, ops/s | its writes/s | of an ordinary key, ops/s | its writes/s | ratio | quartiles |\n|---|--:|--:|--:|--:|--:|--:|")
+	prefixes := [2]string{everywhereKeys, ordinaryKeys}
+	for _, w := range unrelatedWorks {
+		for _, clients := range []int{1, crowd} {
+			var work, writer [2][]result
+			var ratios []float64
+			for pair := range 2 * o.rounds {
+				for _, kind := range []int{pair % 2, 1 - pair%2} {
+					r, writes, err := driveBesideWriter(ctx, addr, prefixes[kind]+"written", w.work, clients, o.each/5)
+					if err != nil {
+						return fmt.Errorf("%s: %w", w.name, err)
+					}
+					work[kind], writer[kind] = append(work[kind], r), append(writer[kind], writes)
+				}
+				ratios = append(ratios, work[0][pair].perSecond/work[1][pair].perSecond)
+			}
+			fmt.Printf("| `%s`, %d at a time |", w.name, clients)
+			for kind := range prefixes {
+				fmt.Printf(" %.0f | %.1f |", median(work[kind]).perSecond, median(writer[kind]).perSecond)
+			}
+			slices.Sort(ratios)
+			n := len(ratios)
+			fmt.Printf(" %.2f | %.2f to %.2f |\n", (ratios[n/2-1]+ratios[n/2])/2, ratios[n/4], ratios[n-1-n/4])
+		}
+	}
+	fmt.Println()
+	return nil
+}
+
+// driveBesideWriter is [drive], while one more client writes a key every writeInterval. It also returns the rate of that client.
+func driveBesideWriter(ctx context.Context, addr, key string, w work, clients int, d time.Duration) (r, writer result, err error) {
+	conn, err := proctest.Dial(addr)
+	if err != nil {
+		return r, writer, err
+	}
+	defer conn.Close()
+	writing, stop := context.WithCancel(ctx)
+	done := make(chan error)
+	go func() {
+		tick := time.NewTicker(writeInterval)
+		defer tick.Stop()
+		var err error
+		for began, writes := time.Now(), 1; err == nil && writing.Err() == nil; writes++ {
+			_, err = conn.Must("INCR", key)
+			<-tick.C
+			writer.perSecond = float64(writes) / time.Since(began).Seconds()
+		}
+		done <- err
+	}()
+	r, err = drive(ctx, addr, nil, w, clients, d)
+	stop()
+	err = errors.Join(err, <-done)
+	return r, writer, err
+}

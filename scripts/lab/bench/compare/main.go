@@ -1,0 +1,193 @@
+//go:build linux
+
+// Command bench has clients do the same work on a phonond cluster of three nodes, on a redis-server that syncs before it
+// answers, and on three etcd members, all on this machine. They are measured in turns, several times. The result is a
+// table in Markdown with the medians, and with the ratios to the redis-server. "make bench" runs it.
+//
+// Streams and HyperLogLogs are only measured if -work names them, best beside the work with which the last table compares
+// them: -work incr,xadd,xreadgroup,pfadd.
+//
+// It is a module of its own, so that phonond does not depend on etcd.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+func main() {
+	if len(os.Args) > 1 && os.Args[1] == memberCommand {
+		proctest.Main(memberCommand, os.Args[2:], runMember)
+		return
+	}
+	proctest.Main("bench", os.Args[1:], run)
+}
+
+// options are the flags of the command line.
+type options struct {
+	program, config, profile string
+	release                  string
+	beside                   []string
+	rounds                   int
+	each                     time.Duration
+	clients                  []int
+	works                    []string
+}
+
+func parse(args []string) (o options, err error) {
+	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
+	fs.StringVar(&o.program, "program", "bin/phonond", "the `phonond` to measure, as \"make build\" makes it")
+	fs.Func("beside", "another `phonond` to compare it with, such as that of a release; may be repeated", func(program string) error {
+		o.beside = append(o.beside, program)
+		return nil
+	})
+	fs.StringVar(&o.release, "release", "b77a793", "the `commit or directory` whose clients and server the work flush is compared with")
+	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
+	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover all work, so choose some with -work")
+	fs.IntVar(&o.rounds, "rounds", 5, "how often each line is measured")
+	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
+	clients := fs.String("clients", "1,64,256", "how many clients work at the same time")
+	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,everywhere,flush,memory,snapshots", `what they do: take and release locks of their own (pair),
+INCR (incr), GET (get), take and release references (cycle), want the same lock (lock), SET with 500 clients (crowd),
+lose the leader (kill), use keys of a far region (regions), use keys that are read in every region (everywhere),
+flush a cache of updates (flush), store a million things (memory),
+SET beside snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), and HyperLogLogs (pfadd)`)
+	if err := fs.Parse(args); err != nil {
+		return o, err
+	}
+	if fs.NArg() > 0 {
+		return o, fmt.Errorf("%w: %q is not a flag", proctest.ErrUsage, fs.Arg(0))
+	}
+	for s := range strings.SplitSeq(*clients, ",") {
+		n, err := strconv.Atoi(s)
+		if err != nil || n < 1 {
+			return o, fmt.Errorf("-clients: %q is not a number above 0", s)
+		}
+		o.clients = append(o.clients, n)
+	}
+	o.works = strings.Split(*work, ",")
+	for _, name := range o.works {
+		if works[name] == nil && others[name] == nil {
+			return o, fmt.Errorf("-work: %q is unknown", name)
+		}
+	}
+	if o.rounds < 1 || o.each <= 0 {
+		return o, fmt.Errorf("-rounds and -time must be above 0")
+	}
+	return o, nil
+}
+
+func run(ctx context.Context, args []string) error {
+	o, err := parse(args)
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "phonond-bench-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	s, err := startServers(ctx, o, dir)
+	if err != nil {
+		return err
+	}
+	defer s.stop()
+	fmt.Printf("load %s\n\n", load())
+	for _, name := range o.works {
+		compare := others[name]
+		if compare == nil {
+			compare = func(s *servers, ctx context.Context, o options) error { return s.compareWork(ctx, o, name) }
+		}
+		if err := compare(s, ctx, o); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	if len(o.works) > 1 && slices.Contains(o.works, baseline) {
+		fmt.Print(ratioTable(o.clients, s.lines))
+	}
+	fmt.Printf("\nload %s\n", load())
+	return nil
+}
+
+// compareWork prints a table of one kind of work, with a line for each number of clients.
+func (s *servers) compareWork(ctx context.Context, o options, name string) error {
+	all := s.workers(name)
+	lines := make([]line, len(all))
+	fmt.Printf("| %s, clients |", name)
+	for i, w := range all {
+		lines[i] = line{contender: w.name, work: name}
+		if fmt.Printf(" %s | p50/p99 ms | processor µs |", w.name); i > 0 {
+			fmt.Print(" ratio |")
+		}
+	}
+	fmt.Printf("\n|---%s\n", strings.Repeat("|--:", 4*len(all)-1)+"|")
+	for _, clients := range o.clients {
+		results, err := inTurns(ctx, o, all, clients)
+		if err != nil {
+			return err
+		}
+		fmt.Printf("| %d |", clients)
+		for i, r := range results {
+			if fmt.Printf(" %.0f | %s/%s | %d |", r.perSecond, millis(r.p50), millis(r.p99), r.processors.Microseconds()); i > 0 {
+				ratio := r.perSecond / results[0].perSecond
+				fmt.Printf(" %.2f |", ratio)
+				lines[i].ratios = append(lines[i].ratios, ratio)
+			}
+		}
+		fmt.Println()
+	}
+	fmt.Println()
+	s.lines = append(s.lines, lines[1:]...) // without the redis-server
+	return nil
+}
+
+// inTurns measures all workers in turns, and returns the medians.
+func inTurns(ctx context.Context, o options, all []worker, clients int) ([]result, error) {
+	results := make([][]result, len(all))
+	for range o.rounds {
+		for i, w := range all {
+			r, err := w.work(ctx, clients, o.each)
+			if ctx.Err() != nil {
+				return nil, ctx.Err()
+			}
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", w.name, err)
+			}
+			results[i] = append(results[i], r)
+		}
+	}
+	medians := make([]result, len(all))
+	for i := range results {
+		medians[i] = median(results[i])
+	}
+	return medians, nil
+}
+
+func millis(d time.Duration) string { return fmt.Sprintf("%.2f", float64(d)/float64(time.Millisecond)) }
+
+// load returns the load of the machine.
+func load() string {
+	text, err := os.ReadFile("/proc/loadavg")
+	if err != nil {
+		return "unknown"
+	}
+	return strings.Join(strings.Fields(string(text))[:3], " ")
+}
+
+// absolute returns the absolute path of a program.
+func absolute(program string) (string, error) {
+	path, err := filepath.Abs(program)
+	if err == nil {
+		_, err = os.Stat(path)
+	}
+	return path, err
+}

@@ -1,0 +1,335 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+)
+
+// The kinds of work that show how long clients have to wait at worst, and what keys cost.
+const (
+	crowded   = "crowd"     // as compareWork with many clients, and the ratio of the 99th percentile to the median
+	killing   = "kill"      // the longest wait after kill -9 of the leader
+	memory    = "memory"    // of many small keys, locks and sessions
+	snapshots = "snapshots" // the longest SET while snapshots of five million keys are written
+)
+
+// others are the kinds of work with tables of their own.
+var others = map[string]func(s *servers, ctx context.Context, o options) error{
+	contended: (*servers).compareLocks,
+	crowded:   (*servers).compareCrowds, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
+	regions: (*servers).compareRegions, flushing: (*servers).compareFlushes, everywhere: (*servers).compareEverywhere,
+}
+
+const (
+	manyClients  = 500
+	small        = "key:%012d" // the names of small keys, of 16 bytes like their values
+	million      = 1_000_000
+	snapshotKeys = 5_000_000
+	// snapshotTime is long enough for a snapshot of each node.
+	snapshotTime = 2 * time.Minute
+	// snapshotTook is the longest time that a snapshot may take to be counted.
+	snapshotTook = 15 * time.Second
+)
+
+func (s *servers) compareCrowds(ctx context.Context, o options) error {
+	all := s.workers("set")
+	results, err := inTurns(ctx, o, all, manyClients)
+	if err != nil {
+		return err
+	}
+	fmt.Printf("| `SET`, %d clients | a second | p50 ms | p99 ms | p99 to p50 | processor µs |\n|---|--:|--:|--:|--:|--:|\n", manyClients)
+	for i, r := range results {
+		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n", all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.processors.Microseconds())
+	}
+	fmt.Println()
+	return nil
+}
+
+// possession is something of which a server may hold many.
+type possession struct {
+	name           string
+	number         int
+	redis, phonond func(i int) []string // the command that makes number i; redis is nil if a redis-server has nothing like it
+}
+
+var possessions = []possession{
+	{"keys of 16 bytes with values of 16", million, smallKey, smallKey},
+	{"locks", million, func(i int) []string { return []string{"SET", lockName(i), ownerName(i), "NX", "PX", anHour} },
+		func(i int) []string { return []string{"LOCK.ACQUIRE", lockName(i), ownerName(i), anHour} }},
+	{"sessions", million, nil, func(i int) []string { return []string{"SESSION.OPEN", anHour, "NAME", ownerName(i)} }},
+}
+
+const anHour = "3600000"
+
+func smallKey(i int) []string { return []string{"SET", fmt.Sprintf(small, i), "0123456789abcdef"} }
+func lockName(i int) string   { return fmt.Sprintf("lock:%011d", i) }
+func ownerName(i int) string  { return fmt.Sprintf("worker:%09d", i) }
+
+// compareMemory has the leaders and the redis-server hold the same things.
+func (s *servers) compareMemory(ctx context.Context, _ options) error {
+	fmt.Printf("| bytes for each of many | redis-server |")
+	clusters := s.clustersFor(memory)
+	for _, t := range clusters {
+		fmt.Printf(" %s | ratio |", t.name)
+	}
+	fmt.Println("\n|---|--:" + strings.Repeat("|--:|--:", len(clusters)) + "|")
+	for _, p := range possessions {
+		row, redis := []string{p.name, ""}, 0.0
+		if p.redis != nil {
+			var err error
+			if redis, err = needs(ctx, s.redis.Addr, p.number, p.redis); err != nil {
+				return err
+			}
+			row[1] = fmt.Sprintf("%.0f", redis)
+		}
+		for _, t := range clusters {
+			each, err := needs(ctx, t.leader.RESP, p.number, p.phonond)
+			if err != nil {
+				return err
+			}
+			if row = append(row, fmt.Sprintf("%.0f", each), ""); p.redis != nil {
+				row[len(row)-1] = fmt.Sprintf("%.2f", each/redis)
+			}
+		}
+		fmt.Printf("| %s |\n", strings.Join(row, " | "))
+	}
+	fmt.Println()
+	return nil
+}
+
+// needs has a server execute many commands, and returns by how many bytes each has increased the memory in use.
+func needs(ctx context.Context, addr string, number int, command func(i int) []string) (float64, error) {
+	before, err := used(addr)
+	if err != nil {
+		return 0, err
+	}
+	const connections = 50 // sessions are opened one after the other on each connection
+	errs := make([]error, connections)
+	var wg sync.WaitGroup
+	for i := range connections {
+		wg.Go(func() { errs[i] = pipeline(ctx, addr, command, i*number/connections, (i+1)*number/connections) })
+	}
+	wg.Wait()
+	after, err := used(addr)
+	return (after - before) / float64(number), errors.Join(append(errs, err)...)
+}
+
+// pipeline sends commands to a server, a hundred at a time: a busy cluster answers those of all connections before they time out.
+func pipeline(ctx context.Context, addr string, command func(i int) []string, from, to int) error {
+	c, err := proctest.Dial(addr)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for from < to {
+		var commands [][]string
+		for ; from < to && len(commands) < 100; from++ {
+			commands = append(commands, command(from))
+		}
+		if err := errors.Join(pipe(c, commands), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pipe sends commands together. None of them may fail, or reply with nil.
+func pipe(c *proctest.Conn, commands [][]string) error {
+	replies, err := c.Pipe(commands)
+	if err != nil {
+		return err
+	}
+	for i, r := range replies {
+		if r.IsError() || r.Kind == resp.Nil {
+			return fmt.Errorf("%q: %q", commands[i], r.Str)
+		}
+	}
+	return nil
+}
+
+// used returns how many bytes a server uses, without garbage.
+func used(addr string) (float64, error) {
+	if v, err := proctest.Ask(addr, "MEMORY", "PURGE"); err != nil || v.IsError() {
+		return 0, fmt.Errorf("MEMORY PURGE: %q, %w", v.Str, err)
+	}
+	v, err := proctest.Ask(addr, "INFO", "memory")
+	return number(v.Str, "\nused_memory:"), err
+}
+
+// number returns the number behind the first place of a text, 0 if there is none.
+func number(text, place string) float64 {
+	_, text, _ = strings.Cut(text, place)
+	end := strings.IndexFunc(text+"\n", func(r rune) bool { return r < '0' || r > '9' })
+	n, _ := strconv.ParseFloat(text[:end], 64)
+	return n
+}
+
+// fill stores keys. Their names have the format, with their numbers.
+func fill(ctx context.Context, addr string, keys int, format, value string) error {
+	c, err := proctest.Dial(addr)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	args := []string{"MSET"}
+	for i := range keys {
+		if args = append(args, fmt.Sprintf(format, i), value); len(args) > 1000 || i == keys-1 {
+			if v, err := c.Do(args...); err != nil || v.IsError() || ctx.Err() != nil {
+				return errors.Join(fmt.Errorf("MSET: %q", v.Str), err, ctx.Err())
+			}
+			args = args[:1]
+		}
+	}
+	return nil
+}
+
+// compareKills kills the leader of each cluster in every round. The clients use the other nodes.
+func (s *servers) compareKills(ctx context.Context, o options) error {
+	fmt.Print("| longest wait after `kill -9` of the leader | median ms | longest ms |\n|---|--:|--:|\n")
+	for _, t := range s.clustersFor(killing) {
+		var pauses []time.Duration
+		for round := range o.rounds {
+			pause, err := t.kill(ctx, round)
+			if err != nil {
+				return fmt.Errorf("%s: %w", t.name, err)
+			}
+			pauses = append(pauses, pause)
+		}
+		slices.Sort(pauses)
+		fmt.Printf("| %s | %s | %s |\n", t.name, millis(pauses[len(pauses)/2]), millis(pauses[len(pauses)-1]))
+	}
+	fmt.Println()
+	return nil
+}
+
+func (t *trio) kill(ctx context.Context, round int) (time.Duration, error) {
+	const steady = 2000 // replies to each client, before and after
+	victim, err := t.leader.Leader(ctx, region, nil)
+	if err != nil {
+		return 0, err
+	}
+	rest := t.cluster.Others(victim)
+	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprint("kill", round), Addrs: []string{rest[0].RESP, rest[1].RESP}, Clients: crowd, Shared: 1})
+	if err != nil {
+		return 0, err
+	}
+	err = load.Progress(ctx, steady)
+	killed := time.Now()
+	if err == nil {
+		err = victim.Kill()
+	}
+	if err == nil {
+		err = load.Progress(ctx, steady)
+	}
+	back := time.Now()
+	if err = errors.Join(err, load.Stop()); err != nil {
+		return 0, err
+	}
+	if err := victim.Start(); err != nil {
+		return 0, err
+	}
+	if err := victim.Ready(ctx); err != nil {
+		return 0, err
+	}
+	t.leader, err = rest[0].Leader(ctx, region, nil)
+	return load.Pause(killed, back), err
+}
+
+// compareSnapshots has clients write while the nodes write snapshots as always.
+func (s *servers) compareSnapshots(ctx context.Context, _ options) error {
+	fmt.Printf("| `SET` with %d keys, %d clients | p50 ms | p99 ms | longest ms |\n|---|--:|--:|--:|\n", snapshotKeys, crowd)
+	for _, t := range s.clustersFor(snapshots) {
+		if err := fill(ctx, t.leader.RESP, snapshotKeys, small, "0123456789abcdef"); err != nil {
+			return fmt.Errorf("%s: %w", t.name, err)
+		}
+		if err := t.snapshots(ctx); err != nil {
+			return fmt.Errorf("%s: %w", t.name, err)
+		}
+		if _, err := proctest.Ask(t.leader.RESP, "FLUSHALL"); err != nil { // the next cluster needs the disk
+			return fmt.Errorf("%s: %w", t.name, err)
+		}
+	}
+	fmt.Println()
+	return nil
+}
+
+// moment is a time in which any node wrote a snapshot.
+type moment struct{ from, to time.Time }
+
+func (t *trio) snapshots(ctx context.Context) error {
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	found := make(chan []moment, 1)
+	go func() { found <- t.watchSnapshots(watching) }()
+	c, err := assemble(t.leader.RESP, works["set"], crowd)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	began := time.Now()
+	ops, err := c.work(ctx, began, snapshotTime)
+	if err != nil {
+		return err
+	}
+	select {
+	case <-time.After(snapshotTook): // the last snapshot is counted when it is complete
+	case <-ctx.Done():
+	}
+	stop()
+	moments := <-found
+	var quiet, busy []time.Duration
+	for _, op := range ops {
+		if slices.ContainsFunc(moments, func(m moment) bool { return op.to > m.from.Sub(began) && op.from < m.to.Sub(began) }) {
+			busy = append(busy, op.to-op.from)
+		} else {
+			quiet = append(quiet, op.to-op.from)
+		}
+	}
+	for _, row := range []struct {
+		name  string
+		times []time.Duration
+	}{{"without a snapshot", quiet}, {fmt.Sprintf("beside one of %d snapshots", len(moments)), busy}} {
+		r := summary(row.times) // sorts them
+		fmt.Printf("| %s, %s | %s | %s | %s |\n", t.name, row.name, millis(r.p50), millis(r.p99), millis(append([]time.Duration{0}, row.times...)[len(row.times)]))
+	}
+	return nil
+}
+
+// watchSnapshots returns when the nodes wrote snapshots, until ctx ends.
+func (t *trio) watchSnapshots(ctx context.Context) (found []moment) {
+	const look = 100 * time.Millisecond
+	group := "\ngroup_" + region + ":"
+	seen := map[string]float64{}
+	for ctx.Err() == nil {
+		for _, n := range t.cluster.Nodes() {
+			v, err := proctest.Ask(n.RESP, "INFO", "phonond")
+			if err != nil {
+				continue
+			}
+			_, line, _ := strings.Cut(v.Str, group)
+			line, _, _ = strings.Cut(line, "\r")
+			count, took := number(line, ",snapshots="), number(line, ",snapshot_ms=")
+			if before, ok := seen[n.ID]; ok && count > before {
+				now := time.Now()
+				found = append(found, moment{now.Add(-time.Duration(took)*time.Millisecond - 3*look), now})
+			}
+			seen[n.ID] = count
+		}
+		select {
+		case <-time.After(look):
+		case <-ctx.Done():
+		}
+	}
+	return found
+}

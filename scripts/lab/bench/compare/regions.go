@@ -1,0 +1,95 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// regions is the work of clients that are far from the home of their keys.
+const regions = "regions"
+
+const (
+	roundTrip     = 70 * time.Millisecond // between the two regions
+	manyFar       = 100                   // clients
+	nodesOfRegion = 3
+)
+
+// farWorks are what a client in the region "far" sends together. Keys have their home in "near", unless their names begin with "far:".
+var farWorks = []struct {
+	name     string
+	commands func(client string) [][]string
+}{
+	{"`SET`", func(c string) [][]string { return [][]string{{"SET", "k:" + c, "v"}} }},
+	{"ten `SET`s in a pipeline, five for each region", func(c string) (all [][]string) {
+		for i := range 5 {
+			all = append(all, []string{"SET", fmt.Sprint("k:", c, ":", i), "v"}, []string{"SET", fmt.Sprint("far:", c, ":", i), "v"})
+		}
+		return all
+	}},
+	{"`MULTI`, `INCR`, `GET`, `EXEC`", func(c string) [][]string {
+		return [][]string{{"MULTI"}, {"INCR", "n:" + c}, {"GET", "n:" + c}, {"EXEC"}}
+	}},
+	{"`SET NX PX` and `DEL` of a lock", func(c string) [][]string {
+		return [][]string{{"SET", "lock:" + c, c, "NX", "PX", "30000"}, {"DEL", "lock:" + c}}
+	}},
+	{"`LOCK.ACQUIRE`, again for the same owner", func(c string) [][]string {
+		return [][]string{{"LOCK.ACQUIRE", "native:" + c, c, "30000"}}
+	}},
+}
+
+// startTwoRegions starts a cluster of the regions "near" and "far", which are roundTrip apart. Keys live in "near" by default.
+func startTwoRegions(ctx context.Context, program, dir, placementRules string) (cluster *proctest.Dev, stop func(), err error) {
+	cluster, err = proctest.StartDev(ctx, program, dir, "--topology", fmt.Sprintf("near=%d,far=%[1]d", nodesOfRegion),
+		"--latency", fmt.Sprint("near:far=", roundTrip), "--placement-rules", placementRules)
+	return cluster, func() {
+		_ = cluster.Terminate() // it removes its data
+		<-cluster.Done()
+	}, err
+}
+
+// compareRegions prints how many round trips between two regions the commands of far clients take.
+func (s *servers) compareRegions(ctx context.Context, o options) error {
+	cluster, stop, err := startTwoRegions(ctx, o.program, s.dir, "far:=far")
+	if err != nil {
+		return err
+	}
+	defer stop()
+	fmt.Printf("| sent together by a client that is %s from the keys | 1 client, p50/p99 ms | %d clients, p50/p99 ms |\n|---|--:|--:|\n", roundTrip, manyFar)
+	for _, w := range farWorks {
+		fmt.Printf("| %s |", w.name)
+		for _, clients := range []int{1, manyFar} {
+			r, err := uncontended(ctx, farOpener(cluster.Addr(nodesOfRegion), w.commands), nil, clients, o.each*time.Duration(o.rounds))
+			if err != nil {
+				return fmt.Errorf("%s: %w", w.name, err)
+			}
+			fmt.Printf(" %s/%s |", millis(r.p50), millis(r.p99))
+		}
+		fmt.Println()
+	}
+	fmt.Println()
+	return nil
+}
+
+// farClient sends its commands together, and waits for all replies.
+type farClient struct {
+	*proctest.Conn
+	commands [][]string
+}
+
+// farOpener connects all clients to one node.
+func farOpener(addr string, commands func(client string) [][]string) opener {
+	return func(_ context.Context, i int, _ string) (locker, error) {
+		c, err := proctest.Dial(addr)
+		return farClient{c, commands(strconv.Itoa(i))}, err
+	}
+}
+
+func (c farClient) lock(context.Context) error   { return pipe(c.Conn, c.commands) }
+func (c farClient) unlock(context.Context) error { return nil }
+func (c farClient) close()                       { c.Close() }

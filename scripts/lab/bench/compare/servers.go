@@ -1,0 +1,197 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"crypto/sha1"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// servers has the servers that are compared.
+type servers struct {
+	dir      string // for logs
+	redis    *proctest.Redis
+	clusters []*trio
+	etcd     members
+	lines    []line // what [servers.compareWork] has found
+}
+
+// trio is a phonond cluster of three nodes in one region.
+type trio struct {
+	name    string
+	cluster *proctest.Cluster
+	leader  *proctest.Node // of the keys' group
+}
+
+const (
+	startTimeout = time.Minute
+	region       = "bench"
+	byLease      = "`reads: lease`" // the name of the cluster that is only measured with GET
+)
+
+func startServers(ctx context.Context, o options, dir string) (s *servers, err error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	s = &servers{dir: dir}
+	defer func() {
+		if err != nil {
+			s.stop()
+		}
+	}()
+	if !slices.ContainsFunc(o.works, func(name string) bool { return name != regions && name != everywhere }) {
+		return s, nil // these start clusters of their own
+	}
+	if s.redis, err = proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always"); err != nil {
+		return s, err
+	}
+	type cluster struct{ name, program, config string }
+	all := []cluster{{"phonond", o.program, o.config}}
+	if slices.Contains(o.works, "get") {
+		all = append(all, cluster{byLease, o.program, o.config + "\nreads: lease"})
+	}
+	for _, program := range o.beside {
+		all = append(all, cluster{program, program, ""})
+	}
+	for _, t := range all {
+		started, err := startTrio(ctx, t.name, t.program, t.config, filepath.Join(dir, fmt.Sprint("cluster-", len(s.clusters))), o.profile)
+		if err != nil {
+			return s, fmt.Errorf("%s: %w", t.name, err)
+		}
+		s.clusters = append(s.clusters, started)
+	}
+	for _, addr := range s.addrs() {
+		if err := load100k(ctx, addr); err != nil {
+			return s, fmt.Errorf("%s: %w", addr, err)
+		}
+		if slices.Contains(o.works, streamGroup) {
+			if v, err := proctest.Ask(addr, "XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"); err != nil || v.IsError() {
+				return s, fmt.Errorf("%s: XGROUP CREATE: %q, %w", addr, v.Str, err)
+			}
+		}
+	}
+	s.etcd, err = startEtcd(ctx, dir)
+	return s, err
+}
+
+func startTrio(ctx context.Context, name, program, config, dir, profiles string) (_ *trio, err error) {
+	if program, err = absolute(program); err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	c, err := proctest.New(proctest.Options{Program: program, Dir: dir, Regions: []proctest.Region{{Name: region, Nodes: 3}}, Config: config + "\n"})
+	if err != nil {
+		return nil, err
+	}
+	t := &trio{name: name, cluster: c}
+	defer func() {
+		if err != nil {
+			c.Close()
+		}
+	}()
+	for _, n := range c.Nodes() {
+		var flags []string
+		if profiles != "" {
+			flags = []string{"--cpuprofile", filepath.Join(profiles, filepath.Base(dir)+"-"+n.ID+".pprof")}
+		}
+		if err := n.Start(flags...); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.Start(ctx); err != nil { // this waits until the nodes are ready
+		return nil, fmt.Errorf("%w\n%s", err, c.Logs())
+	}
+	t.leader, err = c.Nodes()[0].Leader(ctx, region, nil)
+	return t, err
+}
+
+// addrs returns the addresses of the redis-server and of the leaders.
+func (s *servers) addrs() []string {
+	list := []string{s.redis.Addr}
+	for _, t := range s.clusters {
+		list = append(list, t.leader.RESP)
+	}
+	return list
+}
+
+// The release script as manuals have it, in the form in which libraries send it.
+const release = `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
+
+var releaseSHA = fmt.Sprintf("%x", sha1.Sum([]byte(release)))
+
+// load100k stores the script and the keys that the clients use.
+func load100k(ctx context.Context, addr string) error {
+	if v, err := proctest.Ask(addr, "SCRIPT", "LOAD", release); err != nil || v.Str != releaseSHA {
+		return fmt.Errorf("SCRIPT LOAD: %q, %w", v.Str, err)
+	}
+	return fill(ctx, addr, keys, "n%d", "0")
+}
+
+func (s *servers) stop() {
+	s.etcd.stop()
+	if s.redis != nil {
+		s.redis.Kill()
+	}
+	for _, t := range s.clusters {
+		for _, n := range t.cluster.Nodes() { // a process that is killed writes no profile
+			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+			_, _, _ = n.Terminate(ctx)
+			cancel()
+		}
+		t.cluster.Close()
+	}
+}
+
+// pids returns the ids of the nodes' processes.
+func (t *trio) pids() (list []int) {
+	for _, n := range t.cluster.Nodes() {
+		list = append(list, n.Pid())
+	}
+	return list
+}
+
+// clustersFor returns the clusters that are measured with a kind of work.
+func (s *servers) clustersFor(work string) (list []*trio) {
+	for _, t := range s.clusters {
+		if t.name != byLease || work == "get" {
+			list = append(list, t)
+		}
+	}
+	return list
+}
+
+// measurement has clients work for a duration.
+type measurement func(ctx context.Context, clients int, d time.Duration) (result, error)
+
+// worker is a contender for a kind of work.
+type worker struct {
+	name string
+	work measurement
+}
+
+// workers returns the contenders, the redis-server first.
+func (s *servers) workers(name string) []worker {
+	on := func(title, addr string, pids ...int) worker {
+		return worker{title, func(ctx context.Context, clients int, d time.Duration) (result, error) {
+			return drive(ctx, addr, pids, works[name], clients, d)
+		}}
+	}
+	list := []worker{on("redis-server", s.redis.Addr, s.redis.Pid())}
+	for _, t := range s.clustersFor(name) {
+		list = append(list, on(t.name, t.leader.RESP, t.pids()...))
+	}
+	if does := etcdWorks[name]; does != nil {
+		list = append(list, worker{"etcd", func(ctx context.Context, clients int, d time.Duration) (result, error) {
+			return uncontended(ctx, s.etcd.opener(does), s.etcd.pids(), clients, d)
+		}})
+	}
+	return list
+}

@@ -1,0 +1,149 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+
+	"phonond/scripts/harness/respclient"
+)
+
+// request is a command with the beginning of the reply that it has to get.
+type request struct {
+	bytes []byte
+	reply string
+	// build returns the bytes if they cannot be prepared. before is the reply to the client's last request.
+	build func(before []byte) []byte
+}
+
+func ask(reply string, args ...string) request {
+	return request{bytes: respclient.AppendCommand(nil, args...), reply: reply}
+}
+
+// keys is how many keys INCR and GET use.
+const keys = 100_000
+
+// work is what a client does again and again, one command after the other. It counts as one operation.
+type work func(client int) []request
+
+// works are the kinds of work that use the Redis protocol.
+var works = map[string]work{
+	// A lock of the client's own is taken and released, as libraries for Redis do it.
+	"pair": func(client int) []request {
+		key, token := fmt.Sprint("lock:", client), fmt.Sprint("token-", client)
+		return []request{ask("+OK", "SET", key, token, "NX", "PX", "30000"), ask(":1", "EVALSHA", releaseSHA, "1", key, token)}
+	},
+	"incr": func(int) []request { return []request{ask(":", "INCR", someKey("n"))} },
+	"set":  func(int) []request { return []request{ask("+OK", "SET", someKey("s"), "0123456789abcdef")} },
+	"get":  func(int) []request { return []request{ask("$", "GET", someKey("n"))} },
+	// The commands with which a phonon client takes a reference, lists all references, and drops its own.
+	"cycle": func(client int) []request {
+		key, process := fmt.Sprint("nodelist:", client), fmt.Sprint("process-", client)
+		return []request{ask(":1", "HSET", key, process, "1"), ask("*2", "HGETALL", key), ask(":1", "HDEL", key, process), ask(":0", "HLEN", key)}
+	},
+	// Each client has a stream of its own.
+	streamAdd: func(client int) []request { return []request{addEntry(fmt.Sprint("events:", client))} },
+	// All clients are consumers of one group, and add an entry before they take one. So there is always an entry to take,
+	// and each server does the same for each that is taken.
+	streamGroup: func(client int) []request {
+		return []request{
+			addEntry(jobs),
+			ask("*1", "XREADGROUP", "GROUP", workersGroup, fmt.Sprint("worker-", client), "COUNT", "1", "STREAMS", jobs, ">"),
+			{reply: ":1", build: func(entry []byte) []byte {
+				return respclient.AppendCommand(nil, "XACK", jobs, workersGroup, entryID(entry))
+			}},
+		}
+	},
+	// With as many keys as INCR has, each HyperLogLog stays small enough that nearly every new element changes it. A PFADD
+	// that changes nothing is only a read for both servers.
+	sketchAdd: func(int) []request {
+		return []request{{reply: ":", build: func([]byte) []byte {
+			return respclient.AppendCommand(nil, "PFADD", someKey("visitors"), strconv.FormatUint(rand.Uint64(), 36))
+		}}}
+	},
+}
+
+// The kinds of work with types that are not in the default run. Run them together with "incr".
+const (
+	streamAdd   = "xadd"
+	streamGroup = "xreadgroup"
+	sketchAdd   = "pfadd"
+)
+
+// The stream and the group of [streamGroup].
+const (
+	jobs         = "jobs"
+	workersGroup = "workers"
+)
+
+// addEntry adds a small entry to a stream, which keeps about the last thousand.
+func addEntry(stream string) request {
+	return ask("$", "XADD", stream, "MAXLEN", "~", "1000", "*", "job", "0123456789abcdef")
+}
+
+// entryID returns the id in a reply to XREADGROUP that has one entry of one stream.
+func entryID(reply []byte) string {
+	// *1, *2, the length and the name of the stream, *1, *2, the length of the id, the id
+	const before = 7
+	lines := bytes.SplitN(reply, []byte("\r\n"), before+2)
+	if len(lines) <= before {
+		return ""
+	}
+	return string(lines[before])
+}
+
+func someKey(prefix string) string { return fmt.Sprint(prefix, rand.IntN(keys)) }
+
+// variants is how many sets of requests each client prepares, so that it need not make them while it works.
+const variants = 200
+
+func (w work) prepare(client int) (all []request, each int) {
+	for range variants {
+		requests := w(client)
+		all, each = append(all, requests...), len(requests)
+	}
+	return all, each
+}
+
+// replyLength returns the length of the first reply in b, 0 if its end has not arrived.
+func replyLength(b []byte) int {
+	end := 0
+	for left := 1; left > 0; left-- {
+		at := end
+		for end < len(b) && b[end] != '\n' {
+			end++
+		}
+		if end == len(b) {
+			return 0
+		}
+		end++
+		switch n := lineNumber(b[at:end]); b[at] {
+		case '*':
+			left += max(n, 0)
+		case '$':
+			if n >= 0 {
+				end += n + 2
+			}
+		}
+		if end > len(b) {
+			return 0
+		}
+	}
+	return end
+}
+
+// lineNumber returns the number in a line such as "$12\r\n".
+func lineNumber(line []byte) (n int) {
+	if len(line) > 1 && line[1] == '-' {
+		return -1
+	}
+	for _, c := range line[1:] {
+		if c >= '0' && c <= '9' {
+			n = 10*n + int(c-'0')
+		}
+	}
+	return n
+}

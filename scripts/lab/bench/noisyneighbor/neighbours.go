@@ -1,0 +1,234 @@
+//go:build unix
+
+// Package noisyneighbor measures how long clients wait for a reply while another client does large work on the same server, on phonond
+// and on a redis-server that syncs each write.
+package noisyneighbor
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+)
+
+// options are the flags of the command line.
+type options struct {
+	keys, members, clients int
+	least                  time.Duration
+	only, program          string
+}
+
+// Run runs the program with the arguments of the command line.
+func Run(ctx context.Context, args []string) error {
+	var o options
+	fs := flag.NewFlagSet("neighbours", flag.ContinueOnError)
+	fs.IntVar(&o.keys, "keys", 2_000_000, "how many `keys` the servers have")
+	fs.IntVar(&o.members, "members", 1_000_000, "how many `elements` a large set, hash or list has")
+	fs.IntVar(&o.clients, "clients", 32, "`clients` that wait meanwhile")
+	fs.DurationVar(&o.least, "time", time.Second, "how long each line is measured at least")
+	fs.StringVar(&o.only, "only", "", "measure only lines with this `text`")
+	fs.StringVar(&o.program, "program", "", "the `phonond` to measure, instead of that of this checkout")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "phonond-neighbours-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	redis, err := proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always")
+	if err != nil {
+		return err
+	}
+	defer redis.Kill()
+	return proctest.With(ctx, proctest.Options{Program: o.program, Regions: []proctest.Region{{Name: "a", Nodes: 3}}}, func(c *proctest.Cluster) error {
+		node := c.Nodes()[0]
+		if err := node.Lead(ctx, "a"); err != nil {
+			return err
+		}
+		return o.compare(ctx, redis.Addr, node.RESP)
+	})
+}
+
+// compare prints a table with the waits on both servers. A star marks a line in which phonond's clients wait longer.
+func (o options) compare(ctx context.Context, redis, phonond string) error {
+	for _, addr := range []string{redis, phonond} {
+		if err := o.load(ctx, addr); err != nil {
+			return err
+		}
+	}
+	fmt.Printf("%d clients beside one that does the work, %d keys\n\n%-44s %21s %21s\n%-44s %10s %10s %10s %10s %10s\n",
+		o.clients, o.keys, "", "redis-server", "phonond", "", "p99", "longest", "p99", "longest", "work")
+	for _, w := range works {
+		if !strings.Contains(w.name, o.only) {
+			continue
+		}
+		var found [2]waits
+		for i, addr := range []string{redis, phonond} {
+			if i == 0 && w.native {
+				continue
+			}
+			var err error
+			if found[i], err = o.measure(ctx, addr, w); err != nil {
+				return fmt.Errorf("%s: %w", w.name, err)
+			}
+		}
+		mark := ""
+		if found[1].longest > found[0].longest && !w.native {
+			mark = " *"
+		}
+		fmt.Printf("%-44s %10s %10s %10s %10s %10s%s\n", w.name, text(found[0].p99), text(found[0].longest), text(found[1].p99), text(found[1].longest), text(found[1].work), mark)
+	}
+	return nil
+}
+
+func text(d time.Duration) string {
+	if d == 0 {
+		return "-"
+	}
+	return d.Round(10 * time.Microsecond).String()
+}
+
+// load stores what the works need.
+func (o options) load(ctx context.Context, addr string) error {
+	w, err := newWorker(ctx, addr, o)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	if err := w.inBatches(o.keys, func(i int) []string { return []string{"SET", "key:" + strconv.Itoa(i), "value"} }); err != nil {
+		return err
+	}
+	for _, fill := range [][]string{{"SADD", "{big}set"}, {"SADD", "{big}other"}, {"HSET", "{big}hash"}, {"RPUSH", "{big}list"}} {
+		if err := w.fill(fill...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// waits are how long the clients have waited for replies, and how long the work has taken.
+type waits struct{ p99, longest, work time.Duration }
+
+// measure does a work while the clients ask and write.
+func (o options) measure(ctx context.Context, addr string, w work) (found waits, err error) {
+	worker, err := newWorker(ctx, addr, o)
+	if err != nil {
+		return found, err
+	}
+	defer worker.Close()
+	if w.prepare != nil {
+		if err := w.prepare(worker); err != nil {
+			return found, err
+		}
+	}
+	var over atomic.Bool
+	var clients sync.WaitGroup
+	all, errs := make([][]time.Duration, o.clients), make([]error, o.clients+1)
+	for i := range all {
+		clients.Go(func() { all[i], errs[i] = ask(addr, i, &over) })
+	}
+	began := time.Now()
+	errs[o.clients] = w.do(worker)
+	worked := time.Since(began)
+	time.Sleep(o.least - worked)
+	over.Store(true)
+	clients.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return found, err
+	}
+	took := slices.Sorted(slices.Values(slices.Concat(all...)))
+	return waits{took[len(took)*99/100], took[len(took)-1], worked}, nil
+}
+
+// ask writes and reads a key in turn until the work is over, and returns how long each reply took.
+func ask(addr string, client int, over *atomic.Bool) (took []time.Duration, err error) {
+	c, err := proctest.Dial(addr)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	key := "client:" + strconv.Itoa(client)
+	for i := 0; !over.Load() || i == 0; i++ {
+		for _, args := range [][]string{{"SET", key, strconv.Itoa(i)}, {"GET", key}} {
+			began := time.Now()
+			if _, err := c.Must(args...); err != nil {
+				return nil, err
+			}
+			took = append(took, time.Since(began))
+		}
+	}
+	return took, nil
+}
+
+// worker is the client that does the large work.
+type worker struct {
+	*proctest.Conn
+	ctx  context.Context
+	addr string
+	o    options
+}
+
+func newWorker(ctx context.Context, addr string, o options) (*worker, error) {
+	c, err := proctest.Dial(addr)
+	return &worker{c, ctx, addr, o}, err
+}
+
+// run sends a command and waits for its reply, however long that takes.
+func (w *worker) run(args ...string) error {
+	if err := w.Send(args...); err != nil {
+		return err
+	}
+	return failure(w.Wait(w.ctx))
+}
+
+func failure(v resp.Value, err error) error {
+	if err == nil && v.IsError() {
+		err = errors.New(v.Str)
+	}
+	return err
+}
+
+// batch is how many commands or elements are sent together.
+const batch = 1000
+
+// inBatches sends a number of commands.
+func (w *worker) inBatches(n int, command func(i int) []string) error {
+	for i := 0; i < n; {
+		var commands [][]string
+		for ; i < n && len(commands) < batch; i++ {
+			commands = append(commands, command(i))
+		}
+		replies, err := w.Pipe(commands)
+		if err != nil {
+			return err
+		}
+		for _, v := range replies {
+			if v.IsError() {
+				return errors.New(v.Str)
+			}
+		}
+	}
+	return nil
+}
+
+// fill adds elements to a value with a command such as SADD KEY.
+func (w *worker) fill(command ...string) error {
+	return w.inBatches(w.o.members/batch, func(i int) []string {
+		args := slices.Clone(command)
+		for n := range batch {
+			args = append(args, "element:"+strconv.Itoa(i*batch+n))
+		}
+		return args
+	})
+}

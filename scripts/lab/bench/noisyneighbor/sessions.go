@@ -1,0 +1,82 @@
+//go:build unix
+
+package noisyneighbor
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// ending is a way in which a session ends.
+type ending string
+
+const (
+	byClose      ending = "SESSION.CLOSE"
+	byConnection ending = "disconnect"
+	byExpiry     ending = "expiry"
+)
+
+// sessionEnd returns the work of ending some sessions that have n references each, all to different
+// resources. It lasts until all are released.
+func sessionEnd(how ending, sessions, n int) work {
+	name := fmt.Sprintf("%s, %d x %d references", how, sessions, n)
+	resource := func(session, i int) string { return fmt.Sprintf("%s/%d/%07d", name, session, i) }
+	var owner *worker
+	var ids []string
+	prepare := func(w *worker) (err error) {
+		if owner, err = newWorker(w.ctx, w.addr, w.o); err != nil {
+			return err
+		}
+		open := []string{"SESSION.OPEN", "5000", "CONN"}
+		if how == byExpiry {
+			open = open[:2]
+		}
+		for range sessions {
+			id, err := owner.Must(open...)
+			if err != nil {
+				return err
+			}
+			ids = append(ids, id.Str)
+		}
+		for from := 0; from < sessions*n && err == nil; from += batch {
+			err = owner.inBatches(min(batch, sessions*n-from), func(i int) []string {
+				session := (from + i) / n
+				return []string{"REF.ACQUIRE", resource(session, (from+i)%n), "owner", "SESSION", ids[session]}
+			})
+			if err == nil && how == byExpiry {
+				err = owner.inBatches(sessions, func(i int) []string { return []string{"SESSION.KEEPALIVE", ids[i]} })
+			}
+		}
+		return err
+	}
+	return work{name: name, native: true, prepare: prepare, do: func(w *worker) error {
+		for _, id := range ids {
+			if how != byClose {
+				break
+			}
+			// On a slow machine the release outlasts the request's timeout, and goes on.
+			if err := w.run("SESSION.CLOSE", id); err != nil && !strings.HasPrefix(err.Error(), "TIMEOUT the session has ended") {
+				return err
+			}
+		}
+		owner.Close()
+		for session := range ids {
+			if err := awaitUnreferenced(w.Conn, resource(session, n-1)); err != nil { // references are released in the order of their names
+				return err
+			}
+		}
+		return nil
+	}}
+}
+
+func awaitUnreferenced(c *proctest.Conn, resource string) error {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		if count, err := c.Must("REF.COUNT", resource); err != nil || count.Int == 0 {
+			return err
+		}
+	}
+	return fmt.Errorf("%q is still referenced after a minute", resource)
+}

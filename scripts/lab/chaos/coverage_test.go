@@ -1,0 +1,62 @@
+package chaos
+
+import (
+	"slices"
+	"testing"
+
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/history/appends"
+)
+
+func TestFaultClassesNameExistingFaults(t *testing.T) {
+	for _, c := range faultClasses {
+		for _, name := range c.faults {
+			if !slices.ContainsFunc(nemeses(), func(n *nemesis) bool { return n.name == name }) {
+				t.Errorf("class %q has the unknown fault %q", c.name, name)
+			}
+		}
+	}
+}
+
+func TestUncoveredPlansOneFaultPerMissingClass(t *testing.T) {
+	injected := map[string]int{"pause-some": 1, "transfers": 2, "place": 0, "region-apart": 1, "clock": 3}
+	if got, want := title(newSchedule(1, nemeses()).uncovered(injected)), "halves + place + restore"; got != want {
+		t.Errorf("all faults: got %q, want %q", got, want)
+	}
+	if got := title(newSchedule(1, processFaults).uncovered(injected)); got != "" {
+		t.Errorf("process faults only: got %q, want none", got)
+	}
+}
+
+func TestVacuousRunFails(t *testing.T) {
+	regions := []proctest.Region{{Name: "east"}, {Name: "west"}}
+	both := map[string]int64{"east": 1, "west": 1}
+	for _, c := range []struct {
+		name    string
+		report  appends.Report
+		local   map[string]int64
+		vacuous bool
+	}{
+		{"writes and local reads", appends.Report{Writes: 1, EverywhereReads: 1}, both, false},
+		{"no write", appends.Report{EverywhereReads: 1}, both, true},
+		{"no read", appends.Report{Writes: 1}, both, true},
+		{"a region without local reads", appends.Report{Writes: 1, EverywhereReads: 1}, map[string]int64{"east": 1, "west": 0}, true},
+	} {
+		s := newSerializable()
+		s.add(c.report)
+		s.sample(c.local)
+		if err := s.vacuous(regions); (err != nil) != c.vacuous {
+			t.Errorf("%s: got %v", c.name, err)
+		}
+	}
+}
+
+func TestLocalReadsSurviveCounterReset(t *testing.T) {
+	s := newSerializable()
+	for _, counter := range []int64{100, 150, 20, 50} {
+		s.sample(map[string]int64{"east": counter})
+	}
+	if got := s.localReads["east"]; got != 180 {
+		t.Errorf("got %d, want 180", got)
+	}
+}

@@ -1,0 +1,151 @@
+package chaos
+
+import (
+	"context"
+	"syscall"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// processFaults are the faults of processes.
+var processFaults = []*nemesis{
+	{"kill-one", "kill -9 of a node; it comes back after a while", nothing, false, func(ctx context.Context, s *scene) error {
+		return s.kill(ctx, []*keeper{s.someone()}, nil)
+	}},
+	{"kill-leader", "kill -9 of a leader", nothing, false, func(ctx context.Context, s *scene) error {
+		k, _ := s.leader()
+		return s.kill(ctx, []*keeper{k}, nil)
+	}},
+	{"kill-some", "kill -9 of several nodes at once", nothing, false, func(ctx context.Context, s *scene) error {
+		return s.kill(ctx, s.some(2), nil)
+	}},
+	{"kill-all", "kill -9 of all nodes at once", nothing, false, func(ctx context.Context, s *scene) error {
+		return s.kill(ctx, s.some(len(s.keepers)), nil)
+	}},
+	{"move", "kill -9 of some or all, which come back with new addresses", nothing, false, func(ctx context.Context, s *scene) error {
+		return s.kill(ctx, s.some(1), s.move)
+	}},
+	{"pause-leader", "SIGSTOP of a leader with requests queued, SIGCONT after up to a minute", nothing, false, func(ctx context.Context, s *scene) error {
+		k, _ := s.leader()
+		s.pause(ctx, []*keeper{k})
+		return nil
+	}},
+	{"pause-some", "SIGSTOP of some or all nodes", nothing, false, func(ctx context.Context, s *scene) error {
+		s.pause(ctx, s.some(1))
+		return nil
+	}},
+	{"restart", "SIGTERM of each node in turn, as in an upgrade", nothing, false, func(ctx context.Context, s *scene) error { return s.restartAll(ctx) }},
+	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *scene) error { return s.restartAtOnce(ctx) }},
+}
+
+// kill kills several nodes at the same time, and restarts them after a while. Before that it calls dead,
+// unless that is nil.
+func (s *scene) kill(ctx context.Context, list []*keeper, dead func([]*keeper) error) error {
+	s.say("kill %s", names(list))
+	for _, k := range list {
+		k.leave(syscall.SIGKILL)
+	}
+	defer func() {
+		for _, k := range list {
+			k.back()
+		}
+	}()
+	for _, k := range list {
+		if err := k.awaitEnd(ctx); err != nil {
+			if s.health.silentSince(k.node.ID, time.Now()) || ctx.Err() != nil {
+				return nil // the process hangs in the kernel because of its disk, which is another fault
+			}
+			return err
+		}
+	}
+	if dead != nil {
+		if err := dead(list); err != nil {
+			return err
+		}
+	}
+	s.last(ctx, time.Second, 25*time.Second)
+	return nil
+}
+
+// move gives new addresses to nodes that do not run.
+func (s *scene) move(list []*keeper) error {
+	var nodes []*proctest.Node
+	for _, k := range list {
+		nodes = append(nodes, k.node)
+	}
+	return s.cluster.Move(nodes...)
+}
+
+// pause stops processes with SIGSTOP, and continues them after a while.
+func (s *scene) pause(ctx context.Context, list []*keeper) {
+	d := s.between(time.Second, time.Minute)
+	s.say("stop %s for %v", names(list), d.Round(time.Millisecond))
+	for _, k := range list {
+		pid := k.pid()
+		s.health.ail(k.node.ID, stopped)
+		k.signal(pid, syscall.SIGSTOP)
+		defer func() {
+			k.signal(pid, syscall.SIGCONT)
+			s.health.recover(k.node.ID, stopped)
+		}()
+	}
+	wait(ctx, d)
+}
+
+// restartAll stops and restarts one node after the other with SIGTERM. Each one waits until the
+// previous one is ready.
+func (s *scene) restartAll(ctx context.Context) error {
+	s.say("restart all nodes in turn")
+	for _, k := range s.some(len(s.keepers)) {
+		if err := s.terminate(ctx, []*keeper{k}); err != nil {
+			return err
+		}
+		k.back()
+		ready, cancel := context.WithTimeout(ctx, recoverWithin)
+		err := proctest.Until(ready, func() error {
+			if !s.health.isReady(k.node.ID) {
+				return errNotReady
+			}
+			return nil
+		})
+		cancel()
+		if err != nil && s.alone && ctx.Err() == nil {
+			return err
+		}
+		s.last(ctx, 100*time.Millisecond, 3*time.Second)
+	}
+	return nil
+}
+
+// restartAtOnce stops all nodes at the same time with SIGTERM.
+func (s *scene) restartAtOnce(ctx context.Context) error {
+	s.say("restart all nodes at once")
+	if err := s.terminate(ctx, s.keepers); err != nil {
+		return err
+	}
+	for _, k := range s.keepers {
+		k.back()
+	}
+	return nil
+}
+
+// terminate stops nodes with SIGTERM and keeps them down for a while. A node that does not end in
+// time is killed, as a supervisor would do.
+func (s *scene) terminate(ctx context.Context, list []*keeper) error {
+	for _, k := range list {
+		k.leave(syscall.SIGTERM)
+	}
+	var failed error
+	for _, k := range list {
+		err := k.awaitEnd(ctx)
+		if err == nil {
+			continue
+		}
+		if s.alone && ctx.Err() == nil {
+			failed = err
+		}
+		k.end(syscall.SIGKILL)
+	}
+	return failed
+}

@@ -1,0 +1,331 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/scripts/harness/netns"
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/history/appends"
+)
+
+// rig is everything that runs: the cluster, the faults, the clients and the checks.
+type rig struct {
+	o     options
+	dir   string
+	began time.Time
+
+	lab      *netns.Network   // the network, nil on loopback
+	disks    map[string]*disk // the disk of each node; empty on loopback
+	password string           // the password of clients
+
+	cluster *proctest.Cluster
+	keepers []*keeper
+	groups  []string // the groups to which clients can write, which are named after their regions
+
+	faults  *violations
+	health  *health
+	measure *measure
+	leads   *leads
+	digests *digests
+	clients *clients
+
+	serializable *serializable
+
+	changing atomic.Bool // true if a fault of this round changes which replicas the groups have
+	// splits counts the beginnings and ends of recoveries. While it is odd, two regions may have different states.
+	splits atomic.Int64
+
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	stopped sync.Once
+}
+
+// startTimeout is how long the start of the cluster may take.
+const startTimeout = 90 * time.Second
+
+// The settings of the nodes. Snapshots are frequent, so that faults hit them, and nodes that were
+// down need them.
+var settings = []string{"--log-format=json", "--snapshot-interval=20s", "--snapshot-entries=2048", "--max-staleness=" + staleness.String()}
+
+// build starts everything except the clients, and waits until the nodes are ready.
+func build(ctx context.Context, o options) (_ *rig, err error) {
+	r := &rig{o: o, began: time.Now(), disks: map[string]*disk{}, measure: newMeasure(), serializable: newSerializable()}
+	r.faults = &violations{say: r.say, first: make(chan struct{})}
+	defer func() {
+		if err != nil {
+			r.close()
+		}
+	}()
+	if !o.loopback {
+		if err := sweep(); err != nil {
+			return nil, err
+		}
+	}
+	if r.dir, err = os.MkdirTemp(o.dir, fmt.Sprintf("%s%d-", netns.Prefix, os.Getpid())); err != nil {
+		return nil, err
+	}
+	r.say("seed %d, %s", o.seed, r.dir)
+	if err := r.makeCluster(ctx); err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, n := range r.cluster.Nodes() {
+		names = append(names, n.ID)
+	}
+	r.health = newHealth(names)
+	r.digests, r.leads = newDigests(r), newLeads(r)
+	running, cancel := context.WithCancel(context.Background()) // ends with close
+	r.cancel = cancel
+	for _, n := range r.cluster.Nodes() {
+		k := newKeeper(n, r)
+		r.keepers = append(r.keepers, k)
+		r.running.Go(func() { k.run(running) })
+	}
+	starting, stop := context.WithTimeout(ctx, startTimeout)
+	defer stop()
+	if err := r.awaitReady(starting); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, r.cluster.Logs())
+	}
+	if err := r.learnGroups(); err != nil {
+		return nil, err
+	}
+	r.running.Go(func() { r.leads.follow(running) })
+	r.running.Go(func() { r.digests.follow(running) })
+	r.running.Go(func() { r.measure.count(running, r.health) })
+	r.clients = newClients(r)
+	for _, work := range append(r.clients.workers(), r.probes()...) {
+		r.running.Go(func() { work(running) })
+	}
+	return r, nil
+}
+
+// makeCluster builds phonond and prepares the nodes and their hosts.
+func (r *rig) makeCluster(ctx context.Context) (err error) {
+	var flags []string
+	if r.o.race {
+		flags = append(flags, "-race")
+	}
+	program, err := proctest.Build(ctx, r.dir, flags...)
+	if err != nil {
+		return err
+	}
+	o := proctest.Options{Program: program, Dir: r.dir, Regions: r.o.topology}
+	// The keys of every tenth round are read in every region.
+	rules := []string{latestKeys + "=everywhere", "w1=everywhere", appends.Everywhere + "=everywhere", savedKeys + "=everywhere"}
+	for _, region := range r.o.topology {
+		r.groups = append(r.groups, region.Name)
+		rules = append(rules, tagOf(region.Name)+"="+region.Name)
+	}
+	o.Flags = append(o.Flags, settings...)
+	o.Flags = append(o.Flags, "--default-placement=spread", "--placement-rules="+strings.Join(rules, ";"), "--survival-goal="+r.o.goal, "--reads="+r.o.reads)
+	if r.o.store != "" {
+		o.Flags = append(o.Flags, "--log-store="+r.o.store)
+	}
+	var made *netns.Secrets
+	if !r.o.loopback {
+		if r.lab, err = netns.New(); err != nil {
+			return err
+		}
+		if made, err = netns.NewSecrets(r.dir); err != nil {
+			return err
+		}
+		r.password, o.Password = made.Password, made.Password
+	}
+	o.Host = func(node, region string) (proctest.Host, error) { return r.host(node, region, made) }
+	r.cluster, err = proctest.New(o)
+	return err
+}
+
+// tagOf returns the beginning of keys that live in a group.
+func tagOf(group string) string { return "at-" + group + ":" }
+
+// The ports of a node in its own namespace.
+const (
+	respPort    = "6379"
+	clusterPort = "7379"
+	gossipPort  = "7946"
+)
+
+// host creates the namespace and the disk of a node.
+func (r *rig) host(node, region string, s *netns.Secrets) (h proctest.Host, err error) {
+	h.Flags = []string{"--wall-file=" + r.wallFile(node)}
+	if r.lab == nil {
+		return h, nil
+	}
+	bridge, err := r.lab.BridgeOf(region, r.dir, r.o.distance)
+	if err != nil {
+		return h, err
+	}
+	if err := r.lab.Add(node, bridge); err != nil {
+		return h, err
+	}
+	// The first node of each region leads its group at first. Its disk can hang, which needs a file
+	// system in a file; the other ones are in memory, because they are faster.
+	mount, make := filepath.Join(r.dir, "disk-"+node), newTmpfs
+	if strings.HasSuffix(node, "-1") {
+		make = newImage
+	}
+	d, err := make(mount, diskSize)
+	if err != nil {
+		return h, err
+	}
+	r.disks[node] = d
+	secret, err := s.Flags(region, node)
+	if err != nil {
+		return h, err
+	}
+	h.DataDir, h.Enter, h.Flags = d.DataDir(), r.lab.Enter(node), append(h.Flags, secret...)
+	h.Move = func() (resp, cluster, gossip string, err error) {
+		addr, err := r.lab.Move(node)
+		return addr + ":" + respPort, addr + ":" + clusterPort, addr + ":" + gossipPort, err
+	}
+	return h, nil
+}
+
+// wallFile is the file with the error of a node's wall clock.
+func (r *rig) wallFile(node string) string { return filepath.Join(r.dir, node+".wall") }
+
+// diskSize is the size of each node's file system, in bytes.
+const diskSize = 512 << 20
+
+// awaitReady waits until every node is ready and has no ailment.
+func (r *rig) awaitReady(ctx context.Context) error {
+	return proctest.Until(ctx, func() error {
+		for _, k := range r.keepers {
+			if !r.health.allWell(k.node.ID) {
+				return fmt.Errorf("%s is not ready", k.node.ID)
+			}
+		}
+		return nil
+	})
+}
+
+// learnGroups reads the voters of each group.
+func (r *rig) learnGroups() error {
+	groups, err := r.keepers[0].node.Groups()
+	if err != nil {
+		return err
+	}
+	voters := map[string][]string{}
+	for _, g := range groups {
+		for _, name := range r.groups {
+			if g.Name == name {
+				voters[name] = g.Voters
+			}
+		}
+	}
+	if len(voters) != len(r.groups) {
+		return fmt.Errorf("the cluster has groups %v, not one for each of %v", groups, r.groups)
+	}
+	r.health.setGroups(voters)
+	return nil
+}
+
+// keeper returns the keeper of a node, nil if there is none.
+func (r *rig) keeper(node string) *keeper {
+	for _, k := range r.keepers {
+		if k.node.ID == node {
+			return k
+		}
+	}
+	return nil
+}
+
+// say prints a line of progress.
+func (r *rig) say(format string, args ...any) {
+	fmt.Printf("%8s  %s\n", time.Since(r.began).Round(100*time.Millisecond), fmt.Sprintf(format, args...))
+}
+
+// keepEvidence copies the data from the file systems that will be removed.
+func (r *rig) keepEvidence() error {
+	r.stop()
+	var errs []error
+	for node, d := range r.disks {
+		err := os.CopyFS(filepath.Join(r.dir, "data-"+node), os.DirFS(d.DataDir()))
+		if !errors.Is(err, os.ErrNotExist) { // the disk may just have been lost
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// stop ends all processes, and everything that watches them.
+func (r *rig) stop() { r.stopped.Do(r.stopAll) }
+
+func (r *rig) stopAll() {
+	for _, d := range r.disks {
+		if d.freeze {
+			thaw(d.Mount) // a process cannot end while its disk is frozen
+		}
+	}
+	if r.cancel != nil {
+		r.cancel()
+		if r.clients != nil {
+			r.clients.gate.Unlock() // it is held between the rounds
+		}
+		r.running.Wait()
+	}
+	if r.cluster != nil {
+		r.cluster.Close()
+	}
+}
+
+// close stops and removes everything, except the directory after a violation.
+func (r *rig) close() {
+	r.stop()
+	for node, d := range r.disks {
+		if err := d.Close(); err != nil {
+			fmt.Fprintf(os.Stderr, "torture: cannot remove the disk of %s: %v\n", node, err)
+		}
+	}
+	if r.lab != nil {
+		if err := r.lab.Close(); err != nil {
+			fmt.Fprintln(os.Stderr, "torture: namespaces are left behind:", err)
+		}
+	}
+	if r.dir != "" && !r.o.keep && !r.faults.any() {
+		os.RemoveAll(r.dir)
+	}
+}
+
+// violations collects the violations of a run.
+type violations struct {
+	say   func(format string, args ...any)
+	first chan struct{} // closed after the first violation
+
+	mu   sync.Mutex
+	list []string
+	more int // how many more there were
+}
+
+// maxViolations is how many violations are kept. The first ones say most.
+const maxViolations = 20
+
+func (v *violations) add(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if len(v.list) == 0 && v.more == 0 {
+		close(v.first)
+	}
+	if len(v.list) == maxViolations {
+		v.more++
+		return
+	}
+	v.list = append(v.list, text)
+	v.say("VIOLATION: %s", text)
+}
+
+func (v *violations) any() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return len(v.list) > 0
+}

@@ -1,0 +1,221 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// need is something that a fault requires, and that not every machine or cluster has.
+type need int
+
+const (
+	nothing     need = iota
+	spareNode        // a majority without one node
+	otherRegion      // two regions
+	tracing          // the right to trace processes of the same user
+	privileges       // namespaces and mounts, which require root on Linux
+	twoNodes         // privileges, and another node from which the node is cut off
+	threeNodes       // privileges, and a majority without the node
+	twoRegions       // privileges, and another region from which the region is cut off
+)
+
+// nemesis is a kind of fault.
+type nemesis struct {
+	name  string
+	what  string
+	needs need
+	// single is true if the fault cannot be judged together with others.
+	single bool
+	// run begins the fault, waits, and ends it, also if ctx ends earlier.
+	run func(ctx context.Context, s *scene) error
+}
+
+// scene is the context of one fault.
+type scene struct {
+	*rig
+	rng   *rand.Rand
+	alone bool // there is no other fault at the same time
+}
+
+// nemeses returns all kinds of faults.
+func nemeses() []*nemesis {
+	return slices.Concat(processFaults, networkFaults, diskFaults, memberFaults, recoveryFaults, operatorFaults, otherFaults)
+}
+
+// errIdle is returned by a fault that had no effect because of another one.
+var errIdle = errors.New("the fault had no effect")
+
+// lacks returns a requirement of the fault that is not met, "" if there is none.
+func (n *nemesis) lacks(o options) string {
+	nodes := 0
+	for _, r := range o.topology {
+		nodes += r.Nodes
+	}
+	switch {
+	case n.needs == tracing && !canTrace():
+		return "the right to trace processes"
+	case n.needs >= privileges && o.loopback:
+		return "namespaces and mounts"
+	case n.needs == twoNodes && nodes < 2:
+		return "two nodes"
+	case (n.needs == threeNodes || n.needs == spareNode) && nodes < 3:
+		return "three nodes"
+	case (n.needs == twoRegions || n.needs == otherRegion) && len(o.topology) < 2:
+		return "two regions"
+	}
+	return ""
+}
+
+// canTrace reports whether strace may attach to a process that it has not started.
+func canTrace() bool {
+	scope, err := os.ReadFile("/proc/sys/kernel/yama/ptrace_scope")
+	return os.Geteuid() == 0 || err != nil || strings.TrimSpace(string(scope)) == "0"
+}
+
+// choose returns the kinds of faults that the options name and that are possible here.
+func choose(o options) (list []*nemesis, err error) {
+	for _, n := range nemeses() {
+		lacks := n.lacks(o)
+		wanted := slices.Contains(o.nemeses, n.name)
+		if wanted && lacks != "" {
+			return nil, fmt.Errorf("-nemeses: %s requires %s", n.name, lacks)
+		}
+		if lacks == "" && (wanted || o.nemeses == nil) {
+			list = append(list, n)
+		}
+	}
+	if o.nemeses != nil && len(list) != len(o.nemeses) {
+		return nil, fmt.Errorf("-nemeses: %v has an unknown name, or the same one twice", o.nemeses)
+	}
+	return list, nil
+}
+
+// describeNemeses lists the kinds of faults for -help.
+func describeNemeses() string {
+	var b strings.Builder
+	for _, n := range nemeses() {
+		fmt.Fprintf(&b, "  %-15s %s\n", n.name, n.what)
+	}
+	return b.String()
+}
+
+// After aloneInRow single faults there is a combination of leastMixed to mostMixed ones.
+const (
+	aloneInRow = 2
+	leastMixed = 2
+	mostMixed  = 3
+)
+
+// schedule chooses the next faults. Like a pack of cards, each kind is used once before any is used
+// again.
+type schedule struct {
+	rng        *rand.Rand
+	list       []*nemesis
+	mixed      []*nemesis // those that can be combined
+	alone, mix []*nemesis // the rest of the pack for single faults, and of the one for combinations
+	round      int
+}
+
+// planned is a fault with the seed for its choices.
+type planned struct {
+	*nemesis
+	seed uint64
+}
+
+func newSchedule(seed uint64, list []*nemesis) *schedule {
+	mixed := slices.DeleteFunc(slices.Clone(list), func(n *nemesis) bool { return n.single })
+	return &schedule{rng: rand.New(rand.NewPCG(seed, 0)), list: list, mixed: mixed}
+}
+
+// next returns the faults that are injected together.
+func (s *schedule) next() []planned {
+	pack, from, n := &s.alone, s.list, 1
+	if s.round++; s.round%(aloneInRow+1) == 0 && len(s.mixed) > 1 {
+		pack, from, n = &s.mix, s.mixed, min(leastMixed+s.rng.IntN(mostMixed-leastMixed+1), len(s.mixed))
+	}
+	var plan []planned
+	for len(plan) < n {
+		if len(*pack) == 0 {
+			*pack = slices.Clone(from)
+			s.rng.Shuffle(len(*pack), func(i, j int) { (*pack)[i], (*pack)[j] = (*pack)[j], (*pack)[i] })
+		}
+		next := (*pack)[0]
+		*pack = (*pack)[1:]
+		if !slices.ContainsFunc(plan, func(p planned) bool { return p.nemesis == next }) {
+			plan = append(plan, planned{next, s.rng.Uint64()})
+		}
+	}
+	return plan
+}
+
+// title returns the names of the faults.
+func title(plan []planned) string {
+	var names []string
+	for _, p := range plan {
+		names = append(names, p.name)
+	}
+	return strings.Join(names, " + ")
+}
+
+// last waits for the duration of a fault, between least and most; with -short it is a fifth of
+// that.
+func (s *scene) last(ctx context.Context, least, most time.Duration) {
+	wait(ctx, s.between(least, most))
+}
+
+func (s *scene) between(least, most time.Duration) time.Duration {
+	d := least + time.Duration(s.rng.Int64N(int64(most-least)))
+	if s.o.short {
+		d /= 5
+	}
+	return d
+}
+
+// someone returns a random node.
+func (s *scene) someone() *keeper { return s.keepers[s.rng.IntN(len(s.keepers))] }
+
+// some returns at least a number of nodes, in random order.
+func (s *scene) some(least int) []*keeper {
+	list := slices.Clone(s.keepers)
+	s.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	least = min(least, len(list))
+	return list[:least+s.rng.IntN(len(list)-least+1)]
+}
+
+// leader returns a group and the node that leads it, or a random node if the leader is unknown.
+func (s *scene) leader() (k *keeper, group string) {
+	group = s.groups[s.rng.IntN(len(s.groups))]
+	if k := s.leaderOf(group); k != nil {
+		return k, group
+	}
+	return s.someone(), group
+}
+
+// leaderOf returns the leader of a group according to the nodes without an ailment, nil if there is
+// none.
+func (r *rig) leaderOf(group string) *keeper {
+	for _, k := range r.keepers {
+		if !r.health.allWell(k.node.ID) {
+			continue
+		}
+		if g, err := k.node.Group(group); err == nil && g.Leader != "" {
+			return r.keeper(g.Leader)
+		}
+	}
+	return nil
+}
+
+// names returns the names of nodes.
+func names(list []*keeper) string {
+	var ids []string
+	for _, k := range list {
+		ids = append(ids, k.node.ID)
+	}
+	return strings.Join(ids, ", ")
+}

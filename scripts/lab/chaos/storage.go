@@ -1,0 +1,211 @@
+package chaos
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// diskFaults are the faults of disks.
+var diskFaults = []*nemesis{
+	{"disk-full", "the disk of one node fills up, and is freed", privileges, false, func(ctx context.Context, s *scene) error {
+		return s.fillDisks(ctx, []*keeper{s.someone()})
+	}},
+	{"disk-full-all", "the disks of all nodes fill up, and are freed", privileges, false, func(ctx context.Context, s *scene) error {
+		return s.fillDisks(ctx, s.keepers)
+	}},
+	{"disk-slow", "every sync of some nodes takes 50 to 500 ms", tracing, false, func(ctx context.Context, s *scene) error {
+		delay := s.rng.IntN(450) + 50
+		list := s.some(1)
+		s.say("syncs of %s take %d ms more", names(list), delay)
+		return s.trace(ctx, list, slow, fmt.Sprintf("delay_enter=%dms", delay), s.between(5*time.Second, 30*time.Second))
+	}},
+	{"disk-fails", "the syncs of a node fail: it has to end", tracing, false, func(ctx context.Context, s *scene) error {
+		k := s.someone()
+		s.say("syncs of %s fail", k.node.ID)
+		before := k.ends()
+		// With -short it is not shorter: strace needs its time, and the node has to sync something.
+		d := 5*time.Second + time.Duration(s.rng.Int64N(int64(5*time.Second)))
+		err := s.trace(ctx, []*keeper{k}, failing, "error=EIO", d)
+		if err == nil && s.alone && ctx.Err() == nil && k.ends() == before {
+			return fmt.Errorf("the syncs of %s failed, but the process did not end", k.node.ID)
+		}
+		return err
+	}},
+	{"disk-hangs", "the disk of a leader hangs for 40 s", threeNodes, false, func(ctx context.Context, s *scene) error { return s.hangDisk(ctx) }},
+}
+
+// refill is how often a full disk is filled again.
+const refill = 100 * time.Millisecond
+
+// fillDisks keeps disks full for a while.
+func (s *scene) fillDisks(ctx context.Context, list []*keeper) (err error) {
+	d := s.between(10*time.Second, 40*time.Second)
+	s.say("fill the disks of %s for %v", names(list), d.Round(time.Millisecond))
+	for _, k := range list {
+		s.health.ail(k.node.ID, full)
+		defer func() {
+			err = errors.Join(err, s.disks[k.node.ID].Empty())
+			s.health.recover(k.node.ID, full)
+		}()
+	}
+	for end := time.Now().Add(d); time.Now().Before(end) && ctx.Err() == nil; wait(ctx, refill) {
+		for _, k := range list {
+			if err := s.disks[k.node.ID].Fill(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// detachTimeout is how long strace may take to detach from a process. goneTimeout is how long a
+// keeper may take to notice that a process has ended.
+const (
+	detachTimeout = 10 * time.Second
+	goneTimeout   = 3 * time.Second
+)
+
+// trace uses strace to delay or fail the syncs of nodes for a while, also after restarts. A process
+// can have only one tracer: if another fault traces it, this one waits.
+func (s *scene) trace(ctx context.Context, list []*keeper, a ailment, inject string, d time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	errs := make([]error, len(list))
+	var traced atomic.Bool
+	var running sync.WaitGroup
+	for i, k := range list {
+		s.health.ail(k.node.ID, a)
+		running.Go(func() {
+			defer s.health.recover(k.node.ID, a)
+			for ctx.Err() == nil && errs[i] == nil {
+				if pid := k.pid(); pid != 0 && k.traced.TryLock() {
+					errs[i] = s.tamper(ctx, k, pid, inject)
+					k.traced.Unlock()
+					traced.Store(true)
+				}
+				wait(ctx, refill)
+			}
+		})
+	}
+	running.Wait()
+	if !traced.Load() {
+		return errIdle
+	}
+	return errors.Join(errs...)
+}
+
+// tamper traces one process until it ends or ctx ends.
+func (s *scene) tamper(ctx context.Context, k *keeper, pid int, inject string) error {
+	cmd := exec.Command("strace", "-f", "-qq", "-o", os.DevNull, "-p", strconv.Itoa(pid),
+		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:"+inject)
+	var said bytes.Buffer
+	cmd.Stderr = &said
+	start := time.Now()
+	p, err := proctest.StartProcess(cmd)
+	if err != nil {
+		return err
+	}
+	select {
+	case <-p.Done():
+		if k.awaitOther(pid, goneTimeout) || s.health.silentSince(k.node.ID, start) {
+			return nil // strace ended with the process, which may still hang in the kernel because of its disk
+		}
+		return fmt.Errorf("strace ended, but %s did not: %s", k.node.ID, strings.TrimSpace(said.String()))
+	case <-ctx.Done():
+	}
+	p.Terminate()
+	select {
+	case <-p.Done():
+		return nil
+	case <-time.After(detachTimeout):
+		err := p.Kill()
+		if s.health.silentSince(k.node.ID, start) {
+			return err // the process hangs in the kernel, or is paused, so strace cannot detach
+		}
+		return errors.Join(errors.New("strace does not detach from the process"), err)
+	}
+}
+
+// hangFor is how long a disk hangs. hangLimit is the time within which the group must have another
+// leader.
+const (
+	hangFor   = 40 * time.Second
+	hangLimit = 30 * time.Second
+)
+
+// hangDisk freezes the disk of a node that leads a group. The node notices that its writes hang,
+// and ends itself. But the kernel keeps the process until the disk is thawed.
+func (s *scene) hangDisk(ctx context.Context) (err error) {
+	var can []*keeper
+	for _, k := range s.keepers {
+		if s.disks[k.node.ID].freeze {
+			can = append(can, k)
+		}
+	}
+	k := can[s.rng.IntN(len(can))]
+	group := s.health.groupOf(k.node.ID, k.node.Region)
+	leading, cancel := context.WithTimeout(ctx, recoverWithin)
+	err = k.node.Lead(leading, group)
+	cancel()
+	if err != nil {
+		if s.alone && ctx.Err() == nil {
+			return err
+		}
+		s.say("%s does not lead: %v", k.node.ID, err)
+	}
+	s.say("the disk of %s, which leads %s, hangs", k.node.ID, group)
+	s.health.ail(k.node.ID, hung)
+	start := time.Now()
+	if err := s.disks[k.node.ID].hang(); err != nil {
+		return err
+	}
+	defer func() {
+		err = errors.Join(err, thaw(s.disks[k.node.ID].Mount))
+		s.health.recover(k.node.ID, hung)
+	}()
+	if s.alone {
+		took, err := s.otherLeader(ctx, k, group, start)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("the disk of %s hangs: %w", k.node.ID, err)
+		}
+		s.say("group %s has another leader and takes writes %v after its disk hung", group, took.Round(time.Millisecond))
+		s.measure.hang(took)
+	}
+	wait(ctx, hangFor-time.Since(start))
+	return nil
+}
+
+// otherLeader waits until a group has another leader, and then until a new write through another
+// node has succeeded.
+func (s *scene) otherLeader(ctx context.Context, hung *keeper, group string, start time.Time) (time.Duration, error) {
+	ctx, cancel := context.WithDeadline(ctx, start.Add(hangLimit))
+	defer cancel()
+	err := proctest.Until(ctx, func() error {
+		k := s.leaderOf(group)
+		if k == nil || k == hung {
+			return fmt.Errorf("group %s has no other leader", group)
+		}
+		since := time.Now()
+		return proctest.Until(ctx, func() error {
+			if !s.measure.lastWrite(seat{k.node.ID, group}).After(since) {
+				return fmt.Errorf("no write through %s", k.node.ID)
+			}
+			return nil
+		})
+	})
+	return time.Since(start), err
+}

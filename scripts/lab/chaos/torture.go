@@ -1,0 +1,184 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os/exec"
+	"sync"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// The durations of the parts of a round.
+const (
+	calmBefore      = 3 * time.Second // without faults at the beginning
+	shortCalmBefore = time.Second     // the same with -short
+	recoverWithin   = 60 * time.Second
+	// calmAfter is the time after the recovery. It is longer than maxLockTTL and expiryGrace
+	// together. So if a lock is still held when everything is read at the end, it did not expire in
+	// time.
+	calmAfter     = 4 * time.Second
+	progressEvery = 30 * time.Second
+)
+
+var errNotReady = errors.New("the node is not ready")
+
+// torture runs one round after the other until the time is over or there is a violation.
+func (r *rig) torture(ctx context.Context, s *schedule) error {
+	for _, tool := range tools(s.list) {
+		if _, err := exec.LookPath(tool); err != nil {
+			return fmt.Errorf("%w: scripts/install-tools.sh installs it", err)
+		}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watch sync.WaitGroup
+	watch.Go(func() { r.watch(ctx) })
+	if !r.o.goOn {
+		watch.Go(func() {
+			select {
+			case <-r.faults.first:
+				cancel()
+			case <-ctx.Done():
+			}
+		})
+	}
+	var j judges
+	rounds := 0
+	run := func(plan ...planned) {
+		if ctx.Err() == nil {
+			rounds++
+			j.judge(r, r.round(ctx, rounds, plan))
+		}
+	}
+	for end := time.Now().Add(r.o.duration); time.Now().Before(end) && ctx.Err() == nil; {
+		run(s.next()...)
+	}
+	var err error
+	if r.o.duration >= longRun {
+		for _, p := range s.uncovered(r.measure.injections()) {
+			run(p)
+		}
+		if missing := s.uncovered(r.measure.injections()); len(missing) > 0 {
+			err = fmt.Errorf("a run of %v has to inject these faults, but they had no effect: %s", r.o.duration, title(missing))
+		}
+	}
+	j.busy.Wait()
+	if err := r.measure.searches.Err(); err != nil {
+		r.faults.add("%v", err)
+	}
+	complete := ctx.Err() == nil
+	cancel()
+	watch.Wait()
+	if !complete {
+		return nil
+	}
+	return errors.Join(err, r.serializable.vacuous(r.o.topology))
+}
+
+// round opens a window, injects faults, waits until the cluster has recovered, and returns the
+// closed window.
+func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
+	c := r.clients
+	c.window = newWindow(n, r.o.clients, r.o.seed)
+	r.health.setQuiet(false)
+	r.changing.Store(false)
+	c.gate.Unlock()
+	stopAppends := r.startAppends(ctx, c.window)
+
+	kind := title(plan)
+	if len(plan) > 1 {
+		kind = "several at once"
+	}
+	r.measure.begin(kind)
+	r.say("round %d: %s", n, title(plan))
+	calm := calmBefore
+	if r.o.short {
+		calm = shortCalmBefore
+	}
+	wait(ctx, calm)
+	var running sync.WaitGroup
+	for _, p := range plan {
+		s := &scene{rig: r, rng: rand.New(rand.NewPCG(p.seed, 0)), alone: len(plan) == 1}
+		running.Go(func() {
+			switch err := p.run(ctx, s); {
+			case ctx.Err() != nil: // the run was interrupted
+			case errors.Is(err, errIdle):
+				r.say("%s: %v", p.name, err)
+			case err != nil:
+				r.faults.add("round %d, %s: %v", n, p.name, err)
+			default:
+				r.measure.injected(p.name)
+			}
+		})
+	}
+	running.Wait()
+	healed := time.Now()
+	recovering, cancel := context.WithTimeout(ctx, recoverWithin)
+	err := errors.Join(r.awaitReady(recovering), proctest.Until(recovering, r.learnGroups), r.reachable(recovering, r.keepers, healed))
+	cancel()
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		r.faults.add("round %d, %s: not recovered %v after the fault: %v", n, title(plan), recoverWithin, err)
+	default:
+		took := time.Since(healed)
+		c.window.heal()
+		r.measure.recovered(took)
+		r.say("recovered after %v", took.Round(time.Millisecond))
+	}
+	wait(ctx, calmAfter)
+
+	stopAppends()
+	close(c.window.leave)
+	c.gate.Lock() // waits until no operation is under way
+	r.health.setQuiet(true)
+	if ctx.Err() != nil {
+		return c.window // with the history so far
+	}
+	r.rest(ctx)
+	if err := c.window.finish(r); err != nil && ctx.Err() == nil {
+		r.faults.add("round %d: reading at the end: %v", n, err)
+	}
+	return c.window
+}
+
+func wait(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// watch checks the processes regularly, and prints the progress.
+func (r *rig) watch(ctx context.Context) {
+	look, tell := time.NewTicker(5*watchEvery), time.NewTicker(progressEvery)
+	defer look.Stop()
+	defer tell.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-look.C:
+			r.peaks()
+		case <-tell.C:
+			r.say("%s", r.progress())
+		}
+	}
+}
+
+// tools are the programs that some faults need.
+func tools(list []*nemesis) []string {
+	used := []string{}
+	for _, n := range list {
+		switch n.name {
+		case "disk-slow", "disk-fails":
+			used = append(used, "strace")
+		case "disk-hangs":
+			used = append(used, "fsfreeze")
+		}
+	}
+	return used
+}

@@ -1,0 +1,230 @@
+package clients
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// hungSuite needs a cluster of its own, with a supervisor that kills a process that hangs.
+const hungSuite = "a node that hangs"
+
+const (
+	// silence is how long a node may send no sign of life before the supervisor kills it.
+	silence = 3 * time.Second
+	// handover is how long the next holder of a lock may have to wait after the release.
+	handover = 5 * time.Second
+	// upTime is how long the start of a node may take.
+	upTime = 30 * time.Second
+)
+
+// hungNode is a cluster of three nodes. The first one is stopped.
+type hungNode struct {
+	cluster    *proctest.Cluster
+	supervisor *proctest.Supervisor
+	healthy    string // the address of another node
+	phononctl  string
+	programs   string
+	// phononPython is the directory of phonond's package for Python.
+	phononPython string
+}
+
+// lockers are the clients that are measured.
+var lockers = []struct {
+	name string
+	open func(ctx context.Context, h *hungNode, addrs []string, key string) (locker, error)
+}{
+	{"Go client", newGoProcess}, {"phononctl lock", newLockCommand}, {"Python package", newPhononLocker}, {"go-redis", newPlainGo}, {"redis-py", newPlainPython},
+}
+
+// handedOver has the measurements of a client.
+type handedOver struct {
+	took           time.Duration // the time from the release until the next client has the lock
+	holder, waiter error         // why a program could not go on, nil if it could
+}
+
+// nodeThatHangs runs two programs of each client that share a lock. One of them is connected to a
+// node that is stopped with SIGSTOP at the moment of the release.
+func nodeThatHangs(ctx context.Context, r *report) error {
+	dir, err := os.MkdirTemp("", "phonond-hung-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	h := &hungNode{programs: r.programs, phononPython: r.phononPython(), phononctl: filepath.Join(dir, "phononctl")}
+	if out, err := exec.CommandContext(ctx, "go", "build", "-o", h.phononctl, proctest.Package("cmd/phononctl")).CombinedOutput(); err != nil {
+		return fmt.Errorf("go build: %w\n%s", err, out)
+	}
+	if err := h.start(ctx, r.program, dir); err != nil {
+		return err
+	}
+	defer h.supervisor.Close()
+	defer h.cluster.Close()
+	fmt.Printf("%-15s  %-8s  %-10s  %-12s  %s\n", "CLIENT", "AT HUNG", "NEXT AFTER", "HOLDER", "WAITER")
+	var failed []error
+	for _, hung := range []string{"waiter", "holder"} {
+		results := make([]handedOver, len(lockers))
+		if err := h.hang(ctx, hung, results); err != nil {
+			return fmt.Errorf("%s at the node: %w", hung, err)
+		}
+		for i, got := range results {
+			name := lockers[i].name
+			fmt.Printf("%-15s  %-8s  %-10s  %-12s  %s\n", name, hung, fmt.Sprintf("%.1f s", got.took.Seconds()), wentOn(got.holder), wentOn(got.waiter))
+			err := errors.Join(got.holder, got.waiter)
+			if err == nil && got.took > handover {
+				err = fmt.Errorf("the next holder waited for %v", got.took)
+			}
+			if err != nil {
+				failed = append(failed, fmt.Errorf("%s, %s at the node that hangs: %w", name, hung, err))
+			}
+		}
+	}
+	return errors.Join(failed...)
+}
+
+func wentOn(err error) string {
+	if err != nil {
+		return "did not"
+	}
+	return "went on"
+}
+
+// start starts the cluster. The node that will be stopped leads no group.
+func (h *hungNode) start(ctx context.Context, program, dir string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	if h.supervisor, err = proctest.NewSupervisor(dir, "first", silence); err != nil {
+		return err
+	}
+	h.cluster, err = proctest.New(proctest.Options{
+		Program: program, Dir: dir, Regions: []proctest.Region{{Name: first, Nodes: 3}},
+		Host: func(node, _ string) (host proctest.Host, err error) {
+			if node == first+"-1" {
+				host.Enter = h.supervisor.Enter()
+			}
+			return host, nil
+		},
+	})
+	if err != nil {
+		return err
+	}
+	if err := h.cluster.Start(ctx); err != nil {
+		return err
+	}
+	h.healthy = h.cluster.Nodes()[1].RESP
+	return h.settle(ctx)
+}
+
+// settle transfers the leads of the first node to others.
+func (h *hungNode) settle(ctx context.Context) error {
+	return proctest.Until(ctx, func() error {
+		groups, err := h.cluster.Nodes()[1].Groups()
+		if err != nil {
+			return err
+		}
+		for _, g := range groups {
+			if g.Leader == h.cluster.Nodes()[0].ID {
+				proctest.Ask(h.healthy, "PHONON.TRANSFER-LEADER", g.Name, h.cluster.Nodes()[1].ID)
+				return fmt.Errorf("the node leads %s", g.Name)
+			}
+		}
+		return nil
+	})
+}
+
+// hang stops the first node while the holder or the waiter of each client is connected to it. All
+// locks are released at the same moment. It also does the work of the supervisor.
+func (h *hungNode) hang(ctx context.Context, who string, results []handedOver) error {
+	node := h.cluster.Nodes()[0]
+	atNode := []string{node.RESP, h.healthy, h.cluster.Nodes()[2].RESP}
+	elsewhere := []string{h.healthy, h.cluster.Nodes()[2].RESP, node.RESP}
+	pairs := make([][2]locker, len(lockers))
+	has := make([]chan error, len(lockers))
+	for i, l := range lockers {
+		key := fmt.Sprintf("lock-%s-%d", who, i)
+		addrs := [][]string{elsewhere, atNode}
+		if who == "holder" {
+			slices.Reverse(addrs)
+		}
+		for n := range pairs[i] {
+			program, err := l.open(ctx, h, addrs[n], key)
+			if err != nil {
+				return fmt.Errorf("%s: %w", l.name, err)
+			}
+			defer program.end()
+			pairs[i][n] = program
+		}
+		holder, waiter := pairs[i][0], pairs[i][1]
+		if err := holder.take(ctx); err != nil {
+			return fmt.Errorf("%s: %w", l.name, err)
+		}
+		has[i] = make(chan error, 1)
+		go func() { has[i] <- waiter.take(ctx) }()
+		err := proctest.Until(ctx, func() error {
+			if !waiter.waits() {
+				return fmt.Errorf("%s does not wait", l.name)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if err := node.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	restarted := make(chan error, 1)
+	go func() { restarted <- h.supervise(ctx) }()
+	err := together(len(lockers), func(i int) error {
+		results[i] = handOver(ctx, pairs[i][0], pairs[i][1], has[i])
+		return nil
+	})
+	return errors.Join(err, <-restarted)
+}
+
+// supervise kills the node when it has been silent for too long, and starts it again.
+func (h *hungNode) supervise(ctx context.Context) error {
+	if err := h.supervisor.Silent(ctx); err != nil {
+		return err
+	}
+	node := h.cluster.Nodes()[0]
+	if err := errors.Join(node.Kill(), node.Start()); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, upTime)
+	defer cancel()
+	return node.Ready(ctx)
+}
+
+// handOver has the holder release the lock, and measures until the waiter has it. Then each of them
+// must get the lock once more.
+func handOver(ctx context.Context, holder, waiter locker, has <-chan error) (got handedOver) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	began, gave := time.Now(), make(chan error, 1)
+	go func() { gave <- holder.give(ctx) }()
+	select {
+	case got.waiter = <-has:
+	case <-ctx.Done():
+		got.waiter = errors.New("the waiter never got the lock")
+	}
+	got.took = time.Since(began)
+	if got.holder = <-gave; got.holder != nil || got.waiter != nil {
+		return got
+	}
+	if got.waiter = waiter.give(ctx); got.waiter == nil {
+		got.holder = errors.Join(holder.take(ctx), holder.give(ctx))
+	}
+	if got.holder == nil && got.waiter == nil {
+		got.waiter = errors.Join(waiter.take(ctx), waiter.give(ctx))
+	}
+	return got
+}

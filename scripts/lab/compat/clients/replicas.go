@@ -1,0 +1,110 @@
+package clients
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// replicasSuite needs a cluster that presents itself as a Redis Cluster, which a redis-server does not.
+const replicasSuite = "reading from replicas"
+
+// readFromReplicas lets clients read from replicas by their own settings, at a cluster of its own: the others do not expect a Redis Cluster.
+func readFromReplicas(ctx context.Context, r *report) error {
+	dir, err := os.MkdirTemp("", "phonond-replicas-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	servers, err := startCluster(ctx, dir, "--resp-cluster-enabled=true")
+	if err != nil {
+		return err
+	}
+	defer servers.stop()
+	here := *r
+	here.nodes = servers.nodes
+	return here.all(ctx, []check{
+		{"go-redis, ReadOnly", func(ctx context.Context) error {
+			return here.goRedisReads(ctx, func(o *redis.ClusterOptions) { o.ReadOnly = true })
+		}},
+		{"go-redis, RouteRandomly", func(ctx context.Context) error {
+			return here.goRedisReads(ctx, func(o *redis.ClusterOptions) { o.RouteRandomly = true })
+		}},
+		{"redis-py", func(ctx context.Context) error {
+			return here.programReads(ctx, "/usr/bin/python3", "python/replicas.py", "replicas:python")
+		}},
+		{"ioredis", func(ctx context.Context) error {
+			return here.programReads(ctx, "node", "node/replicas.mjs", "replicas:node")
+		}},
+	})
+}
+
+func (r *report) goRedisReads(ctx context.Context, change func(o *redis.ClusterOptions)) error {
+	o := &redis.ClusterOptions{Addrs: []string{r.node()}}
+	change(o)
+	c := redis.NewClusterClient(o)
+	defer c.Close()
+	before, err := r.nearReads()
+	if err != nil {
+		return err
+	}
+	if err := c.Set(ctx, "replicas", "v", 0).Err(); err != nil {
+		return err
+	}
+	return proctest.Until(ctx, func() error {
+		for range 100 {
+			if v, err := c.Get(ctx, "replicas").Result(); err != nil || v != "v" {
+				return fmt.Errorf("GET: %q, %w", v, err)
+			}
+		}
+		return r.someNear(before)
+	})
+}
+
+// programReads runs a program that sets a key and reads it until its value is "enough". It gets that value when replicas have
+// answered some of the reads: they cannot answer the first ones, because they hear of a write a moment after the leader.
+func (r *report) programReads(ctx context.Context, interpreter, path, key string) error {
+	before, err := r.nearReads()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	near := make(chan error, 1)
+	go func() {
+		err := proctest.Until(ctx, func() error { return r.someNear(before) })
+		if err == nil {
+			_, err = proctest.Ask(r.node(), "SET", key, "enough")
+		}
+		near <- err
+	}()
+	if err := r.execute(ctx, interpreter, filepath.Join(r.programs, path)); err != nil {
+		cancel()
+		return errors.Join(err, <-near)
+	}
+	return <-near
+}
+
+// someNear returns an error unless replicas have answered some reads since there were so many.
+func (r *report) someNear(before int64) error {
+	now, err := r.nearReads()
+	if err == nil && now < before+10 {
+		err = fmt.Errorf("replicas have answered %d reads", now-before)
+	}
+	return err
+}
+
+// nearReads returns how many reads replicas have answered, in all regions.
+func (r *report) nearReads() (total int64, err error) {
+	regions, err := proctest.Ask(r.node(), "PHONON.REGIONS")
+	for _, region := range regions.Elems {
+		total += region.Field("near_reads").Int
+	}
+	return total, err
+}

@@ -1,0 +1,47 @@
+package commands
+
+import (
+	"strconv"
+	"strings"
+)
+
+// Commands about the functions that functionSession loads.
+var functionForms = shapes(`
+FUNCTION LIST < LIBRARYNAME one|t*|ONE|x| , WITHCODE , x >
+FUNCTION DELETE one|two|x
+FUNCTION FLUSH ( ASYNC|SYNC|x )
+FUNCTION STATS|KILL|x ( x )
+FUNCTION RESTORE field ( FLUSH|APPEND|REPLACE|x ) ( x )
+FUNCTION LOAD ( REPLACE|x ) field|
+FCALL|FCALL_RO a|b|A|x 0|2|x|-1 value value
+`)
+
+// functionSession loads small libraries, and calls their functions. Their texts are those of random scripts.
+func functionSession(d *drawer) (steps []step) {
+	for len(steps) < length/4 {
+		if d.chance(4) {
+			steps = append(steps, draw(d, functionForms))
+			continue
+		}
+		w := &scripter{drawer: d}
+		body := strings.NewReplacer("KEYS", "keys", "ARGV", "args").Replace(w.script())
+		if strings.Contains(body, "coroutine") {
+			continue // scripts show that difference
+		}
+		name := d.one("a", "b")
+		code := "#!lua name=" + d.one("one", "two") + "\nredis.register_function{function_name='" + name + "'" +
+			d.one("", "", ", flags={}", ", flags={'no-writes'}", ", flags={'allow-oom', 'allow-stale'}", ", flags={'x'}", ", description='x'") +
+			", callback=function(keys, args) " + body + "\nend}"
+		load := step{args: []string{"FUNCTION", "LOAD", "REPLACE", code}}
+		if d.chance(4) {
+			load.args = []string{"FUNCTION", "LOAD", code}
+		}
+		args := append([]string{d.one("FCALL", "FCALL", "FCALL", "FCALL_RO"), name, strconv.Itoa(len(w.keys))}, w.keys...)
+		call := step{args: append(args, w.argv()...)}
+		if w.unordered {
+			call.rule = &rule{deep: true}
+		}
+		steps = append(steps, load, call)
+	}
+	return steps
+}

@@ -1,0 +1,195 @@
+package commands
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The shape of a command is written as on the pages of Redis, with marks for the parts that are
+// chosen at random:
+//
+//	word       itself, or a random value if it is in words
+//	a|b        one of them
+//	x...       x one to three times
+//	#key       a number, and mostly as many keys
+//	( x y )    x y, or nothing
+//	< a , b >  any of a, b, in any order
+//
+// node is a part of a shape.
+type node struct {
+	kind  byte // 'w', '(' or '<', or 's' for a sequence
+	word  string
+	parts []node
+}
+
+// parse parses a shape.
+func parse(shape string) node {
+	n, rest := parseSeq(strings.Fields(shape))
+	if len(rest) > 0 {
+		panic("compat: unbalanced " + shape)
+	}
+	return n
+}
+
+func parseSeq(tokens []string) (n node, rest []string) {
+	n.kind = 's'
+	for len(tokens) > 0 {
+		switch t := tokens[0]; t {
+		case ")", ">", ",":
+			return n, tokens
+		case "(":
+			inner, rest := parseSeq(tokens[1:])
+			n.parts = append(n.parts, node{kind: '(', parts: []node{inner}})
+			tokens = rest[1:]
+		case "<":
+			options := node{kind: '<'}
+			for tokens[0] != ">" {
+				var option node
+				option, tokens = parseSeq(tokens[1:])
+				options.parts = append(options.parts, option)
+			}
+			n.parts = append(n.parts, options)
+			tokens = tokens[1:]
+		default:
+			n.parts = append(n.parts, node{kind: 'w', word: t})
+			tokens = tokens[1:]
+		}
+	}
+	return n, nil
+}
+
+// drawer creates random commands from shapes.
+type drawer struct {
+	*rand.Rand
+	tag    string // the beginning of all keys
+	plain  bool   // create no commands with a wrong number of arguments or wrong values
+	unique int64
+}
+
+func newDrawer(seed uint64) *drawer {
+	return &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), tag: "{t}"}
+}
+
+// one returns a random element of a list.
+func (d *drawer) one(list ...string) string { return list[d.IntN(len(list))] }
+
+// chance returns true once in n times.
+func (d *drawer) chance(n int) bool { return d.IntN(n) == 0 }
+
+// command creates a random command from a shape, and now and then an invalid one.
+func (d *drawer) command(shape node) []string {
+	args := d.expand(nil, shape)
+	if d.plain {
+		return args
+	}
+	switch d.IntN(60) {
+	case 0: // an argument is missing
+		if len(args) > 1 {
+			at := 1 + d.IntN(len(args)-1)
+			args = slices.Delete(args, at, at+1)
+		}
+	case 1: // there is an additional argument
+		args = append(args, d.word("junk"))
+	case 2: // an argument is wrong
+		if len(args) > 2 {
+			args[2+d.IntN(len(args)-2)] = d.word("junk")
+		}
+	}
+	return args
+}
+
+func (d *drawer) expand(args []string, n node) []string {
+	switch n.kind {
+	case 's':
+		for _, p := range n.parts {
+			args = d.expand(args, p)
+		}
+	case '(':
+		if d.chance(2) {
+			args = d.expand(args, n.parts[0])
+		}
+	case '<':
+		for _, i := range d.Perm(len(n.parts)) {
+			if d.IntN(len(n.parts)+1) < 2 {
+				args = d.expand(args, n.parts[i])
+			}
+		}
+	case 'w':
+		word, times := n.word, 1
+		if w, ok := strings.CutSuffix(word, "..."); ok {
+			word, times = w, 1+d.IntN(3)
+		}
+		if keys, ok := strings.CutPrefix(word, "#"); ok {
+			times = 1 + d.IntN(3)
+			count := strconv.Itoa(times)
+			if !d.plain && d.chance(12) {
+				count = d.word("numkeys")
+			}
+			word, args = keys, append(args, count)
+		}
+		for range times {
+			args = append(args, d.word(word))
+		}
+	}
+	return args
+}
+
+// word returns a random value for a word of a shape.
+func (d *drawer) word(word string) string {
+	if choices := strings.Split(word, "|"); len(choices) > 1 {
+		word = d.one(choices...)
+	}
+	if pool, ok := strings.CutSuffix(word, "key"); ok {
+		return d.key(pool)
+	}
+	if word == "ttl" || word == "ttlms" || word == "later" || word == "laterms" {
+		return d.deadline(word)
+	}
+	if list, ok := words[word]; ok {
+		return d.one(list...)
+	}
+	if d.chance(6) && !d.plain { // in lower or upper case
+		b := []byte(word)
+		for i := range b {
+			if d.chance(2) {
+				b[i] = strings.ToLower(word)[i]
+			}
+		}
+		return string(b)
+	}
+	return word
+}
+
+// pools has the types that keys mostly have, by their names. HyperLogLogs have keys with a P, which are not among them:
+// PFCOUNT changes their strings in Redis, so other commands on strings would give other replies.
+const pools = "shlezbigx"
+
+// key returns a random key, mostly from the pool. If the name of the pool is in upper case, it is
+// always from the pool.
+func (d *drawer) key(pool string) string {
+	if pool == "" || pool != strings.ToUpper(pool) && d.chance(8) {
+		pool = string(pools[d.IntN(len(pools))])
+	}
+	return d.tag + pool + strconv.Itoa(1+d.IntN(3))
+}
+
+// deadline returns a random time to live or absolute time. No two are equal, because then the order
+// of two deadlines could depend on a millisecond.
+func (d *drawer) deadline(word string) string {
+	if !d.plain && d.chance(4) {
+		return d.one(words["bad"+word]...)
+	}
+	d.unique++
+	n := 100_000 + 7*d.unique + int64(d.IntN(3))*1_000_003
+	switch word {
+	case "ttlms":
+		n *= 1000
+	case "later":
+		n += 4_000_000_000
+	case "laterms":
+		n = (n + 4_000_000_000) * 1000
+	}
+	return strconv.FormatInt(n, 10)
+}

@@ -1,0 +1,332 @@
+package commands
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/redisproto/resp"
+)
+
+// op is what a step does.
+type op int
+
+const (
+	opDo   op = iota // send a command and wait for its reply
+	opSend           // send a command that may block, and wait until it blocks or has a reply
+	opSay            // send a command over a connection that receives messages
+	opHear           // collect the messages of such a connection
+	opScan           // iterate to the end with a SCAN command; args has "0" as its cursor
+	opCopy           // DUMP args[1], then RESTORE args[2] with the payload and the other args
+	opPop            // SPOP, after which all servers get the remaining set of Redis
+	opGone           // wait until a key has expired
+)
+
+// step is one action of a client.
+type step struct {
+	conn int
+	op   op
+	args []string
+	rule *rule // how the replies are compared; nil for the rule of the command
+}
+
+func (s step) String() string {
+	words := make([]string, len(s.args))
+	for i, a := range s.args {
+		if words[i] = a; a == "" || strconv.Quote(a) != `"`+a+`"` || strings.ContainsAny(a, " '") {
+			words[i] = strconv.Quote(a)
+		}
+	}
+	text := strings.Join(words, " ")
+	if s.op != opDo {
+		text = fmt.Sprintf("%s [%s]", text, [...]string{"", "send", "say", "hear", "scan", "copy", "pop", "gone"}[s.op])
+	}
+	return fmt.Sprintf("%d> %s", s.conn, text)
+}
+
+// outcome is the result of a step.
+type outcome struct {
+	v resp.Value // kind None if the command is still waiting
+	// served has the replies to waiting connections that this step has caused.
+	served []served
+}
+
+type served struct {
+	conn int
+	v    resp.Value
+}
+
+// player sends steps to a server.
+type player struct {
+	srv     *server
+	proto   int
+	guide   []outcome // the outcomes of Redis; nil for Redis itself
+	conns   map[int]*conn
+	waiting []int                // connections whose command has no reply yet
+	heard   map[int][]resp.Value // the messages received by each connection
+	nonce   int
+}
+
+// play sends the steps to the server and returns their outcomes, with an error those before it.
+func play(srv *server, proto int, steps []step, guide []outcome) (outs []outcome, err error) {
+	if err := srv.clean(); err != nil {
+		return nil, fmt.Errorf("before the first step: %w", err)
+	}
+	p := &player{srv: srv, proto: proto, guide: guide, conns: map[int]*conn{}, heard: map[int][]resp.Value{}}
+	defer func() {
+		for _, c := range p.conns {
+			c.Close()
+		}
+	}()
+	for len(outs) < len(steps) {
+		at := len(outs)
+		end := at + 1
+		for len(p.waiting) == 0 && end < len(steps) && end-at < maxPipeline && steps[end].follows(steps[at]) {
+			end++
+		}
+		got, err := p.steps(at, steps[at:end])
+		outs = append(outs, got...)
+		if err != nil {
+			return outs, err
+		}
+	}
+	return outs, nil
+}
+
+// follows reports whether a step may be sent together with an earlier one.
+func (s step) follows(first step) bool {
+	return first.op == opDo && s.op == opDo && s.conn == first.conn && nameOf(s.args) != "script|debug" // Redis refuses it in a pipeline
+}
+
+// maxPipeline is how many commands are sent together at most.
+const maxPipeline = 256
+
+// conn returns the connection with a number, and opens it if necessary.
+func (p *player) conn(n int) (*conn, error) {
+	if c := p.conns[n]; c != nil {
+		return c, nil
+	}
+	c, err := dial(p.srv.addr, p.proto)
+	if err == nil {
+		p.conns[n] = c
+	}
+	return c, err
+}
+
+// steps executes one step, or several for one connection. at is the number of the first.
+func (p *player) steps(at int, steps []step) ([]outcome, error) {
+	s := steps[0]
+	c, err := p.conn(s.conn)
+	if err != nil {
+		return nil, err
+	}
+	if slices.Contains(p.waiting, s.conn) {
+		return []outcome{{}}, nil // as with Redis
+	}
+	if s.op == opDo {
+		commands := make([][]string, len(steps))
+		for i, s := range steps {
+			commands[i] = p.named(s.args)
+		}
+		replies, err := c.pipe(commands)
+		outs := make([]outcome, len(replies))
+		for i, v := range replies {
+			outs[i].v = v
+		}
+		if err == nil && len(p.waiting) > 0 {
+			outs[len(outs)-1].served, err = p.settle(at)
+		}
+		return outs, err
+	}
+	out, err := p.special(at, s, c)
+	if err == nil && len(p.waiting) > 0 {
+		out.served, err = p.settle(at)
+	}
+	return []outcome{out}, err
+}
+
+// named replaces "@n" by the id of connection n.
+func (p *player) named(args []string) []string {
+	for i, a := range args {
+		if n, err := strconv.Atoi(strings.TrimPrefix(a, "@")); err == nil && strings.HasPrefix(a, "@") {
+			args = slices.Clone(args)
+			args[i] = "0"
+			if c := p.conns[n]; c != nil {
+				args[i] = c.id
+			}
+		}
+	}
+	return args
+}
+
+func (p *player) special(at int, s step, c *conn) (out outcome, err error) {
+	switch s.op {
+	case opSend:
+		p.waiting = append(p.waiting, s.conn)
+		return outcome{}, c.send(s.args)
+	case opSay:
+		if err := c.send(s.args); err != nil {
+			return outcome{}, err
+		}
+		return outcome{}, p.hear(c, s.conn, 0)
+	case opHear:
+		n := 0
+		if p.guide != nil {
+			n = len(p.guide[at].v.Elems)
+		}
+		err := p.hear(c, s.conn, n)
+		out.v = resp.List(p.heard[s.conn]...)
+		delete(p.heard, s.conn)
+		return out, err
+	case opScan:
+		out.v, err = scan(c, s.args)
+	case opCopy:
+		out.v, err = restore(c, s.args)
+	case opPop:
+		if out.v, err = c.do(s.args...); err == nil && p.guide != nil {
+			err = follow(c, s.args[1], out.v, p.guide[at].v)
+		}
+	case opGone:
+		err = waitUntil("a key expires", func() (bool, error) {
+			v, err := c.do("EXISTS", s.args[0])
+			return v.Int == 0, err
+		})
+	}
+	return out, err
+}
+
+// hear returns the messages that a connection has received since the last opHear, and waits until
+// there are n.
+func (p *player) hear(c *conn, number, n int) error {
+	p.nonce++
+	list, err := c.stream(n-len(p.heard[number]), p.nonce)
+	p.heard[number] = append(p.heard[number], list...)
+	return err
+}
+
+// settle waits until all clients that this step serves have their replies, and returns these. Redis
+// reports how many clients are blocked; the other servers must do the same as Redis. The number may
+// have been counted before the last command was executed. So it is valid only if no reply has
+// arrived since the previous request for it.
+func (p *player) settle(at int) (list []served, err error) {
+	if p.guide != nil {
+		for _, s := range p.guide[at].served {
+			v, err := p.conns[s.conn].receive()
+			if err != nil {
+				return list, fmt.Errorf("connection %d still waits, but Redis has answered: %w", s.conn, err)
+			}
+			list = append(list, served{s.conn, v})
+			p.answered(s.conn)
+		}
+	}
+	err = waitUntil("those who are unanswered are blocked", func() (bool, error) {
+		waiting := len(p.waiting)
+		settled, err := p.srv.blocked(waiting)
+		if err != nil {
+			return false, err
+		}
+		for _, w := range slices.Clone(p.waiting) {
+			select {
+			case v, ok := <-p.conns[w].in:
+				if !ok {
+					return false, p.conns[w].err
+				}
+				list = append(list, served{w, v})
+				p.answered(w)
+			default:
+			}
+		}
+		return settled && waiting == len(p.waiting), nil
+	})
+	slices.SortFunc(list, func(a, b served) int { return a.conn - b.conn })
+	return list, err
+}
+
+func (p *player) answered(conn int) {
+	p.waiting = slices.DeleteFunc(p.waiting, func(w int) bool { return w == conn })
+}
+
+// maxRounds is the limit for an iteration that does not end.
+const maxRounds = 10_000
+
+// scan returns all elements of an iteration, or the first error.
+func scan(c *conn, args []string) (resp.Value, error) {
+	args = slices.Clone(args)
+	cursor := slices.Index(args, "0")
+	seen := map[string]resp.Value{}
+	size := 1
+	if cmd := strings.ToUpper(args[0]); cmd == "HSCAN" || cmd == "ZSCAN" {
+		size = 2
+	}
+	for range maxRounds {
+		v, err := c.do(args...)
+		if err != nil || len(v.Elems) != 2 {
+			return v, err
+		}
+		for group := range slices.Chunk(v.Elems[1].Elems, size) {
+			seen[fmt.Sprint(group)] = resp.List(group...)
+		}
+		if args[cursor] = v.Elems[0].Str; args[cursor] == "0" {
+			return sorted(resp.List(slices.Collect(maps.Values(seen))...), 1, false), nil
+		}
+	}
+	return resp.Value{}, errors.New("an iteration does not end")
+}
+
+// restore copies a value with DUMP and RESTORE, and returns the reply to RESTORE, or the nil of
+// DUMP.
+func restore(c *conn, args []string) (resp.Value, error) {
+	v, err := c.do("DUMP", args[1])
+	if err != nil || v.Kind != resp.Bulk {
+		return v, err
+	}
+	payload := v.Str
+	if args[0] == "DAMAGE" {
+		b := []byte(payload)
+		b[len(b)/2] ^= 1
+		payload = string(b)
+	}
+	return c.do(slices.Concat([]string{"RESTORE", args[2], args[3], payload}, args[4:])...)
+}
+
+// follow replaces the set by the one that Redis has, after each server has popped random members.
+func follow(c *conn, key string, mine, theirs resp.Value) error {
+	add, remove := []string{"SADD", key}, []string{"SREM", key}
+	a, b := texts(mine), texts(theirs)
+	if len(a) != len(b) {
+		return nil // this will be reported as a difference
+	}
+	for _, m := range a {
+		if !slices.Contains(b, m) {
+			add = append(add, m)
+		}
+	}
+	for _, m := range b {
+		if !slices.Contains(a, m) {
+			remove = append(remove, m)
+		}
+	}
+	for _, args := range [][]string{add, remove} {
+		if len(args) == 2 {
+			continue
+		}
+		if _, err := c.must(args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// texts returns the bulk strings in a value.
+func texts(v resp.Value) (list []string) {
+	if v.Kind == resp.Bulk {
+		return []string{v.Str}
+	}
+	for _, e := range v.Elems {
+		list = append(list, texts(e)...)
+	}
+	return list
+}

@@ -1,0 +1,105 @@
+package commands
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strconv"
+	"time"
+)
+
+// server is one of the compared servers.
+type server struct {
+	name   string
+	addr   string
+	ctl    *conn
+	nodes  []*conn // connections to all nodes of phonond; none for Redis
+	groups bool    // its keys are in several groups
+}
+
+func newServer(name, addr string) (*server, error) {
+	ctl, err := dial(addr, 2)
+	if err != nil {
+		return nil, err
+	}
+	s := &server{name: name, addr: addr, ctl: ctl}
+	list, err := ctl.do("PHONON.MEMBERS")
+	if err != nil || list.IsError() {
+		return s, err // an error reply counts as a reply
+	}
+	for _, node := range list.Elems {
+		c, err := dial(node.Field("resp_addr").Str, 2)
+		if err != nil {
+			return nil, err
+		}
+		s.nodes = append(s.nodes, c)
+	}
+	return s, nil
+}
+
+// awaitStreams waits until the nodes have found out that all of them have streams.
+func (s *server) awaitStreams(ctx context.Context) error {
+	for {
+		if v, err := s.ctl.do("XLEN", "x"); err != nil || !v.IsError() {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%s has no streams: %w", s.name, ctx.Err())
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+var (
+	blockedClients = regexp.MustCompile(`blocked_clients:(\d+)`)
+	groupWaiting   = regexp.MustCompile(`(?m)^group_.*,waiting=(\d+),`)
+)
+
+// blocked reports whether n clients are blocked, according to the server. phonond counts a client
+// before the group's leader has received its call, and until then a command of another client may
+// overtake it. So the counts of the leaders must be the same.
+func (s *server) blocked(n int) (bool, error) {
+	clients, err := sum(s.ctl, "clients", blockedClients)
+	if err != nil || clients != n || len(s.nodes) == 0 {
+		return err == nil && clients == n, err
+	}
+	known := 0
+	for _, node := range s.nodes {
+		here, err := sum(node, "phonond", groupWaiting)
+		if err != nil {
+			return false, err
+		}
+		known += here
+	}
+	return known == n, nil
+}
+
+// sum returns the sum of a field of INFO over all nodes.
+func sum(c *conn, section string, field *regexp.Regexp) (total int, err error) {
+	v, err := c.must("INFO", section)
+	if err != nil {
+		return 0, err
+	}
+	found := field.FindAllStringSubmatch(v.Str, -1)
+	if found == nil {
+		return 0, fmt.Errorf("INFO %s has no %v", section, field)
+	}
+	for _, m := range found {
+		n, err := strconv.Atoi(m[1])
+		if err != nil {
+			return 0, err
+		}
+		total += n
+	}
+	return total, nil
+}
+
+// clean restores the initial state of the server.
+func (s *server) clean() error {
+	if err := waitUntil("no client waits", func() (bool, error) { return s.blocked(0) }); err != nil {
+		return err
+	}
+	_, err := s.ctl.pipe([][]string{{"FLUSHALL"}, {"SCRIPT", "FLUSH"}, {"FUNCTION", "FLUSH"}, {"CONFIG", "SET", "notify-keyspace-events", ""}})
+	return err
+}

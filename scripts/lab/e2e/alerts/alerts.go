@@ -1,0 +1,188 @@
+//go:build unix
+
+// Package alerts breaks a cluster of real processes in the ways that the alerts in docs/monitoring are for, and checks that a real
+// Prometheus fires them, and no others. "make alerts" runs it.
+package alerts
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/cluster/transport"
+	"phonond/cluster/transport/pki"
+	"phonond/scripts/harness/proctest"
+)
+
+const (
+	// patience is how long an alert may take to fire. Delays of more than 15 s are left out.
+	patience = time.Minute
+	// diskSize is the size of each node's disk.
+	diskSize = 64 << 20
+	// maxClients is the limit of clients, which the program exceeds.
+	maxClients = 50
+)
+
+// Run runs the program with the arguments of the command line.
+func Run(ctx context.Context, args []string) (err error) {
+	fs := flag.NewFlagSet("alerts", flag.ContinueOnError)
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	if os.Geteuid() != 0 {
+		again := proctest.AsRoot(ctx, os.Args[1:]...)
+		again.Stdout, again.Stderr = os.Stdout, os.Stderr
+		return again.Run()
+	}
+	dir, err := os.MkdirTemp("", "phalerts-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	valid := pki.For(24 * time.Hour) // which is too short for the alert
+	ca, _, err := pki.Open(filepath.Join(dir, "ca"), "alerts", valid)
+	if err != nil {
+		return err
+	}
+	disks := map[string]*proctest.Disk{}
+	defer func() {
+		for _, d := range disks {
+			err = errors.Join(err, d.Close())
+		}
+	}()
+	o := proctest.Options{
+		Regions: []proctest.Region{{Name: "east", Nodes: 3}},
+		Flags:   []string{fmt.Sprint("--resp-max-clients=", maxClients)},
+		Host: func(id, region string) (h proctest.Host, err error) {
+			path := filepath.Join(dir, id)
+			disk, err := proctest.NewDisk(path+".disk", diskSize)
+			if err != nil {
+				return h, err
+			}
+			disks[id], h.DataDir = disk, disk.DataDir()
+			h.Flags = []string{"--cluster-tls-cert=" + path + ".crt", "--cluster-tls-key=" + path + ".key", "--cluster-tls-ca=" + filepath.Join(dir, "ca.crt"), "--wall-file=" + wallFile(dir, id)}
+			return h, ca.Node(path, transport.Identity{ClusterName: "proctest", Region: region, Node: id}, valid)
+		},
+	}
+	return proctest.With(ctx, o, func(c *proctest.Cluster) error { return watch(ctx, c, dir, disks) })
+}
+
+// wallFile returns the file that says how far the clock of a node is ahead.
+func wallFile(dir, id string) string { return filepath.Join(dir, id+".wall") }
+
+// step breaks or mends something, and names the alerts that fire from then on, and those that stop.
+type step struct {
+	what string
+	do   func() error
+	want []string
+	ends []string
+}
+
+func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[string]*proctest.Disk) error {
+	p, err := proctest.StartPrometheus(c, dir, true)
+	if err != nil {
+		return err
+	}
+	defer p.Kill()
+	nodes := c.Nodes()
+	kill := func(n *proctest.Node) func() error { return func() error { return c.Kill(n) } }
+	setClock := func(ahead string) func() error {
+		return func() error { return os.WriteFile(wallFile(dir, nodes[0].ID), []byte(ahead), 0o600) }
+	}
+	limitMemory := func(limit string) func() error {
+		return func() (errs error) {
+			for _, n := range nodes {
+				_, err := n.Ask("CONFIG", "SET", "maxmemory", limit)
+				errs = errors.Join(errs, err)
+			}
+			return errs
+		}
+	}
+	memoryAlerts := []string{"PhonondGroupNotWritable", "PhonondMemoryAlmostFull", "PhonondMemoryFull"}
+	var fire []string
+	for _, s := range []step{
+		{"certificates that end soon, and no backup", func() error { return nil }, []string{"PhonondBackupOld", "PhonondCertificateEnds"}, nil},
+		{"the memory of all nodes is full", limitMemory("1mb"), memoryAlerts, nil},
+		{"the limit is lifted", limitMemory("0"), nil, memoryAlerts},
+		{"the clock of a node is an hour ahead", setClock("1h"), []string{"PhonondClockWrong"}, nil},
+		{"it is right again", setClock("0s"), nil, []string{"PhonondClockWrong"}},
+		{"the disk of a node is full", disks[nodes[1].ID].Fill, []string{"PhonondDiskLow", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"}, nil},
+		{"another node is killed", kill(nodes[2]), []string{"PhonondGroupNotWritable", "PhonondNodeDown"}, []string{"PhonondGroupWithoutSpare"}},
+		{"the disk has room again, and the node runs", func() error { return errors.Join(disks[nodes[1].ID].Empty(), nodes[2].Start()) },
+			nil, []string{"PhonondDiskLow", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"}},
+		{"too many clients", func() error { return crowd(nodes[0].RESP) }, []string{"PhonondClientsRefused"}, nil},
+		{"the disk of a node is slow", func() error { return slowDisk(nodes[2], nodes[0]) },
+			[]string{"PhonondGroupWithoutSpare", "PhonondNodeNotReady", "PhonondSlowDisk"}, nil},
+		{"that node is killed", kill(nodes[2]), []string{"PhonondNodeDown"}, []string{"PhonondNodeNotReady", "PhonondSlowDisk"}},
+		{"another one is killed", kill(nodes[1]), []string{"PhonondGroupWithoutLeader", "PhonondNodeNotServing"}, []string{"PhonondGroupWithoutSpare"}},
+	} {
+		began := time.Now()
+		if err := s.do(); err != nil {
+			return err
+		}
+		fire = slices.DeleteFunc(append(fire, s.want...), func(name string) bool { return slices.Contains(s.ends, name) })
+		slices.Sort(fire)
+		if err := await(ctx, p, fire); err != nil {
+			return fmt.Errorf("%s: %w", s.what, err)
+		}
+		fmt.Printf("%-70s %4.1f s  %s\n", s.what, time.Since(began).Seconds(), strings.Join(s.want, ", "))
+	}
+	return nil
+}
+
+// slowDisk delays every sync of a node until its end. Meanwhile, a client writes over another node, slowly enough for the node to
+// keep up.
+func slowDisk(n, via *proctest.Node) error {
+	c, err := via.Dial()
+	if err != nil {
+		return err
+	}
+	if _, err := proctest.StartProcess(exec.Command("strace", "-f", "-qq", "-o", os.DevNull, "-p", strconv.Itoa(n.Pid()),
+		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter=500ms")); err != nil {
+		return err
+	}
+	go func() {
+		defer c.Close()
+		for err == nil && n.Running() {
+			_, err = c.Do("FLUSHDB")
+			time.Sleep(20 * time.Millisecond)
+		}
+	}()
+	return nil
+}
+
+// crowd connects clients until a node refuses one.
+func crowd(addr string) error {
+	for range maxClients + 10 {
+		c, err := proctest.Dial(addr)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		if v, err := c.Do("PING"); err != nil || v.IsError() {
+			return nil
+		}
+	}
+	return errors.New("the node accepts more clients than it should")
+}
+
+// await waits until exactly these alerts fire.
+func await(ctx context.Context, p *proctest.Prometheus, want []string) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return proctest.Until(ctx, func() error {
+		got, err := p.Firing(ctx)
+		if err == nil && !slices.Equal(got, want) {
+			err = fmt.Errorf("these alerts fire: %v, want %v", got, want)
+		}
+		return err
+	})
+}

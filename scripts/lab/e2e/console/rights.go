@@ -1,0 +1,94 @@
+//go:build unix
+
+package console
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// rights are the commands to which a user needs the right for each page and action, as docs/operate.md says. A form makes it an action.
+var rights = []struct{ path, form, commands string }{
+	{"/", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place|list ref.pending"},
+	{"/node?name=east-1", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place|list ref.pending"},
+	{"/group?name=east", "", "phonon.groups"},
+	{"/hour", "", "phonon.history"},
+	{"/hour.json", "", "phonon.history"},
+	{"/leave?name=east-1", "", "phonon.node|leave"},
+	{"/moves", "", "phonon.place|list phonon.status"},
+	{"/locks", "", "lock.top"},
+	{"/locks?match=job", "", "lock.list"},
+	{"/lock?key=job%3A7", "", "lock.info"},
+	{"/holder?name=worker-3", "", "lock.top"},
+	{"/sessions", "", "session.list"},
+	{"/references", "", "ref.list ref.pending"},
+	{"/resource?name=totals", "", "ref.info"},
+	{"/lock", "key=job%3A7&token=1&reason=a+test", "lock.force"},
+	{"/group", "name=nothing&node=east-1", "phonon.transfer-leader"},
+	{"/node", "name=nothing", "phonon.groups phonon.transfer-leader"},
+	{"/leave", "name=nothing", "phonon.node|leave"},
+	{"/moves", "of=keys&do=go+on", "phonon.place|resume"},
+	{"/moves", "of=replicas&do=go+on", "phonon.node|resume"},
+}
+
+// checkRights opens each page and tries each action as two users. The first user has only the rights that the table lists, and must not be
+// refused. The second user has none of them, and must be refused.
+func checkRights(node *proctest.Node) error {
+	admin, err := proctest.DialAs(node.RESP, password)
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	var errs []error
+	for i, r := range rights {
+		for _, may := range []bool{true, false} {
+			user := fmt.Sprintf("reader-%d-%t", i, may)
+			rule := []string{"ACL", "SETUSER", user, "on", ">" + guestPassword, "~*", "&*", "+ping"}
+			if may {
+				for _, c := range strings.Fields(r.commands) {
+					rule = append(rule, "+"+c)
+				}
+			}
+			if v, err := admin.Do(rule...); err != nil || v.IsError() {
+				return errors.Join(err, fmt.Errorf("%v: %s", rule, v.Str))
+			}
+			said, err := answer("http://"+node.HTTP+r.path, r.form, user)
+			if err != nil {
+				return err
+			}
+			if refused := strings.Contains(said, "NOPERM"); refused == may {
+				errs = append(errs, fmt.Errorf("%s %s: a user with the right to %q gets %.300s", r.path, r.form, strings.Join(rule[8:], " "), said))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// answer returns what the console says to a user: a page, or where an action leads.
+func answer(address, form, user string) (string, error) {
+	method := http.MethodGet
+	if form != "" {
+		method = http.MethodPost
+	}
+	r, err := http.NewRequest(method, address, strings.NewReader(form))
+	if err != nil {
+		return "", err
+	}
+	r.SetBasicAuth(user, guestPassword)
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	r.Header.Set("Sec-Fetch-Site", "same-origin")
+	reply, err := http.DefaultTransport.RoundTrip(r) // which follows no redirect
+	if err != nil {
+		return "", err
+	}
+	defer reply.Body.Close()
+	body, err := io.ReadAll(reply.Body)
+	to, _ := url.QueryUnescape(reply.Header.Get("Location"))
+	return string(body) + to, err
+}

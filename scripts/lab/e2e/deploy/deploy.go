@@ -1,0 +1,270 @@
+//go:build unix
+
+// Package deploy follows docs/deploy.md: it types the commands of that page to bring up a cluster on machines that are
+// Linux namespaces, to add a node and to renew the certificates. "make deploy" runs it, as root on Debian.
+//
+// The package, apt, the user phonond and the network between the machines are real. The scripts in standins take the place
+// of ssh, scp and systemd.
+package deploy
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/client"
+	"phonond/scripts/harness/proctest"
+)
+
+const (
+	page = "docs/deploy.md"
+	// stepTimeout limits each command, and each wait for a condition.
+	stepTimeout = 2 * time.Minute
+	// target is the longest time for bringing the cluster up.
+	target = 5 * time.Minute
+	// clientDir is the directory for clients on the operator's machine.
+	clientDir = "phonond-cluster/clients/client"
+)
+
+// trial is one run.
+type trial struct {
+	*machines
+	manual manual
+	nodes  []string // that have been started
+}
+
+// Run runs the program with the arguments of the command line.
+func Run(ctx context.Context, args []string) (err error) {
+	fs := flag.NewFlagSet("deploy", flag.ContinueOnError)
+	deb := fs.String("package", "", "the Debian package, a `file` of scripts/package/build.sh")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	if *deb == "" || os.Geteuid() != 0 {
+		return fmt.Errorf("%w: it needs -package, and root", proctest.ErrUsage)
+	}
+	var t trial
+	if t.manual, err = readManual(page); err != nil {
+		return err
+	}
+	data, err := os.ReadFile(*deb)
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("/tmp", "phonond-deploy-") // not below a directory that the machines cover
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	t.machines, err = newMachines(ctx, dir, nodesIn(slices.Concat(t.manual.create, t.manual.add)))
+	defer func() { err = errors.Join(err, t.close()) }()
+	if err != nil {
+		return err
+	}
+	fmt.Println("The machines are namespaces. Scripts stand in for ssh, scp and systemd; apt and the package are real.")
+	// The page assumes that the operator's machine has the package.
+	if err := os.WriteFile(t.path(operator, "root/"+filepath.Base(*deb)), data, 0o644); err != nil {
+		return err
+	}
+	if _, err := t.run(ctx, "apt install -y ./phonond_*.deb"); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{t.bringUp, t.useCluster, t.checkRefusals, t.addNode, t.checkWrongFiles, t.renew} {
+		if err := step(ctx); err != nil {
+			return fmt.Errorf("%w\n%s", err, t.logs())
+		}
+	}
+	return nil
+}
+
+// follow types commands of the manual, and returns the output of the last one.
+func (t *trial) follow(ctx context.Context, commands []string) (out string, err error) {
+	for _, c := range commands {
+		fmt.Println("$", c)
+		if out, err = t.run(ctx, c); err != nil {
+			break
+		}
+	}
+	return out, err
+}
+
+// on returns the command that runs another one on a node.
+func on(node, command string) string { return "ssh root@" + node + domain + " '" + command + "'" }
+
+// eventually repeats a command until it succeeds with an output that is accepted.
+func (t *trial) eventually(ctx context.Context, command string, accept func(out string) bool) error {
+	limited, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	return proctest.Until(limited, func() error {
+		out, err := t.run(ctx, command)
+		if err == nil && !accept(out) {
+			err = fmt.Errorf("%s: unexpected output:\n%s", command, out)
+		}
+		return err
+	})
+}
+
+// start starts nodes, and waits until each is ready and finds the cluster healthy.
+func (t *trial) start(ctx context.Context, nodes []string) error {
+	for _, node := range nodes {
+		if _, err := t.follow(ctx, forNode(t.manual.start, node)); err != nil {
+			return err
+		}
+	}
+	for _, node := range nodes {
+		if err := t.eventually(ctx, on(node, "grep -x ready phonond.log"), func(string) bool { return true }); err != nil {
+			return err
+		}
+		if !slices.Contains(t.nodes, node) {
+			t.nodes = append(t.nodes, node)
+		}
+	}
+	for _, node := range t.nodes {
+		err := t.eventually(ctx, on(node, "phononctl status -o json"), func(out string) bool {
+			var s client.Status
+			return json.Unmarshal([]byte(out), &s) == nil && s.Node == node && s.Nodes == len(t.nodes) && s.Regions == 2 && s.Healthy
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *trial) bringUp(ctx context.Context) error {
+	began := time.Now()
+	if _, err := t.follow(ctx, t.manual.create); err != nil {
+		return err
+	}
+	if err := t.start(ctx, nodesIn(t.manual.create)); err != nil {
+		return err
+	}
+	took := time.Since(began)
+	fmt.Printf("ok: %d nodes are healthy after %.0f s, with %d command in all and %d for each node\n", len(t.nodes), took.Seconds(), len(t.manual.create), len(t.manual.start))
+	if took > target {
+		return fmt.Errorf("that is more than %v", target)
+	}
+	return nil
+}
+
+// redisCLI returns a command line of redis-cli for a node, with or without TLS and the password.
+func redisCLI(node string, tls, password bool, command string) string {
+	line := "redis-cli -h " + node + domain
+	if tls {
+		line += " --tls --cacert " + clientDir + "/clients-ca.crt"
+	}
+	if password {
+		line = "REDISCLI_AUTH=$(cat " + clientDir + "/password) " + line
+	}
+	return line + " " + command
+}
+
+// expect runs a command once. Its output must contain want, and it must succeed only if ok is set.
+func (t *trial) expect(ctx context.Context, command string, ok bool, want string) error {
+	if out, err := t.run(ctx, command); (err == nil) != ok || !strings.Contains(out, want) {
+		return fmt.Errorf("%s: got %q (%v), want %q", command, out, err, want)
+	}
+	return nil
+}
+
+// readsGreeting checks that all nodes have the key that the manual's client writes.
+func (t *trial) readsGreeting(ctx context.Context) (err error) {
+	for _, node := range t.nodes {
+		err = errors.Join(err, t.expect(ctx, redisCLI(node, true, true, "GET greeting"), true, "hello"))
+	}
+	return err
+}
+
+func (t *trial) useCluster(ctx context.Context) error {
+	out, err := t.follow(ctx, t.manual.status)
+	if err != nil {
+		return err
+	}
+	fmt.Println(out)
+	if _, err := t.follow(ctx, t.manual.client); err != nil {
+		return err
+	}
+	return passed("every node reads what a client has written with the directory for clients", t.readsGreeting(ctx))
+}
+
+func (t *trial) checkRefusals(ctx context.Context) (err error) {
+	for _, node := range t.nodes {
+		err = errors.Join(err,
+			t.expect(ctx, redisCLI(node, false, true, "-e SET greeting plain"), false, ""),
+			t.expect(ctx, redisCLI(node, true, false, "-e SET greeting anonymous"), false, "NOAUTH"),
+			t.expect(ctx, on(node, "runuser -u nobody -- cat /etc/phonond/password"), false, "Permission denied"),
+			t.expect(ctx, on(node, "stat -c %U /proc/$(cat /run/phonond.pid)"), true, "phonond"),
+			t.expect(ctx, on(node, "find /root /etc/phonond -name \\*-ca.key | wc -l | grep -x 0"), true, "0"))
+	}
+	return passed("nodes refuse clients without TLS or the password, run as phonond, hide their secrets, and have no key of an authority", errors.Join(err, t.readsGreeting(ctx)))
+}
+
+func (t *trial) addNode(ctx context.Context) error {
+	if _, err := t.follow(ctx, t.manual.add); err != nil {
+		return err
+	}
+	if err := t.start(ctx, nodesIn(t.manual.add)); err != nil {
+		return err
+	}
+	return passed(fmt.Sprintf("the cluster has %d nodes", len(t.nodes)), t.readsGreeting(ctx))
+}
+
+// checkWrongFiles gives a node the files of another one: by install, which refuses, and by cp, which may-restart notices.
+func (t *trial) checkWrongFiles(ctx context.Context) error {
+	node, other := t.nodes[0], t.nodes[1]
+	mayRestart := on(other, "phononctl node may-restart "+node)
+	err := errors.Join(
+		t.expect(ctx, mayRestart+" --wait", true, "yes"),
+		t.expect(ctx, "scp -r phonond-cluster/nodes/"+other+" root@"+node+domain+":", true, ""),
+		t.expect(ctx, on(node, "phonond install "+other), false, "Nothing was changed"),
+		t.expect(ctx, on(node, "cp "+other+"/node.* /etc/phonond"), true, ""),
+		t.expect(ctx, mayRestart, false, "config check fails on node "+node),
+		t.expect(ctx, on(node, "phonond install --force "+node), true, ""),
+		t.expect(ctx, mayRestart+" --wait", true, "yes"))
+	return passed("install refuses the files of another node, and a node that has them may not restart", err)
+}
+
+// renew checks that every node serves its new certificate without a restart, and that the old password is still valid.
+func (t *trial) renew(ctx context.Context) error {
+	const process, served = "cat /run/phonond.pid", "openssl s_client -connect localhost:6379 </dev/null 2>/dev/null | openssl x509"
+	pids, old := map[string]string{}, map[string]string{}
+	_, err := t.run(ctx, "cp -r "+clientDir+" old-client")
+	for _, node := range t.nodes {
+		var errPid, errCert error
+		pids[node], errPid = t.run(ctx, on(node, process))
+		old[node], errCert = t.run(ctx, on(node, served))
+		err = errors.Join(err, errPid, errCert)
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := t.follow(ctx, t.manual.renew); err != nil {
+		return err
+	}
+	if err := t.start(ctx, t.nodes); err != nil {
+		return err
+	}
+	for _, node := range t.nodes {
+		renewed, errRead := t.run(ctx, "cat phonond-cluster/nodes/"+node+"/resp.crt")
+		err = errors.Join(err, errRead,
+			t.eventually(ctx, on(node, served), func(out string) bool { return out == renewed && out != old[node] }),
+			t.expect(ctx, on(node, process+" | grep -x "+pids[node]), true, ""))
+	}
+	err = errors.Join(err, t.readsGreeting(ctx), t.expect(ctx, "phononctl --config old-client lock job -- echo locked", true, "locked"))
+	return passed("all nodes use new certificates without a restart, and clients keep their files", err)
+}
+
+// passed prints what has been checked, unless the check has failed.
+func passed(what string, err error) error {
+	if err == nil {
+		fmt.Println("ok:", what)
+	}
+	return err
+}

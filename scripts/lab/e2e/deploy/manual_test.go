@@ -1,0 +1,16 @@
+//go:build unix
+
+package deploy
+
+import "testing"
+
+// TestManualHasTheCommands: the page keeps the form that "make deploy" needs, and its number of commands.
+func TestManualHasTheCommands(t *testing.T) {
+	m, err := readManual("../../../../" + page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if first, added := nodesIn(m.create), nodesIn(m.add); len(first) != 4 || first[0] != exampleNode || len(added) != 1 {
+		t.Errorf("the page begins with the nodes %v, and adds %v", first, added)
+	}
+}

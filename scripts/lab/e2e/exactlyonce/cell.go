@@ -1,0 +1,226 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+)
+
+// settings are those of a cell and its workers.
+type settings struct {
+	nodes   []string
+	version *Version // of the clients
+	client  string
+	timeout time.Duration // for a call of a worker, and for the cluster to become clean
+
+	ttl, soft, hard time.Duration
+	size            int
+	noWait          bool // for measurements: workers do not wait for the store, and there are no points
+}
+
+// never is an expiry that no cell reaches.
+const never = time.Hour
+
+// cell is one experiment, with workers, records and a store of its own. Cells share a cluster.
+type cell struct {
+	settings
+	id     string
+	ledger *ledger
+	began  time.Time
+	// reach is called when a worker is at a point, which it passes when the result, if not nil, has returned. The link is
+	// nil at the store.
+	reach func(*worker, point, *link) (pause func())
+	// killLeader kills the leader of the records' group, and returns its address.
+	killLeader func(context.Context) (string, error)
+	writes     sync.WaitGroup
+
+	mu      sync.Mutex
+	workers []*worker
+	records map[string]struct{}
+	errs    []error
+	trace   []string
+}
+
+var cells atomic.Int64
+
+func newCell(s settings) *cell {
+	return &cell{settings: s, id: fmt.Sprint("Cell", cells.Add(1)), ledger: newLedger(), began: time.Now(), records: map[string]struct{}{}}
+}
+
+// prefix precedes the name of a record in that of its resource.
+func (c *cell) prefix() string {
+	if c.client == Go {
+		return c.id + "."
+	}
+	return "phonon_Update." + c.id + "."
+}
+
+// issue returns each record followed by a new event for it.
+func (c *cell) issue(records []string) (pairs []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range records {
+		c.records[r] = struct{}{}
+		pairs = append(pairs, r, c.ledger.issue(r))
+	}
+	return pairs
+}
+
+// The keys of a resource.
+const (
+	payloadKey     = "%s"
+	nodelistKey    = "phonon_%s.nodelist"
+	completionsKey = "phonon_%s.completions"
+)
+
+// keys returns the keys of these kinds for all records.
+func (c *cell) keys(kinds ...string) (keys []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for r := range c.records {
+		for _, kind := range kinds {
+			keys = append(keys, fmt.Sprintf(kind, c.prefix()+r))
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+func (c *cell) logf(format string, args ...any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.trace = append(c.trace, fmt.Sprintf("%7.3f ", time.Since(c.began).Seconds())+fmt.Sprintf(format, args...))
+}
+
+// fail adds an error, if it is not nil, to the verdict.
+func (c *cell) fail(err error) {
+	if err != nil {
+		c.logf("%v", err)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.errs = append(c.errs, err)
+	}
+}
+
+// ask sends a command past the proxies, and retries it until a node answers. It has to be idempotent.
+func (c *cell) ask(ctx context.Context, args ...string) (reply resp.Value, err error) {
+	ctx, cancel := context.WithTimeout(ctx, proctest.Patience)
+	defer cancel()
+	attempt := 0
+	err = proctest.Until(ctx, func() error {
+		attempt++
+		reply, err = proctest.Ask(c.nodes[attempt%len(c.nodes)], args...)
+		if strings.HasPrefix(reply.Str, "NOSESSION") {
+			return nil
+		}
+		return err
+	})
+	return reply, err
+}
+
+// pollEvery is the interval at which a cell looks at the cluster. Dozens of cells do so at once.
+const pollEvery = 100 * time.Millisecond
+
+// poll calls done until it returns true or an error, or until the timeout is over.
+func poll(ctx context.Context, timeout time.Duration, done func() (bool, error)) (bool, error) {
+	for end := time.Now().Add(timeout); ctx.Err() == nil; time.Sleep(pollEvery) {
+		if ok, err := done(); ok || err != nil || time.Now().After(end) {
+			return ok, err
+		}
+	}
+	return false, ctx.Err()
+}
+
+// awaitAbsent waits until none of the keys exists, and reports whether that happened in time.
+func (c *cell) awaitAbsent(ctx context.Context, timeout time.Duration, keys []string) (bool, error) {
+	return poll(ctx, timeout, func() (bool, error) {
+		n, err := c.ask(ctx, append([]string{"EXISTS"}, keys...)...)
+		return n.Int == 0, err
+	})
+}
+
+// strandedError lists keys that nobody removes.
+type strandedError []string
+
+func (e strandedError) Error() string { return "stranded: " + strings.Join(e, " ") }
+
+// awaitClean waits until no payload, reference or completion is left. The workers have to be flushed and still running:
+// closing their sessions would remove the references that they have leaked.
+func (c *cell) awaitClean(ctx context.Context, timeout time.Duration) error {
+	keys := c.keys(payloadKey, nodelistKey, completionsKey)
+	if clean, err := c.awaitAbsent(ctx, timeout, keys); clean || err != nil {
+		return err
+	}
+	var left strandedError
+	for _, key := range keys {
+		if n, err := c.ask(ctx, "EXISTS", key); err != nil {
+			return err
+		} else if n.Int > 0 {
+			left = append(left, key)
+		}
+	}
+	if left == nil {
+		return nil
+	}
+	return left
+}
+
+// each calls f for every worker that was started, until it fails.
+func (c *cell) each(ctx context.Context, f func(*worker, context.Context) error) error {
+	c.mu.Lock()
+	workers := slices.Clone(c.workers)
+	c.mu.Unlock()
+	for _, w := range workers {
+		if err := f(w, ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run runs a scenario, stops the workers, and returns the verdict. stop is called after the scenario, and has to end the
+// faults that are still being injected.
+func (c *cell) run(ctx context.Context, scenario func(context.Context) error, stop func()) verdict {
+	err := scenario(ctx)
+	stop()
+	if err == nil {
+		err = c.each(ctx, func(w *worker, ctx context.Context) error {
+			w.quitting.Store(true)
+			return w.do(ctx, "quit")
+		})
+	}
+	c.fail(err)
+	c.each(ctx, func(w *worker, _ context.Context) error {
+		c.fail(w.destroy())
+		w.proxy.close()
+		w.stdin.Close()
+		return nil
+	})
+	c.writes.Wait()
+	v := c.ledger.verdict()
+	for _, err := range c.errs {
+		var stranded strandedError
+		switch {
+		case errors.As(err, &stranded):
+			v.stranded = append(v.stranded, stranded...)
+		case errors.Is(err, errHung):
+			v.hung = append(v.hung, err.Error())
+		default:
+			v.errors = append(v.errors, err.Error())
+		}
+	}
+	if len(v.hung) > 0 {
+		v.lost = nil // the scenario did not get to flush them
+	}
+	return v
+}

@@ -1,0 +1,82 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// region is the only region, and the name of the group that has the records.
+const region = "lab"
+
+// cluster is the nodes that all cells share.
+type cluster struct {
+	*proctest.Cluster
+
+	mu        sync.Mutex
+	down      string // the address of the node that was killed, until it is ready again
+	errs      []error
+	restoring sync.WaitGroup
+}
+
+// AwaitFeatures waits until a new cluster has reached its feature level, so that clients do not change protocols later.
+func AwaitFeatures(ctx context.Context, node string) error {
+	ctx, cancel := context.WithTimeout(ctx, proctest.Patience)
+	defer cancel()
+	return proctest.Until(ctx, func() error {
+		reply, err := proctest.Ask(node, "REF.MERGE", "probe", "probe", "", "")
+		if strings.HasPrefix(reply.Str, "ERR unknown command") {
+			return nil
+		}
+		return err
+	})
+}
+
+func (c *cluster) addrs() (addrs []string) {
+	for _, n := range c.Nodes() {
+		addrs = append(addrs, n.Addr())
+	}
+	return addrs
+}
+
+// killLeader kills the leader, unless a node is still down, and returns the address of the node that is down. The node
+// restarts in the background once it has a successor.
+func (c *cluster) killLeader(ctx context.Context) (string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.down != "" {
+		return c.down, nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), proctest.Patience)
+	leader, err := c.Nodes()[0].Leader(ctx, region, nil)
+	if err == nil {
+		err = leader.Kill()
+	}
+	if err != nil {
+		cancel()
+		return "", err
+	}
+	c.down = leader.Addr()
+	c.restoring.Go(func() {
+		defer cancel()
+		_, err := c.Others(leader)[0].Leader(ctx, region, leader)
+		if err == nil {
+			err = c.Start(ctx)
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.down, c.errs = "", append(c.errs, err)
+	})
+	return c.down, nil
+}
+
+// awaitRestored waits until all nodes run. No cell may be running.
+func (c *cluster) awaitRestored() error {
+	c.restoring.Wait()
+	return errors.Join(c.errs...)
+}

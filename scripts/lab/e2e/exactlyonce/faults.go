@@ -1,0 +1,167 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"phonond/redisproto/resp"
+)
+
+// fault is something that goes wrong while a worker is paused at a point.
+type fault struct {
+	name    string
+	clients []string
+	at      func(point) bool // nil for every point
+	actions []action
+}
+
+// action is a part of a fault. The link is that of the paused message, nil at the store.
+type action func(context.Context, *worker, *link) error
+
+// The faults that scenarios treat specially.
+const (
+	faultLeader   = "leader"
+	faultNodelist = "nodelist"
+)
+
+var (
+	// The asyncio API shares all but cancellation with the threaded one.
+	both     = []string{Go, Python}
+	all      = []string{Go, Python, asyncio}
+	threaded = []string{Python}
+)
+
+var faults = []fault{
+	{"kill", both, nil, []action{kill, cut}},
+	{"stop", both, nil, []action{suspend}},
+	{"interrupt", all, nil, []action{interrupt(os.Interrupt)}}, // KeyboardInterrupt, or a cancelled context or task
+	{"cut+interrupt", all, nil, []action{cut, interrupt(os.Interrupt)}},
+	{"exit", threaded, nil, []action{interrupt(syscall.SIGTERM)}},    // sys.exit in a handler
+	{"handler", threaded, nil, []action{interrupt(syscall.SIGUSR1)}}, // expire_all in a handler
+	{"cut", both, nil, []action{cut}},
+	{"late", both, func(p point) bool { return !p.after && p.name != stepStore }, []action{overtake}},
+	{"slow", both, point.takesOver, []action{awaitTakeover}},
+	{"session", both, nil, []action{closeSession}},
+	{"cut+session", both, nil, []action{closeSession, cut}},
+	{"partition", both, nil, []action{partition}},
+	{faultNodelist, both, nil, []action{deleteNodelists}},
+	{"cut+" + faultNodelist, both, nil, []action{deleteNodelists, cut}},
+	{faultLeader, both, nil, []action{killLeader}},
+}
+
+func (f fault) applies(client string, p point) bool {
+	return slices.Contains(f.clients, client) && (f.at == nil || f.at(p))
+}
+
+// inject returns when the worker may pass the point.
+func (f fault) inject(ctx context.Context, w *worker, p point, l *link) {
+	w.logf("FAULT %s %s", f.name, p)
+	for _, act := range f.actions {
+		if err := act(ctx, w, l); err != nil && ctx.Err() == nil {
+			w.cell.fail(fmt.Errorf("inject %s: %w", f.name, err))
+		}
+	}
+	w.logf("resumes")
+}
+
+func kill(_ context.Context, w *worker, _ *link) error { return w.kill() }
+
+// cut loses the paused message.
+func cut(_ context.Context, w *worker, _ *link) error {
+	w.proxy.cut("")
+	return nil
+}
+
+// suspend stops the worker until its session has expired and others have taken over its completions.
+func suspend(ctx context.Context, w *worker, l *link) error {
+	if err := w.process.Signal(syscall.SIGSTOP); err != nil {
+		return unlessExited(err)
+	}
+	defer w.process.Signal(syscall.SIGCONT)
+	return awaitExpiry(ctx, w, l)
+}
+
+// partition loses the paused message, and then does the same as suspend to a worker that keeps running.
+func partition(ctx context.Context, w *worker, l *link) error {
+	w.proxy.partition(true)
+	defer w.proxy.partition(false)
+	return awaitExpiry(ctx, w, l)
+}
+
+func awaitExpiry(ctx context.Context, w *worker, l *link) error {
+	expired, err := poll(ctx, w.cell.timeout, func() (bool, error) {
+		info, err := w.cell.ask(ctx, "SESSION.INFO", w.lastSession())
+		return info.Kind != resp.Array || len(info.Elems) == 0, err
+	})
+	if err != nil {
+		return err
+	}
+	if !expired {
+		return fmt.Errorf("session %s has not expired", w.lastSession())
+	}
+	return awaitTakeover(ctx, w, l)
+}
+
+// awaitTakeover gives other workers the time to finish abandoned completions. They look twice per TTL.
+func awaitTakeover(ctx context.Context, w *worker, _ *link) error {
+	_, err := w.cell.awaitAbsent(ctx, w.cell.ttl, w.cell.keys(completionsKey))
+	return err
+}
+
+// interrupt sends a signal, unless the worker is quitting already.
+func interrupt(signal os.Signal) action {
+	return func(_ context.Context, w *worker, _ *link) error {
+		if w.quitting.Swap(true) {
+			return nil
+		}
+		if err := w.process.Signal(signal); err != nil {
+			return unlessExited(err)
+		}
+		select {
+		case <-w.interrupted:
+		case <-time.After(w.cell.ttl): // Python runs a handler only when its main thread is not blocked
+		}
+		return nil
+	}
+}
+
+func unlessExited(err error) error {
+	if err == os.ErrProcessDone {
+		return nil
+	}
+	return err
+}
+
+// overtake breaks the connection on the worker's side only, and delivers the request after the worker's next flush.
+func overtake(ctx context.Context, w *worker, l *link) error {
+	before := w.flushes.Load()
+	l.worker.Close()
+	_, err := poll(ctx, w.cell.timeout, func() (bool, error) { return w.flushes.Load() > before || w.exited(), nil })
+	return err
+}
+
+// closeSession ends the session at a moment when the worker believes in it.
+func closeSession(ctx context.Context, w *worker, _ *link) error {
+	_, err := w.cell.ask(ctx, "SESSION.CLOSE", w.lastSession())
+	return err
+}
+
+func deleteNodelists(ctx context.Context, w *worker, _ *link) error {
+	_, err := w.cell.ask(ctx, append([]string{"DEL"}, w.cell.keys(nodelistKey)...)...)
+	return err
+}
+
+// killLeader kills the leader. The paused message is lost if it was on a connection to that node.
+func killLeader(ctx context.Context, w *worker, _ *link) error {
+	node, err := w.cell.killLeader(ctx)
+	if err == nil {
+		w.proxy.cut(node)
+	}
+	return err
+}

@@ -1,0 +1,85 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// Flush describes a measurement: one worker flushes a full cache, and is the last one for each record.
+type Flush struct {
+	Node     *proctest.Node // the leader
+	Version  *Version       // of the client, after [Version.BuildWorkers]
+	Client   string         // [Go] or [Python]
+	Entries  int
+	Payloads bool          // every record has a payload already
+	Latency  time.Duration // added to each round trip of the flush
+}
+
+// Cost is the result of a measurement.
+type Cost struct {
+	Time time.Duration
+	// RoundTrips counts, on all connections of the worker, the requests that arrived at the proxy when none was unanswered
+	// on their connection. That includes handshakes and heartbeats.
+	RoundTrips int64
+}
+
+// flushTimeout is enough for a client that has one conversation per entry.
+const flushTimeout = 10 * time.Minute
+
+// Measure fills the cache, and measures the flush. It fails unless every event is stored once and nothing is left.
+func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
+	c := newCell(settings{nodes: []string{f.Node.Addr()}, version: f.Version, client: f.Client, timeout: flushTimeout,
+		ttl: 30 * time.Second, soft: never, hard: never, size: f.Entries, noWait: true})
+	records := make([]string, f.Entries)
+	for i := range records {
+		records[i] = fmt.Sprint("r", i)
+	}
+	v := c.run(ctx, func(ctx context.Context) error {
+		w, err := c.startWorker(ctx, "worker")
+		if err != nil {
+			return err
+		}
+		if err := w.do(ctx, "fill", c.issue(records)...); err != nil {
+			return err
+		}
+		if f.Payloads {
+			if err := c.seed(f.Node, records); err != nil {
+				return err
+			}
+		}
+		w.proxy.latency.Store(int64(f.Latency))
+		began, before := time.Now(), w.proxy.roundTrips.Load()
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+		cost = Cost{time.Since(began), w.proxy.roundTrips.Load() - before}
+		return c.awaitClean(ctx, 0) // work that is left to the background would be missing from the cost
+	}, func() {})
+	return cost, v.err()
+}
+
+// seed gives each record a payload with one event, as a released client leaves it.
+func (c *cell) seed(node *proctest.Node, records []string) error {
+	var payloads [][]byte
+	for pair := range slices.Chunk(c.issue(records), 2) {
+		var record any = pair[1:]
+		if c.client != Go {
+			record = map[string]any{"class": c.id, "resource_id": c.prefix() + pair[0], "_id": pair[0], "spec": nil,
+				"doc": map[string]any{"events": pair[1:]}, "collection": c.id, "database": "test"}
+		}
+		payload, err := json.Marshal(record)
+		if err != nil {
+			return err
+		}
+		payloads = append(payloads, payload)
+		c.ledger.merge(pair[1])
+	}
+	return node.Fill(len(records), func(i int) (string, string) { return c.prefix() + records[i], string(payloads[i]) })
+}

@@ -1,0 +1,133 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+)
+
+// eventPattern finds the events in a payload of any client.
+var eventPattern = regexp.MustCompile(`#[0-9]+`)
+
+// ledger numbers events, is the store to which workers write, and checks the result.
+type ledger struct {
+	mu          sync.Mutex
+	events      map[string]*event
+	order       []string
+	generations map[string]uint64 // the last one stored, by record
+	empty       []string          // records that were executed without an event
+	foreign     []string          // events that were stored in a record they were not issued for
+}
+
+// event is the history of one event.
+type event struct {
+	record   string
+	accepted bool // a cache has accepted it
+	merged   bool // a node has answered that a payload with it was merged
+	orphaned bool // its worker was killed before a flush had returned
+	stored   int
+}
+
+func newLedger() *ledger {
+	return &ledger{events: map[string]*event{}, generations: map[string]uint64{}}
+}
+
+// issue returns a new event for a record.
+func (l *ledger) issue(record string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	id := fmt.Sprint("#", len(l.order)+1)
+	l.events[id], l.order = &event{record: record}, append(l.order, id)
+	return id
+}
+
+func (l *ledger) accept(ids ...string) { l.mark(ids, func(e *event) { e.accepted = true }) }
+func (l *ledger) merge(ids ...string)  { l.mark(ids, func(e *event) { e.merged = true }) }
+func (l *ledger) orphan(ids ...string) { l.mark(ids, func(e *event) { e.orphaned = true }) }
+
+func (l *ledger) mark(ids []string, f func(*event)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, id := range ids {
+		if e := l.events[id]; e != nil {
+			f(e)
+		}
+	}
+}
+
+// store adds events to a record, unless it has this generation or a later one.
+func (l *ledger) store(record string, generation uint64, ids ...string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(ids) == 0 {
+		l.empty = append(l.empty, record)
+	}
+	if generation <= l.generations[record] {
+		return
+	}
+	l.generations[record] = generation
+	for _, id := range ids {
+		if e := l.events[id]; e != nil && e.record == record {
+			e.stored++
+		} else {
+			l.foreign = append(l.foreign, id)
+		}
+	}
+}
+
+// verdict is the result of a cell. Each list names violations.
+type verdict struct {
+	events int
+	unsent int // events that were lost with the cache of a killed worker, which is allowed
+
+	lost, doubled, foreign []string // events
+	empty                  []string // records
+	stranded               []string // keys
+	hung                   []string // calls
+	errors                 []string // of a worker that crashed, or of the workload itself
+}
+
+// verdict checks the store. An event has to be stored once if a node has merged it, or if a cache has accepted it and was
+// not killed with it. Any other event, such as one whose Set was interrupted, may be stored once or not at all.
+func (l *ledger) verdict() verdict {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	v := verdict{events: len(l.order), empty: l.empty, foreign: l.foreign}
+	for _, id := range l.order {
+		switch e := l.events[id]; {
+		case e.stored > 1:
+			v.doubled = append(v.doubled, id)
+		case e.stored == 1:
+		case e.merged || e.accepted && !e.orphaned:
+			v.lost = append(v.lost, id)
+		case e.accepted:
+			v.unsent++
+		}
+	}
+	return v
+}
+
+// violationKinds names the lists of [verdict.violations].
+var violationKinds = []string{"lost", "doubled", "foreign", "empty", "stranded", "hung", "errors"}
+
+func (v verdict) violations() [][]string {
+	return [][]string{v.lost, v.doubled, v.foreign, v.empty, v.stranded, v.hung, v.errors}
+}
+
+// err returns the violations, nil if there are none.
+func (v verdict) err() error {
+	const shown = 5
+	var parts []string
+	for i, list := range v.violations() {
+		if len(list) > 0 {
+			parts = append(parts, fmt.Sprintf("%s %d (%s)", violationKinds[i], len(list), strings.Join(list[:min(len(list), shown)], ", ")))
+		}
+	}
+	if parts == nil {
+		return nil
+	}
+	return fmt.Errorf("%s", strings.Join(parts, "; "))
+}

@@ -1,0 +1,186 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+)
+
+// job is a scripted cell that is still to be run.
+type job struct {
+	client string
+	fault  *fault
+	point  point
+}
+
+func (j job) String() string { return fmt.Sprintf("%s/%s/%s", j.client, j.fault.name, j.point) }
+
+// attempts is how often a cell is run until its victim reaches the point. On a busy machine a session may expire by
+// itself, or the peer may take over a completion, and the victim then skips steps.
+const attempts = 4
+
+// shortStride is the share of the matrix that -short runs. It is odd, so that each fault is injected on both sides of steps.
+const shortStride = 5
+
+// lab runs cells and reports on them.
+type lab struct {
+	options
+	settings settings
+	cluster  *cluster
+	report   report
+	selected int // cells with faults
+}
+
+func (l *lab) settingsFor(client string) settings {
+	s := l.settings
+	s.client = client
+	return s
+}
+
+// plan runs a cell without a fault, and returns a job for each fault at each point that its victim has reached.
+func (l *lab) plan(ctx context.Context, client string) (jobs []job, err error) {
+	var points []point
+	for range attempts {
+		s := newScript(l.settingsFor(client), nil, point{})
+		v := s.run(ctx)
+		l.report.add(client, "none", "", s.cell, v, 0)
+		if points, err = pointsOf(s.reached); err == nil || v.err() != nil {
+			break
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", client, err)
+	}
+	fmt.Printf("%s: %d points: %v\n", client, len(points), points)
+	for i := range faults {
+		for k, p := range points {
+			j := job{client, &faults[i], p}
+			if j.fault.applies(client, p) && l.only.MatchString(j.String()) && (!l.short || (i+k)%shortStride == 0) {
+				jobs = append(jobs, j)
+			}
+		}
+	}
+	return jobs, nil
+}
+
+// runMatrix runs every fault at every point for every client.
+func (l *lab) runMatrix(ctx context.Context) error {
+	var jobs, leaderJobs []job
+	for _, client := range all {
+		planned, err := l.plan(ctx, client)
+		if err != nil {
+			return err
+		}
+		l.selected += len(planned)
+		for _, j := range planned {
+			if j.fault.name == faultLeader {
+				leaderJobs = append(leaderJobs, j)
+			} else {
+				jobs = append(jobs, j)
+			}
+		}
+	}
+	for attempt := 0; attempt < attempts && ctx.Err() == nil; attempt++ {
+		jobs = l.runJobs(ctx, jobs, nil)
+		var missed []job
+		for wave := range slices.Chunk(leaderJobs, l.parallel) {
+			missed = append(missed, l.runJobs(ctx, wave, newBarrier(len(wave), l.cluster))...)
+			if err := l.cluster.awaitRestored(); err != nil {
+				return err
+			}
+		}
+		leaderJobs = missed
+	}
+	if missed := slices.Concat(jobs, leaderJobs); len(missed) > 0 && ctx.Err() == nil {
+		return fmt.Errorf("points not reached in %d attempts: %v", attempts, missed)
+	}
+	return ctx.Err()
+}
+
+// runJobs runs jobs concurrently, and returns those whose fault was not injected. Jobs that kill the leader need a barrier.
+func (l *lab) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []job) {
+	var mu sync.Mutex
+	var running sync.WaitGroup
+	slots := make(chan struct{}, l.parallel)
+	for _, j := range jobs {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			s := newScript(l.settingsFor(j.client), j.fault, j.point)
+			if b != nil {
+				arrive := sync.OnceFunc(b.arrived.Done)
+				defer arrive()
+				s.killLeader = func(ctx context.Context) (string, error) {
+					arrive()
+					return b.killLeader(ctx)
+				}
+			}
+			if ctx.Err() != nil {
+				return
+			}
+			v := s.run(ctx)
+			switch {
+			case ctx.Err() != nil:
+			case s.fired:
+				l.report.add(j.client, j.fault.name, j.point.String(), s.cell, v, 1)
+			case v.err() != nil:
+				l.report.add(j.client, j.fault.name, j.point.String(), s.cell, v, 0)
+			default:
+				mu.Lock()
+				defer mu.Unlock()
+				missed = append(missed, j)
+			}
+		})
+	}
+	running.Wait()
+	return missed
+}
+
+// barrier kills the leader once for several cells, when each is paused at its point or has ended.
+type barrier struct {
+	arrived sync.WaitGroup
+	cluster *cluster
+	once    sync.Once
+	node    string
+	err     error
+}
+
+func newBarrier(cells int, c *cluster) *barrier {
+	b := &barrier{cluster: c}
+	b.arrived.Add(cells)
+	return b
+}
+
+func (b *barrier) killLeader(ctx context.Context) (string, error) {
+	b.arrived.Wait()
+	b.once.Do(func() { b.node, b.err = b.cluster.killLeader(ctx) })
+	return b.node, b.err
+}
+
+// runRandom runs two random cells for each client at the same time.
+func (l *lab) runRandom(ctx context.Context) error {
+	var running sync.WaitGroup
+	for _, client := range all {
+		for name, nodelists := range map[string]bool{"random": false, "random+" + faultNodelist: true} {
+			if l.random == 0 || !l.only.MatchString(client+"/"+name) {
+				continue
+			}
+			l.selected++
+			running.Go(func() {
+				r := newRandom(l.settingsFor(client), l.random, nodelists)
+				r.killLeader = l.cluster.killLeader
+				if v := r.run(ctx); ctx.Err() == nil {
+					l.report.add(client, name, "", r.cell, v, r.faults)
+				}
+			})
+		}
+	}
+	running.Wait()
+	if err := l.cluster.awaitRestored(); err != nil {
+		return err
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,121 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"slices"
+	"testing"
+
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/respclient"
+)
+
+// proxied connects through a proxy to a server that serves one connection, and answers each request with its name once
+// release is closed. The channel gets the names, and is closed with the connection.
+func proxied(t *testing.T, release <-chan struct{}, inspect func(message) func()) (*proxy, *proctest.Conn, <-chan string) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() })
+	received := make(chan string, 100)
+	go func() {
+		defer close(received)
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		for in := bufio.NewReader(conn); ; {
+			request, err := respclient.Read(in)
+			if err != nil {
+				return
+			}
+			received <- request.Elems[0].Str
+			<-release
+			fmt.Fprintf(conn, "+%s\r\n", request.Elems[0].Str)
+		}
+	}()
+	p, err := startProxy([]string{listener.Addr().String()}, inspect)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.close)
+	conn, err := proctest.Dial(p.addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return p, conn, received
+}
+
+func closed() <-chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}
+
+func TestProxyCountsPipelineAsOneRoundTrip(t *testing.T) {
+	release := make(chan struct{})
+	p, conn, _ := proxied(t, release, func(m message) func() {
+		if m.reply == nil && m.args[0] == "C" {
+			close(release)
+		}
+		return nil
+	})
+	for i, pipeline := range [][][]string{{{"A"}, {"B"}, {"C"}}, {{"D"}}, {{"E"}}} {
+		replies, err := conn.Pipe(pipeline)
+		if err != nil || replies[0].Str != pipeline[0][0] {
+			t.Fatalf("replies = %v, %v", replies, err)
+		}
+		if got := p.roundTrips.Load(); got != int64(i+1) {
+			t.Fatalf("%d round trips after %d pipelines", got, i+1)
+		}
+	}
+}
+
+func TestProxyCutsBeforeRequestOrReply(t *testing.T) {
+	for after, want := range map[bool][]string{false: {"A"}, true: {"A", "B"}} {
+		paused, resume := make(chan struct{}), make(chan struct{})
+		p, conn, received := proxied(t, closed(), func(m message) func() {
+			if m.args[0] != "B" || (m.reply != nil) != after {
+				return nil
+			}
+			return func() { close(paused); <-resume }
+		})
+		go func() { <-paused; p.cut(""); close(resume) }()
+		if replies, err := conn.Pipe([][]string{{"A"}, {"B"}}); err == nil {
+			t.Errorf("after %v: the client got %v", after, replies)
+		}
+		var got []string
+		for name := range received {
+			got = append(got, name)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("after %v: the server got %v, want %v", after, got, want)
+		}
+	}
+}
+
+// Otherwise an update that the cluster has merged would count as unsent.
+func TestProxySeesOutcomeOfMergeAfterWorkerHasGone(t *testing.T) {
+	release, seen := make(chan struct{}), false
+	p, conn, received := proxied(t, release, func(m message) func() {
+		if m.reply != nil {
+			seen = true
+		}
+		return nil
+	})
+	if err := conn.Send("REF.MERGE", "r", "owner", "", "#1"); err != nil {
+		t.Fatal(err)
+	}
+	<-received
+	p.cut("")
+	close(release)
+	if p.close(); !seen {
+		t.Error("the reply was not inspected")
+	}
+}

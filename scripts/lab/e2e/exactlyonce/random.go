@@ -1,0 +1,137 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	randomWorkers = 3
+	randomRecords = 8
+	// faultOdds is the number of points that a worker passes for each fault, on average.
+	faultOdds = 40
+	// minFaults keeps a cell on a busy machine from ending before anything has happened.
+	minFaults = 5
+)
+
+// random is a cell in which workers add events to few records, evict and expire them, and suffer faults at random points.
+// So faults also hit the recovery from earlier ones.
+type random struct {
+	*cell
+	duration time.Duration
+	// nodelists is whether node lists are deleted, too. If the holder of a deleted reference then dies, the payload stays
+	// until the record is used again. So such a cell uses every record at its end, and cannot find stranded payloads.
+	nodelists bool
+
+	state     sync.Mutex
+	armed     bool
+	faults    int
+	injecting sync.WaitGroup
+}
+
+func newRandom(s settings, duration time.Duration, nodelists bool) *random {
+	s.size, s.soft, s.hard = randomRecords/2, 100*time.Millisecond, 400*time.Millisecond
+	return &random{cell: newCell(s), duration: duration, nodelists: nodelists, armed: true}
+}
+
+func (r *random) run(ctx context.Context) verdict {
+	injecting, cancel := context.WithCancel(ctx)
+	r.reach = func(w *worker, p point, l *link) func() { return r.pauseAt(injecting, w, p, l) }
+	stop := func() {
+		r.state.Lock()
+		r.armed = false
+		r.state.Unlock()
+		cancel()
+		r.injecting.Wait()
+	}
+	return r.cell.run(ctx, func(ctx context.Context) error { return r.scenario(ctx, stop) }, stop)
+}
+
+func (r *random) pauseAt(ctx context.Context, w *worker, p point, l *link) (pause func()) {
+	f := faults[rand.N(len(faults))]
+	client := r.client
+	if client == asyncio && f.applies(Go, p) { // all but the signals for handlers
+		client = Go
+	}
+	if rand.N(faultOdds) > 0 || !f.applies(client, p) || strings.HasSuffix(f.name, faultNodelist) && !r.nodelists {
+		return nil
+	}
+	r.state.Lock()
+	defer r.state.Unlock()
+	if !r.armed || w.exited() || w.faulty.Swap(true) {
+		return nil
+	}
+	r.faults++
+	r.injecting.Add(1)
+	return func() {
+		defer r.injecting.Done()
+		defer w.faulty.Store(false)
+		f.inject(ctx, w, p, l)
+	}
+}
+
+func randomRecord(i int) string { return fmt.Sprint("r", i) }
+
+func (r *random) scenario(ctx context.Context, stopFaults func()) error {
+	errs := make(chan error, randomWorkers)
+	end := time.Now().Add(r.duration)
+	for i := range randomWorkers {
+		go func() { errs <- r.drive(ctx, i, end) }()
+	}
+	var first error
+	for range randomWorkers {
+		if err := <-errs; first == nil {
+			first = err
+		}
+	}
+	if stopFaults(); first != nil {
+		return first
+	}
+	// All workers may have gone, and one for Python takes over completions only after it has used its cache.
+	last, err := r.startWorker(ctx, "last")
+	if err != nil {
+		return err
+	}
+	records := []string{"last"}
+	for i := 0; r.nodelists && i < randomRecords; i++ {
+		records = append(records, randomRecord(i))
+	}
+	if err := last.set(ctx, records...); err != nil {
+		return err
+	}
+	if err := r.each(ctx, (*worker).flush); err != nil {
+		return err
+	}
+	return r.awaitClean(ctx, r.timeout)
+}
+
+// over reports whether the cell has run for long enough.
+func (r *random) over(end time.Time) bool {
+	r.state.Lock()
+	defer r.state.Unlock()
+	return r.faults >= minFaults && time.Now().After(end)
+}
+
+// drive keeps a worker busy, and replaces it when it has gone.
+func (r *random) drive(ctx context.Context, slot int, end time.Time) (err error) {
+	var w *worker
+	for started := 0; err == nil && !r.over(end); {
+		switch {
+		case w == nil || w.exited():
+			started++
+			w, err = r.startWorker(ctx, fmt.Sprintf("worker%d.%d", slot, started))
+		case rand.N(8) == 0:
+			err = w.flush(ctx)
+		default:
+			err = w.set(ctx, randomRecord(rand.N(randomRecords)), randomRecord(rand.N(randomRecords)))
+			time.Sleep(rand.N(r.soft / 2)) // some updates reach their soft expiry
+		}
+	}
+	return err
+}

@@ -1,0 +1,172 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+)
+
+// The records of the scripted scenario, named after what the victim's merge meets.
+const (
+	alone     = "alone"     // no payload and no other reference
+	shared    = "shared"    // no payload, but the peer's reference
+	changed   = "changed"   // the peer's payload, and no other reference
+	contended = "contended" // the peer's payload and reference
+	queued    = "queued"    // an older completion that is still being executed
+)
+
+var scriptedRecords = []string{alone, shared, changed, contended, queued}
+
+// A client takes the common steps, and either those of REF.MERGE or those of a transaction. It may take the optional ones.
+var (
+	commonSteps      = []step{{stepAcquire, alone}, {stepWait, queued}, {stepStore, changed}, {stepDone, changed}}
+	mergeSteps       = []step{{stepMerge, alone}, {stepMerge, shared}, {stepMerge, changed}, {stepRemerge, changed}, {stepRemerge, contended}}
+	transactionSteps = []step{{stepWatch, changed}, {stepExec, alone}, {stepExec, shared}, {stepExec, changed}, {stepExec, contended}}
+	optionalSteps    = []step{{stepProbe, ""}, {stepInspect, queued}, {stepReceipt, shared}}
+)
+
+// pointsOf returns the points at which to inject faults, given those that a victim has reached without a fault.
+func pointsOf(reached map[point]bool) (points []point, _ error) {
+	taken := func(s step) bool { return reached[point{s, true}] }
+	steps := slices.Concat(commonSteps, transactionSteps)
+	if slices.ContainsFunc(mergeSteps, taken) {
+		steps = slices.Concat(commonSteps, mergeSteps)
+	}
+	for _, s := range steps {
+		if !taken(s) {
+			return nil, fmt.Errorf("the victim has not taken the step %s for the record %s", s.name, s.record)
+		}
+	}
+	for _, s := range slices.Concat(steps, optionalSteps) {
+		if taken(s) {
+			points = append(points, point{s, false}, point{s, true})
+		}
+	}
+	return points, nil
+}
+
+// script is a cell in which two workers share five records, and one of them, the victim, suffers one fault at one point.
+type script struct {
+	*cell
+	fault *fault // nil for none
+	point point
+
+	unblock  func() // finishes the older completion of the record queued
+	injected chan struct{}
+
+	state    sync.Mutex
+	reached  map[point]bool // by the victim
+	fired    bool
+	disarmed bool
+}
+
+const victimName = "victim"
+
+func newScript(s settings, f *fault, p point) *script {
+	s.size, s.soft, s.hard = len(scriptedRecords), never, never
+	return &script{cell: newCell(s), fault: f, point: p, reached: map[point]bool{}, injected: make(chan struct{})}
+}
+
+func (s *script) run(ctx context.Context) verdict {
+	injecting, cancel := context.WithCancel(ctx)
+	s.reach = func(w *worker, p point, l *link) func() { return s.pauseAt(injecting, w, p, l) }
+	return s.cell.run(ctx, s.scenario, func() {
+		cancel()
+		s.disarm()
+	})
+}
+
+func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *link) (pause func()) {
+	s.state.Lock()
+	defer s.state.Unlock()
+	if w.name != victimName || s.disarmed {
+		return nil
+	}
+	s.reached[p] = true
+	if s.fault != nil && p == s.point && !s.fired {
+		s.fired = true
+		return func() {
+			defer close(s.injected)
+			if p.name != stepAcquire { // the queue is still needed for the flush
+				s.unblock()
+			}
+			s.fault.inject(ctx, w, p, l)
+		}
+	}
+	if p.record == queued && p.takesOver() {
+		return s.unblock
+	}
+	return nil
+}
+
+// disarm waits until the fault is over, or prevents it if its point was not reached.
+func (s *script) disarm() {
+	s.state.Lock()
+	s.disarmed = true
+	fired := s.fired
+	s.state.Unlock()
+	if fired {
+		<-s.injected
+	}
+}
+
+func (s *script) scenario(ctx context.Context) error {
+	if err := s.block(ctx); err != nil {
+		return err
+	}
+	defer s.unblock()
+	peer, err := s.startWorker(ctx, "peer")
+	if err != nil {
+		return err
+	}
+	victim, err := s.startWorker(ctx, victimName)
+	if err != nil {
+		return err
+	}
+	for _, next := range []func() error{
+		func() error { return peer.set(ctx, changed, contended) },
+		func() error { return victim.set(ctx, scriptedRecords...) },
+		func() error { return peer.flush(ctx) },
+		func() error { return peer.set(ctx, shared, contended) },
+		func() error { return victim.flush(ctx) },
+		func() error { s.unblock(); s.disarm(); return peer.flush(ctx) },
+		func() error { return s.awaitClean(ctx, s.timeout) },
+		// Those that have survived still work.
+		func() error { return victim.set(ctx, scriptedRecords...) },
+		func() error { return peer.set(ctx, scriptedRecords...) },
+		func() error { return s.each(ctx, (*worker).flush) },
+		func() error { return s.awaitClean(ctx, s.timeout) },
+	} {
+		if err := next(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// block makes this process the executor of a completion of the record queued, until unblock is called.
+func (s *script) block(ctx context.Context) error {
+	resource := s.prefix() + queued
+	session, err := s.ask(ctx, "SESSION.OPEN", fmt.Sprint(never.Milliseconds()), "ID", s.id)
+	if err != nil {
+		return err
+	}
+	if _, err := s.ask(ctx, "REF.ACQUIRE", resource, s.id, "SESSION", session.Str); err != nil {
+		return err
+	}
+	released, err := s.ask(ctx, "REF.RELEASE", resource, s.id)
+	if err != nil {
+		return err
+	}
+	if len(released.Elems) != 6 {
+		return fmt.Errorf("REF.RELEASE: unexpected reply %v", released)
+	}
+	s.unblock = sync.OnceFunc(func() {
+		_, err := s.ask(ctx, "REF.DONE", resource, fmt.Sprint(released.Elems[4].Int))
+		s.fail(err)
+	})
+	return nil
+}

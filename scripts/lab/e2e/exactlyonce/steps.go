@@ -1,0 +1,145 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"phonond/redisproto/resp"
+)
+
+// The steps of the merge protocol.
+const (
+	stepAcquire = "acquire"
+	stepProbe   = "probe"   // REF.MERGE without an update, to learn whether the cluster has the command
+	stepMerge   = "merge"   // REF.MERGE that expects no payload
+	stepRemerge = "remerge" // REF.MERGE after the reply "changed"
+	stepWatch   = "watch"   // without REF.MERGE: the read,
+	stepExec    = "exec"    // the transaction,
+	stepReceipt = "receipt" // and the deletion of the receipt
+	stepInspect = "inspect" // REF.INFO, before taking a completion
+	stepWait    = "wait"    // REF.WAITLAST
+	stepStore   = "store"   // the write to the store
+	stepDone    = "done"
+)
+
+// step is a step of the protocol for one record.
+type step struct{ name, record string }
+
+// point is a moment at which a fault can be injected: before a step has any effect, or after it has had its effect and
+// before the worker knows.
+type point struct {
+	step
+	after bool
+}
+
+// takesOver reports whether the step asks for a completion that the merge has not returned.
+func (s step) takesOver() bool { return s.name == stepInspect || s.name == stepWait }
+
+func (p point) String() string {
+	side := "before"
+	if p.after {
+		side = "after"
+	}
+	return strings.TrimSuffix(side+"-"+p.name+"-"+p.record, "-")
+}
+
+// point returns the point at which a message is. prefix precedes the names of the records in their keys. ok is false for
+// messages that are no step for such a record.
+func (m message) point(prefix string) (p point, ok bool) {
+	p.after = m.reply != nil
+	key, payload := m.write()
+	if key == "" && len(m.args) > 1 {
+		key = m.args[1]
+	}
+	switch m.args[0] {
+	case "REF.ACQUIRE":
+		p.name = stepAcquire
+	case "REF.MERGE":
+		if !eventPattern.MatchString(payload) {
+			p.name = stepProbe
+			return p, true
+		}
+		if p.name = stepMerge; m.args[3] != "" {
+			p.name = stepRemerge
+		}
+	case "WATCH":
+		p.name = stepWatch
+	case "EXEC":
+		p.name = stepExec
+	case "DEL", "UNLINK":
+		p.name = stepReceipt
+	case "REF.INFO":
+		p.name = stepInspect
+	case "REF.WAITLAST":
+		p.name = stepWait
+	case "REF.DONE":
+		p.name = stepDone
+	default:
+		return p, false
+	}
+	_, p.record, ok = strings.Cut(key, prefix)
+	p.record, _, _ = strings.Cut(p.record, "}") // the key of a receipt has the resource as its hash tag
+	return p, ok
+}
+
+// String returns a request with its reply, for traces.
+func (m message) String() string {
+	var commands []string
+	for _, args := range slices.Concat(m.multi, [][]string{m.args}) {
+		commands = append(commands, strings.Join(args, " "))
+	}
+	if m.reply == nil {
+		return strings.Join(commands, "; ")
+	}
+	return strings.Join(commands, "; ") + " -> " + format(*m.reply)
+}
+
+func format(v resp.Value) string {
+	switch v.Kind {
+	case resp.Array:
+		var elems []string
+		for _, e := range v.Elems {
+			elems = append(elems, format(e))
+		}
+		return fmt.Sprint(elems)
+	case resp.Integer:
+		return fmt.Sprint(v.Int)
+	case resp.Null.Kind, resp.NullArray.Kind:
+		return "nil"
+	}
+	return v.Str
+}
+
+// write returns the resource and the payload of a request that merges an update, else empty strings.
+func (m message) write() (resource, payload string) {
+	if m.args[0] == "REF.MERGE" && len(m.args) > 4 {
+		return m.args[1], m.args[4]
+	}
+	for _, args := range m.multi {
+		if args[0] == "SET" && len(args) > 2 && eventPattern.MatchString(args[2]) {
+			return args[1], args[2]
+		}
+	}
+	return "", ""
+}
+
+// merges reports whether the request merges an update.
+func (m message) merges() bool {
+	resource, _ := m.write()
+	return resource != ""
+}
+
+// merged returns the events that the cluster has according to a reply.
+func (m message) merged() []string {
+	if m.reply == nil || m.reply.Kind != resp.Array || len(m.reply.Elems) == 0 {
+		return nil
+	}
+	if m.args[0] == "REF.MERGE" && m.reply.Elems[0].Str != "merged" {
+		return nil
+	}
+	_, payload := m.write()
+	return eventPattern.FindAllString(payload, -1)
+}

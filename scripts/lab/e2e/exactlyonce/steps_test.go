@@ -1,0 +1,61 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/redisproto/resp"
+)
+
+func TestMessagesAreClassified(t *testing.T) {
+	merged, changed := resp.List(resp.Str("merged")), resp.List(resp.Str("changed"), resp.Str(`["#7"]`))
+	committed, aborted := resp.List(resp.Str("OK")), resp.NullArray
+	merge := []string{"REF.MERGE", "c.a", "owner", "", `["#1"]`}
+	remerge := []string{"REF.MERGE", "c.a", "owner", "digest", `["#7","#1"]`}
+	exec, multi := []string{"EXEC"}, [][]string{{"MULTI"}, {"SET", "c.a", `["#1"]`}, {"SET", "phonon_{c.a}.receipt.owner", "1"}}
+	for _, tt := range []struct {
+		m             message
+		point, merged string
+	}{
+		{message{args: merge}, "before-merge-a", ""},
+		{message{args: merge, reply: &merged}, "after-merge-a", "#1"},
+		{message{args: merge, reply: &changed}, "after-merge-a", ""},
+		{message{args: remerge, reply: &merged}, "after-remerge-a", "#7 #1"},
+		{message{args: []string{"REF.MERGE", "any", "owner", "", ""}}, "before-probe", ""},
+		{message{args: exec, multi: multi, reply: &committed}, "after-exec-a", "#1"},
+		{message{args: exec, multi: multi, reply: &aborted}, "after-exec-a", ""},
+		{message{args: []string{"DEL", "phonon_{c.a}.receipt.owner"}}, "before-receipt-a", ""},
+		{message{args: []string{"REF.DONE", "other.a", "1"}}, "", ""},
+		{message{args: []string{"PING"}}, "", ""},
+	} {
+		got := ""
+		if p, ok := tt.m.point("c."); ok {
+			got = p.String()
+		}
+		if merged := strings.Join(tt.m.merged(), " "); got != tt.point || merged != tt.merged {
+			t.Errorf("%s: point %q, merged %q; want %q, %q", tt.m, got, merged, tt.point, tt.merged)
+		}
+	}
+}
+
+func TestMatrixNeedsEveryStep(t *testing.T) {
+	for _, protocol := range [][]step{mergeSteps, transactionSteps} {
+		steps, reached := slices.Concat(commonSteps, protocol), map[point]bool{}
+		for _, s := range steps {
+			reached[point{s, true}] = true
+		}
+		if points, err := pointsOf(reached); err != nil || len(points) != 2*len(steps) {
+			t.Errorf("points = %v, %v; want two for each of %v", points, err, steps)
+		}
+		for _, s := range steps {
+			delete(reached, point{s, true})
+			if _, err := pointsOf(reached); err == nil {
+				t.Errorf("no error without the step %v", s)
+			}
+			reached[point{s, true}] = true
+		}
+	}
+}

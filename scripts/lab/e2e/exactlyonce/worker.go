@@ -1,0 +1,258 @@
+//go:build unix
+
+package exactlyonce
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// worker is a process of the directory worker, behind a proxy of its own. It exchanges lines of words with this process:
+//
+//	set RECORD EVENT ...   add each event to the cache; the worker says "accepted EVENT" after each
+//	fill RECORD EVENT ...  the same, concurrently
+//	flush                  expire all updates
+//	quit                   flush, close the session and exit
+//
+// It retries a call that fails, and says "ok" when it has started and after each command. To execute a record it says
+// "store ID RECORD GENERATION EVENT ...", and waits for "stored ID". At a signal it says "interrupted", abandons its
+// command, and quits.
+type worker struct {
+	cell    *cell
+	name    string
+	proxy   *proxy
+	process *proctest.Process
+	stdin   *os.File
+
+	ok          chan struct{}
+	interrupted chan struct{} // closed when the worker has noticed a signal
+	gone        chan struct{} // closed when it has exited and its output has been read
+	flushes     atomic.Int64  // that have returned
+	killed      atomic.Bool
+	quitting    atomic.Bool // it was sent a signal or "quit"
+	faulty      atomic.Bool // a fault is being injected
+
+	mu      sync.Mutex
+	session string   // the one opened last
+	cached  []string // events accepted since the last flush
+}
+
+// errHung is wrapped by the error for a call that has not returned in time.
+var errHung = errors.New("no return")
+
+// startWorker starts a worker, and waits until it accepts commands.
+func (c *cell) startWorker(ctx context.Context, name string) (_ *worker, err error) {
+	w := &worker{cell: c, name: name, ok: make(chan struct{}, 1), interrupted: make(chan struct{}), gone: make(chan struct{})}
+	// The proxy may call inspect at once, and a fault uses all fields.
+	started := make(chan struct{})
+	if w.proxy, err = startProxy(c.nodes, func(m message) func() { <-started; return w.inspect(m) }); err != nil {
+		return nil, err
+	}
+	stdout, err := w.start()
+	close(started)
+	if err != nil {
+		w.proxy.close()
+		return nil, err
+	}
+	c.mu.Lock()
+	c.workers = append(c.workers, w)
+	c.mu.Unlock()
+	go w.read(stdout)
+	return w, w.await(ctx, "start")
+}
+
+func (w *worker) start() (stdout *os.File, err error) {
+	c := w.cell
+	args := []string{"-addr", w.proxy.addr(), "-cell", c.id, "-size", strconv.Itoa(c.size),
+		"-ttl", fmt.Sprint(c.ttl.Seconds()), "-soft", fmt.Sprint(c.soft.Seconds()), "-hard", fmt.Sprint(c.hard.Seconds())}
+	if c.noWait {
+		args = append(args, "-nowait")
+	}
+	cmd := c.version.worker(c.client, args...)
+	var in, out *os.File
+	if in, w.stdin, err = os.Pipe(); err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	if stdout, out, err = os.Pipe(); err == nil {
+		defer out.Close()
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, stderr{w}
+		w.process, err = proctest.StartProcess(cmd)
+	}
+	if err != nil {
+		w.stdin.Close()
+		stdout.Close()
+	}
+	return stdout, err
+}
+
+// stderr adds what a worker logs to the trace of its cell.
+type stderr struct{ *worker }
+
+func (s stderr) Write(b []byte) (int, error) {
+	s.logf("%s", strings.TrimSpace(string(b)))
+	return len(b), nil
+}
+
+func (w *worker) logf(format string, args ...any) { w.cell.logf(w.name+": "+format, args...) }
+
+// read handles the output of the worker until it exits.
+func (w *worker) read(stdout io.ReadCloser) {
+	defer close(w.gone)
+	defer stdout.Close()
+	for in := bufio.NewReader(stdout); ; {
+		line, err := in.ReadString('\n')
+		if err != nil {
+			break
+		}
+		switch words := strings.Fields(line); {
+		case line == "ok\n":
+			w.ok <- struct{}{}
+		case line == "interrupted\n":
+			close(w.interrupted)
+		case len(words) == 2 && words[0] == "accepted":
+			w.cell.ledger.accept(words[1])
+			w.mu.Lock()
+			w.cached = append(w.cached, words[1])
+			w.mu.Unlock()
+		case len(words) >= 4 && words[0] == "store":
+			generation, _ := strconv.ParseUint(words[3], 10, 64) // the store skips 0, so the events would be lost
+			if w.cell.noWait {
+				w.cell.ledger.store(words[2], generation, words[4:]...)
+			} else {
+				w.cell.writes.Go(func() { w.store(words[1], words[2], generation, words[4:]) })
+			}
+		default:
+			w.cell.fail(fmt.Errorf("%s said %q", w.name, line))
+		}
+	}
+	switch code := w.process.Code(); {
+	case w.killed.Load():
+	case code != 0 || !w.quitting.Load():
+		w.cell.fail(fmt.Errorf("%s exited with code %d", w.name, code))
+	}
+}
+
+// store applies and acknowledges a write.
+func (w *worker) store(id, record string, generation uint64, events []string) {
+	reach := func(after bool) (paused bool) {
+		pause := w.cell.reach(w, point{step{stepStore, record}, after}, nil)
+		if pause != nil {
+			pause()
+		}
+		return pause != nil
+	}
+	if reach(false) && w.killed.Load() {
+		return
+	}
+	w.logf("stores generation %d of %s: %v", generation, record, events)
+	w.cell.ledger.store(record, generation, events...)
+	reach(true)
+	fmt.Fprintln(w.stdin, "stored", id) // the worker may have gone
+}
+
+// inspect is called by the proxy.
+func (w *worker) inspect(m message) (pause func()) {
+	if m.args[0] == "SESSION.OPEN" && m.reply != nil && !m.reply.IsError() {
+		w.mu.Lock()
+		w.session = m.reply.Str
+		w.mu.Unlock()
+	}
+	if w.cell.noWait {
+		return nil
+	}
+	w.cell.ledger.merge(m.merged()...)
+	p, ok := m.point(w.cell.prefix())
+	if !ok {
+		return nil
+	}
+	if m.reply != nil {
+		w.logf("%s", m)
+	}
+	return w.cell.reach(w, p, m.link)
+}
+
+func (w *worker) lastSession() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.session
+}
+
+// exited reports whether the worker has gone.
+func (w *worker) exited() bool {
+	select {
+	case <-w.gone:
+		return true
+	default:
+		return false
+	}
+}
+
+// await waits until the worker has finished a command, or has exited.
+func (w *worker) await(ctx context.Context, command string) error {
+	select {
+	case <-w.ok:
+	case <-w.gone:
+	case <-time.After(w.cell.timeout):
+		return fmt.Errorf("%w from %s in %s", errHung, command, w.name)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return nil
+}
+
+// do executes a command. A worker that has exited ignores it.
+func (w *worker) do(ctx context.Context, command string, args ...string) error {
+	w.logf("%s %.200s", command, strings.Join(args, " "))
+	fmt.Fprintln(w.stdin, command, strings.Join(args, " "))
+	return w.await(ctx, command)
+}
+
+// set gives the worker a new event for each record.
+func (w *worker) set(ctx context.Context, records ...string) error {
+	if w.exited() {
+		return nil
+	}
+	return w.do(ctx, "set", w.cell.issue(records)...)
+}
+
+func (w *worker) flush(ctx context.Context) error {
+	if err := w.do(ctx, "flush"); err != nil || w.exited() {
+		return err
+	}
+	w.flushes.Add(1)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.cached = nil
+	return nil
+}
+
+// kill kills the worker, and excuses the loss of what only its cache had.
+func (w *worker) kill() error {
+	err := w.destroy()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.cell.ledger.orphan(w.cached...)
+	return err
+}
+
+// destroy kills the worker, and excuses nothing.
+func (w *worker) destroy() error {
+	w.killed.Store(true)
+	if err := w.process.Kill(); err != nil {
+		return err
+	}
+	<-w.gone
+	return nil
+}

@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+)
+
+// TestRunningFunction: each node sees a function that another one runs, and ends it.
+func TestRunningFunction(t *testing.T) {
+	t.Parallel()
+	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}})
+	leader, other := c.Nodes()[0], c.Nodes()[1]
+	must(t, leader.Lead(within(t, patience), "east"))
+	caller, admin := dial(t, leader.RESP), dial(t, other.RESP)
+	must(t, proctest.Until(within(t, patience), func() error { // until all nodes answer the question what they support
+		v, err := admin.Do("FUNCTION", "LOAD", "REPLACE", "#!lua name=l\nredis.register_function('endless', function(keys) redis.call('set', keys[1], 'x') while true do redis.sha1hex('') end end)")
+		if err == nil && v.IsError() {
+			err = errors.New(v.Str)
+		}
+		return err
+	}))
+	call := func() <-chan resp.Value {
+		reply := make(chan resp.Value, 1)
+		go func() {
+			v, err := caller.Do("FCALL", "endless", "1", "k")
+			if err != nil {
+				t.Error(err)
+			}
+			reply <- v
+		}()
+		return reply
+	}
+	reply := call()
+	must(t, proctest.Until(within(t, patience), func() error {
+		select {
+		case v := <-reply:
+			if !strings.HasPrefix(v.Str, "ERR script exceeded its limit of ") {
+				t.Fatal(v)
+			}
+			reply = call() // it has ended before this test could look
+		default:
+		}
+		f := do(t, admin, "FUNCTION", "STATS").Field("running_script")
+		if f.Field("name").Str != "endless" || len(f.Field("command").Elems) != 4 {
+			return errors.New("no function runs")
+		}
+		if v := do(t, admin, "FUNCTION", "KILL"); v.Str != "OK" {
+			return errors.New(v.Str)
+		}
+		return nil
+	}))
+	if v, want := <-reply, "ERR Script killed by user with SCRIPT KILL... script: endless, on @user_function:2."; v.Str != want {
+		t.Errorf("%v, not %s", v, want)
+	}
+	if v := do(t, admin, "EXISTS", "k"); v.Int != 0 {
+		t.Error("a killed function has written")
+	}
+}

@@ -1,0 +1,122 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// TestProbesAndMetrics asks the nodes of a cluster whose second region is then lost: the nodes that are left are well.
+func TestProbesAndMetrics(t *testing.T) {
+	t.Parallel()
+	c := start(t, spreading)
+	east, west := c.Nodes()[:2], c.Nodes()[2:]
+	conn := dial(t, east[0].RESP)
+	do(t, conn, "SET", "k", "v")
+	do(t, conn, "LOCK.ACQUIRE", "nightly", "worker", "60000")
+
+	// Each replica tells whether it leads, and the leader what the others lack.
+	for _, name := range []string{"system", "us-east-1", "us-west-1"} {
+		until(t, "one leader of "+name+" with followers that keep up", func() error {
+			leaders, peers := 0.0, 0
+			for _, n := range c.Nodes() {
+				page := scrape(t, n)
+				leaders += page.sum(fmt.Sprintf("phonond_group_leads{group=%q}", name))
+				for line := range page {
+					if strings.HasPrefix(line, fmt.Sprintf("phonond_group_peer_lag_entries{group=%q,", name)) {
+						peers++
+					}
+				}
+			}
+			if leaders != 1 || peers < 2 {
+				return fmt.Errorf("there are %v leaders, and %d replicas are compared with them", leaders, peers)
+			}
+			return nil
+		})
+	}
+	until(t, "the lock to be counted", func() error {
+		held := 0.0
+		for _, n := range c.Nodes() {
+			held += scrape(t, n).sum("phonond_locks_held{")
+		}
+		if held != 1 {
+			return fmt.Errorf("%v locks are held", held)
+		}
+		return nil
+	})
+	if n := scrape(t, east[0]).sum(`phonond_commands_total{command="set",outcome="ok"}`); n != 1 {
+		t.Errorf("%v commands SET are counted", n)
+	}
+
+	// A node that has just started needs the leaders once, to learn that it has everything.
+	for _, n := range east {
+		until(t, n.ID+" to be ready", func() error {
+			if code, text := get(t, n, "/readyz"); code != http.StatusOK {
+				return fmt.Errorf("%d %s", code, text)
+			}
+			return nil
+		})
+	}
+	must(t, c.Kill(west...))
+	until(t, "the loss of the other region to be seen", func() error {
+		if code, text := get(t, east[0], "/readyz?group=us-west-1"); code != http.StatusServiceUnavailable {
+			return fmt.Errorf("%d %s", code, text)
+		}
+		return nil
+	})
+	for _, n := range east {
+		for _, probe := range []string{"/livez", "/readyz", "/readyz?group=us-east-1"} {
+			if code, text := get(t, n, probe); code != http.StatusOK {
+				t.Errorf("%s, %s: %d %s", n.ID, probe, code, text)
+			}
+		}
+	}
+}
+
+func until(t *testing.T, what string, cond func() error) {
+	t.Helper()
+	if err := proctest.Until(within(t, patience), cond); err != nil {
+		t.Fatalf("waited for %s: %v", what, err)
+	}
+}
+
+func get(t *testing.T, n *proctest.Node, path string) (code int, body string) {
+	t.Helper()
+	return visit(t, n, "GET "+path, "")
+}
+
+// metrics has the values of one scrape, by name and labels.
+type metrics map[string]float64
+
+func scrape(t *testing.T, n *proctest.Node) metrics {
+	t.Helper()
+	code, body := get(t, n, "/metrics")
+	if code != http.StatusOK {
+		t.Fatalf("%s: %d %s", n.ID, code, body)
+	}
+	all := metrics{}
+	for line := range strings.Lines(body) {
+		name, value, ok := strings.Cut(strings.TrimSpace(line), " ")
+		if strings.HasPrefix(line, "#") || !ok {
+			continue
+		}
+		v, err := strconv.ParseFloat(value, 64)
+		must(t, err)
+		all[name] = v
+	}
+	return all
+}
+
+// sum adds up the metrics whose name and labels begin like this.
+func (m metrics) sum(prefix string) (sum float64) {
+	for name, v := range m {
+		if strings.HasPrefix(name, prefix) {
+			sum += v
+		}
+	}
+	return sum
+}

@@ -1,0 +1,149 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// The load of the tests below.
+const (
+	clients = 32
+	shared  = 8
+	// steady is how many replies every client must get before and after each event.
+	steady = 50
+)
+
+// TestLeaderKilledUnderLoad kills a leader and starts it again, PHONOND_ROUNDS times. Clients of
+// the other nodes must only see a pause.
+func TestLeaderKilledUnderLoad(t *testing.T) {
+	c := start(t, spreading)
+	var pauses, returns spread
+	var total int64
+	for round := range number(t, "PHONOND_ROUNDS", 3) {
+		victim, led := chooseVictim(t, c, round)
+		others := c.Others(victim)
+		load, err := proctest.StartLoad(proctest.LoadOptions{
+			Name: fmt.Sprintf("kill%d", round), Addrs: addrs(others), Clients: clients, Shared: shared,
+		})
+		must(t, err)
+		must(t, load.Progress(within(t, patience), steady))
+
+		pace := proctest.NewPace(others...)
+		killed := time.Now()
+		must(t, victim.Kill())
+		for _, group := range led {
+			if _, err := others[0].Leader(within(t, patience), group, victim); err != nil {
+				t.Error(err)
+			}
+		}
+		limit := pace.Stretch(pauseLimit)
+		progress := load.Progress(within(t, patience), steady)
+		back := time.Now()
+		must(t, victim.Start())
+		must(t, victim.Ready(within(t, patience)))
+		if progress == nil {
+			progress = load.Progress(within(t, patience), steady)
+		}
+		end := time.Now()
+		if err := load.Stop(); err != nil {
+			t.Fatalf("round %d, %s killed: a client of another node got an error: %v", round, victim.ID, err)
+		}
+		must(t, progress)
+		if err := load.Check(victim.RESP); err != nil {
+			t.Fatalf("round %d, %s killed: %v", round, victim.ID, err)
+		}
+		settled(t, c)
+
+		pause, onReturn := load.Pause(killed, back), load.Pause(back, end)
+		pauses, returns, total = append(pauses, pause), append(returns, onReturn), total+load.Acked()
+		t.Logf("round %d: killed %s, leader of %v: pause %v of at most %v, %v when it came back, %d increments",
+			round, victim.ID, led, pause.Round(time.Millisecond), limit.Round(time.Millisecond), onReturn.Round(time.Millisecond), load.Acked())
+		if pause >= limit {
+			t.Errorf("round %d: a client waited %v, more than %v", round, pause, limit)
+		}
+	}
+	pauses.log(t, "longest pause of any client after a kill")
+	returns.log(t, "longest pause of any client when the node came back")
+	t.Logf("%d increments, each of them counted once", total)
+}
+
+// chooseVictim returns a leader and the groups that it leads. In turn that is the leader of each
+// region's group, and a node that leads all groups.
+func chooseVictim(t *testing.T, c *proctest.Cluster, round int) (victim *proctest.Node, led []string) {
+	t.Helper()
+	groups, err := c.Nodes()[0].Groups()
+	must(t, err)
+	if round%3 < 2 {
+		victim, err = c.Nodes()[0].Leader(within(t, patience), c.Nodes()[2*(round%3)].Region, nil)
+		must(t, err)
+	} else {
+		votes := map[string]int{}
+		for _, g := range groups {
+			for _, id := range g.Voters {
+				votes[id]++
+				if votes[id] == len(groups) {
+					victim = c.Node(id)
+				}
+			}
+		}
+		if victim == nil {
+			t.Fatalf("no node votes in all groups: %v", groups)
+		}
+		for _, g := range groups {
+			must(t, victim.Lead(within(t, patience), g.Name))
+		}
+	}
+	groups, err = victim.Groups()
+	must(t, err)
+	for _, g := range groups {
+		if g.Leader == victim.ID {
+			led = append(led, g.Name)
+		}
+	}
+	return victim, led
+}
+
+// TestStoppedNodeHandsOver stops leaders with SIGTERM, as a supervisor does.
+func TestStoppedNodeHandsOver(t *testing.T) {
+	const stopLimit = 10 * time.Second
+	c := start(t, spreading)
+	var pauses, stops spread
+	for round := range number(t, "PHONOND_ROUNDS", 3) {
+		victim, led := chooseVictim(t, c, round)
+		load, err := proctest.StartLoad(proctest.LoadOptions{
+			Name: fmt.Sprintf("stop%d", round), Addrs: addrs(c.Others(victim)), Clients: clients, Shared: shared,
+		})
+		must(t, err)
+		must(t, load.Progress(within(t, patience), steady))
+
+		pace := proctest.NewPace(c.Others(victim)...)
+		asked := time.Now()
+		code, took, err := victim.Terminate(within(t, patience))
+		must(t, err)
+		mostStop, mostPause := pace.Stretch(stopLimit), pace.Stretch(pauseLimit)
+		progress := load.Progress(within(t, patience), steady)
+		end := time.Now()
+		if err := load.Stop(); err != nil {
+			t.Fatalf("round %d, %s stopped: a client of another node got an error: %v", round, victim.ID, err)
+		}
+		must(t, progress)
+		must(t, load.Check(c.Others(victim)[0].RESP))
+		pause := load.Pause(asked, end)
+		pauses, stops = append(pauses, pause), append(stops, took)
+		t.Logf("round %d: stopped %s, leader of %v: exit code %d after %v, pause %v", round, victim.ID, led, code, took.Round(time.Millisecond), pause.Round(time.Millisecond))
+		if code != 0 || took > mostStop {
+			t.Errorf("round %d: exit code %d after %v", round, code, took)
+		}
+		if pause >= mostPause {
+			t.Errorf("round %d: a client waited %v, more than %v", round, pause, mostPause)
+		}
+		must(t, victim.Start())
+		must(t, victim.Ready(within(t, patience)))
+		settled(t, c)
+	}
+	pauses.log(t, "longest pause of any client when a node is stopped")
+	stops.log(t, "time to stop")
+}

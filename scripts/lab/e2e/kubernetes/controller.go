@@ -1,0 +1,192 @@
+//go:build unix
+
+package kubernetes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// reconcile is one pass of the StatefulSet controller, with the policy Parallel. It creates all missing pods at once. With the
+// strategy RollingUpdate it deletes the highest outdated pod as soon as the pods above it are updated and ready: it looks neither
+// at the pods below nor at the disruption budget. With OnDelete it deletes none.
+func (s *set) reconcile() error {
+	for _, p := range s.pods {
+		if err := s.recreate(p); err != nil {
+			return err
+		}
+	}
+	if s.Spec.UpdateStrategy.Type == "OnDelete" {
+		return nil
+	}
+	for _, p := range slices.Backward(s.pods) {
+		if p.revision != s.revision && p.terminating == nil {
+			return s.deleteForUpdate(p)
+		}
+		if !p.available() {
+			break
+		}
+	}
+	return nil
+}
+
+// recreate creates a pod from the current template, if it does not exist or has finished terminating.
+func (s *set) recreate(p *pod) error {
+	if p.terminating != nil {
+		select {
+		case err := <-p.terminating:
+			if p.terminating, p.process, p.revision = nil, nil, 0; err != nil {
+				return err
+			}
+		default:
+			return nil
+		}
+		if s.loseDisks {
+			if err := errors.Join(os.RemoveAll(p.dir), os.Mkdir(p.dir, 0o700)); err != nil {
+				return err
+			}
+		}
+	}
+	if p.revision == 0 {
+		p.revision = s.revision
+	}
+	if p.process != nil || p.pending {
+		return nil
+	}
+	return s.start(p)
+}
+
+// delete begins the graceful termination of a pod.
+func (s *set) delete(p *pod) {
+	done := make(chan error, 1)
+	if p.terminating = done; p.process == nil {
+		done <- nil
+		return
+	}
+	p.retire(s.service)
+	go func() { done <- p.stop(s.Spec.Template.Spec) }()
+}
+
+// deleteForUpdate deletes a pod, and returns an error if that takes down a second node.
+func (s *set) deleteForUpdate(p *pod) error {
+	for _, other := range s.pods {
+		if other != p && p.process != nil && (other.process == nil || !other.available()) {
+			return fmt.Errorf("the update deletes %s while %s is down", p.name, other.name)
+		}
+	}
+	s.delete(p)
+	return nil
+}
+
+// count returns how many pods satisfy a condition.
+func (s *set) count(is func(*pod) bool) (n int) {
+	for _, p := range s.pods {
+		if is(p) {
+			n++
+		}
+	}
+	return n
+}
+
+func (s *set) updated(p *pod) bool { return p.revision == s.revision && p.terminating == nil }
+
+// run runs the controller, and answers kubectl, until a condition returns nil.
+func (s *set) run(condition func() error) error {
+	ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
+	defer cancel()
+	var fault error
+	err := proctest.Until(ctx, func() error {
+		if fault = errors.Join(s.reconcile(), s.kubectl.serve(s), s.fault()); fault != nil {
+			return nil
+		}
+		return condition()
+	})
+	return errors.Join(fault, err, s.failure())
+}
+
+// allReady returns an error if a pod is not ready.
+func (s *set) allReady() error {
+	if n := s.count((*pod).available); n < len(s.pods) {
+		return fmt.Errorf("%d of %d pods are ready", n, len(s.pods))
+	}
+	return nil
+}
+
+// update changes the template and runs the update script, as the manual says. meanwhile may be nil.
+func (s *set) update(meanwhile func() error) error {
+	s.revision++
+	script, err := s.kubectl.startScript()
+	if err != nil {
+		return err
+	}
+	defer script.Kill()
+	if meanwhile != nil {
+		if err := meanwhile(); err != nil {
+			return err
+		}
+	}
+	for i := range s.pods { // each pod has the whole timeout
+		if err := s.run(func() error {
+			if s.count(s.updated) > i {
+				return nil
+			}
+			return errors.New("the update does not go on")
+		}); err != nil {
+			return err
+		}
+	}
+	if err := s.run(func() error {
+		select {
+		case <-script.Done():
+			return nil
+		default:
+			return errors.New("the update script does not end")
+		}
+	}); err != nil {
+		return err
+	}
+	if code := script.Code(); code != 0 {
+		return fmt.Errorf("the update script ended with code %d", code)
+	}
+	return s.allReady()
+}
+
+// updateDuringOutage begins an update just after the machine of the first pod has failed. Kubernetes takes the pod for ready
+// at first. It cannot be started again until the script has tried all pods, before and after Kubernetes has noticed.
+func (s *set) updateDuringOutage() error {
+	down := s.pods[0]
+	s.service.set(down, false) // else clients would run out of retries by chance, whatever the update does
+	down.kill()
+	down.process, down.pending = nil, true
+	twoRounds := func() error {
+		want := s.kubectl.rounds + 2
+		return s.run(func() error {
+			if s.kubectl.rounds >= want {
+				return nil
+			}
+			return errors.New("the update script does not list the pods")
+		})
+	}
+	return s.update(func() error {
+		if err := twoRounds(); err != nil {
+			return err
+		}
+		down.retire(s.service)
+		err := twoRounds()
+		down.pending = false
+		return err
+	})
+}
+
+// restart deletes pods at the same time, and waits until they are ready again.
+func (s *set) restart(pods ...*pod) error {
+	for _, p := range pods {
+		s.delete(p)
+	}
+	return s.run(s.allReady)
+}

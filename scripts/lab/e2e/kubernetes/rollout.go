@@ -1,0 +1,130 @@
+//go:build unix
+
+package kubernetes
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// Rollout plays the rules of Kubernetes on real processes, which it starts by the manifest: it creates the pods, updates them with
+// the script beside the manifest, deletes them, and adds some. Clients write meanwhile through the Service. The program fails if a
+// write fails or is lost, if a pod does not get ready, or if an update takes down a second node. "make rollout" runs it.
+func Rollout(ctx context.Context, args []string) error {
+	fs := flag.NewFlagSet("rollout", flag.ContinueOnError)
+	short := fs.Bool("short", false, "only create the pods, and update them while one is down and each loses its disk")
+	data := fs.Int("data", 250, "`MiB` that the nodes have at first, and that each empty disk has to get")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "phonond-rollout-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	s, err := newSet(ctx, dir)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	s.timeout = proctest.Patience + time.Duration(*data)*time.Second // on a busy machine, it takes long to fill a disk
+	if err := s.play(*short, *data); err != nil {
+		for _, p := range s.pods {
+			err = fmt.Errorf("%w\n%s", err, p.tail())
+		}
+		return err
+	}
+	return nil
+}
+
+// options are those of the clients: the defaults of go-redis.
+func (s *set) options() *redis.Options {
+	return &redis.Options{Addr: s.Metadata.Name + ":6379", Password: s.password, Dialer: s.service.dial}
+}
+
+// step is something that happens to the set.
+type step struct {
+	what string
+	do   func() error
+}
+
+// play does one step after the other under load.
+func (s *set) play(short bool, mib int) error {
+	began := time.Now()
+	if err := s.run(s.allReady); err != nil {
+		return err
+	}
+	fmt.Printf("%d new pods are ready after %v\n", len(s.pods), time.Since(began).Round(time.Second))
+	if err := s.fill(mib); err != nil {
+		return err
+	}
+	l := startLoad(s.options(), s.fail)
+	steps := []step{{"an update while a pod is down, each pod with an empty disk", func() error {
+		s.loseDisks = true
+		defer func() { s.loseDisks = false }()
+		return s.updateDuringOutage()
+	}}}
+	if !short {
+		steps = append(steps,
+			step{"an update", func() error { return s.update(nil) }},
+			step{"the end of a pod", func() error { return s.restart(s.pods[0]) }},
+			step{"five nodes instead of three", func() error { return s.more(5) }},
+			step{"three nodes instead of five", func() error { return s.fewer(3) }})
+	}
+	for _, step := range steps {
+		began := time.Now()
+		if err := step.do(); err != nil {
+			return fmt.Errorf("%s: %w", step.what, err)
+		}
+		longest, again := l.report()
+		fmt.Printf("%s took %v, a write up to %v; %d replies were lost so far\n", step.what, time.Since(began).Round(time.Second), longest.Round(time.Millisecond), again)
+	}
+	written, err := l.end()
+	if err := errors.Join(err, s.failure()); err != nil {
+		return err
+	}
+	fmt.Printf("%d writes, none failed or was lost\n", written)
+	if short {
+		return nil
+	}
+	began = time.Now()
+	if err := s.restart(s.pods...); err != nil {
+		return fmt.Errorf("a cold start: %w", err)
+	}
+	fmt.Printf("all pods were deleted together, and are ready after %v\n", time.Since(began).Round(time.Second))
+	return nil
+}
+
+// fill stores some data, so that it takes a while to fill an empty disk. It waits for the Service, as programs do that start together
+// with the nodes.
+func (s *set) fill(mib int) error {
+	c := redis.NewClient(s.options())
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(s.ctx, proctest.Patience)
+	err := proctest.Until(ctx, s.service.open)
+	cancel()
+	if err != nil {
+		return err
+	}
+	value := strings.Repeat("v", 64<<10)
+	for i := range mib {
+		if _, err := c.Pipelined(s.ctx, func(p redis.Pipeliner) error {
+			for j := range 16 {
+				p.Set(s.ctx, fmt.Sprintf("key-%d-%d", i, j), value, 0)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,140 @@
+//go:build unix
+
+package kubernetes
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"phonond/scripts/harness/kubemanifest"
+	"phonond/scripts/harness/proctest"
+)
+
+// set is the StatefulSet, as its controller sees it.
+type set struct {
+	*kubemanifest.Set
+	ctx       context.Context // ends with the first write that fails
+	fail      context.CancelCauseFunc
+	dir       string // for disks, secrets and logs
+	program   string
+	pods      []*pod
+	service   *service
+	password  string
+	timeout   time.Duration // for a pod to become ready
+	revision  int           // of the template, from 1
+	loseDisks bool          // each deleted pod loses its disk
+	kubectl   kubectl
+}
+
+// newSet prepares all that the manifest names.
+func newSet(ctx context.Context, dir string) (s *set, err error) {
+	s = &set{dir: dir, revision: 1, kubectl: kubectl{dir: dir}}
+	s.ctx, s.fail = context.WithCancelCause(ctx)
+	if s.Set, err = kubemanifest.Read(kubemanifest.Dir); err != nil {
+		return nil, fmt.Errorf("run this in the root of the repository: %w", err)
+	}
+	if s.Spec.Policy != "Parallel" {
+		return nil, errors.New("a new cluster needs all its nodes at once: podManagementPolicy has to be Parallel")
+	}
+	if err := proctest.BuildFrom(ctx, ".", "./cmd/phononctl", filepath.Join(dir, "phononctl")); err != nil {
+		return nil, err
+	}
+	if s.program, err = proctest.Build(ctx, dir); err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(s.secret(""), 0o700); err != nil {
+		return nil, err
+	}
+	if err := s.certify(); err != nil {
+		return nil, err
+	}
+	password, err := os.ReadFile(s.secret("password"))
+	if err != nil {
+		return nil, err
+	}
+	authority, err := os.ReadFile(s.secret("clients-ca.crt"))
+	if err != nil {
+		return nil, err
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(authority)
+	s.password = strings.TrimSpace(string(password))
+	s.service = &service{port: "redis", tls: &tls.Config{RootCAs: roots, ServerName: s.Metadata.Name}}
+	_, err = s.grow(s.Spec.Replicas)
+	return s, err
+}
+
+// secret returns the path of a file that the pods get.
+func (s *set) secret(name string) string { return filepath.Join(s.dir, "secrets", name) }
+
+// cert runs "phonond cert".
+func (s *set) cert(args ...string) error {
+	if out, err := exec.CommandContext(s.ctx, s.program, append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
+		return fmt.Errorf("phonond cert: %w\n%s", err, out)
+	}
+	return nil
+}
+
+// certify makes the secrets of the pods, also for nodes that the manifest does not name.
+func (s *set) certify(more ...string) error {
+	return kubemanifest.Secrets(kubemanifest.Dir, filepath.Join(s.dir, "certs"), s.secret(""), s.cert, more...)
+}
+
+// grow prepares further pods.
+func (s *set) grow(replicas int) (more []*pod, err error) {
+	for i := len(s.pods); i < replicas; i++ {
+		p, err := newPod(fmt.Sprintf("%s-%d", s.Metadata.Name, i), s.dir, s.Container())
+		if err != nil {
+			return nil, err
+		}
+		more = append(more, p)
+	}
+	s.pods = append(s.pods, more...)
+	return more, nil
+}
+
+func (s *set) close() {
+	for _, p := range s.pods {
+		p.kill()
+	}
+}
+
+// start starts a pod. Its paths, and the names and addresses of all pods, are others on this machine.
+func (s *set) start(p *pod) error {
+	replaced := []string{"/secrets", s.secret(""), "/data/", p.dir + "/"}
+	for _, port := range s.Container().Ports {
+		replaced = append(replaced, fmt.Sprint("0.0.0.0:", port.Number), p.addrs[port.Name])
+	}
+	for _, q := range s.pods {
+		replaced = append(replaced, q.name+"."+s.Spec.ServiceName, q.addrs["nodes"])
+	}
+	c := *s.Container()
+	c.Args = strings.Split(strings.ReplaceAll(strings.Join(c.Args, "\n"), "$(POD)", p.name), "\n")
+	return p.start(s.program, &c, strings.NewReplacer(replaced...), s.service)
+}
+
+// fault returns an error if Kubernetes would restart a container.
+func (s *set) fault() (err error) {
+	for _, p := range s.pods {
+		if p.process != nil && p.terminating == nil {
+			err = errors.Join(err, p.fault())
+		}
+	}
+	return err
+}
+
+// failure returns the first write that has failed.
+func (s *set) failure() error {
+	if s.ctx.Err() != nil {
+		return context.Cause(s.ctx)
+	}
+	return nil
+}

@@ -1,0 +1,224 @@
+//go:build unix
+
+// Package lifecycle takes a cluster of real processes through all that an operator does to its nodes and
+// regions, while clients hold locks and references: a lost disk, growth from three nodes to
+// five, the replacement of every first node, back to three, and the move to another region. Without clients,
+// it then loses the majority of the nodes, twice, and all keys. After each step, a backup is restored into a new
+// cluster, and compared. It fails if a key differs, if an acknowledged write is lost, if two clients hold a lock at
+// once, if a fencing token does not rise, or if a usual Redis client reports an error. "make life" runs it.
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// stepTime is how long one step may take.
+const stepTime = 3 * time.Minute
+
+// later are the nodes that join in the life of the cluster, in this order.
+var later = []struct{ id, region string }{
+	{"a-4", "a"}, {"a-5", "a"}, {"a-6", "a"}, {"a-7", "a"}, {"a-8", "a"}, {"b-1", "b"}, {"b-2", "b"}, {"b-3", "b"},
+}
+
+// Run runs the program with the arguments of the command line.
+func Run(ctx context.Context, args []string) error {
+	fs := flag.NewFlagSet("life", flag.ContinueOnError)
+	keys := fs.Int("keys", 100_000, "how many `keys` the cluster has, besides those of the clients")
+	worst := fs.Bool("worst", false, "only take the steps without clients: lose nodes and keys")
+	store := fs.String("store", "bolt", "the `kind` of log: bolt or wal")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	o := proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}, Config: "log_store: " + *store + "\n"}
+	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
+		l := &life{ctx: ctx, c: c, dir: filepath.Dir(c.Nodes()[0].DataDir)}
+		return l.live(*keys, *worst)
+	})
+}
+
+// life is a cluster with its clients.
+type life struct {
+	ctx       context.Context
+	c         *proctest.Cluster
+	dir       string
+	phononctl string
+	w         *workers
+	spare     []*proctest.Node // that have not joined yet
+	token     uint64           // the highest fencing token in the last backup
+	proofs    int              // backups that were restored and compared
+}
+
+// step is one thing that an operator does.
+type step struct {
+	what string
+	do   func(context.Context) error
+}
+
+func (l *life) live(keys int, worst bool) error {
+	l.phononctl = filepath.Join(l.dir, "phononctl")
+	if out, err := exec.CommandContext(l.ctx, "go", "build", "-o", l.phononctl, proctest.Package("cmd/phononctl")).CombinedOutput(); err != nil {
+		return fmt.Errorf("go build: %w\n%s", err, out)
+	}
+	first := slices.Clone(l.c.Nodes())
+	var addrs []string
+	for _, n := range later {
+		n, err := l.c.Add(n.id, n.region)
+		if err != nil {
+			return err
+		}
+		l.spare = append(l.spare, n)
+		l.c.Forget(n)
+	}
+	for _, n := range slices.Concat(first, l.spare) {
+		addrs = append(addrs, n.RESP)
+	}
+	if err := first[0].Fill(keys, func(i int) (name, value string) { return fmt.Sprint("key:", i), "some value" }); err != nil {
+		return err
+	}
+	if err := l.take(step{"all nodes support the newest features", first[0].Newest}); err != nil {
+		return err
+	}
+	if !worst {
+		if err := l.liveWithClients(append(l.nodeSteps(first), l.regionSteps()...), addrs); err != nil {
+			return err
+		}
+	}
+	for _, s := range l.worstDays() {
+		if err := l.take(s); err != nil {
+			return err
+		}
+	}
+	fmt.Printf("%d backups were restored into new clusters, without a difference; the last fencing token was %d\n", l.proofs, l.token)
+	return nil
+}
+
+// liveWithClients takes steps while clients work on all nodes that the cluster may ever have.
+func (l *life) liveWithClients(steps []step, addrs []string) (err error) {
+	if l.w, err = start(l.ctx, addrs); err != nil {
+		return err
+	}
+	for _, s := range steps {
+		if err := l.take(s); err != nil {
+			return errors.Join(err, l.w.end())
+		}
+	}
+	if err := l.w.end(); err != nil {
+		return err
+	}
+	fmt.Println(l.w.summary())
+	for _, n := range l.c.Nodes() {
+		if err := l.w.check(l.ctx, n.RESP); err != nil {
+			return fmt.Errorf("node %s: %w", n.ID, err)
+		}
+	}
+	l.w = nil
+	return nil
+}
+
+// nodeSteps are the steps that change the nodes of a region.
+func (l *life) nodeSteps(first []*proctest.Node) []step {
+	steps := []step{
+		{"a disk is lost and replaced", func(ctx context.Context) error { return l.loseDisk(ctx, first[1]) }},
+		{"a fourth node joins", l.join}, {"a fifth node joins", l.join},
+	}
+	for _, old := range first {
+		steps = append(steps, step{"node " + old.ID + " is replaced", func(ctx context.Context) error {
+			if err := l.join(ctx); err != nil {
+				return err
+			}
+			return l.leave(ctx, old)
+		}})
+	}
+	for range 2 {
+		steps = append(steps, step{"one node fewer", func(ctx context.Context) error { return l.leave(ctx, l.c.Nodes()[0]) }})
+	}
+	return steps
+}
+
+// take takes a step, and prints how long it took and how long a client had to wait meanwhile. Then it proves that a backup can
+// be restored.
+func (l *life) take(s step) error {
+	ctx, cancel := context.WithTimeout(l.ctx, stepTime)
+	defer cancel()
+	if l.w != nil {
+		l.w.pause()
+	}
+	began := time.Now()
+	err := s.do(ctx)
+	took := time.Since(began)
+	if err == nil && l.w != nil {
+		err = l.w.again(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.what, err)
+	}
+	line := fmt.Sprintf("%-40s %6.1f s", s.what, took.Seconds())
+	if l.w != nil {
+		line += fmt.Sprintf("   longest pause of a client %v", l.w.pause())
+	}
+	fmt.Println(line)
+	proof, done := context.WithTimeout(l.ctx, stepTime)
+	defer done()
+	if err := l.prove(proof); err != nil {
+		return fmt.Errorf("after the step %q, a backup was restored: %w", s.what, err)
+	}
+	return nil
+}
+
+func (l *life) loseDisk(ctx context.Context, n *proctest.Node) error {
+	l.w.killing.Store(true)
+	defer l.w.killing.Store(false)
+	if err := n.Kill(); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(n.DataDir); err != nil {
+		return err
+	}
+	if err := n.Start(); err != nil {
+		return err
+	}
+	return n.Ready(ctx)
+}
+
+func (l *life) join(ctx context.Context) error {
+	n, err := l.c.Add(l.spare[0].ID, l.spare[0].Region)
+	if err != nil {
+		return err
+	}
+	n.RESP = l.spare[0].RESP // which the clients know
+	l.spare = l.spare[1:]
+	if err := n.Configure(n.ID, n.Region, ""); err != nil {
+		return err
+	}
+	if err := n.Start(); err != nil {
+		return err
+	}
+	return n.Ready(ctx)
+}
+
+// leave has a node leave.
+func (l *life) leave(ctx context.Context, n *proctest.Node) error {
+	if err := l.ctl(ctx, "node", "leave", n.ID); err != nil {
+		return err
+	}
+	return l.left(ctx, n)
+}
+
+// left waits until a node that leaves has ended itself.
+func (l *life) left(ctx context.Context, n *proctest.Node) error {
+	if code, err := n.Exit(ctx); err != nil || code == 0 {
+		return fmt.Errorf("node %s ended with code %d (%v)\n%s", n.ID, code, err, n.Log())
+	}
+	l.c.Forget(n)
+	return nil
+}

@@ -1,0 +1,164 @@
+//go:build unix
+
+package lifecycle
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"phonond/scripts/harness/backupdiff"
+	"phonond/scripts/harness/proctest"
+)
+
+// shapes are the regions of the clusters into which backups are restored, in turn.
+var shapes = [][]proctest.Region{{{Name: "b", Nodes: 1}}, {{Name: "x", Nodes: 1}, {Name: "y", Nodes: 1}}}
+
+// backup makes a backup of the cluster, and reads it.
+func (l *life) backup(ctx context.Context, file string, addrs ...string) (*backupdiff.Content, error) {
+	if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, addrs, "backup", file) }); err != nil { // a node may just have left, or keys move
+		return nil, err
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return backupdiff.Of(f)
+}
+
+// prove restores a backup of the cluster into a new one, and compares the two.
+func (l *life) prove(ctx context.Context) error {
+	has, err := l.backup(ctx, filepath.Join(l.dir, "proof"), l.addrs()...)
+	if err != nil {
+		return err
+	}
+	if has.Token < l.token {
+		return fmt.Errorf("the last fencing token is %d, and was %d", has.Token, l.token)
+	}
+	l.token = has.Token
+	l.proofs++
+	o := proctest.Options{Program: l.c.Nodes()[0].Program, Regions: shapes[l.proofs%len(shapes)]}
+	return proctest.With(ctx, o, func(to *proctest.Cluster) error {
+		addr := to.Nodes()[0].RESP
+		if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, []string{addr}, "restore", filepath.Join(l.dir, "proof")) }); err != nil {
+			return err
+		}
+		restored, err := l.backup(ctx, filepath.Join(l.dir, "restored"), addr)
+		if err != nil {
+			return err
+		}
+		return has.Check(restored)
+	})
+}
+
+// addrs returns where the nodes that run serve clients.
+func (l *life) addrs() (list []string) {
+	for _, n := range l.c.Nodes() {
+		if n.Running() {
+			list = append(list, n.RESP)
+		}
+	}
+	return list
+}
+
+// ctl runs phononctl on a node that is up.
+func (l *life) ctl(ctx context.Context, args ...string) error {
+	return l.ctlTo(ctx, l.addrs(), args...)
+}
+
+func (l *life) ctlTo(ctx context.Context, addrs []string, args ...string) error {
+	cmd := exec.CommandContext(ctx, l.phononctl, append([]string{"--addr", strings.Join(addrs, ",")}, args...)...)
+	cmd.Dir = l.dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("phononctl %s: %w\n%s", strings.Join(args, " "), err, out)
+	}
+	return nil
+}
+
+// placeKeys changes where keys live, and waits until they are there.
+func (l *life) placeKeys(ctx context.Context, args ...string) error {
+	if err := l.ctl(ctx, append([]string{"place"}, args...)...); err != nil {
+		return err
+	}
+	return proctest.Until(ctx, func() error {
+		v, err := l.c.Nodes()[0].Ask("PHONON.PLACE", "LIST")
+		if moved := v.Field("moved_percent").Int; err == nil && moved < 100 {
+			err = fmt.Errorf("%d %% of the keys have moved", moved)
+		}
+		return err
+	})
+}
+
+// worstDays are the steps after which acknowledged writes may be missing, so that no clients work meanwhile.
+func (l *life) worstDays() []step {
+	return []step{
+		{"two of three nodes are lost for good", l.loseMajority}, {"the lost nodes are back", l.bringBack},
+		{"two of three nodes are lost again", l.loseMajority}, {"they are back again", l.bringBack},
+		{"somebody types FLUSHALL", l.flushAndRestore},
+	}
+}
+
+// loseMajority kills all nodes but one, and recovers all groups from that.
+func (l *life) loseMajority(ctx context.Context) error {
+	nodes := l.c.Nodes()
+	groups, err := nodes[0].Groups()
+	if err != nil {
+		return err
+	}
+	for _, n := range nodes[1:] {
+		if err := n.Kill(); err != nil {
+			return err
+		}
+	}
+	if err := proctest.Until(ctx, func() error { // the node that is left may have led
+		now, err := nodes[0].Groups()
+		for _, g := range now {
+			if g.Leader != "" {
+				return fmt.Errorf("group %s still has a leader", g.Name)
+			}
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	for _, g := range groups { // system comes first
+		if err := proctest.Until(ctx, func() error {
+			err := l.ctl(ctx, "recover", g.Name, "--yes")
+			if err != nil && strings.Contains(err.Error(), "has a leader") { // an earlier attempt has succeeded late
+				return nil
+			}
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *life) bringBack(ctx context.Context) error { return l.c.Start(ctx) }
+
+// flushAndRestore deletes all keys, and restores them in place.
+func (l *life) flushAndRestore(ctx context.Context) error {
+	file := filepath.Join(l.dir, "before")
+	has, err := l.backup(ctx, file, l.addrs()...)
+	if err != nil {
+		return err
+	}
+	for _, command := range [][]string{{"FLUSHALL"}, {"SET", "key:1", "a new value"}, {"SET", "other", "a new key"}} {
+		if v, err := l.c.Nodes()[0].Ask(command...); err != nil || v.IsError() {
+			return fmt.Errorf("%v: %s, %v", command, v.Str, err)
+		}
+	}
+	if err := l.ctl(ctx, "restore", "--replace", file); err != nil {
+		return err
+	}
+	now, err := l.backup(ctx, filepath.Join(l.dir, "after"), l.addrs()...)
+	if err != nil {
+		return err
+	}
+	return has.Check(now)
+}

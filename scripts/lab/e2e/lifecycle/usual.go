@@ -1,0 +1,61 @@
+//go:build unix
+
+package lifecycle
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// use does what a usual program does with a Redis: it has no code for errors, and relies on what go-redis
+// repeats by default. So every error that it gets is a violation. An increment may count more than once,
+// because go-redis repeats it after a lost connection.
+func (w *workers) use(ctx context.Context, addrs []string, p *progress) {
+	rdb := redis.NewClient(&redis.Options{Dialer: healthy(addrs)})
+	defer rdb.Close()
+	whole := context.WithoutCancel(ctx) // the last command is not interrupted
+	for known, i := int64(0), 0; ctx.Err() == nil; i++ {
+		n, err := rdb.Incr(whole, "usual:count").Result()
+		if err == nil && n <= known {
+			err = fmt.Errorf("the counter went from %d to %d", known, n)
+		}
+		known = n
+		w.usual("INCR", err)
+		w.usual("SET", rdb.Set(whole, "usual:value", i, 0).Err())
+		got, err := rdb.Get(whole, "usual:value").Int()
+		if err == nil && got != i {
+			err = fmt.Errorf("%d instead of %d", got, i)
+		}
+		w.usual("GET", err)
+		p.success()
+	}
+}
+
+// usual notes the outcome of a command of a usual client.
+func (w *workers) usual(command string, err error) {
+	if err != nil {
+		w.violation("%s a usual client got from %s: %w", time.Now().Format(time.TimeOnly), command, err)
+	}
+}
+
+// healthy returns a dialler that connects to the first node that answers, as a proxy with health checks
+// does.
+func healthy(addrs []string) func(ctx context.Context, network, addr string) (net.Conn, error) {
+	return func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
+		for _, addr := range addrs {
+			if _, err = proctest.Ask(addr, "PING"); err != nil {
+				continue
+			}
+			if conn, err = new(net.Dialer).DialContext(ctx, network, addr); err == nil {
+				return conn, nil
+			}
+		}
+		return nil, err
+	}
+}

@@ -1,0 +1,224 @@
+//go:build unix
+
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/client"
+	"phonond/scripts/harness/proctest"
+)
+
+// workers are clients that hold locks and references, and that count. They check what they see.
+type workers struct {
+	clients []*client.Client
+	stop    context.CancelFunc
+	running sync.WaitGroup
+
+	inside  atomic.Int32   // holders of the lock, at most 1
+	token   atomic.Int64   // the last fencing token
+	guarded atomic.Int64   // increments made while the lock was held
+	losses  atomic.Int64   // how often a process has lost its session
+	killing atomic.Bool    // a node is killed, so replies may be lost
+	counts  []atomic.Int64 // by counting client: acknowledged increments
+
+	progress []*progress // of each client
+
+	mu    sync.Mutex
+	found []error
+}
+
+const (
+	lockers  = 4
+	counters = 4
+)
+
+// progress is what one client has achieved.
+type progress struct {
+	last      time.Time    // of the last success
+	successes atomic.Int64 // how many there were
+	worst     atomic.Int64 // ns, the longest time between two of them
+}
+
+func (p *progress) success() {
+	now := time.Now()
+	if passed := int64(now.Sub(p.last)); passed > p.worst.Load() {
+		p.worst.Store(passed)
+	}
+	p.last = now
+	p.successes.Add(1)
+}
+
+// start connects the workers to all nodes that the cluster may ever have. Each begins with another one.
+func start(ctx context.Context, addrs []string) (*workers, error) {
+	w := &workers{counts: make([]atomic.Int64, counters)}
+	ctx, w.stop = context.WithCancel(ctx)
+	for range lockers + counters + 1 { // the last one is that of the usual client
+		w.progress = append(w.progress, &progress{last: time.Now()})
+	}
+	for i := range lockers + counters {
+		c, err := client.New(client.Config{Addrs: slices.Concat(addrs[i%len(addrs):], addrs[:i%len(addrs)])})
+		if err != nil {
+			return nil, err
+		}
+		w.clients = append(w.clients, c)
+	}
+	for i, c := range w.clients {
+		if i < lockers {
+			w.running.Go(func() { w.lock(ctx, c, w.progress[i]) })
+		} else {
+			w.running.Go(func() { w.count(ctx, c, i-lockers, w.progress[i]) })
+		}
+	}
+	w.running.Go(func() { w.use(ctx, addrs, w.progress[lockers+counters]) })
+	return w, nil
+}
+
+func (w *workers) violation(format string, args ...any) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.found = append(w.found, fmt.Errorf(format, args...))
+}
+
+// lock increments a counter under a lock, by a read and a write. So two holders at once would lose
+// increments. It also holds a reference all the time.
+func (w *workers) lock(ctx context.Context, c *client.Client, progress *progress) {
+	for ctx.Err() == nil {
+		p, err := c.OpenProcess(ctx, client.ProcessOptions{TTL: 30 * time.Second})
+		if err != nil {
+			continue
+		}
+		if _, err := p.Reference(ctx, "shared"); err == nil {
+			for ctx.Err() == nil && p.Err() == nil {
+				if err := p.WithLock(ctx, "guard", func(ctx context.Context, l *client.Lock) error { return w.guard(ctx, c, l) }); err == nil {
+					progress.success()
+				}
+			}
+		}
+		if p.Err() != nil && ctx.Err() == nil {
+			w.losses.Add(1)
+		}
+		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+		p.Close(end)
+		cancel()
+	}
+}
+
+// guard is called while the lock is held.
+func (w *workers) guard(ctx context.Context, c *client.Client, l *client.Lock) error {
+	if n := w.inside.Add(1); n > 1 {
+		w.violation("%d clients hold the lock at the same time", n)
+	}
+	defer w.inside.Add(-1)
+	if last := w.token.Swap(int64(l.Token())); int64(l.Token()) <= last {
+		w.violation("fencing token %d was given after %d", l.Token(), last)
+	}
+	n, err := c.Redis().Get(ctx, "guarded").Int64()
+	if err != nil && !errors.Is(err, redis.Nil) {
+		return err
+	}
+	if known := w.guarded.Load(); n < known {
+		w.violation("the guarded counter is %d, and %d was acknowledged", n, known)
+	}
+	if _, err := c.Do(ctx, "SET", "guarded", n+1); err != nil {
+		return err
+	}
+	w.guarded.Store(n + 1)
+	return nil
+}
+
+// count increments a counter of its own, and repeats nothing. An increment without a reply may have happened or not. That
+// is accepted only while a node is killed.
+func (w *workers) count(ctx context.Context, c *client.Client, i int, p *progress) {
+	known, unsure := int64(0), int64(0)
+	for ctx.Err() == nil {
+		v, err := c.Do(ctx, "INCR", "own:"+strconv.Itoa(i))
+		n, ok := v.(int64)
+		if err != nil && ctx.Err() == nil && !w.killing.Load() {
+			w.violation("counter %d: an increment failed: %w", i, err)
+		}
+		switch {
+		case errors.Is(err, client.ErrUnknownOutcome):
+			unsure++
+		case err != nil || !ok:
+		case n <= known || n > known+unsure+1:
+			w.violation("counter %d went from %d to %d, with %d increments of unknown outcome", i, known, n, unsure)
+			known, unsure = n, 0
+		default:
+			known, unsure = n, 0
+			w.counts[i].Store(n)
+			p.success()
+		}
+	}
+}
+
+// pause returns the longest time that a client had to wait since the last call.
+func (w *workers) pause() time.Duration {
+	worst := int64(0)
+	for _, p := range w.progress {
+		worst = max(worst, p.worst.Swap(0))
+	}
+	return time.Duration(worst).Round(time.Millisecond)
+}
+
+// again waits until every client has succeeded once more, so that [workers.pause] includes a pause that
+// is not over yet.
+func (w *workers) again(ctx context.Context) error {
+	for i, p := range w.progress {
+		before := p.successes.Load()
+		if err := proctest.Until(ctx, func() error {
+			if p.successes.Load() == before {
+				return fmt.Errorf("client %d does not go on", i)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// summary says what the clients have done and met.
+func (w *workers) summary() string {
+	return fmt.Sprintf("the clients made %d increments under the lock, and got no error; %d times a client lost its session", w.guarded.Load(), w.losses.Load())
+}
+
+// end stops the workers, and returns what they have found.
+func (w *workers) end() error {
+	w.stop()
+	w.running.Wait()
+	for _, c := range w.clients {
+		c.Close()
+	}
+	return errors.Join(w.found...)
+}
+
+// check compares the counters of a cluster with what was acknowledged.
+func (w *workers) check(ctx context.Context, addr string) error {
+	c, err := client.New(client.Config{Addrs: []string{addr}})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	var found []error
+	compare := func(key string, acknowledged int64) {
+		n, err := c.Redis().Get(ctx, key).Int64()
+		if err != nil || n < acknowledged {
+			found = append(found, fmt.Errorf("%s is %d, and %d was acknowledged (%v)", key, n, acknowledged, err))
+		}
+	}
+	compare("guarded", w.guarded.Load())
+	for i := range w.counts {
+		compare("own:"+strconv.Itoa(i), w.counts[i].Load())
+	}
+	return errors.Join(found...)
+}

@@ -1,0 +1,185 @@
+//go:build unix
+
+// Package migration moves a million keys from one region to another, while clients work on these keys and on others. It
+// prints how fast the other keys are written before, during and after the move, and how long clients had to wait. It
+// fails if a key is lost, has a wrong value or is there twice, if a counter does not fit the replies, or if a fencing
+// token does not rise. "make moves" runs it.
+package migration
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"strconv"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// The prefixes of the keys. Only those with the first one move.
+const (
+	moving  = "m:"
+	staying = "other:"
+)
+
+// batch is how many commands are sent together where it has to be quick.
+const batch = 1000
+
+// options are the flags of the command line.
+type options struct {
+	keys, clients int
+	each          time.Duration
+	patience      time.Duration
+	turn          time.Duration
+	store         string
+}
+
+// Run runs the program with the arguments of the command line.
+func Run(ctx context.Context, args []string) error {
+	var o options
+	fs := flag.NewFlagSet("moves", flag.ContinueOnError)
+	fs.IntVar(&o.keys, "keys", 1_000_000, "how many `keys` move")
+	fs.IntVar(&o.clients, "clients", 16, "`clients` that write other keys")
+	fs.DurationVar(&o.each, "time", 15*time.Second, "how long they are measured before and after the move")
+	fs.DurationVar(&o.patience, "patience", 30*time.Minute, "how long the move may take")
+	fs.DurationVar(&o.turn, "turn", time.Minute, "how long keys move, and then how long the move is paused, in turns")
+	fs.StringVar(&o.store, "store", "wal", "the `kind` of log: wal or bolt")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	// Both groups have a replica on each of the three nodes.
+	regions := []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 1}}
+	return proctest.With(ctx, proctest.Options{Regions: regions, Config: "log_store: " + o.store + "\n"}, func(c *proctest.Cluster) error {
+		return run(ctx, o, c)
+	})
+}
+
+func run(ctx context.Context, o options, c *proctest.Cluster) error {
+	admin, err := c.Nodes()[0].Dial()
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	if err := c.Nodes()[0].Newest(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := c.Nodes()[0].Fill(o.keys, func(i int) (string, string) { return name(i), value(i) }); err != nil {
+		return err
+	}
+	fmt.Printf("%d keys were stored in %.0f s\n", o.keys, time.Since(began).Seconds())
+	w, err := start(c, o.clients)
+	if err != nil {
+		return err
+	}
+	defer w.end()
+	wait := func() error { return sleep(ctx, o.each) }
+	for _, part := range []struct {
+		name string
+		do   func() error
+	}{
+		{"before the move", wait},
+		{"during the move", func() error {
+			stop := w.alternate(c, o)
+			return errors.Join(move(ctx, c, admin, o.patience), stop())
+		}},
+		{"after the move", wait},
+	} {
+		w.reset()
+		began := time.Now()
+		if err := part.do(); err != nil {
+			return err
+		}
+		took := time.Since(began)
+		fmt.Printf("%-16s %6.1f s, other keys: %5.0f writes/s, longest pause %v; moving keys: longest pause %v\n", part.name, took.Seconds(),
+			float64(w.staying.done.Load())/took.Seconds(), w.staying.pause(), w.moving.pause())
+	}
+	if err := w.end(); err != nil {
+		return err
+	}
+	fmt.Printf("the lock that moved had %d holders; %d increments were refused\n", w.grants.Load(), w.refused.Load())
+	return check(admin, o.keys, w)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}
+
+// move moves the keys, and prints how long each fifth of the slots took.
+func move(ctx context.Context, c *proctest.Cluster, admin *proctest.Conn, patience time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if _, err := admin.Must("PHONON.PLACE", "PREFIX", moving, "west"); err != nil {
+		return err
+	}
+	next, last := int64(20), time.Now()
+	return proctest.Until(ctx, func() error {
+		for _, n := range c.Nodes() {
+			if !n.Running() {
+				cancel()
+				return fmt.Errorf("node %s has ended", n.ID)
+			}
+		}
+		v, err := admin.Must("PHONON.PLACE", "LIST")
+		if err != nil {
+			return err
+		}
+		percent := v.Field("moved_percent").Int
+		if percent >= next {
+			fmt.Printf("  %3d %% moved, the last part in %.1f s\n", percent, time.Since(last).Seconds())
+			next, last = percent/20*20+20, time.Now()
+		}
+		if percent < 100 {
+			return fmt.Errorf("%d %% of the slots have moved", percent)
+		}
+		return nil
+	})
+}
+
+func name(i int) string { return moving + strconv.Itoa(i) }
+
+func value(i int) string { return "value " + strconv.Itoa(i) }
+
+// check compares all keys with what was stored. With the right values and the right number, each is there once.
+func check(c *proctest.Conn, keys int, w *workers) error {
+	wrong := 0
+	for i := 0; i < keys; {
+		first := i
+		var commands [][]string
+		for ; i < keys && len(commands) < batch; i++ {
+			commands = append(commands, []string{"GET", name(i)})
+		}
+		replies, err := c.Pipe(commands)
+		if err != nil {
+			return err
+		}
+		for j, v := range replies {
+			if v.Str != value(first+j) {
+				if wrong++; wrong <= 5 {
+					fmt.Printf("%s is %q\n", name(first+j), v.Str)
+				}
+			}
+		}
+	}
+	if wrong > 0 {
+		return fmt.Errorf("%d of %d keys are lost or wrong", wrong, keys)
+	}
+	counters, err := w.check(c)
+	if err != nil {
+		return err
+	}
+	size, err := c.Must("DBSIZE")
+	if err == nil && int(size.Int) != keys+counters {
+		err = fmt.Errorf("DBSIZE is %d, want %d", size.Int, keys+counters)
+	}
+	if err == nil {
+		fmt.Printf("all %d keys are there once, and have the right values\n", size.Int)
+	}
+	return err
+}

@@ -1,0 +1,199 @@
+//go:build unix
+
+package migration
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+)
+
+const (
+	movingCounters = 4 // clients that increment counters that move
+	lockers        = 2 // clients that take turns with a lock that moves
+	counters       = 500
+	// think is the time between two commands for moving keys. With it, the other clients have about the same share of the
+	// processors while these wait for their keys.
+	think = 10 * time.Millisecond
+)
+
+// workers are clients that count, and clients that hold a lock. They stop when they see anything wrong.
+type workers struct {
+	moving, staying tally
+	counting        []*counting
+	stop            atomic.Bool
+	running         sync.WaitGroup
+
+	holders atomic.Int32 // of the lock, at most 1
+	token   atomic.Int64 // the latest one
+	grants  atomic.Int64
+	refused atomic.Int64 // increments that were not done
+
+	mu    sync.Mutex
+	found []error
+}
+
+// tally says how clients of one kind were served.
+type tally struct{ done, worst atomic.Int64 }
+
+func (t *tally) note(took time.Duration) {
+	t.done.Add(1)
+	for worst := t.worst.Load(); int64(took) > worst && !t.worst.CompareAndSwap(worst, int64(took)); {
+		worst = t.worst.Load()
+	}
+}
+
+func (t *tally) pause() time.Duration { return time.Duration(t.worst.Load()).Round(time.Millisecond) }
+
+// counting is a client with counters of its own.
+type counting struct {
+	name   string
+	values [counters]int64 // the last reply
+	unsure [counters]int64 // later increments that may have happened
+}
+
+func (c *counting) key(i int) string { return c.name + strconv.Itoa(i) }
+
+// start connects the clients, in turn to all nodes.
+func start(c *proctest.Cluster, clients int) (*workers, error) {
+	w := &workers{}
+	begin := func(i int, work func(c *proctest.Conn) error) error {
+		conn, err := c.Nodes()[i%len(c.Nodes())].Dial()
+		if err != nil {
+			return err
+		}
+		w.running.Go(func() {
+			defer conn.Close()
+			for !w.stop.Load() {
+				if err := work(conn); err != nil {
+					w.mu.Lock()
+					w.found = append(w.found, err)
+					w.mu.Unlock()
+					return
+				}
+			}
+		})
+		return nil
+	}
+	var err error
+	for i := range clients {
+		err = errors.Join(err, begin(i, w.count(fmt.Sprint(staying, i, ":"), &w.staying, 0)))
+	}
+	for i := range movingCounters {
+		err = errors.Join(err, begin(i, w.count(fmt.Sprint(moving, "counter:", i, ":"), &w.moving, think)))
+	}
+	for i := range lockers {
+		err = errors.Join(err, begin(i, func(c *proctest.Conn) error { return w.lock(c, i) }))
+	}
+	if err != nil {
+		return nil, errors.Join(err, w.end())
+	}
+	return w, nil
+}
+
+// reset begins a measurement.
+func (w *workers) reset() {
+	for _, t := range []*tally{&w.moving, &w.staying} {
+		t.done.Store(0)
+		t.worst.Store(0)
+	}
+}
+
+// count returns a function that increments the next counter.
+func (w *workers) count(name string, t *tally, think time.Duration) func(c *proctest.Conn) error {
+	of, n := &counting{name: name}, 0
+	w.counting = append(w.counting, of)
+	return func(c *proctest.Conn) error {
+		time.Sleep(think)
+		i := n % counters
+		n++
+		began := time.Now()
+		v, err := c.Do("INCR", of.key(i))
+		switch known := of.values[i]; {
+		case err != nil:
+			return err
+		case v.IsError() && strings.HasPrefix(v.Str, "TIMEOUT"):
+			of.unsure[i]++
+		case v.IsError():
+			if w.refused.Add(1) == 1 {
+				fmt.Printf("INCR %s: %s\n", of.key(i), v.Str)
+			}
+		case v.Int <= known || v.Int > known+of.unsure[i]+1:
+			return fmt.Errorf("%s went from %d to %d, with %d increments of unknown outcome", of.key(i), known, v.Int, of.unsure[i])
+		default:
+			of.values[i], of.unsure[i] = v.Int, 0
+			t.note(time.Since(began))
+		}
+		return nil
+	}
+}
+
+// lock takes the lock once.
+func (w *workers) lock(c *proctest.Conn, i int) error {
+	const key = moving + "lock"
+	began := time.Now()
+	v, err := c.Do("LOCK.ACQUIRE", key, fmt.Sprint("client ", i), "60000", "WAIT", "10000")
+	if err != nil || len(v.Elems) == 0 {
+		return errors.Join(err, errOf(v))
+	}
+	w.moving.note(time.Since(began))
+	w.grants.Add(1)
+	token := v.Elems[0].Int
+	if n := w.holders.Add(1); n > 1 {
+		return fmt.Errorf("%d clients hold the lock at the same time", n)
+	}
+	if last := w.token.Swap(token); token <= last {
+		return fmt.Errorf("fencing token %d was given after %d", token, last)
+	}
+	time.Sleep(think)
+	w.holders.Add(-1)
+	if v, err = c.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10)); err == nil {
+		err = errOf(v)
+	}
+	return err
+}
+
+func errOf(v resp.Value) error {
+	if v.IsError() {
+		return errors.New(v.Str)
+	}
+	return nil
+}
+
+// end stops the clients, and returns what they have found.
+func (w *workers) end() error {
+	w.stop.Store(true)
+	w.running.Wait()
+	return errors.Join(w.found...)
+}
+
+// check compares all counters with the replies, and returns how many there are.
+func (w *workers) check(conn *proctest.Conn) (n int, err error) {
+	for _, c := range w.counting {
+		var commands [][]string
+		for i := range counters {
+			commands = append(commands, []string{"GET", c.key(i)})
+		}
+		replies, err := conn.Pipe(commands)
+		if err != nil {
+			return n, err
+		}
+		for i, v := range replies {
+			got, _ := strconv.ParseInt(v.Str, 10, 64)
+			if got < c.values[i] || got > c.values[i]+c.unsure[i] {
+				return n, fmt.Errorf("%s is %q, %d was acknowledged and %d increments are unsure", c.key(i), v.Str, c.values[i], c.unsure[i])
+			}
+			if v.Kind == resp.Bulk {
+				n++
+			}
+		}
+	}
+	return n, nil
+}

@@ -1,0 +1,168 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// chaos makes random changes while nodes and targets fail, and compares everything afterwards.
+type chaos struct {
+	rate     int
+	duration time.Duration
+	every    time.Duration // the time between two kills of a node
+	stopped  time.Duration // how long a target is paused
+	seed     uint64
+}
+
+func (o chaos) run(ctx context.Context, l *lab) error {
+	if err := within(ctx, quietTimeout, l.caughtUp); err != nil {
+		return err
+	}
+	w := &writers{nodes: l.Nodes(), rate: o.rate, seed: o.seed}
+	failing, stop := context.WithTimeout(ctx, o.duration)
+	defer stop()
+	var nodes, targets error
+	var running sync.WaitGroup
+	running.Go(func() { w.run(failing) })
+	running.Go(func() { nodes = o.failNodes(ctx, failing, l) })
+	running.Go(func() { targets = o.failTargets(ctx, failing, l) })
+	running.Wait()
+	l.say("no more faults; commands: %v", w)
+	if err := errors.Join(ctx.Err(), nodes, targets, w.mistakes()); err != nil {
+		return err
+	}
+	return l.judge(ctx)
+}
+
+// within calls f with a time limit.
+func within(ctx context.Context, d time.Duration, do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	return do(ctx)
+}
+
+// pause waits for d. It returns false if ctx ends before.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// startTimeout is how long a node or a redis-server may take to start.
+const startTimeout = time.Minute
+
+// failNodes kills a writer, starts it again, and transfers the leads of groups, until failing ends.
+// All nodes run when it returns.
+func (o chaos) failNodes(ctx, failing context.Context, l *lab) error {
+	for i := 0; pause(failing, o.every/2); i++ {
+		region, group := regions[i%2].Name, regions[i/2%2].Name
+		n, err := l.writer(region, group)
+		if err != nil { // the writer or its target is down: kill any node
+			n = l.Nodes()[i%len(l.Nodes())]
+		}
+		l.say("kill %s, the writer of %s for the target of %s", n.ID, group, region)
+		if err := n.Kill(); err != nil {
+			return err
+		}
+		pause(failing, o.every/4)
+		if err := n.Start(); err != nil {
+			return err
+		}
+		if err := within(ctx, startTimeout, n.Ready); err != nil {
+			return err
+		}
+		if !pause(failing, o.every/4) {
+			break
+		}
+		heir := l.Others(n)[i%3]
+		for _, g := range regions {
+			// The node may be no voter of the group, or be behind. Then the lead of another group
+			// is transferred.
+			if _, err := proctest.Ask(n.Addr(), "PHONON.TRANSFER-LEADER", g.Name, heir.ID); err == nil {
+				l.say("%s leads %s", heir.ID, g.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// failTargets causes each kind of fault at the targets in turn, until failing ends. All targets
+// work when it returns.
+func (o chaos) failTargets(ctx, failing context.Context, l *lab) error {
+	failures := []struct {
+		name string
+		do   func(ctx, failing context.Context, t *target) error
+	}{
+		{"is killed, and starts empty", o.empty},
+		{"is stopped", o.stop},
+		{"is killed, and starts with what it had saved before", o.restore},
+		{"has no memory left", o.fill},
+	}
+	for i := 0; pause(failing, o.every/4); i++ {
+		// With an odd number of steps each kind of fault affects each target.
+		t, f := l.targets[(i+i/len(failures))%len(l.targets)], failures[i%len(failures)]
+		l.say("the target of %s %s", t.region, f.name)
+		if err := f.do(ctx, failing, t); err != nil {
+			return fmt.Errorf("the target of %s %s: %w", t.region, f.name, err)
+		}
+		l.say("the target of %s works again", t.region)
+	}
+	return nil
+}
+
+const dumpFile = "dump.rdb"
+
+func (o chaos) empty(ctx, failing context.Context, t *target) error {
+	err := errors.Join(t.redis.Kill(), os.RemoveAll(filepath.Join(t.dir, dumpFile)))
+	if err != nil {
+		return err
+	}
+	pause(failing, o.every/8)
+	return errors.Join(t.start(ctx), t.settle())
+}
+
+func (o chaos) stop(_, failing context.Context, t *target) error {
+	if err := t.redis.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	pause(failing, o.stopped)
+	return t.redis.Signal(syscall.SIGCONT)
+}
+
+func (o chaos) restore(ctx, failing context.Context, t *target) error {
+	if _, err := proctest.Ask(t.redis.Addr, "SAVE"); err != nil {
+		return err
+	}
+	pause(failing, o.every/2) // so that the saved state is old
+	if err := t.redis.Kill(); err != nil {
+		return err
+	}
+	return t.start(ctx)
+}
+
+// fill leaves the target memory for a few keys only.
+func (o chaos) fill(_, failing context.Context, t *target) error {
+	const room = 64 << 10
+	used, err := t.used()
+	if err != nil {
+		return err
+	}
+	if _, err := proctest.Ask(t.redis.Addr, "CONFIG", "SET", "maxmemory", strconv.Itoa(used+room)); err != nil {
+		return err
+	}
+	pause(failing, o.every/2)
+	_, err = proctest.Ask(t.redis.Addr, "CONFIG", "SET", "maxmemory", "0")
+	return err
+}

@@ -1,0 +1,254 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"phonond/scripts/harness/netns"
+	"phonond/scripts/harness/proctest"
+)
+
+// lab is a cluster whose regions have two nodes and a target each.
+type lab struct {
+	*proctest.Cluster
+	targets []*target
+	config  string // the value of the nodes' setting mirror
+	began   time.Time
+	dir     string // for any files
+	groups  int    // how many have keys
+
+	network  *netns.Network // nil on loopback
+	password string         // of the cluster's clients
+}
+
+// regions are the regions of every cluster on loopback.
+var regions = []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}
+
+// withLab starts a cluster with mirrors, and calls use. The target of region west has other numbers
+// for the databases, a prefix, and keys that are not the mirror's. If apart is true, there is a third
+// region, and each node has a network namespace.
+func withLab(ctx context.Context, apart bool, use func(*lab) error) (err error) {
+	dir, err := os.MkdirTemp("", "phonond-mirror-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	l := &lab{dir: dir, targets: []*target{
+		{region: "east"},
+		{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 2: 2, 5: 0, 6: 6}},
+	}}
+	o := proctest.Options{Regions: regions}
+	var redisFlags []string
+	if apart {
+		if l.network, err = netns.New(); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, l.network.Close()) }()
+		if o, err = l.inNamespaces(); err != nil {
+			return err
+		}
+		l.targets = append(l.targets, &target{region: "north"})
+		redisFlags = []string{"--bind", "127.0.0.1", l.network.Gateway(), "--protected-mode", "no"}
+	}
+	l.config = "default_placement: spread\nmirror:\n"
+	for _, t := range l.targets {
+		t.dir = filepath.Join(dir, t.region)
+		if err := os.Mkdir(t.dir, 0o700); err != nil {
+			return err
+		}
+		if t.redis, err = proctest.StartRedis(ctx, t.dir, redisFlags...); err != nil {
+			return err
+		}
+		defer func() { t.redis.Kill() }()
+		if err := t.settle(); err != nil {
+			return err
+		}
+		t.addr = t.redis.Addr
+		if apart {
+			t.addr = strings.Replace(t.addr, "127.0.0.1", l.network.Gateway(), 1)
+		}
+		l.config += t.config()
+	}
+	o.Config, l.groups = l.config, len(o.Regions)
+	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
+		l.Cluster, l.began = c, time.Now()
+		return use(l)
+	})
+}
+
+// say prints a line of progress with the time.
+func (l *lab) say(format string, args ...any) {
+	fmt.Printf("%7.1fs  %s\n", time.Since(l.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// status is the status of a group's copy as one node reports it.
+type status struct {
+	region, node, group, role, state, writer, err string
+	lag, lagMs, waiting, copied                   int64
+}
+
+// statuses reads the status of all copies from the first node that answers.
+func (l *lab) statuses() (list []status, err error) {
+	for _, n := range l.Nodes() {
+		if !n.Running() {
+			continue
+		}
+		c, dialErr := n.Dial()
+		if err = dialErr; err != nil {
+			continue
+		}
+		v, askErr := c.Must("PHONON.MIRROR", "STATUS")
+		c.Close()
+		if err = askErr; err != nil {
+			continue
+		}
+		for _, e := range v.Elems {
+			text := func(name string) string { return e.Field(name).Str }
+			list = append(list, status{
+				region: text("region"), node: text("node"), group: text("group"), role: text("role"), state: text("state"), writer: text("writer"), err: text("error"),
+				lag: e.Field("lag_entries").Int, lagMs: e.Field("lag_ms").Int, waiting: e.Field("waiting").Int, copied: e.Field("copied").Int,
+			})
+		}
+		return list, nil
+	}
+	return nil, errors.Join(errors.New("no node reports the status of the mirrors"), err)
+}
+
+// writer returns the writer of a group for a region's target.
+func (l *lab) writer(region, group string) (*proctest.Node, error) {
+	list, err := l.statuses()
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range list {
+		if s.region == region && s.group == group && s.role == "writer" {
+			return l.Node(s.node), nil
+		}
+	}
+	return nil, fmt.Errorf("there is no writer of %s for the target of %s", group, region)
+}
+
+// caughtUp waits until every target has all changes, according to the status of the mirrors.
+func (l *lab) caughtUp(ctx context.Context) error {
+	return proctest.Until(ctx, func() error {
+		list, err := l.statuses()
+		if err != nil {
+			return err
+		}
+		writers := 0
+		for _, s := range list {
+			if s.role != "writer" {
+				continue
+			}
+			if writers++; s.state != "ok" || s.lag > 0 || s.waiting > 0 {
+				return fmt.Errorf("%s copies %s to the target of %s: %s, %d entries behind, %d keys wait; last error: %q", s.node, s.group, s.region, s.state, s.lag, s.waiting, s.err)
+			}
+		}
+		if want := l.groups * len(l.targets); writers != want {
+			return fmt.Errorf("there are %d writers, not %d: %+v", writers, want, list)
+		}
+		return nil
+	})
+}
+
+// copied returns how many keys were copied since the nodes started.
+func (l *lab) copied() (n int64, err error) {
+	list, err := l.statuses()
+	for _, s := range list {
+		n += s.copied
+	}
+	return n, err
+}
+
+// quietTimeout is how long the mirrors may take to catch up, and how long a comparison may take.
+const quietTimeout = 3 * time.Minute
+
+// judge waits until the mirrors have caught up. Then it compares every target with the cluster
+// twice: with the cluster's own comparison, and key by key with plain commands.
+func (l *lab) judge(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, quietTimeout)
+	defer cancel()
+	began := time.Now()
+	if _, err := l.Settled(ctx); err != nil { // so that no operation of unknown outcome is still executed later
+		return err
+	}
+	if err := l.caughtUp(ctx); err != nil {
+		return err
+	}
+	l.say("caught up in %v", time.Since(began).Round(time.Millisecond))
+	return errors.Join(l.compare(), l.verify(ctx))
+}
+
+// shown is how many differences are printed.
+const shown = 20
+
+// compare compares the keys with plain commands.
+func (l *lab) compare() error {
+	cluster, err := readAll(l.Nodes()[0].Addr(), l.password)
+	if err != nil {
+		return err
+	}
+	var wrong []string
+	for _, t := range l.targets {
+		found, err := readAll(t.redis.Addr, "")
+		if err != nil {
+			return err
+		}
+		list := append(t.differences(cluster, found), t.unsettled(found)...)
+		l.say("the target of %s has %d keys, the cluster %d: %d differences", t.region, len(found), len(cluster), len(list))
+		wrong = append(wrong, list...)
+	}
+	for _, text := range wrong[:min(len(wrong), shown)] {
+		fmt.Println("  " + text)
+	}
+	if len(wrong) > 0 {
+		return fmt.Errorf("%d differences between the cluster and its mirrors", len(wrong))
+	}
+	return nil
+}
+
+// verify runs the cluster's own comparison.
+func (l *lab) verify(ctx context.Context) error {
+	conn, err := l.Nodes()[0].Dial()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if err := proctest.Until(ctx, func() error { // a takeover may be under way
+		_, err := conn.Must("PHONON.MIRROR", "VERIFY")
+		return err
+	}); err != nil {
+		return err
+	}
+	var wrong []error
+	err = proctest.Until(ctx, func() error {
+		v, err := conn.Must("PHONON.MIRROR", "VERIFIED")
+		if err != nil {
+			return err
+		}
+		if len(v.Elems) == 0 {
+			return errors.New("no comparison was started")
+		}
+		wrong = nil
+		compared := int64(0)
+		for _, e := range v.Elems {
+			number := func(name string) int64 { return e.Field(name).Int }
+			if number("running") != 0 {
+				return fmt.Errorf("the comparison has not ended: %d of %d keys", number("compared"), number("keys"))
+			}
+			compared += number("compared")
+			if bad := number("missing") + number("extra") + number("different") + number("ttl"); bad > 0 || e.Field("error").Str != "" {
+				wrong = append(wrong, fmt.Errorf("%s reports %d differences in the copy for %s of group %s, such as %v; %s", e.Field("node").Str, bad,
+					e.Field("region").Str, e.Field("group").Str, e.Field("examples").Elems, e.Field("error").Str))
+			}
+		}
+		l.say("the cluster has compared %d keys itself: %d groups differ", compared, len(wrong))
+		return nil
+	})
+	return errors.Join(err, errors.Join(wrong...))
+}

@@ -1,0 +1,110 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// load runs many clients that set keys. Each value is the time at which the write was due.
+type load struct {
+	clients int
+	rate    int // writes a second of all clients together, 0 for no limit
+	keys    int
+}
+
+// figures has the measurements of the clients.
+type figures struct {
+	took      time.Duration
+	latencies []time.Duration // the latency of every write, from the time at which it was due
+}
+
+// valueSize is the length of the values, about that of phonon's updates.
+const valueSize = 200
+
+// stamped returns a value with the time at which it was due.
+func stamped(due time.Time) string {
+	text := fmt.Sprintf("at=%d;", due.UnixNano())
+	return text + strings.Repeat("x", valueSize-len(text))
+}
+
+// stampOf returns the time in such a value.
+func stampOf(value string) (time.Time, bool) {
+	text, ok := strings.CutPrefix(value, "at=")
+	text, _, ok2 := strings.Cut(text, ";")
+	nanos, err := strconv.ParseInt(text, 10, 64)
+	return time.Unix(0, nanos), ok && ok2 && err == nil
+}
+
+// run writes through all nodes of a cluster for a while. Every write must succeed.
+func (o load) run(ctx context.Context, c *proctest.Cluster, d time.Duration) (f figures, err error) {
+	var mu sync.Mutex
+	var errs []error
+	var writing sync.WaitGroup
+	began := time.Now()
+	for i := range o.clients {
+		writing.Go(func() {
+			list, err := o.write(ctx, c.Nodes()[i%len(c.Nodes())], began.Add(o.gap()*time.Duration(i)/time.Duration(o.clients)), began.Add(d))
+			mu.Lock()
+			defer mu.Unlock()
+			f.latencies, errs = append(f.latencies, list...), append(errs, err)
+		})
+	}
+	writing.Wait()
+	f.took = time.Since(began)
+	return f, errors.Join(errs...)
+}
+
+// gap returns the time between two writes of a client.
+func (o load) gap() time.Duration {
+	if o.rate == 0 {
+		return 0
+	}
+	return time.Duration(o.clients) * time.Second / time.Duration(o.rate)
+}
+
+func (o load) write(ctx context.Context, n *proctest.Node, due, until time.Time) (list []time.Duration, err error) {
+	conn, err := n.Dial()
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	for ctx.Err() == nil && time.Now().Before(until) {
+		if o.rate == 0 {
+			due = time.Now()
+		}
+		time.Sleep(time.Until(due))
+		if _, err := conn.Must("SET", fmt.Sprintf("Load.%d", rand.IntN(o.keys)), stamped(due)); err != nil {
+			return list, err
+		}
+		list = append(list, time.Since(due))
+		due = due.Add(o.gap())
+	}
+	return list, ctx.Err()
+}
+
+// add adds the figures of another round.
+func (f *figures) add(more figures) {
+	f.took += more.took
+	f.latencies = append(f.latencies, more.latencies...)
+}
+
+// rate returns the number of writes a second.
+func (f *figures) rate() float64 { return float64(len(f.latencies)) / f.took.Seconds() }
+
+// quantile returns the latency that a share of the writes did not exceed.
+func quantile(list []time.Duration, q float64) time.Duration {
+	if len(list) == 0 {
+		return 0
+	}
+	list = slices.Sorted(slices.Values(list))
+	return list[int(q*float64(len(list)-1))].Round(10 * time.Microsecond)
+}

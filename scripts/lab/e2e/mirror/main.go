@@ -1,0 +1,91 @@
+// Package mirror checks that clusters keep the Redis of each region (the target) equal. Real nodes
+// and real redis-servers fail meanwhile. "make mirror" runs it. The arguments are the parts to run:
+//
+//   - chaos: random writes while writers are killed and targets fail; then everything is compared
+//   - paused: a writer that is paused for a while must not change the target afterwards
+//   - outage: throughput, latency and memory while the targets do not answer
+//   - steady: how far the targets are behind at a constant rate of writes
+//   - regions: partitions, moves, recoveries and a restore in three regions; needs root and Prometheus
+//
+// The package cluster/mirror explains cursors, writers and takeovers.
+package mirror
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// part is a part of the program. Each has a cluster of its own.
+type part struct {
+	name  string
+	apart bool // see withLab
+	run   func(context.Context, *lab) error
+}
+
+// Run runs the program with the arguments of the command line.
+func Run(ctx context.Context, args []string) error {
+	fs := flag.NewFlagSet("mirror", flag.ContinueOnError)
+	short := fs.Bool("short", false, "a slice of each, with shorter times where none are given: chaos and paused take 45 s")
+	rate := fs.Int("rate", 500, "`commands` a second in chaos and paused")
+	duration := fs.Duration("duration", 10*time.Minute, "how long chaos lasts")
+	every := fs.Duration("every", 20*time.Second, "`time` between two kills of a node that copies")
+	stopped := fs.Duration("stopped", 30*time.Second, "how long a target is stopped in chaos, and the node in paused")
+	out := fs.Duration("outage", 5*time.Minute, "how long the targets do not answer in outage, counted while their cluster is loaded")
+	clients := fs.Int("clients", 64, "`clients` in outage and steady")
+	steadyRate := fs.Int("steady-rate", 5000, "`writes` a second in steady")
+	steadyFor := fs.Duration("steady", time.Minute, "how long steady lasts")
+	seed := fs.Uint64("seed", rand.Uint64(), "`number` that the commands of chaos are drawn from")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	if *short {
+		given := map[string]bool{}
+		fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
+		for name, text := range map[string]string{"duration": "20s", "every": "5s", "stopped": "4s", "outage": "10s", "steady": "5s"} {
+			if !given[name] {
+				if err := fs.Set(name, text); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	many := load{clients: *clients, keys: 100_000}
+	even := many
+	even.rate = *steadyRate
+	parts := []part{
+		{"chaos", false, chaos{rate: *rate, duration: *duration, every: *every, stopped: *stopped, seed: *seed}.run},
+		{"paused", false, paused{rate: *rate, stopped: *stopped}.run},
+		{"outage", false, outage{load: many, duration: *out, round: min(*out/2, 15*time.Second)}.run},
+		{"steady", false, steady{load: even, duration: *steadyFor}.run},
+		{"regions", true, func(ctx context.Context, l *lab) error { return runRegions(ctx, l, *short) }},
+	}
+	for _, name := range fs.Args() {
+		if !slices.ContainsFunc(parts, func(p part) bool { return p.name == name }) {
+			return fmt.Errorf("%w: there is no part %q", proctest.ErrUsage, name)
+		}
+	}
+	for _, p := range parts {
+		if fs.NArg() > 0 && !slices.Contains(fs.Args(), p.name) {
+			continue
+		}
+		if p.apart && os.Geteuid() != 0 {
+			if fs.NArg() > 0 {
+				return fmt.Errorf("%s needs root, for network namespaces", p.name)
+			}
+			fmt.Printf("%s is skipped: it needs root, for network namespaces\n", p.name)
+			continue
+		}
+		fmt.Printf("%s (seed %d)\n", p.name, *seed)
+		if err := withLab(ctx, p.apart, func(l *lab) error { return p.run(ctx, l) }); err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,58 @@
+package mirror
+
+import (
+	"slices"
+	"strings"
+
+	"phonond/scripts/harness/netns"
+	"phonond/scripts/harness/proctest"
+)
+
+// homes has the region in which the keys with each prefix live at first.
+var homes = map[string]string{"a:": "east", "b:": "west", "c:": "north"}
+
+// inNamespaces returns the options of a cluster of three regions in the lab's network.
+func (l *lab) inNamespaces() (proctest.Options, error) {
+	secrets, err := netns.NewSecrets(l.dir)
+	if err != nil {
+		return proctest.Options{}, err
+	}
+	l.password = secrets.Password
+	var rules []string
+	for prefix, region := range homes {
+		rules = append(rules, prefix+"="+region)
+	}
+	return proctest.Options{
+		Regions:  append(slices.Clone(regions), proctest.Region{Name: "north", Nodes: 2}),
+		Password: l.password,
+		Flags:    []string{"--placement-rules=" + strings.Join(rules, ";"), "--request-timeout=5s"},
+		Host: func(node, region string) (h proctest.Host, err error) {
+			if err := l.network.Add(node, "br0"); err != nil {
+				return h, err
+			}
+			addr, err := l.network.Move(node)
+			if err != nil {
+				return h, err
+			}
+			h.Enter, h.HTTP = l.network.Enter(node), addr+":8379"
+			h.Move = func() (resp, cluster, gossip string, err error) {
+				return addr + ":6379", addr + ":7379", addr + ":7946", nil
+			}
+			h.Flags, err = secrets.Flags(region, node)
+			return h, err
+		},
+	}, nil
+}
+
+// border returns the directions between the nodes of a region and all others. If they are dropped, each node still reaches its
+// target and its clients.
+func (l *lab) border(region string) (list []netns.Direction) {
+	for _, a := range l.Nodes() {
+		for _, b := range l.Nodes() {
+			if (a.Region == region) != (b.Region == region) {
+				list = append(list, netns.Direction{a.ID, b.ID})
+			}
+		}
+	}
+	return list
+}

@@ -1,0 +1,133 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// outage loads three clusters in turns, so that other work of the machine affects all of them
+// equally. In one the targets do not answer. The other two have no mirror: one is created without
+// it, the other has as many replicas as a mirror needs. So the first and the last differ only in
+// the mirror itself.
+type outage struct {
+	load
+	duration time.Duration // how long each cluster is loaded
+	round    time.Duration
+}
+
+// contender is one of these clusters, with its figures.
+type contender struct {
+	name    string
+	cluster *proctest.Cluster
+	figures
+}
+
+func (o outage) run(ctx context.Context, l *lab) error {
+	return proctest.With(ctx, proctest.Options{Regions: regions}, func(plain *proctest.Cluster) error {
+		return proctest.With(ctx, proctest.Options{Regions: regions, Config: l.config}, func(equal *proctest.Cluster) error {
+			if err := withoutMirror(ctx, equal); err != nil {
+				return err
+			}
+			return o.compare(ctx, l, []*contender{
+				{name: "no mirror", cluster: plain},
+				{name: "no mirror, as many replicas", cluster: equal},
+				{name: "targets that do not answer", cluster: l.Cluster},
+			})
+		})
+	})
+}
+
+// withoutMirror restarts the nodes of a cluster without the mirrors for which it was created.
+func withoutMirror(ctx context.Context, c *proctest.Cluster) error {
+	if err := c.Kill(c.Nodes()...); err != nil {
+		return err
+	}
+	for _, n := range c.Nodes() {
+		if err := n.Start("--mirror", "{}"); err != nil {
+			return err
+		}
+	}
+	return c.Start(ctx) // this waits until the nodes are ready
+}
+
+func (o outage) compare(ctx context.Context, l *lab, all []*contender) error {
+	for _, c := range all { // a first round, so that all keys exist and the nodes have allocated their memory
+		if _, err := o.load.run(ctx, c.cluster, o.round); err != nil {
+			return err
+		}
+	}
+	if err := within(ctx, quietTimeout, l.caughtUp); err != nil {
+		return err
+	}
+	before, err := l.Memory()
+	if err != nil {
+		return err
+	}
+	for _, t := range l.targets {
+		if err := t.redis.Signal(syscall.SIGSTOP); err != nil {
+			return err
+		}
+	}
+	most := map[string]proctest.Memory{}
+	for all[0].took < o.duration {
+		for _, i := range rand.Perm(len(all)) {
+			f, err := o.load.run(ctx, all[i].cluster, o.round)
+			if err != nil {
+				return err
+			}
+			all[i].add(f)
+		}
+		now, err := l.Memory()
+		if err != nil {
+			return err
+		}
+		for id, m := range now {
+			most[id] = proctest.Memory{Used: max(most[id].Used, m.Used), Resident: max(most[id].Resident, m.Resident)}
+		}
+	}
+	copied, took, err := o.catchUp(ctx, l)
+	if err != nil {
+		return err
+	}
+	after, err := l.Memory()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("\n%-28s %10s %10s %10s %10s\n", fmt.Sprintf("%d clients, %v each", o.clients, o.duration), "writes/s", "p50", "p99", "p99.9")
+	for _, c := range all {
+		fmt.Printf("%-28s %10.0f %10v %10v %10v\n", c.name, c.rate(), quantile(c.latencies, 0.5), quantile(c.latencies, 0.99), quantile(c.latencies, 0.999))
+	}
+	fmt.Printf("\n%-28s %10s %10s %10s\n", "MiB in use (resident)", "before", "at most", "after")
+	for _, id := range slices.Sorted(maps.Keys(most)) {
+		show := func(m proctest.Memory) string { return fmt.Sprintf("%d (%d)", m.Used>>20, m.Resident>>20) }
+		fmt.Printf("%-28s %10s %10s %10s\n", id, show(before[id]), show(most[id]), show(after[id]))
+	}
+	fmt.Printf("\nthe targets had caught up %v after they answered again: %d keys copied, %.0f a second\n\n", took.Round(time.Millisecond), copied, float64(copied)/took.Seconds())
+	return l.judge(ctx)
+}
+
+// catchUp continues the targets, and waits until they have all changes.
+func (o outage) catchUp(ctx context.Context, l *lab) (copied int64, took time.Duration, err error) {
+	before, err := l.copied()
+	if err != nil {
+		return 0, 0, err
+	}
+	began := time.Now()
+	for _, t := range l.targets {
+		err = errors.Join(err, t.redis.Signal(syscall.SIGCONT))
+	}
+	if err = errors.Join(err, within(ctx, quietTimeout, l.caughtUp)); err != nil {
+		return 0, 0, err
+	}
+	took = time.Since(began)
+	after, err := l.copied()
+	return after - before, took, err
+}

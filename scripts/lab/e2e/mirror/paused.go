@@ -1,0 +1,162 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"syscall"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// paused kills a writer and restarts it at once. Then it pauses a writer, as a virtual machine is
+// paused, until another node has taken over and some time has passed, and continues it. Nothing
+// that the old writer sends late or again may change the target.
+type paused struct {
+	rate    int
+	stopped time.Duration
+}
+
+const counters = 40
+
+func counter(n int) string { return fmt.Sprintf("%s%d", counterPrefix, n) }
+
+// counterPrefix begins the names of counters, which only grow, in the cluster and in every copy.
+const counterPrefix = "Counter."
+
+func (o paused) run(ctx context.Context, l *lab) error {
+	if err := within(ctx, quietTimeout, l.caughtUp); err != nil {
+		return err
+	}
+	t := l.targets[0]
+	writes, err := writeCommands(t.redis.Addr)
+	if err != nil {
+		return err
+	}
+	var mu sync.Mutex
+	var calls []call
+	heard, err := listen(t.redis.Addr, func(c call) {
+		mu.Lock()
+		defer mu.Unlock()
+		calls = append(calls, c)
+	})
+	if err != nil {
+		return err
+	}
+	counting, stop := context.WithCancel(ctx)
+	defer stop()
+	var running sync.WaitGroup
+	running.Go(func() { o.count(counting, l) })
+	err = o.restartNode(ctx, l, t)
+	var old *proctest.Node
+	if err == nil {
+		old, err = o.pauseNode(ctx, l, t)
+	}
+	stop()
+	running.Wait()
+	if err == nil {
+		err = within(ctx, quietTimeout, l.caughtUp)
+	}
+	if err = errors.Join(err, heard.close()); err != nil {
+		return err
+	}
+	takeovers, wrong := judgeWrites(calls, writes)
+	taken := false
+	for _, x := range takeovers {
+		l.say("%s: %s is the writer of %s, the previous one was %q", x.at.Format(time.TimeOnly), x.to, x.group, x.from)
+		taken = taken || x.from == old.ID
+	}
+	grown, back := judgeCounters(calls, writes)
+	l.say("%d commands of the target judged: %d writes by nodes that were not the writer; counters were written %d times, and went back %d times", len(calls), len(wrong), grown, len(back))
+	wrong = append(wrong, back...)
+	for _, text := range wrong[:min(len(wrong), shown)] {
+		fmt.Println("  " + text)
+	}
+	switch {
+	case !taken || grown == 0:
+		return fmt.Errorf("no node took over from %s, or nothing was copied", old.ID)
+	case len(wrong) > 0:
+		return errors.New("a node that was killed or paused has changed the target")
+	}
+	return l.judge(ctx)
+}
+
+// restartNode kills a writer and starts it at once. The node then applies entries again whose
+// changes it had already copied.
+func (o paused) restartNode(ctx context.Context, l *lab, t *target) error {
+	if !pause(ctx, max(2*time.Second, o.stopped/2)) { // so that there are entries to apply
+		return ctx.Err()
+	}
+	n, err := l.writer(t.region, t.region)
+	if err != nil {
+		return err
+	}
+	l.say("kill %s, and start it at once", n.ID)
+	if err := errors.Join(n.Kill(), n.Start()); err != nil {
+		return err
+	}
+	if err := within(ctx, startTimeout, n.Ready); err != nil {
+		return err
+	}
+	return within(ctx, quietTimeout, func(ctx context.Context) error {
+		return proctest.Until(ctx, func() error {
+			_, err := l.writer(t.region, t.region)
+			return err
+		})
+	})
+}
+
+// pauseNode pauses a writer until another node has taken over, and continues it.
+func (o paused) pauseNode(ctx context.Context, l *lab, t *target) (*proctest.Node, error) {
+	if !pause(ctx, time.Second) { // so that it is paused while it copies
+		return nil, ctx.Err()
+	}
+	old, err := l.writer(t.region, t.region)
+	if err != nil {
+		return nil, err
+	}
+	l.say("stop %s", old.ID)
+	if err := old.Signal(syscall.SIGSTOP); err != nil {
+		return nil, err
+	}
+	pause(ctx, o.stopped)
+	err = within(ctx, quietTimeout, func(ctx context.Context) error {
+		return proctest.Until(ctx, func() error {
+			for _, g := range regions {
+				v, err := proctest.Ask(t.redis.Addr, "HGET", cursorPrefix+g.Name, "writer")
+				if err != nil || v.Str == old.ID {
+					return fmt.Errorf("%s is still the writer of %s: %w", old.ID, g.Name, err)
+				}
+			}
+			return nil
+		})
+	})
+	l.say("continue %s", old.ID)
+	err = errors.Join(err, old.Signal(syscall.SIGCONT))
+	pause(ctx, max(5*time.Second, o.stopped/3))
+	return old, err
+}
+
+// count increments counters until ctx ends, through nodes of the region without faults.
+func (o paused) count(ctx context.Context, l *lab) {
+	var counting sync.WaitGroup
+	for i := range clients {
+		counting.Go(func() {
+			nodes := l.Nodes()
+			conn, err := nodes[len(nodes)-1-i%2].Dial()
+			if err != nil {
+				return // only the copies are judged
+			}
+			defer conn.Close()
+			for pause(ctx, clients*time.Second/time.Duration(o.rate)) {
+				if _, err := conn.Do("INCR", counter(rand.IntN(counters))); err != nil {
+					return
+				}
+			}
+		})
+	}
+	counting.Wait()
+}

@@ -1,0 +1,182 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+const (
+	// convergeTimeout is how long after a fault the targets may differ from the cluster.
+	convergeTimeout = time.Minute
+	// stepTimeout bounds a fault. It includes the five minutes for which the alert waits.
+	stepTimeout = 8 * time.Minute
+	// keysPerPrefix values of valueBytes take a move about a dozen steps.
+	keysPerPrefix, valueBytes = 3000, 1000
+)
+
+// scenario causes the faults of the part regions.
+type scenario struct {
+	*lab
+	phononctl  string
+	prometheus *proctest.Prometheus
+
+	stopClients func()
+	written     atomic.Int64 // acknowledged writes
+}
+
+// runRegions causes one fault after the other while clients write. After each, the mirrors must equal the cluster within
+// convergeTimeout. If short is true, the alert has no delay.
+func runRegions(ctx context.Context, l *lab, short bool) (err error) {
+	s := &scenario{lab: l, phononctl: filepath.Join(l.dir, "phononctl")}
+	if err := proctest.BuildFrom(ctx, ".", "./cmd/phononctl", s.phononctl); err != nil {
+		return err
+	}
+	if s.prometheus, err = proctest.StartPrometheus(l.Cluster, l.dir, short); err != nil {
+		return err
+	}
+	defer s.prometheus.Kill()
+	for _, step := range []struct {
+		what string
+		do   func(context.Context) error
+	}{
+		{"keys are stored", s.fill},
+		{"west is partitioned", s.partition},
+		{"keys move", s.move},
+		{"a move is cancelled", s.cancelMove},
+		{"the source of a move is partitioned and recovered", s.recoverSource},
+		{"north is partitioned and recovered, and its keys move", s.moveAfterRecovery},
+		{"groups are recovered on both sides of a partition", s.recoverBothSides},
+		{"a backup is restored in place", s.restore},
+		{"north is removed", s.removeRegion},
+	} {
+		l.say("%s", step.what)
+		s.startClients(ctx)
+		err := within(ctx, stepTimeout, step.do)
+		s.stopClients()
+		if err == nil {
+			err = s.converge(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", step.what, err)
+		}
+	}
+	return nil
+}
+
+// converge checks that the mirrors become equal to the cluster in time, and that they then report no fault.
+func (s *scenario) converge(ctx context.Context) error {
+	began := time.Now()
+	var took time.Duration
+	if err := until(ctx, convergeTimeout, func(ctx context.Context) error {
+		if err := s.ctl(ctx, "east-1", "mirror", "verify"); err != nil {
+			return err
+		}
+		took = time.Since(began)
+		return s.compare()
+	}); err != nil {
+		return err
+	}
+	s.say("after %d writes, mirror verify was clean in %v", s.written.Swap(0), took.Round(100*time.Millisecond))
+	if err := until(ctx, quietTimeout, func(ctx context.Context) error {
+		list, err := s.statuses()
+		if i := slices.IndexFunc(list, func(s status) bool { return s.state != "ok" || s.lagMs > 0 }); i >= 0 {
+			return fmt.Errorf("an idle cluster reports %+v", list[i])
+		}
+		if want := 2 * s.groups * len(s.targets); err == nil && len(list) != want {
+			return fmt.Errorf("%d replicas can copy, want %d", len(list), want)
+		}
+		return errors.Join(err, s.alert(ctx, false))
+	}); err != nil {
+		return err
+	}
+	return s.compare() // again, because nodes may have got their new replicas since
+}
+
+// until calls cond until it returns nil, for at most d. Its calls are far enough apart to start processes.
+func until(ctx context.Context, d time.Duration, cond func(context.Context) error) (last error) {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	for {
+		err := cond(ctx)
+		if ctx.Err() != nil {
+			return errors.Join(ctx.Err(), last, err)
+		}
+		if last = err; err == nil {
+			return nil
+		}
+		pause(ctx, 500*time.Millisecond)
+	}
+}
+
+// alert returns an error unless the mirror's alert is in the wanted state.
+func (s *scenario) alert(ctx context.Context, fires bool) error {
+	names, err := s.prometheus.Firing(ctx)
+	if err == nil && slices.Contains(names, "PhonondMirrorLate") != fires {
+		err = fmt.Errorf("these alerts fire: %v", names)
+	}
+	return err
+}
+
+// ctl runs phononctl against a node.
+func (s *scenario) ctl(ctx context.Context, node string, args ...string) error {
+	cmd := exec.CommandContext(ctx, s.phononctl, append([]string{"--addr", s.Node(node).RESP}, args...)...)
+	cmd.Dir = s.dir // a restore in place writes a backup there
+	cmd.Env = append(os.Environ(), "PHONONCTL_PASSWORD="+s.password)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("phononctl %s: %w\n%s", strings.Join(args, " "), err, out)
+	}
+	return nil
+}
+
+// startClients has a client write to each prefix through each node, until stopClients is called. One key in two exists, so a
+// write that the mirror should have dropped shows as an extra key, a missing one or a wrong value.
+func (s *scenario) startClients(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	var clients sync.WaitGroup
+	s.stopClients = func() {
+		cancel()
+		clients.Wait()
+	}
+	for _, n := range s.Nodes() {
+		for prefix := range homes {
+			clients.Go(func() {
+				for pause(ctx, 100*time.Millisecond) {
+					command := []string{"SET", key(prefix, rand.IntN(2*keysPerPrefix)), randomValue()}
+					if rand.IntN(2) == 0 {
+						command = []string{"DEL", command[1]}
+					}
+					if _, err := n.Ask(command...); err == nil { // errors are expected during faults
+						s.written.Add(1)
+					}
+				}
+			})
+		}
+	}
+}
+
+func key(prefix string, n int) string { return fmt.Sprint(prefix, "cart.", n) }
+
+func randomValue() string { return fmt.Sprintf("%0*d", valueBytes, rand.Uint64()) }
+
+// awaitWrites waits until the clients have written some more keys.
+func (s *scenario) awaitWrites(ctx context.Context) error {
+	goal := s.written.Load() + 200
+	return proctest.Until(ctx, func() error {
+		if s.written.Load() < goal {
+			return errors.New("the clients cannot write")
+		}
+		return nil
+	})
+}

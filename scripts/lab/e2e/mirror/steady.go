@@ -1,0 +1,95 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// steady measures how far the targets are behind at a constant rate of writes: from the time at
+// which a client should have sent a value until the target executes the command that stores it.
+type steady struct {
+	load
+	duration time.Duration
+}
+
+func (o steady) run(ctx context.Context, l *lab) error {
+	if err := within(ctx, quietTimeout, l.caughtUp); err != nil {
+		return err
+	}
+	const warmUp = 3 * time.Second
+	if _, err := o.load.run(ctx, l.Cluster, warmUp); err != nil {
+		return err
+	}
+	lags := make([][]time.Duration, len(l.targets))
+	var listening []*monitor
+	for i, t := range l.targets {
+		m, err := listen(t.redis.Addr, func(c call) {
+			if lag, ok := lagOf(c); ok {
+				lags[i] = append(lags[i], lag)
+			}
+		})
+		if err != nil {
+			return err
+		}
+		defer m.conn.Close()
+		listening = append(listening, m)
+	}
+	with, cpu, err := o.measure(ctx, l.Cluster)
+	if err == nil {
+		err = within(ctx, quietTimeout, l.caughtUp)
+	}
+	if err != nil {
+		return err
+	}
+	for _, m := range listening {
+		if err := m.close(); err != nil {
+			return err
+		}
+	}
+	fmt.Printf("\n%-28s %10s %10s %10s %10s\n", fmt.Sprintf("%v, %d writes/s due", o.duration, o.rate), "keys/s", "p50", "p99", "p99.9")
+	row := func(name string, rate float64, list []time.Duration) {
+		fmt.Printf("%-28s %10.0f %10v %10v %10v\n", name, rate, quantile(list, 0.5), quantile(list, 0.99), quantile(list, 0.999))
+	}
+	row("answered by the cluster", with.rate(), with.latencies)
+	for i, t := range l.targets {
+		row("in the target of "+t.region, float64(len(lags[i]))/with.took.Seconds(), lags[i])
+	}
+	return proctest.With(ctx, proctest.Options{Regions: regions}, func(plain *proctest.Cluster) error {
+		if _, err := o.load.run(ctx, plain, warmUp); err != nil {
+			return err
+		}
+		without, plainCPU, err := o.measure(ctx, plain)
+		if err != nil {
+			return err
+		}
+		row("answered without a mirror", without.rate(), without.latencies)
+		fmt.Printf("CPUs used by all nodes: %.2f, without a mirror %.2f\n\n", cpu/with.took.Seconds(), plainCPU/without.took.Seconds())
+		return nil
+	})
+}
+
+// measure loads a cluster, and returns the CPU time of its nodes in seconds.
+func (o steady) measure(ctx context.Context, c *proctest.Cluster) (f figures, cpu float64, err error) {
+	_, before, err := c.Spent()
+	if err != nil {
+		return f, 0, err
+	}
+	if f, err = o.load.run(ctx, c, o.duration); err != nil {
+		return f, 0, err
+	}
+	_, after, err := c.Spent()
+	return f, (after - before).Seconds(), err
+}
+
+// lagOf returns the age of a value when a target stores it.
+func lagOf(c call) (time.Duration, bool) {
+	if !strings.EqualFold(c.args[0], "set") || len(c.args) < 3 {
+		return 0, false
+	}
+	written, ok := stampOf(c.args[2])
+	return c.at.Sub(written), ok
+}

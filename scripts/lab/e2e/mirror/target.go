@@ -1,0 +1,130 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// target is the redis-server to which a region's nodes copy.
+type target struct {
+	region    string
+	redis     *proctest.Redis
+	addr      string      // at which the nodes reach it
+	dir       string      // the directory of its data
+	databases map[int]int // maps the cluster's databases to those of the target; nil for the same numbers
+	prefix    string
+}
+
+// strangers are keys that do not belong to the mirror. A target with a prefix has them beside the
+// copied keys.
+var strangers = []string{"User.1", "stranger", "phonon_Update.of.others"}
+
+// config returns the part of a node's configuration about the target.
+func (t *target) config() string {
+	text := fmt.Sprintf("  %s:\n    addresses: [%q]\n", t.region, t.addr)
+	if t.prefix != "" {
+		text += fmt.Sprintf("    prefix: %q\n", t.prefix)
+	}
+	if t.databases != nil {
+		var pairs []string
+		for db := range databases {
+			if to, ok := t.databases[db]; ok {
+				pairs = append(pairs, fmt.Sprintf("%d: %d", db, to))
+			}
+		}
+		text += fmt.Sprintf("    databases: {%s}\n", strings.Join(pairs, ", "))
+	}
+	return text
+}
+
+// place returns where a key of the cluster must be in the target; ok is false if it must not be
+// there.
+func (t *target) place(p place) (place, bool) {
+	db, ok := p.db, true
+	if t.databases != nil {
+		db, ok = t.databases[p.db]
+	}
+	return place{db, t.prefix + p.key}, ok && isPayload(p.key)
+}
+
+// cursorPrefix is the beginning of the names of the mirrors' cursors.
+const cursorPrefix = "phonond:mirror:"
+
+// differences describes everything in which the target differs from what the cluster's keys
+// require.
+func (t *target) differences(cluster, found keyspace) []string {
+	var list []string
+	due := map[place]bool{}
+	for p, v := range cluster {
+		to, ok := t.place(p)
+		if !ok {
+			continue
+		}
+		due[to] = true
+		copy, there := found[to]
+		if text := v.difference(copy, there); text != "" {
+			list = append(list, fmt.Sprintf("%s: %v %s", t.region, to, text))
+		}
+	}
+	for p, v := range found {
+		switch {
+		case due[p], strings.HasPrefix(p.key, t.prefix+cursorPrefix):
+		case t.prefix != "" && slices.Contains(strangers, p.key):
+		case !v.expires.IsZero() && time.Until(v.expires) < ttlSlack: // the key has just expired in the cluster
+		default:
+			list = append(list, fmt.Sprintf("%s: %v should not be there: a %s, expires %s", t.region, p, v.kind, when(v.expires)))
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// settle writes the strangers into a target with a prefix.
+func (t *target) settle() error {
+	if t.prefix == "" {
+		return nil
+	}
+	c, err := proctest.Dial(t.redis.Addr)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for _, key := range strangers {
+		if _, err := c.Must("SET", key, "a stranger's"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unsettled returns the strangers that were changed.
+func (t *target) unsettled(found keyspace) (list []string) {
+	for _, key := range strangers {
+		if v := found[place{0, key}]; t.prefix != "" && !slices.Equal(v.elements, []string{"a stranger's"}) {
+			list = append(list, fmt.Sprintf("%s: %q, which is not the mirror's, was changed", t.region, key))
+		}
+	}
+	return list
+}
+
+// used returns how many bytes the keys of the target use.
+func (t *target) used() (int, error) {
+	v, err := proctest.Ask(t.redis.Addr, "INFO", "memory")
+	if err != nil {
+		return 0, err
+	}
+	_, text, _ := strings.Cut(v.Str, "used_memory:")
+	text, _, _ = strings.Cut(text, "\r")
+	return strconv.Atoi(text)
+}
+
+// start restarts the target with the data on its disk.
+func (t *target) start(ctx context.Context) error {
+	return within(ctx, startTimeout, func(ctx context.Context) error { return t.redis.Start(ctx) })
+}

@@ -1,0 +1,153 @@
+package mirror
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+)
+
+// TestPlantedDifferencesAreFound fills a redis-server with the writes of chaos, and copies them as
+// a mirror would. Then it damages the copy in one way after the other.
+func TestPlantedDifferencesAreFound(t *testing.T) {
+	source := proctest.RunRedis(t)
+	copies := &target{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 5: 0}, redis: &proctest.Redis{Addr: proctest.RunRedis(t)}}
+	from, to := dial(t, source), dial(t, copies.redis.Addr)
+	r := rand.New(rand.NewPCG(1, 2))
+	for i := range 6_000 {
+		if i%100 == 0 {
+			must(t, from, "SELECT", one(r, written))
+		}
+		for _, args := range change(r) {
+			if args[0] != "FLUSHDB" && args[0] != "SWAPDB" {
+				do(t, from, args...) // errors are expected: some commands are unknown to a redis-server, and some keys have the wrong type
+			}
+		}
+	}
+	must(t, from, "SELECT", "0")
+	must(t, from, "SET", "Planted.string", "abc")
+	must(t, from, "RPUSH", "Planted.list", "a", "b", "a")
+	must(t, from, "HSET", "Planted.hash", "a", "1", "b", "2")
+	must(t, from, "ZADD", "Planted.zset", "1", "a", "2", "b")
+	must(t, from, "SET", "Planted.fleeting", "abc", "PX", "100000")
+	if err := copies.settle(); err != nil {
+		t.Fatal(err)
+	}
+
+	all := read(t, source)
+	for p := range all {
+		must(t, from, "SELECT", strconv.Itoa(p.db))
+		if there, ok := copies.place(p); ok {
+			must(t, to, "SELECT", strconv.Itoa(there.db))
+			dump, deadline := must(t, from, "DUMP", p.key), must(t, from, "PEXPIRETIME", p.key).Int
+			if dump.Kind != resp.Nil {
+				must(t, to, "RESTORE", there.key, strconv.FormatInt(max(deadline, 0), 10), dump.Str, "ABSTTL")
+			}
+		}
+	}
+	must(t, to, "SELECT", "1")
+	must(t, to, "HSET", "copies:"+cursorPrefix+"west", "writer", "west-1")
+	if list := copies.differences(all, read(t, copies.redis.Addr)); len(list) > 0 || len(all) < 300 {
+		t.Fatalf("a good copy of %d keys differs: %q", len(all), list[:min(len(list), 5)])
+	}
+
+	must(t, to, "SELECT", "3")
+	for _, d := range []struct {
+		plant, repair []string
+		want          string
+	}{
+		{[]string{"SET", "copies:Planted.string", "abd"}, []string{"SET", "copies:Planted.string", "abc"}, `the element 0 is "abd"`},
+		{[]string{"PEXPIRE", "copies:Planted.string", "5000000"}, []string{"PERSIST", "copies:Planted.string"}, "not never"},
+		{[]string{"RENAME", "copies:Planted.string", "copies:elsewhere"}, []string{"RENAME", "copies:elsewhere", "copies:Planted.string"}, "is missing"},
+		{[]string{"COPY", "copies:Planted.string", "copies:Planted.other"}, []string{"DEL", "copies:Planted.other"}, "should not be there"},
+		{[]string{"COPY", "copies:Planted.string", "Planted.other"}, []string{"DEL", "Planted.other"}, "should not be there"},
+		{[]string{"SET", "copies:User.7.lock", "x"}, []string{"DEL", "copies:User.7.lock"}, "should not be there"},
+		{[]string{"LSET", "copies:Planted.list", "1", "c"}, []string{"LSET", "copies:Planted.list", "1", "b"}, "the element 1"},
+		{[]string{"HSET", "copies:Planted.hash", "b", "1"}, []string{"HSET", "copies:Planted.hash", "b", "2"}, "the element 3"},
+		{[]string{"HSET", "copies:Planted.hash", "c", "1"}, []string{"HDEL", "copies:Planted.hash", "c"}, "6 elements, not 4"},
+		{[]string{"ZADD", "copies:Planted.zset", "1.5", "a"}, []string{"ZADD", "copies:Planted.zset", "1", "a"}, `"1.5"`},
+		{[]string{"PEXPIRE", "copies:Planted.fleeting", "103000"}, []string{"PEXPIRE", "copies:Planted.fleeting", "100000"}, "too late"},
+		{[]string{"PERSIST", "copies:Planted.fleeting"}, []string{"PEXPIRE", "copies:Planted.fleeting", "100000"}, "expires never"},
+	} {
+		// The deadlines of the changed keys are set again, because the test may be slow.
+		must(t, from, "SELECT", "0")
+		must(t, from, "PEXPIRE", "Planted.fleeting", "100000")
+		must(t, to, d.plant...)
+		list := copies.differences(read(t, source), read(t, copies.redis.Addr))
+		if len(list) == 0 || !strings.Contains(strings.Join(list, "\n"), d.want) {
+			t.Errorf("after %q the differences are %q, without %q", d.plant, list, d.want)
+		}
+		must(t, to, d.repair...)
+	}
+
+	must(t, to, "SELECT", "0")
+	if list := copies.unsettled(read(t, copies.redis.Addr)); len(list) > 0 {
+		t.Errorf("unchanged strangers are reported: %q", list)
+	}
+	must(t, to, "DEL", strangers[0])
+	if list := copies.unsettled(read(t, copies.redis.Addr)); len(list) != 1 {
+		t.Errorf("a deleted stranger: %q", list)
+	}
+}
+
+// TestKeysThatExpireAreNoDifference reads one server just before a key expires, and the other just
+// after.
+func TestKeysThatExpireAreNoDifference(t *testing.T) {
+	t.Parallel()
+	soon, later := time.Now().Add(100*time.Millisecond), time.Now().Add(time.Minute)
+	at, to := place{0, "User.1"}, &target{region: "east"}
+	for _, c := range []struct {
+		cluster, found keyspace
+		want           int
+	}{
+		{keyspace{at: {kind: "string", expires: soon}}, keyspace{}, 0},
+		{keyspace{}, keyspace{at: {kind: "string", expires: soon}}, 0},
+		{keyspace{at: {kind: "string", expires: later}}, keyspace{}, 1},
+		{keyspace{}, keyspace{at: {kind: "string", expires: later}}, 1},
+	} {
+		if list := to.differences(c.cluster, c.found); len(list) != c.want {
+			t.Errorf("%v and %v: %q", c.cluster, c.found, list)
+		}
+	}
+}
+
+func dial(t *testing.T, addr string) *proctest.Conn {
+	t.Helper()
+	c, err := proctest.Dial(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func do(t *testing.T, c *proctest.Conn, args ...string) resp.Value {
+	t.Helper()
+	v, err := c.Do(args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+func must(t *testing.T, c *proctest.Conn, args ...string) resp.Value {
+	t.Helper()
+	v := do(t, c, args...)
+	if v.IsError() {
+		t.Fatalf("%.100q: %s", args, v.Str)
+	}
+	return v
+}
+
+func read(t *testing.T, addr string) keyspace {
+	t.Helper()
+	all, err := readAll(addr, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}

@@ -1,0 +1,87 @@
+package e2e
+
+import (
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// pages are all pages of the HTTP port that are not for everybody.
+var pages = []string{
+	"GET /", "GET /locks", "GET /lock?key=x", "GET /sessions", "GET /group?name=east", "POST /lock", "POST /group", "GET /metrics", "GET /debug/pprof/",
+	"GET /debug/pprof/profile?seconds=1", "GET /debug/pprof/symbol", "GET /debug/pprof/trace?seconds=1", "GET /debug/pprof/heap",
+}
+
+// visit returns the answer to a request such as "GET /locks". The user "" sends no name.
+func visit(t *testing.T, n *proctest.Node, page, user string) (code int, body string) {
+	t.Helper()
+	method, path, _ := strings.Cut(page, " ")
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTP+path, strings.NewReader("key=x&token=1&reason=x&name=east&node=x"))
+	must(t, err)
+	if r.Header.Set("Content-Type", "application/x-www-form-urlencoded"); user != "" {
+		r.SetBasicAuth(user, "")
+	}
+	reply, err := http.DefaultClient.Do(r) // which follows the redirect to the page of a form
+	must(t, err)
+	defer reply.Body.Close()
+	b, err := io.ReadAll(reply.Body)
+	must(t, err)
+	return reply.StatusCode, string(b)
+}
+
+// TestNamesStayText: what clients call their keys, locks and sessions breaks out of no page, metric or line of the log.
+func TestNamesStayText(t *testing.T) {
+	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 1}})
+	node := c.Nodes()[0]
+	conn := dial(t, node.RESP)
+	names := []string{"<script>alert(1)</script>", `"><img src=x onerror=alert(1)>`, "a\nlevel=ERROR msg=forged", "\x1b[2J\x00\r\n", "{{.}}", `\"} 1` + "\nforged 1", "\xff\xfe"}
+	for _, name := range names {
+		session := do(t, conn, "SESSION.OPEN", "600000", "NAME", name, "META", name).Str
+		do(t, conn, "LOCK.ACQUIRE", name, name, "0", "SESSION", session, "META", name)
+		for _, args := range [][]string{{name}, {"AUTH", name, name}, {"ACL", "SETUSER", name, name}, {"GET", name, name}, {"EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", "0", name}} {
+			if _, err := conn.Do(args...); err != nil { // most are errors
+				t.Fatalf("%q: %v", args, err)
+			}
+		}
+	}
+	for _, page := range append(pages[:5:5], "GET /locks?match="+url.QueryEscape("*")) {
+		for _, name := range names {
+			code, body := visit(t, node, strings.Replace(page, "key=x", "key="+url.QueryEscape(name), 1), "")
+			if code != http.StatusOK || strings.Contains(body, "<script>alert") || strings.Contains(body, "<img") {
+				t.Errorf("%s with %q: %d\n%s", page, name, code, body)
+			}
+		}
+	}
+	_, metrics := get(t, node, "/metrics")
+	for _, line := range strings.Split(strings.TrimSpace(metrics), "\n") {
+		if !strings.HasPrefix(line, "# ") && !strings.HasPrefix(line, "phonond_") && !strings.HasPrefix(line, "go_") && !strings.HasPrefix(line, "process_") && !strings.HasPrefix(line, "promhttp_") {
+			t.Errorf("the metrics have %q", line)
+		}
+	}
+	for line := range strings.Lines(node.Log()) {
+		if !strings.HasPrefix(line, "time=") && line != "ready\n" || strings.ContainsAny(line, "\x1b\x00") {
+			t.Errorf("the log has %q", line)
+		}
+	}
+}
+
+// TestPagesNeedRights: a user without rights sees and changes nothing on the HTTP port, the default user everything.
+func TestPagesNeedRights(t *testing.T) {
+	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 1}})
+	node := c.Nodes()[0]
+	conn := dial(t, node.RESP)
+	until(t, "the users", func() error { _, err := conn.Must("ACL", "SETUSER", "nobody", "on", "nopass"); return err })
+	do(t, conn, "LOCK.ACQUIRE", "x", "me", "600000")
+	for _, page := range pages {
+		if code, body := visit(t, node, page, "nobody"); code != http.StatusForbidden && (!strings.Contains(body, "NOPERM") || strings.Contains(body, "me</td>")) {
+			t.Errorf("nobody may use %s: %d\n%s", page, code, body)
+		}
+		if code, body := visit(t, node, page, ""); code != http.StatusOK || strings.Contains(body, "NOPERM this") {
+			t.Errorf("default may not use %s: %d\n%.500s", page, code, body)
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// TestFewOpenFiles: a node with a low limit of open files accepts fewer clients. When no file
+// descriptor is left, it still writes its logs, of either kind, and its snapshots.
+func TestFewOpenFiles(t *testing.T) {
+	o := proctest.GoldenCluster(program, t.TempDir())
+	o.Config += "  interval: 1s\n" // for snapshots
+	host := o.Host
+	o.Host = func(node, region string) (proctest.Host, error) {
+		h, err := host(node, region)
+		h.Enter = []string{"sh", "-c", `ulimit -n 256; exec "$0" "$@"`}
+		return h, err
+	}
+	c := startCluster(t, o)
+	var conns []*proctest.Conn
+	for _, n := range c.Nodes() {
+		if !strings.Contains(n.Log(), "maxclients has been reduced") {
+			t.Errorf("node %s does not log that it accepts fewer clients", n.ID)
+		}
+		conns = append(conns, fillUp(t, n))
+	}
+
+	// Other connections use all remaining descriptors.
+	for _, n := range c.Nodes() {
+		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Pid()))
+		must(t, err)
+		must(t, unix.Prlimit(n.Pid(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: uint64(len(open)), Max: 256}, nil))
+	}
+	before := map[*proctest.Node]string{}
+	for _, n := range c.Nodes() {
+		before[n] = snapshotsOf(t, n)
+	}
+	value := strings.Repeat("x", 256<<10)
+	for i := range 100 { // more than three segments of a log
+		do(t, conns[0], "SET", fmt.Sprint("{t}", i), value)
+	}
+	for _, n := range c.Nodes() {
+		must(t, proctest.Until(within(t, patience), func() error {
+			if snapshotsOf(t, n) == before[n] {
+				return fmt.Errorf("node %s writes no snapshot", n.ID)
+			}
+			return nil
+		}))
+		if !n.Running() {
+			t.Fatalf("node %s has ended", n.ID)
+		}
+	}
+
+	must(t, c.Kill(c.Nodes()...))
+	must(t, c.Start(within(t, patience)))
+	if v := do(t, dial(t, c.Nodes()[1].RESP), "STRLEN", "{t}99"); v.Int != int64(len(value)) {
+		t.Errorf("after a restart the last value has %d bytes", v.Int)
+	}
+	settled(t, c)
+}
+
+// fillUp connects clients to a node until it accepts no more, and returns the first.
+func fillUp(t *testing.T, n *proctest.Node) (first *proctest.Conn) {
+	t.Helper()
+	for i := range 256 {
+		c := dial(t, n.RESP)
+		v, err := c.Do("PING")
+		if err != nil || v.IsError() {
+			if i == 0 || v.Str != "ERR max number of clients reached" {
+				t.Fatalf("node %s answers client %d with %q, %v", n.ID, i, v.Str, err)
+			}
+			return first
+		}
+		if first == nil {
+			first = c
+		}
+	}
+	t.Fatalf("node %s accepts more clients than it may open files", n.ID)
+	return nil
+}
+
+// snapshotsOf returns the names of all snapshots of a node.
+func snapshotsOf(t *testing.T, n *proctest.Node) string {
+	t.Helper()
+	found, err := filepath.Glob(filepath.Join(n.DataDir, "groups", "*", "snapshots", "*", "state.bin"))
+	must(t, err)
+	return fmt.Sprint(found)
+}

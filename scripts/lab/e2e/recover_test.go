@@ -1,0 +1,90 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+)
+
+// recoverGroup has a group go on without the majority of its voters.
+func recoverGroup(t *testing.T, c *proctest.Conn, group string) {
+	t.Helper()
+	must(t, proctest.Until(within(t, patience), func() error {
+		left, err := c.Do("PHONON.RECOVER", group)
+		if err == nil && left.IsError() {
+			err = errors.New(left.Str)
+		}
+		if err != nil {
+			return err
+		}
+		v, err := c.Do("PHONON.RECOVER", group, "FROM", left.Field("from").Str)
+		if err == nil && v.Str != "OK" {
+			err = fmt.Errorf("recovering %s: %+v", group, v)
+		}
+		return err
+	}))
+}
+
+// TestLostRegion: the first region is lost with half of the nodes. Its group and the system group go on in the other
+// region, also after a restart of that, and take the first region in again.
+func TestLostRegion(t *testing.T) {
+	t.Parallel()
+	for _, store := range []string{"bolt", "wal"} {
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			c := start(t, "--log-store="+store)
+			lost, left := c.Nodes()[:2], c.Nodes()[2:]
+			conn := dial(t, left[0].RESP)
+			must(t, left[0].Newest(within(t, patience)))
+			for i := range 100 {
+				do(t, conn, "SET", fmt.Sprint("key:", i), "value")
+			}
+			settled(t, c) // so that the other region has them
+			must(t, c.Kill(lost...))
+			recoverGroup(t, conn, "system")
+			recoverGroup(t, conn, lost[0].Region)
+			wrote := func(conn *proctest.Conn, want int64) {
+				t.Helper()
+				must(t, proctest.Until(within(t, patience), func() error {
+					if v, err := conn.Do("INCR", "n"); err != nil || v.Kind != resp.Integer || v.Int != want {
+						return fmt.Errorf("%+v, %v", v, err)
+					}
+					return nil
+				}))
+			}
+			wrote(conn, 1)
+			if v := do(t, conn, "DBSIZE"); v.Int != 101 {
+				t.Errorf("%d keys are left", v.Int)
+			}
+			must(t, c.Kill(left...))
+			for _, n := range left {
+				must(t, n.Start())
+			}
+			for _, n := range left {
+				must(t, n.Ready(within(t, patience)))
+			}
+			wrote(dial(t, left[0].RESP), 2)
+			for _, n := range lost {
+				must(t, n.Start())
+			}
+			for _, n := range lost {
+				must(t, n.Ready(within(t, patience)))
+			}
+			wrote(dial(t, lost[0].RESP), 3)
+			settled(t, c)
+			must(t, proctest.Until(within(t, patience), func() error { // the data from before is deleted in the end
+				for _, n := range c.Nodes() {
+					if _, err := os.Stat(filepath.Join(n.DataDir, "groups", "system")); err == nil {
+						return fmt.Errorf("node %s still has the old system group", n.ID)
+					}
+				}
+				return nil
+			}))
+		})
+	}
+}

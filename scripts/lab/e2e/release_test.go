@@ -1,0 +1,59 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// TestDataOfTheRelease opens data directories that the released version has written, one with each
+// log store. Each has a snapshot and later entries. Every key must have the same type, value,
+// fencing token and time to live as in the release, whose replies are stored beside the data. "go
+// run ./scripts/lab upgrade -golden" has written both.
+func TestDataOfTheRelease(t *testing.T) {
+	released, err := filepath.Abs("testdata/64484a1")
+	must(t, err)
+	dir := t.TempDir()
+	if out, err := exec.Command("tar", "-xzf", released+".tar.gz", "-C", dir).CombinedOutput(); err != nil {
+		t.Fatalf("tar: %v\n%s", err, out)
+	}
+	c := startCluster(t, proctest.GoldenCluster(program, dir))
+	text, err := os.ReadFile(released + ".txt")
+	must(t, err)
+	text = ordinaryString.ReplaceAllFunc(text, func(info []byte) []byte {
+		if m := ordinaryString.FindSubmatch(info); !bytes.HasSuffix(m[1], []byte(".lock")) {
+			return fmt.Appendf(nil, "> LOCK.CHECK %s %s\n1\n", m[1], m[2])
+		}
+		return info
+	})
+	want := strings.SplitAfter(string(text), "> ")
+	for _, n := range c.Nodes() {
+		answers, err := dial(t, n.RESP).Transcript(proctest.Commands(string(text)))
+		must(t, err)
+		got := strings.SplitAfter(answers, "> ")
+		for i := range want {
+			if i >= len(got) || got[i] != want[i] {
+				t.Fatalf("node %s answers\n%s\nbut the release\n%s", n.ID, got[min(i, len(got)-1)], want[i])
+			}
+		}
+	}
+	settled(t, c)
+
+	// New tokens are greater than those of the release.
+	newest := do(t, dial(t, c.Nodes()[0].RESP), "LOCK.INFO", "new:exclusive").Field("holders").Elems[0].Field("token").Int
+	v := do(t, dial(t, c.Nodes()[0].RESP), "LOCK.ACQUIRE", "new:later", "worker", "1000")
+	if token := v.Elems[0].Int; token <= newest {
+		t.Errorf("a new lock has token %d, one of the release %d", token, newest)
+	}
+}
+
+// ordinaryString matches the release's LOCK.INFO of a string that was not stored as a lock, with the key and its token. LOCK.INFO refuses
+// such a key, so LOCK.CHECK verifies the token.
+var ordinaryString = regexp.MustCompile(`> LOCK\.INFO (\S+)\n.*"native" 0 .*"token" (\d+) .*"held-ms" -1 .*\n`)

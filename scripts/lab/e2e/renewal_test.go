@@ -1,0 +1,171 @@
+package e2e
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/cluster/transport"
+	"phonond/cluster/transport/pki"
+	"phonond/scripts/harness/proctest"
+)
+
+// renewed is a cluster with TLS everywhere, whose clients open a new connection for each command.
+type renewed struct {
+	*testing.T
+	*proctest.Cluster
+	dir      string
+	ca       *pki.Authority
+	roots    *x509.CertPool
+	login    sync.RWMutex // held for reading while a client logs in with the password
+	password string       // of the user "app"
+	commands atomic.Int64
+}
+
+// certify makes new certificates for a node, in the place of the old ones.
+func (r *renewed) certify(id, region string, v pki.Validity) error {
+	path := filepath.Join(r.dir, id)
+	return errors.Join(r.ca.Node(path+"-node", transport.Identity{ClusterName: "proctest", Region: region, Node: id}, v), r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v))
+}
+
+// work has a client do its commands until the context ends.
+func (r *renewed) work(ctx context.Context) error {
+	for i := 0; ctx.Err() == nil; i++ {
+		node := r.Nodes()[i%len(r.Nodes())]
+		r.login.RLock()
+		c := redis.NewClient(&redis.Options{Addr: node.RESP, Username: "app", Password: r.password, MaxRetries: -1, TLSConfig: &tls.Config{RootCAs: r.roots}})
+		err := c.Incr(context.Background(), "count").Err()
+		r.login.RUnlock()
+		c.Close()
+		if err != nil {
+			return fmt.Errorf("node %s: %w", node.ID, err)
+		}
+		r.commands.Add(1)
+	}
+	return nil
+}
+
+// page returns what a node answers on its HTTP port.
+func (r *renewed) page(node *proctest.Node, path string) (string, error) {
+	c := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: r.roots}, DisableKeepAlives: true}}
+	reply, err := c.Get("https://" + node.HTTP + path)
+	if err != nil {
+		return "", err
+	}
+	defer reply.Body.Close()
+	b, err := io.ReadAll(reply.Body)
+	return string(b), err
+}
+
+// TestCertificatesAndPasswordsEnd: on the day on which all certificates end, the cluster says so, and new ones replace them while
+// clients are at work. So does a new password.
+func TestCertificatesAndPasswordsEnd(t *testing.T) {
+	r := &renewed{T: t, dir: t.TempDir(), roots: x509.NewCertPool()}
+	var err error
+	r.ca, _, err = pki.Open(filepath.Join(r.dir, "ca"), "renewal", pki.For(time.Hour))
+	must(t, err)
+	pem, err := os.ReadFile(filepath.Join(r.dir, "ca.crt"))
+	must(t, err)
+	r.roots.AppendCertsFromPEM(pem)
+	end := time.Now().Add(25 * time.Second)
+	short := pki.Validity{From: end.Add(-2 * time.Minute), To: end} // these are in the last quarter of their life
+	users := filepath.Join(r.dir, "users")
+	must(t, os.WriteFile(users, []byte("user default on nopass ~* &* +@all\nuser app on >first ~count +@all\n"), 0o600))
+	r.Cluster = startCluster(t, proctest.Options{
+		Program: program, Dir: t.TempDir(), Regions: twoByTwo, Flags: []string{"--resp-users-file", users},
+		Host: func(id, region string) (h proctest.Host, err error) {
+			path := filepath.Join(r.dir, id)
+			h.Flags = []string{
+				"--cluster-tls-cert=" + path + "-node.crt", "--cluster-tls-key=" + path + "-node.key", "--cluster-tls-ca=" + filepath.Join(r.dir, "ca.crt"),
+				"--resp-tls-cert=" + path + "-resp.crt", "--resp-tls-key=" + path + "-resp.key",
+			}
+			return h, r.certify(id, region, short)
+		},
+	})
+	r.password = "first"
+	ctx, stop := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	for range 4 {
+		clients.Go(func() {
+			if err := r.work(ctx); err != nil {
+				t.Errorf("a client failed: %v", err)
+			}
+		})
+	}
+	defer clients.Wait()
+	defer stop()
+
+	admin := redis.NewClient(&redis.Options{Addr: r.Nodes()[0].RESP, TLSConfig: &tls.Config{RootCAs: r.roots}})
+	defer admin.Close()
+	for _, node := range r.Nodes() {
+		until(t, "warnings of the end", func() error {
+			console, err := r.page(node, "/")
+			if err != nil {
+				return err
+			}
+			metrics, err := r.page(node, "/metrics")
+			if err != nil {
+				return err
+			}
+			for place, text := range map[string]string{"the log": node.Log(), "the console": console} {
+				if !strings.Contains(text, "certificate") || !strings.Contains(text, "ends in 0 hours") {
+					return fmt.Errorf("%s does not say that the certificates end", place)
+				}
+			}
+			if want := fmt.Sprintf("phonond_certificate_end_timestamp_seconds{use=\"nodes\"} %v\n", float64(end.Unix())); !strings.Contains(metrics, want) {
+				return fmt.Errorf("the metrics do not have %q", want)
+			}
+			return nil
+		})
+	}
+	status, err := admin.Do(ctx, "PHONON.STATUS").Result()
+	if must(t, err); !strings.Contains(fmt.Sprint(status), "ends in 0 hours") {
+		t.Errorf("PHONON.STATUS: %v", status)
+	}
+
+	for _, node := range r.Nodes() {
+		must(t, r.certify(node.ID, node.Region, pki.For(time.Hour)))
+	}
+	// A password is replaced while both are valid.
+	must(t, admin.Do(ctx, "ACL", "SETUSER", "app", ">second").Err())
+	r.login.Lock() // no client uses the old password after this
+	r.password = "second"
+	r.login.Unlock()
+	before := r.commands.Load()
+	until(t, "the clients to use the new password", func() error {
+		if r.commands.Load() < before+100 {
+			return errors.New("they are slow")
+		}
+		return nil
+	})
+	must(t, admin.Do(ctx, "ACL", "SETUSER", "app", "<first").Err())
+
+	until(t, "the end of the old certificates", func() error {
+		if left := time.Until(end); left > -time.Second {
+			return fmt.Errorf("%v are left", left)
+		}
+		return nil
+	})
+	stop()
+	clients.Wait()
+	for _, node := range r.Nodes() { // so that the nodes connect to each other anew
+		must(t, node.Kill())
+		must(t, node.Start())
+		must(t, node.Ready(within(t, patience)))
+	}
+	must(t, admin.Get(t.Context(), "count").Err())
+	t.Logf("%d logins", r.commands.Load())
+}

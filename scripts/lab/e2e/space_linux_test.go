@@ -1,0 +1,265 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// smallDisk is the size of each node's file system in bytes. The node treats it as low when less
+// than an eighth is free.
+const smallDisk = 64 << 20
+
+// mountable runs the rest of a test where it may mount file systems: in this process for root,
+// otherwise as root of a user namespace in another process.
+func mountable(t *testing.T) (here bool) {
+	t.Helper()
+	if os.Geteuid() == 0 {
+		return true
+	}
+	out, err := proctest.AsRoot(t.Context(), "-test.run", "^"+t.Name()+"$", "-test.v").CombinedOutput()
+	t.Logf("as root of a user namespace:\n%s", out)
+	must(t, err)
+	return false
+}
+
+// smallDisks runs a region of three nodes, each with a small file system of its own.
+func smallDisks(t *testing.T, flags ...string) *proctest.Cluster {
+	t.Helper()
+	dir := t.TempDir()
+	return startCluster(t, proctest.Options{
+		Program: program, Dir: dir, Regions: []proctest.Region{{Name: "us-east-1", Nodes: 3}}, Flags: flags,
+		Host: func(node, _ string) (proctest.Host, error) {
+			disk, err := proctest.NewDisk(filepath.Join(dir, "disk-"+node), smallDisk)
+			if err != nil {
+				return proctest.Host{}, err
+			}
+			t.Cleanup(func() { must(t, disk.Close()) })
+			return proctest.Host{DataDir: disk.DataDir()}, nil
+		},
+	})
+}
+
+// fillDisk uses all space that remains on a node's disk at this moment, as another program might. The
+// reserve that the node then releases stays free until the next call.
+func fillDisk(t *testing.T, n *proctest.Node) {
+	t.Helper()
+	f, err := os.OpenFile(filler(n), os.O_CREATE|os.O_WRONLY, 0o600)
+	must(t, err)
+	defer f.Close()
+	length, err := f.Seek(0, io.SeekEnd)
+	must(t, err)
+	for {
+		var disk syscall.Statfs_t
+		must(t, syscall.Fstatfs(int(f.Fd()), &disk))
+		free := int64(disk.Bfree) * disk.Bsize
+		if free == 0 {
+			return
+		}
+		// All at once, because the node may release its reserve as soon as little is free.
+		err := syscall.Fallocate(int(f.Fd()), 0, length, free)
+		if err == nil {
+			return
+		}
+		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EINTR) { // the node has written meanwhile, or a signal came
+			t.Fatal(err)
+		}
+	}
+}
+
+func freeDisk(t *testing.T, n *proctest.Node) {
+	t.Helper()
+	must(t, os.Remove(filler(n)))
+}
+
+func filler(n *proctest.Node) string { return filepath.Join(filepath.Dir(n.DataDir), "filler") }
+
+// eventually waits until a command has the wanted reply.
+func eventually(t *testing.T, n *proctest.Node, want string, args ...string) {
+	t.Helper()
+	must(t, proctest.Until(within(t, patience), func() error {
+		c, err := n.Dial()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		v, err := c.Do(args...)
+		if err == nil && !strings.HasPrefix(v.Str, want) {
+			err = fmt.Errorf("%v: %s says %q, not %s", args, n.ID, v.Str, want)
+		}
+		return err
+	}))
+}
+
+// level waits until a node reports a state of its disk.
+func level(t *testing.T, n *proctest.Node, want string) {
+	t.Helper()
+	must(t, proctest.Until(within(t, patience), func() error {
+		v, err := proctest.Ask(n.RESP, "INFO", "persistence")
+		if err == nil && !strings.Contains(v.Str, "disk_level:"+want+"\r\n") {
+			err = fmt.Errorf("%s: the disk is not %s: %q", n.ID, want, v.Str)
+		}
+		return err
+	}))
+}
+
+// well waits until a node reports that its disk has space, and has set its reserve aside.
+func well(t *testing.T, n *proctest.Node) {
+	t.Helper()
+	level(t, n, "ok")
+	must(t, proctest.Until(within(t, patience), func() error {
+		_, err := os.Stat(filepath.Join(n.DataDir, "reserve"))
+		return err
+	}))
+}
+
+// pyRelease is the script with which redis-py releases a lock.
+const pyRelease = `
+        local token = redis.call('get', KEYS[1])
+        if not token or token ~= ARGV[1] then
+            return 0
+        end
+        redis.call('del', KEYS[1])
+        return 1
+    `
+
+// TestFullDisks: with one full disk the cluster works on. With all disks full it answers reads, and
+// accepts commands that free space. When there is space again, it works again by itself, even if
+// the nodes were killed meanwhile.
+func TestFullDisks(t *testing.T) {
+	if !mountable(t) {
+		return
+	}
+	for _, store := range []string{"bolt", "wal"} {
+		t.Run(store, func(t *testing.T) { fullDisks(t, smallDisks(t, "--log-store", store)) })
+	}
+}
+
+func fullDisks(t *testing.T, c *proctest.Cluster) {
+	const region = "us-east-1"
+	const keys = 200
+	first := dial(t, c.Nodes()[0].RESP)
+	for i := range keys {
+		do(t, first, "SET", fmt.Sprintf("key-%d", i), fmt.Sprint(i))
+	}
+	for i := range 3 {
+		do(t, first, "SET", fmt.Sprintf("lock-%d", i), "me", "PX", "3600000")
+	}
+	for _, n := range c.Nodes() {
+		well(t, n)
+	}
+
+	// Only the disk of the leader is full.
+	leader, err := c.Nodes()[0].Leader(within(t, patience), region, nil)
+	must(t, err)
+	fillDisk(t, leader)
+	next, err := c.Others(leader)[0].Leader(within(t, patience), region, leader)
+	must(t, err)
+	for i, n := range c.Nodes() {
+		conn := dial(t, n.RESP)
+		for j := range 20 {
+			do(t, conn, "SET", fmt.Sprintf("one-%d-%d", i, j), "v")
+		}
+	}
+	level(t, leader, "low") // because it has released its reserve
+	freeDisk(t, leader)
+	well(t, leader)
+	settled(t, c)
+	t.Logf("the lead went from %s to %s", leader.ID, next.ID)
+
+	// All disks are full.
+	for _, n := range c.Nodes() {
+		fillDisk(t, n)
+	}
+	for _, n := range c.Nodes() {
+		level(t, n, "low")
+		eventually(t, n, "MISCONF", "SET", "refused", "v")
+	}
+	for i, n := range c.Nodes() {
+		conn := dial(t, n.RESP)
+		if v := do(t, conn, "GET", "key-7"); v.Str != "7" {
+			t.Errorf("key-7 is %+v", v)
+		}
+		if v := do(t, conn, "DEL", fmt.Sprintf("one-%d-0", i)); v.Int != 1 {
+			t.Errorf("DEL says %+v", v)
+		}
+		lock := fmt.Sprintf("lock-%d", i)
+		if v := do(t, conn, "PEXPIRE", lock, "7200000"); v.Int != 1 {
+			t.Errorf("a renewal says %+v", v)
+		}
+		if v := do(t, conn, "EVAL", pyRelease, "1", lock, "me"); v.Int != 1 {
+			t.Errorf("a release says %+v", v)
+		}
+		replies, err := conn.Pipe([][]string{{"SET", "refused", "v"}, {"GET", "key-8"}, {"DEL", fmt.Sprintf("one-%d-1", i)}, {"INCR", "refused"}})
+		must(t, err)
+		if !replies[0].IsError() || replies[1].Str != "8" || replies[2].Int != 1 || !strings.HasPrefix(replies[3].Str, "MISCONF") {
+			t.Errorf("a mixed pipeline says %+v", replies)
+		}
+	}
+
+	// The released reserve is used up, too, so nothing can be written.
+	for _, n := range c.Nodes() {
+		fillDisk(t, n)
+	}
+	for _, n := range c.Nodes() {
+		level(t, n, "full")
+		eventually(t, n, "MISCONF", "DEL", "key-0")
+		conn := dial(t, n.RESP)
+		if v := do(t, conn, "GET", "key-0"); v.Str != "0" {
+			t.Errorf("key-0 is %+v", v)
+		}
+	}
+	must(t, c.Kill(c.Nodes()...))
+	for _, n := range c.Nodes() {
+		must(t, n.Start())
+	}
+	for _, n := range c.Nodes() {
+		eventually(t, n, "LOADING phonond waits for room on the disk", "GET", "key-0")
+	}
+	freed := time.Now()
+	for _, n := range c.Nodes() {
+		freeDisk(t, n)
+	}
+	for _, n := range c.Nodes() {
+		must(t, n.Ready(within(t, patience)))
+	}
+	for _, n := range c.Nodes() {
+		eventually(t, n, "OK", "SET", "after", "v")
+		t.Logf("%s takes writes %v after there was room", n.ID, time.Since(freed).Round(time.Millisecond))
+	}
+	conn := dial(t, c.Nodes()[0].RESP)
+	for i := range keys {
+		if v := do(t, conn, "GET", fmt.Sprintf("key-%d", i)); v.Str != fmt.Sprint(i) {
+			t.Errorf("key-%d is %+v", i, v)
+		}
+	}
+	for i := range c.Nodes() {
+		for j := range 20 {
+			key := fmt.Sprintf("one-%d-%d", i, j)
+			if v := do(t, conn, "EXISTS", key); (v.Int == 1) != (j > 1) {
+				t.Errorf("%s: EXISTS says %d", key, v.Int)
+			}
+		}
+		if v := do(t, conn, "EXISTS", fmt.Sprintf("lock-%d", i)); v.Int != 0 {
+			t.Errorf("lock-%d is held", i)
+		}
+	}
+	if v := do(t, conn, "EXISTS", "refused"); v.Int != 0 {
+		t.Error("a refused command was executed")
+	}
+	settled(t, c)
+	for _, n := range c.Nodes() {
+		well(t, n)
+		if strings.Contains(n.Log(), "fatal") {
+			t.Errorf("%s ended itself", n.ID)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// TestSupervisorNoticesAHang: a node notifies its supervisor that it serves requests, that it
+// works, and that it stops. A node that hangs sends nothing until it is killed and started again.
+func TestSupervisorNoticesAHang(t *testing.T) {
+	t.Parallel()
+	const limit = 2 * time.Second
+	supervisor, err := proctest.NewSupervisor(t.TempDir(), "r-1", limit)
+	must(t, err)
+	defer supervisor.Close()
+	c, err := proctest.New(proctest.Options{
+		Program: program, Dir: t.TempDir(), Regions: []proctest.Region{{Name: "r", Nodes: 1}},
+		Flags: []string{"--resp-max-clients=1"}, // a node without room for more clients works, too
+		Host:  func(string, string) (proctest.Host, error) { return proctest.Host{Enter: supervisor.Enter()}, nil },
+	})
+	must(t, err)
+	defer c.Close()
+	n := c.Nodes()[0]
+	for range 2 {
+		must(t, n.Start())
+		must(t, supervisor.Hears(within(t, patience), "READY=1"))
+		must(t, supervisor.Hears(within(t, patience), "STATUS=ready"))
+		client := dial(t, n.RESP)
+		for range 3 {
+			must(t, supervisor.Hears(within(t, patience), "WATCHDOG=1"))
+		}
+		client.Close()
+		must(t, n.Signal(syscall.SIGSTOP))
+		must(t, supervisor.Silent(within(t, patience)))
+		must(t, n.Kill())
+	}
+	must(t, n.Start())
+	must(t, supervisor.Hears(within(t, patience), "WATCHDOG=1"))
+	_, _, err = n.Terminate(within(t, patience))
+	must(t, err)
+	must(t, supervisor.Hears(within(t, patience), "STOPPING=1"))
+}

@@ -1,0 +1,100 @@
+package upgrade
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// transcripts returns the commands of fsm's transcripts, which use all types. Commands that wait
+// are left out, and so are those that would delete the keys of the load.
+func transcripts() (commands []string, err error) {
+	paths, err := filepath.Glob("fsm/testdata/*.txt")
+	if err != nil || len(paths) == 0 {
+		return nil, fmt.Errorf("there are no transcripts in fsm/testdata: run this in the root of the repository (%v)", err)
+	}
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		for line := range strings.Lines(string(text)) {
+			mark, command, found := strings.Cut(strings.TrimSpace(line), "> ")
+			name, _, _ := strings.Cut(strings.ToUpper(command), " ")
+			if !found || strings.Trim(mark, "~3!$") != "" {
+				continue
+			}
+			switch name {
+			case "FLUSHALL", "SWAPDB", "SELECT", "BLPOP", "BRPOP", "BLMOVE", "BRPOPLPUSH", "BLMPOP", "BZPOPMIN", "BZPOPMAX", "BZMPOP":
+			default:
+				commands = append(commands, command)
+			}
+		}
+	}
+	return commands, nil
+}
+
+// own returns commands that Redis does not have. Their keys and names have the id of a session and
+// the number of a round, so that they can be sent again.
+func own(session, round string) []string {
+	return strings.Split(strings.NewReplacer("SESSION_ID", session, "ROUND", round).Replace(ownCommands), "\n")
+}
+
+const ownCommands = `LOCK.ACQUIRE ROUND:exclusive worker-1 3600000000 SESSION SESSION_ID META job-7
+LOCK.ACQUIRE ROUND:shared reader-1 3600000000 SHARED
+LOCK.ACQUIRE ROUND:shared reader-2 1800000000 SHARED SESSION SESSION_ID
+LOCK.ACQUIRE ROUND:counted worker-1 3600000000 REENTRANT
+LOCK.ACQUIRE ROUND:counted worker-1 3600000000 REENTRANT
+LOCK.ACQUIRE ROUND:delayed worker-1 3600000000 DELAY 1800000 SESSION SESSION_ID
+LOCK.MULTI 2 {ROUND}:a {ROUND}:b worker-2 3600000000
+LOCK.ACQUIRE ROUND:exclusive worker-2 3600000000
+SET ROUND:plain somebody NX PX 3600000000
+SET ROUND:plain another NX PX 3600000000
+SEM.ACQUIRE ROUND:permits worker-1 3600000000 LIMIT 3 PERMITS 2 SESSION SESSION_ID
+SEM.ACQUIRE ROUND:permits worker-2 3600000000 LIMIT 3
+SEM.ACQUIRE ROUND:permits worker-3 3600000000 LIMIT 3
+SEM.LIMIT ROUND:permits 5
+REF.ACQUIRE User.ROUND process-1 SESSION SESSION_ID
+REF.ACQUIRE User.ROUND process-2
+REF.TOUCH User.ROUND process-2 MODIFIED
+HSET phonon_User.ROUND.nodelist process-3 1766000000
+SET User.ROUND "{\"total\": 12}"
+SCRIPT LOAD "return redis.call('INCRBY', KEYS[1], ARGV[1])"
+EVAL "redis.call('RPUSH', KEYS[1], ARGV[1], 'b') redis.call('PEXPIRE', KEYS[1], 7200000000) return redis.call('LLEN', KEYS[1])" 1 ROUND:script a
+EVAL "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end" 1 ROUND:plain nobody`
+
+// play sends commands of all kinds to a node.
+func (r *rolling) play(n *proctest.Node) error {
+	c, err := n.Dial()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	r.rounds++
+	round := fmt.Sprintf("r%d", r.rounds)
+	v, err := c.Must("SESSION.OPEN", "3600000", "ID", round)
+	if err != nil {
+		return err
+	}
+	lines := own(v.Str, round)
+	lines = append(lines, "SELECT 5", "FLUSHDB")
+	lines = append(lines, r.commands...)
+	lines = append(lines, "SESSION.CLOSE "+v.Str)
+	for len(lines) > 0 {
+		some := lines[:min(len(lines), 100)]
+		lines = lines[len(some):]
+		replies, err := c.Type(some...)
+		if err != nil {
+			return fmt.Errorf("node %s, %s: %w", n.ID, some[len(replies)], err)
+		}
+		for i, v := range replies {
+			if v.IsError() && (strings.HasPrefix(v.Str, "TIMEOUT") || strings.HasPrefix(v.Str, "UNKNOWN")) {
+				return fmt.Errorf("node %s, %s: %s", n.ID, some[i], v.Str)
+			}
+		}
+	}
+	return nil
+}

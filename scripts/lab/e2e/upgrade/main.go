@@ -1,0 +1,101 @@
+// Package upgrade runs clusters of each release and upgrades them to the current version, as an
+// operator does: one node after the other, while clients write. Nodes of both versions lead each
+// group in turn, and execute commands of all kinds. One upgrade is held open, so that a node can
+// still go back when all are upgraded. In the end the digests of all replicas must be equal, no
+// acknowledged write may be missing, and Go caches must have stored each event once. Reads through upgraded
+// nodes must be strictly serializable, with a prefix that is read everywhere. The releases are
+// built from the history of the repository. "make upgrade" runs it.
+package upgrade
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// releases has the commits of the releases, the oldest first.
+const releases = "64484a1,1ff3b98,b77a793"
+
+// Run runs the program with the arguments of the command line.
+func Run(ctx context.Context, args []string) error {
+	fs := flag.NewFlagSet("upgrade", flag.ContinueOnError)
+	from := fs.String("from", releases, "the `commits` that nodes are upgraded from, separated by commas; -program and -golden use only the first")
+	program := fs.String("program", "", "the `file` built from it; default: it is built")
+	golden := fs.String("golden", "", "make the released version's data for the tests, as `NAME`.tar.gz and NAME.txt, and do nothing else")
+	patience := fs.Duration("patience", 15*time.Minute, "how long the upgrades from one release may take when the programs are built")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "phonond-upgrade-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	build := func(commit string) (string, error) {
+		if *program != "" {
+			return *program, nil
+		}
+		return buildCommit(ctx, commit, filepath.Join(dir, "from", commit))
+	}
+	commits := strings.Split(*from, ",")
+	if *golden != "" {
+		old, err := build(commits[0])
+		if err != nil {
+			return err
+		}
+		return makeGolden(ctx, old, dir, *golden)
+	}
+	if *program != "" {
+		commits = []string{*program}
+	}
+	present, err := proctest.Build(ctx, dir)
+	if err != nil {
+		return err
+	}
+	for _, commit := range commits {
+		old, err := build(commit)
+		if err != nil {
+			return err
+		}
+		began := time.Now()
+		if err := upgradeFrom(ctx, old, present, dir, *patience); err != nil {
+			return fmt.Errorf("from %s: %w", commit, err)
+		}
+		fmt.Printf("from %s: passed in %v\n", commit, time.Since(began).Round(time.Second))
+	}
+	return nil
+}
+
+// upgradeFrom upgrades two clusters. The upgrade of the first is held open, that of the second ends by itself.
+func upgradeFrom(ctx context.Context, old, present, dir string, timeout time.Duration) error {
+	commands, err := transcripts()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	// With a single region all keys are in one group, so that commands on several keys can be
+	// executed.
+	for i, regions := range [][]proctest.Region{{{Name: "east", Nodes: 3}}, {{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}} {
+		r := &rolling{from: old, to: present, commands: commands, hold: i == 0}
+		if err := r.run(ctx, dir, regions); err != nil {
+			return fmt.Errorf("%v: %w", regions, err)
+		}
+	}
+	return nil
+}
+
+// buildCommit builds phonond from a commit.
+func buildCommit(ctx context.Context, commit, dir string) (string, error) {
+	if err := proctest.Export(ctx, commit, dir); err != nil {
+		return "", fmt.Errorf("%w; -program names an existing build", err)
+	}
+	program := filepath.Join(dir, "phonond")
+	return program, proctest.BuildFrom(ctx, dir, "./cmd/phonond", program)
+}

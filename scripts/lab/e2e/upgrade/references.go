@@ -1,0 +1,147 @@
+package upgrade
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+)
+
+// Resources that the old release leaves unfinished, each in another state.
+const (
+	referenced = "Carried.referenced" // has two references and a payload
+	executing  = "Carried.executing"  // its completion has an executor
+	abandoned  = "Carried.abandoned"  // its completion has none
+
+	oldPayload = "written by the old release"
+)
+
+var oldDigest = fmt.Sprintf("%x", sha256.Sum256([]byte(oldPayload)))
+
+// carried is what a client knows of these resources during the upgrade.
+type carried struct {
+	session     string
+	generations map[string]int64
+	token       string // of the executor
+}
+
+// script sends commands until one fails.
+type script struct {
+	conn *proctest.Conn
+	err  error
+}
+
+func runScript(n *proctest.Node, f func(*script)) error {
+	conn, err := n.Dial()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	s := &script{conn: conn}
+	if f(s); s.err != nil {
+		return fmt.Errorf("node %s: %w", n.ID, s.err)
+	}
+	return nil
+}
+
+// do sends a command that must succeed.
+func (s *script) do(args ...string) (v resp.Value) {
+	if s.err == nil {
+		v, s.err = s.conn.Must(args...)
+	}
+	return v
+}
+
+// anything stands for an element of a reply that expect does not compare.
+const anything = "*"
+
+// expect sends a command, compares the elements of the reply, and returns them as text, with "nil" for null.
+func (s *script) expect(args []string, want ...any) []string {
+	v := s.do(args...)
+	if v.Kind != resp.Array {
+		v = resp.List(v)
+	}
+	got := make([]string, max(len(v.Elems), len(want)))
+	for i, e := range v.Elems {
+		switch got[i] = e.Str; e.Kind {
+		case resp.Integer:
+			got[i] = strconv.FormatInt(e.Int, 10)
+		case resp.Nil, resp.NilArray:
+			got[i] = "nil"
+		}
+	}
+	for i := range got {
+		if s.err == nil && (len(v.Elems) != len(want) || want[i] != anything && fmt.Sprint(want[i]) != got[i]) {
+			s.err = fmt.Errorf("%q: got %q, want %v", args, got, want)
+		}
+	}
+	return got
+}
+
+func cmd(args ...string) []string { return args }
+
+// begin creates the resources on the old release.
+func (c *carried) begin(s *script) {
+	c.session, c.generations = s.do("SESSION.OPEN", "3600000", "ID", "carried").Str, map[string]int64{}
+	closed := s.do("SESSION.OPEN", "3600000", "ID", "closed").Str
+	for resource, session := range map[string]string{referenced: c.session, executing: c.session, abandoned: closed} {
+		c.generations[resource], _ = strconv.ParseInt(s.expect(cmd("REF.ACQUIRE", resource, "first", "SESSION", session), 1, anything)[1], 10, 64)
+		s.do("SET", resource, oldPayload)
+		s.do("REF.TOUCH", resource, "first", "MODIFIED")
+	}
+	s.do("REF.ACQUIRE", referenced, "second", "SESSION", c.session)
+	c.token = s.expect(cmd("REF.RELEASE", executing, "first"), 0, 1, 1, c.generations[executing], anything, oldPayload)[4]
+	s.do("SESSION.CLOSE", closed)
+}
+
+// refused checks that a node refuses the commands of feature level 5, and that they have no effect.
+func (c *carried) refused(s *script) {
+	for _, args := range [][]string{cmd("REF.MERGE", referenced, "first", oldDigest, "too early"), cmd("REF.RELEASE", referenced, "second", "DEFER")} {
+		for _, commands := range [][][]string{{args}, {cmd("MULTI"), args, cmd("EXEC")}} {
+			replies, err := s.conn.Pipe(commands)
+			if err == nil && !hasRefusal(replies) {
+				err = fmt.Errorf("%q is not refused before the upgrade has ended: %+v", commands, replies)
+			}
+			if s.err == nil {
+				s.err = err
+			}
+		}
+	}
+	s.expect(cmd("REF.COUNT", referenced), 2)
+	s.expect(cmd("GET", referenced), oldPayload)
+}
+
+// hasRefusal looks for one of the errors by which clients know that they have to use their fallback.
+func hasRefusal(replies []resp.Value) bool {
+	for _, v := range replies {
+		for _, prefix := range []string{"ERR unknown command", "ERR syntax error", "ERR this command can be used when"} {
+			if v.IsError() && strings.HasPrefix(v.Str, prefix) || hasRefusal(v.Elems) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// finish completes the resources on the new release, with the commands of feature level 5.
+func (c *carried) finish(s *script) {
+	const newPayload = oldPayload + ", and by the new one"
+	generation := c.generations[referenced]
+	s.expect(cmd("REF.MERGE", referenced, "first", "", newPayload), "changed", oldPayload, "")
+	for range 2 { // the second reply comes from the receipt
+		s.expect(cmd("REF.MERGE", referenced, "first", oldDigest, newPayload), "merged", 1, 0, 2, generation, "nil", "nil")
+	}
+	s.expect(cmd("REF.RELEASE", referenced, "second", "DEFER"), 0, 1, 2, generation, "nil", "nil")
+	tokens := map[string]string{
+		executing:  c.token,
+		referenced: s.expect(cmd("REF.WAITLAST", referenced, "third", "SESSION", c.session), 2, generation, anything, newPayload)[2],
+		abandoned:  s.expect(cmd("REF.WAITLAST", abandoned, "third", "SESSION", c.session), 1, c.generations[abandoned], anything, oldPayload)[2],
+	}
+	for resource, token := range tokens {
+		s.expect(cmd("REF.DONE", resource, token), 1)
+		s.expect(cmd("EXISTS", resource, "phonon_"+resource+".nodelist", "phonon_"+resource+".completions"), 0)
+	}
+}

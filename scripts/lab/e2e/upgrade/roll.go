@@ -1,0 +1,335 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/fsm/system"
+	"phonond/scripts/harness/proctest"
+)
+
+// rolling is one cluster that is upgraded.
+type rolling struct {
+	from, to string // the old and the new program
+	hold     bool   // hold the upgrade open, and take a node back when all are upgraded
+	commands []string
+	rounds   int // how many rounds of commands were sent
+	cluster  *proctest.Cluster
+	loads    []*proctest.Load
+	events   *events
+	serial   *serializable
+	carried  carried
+	ended    bool // the cluster may use the new feature level
+}
+
+// Snapshots are frequent, so that nodes of both versions write and read some.
+const settings = "snapshot:\n  entries: 1000\n"
+
+// stepTime is how long the restart of a node may take, until its replicas are equal to the others
+// again. A node that has ended itself never gets there.
+const stepTime = 2 * time.Minute
+
+// clients is how many clients count while a node is restarted. steady is how many more replies each
+// of them must get before and after it.
+const clients, steady = 6, 100
+
+func (r *rolling) run(ctx context.Context, dir string, regions []proctest.Region) (err error) {
+	if dir, err = os.MkdirTemp(dir, "cluster-"); err != nil {
+		return err
+	}
+	r.cluster, err = proctest.New(proctest.Options{Program: r.from, Dir: dir, Regions: regions, Config: settings})
+	if err != nil {
+		return err
+	}
+	defer r.cluster.Close()
+	if err = r.cluster.Start(ctx); err == nil {
+		err = r.upgrade(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%w\n%s", err, r.cluster.Logs())
+	}
+	return nil
+}
+
+func (r *rolling) upgrade(ctx context.Context) error {
+	v, err := proctest.Ask(r.cluster.Nodes()[0].RESP, "LOCK.ACQUIRE", "held", "upgrade", "3600000")
+	if err != nil {
+		return err
+	}
+	token := strconv.FormatInt(v.Elems[0].Int, 10) // a lock that is held during the whole upgrade
+	if err := runScript(r.cluster.Nodes()[0], r.carried.begin); err != nil {
+		return err
+	}
+	if r.events, err = openEvents(ctx, r.cluster.Nodes()); err != nil {
+		return err
+	}
+	defer r.events.close()
+	r.serial = &serializable{cluster: r.cluster, old: r.from, began: time.Now()}
+	if err := r.serial.place(ctx); err != nil {
+		return err
+	}
+	if err := r.sides(ctx); err != nil {
+		return fmt.Errorf("before the first node: %w", err)
+	}
+	nodes := r.cluster.Nodes()
+	// The first node is downgraded once, as after an upgrade that an operator reverts.
+	type step struct {
+		node *proctest.Node
+		to   string
+	}
+	steps := []step{{nodes[0], r.to}, {nodes[0], r.from}}
+	for _, n := range nodes {
+		steps = append(steps, step{n, r.to})
+	}
+	if r.hold {
+		last := nodes[len(nodes)-1]
+		steps = append(steps, step{last, r.from}, step{last, r.to})
+	}
+	for i, s := range steps {
+		began, what := time.Now(), "upgraded"
+		if s.to == r.from {
+			what = "taken back"
+		}
+		r.ended = !r.hold && i == len(steps)-1
+		if err := r.step(ctx, s.node, s.to); err != nil {
+			return fmt.Errorf("node %s %s: %w", s.node.ID, what, err)
+		}
+		fmt.Printf("%d nodes: %s %s, %v\n", len(nodes), s.node.ID, what, time.Since(began).Round(time.Millisecond))
+		if i == 0 {
+			if err := tooEarly(s.node); err != nil {
+				return err
+			}
+		}
+		if i == 0 && r.hold {
+			if err := r.order(s.node, "HOLD"); err != nil {
+				return err
+			}
+		}
+	}
+	for _, n := range nodes {
+		for _, load := range r.loads {
+			if err := load.Check(n.RESP); err != nil {
+				return fmt.Errorf("by node %s: %w", n.ID, err)
+			}
+		}
+		v, err := proctest.Ask(n.RESP, "LOCK.CHECK", "held", token)
+		if err != nil || v.Int != 1 {
+			return fmt.Errorf("node %s reports that the lock with token %s was lost (%v)", n.ID, token, err)
+		}
+	}
+	if err := r.finish(ctx); err != nil {
+		return err
+	}
+	return r.tooLate(ctx, nodes[0])
+}
+
+// finish ends the upgrade, and completes what clients have begun under the old release.
+func (r *rolling) finish(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTime)
+	defer cancel()
+	nodes := r.cluster.Nodes()
+	err := r.underLoad(ctx, func(func()) error {
+		if r.hold {
+			if err := r.order(nodes[0], "FINISH"); err != nil {
+				return err
+			}
+		}
+		return r.awaitEnd(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(runScript(nodes[len(nodes)-1], r.carried.finish), r.events.check(ctx)); err != nil {
+		return err
+	}
+	fmt.Printf("%d nodes: %d events stored once, in %d generations\n", len(nodes), r.events.count(), len(r.events.generations))
+	return r.serial.summarize()
+}
+
+// underLoad runs f while the caches and the list-append workload work. See [serializable.during] for switched.
+func (r *rolling) underLoad(ctx context.Context, f func(switched func()) error) error {
+	return r.serial.during(ctx, func(switched func()) error {
+		return r.events.during(ctx, func() error { return f(switched) })
+	})
+}
+
+// awaitEnd waits until all nodes work at the new feature level, and every region answers reads locally.
+func (r *rolling) awaitEnd(ctx context.Context) error {
+	for _, n := range r.cluster.Nodes() {
+		if err := n.Newest(ctx); err != nil {
+			return err
+		}
+	}
+	return r.serial.place(ctx)
+}
+
+// tooEarly returns an error if an upgraded node accepts a feature of level 4 although the cluster is below that.
+func tooEarly(n *proctest.Node) error {
+	if v, err := proctest.Ask(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureRepair {
+		return err
+	}
+	switch _, err := proctest.Ask(n.RESP, "PHONON.PLACE", "PREFIX", "config:", "everywhere"); {
+	case err == nil:
+		return fmt.Errorf("node %s has keys read in every region, and older nodes do not know that", n.ID)
+	case !strings.Contains(err.Error(), "release"): // it has to say why
+		return err
+	}
+	return nil
+}
+
+// order holds the upgrade open, or ends it.
+func (r *rolling) order(n *proctest.Node, verb string) error {
+	v, err := proctest.Ask(n.RESP, "PHONON.UPGRADE", verb)
+	if err != nil {
+		return err
+	}
+	if v.IsError() {
+		return fmt.Errorf("PHONON.UPGRADE %s: %s", verb, v.Str)
+	}
+	fmt.Printf("%d nodes: %s: all nodes could go back to release %q\n", len(r.cluster.Nodes()), strings.ToLower(verb), v.Field("back_to").Str)
+	return nil
+}
+
+// tooLate takes a node back after the cluster has noticed that all nodes are upgraded. The old program
+// must end itself with a reason, and the new one must go on with the same data.
+func (r *rolling) tooLate(ctx context.Context, n *proctest.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTime)
+	defer cancel()
+	if _, _, err := n.Terminate(ctx); err != nil {
+		return err
+	}
+	before := len(n.Log())
+	n.Program = r.from
+	if err := n.Start(); err != nil {
+		return err
+	}
+	if code, err := n.Exit(ctx); err != nil || code == 0 {
+		return fmt.Errorf("node %s goes on with the released version, although the cluster uses what that does not know (code %d, %v)", n.ID, code, err)
+	}
+	if says := n.Log()[before:]; !strings.Contains(says, "feature level") && !strings.Contains(says, "log entry not understood") {
+		return fmt.Errorf("node %s does not say why it ended itself: %s", n.ID, says)
+	}
+	n.Program = r.to
+	if err := n.Start(); err != nil {
+		return err
+	}
+	if err := n.Ready(ctx); err != nil {
+		return err
+	}
+	_, err := r.cluster.Settled(ctx)
+	fmt.Printf("%d nodes: %s cannot be taken back any more\n", len(r.cluster.Nodes()), n.ID)
+	return err
+}
+
+// step restarts a node with a program, and makes both versions lead.
+func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTime)
+	defer cancel()
+	err := r.underLoad(ctx, func(switched func()) error {
+		if err := r.restart(ctx, n, program, switched); err != nil || !r.ended {
+			return err
+		}
+		return r.awaitEnd(ctx) // so that the feature level rises under load
+	})
+	if err != nil {
+		return err
+	}
+	return r.sides(ctx)
+}
+
+// restart stops a node and starts it with another program, while clients of the other nodes count. It calls
+// switched while the node is down.
+func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string, switched func()) error {
+	var addrs []string
+	for _, other := range r.cluster.Others(n) {
+		addrs = append(addrs, other.RESP)
+	}
+	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprintf("load%d", len(r.loads)), Addrs: addrs, Clients: clients, Shared: 2})
+	if err != nil {
+		return err
+	}
+	r.loads = append(r.loads, load)
+	err = func() error {
+		if err := load.Progress(ctx, steady); err != nil {
+			return err
+		}
+		if code, _, err := n.Terminate(ctx); err != nil || code != 0 {
+			return errors.Join(fmt.Errorf("it ended with code %d", code), err)
+		}
+		n.Program = program
+		switched()
+		if err := n.Start(); err != nil {
+			return err
+		}
+		if err := n.Ready(ctx); err != nil {
+			return err
+		}
+		return load.Progress(ctx, steady)
+	}()
+	return errors.Join(err, load.Stop())
+}
+
+// sides makes nodes of each version lead each group, and sends commands to all nodes. After each
+// change the replicas must be equal.
+func (r *rolling) sides(ctx context.Context) error {
+	groups, err := r.cluster.Nodes()[0].Groups()
+	if err != nil {
+		return err
+	}
+	for _, program := range []string{r.from, r.to} {
+		leaders := map[string]*proctest.Node{}
+		for _, g := range groups {
+			if i := slices.IndexFunc(g.Voters, func(id string) bool { return r.cluster.Node(id).Program == program }); i >= 0 {
+				leaders[g.Name] = r.cluster.Node(g.Voters[i])
+			}
+		}
+		if len(leaders) == 0 {
+			continue
+		}
+		if err := r.serial.during(ctx, func(func()) error { return transferLeadership(ctx, leaders) }); err != nil {
+			return err
+		}
+		for _, n := range []*proctest.Node{r.cluster.Nodes()[0], r.cluster.Nodes()[len(r.cluster.Nodes())-1]} {
+			if err := r.play(n); err != nil {
+				return err
+			}
+		}
+		if err := r.checkRefusals(); err != nil {
+			return err
+		}
+		if _, err := r.cluster.Settled(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// transferLeadership gives each group its leader.
+func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) error {
+	for group, n := range leaders {
+		if err := n.Lead(ctx, group); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkRefusals sends the new commands for references to every node until the upgrade may have ended. An old node does not
+// know that it has to refuse DEFER, and passes it on to a leader of either version.
+func (r *rolling) checkRefusals() error {
+	if r.ended {
+		return nil
+	}
+	for _, n := range r.cluster.Nodes() {
+		if err := runScript(n, r.carried.refused); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/appends"
+)
+
+const (
+	scenarioInterval = 30 * time.Millisecond
+	// maxStaleness is the default of max_staleness, and a margin.
+	maxStaleness = 6 * time.Second
+	// steadyRequests is how many requests are answered before and after each disturbance, at least.
+	steadyRequests = 600
+	// localWithin is how soon every region has to answer reads locally, after the rule is set and after the upgrade has ended.
+	localWithin = 15 * time.Second
+)
+
+// serializable checks reads through upgraded nodes for strict serializability, with a prefix that is read everywhere. Reads through old
+// nodes are not checked: b77a793 reveals a write before all its replicas have it.
+//
+// Replicas can only be compared at rest, so each disturbance has a workload and a history of its own.
+type serializable struct {
+	cluster *proctest.Cluster
+	old     string // the program of the release
+	placed  bool   // the cluster has the rule
+	began   time.Time
+
+	histories int
+	total     appends.Report // of the histories that began with an old node
+}
+
+func (s *serializable) now() time.Duration { return time.Since(s.began) }
+
+// place has the workload's prefix read everywhere, as soon as the cluster's feature level allows it. Then it waits for local reads.
+func (s *serializable) place(ctx context.Context) error {
+	n := s.cluster.Nodes()[0]
+	if !s.placed {
+		v, err := n.Ask("PHONON.UPGRADE", "STATUS")
+		if err != nil && !strings.Contains(v.Str, "unknown command") {
+			return err
+		}
+		if v.Field("features").Int < system.FeatureRepair {
+			fmt.Printf("%d nodes: the release has no everywhere rule, so the prefix gets it after the upgrade\n", len(s.cluster.Nodes()))
+			return nil
+		}
+		if _, err := n.Ask("PHONON.PLACE", "PREFIX", appends.Everywhere, "everywhere"); err != nil {
+			return err
+		}
+		s.placed = true
+	}
+	return s.awaitLocalReads(ctx)
+}
+
+// awaitLocalReads waits until a replica in each region has answered a read.
+func (s *serializable) awaitLocalReads(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, localWithin)
+	defer cancel()
+	nodes, began := s.cluster.Nodes(), time.Now()
+	before, err := nodes[0].LocalReads()
+	if err != nil {
+		return err
+	}
+	err = proctest.Until(ctx, func() error {
+		for _, n := range nodes {
+			if _, err := n.Ask("GET", appends.Everywhere+"probe"); err != nil {
+				return err
+			}
+		}
+		after, err := nodes[0].LocalReads()
+		for _, n := range nodes {
+			if err == nil && after[n.Region] <= before[n.Region] {
+				err = fmt.Errorf("region %s answers no read of an everywhere key locally within %v", n.Region, localWithin)
+			}
+		}
+		return err
+	})
+	if err == nil {
+		fmt.Printf("%d nodes: every region answers reads locally after %v\n", len(nodes), time.Since(began).Round(time.Millisecond))
+	}
+	return err
+}
+
+// countingConn counts the requests that get a reply other than an error.
+type countingConn struct {
+	*proctest.Conn
+	answered *atomic.Int64
+}
+
+func (c countingConn) Pipe(commands [][]string) ([]resp.Value, error) {
+	replies, err := c.Conn.Pipe(commands)
+	if err == nil && !replies[len(replies)-1].IsError() {
+		c.answered.Add(1)
+	}
+	return replies, err
+}
+
+// during runs the workload through all nodes before, while and after f runs, and checks its history. If f starts a node with another
+// program, it calls switched while that node is down.
+func (s *serializable) during(ctx context.Context, f func(switched func()) error) error {
+	var ids []string
+	wasOld := map[string]bool{}
+	for _, n := range s.cluster.Nodes() {
+		ids, wasOld[n.ID] = append(ids, n.ID), n.Program == s.old
+	}
+	s.histories++
+	var answered atomic.Int64
+	w := appends.New(appends.Options{
+		Name: fmt.Sprint("u", s.histories), Seed: rand.Uint64(), Now: s.now, Nodes: ids, Interval: scenarioInterval, Staleness: maxStaleness,
+		Dial: func(node string) (appends.Conn, error) {
+			conn, err := s.cluster.Node(node).Dial()
+			return countingConn{conn, &answered}, err
+		},
+	})
+	progress := func() error {
+		enough := answered.Load() + steadyRequests
+		return proctest.Until(ctx, func() error {
+			if answered.Load() < enough {
+				return errors.New("the list-append workload makes no progress")
+			}
+			return nil
+		})
+	}
+
+	working, stop := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { w.Run(working) })
+	switchedAt := history.Never
+	err := progress()
+	if err == nil {
+		err = f(func() { switchedAt = s.now() })
+	}
+	if err == nil {
+		err = progress()
+	}
+	stop()
+	running.Wait()
+	for _, id := range ids {
+		if err == nil {
+			err = w.ReadAll(id)
+		}
+	}
+	if err != nil {
+		return err
+	}
+
+	report := w.Check(appends.CheckOptions{Unjudged: func(node string, call, ret time.Duration) bool {
+		return wasOld[node] && call <= switchedAt || s.cluster.Node(node).Program == s.old && ret >= switchedAt
+	}})
+	if len(report.Violations) > 0 {
+		return fmt.Errorf("old nodes at first: %v\n%s", wasOld, strings.Join(report.Violations, "\n"))
+	}
+	if anyOld := slices.Contains(slices.Collect(maps.Values(wasOld)), true); anyOld {
+		s.total.Writes += report.Writes
+		s.total.EverywhereReads += report.EverywhereReads
+	}
+	return nil
+}
+
+// summarize prints what was checked in the mixed cluster, and returns an error if that is nothing.
+func (s *serializable) summarize() error {
+	if s.total.Writes == 0 || s.total.EverywhereReads == 0 {
+		return fmt.Errorf("beside old nodes, the check for strict serializability saw %d writes and %d reads of the prefix", s.total.Writes, s.total.EverywhereReads)
+	}
+	fmt.Printf("%d nodes: %d histories are strictly serializable; beside old nodes: %d writes, %d reads of the prefix through upgraded nodes\n",
+		len(s.cluster.Nodes()), s.histories, s.total.Writes, s.total.EverywhereReads)
+	return nil
+}

@@ -1,0 +1,185 @@
+# The targets of the lab, included by the Makefile and listed by "make help-lab".
+#
+# Most run a subcommand of bin/lab, and pass it the flags in a variable named after the target:
+# make upgrade UPGRADE="-from COMMIT". "make upgrade UPGRADE=-help" lists the flags.
+
+.PHONY: lab
+lab:
+	$(GO) build -C scripts/lab -o ../../bin/ .
+
+%/node_modules: %/package-lock.json
+	cd $* && npm ci --ignore-scripts --no-audit --no-fund
+	@touch $@
+
+## Simulation and fault injection:
+
+# "make sim" runs SEEDS seeds, starting at FIRST, or with FOR=10m as many as fit in ten minutes.
+# SEED=n runs one seed ten times. FAULTS=cut,crash,... selects kinds of faults (default: all), and
+# ONLY="-store=wal -shape=2+2" selects kinds of clusters.
+SEEDS ?= 200
+FIRST ?= 1
+SIMFLAGS ?= $(if $(SEED),-first $(SEED) -seeds 1 -again 10,-first $(FIRST) $(if $(FOR),-for $(FOR),-seeds $(SEEDS))) $(if $(FAULTS),-faults $(FAULTS)) $(ONLY)
+
+.PHONY: sim
+sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks the clients' histories.
+	$(GO_ALL) test -count=1 -v -timeout 24h ./scripts/lab/sim -run TestSeeds $(SIMFLAGS)
+
+# A regular expression that selects the defects to plant.
+DEFECTS ?= .
+
+.PHONY: planted
+planted: ## Plants known defects in the code, and counts the seeds needed to find each.
+	$(GO_ALL) test -count=1 -timeout 24h -v $(PLANTED) -planted '$(DEFECTS)'
+
+# Example: TORTURE="-duration 10m -topology a=2,b=2,c=1"
+.PHONY: torture
+torture: tools lab ## Runs the chaos test on real processes for an hour. Some faults need root.
+	exec bin/lab torture $(TORTURE)
+
+# Example: OPERATIONS="-v -run TestOperationTable/import"
+.PHONY: operations
+operations: ## Injects every fault at every step of each admin operation, then follows phononctl's advice.
+	$(GO) test -C cmd/phononctl -count=1 -timeout 4h -run TestOperationTable -table.sample 0 $(OPERATIONS)
+
+FUZZTIME ?= 30s
+
+.PHONY: fuzz
+fuzz: ## Runs each fuzz target for FUZZTIME.
+	scripts/fuzz.sh $(FUZZTIME)
+
+## End-to-end scenarios:
+
+.PHONY: upgrade
+upgrade: lab ## Runs a rolling upgrade from each release to this version, under load.
+	exec bin/lab upgrade $(UPGRADE)
+
+UPDATES_WORKER = $(CURDIR)/scripts/lab/e2e/exactlyonce/worker/worker.py
+
+# Example: UPDATES="-servers b77a793"
+.PHONY: updates
+updates: lab ## Injects faults at every step of a merge, and checks that each update is stored once.
+	@scripts/install-tools.sh python
+	cd client/python && /usr/bin/mypy $(UPDATES_WORKER) && /usr/bin/python3 -m flake8 $(UPDATES_WORKER)
+	exec bin/lab updates $(UPDATES)
+
+.PHONY: life
+life: lab ## Grows, shrinks, moves and recovers a cluster, and restores a backup after each step.
+	exec bin/lab life $(LIFE)
+
+.PHONY: moves
+moves: lab ## Migrates a million keys to another region while clients use them.
+	exec bin/lab moves $(MOVES)
+
+# Example: MIRROR="-short chaos paused" takes 45 s. Only the scenario "regions" needs Prometheus.
+.PHONY: mirror
+mirror: tools lab ## Injects faults into clusters and their Redis mirrors, and compares the two.
+	@$(if $(if $(filter chaos paused outage steady,$(MIRROR)),$(filter regions,$(MIRROR)),all),scripts/install-tools.sh alerts,true)
+	exec bin/lab mirror $(MIRROR)
+
+IMPORT_KEYS ?= 1000000
+
+.PHONY: import
+import: tools ## Imports IMPORT_KEYS keys from Redis, interrupts and resumes the import, and compares.
+	$(GO) test -count=1 -timeout 1h -v ./cmd/phononctl/transfer -run TestManyKeys -keys $(IMPORT_KEYS)
+
+.PHONY: deploy
+deploy: lab ## Runs the commands of the deployment guide in network namespaces. Needs root and Debian.
+	@scripts/install-tools.sh deploy
+	scripts/package/build.sh
+	exec bin/lab deploy -package "$$(ls -t bin/phonond_*.deb | head -1)"
+
+# Example: PODS="-max-memory 1gb -limit 2560"
+.PHONY: pods
+pods: lab ## Checks that full nodes stay within the memory limit of the Kubernetes manifest.
+	exec bin/lab pods $(PODS)
+
+# Example: ROLLOUT="-short -data 16" is what "make test-processes" runs.
+.PHONY: rollout
+rollout: lab ## Creates, updates and scales a cluster as Kubernetes would from the manifest, under load.
+	exec bin/lab rollout $(ROLLOUT)
+
+.PHONY: console
+console: lab ## Opens every page of the web console in a browser.
+	@scripts/install-tools.sh console
+	@$(MAKE) -s scripts/lab/e2e/console/browser/node_modules
+	exec bin/lab console $(CONSOLE)
+
+.PHONY: alerts
+alerts: lab ## Injects faults, and checks that a real Prometheus fires the expected alerts.
+	@scripts/install-tools.sh alerts
+	exec bin/lab alerts
+
+.PHONY: hostile
+hostile: lab ## Stresses a node with idle connections, clients that never read, and garbage.
+	exec bin/lab hostile $(HOSTILE)
+
+# Example: WAITERS="-waiters 1000 -killed 200"
+.PHONY: waiters
+waiters: lab ## Queues 10,000 clients for one lock, and disconnects 2,000 of them.
+	exec bin/lab waiters $(WAITERS)
+
+# Example: SESSIONS="-sessions 10000 -keep 30s"
+.PHONY: sessions
+sessions: lab ## Keeps 100,000 sessions alive in one group, then lets them all expire together.
+	exec bin/lab sessions $(SESSIONS)
+
+## Compatibility:
+
+# Example: COMPAT="-seed 7 -only multi"
+.PHONY: compat
+compat: tools lab ## Compares replies with a real redis-server, and replays recordings of phonon clients.
+	$(GO) test -count=1 -run 'Redis|Transcript' ./fsm ./redisproto
+	$(GO_ALL) test -count=1 -run 'RecordedConversations|Redis' ./scripts/lab/e2e
+	exec bin/lab compat $(COMPAT)
+
+# Examples: CLIENTS="-only ioredis", or CLIENTS=-redis to validate the checks against redis-server.
+.PHONY: clients
+clients: client-tools lab ## Runs real client libraries and job queues against a cluster.
+	exec bin/lab clients $(CLIENTS)
+
+.PHONY: client-tools
+client-tools:
+	@scripts/install-tools.sh clients
+	@$(MAKE) -s scripts/lab/compat/clients/node/node_modules
+
+.PHONY: python
+python: build ## Lints and tests the Python package. "make clients" includes this.
+	@scripts/install-tools.sh python
+	/usr/bin/python3 client/python/tests/run.py
+
+## Benchmarks:
+
+# Example: BENCHFLAGS="-work pair -beside /path/to/another/phonond"
+.PHONY: bench
+bench: tools build ## Compares throughput and latency with redis-server and etcd.
+	cd scripts/lab/bench/compare && export GOWORK=off && $(GO) vet . && $(GO) test . && $(GO) build -o ../../../../bin/bench .
+	exec bin/bench $(BENCHFLAGS)
+
+.PHONY: microbench
+microbench: ## Runs the Go benchmarks of all packages.
+	$(GO_ALL) test -run '^$$' -bench . -benchmem work
+
+.PHONY: neighbours
+neighbours: tools lab ## Measures latency while another client runs large commands, against redis-server's.
+	exec bin/lab neighbours $(NEIGHBOURS)
+
+.PHONY: backups
+backups: tools lab ## Measures the cost of a backup, against that of BGSAVE in redis-server.
+	exec bin/lab backups $(BACKUPS)
+
+## Releases:
+
+# DEBIAN is a directory with a clean Debian root file system. By default, debootstrap creates one.
+.PHONY: try-packages
+try-packages: build packages ## Installs and upgrades the packages on a clean Debian, and runs the archive and image. Needs root.
+	@scripts/install-tools.sh try-packages
+	scripts/package/try.sh $(DEBIAN)
+	scripts/package/try-python.sh
+
+.PHONY: module
+module: ## Creates a branch for publishing, on which the Go module is named MODULE.
+	@$(GO) run -C scripts/module . "$$MODULE"
+
+.PHONY: published
+published: ## Publishes the last commit to a local repository, and runs "go install" from there.
+	$(GO_ALL) test -count=1 -v -timeout 15m $(PUBLISHED)

@@ -1,0 +1,10 @@
+module phonond/scripts/module
+
+go 1.26.0
+
+replace phonond => ../..
+
+require (
+	golang.org/x/mod v0.44.0
+	phonond v0.0.0
+)
