@@ -1,0 +1,42 @@
+// Package scripts_test tests the Makefile.
+package scripts_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// run runs a command in the root of the repository, and returns its output.
+func run(t *testing.T, name string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), name, args...)
+	cmd.Dir, cmd.Env = "..", append(os.Environ(), "MAKEFLAGS=", "GOWORK=") // as set by "make test"
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return string(out)
+}
+
+func TestMakeInstallHonorsPrefixAndDestdir(t *testing.T) {
+	destdir := filepath.Join(t.TempDir(), "staging area")
+	run(t, "make", "install", "VERSION=1.2.3", "PREFIX=/opt/phonond", "DESTDIR="+destdir, "BIN="+t.TempDir())
+	for _, name := range []string{"phonond", "phononctl"} {
+		if got := run(t, filepath.Join(destdir, "opt/phonond/bin", name), "version"); !strings.Contains(got, "1.2.3") {
+			t.Errorf("%s version = %q, want 1.2.3", name, got)
+		}
+	}
+}
+
+func TestMakeHelpSeparatesEverydayAndLabTargets(t *testing.T) {
+	help, lab := run(t, "make"), run(t, "make", "help-lab")
+	if !strings.Contains(help, "  make install ") || strings.Contains(help, "  make sim ") {
+		t.Errorf("make lists these targets, want install but not sim:\n%s", help)
+	}
+	if !strings.Contains(lab, "  make sim ") || strings.Contains(lab, "  make install ") {
+		t.Errorf("make help-lab lists these targets, want sim but not install:\n%s", lab)
+	}
+}
