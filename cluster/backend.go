@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/group"
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
+	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
@@ -67,7 +67,7 @@ func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 
 // loading is the reply to commands before the node runs. Clients may retry: nothing was applied.
 func (n *Node) loading() resp.Value {
-	if s := n.disk.space(); s.Level == group.SpaceFull && !n.ports.Load() {
+	if s := n.disk.space(); s.Level == storage.SpaceFull && !n.ports.Load() {
 		return resp.Err(fmt.Sprintf("LOADING phonond waits for room on the disk of %s, which is full: %d bytes are free", n.cfg.Config.DataDir, s.Free))
 	}
 	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {

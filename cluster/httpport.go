@@ -7,9 +7,9 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/console"
 	"phonond/cluster/console/httpserver"
-	"phonond/cluster/group"
 	"phonond/cluster/metrics"
 	"phonond/cluster/mirror"
+	"phonond/cluster/storage"
 	"phonond/redisproto"
 )
 
@@ -52,7 +52,7 @@ func (n *Node) source() metrics.Source {
 			}
 			return nil
 		},
-		Disk:         func() (group.Space, bool) { return n.disk.space(), n.disk.watched() },
+		Disk:         func() (storage.Space, bool) { return n.disk.space(), n.disk.watched() },
 		Memory:       func() (used, limit int64) { return n.memory.used().Heap, n.memory.limit.Load() },
 		MemoryFull:   n.memory.full,
 		Certificates: n.certificateEnds,

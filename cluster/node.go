@@ -210,7 +210,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	}, n.cfg.Uptime)
 	n.audit.Log, n.audit.History = n.log, &n.hour.Recorder
 	n.openCommands()
-	if n.disk.space().Level == group.SpaceFull {
+	if n.disk.space().Level == storage.SpaceFull {
 		if err := n.openResp(); err != nil {
 			return nil, err
 		}

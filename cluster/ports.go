@@ -11,8 +11,8 @@ import (
 	"phonond/cluster/admin"
 	"phonond/cluster/clock"
 	"phonond/cluster/gossip"
-	"phonond/cluster/group"
 	"phonond/cluster/membership"
+	"phonond/cluster/storage"
 	"phonond/cluster/transport"
 	"phonond/fsm"
 	"phonond/fsm/system"
@@ -62,7 +62,7 @@ func (n *Node) openMembership() error {
 		Config: n.cfg.Config, Level: n.cfg.Level, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime,
 		Tasks: &n.tasks, Book: n.book, Clocks: n.clocks, Positions: positions, State: &n.state,
 		Self: n.me, Running: func() bool { return n.running.Load() != nil }, Groups: n.groupsHere,
-		Follow: n.follow, Clock: n.ownClock, DiskFull: func() bool { return n.disk.space().Level == group.SpaceFull },
+		Follow: n.follow, Clock: n.ownClock, DiskFull: func() bool { return n.disk.space().Level == storage.SpaceFull },
 	}
 	return err
 }

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 // reserveFile takes up space that the node frees when the disk is full, so that it can go on although
@@ -28,14 +28,14 @@ func (d *disk) keepReserve() {
 	switch held := err == nil; {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		d.log.Warn("cannot check the file that reserves disk space", "error", err)
-	case held && now.Level == group.SpaceFull:
+	case held && now.Level == storage.SpaceFull:
 		if err := os.Remove(path); err != nil {
 			d.log.Error("cannot delete the file that reserves disk space", "error", err)
 			return
 		}
 		d.look()
 		d.log.Warn("deleted the file that reserves disk space, because the disk is full", "file", path, "free", d.now.Load().Free)
-	case !held && now.Level == group.SpaceOK && now.Free >= m.well+m.reserve:
+	case !held && now.Level == storage.SpaceOK && now.Free >= m.well+m.reserve:
 		if err := makeReserve(path, int64(m.reserve)); err != nil {
 			d.log.Warn("cannot make the file that reserves disk space", "error", err)
 			return

@@ -27,7 +27,7 @@ type disk struct {
 	log     *slog.Logger
 	writes  storage.Disk // judges how long they take
 
-	now  atomic.Pointer[group.Space]
+	now  atomic.Pointer[storage.Space]
 	seen atomic.Int64  // the time of the last check, ns since start
 	hint chan struct{} // wakes watch when a write finds the disk full
 
@@ -40,7 +40,7 @@ type disk struct {
 // room.
 func newDisk(dir string, low, reserve uint64, stat func() (free, total uint64, err error), log *slog.Logger) *disk {
 	d := &disk{dir: dir, low: low, reserve: reserve, stat: stat, log: log, hint: make(chan struct{}, 1), start: time.Now()}
-	d.now.Store(&group.Space{Free: 1 << 62, Room: 1 << 62})
+	d.now.Store(&storage.Space{Free: 1 << 62, Room: 1 << 62})
 	if stat == nil {
 		d.low = 0
 	}
@@ -96,19 +96,19 @@ func (d *disk) fit(l *group.Limits, groups int) {
 }
 
 // level returns the level for an amount of free space. It depends on the previous level.
-func (m marks) level(free uint64, was group.Level) group.Level {
+func (m marks) level(free uint64, was storage.Level) storage.Level {
 	switch {
-	case free < m.full, free < 2*m.full && was == group.SpaceFull:
-		return group.SpaceFull
-	case free < m.low, free < m.well && was != group.SpaceOK:
-		return group.SpaceLow
+	case free < m.full, free < 2*m.full && was == storage.SpaceFull:
+		return storage.SpaceFull
+	case free < m.low, free < m.well && was != storage.SpaceOK:
+		return storage.SpaceLow
 	}
-	return group.SpaceOK
+	return storage.SpaceOK
 }
 
 // space returns the state of the disk. It checks the disk if the last result is too old, but does not
 // wait for another goroutine that is checking.
-func (d *disk) space() group.Space {
+func (d *disk) space() storage.Space {
 	if d.watched() && time.Since(d.start).Nanoseconds()-d.seen.Load() > int64(spaceFresh) && d.mu.TryLock() {
 		d.lookLocked()
 		d.mu.Unlock()
@@ -139,7 +139,7 @@ func (d *disk) lookLocked() {
 	}
 	d.bad = false
 	was, m := *d.now.Load(), d.marks(total)
-	now := group.Space{Level: m.level(free, was.Level), Free: free}
+	now := storage.Space{Level: m.level(free, was.Level), Free: free}
 	if free > m.full {
 		now.Room = free - m.full
 	}
@@ -151,11 +151,11 @@ func (d *disk) lookLocked() {
 		return
 	}
 	switch now.Level {
-	case group.SpaceOK:
+	case storage.SpaceOK:
 		d.log.Info("the disk has room again", "dir", d.dir, "free", free)
-	case group.SpaceLow:
+	case storage.SpaceLow:
 		d.log.Warn("the disk is nearly full: this node accepts only commands that need no more space", "dir", d.dir, "free", free, "below", m.low)
-	case group.SpaceFull:
+	case storage.SpaceFull:
 		d.log.Error("the disk is full: this node writes nothing until there is room", "dir", d.dir, "free", free, "below", m.full)
 		select {
 		case d.hint <- struct{}{}:
@@ -187,7 +187,7 @@ func (d *disk) watch(ctx context.Context) {
 // program that fills the disk, can make room; a restart would not help.
 func (d *disk) waitForRoom(ctx context.Context) error {
 	var said time.Time
-	for d.space().Level == group.SpaceFull {
+	for d.space().Level == storage.SpaceFull {
 		if time.Since(said) > saySpaceEvery {
 			said = time.Now()
 			d.log.Error("waiting for room on the disk before the node starts", "dir", d.dir, "free", d.space().Free)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 // fakeDisk is a disk on which other programs leave a given amount of free space. The reserve takes up a
@@ -71,22 +72,22 @@ func TestDiskLevels(t *testing.T) {
 	watched(t, 64*mib, 0, 1000*mib, func(f *fakeDisk, d *disk) {
 		for _, step := range []struct {
 			free uint64 // MiB
-			want group.Level
+			want storage.Level
 		}{
-			{64, group.SpaceOK}, {63, group.SpaceLow}, {79, group.SpaceLow}, {80, group.SpaceOK},
-			{8, group.SpaceLow}, {7, group.SpaceFull}, {15, group.SpaceFull}, {16, group.SpaceLow}, {0, group.SpaceFull}, {900, group.SpaceOK},
+			{64, storage.SpaceOK}, {63, storage.SpaceLow}, {79, storage.SpaceLow}, {80, storage.SpaceOK},
+			{8, storage.SpaceLow}, {7, storage.SpaceFull}, {15, storage.SpaceFull}, {16, storage.SpaceLow}, {0, storage.SpaceFull}, {900, storage.SpaceOK},
 		} {
 			f.set(step.free*mib, nil)
 			time.Sleep(2 * spaceFresh)
 			room := max(step.free, 8) - 8
-			if got := d.space(); got != (group.Space{Level: step.want, Free: step.free * mib, Room: room * mib, Headroom: (max(step.free, 64) - 64) * mib}) {
+			if got := d.space(); got != (storage.Space{Level: step.want, Free: step.free * mib, Room: room * mib, Headroom: (max(step.free, 64) - 64) * mib}) {
 				t.Errorf("with %d MiB: %+v, not %v", step.free, got, step.want)
 			}
 		}
 		// An error does not change the level.
 		f.set(0, errors.New("stale file handle"))
 		time.Sleep(time.Minute)
-		if got := d.space().Level; got != group.SpaceOK {
+		if got := d.space().Level; got != storage.SpaceOK {
 			t.Errorf("an unknown disk is %v", got)
 		}
 	})
@@ -113,17 +114,17 @@ func TestReserveIsGivenUpWhenTheDiskIsFull(t *testing.T) {
 		}
 		f.set(16*mib, nil) // another program uses all but the reserve
 		time.Sleep(2 * spaceEvery)
-		if s := d.space(); f.reserved() != -1 || s.Level != group.SpaceLow || s.Free != 16*mib {
+		if s := d.space(); f.reserved() != -1 || s.Level != storage.SpaceLow || s.Free != 16*mib {
 			t.Errorf("the disk is %+v, the reserve %d", s, f.reserved())
 		}
 		f.set(90*mib, nil) // enough for the level OK, but not for the reserve
 		time.Sleep(2 * spaceEvery)
-		if s := d.space(); f.reserved() != -1 || s.Level != group.SpaceOK {
+		if s := d.space(); f.reserved() != -1 || s.Level != storage.SpaceOK {
 			t.Errorf("the disk is %+v, the reserve %d", s, f.reserved())
 		}
 		f.set(96*mib, nil)
 		time.Sleep(2 * spaceEvery)
-		if s := d.space(); f.reserved() != 16 || s.Level != group.SpaceOK || s.Free != 80*mib {
+		if s := d.space(); f.reserved() != 16 || s.Level != storage.SpaceOK || s.Free != 80*mib {
 			t.Errorf("the disk is %+v, the reserve %d", s, f.reserved())
 		}
 	})
@@ -135,11 +136,11 @@ func TestFullDiskIsSeenAtOnce(t *testing.T) {
 		time.Sleep(spaceEvery / 2)
 		f.set(16*mib, nil)
 		time.Sleep(2 * spaceFresh)
-		if got := d.space().Level; got != group.SpaceFull {
+		if got := d.space().Level; got != storage.SpaceFull {
 			t.Errorf("the disk is %v", got)
 		}
 		synctest.Wait()
-		if got := d.space().Level; got != group.SpaceLow {
+		if got := d.space().Level; got != storage.SpaceLow {
 			t.Errorf("the disk is %v: the reserve was not given up", got)
 		}
 	})
@@ -171,7 +172,7 @@ func TestUnwatchedDisks(t *testing.T) {
 		"turned off": newDisk(t.TempDir(), 0, 16*mib, func() (uint64, uint64, error) { return 0, 1024 * mib, nil }, slog.New(slog.DiscardHandler)),
 		"no figures": newDisk(t.TempDir(), 64*mib, 16*mib, nil, slog.New(slog.DiscardHandler)),
 	} {
-		if got := d.space(); got.Level != group.SpaceOK || d.watched() {
+		if got := d.space(); got.Level != storage.SpaceOK || d.watched() {
 			t.Errorf("%s: %+v", name, got)
 		}
 		if _, err := os.Stat(filepath.Join(d.dir, reserveFile)); err == nil {

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/group"
 	"phonond/cluster/metadata"
 	"phonond/cluster/mirror"
+	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
@@ -158,7 +158,7 @@ func (c *InfoCommands) infoPersistence() []redisproto.Field {
 	// at the time of the last save, and at the fields of the append-only file.
 	disk, watched := c.Disk()
 	status := "ok"
-	if disk.Level == group.SpaceFull {
+	if disk.Level == storage.SpaceFull {
 		status = "err"
 	}
 	list := []redisproto.Field{

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/group"
 	"phonond/cluster/metrics"
 	"phonond/cluster/route"
+	"phonond/cluster/storage"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -79,7 +79,7 @@ func TestLibrariesThatGuessSeeOneRedis(t *testing.T) {
 func TestLastSaveIsRecent(t *testing.T) {
 	now := time.Now()
 	c := &InfoCommands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
-	c.Source = metrics.Source{Disk: func() (group.Space, bool) { return group.Space{}, false }, Backup: func() (never time.Time) { return never }}
+	c.Source = metrics.Source{Disk: func() (storage.Space, bool) { return storage.Space{}, false }, Backup: func() (never time.Time) { return never }}
 	for _, f := range c.infoPersistence() {
 		if f.Name == "rdb_last_save_time" && f.Value >= fmt.Sprint(now.Unix()) {
 			return

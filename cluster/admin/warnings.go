@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"phonond/cluster/admin/backup"
-	"phonond/cluster/group"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/storage"
@@ -143,10 +142,10 @@ func (c *Commands) silenceWarnings(state *system.State, groups []health.GroupVie
 
 // fullDisks returns a warning for each node whose disk is low or full.
 func fullDisks(groups []health.GroupView) (list []string) {
-	disks := map[string]group.Space{}
+	disks := map[string]storage.Space{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			if r.Answered && r.Space.Level != group.SpaceOK {
+			if r.Answered && r.Space.Level != storage.SpaceOK {
 				disks[r.Node] = r.Space
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/storage"
 )
 
 // TestFollowerFarBehindCatchesUp: the link has 1 MiB a second. A message with all entries that the
@@ -84,7 +86,7 @@ func TestLargeWritesHaveMoreTime(t *testing.T) {
 	}{{100, 9 * time.Second, false}, {100, 11 * time.Second, true}, {16 << 20, 13 * time.Second, false}, {16 << 20, 15 * time.Second, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			d, fatal := newDisk(), atomic.Bool{}
-			w := watch(d.storage(), 10*time.Second, unlimitedSpace, func(error) { fatal.Store(true) })
+			w := watch(d.storage(), 10*time.Second, storage.UnlimitedSpace, func(error) { fatal.Store(true) })
 			d.brake(tc.takes)
 			must(t, w.StoreLog(&raft.Log{Index: 1, Data: make([]byte, tc.bytes)}))
 			if fatal.Load() != tc.fatal {

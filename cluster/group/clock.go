@@ -3,6 +3,8 @@ package group
 import (
 	"context"
 	"time"
+
+	"phonond/cluster/storage"
 )
 
 // clockRef connects the cluster clock with the local time. The state contains the last known value
@@ -48,7 +50,7 @@ type Pulse struct {
 	Clock int64
 	Index uint64
 	// Space says how much room the replica's disk has.
-	Space Space
+	Space storage.Space
 	// Promise is for how long the replica will not help to elect another leader, see [promise]. It is 0
 	// if it was not asked for that, or does not promise it.
 	Promise time.Duration

@@ -70,7 +70,7 @@ type Config struct {
 	Publish func([]Message)
 	// Space returns how much room the disk of Storage has. The group calls it before every write, so
 	// it must be quick. If Space is nil, the room is unlimited.
-	Space func() Space
+	Space func() storage.Space
 	// Denies returns an error if a user may not execute a command of a script. If Denies is nil, every user may do everything.
 	Denies func(user string, args [][]byte) resp.Value
 	// Audit, if not nil, is called for each administrative or destructive command that a script has executed, and for each command

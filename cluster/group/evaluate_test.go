@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -230,7 +231,7 @@ func TestScriptIsNotStoppedInItsMiddle(t *testing.T) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "v")
-		s.all(SpaceLow)
+		s.all(storage.SpaceLow)
 		if out := n.eval("SET KEYS[1] w", "k"); out.err != nil || !strings.HasPrefix(out.replies[0].Str, "MISCONF") {
 			t.Errorf("a script that begins to write: %+v", out)
 		}

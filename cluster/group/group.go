@@ -196,7 +196,7 @@ func Open(cfg Config) (*Group, error) {
 		g.cfg.MemoryFull = func() bool { return false }
 	}
 	if g.cfg.Space == nil {
-		g.cfg.Space = unlimitedSpace
+		g.cfg.Space = storage.UnlimitedSpace
 	}
 	g.cfg.Machine.Changed = g.changed
 	g.cfg.Machine.Swapped = g.waiters.swapped

@@ -202,7 +202,7 @@ func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 		r.level()
 		full := r.follower()
 		must(t, full.Snapshot())
-		s.set(SpaceFull, full.name)
+		s.set(storage.SpaceFull, full.name)
 		for _, server := range r.servers {
 			if name := string(server.ID); name != n.name && name != full.name {
 				r.crash(name)
@@ -210,7 +210,7 @@ func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 		}
 		wrote := n.submit(n.request(call("SET", "k", "v")))
 		time.Sleep(10 * time.Minute)
-		s.set(SpaceOK, full.name)
+		s.set(storage.SpaceOK, full.name)
 		freed := time.Now()
 		r.wait("the answer", func() bool { return len(wrote) > 0 })
 		if out := <-wrote; out.err != nil {

@@ -228,7 +228,7 @@ func TestLargeSnapshotIsSyncedOnItsWay(t *testing.T) {
 	dir := t.TempDir()
 	files, err := storage.OpenSnapshots(dir, slog.New(slog.DiscardHandler))
 	must(t, err)
-	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Minute, unlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
+	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Minute, storage.UnlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
 	sink, err := w.snapshots.Create(raft.SnapshotVersionMax, 7, 1, raft.Configuration{}, 1, nil)
 	must(t, err)
 	part := make([]byte, syncStep/4)

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/placement"
+	"phonond/cluster/storage"
 )
 
 // changeTimeout is how long a change of the members may wait for an earlier change.
@@ -40,7 +41,7 @@ func (g *Group) Members(index uint64) []placement.Member {
 			continue
 		}
 		g.cfg.Ask(m.Name, false, func(p Pulse, err error) {
-			answers <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != SpaceFull}
+			answers <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != storage.SpaceFull}
 		})
 	}
 	enough := time.NewTimer(g.cfg.Timing.Election)

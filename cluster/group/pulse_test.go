@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"phonond/cluster/storage"
 	"phonond/scripts/harness/simnet"
 )
 
@@ -63,7 +64,7 @@ func (r *rig) servePulses(n *replica, host *simnet.Host) func(node string, promi
 		_, err = io.ReadFull(c, b)
 		return Pulse{
 			Term: binary.BigEndian.Uint64(b), Index: binary.BigEndian.Uint64(b[8:]), Clock: int64(binary.BigEndian.Uint64(b[16:])),
-			Space: Space{Level: Level(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, Promise: time.Duration(binary.BigEndian.Uint64(b[41:])),
+			Space: storage.Space{Level: storage.Level(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, Promise: time.Duration(binary.BigEndian.Uint64(b[41:])),
 		}, err
 	}
 	return func(node string, promise bool, done func(Pulse, error)) {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/storage"
 )
 
 // needTime is how long the log is kept for a follower that does not answer.
@@ -21,7 +23,7 @@ const needTime = 2 * time.Minute
 // the disk is low.
 type retained struct {
 	*outlines
-	space func() Space
+	space func() storage.Space
 	most  atomic.Uint64 // how many entries may be kept for a follower, besides those that raft keeps
 
 	mu       sync.Mutex
@@ -121,7 +123,7 @@ func (r *retained) awaitMore(last uint64) <-chan struct{} {
 // that entry.
 func (r *retained) removable(to uint64) uint64 {
 	free := to - 1
-	if r.space().Level != SpaceOK {
+	if r.space().Level != storage.SpaceOK {
 		return free
 	}
 	r.mu.Lock()

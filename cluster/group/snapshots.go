@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/storage"
 )
 
 // snapshotPoll is the longest time between two checks whether a snapshot is due.
@@ -38,7 +40,7 @@ func (g *Group) snapshots() {
 			return
 		}
 		wasLow := low
-		low = g.cfg.Space().Level != SpaceOK
+		low = g.cfg.Space().Level != storage.SpaceOK
 		atOnce = low && (atOnce || !wasLow) // take a snapshot at once when the disk gets low, to delete old entries
 		g.sizeLog(low)
 		entries, bytes := g.stats.entries.Load(), g.stats.bytes.Load()

@@ -71,7 +71,7 @@ func (s *watchedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCl
 // Create creates a snapshot, to be written by the caller.
 func (s *watchedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	space := s.w.space()
-	if space.Level == SpaceFull {
+	if space.Level == storage.SpaceFull {
 		return nil, errNoRoom
 	}
 	s.turn <- struct{}{}
@@ -187,7 +187,7 @@ type watchedSink struct {
 func (k *watchedSink) Write(b []byte) (n int, err error) {
 	if k.written += len(b); k.written >= roomStep {
 		k.written = 0
-		if space := k.s.w.space(); space.Level == SpaceFull || space.Room < k.spare {
+		if space := k.s.w.space(); space.Level == storage.SpaceFull || space.Room < k.spare {
 			return 0, errNoRoom
 		}
 	}

@@ -10,51 +10,12 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/cluster/placement"
-	"phonond/fsm"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/placement"
+	"phonond/cluster/storage"
+	"phonond/fsm"
 )
-
-// Level says how much room a disk has, and so which requests a group accepts.
-type Level uint8
-
-// The levels, from best to worst.
-const (
-	SpaceOK Level = iota
-	// SpaceLow: requests that may make the state grow are refused. Deletions, renewals of locks,
-	// expiry and reads work.
-	SpaceLow
-	// SpaceFull: all writes are refused, reads work, and the cluster clock stands still. The node
-	// writes only its votes, and entries that begin a term or change the group's members.
-	SpaceFull
-)
-
-func (l Level) String() string {
-	switch l {
-	case SpaceOK:
-		return "ok"
-	case SpaceLow:
-		return "low"
-	}
-	return "full"
-}
-
-// Space is the free space of the disk that a node's replicas are on.
-type Space struct {
-	Level Level
-	Free  uint64 // bytes that any process may still write
-	Room  uint64 // bytes that may be written before the level is SpaceFull
-	Slow  bool   // writes take so long that no group should depend on this disk
-
-	Headroom uint64 `json:",omitempty"` // bytes that may be written before the level is SpaceLow; 0 if unknown
-}
-
-// Describe describes the space to people.
-func (s Space) Describe() string { return fmt.Sprintf("%s, %d MiB free", s.Level, s.Free>>20) }
-
-// unlimitedSpace is the space of a replica without a Config.Space.
-func unlimitedSpace() Space { return Space{Free: 1 << 62, Room: 1 << 62} }
 
 // ErrNoSpace is wrapped by the errors of requests that were refused because disks are low or full:
 // see [NoSpaceError]. The requests were not applied.
@@ -62,7 +23,7 @@ var ErrNoSpace = errors.New("no space on disk")
 
 // NoSpaceError is the error of a request that was refused because disks are low or full.
 type NoSpaceError struct {
-	Level Level
+	Level storage.Level
 	Where string // the nodes whose disks are low or full, each with its free space
 }
 
@@ -101,7 +62,7 @@ type reportedSpaces struct {
 
 type reportedSpace struct {
 	node string
-	Space
+	storage.Space
 	at time.Time
 }
 
@@ -133,7 +94,7 @@ func (g *Group) watchSpace() {
 			g.queue.pieces.Store(pieceFor(g.trips.toMajority(voters)))
 		}
 		g.judgeSpace()
-		if g.cfg.Space().Level == SpaceOK {
+		if g.cfg.Space().Level == storage.SpaceOK {
 			if err := g.store.fillHoles(); err != nil && !unfilled {
 				unfilled = true // log it only once
 				g.log.Warn("could not reserve disk space for votes: this node cannot vote when its disk is full", "error", err)
@@ -143,7 +104,7 @@ func (g *Group) watchSpace() {
 }
 
 // noteSpace records a voter's answer about its disk.
-func (g *Group) noteSpace(node string, now Space) {
+func (g *Group) noteSpace(node string, now storage.Space) {
 	s := &g.reportedSpaces
 	s.mu.Lock()
 	if s.byNode == nil {
@@ -159,14 +120,14 @@ func (g *Group) noteSpace(node string, now Space) {
 
 // voterSpace returns a voter's latest answer, or unlimited space if that answer is missing or too
 // old.
-func (g *Group) voterSpace(node string) Space {
+func (g *Group) voterSpace(node string) storage.Space {
 	s := &g.reportedSpaces
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if h, ok := s.byNode[node]; ok && time.Since(h.at) < spaceMaxAge {
 		return h.Space
 	}
-	return unlimitedSpace()
+	return storage.UnlimitedSpace()
 }
 
 // judgeSpace decides which writes the group accepts while this replica is its leader. If the group
@@ -198,7 +159,7 @@ func (g *Group) judgeSpace() *NoSpaceError {
 		level = max(level, known[quorum-1].Level)
 	}
 	var now *NoSpaceError
-	if level != SpaceOK {
+	if level != storage.SpaceOK {
 		now = &NoSpaceError{Level: level}
 		for _, h := range known {
 			now.add(h.node, h.Space)
@@ -219,8 +180,8 @@ func (g *Group) judgeSpace() *NoSpaceError {
 }
 
 // add adds the node of a replica to the error if its disk is low or full.
-func (e *NoSpaceError) add(replica string, s Space) {
-	if s.Level == SpaceOK {
+func (e *NoSpaceError) add(replica string, s storage.Space) {
+	if s.Level == storage.SpaceOK {
 		return
 	}
 	if e.Where != "" {
@@ -229,9 +190,9 @@ func (e *NoSpaceError) add(replica string, s Space) {
 	e.Where += fmt.Sprintf("%s (%d MiB free)", placement.ReplicaNode(replica), s.Free>>20)
 }
 
-func (e *NoSpaceError) level() Level {
+func (e *NoSpaceError) level() storage.Level {
 	if e == nil {
-		return SpaceOK
+		return storage.SpaceOK
 	}
 	return e.Level
 }
@@ -239,8 +200,8 @@ func (e *NoSpaceError) level() Level {
 // refusal returns the reason why the group refuses some or all writes now, nil if it accepts
 // everything. The parameter mine is the present space of this node's disk. The levels of the other
 // disks come from the last answers of the voters.
-func (g *Group) refusal(mine Space) *NoSpaceError {
-	if v := g.reportedSpaces.refusal.Load(); v.level() == SpaceOK && mine.Level == SpaceOK {
+func (g *Group) refusal(mine storage.Space) *NoSpaceError {
+	if v := g.reportedSpaces.refusal.Load(); v.level() == storage.SpaceOK && mine.Level == storage.SpaceOK {
 		return nil
 	}
 	return g.judgeSpace()
@@ -248,7 +209,7 @@ func (g *Group) refusal(mine Space) *NoSpaceError {
 
 // spaceFull returns an error while the group refuses all writes.
 func (g *Group) spaceFull() error {
-	if why := g.refusal(g.cfg.Space()); why.level() == SpaceFull {
+	if why := g.refusal(g.cfg.Space()); why.level() == storage.SpaceFull {
 		return why
 	}
 	return nil
@@ -270,11 +231,11 @@ func (g *Group) admit(c *Proposal) error {
 	mine := g.cfg.Space()
 	why := g.refusal(mine)
 	switch {
-	case why.level() == SpaceFull, why.level() == SpaceLow && g.grows(c):
+	case why.level() == storage.SpaceFull, why.level() == storage.SpaceLow && g.grows(c):
 		return why
 	case logRoom(len(c.Request)) > mine.Room:
-		why := &NoSpaceError{Level: SpaceLow}
-		mine.Level = SpaceLow // too low for this request
+		why := &NoSpaceError{Level: storage.SpaceLow}
+		mine.Level = storage.SpaceLow // too low for this request
 		why.add(g.cfg.Replica, mine)
 		return why
 	}

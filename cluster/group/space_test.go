@@ -27,28 +27,28 @@ import (
 type spaceRig struct {
 	*rig
 	mu     sync.Mutex
-	levels map[string]Level
+	levels map[string]storage.Level
 }
 
 func withSpace(r *rig) *spaceRig {
-	s := &spaceRig{rig: r, levels: map[string]Level{}}
+	s := &spaceRig{rig: r, levels: map[string]storage.Level{}}
 	r.rounds = true
 	r.config = func(c *Config) {
-		c.Space = func() Space {
+		c.Space = func() storage.Space {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			switch level := s.levels[c.Node]; level {
-			case SpaceFull:
-				return Space{Level: level}
+			case storage.SpaceFull:
+				return storage.Space{Level: level}
 			default:
-				return Space{Level: level, Free: 100 << 20, Room: 90 << 20}
+				return storage.Space{Level: level, Free: 100 << 20, Room: 90 << 20}
 			}
 		}
 	}
 	return s
 }
 
-func (s *spaceRig) set(level Level, names ...string) {
+func (s *spaceRig) set(level storage.Level, names ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range names {
@@ -57,7 +57,7 @@ func (s *spaceRig) set(level Level, names ...string) {
 }
 
 // all sets the level of every disk, and waits until the leader knows it.
-func (s *spaceRig) all(level Level) {
+func (s *spaceRig) all(level storage.Level) {
 	for _, server := range s.servers {
 		s.set(level, string(server.ID))
 	}
@@ -65,7 +65,7 @@ func (s *spaceRig) all(level Level) {
 }
 
 // wantNoSpace checks that a command is refused for want of space.
-func wantNoSpace(t *testing.T, err error, level Level) {
+func wantNoSpace(t *testing.T, err error, level storage.Level) {
 	t.Helper()
 	why, ok := errors.AsType[*NoSpaceError](err)
 	if !ok || !errors.Is(err, ErrNoSpace) || why.Level != level {
@@ -89,12 +89,12 @@ func TestLowDisksTakeWhatNeedsNoSpace(t *testing.T) {
 		n.must("SET", "k", "v")
 		n.must("SET", "short", "v", "PX", "5000")
 		n.must("SET", "lock", "me", "PX", "60000")
-		s.all(SpaceLow)
+		s.all(storage.SpaceLow)
 		for _, growing := range [][]string{
 			{"SET", "k", "w"}, {"INCR", "n"}, {"RPUSH", "l", "x"}, {"HSET", "h", "f", "v"}, {"SADD", "s", "m"}, {"ZADD", "z", "1", "m"},
 		} {
 			_, err := n.do(growing...)
-			wantNoSpace(t, err, SpaceLow)
+			wantNoSpace(t, err, storage.SpaceLow)
 			if why := err.Error(); !strings.Contains(why, n.name) || !strings.Contains(why, "100 MiB free") {
 				t.Errorf("%v: %s", growing, why)
 			}
@@ -110,7 +110,7 @@ func TestLowDisksTakeWhatNeedsNoSpace(t *testing.T) {
 		if v, err := n.get("lock"); err != nil || v.Str != "me" {
 			t.Errorf("the lock is %+v, %v", v, err)
 		}
-		s.all(SpaceOK)
+		s.all(storage.SpaceOK)
 		n.must("SET", "k", "w")
 		r.level()
 	}, "n1", "n2", "n3")
@@ -126,11 +126,11 @@ func TestFullDisksAnswerReads(t *testing.T) {
 		n.must("SET", "k", "v")
 		n.must("SET", "short", "v", "PX", "5000")
 		r.level()
-		s.all(SpaceFull)
+		s.all(storage.SpaceFull)
 		had, _ := r.disks[n.name].LastIndex()
 		for _, write := range [][]string{{"SET", "k", "w"}, {"DEL", "k"}, {"PEXPIRE", "k", "1"}} {
 			_, err := n.do(write...)
-			wantNoSpace(t, err, SpaceFull)
+			wantNoSpace(t, err, storage.SpaceFull)
 		}
 		time.Sleep(time.Minute)
 		for _, key := range []string{"k", "short"} {
@@ -140,11 +140,11 @@ func TestFullDisksAnswerReads(t *testing.T) {
 		}
 		clock := make(chan error, 1)
 		n.Barrier(true, func(err error) { clock <- err })
-		wantNoSpace(t, <-clock, SpaceFull)
+		wantNoSpace(t, <-clock, storage.SpaceFull)
 		if has, _ := r.disks[n.name].LastIndex(); has != had || n.Status().State != "leader" {
 			t.Errorf("the log went from %d to %d while the disks were full, and the leader is a %s", had, has, n.Status().State)
 		}
-		s.all(SpaceOK)
+		s.all(storage.SpaceOK)
 		n.must("SET", "k", "w")
 		if v, err := n.get("short"); err != nil || v.Kind != resp.Null.Kind {
 			t.Errorf("a key that was due all the time is %+v, %v", v, err)
@@ -162,7 +162,7 @@ func TestGroupElectsOnFullDisks(t *testing.T) {
 		old := r.leader()
 		old.must("SET", "k", "v")
 		r.level()
-		s.all(SpaceFull)
+		s.all(storage.SpaceFull)
 		term := old.Status().Term
 		r.crash(old.name)
 		n := r.leader()
@@ -174,7 +174,7 @@ func TestGroupElectsOnFullDisks(t *testing.T) {
 			t.Errorf("k is %+v, %v", v, err)
 		}
 		r.open(old.name)
-		s.all(SpaceOK)
+		s.all(storage.SpaceOK)
 		r.leader().must("SET", "k", "w")
 		r.level()
 	}, "n1", "n2", "n3")
@@ -189,7 +189,7 @@ func TestFullFollowerCatchesUp(t *testing.T) {
 		n := r.leader()
 		n.must("SET", "k", "v")
 		full := r.follower()
-		s.set(SpaceFull, full.name)
+		s.set(storage.SpaceFull, full.name)
 		time.Sleep(2 * spaceEvery)
 		had, _ := r.disks[full.name].LastIndex()
 		for i := range 50 {
@@ -202,7 +202,7 @@ func TestFullFollowerCatchesUp(t *testing.T) {
 		if n.Status().State != "leader" {
 			t.Errorf("the leader is a %s", n.Status().State)
 		}
-		s.set(SpaceOK, full.name)
+		s.set(storage.SpaceOK, full.name)
 		freed := time.Now()
 		r.level()
 		if took := time.Since(freed); took > 15*time.Second {
@@ -222,15 +222,15 @@ func TestNewLeaderDoesNotGoByWhatItHeardBefore(t *testing.T) {
 		r.openAll()
 		n, other := r.leader(), r.follower()
 		n.must("SET", "k", "1")
-		s.all(SpaceLow)
+		s.all(storage.SpaceLow)
 		_, err := n.do("SET", "k", "2")
-		wantNoSpace(t, err, SpaceLow)
+		wantNoSpace(t, err, storage.SpaceLow)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		must(t, n.Transfer(ctx, other.name))
 		r.wait("the other to lead", other.Leads)
 		for _, server := range r.servers {
-			s.set(SpaceOK, string(server.ID))
+			s.set(storage.SpaceOK, string(server.ID))
 			r.net.Latency(n.name, string(server.ID), 20*time.Millisecond)
 		}
 		must(t, other.Transfer(ctx, n.name))
@@ -254,21 +254,21 @@ func TestMajorityOfDisksDecides(t *testing.T) {
 				others = append(others, string(server.ID))
 			}
 		}
-		s.set(SpaceFull, others[0])
+		s.set(storage.SpaceFull, others[0])
 		time.Sleep(2 * spaceEvery)
 		n.must("SET", "k", "1")
-		s.set(SpaceLow, others[1])
+		s.set(storage.SpaceLow, others[1])
 		time.Sleep(2 * spaceEvery)
 		_, err := n.do("SET", "k", "2")
-		wantNoSpace(t, err, SpaceLow)
+		wantNoSpace(t, err, storage.SpaceLow)
 		n.must("DEL", "k")
 		// Nothing is known about the disk of a voter that is down.
 		r.crash(others[1])
 		time.Sleep(2 * spaceMaxAge)
 		_, err = n.do("DEL", "k")
-		wantNoSpace(t, err, SpaceFull)
+		wantNoSpace(t, err, storage.SpaceFull)
 		r.open(others[1])
-		s.set(SpaceOK, others[0])
+		s.set(storage.SpaceOK, others[0])
 		time.Sleep(2 * spaceEvery)
 		n.must("SET", "k", "3")
 		r.level()
@@ -310,21 +310,21 @@ func TestScriptsCountByWhatTheyWouldDo(t *testing.T) {
 // shorter ones are not.
 func TestLeaderWithoutRoomForOneRequest(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.config = func(c *Config) { c.Space = func() Space { return Space{Free: 2 << 20, Room: 1 << 20} } }
+		r.config = func(c *Config) { c.Space = func() storage.Space { return storage.Space{Free: 2 << 20, Room: 1 << 20} } }
 		r.open("v")
 		n := r.leader()
 		n.must("SET", "k", "v")
 		_, err := n.do("SET", "k", strings.Repeat("x", 1<<20))
-		wantNoSpace(t, err, SpaceLow)
+		wantNoSpace(t, err, storage.SpaceLow)
 		n.must("SET", "k", "w")
 	}, "v")
 }
 
 // TestStoreBeginsNoWriteWithoutRoom: only the entries that begin a term are written all the same.
 func TestStoreBeginsNoWriteWithoutRoom(t *testing.T) {
-	now := Space{Level: SpaceFull}
+	now := storage.Space{Level: storage.SpaceFull}
 	d := newDisk()
-	w := watch(d.storage(), time.Minute, func() Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
+	w := watch(d.storage(), time.Minute, func() storage.Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
 	entry := func(e fsm.Entry) *raft.Log {
 		return &raft.Log{Type: raft.LogCommand, Data: appendChecksum(e.Append(nil))}
 	}
@@ -345,7 +345,7 @@ func TestStoreBeginsNoWriteWithoutRoom(t *testing.T) {
 			t.Errorf("%s: %v", tc.what, err)
 		}
 	}
-	now = Space{Room: 1000}
+	now = storage.Space{Room: 1000}
 	if err := w.StoreLogs([]*raft.Log{entry(write), entry(write)}); !errors.Is(err, errNoRoom) {
 		t.Errorf("entries larger than the free space: %v", err)
 	}
@@ -360,9 +360,9 @@ func TestStoreBeginsNoWriteWithoutRoom(t *testing.T) {
 // TestEntriesAreNotTakenBackForNothing: raft deletes the end of a log and writes other entries
 // there. It does not notice if only the deletion succeeds, so both have to succeed or fail.
 func TestEntriesAreNotTakenBackForNothing(t *testing.T) {
-	now := Space{Room: 1 << 20}
+	now := storage.Space{Room: 1 << 20}
 	d := newDisk()
-	w := watch(d.storage(), time.Minute, func() Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
+	w := watch(d.storage(), time.Minute, func() storage.Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
 	has := func(want uint64) {
 		t.Helper()
 		if got, err := w.LastIndex(); err != nil || got != want {
@@ -371,16 +371,16 @@ func TestEntriesAreNotTakenBackForNothing(t *testing.T) {
 	}
 	log := func(index uint64) *raft.Log { return &raft.Log{Index: index, Type: raft.LogCommand, Data: []byte("x")} }
 	must(t, w.StoreLogs([]*raft.Log{log(1), log(2), log(3), log(4)}))
-	now = Space{Level: SpaceFull}
+	now = storage.Space{Level: storage.SpaceFull}
 	if err := w.DeleteRange(3, 4); !errors.Is(err, errNoRoom) {
 		t.Errorf("entries are deleted although no others can be written: %v", err)
 	}
 	has(4)
 	must(t, w.DeleteRange(1, 1))          // a snapshot covers entry 1
 	for _, from := range []uint64{3, 2} { // 2 to 4 is the whole log
-		now = Space{Room: 1 << 20}
+		now = storage.Space{Room: 1 << 20}
 		must(t, w.DeleteRange(from, 4))
-		now = Space{Level: SpaceFull}
+		now = storage.Space{Level: storage.SpaceFull}
 		must(t, w.StoreLogs([]*raft.Log{log(from)})) // better a failed write, which stops the node, than a refusal
 		if err := w.StoreLog(log(from + 1)); !errors.Is(err, errNoRoom) {
 			t.Errorf("entries after the replacements: %v", err)
@@ -396,8 +396,8 @@ func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	now := Space{Room: 100 << 20}
-	w := watch(onDisk, time.Minute, func() Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
+	now := storage.Space{Room: 100 << 20}
+	w := watch(onDisk, time.Minute, func() storage.Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
 	defer w.close()
 	create := func() raft.SnapshotSink {
 		t.Helper()
@@ -437,11 +437,11 @@ func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 	if names := left(); len(names) != 1 || names[0] != other.ID()+storage.Unfinished {
 		t.Errorf("left are %v, and another is being written: %s", names, other.ID())
 	}
-	now = Space{Level: SpaceFull}
+	now = storage.Space{Level: storage.SpaceFull}
 	if _, err := w.snapshots.Create(1, 7, 1, raft.Configuration{}, 1, nil); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a snapshot is begun on a full disk: %v", err)
 	}
-	now = Space{Room: 100 << 20}
+	now = storage.Space{Room: 100 << 20}
 	if _, err := io.WriteString(other, "state"); err != nil {
 		t.Fatal(err)
 	}
@@ -455,7 +455,9 @@ func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 
 // TestNoSnapshotIsSentToAFullDisk: the leader does not even read the snapshot.
 func TestNoSnapshotIsSentToAFullDisk(t *testing.T) {
-	trans := transport{space: func(node string) Space { return Space{Level: map[string]Level{"full": SpaceFull}[node]} }}
+	trans := transport{space: func(node string) storage.Space {
+		return storage.Space{Level: map[string]storage.Level{"full": storage.SpaceFull}[node]}
+	}}
 	if err := trans.InstallSnapshot("full", "full", nil, nil, nil); !errors.Is(err, ErrNoSpace) {
 		t.Errorf("InstallSnapshot says %v", err)
 	}
@@ -494,7 +496,7 @@ func TestSnapshotsOfOneMoment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Second, unlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
+	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Second, storage.UnlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
 	for range 20 {
 		var sinks [2]raft.SnapshotSink
 		for i := range sinks {
@@ -521,7 +523,7 @@ func TestSnapshotThatIsThereAlreadyIsNotFatal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Second, unlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
+	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Second, storage.UnlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
 	sink, err := w.snapshots.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -548,7 +550,7 @@ func TestLogIsCutWhenTheDiskGetsLow(t *testing.T) {
 		for range kept {
 			n.must("SET", "k", "v")
 		}
-		s.set(SpaceLow, "v")
+		s.set(storage.SpaceLow, "v")
 		r.wait("a shorter log", func() bool {
 			first, _ := r.disks["v"].FirstIndex()
 			last, _ := r.disks["v"].LastIndex()
@@ -565,8 +567,8 @@ func TestLogIsCutWhenTheDiskGetsLow(t *testing.T) {
 // TestNoSpaceNamesNodes: users know nodes, and no replicas.
 func TestNoSpaceNamesNodes(t *testing.T) {
 	var e NoSpaceError
-	e.add("a#7", Space{Level: SpaceLow, Free: 73 << 20})
-	e.add("b", Space{Level: SpaceFull})
+	e.add("a#7", storage.Space{Level: storage.SpaceLow, Free: 73 << 20})
+	e.add("b", storage.Space{Level: storage.SpaceFull})
 	if want := "a (73 MiB free), b (0 MiB free)"; e.Where != want {
 		t.Errorf("%q, want %q", e.Where, want)
 	}

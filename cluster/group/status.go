@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/placement"
+	"phonond/cluster/storage"
 	"phonond/fsm"
 )
 
@@ -56,7 +57,7 @@ type Status struct {
 	Bytes  int64 // about how much memory the keys take
 	Reaped int64 // keys that have expired since the start
 
-	Space Space // the space on the replica's disk
+	Space storage.Space // the space on the replica's disk
 
 	LogWrite time.Duration // how long a write to the log takes lately, 0 if that is not known
 	DiskWait time.Duration // how long clients have waited for this replica's disk alone, since the start

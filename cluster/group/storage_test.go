@@ -38,7 +38,7 @@ func opened(t *testing.T) func(*storage.Storage, error) *watchedStore {
 	return func(s *storage.Storage, err error) *watchedStore {
 		t.Helper()
 		must(t, err)
-		return watch(s, time.Minute, unlimitedSpace, func(err error) { t.Errorf("Fatal was called: %v", err) })
+		return watch(s, time.Minute, storage.UnlimitedSpace, func(err error) { t.Errorf("Fatal was called: %v", err) })
 	}
 }
 

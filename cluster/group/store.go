@@ -36,7 +36,7 @@ type watchedStore struct {
 	closer    io.Closer
 	path      string
 	limit     time.Duration
-	space     func() Space
+	space     func() storage.Space
 	fatal     func(error)
 	took      Observer // gets how long entries take to write
 	writes    storage.Writes
@@ -67,7 +67,7 @@ type storedAt struct {
 	at    time.Time
 }
 
-func watch(s *storage.Storage, limit time.Duration, space func() Space, fatal func(error)) *watchedStore {
+func watch(s *storage.Storage, limit time.Duration, space func() storage.Space, fatal func(error)) *watchedStore {
 	w := &watchedStore{
 		LogStore: s.Logs, stable: s.Stable, closer: s.Closer, path: s.Path, limit: limit, space: space, fatal: fatal, underWay: map[int]*time.Timer{},
 	}
@@ -232,7 +232,7 @@ func (w *watchedStore) roomFor(ls []*raft.Log) bool {
 	for _, l := range ls {
 		need += logRoom(len(l.Data))
 	}
-	return need <= space.Room && space.Level != SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return !opensTerm(l) })
+	return need <= space.Room && space.Level != storage.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return !opensTerm(l) })
 }
 
 // opensTerm reports whether an entry is one of those with which every new leader begins its term,
@@ -270,7 +270,7 @@ func (w *watchedStore) DeleteRange(from, to uint64) error {
 		return err
 	}
 	if to >= last {
-		if from > first && w.space().Level == SpaceFull {
+		if from > first && w.space().Level == storage.SpaceFull {
 			return errNoRoom
 		}
 		w.truncatedAt.Store(from)

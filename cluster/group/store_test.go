@@ -276,7 +276,7 @@ func TestUnreadableEntryIsFatal(t *testing.T) {
 			d.StoreLog(&raft.Log{Index: 7})
 			d.onRead(tc.read)
 			fatal := ""
-			w := watch(d.storage(), time.Second, unlimitedSpace, func(err error) { fatal += err.Error() })
+			w := watch(d.storage(), time.Second, storage.UnlimitedSpace, func(err error) { fatal += err.Error() })
 			err := w.GetLog(7, new(raft.Log))
 			if (err == nil) != (tc.read == nil) || fatal != tc.fatal {
 				t.Errorf("GetLog returns %v, Fatal was called with %q", err, fatal)

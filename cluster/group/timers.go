@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/placement"
+	"phonond/cluster/storage"
 )
 
 // Observer gets durations in seconds. A histogram of Prometheus is one.
@@ -31,7 +32,7 @@ type Peer struct {
 	Voter   bool          // it counts for the majority
 	Last    uint64        // the index of the last entry that the replica has confirmed, 0 if unknown
 	Filling bool          // it is being sent a snapshot
-	Space   Space         // on a voter's disk, as far as known
+	Space   storage.Space // on a voter's disk, as far as known
 	Contact time.Duration // time since its last answer, -1 if there was none
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/placement"
+	"phonond/cluster/storage"
 )
 
 // transport is raft's network transport with these differences:
@@ -36,7 +37,7 @@ type transport struct {
 	inbox   *inbox
 	store   *asyncLog
 	log     *retained // the log store that raft uses
-	space   func(node string) Space
+	space   func(node string) storage.Space
 	promise *promise
 	// The channel stopped is closed when the group stops.
 	stopped <-chan struct{}
@@ -178,7 +179,7 @@ func votes(c raft.Configuration, id raft.ServerID) bool {
 
 // InstallSnapshot sends a snapshot to a follower that needs one.
 func (t transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if t.space(string(id)).Level == SpaceFull {
+	if t.space(string(id)).Level == storage.SpaceFull {
 		return fmt.Errorf("snapshot not sent to node %s: %w there", placement.ReplicaNode(string(id)), ErrNoSpace)
 	}
 	t.log.installs(id, args.LastLogIndex)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -494,7 +495,7 @@ func TestWaitsOnAFullDisk(t *testing.T) {
 	bubble(t, func(r *rig) {
 		var level atomic.Uint32
 		r.config = func(c *Config) {
-			c.Space = func() Space { return Space{Level: Level(level.Load()), Room: 1 << 30} }
+			c.Space = func() storage.Space { return storage.Space{Level: storage.Level(level.Load()), Room: 1 << 30} }
 		}
 		n := r.open("v")
 		r.leader()
@@ -502,13 +503,13 @@ func TestWaitsOnAFullDisk(t *testing.T) {
 		n.openWaits()
 		n.must("RPUSH", "there", "a")
 		w := n.waitFor(1, "BLPOP", "k", "0")
-		level.Store(uint32(SpaceFull))
+		level.Store(uint32(storage.SpaceFull))
 		n.waitFor(2, "BLPOP", "there", "0").want(t, n.spaceFull().Error())
 		n.waitFor(3, "BLPOP", "k", "0").want(t, n.spaceFull().Error())
 		n.queue.addOffers(dbKey{0, "k"}) // as if the key had something
 		w.want(t, "")
 		index, _ := n.Digest()
-		level.Store(uint32(SpaceOK))
+		level.Store(uint32(storage.SpaceOK))
 		w.want(t, "")
 		if now, _ := n.Digest(); now != index+1 {
 			t.Errorf("%d entries when there is room again, want the one that offers", now-index)
@@ -516,7 +517,7 @@ func TestWaitsOnAFullDisk(t *testing.T) {
 		n.must("RPUSH", "k", "b")
 		w.want(t, "b")
 		n.must("RPUSH", "k", "c")
-		level.Store(uint32(SpaceLow))
+		level.Store(uint32(storage.SpaceLow))
 		n.waitFor(4, "BLMOVE", "k", "j", "LEFT", "LEFT", "0").want(t, n.refusal(n.cfg.Space()).Error())
 		n.waitFor(5, "BLPOP", "k", "0").want(t, "c")
 	}, "v")

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 // diskCopies is how often new data is on a replica's disk at worst: in the log, and in two snapshots.
@@ -50,8 +51,8 @@ func checkCapacity(nodes map[string][]group.Status, bytesByGroup, leaving map[st
 	return nil
 }
 
-func diskHeadroom(s group.Space) int64 {
-	if s.Level != group.SpaceOK {
+func diskHeadroom(s storage.Space) int64 {
+	if s.Level != storage.SpaceOK {
 		return 0
 	}
 	return int64(cmp.Or(s.Headroom, s.Room)) // older releases report only Room

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 func TestCheckCapacity(t *testing.T) {
 	const mib = 1 << 20
-	roomy := group.Space{Room: 1000 * mib, Headroom: 900 * mib}
+	roomy := storage.Space{Room: 1000 * mib, Headroom: 900 * mib}
 	for name, c := range map[string]struct {
 		node group.Status
 		want string
@@ -18,11 +19,11 @@ func TestCheckCapacity(t *testing.T) {
 		"no memory limit":   {group.Status{Space: roomy, MemoryUsed: 70 * mib}, ""},
 		"groups add up":     {group.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 75 * mib}, "n1 needs 30.0 MiB of memory and has 25.0 MiB below max_memory"},
 		"above the limit":   {group.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 101 * mib}, "n1 needs 30.0 MiB of memory and has 0 KiB below max_memory"},
-		"disk becomes low":  {group.Status{Space: group.Space{Room: 500 * mib, Headroom: 80 * mib}}, "n1 needs 90.0 MiB of disk space and has 80.0 MiB above disk.low"},
-		"disk is low":       {group.Status{Space: group.Space{Level: group.SpaceLow, Room: 500 * mib}}, "n1 needs 90.0 MiB of disk space and has 0 KiB above disk.low"},
-		"node of a release": {group.Status{Space: group.Space{Room: 500 * mib}}, ""},
+		"disk becomes low":  {group.Status{Space: storage.Space{Room: 500 * mib, Headroom: 80 * mib}}, "n1 needs 90.0 MiB of disk space and has 80.0 MiB above disk.low"},
+		"disk is low":       {group.Status{Space: storage.Space{Level: storage.SpaceLow, Room: 500 * mib}}, "n1 needs 90.0 MiB of disk space and has 0 KiB above disk.low"},
+		"node of a release": {group.Status{Space: storage.Space{Room: 500 * mib}}, ""},
 	} {
-		a, b, other := c.node, c.node, group.Status{Group: "c", Space: group.Space{Level: group.SpaceFull}}
+		a, b, other := c.node, c.node, group.Status{Group: "c", Space: storage.Space{Level: storage.SpaceFull}}
 		a.Group, b.Group = "a", "b"
 		err := checkCapacity(map[string][]group.Status{"n1": {a, b}, "n2": {other}}, map[string]int64{"a": 10 * mib, "b": 20 * mib, "c": -1}, nil)
 		if (err == nil) != (c.want == "") || err != nil && fmt.Sprint(err) != "not enough capacity: "+c.want {
@@ -34,7 +35,7 @@ func TestCheckCapacity(t *testing.T) {
 // TestMoveWithinNodeNeedsNoMemory: a node with replicas of both groups keeps its size, but must not be full.
 func TestMoveWithinNodeNeedsNoMemory(t *testing.T) {
 	for used, fits := range map[int64]bool{90: true, 101: false} {
-		from := group.Status{Group: "from", Space: group.Space{Room: 1000}, MemoryLimit: 100, MemoryUsed: used}
+		from := group.Status{Group: "from", Space: storage.Space{Room: 1000}, MemoryLimit: 100, MemoryUsed: used}
 		to := from
 		to.Group = "to"
 		err := checkCapacity(map[string][]group.Status{"n1": {from, to}}, map[string]int64{"to": 50}, map[string]int64{"from": 50})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 const (
@@ -83,7 +84,7 @@ func Judge(name, leader string, reports []Report) Group {
 	case leader == "":
 		g.Readable, g.Writable, g.Why = false, false, "it has no leader"
 	case lead == nil:
-	case lead.Space.Level != group.SpaceOK: // released leaders report no refusal
+	case lead.Space.Level != storage.SpaceOK: // released leaders report no refusal
 		g.RejectWrites(fmt.Sprintf("the disk of its leader %s is %s", leader, lead.Space.Level))
 	case lead.Refusal != "":
 		g.RejectWrites(fmt.Sprintf("%s rejects writes: %s", leader, lead.Refusal))
@@ -128,7 +129,7 @@ func replica(r *Report, lead *group.Status) Replica {
 		s.Trouble = began
 	case s.away:
 		s.Trouble = "does not answer"
-	case disk != group.SpaceOK: // it may lack entries because of that
+	case disk != storage.SpaceOK: // it may lack entries because of that
 		s.Trouble, s.disk = fmt.Sprintf("has a disk that is %s", disk), true
 	case filling:
 		s.Trouble, s.Behind = "is being sent a snapshot", true

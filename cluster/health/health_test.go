@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 // leaderLog is where the log of the leader ends in the tests. A replica that keeps up has what it had a moment ago.
@@ -59,7 +60,7 @@ func (s *scene) dies(node string) {
 	}
 }
 
-func (s *scene) fills(node string, level group.Level) {
+func (s *scene) fills(node string, level storage.Level) {
 	s.on(node, func(r *Report) { r.Space.Level = level }, func(p *group.Peer) { p.Space.Level = level })
 }
 
@@ -86,13 +87,13 @@ func TestJudge(t *testing.T) {
 		{"a follower is down", func(s *scene) { s.dies("b") }, "read write", 0, "a c", "b does not answer"},
 		{"the learner is down", func(s *scene) { s.dies("learner") }, "read write", 1, "", ""},
 		{"the learner is far behind", func(s *scene) { s.lacks("learner", 4000) }, "read write", 1, "", ""},
-		{"a disk is full", func(s *scene) { s.fills("b", group.SpaceFull) }, "read write", 0, "a c", "b has a disk that is full"},
-		{"a full disk keeps a follower behind", func(s *scene) { s.fills("b", group.SpaceFull); s.lacks("b", 2300) }, "read write", 0, "a c", "b has a disk that is full"},
-		{"a disk is low", func(s *scene) { s.fills("b", group.SpaceLow) }, "read write", 0, "a c", "b has a disk that is low"},
-		{"a disk is full, and another node is down", func(s *scene) { s.fills("b", group.SpaceFull); s.dies("c") }, "read", -1, "a b",
+		{"a disk is full", func(s *scene) { s.fills("b", storage.SpaceFull) }, "read write", 0, "a c", "b has a disk that is full"},
+		{"a full disk keeps a follower behind", func(s *scene) { s.fills("b", storage.SpaceFull); s.lacks("b", 2300) }, "read write", 0, "a c", "b has a disk that is full"},
+		{"a disk is low", func(s *scene) { s.fills("b", storage.SpaceLow) }, "read write", 0, "a c", "b has a disk that is low"},
+		{"a disk is full, and another node is down", func(s *scene) { s.fills("b", storage.SpaceFull); s.dies("c") }, "read", -1, "a b",
 			"2 of its 3 voters have to store entries, and b has a disk that is full, c does not answer"},
-		{"two disks are full", func(s *scene) { s.fills("b", group.SpaceFull); s.fills("c", group.SpaceFull) }, "read", -1, "a", "c has a disk that is full"},
-		{"the leader's disk is full", func(s *scene) { s.fills("a", group.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
+		{"two disks are full", func(s *scene) { s.fills("b", storage.SpaceFull); s.fills("c", storage.SpaceFull) }, "read", -1, "a", "c has a disk that is full"},
+		{"the leader's disk is full", func(s *scene) { s.fills("a", storage.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
 		{"a follower lacks many entries", func(s *scene) { s.lacks("b", 2300) }, "read write", 0, "a c", "b lacks 2300 entries"},
 		{"a follower lacks the entries of the last moment", func(s *scene) { s.lacks("b", 60) }, "read write", 1, "", ""},
 		{"a follower lags, and another node is down", func(s *scene) { s.lacks("b", 2300); s.dies("c") }, "read", -1, "a b", "b lacks 2300 entries"},
@@ -101,7 +102,7 @@ func TestJudge(t *testing.T) {
 		{"a disk is slow, and another node is down", func(s *scene) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would stop: c does not answer"},
 		{"two disks are slow, and a stop makes no difference", func(s *scene) { s.slows("b", "c") }, "read write", 0, "", ""},
 		{"all disks are slow", func(s *scene) { s.slows("a", "b", "c") }, "read write", 0, "", ""},
-		{"a disk is slow, and another one full", func(s *scene) { s.slows("b"); s.fills("c", group.SpaceFull) }, "read write", 0, "a b", "group g would stop: c has a disk that is full"},
+		{"a disk is slow, and another one full", func(s *scene) { s.slows("b"); s.fills("c", storage.SpaceFull) }, "read write", 0, "a b", "group g would stop: c has a disk that is full"},
 		{"the learner's disk is slow", func(s *scene) { s.slows("learner") }, "read write", 1, "", ""},
 		{"two of three are down", func(s *scene) { s.dies("b"); s.dies("c") }, "", -1, "a", "b does not answer, c does not answer"},
 		{"the leader is down", func(s *scene) { s.dies("a") }, "", 0, "b c", "it has no leader"},
@@ -178,8 +179,8 @@ func TestWhatOnlyTheLeaderKnows(t *testing.T) {
 // TestLed: the leader alone comes to the same judgement as a node that asks all others.
 func TestLed(t *testing.T) {
 	for name, happen := range map[string]func(s *scene){
-		"all are well": func(*scene) {}, "one is down": func(s *scene) { s.dies("c") }, "one is full": func(s *scene) { s.fills("b", group.SpaceFull) },
-		"one is full, one is down": func(s *scene) { s.fills("b", group.SpaceFull); s.dies("c") },
+		"all are well": func(*scene) {}, "one is down": func(s *scene) { s.dies("c") }, "one is full": func(s *scene) { s.fills("b", storage.SpaceFull) },
+		"one is full, one is down": func(s *scene) { s.fills("b", storage.SpaceFull); s.dies("c") },
 	} {
 		s := three(false)
 		happen(s)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 // Weight says what a flaw means for a node's readiness.
@@ -65,7 +66,7 @@ func common(lead *group.Status) bool {
 	return len(lead.Voters)-bad < len(lead.Voters)/2+1
 }
 
-func suffers(disk group.Space) bool { return disk.Level != group.SpaceOK || disk.Slow }
+func suffers(disk storage.Space) bool { return disk.Level != storage.SpaceOK || disk.Slow }
 
 const (
 	// patience is how long a ready node may lag until it is not ready any more. A busy node lags now and then.

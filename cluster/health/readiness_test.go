@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 func TestOwn(t *testing.T) {
@@ -20,11 +21,11 @@ func TestOwn(t *testing.T) {
 		{"a learner lacks entries", "learner", func(s *scene) { s.lacks("learner", 2300) }, Filling, Filling},
 		{"somebody else lacks entries", "b", func(s *scene) { s.lacks("c", 2300) }, Fine, Fine},
 		{"the log is not executed yet", "b", func(s *scene) { s.on("b", func(r *Report) { r.Done = 7 }, func(*group.Peer) {}) }, Lagging, Lagging},
-		{"its disk is full", "b", func(s *scene) { s.fills("b", group.SpaceFull) }, Useless, Useless},
-		{"the leader's own disk is full", "a", func(s *scene) { s.fills("a", group.SpaceFull) }, Useless, Useless},
-		{"somebody else's disk is full", "c", func(s *scene) { s.fills("b", group.SpaceFull) }, Fine, Fine},
-		{"its disk is full, and another node is down", "b", func(s *scene) { s.fills("b", group.SpaceFull); s.dies("c") }, Useless, Useless},
-		{"most disks are full", "b", func(s *scene) { s.fills("b", group.SpaceFull); s.fills("c", group.SpaceFull) }, Fine, Useless},
+		{"its disk is full", "b", func(s *scene) { s.fills("b", storage.SpaceFull) }, Useless, Useless},
+		{"the leader's own disk is full", "a", func(s *scene) { s.fills("a", storage.SpaceFull) }, Useless, Useless},
+		{"somebody else's disk is full", "c", func(s *scene) { s.fills("b", storage.SpaceFull) }, Fine, Fine},
+		{"its disk is full, and another node is down", "b", func(s *scene) { s.fills("b", storage.SpaceFull); s.dies("c") }, Useless, Useless},
+		{"most disks are full", "b", func(s *scene) { s.fills("b", storage.SpaceFull); s.fills("c", storage.SpaceFull) }, Fine, Useless},
 		{"its disk is slow", "b", func(s *scene) { s.slows("b") }, Useless, Useless},
 		{"somebody else's disk is slow", "c", func(s *scene) { s.slows("b") }, Fine, Fine},
 		{"most disks are slow", "b", func(s *scene) { s.slows("b", "c") }, Fine, Useless},

@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/clock"
 	"phonond/cluster/group"
 	"phonond/cluster/mirror"
+	"phonond/cluster/storage"
 	"phonond/redisproto"
 )
 
@@ -28,7 +29,7 @@ type Source struct {
 	Groups       func() map[string]*group.Group
 	Restoring    func() bool
 	Mirrors      func() []mirror.Status
-	Disk         func() (space group.Space, watched bool)
+	Disk         func() (space storage.Space, watched bool)
 	Memory       func() (used, limit int64)
 	MemoryFull   func() bool
 	Certificates func() map[string]time.Time // when they end, by what they are for

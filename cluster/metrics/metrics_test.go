@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/clock"
 	"phonond/cluster/group"
 	"phonond/cluster/mirror"
+	"phonond/cluster/storage"
 	"phonond/redisproto"
 )
 
@@ -31,7 +32,9 @@ func source() Source {
 		Mirrors: func() []mirror.Status {
 			return []mirror.Status{{Group: "a", State: mirror.OK, LagMs: 1500, Waiting: 3}}
 		},
-		Disk:   func() (group.Space, bool) { return group.Space{Free: 5, Level: group.SpaceFull, Slow: true}, true },
+		Disk: func() (storage.Space, bool) {
+			return storage.Space{Free: 5, Level: storage.SpaceFull, Slow: true}, true
+		},
 		Memory: func() (int64, int64) { return 7, 8 }, MemoryFull: func() bool { return true },
 		Certificates: func() map[string]time.Time {
 			return map[string]time.Time{"clients": time.UnixMilli(1_800_000_000_500)}

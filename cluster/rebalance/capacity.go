@@ -10,6 +10,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/rpc"
+	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -99,7 +100,7 @@ func (m *mover) room(name string, size int64) error {
 	switch {
 	case err == nil && size < largePiece:
 		return nil
-	case err == nil, m.returning && (noSpace && why.Level == group.SpaceLow || errors.Is(err, group.ErrNoMemory)):
+	case err == nil, m.returning && (noSpace && why.Level == storage.SpaceLow || errors.Is(err, group.ErrNoMemory)):
 		return m.fitsOnDisks(name, size)
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 // PreferHome transfers the leadership of groups that this node leads to their home region. If nobody
@@ -43,6 +44,6 @@ func (l *Lead) heir(name string, g *group.Group) string {
 			home = append(home, id)
 		}
 	}
-	heir, _ := l.successor(g, home, group.SpaceOK)
+	heir, _ := l.successor(g, home, storage.SpaceOK)
 	return heir
 }

@@ -30,7 +30,7 @@ type Lead struct {
 	Writes       *storage.Disk // judges how long writes to this node's disk take
 	Slow         SlowDisk
 
-	Space  func() group.Space             // of this node's disk
+	Space  func() storage.Space           // of this node's disk
 	Groups func() map[string]*group.Group // the replicas on this node, by the names of their groups
 	Follow func(state resp.Value)         // uses a reply to SYS.STATE, unless this node has a later state
 }
@@ -56,7 +56,7 @@ func (l *Lead) HandOver(ctx context.Context, g *group.Group, to string) error {
 	if to == "" {
 		candidates = l.State.Load().Group(g.Name()).Leaders
 	}
-	successor, err := l.successor(g, candidates, group.SpaceFull) // a full disk is better than no leader
+	successor, err := l.successor(g, candidates, storage.SpaceFull) // a full disk is better than no leader
 	if err != nil {
 		return err
 	}

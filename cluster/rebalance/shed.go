@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/storage"
 )
 
 // shedEvery is how long a leader that should not lead waits before it tries again to transfer the
@@ -19,14 +19,14 @@ func (l *Lead) Shed() {
 	for l.Tasks.Pause(lookEvery, false) {
 		level := l.Space().Level
 		witness := slices.Contains(l.State.Load().Witnesses, l.Region)
-		if level == group.SpaceOK && !witness {
+		if level == storage.SpaceOK && !witness {
 			continue
 		}
 		for name, g := range l.Groups() {
 			if !g.Leads() || time.Now().Before(notBefore[name]) {
 				continue
 			}
-			heir, err := l.successor(g, l.State.Load().Group(name).Leaders, max(level, group.SpaceLow)-1)
+			heir, err := l.successor(g, l.State.Load().Group(name).Leaders, max(level, storage.SpaceLow)-1)
 			if err != nil {
 				continue
 			}

@@ -88,6 +88,6 @@ func (l *Lead) fasterHeir(name string, g *group.Group, write time.Duration) stri
 		node := state.Node(id)
 		return !faster[id] || node == nil || node.Region != l.Region && write < slowerThanFar
 	})
-	heir, _ := l.successor(g, candidates, group.SpaceOK)
+	heir, _ := l.successor(g, candidates, storage.SpaceOK)
 	return heir
 }

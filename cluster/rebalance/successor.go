@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/rpc"
+	"phonond/cluster/storage"
 )
 
 // maxSilence is how long ago a replica may last have heard from its leader to be accepted as the next one.
@@ -20,7 +21,7 @@ var errNoSuccessor = errors.New("no other voter is up to date and well")
 // successor returns the best candidate to take over the group: a voter in touch with the leader that
 // has all committed entries, and whose disk is at the given level or a better one. Check this before a
 // transfer: all requests wait while it is tried, even if the candidate cannot take over.
-func (l *Lead) successor(g *group.Group, candidates []string, worst group.Level) (string, error) {
+func (l *Lead) successor(g *group.Group, candidates []string, worst storage.Level) (string, error) {
 	mine := g.Status()
 	reason := errNoSuccessor
 	best := "" // the first candidate at the best level so far
@@ -50,7 +51,7 @@ func (l *Lead) successor(g *group.Group, candidates []string, worst group.Level)
 				continue
 			}
 			if s.Term == mine.Term && s.LastLog >= mine.Commit && s.LastContact >= 0 && s.LastContact < maxSilence {
-				if level == group.SpaceOK {
+				if level == storage.SpaceOK {
 					return id, nil
 				}
 				best, worst = id, level-1
@@ -70,9 +71,9 @@ func (l *Lead) successor(g *group.Group, candidates []string, worst group.Level)
 }
 
 // diskLevel returns how well a replica's disk suits a leader. A slow disk counts as one that is low.
-func diskLevel(s group.Status) group.Level {
+func diskLevel(s group.Status) storage.Level {
 	if s.SlowDisk {
-		return max(s.Space.Level, group.SpaceLow)
+		return max(s.Space.Level, storage.SpaceLow)
 	}
 	return s.Space.Level
 }

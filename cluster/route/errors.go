@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -41,7 +42,7 @@ func (e *Error) surelyLacksSpace() bool {
 		return false
 	}
 	why, ok := errors.AsType[*group.NoSpaceError](e.Cause)
-	return errors.Is(e.Cause, group.ErrNoMemory) || ok && why.Level == group.SpaceLow
+	return errors.Is(e.Cause, group.ErrNoMemory) || ok && why.Level == storage.SpaceLow
 }
 
 // reconnect is a text after which go-redis closes the connection, and so do programs with ioredis that follow its manual
@@ -108,7 +109,7 @@ var (
 // request by itself.
 func noSpaceReply(name string, why *group.NoSpaceError) resp.Value {
 	state, takes := "nearly full", "it takes only what needs no more space"
-	if why.Level == group.SpaceFull {
+	if why.Level == storage.SpaceFull {
 		state, takes = "full", "it answers reads only"
 	}
 	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until there is room, this request was not applied", name, state, why.Where, takes))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 	"phonond/redisproto/resp"
 )
 
@@ -129,7 +130,7 @@ func FuzzCutString(f *testing.F) {
 func TestPulse(t *testing.T) {
 	for _, promise := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
-			p := group.Pulse{Term: 3, Index: 99, Clock: 7, Space: group.Space{Free: 5, Room: 4, Slow: slow}, Promise: promise}
+			p := group.Pulse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, Promise: promise}
 			if got, err := decodePulse(appendPulse(nil, p)); err != nil || got != p {
 				t.Errorf("%+v arrives as %+v: %v", p, got, err)
 			}
@@ -138,7 +139,7 @@ func TestPulse(t *testing.T) {
 }
 
 func FuzzDecodePulse(f *testing.F) {
-	f.Add(appendPulse(nil, group.Pulse{Term: 3, Index: 99, Clock: 1 << 40, Space: group.Space{Level: group.SpaceLow, Free: 1 << 30, Room: 7}}))
+	f.Add(appendPulse(nil, group.Pulse{Term: 3, Index: 99, Clock: 1 << 40, Space: storage.Space{Level: storage.SpaceLow, Free: 1 << 30, Room: 7}}))
 	f.Add([]byte{0x80, 0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := decodePulse(b)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 	"phonond/redisproto/resp"
 )
 
@@ -47,7 +48,7 @@ func TestPipelineWithFullMemory(t *testing.T) {
 // TestNothingIsDoneTwiceForWantOfMemory: a leader applies a pipeline, and fails before it answers. The next leader refuses
 // the pipeline, because its memory is full. The calls that need no memory must not be sent again on their own.
 func TestNothingIsDoneTwiceForWantOfMemory(t *testing.T) {
-	for _, cause := range []error{group.ErrNoMemory, &group.NoSpaceError{Level: group.SpaceLow}} {
+	for _, cause := range []error{group.ErrNoMemory, &group.NoSpaceError{Level: storage.SpaceLow}} {
 		for _, maybe := range []bool{false, true} {
 			if e := (&Error{Maybe: maybe, Cause: cause}); e.surelyLacksSpace() == maybe {
 				t.Errorf("%v: the calls are sent on their own: %v", e, !maybe)

@@ -7,6 +7,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/storage"
 )
 
 // Query sends a query to another node, about something that is in no group's state, such as the
@@ -141,10 +142,10 @@ func decodePulse(b []byte) (p group.Pulse, err error) {
 	}
 	b = b[n+m:]
 	clock, n := binary.Varint(b)
-	if n <= 0 || n == len(b) || b[n] > byte(group.SpaceFull) {
+	if n <= 0 || n == len(b) || b[n] > byte(storage.SpaceFull) {
 		return p, errFrame
 	}
-	space := group.Space{Level: group.Level(b[n])}
+	space := storage.Space{Level: storage.Level(b[n])}
 	b = b[n+1:]
 	if space.Free, n = binary.Uvarint(b); n <= 0 {
 		return p, errFrame

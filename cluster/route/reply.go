@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 	"phonond/redisproto/resp"
 )
 
@@ -86,7 +87,7 @@ func appendAnswerParts(b []byte, a answer, sink resp.Sink) []byte {
 	case codeNoSpace:
 		why, ok := errors.AsType[*group.NoSpaceError](a.err)
 		if !ok {
-			why = &group.NoSpaceError{Level: group.SpaceFull}
+			why = &group.NoSpaceError{Level: storage.SpaceFull}
 		}
 		return append(append(b, byte(why.Level)), why.Where...)
 	default:
@@ -120,10 +121,10 @@ func decodeAnswer(b []byte) answer {
 	a := answer{hint: hint}
 	if code != 0 {
 		switch a.err = wireErrors[code]; {
-		case a.err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(group.SpaceFull)):
+		case a.err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(storage.SpaceFull)):
 			a.err = group.ErrUncertain
 		case code == codeNoSpace:
-			a.err = &group.NoSpaceError{Level: group.Level(b[0]), Where: string(b[1:])}
+			a.err = &group.NoSpaceError{Level: storage.Level(b[0]), Where: string(b[1:])}
 		}
 		return a
 	}

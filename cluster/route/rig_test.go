@@ -140,8 +140,8 @@ func (r *rig) group(host *simnet.Host, name string) *group.Group {
 		Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}},
 		Machine: fsm.Config{Group: name, Seed: [2]uint64{1, 2}, Table: dataTable, Places: func(string) (fsm.Places, error) { return toWest{r.table.Load()}, nil }},
 		Timing:  group.DefaultTiming(), Limits: group.DefaultLimits(), Wall: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
-		Space: func() group.Space {
-			return group.Space{Level: group.Level(r.level.Load()), Free: 7 << 20, Room: 6 << 20}
+		Space: func() storage.Space {
+			return storage.Space{Level: storage.Level(r.level.Load()), Free: 7 << 20, Room: 6 << 20}
 		},
 		MemoryFull: r.memoryFull.Load,
 		Scripts:    oneLine{}, Elsewhere: func(c *command.Call) string { return r.table.Load().Elsewhere(name, c) },

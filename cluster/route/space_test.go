@@ -8,18 +8,19 @@ import (
 	"testing/synctest"
 
 	"phonond/cluster/group"
+	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
 
 // TestNoSpaceSurvivesTheWire: the error arrives with everything that an operator needs.
 func TestNoSpaceSurvivesTheWire(t *testing.T) {
-	sent := &group.NoSpaceError{Level: group.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
+	sent := &group.NoSpaceError{Level: storage.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
 	got, ok := errors.AsType[*group.NoSpaceError](decodeAnswer(appendAnswer(nil, answer{err: sent, hint: "e"})).err)
 	if !ok || *got != *sent {
 		t.Errorf("%+v arrives as %+v", sent, got)
 	}
-	if got := decodeAnswer([]byte{codeNoSpace, 0, byte(group.SpaceFull) + 1}); !errors.Is(got.err, group.ErrUncertain) {
+	if got := decodeAnswer([]byte{codeNoSpace, 0, byte(storage.SpaceFull) + 1}); !errors.Is(got.err, group.ErrUncertain) {
 		t.Errorf("an unknown level arrives as %v", got.err)
 	}
 	for _, b := range []string{"", "\x03", "\x03\x63\x02", "\x03\x63\x02\x03\x01\x01", "\x03\x63\x02\x01\x80", "\x03\x63\x02\x01\x01"} {
@@ -41,7 +42,7 @@ func TestPipelineOnLowDisks(t *testing.T) {
 				for _, key := range []string{a, b, c} {
 					n.do("SET", key, "v")
 				}
-				r.level.Store(uint32(group.SpaceLow))
+				r.level.Store(uint32(storage.SpaceLow))
 				replies := n.Do(context.Background(), calls(
 					[]string{"GET", a}, []string{"SET", a, "w"}, []string{"GET", a}, []string{"DEL", a}, []string{"GET", a},
 					[]string{"EVALSHA", "c3f8721cbb97f72bc19e972846bd7aaf91901658", "1", b, "v"}, []string{"INCR", a}, []string{"DEL", b},
@@ -61,9 +62,9 @@ func TestPipelineOnLowDisks(t *testing.T) {
 				if text := replies[1].Str; !strings.Contains(text, "group east") || !strings.Contains(text, "e (7 MiB free)") || !strings.Contains(text, "not applied") {
 					t.Errorf("a client is told %q", text)
 				}
-				r.level.Store(uint32(group.SpaceOK))
+				r.level.Store(uint32(storage.SpaceOK))
 				n.do("MSET", b, "1", c, "2")
-				r.level.Store(uint32(group.SpaceFull))
+				r.level.Store(uint32(storage.SpaceFull))
 				for _, step := range [][]string{{"DEL", b, c}, {"SET", a, "x"}, {"MSET", a, "1", c, "2"}, {"FLUSHALL"}} {
 					if v := n.do(step...); !strings.HasPrefix(v.Str, refused) {
 						t.Errorf("%v on full disks: %+v", step, v)
@@ -73,7 +74,7 @@ func TestPipelineOnLowDisks(t *testing.T) {
 					t.Errorf("GET on full disks: %+v", v)
 				}
 				synctest.Wait() // else the leader could refuse the next SET, because it has just found the disk full
-				r.level.Store(uint32(group.SpaceOK))
+				r.level.Store(uint32(storage.SpaceOK))
 				if v := n.do("SET", a, "x"); v.IsError() {
 					t.Errorf("SET with room: %+v", v)
 				}
@@ -86,7 +87,7 @@ func TestPipelineOnLowDisks(t *testing.T) {
 func TestLongPipelineOnLowDisks(t *testing.T) {
 	bubble(t, func(r *rig) {
 		asked := 0
-		low := appendAnswer(nil, answer{err: &group.NoSpaceError{Level: group.SpaceLow, Where: "e"}})
+		low := appendAnswer(nil, answer{err: &group.NoSpaceError{Level: storage.SpaceLow, Where: "e"}})
 		r.peer("e", func(frame) ([]byte, bool) { asked++; return low, true })
 		r.start("x")
 		var all [][]string
@@ -125,7 +126,7 @@ func TestKnownScriptsOnLowDisks(t *testing.T) {
 				t.Fatalf("%s: %+v", text, v)
 			}
 		}
-		r.level.Store(uint32(group.SpaceLow))
+		r.level.Store(uint32(storage.SpaceLow))
 		todo := calls([]string{"EVAL", take, "1", free, "v", "100000"}, []string{"EVAL", release, "1", held, "v"})
 		if known := n.known(todo); known == nil || known[0].Spec != n.knownScript || known[1].Spec != n.knownScript {
 			t.Fatal("no known scripts are sent")
@@ -143,7 +144,7 @@ func TestManyScriptsOnLowDisks(t *testing.T) {
 		n := r.nodes["e"]
 		looks := 0
 		n.cfg.Compile = func(string, string) (fault resp.Value) { looks++; return fault }
-		r.level.Store(uint32(group.SpaceLow))
+		r.level.Store(uint32(storage.SpaceLow))
 		var all [][]string
 		for range 200 {
 			all = append(all, []string{"EVAL", fsm.LockScripts()[0], "1", r.keyIn("east", 0), "v", "1000"})
