@@ -25,7 +25,7 @@ import (
 
 // rig is a set of nodes with routers, and of groups with one replica each, in virtual time.
 type rig struct {
-	t          *testing.T
+	t          testing.TB
 	net        *simnet.Network
 	nodes      map[string]*node
 	leads      map[string]string // the node with the replica of each group
@@ -56,16 +56,21 @@ var dataTable = fsm.DataCommands()
 func bubble(t *testing.T, test func(r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, net: simnet.New(), nodes: map[string]*node{}, leads: map[string]string{"east": "e", "west": "w"}, posts: map[string][]string{}}
-		table, err := NewTable(1, ranges("east", "west"), nil, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.table.Store(table)
+		r := newRig(t)
 		defer time.Sleep(5 * time.Minute) // virtual time, in which the last timers of the libraries fire
 		defer r.close()
 		test(r)
 	})
+}
+
+func newRig(t testing.TB) *rig {
+	r := &rig{t: t, net: simnet.New(), nodes: map[string]*node{}, leads: map[string]string{"east": "e", "west": "w"}, posts: map[string][]string{}}
+	table, err := NewTable(1, ranges("east", "west"), nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.table.Store(table)
+	return r
 }
 
 func ranges(regions ...string) []placement.Range { return placement.Slots(regions) }

@@ -15,7 +15,7 @@ import (
 
 // wire is a connection to a node's link service, on which the test writes frames itself.
 type wire struct {
-	t  *testing.T
+	t  testing.TB
 	in *bufio.Reader
 	io.WriteCloser
 }
