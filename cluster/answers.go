@@ -9,10 +9,10 @@ import (
 )
 
 // answers has what this node answers other nodes, by the names of their questions.
-func (n *Node) answers() map[string]rpc.Answer {
-	return map[string]rpc.Answer{
+func (n *Node) answers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
 		// goes on with the system group from the replica here
-		"rescue": rpc.Try(n.rescueSystem),
+		"rescue": rpc.Action(n.rescueSystem),
 		// waits until this node has applied an epoch of the system group's state
 		"follow": n.confirmEpoch,
 		// which certificates here should be replaced

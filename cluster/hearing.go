@@ -173,7 +173,7 @@ func (n *running) askChanges(ctx context.Context, node string, q changesQuery) (
 	if err != nil {
 		return a, err
 	}
-	out, err := n.peers.Ask(ctx, node, "changes", in)
+	out, err := n.peers.Call(ctx, node, "changes", in)
 	if err != nil {
 		return a, err
 	}

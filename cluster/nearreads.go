@@ -51,7 +51,7 @@ func (n *Node) nearReads() *localread.Reads {
 		},
 		Neighbours: n.neighbours,
 		Ask: func(ctx context.Context, node string, question []byte) ([]byte, error) {
-			return n.peers.Ask(ctx, node, "near", question)
+			return n.peers.Call(ctx, node, "near", question)
 		},
 		Later: func(f func(ctx context.Context)) { n.tasks.Go(func() { f(n.ctx) }) },
 	}

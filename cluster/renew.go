@@ -119,7 +119,7 @@ func (n *Node) endingCertificates() (list []string) {
 
 // askCertificates returns a warning for each certificate of any node that should be replaced.
 func (n *Node) askCertificates() (list []string) {
-	answers := rpc.AskAllJSON[[]string](n.peers, "certificates", nil)
+	answers := rpc.CallAllJSON[[]string](n.peers, "certificates", nil)
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		for _, text := range answers[node] {
 			list = append(list, fmt.Sprintf("node %s: %s", node, text))
@@ -144,7 +144,7 @@ func (n *Node) askConfigs() (list []health.Need) {
 	if n.cfg.CheckConfig == nil { // the nodes run in one process, and have no files
 		return nil
 	}
-	answers := rpc.AskAllJSON[string](n.peers, "config", nil)
+	answers := rpc.CallAllJSON[string](n.peers, "config", nil)
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		if problem := answers[node]; problem != "" {
 			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may not start again: %s", node, problem)})

@@ -49,8 +49,8 @@ func (n *running) open(g *membership.Genesis) error {
 }
 
 func (n *running) openRouter() {
-	for _, answers := range []map[string]rpc.Answer{n.answers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Answers()} {
-		n.peers.Answers(answers)
+	for _, answers := range []map[string]rpc.Handler{n.answers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Answers()} {
+		n.peers.Register(answers)
 	}
 	n.router = route.New(route.Config{
 		Node: n.self.ID, Home: n.homeGroup(), Groups: n.groupsHere, Table: n.table.Load,

@@ -104,7 +104,7 @@ func (n *running) confirm(ctx context.Context, epoch uint64) (missing []string) 
 			continue
 		}
 		all.Go(func() {
-			if _, err := n.peers.Ask(ctx, node.ID, "follow", strconv.AppendUint(nil, epoch, 10)); err != nil {
+			if _, err := n.peers.Call(ctx, node.ID, "follow", strconv.AppendUint(nil, epoch, 10)); err != nil {
 				n.log.Warn("a node has not confirmed a changed setting: it applies it when it has the entry", "other", node.ID, "error", err)
 				mu.Lock()
 				defer mu.Unlock()

@@ -99,14 +99,14 @@ func (n *Node) watchClocks() {
 // readClocks reads the clocks of all nodes.
 func (n *Node) readClocks() {
 	n.readOwnClock()
-	rpc.AskAll(n.peers, func(ctx context.Context, node string) (a clock.Answer, err error) {
+	rpc.CallAll(n.peers, func(ctx context.Context, node string) (a clock.Answer, err error) {
 		if node == n.self.ID {
 			return a, nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, rpc.Timeout/2) // a late answer says little
 		defer cancel()
 		asked := n.cfg.Uptime()
-		if a, err = rpc.AskJSON[clock.Answer](ctx, n.peers, node, "clock", nil); err == nil {
+		if a, err = rpc.CallJSON[clock.Answer](ctx, n.peers, node, "clock", nil); err == nil {
 			n.clocks.Heard(node, a, asked)
 		}
 		return a, err

@@ -44,11 +44,11 @@ func (c *Commands) measureTrips() trips {
 		return nil
 	}
 	t := trips{}
-	for from, answer := range rpc.AskAll(c.Peers, func(ctx context.Context, node string) (map[string]time.Duration, error) {
+	for from, answer := range rpc.CallAll(c.Peers, func(ctx context.Context, node string) (map[string]time.Duration, error) {
 		if !slices.Contains(nodes, node) {
 			return nil, nil
 		}
-		return rpc.AskJSON[map[string]time.Duration](ctx, c.Peers, node, "trips", nodes)
+		return rpc.CallJSON[map[string]time.Duration](ctx, c.Peers, node, "trips", nodes)
 	}) {
 		for to, took := range answer {
 			pair := between(state.Node(from).Region, state.Node(to).Region)
@@ -75,7 +75,7 @@ func (c *Commands) tripsTo(nodes []string) map[string]time.Duration {
 		measuring.Go(func() {
 			for range attempts {
 				began := time.Now()
-				if _, err := c.Peers.Ask(ctx, id, "features", nil); err != nil {
+				if _, err := c.Peers.Call(ctx, id, "features", nil); err != nil {
 					return
 				}
 				mu.Lock()

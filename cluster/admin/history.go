@@ -20,7 +20,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 		}
 		since = n
 	}
-	answers := rpc.AskAllJSON[metrics.History](c.Peers, "history", since)
+	answers := rpc.CallAllJSON[metrics.History](c.Peers, "history", since)
 	var list []resp.Value
 	for _, node := range c.Nodes() {
 		h, answered := answers[node.ID]

@@ -47,7 +47,7 @@ func (c *Commands) locality() locality {
 			to[name][region] += count
 		}
 	}
-	for id, u := range rpc.AskAllJSON[usage](c.Peers, "usage", nil) {
+	for id, u := range rpc.CallAllJSON[usage](c.Peers, "usage", nil) {
 		if node := l.state.Node(id); node != nil {
 			add(l.calls, u.Groups, node.Region)
 			add(l.samples, u.Prefixes, node.Region)

@@ -48,7 +48,7 @@ func (c *Commands) answerMirror(q mirrorQuery) mirrorAnswer {
 // askMirrors asks all nodes. Nodes that do not answer, or are too old for the question, are missing
 // from the result.
 func (c *Commands) askMirrors(q mirrorQuery) map[string]mirrorAnswer {
-	return rpc.AskAllJSON[mirrorAnswer](c.Peers, "mirror", q)
+	return rpc.CallAllJSON[mirrorAnswer](c.Peers, "mirror", q)
 }
 
 // AnnounceMove makes the nodes of older releases resync their mirrors after a move. Other nodes notice a move by themselves.

@@ -118,8 +118,8 @@ func (c *Commands) Rows() []redisproto.Command {
 }
 
 // Answers returns the answers to what these commands ask other nodes.
-func (c *Commands) Answers() map[string]rpc.Answer {
-	return map[string]rpc.Answer{
+func (c *Commands) Answers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
 		// how many calls this node's clients have sent, by the groups that have their keys
 		"usage": rpc.JSON(func(struct{}) (usage, error) { return c.usage(), nil }),
 		// the last hour of this node, or what came after a Unix time

@@ -16,8 +16,8 @@ import (
 // Supported returns an error unless all nodes have confirmed that they know a command, and cannot go back to a release that does
 // not. A node that finds an unknown command in the log stops.
 func (s *Survey) Supported(command string) error {
-	know := rpc.AskAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
-		_, err := s.Peers.Ask(ctx, node, "knows", []byte(command))
+	know := rpc.CallAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
+		_, err := s.Peers.Call(ctx, node, "knows", []byte(command))
 		return struct{}{}, err
 	})
 	state := s.State.Load()

@@ -49,8 +49,8 @@ type GroupView struct {
 }
 
 // Answers returns the answers to what a survey asks other nodes.
-func (s *Survey) Answers() map[string]rpc.Answer {
-	return map[string]rpc.Answer{
+func (s *Survey) Answers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
 		// the state of the replicas here
 		"status": rpc.JSON(func(struct{}) ([]group.Status, error) { return s.Here(), nil }),
 		// an error if this node does not know a command
@@ -63,7 +63,7 @@ func (s *Survey) Node(ctx context.Context, node string) (all []group.Status, err
 	if node == s.Peers.Self {
 		all = s.Here()
 	} else {
-		if all, err = rpc.AskJSON[[]group.Status](ctx, s.Peers, node, "status", nil); err != nil {
+		if all, err = rpc.CallJSON[[]group.Status](ctx, s.Peers, node, "status", nil); err != nil {
 			return nil, err
 		}
 	}
@@ -72,7 +72,7 @@ func (s *Survey) Node(ctx context.Context, node string) (all []group.Status, err
 }
 
 // Nodes returns the state of each replica on the nodes that answer, by node.
-func (s *Survey) Nodes() map[string][]group.Status { return rpc.AskAll(s.Peers, s.Node) }
+func (s *Survey) Nodes() map[string][]group.Status { return rpc.CallAll(s.Peers, s.Node) }
 
 // Groups returns the state of all groups.
 func (s *Survey) Groups() []GroupView {

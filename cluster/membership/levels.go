@@ -32,14 +32,14 @@ func (m *Membership) Supported(lost string) int {
 
 // Levels asks the nodes for the feature levels that they support. The lost node is not asked.
 func (m *Membership) Levels(lost string) metadata.FeatureLevels {
-	return rpc.AskAll(m.Peers, func(ctx context.Context, node string) (int, error) {
+	return rpc.CallAll(m.Peers, func(ctx context.Context, node string) (int, error) {
 		switch node {
 		case lost:
 			return 0, metadata.ErrNotUp
 		case m.Self().ID:
 			return system.Features, nil
 		}
-		out, err := m.Peers.Ask(ctx, node, "features", nil)
+		out, err := m.Peers.Call(ctx, node, "features", nil)
 		if err != nil {
 			return 0, err
 		}

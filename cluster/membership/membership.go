@@ -56,14 +56,14 @@ type Membership struct {
 }
 
 // Answers has what this node answers other nodes.
-func (m *Membership) Answers() map[string]rpc.Answer {
-	return map[string]rpc.Answer{
+func (m *Membership) Answers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
 		// the feature level that this node supports
 		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, system.Features, 10), nil },
 		// where the log of a replica ends
 		"end": m.endOf,
 		// stores the position that the other node reports
-		"position": rpc.Try(func(s statement) error {
+		"position": rpc.Action(func(s statement) error {
 			m.Positions.note(s)
 			m.catchUp(s)
 			return nil

@@ -37,8 +37,8 @@ type Survivor struct {
 // survivors asks all nodes for their replicas of a group. It returns those that answer, the one with the
 // latest entries first, and the nodes that do not answer. Without any replica, it returns an error.
 func (m *Membership) survivors(name string) (list []Survivor, silent []string, err error) {
-	answers := rpc.AskAll(m.Peers, func(ctx context.Context, node string) (e end, err error) {
-		out, err := m.Peers.Ask(ctx, node, "end", []byte(name))
+	answers := rpc.CallAll(m.Peers, func(ctx context.Context, node string) (e end, err error) {
+		out, err := m.Peers.Call(ctx, node, "end", []byte(name))
 		if err != nil {
 			return e, err
 		}
@@ -157,7 +157,7 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 	if err != nil {
 		return err
 	}
-	out, err := m.Peers.Ask(ctx, from.Node, "rescue", in)
+	out, err := m.Peers.Call(ctx, from.Node, "rescue", in)
 	if err == nil && len(out) > 0 {
 		err = errors.New(string(out))
 	}

@@ -79,7 +79,7 @@ func (m *Membership) tell(ctx context.Context, told map[string]reach) {
 			continue
 		}
 		telling.Go(func() {
-			if _, err := m.Peers.Ask(ctx, node.ID, "position", text); err == nil {
+			if _, err := m.Peers.Call(ctx, node.ID, "position", text); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				told[node.ID] = now

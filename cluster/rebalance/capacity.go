@@ -49,7 +49,7 @@ func (m *Moves) sizesFrom(ctx context.Context, s *system.State, from string) (ma
 	answers := make(chan map[string]int64, len(nodes))
 	for _, node := range nodes {
 		go func() {
-			sizes, _ := rpc.AskJSON[map[string]int64](ctx, m.Peers, node, "move-sizes", q)
+			sizes, _ := rpc.CallJSON[map[string]int64](ctx, m.Peers, node, "move-sizes", q)
 			answers <- sizes
 		}()
 	}

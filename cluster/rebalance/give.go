@@ -70,7 +70,7 @@ func (l *Lead) askToHandOver(leader string, t transfer) error {
 	if err != nil {
 		return err
 	}
-	if out, err := l.Peers.Ask(ctx, leader, "transfer", in); err == nil && len(out) > 0 {
+	if out, err := l.Peers.Call(ctx, leader, "transfer", in); err == nil && len(out) > 0 {
 		return errors.New(string(out))
 	}
 	return nil

@@ -43,10 +43,10 @@ const (
 )
 
 // Answers has what this node answers other nodes.
-func (l *Lead) Answers() map[string]rpc.Answer {
-	return map[string]rpc.Answer{
+func (l *Lead) Answers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
 		// transfers the leadership of a group
-		"transfer": rpc.Try(l.answerTransfer),
+		"transfer": rpc.Action(l.answerTransfer),
 	}
 }
 

@@ -52,8 +52,8 @@ func (m *Moves) askLeaders(ctx context.Context, move uint64) Progress {
 }
 
 // Answers returns the handlers of the RPCs about moves.
-func (m *Moves) Answers() map[string]rpc.Answer {
-	return map[string]rpc.Answer{
+func (m *Moves) Answers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
 		// the slots that groups have closed, as far as the replicas here know
 		"move-closed": rpc.JSON(func(struct{}) ([]fsm.Elsewhere, error) { return m.closedHere(), nil }),
 		// why this node does not get on with a move
@@ -77,7 +77,7 @@ func (m *Moves) followProgress() {
 			m.Tasks.Go(func() { // a node that does not answer must not delay the next round
 				ctx, cancel := context.WithTimeout(m.Tasks.Ctx, rpc.Timeout)
 				defer cancel()
-				closed, _ := rpc.AskJSON[[]fsm.Elsewhere](ctx, m.Peers, node, "move-closed", nil)
+				closed, _ := rpc.CallJSON[[]fsm.Elsewhere](ctx, m.Peers, node, "move-closed", nil)
 				for i := range closed {
 					m.Table.Load().Progress().Note(&closed[i])
 				}
@@ -129,11 +129,11 @@ func (m *Moves) stallsHere(move uint64) (reasons []string) {
 
 // Stalls asks some nodes why the groups that they lead do not get on with a move.
 func (m *Moves) Stalls(move uint64, leaders []string) (reasons []string) {
-	for _, some := range rpc.AskAll(m.Peers, func(ctx context.Context, node string) ([]string, error) {
+	for _, some := range rpc.CallAll(m.Peers, func(ctx context.Context, node string) ([]string, error) {
 		if !slices.Contains(leaders, node) {
 			return nil, nil
 		}
-		return rpc.AskJSON[[]string](ctx, m.Peers, node, "move-stalls", move)
+		return rpc.CallJSON[[]string](ctx, m.Peers, node, "move-stalls", move)
 	}) {
 		reasons = append(reasons, some...)
 	}

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// Answer answers one kind of question.
-type Answer func(in []byte) (out []byte, err error)
+// Handler answers one kind of question.
+type Handler func(in []byte) (out []byte, err error)
 
 // JSON makes an answer of a function whose argument and result are sent as JSON.
-func JSON[Q, A any](f func(Q) (A, error)) Answer {
+func JSON[Q, A any](f func(Q) (A, error)) Handler {
 	return func(in []byte) ([]byte, error) {
 		var q Q
 		if len(in) > 0 {
@@ -30,8 +30,8 @@ func JSON[Q, A any](f func(Q) (A, error)) Answer {
 	}
 }
 
-// Try makes an answer of a function that does something for another node. The answer is empty, or says why it was not done.
-func Try[Q any](f func(Q) error) Answer {
+// Action makes an answer of a function that does something for another node. The answer is empty, or says why it was not done.
+func Action[Q any](f func(Q) error) Handler {
 	return func(in []byte) ([]byte, error) {
 		var q Q
 		if err := json.Unmarshal(in, &q); err != nil {
@@ -51,13 +51,13 @@ type Peers struct {
 	Nodes func() []string // the ids of all nodes
 	// Send sends a question to another node.
 	Send    func(ctx context.Context, node, question string, in []byte) ([]byte, error)
-	answers map[string]Answer
+	answers map[string]Handler
 }
 
-// Answers adds answers by the names of their questions. Call it before other nodes can ask.
-func (p *Peers) Answers(answers map[string]Answer) {
+// Register adds answers by the names of their questions. Call it before other nodes can ask.
+func (p *Peers) Register(answers map[string]Handler) {
 	if p.answers == nil {
-		p.answers = map[string]Answer{}
+		p.answers = map[string]Handler{}
 	}
 	for question, a := range answers {
 		if p.answers[question] != nil {
@@ -76,23 +76,23 @@ func (p *Peers) Answer(question string, in []byte) ([]byte, error) {
 	return a(in)
 }
 
-// Ask asks a node, which may be this one.
-func (p *Peers) Ask(ctx context.Context, node, question string, in []byte) ([]byte, error) {
+// Call asks a node, which may be this one.
+func (p *Peers) Call(ctx context.Context, node, question string, in []byte) ([]byte, error) {
 	if node == p.Self {
 		return p.Answer(question, in)
 	}
 	return p.Send(ctx, node, question, in)
 }
 
-// AskJSON does the same for a question whose text and answer are sent as JSON. q is nil if the question has no text.
-func AskJSON[A any](ctx context.Context, p *Peers, node, question string, q any) (a A, err error) {
+// CallJSON does the same for a question whose text and answer are sent as JSON. q is nil if the question has no text.
+func CallJSON[A any](ctx context.Context, p *Peers, node, question string, q any) (a A, err error) {
 	var in []byte
 	if q != nil {
 		if in, err = json.Marshal(q); err != nil {
 			return a, err
 		}
 	}
-	out, err := p.Ask(ctx, node, question, in)
+	out, err := p.Call(ctx, node, question, in)
 	if err != nil {
 		return a, err
 	}
@@ -102,8 +102,8 @@ func AskJSON[A any](ctx context.Context, p *Peers, node, question string, q any)
 // Timeout is how long a node waits for the answer of another one.
 const Timeout = 2 * time.Second
 
-// AskAll calls a function for all nodes at once, which asks the node. It returns the answers that arrive in time, by node.
-func AskAll[A any](p *Peers, ask func(ctx context.Context, node string) (A, error)) map[string]A {
+// CallAll calls a function for all nodes at once, which asks the node. It returns the answers that arrive in time, by node.
+func CallAll[A any](p *Peers, ask func(ctx context.Context, node string) (A, error)) map[string]A {
 	ctx, cancel := context.WithTimeout(p.Ctx, Timeout)
 	defer cancel()
 	answers := map[string]A{}
@@ -122,7 +122,7 @@ func AskAll[A any](p *Peers, ask func(ctx context.Context, node string) (A, erro
 	return answers
 }
 
-// AskAllJSON asks all nodes the same question, whose text and answer are sent as JSON.
-func AskAllJSON[A any](p *Peers, question string, q any) map[string]A {
-	return AskAll(p, func(ctx context.Context, node string) (A, error) { return AskJSON[A](ctx, p, node, question, q) })
+// CallAllJSON asks all nodes the same question, whose text and answer are sent as JSON.
+func CallAllJSON[A any](p *Peers, question string, q any) map[string]A {
+	return CallAll(p, func(ctx context.Context, node string) (A, error) { return CallJSON[A](ctx, p, node, question, q) })
 }

@@ -59,8 +59,8 @@ func (c *Commands) Row() redisproto.Command {
 }
 
 // Answers returns the answers to what these commands ask other nodes.
-func (c *Commands) Answers() map[string]rpc.Answer {
-	return map[string]rpc.Answer{
+func (c *Commands) Answers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
 		// the function that has run for longest here
 		"function": rpc.JSON(func(struct{}) (runningFunction, error) { return c.longest(), nil }),
 	}

@@ -39,7 +39,7 @@ func (c *Commands) longest() (longest runningFunction) {
 
 // FUNCTION STATS
 func (c *Commands) stats(*redisproto.Client, [][]byte) resp.Value {
-	answers := rpc.AskAllJSON[runningFunction](c.Peers, "function", nil)
+	answers := rpc.CallAllJSON[runningFunction](c.Peers, "function", nil)
 	var longest runningFunction
 	for _, f := range answers {
 		if f.Name != "" && (longest.Name == "" || f.Ms > longest.Ms) {

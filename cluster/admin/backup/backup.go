@@ -68,6 +68,6 @@ func (c *Commands) Rows() []redisproto.Command {
 }
 
 // Answers returns the answers to what these commands ask other nodes.
-func (c *Commands) Answers() map[string]rpc.Answer {
-	return map[string]rpc.Answer{"backup": c.answer} // a block of a backup, or closes its reader
+func (c *Commands) Answers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{"backup": c.answer} // a block of a backup, or closes its reader
 }

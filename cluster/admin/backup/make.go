@@ -60,7 +60,7 @@ func (c *Commands) ask(reader string, number int) resp.Value {
 	if err != nil {
 		return resp.ErrInternal
 	}
-	block, err := c.Peers.Ask(c.Peers.Ctx, node, "backup", in)
+	block, err := c.Peers.Call(c.Peers.Ctx, node, "backup", in)
 	switch {
 	case err != nil:
 		return resp.Err(fmt.Sprintf("ERR the content of the group for this backup is not on node %q any more: it was not read for a minute, or the node is down or has restarted", node))
