@@ -35,7 +35,7 @@ type clockRef struct {
 // noteClock updates g.clockRef after an entry was applied that moved the cluster clock or held
 // requests. The group's lock is held.
 func (g *Group) noteClock(index uint64) {
-	g.clockRef = clockRef{came: g.store.storedTime(index), index: index}
+	g.clockRef = clockRef{came: g.raft.ArrivalTime(index), index: index}
 }
 
 // Pulse is what a replica answers when the leader asks for the replica's term, clock and disk
@@ -60,7 +60,7 @@ type Pulse struct {
 func (g *Group) Pulse(promise bool) Pulse {
 	var promised time.Duration
 	if promise && g.cfg.Promise > 0 {
-		promised = g.promise.give(g.cfg.Promise) // before the term is read
+		promised = g.raft.GrantLease(g.cfg.Promise) // before the term is read
 	}
 	p := Pulse{Promise: promised, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	g.mu.RLock()

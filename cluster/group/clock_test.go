@@ -196,9 +196,7 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if err := first.Transfer(ctx, second); err != nil {
-			t.Fatal(err)
-		}
+		must(t, first.Transfer(ctx, second))
 		n := r.leader(first.name)
 		right(n)
 		time.Sleep(2 * clockEvery)
@@ -224,9 +222,7 @@ func TestTimeOfAnotherReplicaCounts(t *testing.T) {
 		if n.name == "n3" {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
-			if err := n.Transfer(ctx, "n1"); err != nil {
-				t.Fatal(err)
-			}
+			must(t, n.Transfer(ctx, "n1"))
 			n = r.leader("n3")
 		}
 		r.wait("the end of the lock", func() bool {

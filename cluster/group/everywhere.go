@@ -144,7 +144,7 @@ func (g *Group) Told(b []byte, done func(answer []byte, err error)) {
 	switch m := message.(type) {
 	case everywhere.Announcement:
 		g.holder.lease.Learn(m)
-		g.inbox.learn(m)
+		g.raft.NotifyCommitted(m.Term, m.Index)
 		done(everywhere.AppendAck(nil, g.holder.id), nil)
 	case everywhere.Request:
 		g.grantLease(m, done)

@@ -54,6 +54,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/raftshim"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -113,14 +114,9 @@ type Proposal struct {
 
 // Group is one replica of a Raft group.
 type Group struct {
-	cfg      Config
-	log      *slog.Logger
-	raft     *raft.Raft
-	trans    *raft.NetworkTransport
-	inbox    *inbox
-	store    *watchedStore
-	asyncLog *asyncLog // between retained and store: writes entries while raft sends them
-	retained *retained // the log store that raft uses
+	cfg  Config
+	log  *slog.Logger
+	raft *raftshim.Raft
 
 	mu       sync.RWMutex // guards machine and clockRef; Apply, Snapshot and Restore hold it for writing
 	machine  *fsm.Machine
@@ -153,14 +149,12 @@ type Group struct {
 	transferring atomic.Bool
 	// followed is true if another node has been leader since this replica started.
 	followed atomic.Bool
-	promise  promise
 	lease    lease
 	holder   leaseholder
 	// heard is true if this replica has seen a leader since it started. Until then the election timeout is that of
 	// [Timing.First], then that in election, in ns.
 	heard    atomic.Bool
 	election atomic.Int64
-	ended    chan struct{} // has a token when a connection from another replica has ended
 
 	nextDeadline atomic.Int64 // the earliest deadline of a key on the cluster clock, 0 for none
 	armedFor     atomic.Int64 // the deadline for which the proposer's timer is set
@@ -182,7 +176,7 @@ func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
 		clockRef: clockRef{came: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), inFlight: make(chan struct{}, maxInFlight), leader: newLeaderWatch(), members: make(chan struct{}, 1),
-		keeper: newKeeper(), tally: newTally(), rounds: rounds{quick: map[string]uint64{}}, ended: make(chan struct{}, 1),
+		keeper: newKeeper(), tally: newTally(), rounds: rounds{quick: map[string]uint64{}},
 		census: census{wanted: make(chan struct{}, 1)},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)
@@ -214,17 +208,16 @@ func Open(cfg Config) (*Group, error) {
 		started := time.Now()
 		g.cfg.Uptime = func() time.Duration { return time.Since(started) }
 	}
-	g.promise.uptime = g.cfg.Uptime
 	g.holder.init()
-	if cfg.Promised > 0 {
-		g.promise.until = g.cfg.Uptime() + cfg.Promised
-	}
-	g.store = watch(cfg.Storage, cfg.Timing.DiskStall, g.cfg.Space, g.fatal)
-	g.store.took = cfg.Timers.LogWrite
-
-	if err := g.openRaft(); err != nil {
+	g.raft = raftshim.New(raftshim.Config{
+		Storage: cfg.Storage, Stream: cfg.Stream, Servers: cfg.Servers, RPCTimeout: cfg.Timing.RPC, DiskStall: cfg.Timing.DiskStall,
+		Space: g.cfg.Space, PeerSpace: g.voterSpace, Essential: opensTerm, CheckPosition: cfg.Admit,
+		Uptime: g.cfg.Uptime, PriorGrant: cfg.Promised, Fatal: g.fatal, Log: g.log,
+		LogWritten: func(began time.Time) { observe(cfg.Timers.LogWrite, began) },
+	})
+	if err := g.raft.Start(g.stopped, g.raftConfig(), (*raftFSM)(g)); err != nil {
 		g.stop()
-		g.store.close()
+		g.raft.Close()
 		return nil, fmt.Errorf("group %s: %w", cfg.Name, err)
 	}
 	g.logEnds.begin(g.raft.LastIndex())
@@ -240,109 +233,6 @@ func Open(cfg Config) (*Group, error) {
 	return g, nil
 }
 
-// openRaft starts the raft library. On some kinds of damaged storage the library panics. openRaft
-// then returns the panic as an error.
-func (g *Group) openRaft() (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = storage.Damaged(g.cfg.Storage.Path, fmt.Errorf("%v", p))
-		}
-		if err != nil && g.trans != nil {
-			g.trans.Close()
-		}
-	}()
-	conf := g.raftConfig()
-	logger := storage.NewLogger(g.stopped, g.log)
-	conf.Logger = logger
-	g.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: patient{hangups{g.cfg.Stream, g.ended}}, MaxPool: pooledConnections, Timeout: g.cfg.Timing.RPC,
-		// The limit of one message in flight turns off raft's pipeline. With the pipeline, one failed
-		// append can block a follower for ever (hashicorp/raft#612).
-		MaxRPCsInFlight: 1, Logger: logger, ServerAddressProvider: idAsAddress{},
-	})
-	stores := g.store
-	g.asyncLog = &asyncLog{watchedStore: stores}
-	logs := newOutlines(&logCache{LogStore: g.asyncLog})
-	g.retained = &retained{outlines: logs, space: g.cfg.Space, needs: map[raft.ServerID]need{}, answered: map[raft.ServerID]time.Time{}}
-	g.inbox = newInbox(g.trans.Consumer(), stores, logs, &g.promise)
-	if err = g.checkPosition(); err == nil {
-		err = g.bootstrap(conf)
-	}
-	if err == nil {
-		trans := transport{NetworkTransport: g.trans, inbox: g.inbox, store: g.asyncLog, log: g.retained, space: g.voterSpace, promise: &g.promise, stopped: g.stopped.Done()}
-		g.raft, err = raft.NewRaft(conf, (*raftFSM)(g), g.retained, g.asyncLog, stores.snapshots, trans)
-	}
-	if err != nil {
-		if unread := stores.unreadable; unread != nil {
-			return storage.Damaged(g.cfg.Storage.Path, fmt.Errorf("%w: %w", err, unread))
-		}
-		return fmt.Errorf("%s: %w", g.cfg.Storage.Path, err)
-	}
-	if err := g.finishInstall(logs); err != nil {
-		return errors.Join(fmt.Errorf("%s: %w", g.cfg.Storage.Path, err), g.raft.Shutdown().Error())
-	}
-	stores.raftRunning.Store(true)
-	g.asyncLog.raft.Store(g.raft)
-	go g.inbox.run(g.raft, g.header())
-	return nil
-}
-
-// checkPosition passes the last vote on the disk, and the term and index of the last entry, to
-// Config.Admit. If Admit returns an error, the replica is not opened.
-func (g *Group) checkPosition() error {
-	if g.cfg.Admit == nil {
-		return nil
-	}
-	p, err := g.store.position()
-	if err != nil {
-		return err
-	}
-	return g.cfg.Admit(p)
-}
-
-// finishInstall removes the part of the log that contradicts the snapshot that raft has restored.
-// This is the last step of the installation of a snapshot, and a crash may have come before it. The
-// restored snapshot need not be the newest on the disk. Raft must not have received any message
-// yet.
-func (g *Group) finishInstall(logs raft.LogStore) error {
-	list, err := g.store.snapshots.List()
-	if err != nil {
-		return err
-	}
-	for _, s := range list {
-		if s.Index == g.raft.AppliedIndex() {
-			return dropContradicting(logs, s.Index, s.Term)
-		}
-	}
-	return nil
-}
-
-// bootstrap writes the first configuration of the group into empty storage.
-func (g *Group) bootstrap(conf *raft.Config) error {
-	s := g.store
-	first := raft.Configuration{Servers: g.cfg.Servers}
-	has, err := raft.HasExistingState(s, s, s.snapshots)
-	if err != nil {
-		return err
-	}
-	if !has && len(first.Servers) == 0 {
-		return nil
-	}
-	if !has {
-		return raft.BootstrapCluster(conf, s, s, s.snapshots, g.trans, first)
-	}
-	if last, err := s.LastIndex(); err != nil || last > 0 || len(first.Servers) == 0 {
-		return err
-	}
-	if list, err := s.snapshots.List(); err != nil || len(list) > 0 {
-		return err
-	}
-	// A crash interrupted BootstrapCluster between its two writes: the term is stored, but the first
-	// entry is not. Without this entry the replica would never ask for votes. So write the entry
-	// here. It is the same on all replicas.
-	return s.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(first)})
-}
-
 func (g *Group) raftConfig() *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(g.cfg.Replica)
@@ -350,7 +240,6 @@ func (g *Group) raftConfig() *raft.Config {
 	conf.HeartbeatTimeout = g.cfg.Timing.First // until watchLeader has seen a leader
 	conf.ElectionTimeout = g.cfg.Timing.First
 	conf.LeaderLeaseTimeout = min(g.cfg.Timing.Lease, g.cfg.Timing.Election)
-	conf.MaxAppendEntries = maxAppendEntries
 	// Turn off raft's own rule for snapshots, because it counts only entries. The rule in
 	// snapshots.go replaces it.
 	conf.SnapshotThreshold, conf.SnapshotInterval = math.MaxInt64, time.Hour
@@ -367,14 +256,6 @@ func (g *Group) reload(change func(*raft.ReloadableConfig)) {
 	if err := g.raft.ReloadConfig(conf); err != nil {
 		g.log.Error("raft rejected its configuration, which is a bug in phonond", "error", err)
 	}
-}
-
-// idAsAddress makes raft use a replica's id as the replica's address. When raft connects to a
-// replica, package mux finds the real address of the node.
-type idAsAddress struct{}
-
-func (idAsAddress) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	return raft.ServerAddress(id), nil
 }
 
 // Name returns the group's name.
@@ -419,21 +300,17 @@ func (g *Group) Drain() {
 // If the replica is leader, call [Group.Transfer] first. Otherwise the group has no leader until
 // the other replicas notice. Also close the connections between nodes first, because Close waits
 // for raft's goroutines, and these wait for answers on the connections.
-func (g *Group) Close() error { return errors.Join(g.halt(), g.store.close()) }
+func (g *Group) Close() error { return errors.Join(g.halt(), g.raft.Close()) }
 
 // Isolate ends the replica's part in the group: it acknowledges no more entries and gives no votes. Only Close and Succeed may
 // follow.
-func (g *Group) Isolate() { g.trans.Close() }
+func (g *Group) Isolate() { g.raft.Disconnect() }
 
 // halt stops everything but the storage.
 func (g *Group) halt() error {
 	g.Drain()
-	g.trans.Close() // else Raft would wait for connections to nodes that do not answer
-	err := g.raft.Shutdown().Error()
-	g.progress.end(ErrStopped)
-	g.inbox.close()
-	g.asyncLog.flush()
-	return err
+	defer g.progress.end(ErrStopped)
+	return g.raft.Stop()
 }
 
 // Read answers calls that only read, in order, from the present state of this replica. The caller

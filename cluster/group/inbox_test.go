@@ -3,48 +3,13 @@ package group
 import (
 	"bytes"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
-	"phonond/cluster/storage"
-
 	"github.com/hashicorp/raft"
-)
 
-// TestCutApplied: entries that the replica has applied are cut from a message of the leader. Raft would
-// look them up in its log, from which they may be deleted.
-func TestCutApplied(t *testing.T) {
-	for _, tc := range []struct {
-		prev, last, commit, applied  uint64
-		wantPrev, wantFirst, wantTop uint64 // 0 means no entry
-		wantCommit                   uint64
-	}{
-		{prev: 10, last: 12, commit: 11, applied: 9, wantPrev: 10, wantFirst: 11, wantTop: 12, wantCommit: 11},
-		{prev: 10, last: 12, commit: 11, applied: 10, wantFirst: 11, wantTop: 12, wantCommit: 11},
-		{prev: 10, last: 12, commit: 11, applied: 11, wantFirst: 12, wantTop: 12, wantCommit: 11},
-		{prev: 10, last: 12, commit: 11, applied: 12, wantCommit: 11},
-		{prev: 10, last: 12, commit: 20, applied: 30, wantCommit: 12},
-		{prev: 10, last: 12, commit: 20, applied: 5, wantPrev: 10, wantFirst: 11, wantTop: 12, wantCommit: 12},
-		{prev: 10, last: 10, commit: 20, applied: 5, wantPrev: 10, wantCommit: 10},
-		{prev: 0, last: 2, commit: 2, applied: 0, wantFirst: 1, wantTop: 2, wantCommit: 2},
-		{applied: 7}, // a heartbeat
-	} {
-		req := &raft.AppendEntriesRequest{PrevLogEntry: tc.prev, PrevLogTerm: min(tc.prev, 3), LeaderCommitIndex: tc.commit}
-		for i := tc.prev + 1; i <= tc.last; i++ {
-			req.Entries = append(req.Entries, &raft.Log{Index: i, Term: 3})
-		}
-		cutApplied(req, tc.applied)
-		var first, top uint64
-		if n := len(req.Entries); n > 0 {
-			first, top = req.Entries[0].Index, req.Entries[n-1].Index
-		}
-		if req.PrevLogEntry != tc.wantPrev || req.PrevLogTerm != min(tc.wantPrev, 3) || first != tc.wantFirst || top != tc.wantTop || req.LeaderCommitIndex != tc.wantCommit {
-			t.Errorf("%+v became %d of term %d, then %d to %d, commit %d",
-				tc, req.PrevLogEntry, req.PrevLogTerm, first, top, req.LeaderCommitIndex)
-		}
-	}
-}
+	"phonond/cluster/storage"
+)
 
 // send sends entries of a term to v, as v's leader. The entry before them has the same term.
 func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) raft.AppendEntriesResponse {
@@ -57,9 +22,7 @@ func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) r
 		req.Entries = append(req.Entries, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: v.firstEntry(term)})
 	}
 	var out raft.AppendEntriesResponse
-	if err := p.trans.AppendEntries("v", "v", req, &out); err != nil {
-		t.Fatal(err)
-	}
+	must(t, p.trans.AppendEntries("v", "v", req, &out))
 	return out
 }
 
@@ -72,9 +35,7 @@ func (p *peer) install(t *testing.T, term, index uint64, state *bytes.Buffer) ra
 		Configuration: raft.EncodeConfiguration(first), ConfigurationIndex: 1, Size: int64(state.Len()),
 	}
 	var out raft.InstallSnapshotResponse
-	if err := p.trans.InstallSnapshot("v", "v", req, &out, state); err != nil {
-		t.Fatal(err)
-	}
+	must(t, p.trans.InstallSnapshot("v", "v", req, &out, state))
 	return out
 }
 
@@ -121,56 +82,6 @@ func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
 		}
 		if bad := n.failures(); len(bad) > 0 {
 			t.Errorf("Fatal was called: %v", bad)
-		}
-	}, "v", "a", "b")
-}
-
-// TestFollowerThatStoredNothingIsNotOneThatDiffers: raft sends the same entries again to a follower
-// that could not store them, not older ones.
-func TestFollowerThatStoredNothingIsNotOneThatDiffers(t *testing.T) {
-	bubble(t, func(r *rig) {
-		n := r.open("v")
-		p := r.peer("a")
-		defer p.trans.Close()
-		trans := transport{NetworkTransport: n.trans, store: n.asyncLog, log: n.retained}
-		send := func(answer raft.AppendEntriesResponse) (args *raft.AppendEntriesRequest, out raft.AppendEntriesResponse, err error) {
-			go func() {
-				rpc := <-p.trans.Consumer()
-				rpc.Respond(&answer, nil)
-			}()
-			args = &raft.AppendEntriesRequest{Term: 7, PrevLogEntry: 9, Entries: []*raft.Log{{Index: 10}}}
-			err = trans.AppendEntries("a", "a", args, &out)
-			return args, out, err
-		}
-		for _, tc := range []struct {
-			answer raft.AppendEntriesResponse
-			again  bool
-		}{
-			{raft.AppendEntriesResponse{Term: 7, Success: true}, false},
-			{raft.AppendEntriesResponse{Term: 7}, true},
-			{raft.AppendEntriesResponse{Term: 7, NoRetryBackoff: true}, false},
-			{raft.AppendEntriesResponse{Term: 8}, false},
-		} {
-			began := time.Now()
-			args, out, err := send(tc.answer)
-			if err != nil {
-				t.Errorf("%+v: %v", tc.answer, err)
-			}
-			paused := time.Since(began) >= refusalPause
-			if nothing := out.Success && args.Entries == nil; paused != tc.again || nothing != tc.again || !nothing && out.Success != tc.answer.Success {
-				t.Errorf("%+v: after a pause: %v; raft takes it for %+v to %d entries", tc.answer, paused, out, len(args.Entries))
-			}
-		}
-		stopped := make(chan struct{})
-		close(stopped)
-		trans.stopped = stopped
-		if _, _, err := send(raft.AppendEntriesResponse{Term: 7}); err == nil {
-			t.Error("a group that stops sends again at once, and without end")
-		}
-		n.store.fail(errDisk)
-		var out raft.AppendEntriesResponse
-		if err := trans.AppendEntries("a", "a", &raft.AppendEntriesRequest{Term: 7}, &out); err == nil || !strings.Contains(err.Error(), errDisk.Error()) {
-			t.Errorf("a node that is ending sends: %v", err)
 		}
 	}, "v", "a", "b")
 }
@@ -229,7 +140,7 @@ func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 // TestSnapshotReplacesALogThatDiffers: entries that contradict a snapshot are deleted up to its
 // index, and replaced after it. A log that agrees with the snapshot stays.
 func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
-	onStores(t, func(t *testing.T, kind string, _ func(string) (*storage.Storage, error)) {
+	onStores(t, func(t *testing.T, kind string) {
 		const term, committed, last = 1 << 20, 20, 30
 		for _, tc := range []struct {
 			at    uint64 // the snapshot's last entry
@@ -259,7 +170,7 @@ func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
 						if out := p.install(t, now, tc.at, &state); !out.Success {
 							t.Fatalf("the snapshot: %+v", out)
 						}
-						if first, _ := n.store.FirstIndex(); first != tc.first {
+						if first, _ := n.cfg.Storage.Logs.FirstIndex(); first != tc.first {
 							t.Errorf("the log begins with entry %d", first)
 						}
 						if restart {

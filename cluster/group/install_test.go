@@ -12,9 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/storage"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/group/raftshim"
+	"phonond/cluster/storage"
 )
 
 // slowSnapshots needs some time for each part of a snapshot that it writes.
@@ -65,7 +66,7 @@ func installing(t *testing.T, test func(r *rig, leader, installs *replica, s *sl
 		for i := range 100 {
 			n.must("SET", "k", fmt.Sprint(i))
 		}
-		time.Sleep(needTime) // the leader keeps no log for this follower any more
+		time.Sleep(raftshim.RetentionTime) // the leader keeps no log for this follower any more
 		must(t, n.Snapshot())
 		s := &slowSnapshots{part: time.Second}
 		slow[away] = s
@@ -220,24 +221,4 @@ func TestStartThatIsGivenUpDoesNotReadTheSnapshot(t *testing.T) {
 			t.Errorf("Open took %v", took)
 		}
 	}, "v")
-}
-
-// TestLargeSnapshotIsSyncedOnItsWay: a single sync at the end would take as long as the disk needs
-// for the whole snapshot.
-func TestLargeSnapshotIsSyncedOnItsWay(t *testing.T) {
-	dir := t.TempDir()
-	files, err := storage.OpenSnapshots(dir, slog.New(slog.DiscardHandler))
-	must(t, err)
-	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Minute, storage.UnlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
-	sink, err := w.snapshots.Create(raft.SnapshotVersionMax, 7, 1, raft.Configuration{}, 1, nil)
-	must(t, err)
-	part := make([]byte, syncStep/4)
-	for range syncStep/len(part) + 1 {
-		_, err := sink.Write(part)
-		must(t, err)
-	}
-	if left := sink.(*watchedSink).dirty; left != len(part) {
-		t.Errorf("%d bytes are left to the end", left)
-	}
-	must(t, sink.Close())
 }

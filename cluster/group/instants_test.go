@@ -108,9 +108,7 @@ func TestTimeStandsStillInATransactionOnly(t *testing.T) {
 				read <- at
 			})
 			replies, err := (<-read).Read([]command.Call{call("TIME"), call("TIME")})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			for _, reply := range replies {
 				later(toldBy(reply))
 			}

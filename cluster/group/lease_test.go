@@ -35,25 +35,6 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 	}
 }
 
-// TestPromiseDuringAVote: while raft decides about a vote, it still has the old term. A promise given then would be broken.
-func TestPromiseDuringAVote(t *testing.T) {
-	now := time.Duration(0)
-	p := promise{uptime: func() time.Duration { return now }}
-	if !p.decide(func() {
-		if d := p.give(time.Second); d != 0 {
-			t.Errorf("it promises %v while it votes", d)
-		}
-	}) {
-		t.Error("it may not vote without a promise")
-	}
-	if d := p.give(time.Second); d != time.Second || p.decide(func() { t.Error("it votes") }) || p.free() == nil {
-		t.Errorf("it promises %v, and may vote", d)
-	}
-	if now = time.Second; p.free() != nil || !p.decide(func() {}) {
-		t.Error("it may not vote after the promised time")
-	}
-}
-
 // TestLeaseEndsWithTheFollowers: the lease lasts no longer than promised, and begins again.
 func TestLeaseEndsWithTheFollowers(t *testing.T) {
 	bubble(t, func(r *rig) {

@@ -31,7 +31,7 @@ type applied struct {
 // Apply applies a committed entry. Raft calls Apply for one entry after the other.
 func (m *raftFSM) Apply(l *raft.Log) any {
 	g := (*Group)(m)
-	g.asyncLog.awaitCommitted(l.Index)
+	g.raft.AwaitDurable(l.Index)
 	done := g.apply(l)
 	if done != ErrStopped {
 		g.offerChanged()
@@ -42,7 +42,7 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 
 // decode returns the entry of a command, and the size of its data in the log.
 func (g *Group) decode(l *raft.Log) (e *fsm.Entry, size int, err error) {
-	whole, err := g.retained.whole(l)
+	whole, err := g.raft.Expand(l)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -54,7 +54,7 @@ func (g *Group) apply(l *raft.Log) any {
 	e, size, err := g.decode(l)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.failed.Load() || g.store.ending() != nil {
+	if g.failed.Load() || g.raft.Err() != nil {
 		return ErrStopped
 	}
 	var done applied

@@ -3,8 +3,6 @@ package group
 import (
 	"testing"
 
-	"github.com/hashicorp/raft"
-
 	"phonond/cluster/placement"
 )
 
@@ -28,29 +26,4 @@ func TestMembersAreSettled(t *testing.T) {
 		r.net.HealAll()
 		r.wait("the members are final again", func() bool { return r.leader().Status().Settled })
 	}, "a", "b", "c")
-}
-
-// TestVoteIsTakenWhenCommitted: a replica must not be the only one that has the entry which takes its vote.
-func TestVoteIsTakenWhenCommitted(t *testing.T) {
-	stopped := make(chan struct{})
-	close(stopped) // so that nothing waits
-	trans := transport{stopped: stopped}
-	members := func(suffrage raft.ServerSuffrage) []byte {
-		return raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b", Suffrage: suffrage}}})
-	}
-	for _, c := range []struct {
-		to        raft.ServerID
-		suffrage  raft.ServerSuffrage
-		committed uint64
-		sent      int
-	}{
-		{"b", raft.Nonvoter, 6, 1}, {"c", raft.Voter, 6, 1}, {"b", raft.Nonvoter, 7, 3}, {"b", raft.Voter, 6, 3}, {"a", raft.Nonvoter, 6, 3},
-	} {
-		args := &raft.AppendEntriesRequest{LeaderCommitIndex: c.committed, Entries: []*raft.Log{
-			{Index: 6, Type: raft.LogCommand}, {Index: 7, Type: raft.LogConfiguration, Data: members(c.suffrage)}, {Index: 8, Type: raft.LogCommand},
-		}}
-		if trans.withhold(c.to, args); len(args.Entries) != c.sent {
-			t.Errorf("%+v: %d entries are sent", c, len(args.Entries))
-		}
-	}
 }

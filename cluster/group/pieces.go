@@ -5,10 +5,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/group/raftshim"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
-
-	"github.com/hashicorp/raft"
 )
 
 // Larger requests than pieceBytes are written in pieces, one in each entry, besides other requests. So no entry takes long to write: others
@@ -21,7 +22,7 @@ const piecePace = 16 << 20
 
 // pieceFor returns how many bytes a piece has if a round trip to a majority of the voters takes so long.
 func pieceFor(trip time.Duration) int64 {
-	return min(max(int64(trip.Seconds()*piecePace), pieceBytes), maxMessageBytes)
+	return min(max(int64(trip.Seconds()*piecePace), pieceBytes), raftshim.MaxMessageBytes)
 }
 
 // pieceSize returns how many bytes the next piece has.

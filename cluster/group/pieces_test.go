@@ -6,22 +6,23 @@ import (
 	"testing"
 	"time"
 
-	"phonond/fsm"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/group/raftshim"
+	"phonond/fsm"
 )
 
 // longestEntry returns the size of the largest entry in a replica's log.
 func (n *replica) longestEntry() (most int) {
 	n.rig.t.Helper()
-	first, err1 := n.store.FirstIndex()
-	last, err2 := n.store.LastIndex()
+	first, err1 := n.cfg.Storage.Logs.FirstIndex()
+	last, err2 := n.cfg.Storage.Logs.LastIndex()
 	if err := errors.Join(err1, err2); err != nil {
 		n.rig.t.Fatal(err)
 	}
 	for i := first; i <= last; i++ {
 		var l raft.Log
-		if err := n.store.GetLog(i, &l); err != nil {
+		if err := n.cfg.Storage.Logs.GetLog(i, &l); err != nil {
 			n.rig.t.Fatal(err)
 		}
 		most = max(most, len(l.Data))
@@ -128,7 +129,7 @@ func TestFarMajorityGetsLargerPieces(t *testing.T) {
 			t.Errorf("60 MiB were written in %d pieces", pieces)
 		}
 	}, "a", "b", "c")
-	for trip, want := range map[time.Duration]int64{0: pieceBytes, time.Millisecond: pieceBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: maxMessageBytes} {
+	for trip, want := range map[time.Duration]int64{0: pieceBytes, time.Millisecond: pieceBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: raftshim.MaxMessageBytes} {
 		if got := pieceFor(trip); got != want {
 			t.Errorf("%v: %d bytes, want %d", trip, got, want)
 		}

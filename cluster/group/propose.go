@@ -5,9 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"phonond/fsm"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/group/raftshim"
+	"phonond/fsm"
 )
 
 const (
@@ -270,7 +271,7 @@ func raftError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout),
-		errors.Is(err, errNoRoom): // the entry was not written, and raft gave up the leadership
+		errors.Is(err, raftshim.ErrDiskFull): // the entry was not written, and raft gave up the leadership
 		return ErrNotLeader
 	}
 	return ErrUncertain

@@ -67,9 +67,7 @@ func TestEntriesAreBounded(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			q := newQueue(1 << 30)
 			for range tc.calls {
-				if err := q.addProposal(sized(tc.size, new([]error))); err != nil {
-					t.Fatal(err)
-				}
+				must(t, q.addProposal(sized(tc.size, new([]error))))
 			}
 			left := tc.calls
 			for first := true; left > 0; first = false {

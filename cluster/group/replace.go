@@ -2,7 +2,6 @@ package group
 
 import (
 	"errors"
-	"net"
 	"slices"
 	"syscall"
 	"time"
@@ -21,36 +20,6 @@ import (
 // An election is safe at any time, also if the old leader still works. It would lose the leadership, and clients would
 // notice a short pause.
 
-// hangups tells the group that a connection from another replica has ended.
-type hangups struct {
-	raft.StreamLayer
-	ended chan<- struct{}
-}
-
-func (h hangups) Accept() (net.Conn, error) {
-	c, err := h.StreamLayer.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return hangupConn{c, h.ended}, nil
-}
-
-type hangupConn struct {
-	net.Conn
-	ended chan<- struct{}
-}
-
-func (c hangupConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if err != nil {
-		select {
-		case c.ended <- struct{}{}:
-		default:
-		}
-	}
-	return n, err
-}
-
 const (
 	// probeTimeout is how long the system of a leader's machine has to refuse a connection.
 	probeTimeout = time.Second
@@ -65,7 +34,7 @@ const (
 func (g *Group) replaceLeader() {
 	for {
 		select {
-		case <-g.ended:
+		case <-g.raft.Hangups():
 		case <-g.stopped.Done():
 			return
 		}
@@ -89,7 +58,7 @@ func (g *Group) succeed(dead raft.ServerID, turn int, since time.Time) {
 		return
 	}
 	// A voter refuses its vote while it is bound by a promise to the old leader.
-	for left := g.promise.left(); left > 0; left = g.promise.left() {
+	for left := g.raft.GrantRemaining(); left > 0; left = g.raft.GrantRemaining() {
 		if !gone(left) {
 			return
 		}
@@ -101,7 +70,7 @@ func (g *Group) succeed(dead raft.ServerID, turn int, since time.Time) {
 		return
 	}
 	g.log.Info("the leader's process has ended: asking for votes", "leader", dead)
-	g.inbox.campaign()
+	g.raft.Campaign()
 	g.leaderless(dead, election/turns) // until raft has forgotten the old leader
 }
 

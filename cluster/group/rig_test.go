@@ -292,3 +292,10 @@ func (n *replica) get(key string) (resp.Value, error) {
 	}
 	return n.Read(oneCall("GET", key))[0], nil
 }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -27,9 +27,7 @@ func TestReplicaThatWasAwayGetsASnapshot(t *testing.T) {
 			n.must("SET", fmt.Sprintf("key-%d", i), "v")
 		}
 		time.Sleep(2 * snapshotPoll) // sizeLog has run
-		if err := n.Snapshot(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, n.Snapshot())
 		if first, _ := r.disks[n.name].FirstIndex(); first <= had+1 {
 			t.Fatalf("the leader still has entry %d, which the replica lacks", first)
 		}
@@ -62,9 +60,7 @@ func TestChangesInASnapshotAreNotKnown(t *testing.T) {
 		if changes.Len() != 1 || changes.Since() != 0 {
 			t.Fatalf("%d changes are known since %d", changes.Len(), changes.Since())
 		}
-		if err := n.Snapshot(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, n.Snapshot())
 		n.must("SET", "after", "2")
 		r.crash("v")
 		n = r.open("v")

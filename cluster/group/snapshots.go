@@ -78,7 +78,7 @@ func (g *Group) sizeLog(low bool) {
 		return
 	}
 	perEntry := max(g.stats.bytes.Load()/entries, 1)
-	g.retained.most.Store(uint64(g.cfg.Limits.CatchUpBytes / perEntry))
+	g.raft.SetMaxRetained(uint64(g.cfg.Limits.CatchUpBytes / perEntry))
 	trailing := min(max(uint64(g.cfg.Limits.TrailingBytes/perEntry), g.cfg.Limits.TrailingEntries), maxTrailing)
 	if low {
 		trailing = min(g.cfg.Limits.TrailingEntries, maxTrailing)

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/raftshim"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
 	"phonond/fsm"
@@ -33,24 +33,12 @@ func (e *NoSpaceError) Error() string {
 
 func (e *NoSpaceError) Unwrap() error { return ErrNoSpace }
 
-// errNoRoom is returned for a write that was refused before it began. The error wraps ENOSPC, so
-// [noRoom] treats it like the error of a full disk.
-var errNoRoom = fmt.Errorf("the write was refused, to keep some disk space free: %w", syscall.ENOSPC)
-
-// noRoom reports whether a write failed for want of space.
-func noRoom(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
 // The leader asks the voters for their free space at intervals of spaceEvery. An answer is valid
 // for spaceMaxAge.
 const (
 	spaceEvery  = time.Second
 	spaceMaxAge = 10 * time.Second
 )
-
-// logRoom returns about how much disk space an entry of n bytes takes in a log store.
-func logRoom(n int) uint64 { return uint64(n) + uint64(n)/8 + 512 }
 
 // reportedSpaces holds the latest answers of the voters about their disks.
 type reportedSpaces struct {
@@ -95,7 +83,7 @@ func (g *Group) watchSpace() {
 		}
 		g.judgeSpace()
 		if g.cfg.Space().Level == storage.SpaceOK {
-			if err := g.store.fillHoles(); err != nil && !unfilled {
+			if err := g.raft.Preallocate(); err != nil && !unfilled {
 				unfilled = true // log it only once
 				g.log.Warn("could not reserve disk space for votes: this node cannot vote when its disk is full", "error", err)
 			}
@@ -233,7 +221,7 @@ func (g *Group) admit(c *Proposal) error {
 	switch {
 	case why.level() == storage.SpaceFull, why.level() == storage.SpaceLow && g.grows(c):
 		return why
-	case logRoom(len(c.Request)) > mine.Room:
+	case raftshim.DiskUsage(len(c.Request)) > mine.Room:
 		why := &NoSpaceError{Level: storage.SpaceLow}
 		mine.Level = storage.SpaceLow // too low for this request
 		why.add(g.cfg.Replica, mine)
@@ -269,4 +257,11 @@ func (g *Group) voters() []string {
 // otherVoters returns the ids of the voters except this replica.
 func (g *Group) otherVoters() []string {
 	return slices.DeleteFunc(g.voters(), func(id string) bool { return id == g.cfg.Replica })
+}
+
+// opensTerm reports whether an entry is one of those with which every new leader begins its term,
+// or a change of the group's members.
+func opensTerm(data []byte) bool {
+	e, err := decodeChecked(data)
+	return err == nil && len(e.Requests) == 0 && e.CheckIndex == 0
 }

@@ -4,11 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -17,9 +13,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/raftshim"
 	"phonond/cluster/storage"
 	"phonond/fsm"
-	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -320,149 +316,6 @@ func TestLeaderWithoutRoomForOneRequest(t *testing.T) {
 	}, "v")
 }
 
-// TestStoreBeginsNoWriteWithoutRoom: only the entries that begin a term are written all the same.
-func TestStoreBeginsNoWriteWithoutRoom(t *testing.T) {
-	now := storage.Space{Level: storage.SpaceFull}
-	d := newDisk()
-	w := watch(d.storage(), time.Minute, func() storage.Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
-	entry := func(e fsm.Entry) *raft.Log {
-		return &raft.Log{Type: raft.LogCommand, Data: appendChecksum(e.Append(nil))}
-	}
-	write := fsm.Entry{Requests: []fsm.Request{{Kind: fsm.Run, Origin: 1, Seq: 1, Calls: []command.Call{call("DEL", "k")}}}}
-	for i, tc := range []struct {
-		what string
-		log  *raft.Log
-		room bool
-	}{
-		{"a noop", &raft.Log{Type: raft.LogNoop}, true},
-		{"the first entry of a term", entry(fsm.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}), true},
-		{"a tick", entry(fsm.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}), false},
-		{"a request", entry(write), false},
-		{"a damaged entry", &raft.Log{Type: raft.LogCommand, Data: []byte("x")}, false},
-	} {
-		tc.log.Index = uint64(i + 1)
-		if err := w.StoreLog(tc.log); (err == nil) != tc.room || err != nil && !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("%s: %v", tc.what, err)
-		}
-	}
-	now = storage.Space{Room: 1000}
-	if err := w.StoreLogs([]*raft.Log{entry(write), entry(write)}); !errors.Is(err, errNoRoom) {
-		t.Errorf("entries larger than the free space: %v", err)
-	}
-	if err := w.StoreLog(entry(write)); err != nil {
-		t.Error(err)
-	}
-	if raftError(fmt.Errorf("store: %w", errNoRoom)) != ErrNotLeader {
-		t.Error("a write that was refused counts as uncertain")
-	}
-}
-
-// TestEntriesAreNotTakenBackForNothing: raft deletes the end of a log and writes other entries
-// there. It does not notice if only the deletion succeeds, so both have to succeed or fail.
-func TestEntriesAreNotTakenBackForNothing(t *testing.T) {
-	now := storage.Space{Room: 1 << 20}
-	d := newDisk()
-	w := watch(d.storage(), time.Minute, func() storage.Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
-	has := func(want uint64) {
-		t.Helper()
-		if got, err := w.LastIndex(); err != nil || got != want {
-			t.Errorf("the log ends with %d, %v, not %d", got, err, want)
-		}
-	}
-	log := func(index uint64) *raft.Log { return &raft.Log{Index: index, Type: raft.LogCommand, Data: []byte("x")} }
-	must(t, w.StoreLogs([]*raft.Log{log(1), log(2), log(3), log(4)}))
-	now = storage.Space{Level: storage.SpaceFull}
-	if err := w.DeleteRange(3, 4); !errors.Is(err, errNoRoom) {
-		t.Errorf("entries are deleted although no others can be written: %v", err)
-	}
-	has(4)
-	must(t, w.DeleteRange(1, 1))          // a snapshot covers entry 1
-	for _, from := range []uint64{3, 2} { // 2 to 4 is the whole log
-		now = storage.Space{Room: 1 << 20}
-		must(t, w.DeleteRange(from, 4))
-		now = storage.Space{Level: storage.SpaceFull}
-		must(t, w.StoreLogs([]*raft.Log{log(from)})) // better a failed write, which stops the node, than a refusal
-		if err := w.StoreLog(log(from + 1)); !errors.Is(err, errNoRoom) {
-			t.Errorf("entries after the replacements: %v", err)
-		}
-		has(from)
-	}
-}
-
-// TestSnapshotWithoutRoomIsGivenUp: its remains are deleted, and the node continues.
-func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
-	dir := t.TempDir()
-	onDisk, err := storage.OpenBolt(dir, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	now := storage.Space{Room: 100 << 20}
-	w := watch(onDisk, time.Minute, func() storage.Space { return now }, func(err error) { t.Errorf("Fatal was called: %v", err) })
-	defer w.close()
-	create := func() raft.SnapshotSink {
-		t.Helper()
-		sink, err := w.snapshots.Create(1, 7, 1, raft.Configuration{}, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return sink
-	}
-	left := func() (names []string) {
-		files, err := os.ReadDir(filepath.Join(dir, storage.SnapshotDir))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range files {
-			names = append(names, f.Name())
-		}
-		return names
-	}
-	failing, other := create(), create()
-	block := make([]byte, roomStep)
-	if _, err := failing.Write(block); err != nil {
-		t.Fatal(err)
-	}
-	now.Room = 49 << 20 // less than half of the free space at the beginning
-	if _, err := failing.Write(block); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("a snapshot that takes too much: %v", err)
-	}
-	// The library leaves such a directory when the last write fails for want of space.
-	rest := filepath.Join(dir, storage.SnapshotDir, "1-6-1"+storage.Unfinished)
-	if err := errors.Join(os.Mkdir(rest, 0o700), os.WriteFile(filepath.Join(rest, stateFile), block, 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	if err := failing.Cancel(); err != nil {
-		t.Error(err)
-	}
-	if names := left(); len(names) != 1 || names[0] != other.ID()+storage.Unfinished {
-		t.Errorf("left are %v, and another is being written: %s", names, other.ID())
-	}
-	now = storage.Space{Level: storage.SpaceFull}
-	if _, err := w.snapshots.Create(1, 7, 1, raft.Configuration{}, 1, nil); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("a snapshot is begun on a full disk: %v", err)
-	}
-	now = storage.Space{Room: 100 << 20}
-	if _, err := io.WriteString(other, "state"); err != nil {
-		t.Fatal(err)
-	}
-	if err := other.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if names := left(); len(names) != 1 || names[0] != other.ID() {
-		t.Errorf("left are %v", names)
-	}
-}
-
-// TestNoSnapshotIsSentToAFullDisk: the leader does not even read the snapshot.
-func TestNoSnapshotIsSentToAFullDisk(t *testing.T) {
-	trans := transport{space: func(node string) storage.Space {
-		return storage.Space{Level: map[string]storage.Level{"full": storage.SpaceFull}[node]}
-	}}
-	if err := trans.InstallSnapshot("full", "full", nil, nil, nil); !errors.Is(err, ErrNoSpace) {
-		t.Errorf("InstallSnapshot says %v", err)
-	}
-}
-
 // fullSnapshots is a snapshot store on a full disk.
 type fullSnapshots struct{ raft.SnapshotStore }
 
@@ -486,58 +339,6 @@ func TestSnapshotThatTheSystemRefusesIsNotFatal(t *testing.T) {
 			t.Errorf("Fatal was called: %v", bad)
 		}
 	}, "v")
-}
-
-// TestSnapshotsOfOneMoment: a snapshot taken here and one from the leader may have the same last
-// entry. They get different names.
-func TestSnapshotsOfOneMoment(t *testing.T) {
-	dir := t.TempDir()
-	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Second, storage.UnlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
-	for range 20 {
-		var sinks [2]raft.SnapshotSink
-		for i := range sinks {
-			if sinks[i], err = w.snapshots.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if sinks[0].ID() == sinks[1].ID() {
-			t.Fatalf("both are %s", sinks[0].ID())
-		}
-		for _, sink := range sinks {
-			if err := sink.Close(); err != nil {
-				t.Error(err)
-			}
-		}
-	}
-}
-
-// TestSnapshotThatIsThereAlreadyIsNotFatal: a snapshot is named after its last entry and the
-// present millisecond. If the clock was set back, the name may exist already.
-func TestSnapshotThatIsThereAlreadyIsNotFatal(t *testing.T) {
-	dir := t.TempDir()
-	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := watch(&storage.Storage{Path: dir, Snapshots: files}, time.Second, storage.UnlimitedSpace, func(err error) { t.Errorf("fatal: %v", err) })
-	sink, err := w.snapshots.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	other := filepath.Join(dir, storage.SnapshotDir, sink.ID())
-	if err := os.MkdirAll(filepath.Join(other, "state"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := sink.Close(); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("closing the second of a name: %v", err)
-	}
-	if left, err := filepath.Glob(filepath.Join(dir, storage.SnapshotDir, "*"+storage.Unfinished)); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
-	}
 }
 
 // TestLogIsCutWhenTheDiskGetsLow: old entries are deleted to make room for new ones.
@@ -571,5 +372,25 @@ func TestNoSpaceNamesNodes(t *testing.T) {
 	e.add("b", storage.Space{Level: storage.SpaceFull})
 	if want := "a (73 MiB free), b (0 MiB free)"; e.Where != want {
 		t.Errorf("%q, want %q", e.Where, want)
+	}
+}
+
+func TestOnlyFirstEntryOfTermIsEssential(t *testing.T) {
+	encode := func(e fsm.Entry) []byte { return appendChecksum(e.Append(nil)) }
+	for name, data := range map[string][]byte{
+		"first entry": encode(fsm.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
+		"tick":        encode(fsm.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}),
+		"request":     encode(fsm.Entry{Requests: []fsm.Request{{Kind: fsm.Run, Origin: 1, Seq: 1, Calls: oneCall("DEL", "k")}}}),
+		"corrupt":     []byte("x"),
+	} {
+		if got, want := opensTerm(data), name == "first entry"; got != want {
+			t.Errorf("opensTerm(%s) = %v, want %v", name, got, want)
+		}
+	}
+}
+
+func TestWriteRejectedByFullDiskIsNotUncertain(t *testing.T) {
+	if err := raftError(fmt.Errorf("store: %w", raftshim.ErrDiskFull)); err != ErrNotLeader {
+		t.Errorf("raftError = %v, want %v", err, ErrNotLeader)
 	}
 }

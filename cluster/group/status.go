@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/raftshim"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
 	"phonond/fsm"
@@ -100,8 +101,9 @@ func (g *Group) Status() Status {
 		Scripts: g.stats.scripts.Load(), ScriptRetries: g.stats.scriptRetries.Load(), Waiting: g.Waiters(),
 		SnapshotBytes: g.stats.snapshotBytes.Load(), SnapshotStall: micros(&g.stats.snapshotStall),
 		SnapshotTook: micros(&g.stats.snapshotTook), RestoreTook: micros(&g.stats.restored), Space: g.cfg.Space(),
-		LogWrite: g.store.writes.Recent(), DiskWait: g.asyncLog.waits.Total(),
+		LogWrite: g.raft.WriteLatency(),
 	}
+	_, s.DiskWait = g.raft.DiskWait()
 	if waits := g.changing.Load(); waits != nil {
 		s.Changing = *waits
 	}
@@ -160,7 +162,8 @@ func (g *Group) Entries() int64 { return g.stats.entries.Load() }
 
 // DiskWait returns for how long clients have waited lately for the disk of this leader alone, and how long a write takes there.
 func (g *Group) DiskWait() (waited, write time.Duration) {
-	return g.asyncLog.waits.Recent(), g.store.writes.Recent()
+	waited, _ = g.raft.DiskWait()
+	return waited, g.raft.WriteLatency()
 }
 
 // Servers returns the members of the group, as far as this replica knows them.
@@ -195,3 +198,19 @@ func (s *Status) Members() (members []placement.Member) {
 	}
 	return members
 }
+
+// Position returns the last vote and the last applied entry of this replica. Applied entries are
+// committed, so they are never removed from the log again. The result ok is false after a failed
+// write, because the content of the disk is unknown then.
+func (g *Group) Position() (p Position, ok bool) {
+	p.Vote = g.raft.CurrentTerm()
+	g.mu.RLock()
+	p.Term, p.Index = g.machine.Term(), g.machine.Index()
+	g.mu.RUnlock()
+	// Check for failures after reading the term. Raft does not learn that writing its term has failed,
+	// so the term that it returned may not be on the disk.
+	return p, !g.failed.Load() && g.raft.Err() == nil
+}
+
+// Position is a replica's latest vote and the end of its log.
+type Position = raftshim.Position

@@ -43,9 +43,7 @@ func (p *peer) ask(t *testing.T, term, lastIndex, lastTerm uint64) bool {
 	err := p.trans.RequestVote("v", "v", &raft.RequestVoteRequest{
 		RPCHeader: p.header(), Term: term, LastLogIndex: lastIndex, LastLogTerm: lastTerm,
 	}, &out)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return out.Granted
 }
 
@@ -201,9 +199,7 @@ func TestHungWriteEndsTheReplica(t *testing.T) {
 func TestDamagedEntryEndsTheReplica(t *testing.T) {
 	sealedBy := func(l *raft.Log, change func(*fsm.Entry)) {
 		e, err := decodeChecked(l.Data)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		change(e)
 		l.Data = appendChecksum(e.Append(nil))
 	}
@@ -258,45 +254,6 @@ func TestDamagedEntryEndsTheReplica(t *testing.T) {
 	}
 }
 
-// TestUnreadableEntryIsFatal: otherwise raft would send an empty entry to a follower, or panic
-// without naming the entry.
-func TestUnreadableEntryIsFatal(t *testing.T) {
-	for _, tc := range []struct {
-		name  string
-		read  func(uint64, *raft.Log) error
-		fatal string
-	}{
-		{"sound", nil, ""},
-		{"not there", func(uint64, *raft.Log) error { return raft.ErrLogNotFound }, ""},
-		{"error", func(uint64, *raft.Log) error { return errDisk }, "reading entry 7 in disk of the test failed: input/output error"},
-		{"panic", func(uint64, *raft.Log) error { panic("page 9 already freed") }, "reading entry 7 in disk of the test failed: page 9 already freed"},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			d := newDisk()
-			d.StoreLog(&raft.Log{Index: 7})
-			d.onRead(tc.read)
-			fatal := ""
-			w := watch(d.storage(), time.Second, storage.UnlimitedSpace, func(err error) { fatal += err.Error() })
-			err := w.GetLog(7, new(raft.Log))
-			if (err == nil) != (tc.read == nil) || fatal != tc.fatal {
-				t.Errorf("GetLog returns %v, Fatal was called with %q", err, fatal)
-			}
-			w.raftRunning.Store(true)
-			l := &raft.Log{Data: []byte("left")}
-			err = w.GetLog(7, l)
-			switch {
-			case errors.Is(err, raft.ErrLogNotFound) != (tc.name == "not there"):
-				t.Errorf("GetLog returns %v while raft runs", err)
-			case tc.fatal != "" && (err != nil || l.Index != 7 || l.Type != raft.LogNoop || l.Data != nil):
-				t.Errorf("raft gets %+v, %v", l, err)
-			}
-			if err := w.StoreLog(&raft.Log{Index: 8}); (err != nil) != (fatal != "") {
-				t.Errorf("the next write says %v", err)
-			}
-		})
-	}
-}
-
 // TestUnreadableLogAtTheStart: at its start raft searches the log for configurations.
 func TestUnreadableLogAtTheStart(t *testing.T) {
 	for name, read := range map[string]func(uint64, *raft.Log) error{
@@ -316,29 +273,4 @@ func TestUnreadableLogAtTheStart(t *testing.T) {
 			}, "v")
 		})
 	}
-}
-
-// TestWrappersStandBetweenRaftAndTheLibrary: raft finds optional methods of stores and transports
-// by type assertions, which fail silently. This checks that our wrappers have them, and hide those
-// of the libraries that must not be used.
-func TestWrappersStandBetweenRaftAndTheLibrary(t *testing.T) {
-	bubble(t, func(r *rig) {
-		n := r.open("v")
-		var trans any = transport{}
-		if _, ok := trans.(raft.WithPreVote); !ok {
-			t.Error("pre-vote is off")
-		}
-		taken := false
-		transport{NetworkTransport: n.trans}.SetHeartbeatHandler(func(raft.RPC) { taken = true })
-		p := r.peer("a")
-		defer p.trans.Close()
-		// Raft's short cut handles AppendEntries messages without entries.
-		var out raft.AppendEntriesResponse
-		if err := p.trans.AppendEntries("v", "v", &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: 9}, &out); err != nil {
-			t.Fatal(err)
-		}
-		if taken || out.Term != 9 {
-			t.Errorf("a heartbeat went beside raft's main loop; the answer is %+v", out)
-		}
-	}, "v", "a", "b")
 }

@@ -1,12 +1,14 @@
 package group
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"phonond/cluster/storage"
 	"phonond/redisproto/command"
@@ -16,16 +18,14 @@ import (
 // because raft-wal still returns deleted entries from the segment to which it writes.
 func onFiles(t *testing.T, kind, dir string) func(*Config) {
 	return func(c *Config) {
-		s, err := reopen(kind, dir, nil)
-		must(t, err)
-		c.Storage = s
+		c.Storage = openFiles(t, kind, dir)
 	}
 }
 
 // TestGroupOnFiles runs a group on each kind of log store. A replica that was down gets a snapshot,
 // which would leave a gap in its log. Not every log store accepts that.
 func TestGroupOnFiles(t *testing.T) {
-	onStores(t, func(t *testing.T, kind string, _ func(string) (*storage.Storage, error)) {
+	onStores(t, func(t *testing.T, kind string) {
 		dir := t.TempDir()
 		bubble(t, func(r *rig) {
 			r.config = func(c *Config) {
@@ -45,7 +45,7 @@ func TestGroupOnFiles(t *testing.T) {
 			}
 			time.Sleep(2 * snapshotPoll) // sizeLog has run
 			must(t, n.Snapshot())
-			if first, _ := n.store.FirstIndex(); first <= had+1 {
+			if first, _ := n.cfg.Storage.Logs.FirstIndex(); first <= had+1 {
 				t.Fatalf("the leader still has entry %d, which the replica lacks", first)
 			}
 			for range 3 { // get a snapshot, then start from it
@@ -53,7 +53,7 @@ func TestGroupOnFiles(t *testing.T) {
 				r.level()
 				n.must("INCR", "before")
 				r.level()
-				if list, err := back.store.snapshots.List(); err != nil || len(list) == 0 {
+				if list, err := back.cfg.Storage.Snapshots.List(); err != nil || len(list) == 0 {
 					t.Errorf("the replica was sent no snapshot (%v)", err)
 				}
 				if v := back.Read([]command.Call{call("DBSIZE")}); v[0].Int != more+1 {
@@ -75,28 +75,77 @@ func TestGroupOnFiles(t *testing.T) {
 	})
 }
 
-// BenchmarkAppend writes one entry of 200 bytes.
-func BenchmarkAppend(b *testing.B) {
-	for _, s := range stores {
-		b.Run(s.kind, func(b *testing.B) {
-			storage, err := s.open(b.TempDir(), slog.New(slog.DiscardHandler))
-			if err != nil {
-				b.Fatal(err)
-			}
-			defer storage.Closer.Close()
-			var next uint64 = 1
-			var took []time.Duration
-			for b.Loop() {
-				ls, began := entries(next, 1, 1, 200), time.Now()
-				if err := storage.Logs.StoreLogs(ls); err != nil {
-					b.Fatal(err)
+// TestSnapshotAheadOfTheLog: a crash comes after a snapshot of the leader was written, and before
+// the log was emptied. The next entry would leave a gap in that log, so the start completes the
+// installation. If the snapshot cannot be restored, the log stays as it is.
+func TestSnapshotAheadOfTheLog(t *testing.T) {
+	onStores(t, func(t *testing.T, kind string) {
+		for _, sound := range []bool{true, false} {
+			dir := t.TempDir()
+			bubble(t, func(r *rig) {
+				r.config = onFiles(t, kind, dir)
+				n := r.open("v")
+				var state bytes.Buffer
+				_, err := n.machine.Snapshot().WriteTo(&state)
+				must(t, err)
+				for i := range uint64(4) {
+					must(t, n.cfg.Storage.Logs.StoreLog(&raft.Log{Index: i + 2, Term: 1, Type: raft.LogNoop}))
 				}
-				took = append(took, time.Since(began))
-				next++
-			}
-			slices.Sort(took)
-			b.ReportMetric(float64(took[len(took)/2].Microseconds()), "µs/p50")
-			b.ReportMetric(float64(took[len(took)*99/100].Microseconds()), "µs/p99")
+				if !sound {
+					state.WriteString("and more")
+				}
+				members := raft.Configuration{Servers: r.servers}
+				sink, err := n.cfg.Storage.Snapshots.Create(1, 9, 2, members, 1, new(raft.InmemTransport))
+				must(t, err)
+				_, err = state.WriteTo(sink)
+				must(t, err)
+				must(t, sink.Close())
+				r.crash("v")
+
+				n, err = r.tryOpen("v")
+				if (err == nil) != sound {
+					t.Fatalf("sound: %v, error: %v", sound, err)
+				}
+				if !sound {
+					s := openFiles(t, kind, dir)
+					first, _ := s.Logs.FirstIndex()
+					last, _ := s.Logs.LastIndex()
+					if first != 1 || last != 5 {
+						t.Errorf("what is left of the log is %d to %d", first, last)
+					}
+					must(t, s.Closer.Close())
+					return
+				}
+				p := r.peer("a")
+				defer p.trans.Close()
+				if out := p.send(t, n, 2, 9, 11, 11); !out.Success {
+					t.Errorf("the next entries: %+v", out)
+				}
+				if first, _ := n.cfg.Storage.Logs.FirstIndex(); first != 10 {
+					t.Errorf("the log begins with entry %d", first)
+				}
+			}, "v", "a", "b")
+		}
+	})
+}
+
+func openFiles(t *testing.T, kind, dir string) (s *storage.Storage) {
+	log, err := slog.New(slog.DiscardHandler), error(nil)
+	if kind == storage.KindBolt {
+		s, err = storage.OpenBolt(dir, log)
+	} else {
+		s, err = storage.OpenWALAs(dir, storage.WALConfig{Log: log, SegmentBytes: 4096})
+	}
+	must(t, err)
+	return s
+}
+
+// onStores runs a test with each kind of log store.
+func onStores(t *testing.T, test func(t *testing.T, kind string)) {
+	for _, kind := range []string{storage.KindBolt, storage.KindWAL} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			test(t, kind)
 		})
 	}
 }

@@ -32,17 +32,17 @@ func (g *Group) Succeed(choose func(*fsm.Machine) (Successor, error)) error {
 	if err == nil {
 		err = g.writeSuccessor(choose)
 	}
-	return errors.Join(err, g.store.close())
+	return errors.Join(err, g.raft.Close())
 }
 
 func (g *Group) writeSuccessor(choose func(*fsm.Machine) (Successor, error)) (err error) {
-	end, err := g.store.position()
+	end, err := g.raft.Position()
 	if err != nil {
 		return err
 	}
 	for index := g.raft.AppliedIndex() + 1; index <= end.Index; index++ {
 		var l raft.Log
-		if err := g.retained.GetLog(index, &l); err != nil {
+		if err := g.raft.GetLog(index, &l); err != nil {
 			return err
 		}
 		if l.Type == raft.LogCommand && g.apply(&l) == ErrStopped {
@@ -69,23 +69,12 @@ func (g *Group) writeSuccessor(choose func(*fsm.Machine) (Successor, error)) (er
 		}
 	}
 	m.BeginEpoch(to.Token)
-	if err := to.Storage.Stable.SetUint64([]byte(keyTerm), max(end.Vote, end.Term)); err != nil {
-		return err
-	}
-	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(to.Replica), Address: raft.ServerAddress(to.Replica)}}}
-	sink, err := to.Storage.Snapshots.Create(raft.SnapshotVersionMax, end.Index, end.Term, alone, end.Index, g.trans)
-	if err != nil {
-		return err
-	}
-	if _, err := m.Snapshot().WriteTo(sink); err != nil {
-		return errors.Join(err, sink.Cancel())
-	}
-	return sink.Close()
+	return g.raft.Seed(to.Storage, to.Replica, end, m.Snapshot())
 }
 
 // End returns the last vote and the last entry on the disk of this replica, and when that entry was made, in Unix ms.
 func (g *Group) End() (end Position, wall int64, err error) {
-	end, err = g.store.position()
+	end, err = g.raft.Position()
 	g.mu.RLock()
 	applied := g.machine.Index()
 	wall = g.machine.Clock() + g.machine.Offset()
@@ -93,7 +82,7 @@ func (g *Group) End() (end Position, wall int64, err error) {
 	// A replica that was started without a leader has not applied the entries of its log.
 	for index := end.Index; err == nil && index > applied; index-- {
 		var l raft.Log
-		if g.retained.GetLog(index, &l) != nil {
+		if g.raft.GetLog(index, &l) != nil {
 			break // a new leader or a snapshot has just removed it
 		}
 		if l.Type == raft.LogCommand { // Raft's own entries have no time

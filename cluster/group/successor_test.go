@@ -4,12 +4,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"phonond/cluster/group/raftshim"
 )
 
 // TestEndOfAReplicaWithoutALeader: a replica that has not applied its log knows when its last entry was made. Raft reads large
 // entries without their data.
 func TestEndOfAReplicaWithoutALeader(t *testing.T) {
-	for _, size := range []int{100, 2 * largeCommand} {
+	for _, size := range []int{100, 2 * raftshim.StubThreshold} {
 		bubble(t, func(r *rig) {
 			r.openAll()
 			time.Sleep(time.Minute)

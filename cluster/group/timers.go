@@ -44,23 +44,12 @@ func (g *Group) Peers() []Peer {
 	var list []Peer
 	for _, s := range g.Servers() {
 		if string(s.ID) != g.cfg.Replica {
-			p := g.retained.peer(s.ID)
-			p.Node, p.Replica, p.Voter = placement.ReplicaNode(string(s.ID)), string(s.ID), s.Suffrage == raft.Voter
-			p.Space = g.voterSpace(string(s.ID))
-			list = append(list, p)
+			name, p := string(s.ID), g.raft.Progress(s.ID)
+			list = append(list, Peer{
+				Node: placement.ReplicaNode(name), Replica: name, Voter: s.Suffrage == raft.Voter,
+				Last: p.Match, Filling: p.Installing, Space: g.voterSpace(name), Contact: p.Contact,
+			})
 		}
 	}
 	return list
-}
-
-// peer returns how far another replica has confirmed the log, and when it has answered.
-func (r *retained) peer(id raft.ServerID) Peer {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	need := r.needs[id]
-	p := Peer{Last: need.confirmed, Filling: need.filling, Contact: -1}
-	if at, ok := r.answered[id]; ok {
-		p.Contact = time.Since(at)
-	}
-	return p
 }

@@ -56,7 +56,7 @@ func (g *Group) Transfer(ctx context.Context, node string) error {
 		return context.Cause(ctx)
 	}
 	defer g.endLease(ctx)()
-	limit := 2*g.cfg.Timing.Election + transferWrites*g.store.writes.Recent()
+	limit := 2*g.cfg.Timing.Election + transferWrites*g.raft.WriteLatency()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errLate)
 	defer cancel()
 	defer context.AfterFunc(g.stopped, cancel)()
@@ -82,9 +82,7 @@ func (g *Group) Transfer(ctx context.Context, node string) error {
 
 // exalt tells the heir to take the lead, and waits until this replica is not leader any more.
 func (g *Group) exalt(ctx context.Context, lead *leadership, heir raft.Server) error {
-	err := g.exchange(ctx, lead, func() error {
-		return g.trans.TimeoutNow(heir.ID, heir.Address, &raft.TimeoutNowRequest{RPCHeader: g.header()}, new(raft.TimeoutNowResponse))
-	})
+	err := g.exchange(ctx, lead, func() error { return g.raft.SendTimeoutNow(heir) })
 	if err == nil {
 		err = g.whileLeading(ctx, lead, nil)
 	}
@@ -125,9 +123,8 @@ func (g *Group) pauseProposals(ctx context.Context) (held int, err error) {
 // has that entry.
 func (g *Group) catchUp(ctx context.Context, lead *leadership, heir raft.Server) error {
 	for {
-		probe := &raft.AppendEntriesRequest{RPCHeader: g.header(), Term: lead.term, PrevLogEntry: g.raft.LastIndex(), PrevLogTerm: lead.term}
 		answer := new(raft.AppendEntriesResponse)
-		err := g.exchange(ctx, lead, func() error { return g.trans.AppendEntries(heir.ID, heir.Address, probe, answer) })
+		err := g.exchange(ctx, lead, func() error { return g.raft.Probe(heir, lead.term, answer) })
 		if err != nil || answer.Success {
 			return err
 		}
@@ -166,13 +163,5 @@ func (g *Group) whileLeading(ctx context.Context, lead *leadership, answered <-c
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-	}
-}
-
-// header returns the header of raft's messages.
-func (g *Group) header() raft.RPCHeader {
-	return raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.cfg.Replica),
-		Addr: g.trans.EncodePeer(raft.ServerID(g.cfg.Replica), g.trans.LocalAddr()),
 	}
 }

@@ -1,20 +1,20 @@
-package group
+package raftshim
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"phonond/cluster/storage"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/storage"
 )
 
 // stores are the two kinds of log store, opened as a node opens them.
@@ -38,7 +38,7 @@ func opened(t *testing.T) func(*storage.Storage, error) *watchedStore {
 	return func(s *storage.Storage, err error) *watchedStore {
 		t.Helper()
 		must(t, err)
-		return watch(s, time.Minute, storage.UnlimitedSpace, func(err error) { t.Errorf("Fatal was called: %v", err) })
+		return guard(t, s, new(storage.UnlimitedSpace()))
 	}
 }
 
@@ -76,9 +76,7 @@ func contentsOf(t *testing.T, w *watchedStore) contents {
 	} else if err == nil || err.Error() != "not found" || err2 == nil || err2.Error() != "not found" {
 		t.Fatalf("the vote reads %v, %v", err, err2)
 	}
-	if err := errors.Join(errs[:]...); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(errs[:]...))
 	return c
 }
 
@@ -238,59 +236,6 @@ func TestLogThroughManyStarts(t *testing.T) {
 	})
 }
 
-// TestSnapshotAheadOfTheLog: a crash comes after a snapshot of the leader was written, and before
-// the log was emptied. The next entry would leave a gap in that log, so the start completes the
-// installation. If the snapshot cannot be restored, the log stays as it is.
-func TestSnapshotAheadOfTheLog(t *testing.T) {
-	onStores(t, func(t *testing.T, kind string, _ func(string) (*storage.Storage, error)) {
-		for _, sound := range []bool{true, false} {
-			dir := t.TempDir()
-			bubble(t, func(r *rig) {
-				r.config = onFiles(t, kind, dir)
-				n := r.open("v")
-				var state bytes.Buffer
-				_, err := n.machine.Snapshot().WriteTo(&state)
-				must(t, err)
-				must(t, n.store.StoreLogs(entries(2, 4, 1, 50)))
-				if !sound {
-					state.WriteString("and more")
-				}
-				members := raft.Configuration{Servers: r.servers}
-				sink, err := n.store.snapshots.Create(1, 9, 2, members, 1, n.trans)
-				must(t, err)
-				_, err = state.WriteTo(sink)
-				must(t, err)
-				must(t, sink.Close())
-				r.crash("v")
-
-				n, err = r.tryOpen("v")
-				if (err == nil) != sound {
-					t.Fatalf("sound: %v, error: %v", sound, err)
-				}
-				if !sound {
-					s, err := reopen(kind, dir, nil)
-					must(t, err)
-					first, _ := s.Logs.FirstIndex()
-					last, _ := s.Logs.LastIndex()
-					if first != 1 || last != 5 {
-						t.Errorf("what is left of the log is %d to %d", first, last)
-					}
-					must(t, s.Closer.Close())
-					return
-				}
-				p := r.peer("a")
-				defer p.trans.Close()
-				if out := p.send(t, n, 2, 9, 11, 11); !out.Success {
-					t.Errorf("the next entries: %+v", out)
-				}
-				if first, _ := n.store.FirstIndex(); first != 10 {
-					t.Errorf("the log begins with entry %d", first)
-				}
-			}, "v", "a", "b")
-		}
-	})
-}
-
 // TestDamagedStorageIsRefused: opening a damaged storage returns an error with advice, and never a
 // part of the contents.
 func TestDamagedStorageIsRefused(t *testing.T) {
@@ -342,6 +287,32 @@ func TestDamagedStorageIsRefused(t *testing.T) {
 			if !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), storage.Advice) {
 				t.Errorf("the error is: %v", err)
 			}
+		})
+	}
+}
+
+// BenchmarkAppend writes one entry of 200 bytes.
+func BenchmarkAppend(b *testing.B) {
+	for _, s := range stores {
+		b.Run(s.kind, func(b *testing.B) {
+			storage, err := s.open(b.TempDir(), slog.New(slog.DiscardHandler))
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer storage.Closer.Close()
+			var next uint64 = 1
+			var took []time.Duration
+			for b.Loop() {
+				ls, began := entries(next, 1, 1, 200), time.Now()
+				if err := storage.Logs.StoreLogs(ls); err != nil {
+					b.Fatal(err)
+				}
+				took = append(took, time.Since(began))
+				next++
+			}
+			slices.Sort(took)
+			b.ReportMetric(float64(took[len(took)/2].Microseconds()), "µs/p50")
+			b.ReportMetric(float64(took[len(took)*99/100].Microseconds()), "µs/p99")
 		})
 	}
 }

@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"bytes"
@@ -15,7 +15,7 @@ func TestCacheReadsAsTheLogDoes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	store := raft.NewInmemStore()
 	cache := newOutlines(&logCache{LogStore: store})
-	large := make([]byte, largeCommand)
+	large := make([]byte, StubThreshold)
 	next := uint64(1)
 	for range 3000 {
 		switch rnd.IntN(20) {
@@ -29,28 +29,20 @@ func TestCacheReadsAsTheLogDoes(t *testing.T) {
 				ls = append(ls, l)
 				next++
 			}
-			if err := cache.StoreLogs(ls); err != nil {
-				t.Fatal(err)
-			}
+			must(t, cache.StoreLogs(ls))
 		case 0: // another leader has other entries
 			if first, _ := store.FirstIndex(); first > 0 {
 				from := max(first, next-min(next-1, uint64(1+rnd.IntN(700))))
-				if err := cache.DeleteRange(from, next-1); err != nil {
-					t.Fatal(err)
-				}
+				must(t, cache.DeleteRange(from, next-1))
 				next = from
 			}
 		case 1: // a snapshot covers the older entries
 			if first, _ := store.FirstIndex(); first > 0 && next-first > 2 {
-				if err := cache.DeleteRange(first, first+uint64(rnd.Int64N(int64(next-first-1)))); err != nil {
-					t.Fatal(err)
-				}
+				must(t, cache.DeleteRange(first, first+uint64(rnd.Int64N(int64(next-first-1)))))
 			}
 		case 2: // a snapshot of the leader covers all entries, and later ones
 			if first, _ := store.FirstIndex(); first > 0 {
-				if err := cache.DeleteRange(first, next-1); err != nil {
-					t.Fatal(err)
-				}
+				must(t, cache.DeleteRange(first, next-1))
 				next += uint64(rnd.IntN(1000))
 			}
 		}
@@ -58,7 +50,7 @@ func TestCacheReadsAsTheLogDoes(t *testing.T) {
 			i := max(next, 800) - uint64(rnd.IntN(800))
 			var got, want raft.Log
 			gotErr, wantErr := cache.GetLog(i, &got), store.GetLog(i, &want)
-			if len(got.Data) >= largeCommand {
+			if len(got.Data) >= StubThreshold {
 				t.Fatalf("raft gets the data of entry %d, %d bytes", i, len(got.Data))
 			}
 			if whole, err := cache.whole(&got); err == nil {
@@ -86,9 +78,7 @@ func TestCacheIsBounded(t *testing.T) {
 		}
 		data := make([]byte, size)
 		for i := range min(2*cachedEntries, 4*cachedBytes/(size+1)) {
-			if err := cache.StoreLog(&raft.Log{Index: uint64(i + 1), Data: data[:size:size]}); err != nil {
-				t.Fatal(err)
-			}
+			must(t, cache.StoreLog(&raft.Log{Index: uint64(i + 1), Data: data[:size:size]}))
 			n, bytes := kept()
 			if n > cachedEntries || bytes > cachedBytes || bytes != cache.bytes || uint64(n) != cache.end-cache.first {
 				t.Fatalf("with entries of %d bytes, %d of %d bytes are kept, by its own count %d of %d",
@@ -100,7 +90,7 @@ func TestCacheIsBounded(t *testing.T) {
 		}
 	}
 	failing := newDisk()
-	failing.breakDown()
+	failing.writeErr = errDisk
 	cache := &logCache{LogStore: failing}
 	if err := cache.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, errDisk) || cache.end != 0 {
 		t.Errorf("an entry that was not written is cached: %v", err)

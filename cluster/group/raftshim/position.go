@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"cmp"
@@ -34,24 +34,12 @@ func (p Position) compareLog(q Position) int {
 	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Index, q.Index))
 }
 
-// Position returns the last vote and the last applied entry of this replica. Applied entries are
-// committed, so they are never removed from the log again. The result ok is false after a failed
-// write, because the content of the disk is unknown then.
-func (g *Group) Position() (p Position, ok bool) {
-	p.Vote = g.raft.CurrentTerm()
-	g.mu.RLock()
-	p.Term, p.Index = g.machine.Term(), g.machine.Index()
-	g.mu.RUnlock()
-	// Check for failures after reading the term. Raft does not learn that writing its term has failed,
-	// so the term that it returned may not be on the disk.
-	return p, !g.failed.Load() && g.store.ending() == nil
-}
-
 // keyTerm is the key under which raft stores the current term.
 const keyTerm = "CurrentTerm"
 
-// position returns the last vote and the last entry on the disk. The entry may be uncommitted.
-func (w *watchedStore) position() (p Position, err error) {
+// Position returns the last vote and the last entry on the disk. The entry may be uncommitted.
+func (r *Raft) Position() (p Position, err error) {
+	w := r.store
 	if p.Vote, err = w.GetUint64([]byte(keyTerm)); err != nil && err.Error() != errNotFound.Error() {
 		return p, err
 	}

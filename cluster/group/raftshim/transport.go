@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"fmt"
@@ -44,11 +44,11 @@ type transport struct {
 }
 
 // maxAppendEntries is how many entries raft puts into a message. The transport ends the message
-// with the entry that reaches maxMessageBytes, so a message may be longer than that. The other
+// with the entry that reaches MaxMessageBytes, so a message may be longer than that. The other
 // entries follow with the next message.
 const (
 	maxAppendEntries = 512
-	maxMessageBytes  = 4 << 20
+	MaxMessageBytes  = 4 << 20
 )
 
 // pooledConnections is how many connections to another replica are kept. As many are in use at once: for heartbeats, for
@@ -135,7 +135,7 @@ func (t transport) tellCommitted(id raft.ServerID, to raft.ServerAddress, args *
 func (t transport) fill(args *raft.AppendEntriesRequest) error {
 	bytes := 0
 	for i, l := range args.Entries {
-		if bytes >= maxMessageBytes {
+		if bytes >= MaxMessageBytes {
 			args.Entries = args.Entries[:i]
 			break
 		}
@@ -180,7 +180,7 @@ func votes(c raft.Configuration, id raft.ServerID) bool {
 // InstallSnapshot sends a snapshot to a follower that needs one.
 func (t transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.space(string(id)).Level == storage.SpaceFull {
-		return fmt.Errorf("snapshot not sent to node %s: %w there", placement.ReplicaNode(string(id)), ErrNoSpace)
+		return fmt.Errorf("send snapshot to node %s: %w", placement.ReplicaNode(string(id)), ErrDiskFull)
 	}
 	t.log.installs(id, args.LastLogIndex)
 	err := t.NetworkTransport.InstallSnapshot(id, to, args, resp, data)
@@ -201,3 +201,11 @@ var (
 	_ raft.WithPreVote = transport{}
 	_ raft.WithClose   = transport{}
 )
+
+// idAsAddress makes raft use a replica's id as the replica's address. When raft connects to a
+// replica, package mux finds the real address of the node.
+type idAsAddress struct{}
+
+func (idAsAddress) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+	return raft.ServerAddress(id), nil
+}

@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"net"
@@ -43,4 +43,34 @@ func (c *patientConn) Write(b []byte) (int, error) {
 		}
 	}
 	return c.Conn.Write(b)
+}
+
+// hangups tells the group that a connection from another replica has ended.
+type hangups struct {
+	raft.StreamLayer
+	ended chan<- struct{}
+}
+
+func (h hangups) Accept() (net.Conn, error) {
+	c, err := h.StreamLayer.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return hangupConn{c, h.ended}, nil
+}
+
+type hangupConn struct {
+	net.Conn
+	ended chan<- struct{}
+}
+
+func (c hangupConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err != nil {
+		select {
+		case c.ended <- struct{}{}:
+		default:
+		}
+	}
+	return n, err
 }

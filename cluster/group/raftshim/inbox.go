@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"errors"
@@ -6,8 +6,6 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
-
-	"phonond/cluster/localread/everywhere"
 )
 
 // inbox passes the messages of other replicas on to raft, one after the other.
@@ -35,18 +33,21 @@ type inbox struct {
 	promise *promise
 	waiting []raft.RPC // messages that arrived while raft was writing to the disk, in order
 	answer  chan raft.RPCResponse
-	own     chan struct{}                // has a token when this replica has to ask for votes
-	news    chan everywhere.Announcement // the latest of the leader, which names a committed entry
-	latest  *everywhere.Announcement     // nil once raft knows it
+	own     chan struct{}     // has a token when this replica has to ask for votes
+	news    chan commitNotice // the latest of the leader, which names a committed entry
+	latest  *commitNotice     // nil once raft knows it
 	stop    chan struct{}
 	stopped chan struct{}
 }
+
+// commitNotice identifies an entry that the leader of its term has reported as committed.
+type commitNotice struct{ term, index uint64 }
 
 // newInbox returns an inbox that passes no messages on until run is called.
 func newInbox(in <-chan raft.RPC, store *watchedStore, logs raft.LogStore, promise *promise) *inbox {
 	return &inbox{
 		in: in, out: make(chan raft.RPC), store: store, logs: logs, promise: promise,
-		answer: make(chan raft.RPCResponse, 1), own: make(chan struct{}, 1), news: make(chan everywhere.Announcement, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
+		answer: make(chan raft.RPCResponse, 1), own: make(chan struct{}, 1), news: make(chan commitNotice, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
@@ -78,7 +79,7 @@ func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 }
 
 // learn makes raft learn soon that an entry is committed. Raft itself tells its followers with the next entries, or up to 100 ms later.
-func (b *inbox) learn(n everywhere.Announcement) {
+func (b *inbox) learn(n commitNotice) {
 	select {
 	case <-b.news: // an older one
 	default:
@@ -92,17 +93,17 @@ func (b *inbox) learn(n everywhere.Announcement) {
 // passNews passes the latest news to raft as a message of the leader without entries, as soon as the log here has come as far.
 func (b *inbox) passNews() {
 	n := b.latest
-	if n.Index > b.raft.LastIndex() {
+	if n.index > b.raft.LastIndex() {
 		return
 	}
 	b.latest = nil
 	_, leader := b.raft.LeaderWithID()
-	if n.Index <= b.raft.AppliedIndex() || n.Term != b.raft.CurrentTerm() || b.raft.State() != raft.Follower || leader == "" {
+	if n.index <= b.raft.AppliedIndex() || n.term != b.raft.CurrentTerm() || b.raft.State() != raft.Follower || leader == "" {
 		return
 	}
 	header := b.header
 	header.ID, header.Addr = []byte(leader), []byte(leader)
-	b.pass(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.Term, PrevLogEntry: n.Index, PrevLogTerm: n.Term, LeaderCommitIndex: n.Index}, nil)
+	b.pass(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.term, PrevLogEntry: n.index, PrevLogTerm: n.term, LeaderCommitIndex: n.index}, nil)
 }
 
 // campaign makes raft ask for votes now, as if the leader had handed over the leadership.

@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"errors"
@@ -72,7 +72,7 @@ func (s *watchedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCl
 func (s *watchedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	space := s.w.space()
 	if space.Level == storage.SpaceFull {
-		return nil, errNoRoom
+		return nil, ErrDiskFull
 	}
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
@@ -188,7 +188,7 @@ func (k *watchedSink) Write(b []byte) (n int, err error) {
 	if k.written += len(b); k.written >= roomStep {
 		k.written = 0
 		if space := k.s.w.space(); space.Level == storage.SpaceFull || space.Room < k.spare {
-			return 0, errNoRoom
+			return 0, ErrDiskFull
 		}
 	}
 	err = k.s.write("writing a snapshot", func() (err error) {

@@ -1,6 +1,6 @@
 //go:build unix
 
-package group
+package raftshim
 
 import (
 	"bufio"
@@ -36,16 +36,10 @@ func TestStoppedProcessDoesNotBlameTheDisk(t *testing.T) {
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), stopped+"=1")
 	in, err := child.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	out, err := child.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := child.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, child.Start())
 	says := bufio.NewScanner(out)
 	expect := func(want string) {
 		t.Helper()
@@ -54,13 +48,9 @@ func TestStoppedProcessDoesNotBlameTheDisk(t *testing.T) {
 		}
 	}
 	expect("begun")
-	if err := child.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	must(t, child.Process.Signal(syscall.SIGSTOP))
 	time.Sleep(limit + limit/10) // suspended for longer than a write may take; nothing can be observed meanwhile
-	if err := child.Process.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	must(t, child.Process.Signal(syscall.SIGCONT))
 	expect("awake")
 	if _, err := in.Write([]byte("x")); err != nil {
 		t.Error(err)

@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"sync"
@@ -10,8 +10,8 @@ import (
 	"phonond/cluster/storage"
 )
 
-// needTime is how long the log is kept for a follower that does not answer.
-const needTime = 2 * time.Minute
+// RetentionTime is how long the log is kept for a follower that does not answer.
+const RetentionTime = 2 * time.Minute
 
 // retained is the log store that raft uses. When raft deletes old entries, this store keeps those
 // that followers still need.
@@ -33,6 +33,13 @@ type retained struct {
 	answered map[raft.ServerID]time.Time // when the other replicas have last answered
 }
 
+func newRetained(logs raft.LogStore, space func() storage.Space) *retained {
+	return &retained{
+		outlines: newOutlines(&logCache{LogStore: logs}), space: space,
+		needs: map[raft.ServerID]need{}, answered: map[raft.ServerID]time.Time{},
+	}
+}
+
 // need says which part of the log a follower needs.
 type need struct {
 	last  uint64    // the index of the last entry that the follower has: the next message refers to that entry
@@ -45,21 +52,21 @@ type need struct {
 
 // The method has is called after entries or a snapshot were sent to a follower. The parameter last
 // is the index of the last entry that the follower has. That entry and all later ones are kept for
-// the follower until needTime has passed.
+// the follower until RetentionTime has passed.
 func (r *retained) has(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, until: time.Now().Add(needTime), confirmed: last})
+	r.note(follower, need{last: last, until: time.Now().Add(RetentionTime), confirmed: last})
 }
 
 // The method installs is called before a snapshot is sent to a follower. The parameter last is the
 // index of the last entry in the snapshot. That entry and all later ones are kept for the follower
 // until [retained.has] or [retained.lacks] is called.
 func (r *retained) installs(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, filling: true, confirmed: r.peer(follower).Last})
+	r.note(follower, need{last: last, filling: true, confirmed: r.progress(follower).Match})
 }
 
 // The method lacks is called when a follower has not installed a snapshot, which raft sends again.
 func (r *retained) lacks(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, until: time.Now().Add(needTime), filling: true, confirmed: r.peer(follower).Last})
+	r.note(follower, need{last: last, until: time.Now().Add(RetentionTime), filling: true, confirmed: r.progress(follower).Match})
 }
 
 func (r *retained) note(follower raft.ServerID, n need) {
@@ -135,4 +142,22 @@ func (r *retained) removable(to uint64) uint64 {
 		}
 	}
 	return free
+}
+
+// Progress is the leader's view of another replica.
+type Progress struct {
+	Match      uint64        // index of the last entry that the replica acknowledged; 0 if unknown
+	Installing bool          // the replica is being sent a snapshot
+	Contact    time.Duration // time since its last response; -1 if there was none
+}
+
+func (r *retained) progress(id raft.ServerID) Progress {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	need := r.needs[id]
+	p := Progress{Match: need.confirmed, Installing: need.filling, Contact: -1}
+	if at, ok := r.answered[id]; ok {
+		p.Contact = time.Since(at)
+	}
+	return p
 }

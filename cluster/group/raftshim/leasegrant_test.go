@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"io"
@@ -37,18 +37,14 @@ func (r *rebooted) Accept() (net.Conn, error) {
 
 func TestVotesOverConnectionsThatAreReset(t *testing.T) {
 	voter, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer voter.Close()
 	go func() {
 		request := <-voter.Consumer()
 		request.Respond(&raft.RequestPreVoteResponse{Granted: true}, nil)
 	}()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	candidate := transport{
 		NetworkTransport: raft.NewNetworkTransport(&rebooted{l, pooledConnections}, pooledConnections, time.Minute, io.Discard),
 		promise:          &promise{uptime: func() time.Duration { return time.Hour }},
@@ -57,5 +53,24 @@ func TestVotesOverConnectionsThatAreReset(t *testing.T) {
 	var answer raft.RequestPreVoteResponse
 	if err := candidate.RequestPreVote("v", voter.LocalAddr(), &raft.RequestPreVoteRequest{}, &answer); err != nil || !answer.Granted {
 		t.Errorf("%+v, %v", answer, err)
+	}
+}
+
+// TestPromiseDuringAVote: while raft decides about a vote, it still has the old term. A promise given then would be broken.
+func TestPromiseDuringAVote(t *testing.T) {
+	now := time.Duration(0)
+	p := promise{uptime: func() time.Duration { return now }}
+	if !p.decide(func() {
+		if d := p.give(time.Second); d != 0 {
+			t.Errorf("it promises %v while it votes", d)
+		}
+	}) {
+		t.Error("it may not vote without a promise")
+	}
+	if d := p.give(time.Second); d != time.Second || p.decide(func() { t.Error("it votes") }) || p.free() == nil {
+		t.Errorf("it promises %v, and may vote", d)
+	}
+	if now = time.Second; p.free() != nil || !p.decide(func() {}) {
+		t.Error("it may not vote after the promised time")
 	}
 }

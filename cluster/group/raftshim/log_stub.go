@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"fmt"
@@ -8,10 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// largeCommand is a size in bytes. If a command has this size or more, raft gets only its outline.
+// StubThreshold is a size in bytes. If a command has this size or more, raft gets only its outline.
 // Raft reads up to maxAppendEntries entries for one message. If all of them are smaller than
-// largeCommand, they fit into the message.
-const largeCommand = maxMessageBytes / maxAppendEntries
+// StubThreshold, they fit into the message.
+const StubThreshold = MaxMessageBytes / maxAppendEntries
 
 // outlined marks an entry as the outline of a command. An outline has the index and the term of the
 // command, but not its data.
@@ -40,7 +40,7 @@ func (o *outlines) GetLog(index uint64, l *raft.Log) error {
 	removals := o.removals
 	o.mu.Unlock()
 	if !known {
-		if err := o.LogStore.GetLog(index, l); err != nil || l.Type != raft.LogCommand || len(l.Data) < largeCommand {
+		if err := o.LogStore.GetLog(index, l); err != nil || l.Type != raft.LogCommand || len(l.Data) < StubThreshold {
 			return err
 		}
 		term = l.Term

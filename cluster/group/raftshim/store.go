@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"encoding/binary"
@@ -8,11 +8,12 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
-	"phonond/cluster/storage"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/storage"
 )
 
 // watchedStore stands between raft and the disk. It
@@ -38,8 +39,10 @@ type watchedStore struct {
 	limit     time.Duration
 	space     func() storage.Space
 	fatal     func(error)
-	took      Observer // gets how long entries take to write
-	writes    storage.Writes
+
+	essential  func(data []byte) bool // see [Config.Essential]
+	logWritten func(began time.Time)  // may be nil
+	writes     storage.Writes
 
 	raftRunning atomic.Bool // raft has been started
 	// When the end of the log is deleted, truncatedAt is set to the index of the first deleted entry.
@@ -174,11 +177,6 @@ func (w *watchedStore) fail(err error) {
 	}
 }
 
-// fillHoles reserves disk space for the full length of the file that holds the votes.
-func (w *watchedStore) fillHoles() error {
-	return w.timed("setting space aside", func() error { return storage.FillHoles(w.path) })
-}
-
 func (w *watchedStore) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
 func (w *watchedStore) StoreLogs(ls []*raft.Log) error {
@@ -188,11 +186,11 @@ func (w *watchedStore) StoreLogs(ls []*raft.Log) error {
 	return w.writeEntries(ls)
 }
 
-// accept records the arrival time of entries, or returns errNoRoom if the disk has no room for
+// accept records the arrival time of entries, or returns ErrDiskFull if the disk has no room for
 // them.
 func (w *watchedStore) accept(ls []*raft.Log) error {
 	if cut := w.truncatedAt.Swap(0); (cut == 0 || cut != ls[0].Index) && !w.roomFor(ls) {
-		return errNoRoom
+		return ErrDiskFull
 	}
 	now := time.Now()
 	w.mu.Lock()
@@ -217,7 +215,9 @@ func (w *watchedStore) writeEntries(ls []*raft.Log) error {
 	w.writes.Begin()
 	err := w.timedBytes(what, bytes, func() error { return w.LogStore.StoreLogs(ls) })
 	w.writes.End(bytes)
-	observe(w.took, began)
+	if w.logWritten != nil {
+		w.logWritten(began)
+	}
 	if err != nil {
 		w.failed(what, err)
 	}
@@ -230,19 +230,9 @@ func (w *watchedStore) writeEntries(ls []*raft.Log) error {
 func (w *watchedStore) roomFor(ls []*raft.Log) bool {
 	space, need := w.space(), uint64(0)
 	for _, l := range ls {
-		need += logRoom(len(l.Data))
+		need += DiskUsage(len(l.Data))
 	}
-	return need <= space.Room && space.Level != storage.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return !opensTerm(l) })
-}
-
-// opensTerm reports whether an entry is one of those with which every new leader begins its term,
-// or a change of the group's members.
-func opensTerm(l *raft.Log) bool {
-	if l.Type != raft.LogCommand {
-		return true
-	}
-	e, err := decodeChecked(l.Data)
-	return err == nil && len(e.Requests) == 0 && e.CheckIndex == 0
+	return need <= space.Room && space.Level != storage.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type == raft.LogCommand && !w.essential(l.Data) })
 }
 
 // storedTime returns when an entry arrived at this replica, or the present time if that is not
@@ -271,7 +261,7 @@ func (w *watchedStore) DeleteRange(from, to uint64) error {
 	}
 	if to >= last {
 		if from > first && w.space().Level == storage.SpaceFull {
-			return errNoRoom
+			return ErrDiskFull
 		}
 		w.truncatedAt.Store(from)
 	}
@@ -367,3 +357,15 @@ func (w *watchedStore) vote() (term uint64, candidate []byte, err error) {
 	}
 	return binary.BigEndian.Uint64(v), v[8:], nil
 }
+
+// ErrDiskFull is returned for a write that was refused before it began. The error wraps ENOSPC, so
+// [noRoom] treats it like the error of a full disk.
+var ErrDiskFull = fmt.Errorf("the write was refused, to keep some disk space free: %w", syscall.ENOSPC)
+
+// noRoom reports whether a write failed for want of space.
+func noRoom(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+// DiskUsage returns about how much disk space an entry of n bytes takes in a log store.
+func DiskUsage(n int) uint64 { return uint64(n) + uint64(n)/8 + 512 }

@@ -1,4 +1,4 @@
-package group
+package raftshim
 
 import (
 	"errors"

@@ -1,0 +1,41 @@
+package raftshim
+
+import (
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+// TestCutApplied: entries that the replica has applied are cut from a message of the leader. Raft would
+// look them up in its log, from which they may be deleted.
+func TestCutApplied(t *testing.T) {
+	for _, tc := range []struct {
+		prev, last, commit, applied  uint64
+		wantPrev, wantFirst, wantTop uint64 // 0 means no entry
+		wantCommit                   uint64
+	}{
+		{prev: 10, last: 12, commit: 11, applied: 9, wantPrev: 10, wantFirst: 11, wantTop: 12, wantCommit: 11},
+		{prev: 10, last: 12, commit: 11, applied: 10, wantFirst: 11, wantTop: 12, wantCommit: 11},
+		{prev: 10, last: 12, commit: 11, applied: 11, wantFirst: 12, wantTop: 12, wantCommit: 11},
+		{prev: 10, last: 12, commit: 11, applied: 12, wantCommit: 11},
+		{prev: 10, last: 12, commit: 20, applied: 30, wantCommit: 12},
+		{prev: 10, last: 12, commit: 20, applied: 5, wantPrev: 10, wantFirst: 11, wantTop: 12, wantCommit: 12},
+		{prev: 10, last: 10, commit: 20, applied: 5, wantPrev: 10, wantCommit: 10},
+		{prev: 0, last: 2, commit: 2, applied: 0, wantFirst: 1, wantTop: 2, wantCommit: 2},
+		{applied: 7}, // a heartbeat
+	} {
+		req := &raft.AppendEntriesRequest{PrevLogEntry: tc.prev, PrevLogTerm: min(tc.prev, 3), LeaderCommitIndex: tc.commit}
+		for i := tc.prev + 1; i <= tc.last; i++ {
+			req.Entries = append(req.Entries, &raft.Log{Index: i, Term: 3})
+		}
+		cutApplied(req, tc.applied)
+		var first, top uint64
+		if n := len(req.Entries); n > 0 {
+			first, top = req.Entries[0].Index, req.Entries[n-1].Index
+		}
+		if req.PrevLogEntry != tc.wantPrev || req.PrevLogTerm != min(tc.wantPrev, 3) || first != tc.wantFirst || top != tc.wantTop || req.LeaderCommitIndex != tc.wantCommit {
+			t.Errorf("%+v became %d of term %d, then %d to %d, commit %d",
+				tc, req.PrevLogEntry, req.PrevLogTerm, first, top, req.LeaderCommitIndex)
+		}
+	}
+}

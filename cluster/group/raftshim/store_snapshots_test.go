@@ -1,0 +1,134 @@
+package raftshim
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/storage"
+)
+
+// TestSnapshotWithoutRoomIsGivenUp: its remains are deleted, and the node continues.
+func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
+	dir := t.TempDir()
+	onDisk, err := storage.OpenBolt(dir, slog.New(slog.DiscardHandler))
+	must(t, err)
+	now := storage.Space{Room: 100 << 20}
+	w := guard(t, onDisk, &now)
+	defer w.close()
+	create := func() raft.SnapshotSink {
+		t.Helper()
+		sink, err := w.snapshots.Create(1, 7, 1, raft.Configuration{}, 1, nil)
+		must(t, err)
+		return sink
+	}
+	left := func() (names []string) {
+		files, err := os.ReadDir(filepath.Join(dir, storage.SnapshotDir))
+		must(t, err)
+		for _, f := range files {
+			names = append(names, f.Name())
+		}
+		return names
+	}
+	failing, other := create(), create()
+	block := make([]byte, roomStep)
+	if _, err := failing.Write(block); err != nil {
+		t.Fatal(err)
+	}
+	now.Room = 49 << 20 // less than half of the free space at the beginning
+	if _, err := failing.Write(block); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("a snapshot that takes too much: %v", err)
+	}
+	// The library leaves such a directory when the last write fails for want of space.
+	rest := filepath.Join(dir, storage.SnapshotDir, "1-6-1"+storage.Unfinished)
+	must(t, errors.Join(os.Mkdir(rest, 0o700), os.WriteFile(filepath.Join(rest, stateFile), block, 0o600)))
+	if err := failing.Cancel(); err != nil {
+		t.Error(err)
+	}
+	if names := left(); len(names) != 1 || names[0] != other.ID()+storage.Unfinished {
+		t.Errorf("left are %v, and another is being written: %s", names, other.ID())
+	}
+	now = storage.Space{Level: storage.SpaceFull}
+	if _, err := w.snapshots.Create(1, 7, 1, raft.Configuration{}, 1, nil); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("a snapshot is begun on a full disk: %v", err)
+	}
+	now = storage.Space{Room: 100 << 20}
+	if _, err := io.WriteString(other, "state"); err != nil {
+		t.Fatal(err)
+	}
+	must(t, other.Close())
+	if names := left(); len(names) != 1 || names[0] != other.ID() {
+		t.Errorf("left are %v", names)
+	}
+}
+
+// TestSnapshotsOfOneMoment: a snapshot taken here and one from the leader may have the same last
+// entry. They get different names.
+func TestSnapshotsOfOneMoment(t *testing.T) {
+	dir := t.TempDir()
+	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
+	must(t, err)
+	w := guard(t, &storage.Storage{Path: dir, Snapshots: files}, new(storage.UnlimitedSpace()))
+	for range 20 {
+		var sinks [2]raft.SnapshotSink
+		for i := range sinks {
+			if sinks[i], err = w.snapshots.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if sinks[0].ID() == sinks[1].ID() {
+			t.Fatalf("both are %s", sinks[0].ID())
+		}
+		for _, sink := range sinks {
+			if err := sink.Close(); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}
+
+// TestSnapshotThatIsThereAlreadyIsNotFatal: a snapshot is named after its last entry and the
+// present millisecond. If the clock was set back, the name may exist already.
+func TestSnapshotThatIsThereAlreadyIsNotFatal(t *testing.T) {
+	dir := t.TempDir()
+	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
+	must(t, err)
+	w := guard(t, &storage.Storage{Path: dir, Snapshots: files}, new(storage.UnlimitedSpace()))
+	sink, err := w.snapshots.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil)
+	must(t, err)
+	other := filepath.Join(dir, storage.SnapshotDir, sink.ID())
+	must(t, os.MkdirAll(filepath.Join(other, "state"), 0o700))
+	if err := sink.Close(); !errors.Is(err, fs.ErrExist) {
+		t.Errorf("closing the second of a name: %v", err)
+	}
+	if left, err := filepath.Glob(filepath.Join(dir, storage.SnapshotDir, "*"+storage.Unfinished)); err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v, %v", left, err)
+	}
+}
+
+// TestLargeSnapshotIsSyncedOnItsWay: a single sync at the end would take as long as the disk needs
+// for the whole snapshot.
+func TestLargeSnapshotIsSyncedOnItsWay(t *testing.T) {
+	dir := t.TempDir()
+	files, err := storage.OpenSnapshots(dir, slog.New(slog.DiscardHandler))
+	must(t, err)
+	w := guard(t, &storage.Storage{Path: dir, Snapshots: files}, new(storage.UnlimitedSpace()))
+	sink, err := w.snapshots.Create(raft.SnapshotVersionMax, 7, 1, raft.Configuration{}, 1, nil)
+	must(t, err)
+	part := make([]byte, syncStep/4)
+	for range syncStep/len(part) + 1 {
+		_, err := sink.Write(part)
+		must(t, err)
+	}
+	if left := sink.(*watchedSink).dirty; left != len(part) {
+		t.Errorf("%d bytes are left to the end", left)
+	}
+	must(t, sink.Close())
+}

@@ -1,0 +1,177 @@
+package raftshim
+
+import (
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/storage"
+)
+
+// TestMessagesAreFilledWithWhatFits reads a log as raft does for a follower that lacks all entries.
+func TestMessagesAreFilledWithWhatFits(t *testing.T) {
+	const entries, size = maxAppendEntries, 200 << 10
+	d, data := newDisk(), make([]byte, size)
+	for i := range entries {
+		must(t, d.InmemStore.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 7, Data: data}))
+	}
+	read := 0
+	d.read = func(index uint64, l *raft.Log) error {
+		err := d.InmemStore.GetLog(index, l)
+		read += len(l.Data)
+		return err
+	}
+	trans := transport{log: &retained{outlines: newOutlines(d)}}
+	for next := uint64(1); next <= entries; {
+		req := &raft.AppendEntriesRequest{}
+		for i := next; i <= entries; i++ {
+			l := new(raft.Log)
+			must(t, trans.log.GetLog(i, l))
+			req.Entries = append(req.Entries, l)
+		}
+		must(t, trans.fill(req))
+		bytes := 0
+		for _, l := range req.Entries {
+			if l.Index != next || l.Term != 7 || len(l.Data) != size {
+				t.Fatalf("entry %d is sent as entry %d of term %d with %d bytes", next, l.Index, l.Term, len(l.Data))
+			}
+			next++
+			bytes += size
+		}
+		if bytes >= MaxMessageBytes+size || bytes < MaxMessageBytes && next <= entries {
+			t.Errorf("a message has %d bytes", bytes)
+		}
+	}
+	if read > 2*entries*size {
+		t.Errorf("%d MiB were read to send %d", read>>20, entries*size>>20)
+	}
+}
+
+// TestVoteIsTakenWhenCommitted: a replica must not be the only one that has the entry which takes its vote.
+func TestVoteIsTakenWhenCommitted(t *testing.T) {
+	stopped := make(chan struct{})
+	close(stopped) // so that nothing waits
+	trans := transport{stopped: stopped}
+	members := func(suffrage raft.ServerSuffrage) []byte {
+		return raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b", Suffrage: suffrage}}})
+	}
+	for _, c := range []struct {
+		to        raft.ServerID
+		suffrage  raft.ServerSuffrage
+		committed uint64
+		sent      int
+	}{
+		{"b", raft.Nonvoter, 6, 1}, {"c", raft.Voter, 6, 1}, {"b", raft.Nonvoter, 7, 3}, {"b", raft.Voter, 6, 3}, {"a", raft.Nonvoter, 6, 3},
+	} {
+		args := &raft.AppendEntriesRequest{LeaderCommitIndex: c.committed, Entries: []*raft.Log{
+			{Index: 6, Type: raft.LogCommand}, {Index: 7, Type: raft.LogConfiguration, Data: members(c.suffrage)}, {Index: 8, Type: raft.LogCommand},
+		}}
+		if trans.withhold(c.to, args); len(args.Entries) != c.sent {
+			t.Errorf("%+v: %d entries are sent", c, len(args.Entries))
+		}
+	}
+}
+
+// TestNoSnapshotIsSentToAFullDisk: the leader does not even read the snapshot.
+func TestNoSnapshotIsSentToAFullDisk(t *testing.T) {
+	trans := transport{space: func(node string) storage.Space {
+		return storage.Space{Level: map[string]storage.Level{"full": storage.SpaceFull}[node]}
+	}}
+	if err := trans.InstallSnapshot("full", "full", nil, nil, nil); !errors.Is(err, ErrDiskFull) {
+		t.Errorf("InstallSnapshot says %v", err)
+	}
+}
+
+// pipeStream is a stream layer that connects a transport to itself.
+type pipeStream chan net.Conn
+
+func (s pipeStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
+	client, server := net.Pipe()
+	s <- server
+	return client, nil
+}
+
+func (s pipeStream) Accept() (net.Conn, error) {
+	if c, ok := <-s; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (s pipeStream) Close() error { close(s); return nil }
+func (pipeStream) Addr() net.Addr { return &net.TCPAddr{} }
+
+// exchange sends args through trans, whose peer responds with reply.
+func exchange(trans transport, args *raft.AppendEntriesRequest, reply raft.AppendEntriesResponse) (out raft.AppendEntriesResponse, err error) {
+	done := make(chan struct{})
+	defer close(done)
+	go func() {
+		select {
+		case rpc := <-trans.NetworkTransport.Consumer():
+			rpc.Respond(&reply, nil)
+		case <-done:
+		}
+	}()
+	err = trans.AppendEntries("a", "a", args, &out)
+	return out, err
+}
+
+func newLoopback(t *testing.T) transport {
+	r := New(Config{Storage: storage.Memory(), Fatal: func(error) {}})
+	trans := raft.NewNetworkTransport(make(pipeStream), 0, time.Second, io.Discard)
+	t.Cleanup(func() { trans.Close() })
+	return transport{NetworkTransport: trans, store: r.asyncLog, log: r.retained}
+}
+
+// A follower that could not store entries must be sent the same entries again, not older ones.
+func TestFailedStoreIsNotTreatedAsLogMismatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		trans := newLoopback(t)
+		request := func() *raft.AppendEntriesRequest {
+			return &raft.AppendEntriesRequest{Term: 7, PrevLogEntry: 9, Entries: []*raft.Log{{Index: 10}}}
+		}
+		for _, tc := range []struct {
+			reply  raft.AppendEntriesResponse
+			resend bool
+		}{
+			{raft.AppendEntriesResponse{Term: 7, Success: true}, false},
+			{raft.AppendEntriesResponse{Term: 7}, true},
+			{raft.AppendEntriesResponse{Term: 7, NoRetryBackoff: true}, false},
+			{raft.AppendEntriesResponse{Term: 8}, false},
+		} {
+			began, args := time.Now(), request()
+			out, err := exchange(trans, args, tc.reply)
+			must(t, err)
+			paused := time.Since(began) >= refusalPause
+			if empty := out.Success && args.Entries == nil; paused != tc.resend || empty != tc.resend || !empty && out.Success != tc.reply.Success {
+				t.Errorf("reply %+v: paused = %v, raft sees %+v for %d entries; want resend = %v", tc.reply, paused, out, len(args.Entries), tc.resend)
+			}
+		}
+
+		stopped := make(chan struct{})
+		close(stopped)
+		trans.stopped = stopped
+		if _, err := exchange(trans, request(), raft.AppendEntriesResponse{Term: 7}); err == nil {
+			t.Error("AppendEntries succeeded during shutdown, so raft would retry in a tight loop")
+		}
+		trans.store.fail(errDisk)
+		if _, err := exchange(trans, &raft.AppendEntriesRequest{Term: 7}, raft.AppendEntriesResponse{}); !errors.Is(err, errDisk) {
+			t.Errorf("AppendEntries after a disk failure = %v, want %v", err, errDisk)
+		}
+	})
+}
+
+func TestHeartbeatFastPathIsDisabled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		trans := newLoopback(t)
+		trans.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(nil, errors.New("heartbeat bypassed raft's main loop")) })
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("a")}, Term: 9}
+		_, err := exchange(trans, heartbeat, raft.AppendEntriesResponse{Term: 9, Success: true})
+		must(t, err)
+	})
+}
