@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/route"
+	"phonond/cluster/rpc"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
@@ -36,7 +36,7 @@ type peer struct {
 func newBus(n *Node) *bus { return &bus{node: n, peers: map[string]*peer{}} }
 
 // others returns the nodes to send to, and the router that sends. There are none until this node runs.
-func (b *bus) others() (*route.Router, []*peer) {
+func (b *bus) others() (*rpc.Peers, []*peer) {
 	r := b.node.running.Load()
 	if r == nil {
 		return nil, nil
@@ -57,7 +57,7 @@ func (b *bus) others() (*route.Router, []*peer) {
 		}
 		list = append(list, p)
 	}
-	return r.router, list
+	return r.peers, list
 }
 
 // confirmation is a node's answer to messages.
@@ -68,8 +68,8 @@ type confirmation struct {
 
 // send sends messages to a node without blocking. It calls done once, unless done is nil; done must not
 // block.
-func (b *bus) send(r *route.Router, p *peer, body []byte, messages int, done func(confirmation)) {
-	r.Post(p.id, body, func(out []byte, err error) {
+func (b *bus) send(r *rpc.Peers, p *peer, body []byte, messages int, done func(confirmation)) {
+	r.Notify(p.id, body, func(out []byte, err error) {
 		var counts []int
 		if err == nil {
 			counts, err = decodeCounts(out, messages)
@@ -155,7 +155,7 @@ func (b *bus) ask(ctx context.Context, question [][]byte) []resp.Value {
 	var all sync.WaitGroup
 	for i, p := range others {
 		all.Go(func() {
-			out, err := r.Query(ctx, p.id, "pubsub", appendQuestion(nil, question))
+			out, err := r.Call(ctx, p.id, "pubsub", appendQuestion(nil, question))
 			if err != nil {
 				return
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"net"
 	"slices"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
+	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
@@ -47,7 +49,14 @@ func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
 
 // openCommands gives the packages whose commands this node answers what they need of it.
 func (n *Node) openCommands() {
-	n.peers = &rpc.Peers{Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() }}
+	n.peers = rpc.New(rpc.Config{
+		Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() },
+		Groups: n.groupsHere, Commands: dataCommands, System: systemCommands, Log: n.log,
+		Dial: func(ctx context.Context, node string) (net.Conn, error) {
+			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
+		},
+	})
+	n.peers.OnNotify = n.bus.receive
 	n.survey = &health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.closed, Paused: func() error { return n.resp.Paused() }}
 	n.membership.Peers, n.membership.Survey = n.peers, n.survey
 	n.lead = &rebalance.Lead{

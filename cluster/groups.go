@@ -9,7 +9,6 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/membership"
-	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
@@ -106,21 +105,8 @@ func (n *Node) setElections(conf *group.Config, home string) {
 	name := conf.Name
 	conf.Timing, conf.Promise, conf.Promised, conf.Uptime = n.timing(home), n.promise(), n.promised, n.cfg.Uptime
 	conf.Wall, conf.LearnTime = n.clocks.Time, n.learnTime
-	conf.Tell = func(to string, message []byte, done func([]byte, error)) {
-		if r := n.running.Load(); r != nil {
-			r.router.Tell(to, name, message, done)
-		} else {
-			done(nil, metadata.ErrNotUp)
-		}
-	}
+	conf.Peers = n.peers.ForGroup(name)
 	conf.Heirs = func(leader string) []string { return rebalance.Heirs(n.state.Load(), name, leader) }
-	conf.Ask = func(to string, promise bool, done func(group.Pulse, error)) {
-		if r := n.running.Load(); r != nil {
-			r.router.Ask(to, name, promise, done)
-		} else {
-			done(group.Pulse{}, metadata.ErrNotUp)
-		}
-	}
 }
 
 // setScripts configures how a leader runs scripts, and what they may do.

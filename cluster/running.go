@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"maps"
-	"net"
 	"slices"
 
 	"phonond/cluster/group"
@@ -53,19 +52,15 @@ func (n *running) openRouter() {
 		n.peers.Register(answers)
 	}
 	n.router = route.New(route.Config{
-		Node: n.self.ID, Home: n.homeGroup(), Groups: n.groupsHere, Table: n.table.Load,
+		Peers: n.peers, Home: n.homeGroup(), Table: n.table.Load,
 		Regions:  n.regionNames,
 		Replicas: n.replicas,
 		Voters:   n.votersOf,
 		Life:     n.lifeOf,
-		Commands: dataCommands, System: systemCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
-		Dial: func(ctx context.Context, node string) (net.Conn, error) {
-			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
-		},
-		Query: n.peers.Answer, MayWait: n.waitsForIntent,
-		Receive: n.bus.receive, Timeout: n.cfg.Config.RequestTimeout, Log: n.log,
+		Commands: dataCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
+		MayWait: n.waitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
 	})
-	n.peers.Send, n.state.Run = n.router.Query, n.router.Run
+	n.state.Run = n.router.Run
 	n.state.UseAll = func(ctx context.Context, epoch uint64) []string { return n.running.Load().followAll(ctx, epoch) }
 	n.state.Use = func(ctx context.Context, epoch uint64) bool { return n.running.Load().followUntil(ctx, epoch) }
 }
@@ -122,7 +117,7 @@ func (n *Node) run(r *running) {
 	n.running.Store(r)
 	n.retire(n.state.Load()) // before anybody uses a replica from the time before its group was recovered
 	links := n.mux.Handle(transport.Link, "")
-	n.tasks.Go(func() { r.router.Serve(links) })
+	n.tasks.Go(func() { n.peers.Serve(links) })
 	for _, task := range []func(){n.membership.TellPositions, n.watchClocks, n.followSystem, n.membership.FindAgain, n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.membership.CompleteChanges, n.lead.ChangeMembers, n.keepReplicas, n.moves.Run, n.backup.Run, n.setEverywhere, n.keepRegistered, n.becomeReady} {
 		n.tasks.Go(task)
 	}

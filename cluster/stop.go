@@ -58,7 +58,8 @@ func (n *Node) stop(ctx context.Context) {
 	r := n.running.Load()
 	if r != nil {
 		n.membership.TellLast(ctx)
-		r.router.Close()
+		r.router.Hurry()
+		n.peers.Close()
 		r.router.Sessions.Close()
 	} else {
 		r = n.opening

@@ -68,11 +68,11 @@ func (g *Group) watchSpace() {
 			return
 		}
 		g.logEnds.note(g.raft.LastIndex())
-		if g.Leads() && g.cfg.Ask != nil {
+		if g.Leads() && g.cfg.Peers != nil {
 			voters := g.otherVoters()
 			for _, node := range voters {
 				asked := time.Now()
-				g.cfg.Ask(node, false, func(p Pulse, err error) {
+				g.cfg.Peers.Heartbeat(node, false, func(p Pulse, err error) {
 					if err == nil {
 						g.trips.note(node, time.Since(asked))
 						g.noteSpace(node, p.Space)

@@ -120,7 +120,7 @@ func (g *Group) agreeClock() (clock int64, at time.Time) {
 	mine, clock := g.clockRef, g.estimateClock()
 	g.mu.RUnlock()
 	at = time.Now()
-	if g.cfg.Ask == nil {
+	if g.cfg.Peers == nil {
 		return clock, at
 	}
 	servers := g.Servers()
@@ -130,7 +130,7 @@ func (g *Group) agreeClock() (clock int64, at time.Time) {
 			heard <- Pulse{}
 			continue
 		}
-		g.cfg.Ask(string(s.ID), false, func(p Pulse, err error) {
+		g.cfg.Peers.Heartbeat(string(s.ID), false, func(p Pulse, err error) {
 			if err != nil {
 				p = Pulse{}
 			} else {

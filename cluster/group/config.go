@@ -38,13 +38,8 @@ type Config struct {
 	// end then. Until it ends, the group applies no entries and answers no requests. Fatal is called
 	// at most once, from any goroutine.
 	Fatal func(error)
-	// Ask asks another replica for its [Pulse], and if promise is true also for a promise not to vote
-	// for a while. It calls the function done once, with an error if there is no answer. If Ask is nil,
-	// each read waits for a log entry.
-	Ask func(replica string, promise bool, done func(Pulse, error))
-	// Tell sends a message to another replica, which gets it by [Group.Told], and calls the function done once with the answer. If Tell
-	// is nil, no keys can be read in every region.
-	Tell func(replica string, message []byte, done func(answer []byte, err error))
+	// Peers reaches the other replicas. If it is nil, every read goes through the log and no key is read locally.
+	Peers Peers
 	// Heirs returns the nodes that ask for votes when the process of the leader on a node has ended, one after the other. If
 	// Heirs is nil, the election timeout applies.
 	Heirs func(leader string) []string
@@ -96,6 +91,15 @@ type Config struct {
 	LearnTime func(ctx context.Context)
 	Timers    Timers
 	Log       *slog.Logger
+}
+
+// Peers carries a replica's RPCs, other than Raft's own, to the other replicas of its group. Package rpc
+// implements it. The methods do not block and call done exactly once, with an error if there is no reply.
+type Peers interface {
+	// Heartbeat calls [Group.Pulse] on a replica. With lease, it also requests a lease grant.
+	Heartbeat(replica string, lease bool, done func(Pulse, error))
+	// Send delivers a message of package everywhere to [Group.Told] on a replica.
+	Send(replica string, message []byte, done func(reply []byte, err error))
 }
 
 // Timing are the timeouts of a group.

@@ -70,7 +70,7 @@ func (g *Group) SetEverywhere(prefixes []string) []string {
 
 // renewLease keeps a lease while the group has covered keys.
 func (g *Group) renewLease() {
-	if g.cfg.Tell == nil {
+	if g.cfg.Peers == nil {
 		return
 	}
 	again := time.NewTimer(everywhere.Length / 4)
@@ -107,7 +107,7 @@ const releaseTimeout = everywhere.Length / 4
 // ReleaseLease ends local reads for good, and tells the leader, so that no write waits for this replica.
 func (g *Group) ReleaseLease(ctx context.Context) {
 	g.holder.lease.Release()
-	if g.cfg.Tell == nil || !g.holder.guarded() {
+	if g.cfg.Peers == nil || !g.holder.guarded() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
@@ -128,7 +128,7 @@ func (g *Group) tell(to string, message []byte, done func(answer []byte, err err
 	if to == g.cfg.Replica {
 		g.Told(message, done)
 	} else {
-		g.cfg.Tell(to, message, done)
+		g.cfg.Peers.Send(to, message, done)
 	}
 }
 

@@ -16,7 +16,7 @@ const pulsePort = 7380
 // servePulses answers other replicas that ask for the pulse of n, and returns the function with
 // which n asks them. Questions and answers go over the simulated network, which cuts and delays
 // them like all messages.
-func (r *rig) servePulses(n *replica, host *simnet.Host) func(node string, promise bool, done func(Pulse, error)) {
+func (r *rig) servePulses(n *replica, host *simnet.Host) Peers {
 	r.t.Helper()
 	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.name, pulsePort))
 	if err != nil {
@@ -67,7 +67,14 @@ func (r *rig) servePulses(n *replica, host *simnet.Host) func(node string, promi
 			Space: storage.Space{Level: storage.Level(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, Promise: time.Duration(binary.BigEndian.Uint64(b[41:])),
 		}, err
 	}
-	return func(node string, promise bool, done func(Pulse, error)) {
-		go func() { done(ask(node, promise)) }()
-	}
+	return heartbeatOnly(ask)
 }
+
+// heartbeatOnly is a [Peers] that sends heartbeats and fails all other messages.
+type heartbeatOnly func(replica string, lease bool) (Pulse, error)
+
+func (h heartbeatOnly) Heartbeat(replica string, lease bool, done func(Pulse, error)) {
+	go func() { done(h(replica, lease)) }()
+}
+
+func (heartbeatOnly) Send(_ string, _ []byte, done func([]byte, error)) { done(nil, ErrUncertain) }

@@ -113,7 +113,7 @@ func (r *rig) tryOpen(name string) (*replica, error) {
 		},
 	}
 	if r.rounds {
-		cfg.Ask = r.servePulses(n, host)
+		cfg.Peers = r.servePulses(n, host)
 	}
 	if r.config != nil {
 		r.config(&cfg)

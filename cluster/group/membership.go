@@ -36,11 +36,11 @@ func (g *Group) Members(index uint64) []placement.Member {
 	}
 	answers := make(chan answer, len(members))
 	for i, m := range members {
-		if m.Name == g.cfg.Replica || g.cfg.Ask == nil {
+		if m.Name == g.cfg.Replica || g.cfg.Peers == nil {
 			answers <- answer{i, m.Name == g.cfg.Replica}
 			continue
 		}
-		g.cfg.Ask(m.Name, false, func(p Pulse, err error) {
+		g.cfg.Peers.Heartbeat(m.Name, false, func(p Pulse, err error) {
 			answers <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != storage.SpaceFull}
 		})
 	}

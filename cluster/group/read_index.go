@@ -24,7 +24,7 @@ func (g *Group) roundTimeout() time.Duration { return g.cfg.Timing.Lease / 2 }
 // A read waits for the next log entry instead:
 //   - if a key is due to expire, because only an entry can expire it;
 //   - if the parameter clock is true, because the result of the read depends on the time;
-//   - if the round fails or takes too long, or Config.Ask is nil.
+//   - if the round fails or takes too long, or Config.Peers is nil.
 //
 // While the disks are full, no entries are written. Keys that are due to expire stay until there is
 // room, and reads that depend on the time are refused.
@@ -35,7 +35,7 @@ func (g *Group) Barrier(clock bool, done func(error)) {
 		return
 	}
 	next := g.nextDeadline.Load()
-	if clock || g.cfg.Ask == nil || next != 0 && lead.now() > next && g.spaceFull() == nil {
+	if clock || g.cfg.Peers == nil || next != 0 && lead.now() > next && g.spaceFull() == nil {
 		g.logBarrier(done)
 		return
 	}
@@ -130,7 +130,7 @@ func (g *Group) askVoters(r *round, n int) {
 	}
 	g.rounds.mu.Unlock()
 	for _, v := range voters {
-		g.cfg.Ask(v, false, func(p Pulse, err error) { g.answer(r, v, err == nil && p.Term == r.lead.term) })
+		g.cfg.Peers.Heartbeat(v, false, func(p Pulse, err error) { g.answer(r, v, err == nil && p.Term == r.lead.term) })
 	}
 }
 

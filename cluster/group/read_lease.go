@@ -32,7 +32,7 @@ const drift = 50
 
 // keepLease asks for new promises again and again while this replica leads.
 func (g *Group) keepLease() {
-	if g.cfg.Promise == 0 || g.cfg.Ask == nil {
+	if g.cfg.Promise == 0 || g.cfg.Peers == nil {
 		return
 	}
 	again := time.NewTimer(0)
@@ -68,7 +68,7 @@ func (g *Group) askPromises(lead *leadership) {
 	l.bind(asked, g.cfg.Promise)
 	l.mu.Unlock()
 	for _, v := range voters {
-		g.cfg.Ask(v, true, func(p Pulse, err error) {
+		g.cfg.Peers.Heartbeat(v, true, func(p Pulse, err error) {
 			if err == nil && p.Promise > 0 {
 				g.promised(lead, v, p, asked)
 			}

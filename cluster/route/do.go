@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"phonond/cluster/rpc"
 	"phonond/cluster/session"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -240,7 +241,7 @@ func (p *pipeline) settle(q *request) {
 	switch e, _ := q.err.(*Error); {
 	case e == nil: // there was no room for their replies
 		p.again = append(p.again, rest...)
-	case errors.Is(e, ErrTooLarge) && q.readOnly && len(rest) > 1: // fewer replies fit into an answer
+	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // fewer replies fit into an answer
 		p.most = len(rest) / 2
 		p.again = append(p.again, rest...)
 	case e.surelyLacksSpace() && slices.ContainsFunc(rest, func(i int) bool { return p.replaced(i) || mayGrow(&p.calls[i]) }):

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"phonond/cluster/group"
+	"phonond/cluster/rpc"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -57,10 +58,10 @@ const reconnect = "-READONLY You can't write against a read only replica"
 func (e *Error) Reply() resp.Value {
 	_, moving := errors.AsType[*fsm.Elsewhere](e.Cause)
 	switch {
-	case errors.Is(e.Cause, ErrTooLarge) && e.Request == 0:
-		return resp.Err(fmt.Sprintf("ERR the replies are larger than %d MiB together, too much for one answer of another node: read less at a time, or ask the leader of group %s", maxAnswer>>20, e.Group))
-	case errors.Is(e.Cause, ErrTooLarge):
-		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline are larger than %d MiB together and were dropped; group %s has done what it asked for", maxAnswer>>20, e.Group))
+	case errors.Is(e.Cause, rpc.ErrTooLarge) && e.Request == 0:
+		return resp.Err(fmt.Sprintf("ERR the replies are larger than %d MiB together, too much for one answer of another node: read less at a time, or ask the leader of group %s", rpc.MaxReply>>20, e.Group))
+	case errors.Is(e.Cause, rpc.ErrTooLarge):
+		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline are larger than %d MiB together and were dropped; group %s has done what it asked for", rpc.MaxReply>>20, e.Group))
 	case e.Maybe && moving:
 		return errPartMoving
 	case moving:
@@ -73,7 +74,7 @@ func (e *Error) Reply() resp.Value {
 		return resp.Err(fmt.Sprintf("TRYAGAIN a key that was read has changed in group %s, nothing was applied", e.Group))
 	case errors.Is(e.Cause, group.ErrNoMemory):
 		return resp.ErrNoMemory
-	case errors.Is(e.Cause, ErrRefused):
+	case errors.Is(e.Cause, rpc.ErrRejected):
 		return resp.Err(fmt.Sprintf("ERR the leader of group %s does not know this command, is it of another version? Nothing was applied", e.Group))
 	}
 	if why, ok := errors.AsType[*group.NoSpaceError](e.Cause); ok {
@@ -134,16 +135,16 @@ var verdicts = []struct {
 	err error
 	is  verdict
 }{
-	{errCutOff, cutOff}, // before ErrUnreachable, which it is, too
-	{ErrUnreachable, unsent},
+	{errCutOff, cutOff}, // before rpc.ErrUnreachable, which it is, too
+	{rpc.ErrUnreachable, unsent},
 	{group.ErrNotLeader, rejected},
 	{group.ErrBusy, rejected},
-	{ErrNoReplica, rejected},
+	{rpc.ErrNoReplica, rejected},
 	{group.ErrUnknownOrigin, unregistered},
 	{group.ErrConflict, conflict},
 	{group.ErrCancelled, conflict},
-	{ErrRefused, refused},
-	{ErrTooLarge, refused},
+	{rpc.ErrRejected, refused},
+	{rpc.ErrTooLarge, refused},
 	{group.ErrNoSpace, refused},
 	{group.ErrNoMemory, refused},
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/rpc"
 	"phonond/cluster/storage"
 	"phonond/redisproto/resp"
 )
@@ -16,8 +17,8 @@ import (
 // CLUSTERDOWN, TRYAGAIN and LOADING by themselves, so these must never stand for a request that may
 // have been applied.
 func TestWhatClientsAreTold(t *testing.T) {
-	always := func(a answer) func(int) ([]byte, bool) {
-		return func(int) ([]byte, bool) { return appendAnswer(nil, a), true }
+	always := func(reply []byte) func(int) ([]byte, bool) {
+		return func(int) ([]byte, bool) { return reply, true }
 	}
 	for _, tc := range []struct {
 		name string
@@ -25,26 +26,26 @@ func TestWhatClientsAreTold(t *testing.T) {
 		answer      func(n int) ([]byte, bool)
 		write, read string // prefixes of the replies
 	}{
-		{"applied", always(answer{replies: []resp.Value{resp.Int(7)}}), "", ""},
-		{"not leader", always(answer{err: group.ErrNotLeader}), "CLUSTERDOWN", "CLUSTERDOWN"},
-		{"leader lost", always(answer{err: group.ErrUncertain}), "TIMEOUT", "CLUSTERDOWN"},
-		{"busy", always(answer{err: group.ErrBusy}), "TRYAGAIN", "TRYAGAIN"},
-		{"unknown origin", always(answer{err: group.ErrUnknownOrigin}), "CLUSTERDOWN", "CLUSTERDOWN"},
-		{"conflict", always(answer{err: group.ErrConflict}), "TRYAGAIN", "TRYAGAIN"},
-		{"stopped", always(answer{err: group.ErrStopped}), "TIMEOUT", "CLUSTERDOWN"},
-		{"no replica", always(answer{err: ErrNoReplica}), "CLUSTERDOWN", "CLUSTERDOWN"},
-		{"refused", always(answer{err: ErrRefused}), "ERR", "ERR"},
-		{"no space", always(answer{err: &group.NoSpaceError{Level: storage.SpaceFull, Where: "e"}}), "MISCONF", "MISCONF"},
-		{"no space, without a reason", func(int) ([]byte, bool) { return []byte{codeNoSpace, 0}, true }, "TIMEOUT", "CLUSTERDOWN"},
+		{"applied", always(okReply(resp.Int(7))), "", ""},
+		{"not leader", always(errReply(group.ErrNotLeader)), "CLUSTERDOWN", "CLUSTERDOWN"},
+		{"leader lost", always(errReply(group.ErrUncertain)), "TIMEOUT", "CLUSTERDOWN"},
+		{"busy", always(errReply(group.ErrBusy)), "TRYAGAIN", "TRYAGAIN"},
+		{"unknown origin", always(errReply(group.ErrUnknownOrigin)), "CLUSTERDOWN", "CLUSTERDOWN"},
+		{"conflict", always(errReply(group.ErrConflict)), "TRYAGAIN", "TRYAGAIN"},
+		{"stopped", always(errReply(group.ErrStopped)), "TIMEOUT", "CLUSTERDOWN"},
+		{"no replica", always(errReply(rpc.ErrNoReplica)), "CLUSTERDOWN", "CLUSTERDOWN"},
+		{"refused", always(errReply(rpc.ErrRejected)), "ERR", "ERR"},
+		{"no space", always(errReply(&group.NoSpaceError{Level: storage.SpaceFull, Where: "e"})), "MISCONF", "MISCONF"},
+		{"no space, without a reason", func(int) ([]byte, bool) { return []byte{10, 0}, true }, "TIMEOUT", "CLUSTERDOWN"},
 		{"lost, then no space", func(n int) ([]byte, bool) {
 			if n == 0 {
 				return nil, false
 			}
-			return appendAnswer(nil, answer{err: &group.NoSpaceError{Level: storage.SpaceLow, Where: "e"}}), true
+			return errReply(&group.NoSpaceError{Level: storage.SpaceLow, Where: "e"}), true
 		}, "TIMEOUT", "MISCONF"},
 		{"an error of a newer version", func(int) ([]byte, bool) { return []byte{99, 0}, true }, "TIMEOUT", "CLUSTERDOWN"},
-		{"no reply", always(answer{}), "TIMEOUT", "CLUSTERDOWN"},
-		{"too many replies", always(answer{replies: []resp.Value{resp.OK, resp.OK}}), "TIMEOUT", "CLUSTERDOWN"},
+		{"no reply", always(okReply()), "TIMEOUT", "CLUSTERDOWN"},
+		{"too many replies", always(okReply(resp.OK, resp.OK)), "TIMEOUT", "CLUSTERDOWN"},
 		{"a malformed answer", func(int) ([]byte, bool) { return []byte{0, 200}, true }, "TIMEOUT", "CLUSTERDOWN"},
 		{"an empty answer", func(int) ([]byte, bool) { return []byte{}, true }, "TIMEOUT", "CLUSTERDOWN"},
 		{"silence", func(int) ([]byte, bool) { return nil, true }, "TIMEOUT", "CLUSTERDOWN"},
@@ -54,26 +55,26 @@ func TestWhatClientsAreTold(t *testing.T) {
 			if n == 0 {
 				return nil, false
 			}
-			return appendAnswer(nil, answer{err: group.ErrNotLeader}), true
+			return errReply(group.ErrNotLeader), true
 		}, "TIMEOUT", "CLUSTERDOWN"},
 		{"lost, then conflict", func(n int) ([]byte, bool) {
 			if n == 0 {
 				return nil, false
 			}
-			return appendAnswer(nil, answer{err: group.ErrConflict}), true
+			return errReply(group.ErrConflict), true
 		}, "TIMEOUT", "TRYAGAIN"},
 		{"not leader, then applied", func(n int) ([]byte, bool) {
 			if n < 5 {
-				return appendAnswer(nil, answer{err: group.ErrNotLeader}), true
+				return errReply(group.ErrNotLeader), true
 			}
-			return appendAnswer(nil, answer{replies: []resp.Value{resp.Int(7)}}), true
+			return okReply(resp.Int(7)), true
 		}, "", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			bubble(t, func(r *rig) {
 				var attempts atomic.Int32
 				if tc.answer != nil {
-					r.peer("e", func(f frame) ([]byte, bool) {
+					r.peer("e", func(byte) ([]byte, bool) {
 						return tc.answer(int(attempts.Add(1)) - 1)
 					})
 				}
@@ -104,7 +105,7 @@ func TestWhatClientsAreTold(t *testing.T) {
 // may have been applied.
 func TestClientThatGoesAwayIsNotWaitedFor(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.peer("e", func(frame) ([]byte, bool) { return nil, true })
+		r.peer("e", func(byte) ([]byte, bool) { return nil, true })
 		r.start("x")
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

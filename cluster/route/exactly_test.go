@@ -3,7 +3,10 @@ package route
 import (
 	"context"
 	"errors"
+	"fmt"
+	"reflect"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -162,8 +165,8 @@ func TestScriptsReplyWithAnyText(t *testing.T) {
 func TestAnOlderLeaderRepliesWithAnyText(t *testing.T) {
 	bubble(t, func(r *rig) {
 		const text = "ELSEWHERE is better"
-		r.peer("e", func(frame) ([]byte, bool) {
-			return appendAnswer(nil, answer{replies: []resp.Value{resp.Err(text)}}), true
+		r.peer("e", func(byte) ([]byte, bool) {
+			return okReply(resp.Err(text)), true
 		})
 		r.start("x")
 		if v := r.nodes["x"].do("EVALSHA", shaOf(nil), "1", r.keyIn("east", 0)); v.Str != text {
@@ -196,6 +199,28 @@ func TestSlowCallBeforeOneWhoseKeysAreApart(t *testing.T) {
 		replies := r.nodes["w"].Do(context.Background(), calls([]string{"EVAL", "sleep 2s", "1", last}, []string{"RENAME", first, last}))
 		if replies[0].Str != "OK" || replies[1].Str != "ERR no such key" {
 			t.Errorf("%+v", replies)
+		}
+	})
+}
+
+// TestLongAnswersArriveWhole compares long replies over another node with those of the leader's node.
+func TestLongAnswersArriveWhole(t *testing.T) {
+	bubble(t, func(r *rig) {
+		r.start("e", "x")
+		text, hash := r.keyIn("east", 0), r.keyIn("east", 1)
+		r.nodes["e"].do("SET", text, strings.Repeat("0123456789", 500_000))
+		args := []string{"HSET", hash}
+		for i := range 30_000 {
+			args = append(args, fmt.Sprint("field ", i), fmt.Sprint("value ", i))
+		}
+		r.nodes["e"].do(args...)
+		all := calls([]string{"GET", text}, []string{"HGETALL", hash}, []string{"STRLEN", text}, []string{"GETRANGE", text, "10", "200000"})
+		here, there := r.nodes["e"].Do(context.Background(), all), r.nodes["x"].Do(context.Background(), all)
+		if !reflect.DeepEqual(here, there) {
+			t.Error("the replies over another node differ")
+		}
+		if len(here[0].Str) != 5_000_000 || len(here[1].Elems) != 60_000 {
+			t.Errorf("the replies have %d bytes and %d elements", len(here[0].Str), len(here[1].Elems))
 		}
 	})
 }

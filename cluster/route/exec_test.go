@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"phonond/cluster/group"
-	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -245,30 +244,6 @@ func TestCallsBehindAKilledScript(t *testing.T) {
 			}
 			if replies := <-done; !strings.Contains(replies[0].Str, "SCRIPT KILL") || replies[1].Str != "OK" || replies[2].Str != at {
 				t.Errorf("node %s: %+v", at, replies)
-			}
-		}
-	})
-}
-
-func TestFrameOfAWaitThatDoesNotWaitIsRefused(t *testing.T) {
-	bubble(t, func(r *rig) {
-		r.start("e")
-		for _, args := range [][]string{{"SET", "k", "v"}, {"NOSUCH"}, {"BLPOP", "k"}} {
-			w := wait{origin: 1, seq: 1, since: time.Now(), call: &fsm.BlockingCall{}}
-			for _, a := range args {
-				w.call.Args = append(w.call.Args, []byte(a))
-			}
-			payload := append(appendString(w.append(nil), "east"), w.body...)
-			got := make(chan answer, 1)
-			r.nodes["e"].forwardedWait(&remoteWaits{}, frame{frameWait, 1, payload}, func(a answer) { got <- a })
-			if a := <-got; a.err != ErrRefused {
-				t.Errorf("%q: %+v", args, a)
-			}
-			for n := range payload {
-				r.nodes["e"].forwardedWait(&remoteWaits{}, frame{frameWait, 1, payload[:n]}, func(a answer) { got <- a })
-				if a := <-got; a.err == nil {
-					t.Fatalf("a part of %d bytes is accepted", n)
-				}
 			}
 		}
 	})

@@ -9,9 +9,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// queryKill is the query that asks a node to end its slow scripts. The answer is empty if there are
+// methodKill is the query that asks a node to end its slow scripts. The answer is empty if there are
 // none.
-const queryKill = "kill-scripts"
+const methodKill = "kill-scripts"
 
 // killTimeout is how long SCRIPT KILL waits for other nodes.
 const killTimeout = 2 * time.Second
@@ -22,33 +22,38 @@ func (r *Router) killScripts(ctx context.Context) resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	var killed atomic.Bool
-	killed.Store(r.killScriptsHere())
-	asked := map[string]bool{r.cfg.Node: true}
-	var answers sync.WaitGroup
+	called := map[string]bool{}
+	var wg sync.WaitGroup
+	kill := func(node string) {
+		if called[node] {
+			return
+		}
+		called[node] = true
+		wg.Go(func() {
+			if out, err := r.peers.Call(ctx, node, methodKill, nil); err == nil && len(out) > 0 {
+				killed.Store(true)
+			}
+		})
+	}
+	kill(r.peers.Self)
 	for _, region := range r.cfg.Regions() {
 		for _, node := range r.cfg.Replicas(region) {
-			if asked[node] {
-				continue
-			}
-			asked[node] = true
-			answers.Go(func() {
-				if out, err := r.Query(ctx, node, queryKill, nil); err == nil && len(out) > 0 {
-					killed.Store(true)
-				}
-			})
+			kill(node)
 		}
 	}
-	answers.Wait()
+	wg.Wait()
 	if !killed.Load() {
 		return resp.ErrNotBusy
 	}
 	return resp.OK
 }
 
-// killScriptsHere ends the slow scripts on this node, and reports whether there were any.
-func (r *Router) killScriptsHere() (any bool) {
-	for _, g := range r.cfg.Groups() {
-		any = g.KillScripts() > 0 || any
+// serveKill kills the slow scripts on this node.
+func (r *Router) serveKill([]byte) (out []byte, _ error) {
+	for _, g := range r.peers.Groups() {
+		if g.KillScripts() > 0 {
+			out = []byte{1}
+		}
 	}
-	return any
+	return out, nil
 }

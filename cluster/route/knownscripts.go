@@ -65,7 +65,7 @@ func (r *Router) like(c *command.Call) (like command.Call, ok bool) {
 		return like, false
 	}
 	owner, _ := r.owner(r.cfg.Table(), c)
-	g := r.cfg.Groups()[owner]
+	g := r.peers.Groups()[owner]
 	if g == nil || !g.Leads() { // a follower may have scripts that SCRIPT FLUSH has deleted
 		return like, false
 	}

@@ -83,3 +83,41 @@ func (c *lossyConn) Close() error {
 	})
 	return nil
 }
+
+// TestPostsAreNeverLateOrTwice: connections break, and data of a broken one may arrive when the
+// next one has long been in use.
+func TestPostsAreNeverLateOrTwice(t *testing.T) {
+	lossily(t, 10, 4, func(t *testing.T, r *rig, l *lossy) {
+		r.start("e", "x")
+		confirmed, received := map[int]bool{}, make(chan string, 600)
+		r.nodes["e"].peers.OnNotify = func(in []byte) ([]byte, error) { received <- string(in); return nil, nil }
+		for i := range 300 {
+			done := make(chan error, 1)
+			r.nodes["x"].peers.Notify("e", fmt.Append(nil, i), func(_ []byte, err error) { done <- err })
+			confirmed[i] = <-done == nil
+			time.Sleep(50 * time.Millisecond)
+		}
+		l.end(r)
+		last, came := -1, map[int]bool{}
+		for len(received) > 0 {
+			var i int
+			fmt.Sscan(<-received, &i)
+			if i <= last {
+				t.Fatalf("post %d arrived after post %d", i, last)
+			}
+			last, came[i] = i, true
+		}
+		lost := 0
+		for i := range 300 {
+			if confirmed[i] && !came[i] {
+				t.Errorf("%d was confirmed and did not come", i)
+			}
+			if !came[i] {
+				lost++
+			}
+		}
+		if lost > 200 {
+			t.Errorf("%d of 300 were lost", lost)
+		}
+	})
+}

@@ -2,7 +2,6 @@ package route
 
 import (
 	"context"
-	"errors"
 	"testing"
 
 	"phonond/cluster/group"
@@ -13,9 +12,6 @@ import (
 // TestPipelineWithFullMemory: the calls of a pipeline that need no more memory are executed, in
 // their order. That holds on the leader's node and on others.
 func TestPipelineWithFullMemory(t *testing.T) {
-	if err := decodeAnswer(appendAnswer(nil, answer{err: group.ErrNoMemory})).err; !errors.Is(err, group.ErrNoMemory) {
-		t.Errorf("the error arrives as %v", err)
-	}
 	for _, at := range []string{"e", "x"} {
 		t.Run(at, func(t *testing.T) {
 			bubble(t, func(r *rig) {

@@ -9,9 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"phonond/redisproto/resp"
-
 	"github.com/redis/go-redis/v9"
+
+	"phonond/cluster/rpc"
+	"phonond/redisproto/resp"
 )
 
 // TestWhatNeverLeftIsNotApplied cuts a node off at different moments of a write. When the network works again, everything
@@ -85,7 +86,7 @@ func TestNodeThatIsCutOffSaysSoSoon(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 			time.Sleep(time.Minute) // nobody asks, so nobody knows
-			if v := ask(linkDial+time.Second, "INCR", key); !cut(v) {
+			if v := ask(rpc.DialTimeout+time.Second, "INCR", key); !cut(v) {
 				t.Errorf("after a minute without requests: %+v", v)
 			}
 			r.net.HealAll()

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"time"
 
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/rpc"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -28,12 +28,10 @@ type request struct {
 	life     string // if not "", the request is void unless this is still the [Router.address] of the group
 	wait     *wait  // of a blocking call, else nil
 
-	ids     *requestIDs // that seq is from; nil for reads and blocking calls
-	seq     uint64      // the number of the request, 0 for reads
-	decoded fsm.Request // what is sent, for all but reads and blocking calls
+	ids     *requestIDs // the source of the request id; nil for reads
+	decoded fsm.Request // what is sent; zero for reads
 	body    []byte      // the same, encoded; nil for reads
 	maybe   bool        // an attempt may have been applied
-	reached bool        // an attempt may have reached a replica
 
 	replies []resp.Value // to the first calls
 	err     error        // why the others have none: an [Error] or [fsm.Elsewhere], or nil if their replies had no room
@@ -54,7 +52,7 @@ func (r *Router) runOnce(ctx context.Context, q *request) ([]resp.Value, error) 
 	case q.err != nil:
 		return nil, q.err
 	case len(q.replies) < len(q.calls):
-		return nil, &Error{Group: q.group, Cause: ErrTooLarge}
+		return nil, &Error{Group: q.group, Cause: rpc.ErrTooLarge}
 	}
 	return q.replies, nil
 }
@@ -76,12 +74,14 @@ func readOnly(calls []command.Call) bool {
 
 // attempt is a request that was sent to one replica.
 type attempt struct {
-	answer  chan answer
+	answer  chan rpc.Reply
 	node    string          // the replica's node, "" if none is known
 	changed <-chan struct{} // closed when the group's leader may have changed
 	began   time.Time
 	life    uint64 // of the group, as far as this node knew
-	frame   uint64 // the id of the frame on the link, 0 if there is none
+	peer    *rpc.Peer
+	frame   uint64      // the id of the frame sent to peer, or 0
+	wait    *group.Wait // set for a blocking call
 }
 
 // The pauses between attempts grow from the first to the longest. A node with a replica tries again
@@ -98,11 +98,11 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		q.err = &Error{Group: q.group, Cause: group.ErrNotLeader}
 		return
 	}
-	if !q.readOnly && q.wait == nil { // a blocking call has its own numbers
+	if !q.readOnly && q.ids == nil { // a blocking call already has its id
 		if q.err = r.number(ctx, q); q.err != nil {
 			return
 		}
-		defer q.ids.finish(q.seq)
+		defer q.ids.finish(q.decoded.Seq)
 	}
 	pause := firstPause
 	registered := false // just before
@@ -121,16 +121,16 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			return
 		}
 		q.note(is)
-		if outside(r.cfg.Groups()[q.group]) && is != refused {
+		if outside(r.peers.Groups()[q.group]) && is != refused {
 			r.look(q.group)
 		}
-		if ctx.Err() != nil || is == refused || is == conflict || is == cutOff && !q.uncertain() {
+		if ctx.Err() != nil || is == refused || is == conflict || is == cutOff && !q.maybe {
 			q.err = q.failure(ctx, why)
 			return
 		}
 		if is == unregistered && !registered {
 			registered = true
-			r.registerOrigin(ctx, r.idsOf(q), q.group, a.began)
+			r.registerOrigin(ctx, cmp.Or(q.ids, r.requestIDs(q.group, r.origin)), q.group, a.began)
 		} else {
 			registered = false
 			t := time.NewTimer(pause/2 + rand.N(pause/2))
@@ -147,7 +147,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			return
 		}
 		if q.wait != nil {
-			q.wait.ended = q.wait.client.Err() != nil
+			q.wait.Ended = q.wait.client.Err() != nil
 		}
 	}
 }
@@ -163,7 +163,7 @@ func (r *Router) number(ctx context.Context, q *request) error {
 	if err != nil {
 		return &Error{Group: q.group, Cause: group.ErrBusy}
 	}
-	q.ids, q.seq = ids, seq
+	q.ids = ids
 	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), Origin: origin, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
 	q.body = q.decoded.Append(make([]byte, 0, 64*len(q.calls)+32))
 	return nil
@@ -171,49 +171,24 @@ func (r *Router) number(ctx context.Context, q *request) error {
 
 // note records after a failed attempt whether the request may have been applied.
 func (q *request) note(is verdict) {
-	q.reached = q.reached || is != unsent && is != cutOff
-	q.maybe = q.maybe || is == unknown && !q.readOnly
+	// A blocking call that reached a replica may be queued there, whatever this attempt returned.
+	q.maybe = q.maybe || is == unknown && !q.readOnly || q.wait != nil && is != unsent && is != cutOff
 	if is == conflict && (len(q.watched) > 0 || q.life != "") {
 		q.maybe = false // if an earlier attempt had been applied, this one would have got its replies
 	}
 }
 
-// uncertain reports whether only a leader can say what has become of the request.
-func (q *request) uncertain() bool {
-	if q.wait != nil {
-		return q.reached
-	}
-	return q.maybe
-}
-
 // failure returns the error of a request that gets no replies.
 func (q *request) failure(ctx context.Context, why error) *Error {
-	maybe := q.maybe
-	if q.wait != nil {
-		// A leader that refuses a blocking call has looked whether an earlier attempt was served.
-		maybe = ctx.Err() != nil && q.reached
-	}
-	return &Error{Group: q.group, Maybe: maybe, Request: q.seq, Cause: why}
-}
-
-// idsOf returns the numbering that the id of the request is from.
-func (r *Router) idsOf(q *request) *requestIDs {
-	if q.wait == nil {
-		return cmp.Or(q.ids, r.requestIDs(q.group, r.origin)) // a read has none
-	}
-	r.waitIDs.mu.Lock()
-	defer r.waitIDs.mu.Unlock()
-	return r.waitIDs.of(q.group).requestIDs
+	// A leader that rejects a blocking call has checked that no earlier attempt was served.
+	maybe := q.maybe && (q.wait == nil || ctx.Err() != nil)
+	return &Error{Group: q.group, Maybe: maybe, Request: q.decoded.Seq, Cause: why}
 }
 
 // outcome waits for the replies of one attempt. An error says why another attempt is needed. When
 // the client of a blocking call waits no longer, outcome notifies the replica and returns its answer.
-func (r *Router) outcome(ctx context.Context, q *request, a attempt) ([]resp.Value, error) {
-	var ended <-chan struct{}
-	if q.wait != nil && !q.wait.ended {
-		ended = q.wait.client.Done()
-	}
-	changed := a.changed
+func (r *Router) outcome(ctx context.Context, q *request, a *attempt) ([]resp.Value, error) {
+	ended, changed := q.wait.stopped(), a.changed
 	for {
 		select {
 		case got := <-a.answer:
@@ -224,55 +199,51 @@ func (r *Router) outcome(ctx context.Context, q *request, a attempt) ([]resp.Val
 		case <-changed:
 			// The node of the attempt may hang, and the group have a new leader. The replica of
 			// this node always answers.
-			g := r.cfg.Groups()[q.group]
+			g := r.peers.Groups()[q.group]
 			if g == nil { // the replica was removed from this node
 				return nil, group.ErrUncertain
 			}
 			changed = g.LeaderChanged()
-			if leader := g.Leader(); leader != "" && leader != a.node && a.node != r.cfg.Node {
-				return nil, r.abandon(a)
+			if leader := g.Leader(); leader != "" && leader != a.node && a.node != r.peers.Self {
+				return nil, a.abandon()
 			}
 		case <-ctx.Done():
 			select {
 			case got := <-a.answer: // at the last moment
 				return r.take(q, a, got)
 			default:
-				return nil, r.abandon(a)
+				return nil, a.abandon()
 			}
 		}
 	}
 }
 
 // take returns the replies of an answer, or its error.
-func (r *Router) take(q *request, a attempt, got answer) ([]resp.Value, error) {
+func (r *Router) take(q *request, a *attempt, got rpc.Reply) ([]resp.Value, error) {
 	if r.cfg.Life(q.group) != a.life {
 		// The group was recovered meanwhile. A link that was cut may have taken the request to a leader of its earlier life, which
 		// did not know that yet. What that has acknowledged is lost.
 		return nil, group.ErrUncertain
 	}
-	if a.node != r.cfg.Node {
+	if a.node != r.peers.Self {
 		r.noteLeader(q, a, got)
 	}
-	replies, err := got.replies, got.err
-	if got.at.Ready() {
-		replies, err = got.at.Read(q.calls)
-	}
-	switch {
-	case err != nil:
-		return nil, err
-	case len(replies) != len(q.calls):
+	switch got.Resolve(q.calls); {
+	case got.Err != nil:
+		return nil, got.Err
+	case len(got.Replies) != len(q.calls):
 		return nil, group.ErrUncertain // not an answer to this
 	}
-	return fsm.Answered(replies, got.byScripts)
+	return fsm.Answered(got.Replies, got.Scripted)
 }
 
 // noteLeader notes which node leads the group, as far as an answer shows it.
-func (r *Router) noteLeader(q *request, a attempt, got answer) {
-	if !outside(r.cfg.Groups()[q.group]) {
+func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
+	if !outside(r.peers.Groups()[q.group]) {
 		return // the replica of this node knows the leader
 	}
-	leader := got.hint
-	if got.err == nil || errors.Is(got.err, group.ErrUnknownOrigin) || errors.Is(got.err, group.ErrConflict) || errors.Is(got.err, group.ErrCancelled) {
+	leader := got.Leader
+	if got.Err == nil || errors.Is(got.Err, group.ErrUnknownOrigin) || errors.Is(got.Err, group.ErrConflict) || errors.Is(got.Err, group.ErrCancelled) {
 		leader = a.node // only a leader answers so
 	}
 	r.mu.Lock()
@@ -281,58 +252,45 @@ func (r *Router) noteLeader(q *request, a attempt, got answer) {
 }
 
 // try sends the request to the node that is thought to lead the group.
-func (r *Router) try(q *request) attempt {
-	a := attempt{answer: make(chan answer, 1), began: time.Now(), life: r.cfg.Life(q.group)}
+func (r *Router) try(q *request) *attempt {
+	a := &attempt{answer: make(chan rpc.Reply, 1), began: time.Now(), life: r.cfg.Life(q.group)}
 	if q.life != "" && q.life != r.address(q.group) {
 		q.outdate()
 	}
-	g := r.cfg.Groups()[q.group]
+	req := group.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybe}
+	req.Calls = q.calls
+	if q.wait != nil {
+		a.wait = new(q.wait.Wait)
+		req.Wait = a.wait
+	}
+	g := r.peers.Groups()[q.group]
 	if g != nil {
 		a.changed = g.LeaderChanged()
 		if g.Leads() {
-			a.node = r.cfg.Node
-			r.local(g, q, func(got answer) { a.answer <- got })
+			a.node = r.peers.Self
+			g.Submit(req, a.finish)
 			return a
 		}
 	}
 	a.node = r.target(q.group, g)
 	searching := outside(g) // any replica may be asked who leads
-	if searching && r.cutOff(q.group) {
-		a.answer <- answer{err: errCutOff}
-		return a
-	}
-	if a.node == "" {
-		a.answer <- answer{err: errNoLeader}
-		return a
-	}
-	l := r.links.get(a.node)
-	if l == nil || g != nil && searching && !q.readOnly && !q.uncertain() && !l.alive() {
-		// The replica here has lost its leader, so this node may be cut off. What is written to a connection that is dead, but
-		// not known to be, would be of unknown outcome.
-		a.answer <- answer{err: ErrUnreachable}
-		return a
-	}
-	kind := frameWrite
 	switch {
-	case q.wait != nil:
-		kind = frameWait
-	case q.readOnly:
-		kind = frameRead
-	case q.maybe:
-		kind = frameAgain
+	case searching && r.cutOff(q.group):
+		a.finish(group.Result{Err: errCutOff})
+	case a.node == "":
+		a.finish(group.Result{Err: errNoLeader})
+	case g != nil && searching && !q.readOnly && !q.maybe && !r.peers.Peer(a.node).Alive():
+		// The local replica has lost its leader, so this node may be partitioned. A write sent over a connection
+		// that is silently dead would have an unknown outcome.
+		a.finish(group.Result{Err: rpc.ErrUnreachable})
+	default:
+		a.peer = r.peers.Peer(a.node)
+		a.frame = a.peer.Forward(r.address(q.group), &req, func(got rpc.Reply) { a.answer <- got })
 	}
-	a.frame = l.send(kind, func(b []byte) []byte {
-		if q.wait != nil {
-			b = q.wait.append(b)
-		}
-		b = appendString(b, r.address(q.group))
-		if q.readOnly {
-			return fsm.AppendCalls(b, q.calls)
-		}
-		return append(b, q.body...)
-	}, func(got answer) { a.answer <- got })
 	return a
 }
+
+func (a *attempt) finish(res group.Result) { a.answer <- rpc.Reply{Result: res} }
 
 // outdate makes a request fail that was made for an earlier life of its group: what it relies on may be lost. If an earlier attempt
 // was applied, and is not lost, the client still gets its replies.
@@ -348,17 +306,8 @@ func (q *request) outdate() {
 	q.body = q.decoded.Append(nil)
 }
 
-// lifeMark stands between the name of a group and its life in an address. It occurs in no name.
-const lifeMark = "#"
-
-// address returns the name of a group as frames have it. If the group was recovered, its life follows. A
-// node that does not know that yet has a replica of an earlier life, and must not execute the request.
-func (r *Router) address(name string) string {
-	if life := r.cfg.Life(name); life > 0 {
-		return name + lifeMark + strconv.FormatUint(life, 10)
-	}
-	return name
-}
+// address returns the [rpc.GroupAddress] of a group.
+func (r *Router) address(name string) string { return rpc.GroupAddress(name, r.cfg.Life(name)) }
 
 // target returns the node to send requests to for a group that this node does not lead, "" for none.
 func (r *Router) target(name string, g *group.Group) string {
@@ -376,7 +325,7 @@ func (r *Router) target(name string, g *group.Group) string {
 			leader = replicas[r.spread.Add(1)%uint64(len(replicas))]
 		}
 	}
-	if leader == r.cfg.Node {
+	if leader == r.peers.Self {
 		return "" // this node is elected, but does not serve yet; LeaderChanged reports when it does
 	}
 	return leader
@@ -386,51 +335,3 @@ func (r *Router) target(name string, g *group.Group) string {
 // has not taken it in yet, or has removed it. The last two may last for as long as an operator has paused
 // such changes.
 func outside(g *group.Group) bool { return g == nil || g.Leader() == "" }
-
-// local has the request done by the replica of this node, which leads the group.
-func (r *Router) local(g *group.Group, q *request, done func(answer)) {
-	if q.wait != nil {
-		g.Wait(q.wait.attempt(done))
-		return
-	}
-	clock := slices.ContainsFunc(q.calls, func(c command.Call) bool { return c.Spec.Has(command.Clock) })
-	if q.readOnly {
-		for _, c := range q.calls {
-			if c.Spec.Has(command.KeepAlive) && !g.KeepAlive(string(c.Args[1])) {
-				done(answer{err: group.ErrNotLeader}) // the session is being ended: the next attempt shows whether it has
-				return
-			}
-		}
-		g.BeginRead(clock, func(at group.Reading, err error) { done(answer{at: at, err: err}) })
-		return
-	}
-	if fsm.NeedsEvaluation(q.calls) {
-		g.Evaluate(&group.Evaluation{Request: q.decoded, Again: q.maybe, Done: func(replies []resp.Value, err error) {
-			done(answer{replies: replies, err: err, byScripts: true})
-		}})
-		return
-	}
-	propose := func() {
-		g.Propose(&group.Proposal{Request: q.body, Calls: q.calls, Clock: clock, Done: func(replies []resp.Value, err error) {
-			done(answer{replies: replies, err: err})
-		}})
-	}
-	// A call that would change nothing, such as SET NX on a key that exists, is answered without an
-	// entry: it is a read, and shares the barrier of other reads. Once an attempt may have been
-	// applied, the request has to go through the log: it may be the one that made the key.
-	if _, ok := g.Refuse(q.calls); !ok || q.maybe || len(q.watched) > 0 {
-		propose()
-		return
-	}
-	g.Barrier(clock, func(err error) {
-		if err != nil {
-			done(answer{err: err})
-			return
-		}
-		if replies, ok := g.Refuse(q.calls); ok {
-			done(answer{replies: replies})
-			return
-		}
-		propose()
-	})
-}

@@ -92,7 +92,7 @@ func (r *Router) registerOrigin(ctx context.Context, ids *requestIDs, name strin
 	if ids.registeredAt.After(began) {
 		return
 	}
-	req := fsm.Request{Kind: fsm.OpenOrigin, Origin: ids.origin, Node: r.cfg.Node}
+	req := fsm.Request{Kind: fsm.OpenOrigin, Origin: ids.origin, Node: r.peers.Self}
 	q := &request{group: name, body: req.Append(nil)}
 	if _, err := r.outcome(ctx, q, r.try(q)); err == nil {
 		ids.registeredAt = time.Now()

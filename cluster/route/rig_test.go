@@ -1,26 +1,29 @@
 package route
 
 import (
-	"bufio"
 	"context"
+	"encoding/binary"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/rpc"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/simnet"
-
-	"github.com/hashicorp/raft"
 )
 
 // rig is a set of nodes with routers, and of groups with one replica each, in virtual time.
@@ -34,9 +37,6 @@ type rig struct {
 	memoryFull atomic.Bool   // whether the memory of all nodes is full
 	// wrap, if not nil, may replace a connection that a node dials.
 	wrap func(from string, c net.Conn) net.Conn
-
-	mu    sync.Mutex
-	posts map[string][]string // the posts that nodes have received
 }
 
 type node struct {
@@ -64,7 +64,7 @@ func bubble(t *testing.T, test func(r *rig)) {
 }
 
 func newRig(t testing.TB) *rig {
-	r := &rig{t: t, net: simnet.New(), nodes: map[string]*node{}, leads: map[string]string{"east": "e", "west": "w"}, posts: map[string][]string{}}
+	r := &rig{t: t, net: simnet.New(), nodes: map[string]*node{}, leads: map[string]string{"east": "e", "west": "w"}}
 	table, err := NewTable(1, ranges("east", "west"), nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -93,9 +93,8 @@ func (r *rig) start(names ...string) {
 		n.ln = ln
 		conf := r.config(name, n.groups)
 		conf.Life = func(string) uint64 { return n.life.Load() }
-		router := New(conf)
-		n.Router = router // a test may replace the router
-		n.served.Go(func() { router.Serve(ln) })
+		n.Router = New(conf)
+		n.served.Go(func() { n.peers.Serve(ln) })
 	}
 	for _, n := range r.nodes {
 		for _, g := range n.groups {
@@ -109,16 +108,8 @@ func (r *rig) start(names ...string) {
 func addr(name string) string { return fmt.Sprintf("%s:%d", name, linkPort) }
 
 func (r *rig) config(name string, groups map[string]*group.Group) Config {
-	return Config{
-		Node: name, Home: "east", Groups: func() map[string]*group.Group { return groups }, Table: r.table.Load,
-		Regions:  func() []string { return []string{"east", "west"} },
-		Replicas: func(g string) []string { return []string{r.leads[g]} },
-		Voters:   func(g string) []string { return []string{r.leads[g]} },
-		Life:     func(string) uint64 { return 0 },
-		Commands: dataTable, System: fsm.NewTable([]fsm.Command{{
-			Spec:  command.Spec{Name: "sys.set", Arity: 1, Flags: command.Write},
-			Write: func(*fsm.Tx, [][]byte) resp.Value { return resp.OK },
-		}}),
+	peers := rpc.New(rpc.Config{
+		Self: name, Groups: func() map[string]*group.Group { return groups }, Commands: dataTable, Log: slog.New(slog.DiscardHandler),
 		Dial: func(ctx context.Context, to string) (net.Conn, error) {
 			c, err := r.net.Host(name, "").Dial(ctx, addr(to))
 			if err == nil && r.wrap != nil {
@@ -126,9 +117,13 @@ func (r *rig) config(name string, groups map[string]*group.Group) Config {
 			}
 			return c, err
 		},
-		Query:   func(name string, in []byte) ([]byte, error) { return append([]byte(name+":"), in...), nil },
-		Receive: func(in []byte) ([]byte, error) { return r.receive(name, in) },
-		Compile: oneLine{}.Compile, Timeout: 10 * time.Second, Log: slog.New(slog.DiscardHandler),
+	})
+	members := func(g string) []string { return []string{r.leads[g]} }
+	return Config{
+		Peers: peers, Home: "east", Table: r.table.Load, Replicas: members, Voters: members,
+		Regions:  func() []string { return []string{"east", "west"} },
+		Life:     func(string) uint64 { return 0 },
+		Commands: dataTable, Compile: oneLine{}.Compile, Timeout: 10 * time.Second,
 	}
 }
 
@@ -150,8 +145,7 @@ func (r *rig) group(host *simnet.Host, name string) *group.Group {
 		},
 		MemoryFull: r.memoryFull.Load,
 		Scripts:    oneLine{}, Elsewhere: func(c *command.Call) string { return r.table.Load().Elsewhere(name, c) },
-
-		Ask:   func(_ string, _ bool, done func(group.Pulse, error)) { done(group.Pulse{}, ErrUnreachable) }, // there are no other replicas
+		Peers: struct{ group.Peers }{}, // enables ReadIndex; never called, since there are no other replicas
 		Fatal: func(err error) { r.t.Errorf("group %s: %v", name, err) },
 	})
 	if err != nil {
@@ -169,7 +163,8 @@ func (lonely) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 
 func (r *rig) close() {
 	for _, n := range r.nodes {
-		n.Close()
+		n.Hurry()
+		n.peers.Close()
 		n.ln.Close()
 	}
 	for _, n := range r.nodes {
@@ -182,9 +177,17 @@ func (r *rig) close() {
 	}
 }
 
+// The frame kinds that fake nodes need, from docs/formats.md.
+const frameWrite, frameReply, framePing = 1, 3, 5
+
+func okReply(replies ...resp.Value) []byte {
+	return rpc.Reply{Result: group.Result{Replies: replies}}.Append(nil)
+}
+func errReply(err error) []byte { return rpc.Reply{Result: group.Result{Err: err}}.Append(nil) }
+
 // peer is a node played by the test. answer returns the answer to a frame. It returns nil bytes for
 // no answer, and false to break the connection.
-func (r *rig) peer(name string, answer func(f frame) (payload []byte, ok bool)) {
+func (r *rig) peer(name string, answer func(kind byte) (payload []byte, ok bool)) {
 	r.t.Helper()
 	ln, err := r.net.Host(name, "").Listen(addr(name))
 	if err != nil {
@@ -200,21 +203,22 @@ func (r *rig) peer(name string, answer func(f frame) (payload []byte, ok bool)) 
 			}
 			n.served.Go(func() {
 				defer c.Close()
-				in := bufio.NewReader(c)
-				for {
-					f, err := readFrame(in)
-					if err != nil {
+				for head := make([]byte, 13); ; { // length, kind, id
+					if _, err := io.ReadFull(c, head); err != nil {
 						return
 					}
-					if f.kind == framePing && len(f.payload) > 0 {
-						continue // it only says that the node accepts parts
+					io.CopyN(io.Discard, c, int64(binary.BigEndian.Uint32(head))-9)
+					if head[4] == framePing && head[3] > 9 {
+						continue // the first ping only announces support for chunked replies
 					}
-					payload, ok := answer(f)
+					payload, ok := answer(head[4])
 					if !ok {
 						return
 					}
 					if payload != nil {
-						c.Write(appendFrame(nil, frameReply, f.id, func(b []byte) []byte { return append(b, payload...) }))
+						binary.BigEndian.PutUint32(head, uint32(9+len(payload)))
+						head[4] = frameReply
+						c.Write(slices.Concat(head, payload))
 					}
 				}
 			})

@@ -7,15 +7,12 @@ package route
 
 import (
 	"context"
-	"log/slog"
 	"math/rand/v2"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/group"
-	"phonond/cluster/placement"
+	"phonond/cluster/rpc"
 	"phonond/cluster/session"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -24,10 +21,8 @@ import (
 
 // Config is the configuration of a router.
 type Config struct {
-	Node string // this node's id
-	Home string // the group for commands without a key if keys are spread over the regions
-	// Groups returns the replicas on this node. A map that it has returned never changes.
-	Groups func() map[string]*group.Group
+	Peers *rpc.Peers
+	Home  string // the group for commands without a key if keys are spread over the regions
 	// Table returns the current slot table. It must not block.
 	Table func() *Table
 	// Regions returns the names of the region groups, in order.
@@ -39,22 +34,14 @@ type Config struct {
 	// Voters returns the nodes whose majority elects the leader of a group.
 	Voters   func(group string) []string
 	Commands *fsm.Table // the commands of region groups
-	System   *fsm.Table // the commands of the system group
-	// Dial connects to another node's link service.
-	Dial func(ctx context.Context, node string) (net.Conn, error)
 	// Compile returns an error reply for a script with a syntax error, else an empty value.
 	Compile func(sha, text string) resp.Value
 	// LockScript returns the known lock script that does the same as a script, "" if there is none.
 	LockScript func(sha, text string) string
-	// Query answers a query of another node. It must return within seconds.
-	Query func(name string, in []byte) (out []byte, err error)
-	// Receive gets the posts of other nodes, in order. It must not block.
-	Receive func(in []byte) (out []byte, err error)
 	// MayWait, if not nil, reports whether a write may have to wait for an intent: see package cluster/localread/everywhere.
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
 	Timeout time.Duration
-	Log     *slog.Logger
 }
 
 // Router routes the commands of one node.
@@ -63,15 +50,14 @@ type Router struct {
 	Sessions *session.Sessions
 
 	cfg    Config
+	peers  *rpc.Peers
 	origin uint64 // identifies this run of the node
 	// slowOrigin numbers the writes that may wait for an intent. A request in progress holds back the acknowledgements
 	// of its origin, so that ordinary writes would run out of numbers behind it.
 	slowOrigin uint64
 	waitIDs    waitIDs
-	links      links
 	usage      usage
 
-	waitConns waitConns
 	lingering context.Context
 	// Hurry aborts the work that continues for disconnected clients, even if something is lost with
 	// it.
@@ -80,9 +66,6 @@ type Router struct {
 	mu         sync.Mutex
 	idsByGroup map[numbering]*requestIDs
 	leaders    map[string]string // the last known leaders of groups without a replica here
-	conns      map[*incomingLink]struct{}
-	senders    map[string]*postSender // the sources of posts, by node
-	closed     bool
 
 	scripts atomic.Pointer[map[string]bool] // the SHA1 of scripts that all groups have loaded
 	// scriptsAfter is the time, unix ms, before which no script is sent to all groups.
@@ -91,17 +74,15 @@ type Router struct {
 	spread       atomic.Uint64 // chooses the replica to ask when the leader is unknown
 }
 
-// New returns a router. Call Close at the end.
+// New returns a router and registers its RPC handlers.
 func New(cfg Config) *Router {
 	r := &Router{
-		cfg: cfg, origin: rand.Uint64(), slowOrigin: rand.Uint64(), waitIDs: waitIDs{origin: rand.Uint64()}, idsByGroup: map[numbering]*requestIDs{}, leaders: map[string]string{}, conns: map[*incomingLink]struct{}{},
-		senders: map[string]*postSender{},
+		cfg: cfg, peers: cfg.Peers, origin: rand.Uint64(), slowOrigin: rand.Uint64(), waitIDs: waitIDs{origin: rand.Uint64()},
+		idsByGroup: map[numbering]*requestIDs{}, leaders: map[string]string{},
 	}
 	eval := cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil}).Spec
 	eval.Scripting, r.knownScript = command.NoScripting, &eval
-	r.links.dial = cfg.Dial
-	r.links.ctx, r.links.cancel = context.WithCancel(context.Background())
-	r.links.byNode = map[string]*link{}
+	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill})
 	r.lingering, r.Hurry = context.WithCancel(context.Background())
 	return r
 }
@@ -109,39 +90,6 @@ func New(cfg Config) *Router {
 // Lingering returns the context for work that continues after its client has disconnected, such as
 // undoing a grant that the client did not receive. It ends with [Router.Hurry].
 func (r *Router) Lingering() context.Context { return r.lingering }
-
-// Close closes all links. Requests in progress fail.
-func (r *Router) Close() {
-	r.Hurry()
-	r.mu.Lock()
-	r.closed = true
-	conns := make([]*incomingLink, 0, len(r.conns))
-	for c := range r.conns {
-		conns = append(conns, c)
-	}
-	r.mu.Unlock()
-	for _, c := range conns {
-		c.fail(net.ErrClosed)
-		c.Conn.Close()
-	}
-	r.links.close()
-}
-
-func (r *Router) track(s *incomingLink) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
-		return false
-	}
-	r.conns[s] = struct{}{}
-	return true
-}
-
-func (r *Router) untrack(s *incomingLink) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.conns, s)
-}
 
 type numbering struct {
 	group  string
@@ -157,22 +105,4 @@ func (r *Router) requestIDs(group string, origin uint64) *requestIDs {
 		r.idsByGroup[numbering{group, origin}] = o
 	}
 	return o
-}
-
-// knowsCommands reports whether the group has all commands of the calls, and sets their specs. An
-// entry with an unknown command would stop all replicas of the group.
-func (r *Router) knowsCommands(group string, calls []command.Call) bool {
-	table := r.cfg.Commands
-	if group == placement.System {
-		table = r.cfg.System
-	}
-	for i := range calls {
-		c := &calls[i]
-		cmd := table.Lookup(c.Args)
-		if cmd == nil || !cmd.ArityOK(len(c.Args)) {
-			return false
-		}
-		c.Spec = &cmd.Spec
-	}
-	return true
 }

@@ -2,7 +2,6 @@ package route
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,23 +11,6 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
-
-// TestNoSpaceSurvivesTheWire: the error arrives with everything that an operator needs.
-func TestNoSpaceSurvivesTheWire(t *testing.T) {
-	sent := &group.NoSpaceError{Level: storage.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
-	got, ok := errors.AsType[*group.NoSpaceError](decodeAnswer(appendAnswer(nil, answer{err: sent, hint: "e"})).err)
-	if !ok || *got != *sent {
-		t.Errorf("%+v arrives as %+v", sent, got)
-	}
-	if got := decodeAnswer([]byte{codeNoSpace, 0, byte(storage.SpaceFull) + 1}); !errors.Is(got.err, group.ErrUncertain) {
-		t.Errorf("an unknown level arrives as %v", got.err)
-	}
-	for _, b := range []string{"", "\x03", "\x03\x63\x02", "\x03\x63\x02\x03\x01\x01", "\x03\x63\x02\x01\x80", "\x03\x63\x02\x01\x01"} {
-		if p, err := decodePulse([]byte(b)); err == nil {
-			t.Errorf("%x is a pulse: %+v", b, p)
-		}
-	}
-}
 
 // TestPipelineOnLowDisks: each call gets the same reply as by itself, in order, on the leader's
 // node and on others.
@@ -87,8 +69,8 @@ func TestPipelineOnLowDisks(t *testing.T) {
 func TestLongPipelineOnLowDisks(t *testing.T) {
 	bubble(t, func(r *rig) {
 		asked := 0
-		low := appendAnswer(nil, answer{err: &group.NoSpaceError{Level: storage.SpaceLow, Where: "e"}})
-		r.peer("e", func(frame) ([]byte, bool) { asked++; return low, true })
+		low := errReply(&group.NoSpaceError{Level: storage.SpaceLow, Where: "e"})
+		r.peer("e", func(byte) ([]byte, bool) { asked++; return low, true })
 		r.start("x")
 		var all [][]string
 		for range 100 {

@@ -2,7 +2,6 @@ package route
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"slices"
 	"sync"
@@ -14,40 +13,19 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// wait is a blocking call on its way to the leader of its group.
+// wait is the state of a blocking call that outlasts its attempts.
 type wait struct {
-	origin, seq uint64
-	done        []uint64 // earlier numbers whose replies have arrived
-	call        *fsm.BlockingCall
-	body        []byte          // the request for a frame
-	since       time.Time       // when the client began to wait
-	client      context.Context // ends when the client waits no longer
-	ended       bool            // client had ended when the attempt was made
-	here        *group.Wait     // the attempt, if the replica of this node has it
+	group.Wait                 // the template for each attempt
+	client     context.Context // canceled when the client stops waiting
 }
 
-// append appends the part of a frame that comes before the name of the group.
-func (w *wait) append(b []byte) []byte {
-	ended := byte(0)
-	if w.ended {
-		ended = 1
+// stopped returns a channel that is closed when the leader has to be notified that the client has stopped
+// waiting. It is nil if w is nil or the attempt already said so.
+func (w *wait) stopped() <-chan struct{} {
+	if w == nil || w.Ended {
+		return nil
 	}
-	return binary.AppendUvarint(append(b, ended), uint64(max(time.Since(w.since), 0).Microseconds()))
-}
-
-// attempt returns the call for the replica of this node.
-func (w *wait) attempt(done func(answer)) *group.Wait {
-	w.here = &group.Wait{
-		Origin: w.origin, Seq: w.seq, Done: w.done, Call: w.call, Since: w.since, Ended: w.ended,
-		Reply: func(reply resp.Value, err error) {
-			if err != nil {
-				done(answer{err: err})
-				return
-			}
-			done(answer{replies: []resp.Value{reply}})
-		},
-	}
-	return w.here
+	return w.client.Done()
 }
 
 // waitIDs number the blocking calls of this node. They have an origin of their own, and their
@@ -81,7 +59,7 @@ func (ws *waitIDs) of(name string) *groupWaitIDs {
 }
 
 // begin numbers a call for a group. client is a context that ends when the client waits no longer.
-func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *wait {
+func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *request {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.next++
@@ -93,8 +71,9 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *w
 	}
 	done := slices.Clone(b.done[:n])
 	b.done = append(b.done[n:], done...) // so that the next request acknowledges others
-	request := fsm.Request{Kind: fsm.Wait, Origin: ws.origin, Seq: ws.next, Done: done, Calls: []command.Call{c}}
-	return &wait{origin: ws.origin, seq: ws.next, done: done, call: call, body: request.Append(nil), client: client}
+	req := fsm.Request{Kind: fsm.Wait, Origin: ws.origin, Seq: ws.next, Done: done, Calls: []command.Call{c}}
+	w := &wait{group.Wait{Origin: ws.origin, Seq: ws.next, Done: done, Call: call}, client}
+	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
 // finish notes that a call has its outcome. If the reply comes from the log, the group has
@@ -104,15 +83,15 @@ func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	b := ws.of(name)
-	if replied && len(w.done) > 0 {
-		forgotten := make(map[uint64]bool, len(w.done))
-		for _, seq := range w.done {
+	if replied && len(w.Done) > 0 {
+		forgotten := make(map[uint64]bool, len(w.Done))
+		for _, seq := range w.Done {
 			forgotten[seq] = true
 		}
 		b.done = slices.DeleteFunc(b.done, func(seq uint64) bool { return forgotten[seq] })
 	}
-	if !w.call.Reads { // the group does not remember the reply
-		b.done = append(b.done, w.seq)
+	if !w.Call.Reads { // the group does not remember the reply
+		b.done = append(b.done, w.Seq)
 	}
 }
 
@@ -136,9 +115,9 @@ func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok
 		}
 		// The first attempt is made as if the client waited, even if ctx has ended. So a call with a very
 		// short time-out still gets an element or a lock that is available.
-		w := r.waitIDs.begin(ctx, name, c)
-		w.since = since
-		return &request{group: name, calls: calls, wait: w, seq: w.seq, body: w.body}, resp.Value{}
+		q := r.waitIDs.begin(ctx, name, c)
+		q.wait.Since = since
+		return q, resp.Value{}
 	}})
 	switch {
 	case errors.Is(err, group.ErrCancelled):
@@ -162,15 +141,13 @@ func (r *Router) overtime(ctx context.Context) (context.Context, context.CancelF
 
 // endWait notifies the replica that has a blocking call that the client waits no longer. The replica
 // answers the call soon after.
-func (r *Router) endWait(q *request, a attempt) {
+func (r *Router) endWait(q *request, a *attempt) {
 	switch {
-	case a.node == r.cfg.Node:
-		if g := r.cfg.Groups()[q.group]; g != nil {
-			g.EndWait(q.wait.here)
+	case a.node == r.peers.Self:
+		if g := r.peers.Groups()[q.group]; g != nil {
+			g.EndWait(a.wait)
 		}
 	case a.frame != 0:
-		if l := r.links.get(a.node); l != nil {
-			l.cancel(a.frame)
-		}
+		a.peer.Cancel(a.frame)
 	}
 }

@@ -42,9 +42,9 @@ func newWriter(g *group.Group) (*writer, error) {
 }
 
 func (w *writer) send(req fsm.Request, since time.Time, out chan<- result) {
-	w.g.Propose(&group.Proposal{Request: req.Append(nil), Done: func(replies []resp.Value, err error) {
-		out <- result{replies, err, time.Since(since)}
-	}})
+	w.g.Submit(group.Request{Encoded: req.Append(nil)}, func(r group.Result) {
+		out <- result{r.Replies, r.Err, time.Since(since)}
+	})
 }
 
 // next returns the number of the next request. acked is the lowest number whose reply is still

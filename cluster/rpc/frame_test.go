@@ -1,4 +1,4 @@
-package route
+package rpc
 
 import (
 	"bufio"
@@ -17,7 +17,7 @@ import (
 
 func FuzzReadFrame(f *testing.F) {
 	payload := func(b []byte) []byte { return append(b, "payload"...) }
-	f.Add(appendFrame(appendFrame(nil, frameWrite, 7, payload), framePing, 0, func(b []byte) []byte { return b }))
+	f.Add(appendFrame(appendFrame(nil, frameWrite, 7, payload), framePing, 0, noPayload))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Add([]byte{0, 0, 0, 1, 1})
 	f.Add([]byte{4, 0, 0, 9, 1, 0, 0, 0, 0, 0, 0, 0, 1, 'x'}) // a length of 64 MiB, without the data
@@ -59,7 +59,7 @@ func TestFrameBounds(t *testing.T) {
 		}
 	}
 	large := bytes.Repeat([]byte("x"), 3<<20)
-	b := appendFrame(nil, frameRead, 1<<60, func(b []byte) []byte { return append(b, large...) })
+	b := encodeFrame(frameRead, 1<<60, large)
 	if f, err := readFrame(bufio.NewReader(bytes.NewReader(b))); err != nil || f.id != 1<<60 || f.kind != frameRead || !bytes.Equal(f.payload, large) {
 		t.Errorf("a large frame comes back with %d bytes, id %d, kind %d (%v)", len(f.payload), f.id, f.kind, err)
 	}
@@ -69,33 +69,33 @@ func TestFrameBounds(t *testing.T) {
 // encoding.
 func FuzzDecodeAnswer(f *testing.F) {
 	for _, a := range answers {
-		f.Add(appendAnswer(nil, a))
+		f.Add(a.Append(nil))
 	}
 	f.Add([]byte{0, 0, 0xff, 0xff, 0xff, 0x0f})
 	f.Add([]byte{0, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		a := decodeAnswer(b)
-		if a.err == nil && !sameAnswer(decodeAnswer(appendAnswer(nil, a)), a) {
+		a := decodeReply(b)
+		if a.Err == nil && !sameAnswer(decodeReply(a.Append(nil)), a) {
 			t.Errorf("%x: %+v does not survive", b, a)
 		}
 	})
 }
 
-var answers = []answer{
+var answers = []Reply{
 	{},
-	{hint: "east-1", err: group.ErrNotLeader},
-	{replies: []resp.Value{resp.OK, resp.Int(-3), resp.Str("x"), resp.Null, resp.List(resp.Int(1), resp.EmptyArray)}},
+	{Result: group.Result{Err: group.ErrNotLeader}, Leader: "east-1"},
+	{Result: group.Result{Replies: []resp.Value{resp.OK, resp.Int(-3), resp.Str("x"), resp.Null, resp.List(resp.Int(1), resp.EmptyArray)}}},
 	{data: []byte(`{"group":"east"}`)},
 }
 
 // sameAnswer compares answers. nil and empty slices count as equal.
-func sameAnswer(a, b answer) bool {
-	return bytes.Equal(appendAnswer(nil, a), appendAnswer(nil, b)) && a.hint == b.hint
+func sameAnswer(a, b Reply) bool {
+	return bytes.Equal(a.Append(nil), b.Append(nil)) && a.Leader == b.Leader
 }
 
 func TestAnswersSurviveTheWire(t *testing.T) {
 	for _, a := range answers {
-		if got := decodeAnswer(appendAnswer(nil, a)); !sameAnswer(got, a) || !errors.Is(got.err, a.err) {
+		if got := decodeReply(a.Append(nil)); !sameAnswer(got, a) || !errors.Is(got.Err, a.Err) {
 			t.Errorf("%+v arrives as %+v", a, got)
 		}
 	}
@@ -105,12 +105,12 @@ func TestAnswersSurviveTheWire(t *testing.T) {
 			t.Errorf("error %d (%v) arrives as another one", code, err)
 		}
 		seen[err] = true
-		if got := decodeAnswer(appendAnswer(nil, answer{err: err})); !errors.Is(got.err, err) {
-			t.Errorf("%v arrives as %v", err, got.err)
+		if got := decodeReply(failed(err).Append(nil)); !errors.Is(got.Err, err) {
+			t.Errorf("%v arrives as %v", err, got.Err)
 		}
 	}
-	if got := decodeAnswer(appendAnswer(nil, answer{err: io.EOF})); !errors.Is(got.err, group.ErrUncertain) {
-		t.Errorf("an error without a number arrives as %v", got.err)
+	if got := decodeReply(failed(io.EOF).Append(nil)); !errors.Is(got.Err, group.ErrUncertain) {
+		t.Errorf("an error without a number arrives as %v", got.Err)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestPulse(t *testing.T) {
 	for _, promise := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
 			p := group.Pulse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, Promise: promise}
-			if got, err := decodePulse(appendPulse(nil, p)); err != nil || got != p {
+			if got, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || got != p {
 				t.Errorf("%+v arrives as %+v: %v", p, got, err)
 			}
 		}
@@ -139,15 +139,32 @@ func TestPulse(t *testing.T) {
 }
 
 func FuzzDecodePulse(f *testing.F) {
-	f.Add(appendPulse(nil, group.Pulse{Term: 3, Index: 99, Clock: 1 << 40, Space: storage.Space{Level: storage.SpaceLow, Free: 1 << 30, Room: 7}}))
+	f.Add(appendHeartbeat(nil, group.Pulse{Term: 3, Index: 99, Clock: 1 << 40, Space: storage.Space{Level: storage.SpaceLow, Free: 1 << 30, Room: 7}}))
 	f.Add([]byte{0x80, 0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		p, err := decodePulse(b)
+		p, err := decodeHeartbeat(b)
 		if err != nil {
 			return
 		}
-		if again, err := decodePulse(appendPulse(nil, p)); err != nil || !reflect.DeepEqual(again, p) {
+		if again, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || !reflect.DeepEqual(again, p) {
 			t.Errorf("%+v does not survive: %+v, %v", p, again, err)
 		}
 	})
+}
+
+// TestNoSpaceSurvivesTheWire: the error arrives with everything that an operator needs.
+func TestNoSpaceSurvivesTheWire(t *testing.T) {
+	sent := &group.NoSpaceError{Level: storage.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
+	got, ok := errors.AsType[*group.NoSpaceError](decodeReply(failed(sent).Append(nil)).Err)
+	if !ok || *got != *sent {
+		t.Errorf("%+v arrives as %+v", sent, got)
+	}
+	if got := decodeReply([]byte{codeNoSpace, 0, byte(storage.SpaceFull) + 1}); !errors.Is(got.Err, group.ErrUncertain) {
+		t.Errorf("an unknown level arrives as %v", got.Err)
+	}
+	for _, b := range []string{"", "\x03", "\x03\x63\x02", "\x03\x63\x02\x03\x01\x01", "\x03\x63\x02\x01\x80", "\x03\x63\x02\x01\x01"} {
+		if p, err := decodeHeartbeat([]byte(b)); err == nil {
+			t.Errorf("%x is a pulse: %+v", b, p)
+		}
+	}
 }

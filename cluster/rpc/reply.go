@@ -1,4 +1,4 @@
-package route
+package rpc
 
 import (
 	"encoding/binary"
@@ -15,9 +15,9 @@ var (
 	ErrUnreachable = errors.New("the node cannot be reached")
 	// ErrNoReplica is returned by a node that has no replica of the group.
 	ErrNoReplica = errors.New("the node has no replica of the group")
-	// ErrRefused is returned by a node that could not read a request, or does not know its command.
+	// ErrRejected is returned by a node that could not read a request, or does not know its command.
 	// The request was not applied.
-	ErrRefused = errors.New("the request was refused")
+	ErrRejected = errors.New("the request was refused")
 	// ErrTooLarge is returned by a node when the replies to a request do not fit into a frame. The
 	// request was applied.
 	ErrTooLarge = errors.New("the replies are too large")
@@ -32,7 +32,7 @@ var wireErrors = map[byte]error{
 	5:           group.ErrConflict,
 	6:           group.ErrStopped,
 	7:           ErrNoReplica,
-	8:           ErrRefused,
+	8:           ErrRejected,
 	9:           ErrTooLarge,
 	codeNoSpace: group.ErrNoSpace,
 	11:          group.ErrCancelled,
@@ -42,50 +42,50 @@ var wireErrors = map[byte]error{
 // codeNoSpace is followed by the level and the nodes of a [group.NoSpaceError].
 const codeNoSpace = 10
 
-// answer is the result of an attempt.
-type answer struct {
-	replies []resp.Value
-	// byScripts says that scripts were among the calls. Clients choose the text of their replies, so no text means anything.
-	byScripts bool
-	err       error
-	hint      string // the node that the answering node regards as leader
-	// at is set instead of replies if a read may now be answered by the replica on this node. The
-	// waiting goroutine then reads the state itself, so that many reads run at the same time.
-	at   group.Reading
-	data []byte // the answer to a query, pulse or post
+// Reply is the reply to a frame.
+type Reply struct {
+	group.Result
+	Leader string // the leader according to the replying node, if it is not the leader itself
+	data   []byte // the result of an RPC other than a forwarded request
 }
 
+func failed(err error) Reply { return Reply{Result: group.Result{Err: err}} }
+
+// maxPrealloc bounds the replies for which decodeReply allocates before it has decoded them.
+const maxPrealloc = 4096
+
 const (
-	// maxAnswer is the largest size of an answer in one frame. It leaves room for the encoding. It is also the largest size
+	// MaxReply is the largest size of an answer in one frame. It leaves room for the encoding. It is also the largest size
 	// of the replies to several reads, which the other node can send one by one.
-	maxAnswer = 64 << 20
-	// maxLongAnswer is the largest size of an answer in parts.
-	maxLongAnswer = 512 << 20
+	MaxReply = 64 << 20
+	// maxChunkedReply is the largest size of an answer in parts.
+	maxChunkedReply = 512 << 20
 )
 
 // size returns about how many bytes an answer takes, and no less than it does.
-func (a *answer) size() int64 {
-	return int64(len(a.data)+len(a.hint)+64) + resp.Size(a.replies)
+func (a *Reply) size() int64 {
+	return int64(len(a.data)+len(a.Leader)+64) + resp.Size(a.Replies)
 }
 
-func appendAnswer(b []byte, a answer) []byte { return appendAnswerParts(b, a, nil) }
+// Append appends the encoded reply to b.
+func (a Reply) Append(b []byte) []byte { return appendReply(b, a, nil) }
 
-func appendAnswerParts(b []byte, a answer, sink resp.Sink) []byte {
+func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 	code := byte(0)
-	if a.err != nil {
+	if a.Err != nil {
 		code = 2 // any other error: the outcome is unknown
 		for c, err := range wireErrors {
-			if errors.Is(a.err, err) {
+			if errors.Is(a.Err, err) {
 				code = c
 			}
 		}
 	}
 	b = append(b, code)
-	b = appendString(b, a.hint)
+	b = appendString(b, a.Leader)
 	switch code {
 	case 0:
 	case codeNoSpace:
-		why, ok := errors.AsType[*group.NoSpaceError](a.err)
+		why, ok := errors.AsType[*group.NoSpaceError](a.Err)
 		if !ok {
 			why = &group.NoSpaceError{Level: storage.SpaceFull}
 		}
@@ -93,61 +93,61 @@ func appendAnswerParts(b []byte, a answer, sink resp.Sink) []byte {
 	default:
 		return b
 	}
-	b = binary.AppendUvarint(b, uint64(len(a.replies)))
-	for _, v := range a.replies {
+	b = binary.AppendUvarint(b, uint64(len(a.Replies)))
+	for _, v := range a.Replies {
 		b = v.AppendBinaryParts(b, sink)
 		if sink != nil {
 			b = sink.Take(b)
 		}
 	}
-	if a.byScripts {
-		return append(b, scriptsMark)
+	if a.Scripted {
+		return append(b, scriptedMark)
 	}
 	return resp.AppendText(b, a.data, sink)
 }
 
-// scriptsMark follows the replies of requests with scripts. Nodes before release 0.3.0 neither send nor read it.
-const scriptsMark = 1
+// scriptedMark follows the replies of requests with scripts. Nodes before release 0.3.0 neither send nor read it.
+const scriptedMark = 1
 
-func decodeAnswer(b []byte) answer {
+func decodeReply(b []byte) Reply {
 	if len(b) == 0 {
-		return answer{err: group.ErrUncertain}
+		return failed(group.ErrUncertain)
 	}
 	code := b[0]
 	hint, b, err := cutString(b[1:])
 	if err != nil {
-		return answer{err: group.ErrUncertain}
+		return failed(group.ErrUncertain)
 	}
-	a := answer{hint: hint}
+	a := Reply{Leader: hint}
 	if code != 0 {
-		switch a.err = wireErrors[code]; {
-		case a.err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(storage.SpaceFull)):
-			a.err = group.ErrUncertain
+		switch a.Err = wireErrors[code]; {
+		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(storage.SpaceFull)):
+			a.Err = group.ErrUncertain
 		case code == codeNoSpace:
-			a.err = &group.NoSpaceError{Level: storage.Level(b[0]), Where: string(b[1:])}
+			a.Err = &group.NoSpaceError{Level: storage.Level(b[0]), Where: string(b[1:])}
 		}
 		return a
 	}
 	n, used := binary.Uvarint(b)
 	if used <= 0 || n > uint64(len(b)) {
-		return answer{err: group.ErrUncertain}
+		return failed(group.ErrUncertain)
 	}
 	b = b[used:]
 	decode := resp.DecodeBinary
-	if len(b) > shortAnswer {
+	if len(b) > smallReply {
 		decode = resp.DecodeShared
 	}
 	// Do not trust the count: n replies take far more memory than n bytes.
 	if n > 0 {
-		a.replies = make([]resp.Value, 0, min(n, maxCalls))
+		a.Replies = make([]resp.Value, 0, min(n, maxPrealloc))
 	}
 	for range n {
 		var v resp.Value
 		if v, b, err = decode(b); err != nil {
-			return answer{err: group.ErrUncertain}
+			return failed(group.ErrUncertain)
 		}
-		a.replies = append(a.replies, v)
+		a.Replies = append(a.Replies, v)
 	}
-	a.data, a.byScripts = b, n > 0 && len(b) > 0
+	a.data, a.Scripted = b, n > 0 && len(b) > 0
 	return a
 }

@@ -1,4 +1,4 @@
-package route
+package rpc
 
 import (
 	"bufio"
@@ -14,21 +14,21 @@ import (
 //	type     byte
 //	id       uint64, chosen by the side that asks; the answer has the same
 //	payload  the rest
-type frameType byte
+type frameKind byte
 
 const (
-	frameWrite  frameType = 1 + iota // group, then an encoded request
-	frameRead                        // group, then encoded calls
-	frameReply                       // status, hint, then replies
-	frameQuery                       // name, then JSON
-	framePing                        // empty, or acceptsParts; answered by a reply
-	frameAgain                       // as frameWrite, when an earlier attempt may have been applied
-	framePulse                       // group, replica, and whether it is to promise not to vote; answered by its term, clock and disk
-	frameWait                        // a blocking call: ended (bool), µs waited, group, then an encoded request; answered when served
-	frameCancel                      // empty; the client of the frameWait with this id has stopped waiting
-	framePost                        // node, origin, then the body of the post
-	framePart                        // a part of a long answer, which ends with a frameReply: see [longAnswers]
-	frameTell                        // group, replica, then a message for it, and its answer: see [Router.Tell]
+	frameWrite     frameKind = 1 + iota // group, then an encoded request
+	frameRead                           // group, then encoded calls
+	frameReply                          // status, hint, then replies
+	frameCall                           // name, then JSON
+	framePing                           // empty, or acceptsChunks; answered by a reply
+	frameRetry                          // as frameWrite, when an earlier attempt may have been applied
+	frameHeartbeat                      // group, replica, and whether it is to promise not to vote; answered by its term, clock and disk
+	frameWait                           // a blocking call: ended (bool), µs waited, group, then an encoded request; answered when served
+	frameCancel                         // empty; the client of the frameWait with this id has stopped waiting
+	frameNotify                         // node, origin, then the body of the post
+	frameChunk                          // a part of a long answer, which ends with a frameReply: see [largeReplies]
+	frameMessage                        // group, replica, then a message for it, and its answer: see [Router.Tell]
 )
 
 // maxFrame is the largest payload of a frame, in bytes: room for the largest query that a client
@@ -39,7 +39,7 @@ const maxFrame = 80 << 20
 var errFrame = errors.New("malformed frame")
 
 type frame struct {
-	kind    frameType
+	kind    frameKind
 	id      uint64
 	payload []byte
 }
@@ -47,7 +47,7 @@ type frame struct {
 const frameHeader = 4 + 1 + 8
 
 // appendFrame appends a frame whose payload is written by fill.
-func appendFrame(b []byte, kind frameType, id uint64, fill func([]byte) []byte) []byte {
+func appendFrame(b []byte, kind frameKind, id uint64, fill func([]byte) []byte) []byte {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0, byte(kind))
 	b = binary.BigEndian.AppendUint64(b, id)
@@ -56,8 +56,10 @@ func appendFrame(b []byte, kind frameType, id uint64, fill func([]byte) []byte) 
 	return b
 }
 
+func noPayload(b []byte) []byte { return b }
+
 // setKind changes the type of an encoded frame.
-func setKind(frame []byte, kind frameType) { frame[4] = byte(kind) }
+func setKind(frame []byte, kind frameKind) { frame[4] = byte(kind) }
 
 // readFrame reads one frame. The caller may keep the payload.
 func readFrame(r *bufio.Reader) (frame, error) {
@@ -78,7 +80,7 @@ func readHead(r *bufio.Reader) (f frame, n int64, err error) {
 	if n < 0 || n > maxFrame {
 		return f, 0, fmt.Errorf("%w: length %d", errFrame, n)
 	}
-	return frame{kind: frameType(head[4]), id: binary.BigEndian.Uint64(head[5:])}, n, nil
+	return frame{kind: frameKind(head[4]), id: binary.BigEndian.Uint64(head[5:])}, n, nil
 }
 
 func readPayload(r *bufio.Reader, n int64) ([]byte, error) {

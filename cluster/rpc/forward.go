@@ -1,0 +1,138 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/cluster/placement"
+	"phonond/fsm"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// generationMark separates a group's name from its recovery generation in an address. No name contains it.
+const generationMark = "#"
+
+// GroupAddress returns the name of a group as used in frames. The address of a recovered group includes its
+// recovery generation, so that a node with a replica from before the recovery rejects the request.
+func GroupAddress(name string, generation uint64) string {
+	if generation > 0 {
+		return name + generationMark + strconv.FormatUint(generation, 10)
+	}
+	return name
+}
+
+// Forward sends a request to [group.Group.Submit] on the peer; address is a [GroupAddress]. done is called once,
+// unless the request is withdrawn, and must not block. The result is the frame id, or 0 if nothing was sent.
+func (l *Peer) Forward(address string, r *group.Request, done func(Reply)) (id uint64) {
+	kind := frameWrite
+	switch {
+	case r.Wait != nil:
+		kind = frameWait
+	case r.Encoded == nil:
+		kind = frameRead
+	case r.Retry:
+		kind = frameRetry
+	}
+	return l.send(kind, func(b []byte) []byte {
+		if w := r.Wait; w != nil {
+			ended := byte(0)
+			if w.Ended {
+				ended = 1
+			}
+			b = binary.AppendUvarint(append(b, ended), uint64(max(time.Since(w.Since), 0).Microseconds()))
+		}
+		if b = appendString(b, address); kind == frameRead {
+			return fsm.AppendCalls(b, r.Calls)
+		}
+		return append(b, r.Encoded...)
+	}, done)
+}
+
+// serveRequest submits a forwarded read or write to the local replica.
+func (p *Peers) serveRequest(f frame, done func(Reply)) {
+	name, g, body, err := p.cutAddress(f.payload)
+	switch {
+	case err != nil:
+		done(failed(err))
+		return
+	case !g.Leads():
+		done(withLeader(g, group.Result{Err: group.ErrNotLeader}))
+		return
+	}
+	r := group.Request{Retry: f.kind == frameRetry}
+	if f.kind == frameRead {
+		r.Calls, body, err = fsm.DecodeCalls(body)
+	} else {
+		r.Encoded = body
+		r.Request, body, err = fsm.DecodeRequest(body)
+	}
+	calls := r.Calls
+	if err != nil || len(body) > 0 || r.Kind == fsm.Lead || r.Kind == fsm.Piece || !p.resolveSpecs(name, calls) {
+		done(failed(ErrRejected))
+		return
+	}
+	g.Submit(r, func(res group.Result) {
+		if res.Deferred() {
+			go func(res group.Result) {
+				res.Resolve(calls)
+				done(Reply{Result: res})
+			}(res)
+		} else if redirect, ok := errors.AsType[*fsm.Elsewhere](res.Err); ok { // no script has run
+			done(Reply{Result: group.Result{Replies: slices.Repeat([]resp.Value{redirect.Reply()}, len(calls))}})
+		} else {
+			done(withLeader(g, res))
+		}
+	})
+}
+
+// withLeader returns the reply for res, with a leader hint if the local replica g is not the leader.
+func withLeader(g *group.Group, res group.Result) Reply {
+	if errors.Is(res.Err, group.ErrNotLeader) {
+		return Reply{Result: res, Leader: g.Leader()}
+	}
+	return Reply{Result: res}
+}
+
+// resolveSpecs reports whether the group has all commands of the calls, and sets their specs. An
+// entry with an unknown command would stop all replicas of the group.
+func (p *Peers) resolveSpecs(group string, calls []command.Call) bool {
+	table := p.Commands
+	if group == placement.System {
+		table = p.System
+	}
+	for i := range calls {
+		c := &calls[i]
+		cmd := table.Lookup(c.Args)
+		if cmd == nil || !cmd.ArityOK(len(c.Args)) {
+			return false
+		}
+		c.Spec = &cmd.Spec
+	}
+	return true
+}
+
+// addressed reads the name of the group from a frame's payload. It returns the group's replica here
+// and the rest of the payload.
+func (p *Peers) cutAddress(payload []byte) (name string, g *group.Group, body []byte, err error) {
+	name, body, err = cutString(payload)
+	if err != nil {
+		return "", nil, nil, ErrRejected
+	}
+	name, text, recovered := strings.Cut(name, generationMark)
+	generation := uint64(0)
+	if recovered {
+		if generation, err = strconv.ParseUint(text, 10, 64); err != nil {
+			return "", nil, nil, ErrRejected
+		}
+	}
+	if g = p.Groups()[name]; g == nil || placement.ReplicaNumber(g.Replica()) < generation {
+		return "", nil, nil, ErrNoReplica
+	}
+	return name, g, body, nil
+}

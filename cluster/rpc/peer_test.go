@@ -1,0 +1,177 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"phonond/cluster/group"
+)
+
+// ask sends a query frame over a node's link and returns a channel for the answer.
+func sendCall(p *Peers, to, text string) <-chan Reply {
+	got := make(chan Reply, 2) // room for a second answer, which would be a bug
+	p.Peer(to).send(frameCall, func(b []byte) []byte { return append(b, text...) }, func(a Reply) { got <- a })
+	return got
+}
+
+func echo(f frame) []byte { return Reply{data: f.payload}.Append(nil) }
+
+// TestAnswersFindTheirQuestions: answers may arrive in any order.
+func TestAnswersFindTheirQuestions(t *testing.T) {
+	bubble(t, func(r *harness) {
+		held := map[string]chan struct{}{"a": make(chan struct{}), "b": make(chan struct{}), "c": make(chan struct{})}
+		r.fake("p", func(f frame) ([]byte, bool) {
+			<-held[string(f.payload)]
+			return echo(f), true
+		})
+		asked := map[string]<-chan Reply{}
+		for _, q := range []string{"a", "b", "c"} {
+			asked[q] = sendCall(r.x, "p", q)
+		}
+		for _, q := range []string{"c", "a", "b"} {
+			close(held[q])
+			if a := <-asked[q]; string(a.data) != q || a.Err != nil {
+				t.Errorf("%s was answered %q, %v", q, a.data, a.Err)
+			}
+		}
+	})
+}
+
+func TestLinkFailures(t *testing.T) {
+	for _, tc := range []struct {
+		name string
+		peer func(r *harness)
+		want error
+		// the longest time until the request fails
+		least, most time.Duration
+	}{
+		{"refused", func(r *harness) {}, ErrUnreachable, 0, 0},
+		{"dial hangs", func(r *harness) {
+			r.fake("p", func(frame) ([]byte, bool) { return nil, true })
+			r.net.Cut("x", "p")
+		}, ErrUnreachable, DialTimeout, DialTimeout},
+		{"silence", func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, true }) },
+			group.ErrUncertain, deadTimeout, deadTimeout + 2*pingInterval},
+		{"connection lost", func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, false }) },
+			group.ErrUncertain, 0, 0},
+		{"slow, but there", func(r *harness) {
+			r.fake("p", func(f frame) ([]byte, bool) {
+				if f.kind == framePing {
+					return echo(f), true
+				}
+				return nil, true
+			})
+		}, nil, 30 * time.Second, 30 * time.Second},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			bubble(t, func(r *harness) {
+				tc.peer(r)
+				began := time.Now()
+				select {
+				case a := <-sendCall(r.x, "p", "q"):
+					if took := time.Since(began); tc.want == nil || !errors.Is(a.Err, tc.want) || took < tc.least || took > tc.most {
+						t.Errorf("%v after %v", a.Err, took)
+					}
+				case <-time.After(30 * time.Second):
+					if tc.want != nil {
+						t.Error("no answer in 30 s")
+					}
+				}
+			})
+		})
+	}
+}
+
+// TestLinkIsNotRedialledAtOnce: a node that is down costs the others little.
+func TestLinkIsNotRedialledAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dials := 0
+		p := New(Config{Dial: func(context.Context, string) (net.Conn, error) {
+			dials++
+			return nil, errors.New("refused")
+		}})
+		for range 1000 {
+			p.Peer("p").send(framePing, noPayload, func(a Reply) {
+				if !errors.Is(a.Err, ErrUnreachable) {
+					t.Errorf("%v", a.Err)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		if dials < 5 || dials > 10 {
+			t.Errorf("%d dials in a second", dials)
+		}
+		p.Close()
+	})
+}
+
+// TestCloseEndsWhatWaitsOnLinks: Close fails at once the requests that wait for an answer, and
+// those that wait for a connection.
+func TestCloseEndsWhatWaitsOnLinks(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.fake("p", func(frame) ([]byte, bool) { return nil, true })
+		r.fake("far", func(frame) ([]byte, bool) { return nil, true })
+		x := r.x
+		r.net.Cut("x", "far")
+		began := time.Now()
+		waiting := []<-chan Reply{sendCall(x, "p", "q"), sendCall(x, "far", "q"), sendCall(x, "p", "q")}
+		time.Sleep(time.Millisecond)
+		x.Close()
+		for i, got := range waiting {
+			if a := <-got; a.Err == nil {
+				t.Errorf("question %d: %+v", i, a)
+			}
+		}
+		if took := time.Since(began); took > 10*time.Millisecond {
+			t.Errorf("Close took %v", took)
+		}
+		if a := <-sendCall(x, "new", "q"); !errors.Is(a.Err, ErrUnreachable) {
+			t.Errorf("call after Close: %v, want ErrUnreachable", a.Err)
+		}
+	})
+}
+
+// TestLinkQueueIsBounded: a node that does not read cannot fill the memory of this one.
+func TestLinkQueueIsBounded(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.fake("p", func(frame) ([]byte, bool) { return nil, true })
+		r.net.Cut("x", "p") // the dial hangs, so all frames wait
+		large := strings.Repeat("x", 8<<20)
+		var waiting []<-chan Reply
+		for range 12 {
+			waiting = append(waiting, sendCall(r.x, "p", large))
+		}
+		busy := 0
+		for _, got := range waiting {
+			if a := <-got; errors.Is(a.Err, group.ErrBusy) {
+				busy++
+			}
+		}
+		if busy < 2 || busy > 4 {
+			t.Errorf("%d of 12 frames of 8 MiB were refused, of which 64 MiB may wait", busy)
+		}
+	})
+}
+
+func TestQuery(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.e.Register(map[string]Handler{"status": func(in []byte) ([]byte, error) { return append([]byte("status:"), in...), nil }})
+		var wg sync.WaitGroup
+		for i := range 3 * maxCalls { // more than may run at the same time
+			wg.Go(func() {
+				out, err := r.x.Call(context.Background(), "e", "status", fmt.Append(nil, i))
+				if err != nil || string(out) != fmt.Sprintf("status:%d", i) {
+					t.Errorf("query %d: %q, %v", i, out, err)
+				}
+			})
+		}
+		wg.Wait()
+	})
+}

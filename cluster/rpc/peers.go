@@ -1,0 +1,105 @@
+// Package rpc carries all traffic between nodes except Raft's own and gossip, multiplexed over one connection
+// per peer and direction. It never chooses a leader and never retries; package route does both.
+//
+// There are two styles of RPC:
+//
+//   - [Peers.Call] blocks until the reply arrives. The handler runs on its own goroutine and may be slow.
+//   - [Peers.Notify] never blocks. The receiver handles notifications in order on the connection's reader, and
+//     the acknowledgement goes to a callback.
+//
+// Forwarded client requests ([Peer.Forward]) and the RPCs between replicas ([Peers.ForGroup]) are sent and
+// handled like notifications, in frames of their own. docs/formats.md describes the frames.
+package rpc
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+
+	"phonond/cluster/group"
+	"phonond/fsm"
+)
+
+// Config configures [Peers].
+type Config struct {
+	Self  string          // this node's id
+	Ctx   context.Context // canceled when this node stops
+	Nodes func() []string // returns the ids of all nodes
+	// Groups returns the local replicas by group name, as an immutable map. It returns nil during startup.
+	Groups   func() map[string]*group.Group
+	Commands *fsm.Table // the commands of region groups
+	System   *fsm.Table // the commands of the system group
+	// Dial connects to the RPC service of another node.
+	Dial func(ctx context.Context, node string) (net.Conn, error)
+	Log  *slog.Logger
+}
+
+// Peers is one node's RPC client and server.
+type Peers struct {
+	Config
+	// OnNotify handles notifications and returns their acknowledgements. It must not block, and must be set before
+	// [Peers.Serve].
+	OnNotify func(in []byte) (ack []byte, err error)
+
+	runID       uint64 // distinguishes this process from earlier runs of the node
+	handlers    map[string]Handler
+	waitSources waitSources
+	dialCtx     context.Context // canceled by Close
+	stopDialing context.CancelFunc
+	running     sync.WaitGroup // the goroutines of outgoing connections
+
+	mu      sync.Mutex
+	byNode  map[string]*Peer
+	conns   map[*serverConn]struct{}
+	senders map[string]*notifySender // by node
+	closed  bool
+}
+
+// New returns the RPC endpoint of a node. It connects to each peer on first use.
+func New(cfg Config) *Peers {
+	p := &Peers{
+		Config: cfg, runID: rand.Uint64(), handlers: map[string]Handler{},
+		byNode: map[string]*Peer{}, conns: map[*serverConn]struct{}{}, senders: map[string]*notifySender{},
+	}
+	p.dialCtx, p.stopDialing = context.WithCancel(context.Background())
+	return p
+}
+
+// Started reports whether this node has opened its groups.
+func (p *Peers) Started() bool { return p.Groups() != nil }
+
+// Peer returns the client for another node.
+func (p *Peers) Peer(node string) *Peer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.byNode[node]
+	if l == nil {
+		l = &Peer{node: node, peers: p, pending: map[uint64]pendingFrame{}}
+		p.byNode[node] = l
+	}
+	return l
+}
+
+// Close closes all connections. Pending and future RPCs fail.
+func (p *Peers) Close() {
+	p.mu.Lock()
+	p.closed = true
+	conns, peers := slices.Collect(maps.Keys(p.conns)), slices.Collect(maps.Values(p.byNode))
+	p.mu.Unlock()
+	for _, c := range conns {
+		c.fail(net.ErrClosed)
+		c.Conn.Close()
+	}
+	p.stopDialing()
+	for _, l := range peers {
+		l.mu.Lock()
+		finish := l.fail(l.conn, group.ErrUncertain)
+		l.mu.Unlock()
+		finish()
+	}
+	p.running.Wait()
+}

@@ -1,0 +1,124 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/cluster/placement"
+	"phonond/cluster/storage"
+)
+
+// ForGroup returns the client with which the local replica of a group reaches the other replicas.
+func (p *Peers) ForGroup(name string) group.Peers { return groupPeers{p, name} }
+
+type groupPeers struct {
+	peers *Peers
+	group string
+}
+
+var errStarting = errors.New("node is starting")
+
+func (g groupPeers) send(kind frameKind, replica string, body []byte, done func(Reply)) {
+	if !g.peers.Started() {
+		done(failed(errStarting))
+		return
+	}
+	g.peers.Peer(placement.ReplicaNode(replica)).send(kind, func(b []byte) []byte {
+		return append(appendString(appendString(b, g.group), replica), body...)
+	}, done)
+}
+
+func (g groupPeers) Heartbeat(replica string, lease bool, done func(group.Pulse, error)) {
+	var body []byte
+	if lease {
+		body = []byte{1}
+	}
+	g.send(frameHeartbeat, replica, body, func(r Reply) {
+		if r.Err != nil {
+			done(group.Pulse{}, r.Err)
+			return
+		}
+		done(decodeHeartbeat(r.data))
+	})
+}
+
+func (g groupPeers) Send(replica string, message []byte, done func([]byte, error)) {
+	g.send(frameMessage, replica, message, func(r Reply) { done(r.data, r.Err) })
+}
+
+func (p *Peers) serveHeartbeat(payload []byte) Reply {
+	g, body, err := p.cutReplica(payload)
+	if err != nil {
+		return failed(err)
+	}
+	return Reply{data: appendHeartbeat(nil, g.Pulse(len(body) > 0))}
+}
+
+func (p *Peers) serveMessage(payload []byte, done func(Reply)) {
+	g, message, err := p.cutReplica(payload)
+	if err != nil {
+		done(failed(err))
+		return
+	}
+	g.Told(message, func(b []byte, err error) { done(Reply{Result: group.Result{Err: err}, data: b}) })
+}
+
+// cutReplica returns the local replica that payload addresses, and the rest of payload. Release 0.1.0 omits the
+// replica name: its replicas are all named after their nodes.
+func (p *Peers) cutReplica(payload []byte) (g *group.Group, rest []byte, err error) {
+	name, rest, err := cutString(payload)
+	replica := p.Self
+	if err == nil && len(rest) > 0 {
+		replica, rest, err = cutString(rest)
+	}
+	if err != nil {
+		return nil, nil, ErrRejected
+	}
+	if g = p.Groups()[name]; g == nil || g.Replica() != replica {
+		return nil, nil, ErrNoReplica
+	}
+	return g, rest, nil
+}
+
+func appendHeartbeat(b []byte, p group.Pulse) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Term), p.Index)
+	b = append(binary.AppendVarint(b, p.Clock), byte(p.Space.Level))
+	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Space.Free), p.Space.Room)
+	if p.Promise > 0 || p.Space.Slow {
+		b = binary.AppendUvarint(b, uint64(p.Promise))
+	}
+	if p.Space.Slow { // nodes of release 0.2.0 do not read this
+		b = append(b, 1)
+	}
+	return b
+}
+
+func decodeHeartbeat(b []byte) (p group.Pulse, err error) {
+	term, n := binary.Uvarint(b)
+	if n <= 0 {
+		return p, errFrame
+	}
+	index, m := binary.Uvarint(b[n:])
+	if m <= 0 {
+		return p, errFrame
+	}
+	b = b[n+m:]
+	clock, n := binary.Varint(b)
+	if n <= 0 || n == len(b) || b[n] > byte(storage.SpaceFull) {
+		return p, errFrame
+	}
+	space := storage.Space{Level: storage.Level(b[n])}
+	b = b[n+1:]
+	if space.Free, n = binary.Uvarint(b); n <= 0 {
+		return p, errFrame
+	}
+	if space.Room, m = binary.Uvarint(b[n:]); m <= 0 {
+		return p, errFrame
+	}
+	b = b[n+m:]
+	promise, n := binary.Uvarint(b) // 0 if there is none
+	space.Slow = n > 0 && n < len(b)
+	return group.Pulse{Term: term, Index: index, Clock: clock, Space: space, Promise: time.Duration(promise)}, nil
+}

@@ -1,0 +1,122 @@
+package rpc
+
+import (
+	"bufio"
+	"bytes"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+
+	"phonond/cluster/group"
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+)
+
+func readOf(group string, args ...string) []byte {
+	return fsm.AppendCalls(appendString(nil, group), calls(args...))
+}
+
+// TestShortAnswersOvertakeLongOnes asks for a short value when the first part of a long answer has arrived.
+func TestShortAnswersOvertakeLongOnes(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.write("SET", "text", strings.Repeat("0123456789", 500_000))
+		for _, tt := range []struct {
+			name string
+			ping []byte
+			want bool
+		}{{"a node that accepts parts", acceptsChunks, true}, {"a node of release 64484a1", nil, false}} {
+			w := r.dial()
+			w.send(framePing, 0, tt.ping)
+			w.receive()
+			w.send(frameRead, 1, readOf("east", "GET", "text"))
+			f, begun, overtaken := w.receive(), partialReplies{}, false
+			w.send(frameRead, 2, readOf("east", "STRLEN", "text"))
+			for ; f.id != 1 || f.kind != frameReply; f = w.receive() {
+				switch {
+				case f.kind == frameChunk:
+					if err := begun.read(bytes.NewReader(f.payload), f.id, int64(len(f.payload))); err != nil {
+						t.Fatal(err)
+					}
+				case f.id == 2:
+					overtaken = true
+				}
+			}
+			if a := decodeReply(begun.complete(f)); len(a.Replies) != 1 || len(a.Replies[0].Str) != 5_000_000 {
+				t.Errorf("%s: the long answer is not whole: %v", tt.name, a.Err)
+			}
+			if overtaken != tt.want {
+				t.Errorf("%s: the short answer came first: %v", tt.name, overtaken)
+			}
+			w.Close()
+		}
+	})
+}
+
+// TestManyRepliesComeInParts: no part is longer than a frame, however the answer is made up.
+func TestManyRepliesComeInParts(t *testing.T) {
+	a, chunks := Reply{}, 0
+	for range 1500 {
+		a.Replies = append(a.Replies, resp.Str(strings.Repeat("x", 60_000)))
+	}
+	for p := range a.chunks {
+		if chunks++; len(p) > 2*chunkSize {
+			t.Errorf("a part has %d bytes", len(p))
+		}
+	}
+	if chunks < 500 {
+		t.Errorf("there are only %d parts", chunks)
+	}
+}
+
+// TestLongAnswersArriveBesideShortOnes: eight clients ask for short answers again and again.
+func TestLongAnswersArriveBesideShortOnes(t *testing.T) {
+	here, there := net.Pipe()
+	s := &serverConn{Conn: there, chunks: true}
+	s.cond = sync.NewCond(&s.mu)
+	var writing sync.WaitGroup
+	writing.Go(s.write)
+	defer writing.Wait()
+	defer s.fail(errFrame)
+	defer here.Close()
+	read := func(id uint64) frame { return frame{kind: frameRead, id: id} }
+	short := Reply{Result: group.Result{Replies: []resp.Value{resp.Str(strings.Repeat("x", 60_000))}}}
+	for id := range uint64(8) {
+		s.reply(read(id), short)
+	}
+	s.reply(read(100), Reply{Result: group.Result{Replies: []resp.Value{resp.Str(strings.Repeat("x", 500_000))}}})
+	r := bufio.NewReader(here)
+	for shorts := 0; ; {
+		f, err := readFrame(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if f.id == 100 {
+			if f.kind == frameReply {
+				return
+			}
+			continue
+		}
+		if shorts++; shorts > 1000 {
+			t.Fatal("the long answer does not arrive")
+		}
+		s.reply(read(f.id), short)
+	}
+}
+
+func TestPartsAreBounded(t *testing.T) {
+	for name, chunks := range map[string][]string{
+		"no size":     {"abc"},
+		"too much":    {"\x00\x00\x00\x00\x00\x00\x00\x08", "12345678", "9"},
+		"a huge size": {"\xff\xff\xff\xff\xff\xff\xff\xff"},
+	} {
+		begun := partialReplies{}
+		var err error
+		for _, p := range chunks {
+			err = begun.read(strings.NewReader(p), 1, int64(len(p)))
+		}
+		if err != errFrame {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -1,0 +1,217 @@
+package rpc
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/fsm"
+	"phonond/redisproto/command"
+)
+
+// rawCalls returns one call without a command spec, so args need not be a valid command.
+func rawCalls(args ...string) []command.Call {
+	var c command.Call
+	for _, a := range args {
+		c.Args = append(c.Args, []byte(a))
+	}
+	return []command.Call{c}
+}
+
+func waitPayload(seq uint64, args ...string) []byte {
+	req := fsm.Request{Kind: fsm.Wait, Origin: proposer, Seq: seq, Calls: rawCalls(args...)}
+	return req.Append(appendString([]byte{0, 0}, "east"))
+}
+
+// TestForwardedGarbageIsRefused: a request that a replica cannot apply must not get into the log,
+// where it would stop all replicas of the group.
+func TestForwardedGarbageIsRefused(t *testing.T) {
+	named := func(group string, body []byte) []byte { return append(appendString(nil, group), body...) }
+	request := func(args ...string) []byte {
+		req := fsm.Request{Kind: fsm.Run, Origin: 1, Seq: 1, Acked: 1, Calls: rawCalls(args...)}
+		return req.Append(nil)
+	}
+	good := request("SET", "k", "v")
+	bubble(t, func(r *harness) {
+		g := r.east
+		w := r.dial()
+		before := g.Status().Entries
+		for _, tc := range []struct {
+			name    string
+			kind    frameKind
+			payload []byte
+			want    error
+		}{
+			{"empty", frameWrite, nil, ErrRejected},
+			{"a name that is cut off", frameWrite, []byte{9, 'e'}, ErrRejected},
+			{"no such group", frameWrite, named("north", good), ErrNoReplica},
+			{"no request", frameWrite, named("east", nil), ErrRejected},
+			{"a request that is cut off", frameWrite, named("east", good[:len(good)-1]), ErrRejected},
+			{"a request and more", frameWrite, named("east", append(append([]byte{}, good...), 0)), ErrRejected},
+			{"two requests", frameRetry, named("east", append(append([]byte{}, good...), good...)), ErrRejected},
+			{"an unknown kind", frameWrite, named("east", append([]byte{9}, good[1:]...)), ErrRejected},
+			{"an unknown command", frameWrite, named("east", request("NOSUCH")), ErrRejected},
+			{"no command", frameWrite, named("east", request()), ErrRejected},
+			{"an unknown subcommand", frameRetry, named("east", request("SCRIPT", "NOSUCH")), ErrRejected},
+			{"a container alone", frameWrite, named("east", request("SCRIPT")), ErrRejected},
+			{"too few arguments", frameWrite, named("east", request("SET", "k")), ErrRejected},
+			{"a command of the system group", frameWrite, named("east", request("SYS.SET")), ErrRejected},
+			{"a read of a command that is unknown", frameRead, named("east", fsm.AppendCalls(nil, rawCalls("NOSUCH"))), ErrRejected},
+			{"a read that is cut off", frameRead, named("east", []byte{1, 0, 2, 3}), ErrRejected},
+			{"a pulse of no group", frameHeartbeat, named("north", nil), ErrNoReplica},
+			{"half a pulse", frameHeartbeat, []byte{4}, ErrRejected},
+			{"half a query", frameCall, []byte{4}, ErrRejected},
+			{"a wait for a non-blocking command", frameWait, waitPayload(1, "SET", "k", "v"), ErrRejected},
+			{"a wait for an unknown command", frameWait, waitPayload(1, "NOSUCH"), ErrRejected},
+			{"a wait with too few arguments", frameWait, waitPayload(1, "BLPOP", "k"), ErrRejected},
+		} {
+			if a := w.roundTrip(tc.kind, tc.payload); !errors.Is(a.Err, tc.want) {
+				t.Errorf("%s: %+v", tc.name, a)
+			}
+		}
+		for n, wait := 0, waitPayload(1, "BLPOP", "k", "0"); n < len(wait); n++ {
+			if a := w.roundTrip(frameWait, wait[:n]); a.Err == nil {
+				t.Errorf("a wait truncated to %d bytes was accepted", n)
+			}
+		}
+		if more := g.Status().Entries - before; more != 0 {
+			t.Errorf("%d entries were written", more)
+		}
+		// A write in a frame for reads changes nothing.
+		a := w.roundTrip(frameRead, named("east", fsm.AppendCalls(nil, rawCalls("SET", "k", "v"))))
+		if len(a.Replies) != 1 || !a.Replies[0].IsError() {
+			t.Errorf("a write as a read: %+v", a)
+		}
+		if a := w.roundTrip(frameWrite, named("east", good)); !errors.Is(a.Err, group.ErrUnknownOrigin) {
+			t.Errorf("a valid request of an unknown origin: %+v", a)
+		}
+		if r.east.Read(calls("DBSIZE"))[0].Int != 0 {
+			t.Error("something was applied")
+		}
+	})
+}
+
+// TestUnknownFrameEndsTheConnection: after it nothing that arrives can be trusted.
+func TestUnknownFrameEndsTheConnection(t *testing.T) {
+	for name, bytes := range map[string][]byte{
+		"kind":   appendFrame(nil, 99, 1, noPayload),
+		"reply":  appendFrame(nil, frameReply, 1, noPayload),
+		"length": {0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0, 0, 0, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(r *harness) {
+				w := r.dial()
+				if _, err := w.Write(bytes); err != nil {
+					t.Fatal(err)
+				}
+				ended := make(chan error, 1)
+				go func() {
+					_, err := w.in.ReadByte()
+					ended <- err
+				}()
+				select {
+				case err := <-ended:
+					if err == nil {
+						t.Error("there was an answer")
+					}
+				case <-time.After(time.Minute):
+					t.Error("the connection is kept")
+					w.Close()
+				}
+			})
+		})
+	}
+}
+
+// TestSilentNodeWaitsNoMore: the blocked calls of a node that hangs end. Those of a node that reads
+// a large answer do not, though it may send nothing meanwhile.
+func TestSilentNodeWaitsNoMore(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.write("SET", "large", strings.Repeat("x", 1<<20))
+		w := r.dial()
+		w.send(frameWait, 1000, waitPayload(1000, "BLPOP", "list", "0"))
+		w.send(frameRead, 1001, fsm.AppendCalls(appendString(nil, "east"), slices.Repeat(calls("GET", "large"), 16)))
+		for range 16 {
+			time.Sleep(time.Second)
+			if _, err := io.CopyN(io.Discard, w.in, 1<<20); err != nil {
+				t.Fatal(err)
+			}
+			if n := r.east.Waiters(); n != 1 {
+				t.Fatalf("%d wait while an answer is read, not 1", n)
+			}
+		}
+		for range 5 { // the released version pings only this often
+			w.send(framePing, 0, nil)
+			time.Sleep(2 * pingInterval)
+			if n := r.east.Waiters(); n != 1 {
+				t.Errorf("%d wait for a node that pings, not 1", n)
+			}
+		}
+		time.Sleep(deadTimeout)
+		if n := r.east.Waiters(); n != 0 {
+			t.Errorf("%d wait for a node that hangs", n)
+		}
+	})
+}
+
+// A frame says how long a call has waited, without the time that the frame itself took, which
+// differs from frame to frame. So the order of the numbers decides.
+func TestWaitsOfANodeKeepTheirOrder(t *testing.T) {
+	var wc waitSources
+	conn, now := &remoteWaits{}, time.Now()
+	frames := uint64(0)
+	begun := func(origin, seq uint64, since time.Duration) time.Duration {
+		frames++
+		at, ok := wc.admit(&fsm.Request{Origin: origin, Seq: seq}, conn, frames, now.Add(since))
+		if !ok {
+			t.Fatal("a frame of the newest connection is refused")
+		}
+		return at.Sub(now)
+	}
+	for _, c := range []struct {
+		what        string
+		origin, seq uint64
+		since, want time.Duration
+	}{
+		{"the first", 1, 1, 5, 5},
+		{"one that seems older, but has the next number", 1, 2, 3, 5},
+		{"one of another node", 2, 1, 3, 3},
+		{"one that is younger", 1, 4, 8, 8},
+		{"an old one that comes late, from another leader", 1, 3, 4, 4},
+		{"the same again", 1, 4, 6, 6},
+		{"the one after them", 1, 5, 7, 8},
+	} {
+		if got := begun(c.origin, c.seq, c.since); got != c.want {
+			t.Errorf("%s: since %d, want %d", c.what, got, c.want)
+		}
+	}
+	frames = 0
+	if _, ok := wc.admit(&fsm.Request{Origin: 1, Seq: 6}, &remoteWaits{}, frames, now); ok {
+		t.Error("a frame of an old connection is accepted")
+	}
+}
+
+func TestCanceledWaitLeavesNoState(t *testing.T) {
+	bubble(t, func(r *harness) {
+		req := fsm.Request{Kind: fsm.Wait, Origin: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
+		peer, got := r.x.Peer("e"), make(chan Reply, 1)
+		id := peer.Forward("east", &group.Request{Encoded: req.Append(nil), Wait: &group.Wait{Since: time.Now()}}, func(a Reply) { got <- a })
+		time.Sleep(time.Minute)
+		peer.Cancel(id)
+		a := <-got
+		synctest.Wait()
+		if !errors.Is(a.Err, group.ErrCancelled) || len(peer.pending) > 0 {
+			t.Errorf("got %v and %d pending frames, want ErrCancelled and none", a.Err, len(peer.pending))
+		}
+		for c := range r.e.conns {
+			if c.waits.any() {
+				t.Error("server still tracks the wait")
+			}
+		}
+	})
+}
