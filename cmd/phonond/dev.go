@@ -16,15 +16,19 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/cluster"
 	"phonond/cluster/config"
 	"phonond/cluster/config/input"
 	"phonond/cluster/membership"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
-	"phonond/cluster/transport"
-	"phonond/cmd/release"
 )
+
+const devUsage = `Usage: phonond dev [flags]
+
+Runs a whole cluster in this process, on loopback, until ctrl-C. It reads these commands from standard input, and
+keeps running if standard input is closed:
+
+`
 
 // The RESP port of node i is port+i. The distances of its other ports from it are those of the default ports.
 const (
@@ -39,7 +43,7 @@ const electionTrips = 7
 // maxDevNodes is the greatest number of nodes in one process.
 const maxDevNodes = 64
 
-// devCluster has the options of "phonond dev".
+// devCluster holds the options and the nodes of "phonond dev".
 type devCluster struct {
 	topology []devRegion
 	port     int
@@ -51,6 +55,10 @@ type devCluster struct {
 	verbose  bool
 	latency  map[[2]string]time.Duration // round trip between two regions
 	mirrors  map[string]string           // by region: the address of its Redis
+
+	stdout, stderr io.Writer
+	nodes          []*devNode
+	events         chan nodeEvent
 }
 
 type devRegion struct {
@@ -59,10 +67,14 @@ type devRegion struct {
 }
 
 // runDev runs a whole cluster until ctx is done.
-func runDev(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	d := devCluster{latency: map[[2]string]time.Duration{}, mirrors: map[string]string{}}
+func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	d := devCluster{latency: map[[2]string]time.Duration{}, mirrors: map[string]string{}, stdout: stdout, stderr: stderr, events: make(chan nodeEvent)}
 	fs := flag.NewFlagSet("phonond dev", flag.ContinueOnError)
 	fs.SetOutput(stderr)
+	fs.Usage = func() {
+		fmt.Fprint(stderr, devUsage, devCommands, "\nFlags:\n")
+		fs.PrintDefaults()
+	}
 	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions with their numbers of `nodes`")
 	fs.IntVar(&d.port, "port", 6379, "RESP `port` of the first node; node i has port+i, for other nodes port+i+1000 and port+i+1567, and for HTTP port+i+2000")
 	fs.StringVar(&d.dir, "dir", "", "`directory` for the data; without it, all data is in memory and lost at the end")
@@ -87,7 +99,7 @@ func runDev(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "phonond dev: unexpected argument %q\n", fs.Arg(0))
 		return 2
 	}
-	if err := d.run(ctx, stdout, stderr); err != nil {
+	if err := d.run(ctx, stdin); err != nil {
 		fmt.Fprintln(stderr, "phonond dev:", err)
 		return 1
 	}
@@ -151,8 +163,9 @@ func (d *devCluster) setMirror(s string) error {
 	return nil
 }
 
-// run starts the nodes, prints "ready" when every group has a leader, and stops the nodes when ctx ends.
-func (d *devCluster) run(ctx context.Context, stdout, stderr io.Writer) error {
+// run starts the nodes, prints "ready" once every group has a leader, and from then on executes the commands
+// read from stdin. It stops the nodes when ctx is done.
+func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 	dir := d.dir
 	if dir == "" {
 		var err error
@@ -161,106 +174,68 @@ func (d *devCluster) run(ctx context.Context, stdout, stderr io.Writer) error {
 		}
 		defer os.RemoveAll(dir)
 	}
-	failed := make(chan error, maxDevNodes)
-	var nodes []*devNode
 	defer func() {
-		stopping, cancel := context.WithTimeout(context.Background(), stopTimeout)
-		defer cancel()
 		var wg sync.WaitGroup
-		for _, n := range nodes {
-			wg.Go(func() { n.Stop(stopping) })
+		for _, n := range d.nodes {
+			wg.Go(func() { n.stop(nodeStopped) })
 		}
 		wg.Wait()
 	}()
-	confs := d.nodes(dir)
-	log := stderr
-	if !d.verbose {
-		log = untilDone{ctx, stderr}
-	}
-	for _, conf := range confs {
-		n := &devNode{left: make(chan struct{})}
-		var err error
-		if n.Node, err = d.start(conf, log, func(err error) {
-			if errors.Is(err, membership.ErrLeft) || errors.Is(err, membership.ErrReplaced) {
-				n.leave.Do(func() { close(n.left) })
-				return
-			}
-			failed <- err
-		}); errors.Is(err, syscall.EADDRINUSE) {
+	for _, conf := range d.configs(dir) {
+		n := &devNode{conf: conf, memory: map[string]*storage.Storage{}}
+		if err := d.start(ctx, n); errors.Is(err, syscall.EADDRINUSE) {
 			return fmt.Errorf("%w: choose other ports with --port", err)
 		} else if err != nil {
 			return err
 		}
-		nodes = append(nodes, n)
+		d.nodes = append(d.nodes, n)
 	}
-	for i, n := range nodes {
-		fmt.Fprintf(stdout, "node %-14s region %-12s redis-cli -p %d\n", n.ID(), confs[i].Region, d.port+i)
+	for _, n := range d.nodes {
+		fmt.Fprintln(d.stdout, n)
 	}
-	var leaving sync.WaitGroup
-	for _, n := range nodes {
-		leaving.Go(func() { n.awaitLeave(ctx, stdout) })
-	}
-	for _, n := range nodes {
-		if err := n.ready(ctx); err != nil {
-			if ctx.Err() != nil {
-				return nil
-			}
-			return err
-		}
-	}
-	fmt.Fprintln(stdout, "ready")
-	all := make(chan struct{})
-	go func() { leaving.Wait(); close(all) }()
-	select {
-	case <-ctx.Done():
-		return nil
-	case err := <-failed:
-		return err
-	case <-all:
-		return errors.New("all nodes have left the cluster")
-	}
-}
-
-// devNode is a node of the cluster. It can leave while the others go on.
-type devNode struct {
-	*cluster.Node
-	leave, stop sync.Once
-	left        chan struct{} // closed when the node has left the cluster
-}
-
-// Stop may be called more than once.
-func (n *devNode) Stop(ctx context.Context) { n.stop.Do(func() { n.Node.Stop(ctx) }) }
-
-// awaitLeave stops the node when it has left the cluster. It returns then, or when ctx ends.
-func (n *devNode) awaitLeave(ctx context.Context, stdout io.Writer) {
-	select {
-	case <-ctx.Done():
-	case <-n.left:
-		fmt.Fprintf(stdout, "node %s has left the cluster\n", n.ID())
-		stopping, cancel := context.WithTimeout(ctx, stopTimeout)
-		defer cancel()
-		n.Stop(stopping)
-	}
-}
-
-// ready waits until all groups have leaders, as far as this node knows, or the node has left.
-func (n *devNode) ready(ctx context.Context) error {
-	waiting, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
+	fmt.Fprintln(d.stdout, devBanner)
+	var commands <-chan string // nil until the cluster is ready
+	for {
 		select {
-		case <-n.left:
-			cancel()
-		case <-waiting.Done():
+		case <-ctx.Done():
+			return nil
+		case line := <-commands:
+			if err := d.execute(ctx, line); err != nil {
+				fmt.Fprintln(d.stderr, "phonond dev:", err)
+			}
+		case e := <-d.events:
+			switch n := e.node; {
+			case e.running.Err() != nil: // the node has been stopped since
+			case e.err == nil:
+				n.state = nodeRunning
+				if commands != nil {
+					fmt.Fprintf(d.stdout, "node %s is ready\n", n.conf.Node)
+				}
+			case errors.Is(e.err, membership.ErrLeft) || errors.Is(e.err, membership.ErrReplaced):
+				fmt.Fprintf(d.stdout, "node %s has left the cluster\n", n.conf.Node)
+				n.stop(nodeRemoved)
+			default:
+				return e.err
+			}
 		}
-	}()
-	err := n.Ready(waiting)
-	select {
-	case <-n.left:
-		return nil
-	default:
-		return err
+		if d.count(nodeRemoved) == len(d.nodes) {
+			return errors.New("all nodes have left the cluster")
+		}
+		if commands == nil && d.count(nodeStarting) == 0 {
+			fmt.Fprintln(d.stdout, "ready")
+			commands = readLines(ctx, stdin)
+		}
 	}
+}
+
+// count returns the number of nodes in the given state.
+func (d *devCluster) count(state nodeState) (count int) {
+	for _, n := range d.nodes {
+		if n.state == state {
+			count++
+		}
+	}
+	return count
 }
 
 // untilDone discards what is written after ctx has ended: nodes that stop at the same time would log that the others
@@ -277,8 +252,8 @@ func (w untilDone) Write(b []byte) (int, error) {
 	return w.Writer.Write(b)
 }
 
-// nodes returns the configuration of every node.
-func (d *devCluster) nodes(dir string) []*config.Config {
+// configs returns the configuration of every node.
+func (d *devCluster) configs(dir string) []*config.Config {
 	var regions config.Regions
 	var confs []*config.Config
 	for _, r := range d.topology {
@@ -319,26 +294,3 @@ func (d *devCluster) nodes(dir string) []*config.Config {
 }
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
-
-// start starts one node. Without --dir its groups are in memory.
-func (d *devCluster) start(conf *config.Config, stderr io.Writer, fatal func(error)) (*cluster.Node, error) {
-	if err := conf.Validate(); err != nil {
-		return nil, err
-	}
-	nc := cluster.Config{Config: conf, Version: release.Version(version), Log: logger(conf.Log, stderr), LogLevel: &logLevel, Fatal: fatal}
-	if d.dir == "" {
-		nc.Storage = func(string) (*storage.Storage, error) { return storage.Memory(), nil }
-	}
-	if len(d.latency) > 0 {
-		regionOf := map[string]string{}
-		for _, r := range conf.Regions {
-			for _, addr := range r.Hosts {
-				regionOf[addr] = r.Name
-			}
-		}
-		nc.Network = transport.Delay(transport.TCP(), func(addr string) time.Duration {
-			return d.latency[[2]string{conf.Region, regionOf[addr]}] / 2
-		})
-	}
-	return cluster.Start(nc)
-}

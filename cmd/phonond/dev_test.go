@@ -3,11 +3,18 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"os/signal"
+	"regexp"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -26,54 +33,164 @@ func TestDevEndsQuietly(t *testing.T) {
 	}
 }
 
-// TestDevGoesOnWhenANodeLeaves starts a cluster, has one node leave, and starts the cluster again from the same directory.
-func TestDevGoesOnWhenANodeLeaves(t *testing.T) {
-	port, dir := freeDevPort(t), t.TempDir()
-	for _, leaves := range []bool{true, false} {
-		ctx, end := context.WithCancel(t.Context())
-		out, in := io.Pipe()
-		code := make(chan int, 1)
-		go func() {
-			code <- runDev(ctx, []string{"--topology", "a=2,b=1", "--port", fmt.Sprint(port), "--dir", dir}, in, io.Discard)
-			in.Close()
-		}()
-		lines := bufio.NewScanner(out)
-		await := func(want string) {
-			t.Helper()
-			for lines.Scan() {
-				if lines.Text() == want {
-					return
-				}
-			}
-			t.Fatalf("the cluster has ended, and has not said %q", want)
-		}
-		if !leaves { // in the first run it has left
-			await("node b-1 has left the cluster")
-		}
-		await("ready")
-		client := redis.NewClient(&redis.Options{Addr: loopback(port), ReadTimeout: time.Minute})
-		if leaves {
-			for client.Do(ctx, "PHONON.NODE", "LEAVE", "b-1", "FORCE").Err() != nil && ctx.Err() == nil { // refused until all releases are known
-			}
-			await("node b-1 has left the cluster")
-		}
-		for by := time.Now().Add(time.Minute); ; {
-			err := client.Set(ctx, "k", "v", 0).Err()
-			if err == nil {
-				break
-			}
-			if time.Now().After(by) {
-				t.Errorf("the others do not go on: %v", err)
-				break
-			}
-		}
+// devProcess is a "phonond dev" that runs in the test's process, with the nodes a-1, a-2 and b-1.
+type devProcess struct {
+	t      *testing.T
+	stdin  io.WriteCloser
+	output *bufio.Scanner // stdout and stderr
+	client *redis.Client  // connected to a-1
+	stop   func()
+}
+
+func startDev(t *testing.T, port int, flags ...string) *devProcess {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	stdin, input := io.Pipe()
+	output, stdout, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	code := make(chan int, 1)
+	go func() {
+		code <- runDev(ctx, append(flags, "--topology", "a=2,b=1", "--port", fmt.Sprint(port)), stdin, stdout, stdout)
+		stdin.Close()
+		stdout.Close()
+	}()
+	client := redis.NewClient(&redis.Options{Addr: loopback(port), ReadTimeout: time.Minute})
+	stop := sync.OnceFunc(func() {
 		client.Close()
-		end()
-		go io.Copy(io.Discard, out)
+		cancel()
+		output.Close()
 		if got := <-code; got != 0 {
-			t.Errorf("exit code %d", got)
+			t.Errorf("exit code = %d, want 0", got)
+		}
+	})
+	t.Cleanup(stop)
+	return &devProcess{t, input, bufio.NewScanner(output), client, stop}
+}
+
+// await skips output until a line matches the regular expression.
+func (d *devProcess) await(pattern string) {
+	d.t.Helper()
+	for re := regexp.MustCompile(pattern); d.output.Scan(); {
+		if re.MatchString(d.output.Text()) {
+			return
 		}
 	}
+	d.t.Fatalf("phonond dev exited without printing %q", pattern)
+}
+
+// send types a command and waits for a line that matches the regular expression.
+func (d *devProcess) send(command, pattern string) {
+	d.t.Helper()
+	fmt.Fprintln(d.stdin, command)
+	d.await(pattern)
+}
+
+// retry repeats a Redis command until it succeeds, and returns the reply.
+func (d *devProcess) retry(args ...any) any {
+	d.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		reply, err := d.client.Do(d.t.Context(), args...).Result()
+		if err == nil {
+			return reply
+		}
+		if errors.Is(err, redis.Nil) || time.Now().After(deadline) {
+			d.t.Fatalf("%v: %v", args, err)
+		}
+	}
+}
+
+func TestDevKeepsRunningWhenNodeLeaves(t *testing.T) {
+	port, dir := freeDevPort(t), t.TempDir()
+	d := startDev(t, port, "--dir", dir)
+	d.await("^ready$")
+	d.retry("PHONON.NODE", "LEAVE", "b-1", "FORCE") // rejected until the version of every node is known
+	d.await("^node b-1 has left the cluster$")
+	d.retry("SET", "k", "v")
+	d.send("start b-1", "start b-1: the node has left the cluster")
+	d.stop()
+
+	d = startDev(t, port, "--dir", dir)
+	d.await("^node b-1 has left the cluster$")
+	d.await("^ready$")
+	d.retry("SET", "k", "v")
+}
+
+func TestDevKeepsDataWhenAllNodesRestart(t *testing.T) {
+	for _, storage := range []string{"memory", "disk"} {
+		t.Run(storage, func(t *testing.T) {
+			var flags []string
+			if storage == "disk" {
+				flags = []string{"--dir", t.TempDir()}
+			}
+			d := startDev(t, freeDevPort(t), flags...)
+			d.await("^ready$")
+			d.retry("SET", "k", "v")
+			d.send("nodes", "^node a-. .* running, leader of a")
+			d.send("stop b-1", "^node b-1 is stopped$")
+			d.send("kill a-1", "^node a-1 is killed$")
+			d.send("  KILL a-2\r", "^node a-2 is killed$")
+			d.send("nodes", "^node a-1 .* killed$")
+			d.send("start a-1", "^node a-1 is starting$") // must not wait for a quorum
+			d.send("start b-1", "^node b-1 is starting$")
+			d.send("start a-2", "^node a-2 is ready$")
+			if got := d.retry("GET", "k"); got != "v" {
+				t.Errorf("GET k = %q, want v", got)
+			}
+		})
+	}
+}
+
+func TestDevSurvivesInvalidAndClosedInput(t *testing.T) {
+	port := freeDevPort(t)
+	d := startDev(t, port)
+	d.await("^ready$")
+	d.send("kill b-1", "is killed")
+	taken, err := net.Listen("tcp", loopback(port+2))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	for command, want := range map[string]string{
+		"\nhelp":       "start NODE +restart",
+		"crash a-1":    `unknown command "crash": type "kill NODE"`,
+		"kill":         "usage: kill NODE, where NODE is one of a-1, a-2, b-1",
+		"stop a-1 a-2": "usage: stop NODE",
+		"kill c-1":     `unknown node "c-1": the nodes are a-1, a-2, b-1`,
+		"nodes a-1":    "nodes takes no arguments",
+		"start a-1":    "start a-1: the node is already running",
+		"stop b-1":     "stop b-1: the node is already down",
+		"start b-1":    "start b-1: .*address already in use",
+	} {
+		d.send(command, want)
+	}
+	d.stdin.Close()
+	d.retry("SET", "k", "v")
+}
+
+// A background job gets EIO from its terminal until the shell moves it to the foreground.
+func TestDevReadsCommandsAfterReturnToForeground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if got := <-readLines(t.Context(), &backgroundTerminal{3, strings.NewReader("nodes\n")}); got != "nodes" {
+			t.Errorf("line = %q, want nodes", got)
+		}
+	})
+	if !signal.Ignored(syscall.SIGTTIN) {
+		t.Error("SIGTTIN is not ignored: it would suspend a background job")
+	}
+}
+
+// backgroundTerminal fails its first reads with EIO.
+type backgroundTerminal struct {
+	failures int
+	io.Reader
+}
+
+func (b *backgroundTerminal) Read(p []byte) (int, error) {
+	if b.failures--; b.failures >= 0 {
+		return 0, syscall.EIO
+	}
+	return b.Reader.Read(p)
 }
 
 // freeDevPort returns a port from which on the ports of three nodes are free.

@@ -21,7 +21,7 @@ var version string
 const usage = `Usage: phonond COMMAND [flags]
 
   server --config FILE    run one node of a cluster
-  dev                     run a whole cluster in this process, on loopback
+  dev                     run a whole cluster in this process, and kill or restart its nodes
   init REGION=HOST,...    write the files of each node of a cluster, and of its clients
   install DIRECTORY       install the files of a node on this machine, and start it
   config check            check a configuration
@@ -48,7 +48,7 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	case "server":
 		return runServer(ctx, args, environ, stdout, stderr)
 	case "dev":
-		return runDev(ctx, args, stdout, stderr)
+		return runDev(ctx, args, os.Stdin, stdout, stderr)
 	case "config":
 		return config.Command(args, environ, stdout, stderr, cluster.CheckData)
 	case "cert":

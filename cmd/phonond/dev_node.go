@@ -1,0 +1,120 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"phonond/cluster"
+	"phonond/cluster/config"
+	"phonond/cluster/storage"
+	"phonond/cluster/transport"
+	"phonond/cmd/release"
+)
+
+// nodeState is the state of a devNode, as the "nodes" command prints it.
+type nodeState string
+
+const (
+	nodeStarting nodeState = "starting" // it has not reached the leader of every group yet
+	nodeRunning  nodeState = "running"
+	nodeStopped  nodeState = "stopped"
+	nodeKilled   nodeState = "killed"
+	nodeRemoved  nodeState = "removed" // it has left the cluster and cannot be restarted
+)
+
+// devNode is a node of "phonond dev", across its restarts.
+type devNode struct {
+	conf   *config.Config
+	state  nodeState
+	node   *cluster.Node      // nil while the node is down
+	cancel context.CancelFunc // cancels nodeEvent.running
+
+	mu     sync.Mutex
+	memory map[string]*storage.Storage // by replica; stands in for the disk when there is no --dir
+}
+
+// nodeEvent reports that a node has become ready, or has hit a fatal error.
+type nodeEvent struct {
+	node    *devNode
+	running context.Context // done once the node has been stopped, which makes the event stale
+	err     error           // nil if the node is ready
+}
+
+func (n *devNode) String() string {
+	_, port, _ := net.SplitHostPort(n.conf.RESP.Listen)
+	return fmt.Sprintf("node %-14s region %-12s redis-cli -p %s", n.conf.Node, n.conf.Region, port)
+}
+
+// memoryStorage returns the in-memory storage of a replica. It survives restarts, because a Raft member must not
+// forget its log or its votes.
+func (n *devNode) memoryStorage(replica string) (*storage.Storage, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.memory[replica] == nil {
+		n.memory[replica] = storage.Memory()
+	}
+	return n.memory[replica], nil
+}
+
+// start starts a node that is down. It returns once the ports are open; d.events reports the outcome.
+func (d *devCluster) start(ctx context.Context, n *devNode) error {
+	if err := n.conf.Validate(); err != nil {
+		return err
+	}
+	running, cancel := context.WithCancel(ctx)
+	log := d.stderr
+	if !d.verbose {
+		log = untilDone{running, log}
+	}
+	report := func(err error) {
+		select {
+		case d.events <- nodeEvent{n, running, err}:
+		case <-running.Done():
+		}
+	}
+	cfg := cluster.Config{
+		Config: n.conf, Version: release.Version(version), Log: logger(n.conf.Log, log), LogLevel: &logLevel,
+		Fatal: func(err error) { go report(err) }, // must not block while a command is being executed
+	}
+	if d.dir == "" {
+		cfg.Storage = n.memoryStorage
+	}
+	if len(d.latency) > 0 {
+		regionOf := map[string]string{}
+		for _, r := range n.conf.Regions {
+			for _, addr := range r.Hosts {
+				regionOf[addr] = r.Name
+			}
+		}
+		cfg.Network = transport.Delay(transport.TCP(), func(addr string) time.Duration {
+			return d.latency[[2]string{n.conf.Region, regionOf[addr]}] / 2
+		})
+	}
+	node, err := cluster.Start(cfg)
+	if err != nil {
+		cancel()
+		return err
+	}
+	n.node, n.state, n.cancel = node, nodeStarting, cancel
+	go func() { report(node.Ready(running)) }()
+	return nil
+}
+
+// stop takes the node down, if it is up: abruptly if state is nodeKilled, and gracefully otherwise.
+func (n *devNode) stop(state nodeState) {
+	if n.node == nil {
+		return
+	}
+	n.cancel()
+	if state == nodeKilled {
+		n.node.Kill()
+	} else {
+		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+		defer cancel()
+		n.node.Stop(ctx)
+	}
+	n.node, n.state = nil, state
+}
