@@ -208,11 +208,11 @@ func (g *Group) spaceFull() error {
 var ErrNoMemory = errors.New("the leader's memory is full")
 
 // sampleWrite stands for the writes of clients.
-var sampleWrite = Proposal{Request: (&fsm.Request{Kind: fsm.Run, Origin: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
+var sampleWrite = proposal{Request: (&fsm.Request{Kind: fsm.Run, Origin: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
 
 // admit returns an error if the disks or this node's memory have no room for a request. Health reports ask it about
 // [sampleWrite], so they cover every check that is added here.
-func (g *Group) admit(c *Proposal) error {
+func (g *Group) admit(c *proposal) error {
 	if g.cfg.MemoryFull() && g.grows(c) {
 		return ErrNoMemory
 	}
@@ -233,7 +233,7 @@ func (g *Group) admit(c *Proposal) error {
 // grows reports whether a request may make the state grow. The result is false for a request that
 // registers an origin, although that needs a little space. Otherwise clients could not even delete
 // keys while the disks are low, because a deletion needs a registered origin, too.
-func (g *Group) grows(c *Proposal) bool {
+func (g *Group) grows(c *proposal) bool {
 	r, _, err := fsm.DecodeRequest(c.Request)
 	if err != nil {
 		return true // cannot happen: requests are valid

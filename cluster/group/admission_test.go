@@ -135,7 +135,7 @@ func TestFullDisksAnswerReads(t *testing.T) {
 			}
 		}
 		clock := make(chan error, 1)
-		n.Barrier(true, func(err error) { clock <- err })
+		n.readIndex(true, func(err error) { clock <- err })
 		wantNoSpace(t, <-clock, storage.SpaceFull)
 		if has, _ := r.disks[n.name].LastIndex(); has != had || n.Status().State != "leader" {
 			t.Errorf("the log went from %d to %d while the disks were full, and the leader is a %s", had, has, n.Status().State)
@@ -295,7 +295,7 @@ func TestScriptsCountByWhatTheyWouldDo(t *testing.T) {
 			{"expire held 7", false}, {"flushall", false}, {"script flush", false}, {"lpop l", false}, {"nosuch", false},
 		} {
 			req := n.request(call(strings.Fields(tc.args)...))
-			if got := n.grows(&Proposal{Request: req.Append(nil)}); got != tc.grows {
+			if got := n.grows(&proposal{Request: req.Append(nil)}); got != tc.grows {
 				t.Errorf("%s grows: %v", tc.args, got)
 			}
 		}

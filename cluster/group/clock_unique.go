@@ -94,7 +94,7 @@ func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, asOne boo
 }
 
 // withExactTimes has the replies to a proposal go through [Group.exactTimes].
-func (g *Group) withExactTimes(c *Proposal) {
+func (g *Group) withExactTimes(c *proposal) {
 	done, asOne := c.Done, fsm.RequestKind(c.Request[0]) == fsm.Exec
 	c.Done = func(replies []resp.Value, err error) { done(g.exactTimes(c.Calls, replies, asOne), err) }
 }

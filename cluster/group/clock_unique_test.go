@@ -100,8 +100,8 @@ func TestTimeStandsStillInATransactionOnly(t *testing.T) {
 			if toldBy(out.replies[0]) != toldBy(out.replies[2]) {
 				t.Error("time went on during a transaction")
 			}
-			read := make(chan Reading, 1)
-			n.BeginRead(true, func(at Reading, err error) {
+			read := make(chan confirmedRead, 1)
+			n.beginRead(true, func(at confirmedRead, err error) {
 				if err != nil {
 					t.Error(err)
 				}

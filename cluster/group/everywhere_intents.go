@@ -77,7 +77,7 @@ func (g *Group) predict(calls []command.Call) fsm.Buckets {
 
 // submit queues a proposal as soon as its intents are ready. Meanwhile it holds up no other request. If the
 // leadership has ended, the outcome is [ErrNotLeader].
-func (g *Group) submit(lead *leadership, c *Proposal) {
+func (g *Group) submit(lead *leadership, c *proposal) {
 	if buckets := g.predict(c.Calls); len(buckets) > 0 {
 		g.submitAfter(lead, c, buckets)
 	} else {
@@ -86,7 +86,7 @@ func (g *Group) submit(lead *leadership, c *Proposal) {
 }
 
 // submitAfter queues a proposal when its intent has more buckets.
-func (g *Group) submitAfter(lead *leadership, c *Proposal, more fsm.Buckets) {
+func (g *Group) submitAfter(lead *leadership, c *proposal, more fsm.Buckets) {
 	if c.intent == nil {
 		i, done := new(intent), c.Done
 		c.intent, c.Done = i, func(replies []resp.Value, err error) {
@@ -103,16 +103,16 @@ func (g *Group) submitAfter(lead *leadership, c *Proposal, more fsm.Buckets) {
 	})
 }
 
-func (g *Group) enqueue(lead *leadership, c *Proposal) {
+func (g *Group) enqueue(lead *leadership, c *proposal) {
 	if err := g.queue.addProposalIf(c, func() bool { return g.lead.Load() == lead }); err != nil {
 		c.Done(nil, err)
 	}
 }
 
 // declaration returns the request with which an entry declares intents.
-func (g *Group) declaration(buckets fsm.Buckets) *Proposal {
+func (g *Group) declaration(buckets fsm.Buckets) *proposal {
 	r := fsm.Request{Kind: fsm.Lead, Calls: []command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}}}
-	return &Proposal{Request: r.Append(nil), Done: func([]resp.Value, error) {}}
+	return &proposal{Request: r.Append(nil), Done: func([]resp.Value, error) {}}
 }
 
 // announce sends the intents of a leadership to the leaseholders, until the leadership ends.
@@ -165,7 +165,7 @@ func (g *Group) grantLease(r everywhere.Request, done func(answer []byte, err er
 	// Holders tell from this leader's clock which keys may have expired. Until an entry has logged that clock, the next
 	// leader may continue an earlier one that is ahead of it: see [clockRef].
 	logged := func() bool { return g.Clock() > lead.clock }
-	g.Barrier(!logged(), func(err error) {
+	g.readIndex(!logged(), func(err error) {
 		if err == nil && (g.lead.Load() != lead || !logged()) {
 			err = ErrNotLeader
 		}

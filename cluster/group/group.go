@@ -11,7 +11,7 @@
 // such as BLPOP wait for an element. Queued calls such as LOCK.ACQUIRE with WAIT wait, for example,
 // until another client releases a lock.
 //
-//  1. The client's node sends the call to the leader of the group, see [Group.Wait]. If the call
+//  1. The client's node sends the call to the leader of the group, see [Group.submitWait]. If the call
 //     cannot be served at once, it becomes a waiter: the leader keeps the call in memory, in one queue
 //     for each of its keys (waiters.go, waitqueues.go). A waiter costs no entry and no goroutine.
 //     Followers do not know the waiters.
@@ -90,8 +90,8 @@ var (
 // noReply is the reply that accompanies an error.
 var noReply resp.Value
 
-// Proposal is an encoded request that waits to be proposed, or is in flight.
-type Proposal struct {
+// proposal is an encoded request that waits to be proposed, or is in flight.
+type proposal struct {
 	// Request is the request as [fsm.Request.Append] encodes it. It must be valid, because it is
 	// copied into the log unchanged.
 	Request []byte
@@ -108,7 +108,7 @@ type Proposal struct {
 	intent *intent // nil unless the request changes covered keys
 	// once is true if the request must not be proposed again as it is. Then Done gets a noIntentError.
 	once   bool
-	whole  *Proposal // for the last piece of a large request
+	whole  *proposal // for the last piece of a large request
 	waiter *waiter   // whose call has waited for intents: see [Group.offerAfter]
 }
 
@@ -314,7 +314,7 @@ func (g *Group) halt() error {
 }
 
 // Read answers calls that only read, in order, from the present state of this replica. The caller
-// has to make sure that this state is recent enough: see [Group.Barrier].
+// has to make sure that this state is recent enough: see [Group.readIndex].
 func (g *Group) Read(calls []command.Call) []resp.Value {
 	if c := calls[0]; c.Spec.Has(command.Tail) {
 		g.awaitEvents(c)
@@ -403,9 +403,9 @@ func (g *Group) changed(db int, key string, by string) {
 	}
 }
 
-// Refuse answers calls that would change nothing: see [fsm.Machine.Refuse]. If one of the calls
+// noOpReplies answers calls that would change nothing: see [fsm.Machine.Refuse]. If one of the calls
 // would change something, or if there are no calls, ok is false.
-func (g *Group) Refuse(calls []command.Call) (replies []resp.Value, ok bool) {
+func (g *Group) noOpReplies(calls []command.Call) (replies []resp.Value, ok bool) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	for i, c := range calls {

@@ -247,7 +247,7 @@ func oneCall(args ...string) []command.Call { return []command.Call{call(args...
 func (n *replica) submit(req fsm.Request) <-chan result {
 	done := make(chan result, 2) // room for a second outcome, which would be a bug
 	clock := slices.ContainsFunc(req.Calls, func(c command.Call) bool { return c.Spec != nil && c.Spec.Has(command.Clock) })
-	n.Propose(&Proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
+	n.submitProposal(&proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
 	return done
 }
 
@@ -286,7 +286,7 @@ func (n *replica) must(args ...string) resp.Value {
 // get reads a key after a barrier.
 func (n *replica) get(key string) (resp.Value, error) {
 	done := make(chan error, 1)
-	n.Barrier(false, func(err error) { done <- err })
+	n.readIndex(false, func(err error) { done <- err })
 	if err := <-done; err != nil {
 		return resp.Value{}, err
 	}

@@ -146,7 +146,7 @@ func TestEntryOfAnOlderTermIsVoid(t *testing.T) {
 		old := &leadership{term: lead.term - 1, clock: lead.clock + 1e9, start: lead.start}
 		var got []error
 		req := n.request(call("INCR", "k"))
-		calls := []*Proposal{{Request: req.Append(nil), Done: func(_ []resp.Value, err error) { got = append(got, err) }}}
+		calls := []*proposal{{Request: req.Append(nil), Done: func(_ []resp.Value, err error) { got = append(got, err) }}}
 		n.await(n.raft.ApplyLog(raft.Log{Data: n.entry(old.term, old.now(), time.Now().UnixMilli(), calls)}, 0), old, nil, calls, nil)
 		if len(got) != 1 || !errors.Is(got[0], ErrNotLeader) {
 			t.Errorf("the request got the error %v", got)
@@ -314,8 +314,8 @@ func TestCloseWithRequestsInFlight(t *testing.T) {
 					wg.Go(func() {
 						for {
 							asked.Add(2)
-							n.Propose(&Proposal{Request: incr, Done: func([]resp.Value, error) { answered.Add(1) }})
-							n.Barrier(j%2 == 0, func(error) { answered.Add(1) })
+							n.submitProposal(&proposal{Request: incr, Done: func([]resp.Value, error) { answered.Add(1) }})
+							n.readIndex(j%2 == 0, func(error) { answered.Add(1) })
 							select {
 							case <-stop:
 								return

@@ -30,9 +30,9 @@ const (
 	entryOverhead = 96
 )
 
-// Propose queues a request for the next entry. c.Done gets the outcome, possibly before Propose
+// submitProposal queues a request for the next entry. c.Done gets the outcome, possibly before Propose
 // returns.
-func (g *Group) Propose(c *Proposal) {
+func (g *Group) submitProposal(c *proposal) {
 	lead := g.lead.Load()
 	if lead == nil {
 		c.Done(nil, ErrNotLeader)
@@ -115,7 +115,7 @@ func (p *proposer) send(due bool) bool {
 		p.queue.fail(err)
 		return false
 	}
-	var batch []*Evaluation
+	var batch []*evaluation
 	if p.queue.scriptsWait() && p.slowScripts.Load() < maxSlowScripts {
 		switch {
 		case p.queue.nothingInFlight():
@@ -143,7 +143,7 @@ func (p *proposer) send(due bool) bool {
 	calls = slices.Concat(first, waiting, calls)
 	if len(calls)+len(reads) == 0 && !due {
 		for _, t := range answers {
-			p.Barrier(t.clock, t.answer)
+			p.readIndex(t.clock, t.answer)
 		}
 		return false
 	}
@@ -195,7 +195,7 @@ func (p *proposer) sleep() time.Duration {
 }
 
 // entry encodes a log entry that contains the given requests.
-func (g *Group) entry(term uint64, stamp, wall int64, calls []*Proposal) []byte {
+func (g *Group) entry(term uint64, stamp, wall int64, calls []*proposal) []byte {
 	requests, bytes := make([][]byte, len(calls)), entryOverhead
 	for i, c := range calls {
 		requests[i] = c.Request
@@ -210,7 +210,7 @@ func (g *Group) entry(term uint64, stamp, wall int64, calls []*Proposal) []byte 
 
 // await waits for the outcome of an entry, and then answers the requests and reads that belong to
 // the entry.
-func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets, calls []*Proposal, reads []func(error)) {
+func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets, calls []*proposal, reads []func(error)) {
 	if err := raftError(f.Error()); err != nil {
 		g.lostLead(lead)
 		finish(calls, reads, err)

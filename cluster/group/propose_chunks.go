@@ -68,7 +68,7 @@ func (t *trips) toMajority(voters []string) time.Duration {
 
 // largeRequest is a request that is being written in pieces.
 type largeRequest struct {
-	*Proposal
+	*proposal
 	sent int // bytes that are in entries
 }
 
@@ -77,15 +77,15 @@ func (q *queue) mayCut() bool { return q.inPieces != nil && q.inPieces() }
 
 // nextPiece returns the next piece of the oldest large request as a request of its own. The last piece gets the outcome. The caller
 // holds the lock.
-func (q *queue) nextPiece() *Proposal {
+func (q *queue) nextPiece() *proposal {
 	l := q.large[0]
 	from, to := l.sent, min(l.sent+q.pieceSize(), len(l.Request))
 	l.sent = to
 	q.bytes -= int64(to - from)
-	piece := &Proposal{Request: fsm.AppendPiece(nil, l.Request, from, to)}
+	piece := &proposal{Request: fsm.AppendPiece(nil, l.Request, from, to)}
 	if to == len(l.Request) {
 		q.large = q.large[1:]
-		piece.Calls, piece.Done, piece.whole = l.Calls, l.Done, l.Proposal
+		piece.Calls, piece.Done, piece.whole = l.Calls, l.Done, l.proposal
 		return piece
 	}
 	piece.Done = func(_ []resp.Value, err error) {
@@ -111,16 +111,16 @@ func (q *queue) dropLarge(l *largeRequest) bool {
 
 // writeAhead writes the changes of scripts that are too large for one entry, except their last pieces, which it leaves in the
 // proposals. The changes hold for the present state, so no other request may come between the pieces.
-func (p *proposer) writeAhead(lead *leadership, stamp, wall int64, changes []*Proposal) {
+func (p *proposer) writeAhead(lead *leadership, stamp, wall int64, changes []*proposal) {
 	for _, c := range changes {
 		if len(c.Request) <= pieceBytes || !p.queue.mayCut() {
 			continue
 		}
 		whole, from, size := c.Request, 0, p.queue.pieceSize()
 		for ; len(whole)-from > size; from += size {
-			piece := &Proposal{Request: fsm.AppendPiece(nil, whole, from, from+size)}
+			piece := &proposal{Request: fsm.AppendPiece(nil, whole, from, from+size)}
 			// Raft writes what it gets at once in one go, so it gets one piece after the other. After a failure the last piece is void.
-			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, stamp, wall, []*Proposal{piece})}, 0).Error() != nil {
+			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, stamp, wall, []*proposal{piece})}, 0).Error() != nil {
 				break
 			}
 		}

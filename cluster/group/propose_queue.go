@@ -24,7 +24,7 @@ const (
 // their barrier.
 type queue struct {
 	mu    sync.Mutex
-	calls []*Proposal
+	calls []*proposal
 	large []*largeRequest // the oldest first
 	// The field pieces is how many bytes the pieces of large requests have, 0 for pieceBytes. inPieces reports whether there may be any;
 	// nil stands for no.
@@ -33,7 +33,7 @@ type queue struct {
 	reads    []func(error)
 	// The field scripts has the requests that run scripts. These requests are evaluated when no entry
 	// is in flight.
-	scripts []*Evaluation
+	scripts []*evaluation
 	// The field offers has the keys that may hold something for their waiters. The next entry includes
 	// the calls of these waiters. While the disks are full, the keys stay in the queue.
 	offers   map[dbKey]struct{}
@@ -47,7 +47,7 @@ type queue struct {
 
 func newQueue(limit int64) queue { return queue{limit: limit, wake: make(chan struct{}, 1)} }
 
-func (q *queue) addProposal(c *Proposal) error {
+func (q *queue) addProposal(c *proposal) error {
 	return q.addProposalIf(c, func() bool { return true })
 }
 
@@ -55,7 +55,7 @@ func (q *queue) addProposal(c *Proposal) error {
 // not changed. When the leadership is lost, g.lead is cleared first, and then all requests in the
 // queue get an error. So a request that was added just before g.lead was cleared gets an error,
 // too.
-func (q *queue) addProposalIf(c *Proposal, leads func() bool) error {
+func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	n := int64(len(c.Request))
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -71,7 +71,7 @@ func (q *queue) addProposalIf(c *Proposal, leads func() bool) error {
 	}
 	q.bytes += n
 	if len(c.Request) > pieceBytes && c.waiter == nil && q.mayCut() {
-		q.large = append(q.large, &largeRequest{Proposal: c})
+		q.large = append(q.large, &largeRequest{proposal: c})
 	} else {
 		q.calls = append(q.calls, c)
 	}
@@ -95,7 +95,7 @@ func (q *queue) addOffers(keys ...dbKey) {
 	q.signalIfWorthwhile()
 }
 
-func (q *queue) addScript(e *Evaluation) error {
+func (q *queue) addScript(e *evaluation) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -111,7 +111,7 @@ func (q *queue) addScript(e *Evaluation) error {
 
 // takeScripts removes and returns the next batch of requests with scripts. A request that has had
 // too many conflicts is a batch of its own.
-func (q *queue) takeScripts() []*Evaluation {
+func (q *queue) takeScripts() []*evaluation {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := 0
@@ -128,7 +128,7 @@ func (q *queue) takeScripts() []*Evaluation {
 }
 
 // returnScripts puts requests back at the front of the queue if their evaluation has not begun.
-func (q *queue) returnScripts(batch []*Evaluation) {
+func (q *queue) returnScripts(batch []*evaluation) {
 	if len(batch) == 0 {
 		return
 	}
@@ -204,7 +204,7 @@ func (q *queue) nudge() {
 
 // take removes and returns all reads, all offers, and as many requests as fit into one entry, with a piece of a large one. The
 // entry is a barrier for every read, because the reads have arrived before the entry is proposed.
-func (q *queue) take() ([]*Proposal, []func(error), []dbKey) {
+func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, bytes := 0, int64(0)
@@ -241,7 +241,7 @@ func (q *queue) fail(err error) {
 	q.calls, q.large, q.reads, q.scripts, q.bytes = nil, nil, nil, nil, 0
 	q.mu.Unlock()
 	for _, l := range large {
-		calls = append(calls, l.Proposal)
+		calls = append(calls, l.proposal)
 	}
 	finish(calls, reads, err)
 	for _, e := range scripts {
@@ -257,7 +257,7 @@ func (q *queue) close(err error) {
 	q.fail(err)
 }
 
-func finish(calls []*Proposal, reads []func(error), err error) {
+func finish(calls []*proposal, reads []func(error), err error) {
 	for _, c := range calls {
 		c.Done(nil, err)
 	}

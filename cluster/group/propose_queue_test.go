@@ -9,8 +9,8 @@ import (
 )
 
 // sized returns a call whose request has n bytes. told counts how often Done was called.
-func sized(n int, told *[]error) *Proposal {
-	return &Proposal{Request: make([]byte, n), Done: func(_ []resp.Value, err error) { *told = append(*told, err) }}
+func sized(n int, told *[]error) *proposal {
+	return &proposal{Request: make([]byte, n), Done: func(_ []resp.Value, err error) { *told = append(*told, err) }}
 }
 
 func TestQueueRefusesAboveItsLimit(t *testing.T) {

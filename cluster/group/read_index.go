@@ -12,7 +12,7 @@ import (
 // go without answers from a majority.
 func (g *Group) roundTimeout() time.Duration { return g.cfg.Timing.Lease / 2 }
 
-// Barrier waits until this replica has applied everything that was acknowledged before Barrier was
+// readIndex waits until this replica has applied everything that was acknowledged before Barrier was
 // called. Then it calls the function done. From then on a read of the state is linearizable. If the
 // wait fails, done gets the error. The function must not block.
 //
@@ -28,7 +28,7 @@ func (g *Group) roundTimeout() time.Duration { return g.cfg.Timing.Lease / 2 }
 //
 // While the disks are full, no entries are written. Keys that are due to expire stay until there is
 // room, and reads that depend on the time are refused.
-func (g *Group) Barrier(clock bool, done func(error)) {
+func (g *Group) readIndex(clock bool, done func(error)) {
 	lead := g.lead.Load()
 	if lead == nil {
 		done(ErrNotLeader)

@@ -132,38 +132,38 @@ func (g *Group) leased(lead *leadership) bool {
 	return g.cfg.Promise > 0 && int64(g.cfg.Uptime()) < g.lease.until.Load() && g.lead.Load() == lead && g.raft.CurrentTerm() == lead.term
 }
 
-// Reading is a state that may be read: see [Group.BeginRead].
-type Reading struct {
+// confirmedRead is a state that may be read: see [Group.beginRead].
+type confirmedRead struct {
 	g     *Group
 	lead  *leadership // whose lease has to hold after the state was read; nil if the voters have confirmed this leader
 	clock bool        // the replies depend on the time
 }
 
-// BeginRead calls done when calls that only read can be answered. The parameter clock is that of [Group.Barrier], which
-// BeginRead uses unless there is a lease. With an error, the Reading is not ready.
-func (g *Group) BeginRead(clock bool, done func(Reading, error)) {
+// beginRead calls done when calls that only read can be answered. The parameter clock is that of [Group.readIndex], which
+// beginRead uses unless there is a lease. With an error, the Reading is not ready.
+func (g *Group) beginRead(clock bool, done func(confirmedRead, error)) {
 	lead := g.lead.Load()
 	next := g.nextDeadline.Load()
-	then := func(r Reading) func(error) {
+	then := func(r confirmedRead) func(error) {
 		return func(err error) {
 			if err != nil {
-				r = Reading{}
+				r = confirmedRead{}
 			}
 			done(r, err)
 		}
 	}
 	if lead != nil && !clock && g.leased(lead) && (next == 0 || lead.now() <= next) {
-		g.whenApplied(g.raft.CommitIndex(), then(Reading{g: g, lead: lead}))
+		g.whenApplied(g.raft.CommitIndex(), then(confirmedRead{g: g, lead: lead}))
 		return
 	}
-	g.Barrier(clock, then(Reading{g: g, clock: clock}))
+	g.readIndex(clock, then(confirmedRead{g: g, clock: clock}))
 }
 
 // Ready reports whether the state can be read.
-func (r Reading) Ready() bool { return r.g != nil }
+func (r confirmedRead) Ready() bool { return r.g != nil }
 
 // Read answers calls that only read. If a later leader may have changed the state since, the error is [ErrNotLeader].
-func (r Reading) Read(calls []command.Call) ([]resp.Value, error) {
+func (r confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
 	replies := r.g.Read(calls)
 	if r.lead != nil && !r.g.leased(r.lead) {
 		return nil, ErrNotLeader

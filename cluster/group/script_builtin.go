@@ -16,13 +16,13 @@ import (
 // code. So the request needs no fork, and the proposer does not wait for a script.
 type native struct {
 	*Group
-	*Evaluation
+	*evaluation
 	call command.Call
 }
 
 // asNative returns the request as a native. If the request has to be evaluated, asNative returns
 // nil.
-func (g *Group) asNative(e *Evaluation) *native {
+func (g *Group) asNative(e *evaluation) *native {
 	calls := e.Request.Calls
 	if e.Again || e.notNative || len(calls) != 1 || e.Request.Kind != fsm.Run || len(e.Request.Reads) > 0 {
 		return nil
@@ -94,7 +94,7 @@ func (n *native) run() {
 		n.propose()
 		return
 	}
-	n.Barrier(false, func(err error) {
+	n.readIndex(false, func(err error) {
 		if err != nil {
 			n.Done(nil, err)
 			return
@@ -117,7 +117,7 @@ func (n *native) propose() {
 	}
 	r := n.Request
 	r.Calls, r.Reads = []command.Call{n.call}, reads
-	n.Propose(&Proposal{Request: r.Append(nil), Calls: r.Calls, Done: func(replies []resp.Value, err error) {
+	n.submitProposal(&proposal{Request: r.Append(nil), Calls: r.Calls, Done: func(replies []resp.Value, err error) {
 		if errors.Is(err, ErrConflict) {
 			n.evaluate()
 			return
@@ -128,5 +128,5 @@ func (n *native) propose() {
 
 func (n *native) evaluate() {
 	n.notNative = true
-	n.Evaluate(n.Evaluation)
+	n.submitScript(n.evaluation)
 }

@@ -30,7 +30,7 @@ const (
 // maxSlowScripts scripts run, no other script is begun.
 var maxSlowScripts = max(1, int64(runtime.GOMAXPROCS(0)/2))
 
-// Evaluation is a request with scripts that waits to be evaluated.
+// evaluation is a request with scripts that waits to be evaluated.
 //
 // Scripts are evaluated while no entry is in flight. They run on a fork: a copy of the state as the
 // next entry will find it. The writes that a script makes on the fork are its effects. These come
@@ -45,14 +45,14 @@ var maxSlowScripts = max(1, int64(runtime.GOMAXPROCS(0)/2))
 // the same write. If the leadership ends before that, the entry may never be applied, and another
 // write may get the same version. So the result of a script is dropped if the leadership during
 // which the script ran has ended.
-type Evaluation struct {
+type evaluation struct {
 	Request fsm.Request
 	// Again is true if an earlier attempt may have been applied. Then the request goes through the
 	// log even if its scripts have no effects, because only the log shows whether the earlier attempt
 	// was applied, and with which replies. If this replica already has these replies, no entry is
 	// needed.
 	Again bool
-	// Done is called once, like the function Done of a [Proposal].
+	// Done is called once, like the function Done of a [proposal].
 	Done func(replies []resp.Value, err error)
 
 	tries     int
@@ -61,13 +61,13 @@ type Evaluation struct {
 	intent    intent // for the covered keys that earlier attempts have changed
 }
 
-// Evaluate queues a request with scripts for evaluation. e.Done gets the outcome.
-func (g *Group) Evaluate(e *Evaluation) {
+// submitScript queues a request with scripts for evaluation. e.Done gets the outcome.
+func (g *Group) submitScript(e *evaluation) {
 	err := ErrNotLeader
 	if g.lead.Load() != nil {
 		if !e.refreshed && g.lacksFunction(e.Request.Calls) {
 			e.refreshed = true
-			g.cfg.Scripts.Refresh(func() { g.Evaluate(e) })
+			g.cfg.Scripts.Refresh(func() { g.submitScript(e) })
 			return
 		}
 		if n := g.asNative(e); n != nil {
@@ -100,7 +100,7 @@ func (g *Group) admitPlain(calls []command.Call) error {
 
 // evaluated is an evaluation with its result.
 type evaluated struct {
-	*Evaluation
+	*evaluation
 	trial
 	lead      *leadership    // the leadership during which the scripts ran
 	elsewhere *fsm.Elsewhere // not nil if the group does not have all keys
@@ -179,25 +179,25 @@ func (b *scriptBatch) add(t *evaluated) bool {
 
 // close is called when the proposer stops waiting. It returns the results so far, and the
 // evaluations that were not begun.
-func (b *scriptBatch) close() (done []*evaluated, left []*Evaluation) {
+func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
 	for _, t := range b.waiting {
-		left = append(left, t.Evaluation)
+		left = append(left, t.evaluation)
 	}
 	return b.done, left
 }
 
 // fork prepares a batch for evaluation. The scripts will run on a copy of the state that an entry
 // with the given stamp will find.
-func (g *Group) fork(lead *leadership, batch []*Evaluation, stamp, wall int64) *scriptBatch {
+func (g *Group) fork(lead *leadership, batch []*evaluation, stamp, wall int64) *scriptBatch {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	fork := g.machine.Fork(stamp, wall)
 	b := &scriptBatch{finished: make(chan struct{})}
 	for _, e := range batch {
-		t := &evaluated{Evaluation: e, lead: lead, trial: trial{g: g, fork: fork}}
+		t := &evaluated{evaluation: e, lead: lead, trial: trial{g: g, fork: fork}}
 		if e.Again {
 			t.replies, t.known = g.machine.Replied(e.Request.Origin, e.Request.Seq)
 		}
@@ -229,7 +229,7 @@ func (g *Group) run(b *scriptBatch) {
 
 // evaluate evaluates a batch and returns the results that are ready in time. It puts the
 // evaluations that were not begun back into the queue.
-func (p *proposer) evaluate(lead *leadership, batch []*Evaluation, stamp, wall int64) []*evaluated {
+func (p *proposer) evaluate(lead *leadership, batch []*evaluation, stamp, wall int64) []*evaluated {
 	b := p.fork(lead, batch, stamp, wall)
 	unlimited := batch[0].tries >= maxConflicts // takeScripts returns such a script as a batch of its own
 	p.loops.Go(func() { p.run(b) })
@@ -256,7 +256,7 @@ func (g *Group) settleSlow(t *evaluated) {
 	if c := g.effects(t); c != nil {
 		g.proposeUnder(c, t.lead)
 	} else if t.err == nil {
-		g.Barrier(t.clock, t.answer)
+		g.readIndex(t.clock, t.answer)
 	}
 	g.slowScripts.Add(-1)
 	g.queue.nudge() // other scripts may have waited for the end of this one
@@ -264,7 +264,7 @@ func (g *Group) settleSlow(t *evaluated) {
 
 // proposeUnder proposes the effects of a script, which was evaluated during the given leadership.
 // If that leadership has ended, the outcome is [ErrNotLeader].
-func (g *Group) proposeUnder(c *Proposal, lead *leadership) {
+func (g *Group) proposeUnder(c *proposal, lead *leadership) {
 	if err := g.spaceFull(); err != nil {
 		c.Done(nil, err)
 		return
@@ -277,7 +277,7 @@ func (g *Group) proposeUnder(c *Proposal, lead *leadership) {
 //   - The effects need intents. In this case the request is evaluated again when they are ready.
 //   - The evaluation has failed. In this case effects passes the error to Done.
 //   - The evaluation can be answered like a read. In this case the caller has to answer it.
-func (g *Group) effects(t *evaluated) *Proposal {
+func (g *Group) effects(t *evaluated) *proposal {
 	switch {
 	case missingIntents(t.err) != nil:
 		g.evaluateAfter(t, missingIntents(t.err))
@@ -288,7 +288,7 @@ func (g *Group) effects(t *evaluated) *Proposal {
 	case t.known, len(t.trial.effects) == 0 && !t.Again && t.alone:
 		return nil
 	}
-	return &Proposal{Request: t.request(&t.Request, t.replies), Calls: t.trial.effects, once: true, Done: func(replies []resp.Value, err error) {
+	return &proposal{Request: t.request(&t.Request, t.replies), Calls: t.trial.effects, once: true, Done: func(replies []resp.Value, err error) {
 		if missing := missingIntents(err); missing != nil {
 			g.evaluateAfter(t, missing)
 			return
@@ -299,7 +299,7 @@ func (g *Group) effects(t *evaluated) *Proposal {
 		}
 		if errors.Is(err, ErrConflict) && t.tries < maxTries {
 			g.stats.scriptRetries.Add(1)
-			g.Evaluate(t.Evaluation)
+			g.submitScript(t.evaluation)
 			return
 		}
 		if err == nil {
@@ -313,7 +313,7 @@ func (g *Group) effects(t *evaluated) *Proposal {
 // evaluateAfter evaluates a request again when its intent has more buckets. The earlier effects are dropped, because
 // what they have read may change meanwhile.
 func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
-	e := t.Evaluation
+	e := t.evaluation
 	e.tries-- // this was no conflict
 	if done := e.Done; e.intent.widened == 0 {
 		e.Done = func(replies []resp.Value, err error) {
@@ -326,12 +326,12 @@ func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
 			e.Done(nil, err)
 			return
 		}
-		g.Evaluate(e)
+		g.submitScript(e)
 	})
 }
 
 // answer answers an evaluation that needs no entry of its own. The parameter err is the result of a
-// barrier (see [Group.Barrier]). If err is nil, the state on which the scripts ran was recent
+// barrier (see [Group.readIndex]). If err is nil, the state on which the scripts ran was recent
 // enough.
 func (t *evaluated) answer(err error) {
 	if err == nil && t.g.lead.Load() != t.lead {
@@ -354,7 +354,7 @@ func (g *Group) publish(messages []Message) {
 
 // scripts evaluates a batch. It returns the proposals with the effects, which go first in the next
 // entry, and the evaluations that are answered like reads.
-func (p *proposer) scripts(lead *leadership, batch []*Evaluation, stamp, wall int64) (calls []*Proposal, reads []*evaluated) {
+func (p *proposer) scripts(lead *leadership, batch []*evaluation, stamp, wall int64) (calls []*proposal, reads []*evaluated) {
 	if len(batch) == 0 {
 		return nil, nil
 	}

@@ -103,7 +103,7 @@ func scripted(t *testing.T, test func(r *rig)) {
 // evaluate submits a request with scripts.
 func (n *replica) evaluate(req fsm.Request) <-chan result {
 	done := make(chan result, 2)
-	n.Evaluate(&Evaluation{Request: req, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
+	n.submitScript(&evaluation{Request: req, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
 	return done
 }
 
@@ -198,7 +198,7 @@ func TestNothingIsStampedBeforeItCame(t *testing.T) {
 		n.must("SET", "held", "1", "PX", "1000")
 		held := n.nextDeadline.Load()
 		patient := make(chan result, 1)
-		n.Evaluate(&Evaluation{
+		n.submitScript(&evaluation{
 			Request: n.request(call("EVAL", "sleep 50ms\nSET KEYS[1] 1", "1", "k")), tries: maxConflicts,
 			Done: func(replies []resp.Value, err error) { patient <- result{replies, err} },
 		})
@@ -351,7 +351,7 @@ func TestScriptIsAskedForAgainAtTheNextLeader(t *testing.T) {
 		r.crash(first.name)
 		next := r.leader()
 		done := make(chan result, 1)
-		next.Evaluate(&Evaluation{Request: req, Again: true, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
+		next.submitScript(&evaluation{Request: req, Again: true, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
 		if out := <-done; out.err != nil || out.replies[0].Int != 1 {
 			t.Fatalf("the second answer is %+v", out)
 		}

@@ -113,7 +113,7 @@ func (g *Group) proposeForSessions(lead *leadership, name string, ids []string, 
 		req.Calls = append(req.Calls, g.cfg.Machine.Table.Call(append([]string{name, id}, args...)...))
 	}
 	done := make(chan error, 1)
-	call := &Proposal{Request: req.Append(nil), Calls: req.Calls, Done: func(replies []resp.Value, err error) {
+	call := &proposal{Request: req.Append(nil), Calls: req.Calls, Done: func(replies []resp.Value, err error) {
 		if at := slices.IndexFunc(replies, resp.Value.IsError); err == nil && at >= 0 {
 			err = errors.New(replies[at].Str)
 		}

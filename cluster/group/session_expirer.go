@@ -17,7 +17,7 @@ import (
 // keep-alive had just arrived. So a session may end late, by its time to live at most.
 //
 // But no session ends too early. A leader confirms a keep-alive only after it has proved that it is
-// still leader (see [Group.Barrier]). So every confirmed keep-alive arrived before the next leader
+// still leader (see [Group.readIndex]). So every confirmed keep-alive arrived before the next leader
 // was elected, and that leader counts the time to live from a later moment.
 type sessionKeeper struct {
 	drainsCovered atomic.Bool // [Group.drainCovered] is running
@@ -208,7 +208,7 @@ func (g *Group) keep() {
 
 // KeepAlive records a client's keep-alive for a session. If the session is being ended, KeepAlive
 // returns false, and the caller must not confirm the keep-alive. KeepAlive does not check whether
-// the session exists. The caller reads that from the state after a [Group.Barrier].
+// the session exists. The caller reads that from the state after a [Group.readIndex].
 func (g *Group) KeepAlive(session string) bool { return g.keeper.touch(session) }
 
 // Sessions returns how many sessions this replica tracks as leader. If the home of a session is

@@ -24,7 +24,7 @@ func (n *replica) keepAlive(id string) (resp.Value, error) {
 		return resp.Value{}, ErrNotLeader
 	}
 	done := make(chan error, 1)
-	n.Barrier(false, func(err error) { done <- err })
+	n.readIndex(false, func(err error) { done <- err })
 	if err := <-done; err != nil {
 		return resp.Value{}, err
 	}

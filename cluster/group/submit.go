@@ -25,7 +25,7 @@ type Result struct {
 	// Scripted is set if the request ran scripts. Their error replies are arbitrary text and must not be
 	// interpreted as redirects.
 	Scripted bool
-	read     Reading
+	read     confirmedRead
 }
 
 // Deferred reports whether the result is a confirmed read that has yet to be executed by [Result.Resolve].
@@ -36,7 +36,7 @@ func (r *Result) Deferred() bool { return r.read.Ready() }
 func (r *Result) Resolve(calls []command.Call) {
 	if r.Deferred() {
 		r.Replies, r.Err = r.read.Read(calls)
-		r.read = Reading{}
+		r.read = confirmedRead{}
 	}
 }
 
@@ -47,11 +47,11 @@ func (g *Group) Submit(r Request, done func(Result)) {
 	switch {
 	case r.Wait != nil:
 		r.Wait.Reply = func(reply resp.Value, err error) { done(Result{Replies: []resp.Value{reply}, Err: err}) }
-		g.Wait(r.Wait)
+		g.submitWait(r.Wait)
 	case r.Encoded == nil:
 		g.submitRead(r.Calls, clock, done)
 	case fsm.NeedsEvaluation(r.Calls):
-		g.Evaluate(&Evaluation{Request: r.Request, Again: r.Retry, Done: func(replies []resp.Value, err error) {
+		g.submitScript(&evaluation{Request: r.Request, Again: r.Retry, Done: func(replies []resp.Value, err error) {
 			done(Result{Replies: replies, Err: err, Scripted: true})
 		}})
 	default:
@@ -67,27 +67,27 @@ func (g *Group) submitRead(calls []command.Call, clock bool, done func(Result)) 
 			return
 		}
 	}
-	g.BeginRead(clock, func(read Reading, err error) { done(Result{read: read, Err: err}) })
+	g.beginRead(clock, func(read confirmedRead, err error) { done(Result{read: read, Err: err}) })
 }
 
 // submitWrite proposes a write, unless it is a no-op such as SET NX on an existing key. A no-op is served like
 // a read, after a ReadIndex round. A retry always goes through the log: the earlier attempt may be the one that
 // created the key.
 func (g *Group) submitWrite(r *Request, clock bool, done func(Result)) {
-	p := &Proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: func(replies []resp.Value, err error) {
+	p := &proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: func(replies []resp.Value, err error) {
 		done(Result{Replies: replies, Err: err})
 	}}
-	if _, ok := g.Refuse(r.Calls); !ok || r.Retry || len(r.Reads) > 0 {
-		g.Propose(p)
+	if _, ok := g.noOpReplies(r.Calls); !ok || r.Retry || len(r.Reads) > 0 {
+		g.submitProposal(p)
 		return
 	}
-	g.Barrier(clock, func(err error) {
+	g.readIndex(clock, func(err error) {
 		if err != nil {
 			p.Done(nil, err)
-		} else if replies, ok := g.Refuse(p.Calls); ok {
+		} else if replies, ok := g.noOpReplies(p.Calls); ok {
 			p.Done(replies, nil)
 		} else {
-			g.Propose(p)
+			g.submitProposal(p)
 		}
 	})
 }

@@ -30,9 +30,9 @@ type Wait struct {
 	Reply func(reply resp.Value, err error)
 }
 
-// Wait answers a blocking call now or later. If the leader already has a waiter with the same id,
+// submitWait answers a blocking call now or later. If the leader already has a waiter with the same id,
 // no second waiter is added. Instead wait.Reply gets the reply to the waiter that is there already.
-func (g *Group) Wait(wait *Wait) {
+func (g *Group) submitWait(wait *Wait) {
 	if g.lead.Load() == nil {
 		wait.Reply(noReply, ErrNotLeader)
 		return
@@ -42,7 +42,7 @@ func (g *Group) Wait(wait *Wait) {
 		return
 	}
 	w := newWaiter(wait)
-	full := g.admit(&Proposal{Request: w.request})
+	full := g.admit(&proposal{Request: w.request})
 	g.mu.RLock()
 	replies, replied := g.machine.Replied(wait.Origin, wait.Seq)
 	fault := g.machine.Fault(wait.Call)
@@ -70,9 +70,9 @@ func (g *Group) Wait(wait *Wait) {
 	case unknown:
 		wait.Reply(noReply, ErrUnknownOrigin)
 	case wait.Ended:
-		g.Barrier(false, func(err error) { g.answerEnded(w, err) })
+		g.readIndex(false, func(err error) { g.answerEnded(w, err) })
 	case fault.IsError():
-		g.Barrier(false, func(err error) { wait.Reply(fault, err) })
+		g.readIndex(false, func(err error) { wait.Reply(fault, err) })
 	case full != nil:
 		wait.Reply(noReply, full)
 	case ready:
@@ -211,8 +211,8 @@ func (g *Group) followUp(next followUp) {
 
 // proposal returns the call of a waiter as a request for the next entry. The caller has called
 // [waiter.joinEntry] for that entry.
-func (g *Group) proposal(w *waiter) *Proposal {
-	return &Proposal{Request: w.request, once: true, Done: func(replies []resp.Value, err error) { g.entryDone(w, replies, err) }}
+func (g *Group) proposal(w *waiter) *proposal {
+	return &proposal{Request: w.request, once: true, Done: func(replies []resp.Value, err error) { g.entryDone(w, replies, err) }}
 }
 
 // offerAfter queues the call of a waiter when intents for buckets are ready. The caller has called [waiter.joinEntry].
@@ -225,7 +225,7 @@ func (g *Group) offerAfter(w *waiter, buckets fsm.Buckets) {
 		return
 	}
 	lead.ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
-		c := &Proposal{Request: w.request, once: true, waiter: w, Done: func(replies []resp.Value, err error) {
+		c := &proposal{Request: w.request, once: true, waiter: w, Done: func(replies []resp.Value, err error) {
 			if !errors.Is(err, errNothing) || !g.awaitsOrdinaryKey(w) || !g.waiters.keepIntent(w, i) {
 				i.Close()
 			}

@@ -126,7 +126,7 @@ func TestALockIsHeldWhenItIsRefused(t *testing.T) {
 			holder = n.Read(oneCall("GET", "k"))[0].Str
 			answer(reply, err)
 		}
-		n.Wait(late.Wait)
+		n.submitWait(late.Wait)
 		n.EndWait(late.Wait)
 		late.want(t, ErrCancelled.Error())
 		if holder != "first" {
@@ -310,7 +310,7 @@ func TestReadersGoOnWhenAWriterGivesUp(t *testing.T) {
 				default:
 					again := newWait(1, "LOCK.ACQUIRE", "k", "w", "60000", "WAIT", "0")
 					again.Ended = true
-					n.Wait(again.Wait)
+					n.submitWait(again.Wait)
 				}
 				reader.want(t, "60000")
 				last.want(t, "")

@@ -26,19 +26,19 @@ const (
 // earlier entry does not serve them.
 //
 // The waiters of the proposals in announced are chosen too, unless they have been answered.
-func (g *Group) waitersFor(calls, announced []*Proposal, offered []dbKey) []*Proposal {
+func (g *Group) waitersFor(calls, announced []*proposal, offered []dbKey) []*proposal {
 	t := &g.waiters
 	if t.count.Load() == 0 {
 		finish(announced, nil, errNothing)
 		return nil
 	}
 	released := g.releasedBy(calls)
-	var unused []*Proposal
+	var unused []*proposal
 	defer func() { finish(unused, nil, errNothing) }() // after the lock is released
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.choose()
-	proposals := map[*waiter]*Proposal{}
+	proposals := map[*waiter]*proposal{}
 	for _, p := range announced {
 		w := p.waiter
 		if t.byID[w.id] != w || w.state == stateAnswered || proposals[w] != nil {
@@ -97,7 +97,7 @@ func (g *Group) waitersFor(calls, announced []*Proposal, offered []dbKey) []*Pro
 			}
 		}
 	}
-	requests := make([]*Proposal, len(c.waiters))
+	requests := make([]*proposal, len(c.waiters))
 	for i, w := range c.byAge() {
 		if requests[i] = proposals[w]; requests[i] == nil {
 			w.joinEntry()
@@ -108,7 +108,7 @@ func (g *Group) waitersFor(calls, announced []*Proposal, offered []dbKey) []*Pro
 }
 
 // splitAnnounced separates the calls of waiters whose intents are ready from the other queued requests.
-func splitAnnounced(queued []*Proposal) (calls, announced []*Proposal) {
+func splitAnnounced(queued []*proposal) (calls, announced []*proposal) {
 	calls = queued[:0]
 	for _, c := range queued {
 		if c.waiter != nil {
@@ -135,7 +135,7 @@ func (g *Group) expiredBy(stamp int64) (expired []dbKey) {
 // releasedBy returns the keys that the given calls release by ending or draining sessions, up to
 // [fsm.DrainLimit] grants. The waiters for any other key that is released get the next entry: see
 // [Group.offerChanged].
-func (g *Group) releasedBy(calls []*Proposal) (released []dbKey) {
+func (g *Group) releasedBy(calls []*proposal) (released []dbKey) {
 	grants := 0
 	for _, c := range calls {
 		for i := range c.Calls {

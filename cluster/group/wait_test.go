@@ -51,7 +51,7 @@ func (n *replica) openWaits() {
 // waitFor sends a blocking call with the number seq to this replica.
 func (n *replica) waitFor(seq uint64, args ...string) *waitingTest {
 	w := newWait(seq, args...)
-	n.Wait(w.Wait)
+	n.submitWait(w.Wait)
 	return w
 }
 
@@ -203,7 +203,7 @@ func TestWhatWakesThoseWhoWait(t *testing.T) {
 				if tt.make != nil {
 					n.must(tt.make...)
 				}
-				n.Wait(wait.Wait)
+				n.submitWait(wait.Wait)
 				wait.want(t, "")
 				n.must(tt.do...)
 				if tt.name == "blmpop" {
@@ -255,7 +255,7 @@ func TestWaitersAreServedByAge(t *testing.T) {
 		oldest := newWait(3, "BLPOP", "b", "0")
 		oldest.Since = old.Since.Add(-time.Hour)
 		for _, w := range []*waitingTest{young, old, oldest} {
-			n.Wait(w.Wait)
+			n.submitWait(w.Wait)
 		}
 		// The first command of the request writes a key for which only the youngest call waits.
 		out := <-n.submit(n.request(call("DEL", "a"), call("RPUSH", "b", "1"), call("RPUSH", "b", "2"), call("RPUSH", "b", "3")))
@@ -345,7 +345,7 @@ func TestWaitThatIsOverAtOnceGetsWhatIsThere(t *testing.T) {
 		n.CancelWait(cancelled.Wait)
 		n.waitFor(3, "BLPOP", "k", "0")
 		again.Ended = true
-		n.Wait(again.Wait)
+		n.submitWait(again.Wait)
 		ended.want(t, "a")
 		cancelled.want(t, ErrCancelled.Error())
 		again.want(t, "b")
@@ -361,25 +361,25 @@ func TestWaitThatComesAgainIsAnsweredWhereItComesFrom(t *testing.T) {
 	waitRig(t, func(r *rig, n *replica) {
 		before := n.waitFor(1, "BLPOP", "k", "0")
 		again := newWait(1, "BLPOP", "k", "0")
-		n.Wait(again.Wait)
+		n.submitWait(again.Wait)
 		before.want(t, ErrUncertain.Error())
 		n.CancelWait(before.Wait) // the connection of the first attempt breaks
 		n.must("RPUSH", "k", "a")
 		again.want(t, "a")
 		// A further attempt gets the same reply.
 		third := newWait(1, "BLPOP", "k", "0")
-		n.Wait(third.Wait)
+		n.submitWait(third.Wait)
 		third.want(t, "a")
 		over := newWait(1, "BLPOP", "k", "0")
 		over.Ended = true
-		n.Wait(over.Wait)
+		n.submitWait(over.Wait)
 		over.want(t, "a")
 		// The time-out may end before any leader has received the call.
 		n.must("RPUSH", "l", "a")
 		for i, key := range []string{"l", "l", "first"} {
 			late := newWait(uint64(2+i), "BLPOP", key, "0")
 			late.Ended = true
-			n.Wait(late.Wait)
+			n.submitWait(late.Wait)
 			late.want(t, []string{"a", ErrCancelled.Error(), resp.ErrWrongType.Str}[i])
 		}
 		if n.Waiters() != 0 || len(n.waiters.byID) != 0 {
@@ -397,7 +397,7 @@ func TestOutcomeOfALaterEntryIsOfTheSameWait(t *testing.T) {
 		first := newWait(1, "BLPOP", "k", "0")
 		g.waiters.add(newWaiter(first.Wait), false, false)
 		g.queue = newQueue(1 << 20)
-		var entries [][]*Proposal
+		var entries [][]*proposal
 		for range 2 {
 			entries = append(entries, g.waitersFor(nil, nil, []dbKey{{0, "k"}}))
 		}
@@ -450,7 +450,7 @@ func TestWhoWaitsIsToldOfALostLead(t *testing.T) {
 			w := newWait(uint64(i+1), "BLPOP", "k", "0")
 			w.Since = all[i].Since
 			all[i] = w
-			next.Wait(w.Wait)
+			next.submitWait(w.Wait)
 		}
 		next.must("RPUSH", "k", "0", "1", "2", "3", "4")
 		for i, w := range all[:5] {
@@ -478,7 +478,7 @@ func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 				}
 				got := first.answer()
 				again := newWait(1, "BLPOP", "k", "0")
-				next.Wait(again.Wait)
+				next.submitWait(again.Wait)
 				again.want(t, "x") // the same element, whether or not the first answer has arrived
 				if got != "" && got != "x" && got != ErrNotLeader.Error() && got != ErrStopped.Error() {
 					t.Errorf("the first answer was %q", got)
@@ -528,9 +528,9 @@ func TestAttendanceIsBounded(t *testing.T) {
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").Wait), false, false)
 	}
-	var calls []*Proposal
+	var calls []*proposal
 	for range 4000 {
-		calls = append(calls, &Proposal{Calls: oneCall("RPUSH", "k", "v")})
+		calls = append(calls, &proposal{Calls: oneCall("RPUSH", "k", "v")})
 	}
 	if got := g.waitersFor(calls, nil, nil); len(got) != maxChosen {
 		t.Errorf("%d are in an entry", len(got))
@@ -538,7 +538,7 @@ func TestAttendanceIsBounded(t *testing.T) {
 	if got := g.waitersFor(calls[:3], nil, nil); len(got) != maxChosen {
 		t.Errorf("%d are in the next, which has to have those before", len(got))
 	}
-	if got := g.waitersFor([]*Proposal{{Calls: []command.Call{call("GET", "k"), call("RPUSH", "other", "v")}}}, nil, nil); len(got) != 0 {
+	if got := g.waitersFor([]*proposal{{Calls: []command.Call{call("GET", "k"), call("RPUSH", "other", "v")}}}, nil, nil); len(got) != 0 {
 		t.Errorf("%d are in an entry that brings nothing", len(got))
 	}
 	if !slices.IsSortedFunc(g.waiters.pops[dbKey{0, "k"}], func(a, b *waiter) int { return a.wait.Since.Compare(b.wait.Since) }) {
@@ -551,7 +551,7 @@ func BenchmarkAttendWhileOthersWait(b *testing.B) {
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").Wait), false, false)
 	}
-	calls := []*Proposal{{Calls: oneCall("SET", "k", "v")}}
+	calls := []*proposal{{Calls: oneCall("SET", "k", "v")}}
 	for b.Loop() {
 		g.waitersFor(calls, nil, nil)
 	}
@@ -565,7 +565,7 @@ func TestWhatComesFromAnotherDatabaseIsTakenAtOnce(t *testing.T) {
 				n.must("RPUSH", "k", "a")
 				wait := newWait(1, "BLPOP", "k", "0")
 				wait.Call.DB = 1
-				n.Wait(wait.Wait)
+				n.submitWait(wait.Wait)
 				behind := call("LLEN", "k")
 				behind.DB = 1
 				out := <-n.submit(n.request(call(bring...), behind))

@@ -8,13 +8,13 @@ package group
 func (g *Group) waitToRead(wait *Wait) {
 	if wait.Ended {
 		g.followUp(g.waiters.dropReader(waitID{wait.Origin, wait.Seq}))
-		g.Barrier(false, func(err error) { g.readOnce(wait, err) })
+		g.readIndex(false, func(err error) { g.readOnce(wait, err) })
 		return
 	}
 	added := newWaiter(wait)
 	g.mu.RLock()
 	_, added.ready = g.machine.ReadNow(wait.Call, true)
-	// As in [Group.Wait], the waiter has to be in the table before an entry can bring something for it.
+	// As in [Group.submitWait], the waiter has to be in the table before an entry can bring something for it.
 	next := g.waiters.add(added, false, false)
 	g.mu.RUnlock()
 	g.followUp(next)
@@ -49,7 +49,7 @@ func (g *Group) answerReaders(arrive bool, list ...*waiter) {
 	if len(list) == 0 {
 		return
 	}
-	g.Barrier(false, func(failed error) {
+	g.readIndex(false, func(failed error) {
 		for _, w := range list {
 			reply, err, ready := noReply, failed, failed != nil
 			if err == nil {

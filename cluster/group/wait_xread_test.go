@@ -85,14 +85,14 @@ func TestReadersGoOnWaiting(t *testing.T) {
 		n.must("XADD", "s", "5", "a", "b")
 		again := n.waitFor(2, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
 		repeated := newWait(2, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
-		n.Wait(repeated.Wait)
+		n.submitWait(repeated.Wait)
 		again.wantEntries(t, ErrUncertain.Error())
 		n.must("XADD", "s", "6", "a", "b")
 		repeated.wantEntries(t, "s 6-0 ")
 		for _, tt := range []struct{ id, want string }{{"5", "s 6-0 "}, {"6", ErrCancelled.Error()}} { // however short its time-out is
 			ended := newWait(3, "XREAD", "BLOCK", "1", "STREAMS", "s", tt.id)
 			ended.Ended = true
-			n.Wait(ended.Wait)
+			n.submitWait(ended.Wait)
 			ended.wantEntries(t, tt.want)
 		}
 		n.must("SET", "text", "v")
