@@ -8,10 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/admin/backup"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
 	"phonond/cluster/storage"
 	"phonond/fsm"
+	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -36,7 +39,7 @@ func (b backend) serving() (r *running, refusal resp.Value) {
 	case r == nil:
 		return nil, b.n.loading()
 	case b.n.restoring.Load():
-		return nil, errRestoring
+		return nil, backup.ErrRestoring
 	}
 	return r, refusal
 }
@@ -54,20 +57,20 @@ func (b backend) Lane(calls []command.Call) (lane redisproto.Lane) {
 }
 
 func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
-	b.n.restoring.begin()
-	defer b.n.restoring.end()
+	b.n.restoring.Enter()
+	defer b.n.restoring.Exit()
 	r, refusal := b.serving()
 	if r == nil {
 		return slices.Repeat([]resp.Value{refusal}, len(calls))
 	}
 	replies := r.router.Do(ctx, calls)
-	b.n.fencing.note(calls, replies)
+	b.n.fencing.Observe(calls, replies)
 	return replies
 }
 
 // loading is the reply to commands before the node runs. Clients may retry: nothing was applied.
 func (n *Node) loading() resp.Value {
-	if s := n.disk.space(); s.Level == storage.SpaceFull && !n.ports.Load() {
+	if s := n.disk.Space(); s.Level == storage.SpaceFull && !n.ports.Load() {
 		return resp.Err(fmt.Sprintf("LOADING phonond waits for room on the disk of %s, which is full: %d bytes are free", n.cfg.Config.DataDir, s.Free))
 	}
 	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
@@ -85,8 +88,8 @@ func (b backend) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 }
 
 func (b backend) Exec(ctx context.Context, watched []command.KeyVersion, calls []command.Call) resp.Value {
-	b.n.restoring.begin()
-	defer b.n.restoring.end()
+	b.n.restoring.Enter()
+	defer b.n.restoring.Exit()
 	r, refusal := b.serving()
 	if r == nil {
 		return refusal
@@ -101,13 +104,13 @@ func (b backend) Timeout(call command.Call) (time.Duration, resp.Value) {
 }
 
 func (b backend) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
-	b.n.restoring.begin()
-	defer b.n.restoring.end()
+	b.n.restoring.Enter()
+	defer b.n.restoring.Exit()
 	r, refusal := b.serving()
 	if r == nil {
 		return refusal, true
 	}
-	return b.n.restoring.wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.router.Wait(ctx, call) })
+	return b.n.restoring.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.router.Wait(ctx, call) })
 }
 
 func (b backend) Track(ctx context.Context) resp.Value {
@@ -139,8 +142,8 @@ func (b backend) Replicas() int {
 // Undo writes through the log, so it needs a leader. If it fails, the element is lost: the client that
 // it was for is disconnected.
 func (b backend) Undo(call command.Call, reply resp.Value) {
-	b.n.restoring.begin()
-	defer b.n.restoring.end()
+	b.n.restoring.Enter()
+	defer b.n.restoring.Exit()
 	args := dataCommands.Undo(call.Args, reply)
 	r := b.n.running.Load()
 	if args == nil || r == nil {
@@ -159,3 +162,40 @@ func (b backend) Publish(ctx context.Context, messages []redisproto.Message) []i
 func (b backend) Ask(ctx context.Context, question [][]byte) []resp.Value {
 	return b.n.bus.ask(ctx, question)
 }
+
+// refusesGrowth reports whether a call must be rejected because this node leads the group of its keys
+// and has no memory left. If another node leads the group, that node decides.
+func (n *Node) refusesGrowth(c command.Call) bool {
+	if !n.memory.Full() {
+		return false
+	}
+	r := n.running.Load()
+	if r == nil {
+		return false
+	}
+	group, ok := r.router.Owner(c)
+	return ok && n.Leads(group)
+}
+
+// recent reports whether all nodes know the commands with the flag [command.Recent], and always will.
+func (n *Node) recent() bool { return n.supports(system.FeatureMembers) }
+
+// supports reports whether the cluster works at a feature level, or above it.
+func (n *Node) supports(level int) bool { return n.state.Supports(level) }
+
+// refuseRecent returns the reply to a call that needs a higher feature level, from a client or a script. A node that starts does not know
+// yet which commands the others know, so it asks the client to try again.
+func (n *Node) refuseRecent(level int) (refusal resp.Value) {
+	switch {
+	case n.supports(level):
+		return refusal
+	case n.running.Load() == nil:
+		return n.loading()
+	case metadata.UpgradeHeld(n.state.Load()):
+		return errHeldCommand
+	}
+	return resp.ErrRecent
+}
+
+// errHeldCommand is the reply to such a command while an operator holds the upgrade open.
+var errHeldCommand = resp.Err("ERR this command can be used when the upgrade has ended, which an operator holds open: phononctl upgrade finish")

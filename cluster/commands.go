@@ -1,19 +1,19 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"net"
 	"slices"
-	"time"
 
 	"phonond/cluster/admin"
 	"phonond/cluster/admin/backup"
 	"phonond/cluster/gossip"
+	"phonond/cluster/group"
 	"phonond/cluster/health"
 	"phonond/cluster/mirror"
+	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
@@ -57,11 +57,22 @@ func (n *Node) openCommands() {
 		},
 	})
 	n.peers.OnNotify = n.bus.receive
-	n.survey = &health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.closed, Paused: func() error { return n.resp.Paused() }}
-	n.membership.Peers, n.membership.Survey = n.peers, n.survey
+	n.survey = health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.restoring.Err, Paused: func() error { return n.resp.Paused() }}
+	n.membership.Peers, n.membership.Survey = n.peers, &n.survey
+	n.clock.Peers, n.state.Peers, n.state.Log, n.state.Follow = n.peers, n.peers, n.log, n.follow
+	n.state.Local = func() *group.Group { return n.groupsHere()[placement.System] }
+	// What follows a metadata change, such as FLUSHALL, must come after the requests of a restore that the change has ended,
+	// and after the client requests that a restore shuts out.
+	n.state.Busy = func(s *system.State) bool {
+		return n.backup.Late(s) || s.Settings[backup.Setting] != "" && !n.restoring.Drained()
+	}
+	n.probes = health.Probes{
+		Tasks: &n.tasks, Survey: &n.survey, Running: n.isRunning, Groups: n.groupsHere,
+		Complete: n.replicas.CheckComplete, Essential: n.essentialGroups, RejectsClients: n.rejectsClients,
+	}
 	n.lead = &rebalance.Lead{
 		Node: n.self.ID, Region: n.self.Region, Settle: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,
-		Survey: n.survey, Writes: &n.disk.writes, Space: n.disk.space, Groups: n.groupsHere, Follow: n.follow,
+		Survey: &n.survey, Writes: &n.disk.Writes, Space: n.disk.Space, Groups: n.groupsHere,
 	}
 	router := func() *route.Router {
 		if r := n.running.Load(); r != nil {
@@ -74,32 +85,28 @@ func (n *Node) openCommands() {
 	rand.Read(run) // never fails
 	n.inform = admin.InfoCommands{
 		Source: n.source(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Nodes: n.nodes, Heard: heard,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: router, Nodes: n.membership.Nodes, Heard: heard,
 		Process: func() (now redisproto.Memory, peak, limit int64) {
-			return n.memory.used(), n.memory.peak.Load(), n.memory.limit.Load()
+			return n.memory.Used(), n.memory.Peak.Load(), n.memory.Limit.Load()
 		},
 	}
-	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
+	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: router, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
 	n.backup.Readers.Served = n.served
 	n.moves = rebalance.Moves{
-		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Router: router, Groups: n.groupsHere,
-		Tell:  func(ctx context.Context, epoch uint64) { n.running.Load().confirm(ctx, epoch) },
+		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: router, Groups: n.groupsHere,
 		Ended: n.operate.AnnounceMove,
 	}
 	n.libraries = scripting.Commands{
 		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: router, Groups: n.groupsHere,
-		Supported: func() int { return n.membership.Supported("") }, MemoryFull: n.memory.full,
+		Supported: func() int { return n.membership.Supported("") }, MemoryFull: n.memory.Full,
 	}
 	n.operate = admin.Commands{
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: n.survey, Clocks: n.clocks, Moves: &n.moves, Hour: &n.hour.Recorder, Lead: n.lead,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Moves: &n.moves, Hour: &n.hour.Recorder, Lead: n.lead,
 		Member: n.membership, Router: router, NearReads: n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
-		Mirror:  func() *mirror.Mirror { return n.running.Load().mirror },
-		Mirrors: n.mirrors, Nodes: n.nodes, Heard: heard,
-		Certificates: n.askCertificates,
-		BadConfigs:   n.askConfigs,
-		ReadClocks:   n.readClocks,
-		SetTime:      func(group string) (time.Duration, error) { return n.running.Load().setTime(group) },
+		Mirror:  func() *mirror.Mirror { return n.replicas.Mirror },
+		Mirrors: n.cfg.Config.Mirror.Has, Heard: heard,
+		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,
 	}
 }
 
@@ -111,35 +118,4 @@ func (n *Node) served() int64 {
 		total += s.Requests
 	}
 	return total
-}
-
-// nodes returns the nodes of the cluster, sorted by region and id, with the last address that is known
-// of each.
-func (n *Node) nodes() []system.Node {
-	state := n.state.Load()
-	list := slices.Clone(state.Nodes)
-	heard := map[string]int{}
-	for i, node := range list {
-		heard[node.ID] = i
-	}
-	for _, m := range n.book.All() {
-		if i, ok := heard[m.ID]; ok && m.Incarnation >= list[i].Incarnation {
-			list[i].ClusterAddr, list[i].RESPAddr, list[i].GossipAddr = m.ClusterAddr, m.RESPAddr, m.GossipAddr
-			list[i].Version, list[i].Incarnation = m.Version, m.Incarnation
-		}
-	}
-	if i, ok := heard[n.self.ID]; ok {
-		list[i] = n.me()
-	}
-	order := map[string]int{}
-	for i, r := range n.cfg.Config.Regions.Names() {
-		order[r] = i
-	}
-	slices.SortFunc(list, func(a, b system.Node) int {
-		if a.Region != b.Region {
-			return order[a.Region] - order[b.Region]
-		}
-		return cmp.Compare(a.ID, b.ID)
-	})
-	return list
 }

@@ -5,7 +5,6 @@ import (
 
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
-	"phonond/cluster/placement"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -18,17 +17,16 @@ func (n *Node) followSystem() {
 	done := false
 	var seen uint64
 	for n.tasks.Pause(registerEvery, !done) {
-		r := n.running.Load()
-		if local := r.groups[placement.System]; local != nil {
+		if local := n.state.Local(); local != nil {
 			if index, _ := local.Digest(); index != seen {
 				seen = index
 				n.follow(local.Read(metadata.Call("SYS.STATE"))[0])
 			}
-		} else if text, err := r.state.Read(n.ctx); err == nil { // the system group was recovered while this node was off
-			n.follow(text)
+		} else {
+			_, _ = n.state.Refresh(n.ctx) // the system group was recovered while this node was down
 		}
 		if !done {
-			done = n.membership.Register() && r.confirmUsers()
+			done = n.membership.Register() && n.confirmUsers()
 		}
 	}
 }
@@ -42,8 +40,8 @@ func (n *Node) follow(text resp.Value) {
 	defer n.following.Unlock()
 	s, err := system.Decode(text.Str)
 	if old := n.state.Load(); err == nil && s.Newer(old) {
-		if err = n.setState(s); err == nil {
-			n.retire(s)
+		if err = n.setState(s); err == nil && n.isRunning() {
+			n.replicas.RetireOutdated(s)
 		}
 		if s.Epoch != old.Epoch || s.Life() != old.Life() {
 			n.membership.KeepState(s)

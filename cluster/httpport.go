@@ -25,8 +25,8 @@ func (n *Node) openHTTP() {
 		return
 	}
 	n.console = console.New(n.dialInside)
-	n.web = httpserver.New(httpserver.Config{TLS: n.clientTLS(), Alive: n.Alive, Serves: n.serves, Ready: n.ReadyNow, Metrics: n.metrics.Handler(n.log), Console: n.console, Log: n.log,
-		NeedsCertificate: func() bool { c := n.certified.Load().clients; return c != nil && c.ClientCAs != nil },
+	n.web = httpserver.New(httpserver.Config{TLS: n.clientTLS(), Alive: n.Alive, Serves: n.probes.Serving, Ready: n.ReadyNow, Metrics: n.metrics.Handler(n.log), Console: n.console, Log: n.log,
+		NeedsCertificate: func() bool { c := n.certified.Load().Clients; return c != nil && c.ClientCAs != nil },
 		HasPassword:      n.resp.HasPassword, Login: n.resp.Accepts, Allowed: n.resp.MayRun,
 	})
 	n.tasks.Go(func() {
@@ -40,25 +40,25 @@ func (n *Node) openHTTP() {
 func (n *Node) source() metrics.Source {
 	return metrics.Source{
 		Node: n.self.ID, Region: n.self.Region, Version: n.cfg.Version,
-		Serves:    func() error { return n.serves(n.ctx, "") },
+		Serves:    func() error { return n.probes.Serving(n.ctx, "") },
 		Ready:     func() error { return n.ReadyNow(n.ctx, "") },
-		Closed:    n.closed,
+		Closed:    n.restoring.Err,
 		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Active(s.Settings) },
 		Server:    func() *redisproto.Server { return n.resp },
 		Groups:    n.groupsHere,
 		Mirrors: func() []mirror.Status {
-			if r := n.running.Load(); r != nil {
-				return r.mirrorStatus()
+			if n.isRunning() && n.replicas.Mirror != nil {
+				return n.replicas.Mirror.Status()
 			}
 			return nil
 		},
-		Disk:         func() (storage.Space, bool) { return n.disk.space(), n.disk.watched() },
-		Memory:       func() (used, limit int64) { return n.memory.used().Heap, n.memory.limit.Load() },
-		MemoryFull:   n.memory.full,
-		Certificates: n.certificateEnds,
+		Disk:         func() (storage.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
+		Memory:       func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
+		MemoryFull:   n.memory.Full,
+		Certificates: func() map[string]time.Time { return n.certified.Load().Expiry() },
 		Backup:       func() time.Time { return backup.Last(n.state.Load()) },
-		Clocks:       n.clocks.Findings,
+		Clocks:       n.clock.Clocks.Findings,
 		NearReads:    n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
-		FencingRejects: n.fencing.rejects.Load, MessagesLost: n.bus.lost.Load, EventsDropped: n.bus.dropped.Load,
+		FencingRejects: n.fencing.Load, MessagesLost: n.bus.lost.Load, EventsDropped: n.bus.dropped.Load,
 	}
 }

@@ -133,7 +133,7 @@ func TestWhatANewClusterIsMadeWith(t *testing.T) {
 				t.Errorf("%s: %s is in %s, not %s", name, key, got, want)
 			}
 		}
-		if list := ignored(n.cfg.Config, &g.State); len(list) > 0 {
+		if list := membership.IgnoredSettings(n.cfg.Config, &g.State); len(list) > 0 {
 			t.Errorf("%s: %q", name, list)
 		}
 	}

@@ -106,7 +106,7 @@ func (n *Node) coveredKeys(c *command.Call) (covered, all int) {
 func (n *Node) setEverywhere() {
 	for n.tasks.Pause(registerEvery, false) {
 		r := n.running.Load()
-		for name, g := range r.groups {
+		for name, g := range n.groupsHere() {
 			if name == placement.System || !g.Leads() || !n.supports(system.FeatureMerge) || g.SetEverywhere(n.state.Load().Everywhere) == nil {
 				continue
 			}

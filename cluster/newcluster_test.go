@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/admin/backup"
 	"phonond/cluster/clock"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
@@ -34,11 +35,10 @@ func unstarted(t *testing.T, id, region string) *Node {
 	}
 	conf.DataDir = t.TempDir()
 	n := &Node{
-		restoring: newHoldback(),
-		cfg:       Config{Config: conf, Log: log, Wall: time.Now, Uptime: uptime}, log: log, book: book, self: seat(id, region), scripts: scripting.New(conf.Scripts, log, nil, nil),
-		clocks: clock.New(id, uptime),
+		restoring: backup.NewGate(),
+		cfg:       Config{Config: conf, Log: log, Wall: time.Now, Uptime: clock.Uptime}, log: log, book: book, self: seat(id, region), scripts: scripting.New(conf.Scripts, log, nil, nil),
 	}
-	if err := n.openMembership(); err != nil {
+	if err := n.openMembership(membership.Identity{Node: id, Region: region}); err != nil {
 		t.Fatal(err)
 	}
 	if n.resp, err = redisproto.New(redisproto.DefaultConfig(), backend{n}); err != nil {
@@ -108,8 +108,7 @@ func TestMirrorMakesReplicas(t *testing.T) {
 		if err := n.setState(&g.State); err != nil {
 			t.Fatal(err)
 		}
-		n.cfg.Config.Mirror = mirrors
-		warnings := strings.Join(metadata.Warnings(&g.State, n.mirrors), "\n")
+		warnings := strings.Join(metadata.Warnings(&g.State, mirrors.Has), "\n")
 		if here := len(g.State.Group("east").Learners); early && (here != 2 || warnings != "") ||
 			!early && (here != 1 || !strings.Contains(warnings, "one replica for the mirror of west")) {
 			t.Errorf("mirror before the cluster: %v: %d replicas in west, warnings %q", early, here, warnings)

@@ -34,6 +34,7 @@ import (
 	"phonond/cluster/mirror"
 	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
+	"phonond/cluster/replica"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
@@ -94,42 +95,38 @@ type Node struct {
 	cfg      Config
 	log      *slog.Logger
 	lock     *os.File // held while the node uses its data directory
-	disk     *disk
-	memory   memory
-	identity membership.Identity
-	promised time.Duration // for how long the replicas may have promised not to vote before this start
-	opened   time.Duration // when the data directory was opened, on the clock Uptime
-	renewing tasks.Turn    // while replicas are opened, closed or replaced, which changes identity
-	self     system.Node   // use [Node.me] for the whole of it
+	disk     *storage.SpaceMonitor
+	memory   health.Memory
+	replicas *replica.Manager
+	self     system.Node // use [Node.me] for the whole of it
 	// incarnation replaces that of self if the cluster has given the seat of a lost data directory to
 	// this node, else it is 0.
 	incarnation atomic.Uint64
 	started     time.Time
 
-	clocks *clock.Clocks
+	clock *clock.Monitor
 
 	book    *gossip.Book
 	mux     *transport.Mux
 	gossip  *gossip.Gossip
 	resp    *redisproto.Server
-	inside  *inside            // for connections from within the process
-	web     *httpserver.Server // nil without http.listen
+	inside  *transport.PipeListener // for connections from within the process
+	web     *httpserver.Server      // nil without http.listen
 	console *console.Console
 
 	metrics   *metrics.Metrics
 	hour      *metrics.Sampler
 	audit     metrics.Audit
-	certified atomic.Pointer[certified]
+	certified atomic.Pointer[health.TLSConfigs]
 
 	membership *membership.Membership
 	state      metadata.State
 	peers      *rpc.Peers
-	survey     *health.Survey
+	survey     health.Survey
 	lead       *rebalance.Lead
 	table      atomic.Pointer[route.Table]
 	running    atomic.Pointer[running] // nil until the node has found its cluster and opened its groups
-	opening    *running                // becomes the first value of running; used only by the start, and by a stop after a start that failed
-	fencing    fencing
+	fencing    metrics.FencingRejects
 	near       *localread.Reads
 	ports      atomic.Bool    // set when mux and gossip are open
 	target     *mirror.Target // this region's Redis; nil without a mirror
@@ -138,19 +135,16 @@ type Node struct {
 	hearing    hearing
 	scripts    scripting.Scripts
 	libraries  scripting.Commands
-	events     atomic.Uint32 // the fsm.EventClass of notify-keyspace-events
-	packing    packing
+	settings   admin.SharedSettings
 	operate    admin.Commands
 	moves      rebalance.Moves
 	backup     backup.Commands
 	inform     admin.InfoCommands
 	// restoring is set while a backup is restored: commands on data are rejected.
-	restoring *holdback
-	retiring  atomic.Bool // set when the node is told to stop
-	readiness readiness
+	restoring *backup.Gate
+	probes    health.Probes
 
 	following sync.Mutex // held while a new state of the system group is applied
-	changing  tasks.Turn // held while other nodes are asked to apply a changed setting
 
 	ctx    context.Context // ends when the node stops
 	cancel context.CancelFunc
@@ -174,17 +168,16 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.Wall = time.Now
 	}
 	if cfg.Uptime == nil {
-		cfg.Uptime = uptime
+		cfg.Uptime = clock.Uptime
 	}
 	if cfg.Settle == 0 {
 		cfg.Settle = 30 * time.Second
 	}
-	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), renewing: tasks.NewTurn(), changing: tasks.NewTurn(), readiness: readiness{turn: tasks.NewTurn()}, failed: make(chan error, 1)}
-	n.opening = &running{Node: n, groups: map[string]*group.Group{}}
-	n.feed, n.hearing.node, n.restoring = newFeed(), n, newHoldback()
+	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), failed: make(chan error, 1)}
+	n.feed, n.hearing.node, n.restoring = newFeed(), n, backup.NewGate()
 	n.near = n.nearReads()
-	n.memory.measure = cfg.Memory
-	n.memory.limit.Store(int64(cfg.Config.MaxMemory))
+	n.memory.Measure = cfg.Memory
+	n.memory.Limit.Store(int64(cfg.Config.MaxMemory))
 	n.bus = newBus(n)
 	n.scripts = scripting.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -197,25 +190,25 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.findMirror(); err != nil {
 		return nil, err
 	}
-	n.certified.Store(&certified{clients: cfg.ClientTLS, nodes: cfg.ClusterTLS})
+	n.certified.Store(&health.TLSConfigs{Clients: cfg.ClientTLS, Nodes: cfg.ClusterTLS})
 	if n.target != nil {
-		n.certified.Load().mirror = n.target.TLS
+		n.certified.Load().Mirror = n.target.TLS
 	}
 	if err := n.openData(); err != nil {
 		return nil, err
 	}
 	n.metrics = metrics.New(n.source())
 	n.hour = metrics.NewSampler(metrics.SampleSource{
-		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.used().Heap }, Silent: n.silent,
+		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.Used().Heap }, Silent: n.silent,
 	}, n.cfg.Uptime)
 	n.audit.Log, n.audit.History = n.log, &n.hour.Recorder
 	n.openCommands()
-	if n.disk.space().Level == storage.SpaceFull {
+	if n.disk.Space().Level == storage.SpaceFull {
 		if err := n.openResp(); err != nil {
 			return nil, err
 		}
 		n.starting.Go(func() {
-			err := n.disk.waitForRoom(n.ctx)
+			err := n.disk.WaitForSpace(n.ctx)
 			if err == nil {
 				err = n.openPorts()
 			}
@@ -232,7 +225,7 @@ func Start(cfg Config) (_ *Node, err error) {
 
 // openPorts saves the count of starts, and opens the ports that are not open yet.
 func (n *Node) openPorts() error {
-	steps := []func() error{n.countStart}
+	steps := []func() error{func() error { return n.replicas.RecordStart(n.self.Incarnation) }}
 	if n.resp == nil {
 		steps = append(steps, n.openResp)
 	}
@@ -246,7 +239,7 @@ func (n *Node) openPorts() error {
 		}
 	}
 	n.ports.Store(true)
-	n.tasks.Go(func() { n.disk.watch(n.ctx) })
+	n.tasks.Go(func() { n.disk.Run(n.ctx) })
 	n.tasks.Go(n.watchCertificates)
 	n.tasks.Go(func() { n.hour.Run(n.ctx) })
 	n.tasks.Go(func() { n.hour.Watch(n.ctx) })
@@ -275,7 +268,7 @@ func (n *Node) findAndJoin() error {
 	if err != nil {
 		n.log.Warn("cannot use the last state of the system group, and begins with the first one", "error", err)
 	}
-	for _, text := range ignored(n.cfg.Config, state) {
+	for _, text := range membership.IgnoredSettings(n.cfg.Config, state) {
 		n.log.Warn(text)
 	}
 	if err := n.takeSeat(g); err != nil {
@@ -291,10 +284,11 @@ func (n *Node) findAndJoin() error {
 	if err := n.setState(state); err != nil {
 		return err
 	}
-	if err := n.opening.open(g); err != nil {
+	r := &running{Node: n}
+	if err := r.open(g); err != nil {
 		return err
 	}
-	n.run(n.opening)
+	n.run(r)
 	return nil
 }
 
@@ -308,24 +302,19 @@ func (n *Node) setState(s *system.State) error {
 	for _, node := range s.Nodes {
 		n.membership.Learn(node)
 	}
-	classes, ok := fsm.ParseEventClasses(s.Settings[notifySetting])
-	if !ok {
-		n.log.Error("this release does not know a value that the cluster has for a setting", "name", notifySetting, "value", s.Settings[notifySetting])
-	}
-	n.events.Store(uint32(classes))
-	n.followPacking(s.Settings)
-	n.numberClients(n.resp, s.Nodes)
+	n.settings.Apply(n.ctx, s.Settings, n.log)
+	n.resp.SetNode(membership.ClientIDPrefix(s.Nodes, n.self.ID), n.started)
 	n.resp.SetUsers(s.Users)
 	n.scripts.Follow(s.Libraries)
 	n.invalidateReplicas(s)
-	n.restoring.set(s.Settings[backup.Setting] != "")
+	n.restoring.Set(s.Settings[backup.Setting] != "")
 	n.membership.Positions.Forget(s.Gone)
-	n.clocks.SetNodes(s.NodeIDs())
+	n.clock.Clocks.SetNodes(s.NodeIDs())
 	n.state.Store(s)
 	n.table.Store(table)
 	for name, g := range n.groupsHere() {
 		if spec := s.Group(name); spec != nil {
-			g.SetElectionTimeout(n.timing(spec.Home).Election)
+			g.SetElectionTimeout(n.replicas.Timing(spec.Home).Election)
 		}
 	}
 	return nil
@@ -372,10 +361,10 @@ func (n *Node) allLed(ctx context.Context) error {
 	n.follow(text)
 	for _, name := range r.regionNames() {
 		if _, err := r.router.Run(ctx, name, fsm.Call("DBSIZE")); err != nil {
-			return cmp.Or(r.complete(), err)
+			return cmp.Or(n.replicas.CheckComplete(), err)
 		}
 	}
-	return r.complete()
+	return n.replicas.CheckComplete()
 }
 
 // me returns the description of this node.
@@ -394,10 +383,13 @@ func (n *Node) RESPAddr() string { return n.self.RESPAddr }
 // Clients returns how many clients are connected.
 func (n *Node) Clients() int { return n.resp.ClientCount() }
 
+// isRunning reports whether the node has found its cluster and opened its replicas.
+func (n *Node) isRunning() bool { return n.running.Load() != nil }
+
 // groupsHere returns the replicas on this node by the names of their groups: none until the node runs.
 func (n *Node) groupsHere() map[string]*group.Group {
-	if r := n.running.Load(); r != nil {
-		return r.groups
+	if n.isRunning() {
+		return n.replicas.Groups()
 	}
 	return nil
 }
@@ -420,11 +412,11 @@ func (n *Node) silent() (nodes []string, mine bool) {
 // Statuses returns the state of each replica on this node, sorted by the names of the groups.
 func (n *Node) Statuses() []group.Status {
 	var all []group.Status
-	full, used := n.memory.full(), n.memory.used().Live
+	full, used := n.memory.Full(), n.memory.Used().Live
 	for _, g := range n.groupsHere() {
 		s := g.Status()
 		s.SlowDisk = n.lead.Slow.Lately()
-		s.MemoryUsed, s.MemoryLimit, s.MemoryFull = used, n.memory.limit.Load(), full
+		s.MemoryUsed, s.MemoryLimit, s.MemoryFull = used, n.memory.Limit.Load(), full
 		if err := n.rejectsClients(); err != nil {
 			s.ClientRefusal = err.Error()
 		}

@@ -1,17 +1,20 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
-	"time"
 
 	"phonond/cluster/admin"
 	"phonond/cluster/clock"
 	"phonond/cluster/gossip"
+	"phonond/cluster/health"
 	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
+	"phonond/cluster/replica"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
 	"phonond/fsm"
@@ -27,25 +30,23 @@ func (n *Node) openData() error {
 		return err
 	}
 	var err error
-	if n.lock, err = lockData(conf.DataDir); err != nil {
+	if n.lock, err = storage.LockDir(conf.DataDir); err != nil {
 		return err
 	}
 	stat := n.cfg.Space
 	if stat == nil && n.cfg.Storage == nil {
-		stat = func() (free, total uint64, err error) { return statDisk(conf.DataDir) }
+		stat = func() (free, total uint64, err error) { return storage.StatDisk(conf.DataDir) }
 	}
-	n.disk = newDisk(conf.DataDir, uint64(conf.Disk.Low), uint64(conf.Disk.Reserve), stat, n.log)
+	n.disk = storage.NewSpaceMonitor(conf.DataDir, uint64(conf.Disk.Low), uint64(conf.Disk.Reserve), stat, n.log)
 	id, err := membership.LoadIdentity(conf.DataDir, conf.Node, conf.Region)
 	if err != nil {
 		return err
 	}
-	n.identity, n.promised, n.opened = id, time.Duration(id.Promise)*time.Millisecond, n.cfg.Uptime()
 	n.log = n.log.With("node", id.Node)
 	n.self = system.Node{
 		ID: id.Node, Region: id.Region, Seat: id.Seat, Incarnation: id.Incarnation, Version: n.cfg.Version,
 		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
 	}
-	n.clocks = clock.New(n.self.ID, n.cfg.Uptime)
 	n.book, err = gossip.OpenBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
 	if errors.Is(err, gossip.ErrBook) {
 		return fmt.Errorf("%w: remove it: the node then finds the others by its configuration", err)
@@ -53,36 +54,31 @@ func (n *Node) openData() error {
 	if err != nil {
 		return err
 	}
-	return n.openMembership()
+	return n.openMembership(id)
 }
 
-func (n *Node) openMembership() error {
+func (n *Node) openMembership(id membership.Identity) error {
+	n.clock = &clock.Monitor{
+		Clocks: clock.New(n.self.ID, n.cfg.Uptime), Tasks: &n.tasks, Log: n.log, Wall: n.cfg.Wall, Uptime: n.cfg.Uptime,
+		GroupTimes: n.groupTimes, SetTime: n.setTime, CanSetTime: func() error { return n.survey.Supported(fsm.SetTime) },
+		Greet: func(ctx context.Context, node string) {
+			if addr, ok := n.book.Addr(node); ok {
+				_, _ = n.membership.Greet(ctx, addr)
+			}
+		},
+	}
 	positions, err := membership.OpenPositions(n.cfg.Config.DataDir, n.self.Seat)
 	n.membership = &membership.Membership{
 		Config: n.cfg.Config, Level: n.cfg.Level, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime,
-		Tasks: &n.tasks, Book: n.book, Clocks: n.clocks, Positions: positions, State: &n.state,
-		Self: n.me, Running: func() bool { return n.running.Load() != nil }, Groups: n.groupsHere,
-		Follow: n.follow, Clock: n.ownClock, DiskFull: func() bool { return n.disk.space().Level == storage.SpaceFull },
+		Tasks: &n.tasks, Book: n.book, Clocks: n.clock.Clocks, Positions: positions, State: &n.state,
+		Self: n.me, Running: n.isRunning, Groups: n.groupsHere,
+		Clock: n.clock.Local, DiskFull: func() bool { return n.disk.Space().Level == storage.SpaceFull },
 	}
+	n.replicas = replica.NewManager(replica.Config{
+		Settings: n.cfg.Config, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,
+		Membership: n.membership, OpenStorage: n.cfg.Storage, OpenGroup: n.openGroup, OnRetire: n.probes.Reset,
+	}, id)
 	return err
-}
-
-// countStart saves the identity, which counts this start. The replicas may give promises from then on. Those from before this
-// start may be for longer, and bind them still if the node is started again soon.
-func (n *Node) countStart() error {
-	n.identity.Promise = max(n.promise(), n.promised).Milliseconds()
-	return n.identity.Save(n.cfg.Config.DataDir)
-}
-
-// shortenPromise notes at the end of a long enough run that the promises from before it are over.
-func (n *Node) shortenPromise() {
-	if n.promised <= n.promise() || n.cfg.Uptime() < n.opened+n.promised {
-		return
-	}
-	n.identity.Promise = n.promise().Milliseconds()
-	if err := n.identity.Save(n.cfg.Config.DataDir); err != nil {
-		n.log.Warn("after the next start, this node will not vote for a moment", "error", err)
-	}
 }
 
 // openMux opens the port between nodes, and answers the hellos of nodes that have no cluster yet.
@@ -115,7 +111,7 @@ func (n *Node) respConfig() redisproto.Config {
 	conf := n.cfg.Config
 	rc := redisproto.DefaultConfig()
 	rc.Protected = conf.RESP.TLS.ClientCA == "" // a certificate is as good as a password
-	rc.MaxClients, rc.ClientsLimit = n.maxClients()
+	rc.MaxClients, rc.ClientsLimit = health.MaxClients(conf, n.log)
 	rc.IdleTimeout = conf.RESP.IdleTimeout
 	rc.MaxOutput = int(conf.RESP.OutputBuffer)
 	rc.MaxPubSubOutput = int(conf.RESP.PubsubBuffer)
@@ -129,7 +125,16 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.Databases = fsm.Databases
 	rc.Logger, rc.Audit = n.log, n.audit.Record
 	rc.Commands, rc.Mode = n.commands(), admin.Mode(conf)
-	rc.Settings = n.settings()
+	rc.Settings = admin.ConfigParams{
+		Config: conf, Log: n.log, LogLevel: n.cfg.LogLevel, MaxMemory: &n.memory.Limit, Shared: &n.settings,
+		Share: func(ctx context.Context, name, value string) error {
+			if !n.isRunning() {
+				return metadata.ErrNotUp
+			}
+			_, err := n.state.Share(ctx, name, value)
+			return err
+		},
+	}.Settings()
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.refusesGrowth
 	rc.RefuseRecent = n.refuseRecent
@@ -155,12 +160,12 @@ func (n *Node) openResp() error {
 		}
 		listeners = append(listeners, redisproto.NearListener(near))
 	}
-	n.numberClients(server, nil)
+	server.SetNode(membership.ClientIDPrefix(nil, n.self.ID), n.started)
 	server.SetPasswords(n.cfg.Config.RESP.Passwords())
 	if err := n.openUsers(server); err != nil {
 		return err
 	}
-	n.resp, n.inside = server, newInside()
+	n.resp, n.inside = server, transport.NewPipeListener()
 	n.tasks.Go(func() { server.Serve(n.inside) })
 	for _, ln := range listeners {
 		n.tasks.Go(func() {
@@ -216,8 +221,7 @@ func (n *Node) takeSeat(g *membership.Genesis) error {
 	if seat.Incarnation <= n.me().Incarnation {
 		return nil
 	}
-	n.identity.Incarnation = seat.Incarnation
-	if err := n.countStart(); err != nil {
+	if err := n.replicas.RecordStart(seat.Incarnation); err != nil {
 		return err
 	}
 	n.incarnation.Store(seat.Incarnation)

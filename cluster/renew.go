@@ -2,22 +2,14 @@ package cluster
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"phonond/cluster/config"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
-	"phonond/cluster/rpc"
 )
-
-// certified has the TLS configurations of the ports, and of the connections to the region's Redis. Each is nil for plain connections.
-type certified struct{ clients, nodes, mirror *tls.Config }
 
 // errNeedsRestart is returned for a change that cannot be made while the node runs.
 var errNeedsRestart = errors.New("this takes effect only when the node is started again")
@@ -45,11 +37,11 @@ func (n *Node) Renew(conf *config.Config) error {
 	switch {
 	case r == nil:
 		return metadata.ErrNotUp
-	case (nodes == nil) != (now.nodes == nil):
+	case (nodes == nil) != (now.Nodes == nil):
 		return fmt.Errorf("cluster.tls was turned on or off: %w", errNeedsRestart)
-	case (clients == nil) != (now.clients == nil):
+	case (clients == nil) != (now.Clients == nil):
 		return fmt.Errorf("resp.tls was turned on or off: %w", errNeedsRestart)
-	case clients != nil && (clients.ClientCAs == nil) != (now.clients.ClientCAs == nil):
+	case clients != nil && (clients.ClientCAs == nil) != (now.Clients.ClientCAs == nil):
 		return fmt.Errorf("resp.tls.client_ca was turned on or off: %w", errNeedsRestart)
 	case (len(keys) == 0) != (len(n.cfg.GossipKeys) == 0):
 		return fmt.Errorf("gossip.keys were turned on or off: %w", errNeedsRestart)
@@ -61,15 +53,15 @@ func (n *Node) Renew(conf *config.Config) error {
 			return err
 		}
 	}
-	n.certified.Store(&certified{clients, nodes, copiesTLS})
+	n.certified.Store(&health.TLSConfigs{Clients: clients, Nodes: nodes, Mirror: copiesTLS})
 	n.resp.SetPasswords(conf.RESP.Passwords())
 	if len(keys) > 0 {
 		if err := n.gossip.SetKeys(keys); err != nil {
 			return err
 		}
 	}
-	if r.mirror != nil && copies != nil {
-		r.mirror.Renew(copies.Username, copies.Password.Reveal(), copiesTLS)
+	if n.replicas.Mirror != nil && copies != nil {
+		n.replicas.Mirror.Renew(copies.Username, copies.Password.Reveal(), copiesTLS)
 	}
 	return nil
 }
@@ -79,84 +71,13 @@ func (n *Node) clientTLS() *tls.Config {
 	if n.cfg.ClientTLS == nil {
 		return nil
 	}
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.certified.Load().clients, nil }}
-}
-
-// certificates returns the certificates of this node by what they are for.
-func (n *Node) certificates() map[string]*x509.Certificate {
-	all := map[string]*x509.Certificate{}
-	now := n.certified.Load()
-	for use, conf := range map[string]*tls.Config{"clients": now.clients, "nodes": now.nodes, "mirror": now.mirror} {
-		if conf != nil && len(conf.Certificates) > 0 && conf.Certificates[0].Leaf != nil {
-			all[use] = conf.Certificates[0].Leaf
-		}
-	}
-	return all
-}
-
-// certificateEnds returns when the certificates of this node end.
-func (n *Node) certificateEnds() map[string]time.Time {
-	ends := map[string]time.Time{}
-	for use, c := range n.certificates() {
-		ends[use] = c.NotAfter
-	}
-	return ends
-}
-
-// certificateSetting has the setting of each certificate.
-var certificateSetting = map[string]string{"clients": "resp.tls.cert", "nodes": "cluster.tls.cert", "mirror": "tls.cert of the region's mirror"}
-
-// endingCertificates describes the certificates of this node that should be replaced.
-func (n *Node) endingCertificates() (list []string) {
-	for use, c := range n.certificates() {
-		if text := config.EndsSoon(c, n.cfg.Wall()); text != "" {
-			list = append(list, fmt.Sprintf("the certificate for %s %s: replace the file %s", use, text, certificateSetting[use]))
-		}
-	}
-	slices.Sort(list)
-	return list
-}
-
-// askCertificates returns a warning for each certificate of any node that should be replaced.
-func (n *Node) askCertificates() (list []string) {
-	answers := rpc.CallAllJSON[[]string](n.peers, "certificates", nil)
-	for _, node := range slices.Sorted(maps.Keys(answers)) {
-		for _, text := range answers[node] {
-			list = append(list, fmt.Sprintf("node %s: %s", node, text))
-		}
-	}
-	return list
-}
-
-// configProblem returns why this node would not start again with its files, on one line, or "".
-func (n *Node) configProblem() string {
-	if n.cfg.CheckConfig == nil {
-		return ""
-	}
-	if err := n.cfg.CheckConfig(); err != nil {
-		return strings.ReplaceAll(err.Error(), "\n", "; ")
-	}
-	return ""
-}
-
-// askConfigs returns the nodes that would not start again. Nodes of older releases do not answer.
-func (n *Node) askConfigs() (list []health.Need) {
-	if n.cfg.CheckConfig == nil { // the nodes run in one process, and have no files
-		return nil
-	}
-	answers := rpc.CallAllJSON[string](n.peers, "config", nil)
-	for _, node := range slices.Sorted(maps.Keys(answers)) {
-		if problem := answers[node]; problem != "" {
-			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may not start again: %s", node, problem)})
-		}
-	}
-	return list
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.certified.Load().Clients, nil }}
 }
 
 // watchCertificates logs once a day which certificates of this node should be replaced.
 func (n *Node) watchCertificates() {
 	for {
-		for _, text := range n.endingCertificates() {
+		for _, text := range n.certWarnings() {
 			n.log.Warn(text)
 		}
 		select {
@@ -166,3 +87,5 @@ func (n *Node) watchCertificates() {
 		}
 	}
 }
+
+func (n *Node) certWarnings() []string { return n.certified.Load().ExpiryWarnings(n.cfg.Wall()) }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"phonond/cluster/group"
+	"phonond/cluster/metadata"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 )
@@ -29,7 +30,7 @@ func (n *Node) refreshState() {
 	if r == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, followTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, metadata.FollowTimeout)
 	defer cancel()
 	if text, err := r.state.Read(ctx); err == nil {
 		n.follow(text)

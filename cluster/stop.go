@@ -24,7 +24,7 @@ func (n *Node) Stop(ctx context.Context) {
 			n.log.Debug("the other nodes have to find out that this one is down", "error", err)
 		}
 	})
-	for _, g := range r.groups {
+	for _, g := range n.groupsHere() {
 		wg.Go(func() { g.ReleaseLease(ctx) })
 		if g.Leads() {
 			wg.Go(func() {
@@ -61,10 +61,10 @@ func (n *Node) stop(ctx context.Context) {
 		r.router.Hurry()
 		n.peers.Close()
 		r.router.Sessions.Close()
-	} else {
-		r = n.opening
 	}
-	r.drain(ctx)
+	if n.replicas != nil {
+		n.drain(ctx)
+	}
 	if n.gossip != nil {
 		n.gossip.Stop()
 	} else if n.cfg.Gossip != nil {
@@ -78,13 +78,11 @@ func (n *Node) stop(ctx context.Context) {
 		n.console.Close()
 	}
 	n.tasks.Wait()
-	if last := n.running.Load(); last != nil {
-		r = last // a task may have opened or closed a replica
-	}
 	n.backup.Readers.CloseAll()
-	r.close()
+	if n.replicas != nil {
+		n.replicas.Close()
+	}
 	if n.lock != nil {
-		n.shortenPromise()
 		n.lock.Close()
 	}
 }
@@ -112,7 +110,7 @@ func (n *Node) dismiss(ctx context.Context) {
 // drain waits until no entry is in flight. An entry that no majority can store, as on full disks, fails
 // only when its leader steps down, and the leader steps down when the connections between nodes are
 // closed. So drain closes them when ctx ends.
-func (n *running) drain(ctx context.Context) {
+func (n *Node) drain(ctx context.Context) {
 	closed := make(chan struct{})
 	inTime := context.AfterFunc(ctx, func() {
 		defer close(closed)
@@ -121,7 +119,7 @@ func (n *running) drain(ctx context.Context) {
 		}
 	})
 	var drains sync.WaitGroup
-	for _, g := range n.groups {
+	for _, g := range n.replicas.Groups() {
 		drains.Go(g.Drain)
 	}
 	drains.Wait()

@@ -25,18 +25,16 @@ func (b backend) ChangeUsers(ctx context.Context, change func(rules map[string]s
 		return change(s.Users)
 	})
 	if err == nil {
-		r.followAll(ctx, s.Epoch)
+		r.state.AwaitAll(ctx, s.Epoch)
 	}
 	return err
 }
 
 // confirmUsers gets the present users. Until then, this node has those from before its start.
-func (n *running) confirmUsers() bool {
-	text, err := n.state.Read(n.ctx)
-	if err != nil {
+func (n *Node) confirmUsers() bool {
+	if _, err := n.state.Refresh(n.ctx); err != nil {
 		return false
 	}
-	n.follow(text)
 	n.resp.ConfirmUsers()
 	return true
 }

@@ -28,8 +28,8 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 			return resp.ErrSyntax
 		}
 	}
-	c.ReadClocks()
-	f := c.Clocks.Findings()
+	c.Clock.Poll()
+	f := c.Clock.Clocks.Findings()
 	if !set {
 		return c.listClocks(f)
 	}
@@ -58,7 +58,7 @@ func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
 	}
 	if !dry {
 		var err error
-		if by, err = c.SetTime(g.Name); err != nil {
+		if by, err = c.Clock.SetTime(g.Name); err != nil {
 			return route.Refusal(err)
 		}
 		if (by + g.Ahead).Abs() > clock.Limit {
@@ -104,6 +104,6 @@ func (c *Commands) listClocks(f *clock.Findings) resp.Value {
 	for _, g := range f.Groups {
 		groups = append(groups, resp.Fields("group", g.Name, "leader", g.Leader, "ahead_ms", g.Ahead.Milliseconds(), "wrong", g.Wrong))
 	}
-	now, _ := c.Clocks.Now()
+	now, _ := c.Clock.Clocks.Now()
 	return resp.Fields("agreed", f.Agreed, "time", time.UnixMilli(now).UTC().Format(time.RFC3339), "nodes", resp.List(nodes...), "groups", resp.List(groups...))
 }

@@ -22,7 +22,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 	}
 	answers := rpc.CallAllJSON[metrics.History](c.Peers, "history", since)
 	var list []resp.Value
-	for _, node := range c.Nodes() {
+	for _, node := range c.Member.Nodes() {
 		h, answered := answers[node.ID]
 		if !answered {
 			continue // it does not run, or is of an older release

@@ -139,7 +139,7 @@ func (c *Commands) showMirrors(args [][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, region := range regions {
 		var rows []resp.Value
-		for _, node := range c.Nodes() {
+		for _, node := range c.Member.Nodes() {
 			if node.Region == region {
 				a, answered := answers[node.ID]
 				rows = append(rows, mirrorRows(node, a, answered)...)
@@ -218,7 +218,7 @@ func (c *Commands) showVerified(args [][]byte) resp.Value {
 
 // comparisons returns the rows of a region and a group in VERIFIED.
 func (c *Commands) comparisons(region, group string, answers map[string]mirrorAnswer) (rows []resp.Value) {
-	for _, node := range c.Nodes() {
+	for _, node := range c.Member.Nodes() {
 		for _, found := range answers[node.ID].Compared {
 			if node.Region == region && found.Group == group {
 				rows = append(rows, resp.Fields("region", region, "node", node.ID, "group", group, "running", found.Running, "compared", found.Compared, "keys", found.Keys,

@@ -18,7 +18,6 @@ import (
 	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
-	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
@@ -35,7 +34,7 @@ type Commands struct {
 	Table  *atomic.Pointer[route.Table]
 	Peers  *rpc.Peers
 	Survey *health.Survey
-	Clocks *clock.Clocks
+	Clock  *clock.Monitor
 	Moves  *rebalance.Moves
 	Hour   *metrics.Recorder
 	Lead   *rebalance.Lead
@@ -48,15 +47,12 @@ type Commands struct {
 	Mirror          func() *mirror.Mirror // nil if this region has none
 
 	Mirrors metadata.Mirrors
-	Nodes   func() []system.Node   // with their latest addresses, sorted by region
 	Heard   func() []gossip.Member // what gossip says of the nodes
 
-	Certificates func() []string // which certificates of any node should be replaced
-	// BadConfigs returns the nodes that would not start again with the files that they have, and why.
-	BadConfigs func() []health.Need
-	ReadClocks func() // reads the clocks of all nodes anew
-	// SetTime sets the time of day of a group to that of most nodes. It returns by how much it has changed.
-	SetTime func(group string) (by time.Duration, err error)
+	// CertWarnings returns a warning for each local certificate that is due for replacement.
+	CertWarnings func() []string
+	// CheckConfig returns an error if this node would not start with its current files. It is nil if the node has no files.
+	CheckConfig func() error
 }
 
 // changeTimeout is how long a change of the cluster may take.
@@ -120,6 +116,10 @@ func (c *Commands) Rows() []redisproto.Command {
 // Answers returns the answers to what these commands ask other nodes.
 func (c *Commands) Answers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
+		// the local certificates that are due for replacement
+		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.CertWarnings(), nil }),
+		// why this node would not start with its current files
+		"config": rpc.JSON(func(struct{}) (string, error) { return c.configProblem(), nil }),
 		// how many calls this node's clients have sent, by the groups that have their keys
 		"usage": rpc.JSON(func(struct{}) (usage, error) { return c.usage(), nil }),
 		// the last hour of this node, or what came after a Unix time

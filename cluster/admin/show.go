@@ -22,7 +22,7 @@ func (c *Commands) members([][]byte) resp.Value {
 	}
 	answers := c.Survey.Nodes() // because gossip may need minutes to find out that a node is down
 	var list []resp.Value
-	for _, node := range c.Nodes() {
+	for _, node := range c.Member.Nodes() {
 		status := "unknown"
 		switch _, answers := answers[node.ID]; {
 		case alive[node.ID] && !answers:

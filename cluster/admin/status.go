@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +12,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
+	"phonond/cluster/rpc"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -23,8 +26,8 @@ func (c *Commands) status([][]byte) resp.Value {
 		badConfigs []health.Need
 	)
 	asked.Go(func() { mirrors = c.askMirrors(mirrorQuery{}) })
-	asked.Go(func() { files = c.Certificates() })
-	asked.Go(func() { badConfigs = c.BadConfigs() })
+	asked.Go(func() { files = c.certificateWarnings() })
+	asked.Go(func() { badConfigs = c.badConfigs() })
 	groups := c.Survey.Groups()
 	asked.Wait()
 	for _, bad := range badConfigs { // any group can say that a node must not stop
@@ -93,4 +96,40 @@ func healthList(groups []health.GroupView) resp.Value {
 			"spare", g.Health.Spare, "needed", resp.List(needed...), "replicas", resp.List(replicas...)))
 	}
 	return resp.List(list...)
+}
+
+// certificateWarnings returns a warning for each certificate of any node that should be replaced.
+func (c *Commands) certificateWarnings() (list []string) {
+	answers := rpc.CallAllJSON[[]string](c.Peers, "certificates", nil)
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		for _, text := range answers[node] {
+			list = append(list, fmt.Sprintf("node %s: %s", node, text))
+		}
+	}
+	return list
+}
+
+// configProblem returns why this node would not start again with its files, on one line, or "".
+func (c *Commands) configProblem() string {
+	if c.CheckConfig == nil {
+		return ""
+	}
+	if err := c.CheckConfig(); err != nil {
+		return strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	return ""
+}
+
+// badConfigs returns the nodes that would not start again. Nodes of older releases do not answer.
+func (c *Commands) badConfigs() (list []health.Need) {
+	if c.CheckConfig == nil { // the nodes run in one process, and have no files
+		return nil
+	}
+	answers := rpc.CallAllJSON[string](c.Peers, "config", nil)
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		if problem := answers[node]; problem != "" {
+			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may not start again: %s", node, problem)})
+		}
+	}
+	return list
 }

@@ -59,7 +59,7 @@ func (c *Commands) finishUpgrade([][]byte) resp.Value {
 	}
 	if s := c.State.Load(); s.Features < system.Features {
 		c.Member.RaiseLevel()
-		c.State.UseAll(ctx, c.State.Load().Epoch)
+		c.State.AwaitAll(ctx, c.State.Load().Epoch)
 	}
 	return c.upgradeStatus(nil)
 }

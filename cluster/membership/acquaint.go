@@ -21,7 +21,7 @@ func (m *Membership) heard(h hello) {
 		m.Fatal(fmt.Errorf("%w: %s", ErrReplaced, h.Refused))
 	}
 	if s := m.State.Load(); s != nil && h.Latest != nil && h.Cluster == s.ID {
-		m.Follow(resp.Str(h.Latest.Encode()))
+		m.State.Follow(resp.Str(h.Latest.Encode()))
 	}
 	if err := m.Positions.hear(h.Node.ID, h.Positions); err != nil {
 		m.Fatal(err)

@@ -40,8 +40,8 @@ func unstarted(t *testing.T, self system.Node) *Membership {
 		t.Fatal(err)
 	}
 	return &Membership{
-		Config: conf, Log: log, Book: book, Positions: positions, State: new(metadata.State),
-		Self: func() system.Node { return self }, Running: func() bool { return false }, Follow: func(resp.Value) {},
+		Config: conf, Log: log, Book: book, Positions: positions, State: &metadata.State{Follow: func(resp.Value) {}},
+		Self: func() system.Node { return self }, Running: func() bool { return false },
 	}
 }
 

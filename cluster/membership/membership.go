@@ -2,7 +2,9 @@
 package membership
 
 import (
+	"cmp"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -17,7 +19,6 @@ import (
 	"phonond/cluster/tasks"
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
-	"phonond/redisproto/resp"
 )
 
 // Membership is what a node does as one of its cluster.
@@ -43,7 +44,6 @@ type Membership struct {
 	Self     func() system.Node             // this node's description of itself
 	Running  func() bool                    // whether this node has opened its groups
 	Groups   func() map[string]*group.Group // its replicas, by the names of their groups
-	Follow   func(state resp.Value)         // uses a reply to SYS.STATE, unless this node has a later state
 	Clock    func() clock.Answer            // this node's clock
 	DiskFull func() bool
 
@@ -84,4 +84,35 @@ func Member(s system.Node) gossip.Member {
 		ID: s.ID, Region: s.Region, ClusterAddr: s.ClusterAddr, RESPAddr: s.RESPAddr, GossipAddr: s.GossipAddr,
 		Version: s.Version, Incarnation: s.Incarnation,
 	}
+}
+
+// Nodes returns the nodes of the cluster, sorted by region and id, with the last address that is known
+// of each.
+func (m *Membership) Nodes() []system.Node {
+	state := m.State.Load()
+	list := slices.Clone(state.Nodes)
+	heard := map[string]int{}
+	for i, node := range list {
+		heard[node.ID] = i
+	}
+	for _, known := range m.Book.All() {
+		if i, ok := heard[known.ID]; ok && known.Incarnation >= list[i].Incarnation {
+			list[i].ClusterAddr, list[i].RESPAddr, list[i].GossipAddr = known.ClusterAddr, known.RESPAddr, known.GossipAddr
+			list[i].Version, list[i].Incarnation = known.Version, known.Incarnation
+		}
+	}
+	if i, ok := heard[m.Self().ID]; ok {
+		list[i] = m.Self()
+	}
+	order := map[string]int{}
+	for i, r := range m.Config.Regions.Names() {
+		order[r] = i
+	}
+	slices.SortFunc(list, func(a, b system.Node) int {
+		if a.Region != b.Region {
+			return order[a.Region] - order[b.Region]
+		}
+		return cmp.Compare(a.ID, b.ID)
+	})
+	return list
 }

@@ -6,11 +6,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
 	"sync/atomic"
 
+	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/rpc"
+	"phonond/cluster/tasks"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -22,10 +26,22 @@ type State struct {
 	atomic.Pointer[system.State]
 	// Run executes calls in a group.
 	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
-	// Use waits until this node uses a state of an epoch or a later one. It returns false if ctx ends first.
-	Use func(ctx context.Context, epoch uint64) bool
-	// UseAll waits until all nodes that can be reached use such a state. It returns the others.
-	UseAll func(ctx context.Context, epoch uint64) (missing []string)
+	// Follow applies a reply to SYS.STATE, unless this node already has newer metadata.
+	Follow func(text resp.Value)
+	// Local returns this node's replica of the system group, or nil.
+	Local func() *group.Group
+	// Busy reports whether this node is still executing requests that the given metadata forbids.
+	Busy  func(*system.State) bool
+	Peers *rpc.Peers
+	Log   *slog.Logger
+
+	awaiting tasks.Mutex // serializes AwaitAll
+}
+
+// Supports reports whether the cluster's feature level is at least level.
+func (s *State) Supports(level int) bool {
+	now := s.Load()
+	return now != nil && now.Features >= level
 }
 
 // ErrNotUp is returned while the node has not opened its groups.
@@ -82,7 +98,7 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 			return nil, errors.New(strings.TrimPrefix(replies[0].Str, "ERR "))
 		case replies[0].Int > 0:
 			now.Epoch = uint64(replies[0].Int)
-			s.Use(ctx, now.Epoch)
+			s.Await(ctx, now.Epoch)
 			return now, nil
 		}
 	}
@@ -126,7 +142,7 @@ func (s *State) Share(ctx context.Context, name, value string) (missing []string
 	if err != nil {
 		return nil, err
 	}
-	return s.UseAll(ctx, epoch), nil
+	return s.AwaitAll(ctx, epoch), nil
 }
 
 // NoGroup is the reply to a command that names a group which there is not.

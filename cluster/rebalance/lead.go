@@ -15,7 +15,6 @@ import (
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/fsm/system"
-	"phonond/redisproto/resp"
 )
 
 // Lead has what a node needs for the groups that it leads.
@@ -32,7 +31,6 @@ type Lead struct {
 
 	Space  func() storage.Space           // of this node's disk
 	Groups func() map[string]*group.Group // the replicas on this node, by the names of their groups
-	Follow func(state resp.Value)         // uses a reply to SYS.STATE, unless this node has a later state
 }
 
 const (

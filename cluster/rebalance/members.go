@@ -93,7 +93,7 @@ func (l *Lead) changeMember(g *group.Group, since uint64) (step placement.Step, 
 		return placement.Step{Waits: "changes of members are paused: phononctl node resume"}, nil
 	}
 	if metadata.Outdated(s, g.Name(), g.Replica()) {
-		l.Follow(resp.Str(s.Encode())) // which ends the use of this replica: what it leads is not the group that the state describes
+		l.State.Follow(resp.Str(s.Encode())) // which ends the use of this replica: what it leads is not the group that the state describes
 		return step, metadata.ErrNotUp
 	}
 	voters, learners := metadata.Names(s.Group(g.Name()))

@@ -36,9 +36,8 @@ type Moves struct {
 	Peers  *rpc.Peers
 	Survey *health.Survey
 	Router func() *route.Router
-	Groups func() map[string]*group.Group          // the replicas on this node
-	Tell   func(ctx context.Context, epoch uint64) // waits until the other nodes use a state, or ctx ends
-	Ended  func()                                  // is called when a move has ended
+	Groups func() map[string]*group.Group // the replicas on this node
+	Ended  func()                         // is called when a move has ended
 
 	stalls sync.Map // a [stall] by the name of a group, while the latest attempt of this node for it has failed
 }
@@ -57,7 +56,7 @@ func (m *Moves) Run() {
 			continue
 		}
 		if known != s.Move.Number {
-			m.Tell(m.Tasks.Ctx, s.Epoch) // until then, other nodes would not look for keys in their new group
+			m.State.Propagate(m.Tasks.Ctx, s.Epoch) // until then, other nodes would not look for keys in their new group
 			known = s.Move.Number
 		}
 		var moving sync.WaitGroup

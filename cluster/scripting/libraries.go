@@ -98,7 +98,7 @@ func (c *Commands) change(ctx context.Context, change func(list []system.Library
 	case err != nil:
 		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
-	c.State.UseAll(ctx, s.Epoch)
+	c.State.AwaitAll(ctx, s.Epoch)
 	return fault
 }
 

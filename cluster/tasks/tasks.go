@@ -26,15 +26,18 @@ func (t *Tasks) Pause(d time.Duration, hurry bool) bool {
 	}
 }
 
-// Turn belongs to one goroutine at a time. It is no mutex, because the simulated clock of the tests stands still while a
-// goroutine waits for a mutex, and what is done in a turn takes time: a replica is replaced, or other nodes are asked.
-type Turn chan struct{}
+// Mutex is a lock that may be held across network calls and sleeps. Virtual time in tests (testing/synctest) stands still
+// while a goroutine waits for a [sync.Mutex], so Mutex blocks on a channel instead. The zero value is unlocked.
+type Mutex struct {
+	once sync.Once
+	held chan struct{}
+}
 
-// NewTurn returns a turn that belongs to nobody.
-func NewTurn() Turn { return make(Turn, 1) }
+// Lock blocks until it has acquired m.
+func (m *Mutex) Lock() {
+	m.once.Do(func() { m.held = make(chan struct{}, 1) })
+	m.held <- struct{}{}
+}
 
-// Begin waits until the turn belongs to nobody, and takes it.
-func (t Turn) Begin() { t <- struct{}{} }
-
-// End gives the turn back.
-func (t Turn) End() { <-t }
+// Unlock releases m.
+func (m *Mutex) Unlock() { <-m.held }

@@ -134,7 +134,7 @@ func (c *Commands) swapSetting(before, id string) (missing []string, err error) 
 	if err != nil {
 		return nil, err
 	}
-	return c.State.UseAll(c.Peers.Ctx, s.Epoch), nil
+	return c.State.AwaitAll(c.Peers.Ctx, s.Epoch), nil
 }
 
 // refuseKeys returns an error if the cluster has any key.
@@ -246,7 +246,7 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 	}
 	epoch, reply := c.openAgain(string(args[2]))
 	if !reply.IsError() {
-		c.State.UseAll(c.Peers.Ctx, epoch)
+		c.State.AwaitAll(c.Peers.Ctx, epoch)
 	}
 	return reply
 }

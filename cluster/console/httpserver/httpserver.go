@@ -12,6 +12,8 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"time"
+
+	"phonond/cluster/health"
 )
 
 // Config is the configuration of a [Server].
@@ -30,16 +32,13 @@ type Config struct {
 	Alive func() error
 	// Serves returns nil if the node serves clients now, or, if group is not empty, if that group answers. Ready returns nil if
 	// the node has what it is to have, so that another node may stop, or if the group can be read and written. The error is
-	// [ErrNoGroup] if there is no such group.
+	// [health.ErrNoGroup] if there is no such group.
 	Serves  func(ctx context.Context, group string) error
 	Ready   func(ctx context.Context, group string) error
 	Metrics http.Handler
 	Console http.Handler // all other pages
 	Log     *slog.Logger
 }
-
-// ErrNoGroup is returned for a group that does not exist.
-var ErrNoGroup = errors.New("there is no such group")
 
 const (
 	// probeTimeout is the longest time for a probe. Supervisors usually give up a moment later.
@@ -135,7 +134,7 @@ func tell(w http.ResponseWriter, err error, well string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	switch {
-	case errors.Is(err, ErrNoGroup):
+	case errors.Is(err, health.ErrNoGroup):
 		w.WriteHeader(http.StatusNotFound)
 		fmt.Fprintln(w, err)
 	case err != nil:

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"phonond/cluster/health"
 )
 
 func server(change func(*Config)) *Server {
@@ -54,7 +56,7 @@ func TestProbes(t *testing.T) {
 			case "east":
 				return errors.New("it has no leader")
 			}
-			return ErrNoGroup
+			return health.ErrNoGroup
 		}
 	})
 	for _, want := range []struct {

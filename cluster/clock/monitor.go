@@ -1,0 +1,136 @@
+package clock
+
+import (
+	"context"
+	"iter"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"phonond/cluster/rpc"
+	"phonond/cluster/tasks"
+)
+
+// pollInterval is how often a node reads the wall clocks of the other nodes.
+const pollInterval = 5 * time.Second
+
+// Monitor feeds [Clocks] with readings of all nodes' wall clocks, logs clock skew, and advances the cluster wall time of
+// the groups that this node leads if it lags.
+type Monitor struct {
+	Clocks *Clocks
+	Peers  *rpc.Peers
+	Tasks  *tasks.Tasks
+	Log    *slog.Logger
+	Wall   func() time.Time
+	Uptime func() time.Duration
+	// GroupTimes yields the cluster wall time of each group that this node leads and that has one.
+	GroupTimes iter.Seq2[string, time.Time]
+	// Greet exchanges hellos with a node, which records a reading of its clock.
+	Greet func(ctx context.Context, node string)
+	// CanSetTime returns an error unless all nodes support the command behind SetTime.
+	CanSetTime func() error
+	// SetTime sets a group's wall time to the time that most nodes agree on, and returns the adjustment.
+	SetTime func(group string) (by time.Duration, err error)
+}
+
+// Handlers returns the RPC handlers of this package by method name.
+func (m *Monitor) Handlers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{"clock": rpc.JSON(func(struct{}) (Answer, error) { return m.Local(), nil })}
+}
+
+// Local returns a reading of this node's wall clock and of the groups that it leads.
+func (m *Monitor) Local() Answer {
+	a := Answer{Wall: m.Wall().UnixMilli(), Groups: map[string]int64{}}
+	for name, at := range m.GroupTimes {
+		a.Groups[name] = a.Wall + at.UnixMilli() - m.Wall().UnixMilli() // on a busy machine, a.Wall is already stale
+	}
+	return a
+}
+
+func (m *Monitor) readLocal() {
+	start := m.Uptime() // before the reading, which may take seconds on a busy machine
+	m.Clocks.Heard(m.Peers.Self, m.Local(), start)
+}
+
+// Learn establishes the agreed wall time at the start of a leader's term. A node that has been up for a while already
+// has it. Otherwise its peer connections may not be open yet, so Learn uses hellos.
+func (m *Monitor) Learn(ctx context.Context) {
+	m.readLocal()
+	if _, known := m.Clocks.Now(); known {
+		return
+	}
+	nodes := m.Peers.Nodes()
+	greeted := make(chan struct{}, len(nodes))
+	for _, node := range nodes {
+		go func() {
+			if node != m.Peers.Self {
+				m.Greet(ctx, node)
+			}
+			greeted <- struct{}{}
+		}()
+	}
+	for range nodes {
+		select {
+		case <-greeted:
+		case <-ctx.Done():
+			return
+		}
+		if _, known := m.Clocks.Now(); known {
+			return
+		}
+	}
+}
+
+// Run polls the clocks until the node stops. It logs each problem when it appears and when it clears.
+func (m *Monitor) Run() {
+	var reported map[string]string
+	for m.Tasks.Pause(pollInterval, reported == nil) {
+		m.Poll()
+		m.advanceLagging()
+		problems := m.Clocks.Findings().Faults()
+		for _, subject := range slices.Sorted(maps.Keys(problems)) {
+			if _, known := reported[subject]; !known {
+				m.Log.Warn(problems[subject])
+			}
+		}
+		for _, subject := range slices.Sorted(maps.Keys(reported)) {
+			if _, persists := problems[subject]; !persists {
+				m.Log.Info("clock problem cleared: " + subject)
+			}
+		}
+		reported = problems
+	}
+}
+
+// Poll reads the clocks of all nodes.
+func (m *Monitor) Poll() {
+	m.readLocal()
+	rpc.CallAll(m.Peers, func(ctx context.Context, node string) (a Answer, err error) {
+		if node == m.Peers.Self {
+			return a, nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, rpc.Timeout/2) // a slow reply is too imprecise
+		defer cancel()
+		start := m.Uptime()
+		if a, err = rpc.CallJSON[Answer](ctx, m.Peers, node, "clock", nil); err == nil {
+			m.Clocks.Heard(node, a, start)
+		}
+		return a, err
+	})
+}
+
+// advanceLagging steps the wall time of locally led groups forward if it lags. A new leader does this with its first
+// entry, unless it does not have the agreed time yet.
+func (m *Monitor) advanceLagging() {
+	now, known := m.Clocks.Now()
+	for name, at := range m.GroupTimes {
+		lag := time.UnixMilli(now).Sub(at)
+		if !known || lag <= Limit || m.CanSetTime() != nil {
+			continue
+		}
+		if _, err := m.SetTime(name); err == nil {
+			m.Log.Info("advanced the cluster wall time to match most nodes", "group", name, "by", lag)
+		}
+	}
+}

@@ -1,0 +1,186 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/cluster/metadata"
+	"phonond/cluster/tasks"
+)
+
+var (
+	// ErrStopping is returned by the probes once the node has been told to stop.
+	ErrStopping = errors.New("the node is stopping")
+	// ErrNoGroup is returned by a probe of a group that does not exist.
+	ErrNoGroup = errors.New("there is no such group")
+)
+
+const (
+	readinessTTL  = time.Second     // how long a readiness result is cached
+	leaderTimeout = time.Second     // how long the readiness probe waits for the leaders' status
+	serveTimeout  = 2 * time.Second // bounds the serving probe's reads: several intercontinental round trips
+)
+
+// Probes implements the readiness and serving probes of a node.
+type Probes struct {
+	Tasks  *tasks.Tasks
+	Survey *Survey
+	// Running reports whether the node has opened its replicas. The functions below are called only afterwards.
+	Running func() bool
+	Groups  func() map[string]*group.Group // the local replicas
+	// Complete returns an error while an assigned replica has not joined its group.
+	Complete func() error
+	// Essential returns the groups without which the node is useless to clients.
+	Essential func() []string
+	// RejectsClients returns why the node pauses or rejects clients that another node would serve.
+	RejectsClients func() error
+
+	stopping atomic.Bool
+	reset    atomic.Bool // earlier readiness results are void
+
+	mu        tasks.Mutex // lets concurrent probes and scrapes share one evaluation
+	readiness Readiness
+	checked   time.Time
+	result    error
+}
+
+// Stop makes both probes fail with [ErrStopping].
+func (p *Probes) Stop() { p.stopping.Store(true) }
+
+// Reset makes the node unready, as if it had just started. It is called when a recovery has cost the node a replica.
+func (p *Probes) Reset() { p.reset.Store(true) }
+
+// up returns why the node serves no clients at all, or nil.
+func (p *Probes) up() error {
+	switch {
+	case p.stopping.Load() || p.Tasks.Ctx.Err() != nil:
+		return ErrStopping
+	case !p.Running():
+		return metadata.ErrNotUp
+	}
+	return p.Survey.Closed()
+}
+
+// Ready returns nil if the node's replicas are caught up, so that another node may be stopped. Given a group name, it
+// instead returns nil if that group is readable and writable.
+func (p *Probes) Ready(ctx context.Context, name string) error {
+	if name == "" {
+		if err := p.up(); err != nil {
+			return err
+		}
+		return p.cachedReadiness()
+	}
+	if err := p.Serving(ctx, name); err != nil {
+		return err
+	}
+	for _, g := range p.Survey.Groups() {
+		if g.Name == name && !g.Health.Writable {
+			return fmt.Errorf("group %s cannot be written: %s", name, g.Health.Why)
+		}
+	}
+	return nil
+}
+
+func (p *Probes) cachedReadiness() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.reset.Swap(false) {
+		p.readiness, p.checked = Readiness{}, time.Time{}
+	}
+	if p.checked.IsZero() || time.Since(p.checked) >= readinessTTL {
+		p.result = p.readiness.Next(time.Now(), p.flaws())
+		p.checked = time.Now()
+	}
+	return p.result
+}
+
+// Run evaluates readiness whenever the node is not ready yet, even if nothing probes it. Otherwise the first probe
+// might arrive during an outage, when no leader can confirm that the node has caught up.
+func (p *Probes) Run() {
+	for p.Tasks.Pause(readinessTTL, false) {
+		p.mu.Lock()
+		pending := p.reset.Load() || p.checked.IsZero() || p.result != nil
+		p.mu.Unlock()
+		if pending {
+			_ = p.Ready(p.Tasks.Ctx, "") // cached for the next probe
+		}
+	}
+}
+
+// flaws compares the local replicas with their leaders. It queries no other nodes, so that one hung node does not make
+// the rest unready.
+func (p *Probes) flaws() (list []Flaw) {
+	if err := p.Complete(); err != nil {
+		list = append(list, Flaw{Filling, err.Error()})
+	}
+	groups := p.Groups()
+	leaders := p.leaderStatuses(groups)
+	for name, g := range groups {
+		local := g.Status()
+		list = append(list, Own(&local, leaders[name]))
+	}
+	return list
+}
+
+// leaderStatuses returns the status of each group's leader by group name, omitting leaders that do not respond.
+func (p *Probes) leaderStatuses(groups map[string]*group.Group) map[string]*group.Status {
+	ctx, cancel := context.WithTimeout(p.Tasks.Ctx, leaderTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	queried, leaders := map[string]bool{"": true}, map[string]*group.Status{}
+	for _, g := range groups {
+		id := g.Leader()
+		if queried[id] {
+			continue
+		}
+		queried[id] = true
+		wg.Go(func() {
+			all, _ := p.Survey.Node(ctx, id) // without a response, readiness is unknown
+			mu.Lock()
+			defer mu.Unlock()
+			for i := range all {
+				if all[i].Serving {
+					leaders[all[i].Group] = &all[i]
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return leaders
+}
+
+// Serving returns nil if a load balancer should send clients to this node, or, given a group name, clients of that
+// group. Full memory and full disks do not count: reads and deletes still work, and no other node would do better.
+func (p *Probes) Serving(ctx context.Context, name string) error {
+	if err := p.up(); err != nil {
+		return err
+	}
+	if name != "" && p.Survey.State.Load().Group(name) == nil {
+		return ErrNoGroup
+	}
+	if err := p.RejectsClients(); err != nil {
+		return fmt.Errorf("node %s: %w", p.Survey.Peers.Self, err)
+	}
+	if name != "" {
+		return p.Survey.State.Ping(ctx, name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, serveTimeout)
+	defer cancel()
+	for _, name := range p.Essential() {
+		// Fail fast, because scrapes run this probe too and should not block during an outage. A replica that has not
+		// joined its group yet never knows the leader.
+		if g := p.Groups()[name]; g != nil && g.Leader() == "" && len(g.Servers()) > 0 {
+			return fmt.Errorf("group %s has no leader", name)
+		}
+		if err := p.Survey.State.Ping(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

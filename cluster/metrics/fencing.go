@@ -1,0 +1,22 @@
+package metrics
+
+import (
+	"sync/atomic"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// FencingRejects counts how often clients of this node learned that they had lost a lock, a permit or a
+// reference.
+type FencingRejects struct{ atomic.Int64 }
+
+// Observe counts the replies that report a loss.
+func (f *FencingRejects) Observe(calls []command.Call, replies []resp.Value) {
+	for i, c := range calls {
+		v := replies[i]
+		if c.Spec.Has(command.LostIsZero) && v.Kind == resp.Integer && v.Int == 0 || c.Spec.Has(command.LostIsNil) && v.Kind == resp.Nil {
+			f.Add(1)
+		}
+	}
+}

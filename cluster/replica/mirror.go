@@ -1,0 +1,60 @@
+package replica
+
+import (
+	"sync/atomic"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/cluster/metadata"
+	"phonond/cluster/placement"
+	"phonond/cluster/route"
+)
+
+// maxMirrorBacklog is how many changed keys a group tracks while the region's Redis rejects writes (about 50 MiB).
+// Beyond that, the mirror falls back to a full resync.
+const maxMirrorBacklog = 1 << 18
+
+func (m *Manager) stopMirroring(g *group.Group) {
+	if m.Mirror != nil && g.Name() != placement.System {
+		m.Mirror.Remove(g.Name())
+	}
+}
+
+// mirrorLayout implements [mirror.Layout].
+type mirrorLayout struct {
+	state *metadata.State
+	table *atomic.Pointer[route.Table]
+}
+
+func (l mirrorLayout) Groups() []string        { return l.state.Load().RegionNames() }
+func (l mirrorLayout) Owner(key []byte) string { return l.table.Load().Region(key) }
+func (l mirrorLayout) Moving() bool            { return l.table.Load().Moving() }
+
+// mirrorSource implements [mirror.Source].
+type mirrorSource struct {
+	*group.Group
+	manager *Manager
+	opened  time.Time
+}
+
+// SinceLeader returns the time since the last contact with a leader, or since the replica was opened if there was none.
+func (s mirrorSource) SinceLeader() time.Duration {
+	if d := s.LastContact(); d >= 0 {
+		return d
+	}
+	return time.Since(s.opened)
+}
+
+// Life returns the group's recovery generation, which is the lowest replica number in that generation. An outdated
+// replica returns its own number, which is also outdated when read as a generation.
+func (s mirrorSource) Life() uint64 {
+	state := s.manager.State.Load()
+	if g := state.Group(s.Name()); g != nil && !metadata.Outdated(state, s.Name(), s.Replica()) {
+		return g.Born
+	}
+	return placement.ReplicaNumber(s.Replica())
+}
+
+func (s mirrorSource) Outdated(generation uint64) bool {
+	return metadata.Outdated(s.manager.State.Load(), s.Name(), placement.ReplicaName(s.manager.node, generation))
+}

@@ -1,0 +1,205 @@
+package replica
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/cluster/health"
+	"phonond/cluster/metadata"
+	"phonond/cluster/placement"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// reconcileInterval is how often a node compares its replicas with those assigned to it.
+const reconcileInterval = time.Second
+
+// Run opens the replicas that the metadata assigns to this node, and deletes those that their groups have removed,
+// until the node stops.
+func (m *Manager) Run() {
+	removedAt := map[string]time.Time{} // by group
+	for m.Tasks.Pause(reconcileInterval, false) {
+		m.RetireOutdated(m.State.Load())
+		if m.matches(m.State.Load()) {
+			clear(removedAt)
+			m.deleteDropped()
+			continue
+		}
+		// The cached metadata may be stale, as after a restart. It could then list a replica that this node has since
+		// deleted, or omit one that it has since been assigned.
+		s, err := m.State.Latest(m.Tasks.Ctx)
+		if err != nil {
+			continue
+		}
+		m.State.Follow(resp.Str(s.Encode())) // this node must not lead a group that its cached metadata lacks
+		for _, spec := range s.Groups {
+			m.reconcile(s, spec, removedAt)
+		}
+	}
+}
+
+// reconcile takes one step towards hosting the replica that spec assigns to this node.
+func (m *Manager) reconcile(s *system.State, spec system.Group, removedAt map[string]time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	set := m.set.Load()
+	wanted := slices.Contains(spec.Replicas(), m.node)
+	name := placement.ReplicaName(m.node, spec.Numbers[m.node])
+	old := set.retired[spec.Name]
+	switch local := set.active[spec.Name]; {
+	case old != nil && !metadata.Outdated(s, spec.Name, old.Replica()): // s predates the recovery; the next pass reads newer metadata
+	case old != nil && wanted && old.Replica() == spec.From:
+		m.recoverFrom(old, func(*fsm.Machine) (*system.Group, []command.Call, error) { return &spec, nil, nil })
+	case old != nil:
+		m.close(old)
+		if err := m.dropRetired(old); err != nil {
+			m.Fatal(err)
+		}
+	case local == nil && wanted && slices.Contains(m.identity.Dropped, placement.ReplicaDir(spec.Name, name)):
+		// The node's removal was cancelled just after it deleted the replica. An empty replica must not vote under that name.
+		if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { return metadata.Renumber(s, spec.Name, name) }); err != nil {
+			m.Log.Error("failed to assign a new replica number", "group", spec.Name, "error", err)
+		}
+	case local == nil && wanted:
+		if err := m.openAssigned(spec); err != nil {
+			m.Log.Error("failed to open replica", "group", spec.Name, "replica", name, "error", err)
+		}
+	case local == nil || wanted && local.Replica() == name || !m.removedByLeader(local):
+		delete(removedAt, spec.Name)
+	case removedAt[spec.Name].IsZero():
+		removedAt[spec.Name] = time.Now()
+	case time.Since(removedAt[spec.Name]) > m.deleteDelay():
+		delete(removedAt, spec.Name)
+		m.delete(local)
+	}
+}
+
+// matches reports whether this node hosts exactly the replicas that s assigns to it.
+func (m *Manager) matches(s *system.State) bool {
+	if s.Features < system.FeatureMembers {
+		return true
+	}
+	set := m.set.Load()
+	for _, spec := range s.Groups {
+		want, have := "", ""
+		if slices.Contains(spec.Replicas(), m.node) {
+			want = placement.ReplicaName(m.node, spec.Numbers[m.node])
+		}
+		if g := set.active[spec.Name]; g != nil {
+			have = g.Replica()
+		}
+		if have != want {
+			return false
+		}
+	}
+	return len(set.retired) == 0
+}
+
+// openAssigned opens a replica that was assigned to this node while it runs.
+func (m *Manager) openAssigned(spec system.Group) error {
+	if err := m.open(m.Membership.Genesis.Load(), spec, spec.Numbers[m.node]); err != nil {
+		return err
+	}
+	m.Log.Info("opened replica", "group", spec.Name)
+	return nil
+}
+
+// CheckComplete returns an error until every replica assigned to this node after bootstrap or recovery has joined its
+// group. A node that reported ready sooner would let an operator restart the next node too early.
+func (m *Manager) CheckComplete() error {
+	s := m.State.Load()
+	if node := s.Node(m.node); node == nil || node.Leaving {
+		return nil
+	}
+	for i := range s.Groups {
+		spec := &s.Groups[i]
+		number := spec.Numbers[m.node]
+		if number == 0 {
+			continue
+		}
+		want := placement.Member{Name: placement.ReplicaName(m.node, number), Voter: slices.Contains(spec.Voters, m.node)}
+		if g := m.Groups()[spec.Name]; g == nil || g.Replica() != want.Name || !slices.Contains(g.Configured(), want) {
+			if s.Settings[metadata.MembersPaused] != "" {
+				return fmt.Errorf("the replica of group %s is not copied while membership changes are paused: phononctl node resume", spec.Name)
+			}
+			return fmt.Errorf("the replica of group %s is being copied", spec.Name)
+		}
+	}
+	if name := metadata.Awaits(s, m.node, m.Settings.Mirror.Has); name != "" {
+		return fmt.Errorf("group %s was recovered without this node, which will get a new replica shortly", name)
+	}
+	return nil
+}
+
+// deleteDelay returns how long the leader must keep reporting that a replica is not a member before the node deletes
+// it. The report may come from a partitioned or deposed leader, so the delay exceeds the time such a leader takes to step
+// down. It should not be longer: the node cannot open the replacement meanwhile, and the group may be one voter short.
+func (m *Manager) deleteDelay() time.Duration { return time.Second + 2*m.Settings.Raft.ElectionTimeout }
+
+// removedByLeader reports whether the leader's configuration omits the replica; Raft does not notify a removed replica.
+// It queries all nodes, because the leader may be a node that is no longer assigned a replica.
+func (m *Manager) removedByLeader(g *group.Group) bool {
+	var leader group.Status
+	for _, all := range m.Survey.Nodes() {
+		for _, s := range all {
+			if s.Group == g.Name() && s.Settled && s.Term > leader.Term {
+				leader = s
+			}
+		}
+	}
+	return leader.Settled && !slices.Contains(leader.Replicas, g.Replica())
+}
+
+// delete closes a replica and deletes its data.
+func (m *Manager) delete(g *group.Group) {
+	m.update(func(next *replicaSet) { delete(next.active, g.Name()) })
+	m.stopMirroring(g)
+	m.close(g)
+	dir := placement.ReplicaDir(g.Name(), g.Replica())
+	m.identity.Drop(dir)
+	if err := m.identity.Save(m.Settings.DataDir); err != nil {
+		m.Log.Error("failed to record the removal of a replica", "group", g.Name(), "error", err)
+		return
+	}
+	if err := os.RemoveAll(m.path(dir)); err != nil {
+		m.Log.Warn("failed to delete the data of a removed replica", "directory", dir, "error", err)
+	}
+	m.Log.Info("deleted a replica that was removed from its group", "group", g.Name(), "replica", g.Replica())
+}
+
+// deleteDropped deletes the data of pre-recovery replicas once their groups are fully replicated again.
+func (m *Manager) deleteDropped() {
+	m.mu.Lock()
+	dropped := slices.Clone(m.identity.Dropped)
+	m.mu.Unlock()
+	for _, dir := range dropped {
+		name, _, err := placement.ParseReplicaDir(dir)
+		if _, missing := os.Stat(m.path(dir)); err != nil || missing != nil || !m.fullyReplicated(name) {
+			continue
+		}
+		if err := os.RemoveAll(m.path(dir)); err != nil {
+			m.Log.Warn("failed to delete the data of a pre-recovery replica", "directory", dir, "error", err)
+		}
+	}
+}
+
+// fullyReplicated reports whether a group has a leader and all its assigned replicas, on nodes that are up.
+func (m *Manager) fullyReplicated(name string) bool {
+	spec := m.State.Load().Group(name)
+	if spec == nil || spec.From != "" {
+		return spec == nil
+	}
+	for _, g := range m.Survey.Groups() {
+		if g.Name == name {
+			return g.Leader != "" && !slices.ContainsFunc(g.Replicas, func(r health.ReplicaView) bool {
+				return r.Silent || r.Node == g.Leader && (!r.Settled || r.Changing != "" || len(r.Replicas) != len(spec.Replicas()))
+			})
+		}
+	}
+	return true
+}

@@ -1,0 +1,50 @@
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"phonond/cluster/transport"
+	"phonond/scripts/harness/simnet"
+)
+
+// silent is a network on which every connection attempt hangs.
+type silent struct{ transport.Network }
+
+func (silent) Dial(ctx context.Context, _ string) (net.Conn, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// TestRaftGivesUpDiallingSoon: a replica that is cut off asks for votes every second, and each time
+// dials the other nodes. In a partition of real nodes that led to 150 open sockets.
+func TestRaftGivesUpDiallingSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, err := transport.New(transport.Config{
+			Network: silent{simnet.New().Host("a", "east")}, Addr: "a:1", Log: slog.New(slog.DiscardHandler),
+			Self:    transport.Identity{ClusterName: "c", Region: "east", Node: "a"},
+			Resolve: func(string) (string, bool) { return "b:1", true },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer m.Close()
+		s := newStream(m, func(context.Context, string) error { return nil }, "a", "east", "a")
+		dial := func(wanted time.Duration) {
+			start := time.Now()
+			if _, err := s.Dial("b", 10*time.Second); err == nil {
+				t.Error("somebody answered")
+			}
+			if took := time.Since(start); took != wanted {
+				t.Errorf("raft dialled for %v, not %v", took, wanted)
+			}
+		}
+		dial(raftDial)
+		time.AfterFunc(time.Second, func() { s.Close() })
+		dial(time.Second) // a group that closes waits for nobody
+	})
+}
