@@ -7,10 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -20,16 +18,18 @@ import (
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/respclient"
 	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/suite"
 )
 
 // The time-outs of clients. A node answers within request_timeout, which is 10 s, and this machine
 // may be busy. A client waits longer, so that a late reply is recorded as late.
 const (
-	answerWithin = 15 * time.Second
-	callTimeout  = 20 * time.Second
-	dialTimeout  = 5 * time.Second
-	redialPause  = 200 * time.Millisecond
-	maxThink     = 20 * time.Millisecond // the longest pause of a client between two operations
+	answerWithin   = 15 * time.Second
+	callTimeout    = 20 * time.Second
+	dialTimeout    = 5 * time.Second
+	redialPause    = 200 * time.Millisecond
+	maxWriterThink = 150 * time.Millisecond // as maxThink, for producers, stream clients, cache clients and single writers
+	maxThink       = 20 * time.Millisecond  // the longest pause of a client between two operations
 )
 
 // clients are the clients whose histories are judged. They are spread over all nodes. Every second
@@ -43,8 +43,8 @@ type clients struct {
 }
 
 func newClients(r *rig) *clients {
-	c := &clients{r: r}
-	c.gate.Lock() // held until the first window opens
+	c := &clients{r: r, window: r.newWindow(0)} // window 0 never opens; it lists the actors
+	c.gate.Lock()                               // held until the first window opens
 	return c
 }
 
@@ -79,118 +79,18 @@ func (c *clients) workers() (list []func(context.Context)) {
 		turn := func(ctx context.Context, conn caller) bool { return c.turn(ctx, i, k.node.ID, conn) }
 		list = append(list, func(ctx context.Context) { c.work(ctx, maxThink, connect, turn) })
 	}
-	plain := func(number int, think time.Duration, turn func(i int, node string, conn *proctest.Conn) error) {
-		for i := range number {
-			k := c.r.keepers[i%len(c.r.keepers)]
-			connect := func() (caller, error) { return k.node.Dial() }
-			list = append(list, func(ctx context.Context) {
-				c.work(ctx, think, connect, func(_ context.Context, conn caller) bool { return turn(i, k.node.ID, conn.(*proctest.Conn)) == nil })
-			})
+	for i, a := range c.window.Actors {
+		k, think := c.r.keepers[i%len(c.r.keepers)], maxWriterThink
+		if a.Role == suite.Consumer || a.Role == suite.LockClient || a.Role == suite.Merger || a.Role >= suite.StaleReader {
+			think = maxThink
 		}
+		connect := func() (caller, error) { return k.node.Dial() }
+		turn := func(_ context.Context, conn caller) bool {
+			return c.window.Actors[i].Step(k.node.ID, conn.(suite.Conn)) == nil
+		}
+		list = append(list, func(ctx context.Context) { c.work(ctx, think, connect, turn) })
 	}
-	plain(queueClients, maxBringing, c.bring)
-	plain(queueClients, maxThink, c.await)
-	plain(claimants, maxThink, c.hold)
-	plain(mergers, maxThink, c.merge)
-	plain(history.StreamClients, maxBringing, c.stream)
-	plain(cachers, maxBringing, c.cache)
-	plain(1, maxBringing, c.change)
-	plain(1, maxBringing, func(_ int, _ string, conn *proctest.Conn) error { return c.window.near.Change(conn.Do) })
-	plain(1, maxBringing, func(_ int, _ string, conn *proctest.Conn) error { return c.window.latest.Change(conn.Do) })
-	plain(readers, maxThink, c.readLatest)
-	plain(readers, maxThink, c.readNear())
 	return list
-}
-
-// The clients of queues.
-const (
-	queueClients   = 4    // the number of clients that push elements, and of those that wait for them
-	clientsOfQueue = 2    // of each kind for one queue
-	firstOfQueues  = 1000 // the number of the first one in the history
-	maxBringing    = 150 * time.Millisecond
-)
-
-// claimants is how many clients take locks and permits. firstOfClaimants is the number of the first
-// one in the history.
-const claimants, firstOfClaimants = 4, 2000
-
-// hold executes one step of a client that takes locks and permits.
-func (c *clients) hold(i int, node string, conn *proctest.Conn) error {
-	return c.window.claimants[i].Turn(c.window.rec, node, conn.Pipe, conn.HangUp, c.window.leave)
-}
-
-// mergers is how many clients merge events into shared payloads. firstOfMergers is the number of the
-// first one in the history.
-const mergers, firstOfMergers = 2, 2500
-
-// merge executes one step of a client that merges events.
-func (c *clients) merge(i int, node string, conn *proctest.Conn) error {
-	return c.window.mergers[i].Turn(c.window.rec, node, conn.Pipe, conn.HangUp, c.window.leave)
-}
-
-// firstOfStreamers is the number of the first client of streams in the history.
-const firstOfStreamers = 3000
-
-// stream executes one step of a client that adds entries to a stream, or reads them.
-func (c *clients) stream(i int, node string, conn *proctest.Conn) error {
-	return c.window.streamers[i].Turn(c.window.rec, node, conn.Pipe, conn.HangUp, c.window.leave)
-}
-
-// cachers is how many clients cache keys, with CLIENT TRACKING.
-const cachers = 4
-
-// cache executes one step of a client that caches keys.
-func (c *clients) cache(i int, node string, conn *proctest.Conn) error {
-	err := c.window.cachers[i].Turn(node, conn.Do, conn.Next)
-	if err != nil {
-		c.window.cachers[i] = c.window.caches.Cache()
-	}
-	return err
-}
-
-// change changes a key that clients cache.
-func (c *clients) change(_ int, _ string, conn *proctest.Conn) error {
-	return c.window.caches.Change(conn.Do)
-}
-
-// readers is how many clients read after READONLY, and how many read keys that are read in every region. latestKeys is the beginning of
-// these keys. staleness is how old replies may be after READONLY, and maxStaleness allows for the way of a reply.
-const (
-	readers                 = 4
-	latestKeys              = "latest:"
-	staleness, maxStaleness = time.Second, 2 * time.Second
-)
-
-func (c *clients) readLatest(i int, node string, conn *proctest.Conn) error {
-	return c.window.latest.Read(node, i == 0, conn.Do)
-}
-
-// readNear returns what executes a step of a client that reads after READONLY.
-func (c *clients) readNear() func(i int, node string, conn *proctest.Conn) error {
-	type reader struct {
-		*history.NearReader
-		window *window
-		conn   *proctest.Conn
-	}
-	var all [readers]reader // each is used by one goroutine
-	number := new(atomic.Int64)
-	return func(i int, node string, conn *proctest.Conn) error {
-		r := &all[i]
-		if r.conn != conn || r.window != c.window {
-			*r = reader{c.window.near.Reader(strconv.FormatInt(number.Add(1), 10)), c.window, conn}
-		}
-		return r.Turn(node, rand.IntN(8) == 0, conn.Do)
-	}
-}
-
-// bring executes one step of a client that pushes elements.
-func (c *clients) bring(i int, node string, conn *proctest.Conn) error {
-	return c.window.producers[i].Turn(c.window.rec, node, conn.Pipe)
-}
-
-// await executes one step of a client that waits for elements.
-func (c *clients) await(i int, node string, conn *proctest.Conn) error {
-	return c.window.consumers[i].Turn(c.window.rec, node, conn.Pipe, conn.HangUp, c.window.leave)
 }
 
 // work runs one client. When its connection breaks, it connects again.
@@ -233,13 +133,13 @@ func (c *clients) turn(ctx context.Context, client int, node string, conn caller
 	var commands [][]string
 	var took time.Duration
 	silent := false
-	err := c.window.clients[client].Turn(c.window.rec, node, func(list [][]string) ([]resp.Value, error) {
+	err := c.window.KVClients[client].Turn(c.window.Recorder, node, func(list [][]string) ([]resp.Value, error) {
 		start, commands = time.Now(), list
 		replies, err := conn.Pipe(list)
 		took, silent = time.Since(start), c.r.health.silentSince(node, start)
 		c.r.measure.countTurn(list, replies, err, took, silent)
 		if took > answerWithin && !silent {
-			c.r.faults.add("%.300q through %s: after %v there were %d replies and the error %v", list, node, took.Round(time.Millisecond), len(replies), err)
+			c.r.faults.Add("%.300q through %s: after %v there were %d replies and the error %v", list, node, took.Round(time.Millisecond), len(replies), err)
 		}
 		return replies, err
 	})
@@ -252,7 +152,7 @@ func (c *clients) turn(ctx context.Context, client int, node string, conn caller
 		return false
 	}
 	if !silent && took <= answerWithin && c.r.health.readySince(node, start) && len(c.r.health.excuses(node)) == 0 {
-		c.r.faults.add("%s, with which nothing was wrong, broke a connection after %v: %v (%.300q)", node, took.Round(time.Millisecond), err, commands)
+		c.r.faults.Add("%s, with which nothing was wrong, broke a connection after %v: %v (%.300q)", node, took.Round(time.Millisecond), err, commands)
 	}
 	return false
 }

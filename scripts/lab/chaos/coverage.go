@@ -1,10 +1,13 @@
 package chaos
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // faultClass is a set of faults of which a long run has to inject at least one.
@@ -51,4 +54,29 @@ func describeCoverage(injected map[string]int) string {
 		parts = append(parts, fmt.Sprint(c.name, " ", c.count(injected)))
 	}
 	return strings.Join(parts, ", ")
+}
+
+// sampleLocalReads takes the result of [proctest.Node.LocalReads] while all nodes are up.
+func (m *measure) sampleLocalReads(counters map[string]int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for region, n := range counters {
+		m.localReads[region] += max(n-m.lastCounters[region], 0)
+	}
+	m.lastCounters = counters
+}
+
+// vacuous returns an error if the strict serializability check passed only for lack of input.
+func (m *measure) vacuous(regions []proctest.Region) (err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t := m.totals; t.Writes == 0 || t.EverywhereReads == 0 {
+		err = fmt.Errorf("the strict serializability check saw %d writes and %d reads of everywhere keys, want some of both", t.Writes, t.EverywhereReads)
+	}
+	for _, region := range regions {
+		if m.localReads[region.Name] == 0 {
+			err = errors.Join(err, fmt.Errorf("no replica in region %s served a read of an everywhere key", region.Name))
+		}
+	}
+	return err
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/suite"
 )
 
 func TestFaultClassesNameExistingFaults(t *testing.T) {
@@ -33,18 +33,18 @@ func TestVacuousRunFails(t *testing.T) {
 	both := map[string]int64{"east": 1, "west": 1}
 	for _, c := range []struct {
 		name    string
-		report  appends.Report
+		report  suite.Totals
 		local   map[string]int64
 		vacuous bool
 	}{
-		{"writes and local reads", appends.Report{Writes: 1, EverywhereReads: 1}, both, false},
-		{"no write", appends.Report{EverywhereReads: 1}, both, true},
-		{"no read", appends.Report{Writes: 1}, both, true},
-		{"a region without local reads", appends.Report{Writes: 1, EverywhereReads: 1}, map[string]int64{"east": 1, "west": 0}, true},
+		{"writes and local reads", suite.Totals{Writes: 1, EverywhereReads: 1}, both, false},
+		{"no write", suite.Totals{EverywhereReads: 1}, both, true},
+		{"no read", suite.Totals{Writes: 1}, both, true},
+		{"a region without local reads", suite.Totals{Writes: 1, EverywhereReads: 1}, map[string]int64{"east": 1, "west": 0}, true},
 	} {
-		s := newSerializable()
-		s.add(c.report)
-		s.sample(c.local)
+		s := newMeasure()
+		s.judged(c.report)
+		s.sampleLocalReads(c.local)
 		if err := s.vacuous(regions); (err != nil) != c.vacuous {
 			t.Errorf("%s: got %v", c.name, err)
 		}
@@ -52,9 +52,9 @@ func TestVacuousRunFails(t *testing.T) {
 }
 
 func TestLocalReadsSurviveCounterReset(t *testing.T) {
-	s := newSerializable()
+	s := newMeasure()
 	for _, counter := range []int64{100, 150, 20, 50} {
-		s.sample(map[string]int64{"east": counter})
+		s.sampleLocalReads(map[string]int64{"east": counter})
 	}
 	if got := s.localReads["east"]; got != 180 {
 		t.Errorf("got %d, want 180", got)

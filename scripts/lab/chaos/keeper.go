@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/history/suite"
 )
 
 // The pauses before a keeper restarts a node that has ended by itself. The pause grows, unless the
@@ -35,7 +36,7 @@ var errStillThere = errors.New("the process still runs")
 type keeper struct {
 	node   *proctest.Node
 	health *health
-	faults *violations
+	faults *suite.Violations
 	say    func(format string, args ...any)
 	ended  func(reason string) // called when a process has ended by itself for a good reason
 	traced sync.Mutex          // held by the fault that traces the process with strace
@@ -121,7 +122,7 @@ func (k *keeper) start() bool {
 		k.logged = info.Size()
 	}
 	if err := k.node.Start(); err != nil {
-		k.faults.add("start %s: %v", k.node.ID, err)
+		k.faults.Add("start %s: %v", k.node.ID, err)
 		return false
 	}
 	k.asked, k.running, k.started = "", true, time.Now()
@@ -155,7 +156,7 @@ func (k *keeper) gone(code int) (asked bool) {
 		k.say("%s ended with code %d: %s", k.node.ID, code, reason)
 		return why != ""
 	}
-	k.faults.add("%s ended with code %d for no known reason (asked to end: %q): %s", k.node.ID, code, why, reason)
+	k.faults.Add("%s ended with code %d for no known reason (asked to end: %q): %s", k.node.ID, code, why, reason)
 	return false
 }
 

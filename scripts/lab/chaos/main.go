@@ -70,10 +70,10 @@ func Run(ctx context.Context, args []string) error {
 	}
 	defer r.close()
 	if err := r.torture(ctx, newSchedule(o.seed, list)); err != nil {
-		r.faults.add("%v", err)
+		r.faults.Add("%v", err)
 	}
 	fmt.Print(r.report())
-	if r.faults.any() {
+	if r.violated.Err() != nil {
 		if err := r.keepEvidence(); err != nil {
 			fmt.Fprintln(os.Stderr, "torture: what the nodes left behind could not be kept:", err)
 		}

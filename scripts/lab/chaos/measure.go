@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/suite"
 )
 
 // measure collects the figures of a run.
@@ -30,8 +30,10 @@ type measure struct {
 	latest   map[string]footprint // the same at the last one
 	rests    int
 	windows  int // judged histories
-	checked  int // the operations in them
-	searches history.Searches
+	totals   suite.Totals
+	// localReads is a lower bound on the local reads in each region: a restart resets a node's counter.
+	localReads   map[string]int64
+	lastCounters map[string]int64 // the last sample of the nodes' counters
 }
 
 // availability has the figures of one seat.
@@ -53,7 +55,7 @@ type faultFigures struct {
 func newMeasure() *measure {
 	return &measure{
 		fault: "none", outcomes: map[string]int{}, seats: map[seat]*availability{}, faults: map[string]*faultFigures{},
-		ends: map[string]int{}, peak: map[string]footprint{}, baseline: map[string]footprint{}, latest: map[string]footprint{},
+		ends: map[string]int{}, localReads: map[string]int64{}, peak: map[string]footprint{}, baseline: map[string]footprint{}, latest: map[string]footprint{},
 	}
 }
 
@@ -161,12 +163,11 @@ func (m *measure) seat(s seat) *availability {
 }
 
 // judged counts a judged history.
-func (m *measure) judged(r *history.Report) {
+func (m *measure) judged(t suite.Totals) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.windows++
-	m.checked += r.Ops
-	m.searches.Add(r.Searches)
+	m.totals.Add(t)
 }
 
 // rested counts a comparison of all replicas.

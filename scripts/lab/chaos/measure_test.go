@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"phonond/scripts/lab/history/suite"
 )
 
 func TestSecondsAreCounted(t *testing.T) {
@@ -52,21 +54,20 @@ func TestWorstPauseStays(t *testing.T) {
 }
 
 func TestReportNamesWhatWasViolated(t *testing.T) {
-	r := &rig{o: options{seed: 42}, began: time.Now(), measure: newMeasure()}
-	r.faults = &violations{say: func(string, ...any) {}, first: make(chan struct{})}
-	r.leads, r.digests = newLeads(r), newDigests(r)
+	r := newRig(options{seed: 42})
+	r.faults.OnAdd = nil // the test must not print violations
 	if text := r.report(); !strings.Contains(text, "seed 42") || !strings.Contains(text, "no violation") {
 		t.Errorf("%s", text)
 	}
 	r.leads.line("a", []byte(`{"msg":"leading","group":"g","term":3}`))
 	r.leads.line("b", []byte(`{"msg":"leading","group":"h","term":3}`))
-	if r.faults.any() {
-		t.Errorf("%v", r.faults.list)
+	if got, _ := r.faults.List(); len(got) > 0 {
+		t.Errorf("leaders of two groups in one term: got violations %q, want none", got)
 	}
 	r.leads.line("b", []byte(`{"msg":"leading","group":"g","term":3}`))
 	r.leads.line("b", []byte("WARNING: DATA RACE\n"))
-	for range maxViolations {
-		r.faults.add("more")
+	for range suite.MaxViolations {
+		r.faults.Add("more")
 	}
 	text := r.report()
 	for _, want := range []string{"VIOLATION 1: group g has two leaders in term 3: a and b", "DATA RACE", "and 2 more"} {

@@ -11,6 +11,7 @@ import (
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/suite"
 )
 
 // memberFaults are the faults after which groups have other replicas. There is one of them at a time:
@@ -37,7 +38,7 @@ var memberFaults = []*nemesis{
 			s.last(ctx, 0, 20*time.Second)
 			change := s.anyMove()
 			s.say("keys move: %s", strings.Join(change, " "))
-			_ = s.askAny(append([]string{"PHONON.PLACE"}, change...)...) // they may already live there, or another move runs
+			_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // they may already live there, or another move runs
 		}
 		s.last(ctx, 0, 20*time.Second)
 		return moved
@@ -55,7 +56,8 @@ func (s *scene) moveAppends(ctx context.Context) error {
 	var to string
 	if err := proctest.Until(ctx, func() error {
 		to = s.groups[s.rng.IntN(len(s.groups))]
-		return s.askAny("PHONON.PLACE", "PREFIX", appends.Prefix, to)
+		_, err := s.operator(nil)("PHONON.PLACE", "PREFIX", appends.Prefix, to)
+		return err
 	}); err != nil {
 		return fmt.Errorf("%w: %w", errIdle, err)
 	}
@@ -76,24 +78,20 @@ func (s *scene) anyMove() []string {
 	return []string{"PREFIX", prefix, where[s.rng.IntN(len(where))]}
 }
 
-// askAny sends a command to a random node that is well.
-func (s *scene) askAny(args ...string) error {
-	for _, k := range s.some(len(s.keepers)) {
-		if !s.health.allWell(k.node.ID) {
-			continue
+// operator returns an operator who tries the healthy nodes other than except, which may be nil, in
+// random order until one replies.
+func (s *scene) operator(except *keeper) suite.Operator {
+	return func(args ...string) (v resp.Value, err error) {
+		err = errNotReady
+		for _, k := range s.others(except) {
+			if s.health.allWell(k.node.ID) {
+				if v, err = k.node.Ask(args...); err == nil || v.IsError() {
+					break
+				}
+			}
 		}
-		c, err := k.node.Dial()
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		v, err := c.Do(args...)
-		if err == nil && v.IsError() {
-			err = errors.New(v.Str)
-		}
-		return err
+		return v, err
 	}
-	return errNotReady
 }
 
 // wipe removes the data of nodes that do not run.
@@ -111,7 +109,7 @@ func (s *scene) leaveCluster(ctx context.Context, k *keeper) error {
 	s.say("%s leaves", k.node.ID)
 	s.health.ail(k.node.ID, leaving)
 	defer s.health.recover(k.node.ID, leaving)
-	if _, err := s.askOthers(k, "LEAVE", "FORCE"); err != nil && s.alone && ctx.Err() == nil {
+	if _, err := s.operator(k)("PHONON.NODE", "LEAVE", k.node.ID, "FORCE"); err != nil && s.alone && ctx.Err() == nil {
 		return err
 	}
 	// After an error, the node may leave all the same.
@@ -120,47 +118,11 @@ func (s *scene) leaveCluster(ctx context.Context, k *keeper) error {
 	defer cancel()
 	left := false
 	if err := proctest.Until(staying, func() (err error) {
-		left, err = s.stay(k)
+		left, err = s.operator(k).CancelLeave(k.node.ID)
 		return err
 	}); err != nil || !left {
 		return err
 	}
 	s.say("%s has left, and joins again", k.node.ID)
 	return s.kill(ctx, []*keeper{k}, wipe)
-}
-
-// stay ends the leave of a node. left is true if the node has left before.
-func (s *scene) stay(k *keeper) (left bool, err error) {
-	v, err := s.askOthers(k, "STAY")
-	switch {
-	case err == nil, strings.Contains(v.Str, "is not leaving"):
-		return false, nil
-	case strings.Contains(v.Str, "there is no node"):
-		return true, nil
-	}
-	return false, err
-}
-
-// askOthers sends a command about the membership of a node to the other nodes, until one accepts or
-// refuses it. After a refusal, it returns the reply and an error.
-func (s *scene) askOthers(about *keeper, verb string, options ...string) (v resp.Value, err error) {
-	err = errNotReady
-	for _, k := range s.some(len(s.keepers)) {
-		if k == about || !s.health.allWell(k.node.ID) {
-			continue
-		}
-		var c *proctest.Conn
-		if c, err = k.node.Dial(); err != nil {
-			continue
-		}
-		v, err = c.Do(append([]string{"PHONON.NODE", verb, about.node.ID}, options...)...)
-		c.Close()
-		if err == nil && v.IsError() {
-			return v, fmt.Errorf("PHONON.NODE %s %s: %s", verb, about.node.ID, v.Str)
-		}
-		if err == nil {
-			return v, nil
-		}
-	}
-	return v, err
 }

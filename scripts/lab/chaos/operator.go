@@ -15,6 +15,7 @@ import (
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/suite"
 )
 
 // operatorFaults are what operators do while clients work.
@@ -63,13 +64,7 @@ func (s *scene) restartAllowed(ctx context.Context, k *keeper) error {
 	allowed, cancel := context.WithTimeout(ctx, allowedWithin)
 	defer cancel()
 	if err := proctest.Until(allowed, func() error {
-		return s.admin(others[s.rng.IntN(len(others))], func(c *client.Client) error {
-			status, err := c.Admin().Status(allowed)
-			if why := status.Needs(k.node.ID); err == nil && len(why) > 0 {
-				err = errors.New(strings.Join(why, "; "))
-			}
-			return err
-		})
+		return s.admin(others[s.rng.IntN(len(others))], func(c *client.Client) error { return suite.MayRestart(allowed, c, k.node.ID) })
 	}); err != nil {
 		return fmt.Errorf("node %s may not be restarted: %w", k.node.ID, err)
 	}
@@ -154,7 +149,7 @@ func (s *scene) checkThrough(k *keeper, reads [][]string) error {
 			return err
 		}
 		if v.Kind != resp.Bulk || v.Str != fmt.Sprint(i) {
-			s.faults.add("after a restore, %s is %v through %s", read[1], v, k.node.ID)
+			s.faults.Add("after a restore, %s is %v through %s", read[1], v, k.node.ID)
 		}
 	}
 	return nil
@@ -168,7 +163,7 @@ func (s *scene) toggleEverywhere(ctx context.Context) error {
 		s.say("PLACE PREFIX %s %s", appends.Everywhere, step.where)
 		placing, cancel := context.WithTimeout(ctx, restoredWithin)
 		err := proctest.Until(placing, func() error {
-			err := s.askAny("PHONON.PLACE", "PREFIX", appends.Everywhere, step.where)
+			_, err := s.operator(nil)("PHONON.PLACE", "PREFIX", appends.Everywhere, step.where)
 			if err != nil && strings.Contains(err.Error(), step.refusal) {
 				return nil
 			}

@@ -95,7 +95,7 @@ func (p *probe) incr() bool {
 		p.maybe++
 	case history.Answered:
 		if v.Kind != resp.Integer || v.Int <= p.acked || v.Int > p.acked+1+p.maybe {
-			p.r.faults.add("INCR %s by %s is answered %v after %d, with %d whose outcome is unknown", p.key, p.node, v, p.acked, p.maybe)
+			p.r.faults.Add("INCR %s by %s is answered %v after %d, with %d whose outcome is unknown", p.key, p.node, v, p.acked, p.maybe)
 			p.acked = v.Int
 		}
 		p.maybe -= v.Int - p.acked - 1

@@ -13,6 +13,7 @@ import (
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/suite"
 )
 
 // recoveryFaults take a region away, and have its groups go on in the other ones, as an operator does. They are never
@@ -69,7 +70,7 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 	if !s.changing.CompareAndSwap(false, true) {
 		return errIdle
 	}
-	if err := errors.Join(proctest.Until(ctx, s.keysRest), proctest.Until(ctx, s.copied), s.learnGroups()); err != nil {
+	if err := errors.Join(proctest.Until(ctx, suite.Operator(s.keepers[0].node.Ask).NoMigration), proctest.Until(ctx, s.copied), s.learnGroups()); err != nil {
 		return err
 	}
 	in, out := s.anyRegion()
@@ -107,11 +108,11 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 		err = errors.Join(err, proctest.Until(returning, func() error { return held.passed(k.node) }))
 		split.Whole[k.node.ID] = w.now()
 	}
-	s.leads.forget()
-	s.digests.forget()
+	s.leads.look()
+	s.safety.Reset()
 	s.splits.Add(1)
 	if !lost.IsZero() { // else the other regions had a majority of all groups
-		w.split = &split
+		w.recoveries = []history.Recovery{split}
 	}
 	return err
 }
@@ -154,15 +155,6 @@ func (s *scene) copied() error {
 	return nil
 }
 
-// keysRest returns an error while keys move between groups.
-func (s *scene) keysRest() error {
-	v, err := s.keepers[0].node.Ask("PHONON.PLACE", "LIST")
-	if err == nil && v.Field("moved_percent").Int < 100 {
-		err = errors.New("keys are moving")
-	}
-	return err
-}
-
 // recoverGroups recovers every group without a majority, the system group first, until clients write to all groups through the
 // nodes that are left. It returns the earliest moment after which writes may be lost, as the nodes announce it, and the zero
 // time if no group was recovered, and the names of those that were.
@@ -173,18 +165,15 @@ func (s *scene) recoverGroups(ctx context.Context, out []*keeper) (lost time.Tim
 	for {
 		var refusals []error
 		for _, group := range append([]string{"system"}, s.groups...) {
-			left, err := out[0].node.Ask("PHONON.RECOVER", group)
-			if err == nil {
-				s.say("group %s goes on from replica %s", group, left.Field("from").Str)
-				if since := time.UnixMilli(left.Field("wall").Int); group != "system" && (lost.IsZero() || since.Before(lost)) {
-					lost = since
-				}
-				_, err = out[0].node.Ask("PHONON.RECOVER", group, "FROM", left.Field("from").Str)
+			since, err := suite.Operator(out[0].node.Ask).Recover(group, func(from string) { s.say("recover group %s from replica %s", group, from) })
+			if refusals = append(refusals, err); since.IsZero() {
+				continue
+			}
+			if group != "system" && (lost.IsZero() || since.Before(lost)) {
+				lost = since
 			}
 			if err == nil {
 				recovered = append(recovered, group)
-			} else {
-				refusals = append(refusals, fmt.Errorf("recovering group %s: %w", group, err))
 			}
 		}
 		serving, stop := context.WithTimeout(ctx, time.Second)

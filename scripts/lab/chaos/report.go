@@ -6,20 +6,24 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"phonond/scripts/lab/history/suite"
 )
 
 // progress returns the state of the run in one line.
 func (r *rig) progress() string {
 	served, seconds := r.measure.availability()
+	terms, compared := r.safety.Counts()
 	m := r.measure
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return fmt.Sprintf("%d operations, %d judged, availability %s, %d leads, %d digests compared", m.ops, m.checked, share(served, seconds), r.leads.seen(), r.digests.compared())
+	return fmt.Sprintf("%d operations, %d judged, availability %s, %d leads, %d digests compared", m.ops, m.totals.Ops, share(served, seconds), terms, compared)
 }
 
 // report returns the report on the whole run.
 func (r *rig) report() string {
 	served, seconds := r.measure.availability()
+	terms, compared := r.safety.Counts()
 	coverage := describeCoverage(r.measure.injections())
 	m := r.measure
 	m.mu.Lock()
@@ -29,12 +33,12 @@ func (r *rig) report() string {
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("")
 	line("seed %d, %s, goal %s, reads %s, log store %q, %v with starting and judging", r.o.seed, describeTopology(r.o), r.o.goal, r.o.reads, r.o.store, took.Round(time.Second))
-	line("%d operations of %d clients, %.0f a second; %d judged in %d histories; %d connections broke", m.ops, r.o.clients, float64(m.ops)/took.Seconds(), m.checked, m.windows, m.broken)
-	line("%v", m.searches)
-	line("%v", r.serializable)
+	line("%d operations of %d clients, %.0f a second; %d judged in %d histories; %d connections broke", m.ops, r.o.clients, float64(m.ops)/took.Seconds(), m.totals.Ops, m.windows, m.broken)
+	line("%v", m.totals)
+	line("local reads of everywhere keys in all workloads, at least: %s", suite.FormatCounts(m.localReads))
 	line("faults injected: %s", coverage)
 	line("the longest wait for an answer of a node that had no reason to be silent: %v", m.answer.Round(time.Millisecond))
-	line("%d leads, no two in one term; %d pairs of replicas compared at equal entries, all of them %d times at rest", r.leads.seen(), r.digests.compared(), m.rests)
+	line("%d leads, no two in one term; %d pairs of replicas compared at equal entries, all of them %d times at rest", terms, compared, m.rests)
 	line("availability on the majority's side: %s of %d seconds", share(served, seconds), seconds)
 	line("  (a second of one node and one group counts if, all through it, the node was well and within reach of every voter")
 	line("  that could lead a majority; it is served if a client of that node had a write to that group acknowledged in it)")
@@ -77,16 +81,15 @@ func (r *rig) report() string {
 		}
 	}
 	line("")
-	r.faults.mu.Lock()
-	defer r.faults.mu.Unlock()
-	if len(r.faults.list) == 0 {
+	violations, dropped := r.faults.List()
+	if len(violations) == 0 {
 		line("no violation")
 	}
-	for i, v := range r.faults.list {
+	for i, v := range violations {
 		line("VIOLATION %d: %s", i+1, v)
 	}
-	if r.faults.more > 0 {
-		line("and %d more", r.faults.more)
+	if dropped > 0 {
+		line("and %d more", dropped)
 	}
 	return b.String()
 }

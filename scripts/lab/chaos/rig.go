@@ -14,6 +14,7 @@ import (
 	"phonond/scripts/harness/netns"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/suite"
 )
 
 // rig is everything that runs: the cluster, the faults, the clients and the checks.
@@ -30,14 +31,13 @@ type rig struct {
 	keepers []*keeper
 	groups  []string // the groups to which clients can write, which are named after their regions
 
-	faults  *violations
-	health  *health
-	measure *measure
-	leads   *leads
-	digests *digests
-	clients *clients
-
-	serializable *serializable
+	faults   *suite.Violations
+	violated context.Context // done after the first violation
+	health   *health
+	measure  *measure
+	leads    *leads
+	safety   *suite.RaftSafety
+	clients  *clients
 
 	changing atomic.Bool // true if a fault of this round changes which replicas the groups have
 	// splits counts the beginnings and ends of recoveries. While it is odd, two regions may have different states.
@@ -53,12 +53,29 @@ const startTimeout = 90 * time.Second
 
 // The settings of the nodes. Snapshots are frequent, so that faults hit them, and nodes that were
 // down need them.
-var settings = []string{"--log-format=json", "--snapshot-interval=20s", "--snapshot-entries=2048", "--max-staleness=" + staleness.String()}
+var settings = []string{"--log-format=json", "--snapshot-interval=20s", "--snapshot-entries=2048", "--max-staleness=" + suite.MaxStaleness.String()}
+
+func newRig(o options) *rig {
+	violated, cancel := context.WithCancel(context.Background())
+	r := &rig{o: o, began: time.Now(), disks: map[string]*disk{}, measure: newMeasure(), violated: violated}
+	r.faults = &suite.Violations{OnAdd: func(text string) {
+		r.say("VIOLATION: %s", text)
+		cancel()
+	}}
+	r.safety, r.leads = suite.NewRaftSafety(r.faults.Add), &leads{r: r, read: map[string]*tail{}}
+	return r
+}
+
+func (r *rig) nodeIDs() (ids []string) {
+	for _, n := range r.cluster.Nodes() {
+		ids = append(ids, n.ID)
+	}
+	return ids
+}
 
 // build starts everything except the clients, and waits until the nodes are ready.
 func build(ctx context.Context, o options) (_ *rig, err error) {
-	r := &rig{o: o, began: time.Now(), disks: map[string]*disk{}, measure: newMeasure(), serializable: newSerializable()}
-	r.faults = &violations{say: r.say, first: make(chan struct{})}
+	r := newRig(o)
 	defer func() {
 		if err != nil {
 			r.close()
@@ -76,12 +93,7 @@ func build(ctx context.Context, o options) (_ *rig, err error) {
 	if err := r.makeCluster(ctx); err != nil {
 		return nil, err
 	}
-	var names []string
-	for _, n := range r.cluster.Nodes() {
-		names = append(names, n.ID)
-	}
-	r.health = newHealth(names)
-	r.digests, r.leads = newDigests(r), newLeads(r)
+	r.health = newHealth(r.nodeIDs())
 	running, cancel := context.WithCancel(context.Background()) // ends with close
 	r.cancel = cancel
 	for _, n := range r.cluster.Nodes() {
@@ -98,7 +110,7 @@ func build(ctx context.Context, o options) (_ *rig, err error) {
 		return nil, err
 	}
 	r.running.Go(func() { r.leads.follow(running) })
-	r.running.Go(func() { r.digests.follow(running) })
+	r.running.Go(func() { r.followDigests(running) })
 	r.running.Go(func() { r.measure.count(running, r.health) })
 	r.clients = newClients(r)
 	for _, work := range append(r.clients.workers(), r.probes()...) {
@@ -119,7 +131,7 @@ func (r *rig) makeCluster(ctx context.Context) (err error) {
 	}
 	o := proctest.Options{Program: program, Dir: r.dir, Regions: r.o.topology}
 	// The keys of every tenth round are read in every region.
-	rules := []string{latestKeys + "=everywhere", "w1=everywhere", appends.Everywhere + "=everywhere", savedKeys + "=everywhere"}
+	rules := []string{suite.FreshPrefix + "=everywhere", "w1=everywhere", appends.Everywhere + "=everywhere", savedKeys + "=everywhere"}
 	for _, region := range r.o.topology {
 		r.groups = append(r.groups, region.Name)
 		rules = append(rules, tagOf(region.Name)+"="+region.Name)
@@ -291,41 +303,7 @@ func (r *rig) close() {
 			fmt.Fprintln(os.Stderr, "torture: namespaces are left behind:", err)
 		}
 	}
-	if r.dir != "" && !r.o.keep && !r.faults.any() {
+	if r.dir != "" && !r.o.keep && r.violated.Err() == nil {
 		os.RemoveAll(r.dir)
 	}
-}
-
-// violations collects the violations of a run.
-type violations struct {
-	say   func(format string, args ...any)
-	first chan struct{} // closed after the first violation
-
-	mu   sync.Mutex
-	list []string
-	more int // how many more there were
-}
-
-// maxViolations is how many violations are kept. The first ones say most.
-const maxViolations = 20
-
-func (v *violations) add(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if len(v.list) == 0 && v.more == 0 {
-		close(v.first)
-	}
-	if len(v.list) == maxViolations {
-		v.more++
-		return
-	}
-	v.list = append(v.list, text)
-	v.say("VIOLATION: %s", text)
-}
-
-func (v *violations) any() bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return len(v.list) > 0
 }

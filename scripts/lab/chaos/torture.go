@@ -37,20 +37,16 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 	var watch sync.WaitGroup
 	watch.Go(func() { r.watch(ctx) })
 	if !r.o.goOn {
-		watch.Go(func() {
-			select {
-			case <-r.faults.first:
-				cancel()
-			case <-ctx.Done():
-			}
-		})
+		defer context.AfterFunc(r.violated, cancel)()
 	}
-	var j judges
+	var checking sync.WaitGroup // one window is checked while the next round runs
 	rounds := 0
 	run := func(plan ...planned) {
 		if ctx.Err() == nil {
 			rounds++
-			j.judge(r, r.round(ctx, rounds, plan))
+			w := r.round(ctx, rounds, plan)
+			checking.Wait()
+			checking.Go(func() { r.check(w) })
 		}
 	}
 	for end := time.Now().Add(r.o.duration); time.Now().Before(end) && ctx.Err() == nil; {
@@ -65,9 +61,9 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 			err = fmt.Errorf("a run of %v has to inject these faults, but they had no effect: %s", r.o.duration, title(missing))
 		}
 	}
-	j.busy.Wait()
-	if err := r.measure.searches.Err(); err != nil {
-		r.faults.add("%v", err)
+	checking.Wait()
+	if err := r.measure.totals.Searches.Err(); err != nil {
+		r.faults.Add("%v", err)
 	}
 	complete := ctx.Err() == nil
 	cancel()
@@ -75,18 +71,20 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 	if !complete {
 		return nil
 	}
-	return errors.Join(err, r.serializable.vacuous(r.o.topology))
+	return errors.Join(err, r.measure.vacuous(r.o.topology))
 }
 
 // round opens a window, injects faults, waits until the cluster has recovered, and returns the
 // closed window.
 func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	c := r.clients
-	c.window = newWindow(n, r.o.clients, r.o.seed)
+	c.window = r.newWindow(n)
 	r.health.setQuiet(false)
 	r.changing.Store(false)
 	c.gate.Unlock()
-	stopAppends := r.startAppends(ctx, c.window)
+	appending, stopAppends := context.WithCancel(ctx)
+	var appends sync.WaitGroup
+	appends.Go(func() { c.window.Appends.Run(appending) })
 
 	kind := title(plan)
 	if len(plan) > 1 {
@@ -108,7 +106,7 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 			case errors.Is(err, errIdle):
 				r.say("%s: %v", p.name, err)
 			case err != nil:
-				r.faults.add("round %d, %s: %v", n, p.name, err)
+				r.faults.Add("round %d, %s: %v", n, p.name, err)
 			default:
 				r.measure.injected(p.name)
 			}
@@ -122,7 +120,7 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		r.faults.add("round %d, %s: not recovered %v after the fault: %v", n, title(plan), recoverWithin, err)
+		r.faults.Add("round %d, %s: not recovered %v after the fault: %v", n, title(plan), recoverWithin, err)
 	default:
 		took := time.Since(healed)
 		c.window.heal()
@@ -132,6 +130,7 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	wait(ctx, calmAfter)
 
 	stopAppends()
+	appends.Wait()
 	close(c.window.leave)
 	c.gate.Lock() // waits until no operation is under way
 	r.health.setQuiet(true)
@@ -140,7 +139,7 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	}
 	r.rest(ctx)
 	if err := c.window.finish(r); err != nil && ctx.Err() == nil {
-		r.faults.add("round %d: reading at the end: %v", n, err)
+		r.faults.Add("round %d: reading at the end: %v", n, err)
 	}
 	return c.window
 }

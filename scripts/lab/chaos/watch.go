@@ -21,29 +21,8 @@ import (
 // watchEvery is the interval of all checks of the nodes.
 const watchEvery = time.Second
 
-// digests checks that every replica has the same state after the same entry, over all nodes and the
-// whole run.
-type digests struct {
-	r    *rig
-	mu   sync.Mutex
-	seen map[entry]string
-	many int // how often two replicas were compared
-}
-
-// entry identifies an entry of a group's log.
-type entry struct {
-	group string
-	index int64
-}
-
-// maxDigests is how many digests are kept. Then the collection begins again. A run of an hour has
-// fewer.
-const maxDigests = 1 << 20
-
-func newDigests(r *rig) *digests { return &digests{r: r, seen: map[entry]string{}} }
-
-// follow asks one node after the other for the state of all replicas.
-func (d *digests) follow(ctx context.Context) {
+// followDigests polls the nodes in turn for the digests of all replicas, except during a recovery.
+func (r *rig) followDigests(ctx context.Context) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
 	for n := 0; ; n++ {
@@ -52,58 +31,25 @@ func (d *digests) follow(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		k, split := d.r.keepers[n%len(d.r.keepers)], d.r.splits.Load()
-		if list, err := k.node.Replicas(); err == nil && split%2 == 0 && split == d.r.splits.Load() {
-			d.compare(list)
+		k, split := r.keepers[n%len(r.keepers)], r.splits.Load()
+		if list, err := k.node.Replicas(); err == nil && split%2 == 0 && split == r.splits.Load() {
+			r.compareDigests(list)
 		}
 	}
 }
 
-// forget is called when groups have other states than before.
-func (d *digests) forget() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	clear(d.seen)
-}
-
-func (d *digests) compare(list []proctest.Replica) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.seen) > maxDigests {
-		clear(d.seen)
+func (r *rig) compareDigests(list []proctest.Replica) {
+	for _, replica := range list {
+		r.safety.Digest(replica.Group, replica.Node, uint64(replica.Index), replica.Digest)
 	}
-	for _, r := range list {
-		at := entry{r.Group, r.Index}
-		switch was, ok := d.seen[at]; {
-		case !ok:
-			d.seen[at] = r.Digest
-		case was != r.Digest:
-			d.r.faults.add("group %s after entry %d: %s has digest %s, another had %s", r.Group, r.Index, r.Node, r.Digest, was)
-		default:
-			d.many++
-		}
-	}
-}
-
-func (d *digests) compared() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.many
 }
 
 // leads reads the logs of the nodes while they grow. They name every leader with its term; two
 // nodes must not lead in the same term. Messages about defects are violations, too.
 type leads struct {
-	r      *rig
-	mu     sync.Mutex
-	terms  map[term]string // the leader of each term
-	before int             // the number of terms before the last recovery
-	read   map[string]*tail
-}
-
-type term struct {
-	group string
-	term  int64
+	r    *rig
+	mu   sync.Mutex
+	read map[string]*tail
 }
 
 // how much of the log was read
@@ -114,8 +60,6 @@ type tail struct {
 
 // defects are texts that no log may have. "goroutine " is in every stack trace.
 var defects = []string{"DATA RACE", "panic", "goroutine ", "which is a defect", "differs from the leader"}
-
-func newLeads(r *rig) *leads { return &leads{r: r, terms: map[term]string{}, read: map[string]*tail{}} }
 
 func (l *leads) follow(ctx context.Context) {
 	tick := time.NewTicker(watchEvery)
@@ -136,7 +80,7 @@ func (l *leads) look() {
 	defer l.mu.Unlock()
 	for _, k := range l.r.keepers {
 		if err := l.readOn(k.node); err != nil {
-			l.r.faults.add("the log of %s: %v", k.node.ID, err)
+			l.r.faults.Add("the log of %s: %v", k.node.ID, err)
 		}
 	}
 }
@@ -169,37 +113,18 @@ func (l *leads) readOn(n *proctest.Node) error {
 func (l *leads) line(node string, line []byte) {
 	for _, text := range defects {
 		if bytes.Contains(line, []byte(text)) {
-			l.r.faults.add("%s says: %.500s", node, line)
+			l.r.faults.Add("%s says: %.500s", node, line)
 			break
 		}
 	}
 	var m struct {
 		Msg, Group string
-		Term       int64
+		Term       uint64
 	}
-	if json.Unmarshal(line, &m) != nil || m.Msg != "leading" {
-		return
+	// During a recovery, the partitioned region may have its own leader in the same term.
+	if json.Unmarshal(line, &m) == nil && m.Msg == "leading" && l.r.splits.Load()%2 == 0 {
+		l.r.safety.Leader(m.Group, node, m.Term)
 	}
-	at := term{m.Group, m.Term}
-	if other, ok := l.terms[at]; ok && other != node && l.r.splits.Load()%2 == 0 {
-		l.r.faults.add("group %s has two leaders in term %d: %s and %s", m.Group, m.Term, other, node)
-	}
-	l.terms[at] = node
-}
-
-func (l *leads) seen() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.before + len(l.terms)
-}
-
-// forget is called at the end of a recovery: until then, a region that was apart may have had its own leader in a term.
-func (l *leads) forget() {
-	l.look()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.before += len(l.terms)
-	clear(l.terms)
 }
 
 // The limits of a node at any time, and at rest.
@@ -314,7 +239,7 @@ func (r *rig) peaks() {
 			continue // the process has ended
 		}
 		if p.rss > maxRSS {
-			r.faults.add("%s has %d MiB of memory", k.node.ID, p.rss>>20)
+			r.faults.Add("%s has %d MiB of memory", k.node.ID, p.rss>>20)
 		}
 		r.measure.mu.Lock()
 		was := r.measure.peak[k.node.ID]
@@ -329,10 +254,10 @@ func (r *rig) rest(ctx context.Context) {
 	defer cancel()
 	list, err := r.cluster.Settled(ctx)
 	if err != nil {
-		r.faults.add("replicas do not settle: %v", err)
+		r.faults.Add("replicas do not settle: %v", err)
 		return
 	}
-	r.digests.compare(list)
+	r.compareDigests(list)
 	r.measure.rested()
 	for _, k := range r.keepers {
 		var now footprint
@@ -351,7 +276,7 @@ func (r *rig) rest(ctx context.Context) {
 			return leftovers(k.node.DataDir)
 		})
 		if err != nil {
-			r.faults.add("%s at rest: %v", k.node.ID, err)
+			r.faults.Add("%s at rest: %v", k.node.ID, err)
 		}
 		r.measure.atRest(k.node.ID, now)
 	}

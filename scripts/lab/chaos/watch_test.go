@@ -4,9 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
-
-	"phonond/scripts/harness/proctest"
 )
 
 func TestLeftoversAreFound(t *testing.T) {
@@ -32,21 +29,6 @@ func TestLeftoversAreFound(t *testing.T) {
 	}
 	if err := leftovers(dir); err == nil {
 		t.Error("an unfinished file is not seen")
-	}
-}
-
-func TestDigestsAreComparedOverTime(t *testing.T) {
-	r := &rig{began: time.Now()}
-	r.faults = &violations{say: func(string, ...any) {}, first: make(chan struct{})}
-	d := newDigests(r)
-	d.compare([]proctest.Replica{{Group: "g", Node: "a", Index: 7, Digest: "x"}, {Group: "h", Node: "a", Index: 7, Digest: "y"}})
-	d.compare([]proctest.Replica{{Group: "g", Node: "b", Index: 7, Digest: "x"}, {Group: "g", Node: "c", Index: 8, Digest: "z"}})
-	if r.faults.any() || d.compared() != 1 {
-		t.Errorf("%v, %d compared", r.faults.list, d.compared())
-	}
-	d.compare([]proctest.Replica{{Group: "g", Node: "c", Index: 7, Digest: "other"}})
-	if !r.faults.any() {
-		t.Error("two digests after one entry are not seen")
 	}
 }
 

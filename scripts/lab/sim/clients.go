@@ -2,165 +2,150 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
 
+	"phonond/redisproto/resp"
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/suite"
 )
 
-// startClients starts the clients of all workloads but the list-append transactions.
-func (r *run) startClients(clients *sync.WaitGroup) {
-	for i := range r.plan.clients {
-		clients.Go(func() { r.client(i) })
-	}
-	for i, q := range r.queues {
-		for n := range producers {
-			clients.Go(func() { r.producer(q, producerNumbers+10*i+n) })
-		}
-		for n := range consumers {
-			clients.Go(func() { r.consumer(q, consumerNumbers+10*i+n) })
-		}
-	}
-	for n := range claimants {
-		clients.Go(func() { r.claimant(claimantNumbers + n) })
-	}
-	for n := range mergers {
-		clients.Go(func() { r.merger(mergerNumbers + n) })
-	}
-	if r.caching() {
-		clients.Go(func() { r.changer(changerNumber, keeping, r.caches.Change) })
-		for n := range cachers {
-			clients.Go(func() { r.cacher(cacherNumbers + n) })
-		}
-	}
-	if r.caching() { // a recovered group may lack what clients have read
-		clients.Go(func() { r.changer(nearWriter, nearPause, r.near.Change) })
-		for n := range nearReaders {
-			clients.Go(func() { r.nearReader(nearNumbers + n) })
-		}
-		clients.Go(func() { r.changer(latestWriter, time.Second, r.latest.Change) })
-		for n := range latestReaders {
-			clients.Go(func() { r.latestReader(latestNumbers + n) })
-		}
-	}
-	for n, work := range r.streams.Clients(streamNumbers) {
-		clients.Go(func() { r.streamClient(streamNumbers+n, work) })
-	}
-}
+// OrderWorkload is the value of [Options.Workload] that runs only the list-append transactions.
+const OrderWorkload = "order"
 
-// client runs one client. It connects to a random node, works there for a while or until the
-// connection breaks, and connects to another one. It never sends a command again.
-func (r *run) client(number int) {
-	rng, work := random(r.seed, fmt.Sprint("client ", number)), r.work.Client(number)
-	for !r.over() {
-		name := r.anyNode(rng)
-		conn, err := r.dial(name)
-		if err != nil {
-			time.Sleep(between(rng, 10*time.Millisecond, 500*time.Millisecond))
-			continue
-		}
-		for n := rng.IntN(100); n >= 0 && !r.over(); n-- {
-			conn.SetDeadline(time.Now().Add(patience))
-			if err := work.Turn(r.recorder, name, conn.TryPipeline); err != nil {
-				break
-			}
-			time.Sleep(between(rng, 0, r.plan.thinking))
-		}
-		conn.Close()
-	}
-}
-
-// The clients of queues.
 const (
-	queues    = 2
-	producers = 1 // of each queue
-	consumers = 2
-	// the numbers of these clients in the history begin here
-	producerNumbers, consumerNumbers = 100, 200
-	// bringing is the longest pause of a producer between two elements.
-	bringing = 800 * time.Millisecond
+	// The mean time between two list-append scenarios, without and with the other workloads.
+	appendIntervalAlone, appendIntervalMixed = 300 * time.Millisecond, 600 * time.Millisecond
+	// localReadsInterval is how often the nodes' counters of local reads are sampled.
+	localReadsInterval = 10 * time.Second
+	// readerSteps is the least number of steps that a reader performs on one connection. A cache
+	// reader's take longer than a stale value may stay cached.
+	readerSteps = 60
 )
 
-// producer runs a client that pushes elements into queues.
-func (r *run) producer(q *history.Queues, number int) {
-	work := q.Producer(number)
-	r.queueClient(number, func(name string, conn *clustertest.Client, rng *rand.Rand) error {
-		conn.SetDeadline(time.Now().Add(patience))
-		err := work.Turn(r.recorder, name, conn.TryPipeline)
-		time.Sleep(between(rng, 0, bringing))
-		return err
+// maxPause is the longest pause between two steps of an actor. For other roles the plan decides.
+var maxPause = map[suite.Role]time.Duration{
+	suite.Producer: 800 * time.Millisecond, suite.Consumer: 0, suite.StreamClient: 800 * time.Millisecond,
+	// Short, so that some leaders crash just after a write.
+	suite.CacheWriter: 400 * time.Millisecond, suite.CacheReader: 400 * time.Millisecond,
+	suite.StaleWriter: 100 * time.Millisecond, suite.StaleReader: 100 * time.Millisecond,
+	suite.FreshWriter: time.Second, suite.FreshReader: 100 * time.Millisecond,
+}
+
+func (r *run) newSuite() *suite.Suite {
+	interval := appendIntervalMixed
+	if r.plan.orderOnly {
+		interval = appendIntervalAlone
+	}
+	return suite.New(suite.Options{
+		Seed: r.seed, Now: r.watch.now, Nodes: r.cluster.Names(), Stop: r.ended,
+		Dial: func(node string) (suite.Conn, error) {
+			conn, err := r.dial(node)
+			return timedConn{conn, true}, err
+		},
+		KV: history.Options{Endless: true}, KVClients: r.plan.clients,
+		Producers: 1, CacheReaders: 2, StaleReaders: 3, AppendInterval: interval,
 	})
 }
 
-// consumer runs a client that waits for these elements.
-func (r *run) consumer(q *history.Queues, number int) {
-	work := q.Consumer(number)
-	r.queueClient(number, func(name string, conn *clustertest.Client, _ *rand.Rand) error {
-		conn.SetDeadline(time.Time{}) // the command may wait without a limit, and the consumer closes the connection itself
-		return work.Turn(r.recorder, name, conn.TryPipeline, conn.HangUp, r.ended)
-	})
+// timedConn adapts a client to [suite.Conn].
+type timedConn struct {
+	*clustertest.Client
+	limited bool // calls time out
 }
 
-// claimants is the number of clients that take locks and permits of the same keys. Their numbers in
-// the history begin at claimantNumbers.
-const claimants, claimantNumbers = 4, 300
-
-// claimant runs a client that takes locks and permits.
-func (r *run) claimant(number int) {
-	work := r.claims.Claimant(number)
-	r.queueClient(number, func(name string, conn *clustertest.Client, rng *rand.Rand) error {
-		conn.SetDeadline(time.Now().Add(patience))
-		err := work.Turn(r.recorder, name, conn.TryPipeline, conn.HangUp, r.ended)
-		time.Sleep(between(rng, 0, r.plan.thinking))
-		return err
-	})
+func (c timedConn) setDeadline() {
+	if c.limited {
+		c.SetDeadline(time.Now().Add(patience))
+	}
 }
 
-// mergers is the number of clients that merge events into shared payloads. Their numbers in the
-// history begin at mergerNumbers.
-const mergers, mergerNumbers = 3, 350
-
-// merger runs a client that merges events.
-func (r *run) merger(number int) {
-	work := r.merges.Merger(number)
-	r.queueClient(number, func(name string, conn *clustertest.Client, rng *rand.Rand) error {
-		conn.SetDeadline(time.Now().Add(patience))
-		err := work.Turn(r.recorder, name, conn.TryPipeline, conn.HangUp, r.ended)
-		time.Sleep(between(rng, 0, r.plan.thinking))
-		return err
-	})
+func (c timedConn) Pipe(commands [][]string) ([]resp.Value, error) {
+	c.setDeadline()
+	return c.TryPipeline(commands)
 }
 
-// streamNumbers is where the numbers of the clients of streams begin in the history.
-const streamNumbers = 400
-
-// streamClient runs a client that adds entries to streams, or reads them.
-func (r *run) streamClient(number int, work *history.StreamClient) {
-	r.queueClient(number, func(name string, conn *clustertest.Client, rng *rand.Rand) error {
-		conn.SetDeadline(time.Now().Add(patience))
-		err := work.Turn(r.recorder, name, conn.TryPipeline, conn.HangUp, r.ended)
-		time.Sleep(between(rng, 0, bringing))
-		return err
-	})
+func (c timedConn) Next() (resp.Value, error) {
+	c.setDeadline()
+	return c.Client.Next()
 }
 
-// queueClient runs a client that works at one node after another, as client does.
-func (r *run) queueClient(number int, turn func(name string, conn *clustertest.Client, rng *rand.Rand) error) {
-	rng := random(r.seed, fmt.Sprint("client ", number))
+func (c timedConn) Close() error {
+	c.Client.Close()
+	return nil
+}
+
+// startClients starts the clients of all workloads that the plan includes.
+func (r *run) startClients(clients *sync.WaitGroup) {
+	ctx, cancel := context.WithCancel(context.Background())
+	clients.Go(func() {
+		<-r.ended
+		cancel()
+	})
+	clients.Go(func() { r.suite.Appends.Run(ctx) })
+	clients.Go(r.countLocalReads)
+	if r.plan.orderOnly {
+		return
+	}
+	for i, c := range r.suite.KVClients {
+		step := func(node string, conn suite.Conn) error { return c.Turn(r.suite.Recorder, node, conn.Pipe) }
+		clients.Go(func() { r.runClient(i, 1, 100, r.plan.thinking, true, step) })
+	}
+	for i, a := range r.suite.Actors {
+		if a.Role >= suite.CacheWriter && r.has("recover") {
+			continue // staleness is not checked across a recovery
+		}
+		pause, ok := maxPause[a.Role]
+		if !ok {
+			pause = r.plan.thinking
+		}
+		least := 1
+		if a.Role >= suite.CacheReader {
+			least = readerSteps
+		}
+		// A consumer may block without a timeout, and disconnects by itself.
+		clients.Go(func() { r.runClient(r.plan.clients+i, least, 40*least, pause, a.Role != suite.Consumer, a.Step) })
+	}
+}
+
+// runClient runs one client until the run ends. It connects to a random node, performs between
+// least and most steps unless the connection breaks, and moves on. It never retries a command.
+func (r *run) runClient(id, least, most int, pause time.Duration, limited bool, step func(node string, conn suite.Conn) error) {
+	rng := suite.Rand(r.seed, fmt.Sprint("client ", id))
 	for !r.over() {
-		name := r.anyNode(rng)
-		conn, err := r.dial(name)
+		node := r.anyNode(rng)
+		conn, err := r.dial(node)
 		if err != nil {
 			time.Sleep(between(rng, 10*time.Millisecond, 500*time.Millisecond))
 			continue
 		}
-		for n := rng.IntN(40); n >= 0 && !r.over() && err == nil; n-- {
-			err = turn(name, conn, rng)
+		for n := least + rng.IntN(most-least+1); n > 0 && !r.over() && err == nil; n-- {
+			err = step(node, timedConn{conn, limited})
+			time.Sleep(between(rng, 0, pause))
 		}
 		conn.Close()
+	}
+}
+
+// countLocalReads tracks the highest number of reads of everywhere keys that the nodes report as
+// served locally. It is a lower bound, because a restart resets a node's counter.
+func (r *run) countLocalReads() {
+	rng := suite.Rand(r.seed, "local reads")
+	for !r.over() {
+		select {
+		case <-r.ended:
+		case <-time.After(localReadsInterval):
+		}
+		regions, _ := r.reply(r.anyNode(rng), "PHONON.REGIONS") // without a reply the count stays
+		sum := 0
+		for _, region := range regions.Elems {
+			sum += int(region.Field("everywhere_reads").Int)
+		}
+		r.localReads = max(r.localReads, sum)
 	}
 }
 
@@ -184,40 +169,50 @@ func (r *run) dial(name string) (*clustertest.Client, error) {
 	return r.cluster.Dial(ctx, name)
 }
 
-// lastReads reads every key through every node. The replies have to fit those that clients got
-// during the faults.
-func (r *run) lastReads() {
-	reads := history.FinalReads(r.recorder.Ops())
-	for i, name := range r.cluster.Names() {
-		conn, err := r.dial(name)
-		if err != nil {
-			r.watch.violation("node %s accepts no client: %v", name, err)
-			continue
+// replies sends commands to node in one pipeline, over a new connection.
+func (r *run) replies(node string, commands [][]string) ([]resp.Value, error) {
+	conn, err := r.dial(node)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return timedConn{conn, true}.Pipe(commands)
+}
+
+// reply sends one command to node. An error reply is not returned as an error.
+func (r *run) reply(node string, args ...string) (resp.Value, error) {
+	replies, err := r.replies(node, [][]string{args})
+	if err != nil {
+		return resp.Value{}, err
+	}
+	return replies[0], nil
+}
+
+// operator returns an operator who sends commands to node.
+func (r *run) operator(node string) suite.Operator {
+	return func(args ...string) (resp.Value, error) {
+		v, err := r.reply(node, args...)
+		if v.IsError() {
+			err = errors.New(v.Str)
 		}
-		for _, args := range reads {
-			if _, err := r.recorder.Do(r.plan.clients+i, name, args, conn.Try); err != nil {
-				r.watch.violation("reading through node %s: %v", name, err)
-				break
-			}
-		}
-		conn.Close()
+		return v, err
 	}
 }
 
-// lastLock has two clients take one lock. The first does not release it, so the second has to get it when its time
-// to live has passed. Nothing else happens to that key that could wake the second one.
-func (r *run) lastLock() {
+// finalLock has two clients acquire one lock. The first never releases it, so the second must get
+// it when it expires: no other operation on the key could wake the waiter.
+func (r *run) finalLock() {
+	firstID := len(r.suite.KVClients) + len(r.suite.Actors) + len(r.nodes)
 	for i, options := range [][]string{nil, {"WAIT", "8000"}} {
-		name := r.cluster.Names()[i]
-		conn, err := r.dial(name)
+		node := r.cluster.Names()[i]
+		conn, err := r.dial(node)
+		if err == nil {
+			args := append([]string{"LOCK.ACQUIRE", "last", fmt.Sprint("client-", i), "300"}, options...)
+			_, err = r.suite.Recorder.Do(firstID+i, node, args, conn.Try)
+			conn.Close()
+		}
 		if err != nil {
-			r.watch.violation("node %s accepts no client: %v", name, err)
-			return
+			r.watch.violation("acquire the final lock through %s: %v", node, err)
 		}
-		args := append([]string{"LOCK.ACQUIRE", "last", fmt.Sprint("client-", i), "300"}, options...)
-		if _, err := r.recorder.Do(r.plan.clients+len(r.nodes)+i, name, args, conn.Try); err != nil {
-			r.watch.violation("taking a lock through node %s: %v", name, err)
-		}
-		conn.Close()
 	}
 }

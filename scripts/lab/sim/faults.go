@@ -3,7 +3,6 @@ package sim
 import (
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/suite"
 )
 
 // faults has all kinds of faults, by the names for "make sim FAULTS=...".
@@ -260,7 +260,7 @@ func resetStreams(r *run, rng *rand.Rand) bool {
 // storm delays, loses and duplicates packets on every link.
 func storm(r *run, rng *rand.Rand) bool {
 	r.cluster.Net.SetWeather(simnet.Weather{
-		Rand: random(rng.Uint64(), "storm"), Jitter: between(rng, 10*time.Millisecond, time.Second), Loss: 0.3 * rng.Float64(), Duplicate: 0.3 * rng.Float64(),
+		Rand: suite.Rand(rng.Uint64(), "storm"), Jitter: between(rng, 10*time.Millisecond, time.Second), Loss: 0.3 * rng.Float64(), Duplicate: 0.3 * rng.Float64(),
 	})
 	r.faults.pause(outage(rng))
 	r.cluster.Net.SetWeather(r.weather())
@@ -344,7 +344,7 @@ func transferLead(r *run, rng *rand.Rand) bool {
 
 // transfer asks a node to transfer the lead of a group to another one.
 func (r *run) transfer(ask, group, to string) bool {
-	_, err := r.ask(ask, "PHONON.TRANSFER-LEADER", group, to)
+	_, err := r.reply(ask, "PHONON.TRANSFER-LEADER", group, to)
 	return err == nil
 }
 
@@ -382,16 +382,15 @@ func leaveCluster(r *run, rng *rand.Rand) bool {
 	n := r.nodes[name]
 	n.trouble(hasLeft, 1)
 	defer n.trouble(hasLeft, -1)
-	_, _ = r.ask(r.anyNode(rng), "PHONON.NODE", "LEAVE", name, "FORCE") // after an error, the node may leave all the same
+	_, _ = r.operator(r.anyNode(rng))("PHONON.NODE", "LEAVE", name, "FORCE") // after an error, the node may leave all the same
 	r.faults.pause(between(rng, 0, 25*time.Second))
 	for { // also after the end of the faults: the run ends with all nodes
-		refusal, err := r.ask(r.anyNode(rng), "PHONON.NODE", "STAY", name)
-		left := strings.Contains(refusal, "there is no node")
-		switch {
-		case err != nil || refusal != "" && !left && !strings.Contains(refusal, "is not leaving"):
+		left, err := r.operator(r.anyNode(rng)).CancelLeave(name)
+		if err != nil {
 			time.Sleep(time.Second)
 			continue
-		case left:
+		}
+		if left {
 			r.keepDown([]string{name}, func(name string) bool {
 				r.crash(name)
 				r.cluster.Wipe(name)
@@ -415,8 +414,8 @@ func changeRegions(r *run, rng *rand.Rand) bool {
 		change := [][]string{
 			{"PRIMARY", regions[rng.IntN(len(regions))]}, {"SURVIVE", string(placement.GoalNode)}, {"SURVIVE", string(placement.GoalRegion)}, {"ADD", spare}, {"REMOVE", spare},
 		}[rng.IntN(5)]
-		refusal, err := r.ask(r.anyNode(rng), "PHONON.REGION", change[0], change[1], "FORCE")
-		done = done || err == nil && refusal == ""
+		_, err := r.operator(r.anyNode(rng))("PHONON.REGION", change[0], change[1], "FORCE")
+		done = done || err == nil
 		r.faults.pause(between(rng, 0, 10*time.Second))
 	}
 	return done
@@ -433,7 +432,7 @@ func moveKeys(r *run, rng *rand.Rand) bool {
 			{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},
 			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
 			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},
-			{"PREFIX", "latest:", placement.Everywhere}, {"PREFIX", "latest:", "home"}, {"PREFIX", "latest:", where},
+			{"PREFIX", suite.FreshPrefix, placement.Everywhere}, {"PREFIX", suite.FreshPrefix, "home"}, {"PREFIX", suite.FreshPrefix, where},
 		}
 		if r.plan.orderOnly || rng.IntN(4) == 0 {
 			changes = [][]string{
@@ -443,28 +442,13 @@ func moveKeys(r *run, rng *rand.Rand) bool {
 				{"PREFIX", appends.Ordinary, placement.Everywhere}, {"PREFIX", appends.Ordinary, "home"},
 			}
 		}
-		refusal, err := r.ask(r.anyNode(rng), append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
-		done = done || err == nil && refusal == ""
+		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
+		done = done || err == nil
 		if rng.IntN(3) == 0 { // a move of few keys takes some round trips
 			r.faults.pause(between(rng, 0, time.Second))
-			r.ask(r.anyNode(rng), "PHONON.PLACE", "CANCEL")
+			r.operator(r.anyNode(rng))("PHONON.PLACE", "CANCEL")
 		}
 		r.faults.pause(between(rng, 0, 10*time.Second))
 	}
 	return done
-}
-
-// ask sends a command to a node. refusal is the text of an error reply.
-func (r *run) ask(node string, args ...string) (refusal string, err error) {
-	conn, err := r.dial(node)
-	if err != nil {
-		return "", err
-	}
-	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
-	reply, err := conn.Try(args...)
-	if err == nil && reply.IsError() {
-		refusal = reply.Str
-	}
-	return refusal, err
 }

@@ -13,6 +13,7 @@ import (
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/suite"
 )
 
 // The limits of a run.
@@ -47,7 +48,7 @@ type plan struct {
 var shapes = []string{"2+2", "2+2", "2+2", "2+2+1", "2+2+1", "2+1+1", "1+1+1", "3+2", "3", "1+1"}
 
 func makePlan(o Options) (plan, error) {
-	rng := random(o.Seed, "plan")
+	rng := suite.Rand(o.Seed, "plan")
 	p := plan{
 		goal:     placement.GoalNode,
 		store:    []simdisk.Kind{simdisk.Bolt, simdisk.WAL}[rng.IntN(2)],
@@ -81,13 +82,13 @@ func makePlan(o Options) (plan, error) {
 		p.store = simdisk.Kind(o.Store)
 	}
 	// A source of its own, so that the other choices of a seed stay as they are.
-	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[random(o.Seed, "keys").IntN(3)]
-	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[random(o.Seed, "reads").IntN(2)]
-	p.everywhere = append([]string{"latest:", appends.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[random(o.Seed, "everywhere").IntN(4)]...)
-	if random(o.Seed, "restored everywhere").IntN(2) == 0 {
+	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[suite.Rand(o.Seed, "keys").IntN(3)]
+	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[suite.Rand(o.Seed, "reads").IntN(2)]
+	p.everywhere = append([]string{suite.FreshPrefix, appends.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
+	if suite.Rand(o.Seed, "restored everywhere").IntN(2) == 0 {
 		p.everywhere = append(p.everywhere, savedPrefix)
 	}
-	p.heldLevel = heldLevels[random(o.Seed, "held level").IntN(len(heldLevels))]
+	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
 	var err error
 	p.faults, err = pickFaults(rng, o.Faults)
 	return p, err

@@ -11,7 +11,6 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
-	"phonond/redisproto/resp"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/appends"
 )
@@ -32,7 +31,9 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 		return false
 	}
 	defer done()
-	if !r.faults.await(func() bool { return r.missing() == nil && r.copied() && r.keysRest() }) {
+	if !r.faults.await(func() bool {
+		return r.missing() == nil && r.copied() && r.operator(r.cluster.Names()[0]).NoMigration() == nil
+	}) {
 		return false
 	}
 	region := r.plan.regions[rng.IntN(len(r.plan.regions))].Name
@@ -169,12 +170,6 @@ func (r *run) status(node, name string) (none group.Status) {
 	return none
 }
 
-// keysRest reports whether no key moves.
-func (r *run) keysRest() bool {
-	v, err := r.reply(r.cluster.Names()[0], "PHONON.PLACE", "LIST")
-	return err == nil && v.Field("moved_percent").Int == 100
-}
-
 // takeAway takes a region with its nodes away. back returns them to the others.
 func (r *run) takeAway(region string, in []string, rng *rand.Rand) (back func()) {
 	if rng.IntN(2) == 0 {
@@ -209,10 +204,10 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 	r.until(func() error {
 		var errs []error
 		for _, group := range r.present() {
-			since, err := r.recoverGroup(through, group)
+			lossFrom, err := r.operator(through).Recover(group, func(string) { r.watch.recovers(group) })
 			errs = append(errs, err)
-			switch {
-			case group == placement.System || since == history.Never:
+			switch since := r.watch.now() - time.Since(lossFrom); {
+			case group == placement.System || lossFrom.IsZero():
 			case since > cut-idle:
 				lost = min(lost, since)
 			default:
@@ -273,27 +268,6 @@ const (
 	underWay = time.Second
 )
 
-// recoverGroup has a group go on if it has no leader. It returns the moment after which writes may be lost, history.Never if
-// none can be, and an error until the group has a leader.
-func (r *run) recoverGroup(through, group string) (lost time.Duration, err error) {
-	left, err := r.reply(through, "PHONON.RECOVER", group)
-	switch {
-	case err != nil:
-		return history.Never, err
-	case strings.Contains(left.Str, "has a leader"):
-		return history.Never, nil
-	case left.IsError():
-		return history.Never, errors.New(left.Str)
-	}
-	r.watch.recovers(group)
-	lost = r.watch.now() - time.Since(time.UnixMilli(left.Field("wall").Int))
-	done, err := r.reply(through, "PHONON.RECOVER", group, "FROM", left.Field("from").Str)
-	if done.IsError() { // the group may go on all the same: then the next attempt finds a leader
-		err = fmt.Errorf("recovery of %s: %s", group, done.Str)
-	}
-	return lost, err
-}
-
 // until repeats something until it succeeds.
 func (r *run) until(do func() error) {
 	for end := time.Now().Add(recoveredWithin); ; time.Sleep(20 * time.Millisecond) {
@@ -320,23 +294,4 @@ func (r *run) expect(node string, commands [][]string, want string) error {
 		}
 	}
 	return nil
-}
-
-// reply sends a command to a node, and returns its reply.
-func (r *run) reply(node string, args ...string) (resp.Value, error) {
-	replies, err := r.replies(node, [][]string{args})
-	if err != nil {
-		return resp.Value{}, err
-	}
-	return replies[0], nil
-}
-
-func (r *run) replies(node string, commands [][]string) ([]resp.Value, error) {
-	conn, err := r.dial(node)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
-	return conn.TryPipeline(commands)
 }

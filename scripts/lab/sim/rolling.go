@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"phonond/scripts/lab/history/suite"
 )
 
 const (
@@ -85,8 +87,7 @@ func (r *run) mayRestart(ask, name string) bool {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	s, err := c.Admin().Status(ctx)
-	return err == nil && len(s.Health) > 0 && s.Needs(name) == nil
+	return suite.MayRestart(ctx, c, name) == nil
 }
 
 // goesOn checks that all groups take writes without a node. It does so twice, because a leader that has lost its majority goes on

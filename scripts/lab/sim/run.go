@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,7 +21,7 @@ import (
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history"
-	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/suite"
 )
 
 // The limits that a cluster has to keep.
@@ -74,16 +73,7 @@ type run struct {
 	nodes      map[string]*node
 	faults     *schedule
 	watch      *watch
-	recorder   *history.Recorder
-	work       *history.Workload
-	queues     []*history.Queues
-	claims     *history.Claims
-	merges     *history.Merges
-	streams    *history.Streams
-	caches     *history.Caches
-	near       *history.Near
-	latest     *history.Latest
-	appends    *appends.Workload
+	suite      *suite.Suite
 	splits     []history.Recovery
 	healed     time.Duration // when all nodes served all groups again, since the start
 	lived      time.Duration // when the run ended
@@ -109,17 +99,6 @@ func newRun(t *testing.T, o Options) *run {
 	r := &run{t: t, plan: p, seed: o.Seed, nodes: map[string]*node{}, watch: newWatch(), ended: make(chan struct{}), walls: walls{own: map[string]time.Duration{}}}
 	start := time.Now()
 	r.watch.now = func() time.Duration { return time.Since(start) }
-	r.recorder = history.NewRecorder(r.watch.now)
-	r.work = history.NewWorkload(random(o.Seed, "work"), history.Options{Endless: true})
-	for i := range queues {
-		r.queues = append(r.queues, history.NewQueues(random(o.Seed, "queues"), fmt.Sprint("queue:", i)))
-	}
-	r.claims = history.NewClaims(random(o.Seed, "claims"), "claims")
-	r.merges = history.NewMerges(random(o.Seed, "merges"), "merges")
-	r.streams = history.NewStreams(random(o.Seed, "streams"), "stream")
-	r.caches = history.NewCaches("cached", r.watch.now)
-	r.latest = history.NewLatest("latest", r.watch.now)
-	r.near = history.NewNear("near", r.watch.now, maxStaleness)
 	r.cluster = clustertest.New(t, p.regions...)
 	r.cluster.Goal, r.cluster.Settle = p.goal, p.settle
 	r.cluster.Configure = func(c *config.Config) {
@@ -129,7 +108,7 @@ func newRun(t *testing.T, o Options) *run {
 				c.PlacementRules = append(c.PlacementRules, placement.Rule{Prefix: prefix, Region: placement.Everywhere})
 			}
 		}
-		c.Scripts.Steps, c.MaxStaleness = maxSteps, staleness
+		c.Scripts.Steps, c.MaxStaleness = maxSteps, suite.MaxStaleness
 	}
 	r.cluster.Limits = func(l *group.Limits) { *l = p.limits }
 	r.cluster.Storage = func(name, group string) (*storage.Storage, error) { return r.nodes[name].disk.Storage(group) }
@@ -144,15 +123,15 @@ func newRun(t *testing.T, o Options) *run {
 		if err := os.Mkdir(at, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		d := simdisk.New(at, p.store, random(o.Seed, "disk "+name))
+		d := simdisk.New(at, p.store, suite.Rand(o.Seed, "disk "+name))
 		d.Observe(r.watch.disk(name))
-		r.cluster.SetPace(name, random(o.Seed, "pace "+name).Int64N(10_000)) // clocks differ by up to 1 %
+		r.cluster.SetPace(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks differ by up to 1 %
 		r.nodes[name] = &node{name: name, disk: d, life: make(lock, 1), troubles: map[excuse]int{}, excuses: map[excuse]bool{}}
 	}
 	if r.has("upgrade-hold") {
 		r.cluster.Level = p.heldLevel
 	}
-	r.faults, r.appends = newSchedule(r), r.newAppends()
+	r.faults, r.suite = newSchedule(r), r.newSuite()
 	return r
 }
 
@@ -174,11 +153,7 @@ func (r *run) live() {
 	var watching, clients sync.WaitGroup
 	stopWatch := make(chan struct{})
 	watching.Go(func() { r.watch.poll(r.cluster, stopWatch) })
-	clients.Go(r.runAppends)
-	clients.Go(r.countLocalReads)
-	if !r.plan.orderOnly {
-		r.startClients(&clients)
-	}
+	r.startClients(&clients)
 	r.faults.play()
 	whole := r.mend()
 	r.healed = r.watch.now()
@@ -187,16 +162,12 @@ func (r *run) live() {
 	}
 	close(r.ended)
 	clients.Wait()
-	for _, wrong := range slices.Concat(r.caches.Old(), r.near.Wrong(), r.latest.Wrong()) {
-		r.watch.violation("%s", wrong)
-	}
 	if whole {
 		time.Sleep(putBack)
-		r.lastReads()
-		r.lastLock()
-		if err := r.appends.ReadAll(r.anyNode(random(r.seed, "last reads"))); err != nil {
+		if err := r.suite.FinalReads(1); err != nil {
 			r.watch.violation("%v", err)
 		}
+		r.finalLock()
 		r.cluster.CheckDigests()
 	}
 	close(stopWatch)
@@ -207,7 +178,7 @@ func (r *run) live() {
 
 // climate sets the latencies and the usual faults of the network.
 func (r *run) climate() {
-	net, rng := r.cluster.Net, random(r.seed, "climate")
+	net, rng := r.cluster.Net, suite.Rand(r.seed, "climate")
 	for i, a := range r.plan.regions {
 		for _, b := range r.plan.regions[:i] {
 			net.Latency(a.Name, b.Name, time.Duration((0.5+rng.Float64())*float64(r.plan.far)))
@@ -219,7 +190,7 @@ func (r *run) climate() {
 
 // weather returns the small faults that every network has.
 func (r *run) weather() simnet.Weather {
-	return simnet.Weather{Rand: random(r.seed, "weather"), Jitter: r.plan.near + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
+	return simnet.Weather{Rand: suite.Rand(r.seed, "weather"), Jitter: r.plan.near + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
 }
 
 // mend ends all faults, and waits until every node serves every group. It returns false if that

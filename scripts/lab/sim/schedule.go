@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"phonond/scripts/lab/history/suite"
 )
 
 // fault is a kind of fault. inject causes the fault, waits, and ends it. It returns false if it
@@ -36,7 +38,7 @@ func newSchedule(r *run) *schedule {
 
 // play causes faults for as long as the plan says, and returns when all of them have ended.
 func (s *schedule) play() {
-	rng := random(s.r.seed, "faults")
+	rng := suite.Rand(s.r.seed, "faults")
 	time.AfterFunc(s.r.plan.faulty, func() { close(s.over) })
 	for s.going() {
 		f, own := s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))

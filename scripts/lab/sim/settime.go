@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -53,12 +52,10 @@ func setTime(r *run, rng *rand.Rand) bool {
 		if unsure = r.has("wall") && !r.faults.going(); unsure { // nobody may ever know which clocks are right
 			return nil
 		}
-		refusal, err := r.ask(r.anyNode(rng), "PHONON.CLOCK", "SET")
+		_, err := r.operator(r.anyNode(rng))("PHONON.CLOCK", "SET")
 		switch {
 		case err != nil:
 			return err
-		case refusal != "":
-			return errors.New(refusal)
 		case time.Since(corrected) < oldReadings:
 			return fmt.Errorf("the clocks were corrected %v ago", time.Since(corrected))
 		}

@@ -7,12 +7,10 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -20,6 +18,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/history/suite"
 )
 
 var (
@@ -56,7 +55,7 @@ func TestSeeds(t *testing.T) {
 	}
 	sweepDisks()
 	start := time.Now()
-	total := tally{faults: map[string]int{}, sum: Result{Notices: map[string]int{}}}
+	total := tally{faults: map[string]int{}}
 	jobs := make(chan uint64)
 	var workers sync.WaitGroup
 	atOnce := runtime.GOMAXPROCS(0)
@@ -84,7 +83,7 @@ func TestSeeds(t *testing.T) {
 	for _, text := range total.violations {
 		t.Error(text)
 	}
-	if err := total.sum.Searches.Err(); err != nil {
+	if err := total.sum.Totals.Searches.Err(); err != nil {
 		t.Error(err)
 	}
 	if total.runs == 0 {
@@ -99,14 +98,14 @@ const minLocalShare = 0.1
 
 // checkCoverage fails if runs without a violation have not exercised what they check. A single seed may have no everywhere keys.
 func checkCoverage(t *testing.T, sum Result, several bool) {
-	if sum.Events == 0 && *workload == "" {
+	if sum.Totals.Events == 0 && *workload == "" {
 		t.Error("no event was merged")
 	}
-	if sum.Transactions == 0 {
+	if sum.Totals.Transactions == 0 {
 		t.Error("no list-append transaction was answered")
 	}
-	if several && float64(sum.LocalReads) <= minLocalShare*float64(sum.EverywhereReads) {
-		t.Errorf("replicas answered only %d of %d reads of everywhere keys", sum.LocalReads, sum.EverywhereReads)
+	if several && float64(sum.LocalReads) <= minLocalShare*float64(sum.Totals.EverywhereReads) {
+		t.Errorf("replicas answered only %d of %d reads of everywhere keys", sum.LocalReads, sum.Totals.EverywhereReads)
 	}
 }
 
@@ -266,19 +265,8 @@ func (y *tally) add(r Result, violation string) {
 	defer y.mu.Unlock()
 	y.runs++
 	y.virtual += r.Virtual
-	y.sum.Operations += r.Operations
-	y.sum.Unknown += r.Unknown
-	y.sum.Refused += r.Refused
-	y.sum.Elements += r.Elements
-	y.sum.Swallowed += r.Swallowed
-	y.sum.Events += r.Events
-	y.sum.Transactions += r.Transactions
-	y.sum.EverywhereReads += r.EverywhereReads
+	y.sum.Totals.Add(r.Totals)
 	y.sum.LocalReads += r.LocalReads
-	for means, n := range r.Notices {
-		y.sum.Notices[means] += n
-	}
-	y.sum.Searches.Add(r.Searches)
 	y.worst = max(y.worst, r.Recovery)
 	for name, n := range r.Faults {
 		y.faults[name] += n
@@ -298,16 +286,6 @@ func (y *tally) failed() int {
 func (y *tally) String() string {
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	var b strings.Builder
-	fmt.Fprintf(&b, "%d runs, %.1f hours of clusters' lives, %d operations checked (%d of unknown outcome, %d refused), %d elements (%d swallowed), %d events merged, whole again after %v at most, %v, %d violations; faults:",
-		y.runs, y.virtual.Hours(), y.sum.Operations, y.sum.Unknown, y.sum.Refused, y.sum.Elements, y.sum.Swallowed, y.sum.Events, y.worst.Round(10*time.Millisecond), y.sum.Searches, len(y.violations))
-	for _, name := range slices.Sorted(maps.Keys(y.faults)) {
-		fmt.Fprintf(&b, " %s %d", name, y.faults[name])
-	}
-	fmt.Fprintf(&b, "\n%d list-append transactions, %d of them reads of everywhere keys; at least %d local reads; writes revealed by:",
-		y.sum.Transactions, y.sum.EverywhereReads, y.sum.LocalReads)
-	for _, means := range slices.Sorted(maps.Keys(y.sum.Notices)) {
-		fmt.Fprintf(&b, " %s %d;", means, y.sum.Notices[means])
-	}
-	return b.String()
+	return fmt.Sprintf("%d runs, %d violations, %.1f hours of virtual time, slowest recovery %v, at least %d local reads; faults: %s\n%v",
+		y.runs, len(y.violations), y.virtual.Hours(), y.worst.Round(10*time.Millisecond), y.sum.LocalReads, suite.FormatCounts(y.faults), y.sum.Totals)
 }

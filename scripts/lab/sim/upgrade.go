@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm/system"
+	"phonond/scripts/lab/history/suite"
 )
 
 // An upgrade is under way from the start of a run with the fault "upgrade-hold": all nodes run the new release, and an operator
@@ -31,7 +32,7 @@ func (r *run) holdUpgrade() {
 
 // finishUpgrade ends an upgrade that is held open. Until then, no leader may have ended it.
 func (r *run) finishUpgrade() {
-	rng := random(r.seed, "upgrade")
+	rng := suite.Rand(r.seed, "upgrade")
 	r.faults.pause(time.Duration(rng.Int64N(int64(r.plan.faulty))))
 	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
 		r.watch.violation("an upgrade was held open, and has ended: %+v", v)
@@ -56,8 +57,8 @@ func (r *run) finishUpgrade() {
 // holdAgain holds the upgrade open once more. That must fail when it has ended.
 func holdAgain(r *run, rng *rand.Rand) bool {
 	done := r.upgrade.done.Load()
-	refusal, err := r.ask(r.anyNode(rng), "PHONON.UPGRADE", "HOLD")
-	if err == nil && refusal == "" && done {
+	v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "HOLD")
+	if err == nil && !v.IsError() && done {
 		r.watch.violation("an upgrade that has ended is held open")
 	}
 	return err == nil

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -12,20 +13,18 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/scripts/harness/clustertest"
+	"phonond/scripts/lab/history/suite"
 )
 
 // pollEvery is how often the state of the replicas is read, in virtual time.
 const pollEvery = 50 * time.Millisecond
 
-// maxViolations is how many violations are kept. The first ones say most.
-const maxViolations = 20
-
 // watch checks invariants that hold at every moment, whatever clients see.
 type watch struct {
-	now func() time.Duration
+	now   func() time.Duration
+	found suite.Violations
 
 	mu     sync.Mutex
-	found  []string
 	ahead  time.Duration // how far the time of day of groups may be ahead
 	groups map[life]*groupWatch
 	lives  lives
@@ -33,8 +32,7 @@ type watch struct {
 
 // groupWatch is what watch knows about a group.
 type groupWatch struct {
-	digests   map[uint64]uint64   // the digest of the state after each entry, by index
-	leaders   map[uint64]string   // the leader of each term
+	safety    *suite.RaftSafety
 	logs      map[position]uint64 // a hash of each entry that was ever stored
 	applied   uint64              // the highest index that any replica has applied
 	committed map[uint64]position // the committed entries up to applied, by index
@@ -65,7 +63,7 @@ func (w *watch) group(name, replica string) *groupWatch {
 	g := w.groups[at]
 	if g == nil {
 		g = &groupWatch{
-			digests: map[uint64]uint64{}, leaders: map[uint64]string{}, logs: map[position]uint64{},
+			safety: suite.NewRaftSafety(w.violation), logs: map[position]uint64{},
 			committed: map[uint64]position{}, since: map[uint64]uint64{}, stored: map[string]map[uint64]position{}, votes: map[string]ballot{}, terms: map[string]uint64{}, kept: map[string]uint64{},
 		}
 		w.groups[at] = g
@@ -73,23 +71,9 @@ func (w *watch) group(name, replica string) *groupWatch {
 	return g
 }
 
+// violation records a violation with its time. The caller may hold mu.
 func (w *watch) violation(format string, args ...any) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.add(format, args...)
-}
-
-// add does the same as violation. The lock is held.
-func (w *watch) add(format string, args ...any) {
-	if len(w.found) < maxViolations {
-		w.found = append(w.found, fmt.Sprintf("after %v: ", w.now().Round(time.Millisecond))+fmt.Sprintf(format, args...))
-	}
-}
-
-func (w *watch) violations() []string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.found
+	w.found.Add("after %v: %s", w.now().Round(time.Millisecond), fmt.Sprintf(format, args...))
 }
 
 // poll reads the state of all replicas until stop is closed.
@@ -135,7 +119,7 @@ func (w *watch) time(s group.Status, ahead time.Duration) {
 		return
 	}
 	if g.ahead != nil && ahead > max(*g.ahead, w.ahead)+maxFast {
-		w.add("group %s: the time of day is %v ahead under leader %s, and was %v ahead before", s.Group, ahead, s.Leader, *g.ahead)
+		w.violation("group %s: the time of day is %v ahead under leader %s, and was %v ahead before", s.Group, ahead, s.Leader, *g.ahead)
 	}
 	g.ahead = &ahead
 }
@@ -145,18 +129,9 @@ func (w *watch) status(node string, s group.Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g := w.group(s.Group, s.Replica)
-	if known, ok := g.digests[s.Applied]; ok && known != s.Digest {
-		w.add("group %s: node %s has the digest %x after entry %d, another had %x", s.Group, node, s.Digest, s.Applied, known)
-	}
-	g.digests[s.Applied] = s.Digest
-	if s.Serving {
-		switch known, ok := g.leaders[s.Term]; {
-		case ok && known != node:
-			w.add("group %s: nodes %s and %s both lead in term %d", s.Group, known, node, s.Term)
-		case !ok && slices.Contains(w.lives.apart, node):
-			w.lives.led = w.now()
-		}
-		g.leaders[s.Term] = node
+	g.safety.Digest(s.Group, node, s.Applied, strconv.FormatUint(s.Digest, 16))
+	if s.Serving && g.safety.Leader(s.Group, node, s.Term) && slices.Contains(w.lives.apart, node) {
+		w.lives.led = w.now()
 	}
 	for ; g.applied < s.Applied; g.applied++ {
 		if at, ok := g.stored[s.Replica][g.applied+1]; ok {
@@ -199,7 +174,7 @@ func (d diskWatch) Stored(name string, logs []*raft.Log) {
 		h.Write(l.Data)
 		sum := h.Sum64()
 		if known, ok := g.logs[at]; ok && known != sum {
-			d.add("group %s: replica %s stores another entry %d of term %d than another: two leaders in one term", name, replica, l.Index, l.Term)
+			d.violation("group %s: replica %s stores another entry %d of term %d than another: two leaders in one term", name, replica, l.Index, l.Term)
 		}
 		g.logs[at], g.stored[replica][l.Index] = sum, at
 	}
@@ -212,7 +187,7 @@ func (d diskWatch) Voted(name string, term uint64, candidate []byte) {
 	g, replica := d.replica(name)
 	now := ballot{term, string(candidate)}
 	if last := g.votes[replica]; term < last.term || term == last.term && now != last {
-		d.add("group %s: replica %s votes for %s in term %d, after %s in term %d", name, replica, now.candidate, term, last.candidate, last.term)
+		d.violation("group %s: replica %s votes for %s in term %d, after %s in term %d", name, replica, now.candidate, term, last.candidate, last.term)
 	}
 	g.votes[replica] = now
 }
@@ -231,7 +206,7 @@ func (d diskWatch) Deleted(name string, from, to uint64) {
 			continue
 		}
 		if at, ok := g.committed[index]; ok && at == stored[index] && index > g.kept[replica] && g.terms[replica] >= g.since[index] {
-			d.add("group %s: replica %s takes entry %d of term %d back, which was committed and is in no snapshot", name, replica, index, at.term)
+			d.violation("group %s: replica %s takes entry %d of term %d back, which was committed and is in no snapshot", name, replica, index, at.term)
 		}
 		delete(stored, index)
 	}
@@ -243,7 +218,7 @@ func (d diskWatch) Termed(name string, term uint64) {
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
 	if last := g.terms[replica]; term < last {
-		d.add("group %s: replica %s goes back from term %d to %d", name, replica, last, term)
+		d.violation("group %s: replica %s goes back from term %d to %d", name, replica, last, term)
 	}
 	g.terms[replica] = term
 }
@@ -255,6 +230,6 @@ func (d diskWatch) Kept(name string, index, term uint64) {
 	g, replica := d.replica(name)
 	g.kept[replica] = max(g.kept[replica], index)
 	if was, ok := g.committed[index]; ok && was.term != term {
-		d.add("group %s: replica %s keeps a snapshot of entry %d of term %d, where one of term %d was committed", name, replica, index, term, was.term)
+		d.violation("group %s: replica %s keeps a snapshot of entry %d of term %d, where one of term %d was committed", name, replica, index, term, was.term)
 	}
 }

@@ -1,0 +1,303 @@
+// Package suite holds what the two fault-injection tests share: package sim, which runs a cluster
+// in virtual time, and package chaos, which runs real processes. It combines the workloads and
+// checkers of packages history and appends, checks Raft's safety invariants, and implements the
+// operator procedures that both tests perform. It never starts a node or injects a fault.
+package suite
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history"
+	"phonond/scripts/lab/history/appends"
+)
+
+const (
+	// MaxStaleness is the max_staleness that the nodes must be configured with. The checkers allow
+	// stalenessBound, which adds a margin for clock drift and for the reply's time in transit.
+	MaxStaleness   = time.Second
+	stalenessBound = MaxStaleness + time.Second
+	// FreshPrefix is the prefix of the keys of [history.FreshReadWorkload]. The cluster needs a
+	// read-everywhere rule for it.
+	FreshPrefix = "latest:"
+)
+
+// Conn is a client connection that never retries a command.
+type Conn interface {
+	appends.Conn
+	// HangUp closes the sending side. A reply that is already in flight can still be read.
+	HangUp()
+}
+
+// Role identifies the workload of an [Actor], so that the caller can pace it.
+type Role int
+
+// The roles. From CacheWriter on, they write or read keys whose staleness is checked. Those checks
+// do not hold across a recovery, in which a partitioned region keeps serving its own state.
+const (
+	Producer Role = iota
+	Consumer
+	LockClient
+	Merger
+	StreamClient
+	CacheWriter
+	StaleWriter
+	FreshWriter
+	CacheReader
+	StaleReader
+	FreshReader
+)
+
+// Actor is one client of a workload. Only one goroutine may use it.
+type Actor struct {
+	Role Role
+	// Step performs the client's next operation through node. After an error, conn must be closed.
+	Step func(node string, conn Conn) error
+}
+
+// Options configure a [Suite].
+type Options struct {
+	Name  string // letters and digits that set its keys apart from those of other suites; may be empty
+	Seed  uint64
+	Now   func() time.Duration // the monotonic time since the start of the history
+	Nodes []string
+	Dial  func(node string) (Conn, error)
+	Stop  <-chan struct{} // closed when blocked clients must disconnect
+
+	KV history.Options
+	// The numbers of clients. Producers is per queue.
+	KVClients, Producers, CacheReaders, StaleReaders int
+	// AppendInterval is the mean time between two scenarios of the list-append workload.
+	AppendInterval time.Duration
+}
+
+// Suite is one instance of every workload, with its own keys and history. The caller runs
+// KVClients, Actors and Appends while it injects faults, then calls FinalReads and Check.
+type Suite struct {
+	Recorder  *history.Recorder
+	KVClients []*history.Client
+	Actors    []Actor // their roles depend only on the numbers of clients in Options
+	Appends   *appends.Workload
+
+	o      Options
+	caches *history.Caches
+	stale  *history.Near
+	fresh  *history.Latest
+}
+
+// The numbers of queues and clients that are not configurable. consumers is per queue.
+const queues, consumers, lockClients, mergers, freshReaders = 2, 2, 4, 3, 4
+
+// New returns a suite whose clients have not started.
+func New(o Options) *Suite {
+	prefix := ""
+	if o.Name != "" {
+		prefix = o.Name + "-"
+	}
+	s := &Suite{
+		o: o, Recorder: history.NewRecorder(o.Now),
+		Appends: appends.New(appends.Options{
+			Name: cmp.Or(o.Name, "all"), Seed: o.Seed, Now: o.Now, Nodes: o.Nodes, Interval: o.AppendInterval, Staleness: stalenessBound,
+			Dial: func(node string) (appends.Conn, error) { return o.Dial(node) },
+		}),
+		caches: history.NewCaches(prefix+"cached", o.Now),
+		stale:  history.NewNear(prefix+"near", o.Now, stalenessBound),
+		fresh:  history.NewLatest(FreshPrefix+o.Name, o.Now),
+	}
+	o.KV.Name = prefix + "h"
+	kv := history.NewWorkload(Rand(o.Seed, "work"), o.KV)
+	for i := range o.KVClients {
+		s.KVClients = append(s.KVClients, kv.Client(i))
+	}
+	s.addRecordedActors(prefix)
+	s.addStalenessActors()
+	return s
+}
+
+// nextID returns the client id of the next actor.
+func (s *Suite) nextID() int { return len(s.KVClients) + len(s.Actors) }
+
+func (s *Suite) add(role Role, step func(node string, conn Conn) error) {
+	s.Actors = append(s.Actors, Actor{role, step})
+}
+
+// addRecordedActors adds the actors whose operations go into the history.
+func (s *Suite) addRecordedActors(prefix string) {
+	blocking := func(role Role, step func(*history.Recorder, string, func([][]string) ([]resp.Value, error), func(), <-chan struct{}) error) {
+		s.add(role, func(node string, conn Conn) error { return step(s.Recorder, node, conn.Pipe, conn.HangUp, s.o.Stop) })
+	}
+	for i := range queues {
+		q := history.NewQueues(Rand(s.o.Seed, "queues"), fmt.Sprint(prefix, "queue:", i))
+		for range s.o.Producers {
+			p := q.Producer(s.nextID())
+			s.add(Producer, func(node string, conn Conn) error { return p.Turn(s.Recorder, node, conn.Pipe) })
+		}
+		for range consumers {
+			blocking(Consumer, q.Consumer(s.nextID()).Turn)
+		}
+	}
+	locks := history.NewClaims(Rand(s.o.Seed, "claims"), prefix+"claims")
+	for range lockClients {
+		blocking(LockClient, locks.Claimant(s.nextID()).Turn)
+	}
+	merges := history.NewMerges(Rand(s.o.Seed, "merges"), prefix+"merges")
+	for range mergers {
+		blocking(Merger, merges.Merger(s.nextID()).Turn)
+	}
+	for _, c := range history.NewStreams(Rand(s.o.Seed, "streams"), prefix+"stream").Clients(s.nextID()) {
+		blocking(StreamClient, c.Turn)
+	}
+}
+
+// addStalenessActors adds the actors that check their own reads.
+func (s *Suite) addStalenessActors() {
+	s.add(CacheWriter, func(_ string, conn Conn) error { return s.caches.Change(do(conn)) })
+	s.add(StaleWriter, func(_ string, conn Conn) error { return s.stale.Change(do(conn)) })
+	s.add(FreshWriter, func(_ string, conn Conn) error { return s.fresh.Change(do(conn)) })
+	for range s.o.CacheReaders {
+		var last Conn
+		var cache *history.Cache
+		s.add(CacheReader, func(node string, conn Conn) error {
+			if conn != last {
+				last, cache = conn, s.caches.Cache()
+			}
+			return cache.Turn(node, do(conn), conn.Next)
+		})
+	}
+	for range s.o.StaleReaders {
+		var last Conn
+		var reader *history.NearReader
+		id, connections, rng := s.nextID(), 0, Rand(s.o.Seed, fmt.Sprint("reader ", s.nextID()))
+		s.add(StaleReader, func(node string, conn Conn) error {
+			if conn != last {
+				connections++
+				last, reader = conn, s.stale.Reader(fmt.Sprint(id, "-", connections))
+			}
+			return reader.Turn(node, rng.IntN(8) == 0, do(conn))
+		})
+	}
+	for range freshReaders {
+		rng := Rand(s.o.Seed, fmt.Sprint("reader ", s.nextID()))
+		s.add(FreshReader, func(node string, conn Conn) error { return s.fresh.Read(node, rng.IntN(8) == 0, do(conn)) })
+	}
+}
+
+// do returns a function that sends a single command over conn.
+func do(conn Conn) func(args ...string) (resp.Value, error) {
+	return func(args ...string) (resp.Value, error) {
+		replies, err := conn.Pipe([][]string{args})
+		if err != nil {
+			return resp.Value{}, err
+		}
+		return replies[0], nil
+	}
+}
+
+// FinalReads reads every key through every node, in pipelines of batch commands, so that lost
+// writes become visible. Call it after the faults have ended and the clients have stopped.
+func (s *Suite) FinalReads(batch int) (err error) {
+	reads := history.FinalReads(s.Recorder.Ops())
+	for i, node := range s.o.Nodes {
+		if e := cmp.Or(s.readThrough(s.nextID()+i, node, reads, batch), s.Appends.ReadAll(node)); e != nil {
+			err = errors.Join(err, fmt.Errorf("final reads through %s: %w", node, e))
+		}
+	}
+	return err
+}
+
+func (s *Suite) readThrough(client int, node string, reads [][]string, batch int) error {
+	conn, err := s.o.Dial(node)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	for commands := range slices.Chunk(reads, batch) {
+		if _, err := s.Recorder.Pipeline(client, node, commands, conn.Pipe); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Report is the result of [Suite.Check].
+type Report struct {
+	Totals     Totals
+	History    history.Report
+	Violations []string
+}
+
+// Check runs all checkers, allowing for the writes that recoveries may have lost. Call it once, and
+// outside a synctest bubble, because porcupine limits its work by real time.
+func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r Report) {
+	if len(recoveries) == 0 {
+		stale := slices.Concat(s.caches.Old(), s.stale.Wrong(), s.fresh.Wrong())
+		r.Violations = stale[:min(len(stale), MaxViolations)]
+	}
+	ops := s.Recorder.Ops()
+	for _, recovery := range recoveries {
+		ops, o.Recovered = recovery.Explainable(ops), append(o.Recovered, recovery.Cut)
+	}
+	h, a := history.Check(ops, o), s.Appends.Check(appends.CheckOptions{Recoveries: recoveries})
+	for _, v := range h.Violations {
+		r.Violations = append(r.Violations, v.String())
+	}
+	r.History, r.Violations = h, append(r.Violations, a.Violations...)
+	r.Totals = Totals{
+		Ops: h.Ops, Unknown: h.Unknowns, Rejected: h.Refusals, Elements: h.Elements, LostToDisconnect: h.Swallowed, Events: h.Events, Searches: h.Searches,
+		Transactions: a.Transactions, Writes: a.Writes, EverywhereReads: a.EverywhereReads, Notices: a.Notices,
+	}
+	return r
+}
+
+// Totals counts what the checkers have covered. See [history.Report] and [appends.Report].
+type Totals struct {
+	Ops, Unknown, Rejected, Elements, LostToDisconnect, Events int
+	Searches                                                   history.Searches
+	Transactions, Writes, EverywhereReads                      int
+	Notices                                                    map[string]int
+}
+
+// Add adds the counts of o to t.
+func (t *Totals) Add(o Totals) {
+	t.Ops, t.Unknown, t.Rejected = t.Ops+o.Ops, t.Unknown+o.Unknown, t.Rejected+o.Rejected
+	t.Elements, t.LostToDisconnect, t.Events = t.Elements+o.Elements, t.LostToDisconnect+o.LostToDisconnect, t.Events+o.Events
+	t.Transactions, t.Writes, t.EverywhereReads = t.Transactions+o.Transactions, t.Writes+o.Writes, t.EverywhereReads+o.EverywhereReads
+	t.Searches.Add(o.Searches)
+	if t.Notices == nil {
+		t.Notices = map[string]int{}
+	}
+	for channel, n := range o.Notices {
+		t.Notices[channel] += n
+	}
+}
+
+func (t Totals) String() string {
+	return fmt.Sprintf("linearizability: %d operations (%d with unknown outcome, %d rejected), %d queue elements (%d lost to disconnected clients), %d merged events, %v\n"+
+		"strict serializability: %d transactions (%d writes, %d reads of everywhere keys); writes revealed by: %s",
+		t.Ops, t.Unknown, t.Rejected, t.Elements, t.LostToDisconnect, t.Events, t.Searches, t.Transactions, t.Writes, t.EverywhereReads, FormatCounts(t.Notices))
+}
+
+// FormatCounts formats counts as "a 1, b 2", sorted by name.
+func FormatCounts[N int | int64](counts map[string]N) string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprint(name, " ", counts[name]))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// Rand returns a random source derived from seed and purpose. Sources for different purposes are
+// independent, so a new random choice in one place does not change the others.
+func Rand(seed uint64, purpose string) *rand.Rand {
+	h := fnv.New64a()
+	h.Write([]byte(purpose))
+	return rand.New(rand.NewPCG(seed, h.Sum64()))
+}
