@@ -1,6 +1,6 @@
-// Package clustertest runs a whole cluster in the process of a test, in virtual time. Start it
-// inside a testing/synctest bubble, cut its network, crash its nodes, and wait for conditions. Disks
-// are in memory and keep everything that was written, unless a test has its own. Only tests use it.
+// Package clustertest runs a whole cluster inside a test's process, in virtual time. A test starts it in a
+// testing/synctest bubble, partitions its network, crashes its nodes and waits for conditions. By default,
+// disks are in memory and never lose a write. Only tests use the package.
 package clustertest
 
 import (
@@ -41,7 +41,7 @@ const (
 
 const password = "sesame"
 
-// Region is a region with its number of nodes: region "us" with two nodes has us-1 and us-2.
+// Region is a region and its number of nodes. Region "us" with two nodes has us-1 and us-2.
 type Region struct {
 	Name  string
 	Nodes int
@@ -59,19 +59,18 @@ type Cluster struct {
 
 	mu      sync.Mutex
 	regions config.Regions
-	moved   int // a number added to every port
-	// Settle is how long a voter at home must work without faults before it gets the lead back.
+	moved   int // the offset added to every port; see Move
+	// LeaderReturnDelay is how long a voter in a group's home region must be healthy before leadership returns
+	// to it.
 	Settle time.Duration
-	// Level is the highest feature level at which the cluster starts, 0 for that of this release.
+	// Level caps the feature level at which the cluster starts; 0 means this release's level.
 	Level int
 	// Goal is the survival goal, "node" by default.
 	Goal placement.Goal
 
-	// The fields below may be nil. Configure changes the settings of a node before it starts.
-	// Network wraps the network of a node.
-	// Storage returns the storage of a node for a group, Space the space on its disk. Limits
-	// changes the limits of groups. Fatal is called when a node ends itself; without it the test
-	// fails then.
+	// The following hooks may be nil. Configure changes a node's settings before it starts. Network wraps a
+	// node's network. Storage returns a node's storage for a group, and Space its disk space. Limits changes
+	// the limits of groups. Fatal is called on a node's fatal error; without it, the error fails the test.
 	Configure func(*config.Config)
 	Network   func(network) network
 	Storage   func(node, group string) (*storage.Storage, error)
@@ -80,23 +79,23 @@ type Cluster struct {
 	Fatal     func(node string, err error)
 }
 
-// network opens the ports and connections of a node.
+// network is the network as seen by one node.
 type network interface {
 	Listen(addr string) (net.Listener, error)
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// Spread is a value for Configure: keys live in all regions.
+// Spread is a value for Configure that spreads keys over all regions.
 func Spread(c *config.Config) { c.DefaultPlacement = placement.DefaultSpread }
 
 // node is one node of the cluster, running or not.
 type node struct {
 	name, region string
 	running      atomic.Pointer[cluster.Node]
-	gossip       memberlist.Transport // the transport of the running node, which may stop before it uses it
-	wall         atomic.Int64         // the error of its wall clock, in ns
-	fast         atomic.Int64         // how much faster than others its monotonic clock runs, in ppm
-	memory       atomic.Int64         // the bytes of live heap that it measures; 0 for those of the process
+	gossip       memberlist.Transport // the running node's transport, kept because the node may stop before it takes ownership
+	wall         atomic.Int64         // the offset of its wall clock, in ns
+	fast         atomic.Int64         // the drift of its monotonic clock, in ppm
+	memory       atomic.Int64         // the live heap size that it sees; 0 for that of the process
 
 	mu    sync.Mutex
 	disks map[string]*storage.Storage
@@ -105,14 +104,14 @@ type node struct {
 
 // New returns a cluster whose nodes are not started yet.
 func New(t testing.TB, regions ...Region) *Cluster {
-	logging.Disable() // clients in an outage write a line for each attempt, which would bury the failures of tests
+	logging.Disable() // go-redis logs every failed attempt during an outage, which would bury test failures
 	c := &Cluster{
 		t: t, made: time.Now(), Net: simnet.New(), nodes: map[string]*node{}, dir: t.TempDir(), Settle: 30 * time.Second, Goal: placement.GoalNode,
 	}
 	c.log = slog.New(slog.NewTextHandler(&c.lines, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the logs of the nodes:\n%s", c.Said())
+			t.Logf("node logs:\n%s", c.Said())
 		}
 	})
 	for _, r := range regions {
@@ -127,7 +126,7 @@ func New(t testing.TB, regions ...Region) *Cluster {
 	return c
 }
 
-// logLines keeps the logs of the nodes, which are shown if the test fails.
+// logLines collects the logs of the nodes, which are printed if the test fails.
 type logLines struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -139,7 +138,7 @@ func (l *logLines) Write(b []byte) (int, error) {
 	return l.text.Write(b)
 }
 
-// Said returns the logs of the nodes.
+// Logs returns the logs of all nodes.
 func (c *Cluster) Said() string {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
@@ -163,7 +162,7 @@ func (c *Cluster) Move() {
 	c.regions = regions
 }
 
-// port returns the current number of a port.
+// port returns the current number of the port that started as first.
 func (c *Cluster) port(first int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,7 +188,7 @@ func (c *Cluster) StartAll() {
 	c.WaitReady(c.Names()...)
 }
 
-// Start starts a node with the data on its disk.
+// Start starts a node from the data on its disk.
 func (c *Cluster) Start(name string) {
 	c.t.Helper()
 	if err := c.TryStart(name); err != nil {
@@ -197,7 +196,7 @@ func (c *Cluster) Start(name string) {
 	}
 }
 
-// TryStart does the same as Start, but returns an error instead of failing the test.
+// TryStart is like Start, but returns an error instead of failing the test.
 func (c *Cluster) TryStart(name string) error {
 	n := c.nodes[name]
 	host := c.Net.Host(name, n.region)
@@ -212,8 +211,8 @@ func (c *Cluster) TryStart(name string) error {
 	c.mu.Unlock()
 	conf.SurvivalGoal = c.Goal
 	conf.HTTP.Listen = config.Off
-	conf.Disk.Reserve = 0         // there is no real disk to keep room on
-	conf.RESP.Password = password // the clients are on other hosts, which need a password
+	conf.Disk.Reserve = 0         // there is no real disk to reserve space on
+	conf.RESP.Password = password // clients on other hosts need a password
 	conf.RESP.Listen, conf.Cluster.Listen, conf.Gossip.Listen = addr(name, c.port(respPort)), addr(name, c.port(clusterPort)), addr(name, c.port(gossipPort))
 	if c.Configure != nil {
 		c.Configure(conf)
@@ -270,27 +269,27 @@ func (n *node) disk(name string) (*storage.Storage, error) {
 	return n.disks[name], nil
 }
 
-// Add makes a further node, which is not started yet. Its configuration lists the other nodes.
+// Add adds a node without starting it. Its configuration lists the initial nodes.
 func (c *Cluster) Add(name, region string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.nodes[name] = &node{name: name, region: region, disks: map[string]*storage.Storage{}}
 }
 
-// Forget removes a node that is down, and will not come back.
+// Forget removes a stopped node that will not come back.
 func (c *Cluster) Forget(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.nodes, name)
 }
 
-// Disk is what a node has stored.
+// Disk is the stored data of a node.
 type Disk struct {
 	dir    string
 	groups map[string]*storage.Storage
 }
 
-// Wipe gives an empty disk to a node that is down, and returns the old one.
+// Wipe gives a stopped node an empty disk, and returns the old one.
 func (c *Cluster) Wipe(name string) Disk {
 	c.t.Helper()
 	old := Disk{dir: filepath.Join(c.t.TempDir(), name)}
@@ -304,7 +303,7 @@ func (c *Cluster) Wipe(name string) Disk {
 	return old
 }
 
-// Restore gives a node that is down the disk that it had before.
+// Restore gives a stopped node a disk that Wipe returned.
 func (c *Cluster) Restore(name string, old Disk) {
 	c.t.Helper()
 	c.Wipe(name)
@@ -329,14 +328,14 @@ func (c *Cluster) onFatal(n *node, err error) {
 	}
 }
 
-// SetWall sets the error of a node's wall clock.
+// SetWall sets the offset of a node's wall clock.
 func (c *Cluster) SetWall(name string, d time.Duration) { c.nodes[name].wall.Store(int64(d)) }
 
-// SetPace makes the clock of a node by which it counts promises run faster than the others, by millionths.
+// SetDrift makes a node's monotonic clock, which times its leases, run fast by ppm parts per million.
 func (c *Cluster) SetPace(name string, ppm int64) { c.nodes[name].fast.Store(ppm) }
 
-// SetMemory sets how many bytes of live heap a node measures, also after a restart. Its memory is full while that is more than
-// the MaxMemory that Configure gave it, from at most 100 ms later on. With 0 it measures the process, which all nodes share.
+// SetMemory sets the live heap size that a node sees, across restarts. Within 100 ms, the node considers its
+// memory full if that exceeds its MaxMemory. With 0 it measures the process, which all nodes share.
 func (c *Cluster) SetMemory(name string, bytes int64) { c.nodes[name].memory.Store(bytes) }
 
 // Crash stops a node as kill -9 does.
@@ -357,8 +356,8 @@ func (c *Cluster) Stop(name string) {
 	c.Net.Crash(name)
 }
 
-// Close stops all nodes, and checks that none had a fatal error. After that nothing of the cluster
-// runs any more.
+// Close stops all nodes, waits until their goroutines are gone, and fails the test if any node had a fatal
+// error.
 func (c *Cluster) Close() {
 	c.t.Helper()
 	c.Net.HealAll()
@@ -370,10 +369,10 @@ func (c *Cluster) Close() {
 			c.t.Errorf("node %s: %v", name, err)
 		}
 	}
-	time.Sleep(5 * time.Minute) // virtual time, in which the last timers of the libraries fire
+	time.Sleep(5 * time.Minute) // virtual time, for the libraries' last timers to fire
 }
 
-// Node returns a running node, nil if it does not run.
+// Node returns the node with that name, or nil if it is not running.
 func (c *Cluster) Node(name string) *cluster.Node { return c.nodes[name].running.Load() }
 
 // WaitReady waits until the given nodes reach a leader of every group.
@@ -388,7 +387,7 @@ func (c *Cluster) WaitReady(names ...string) {
 	}
 }
 
-// Leader returns the node that leads a group and serves requests for it, "" if there is none.
+// Leader returns the node that leads group and serves its requests, or "".
 func (c *Cluster) Leader(group string) string {
 	for _, name := range c.Names() {
 		if n := c.nodes[name].running.Load(); n != nil && n.Leads(group) {
@@ -398,7 +397,7 @@ func (c *Cluster) Leader(group string) string {
 	return ""
 }
 
-// Wait waits until a condition holds, for at most five minutes of virtual time.
+// Wait waits until ok returns true. It fails the test after five minutes of virtual time.
 func (c *Cluster) Wait(what string, ok func() bool) {
 	c.t.Helper()
 	for range 5 * 60 * 100 {
@@ -407,10 +406,10 @@ func (c *Cluster) Wait(what string, ok func() bool) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	c.t.Fatalf("waited in vain: %s", what)
+	c.t.Fatalf("timed out waiting for: %s", what)
 }
 
-// Transfer transfers the lead of a group to a node, and waits until the node leads.
+// Transfer transfers leadership of group to a node, and waits until it has taken effect.
 func (c *Cluster) Transfer(group, to string) {
 	c.t.Helper()
 	c.Wait(fmt.Sprintf("%s leads %s", to, group), func() bool {
@@ -424,8 +423,7 @@ func (c *Cluster) Transfer(group, to string) {
 	})
 }
 
-// CheckDigests waits until all replicas have applied all entries, and compares the replicas of
-// every group.
+// CheckDigests waits until all replicas of each group have the same applied index and digest.
 func (c *Cluster) CheckDigests() {
 	c.t.Helper()
 	var diverged string
@@ -454,7 +452,7 @@ func (c *Cluster) CheckDigests() {
 	}
 }
 
-// Client is the connection of a Redis client.
+// Client is a RESP connection to a node.
 type Client struct {
 	t    testing.TB
 	conn net.Conn
@@ -473,7 +471,7 @@ func (c *Cluster) Client(name string) *Client {
 	return client
 }
 
-// Dial does the same as Client, but returns an error instead of failing the test.
+// Dial is like Client, but returns an error instead of failing the test.
 func (c *Cluster) Dial(ctx context.Context, name string) (*Client, error) {
 	conn, err := c.Net.Host("client", "").Dial(ctx, addr(name, c.port(respPort)))
 	if err != nil {
@@ -495,13 +493,13 @@ func (c *Cluster) Dial(ctx context.Context, name string) (*Client, error) {
 	return client, nil
 }
 
-// SetDeadline sets the time until which commands wait for their replies.
+// SetDeadline sets the connection's read and write deadline.
 func (c *Client) SetDeadline(at time.Time) { c.conn.SetDeadline(at) }
 
 // Close closes the connection.
 func (c *Client) Close() { c.conn.Close() }
 
-// HangUp ends the connection, but a reply that is already on its way is still received.
+// HangUp closes the sending side. A reply that is already in flight can still be read.
 func (c *Client) HangUp() {
 	c.conn.SetReadDeadline(time.Now().Add(2 * time.Second))
 	c.conn.(interface{ CloseWrite() error }).CloseWrite()
@@ -517,7 +515,7 @@ func (c *Client) Do(args ...string) resp.Value {
 	return v
 }
 
-// Try does the same as Do, but returns an error instead of failing the test.
+// Try is like Do, but returns an error instead of failing the test.
 func (c *Client) Try(args ...string) (resp.Value, error) {
 	if _, err := c.conn.Write(respclient.AppendCommand(nil, args...)); err != nil {
 		return resp.Value{}, err
@@ -525,10 +523,10 @@ func (c *Client) Try(args ...string) (resp.Value, error) {
 	return respclient.Read(c.r)
 }
 
-// Next returns what the node sends next without being asked.
+// Next reads the next value from the connection, such as a push message.
 func (c *Client) Next() (resp.Value, error) { return respclient.Read(c.r) }
 
-// Pipeline sends several commands together and returns all replies.
+// Pipeline sends commands as one pipeline and returns all replies.
 func (c *Client) Pipeline(commands ...[]string) []resp.Value {
 	c.t.Helper()
 	replies, err := c.TryPipeline(commands)
@@ -538,8 +536,7 @@ func (c *Client) Pipeline(commands ...[]string) []resp.Value {
 	return replies
 }
 
-// TryPipeline does the same as Pipeline, but may return an error, with the replies received before
-// it.
+// TryPipeline is like Pipeline, but on error returns it with the replies received so far.
 func (c *Client) TryPipeline(commands [][]string) ([]resp.Value, error) {
 	var b []byte
 	for _, args := range commands {

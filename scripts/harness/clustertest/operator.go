@@ -7,7 +7,7 @@ import (
 	"phonond/client"
 )
 
-// Operator returns a client that asks one node only, as phononctl does.
+// Operator returns a client that connects to only one node, as phononctl does.
 func (c *Cluster) Operator(node string, protocol int) (*client.Client, error) {
 	return client.New(client.Config{
 		Addrs: []string{addr(node, c.port(respPort))}, Password: password, Protocol: protocol,

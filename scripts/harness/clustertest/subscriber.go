@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// Subscriber is a client that subscribes to channels and keeps the messages.
+// Subscriber is a Pub/Sub client that collects the messages it receives.
 type Subscriber struct {
 	client *Client
 	done   sync.WaitGroup
@@ -17,8 +17,8 @@ type Subscriber struct {
 	got []string
 }
 
-// Subscribe connects to a node and sends it a command such as SUBSCRIBE. It returns when all
-// channels and patterns of the command are confirmed.
+// Subscribe connects to a node and sends a command such as SUBSCRIBE. It returns when all channels or patterns
+// are confirmed.
 func (c *Cluster) Subscribe(name, command string, channels ...string) *Subscriber {
 	c.t.Helper()
 	s := &Subscriber{client: c.Client(name)}
@@ -35,7 +35,7 @@ func (c *Cluster) Subscribe(name, command string, channels ...string) *Subscribe
 	return s
 }
 
-// read keeps the channel and payload of each message.
+// read collects the channel and payload of each message.
 func (s *Subscriber) read() {
 	for {
 		v, err := respclient.Read(s.client.r)
@@ -52,7 +52,7 @@ func (s *Subscriber) read() {
 	}
 }
 
-// Got returns the messages received, in order: each is the channel, a space and the payload.
+// Got returns the messages received so far, in order, each as "channel payload".
 func (s *Subscriber) Got() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,14 +10,13 @@ import (
 	"phonond/cluster/storage"
 )
 
-// boltFile is the file of the bbolt log store. A write of bbolt cannot be interrupted from outside,
-// but it keeps an order. A transaction first makes the file longer and syncs it. Then it writes
-// pages to which nothing refers yet, and syncs them. At last it writes one of the two meta pages
-// and syncs it. So the file after a crash can be made from the file before the transaction and the
-// file after it.
+// boltFile is the file of the bbolt log store. A bbolt transaction cannot be interrupted from outside, but its
+// writes are ordered: it grows the file and syncs, writes unreferenced pages and syncs, and finally writes one
+// of the two meta pages and syncs. Any crash image can therefore be built from the file before and after the
+// transaction.
 type boltFile struct {
 	dir    string
-	before []byte // the file before the last write; nil if the last write was not to this file
+	before []byte // the file before the interrupted write; nil if that write was not to this file
 }
 
 func (b *boltFile) path() string { return b.dir }
@@ -38,7 +37,7 @@ func (b *boltFile) begin() {
 	must(err)
 }
 
-// crash replaces the open file by another one.
+// crash replaces the open file by a crash image.
 func (b *boltFile) crash(rng *rand.Rand, when Tear) {
 	if b.before == nil {
 		return // all transactions were synced
@@ -57,10 +56,10 @@ func (b *boltFile) crash(rng *rand.Rand, when Tear) {
 	must(os.Rename(b.file()+".new", b.file()))
 }
 
-// tornBolt returns a file that may be on the disk after a power failure during a transaction.
-// before and after are the file before and after that transaction; neither is changed.
+// tornBolt returns a file that a power failure during a transaction can leave. before and after are the file
+// before and after the transaction; neither is modified.
 func tornBolt(before, after []byte, page int, rng *rand.Rand) []byte {
-	meta := 2 * page // the other pages begin here
+	meta := 2 * page // the offset of the first data page
 	var image []byte
 	switch rng.IntN(4) {
 	case 0: // before the new length was synced
@@ -80,7 +79,7 @@ func tornBolt(before, after []byte, page int, rng *rand.Rand) []byte {
 	return image
 }
 
-// mix copies a random number of sectors from one file to the same places of the other.
+// mix copies a random subset of the sectors of from to the same offsets in to.
 func mix(to, from []byte, rng *rand.Rand) {
 	likely := rng.Float64()
 	for i := 0; i < len(from); i += sector {

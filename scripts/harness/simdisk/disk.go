@@ -1,13 +1,13 @@
-// Package simdisk is the disk of one simulated node. The log stores on it are the real ones, bbolt
-// and raft-wal, and so are the snapshots. Only the medium below them is simulated: power failures in
-// the middle of a write, writes that hang, are slow or fail, and a full disk.
+// Package simdisk simulates the disk of one node. The log stores (bbolt and raft-wal) and the snapshot store
+// are the real ones. Only the medium below them is simulated: power failures during a write, writes that hang,
+// are slow or fail, and a full disk.
 //
-// A power failure follows the rules on which the stores rely. Synced data stays. Of the data that
-// was not synced, any sectors may be on the disk, in any order; each sector is written completely or
-// not at all. If a file was synced once, its name is on the disk, too, as with ext4, XFS and btrfs.
+// A power failure honours the guarantees that the stores rely on. Synced data survives. Any subset of the
+// unsynced sectors may survive, and each sector is written atomically. Once a file has been synced, its
+// directory entry is durable too, as on ext4, XFS and btrfs.
 //
-// The package runs inside a testing/synctest bubble, and only tests use it. It writes only to the
-// directory that it was given, which should be on a file system in memory.
+// Only tests use the package, inside a testing/synctest bubble. It writes only to the directory that it is
+// given, which should be on a tmpfs.
 package simdisk
 
 import (
@@ -23,34 +23,34 @@ import (
 	"phonond/cluster/storage"
 )
 
-// Kind is the kind of store for a group's log and votes.
+// Kind selects the store for a group's log and votes.
 type Kind string
 
 const (
-	Bolt Kind = "bolt" // raft-boltdb: one file, two syncs a write
-	WAL  Kind = "wal"  // raft-wal: segments, one sync a write
+	Bolt Kind = "bolt" // raft-boltdb: one file, two syncs per write
+	WAL  Kind = "wal"  // raft-wal: segment files, one sync per write
 )
 
-// ErrGone is returned by everything that was opened before a power failure or before the storage
-// was closed. It changes nothing on the disk any more.
+// ErrGone is returned by every store, sink and reader that was opened before a power failure or before its
+// storage was closed. They cannot change the disk any more.
 var ErrGone = errors.New("simdisk: the power failed, or the storage was closed")
 
 // ErrInUse is returned by [Disk.Storage] for a group whose storage is open.
-var ErrInUse = errors.New("simdisk: the storage is open already")
+var ErrInUse = errors.New("simdisk: storage is already open")
 
-// sector is the number of bytes that a disk writes completely or not at all.
+// sector is the size of an atomic write, in bytes.
 const sector = 512
 
-// total is the size of the disk in bytes that Free reports.
+// total is the disk size that Free reports, in bytes.
 const total = 1 << 30
 
-// Tear says how much of the last write before a power failure is on the disk.
+// Tear specifies how much of the write interrupted by a power failure survives.
 type Tear int
 
 const (
-	Lost Tear = iota // nothing of it
-	Torn             // any part, in any order: the write may be complete or not
-	Done             // all of it, but the writer got no reply
+	Lost Tear = iota // none of it
+	Torn             // any subset of it, possibly all
+	Done             // all of it, but the writer gets an error
 )
 
 func (t Tear) String() string { return [...]string{"lost", "torn", "done"}[t] }
@@ -60,28 +60,27 @@ type Disk struct {
 	dir  string
 	kind Kind
 
-	// mu is held during a write, which takes no virtual time. So the power fails between two
-	// writes, or in the middle of the write that Arm has chosen.
+	// mu is held during a write, which takes no virtual time. The power therefore fails either between two
+	// writes, or during the write selected by Arm.
 	mu       sync.Mutex
 	rng      *rand.Rand
 	volumes  map[string]*volume
 	observer Observer
 	closed   bool
 
-	armed int // the number of writes until the power fails; 0 if Arm was not called
+	armed int // the number of writes until the power fails; 0 if not armed
 	when  Tear
 	then  func()
-	calls sync.WaitGroup // the calls of then
+	calls sync.WaitGroup // running calls of then
 
-	stall    chan struct{} // closed by Resume; nil while the disk does not hang
-	min, max time.Duration // the shortest and longest time of a write
+	stall    chan struct{} // closed by Resume; nil unless the disk is stalled
+	min, max time.Duration // the range of the write latency
 	fault    error
 	full     bool
 }
 
-// New returns an empty disk that keeps its files in dir. The directory must exist and be empty, and
-// should be on a file system in memory. rng decides what a power failure leaves; nobody else may
-// use it from then on.
+// New returns an empty disk that keeps its files in dir, which must exist, be empty, and should be on a tmpfs.
+// The disk takes ownership of rng, which decides what survives a power failure.
 func New(dir string, kind Kind, rng *rand.Rand) *Disk {
 	return &Disk{dir: dir, kind: kind, rng: rng, volumes: map[string]*volume{}, observer: nobody{}}
 }
@@ -93,8 +92,8 @@ func (d *Disk) Observe(o Observer) {
 	d.observer = o
 }
 
-// Storage opens the storage of a group with the data on the disk, as a node does at its start. The
-// last one must have been closed, or have ended in a crash.
+// Storage opens the storage of a group, as a node does at startup. The group's previous storage must have been
+// closed or lost in a crash.
 func (d *Disk) Storage(name string) (*storage.Storage, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -112,14 +111,14 @@ func (d *Disk) Storage(name string) (*storage.Storage, error) {
 	return v.handOut()
 }
 
-// Crash is a power failure between two writes. Everything that was open is unusable.
+// Crash simulates a power failure between two writes. All open storages become unusable.
 func (d *Disk) Crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.crash(Done)
 }
 
-// Wipe replaces the disk by an empty one. Everything that was open is unusable.
+// Wipe replaces the disk by an empty one. All open storages become unusable.
 func (d *Disk) Wipe() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -133,14 +132,14 @@ func (d *Disk) Wipe() error {
 	return nil
 }
 
-// crash ends everything that is open, and changes the disk to what the power failure leaves. when
-// says how much of the current write is on the disk.
+// crash closes all volumes and reduces them to what survives a power failure. when applies to the write in
+// progress.
 func (d *Disk) crash(when Tear) {
 	d.armed = 0
 	for _, name := range slices.Sorted(maps.Keys(d.volumes)) { // in a fixed order, because each uses rng
 		v := d.volumes[name]
-		// The length of a bbolt file varies, and with it how many random numbers are needed. That
-		// must not change the later decisions.
+		// A bbolt file's length varies, and with it the amount of randomness consumed. A separate source keeps
+		// that from affecting later choices.
 		rng := rand.New(rand.NewPCG(d.rng.Uint64(), d.rng.Uint64()))
 		more := d.rng.IntN(again) == 0
 		v.log.crash(rng, when)
@@ -152,13 +151,12 @@ func (d *Disk) crash(when Tear) {
 	}
 }
 
-// again: one in so many power failures is followed by another one, during the start.
+// One in secondCrashOdds power failures is followed by another one while the store recovers.
 const again = 4
 
-// Arm makes the power fail during the n-th write from now. A write is one call of StoreLogs,
-// DeleteRange, Set or SetUint64, or Create of a snapshot store, or Write or Close of a snapshot,
-// for any group of the node. That write returns ErrGone, and then() is called once, on a goroutine
-// of its own, to stop the node. A crash before that write cancels it.
+// Arm makes the power fail during the n-th write from now. A write is a call of StoreLogs, DeleteRange, Set or
+// SetUint64, or of a snapshot's Create, Write or Close, for any group. That write returns ErrGone, and then is
+// called once in a new goroutine to stop the node. An earlier crash cancels Arm.
 func (d *Disk) Arm(n int, when Tear, then func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -172,7 +170,7 @@ func (d *Disk) Disarm() {
 	d.armed = 0
 }
 
-// Stall makes every write hang until Resume, a crash, or the end of its storage.
+// Stall makes every write block until Resume, a crash, or the closing of its storage.
 func (d *Disk) Stall() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -191,23 +189,23 @@ func (d *Disk) Resume() {
 	}
 }
 
-// Slow makes every write take between min and max; 0, 0 ends that.
+// Slow makes every write take between min and max. Slow(0, 0) removes the latency.
 func (d *Disk) Slow(min, max time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.min, d.max = min, max
 }
 
-// Fail makes every write return err; nil ends that. As with a failed fsync, it is unknown what is
-// on the disk then: some of the writes are executed all the same.
+// Fail makes every write return err, until it is called with nil. As after a failed fsync, some of these writes
+// take effect anyway.
 func (d *Disk) Fail(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fault = err
 }
 
-// Fill makes the disk full, or ends that. While it is full, a write that needs space returns an
-// error that is syscall.ENOSPC, perhaps after it has written a part.
+// Fill sets whether the disk is full. On a full disk, a write that needs space fails with syscall.ENOSPC,
+// possibly after a partial write.
 func (d *Disk) Fill(on bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -217,8 +215,7 @@ func (d *Disk) Fill(on bool) {
 	}
 }
 
-// Free returns the free bytes and the size of the disk. Half of it is free, or nothing while the
-// disk is full.
+// Free returns the free and total bytes. The disk is half empty unless Fill has made it full.
 func (d *Disk) Free() (free, all uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -228,8 +225,8 @@ func (d *Disk) Free() (free, all uint64) {
 	return total / 2, total
 }
 
-// Close closes everything that is open, waits for the calls that Arm has begun, and removes all
-// files. The disk cannot be used afterwards.
+// Close closes all storages, waits for the callbacks of Arm, and removes all files. The disk cannot be used
+// afterwards.
 func (d *Disk) Close() error {
 	d.mu.Lock()
 	d.closed, d.armed = true, 0

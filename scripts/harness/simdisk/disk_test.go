@@ -22,7 +22,7 @@ import (
 
 var kinds = []simdisk.Kind{simdisk.Bolt, simdisk.WAL}
 
-// newDisk returns a disk whose files are in memory, if the machine has such a file system.
+// newDisk returns a disk whose files are on a tmpfs, if there is one.
 func newDisk(t testing.TB, kind simdisk.Kind, seed uint64) *simdisk.Disk {
 	t.Helper()
 	dir := t.TempDir()
@@ -38,7 +38,7 @@ func newDisk(t testing.TB, kind simdisk.Kind, seed uint64) *simdisk.Disk {
 	return d
 }
 
-// content is the content of a storage, or the expected one.
+// content is the actual or expected content of a storage.
 type content struct {
 	first, last uint64
 	logs        map[uint64]string
@@ -60,7 +60,7 @@ func (c content) String() string {
 	return fmt.Sprintf("entries %d-%d (%d), term %d, vote %q, snapshots %q", c.first, c.last, len(c.logs), c.term, c.vote, slices.Sorted(maps.Keys(c.snapshots)))
 }
 
-// holds reads the whole content of a storage.
+// readContent reads the whole content of a storage.
 func holds(t testing.TB, s *storage.Storage) content {
 	t.Helper()
 	check := func(err error) {
@@ -78,16 +78,16 @@ func holds(t testing.TB, s *storage.Storage) content {
 	for i := c.first; i <= c.last && i > 0; i++ {
 		var l raft.Log
 		if err := s.Logs.GetLog(i, &l); err != nil {
-			t.Fatalf("entry %d of %d to %d: %v", i, c.first, c.last, err)
+			t.Fatalf("GetLog(%d) in range %d-%d: %v", i, c.first, c.last, err)
 		}
 		if l.Index != i {
-			t.Fatalf("entry %d calls itself %d", i, l.Index)
+			t.Fatalf("GetLog(%d) returned index %d", i, l.Index)
 		}
 		c.logs[i] = fmt.Sprint(l.Term, string(l.Data))
 	}
 	for _, beyond := range []uint64{c.last + 1, c.first - 1} {
 		if err := s.Logs.GetLog(beyond, new(raft.Log)); c.first > 0 && !errors.Is(err, raft.ErrLogNotFound) {
-			t.Fatalf("entry %d, of %d to %d: %v", beyond, c.first, c.last, err)
+			t.Fatalf("GetLog(%d) outside range %d-%d = %v, want ErrLogNotFound", beyond, c.first, c.last, err)
 		}
 	}
 	if c.term, err = s.Stable.GetUint64([]byte("CurrentTerm")); err != nil && err.Error() != "not found" {
@@ -110,7 +110,7 @@ func holds(t testing.TB, s *storage.Storage) content {
 	return c
 }
 
-// told is an observer that counts the writes, and compares them with the model.
+// countingObserver counts the writes that it is notified of.
 type told struct{ stored, deleted, termed, voted, kept int }
 
 func (o *told) Stored(string, []*raft.Log)     { o.stored++ }
@@ -121,7 +121,7 @@ func (o *told) Kept(string, uint64, uint64)    { o.kept++ }
 
 func (o *told) all() int { return o.stored + o.deleted + o.termed + o.voted + o.kept }
 
-// writer makes random writes, and knows the expected content.
+// writer performs random writes and tracks the expected content.
 type writer struct {
 	t       testing.TB
 	rng     *rand.Rand
@@ -149,9 +149,8 @@ func (w *writer) open() {
 	w.storage = s
 }
 
-// reopen opens the storage again after a failed write. The write must be there if the observer was
-// notified of it, and must not be there otherwise. told is the number of notifications before the
-// write.
+// reopen reopens the storage after a failed write, which must be present exactly if the observer was notified
+// of it. notified is the number of notifications before the write.
 func (w *writer) reopen(told int, would content) {
 	w.t.Helper()
 	w.open()
@@ -165,12 +164,12 @@ func (w *writer) reopen(told int, would content) {
 func (w *writer) check() {
 	w.t.Helper()
 	if got := holds(w.t, w.storage); !got.equal(w.content) {
-		w.t.Fatalf("after %d writes there are\n%v\nwant\n%v", w.writes, got, w.content)
+		w.t.Fatalf("content after %d writes:\n%v\nwant\n%v", w.writes, got, w.content)
 	}
 }
 
-// step makes one write and adds it to content. If the write fails, step returns the error, and the
-// content that the storage has if the write was executed all the same.
+// step performs one write and adds it to the expected content. If the write fails, step returns the error and
+// the content that the storage has if the write took effect anyway.
 func (w *writer) step() (would content, err error) {
 	w.writes++
 	c := w.content.clone()
@@ -181,7 +180,7 @@ func (w *writer) step() (would content, err error) {
 		var logs []*raft.Log
 		for range 1 + w.rng.IntN(8) {
 			c.last++
-			// Half of them have the same length, so that the remains of an old batch may fit.
+			// Half of the entries have the same length, so that stale data from an old batch can line up.
 			size := 40
 			if w.rng.IntN(2) == 0 {
 				size = 1 << w.rng.IntN(13)
@@ -223,7 +222,7 @@ func (w *writer) step() (would content, err error) {
 		told, err = w.snapshot(c)
 	}
 	if n := w.told.all() - before; err == nil && n != told {
-		w.t.Fatalf("an observer was told of %d writes instead of %d", n, told)
+		w.t.Fatalf("the observer got %d notifications, want %d", n, told)
 	}
 	if err == nil {
 		w.content = c
@@ -231,7 +230,7 @@ func (w *writer) step() (would content, err error) {
 	return c, err
 }
 
-// snapshot takes a snapshot. The time is part of its name.
+// snapshot takes a snapshot. It first advances the time, which is part of the snapshot's id.
 func (w *writer) snapshot(c content) (told int, err error) {
 	if c.first == 0 {
 		return 0, nil
@@ -259,15 +258,14 @@ func (c content) keep(id, state string) {
 	}
 }
 
-// order returns a sortable key for the name of a snapshot, which has term, index and time.
+// order returns a sort key for a snapshot id, which consists of term, index and time.
 func order(id string) []byte {
 	var term, index, at uint64
 	fmt.Sscanf(id, "%d-%d-%d", &term, &index, &at)
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, term), index), at)
 }
 
-// TestWhatWasAcknowledgedStays: again and again the power fails during a random write or between
-// two writes, or the process ends.
+// The power repeatedly fails during or between random writes, or the process exits.
 func TestWhatWasAcknowledgedStays(t *testing.T) {
 	seeds := 30
 	if testing.Short() {
@@ -287,7 +285,7 @@ func TestWhatWasAcknowledgedStays(t *testing.T) {
 	}
 }
 
-// life runs a storage from one start to the next.
+// runUntilRestart writes to the storage until a crash or close, and reopens it.
 func (w *writer) life() {
 	w.t.Helper()
 	when := simdisk.Tear(w.rng.IntN(3))
@@ -304,13 +302,13 @@ func (w *writer) life() {
 		}
 		synctest.Wait()
 		if !fired {
-			w.t.Fatal("nobody was told of the power loss")
+			w.t.Fatal("Arm's callback was not called")
 		}
 		switch done := w.told.all() > told; {
 		case done && when == simdisk.Lost:
-			w.t.Fatal("a write that was lost is said to be done")
+			w.t.Fatal("the observer was notified of a lost write")
 		case !done && when == simdisk.Done && !would.equal(w.content):
-			w.t.Fatal("a write that was done is said to be lost")
+			w.t.Fatal("the observer was not notified of a durable write")
 		}
 		w.reopen(told, would)
 		return

@@ -13,7 +13,7 @@ import (
 	"phonond/scripts/harness/simdisk"
 )
 
-// forKinds runs a test in a bubble for each kind of store.
+// forKinds runs test in a synctest bubble for each kind of store.
 func forKinds(t *testing.T, test func(t *testing.T, w *writer)) {
 	for _, kind := range kinds {
 		t.Run(string(kind), func(t *testing.T) {
@@ -22,9 +22,8 @@ func forKinds(t *testing.T, test func(t *testing.T, w *writer)) {
 	}
 }
 
-// TestFailedWrites: whether a failed write was executed shows only after the next start. What is
-// found then has to stay, even if it is not on the disk yet: after a failed sync, the memory of the
-// system has data that no later sync writes.
+// Whether a failed write took effect shows only after a restart. What is visible then must survive a later
+// crash, although after a failed fsync the page cache holds data that no later fsync writes.
 func TestFailedWrites(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		done := map[bool]int{}
@@ -38,7 +37,7 @@ func TestFailedWrites(t *testing.T) {
 			told := w.told.all()
 			would, err := w.step()
 			if err == nil && !would.equal(w.content) || err != nil && !errors.Is(err, syscall.EIO) {
-				t.Fatalf("the disk is broken, and a write says %v", err)
+				t.Fatalf("write to a failing disk = %v, want EIO", err)
 			}
 			w.disk.Fail(nil)
 			w.storage.Closer.Close()
@@ -48,12 +47,12 @@ func TestFailedWrites(t *testing.T) {
 			w.reopen(w.told.all(), w.content)
 		}
 		if done[true] == 0 || done[false] == 0 {
-			t.Errorf("of the writes that failed, done or not: %v", done)
+			t.Errorf("failed writes by whether they took effect = %v, want both cases", done)
 		}
 	})
 }
 
-// TestFullDisk: a write that fails for lack of space leaves all acknowledged data.
+// A write that fails with ENOSPC does not damage acknowledged data.
 func TestFullDisk(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		for range 60 {
@@ -64,20 +63,20 @@ func TestFullDisk(t *testing.T) {
 			}
 			w.disk.Fill(true)
 			if free, all := w.disk.Free(); free != 0 || all == 0 {
-				t.Fatalf("%d of %d bytes are free", free, all)
+				t.Fatalf("Free() = %d, %d on a full disk, want no free bytes", free, all)
 			}
 			var err error
 			var would content
 			told := 0
 			for n := 0; err == nil; n++ {
 				if n == 1000 {
-					t.Fatal("1000 writes find room on a full disk")
+					t.Fatal("1000 writes succeeded on a full disk")
 				}
 				told = w.told.all()
 				would, err = w.step()
 			}
 			if !errors.Is(err, syscall.ENOSPC) {
-				t.Fatalf("the disk is full, and a write says %v", err)
+				t.Fatalf("write to a full disk = %v, want ENOSPC", err)
 			}
 			if w.rng.IntN(2) == 0 {
 				w.disk.Crash()
@@ -86,14 +85,14 @@ func TestFullDisk(t *testing.T) {
 			}
 			w.disk.Fill(false)
 			if free, _ := w.disk.Free(); free == 0 {
-				t.Fatal("no byte is free")
+				t.Fatal("Free() reports no space after Fill(false)")
 			}
 			w.reopen(told, would)
 		}
 	})
 }
 
-// TestStalledWritesWait: writes wait until the disk answers, or fail for good.
+// A stalled write blocks until the disk resumes, or fails when its storage is lost.
 func TestStalledWritesWait(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		for name, tc := range map[string]struct {
@@ -113,22 +112,22 @@ func TestStalledWritesWait(t *testing.T) {
 			time.Sleep(time.Hour)
 			select {
 			case err := <-outcome:
-				t.Fatalf("%s: before it, the write returned %v", name, err)
+				t.Fatalf("%s: the stalled write returned early with %v", name, err)
 			default:
 			}
 			if last, err := w.storage.Logs.LastIndex(); last != before || err != nil {
-				t.Fatalf("%s: before it, the last entry is %d, %v", name, last, err)
+				t.Fatalf("%s: LastIndex() during the stall = %d, %v, want it unchanged", name, last, err)
 			}
 			tc.end()
 			if err := <-outcome; !errors.Is(err, tc.want) {
-				t.Errorf("%s: the write returns %v", name, err)
+				t.Errorf("%s: write = %v, want %v", name, err, tc.want)
 			}
 			w.disk.Resume()
 			w.storage.Closer.Close()
 			w.open()
 			last, err := w.storage.Logs.LastIndex()
 			if want := before + 1; err != nil || (last == want) != (tc.want == nil) {
-				t.Errorf("%s: the last entry is %d, %v", name, last, err)
+				t.Errorf("%s: wrong LastIndex() after reopening: %d, %v", name, last, err)
 			}
 			w.content.last = last
 		}
@@ -148,7 +147,7 @@ func TestSlowWrites(t *testing.T) {
 			shortest, longest = min(shortest, took), max(longest, took)
 		}
 		if shortest < time.Second || longest > 3*time.Second || longest-shortest < time.Second {
-			t.Errorf("writes took between %v and %v", shortest, longest)
+			t.Errorf("writes took %v to %v, want a spread over 1s to 3s", shortest, longest)
 		}
 		w.disk.Slow(0, 0)
 		began := time.Now()
@@ -158,8 +157,7 @@ func TestSlowWrites(t *testing.T) {
 	})
 }
 
-// TestNothingIsDoneAfterACrash: after a power failure the goroutines of a node run on for a while.
-// They must not change the disk.
+// A node's goroutines keep running for a while after a power failure. They must not change the disk.
 func TestNothingIsDoneAfterACrash(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		for w.content.last < 20 || len(w.content.snapshots) == 0 {
@@ -207,17 +205,17 @@ func TestNothingIsDoneAfterACrash(t *testing.T) {
 			"Cancel":      sink.Cancel,
 		} {
 			if err := use(); !errors.Is(err, simdisk.ErrGone) {
-				t.Errorf("%s of a storage that is gone returns %v", name, err)
+				t.Errorf("%s after a crash = %v, want ErrGone", name, err)
 			}
 		}
 		if err := errors.Join(source.Close(), old.Closer.Close()); err != nil {
-			t.Errorf("closing what is gone: %v", err)
+			t.Errorf("Close after a crash: %v", err)
 		}
 		w.check()
 	})
 }
 
-// TestPowerFailsForAllGroups: a power failure affects all groups of the node at the same time.
+// A power failure affects all groups of the node at the same instant.
 func TestPowerFailsForAllGroups(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		other, err := w.disk.Storage("h")
@@ -225,7 +223,7 @@ func TestPowerFailsForAllGroups(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := w.disk.Storage("h"); !errors.Is(err, simdisk.ErrInUse) {
-			t.Errorf("a second storage of a group: %v", err)
+			t.Errorf("second Storage for one group = %v, want ErrInUse", err)
 		}
 		if err := other.Logs.StoreLog(&raft.Log{Index: 7, Data: []byte("kept")}); err != nil {
 			t.Fatal(err)
@@ -233,10 +231,10 @@ func TestPowerFailsForAllGroups(t *testing.T) {
 		ended := make(chan error)
 		w.disk.Arm(1, simdisk.Lost, func() { ended <- errors.Join(w.storage.Closer.Close(), other.Closer.Close()) })
 		if err := other.Logs.StoreLog(&raft.Log{Index: 8}); !errors.Is(err, simdisk.ErrGone) {
-			t.Fatalf("the write at which the power fails: %v", err)
+			t.Fatalf("armed write = %v, want ErrGone", err)
 		}
 		if err := w.storage.Logs.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, simdisk.ErrGone) {
-			t.Errorf("a write of another group: %v", err)
+			t.Errorf("write to another group = %v, want ErrGone", err)
 		}
 		if err := <-ended; err != nil {
 			t.Error(err)
@@ -246,15 +244,15 @@ func TestPowerFailsForAllGroups(t *testing.T) {
 		}
 		var l raft.Log
 		if err := other.Logs.GetLog(7, &l); err != nil || string(l.Data) != "kept" {
-			t.Errorf("what was stored before: %q, %v", l.Data, err)
+			t.Errorf("entry written before the crash = %q, %v, want \"kept\"", l.Data, err)
 		}
 		if last, err := other.Logs.LastIndex(); err != nil || last != 7 {
-			t.Errorf("the last entry is %d, %v", last, err)
+			t.Errorf("LastIndex() = %d, %v, want 7", last, err)
 		}
 	})
 }
 
-// TestSameSeedSameDisk: only rng decides what a power failure leaves.
+// Only the seed decides what survives a power failure.
 func TestSameSeedSameDisk(t *testing.T) {
 	for _, kind := range kinds {
 		var all []string
@@ -268,12 +266,12 @@ func TestSameSeedSameDisk(t *testing.T) {
 			})
 		}
 		if all[0] != all[1] {
-			t.Errorf("%s: once\n%s\nand once\n%s", kind, all[0], all[1])
+			t.Errorf("%s: two runs with one seed differ:\n%s\n%s", kind, all[0], all[1])
 		}
 	}
 }
 
-// BenchmarkStart measures a start, one write, and a power failure during the next one.
+// BenchmarkStart measures opening a storage, one write, and a power failure during the next.
 func BenchmarkStart(b *testing.B) {
 	for _, kind := range kinds {
 		b.Run(string(kind), func(b *testing.B) {

@@ -13,30 +13,30 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// files is a directory of files in memory for raft-wal, with the data that raft-wal keeps beside
-// its segments. It knows what would survive a power failure.
+// files is an in-memory directory for raft-wal, including its metadata store. It tracks what would survive a
+// power failure.
 type files struct {
 	mu    sync.Mutex
 	names map[string]*file // the files as the process sees them
-	known map[string]*file // the files whose names are on the disk
-	// Both are replaced as a whole by writes that are durable at once.
+	known map[string]*file // the files whose directory entries are durable
+	// Each write replaces list or stable atomically and durably.
 	list   types.PersistentState
 	stable map[string][]byte
 
 	full   bool
 	fault  error // the error that every sync returns, or nil
 	gone   bool
-	states []*files // copies of the state before the last write, and after each step of it
+	states []*files // copies of the state before the interrupted write and after each of its steps
 }
 
 // file is the content of a file.
 type file struct {
 	data  []byte         // the data written so far; zeros follow up to size
 	size  int64          // the allocated size
-	disk  int64          // the size on the disk
-	dirty map[int][]byte // sectors written since the last sync, with their content on the disk
-	// unsynced has sectors whose sync has failed, with their content on the disk. As on Linux,
-	// reads return the written data, but no later sync writes it.
+	disk  int64          // the durable size
+	dirty map[int][]byte // sectors written since the last sync, with their durable content
+	// unsynced holds sectors whose sync has failed, with their durable content. As on Linux, reads return the
+	// new data, but no later sync writes it.
 	unsynced map[int][]byte
 }
 
@@ -60,14 +60,14 @@ func (fs *files) fill(on bool) {
 	fs.full = on
 }
 
-// fail makes every sync fail; nil ends that.
+// fail makes every sync fail with err, until it is called with nil.
 func (fs *files) fail(err error) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	fs.fault = err
 }
 
-// record keeps a copy of the state now, and after every later step.
+// record starts keeping copies of the state: the current one, and one after each change.
 func (fs *files) record() {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -103,8 +103,8 @@ func (fs *files) clone() *files {
 	return c
 }
 
-// afterCrash changes fs to what a power failure leaves. fs must not be in use. If a name was
-// created or removed and not synced, either state is possible.
+// afterCrash reduces fs, which must not be in use, to what survives a power failure. An unsynced create or
+// delete may or may not survive.
 func (fs *files) afterCrash(rng *rand.Rand) *files {
 	left := map[string]*file{}
 	all := maps.Clone(fs.names)
@@ -142,13 +142,13 @@ func (f *file) lose(rng *rand.Rand) {
 	f.synced()
 }
 
-// revert restores the content that a sector has on the disk.
+// revert restores the durable content of sector i.
 func (f *file) revert(i int, old []byte) {
 	at := f.data[i*sector : min((i+1)*sector, len(f.data))]
 	clear(at[copy(at, old):])
 }
 
-// syncFailed marks the sectors whose sync has failed: no later sync writes them.
+// syncFailed marks the dirty sectors so that no later sync writes them.
 func (f *file) syncFailed() {
 	if f.unsynced == nil {
 		f.unsynced = map[int][]byte{}
@@ -178,7 +178,7 @@ func (f *file) writeAt(b []byte, at int) {
 	f.size = max(f.size, int64(len(f.data)))
 }
 
-// types.VFS; there is one directory.
+// The following methods implement types.VFS for a single directory.
 
 func (fs *files) ListDir(string) (names []string, err error) {
 	err = fs.do(func() error {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestTornBolt: pages are on the disk before the meta page that refers to them.
+// A meta page is never durable before the pages that it refers to.
 func TestTornBolt(t *testing.T) {
 	const page = 4096
 	rng := rand.New(rand.NewPCG(1, 0))
@@ -18,7 +18,7 @@ func TestTornBolt(t *testing.T) {
 	for range 3000 {
 		before := bytes.Repeat([]byte{1}, page*(4+rng.IntN(3)))
 		after := bytes.Repeat([]byte{1}, max(len(before), page*(4+rng.IntN(4))))
-		var changed []int // the sectors of these pages
+		var changed []int // the sectors that the transaction changes
 		for i := 2 * page / sector; i < len(after)/sector; i++ {
 			if i*sector >= len(before) || rng.IntN(2) == 0 {
 				changed = append(changed, i)
@@ -29,7 +29,7 @@ func TestTornBolt(t *testing.T) {
 		fill(after, meta, 2)
 		image := tornBolt(before, after, page, rng)
 		if len(image) != len(before) && len(image) != len(after) {
-			t.Fatalf("%d bytes of %d or %d", len(image), len(before), len(after))
+			t.Fatalf("image has %d bytes, want %d or %d", len(image), len(before), len(after))
 		}
 		there := 0
 		for i := range len(image) / sector {
@@ -46,7 +46,7 @@ func TestTornBolt(t *testing.T) {
 		}
 		switch isNew := image[meta*sector] == 2; {
 		case isNew && (there < len(changed) || len(image) < len(after)):
-			t.Fatalf("the meta page is there, and of the pages %d of %d", there, len(changed))
+			t.Fatalf("the meta page is new, but only %d of %d data sectors are", there, len(changed))
 		case isNew:
 			seen["done"]++
 		case there == len(changed):
@@ -60,7 +60,7 @@ func TestTornBolt(t *testing.T) {
 		}
 	}
 	if len(seen) < 5 {
-		t.Errorf("only %v", seen)
+		t.Errorf("got crash stages %v, want all 5", seen)
 	}
 }
 
@@ -68,15 +68,15 @@ func fill(b []byte, i int, with byte) {
 	copy(b[i*sector:(i+1)*sector], bytes.Repeat([]byte{with}, sector))
 }
 
-// TestFilesAfterACrash: synced sectors are on the disk, others have their old or new content. The
-// name of a file is on the disk once the file was synced.
+// Synced sectors survive, and others have their old or new content. A file's directory entry survives once the
+// file was synced.
 func TestFilesAfterACrash(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 0))
 	type sectors map[int]byte
 	lost, kept, nameless := 0, 0, 0
 	for range 300 {
 		fs := newFiles()
-		now, disk := map[string]sectors{}, map[string]sectors{} // of the files whose names are on the disk
+		now, disk := map[string]sectors{}, map[string]sectors{} // disk has only the files whose directory entries are durable
 		for range 40 {
 			name := fmt.Sprint(rng.IntN(3))
 			f, err := fs.OpenWriter("", name)
@@ -98,7 +98,7 @@ func TestFilesAfterACrash(t *testing.T) {
 					t.Fatal(err)
 				}
 				disk[name] = maps.Clone(now[name])
-			default: // synced, and with it the names of the other files
+			default: // a delete syncs the directory, and with it the other files' entries
 				if err := fs.Delete("", name); err != nil {
 					t.Fatal(err)
 				}
@@ -114,7 +114,7 @@ func TestFilesAfterACrash(t *testing.T) {
 		states := fs.end()
 		left := states[len(states)-1].afterCrash(rng)
 		if _, err := fs.ListDir(""); err != ErrGone {
-			t.Fatalf("what was open says %v", err)
+			t.Fatalf("ListDir on the crashed file system = %v, want ErrGone", err)
 		}
 		names, err := left.ListDir("")
 		if err != nil {
@@ -122,7 +122,7 @@ func TestFilesAfterACrash(t *testing.T) {
 		}
 		for name := range disk {
 			if !slices.Contains(names, name) {
-				t.Fatalf("%s is gone", name)
+				t.Fatalf("synced file %s did not survive", name)
 			}
 		}
 		for name := range now {
@@ -132,7 +132,7 @@ func TestFilesAfterACrash(t *testing.T) {
 		}
 		for _, name := range names {
 			if now[name] == nil {
-				t.Fatalf("%s is there", name)
+				t.Fatalf("deleted file %s reappeared", name)
 			}
 			f, err := left.OpenReader("", name)
 			if err != nil {
@@ -146,7 +146,7 @@ func TestFilesAfterACrash(t *testing.T) {
 			for i := range 6 {
 				got, old, last := b[i*sector], disk[name][i], now[name][i]
 				if !bytes.Equal(b[i*sector:(i+1)*sector], bytes.Repeat([]byte{got}, sector)) || got != old && got != last {
-					t.Fatalf("%s, sector %d: there is %d, want %d or %d", name, i, got, old, last)
+					t.Fatalf("%s, sector %d: got %d, want %d or %d", name, i, got, old, last)
 				}
 				if old != last && got == old {
 					lost++
@@ -157,6 +157,6 @@ func TestFilesAfterACrash(t *testing.T) {
 		}
 	}
 	if lost == 0 || kept == 0 || nameless == 0 {
-		t.Errorf("of what was not synced %d sectors were lost, %d kept, and %d files", lost, kept, nameless)
+		t.Errorf("unsynced data: %d sectors lost, %d kept, %d files lost; want some of each", lost, kept, nameless)
 	}
 }

@@ -6,27 +6,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Observer is notified of every write that is durably on the disk. This includes writes during
-// which the power failed, and writes that returned an error but were executed.
+// Observer is notified of every durable write. That includes writes that survived a power failure, and writes
+// that returned an error but took effect.
 //
-// The calls come in the order of the writes, before the writer gets its reply and while the disk is
-// locked. So they must be quick, and must not use the disk. If a write failed in the store itself,
-// its call comes when the storage is opened again. Changes that are made by opening a storage are
-// not reported.
+// Calls are made in write order, before the write returns and with the disk locked, so they must be quick and
+// must not use the disk. A write that failed inside the store is reported when the storage is reopened. Changes
+// made by opening a storage are not reported.
 type Observer interface {
-	// Stored: entries were appended. They belong to raft and must not be changed.
+	// LogsStored reports appended entries. They belong to raft and must not be modified.
 	Stored(group string, logs []*raft.Log)
-	// Deleted: the entries with the indices from from to to were deleted, if there were any.
+	// LogsDeleted reports that any entries in the inclusive index range were deleted.
 	Deleted(group string, from, to uint64)
-	// Termed: the replica has stored a new term.
+	// TermStored reports the replica's new current term.
 	Termed(group string, term uint64)
-	// Voted: the replica votes for a candidate in a term.
+	// VoteStored reports the replica's vote for candidate in term.
 	Voted(group string, term uint64, candidate []byte)
-	// Kept: a snapshot of the state after the entry at an index is complete.
+	// SnapshotStored reports a complete snapshot up to the entry at index.
 	Kept(group string, index, term uint64)
 }
 
-// nobody is an observer that does nothing.
+// nopObserver is an observer that does nothing.
 type nobody struct{}
 
 func (nobody) Stored(string, []*raft.Log)     {}
@@ -39,13 +38,13 @@ func (nobody) Kept(string, uint64, uint64)    {}
 const (
 	keyTerm = "CurrentTerm"
 	keyVote = "PhononVote" // eight bytes of term, then the candidate
-	// Raft itself uses two keys for a vote; package group combines them. What the two keys have
-	// between one write and the other counts as a vote.
+	// Raft stores a vote under two keys, which package raftshim combines into one. If they are written
+	// separately, their values between the two writes count as a vote.
 	keyVoteTerm = "LastVoteTerm"
 	keyVoteCand = "LastVoteCand"
 )
 
-// tellSet notifies an observer of a key that was set.
+// notifySet notifies o of a Set.
 func (v *volume) tellSet(o Observer, key, value []byte) {
 	switch string(key) {
 	case keyVote:
@@ -58,7 +57,7 @@ func (v *volume) tellSet(o Observer, key, value []byte) {
 	}
 }
 
-// tellSetUint64 notifies an observer of a key that was set to a number.
+// notifySetUint64 notifies o of a SetUint64.
 func (v *volume) tellSetUint64(o Observer, key []byte, n uint64) {
 	switch string(key) {
 	case keyTerm:

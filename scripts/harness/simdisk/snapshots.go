@@ -108,7 +108,7 @@ func (s *sink) Close() error {
 	return err
 }
 
-// Cancel removes the snapshot, unless its files already belong to the next start.
+// Cancel removes the snapshot, unless the storage was lost and the files belong to its successor.
 func (s *sink) Cancel() error {
 	d := s.h.volume.disk
 	d.mu.Lock()
@@ -120,8 +120,8 @@ func (s *sink) Cancel() error {
 	return s.SnapshotSink.Cancel()
 }
 
-// abandon closes the files and keeps them. Cancel is the only way to close them, and removes the
-// directory, so the directory is renamed first.
+// abandon closes the files without removing them. Only Cancel closes them, and it removes the directory, so the
+// directory is renamed first.
 func (s *sink) abandon() {
 	dir := filepath.Join(s.h.volume.snapshots.dir, s.ID())
 	os.Rename(dir+unfinished, dir+"-left"+unfinished)
@@ -131,7 +131,7 @@ func (s *sink) abandon() {
 // snapshotFiles is the directory of snapshots.
 type snapshotFiles struct {
 	dir    string
-	before string // a copy of the directory before the last write; "" if the last write was not to this directory
+	before string // a copy of the directory before the interrupted write; "" if that write was elsewhere
 }
 
 func (f *snapshotFiles) begin() {
@@ -156,8 +156,8 @@ func (f *snapshotFiles) crash(rng *rand.Rand, when Tear) {
 	must(tear(f.dir, rng))
 }
 
-// merge copies files from another directory: all, or some of those that are missing. An unfinished
-// snapshot is copied as a whole.
+// merge hard-links the files of from into to. With a random source it links only a random subset, and skips
+// unfinished snapshots.
 func merge(to, from string, some *rand.Rand) error {
 	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -178,7 +178,7 @@ func merge(to, from string, some *rand.Rand) error {
 	})
 }
 
-// tear shortens files that were not synced, which are those of unfinished snapshots.
+// tear truncates the files of unfinished snapshots, which have not been synced.
 func tear(dir string, rng *rand.Rand) error {
 	states, err := filepath.Glob(filepath.Join(dir, "*"+unfinished, stateFile))
 	if err != nil {
@@ -196,7 +196,7 @@ func tear(dir string, rng *rand.Rand) error {
 	return nil
 }
 
-// must panics if an operation on the files of this machine fails.
+// must panics on an error from the real file system.
 func must(err error) {
 	if err != nil {
 		panic("simdisk: " + err.Error())

@@ -12,25 +12,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// part is the part of a volume that one write changes.
+// part is the part of a volume that a write changes: the log store or the snapshots.
 type part interface {
-	// begin is called before the last write before a crash.
+	// begin is called before the write that a power failure interrupts.
 	begin()
-	// crash changes the part to what a power failure leaves. Without a call of begin, the power
-	// fails between two writes.
+	// crash reduces the part to what survives a power failure. Without a call of begin, the power fails between
+	// two writes.
 	crash(rng *rand.Rand, when Tear)
 }
 
-// medium is the place where a store keeps log and votes.
+// medium holds the log and the votes of a store.
 type medium interface {
-	// crash is called before the store is closed. Closing then changes nothing more.
+	// crash is called before the store is closed, and closing it has no further effect.
 	part
 	path() string
-	// open opens the store, and the snapshots beside it.
+	// open opens the log store and the snapshot store.
 	open() (*storage.Storage, error)
 	// fill sets whether the disk is full.
 	fill(on bool)
-	// fail makes every sync fail, if the store syncs by itself; nil ends that.
+	// fail makes the store's own syncs fail with err, until it is called with nil.
 	fail(err error)
 }
 
@@ -41,13 +41,13 @@ type volume struct {
 	log       medium
 	snapshots *snapshotFiles
 	open      *handle  // nil if the volume is not open
-	unsure    []change // writes that failed in the store; it is unknown how much of them was done
-	// halves has the content of the two keys for a vote.
+	unsure    []change // writes that failed inside the store, with unknown effect
+	// splitVote holds the values of raft's two keys for a vote.
 	halves struct {
 		term      uint64
 		candidate []byte
 	}
-	// room is the probability that an append needs more space from the file system.
+	// growProb is the probability that an append needs more space from the file system.
 	room float64
 }
 
@@ -58,15 +58,15 @@ func newVolume(d *Disk, name string) (*volume, error) {
 	case Bolt:
 		v.log, v.room = &boltFile{dir: dir}, 1
 	case WAL:
-		v.log = newSegments(dir) // allocates space in advance, and returns an error by itself if it cannot
+		v.log = newSegments(dir) // preallocates, and reports ENOSPC itself
 	default:
-		return nil, fmt.Errorf("simdisk: no such kind of store: %q", d.kind)
+		return nil, fmt.Errorf("simdisk: unknown store kind %q", d.kind)
 	}
 	v.log.fill(d.full)
 	return v, nil
 }
 
-// handOut opens the volume.
+// openStorage opens the volume.
 func (v *volume) handOut() (*storage.Storage, error) {
 	if v.open != nil {
 		return nil, fmt.Errorf("%s: %w", v.group, ErrInUse)
@@ -86,7 +86,7 @@ func (v *volume) handOut() (*storage.Storage, error) {
 	return &storage.Storage{Path: s.Path, Logs: h, Stable: h, Snapshots: snapshots{h}, Closer: h}, nil
 }
 
-// close ends what is open. The disk is locked.
+// close closes the open handle, if any. The disk's mutex must be held.
 func (v *volume) close() error {
 	h := v.open
 	if h == nil {
@@ -102,8 +102,7 @@ func (v *volume) close() error {
 	return h.Storage.Closer.Close()
 }
 
-// crashAgain opens the volume, and lets the power fail while the store repairs what it finds. The
-// volume must not be open.
+// crashAgain opens the volume and fails the power while the store recovers. The volume must be closed.
 func (v *volume) crashAgain(rng *rand.Rand) {
 	v.log.begin()
 	s, err := v.log.open()
@@ -113,7 +112,7 @@ func (v *volume) crashAgain(rng *rand.Rand) {
 	}
 }
 
-// has reports whether a change is on the volume. The volume must not be open.
+// has reports whether change c is on the volume, which must be closed.
 func (v *volume) has(c change) bool {
 	v.log.fill(false) // a full disk makes no difference here
 	defer func() { v.log.fill(v.disk.full) }()
@@ -125,13 +124,13 @@ func (v *volume) has(c change) bool {
 	return c.done(s)
 }
 
-// maybe is the probability that a small write needs more space. The stores never overwrite data,
-// but use free space of their files again.
+// smallGrowProb is the probability that a small write needs more space. The stores never overwrite live data,
+// but reuse free space in their files.
 const maybe = 0.5
 
-// handle is an open volume: from Storage to Close, or to a crash.
+// handle is an open volume. It is valid from Storage until Close or a crash.
 type handle struct {
-	*storage.Storage // the storage below
+	*storage.Storage // the underlying storage
 	volume           *volume
 	over             chan struct{} // closed when the handle is unusable
 	reading          sync.RWMutex  // held by readers, so that the store is not closed meanwhile
@@ -147,7 +146,7 @@ func (h *handle) gone() bool {
 	}
 }
 
-// Close ends the use of the storage, as the end of the process does.
+// Close closes the storage, as a process exit does.
 func (h *handle) Close() error {
 	d := h.volume.disk
 	d.mu.Lock()
@@ -158,7 +157,7 @@ func (h *handle) Close() error {
 	return h.volume.close()
 }
 
-// read calls a reading function, unless the storage is unusable.
+// read calls f, unless the handle has become unusable.
 func read[T any](h *handle, f func() (T, error)) (v T, err error) {
 	h.reading.RLock()
 	defer h.reading.RUnlock()

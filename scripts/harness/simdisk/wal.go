@@ -13,12 +13,12 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// segmentSize is the size of raft-wal's segments, in bytes. It is so small that a short simulation
-// fills many.
+// segmentSize is the size of raft-wal's segments, in bytes. It is small so that a short simulation rotates them
+// often.
 const segmentSize = 16 << 10
 
-// segments is a raft-wal store on a file system in memory. Beside its segments, raft-wal keeps some
-// data in a bbolt file, in transactions; here that data is kept as a whole.
+// segments is a raft-wal store on an in-memory file system. raft-wal keeps its metadata in a transactional
+// bbolt file; here the metadata is replaced atomically.
 type segments struct {
 	dir string
 	fs  *files
@@ -50,9 +50,8 @@ func (s *segments) open() (*storage.Storage, error) {
 	return &storage.Storage{Path: s.dir, Logs: settled{w}, Stable: w, Snapshots: kept, Closer: w}, nil
 }
 
-// settled is a log whose writes return only when raft-wal has changed to a new segment, if it has
-// to. Otherwise raft-wal does so on a goroutine of its own, and runs with the same seed would
-// differ.
+// syncRotation is a log whose writes wait for any segment rotation that they trigger. raft-wal rotates in a
+// background goroutine, which would make runs with the same seed differ.
 type settled struct{ *storage.WAL }
 
 func (s settled) StoreLogs(logs []*raft.Log) error {
@@ -67,8 +66,8 @@ func (s settled) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}
 
 func (s *segments) begin() { s.fs.record() }
 
-// crash replaces the file system by another one. The old one refuses everything, because raft-wal
-// may still be working in the background.
+// crash replaces the file system by a crash image. The old one fails all operations, because raft-wal may still
+// be using it in the background.
 func (s *segments) crash(rng *rand.Rand, when Tear) {
 	states := s.fs.end()
 	left := states[len(states)-1]

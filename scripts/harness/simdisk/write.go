@@ -13,12 +13,12 @@ type change struct {
 	on   part                        // the part of the volume that it changes
 	room float64                     // the probability that it needs more space from the file system
 	do   func() error                //
-	half func()                      // leaves what a failed write leaves, instead of do; may be nil
-	done func(*storage.Storage) bool // whether it is in the storage that was opened after a power failure
-	tell func(Observer)              // notifies the observer of it
+	half func()                      // if not nil, called instead of do to leave a partial write
+	done func(*storage.Storage) bool // reports whether it is in a reopened storage
+	tell func(Observer)              // notifies the observer
 }
 
-// write executes one write in the current state of the disk.
+// write executes a write, subject to the disk's current faults.
 func (d *Disk) write(h *handle, c change) error {
 	if err := d.wait(h); err != nil {
 		return err
@@ -54,8 +54,8 @@ func (d *Disk) write(h *handle, c change) error {
 	return err
 }
 
-// wait waits until the disk can execute a write. It returns ErrGone if that never happens. No lock
-// is held meanwhile.
+// wait blocks, without holding a lock, while the disk is stalled or slow. It returns ErrGone if the handle
+// becomes unusable.
 func (d *Disk) wait(h *handle) error {
 	for slow := true; ; {
 		d.mu.Lock()
@@ -86,7 +86,7 @@ func (d *Disk) wait(h *handle) error {
 	}
 }
 
-// last executes a write during which the power fails.
+// writeAndCrash executes the write during which the power fails.
 func (d *Disk) last(v *volume, c change) {
 	when, then := d.when, d.then
 	c.on.begin()

@@ -10,8 +10,8 @@ import (
 	"phonond/scripts/harness/simnet/pipe"
 )
 
-// window is how many bytes one direction of a connection holds before the writer has to wait: about
-// as much as the buffers of the kernels on both sides.
+// window is the number of bytes in flight in one direction before the writer blocks. It approximates the kernel
+// buffers of both ends.
 const window = 256 << 10
 
 // conn is one end of a stream.
@@ -23,7 +23,7 @@ type conn struct {
 	closed        bool // guarded by host.net.mu
 }
 
-// newConn returns both ends of a stream over links that are not cut.
+// newConn returns both ends of a new stream.
 func newConn(from, to *Host, local, remote address) (here, there *conn) {
 	forth, back := pipe.New(window), pipe.New(window)
 	here = &conn{host: from, local: local, remote: remote, in: back, out: forth}
@@ -32,10 +32,10 @@ func newConn(from, to *Host, local, remote address) (here, there *conn) {
 	return here, there
 }
 
-// delay returns the time for data from this end to the other.
+// delay returns the one-way delay to the peer.
 func (c *conn) delay() time.Duration { return c.host.net.delay(c.host, c.peer.host) }
 
-// hold stops or continues what c sends, according to the state of its link.
+// hold suspends or resumes what c sends, depending on whether its link is cut.
 func (c *conn) hold() {
 	n := c.host.net
 	c.out.Hold(n.isCut(c.host, c.peer.host), c.delay())
@@ -57,13 +57,13 @@ func (c *conn) Write(b []byte) (int, error) {
 	return n, c.opError("write", err)
 }
 
-// Close sends the data written before, then the end of the stream.
+// Close sends EOF after the data already written.
 func (c *conn) Close() error { return c.end(func() { c.closeLocked(io.EOF) }) }
 
-// CloseWrite does the same, but data from the peer can still be read.
+// CloseWrite is like Close, but data from the peer can still be read.
 func (c *conn) CloseWrite() error { return c.end(func() { c.out.End(io.EOF, c.delay()) }) }
 
-// end calls f with the lock, unless this end is closed.
+// end calls f with the network locked, unless this end is closed.
 func (c *conn) end(f func()) error {
 	n := c.host.net
 	n.mu.Lock()
@@ -85,14 +85,12 @@ func (c *conn) closeLocked(last error) {
 	c.host.net.dropIfClosed(c)
 }
 
-// breakLocked breaks this end as if the network had reset it: reads and writes fail. Its owner
-// still has to close it. The lock is held.
+// breakLocked resets this end, so that reads and writes fail. Its owner must still close it.
 func (c *conn) breakLocked() {
 	c.in.Abort(syscall.ECONNRESET)
 }
 
-// dropIfClosed removes a connection when both ends are closed. Then nobody can wait for a link to
-// heal.
+// dropIfClosed stops tracking a connection once both ends are closed.
 func (n *Network) dropIfClosed(c *conn) {
 	if c.closed && c.peer.closed {
 		delete(n.conns, c)

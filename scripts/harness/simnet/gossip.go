@@ -12,11 +12,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// packetQueue is how many packets may wait for their reader. Any more are lost, as with UDP.
+// packetQueue is the capacity of a port's receive queue. Further packets are dropped, as with UDP.
 const packetQueue = 256
 
-// Gossip opens a port for memberlist. Packets take the latency of the links. On a cut link they are
-// lost, also if it is cut while they are on the way.
+// Gossip opens a port for memberlist. Packets are delayed by the link's latency, and dropped if the link is cut
+// when they are sent or when they arrive.
 func (h *Host) Gossip(port int) (memberlist.NodeAwareTransport, error) {
 	streams, err := h.Listen(net.JoinHostPort("", strconv.Itoa(port)))
 	if err != nil {
@@ -92,7 +92,7 @@ func (t *gossip) WriteToAddress(b []byte, addr memberlist.Address) (time.Time, e
 	return now, nil
 }
 
-// arrive delivers a packet to the host that has the address at this time.
+// arrive delivers a packet to the host that currently has the address.
 func (t *gossip) arrive(p *memberlist.Packet, name string, port int) {
 	n := t.host.net
 	n.mu.Lock()

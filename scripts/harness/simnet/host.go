@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	firstPort = 49152 // the first of the ports that are chosen automatically
-	// backlog is how many connections may wait for Accept. The next dialler has to wait.
+	firstPort = 49152 // the start of the ephemeral port range
+	// backlog is the number of connections that may wait for Accept. Further dials block.
 	backlog = 128
-	// connectTimeout is the time-out of a dial without a deadline, as on Linux.
+	// connectTimeout is the timeout of a dial without a deadline, as on Linux.
 	connectTimeout = 127 * time.Second
 )
 
@@ -38,14 +38,14 @@ var _ transport.Network = (*Host)(nil)
 // Name returns the name of the host.
 func (h *Host) Name() string { return h.name }
 
-// IP returns the address of the host, for callers that need an address and not a name.
+// IP returns the IP address of the host.
 func (h *Host) IP() netip.Addr {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	return h.ip
 }
 
-// Lookup returns the address of a name on the network, as a resolver does.
+// Lookup resolves a host name.
 func (h *Host) Lookup(_ context.Context, name string) ([]netip.Addr, error) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
@@ -87,15 +87,15 @@ func (h *Host) Listen(addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// port returns a free port. There are more than any test opens.
+// port returns a free ephemeral port. No test exhausts them.
 func (h *Host) port() int {
 	for h.nextPort++; h.listeners[h.nextPort] != nil; h.nextPort++ {
 	}
 	return h.nextPort
 }
 
-// Dial opens a stream, which takes one round trip. On a cut link it waits for the link or for the
-// end of ctx. If nothing listens on the port, the connection is refused.
+// Dial opens a stream, which takes one round trip. On a cut link it blocks until the link heals or ctx is done.
+// If nothing listens on the port, it fails with ECONNREFUSED.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, connectTimeout, syscall.ETIMEDOUT)
 	defer cancel()
@@ -124,8 +124,8 @@ func (h *Host) dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 }
 
-// try makes one attempt to connect. If it returns neither a connection nor an error, the next
-// attempt is due when the channel is closed.
+// try makes one connection attempt. If it returns neither a connection nor an error, the caller retries when
+// the channel is closed.
 func (h *Host) try(ctx context.Context, name string, port int) (net.Conn, <-chan struct{}, error) {
 	n := h.net
 	n.mu.Lock()
@@ -168,7 +168,7 @@ func (h *Host) try(ctx context.Context, name string, port int) (net.Conn, <-chan
 	case l.queue <- there:
 		n.conns[here] = struct{}{}
 		return here, nil, nil
-	default: // the backlog is full: the dialler has to try again
+	default: // the backlog is full
 		retry := make(chan struct{})
 		time.AfterFunc(time.Second, func() { close(retry) })
 		return nil, retry, nil
@@ -186,7 +186,7 @@ type listener struct {
 }
 
 func (l *listener) Accept() (net.Conn, error) {
-	// Connections that waited when Close was called are not returned: Close has closed them.
+	// After Close, do not return connections from the backlog: Close has reset them.
 	select {
 	case <-l.done:
 		return nil, l.closedError()
@@ -249,7 +249,7 @@ func splitAddr(addr string) (host string, port int, err error) {
 	}
 	port, err = strconv.Atoi(service)
 	if err != nil || port < 0 || port > 65535 {
-		return "", 0, fmt.Errorf("simnet: %q is not a port", service)
+		return "", 0, fmt.Errorf("simnet: invalid port %q", service)
 	}
 	return host, port, nil
 }

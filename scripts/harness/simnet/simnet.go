@@ -1,10 +1,9 @@
-// Package simnet is a network in memory. A test can cut, delay and heal its links. Hosts listen and
-// dial on it as nodes do on a real network, with streams (mux.Network) and with the packets of
-// memberlist.
+// Package simnet is an in-memory network whose links a test can cut, delay and heal. Hosts listen and dial as
+// on a real network, with streams (transport.Network) and with memberlist packets.
 //
-// It uses no sockets, and takes the time only from package time, so that a whole cluster can run on
-// it in virtual time, inside a testing/synctest bubble. The network must be created inside the
-// bubble, and every connection must be closed before the bubble ends. Only tests use the package.
+// It opens no sockets and reads the time only from package time, so a whole cluster can run on it in virtual
+// time inside a testing/synctest bubble. The network must be created inside the bubble, and every connection
+// must be closed before the bubble ends. Only tests use the package.
 package simnet
 
 import (
@@ -18,8 +17,7 @@ import (
 	"time"
 )
 
-// Network is a set of hosts and the state of the links between them. At first no link is cut, and
-// there is no latency.
+// Network is a set of hosts and the links between them. Initially all links work and have no latency.
 type Network struct {
 	mu      sync.Mutex
 	hosts   map[string]*Host // by name; a crashed host stays in the map until it is started again
@@ -46,8 +44,8 @@ func New() *Network {
 	}
 }
 
-// Host returns the running host with a name, or starts one. After a crash a host keeps its address,
-// unless Move was called.
+// Host returns the running host with that name, or starts it. A host keeps its address across a crash, unless
+// Move was called.
 func (n *Network) Host(name, region string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,9 +75,9 @@ func (n *Network) Move(name string) {
 	}
 }
 
-// Crash stops a host as kill -9 does. Its connections are reset, which the other ends learn when
-// the links allow it. Its listeners are closed, and connections to it are refused until Host starts
-// it again. Every operation on the old host fails at once.
+// Crash stops a host as kill -9 does. Its connections are reset, which peers learn once the link allows. Its
+// listeners are closed, and dials to it are refused until Host restarts it. Every operation on the old Host
+// value fails immediately.
 func (n *Network) Crash(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,19 +102,18 @@ func (n *Network) Crash(name string) {
 	n.change()
 }
 
-// Cut cuts the links between a and b in both directions. Each may be a host or a region, which
-// stands for all of its hosts. Nothing arrives over a cut link, and neither end is notified. Bytes
-// of streams wait for Heal, packets are lost, and a dialler waits until its context ends.
+// Cut partitions a from b in both directions. Each is a host, or a region that stands for all its hosts.
+// Neither end is notified: stream data is held until Heal, packets are dropped, and dials block until their
+// context is done.
 func (n *Network) Cut(a, b string) {
 	n.setCut(true, a, b)
 	n.setCut(true, b, a)
 }
 
-// CutOneWay cuts only the direction from one to the other. No connection can be dialled then,
-// because that needs both.
+// CutOneWay cuts only one direction. Dials block either way, because a handshake needs both.
 func (n *Network) CutOneWay(from, to string) { n.setCut(true, from, to) }
 
-// Isolate cuts a host, or the hosts of a region, off from all others in both directions.
+// Isolate partitions a host, or the hosts of a region, from all others.
 func (n *Network) Isolate(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -132,14 +129,13 @@ func (n *Network) Isolate(name string) {
 	n.holdCut()
 }
 
-// Heal ends the cut between a and b in both directions. Bytes that waited arrive after the latency
-// of the link.
+// Heal restores both directions between a and b. Held data arrives after the link's latency.
 func (n *Network) Heal(a, b string) {
 	n.setCut(false, a, b)
 	n.setCut(false, b, a)
 }
 
-// HealAll ends all cuts.
+// HealAll heals all partitions.
 func (n *Network) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -162,48 +158,45 @@ func (n *Network) setCut(cut bool, from, to string) {
 	n.holdCut()
 }
 
-// Latency sets the round trip between two hosts or regions; each direction takes half of it. A
-// value for two hosts takes precedence over one for their regions. It applies to everything that is
-// sent afterwards.
+// Latency sets the round-trip time between two hosts or regions, split evenly between the directions. A value
+// for hosts overrides one for their regions. It applies to data sent afterwards.
 func (n *Network) Latency(a, b string, rtt time.Duration) {
 	n.Delay(a, b, rtt/2)
 	n.Delay(b, a, rtt/2)
 }
 
-// Delay sets the time for one direction between two hosts or regions, for example to delay only the
-// replies.
+// Delay sets the one-way delay between two hosts or regions, for example to delay only replies.
 func (n *Network) Delay(from, to string, oneWay time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delays[link{from, to}] = oneWay
 }
 
-// NoDelay ends a Delay.
+// NoDelay removes a Delay.
 func (n *Network) NoDelay(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.delays, link{from, to})
 }
 
-// Weather has the usual faults of a network. They apply to everything that is sent between hosts.
-// Streams keep their order, as with TCP; packets do not.
+// Noise describes the jitter, loss and duplication on all links. Streams stay ordered and reliable, as with
+// TCP; packets do not.
 type Weather struct {
 	Rand      *rand.Rand    // the source of random numbers; used under the network's lock
-	Jitter    time.Duration // the largest random addition to each delay
-	Loss      float64       // the share of packets that are lost
-	Duplicate float64       // the share of packets that arrive twice, the second time after another delay
+	Jitter    time.Duration // the maximum random addition to each delay
+	Loss      float64       // the fraction of packets that are dropped
+	Duplicate float64       // the fraction of packets that arrive twice, with independent delays
 }
 
-// SetWeather sets the weather for everything that is sent afterwards.
+// SetNoise sets the noise for data sent afterwards.
 func (n *Network) SetWeather(w Weather) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.weather = w
 }
 
-// Reset breaks all streams between a and b, which may be hosts or regions. Both ends are notified
-// at once, and all data on the way is lost. So a client that waits for a reply does not know
-// whether its request has arrived.
+// Reset resets all streams between a and b, which are hosts or regions. Both ends are notified immediately and
+// data in flight is lost, so a client that waits for a reply cannot tell whether its request arrived.
 func (n *Network) Reset(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -229,12 +222,12 @@ func (n *Network) members(name string) []*Host {
 		}
 	}
 	if members == nil {
-		panic(fmt.Sprintf("simnet: no host and no region is called %q", name))
+		panic(fmt.Sprintf("simnet: unknown host or region %q", name))
 	}
 	return members
 }
 
-// holdCut stops or continues every connection according to the state of its links.
+// holdCut suspends or resumes every connection according to the state of its links.
 func (n *Network) holdCut() {
 	for c := range n.conns {
 		c.hold()
@@ -252,7 +245,7 @@ func (n *Network) change() {
 // isCut reports whether the direction from a to b is cut.
 func (n *Network) isCut(a, b *Host) bool { return n.cut[link{a.name, b.name}] }
 
-// delay returns the time from a to b for one packet or write.
+// delay returns the delay from a to b for one packet or write.
 func (n *Network) delay(a, b *Host) time.Duration {
 	if a == b {
 		return 0
@@ -269,7 +262,7 @@ func (n *Network) delay(a, b *Host) time.Duration {
 	return jitter
 }
 
-// chance returns true with a probability.
+// chance returns true with the given probability.
 func (n *Network) chance(part float64) bool { return part > 0 && n.weather.Rand.Float64() < part }
 
 // find returns the host with an address or name. It may be down.

@@ -16,8 +16,7 @@ import (
 
 const ms = time.Millisecond
 
-// pair is a network of two hosts in two regions, 100 ms apart, with a connection from one to the
-// other.
+// pair is a network of two hosts in two regions with a 100 ms round trip, and a connection between them.
 type pair struct {
 	net    *Network
 	us, eu *Host
@@ -76,7 +75,7 @@ func TestLatency(t *testing.T) {
 		start := time.Now()
 		p := newPair(t)
 		if took := time.Since(start); took != 100*ms {
-			t.Fatalf("dialling took %v, not a round trip", took)
+			t.Fatalf("Dial took %v, want one round trip", took)
 		}
 		send(t, p.dialer, "ping")
 		receive(t, p.server, "ping", 50*ms)
@@ -179,7 +178,7 @@ func TestDialErrors(t *testing.T) {
 			t.Errorf("dial of an unknown name: %v", err)
 		}
 		if _, err := p.eu.Listen("us-1:1"); !errors.Is(err, syscall.EADDRNOTAVAIL) {
-			t.Errorf("listen at another's address: %v", err)
+			t.Errorf("listen on another host's address: %v", err)
 		}
 		if _, err := p.eu.Listen(":7379"); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Errorf("listen twice: %v", err)
@@ -197,7 +196,7 @@ func TestCloseIsSeenAfterTheData(t *testing.T) {
 		}
 		receive(t, p.server, "bye", 50*ms)
 		if _, err := p.server.Read(make([]byte, 1)); err != io.EOF {
-			t.Fatalf("read after the end: %v", err)
+			t.Fatalf("read after the peer closed = %v, want EOF", err)
 		}
 		if _, err := p.server.Write([]byte("x")); !errors.Is(err, syscall.EPIPE) {
 			t.Fatalf("write to a closed peer: %v", err)
@@ -221,7 +220,7 @@ func TestCrashResetsAndRefusesUntilTheHostIsBack(t *testing.T) {
 		}
 		time.Sleep(50 * ms)
 		if _, err := p.dialer.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Fatalf("the other end sees %v", err)
+			t.Fatalf("read by the peer = %v, want ECONNRESET", err)
 		}
 		if _, err := p.us.Dial(t.Context(), "eu-1:7379"); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Fatalf("dial of a crashed host: %v", err)
@@ -253,10 +252,10 @@ func TestMovedHostHasANewAddress(t *testing.T) {
 	n.Crash("a")
 	n.Move("a")
 	if found, err := n.Host("b", "r").Lookup(t.Context(), "a"); err == nil {
-		t.Fatalf("between addresses it lives at %v", found)
+		t.Fatalf("Lookup of a moved host before its restart = %v, want an error", found)
 	}
 	if after := n.Host("a", "r").IP(); after == before || !after.IsValid() {
-		t.Fatalf("moved from %v to %v", before, after)
+		t.Fatalf("address changed from %v to %v, want a new valid one", before, after)
 	}
 }
 
@@ -272,7 +271,7 @@ func TestACutHidesACrash(t *testing.T) {
 		p.dialer.SetReadDeadline(time.Time{})
 		p.net.HealAll()
 		if _, err := p.dialer.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Fatalf("after the heal: %v", err)
+			t.Fatalf("read after the heal = %v, want ECONNRESET", err)
 		}
 	})
 }
@@ -287,7 +286,7 @@ func TestUnacceptedConnectionsAreResetWithTheListener(t *testing.T) {
 		defer c.Close()
 		p.ln.Close()
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Fatalf("read: %v", err)
+			t.Fatalf("read = %v, want ECONNRESET", err)
 		}
 	})
 }
@@ -345,7 +344,7 @@ func TestGossipPackets(t *testing.T) {
 	})
 }
 
-// TestResetBreaksStreams: both ends get an error, and new streams can be opened.
+// Both ends get an error, and new streams can be opened.
 func TestResetBreaksStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
@@ -367,7 +366,7 @@ func TestResetBreaksStreams(t *testing.T) {
 	})
 }
 
-// TestJitterKeepsStreamsInOrder: each write takes another time, but none overtakes another.
+// Each write has a different delay, but none overtakes another.
 func TestJitterKeepsStreamsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
@@ -378,10 +377,10 @@ func TestJitterKeepsStreamsInOrder(t *testing.T) {
 		}
 		b := make([]byte, 10)
 		if _, err := io.ReadFull(p.server, b); err != nil || string(b) != "0123456789" {
-			t.Errorf("%q, %v", b, err)
+			t.Errorf("read %q, %v, want the digits in order", b, err)
 		}
 		if took := time.Since(start); took <= 50*ms || took >= 350*ms {
-			t.Errorf("it took %v", took)
+			t.Errorf("delivery took %v, want between 50ms and 350ms", took)
 		}
 	})
 }

@@ -1,7 +1,7 @@
-// Package pipe is one direction of a connection in memory: the reader gets the written bytes in their
-// order, after a delay. Simulated networks use two pipes for each connection.
+// Package pipe is one direction of an in-memory connection: the reader gets the written bytes in order, after a
+// delay. Package simnet uses two pipes per connection.
 //
-// The package starts no goroutine and opens no socket. Its waits are durable in the sense of
+// The package starts no goroutine and opens no socket. Its waits are durably blocking in the sense of
 // testing/synctest, so tests can use virtual time.
 package pipe
 
@@ -15,17 +15,17 @@ import (
 
 // Pipe is a stream of bytes from one writer to one reader. All methods are safe for concurrent use.
 type Pipe struct {
-	limit int // the highest number of bytes in transit; a Write waits until there is room
+	limit int // the capacity in bytes; Write blocks while it is exhausted
 
 	mu   sync.Mutex
 	wake sync.Cond // signalled after every change that Read or Write may wait for
 
 	chunks []chunk   // in transit, in the order of their arrival
 	size   int       // bytes in chunks
-	latest time.Time // the arrival of the last chunk; no later chunk arrives before that
+	latest time.Time // the arrival time of the last chunk; later chunks never arrive earlier
 	held   bool      // set by Hold: nothing arrives
 
-	end      error     // the error that the reader gets at the end: io.EOF after all bytes, or another error at once
+	end      error     // the reader's final error: io.EOF after all bytes, any other immediately
 	endAt    time.Time // when the reader gets end
 	readErr  error     // set when the reader's end was closed or aborted
 	writeErr error     // set when the writer's end was closed or aborted
@@ -35,13 +35,13 @@ type Pipe struct {
 	writeDeadline deadline
 }
 
-// chunk has the bytes of one Write, or a part of them.
+// chunk holds all or part of the bytes of one Write.
 type chunk struct {
 	at    time.Time // when it arrives
 	bytes []byte
 }
 
-// New makes a pipe for up to limit bytes in transit.
+// New returns a pipe that holds up to limit bytes in transit.
 func New(limit int) *Pipe {
 	p := &Pipe{limit: limit}
 	p.wake.L = &p.mu
@@ -73,8 +73,8 @@ func (p *Pipe) Read(b []byte) (int, error) {
 	}
 }
 
-// Write sends b, which arrives after delay. It waits while the pipe is full, and returns the number of
-// bytes that were sent. Like a network, it accepts and drops bytes for a closed reader.
+// Write sends b, which arrives after delay. It blocks while the pipe is full, and returns the number of bytes
+// sent. Like a network, it accepts and drops bytes for a closed reader.
 func (p *Pipe) Write(b []byte, delay time.Duration) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -129,7 +129,7 @@ func (p *Pipe) Ended() bool {
 // CloseRead closes the reader's end: reads return net.ErrClosed.
 func (p *Pipe) CloseRead() { p.failRead(net.ErrClosed) }
 
-// Abort makes both ends return err at once, as if their process had crashed. Bytes in transit are lost.
+// Abort makes both ends return err immediately. Bytes in transit are lost.
 func (p *Pipe) Abort(err error) {
 	p.failRead(err)
 	p.mu.Lock()
@@ -148,8 +148,8 @@ func (p *Pipe) failRead(err error) {
 	p.wake.Broadcast()
 }
 
-// Hold with true stops all bytes in transit, without an error at either end. Hold with false lets them
-// go on; they arrive after delay at the earliest.
+// Hold suspends or resumes delivery, without an error at either end. After it resumes, bytes arrive no earlier
+// than delay from then.
 func (p *Pipe) Hold(held bool, delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,8 +185,8 @@ func (p *Pipe) setDeadline(d *deadline, t time.Time) {
 	p.wake.Broadcast()
 }
 
-// broadcast is called by timers. It takes the lock, so that it cannot run after a waiter has checked
-// the time and before that waiter waits.
+// broadcast is called by timers. It takes the lock so that it cannot run between a waiter's check of the time
+// and its Wait.
 func (p *Pipe) broadcast() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -222,8 +222,8 @@ func (p *Pipe) put(b []byte, at time.Time) {
 	p.wake.Broadcast()
 }
 
-// dropUnread frees the space of bytes that nobody will read. While the pipe is held, the bytes stay,
-// because the writer cannot know yet that the reader's end is closed.
+// dropUnread discards bytes for a closed reader. While the pipe is held they stay, because the writer cannot
+// have learned of the close.
 func (p *Pipe) dropUnread() {
 	if p.readErr != nil && !p.held {
 		p.chunks, p.size = nil, 0

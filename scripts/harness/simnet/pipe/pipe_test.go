@@ -105,7 +105,7 @@ func TestWriterWaitsWhileFull(t *testing.T) {
 		start := time.Now()
 		write(t, p, "789", 0)
 		if took := time.Since(start); took != time.Second {
-			t.Fatalf("the writer waited for %v", took)
+			t.Fatalf("Write blocked for %v, want 1s", took)
 		}
 	})
 }
@@ -124,7 +124,7 @@ func TestClosedReaderFreesTheWriterUnlessHeld(t *testing.T) {
 		start := time.Now()
 		write(t, p, "into the void", 0)
 		if took := time.Since(start); took != time.Minute {
-			t.Fatalf("the writer learned through a held pipe, after %v", took)
+			t.Fatalf("Write to a held pipe returned after %v, want 1m", took)
 		}
 	})
 }
