@@ -9,38 +9,40 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Caches generates the work of clients that keep what they have read, with CLIENT TRACKING, and of one client that changes
-// these keys. It finds values that a client keeps for too long.
+// CacheWorkload checks client-side caching (CLIENT TRACKING). One client writes keys, and others cache them; a
+// value that stays cached for too long is a violation.
 //
-// A key gets the values 1, 2, 3 and so on. Its last value matters most: if a client does not hear of it, no later change
-// repairs that.
+// Each key gets the values 1, 2, 3 and so on. The last value matters most: if its invalidation is lost, no
+// later write repairs the cache.
 type Caches struct {
 	name string
 	now  func() time.Duration
 
 	mu      sync.Mutex
-	number  int                        // of the current key
+	number  int                        // the index of the current key
 	doubted bool                       // the last write to the current key has an unknown outcome
-	written map[string][]time.Duration // by key, when the write of each value was acknowledged
-	old     []string                   // what clients have kept for too long
+	written map[string][]time.Duration // by key, when each value's write was acknowledged
+	old     []string                   // stale values that clients have cached for too long
 }
 
 const (
-	// cacheValues is how many values a key gets.
+	// cacheValues is the number of values written to each key.
 	cacheValues = 4
-	// forgetWithin is how long a client may keep an old value. After three seconds without news of a group, a node tells its
-	// clients to forget all. But an old leader may not have noticed yet that there is another one, and report no changes.
+	// invalidateWithin is how long a client may cache a stale value. A node that has not heard from a group for
+	// three seconds invalidates all keys, but a deposed leader may keep reporting "no changes" until it notices
+	// its successor.
 	forgetWithin = 6 * time.Second
-	// forgetPause is how long a node may answer before it tells its clients to forget all, if its process was stopped meanwhile.
+	// invalidatePause is how long a node that was paused may reply before it invalidates all keys.
 	forgetPause = time.Second
 )
 
-// NewCaches returns such work. now returns the time since the beginning of the run.
+// NewCacheWorkload returns a workload whose keys start with name. now returns the time since the start of the
+// run.
 func NewCaches(name string, now func() time.Duration) *Caches {
 	return &Caches{name: name, now: now, written: map[string][]time.Duration{}}
 }
 
-// key returns the current key, and the value that it gets next.
+// key returns the current key and its next value.
 func (c *Caches) key() (key string, value int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,10 +50,10 @@ func (c *Caches) key() (key string, value int) {
 	return key, len(c.written[key]) + 1
 }
 
-// Change writes the next value. Only one goroutine may call it.
+// Write writes the next value. Only one goroutine may call it.
 //
-// After a write of unknown outcome, it reads the key instead. If the write has succeeded, this is the time from which on all clients
-// have to hear of it. If not, it may still come later, so that no other write to the key may follow.
+// After a write with an unknown outcome, it reads the key instead. If the write took effect, the time limit for
+// its invalidation starts then. If not, it may still take effect, so the key is never written again.
 func (c *Caches) Change(do func(args ...string) (resp.Value, error)) error {
 	key, value := c.key()
 	args, doubted := cmd("SET", key, strconv.Itoa(value)), c.doubted
@@ -76,14 +78,14 @@ func (c *Caches) Change(do func(args ...string) (resp.Value, error)) error {
 	return err
 }
 
-// Old returns what clients have kept for too long.
+// Violations returns the stale values that clients have cached for too long.
 func (c *Caches) Old() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.old
 }
 
-// A Cache is one client that keeps values. Only one goroutine may use it.
+// A Cache is one caching client. Only one goroutine may use it.
 type Cache struct {
 	c      *Caches
 	tracks bool
@@ -92,15 +94,16 @@ type Cache struct {
 
 type kept struct {
 	value   int
-	overdue time.Duration // when the client first had a reply after forgetWithin, 0 if it had none
+	overdue time.Duration // when the client first got a reply after invalidateWithin had passed, or 0
 }
 
-// Cache returns a client, which begins with a new connection.
+// Cache returns a client with an empty cache, for a new connection.
 func (c *Caches) Cache() *Cache { return &Cache{c: c, kept: map[string]*kept{}} }
 
-// Turn reads the current key. If the client has kept its value, Turn sends a PING instead, to get the messages of the node.
+// Step reads the current key. If the value is cached, it sends PING instead, to receive pending invalidations.
 //
-// do sends a command and reads one value from the connection, and next reads one more. The messages come before the reply.
+// do sends a command and reads one value from the connection; next reads one more. Invalidations precede the
+// reply.
 func (k *Cache) Turn(node string, do func(args ...string) (resp.Value, error), next func() (resp.Value, error)) error {
 	ask := func(args ...string) (v resp.Value, err error) {
 		for v, err = do(args...); err == nil && v.Kind == resp.Push; v, err = next() {
@@ -111,7 +114,7 @@ func (k *Cache) Turn(node string, do func(args ...string) (resp.Value, error), n
 	if !k.tracks {
 		for _, args := range [][]string{{"HELLO", "3"}, {"CLIENT", "TRACKING", "ON"}} {
 			if v, err := ask(args...); err != nil || v.IsError() {
-				return err // the next turn tries again
+				return err // the next step retries
 			}
 		}
 		k.tracks = true
@@ -128,13 +131,13 @@ func (k *Cache) Turn(node string, do func(args ...string) (resp.Value, error), n
 	}
 	k.c.check(node, k.kept, asked)
 	if args[0] == "GET" && !v.IsError() {
-		value, _ := strconv.Atoi(v.Str) // 0 if there is none yet
+		value, _ := strconv.Atoi(v.Str) // 0 if the key does not exist yet
 		k.kept[key] = &kept{value: value}
 	}
 	return nil
 }
 
-// forget removes the keys of an invalidation.
+// invalidate removes the keys named in an invalidation message.
 func (k *Cache) forget(push resp.Value) {
 	keys := push.Elems[1]
 	if keys.Kind == resp.Nil {
@@ -145,7 +148,7 @@ func (k *Cache) forget(push resp.Value) {
 	}
 }
 
-// check looks for values that a client still keeps, after a node has answered a question from a certain time.
+// check reports values that are still cached although node has answered a request sent at asked.
 func (c *Caches) check(node string, list map[string]*kept, asked time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,7 +159,7 @@ func (c *Caches) check(node string, list map[string]*kept, asked time.Duration) 
 		case k.overdue == 0:
 			k.overdue = c.now()
 		case asked > k.overdue+forgetPause:
-			c.old = append(c.old, fmt.Sprintf("%v: a client of node %s still keeps the value %d of %s, which was changed at %v", asked, node, k.value, key, written[k.value]))
+			c.old = append(c.old, fmt.Sprintf("%v: stale cache: a client of node %s still caches value %d of %s, overwritten at %v", asked, node, k.value, key, written[k.value]))
 			delete(list, key)
 		}
 	}

@@ -8,10 +8,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// cacheNode is a node with one client that tracks keys. It forgets to tell the client of some changes.
+// cacheNode is a fake node with one tracking client. It can omit an invalidation.
 type cacheNode struct {
 	values map[string]string
-	silent string // the value whose change is not told
+	silent string // writing this value sends no invalidation
 	pushes []resp.Value
 }
 
@@ -25,7 +25,7 @@ func (n *cacheNode) do(args ...string) (resp.Value, error) {
 			n.pushes = append(n.pushes, resp.Value{Kind: resp.Push, Elems: []resp.Value{resp.Str("invalidate"), resp.Strs(args[1])}})
 		}
 		n.values[args[1]] = args[2]
-		return reply, nil // to another client
+		return reply, nil // the writer is another client
 	}
 	n.pushes = append(n.pushes, reply)
 	return n.next()
@@ -40,8 +40,8 @@ func (n *cacheNode) next() (resp.Value, error) {
 func TestCaches(t *testing.T) {
 	for silent, want := range map[string]string{
 		"":  "",
-		"2": "", // the change to 3 is told in time
-		"4": "9s: a client of node a still keeps the value 3 of k:0, which was changed at 1s",
+		"2": "", // the write of 3 invalidates the key in time
+		"4": "9s: stale cache: a client of node a still caches value 3 of k:0, overwritten at 1s",
 	} {
 		var now time.Duration
 		c := NewCaches("k", func() time.Duration { return now })
@@ -58,14 +58,14 @@ func TestCaches(t *testing.T) {
 			if err := c.Change(node.do); err != nil {
 				t.Fatal(err)
 			}
-			turn() // hears of the change
+			turn() // receives the invalidation
 			turn() // reads the key again
 		}
 		for ; now < 12*time.Second; now += time.Second {
 			turn()
 		}
 		if got := strings.Join(c.Old(), "\n"); got != want {
-			t.Errorf("with the change to %q not told: %q, want %q", silent, got, want)
+			t.Errorf("without an invalidation for value %q: got violations %q, want %q", silent, got, want)
 		}
 	}
 }

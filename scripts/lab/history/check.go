@@ -15,38 +15,37 @@ import (
 	"phonond/redisproto/command"
 )
 
-// CheckOptions say how strictly a history is judged.
+// CheckOptions set the tolerances of [Check].
 type CheckOptions struct {
-	// MaxSteps limits the search in each partition. A search that needs more steps is undecided,
-	// which is a violation, or after a recovery counts against [Searches.Err].
-	// The limit is a number of steps and not a time, so that the verdict does not depend on the
-	// speed of the machine or on virtual time. Default 300,000, which take some seconds and 200 MB
-	// at worst; a usual search takes some hundred.
+	// MaxSteps limits the linearizability search in each partition. A search that exceeds it is undecided,
+	// which is a violation or, after a recovery, counts against [Searches.Err]. The limit is in steps so that
+	// the result does not depend on machine speed or virtual time. The default, 300,000, takes a few seconds
+	// and 200 MB at worst; a typical search takes a few hundred steps.
 	MaxSteps int
-	// MaxDuration is the longest time that an operation may take, 0 for no limit.
+	// MaxDuration is the longest an operation may take; 0 means no limit.
 	MaxDuration time.Duration
-	// Drift is how much faster the clocks of nodes may run than the clock of the history, in parts
-	// per million. Slack is how much earlier a lock may expire beside that. Both are 0 in virtual
-	// time.
+	// Drift is how much faster node clocks may run than the history's clock, in parts per million. Slack is how
+	// much earlier than that a lock may expire. Both are 0 in virtual time.
 	Drift int
 	Slack time.Duration
-	// Healed, if not 0, is the time from which on there are no more faults: locks must then expire,
-	// at most Grace later than promised.
+	// Healed, if not 0, is when the last fault ended. From then on a lock must expire at most Grace after its
+	// TTL.
 	Healed, Grace time.Duration
-	// Well, if not 0, is the time from which on every operation that is sent must be answered.
+	// Stable, if not 0, is the time after which every operation sent must be answered.
 	Well time.Duration
-	// Notice is how long it may take after Well until a waiting client gets an element that is
-	// available, and until a disconnected client gets none any more. Default 2 s.
+	// WakeWithin is how long after Stable a blocked client may wait for an available element, and how long a
+	// disconnected client may still be given one. The default is 2 s.
 	Notice time.Duration
-	// Unheard has the nodes whose link to clients was down. Long after it is up again, TCP may not have told them yet that a client has
-	// disconnected, because it tries that more and more rarely.
+	// LinkDown lists the nodes whose link to clients was down. Because TCP backs off, such a node may learn of
+	// a client's disconnect long after the link is up again.
 	Unheard []string
-	// Opening is how much longer that may take for a lock of a session, whose part may have to be opened first.
+	// SubSessionDelay is added to WakeWithin for a lock with a session, which may first have to open a
+	// sub-session.
 	Opening time.Duration
-	// Recovered has the times at which groups lost their majority before they were recovered. Clients lose the locks and permits
-	// that they had got before.
+	// Recovered lists the times at which groups lost their quorum and were then recovered. Clients lose the
+	// locks and permits granted before such a time.
 	Recovered []time.Duration
-	// Workers is how many partitions are judged at the same time. Default GOMAXPROCS.
+	// Workers is the number of partitions checked concurrently. The default is GOMAXPROCS.
 	Workers int
 }
 
@@ -55,16 +54,16 @@ const (
 	defaultNotice = 2 * time.Second
 )
 
-// Violation is a part of the history that must not happen.
+// Violation is a part of the history that a correct cluster cannot produce.
 type Violation struct {
-	Key  string // the key, or several
+	Key  string // the key or keys involved
 	Why  string // the reason, in one line
 	Text string // the operations that show it
 }
 
 func (v *Violation) String() string { return fmt.Sprintf("%s: %s\n%s", v.Key, v.Why, v.Text) }
 
-// Count has the numbers of operations by outcome.
+// Count counts operations by outcome.
 type Count struct{ Answered, Unknown, Refused int }
 
 // Report is the result of a check.
@@ -72,21 +71,20 @@ type Report struct {
 	Ops, Keys          int
 	Unknowns, Refusals int
 	Kinds              map[string]Count // by command, lower case
-	Longest            time.Duration    // the longest time that an operation took
+	Longest            time.Duration    // the duration of the slowest operation
 	Steps              int              // the steps of all searches
 	MostSteps          int              // the steps of the longest search
-	Elements           int              // how many elements were pushed into queues
-	Swallowed          int              // how many of them were lost with clients that had disconnected
-	Events             int              // how many events REF.MERGE has acknowledged
+	Elements           int              // elements pushed into queues
+	Swallowed          int              // elements that were delivered to clients that had disconnected
+	Events             int              // events acknowledged by REF.MERGE
 	Searches           Searches
 	Violations         []Violation
 }
 
 // ErrViolated is returned when a history has violations.
-var ErrViolated = errors.New("history: violated")
+var ErrViolated = errors.New("history: check failed")
 
-// Err returns nil if all is well, or all violations as an error that wraps
-// [ErrViolated].
+// Err returns an error that wraps [ErrViolated] and lists all violations, or nil if there are none.
 func (r *Report) Err() error {
 	if len(r.Violations) == 0 {
 		return nil
@@ -98,26 +96,26 @@ func (r *Report) Err() error {
 	return fmt.Errorf("%w: %d violations%s", ErrViolated, len(r.Violations), b.String())
 }
 
-// String returns the figures, without the violations.
+// String returns the statistics, without the violations.
 func (r *Report) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d operations on %d keys: %d of unknown outcome, %d refused; the longest took %v; %d violations\n",
+	fmt.Fprintf(&b, "%d operations on %d keys: %d with unknown outcome, %d rejected; the slowest took %v; %d violations\n",
 		r.Ops, r.Keys, r.Unknowns, r.Refusals, r.Longest.Round(time.Millisecond), len(r.Violations))
 	fmt.Fprintln(&b, r.Searches)
 	if r.Elements > 0 {
-		fmt.Fprintf(&b, "%d elements were pushed into queues, of which %d were lost with clients that had disconnected\n", r.Elements, r.Swallowed)
+		fmt.Fprintf(&b, "%d queue elements pushed, %d of them lost to disconnected clients\n", r.Elements, r.Swallowed)
 	}
 	if r.Events > 0 {
 		fmt.Fprintf(&b, "%d events were merged\n", r.Events)
 	}
 	for _, kind := range slices.Sorted(maps.Keys(r.Kinds)) {
 		c := r.Kinds[kind]
-		fmt.Fprintf(&b, "  %-12s %8d answered %6d unknown %6d refused\n", kind, c.Answered, c.Unknown, c.Refused)
+		fmt.Fprintf(&b, "  %-12s %8d answered %6d unknown %6d rejected\n", kind, c.Answered, c.Unknown, c.Refused)
 	}
 	return b.String()
 }
 
-// Check judges a history. The violations are in the order of the first calls on their keys.
+// Check checks a history. Violations are ordered by the first call on their keys.
 func Check(ops []Op, o CheckOptions) Report {
 	if o.MaxSteps == 0 {
 		o.MaxSteps = defaultSteps
@@ -147,12 +145,12 @@ func Check(ops []Op, o CheckOptions) Report {
 	return c.report
 }
 
-// check is one run of Check.
+// checker holds the state of one call of Check.
 type check struct {
 	reader
 	o        CheckOptions
 	sessions map[string]lease
-	mu       sync.Mutex // guards report while partitions are judged
+	mu       sync.Mutex // guards report while partitions are checked
 	report   Report
 }
 
@@ -183,10 +181,11 @@ func (c *check) count(ops []Op) {
 	}
 }
 
-// maxLines is how many operations are listed for one violation.
+// maxLines is the maximum number of operations listed for one violation.
 const maxLines = 60
 
-// single finds operations that are a violation by themselves.
+// checkEachOp reports operations that are violations regardless of order: late, malformed, failed without a
+// fault, or not covered by a model.
 func (c *check) single(ops []Op, left []*Op) {
 	var last time.Duration
 	for i := range ops {
@@ -210,12 +209,12 @@ func (c *check) single(ops []Op, left []*Op) {
 		}
 	}
 	c.list(fmt.Sprintf("not answered within %v", c.o.MaxDuration), late)
-	c.list("the reply is not valid in the Redis protocol", garbled)
-	c.list(fmt.Sprintf("refused or of unknown outcome, although there were no faults since %s", instant(c.o.Well)), denied)
-	c.list("no model has this command, so it cannot be judged", left)
+	c.list("malformed RESP reply", garbled)
+	c.list(fmt.Sprintf("rejected or timed out after the faults ended at %s", instant(c.o.Well)), denied)
+	c.list("cannot be checked: no model supports this command", left)
 }
 
-// patience returns how long an operation asked to wait; endless is true if it set no limit.
+// blockTimeout returns how long op asked to block; endless is true if it set no timeout.
 func (c *check) patience(op *Op) (asked time.Duration, endless bool) {
 	if !c.has(op.Args, command.Blocking) {
 		return 0, false
@@ -224,8 +223,8 @@ func (c *check) patience(op *Op) (asked time.Duration, endless bool) {
 	return time.Duration(max(ms, 0)) * time.Millisecond, ms == 0
 }
 
-// unknownScript reports whether a node did not have the script. That may happen at any time: the
-// client then sends the text.
+// unknownScript reports whether op failed with NOSCRIPT. That is allowed at any time: the client then sends the
+// script's source.
 func unknownScript(op *Op) bool { return strings.HasPrefix(op.Reply.Str, "NOSCRIPT") }
 
 func (c *check) list(why string, ops []*Op) {
@@ -241,7 +240,7 @@ func (c *check) list(why string, ops []*Op) {
 	})
 }
 
-// judgement is the result of judging a partition.
+// partitionResult is the result of checking one partition.
 type judgement struct {
 	steps     int
 	searches  Searches
@@ -263,8 +262,8 @@ func (c *check) judgeAll(parts []*partition) []judgement {
 	return results
 }
 
-// model returns the model for a partition, nil for queues, and a function that reports whether the
-// model has a command.
+// model returns the model for p, or nil for queues, and a function that reports whether the model supports a
+// command.
 func (c *check) model(p *partition) (m model, knows func(args []string) bool) {
 	switch {
 	case p.has(isLock):
@@ -290,12 +289,12 @@ func (c *check) judge(p *partition) judgement {
 	}
 	if op := p.foreign(knows); op != nil {
 		return judgement{violation: &Violation{
-			Key: strings.Join(p.keys, " "), Why: "the model of these keys does not have this operation, so it cannot be judged", Text: op.String() + "\n",
+			Key: strings.Join(p.keys, " "), Why: "cannot be checked: the model for these keys does not support this operation", Text: op.String() + "\n",
 		}}
 	}
 	steps, forgiven := c.o.MaxSteps, slices.ContainsFunc(p.ops, func(op *Op) bool { return op.Forgiven })
 	if forgiven {
-		steps /= 10 // too many operations may have been lost with a region: most searches that are long do not end
+		steps /= 10 // with many possibly lost operations, a long search rarely finishes
 	}
 	ops := c.relevant(p.ops)
 	j := newJudge(m, ops, steps)

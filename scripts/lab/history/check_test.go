@@ -10,10 +10,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// parse reads a history of lines "client call-return COMMAND = reply" with times in ms. A reply is
-// OK, nil, an integer, a word or [a list]; ? is an unknown outcome, ! a refusal. Semicolons
-// separate the commands of EXEC. A call with a number, such as 10#1-20, belongs to the pipeline
-// with that number.
+// parse parses a history with one operation per line: "client call-return COMMAND = reply", with times in ms. A
+// reply is OK, nil, an integer, a word or [a list]; ? is an unknown outcome and ! a rejection. Semicolons
+// separate the commands of EXEC. A call time such as 10#1-20 puts the operation into pipeline 1.
 func parse(t testing.TB, text string) []Op {
 	t.Helper()
 	var ops []Op
@@ -25,7 +24,7 @@ func parse(t testing.TB, text string) []Op {
 		head, reply, ok := strings.Cut(line, " = ")
 		fields := strings.Fields(head)
 		if !ok || len(fields) < 3 {
-			t.Fatalf("line %q", line)
+			t.Fatalf("malformed history line %q", line)
 		}
 		op := Op{Node: "n", Args: fields[2:], Client: number(t, fields[0])}
 		if fields[2] == "EXEC" {
@@ -85,7 +84,7 @@ func replyOf(s string) resp.Value {
 	return resp.Str(strings.Trim(s, `"`))
 }
 
-// TestLocksThatNeverExpire: after the last fault, locks must expire.
+// After the last fault, a lock that outlives its TTL and the grace period is a violation.
 func TestLocksThatNeverExpire(t *testing.T) {
 	text := `
 		1 0-10 SET l a NX PX 100 = OK
@@ -93,17 +92,17 @@ func TestLocksThatNeverExpire(t *testing.T) {
 	o := CheckOptions{Healed: 500 * time.Millisecond, Grace: 50 * time.Millisecond}
 	for at, violations := range map[int]int{600: 0, 650: 0, 651: 1} {
 		if report := Check(parse(t, fmt.Sprintf(text, at)), o); len(report.Violations) != violations {
-			t.Errorf("read at %d: %v", at, report.Err())
+			t.Errorf("read at %d ms: got %v, want %d violations", at, report.Err(), violations)
 		}
 	}
 	late := parse(t, fmt.Sprintf(text, 5000)+`
 		1 4000-4010 EVALSHA `+extendSHA+` 1 l a 900 0 = ?`)
 	if report := Check(late, o); len(report.Violations) != 1 {
-		t.Error("an extension long after the end of the lock was accepted")
+		t.Error("Check accepted an extension long after the lock had expired")
 	}
 }
 
-// TestSlack: small differences between clocks are no violation.
+// A lock may expire early by Drift and Slack, but by no more.
 func TestSlack(t *testing.T) {
 	early := parse(t, `
 		1 0-10 SET l a NX PX 10000 = OK
@@ -120,7 +119,7 @@ func TestSlack(t *testing.T) {
 		{CheckOptions{Drift: 100, Slack: 2 * time.Millisecond}, true},
 	} {
 		if report := Check(early, tt.o); (len(report.Violations) == 0) != tt.good {
-			t.Errorf("%+v: %v", tt.o, report.Err())
+			t.Errorf("Check with %+v = %v, want valid: %t", tt.o, report.Err(), tt.good)
 		}
 	}
 }
@@ -135,34 +134,34 @@ func TestSingleOperations(t *testing.T) {
 	o := CheckOptions{MaxDuration: 11 * time.Second}
 	report := Check(ops, o)
 	if len(report.Violations) != 1 || report.Violations[0].Why != "not answered within 11s" || !strings.Contains(report.Violations[0].Text, "SET j a") {
-		t.Errorf("late: %v", report.Err())
+		t.Errorf("got %v, want one violation for the late SET", report.Err())
 	}
 	if report.Ops != 4 || report.Keys != 2 || report.Unknowns != 2 || report.Kinds["set"] != (Count{1, 2, 0}) {
-		t.Errorf("%+v", report)
+		t.Errorf("unexpected report: %+v", report)
 	}
 	waits := parse(t, `
 		1 0-10 SET k a = ?
 		2 11500-11501 GET k = nil`)
 	waits[0].Return = Never
 	if report := Check(waits, o); len(report.Violations) != 1 {
-		t.Errorf("a client that still waits: %v", report.Err())
+		t.Errorf("got %v, want one violation for the unanswered SET", report.Err())
 	}
 	ops = parse(t, `1 0-10 GET k = ?`)
 	ops[0].Garbled = true
 	if report := Check(ops, CheckOptions{}); len(report.Violations) != 1 {
-		t.Error("an invalid reply is not reported")
+		t.Error("Check accepted a malformed reply")
 	}
 	for _, args := range []string{"SPOP s", "SET k v EX 1", "FLUSHALL", "EXPIRE k 1", "SCAN 0", "NOSUCH k", "GET"} {
-		if report := Check(parse(t, "1 0-10 "+args+" = 1"), CheckOptions{}); len(report.Violations) != 1 || !strings.Contains(report.Violations[0].Why, "cannot be judged") {
+		if report := Check(parse(t, "1 0-10 "+args+" = 1"), CheckOptions{}); len(report.Violations) != 1 || !strings.Contains(report.Violations[0].Why, "cannot be checked") {
 			t.Errorf("%s: %v", args, report.Err())
 		}
 	}
 	if report := Check(parse(t, "1 0-10 SET l a NX PX 5 = OK\n1 20-30 DEL l = 1"), CheckOptions{}); len(report.Violations) != 1 {
-		t.Error("DEL of a lock is judged")
+		t.Error("Check accepted DEL of a lock, which the lock model does not support")
 	}
 }
 
-// TestSearchIsBounded: a search that needs too many steps is a violation.
+// A search that exceeds MaxSteps stops, and is reported as a violation.
 func TestSearchIsBounded(t *testing.T) {
 	var text strings.Builder
 	for i := range 20 {
@@ -170,15 +169,15 @@ func TestSearchIsBounded(t *testing.T) {
 	}
 	text.WriteString("99 10-20 GET n = \"-1\"\n")
 	report := Check(parse(t, text.String()), CheckOptions{MaxSteps: 10_000})
-	if len(report.Violations) != 1 || !strings.HasPrefix(report.Violations[0].Why, "not decided") {
-		t.Errorf("%+v", report)
+	if len(report.Violations) != 1 || !strings.HasPrefix(report.Violations[0].Why, "undecided") {
+		t.Errorf("unexpected report: %+v", report)
 	}
 	if report.MostSteps > 20_000 {
-		t.Errorf("%d steps", report.MostSteps)
+		t.Errorf("the search took %d steps, want at most 20000", report.MostSteps)
 	}
 }
 
-// TestViolationsCanBeRead: the text names the impossible reply, and what would fit instead.
+// The report names the impossible reply and the reply that the model expected.
 func TestViolationsCanBeRead(t *testing.T) {
 	report := Check(parse(t, `
 		1 0-10 SET k a = OK
@@ -191,14 +190,14 @@ func TestViolationsCanBeRead(t *testing.T) {
 	}
 	text := report.Violations[0].String()
 	for _, want := range []string{
-		`k: no order of the operations explains the replies`,
+		`k: not linearizable`,
 		`>     0.040000     0.050000  c2@n  GET k -> "a"`,
-		`leaves: SET k b`,
-		`GET k -> "a", where it should be "b"`,
+		`resulting state: SET k b`,
+		`GET k -> "a", want "b"`,
 		`SET k z -> unknown: connection reset`,
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("it does not say %q:\n%s", want, text)
+			t.Errorf("the report lacks %q:\n%s", want, text)
 		}
 	}
 	if strings.Count(text, ">  ") != 1 {

@@ -12,31 +12,31 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Claims generates the work of clients with sessions, which take locks, permits and references on a
-// few keys with one tag. The models [locks], [references] and [lease] say what is promised to them.
+// LockWorkload generates clients that open sessions and acquire locks, permits and references on a few keys
+// with one hash tag. [lockModel], [refModel] and [sessionBounds] state the guarantees.
 type Claims struct {
 	name string
 	seed uint64
 
 	mu     sync.Mutex
-	number int // the number of the current set of keys
-	left   int // how many more operations use it
+	number int // the index of the current set of keys
+	left   int // operations left on the current set
 }
 
-// NewClaims returns such work. Each name, of letters, digits and -, may be used only once in a
-// history.
+// NewLockWorkload returns a workload whose keys and sessions contain name. The name consists of letters, digits
+// and "-", and must be unique in a history.
 func NewClaims(rng *rand.Rand, name string) *Claims { return &Claims{name: name, seed: rng.Uint64()} }
 
 const (
-	// claimOps is how many operations use a set of keys. One of unknown outcome counts as
-	// unknownCost operations.
+	// opsPerKeySet is the number of operations on one set of keys. An operation with an unknown outcome counts
+	// as unknownCost operations.
 	claimOps    = 80
 	unknownCost = 15
 	// permits is the limit of a semaphore.
 	permits = 3
 )
 
-// tag returns the tag of the current keys.
+// tag returns the hash tag of the current keys.
 func (w *Claims) tag() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -46,32 +46,32 @@ func (w *Claims) tag() string {
 	return fmt.Sprintf("{%s:%d}", w.name, w.number)
 }
 
-// Claimant is a client that does this work. Only one goroutine may use it.
+// LockClient is one client of a [LockWorkload]. Only one goroutine may use it.
 type Claimant struct {
 	w       *Claims
 	number  int
 	rng     *rand.Rand
-	named   int           // how many names it has made up
+	named   int           // the number of unique names generated so far
 	session string        // "" for none
-	ttl     time.Duration // of the session
+	ttl     time.Duration // the session's TTL
 	heard   time.Time     // when it last sent SESSION.KEEPALIVE or SESSION.OPEN
-	held    []claimed     // its grants; some may have ended
-	unsure  []string      // a claim of unknown outcome
+	held    []claimed     // its grants; some may have expired
+	unsure  []string      // an acquire command with an unknown outcome, to be retried
 	refers  referrer
 }
 
-// claimed is a grant of a claimant.
+// heldGrant is a grant that a client believes it holds.
 type claimed struct {
-	claim []string // the command
+	claim []string // the command that acquired it
 	token string
 }
 
-// Claimant returns the client with a number that no other client of the run has.
+// Client returns a client. number must be unique in the history.
 func (w *Claims) Claimant(number int) *Claimant {
 	return &Claimant{w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number)))}
 }
 
-// Turn sends one command and records it, as [Consumer.Turn] does.
+// Step sends and records one command, as [Consumer.Step] does.
 func (c *Claimant) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
 	if c.rng.IntN(12) == 0 {
 		tag := c.w.tag()
@@ -88,13 +88,13 @@ func (c *Claimant) Turn(r *Recorder, node string, do func(commands [][]string) (
 	return err
 }
 
-// The bounds of the times that a claimant asks for.
+// The ranges of the TTLs and wait times that clients request.
 const (
 	minClaimTTL  = 50 * time.Millisecond
 	maxClaimTTL  = 3 * time.Second
 	minClaimWait = time.Millisecond
 	maxClaimWait = 4 * time.Second
-	// Sessions last for one to three seconds. One second is the minimum.
+	// Session TTLs start at the server's minimum of one second.
 	minSessionTTL = time.Second
 	maxSessionTTL = 3 * time.Second
 )
@@ -103,7 +103,7 @@ const (
 func (c *Claimant) next() []string {
 	n := c.rng.IntN(40)
 	switch {
-	case c.session != "" && n == 0: // as if the process died and a new one started
+	case c.session != "" && n == 0: // simulate a crash and restart of the client
 		c.session, c.held, c.refers = "", nil, referrer{}
 	case c.session != "" && n == 1:
 		return cmd("SESSION.CLOSE", c.session)
@@ -144,7 +144,7 @@ func (c *Claimant) millis(low, high time.Duration) string {
 	return strconv.FormatInt(max(1, c.between(low, high).Milliseconds()), 10)
 }
 
-// use returns a command for a grant.
+// use returns a command that renews, checks, reacquires or releases a grant.
 func (c *Claimant) use(h claimed) []string {
 	dialect, key := h.claim[0][:len(h.claim[0])-len("ACQUIRE")], h.claim[1]
 	switch c.rng.IntN(8) {
@@ -158,7 +158,7 @@ func (c *Claimant) use(h claimed) []string {
 	return cmd(dialect+"RELEASE", key, h.token)
 }
 
-// claim returns a command that takes a lock or permits, or reads the key.
+// acquireCommand returns a command that acquires a lock or permits, or reads the key.
 func (c *Claimant) claim(tag string) []string {
 	key := tag + string("ab"[c.rng.IntN(2)])
 	ttl := c.millis(minClaimTTL, maxClaimTTL)
@@ -186,7 +186,7 @@ func (c *Claimant) claim(tag string) []string {
 	return c.with(args)
 }
 
-// with adds options to a claim: the session, and how long to wait.
+// withOptions randomly adds SESSION and WAIT to an acquire command.
 func (c *Claimant) with(args []string) []string {
 	if c.session != "" && c.rng.IntN(3) > 0 {
 		if args = append(args, "SESSION", c.session); c.rng.IntN(3) > 0 {
@@ -199,7 +199,7 @@ func (c *Claimant) with(args []string) []string {
 	return args
 }
 
-// saw remembers the result of a command.
+// observe updates the client's state from the result of a command.
 func (c *Claimant) saw(args []string, v resp.Value, outcome Outcome) {
 	if outcome == Unknown {
 		c.w.mu.Lock()
@@ -227,7 +227,7 @@ func (c *Claimant) saw(args []string, v resp.Value, outcome Outcome) {
 		switch {
 		case outcome == Answered && len(v.Elems) == 3:
 			c.held = append(c.held, claimed{claim: args, token: strconv.FormatInt(v.Elems[0].Int, 10)})
-		case outcome == Unknown && !counted: // how often the lock has to be released would be unknown
+		case outcome == Unknown && !counted: // a retry of a reentrant acquire would leave the hold count unknown
 			c.unsure = args
 		}
 	case "LOCK.MULTI": // the client releases its locks one by one
@@ -237,7 +237,7 @@ func (c *Claimant) saw(args []string, v resp.Value, outcome Outcome) {
 			}
 		}
 	case "LOCK.RELEASE", "SEM.RELEASE", "LOCK.RENEW", "SEM.RENEW":
-		if c.rng.IntN(4) > 0 && outcome == Answered && (isNil(v) || v.Int == 0) { // else the client tries it again
+		if c.rng.IntN(4) > 0 && outcome == Answered && (isNil(v) || v.Int == 0) { // otherwise the client keeps using the grant
 			c.held = slices.DeleteFunc(c.held, func(h claimed) bool { return h.claim[1] == args[1] && h.token == args[2] })
 		}
 	}

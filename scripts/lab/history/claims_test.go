@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	releasesAny     defect = "a late release frees what another has"
-	endsEarly       defect = "sessions end after half their time"
-	endsInParts     defect = "what a session holds is lost bit by bit"
+	releasesAny     defect = "a late release frees another owner's lock"
+	endsEarly       defect = "sessions expire after half their TTL"
+	endsInParts     defect = "a session's locks are not released atomically"
 	keepsForDead    defect = "a closed session keeps its locks"
-	waitsForNothing defect = "who waits is not served"
+	waitsForNothing defect = "waiters are never served"
 )
 
-// leaser is a server with sessions, which does the work of a group's leader.
+// sessionServer is a fake server that also manages sessions, as a group's leader does.
 type leaser struct {
 	*server
 	heard map[string]time.Time
 	ttl   map[string]time.Duration
 }
 
-// do returns the reply to a command of a claimant.
+// do executes a command of a [LockClient].
 func (l *leaser) do(args []string) resp.Value {
 	ms, waits := 0, slices.Index(args, "WAIT")
 	if waits >= 0 {
@@ -86,14 +86,14 @@ func (l *leaser) end(id string) resp.Value {
 	if l.defect == endsInParts {
 		if owns := l.run(cmd("SESSION.OWNS", id)).Elems; len(owns) > 1 {
 			l.run(cmd("DEL", owns[0].Elems[3].Str))
-			return resp.Int(0) // the sessions of other claimants come next
+			return resp.Int(0) // release the rest in later calls
 		}
 	}
 	delete(l.heard, id)
 	return resp.Flag(l.run(cmd("SESSION.END", id, "")).Kind == resp.Array)
 }
 
-// recordClaims returns the history of claimants that use such a server.
+// recordLocks returns the history of lock clients that use a sessionServer with defect d.
 func recordClaims(t *testing.T, seed uint64, steps int, d defect) (ops []Op, healed time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &leaser{server: newServer(seed, d), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
@@ -127,7 +127,7 @@ func recordClaims(t *testing.T, seed uint64, steps int, d defect) (ops []Op, hea
 	return ops, healed
 }
 
-// TestGoodHoldersAreNotAccused: a correct server has no violations, and the search needs few steps.
+// A correct server causes no violations, and the search needs few steps.
 func TestGoodHoldersAreNotAccused(t *testing.T) {
 	kinds := map[string]Count{}
 	for seed := range uint64(6) {
@@ -142,18 +142,18 @@ func TestGoodHoldersAreNotAccused(t *testing.T) {
 			kinds[kind] = n
 		}
 		if report.Steps > 20*report.Ops || report.MostSteps > defaultSteps/10 {
-			t.Errorf("%d steps for %d operations, most %d", report.Steps, report.Ops, report.MostSteps)
+			t.Errorf("checking is too expensive: %d steps for %d operations, %d in the longest search", report.Steps, report.Ops, report.MostSteps)
 		}
 		t.Logf("seed %d: %d operations, %d keys, %d unknown, %d steps, most %d", seed, report.Ops, report.Keys, report.Unknowns, report.Steps, report.MostSteps)
 	}
 	for kind := range strings.FieldsSeq("lock.acquire lock.multi lock.renew lock.release lock.check sem.acquire sem.renew sem.release sem.check session.open session.keepalive session.close set get pttl exec ref.acquire ref.release ref.touch ref.waitlast ref.done ref.info") {
 		if kinds[kind].Answered < 20 {
-			t.Errorf("%s was answered %d times", kind, kinds[kind].Answered)
+			t.Errorf("the workload has too few answered %s commands: %d", kind, kinds[kind].Answered)
 		}
 	}
 }
 
-// TestDefectsOfHoldersAreCaught: each defect is found within a few runs.
+// Each defect is detected within a few seeds.
 func TestDefectsOfHoldersAreCaught(t *testing.T) {
 	for _, d := range []defect{releasesAny, endsEarly, endsInParts, keepsForDead, waitsForNothing, expiresEarly} {
 		t.Run(string(d), func(t *testing.T) {
@@ -164,7 +164,7 @@ func TestDefectsOfHoldersAreCaught(t *testing.T) {
 					return
 				}
 			}
-			t.Error("the defect was never found")
+			t.Error("no seed detected the defect")
 		})
 	}
 }

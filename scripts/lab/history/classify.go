@@ -10,20 +10,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// ErrNotSent is returned by the functions that send commands if no byte of a command was sent. So
-// it was certainly not executed.
+// ErrNotSent is returned by a sender if no byte of the command was sent, so that it was certainly not executed.
 var ErrNotSent = errors.New("history: not sent")
 
-// refusals are the prefixes of errors that mean "not executed". Some clients send such a command
-// again by themselves. EXEC answers EXECABORT if a queued command was refused.
+// notExecutedPrefixes are the error prefixes that mean "not executed". Some client libraries retry such
+// commands automatically. EXEC replies EXECABORT if a queued command was rejected.
 var refusals = map[string]bool{
 	"CLUSTERDOWN": true, "TRYAGAIN": true, "LOADING": true, "READONLY": true, "MASTERDOWN": true,
 	"NOREPLICAS": true, "MISCONF": true, "OOM": true, "BUSY": true, "NOSCRIPT": true,
 	"EXECABORT": true, "NOAUTH": true, "WRONGPASS": true, "NOPERM": true, "CROSSSLOT": true,
 }
 
-// plainTexts are errors that begin with ERR, but are about reaching the group, not about the
-// command.
+// routingErrors start with ERR, but report a failure to reach the group and not the command's result.
 var plainTexts = []struct {
 	start   string
 	outcome Outcome
@@ -33,10 +31,10 @@ var plainTexts = []struct {
 	{"ERR max number of clients", Refused},
 }
 
-// Classify returns the outcome of an operation from its reply v, or from err if there was no reply.
-// An error reply as go-redis returns it counts as a reply. After any other error the outcome is
-// unknown, unless the error wraps [ErrNotSent] or occurred while dialling. Turn off the retries of
-// the client: the error of the last attempt says nothing about the earlier ones.
+// Classify returns the outcome of an operation from its reply v, or from err if there was no reply. A go-redis
+// error that carries an error reply counts as a reply. Any other error means an unknown outcome, unless it
+// wraps [ErrNotSent] or is a dial error. The client must not retry: the error of the last attempt says nothing
+// about earlier ones.
 func Classify(v resp.Value, err error) Outcome {
 	if err != nil {
 		if v, err = FromRedis(nil, err); err != nil {
@@ -72,9 +70,9 @@ func classifyBroken(err error) Outcome {
 	return Unknown
 }
 
-// FromRedis converts the result of a go-redis command (Cmd.Result, or an element of it) to a reply.
-// Errors that are replies become error replies, and redis.Nil becomes the null reply. Any other
-// error is one of the connection, and is returned.
+// FromRedis converts the result of a go-redis command (Cmd.Result, or an element of it) to a reply. Server
+// errors become error replies, and redis.Nil becomes the null reply. Any other error is a connection error and
+// is returned.
 func FromRedis(result any, err error) (resp.Value, error) {
 	var reply interface {
 		error

@@ -7,14 +7,13 @@ import (
 	"time"
 )
 
-// explain describes the violation of a partition without an order that fits, or without one that
-// was found in time. It looks for the first reply with which the history becomes impossible, and
-// shows the operations before it.
+// explain describes why p is not linearizable, or why its search was undecided. It finds the first reply that
+// makes the history impossible, and lists the operations before it.
 func (c *check) explain(p *partition, m model, v verdict) *Violation {
-	out := &Violation{Key: strings.Join(p.keys, " "), Why: "no order of the operations explains the replies"}
+	out := &Violation{Key: strings.Join(p.keys, " "), Why: "not linearizable"}
 	culprit, known := c.culprit(p, m)
 	if v == undecided {
-		out.Why = fmt.Sprintf("not decided: the search took more than %d steps", c.o.MaxSteps)
+		out.Why = fmt.Sprintf("undecided: the search exceeded %d steps", c.o.MaxSteps)
 	}
 	ops := c.relevant(p.ops)
 	if culprit != nil {
@@ -30,8 +29,8 @@ func (c *check) explain(p *partition, m model, v verdict) *Violation {
 	return out
 }
 
-// culprit returns the operation whose reply was the first that made the history impossible, and the
-// history as it was known at that time. It returns nil if the searches take too many steps.
+// culprit returns the first operation whose reply makes the history non-linearizable, and the history as it was
+// known at that time. It returns nil if the searches take too many steps.
 func (c *check) culprit(p *partition, m model) (culprit *Op, known []*Op) {
 	var replies []*Op
 	for _, op := range p.ops {
@@ -40,8 +39,7 @@ func (c *check) culprit(p *partition, m model) (culprit *Op, known []*Op) {
 		}
 	}
 	slices.SortStableFunc(replies, func(a, b *Op) int { return int(a.Return - b.Return) })
-	// A history that is impossible stays so with more replies, so a binary search finds the first
-	// one.
+	// More replies never make a history linearizable again, so a binary search works.
 	low, high := 0, len(replies)
 	for low < high {
 		middle := (low + high) / 2
@@ -55,8 +53,8 @@ func (c *check) culprit(p *partition, m model) (culprit *Op, known []*Op) {
 	return culprit, known
 }
 
-// until returns the history as it was known at a time. Operations without a reply at that time have
-// an unknown outcome.
+// until returns the history as it was known at time t. Operations without a reply by then have an unknown
+// outcome.
 func (c *check) until(p *partition, t time.Duration) []*Op {
 	var ops []*Op
 	for _, op := range p.ops {
@@ -73,7 +71,7 @@ func (c *check) until(p *partition, t time.Duration) []*Op {
 	return c.relevant(ops)
 }
 
-// tell writes the last operations of an order, and the answered operations that cannot follow.
+// printOrder prints the end of a partial linearization, and the answered operations that cannot follow it.
 func (c *check) tell(b *strings.Builder, j *judge, order []int) {
 	state := j.model.start()
 	placed := make([]bool, len(j.ops))
@@ -88,8 +86,8 @@ func (c *check) tell(b *strings.Builder, j *judge, order []int) {
 	if n := len(last) - maxLast; n > 0 {
 		last = append([]string{fmt.Sprintf("  (%d more)", n)}, last[n:]...)
 	}
-	fmt.Fprintf(b, "The longest order that fits, of %d operations, ends with\n%s\nand leaves: %s\n", len(order), strings.Join(last, "\n"), shorten(j.model.describe(state)))
-	limit := Never // an operation that was sent after this time cannot be next
+	fmt.Fprintf(b, "The longest partial linearization has %d operations and ends with\n%s\nresulting state: %s\n", len(order), strings.Join(last, "\n"), shorten(j.model.describe(state)))
+	limit := Never // an operation sent after this time cannot be next
 	for i, op := range j.ops {
 		if !placed[i] && op.Outcome == Answered {
 			limit = min(limit, op.Return)
@@ -98,16 +96,15 @@ func (c *check) tell(b *strings.Builder, j *judge, order []int) {
 	b.WriteString("None of these can follow:\n")
 	for i, op := range j.ops {
 		if !placed[i] && op.Outcome == Answered && op.Call <= limit {
-			fmt.Fprintf(b, "  %s, where it should be %s\n", op, shorten(j.model.expected(state, op)))
+			fmt.Fprintf(b, "  %s, want %s\n", op, shorten(j.model.expected(state, op)))
 		}
 	}
 }
 
-// maxLast is how many operations of an order are printed.
+// maxLast is the number of trailing operations printed for a linearization or a session.
 const maxLast = 12
 
-// show lists operations of the partition in the order of their calls, up to a few after the
-// culprit.
+// printOps prints the operations of p in call order, up to a few after the culprit.
 func (c *check) show(b *strings.Builder, p *partition, culprit *Op) {
 	at := len(p.ops)
 	if i := slices.Index(p.ops, culprit); i >= 0 {
@@ -115,7 +112,7 @@ func (c *check) show(b *strings.Builder, p *partition, culprit *Op) {
 	}
 	upto := min(len(p.ops), at+maxLines/4)
 	from := max(0, upto-maxLines)
-	fmt.Fprintf(b, "Operations %d to %d of %d by their calls; > marks the first reply that cannot be explained:\n", from+1, upto, len(p.ops))
+	fmt.Fprintf(b, "Operations %d to %d of %d in call order; > marks the first impossible reply:\n", from+1, upto, len(p.ops))
 	for _, op := range p.ops[from:upto] {
 		mark := " "
 		if op == culprit {
@@ -125,7 +122,7 @@ func (c *check) show(b *strings.Builder, p *partition, culprit *Op) {
 	}
 }
 
-// showSessions lists the sessions that the operations of a partition use, with the last operations on each.
+// printSessions prints the sessions that the operations of p use, with the last operations on each.
 func (c *check) showSessions(b *strings.Builder, p *partition) {
 	var shown []string
 	for _, op := range p.ops {
@@ -135,7 +132,7 @@ func (c *check) showSessions(b *strings.Builder, p *partition) {
 			continue
 		}
 		shown = append(shown, id)
-		fmt.Fprintf(b, "Session %s can have ended from %s to %s:\n", id, instant(known.from), instant(known.until))
+		fmt.Fprintf(b, "Session %s can have ended between %s and %s:\n", id, instant(known.from), instant(known.until))
 		for _, op := range known.ops[max(0, len(known.ops)-maxLast):] {
 			fmt.Fprintf(b, "  %s\n", op)
 		}

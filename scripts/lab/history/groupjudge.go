@@ -6,19 +6,20 @@ import (
 	"time"
 )
 
-// groupJudge checks for which consumer each entry of a consumer group is pending.
+// consumerGroupChecker checks the pending entries list of a stream's consumer group.
 //
-// An entry is pending for the consumer that has got it, until another one claims it or somebody acknowledges it. It is then
-// never pending again. That the group gives each entry once is judged by [queueJudge.once].
+// An entry is pending for the consumer that received it until another consumer claims it or it is acknowledged.
+// Once acknowledged, it is never pending again. [queueChecker.checkOnce] checks that the group delivers each
+// entry only once.
 type groupJudge struct {
 	*streamJudge
 	pending map[*element][]holding
-	acks    map[*element][]*Op // those that were not refused
-	unknown []*Op              // operations of unknown outcome that may have given entries to their consumer
-	created time.Duration      // when the group was surely there
+	acks    map[*element][]*Op // the XACKs that were not rejected
+	unknown []*Op              // operations with an unknown outcome that may have assigned entries to their consumer
+	created time.Duration      // the time by which the group certainly existed
 }
 
-// holding is a reply that shows an entry as pending for a consumer.
+// pendingReply is a reply that shows an entry as pending for a consumer.
 type holding struct {
 	*Op
 	consumer string
@@ -32,7 +33,7 @@ func newGroupJudge(s *streamJudge) *groupJudge {
 	return j
 }
 
-// note notes what an operation shows or does. An id of which no reply has shown the entry says nothing.
+// record records what op shows or changes. Ids whose entry no reply has shown are ignored.
 func (j *groupJudge) note(op *Op) {
 	switch name := strings.ToLower(op.Args[0]); {
 	case op.Outcome == Refused:
@@ -67,7 +68,7 @@ func (j *groupJudge) judge() {
 		j.settled(e)
 		for _, h := range j.pending[e] {
 			if !gives(h.Args) && !j.mayHave(e, h) {
-				j.wrong(e, "it is pending for %s, who has not got it, or not after another one: %s", h.consumer, h.Op)
+				j.wrong(e, "pending for %s, which never received it or lost it to another consumer: %s", h.consumer, h.Op)
 			}
 		}
 	}
@@ -77,7 +78,7 @@ func (j *groupJudge) judge() {
 		case op.Reply.IsError():
 			exists, missing := strings.HasPrefix(op.Reply.Str, "BUSYGROUP"), strings.HasPrefix(op.Reply.Str, "NOGROUP")
 			if !exists && !(missing && op.Call < j.created) {
-				j.odd(op, "nothing explains this error")
+				j.odd(op, "unexpected error reply")
 			}
 		case name == "xack":
 			j.acknowledged(op)
@@ -87,29 +88,29 @@ func (j *groupJudge) judge() {
 	}
 }
 
-// settled checks that an entry is acknowledged once, and not pending after that.
+// checkAckedOnce checks that an entry is acknowledged at most once, and is not pending afterwards.
 func (j *groupJudge) settled(e *element) {
 	var by *Op
 	for _, op := range j.acks[e] {
 		if op.Outcome != Answered || int(op.Reply.Int) < len(op.Args[3:]) {
-			continue // perhaps this entry was not pending any more
+			continue // this entry may not have been among those acknowledged
 		}
 		if by != nil {
-			j.wrong(e, "it was acknowledged twice:\n    %s\n    %s", by, op)
+			j.wrong(e, "acknowledged twice:\n    %s\n    %s", by, op)
 		}
 		by = op
 		for _, h := range j.pending[e] {
 			if h.Call > op.Return {
-				j.wrong(e, "it is pending again:\n    %s\n    %s", op, h.Op)
+				j.wrong(e, "pending after it was acknowledged:\n    %s\n    %s", op, h.Op)
 				break
 			}
 		}
 	}
 }
 
-// mayHave reports whether an entry can be pending for a consumer, as a reply shows.
+// mayHave reports whether e can be pending for the consumer that the reply shown names.
 func (j *groupJudge) mayHave(e *element, shown holding) bool {
-	var last time.Duration // since when the last other consumer may have it
+	var last time.Duration // the earliest time at which another consumer last got e
 	for _, h := range j.pending[e] {
 		if gives(h.Args) && h.consumer != shown.consumer && h.Return < shown.Call {
 			last = max(last, h.Call)
@@ -121,7 +122,8 @@ func (j *groupJudge) mayHave(e *element, shown holding) bool {
 		})
 }
 
-// surely reports whether an entry was pending when op was executed, as far as nobody but op can have acknowledged it.
+// certainlyPending reports whether e was pending when op executed: it was pending before, and no operation
+// other than op can have acknowledged it.
 func (j *groupJudge) surely(e *element, op *Op) bool {
 	return slices.ContainsFunc(j.pending[e], func(h holding) bool { return h.Return < op.Call }) &&
 		!slices.ContainsFunc(j.acks[e], func(ack *Op) bool {
@@ -129,7 +131,7 @@ func (j *groupJudge) surely(e *element, op *Op) bool {
 		})
 }
 
-// acknowledged checks that the reply to XACK counts all entries that were pending.
+// checkAckCount checks that the reply to XACK counts every entry that was pending.
 func (j *groupJudge) acknowledged(op *Op) {
 	least := 0
 	for _, id := range op.Args[3:] {
@@ -138,11 +140,11 @@ func (j *groupJudge) acknowledged(op *Op) {
 		}
 	}
 	if int(op.Reply.Int) < least {
-		j.odd(op, "at least %d of the entries were pending", least)
+		j.odd(op, "XACK counts too few entries: at least %d were pending", least)
 	}
 }
 
-// remembered checks that a consumer that asks for its pending entries gets all of them.
+// checkPendingRead checks that a consumer that reads its pending entries gets all of them.
 func (j *groupJudge) remembered(op *Op) {
 	me := consumerOf(op.Args)
 	for _, e := range j.sorted {
@@ -152,7 +154,7 @@ func (j *groupJudge) remembered(op *Op) {
 		others := func(h holding) bool { return h.consumer != me && h.Call < op.Return }
 		claims := func(o *Op) bool { return consumerOf(o.Args) != me && o.Call < op.Return }
 		if !slices.ContainsFunc(j.pending[e], others) && !slices.ContainsFunc(j.unknown, claims) {
-			j.wrong(e, "it is not among the pending entries of %s any more: %s", me, op)
+			j.wrong(e, "missing from the pending entries of %s: %s", me, op)
 		}
 	}
 }

@@ -1,20 +1,16 @@
-// Package history generates the commands of test clients, records them with their replies, and
-// checks whether some order of the operations explains all replies. That property is called
-// linearizability; the library porcupine searches for the order. The simulation and the torture
-// program use the package. It never talks to a cluster itself.
+// Package history generates client workloads, records their operations, and checks the recorded history for
+// linearizability with porcupine. The simulation, the chaos test and the tests in clustertest use it. It never
+// connects to a cluster itself.
 //
-// # How a history is judged
+// # Checking
 //
-// Every operation has one of three outcomes. The reply to an answered operation must fit the order.
-// An operation of unknown outcome may have been executed once, at any time after it was sent, or
-// not at all. A refused operation counts as not executed and is left out. If it was executed all
-// the same, some reply shows an effect that nothing explains.
+// Every operation has one of three outcomes. An answered operation takes effect once, with its reply. An
+// operation with an unknown outcome takes effect at most once, at any time after its call. A rejected operation
+// never takes effect and is left out; if it did take effect, some other reply is not linearizable.
 //
-// Check divides the history into partitions, sets of keys that can be judged separately. Each has a
-// model, which says what operations do to its keys: value.go for plain values, lock.go for locks
-// and semaphores, ref.go for references. judge.go searches for an order that fits the model.
-// queuejudge.go judges lists for which clients wait, and streamjudge.go and groupjudge.go judge streams,
-// without a search, and mergecheck.go counts the events in payloads. lease.go computes when sessions can have ended.
+// [Check] splits the history into partitions: sets of keys that can be checked independently. For plain values,
+// locks and references, search.go searches for a linearization under a model (model_*.go). Queues, streams,
+// merged events and sessions are checked without a search (check_*.go). The generators are in workload_*.go.
 package history
 
 import (
@@ -28,19 +24,19 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// Outcome says what the client knows about an operation.
+// Outcome is what a client knows about the fate of an operation.
 type Outcome byte
 
 const (
-	// Answered operations have a reply. It may be an error of the command.
+	// Answered operations were executed and have a reply, which may be a command error.
 	Answered Outcome = iota
-	// Unknown operations were executed at most once, perhaps after the client gave up.
+	// Unknown operations were executed at most once, possibly after the client gave up.
 	Unknown
-	// Refused operations were certainly not executed.
+	// Rejected operations were certainly not executed.
 	Refused
 )
 
-func (o Outcome) String() string { return [...]string{"answered", "unknown", "refused"}[o] }
+func (o Outcome) String() string { return [...]string{"answered", "unknown", "rejected"}[o] }
 
 // Never is the Return of an operation that has no reply yet.
 const Never = time.Duration(math.MaxInt64)
@@ -50,37 +46,37 @@ type Op struct {
 	Client int
 	Node   string   // the node that the client was connected to
 	Args   []string // the command
-	// Call is when the client sent the operation, Return when it had the reply or gave up. Both are
-	// times since the start of the run, by one monotonic clock for all clients.
+	// Call is when the client sent the operation, Return when it got the reply or gave up. Both are measured
+	// from the start of the run, on one monotonic clock for all clients.
 	Call, Return time.Duration
 	Reply        resp.Value // set if there was a reply, which may be an error
 	Outcome      Outcome
-	Err          string // the error of the connection, "" if there was a reply
-	// Garbled is true if the data received was not a valid reply.
+	Err          string // the connection error, or "" if there was a reply
+	// Malformed is true if the data received was not a valid reply.
 	Garbled bool
-	// Batch is the number of the pipeline in which the command was sent, 0 if it was sent alone.
-	// The commands of a pipeline are recorded in their order.
+	// Batch identifies the pipeline that contained the command; it is 0 for a single command. The commands of a
+	// pipeline are recorded in order.
 	Batch int
-	// Calls are the commands of a transaction; Args is then only EXEC. Watched has the reads of the
-	// watched keys. If one of these reads has another result when EXEC is executed, EXEC must
-	// answer nil and change nothing.
+	// Calls are the commands of a transaction; Args is then just EXEC. Watched holds the reads of the watched
+	// keys. If any of them would return something else at the time of EXEC, EXEC must reply nil and change
+	// nothing.
 	Calls   [][]string
 	Watched []Read
-	// Forgiven is true if the operation was answered, but may have been lost with a region: see [Recovery].
+	// MaybeLost is true if the operation was answered, but a [Recovery] may have lost it.
 	Forgiven bool
-	// Withdrawn is the reply that the client has got, if a [Recovery] has changed the outcome.
+	// OriginalReply is the reply that the client got, if a [Recovery] has changed the outcome.
 	Withdrawn resp.Value
-	// Gone is true if the client closed the connection while it waited.
+	// Disconnected is true if the client closed the connection while it was blocked.
 	Gone bool
 }
 
-// Read is a reading command with its reply.
+// Read is a read command and its reply.
 type Read struct {
 	Args  []string
 	Reply resp.Value
 }
 
-// commands returns all commands of the operation, also those that read the watched keys.
+// commands returns all commands of the operation, including the reads of watched keys.
 func (o *Op) commands() [][]string {
 	if o.Calls == nil {
 		return [][]string{o.Args}
@@ -102,20 +98,17 @@ type Recorder struct {
 	ops     []Op
 }
 
-// NewRecorder returns a recorder without operations. now returns the time since the start of the
-// run, and must not go back.
+// NewRecorder returns an empty recorder. now returns the time since the start of the run and must be monotonic.
 func NewRecorder(now func() time.Duration) *Recorder { return &Recorder{now: now} }
 
-// stamp returns a time that is later than all before. In virtual time the clock may not have moved
-// since the last event; then it adds a nanosecond, so that the order of the events stays visible.
-// The lock is held.
+// timestamp returns a strictly increasing time. Virtual time may not have advanced since the last event; a
+// nanosecond is then added to preserve the order. r.mu must be held.
 func (r *Recorder) stamp() time.Duration {
 	r.last = max(r.now(), r.last+1)
 	return r.last
 }
 
-// Do records one command. do sends it once and returns the reply, or an error of the connection:
-// see [Classify].
+// Do records one command. do sends it once and returns the reply or a connection error; see [Classify].
 func (r *Recorder) Do(client int, node string, args []string, do func(args ...string) (resp.Value, error)) (resp.Value, error) {
 	replies, err := r.Pipeline(client, node, [][]string{args}, func(commands [][]string) ([]resp.Value, error) {
 		v, err := do(commands[0]...)
@@ -130,11 +123,11 @@ func (r *Recorder) Do(client int, node string, args []string, do func(args ...st
 	return replies[0], nil
 }
 
-// errTooFew is the error of a command without a reply if do returned no error.
+// errTooFew marks a command for which do returned neither a reply nor an error.
 var errTooFew = errors.New("history: fewer replies than commands")
 
-// Pipeline records several commands that do sends together over one connection. If do returns an
-// error, it also returns the replies received before.
+// Pipeline records commands that do sends as one pipeline. On error, do also returns the replies received so
+// far.
 func (r *Recorder) Pipeline(client int, node string, commands [][]string, do func(commands [][]string) ([]resp.Value, error)) ([]resp.Value, error) {
 	first := r.begin(client, node, commands)
 	replies, err := do(commands)
@@ -203,8 +196,8 @@ func (r *Recorder) Exec(client int, node string, watched []Read, calls [][]strin
 	return last[0], nil
 }
 
-// Ops returns the history so far, in the order of the calls. An operation without a reply has an
-// unknown outcome, and its Return is [Never].
+// Ops returns the history so far, in call order. An operation still in flight has an unknown outcome, and its
+// Return is [Never].
 func (r *Recorder) Ops() []Op {
 	r.mu.Lock()
 	defer r.mu.Unlock()

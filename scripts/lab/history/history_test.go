@@ -30,7 +30,7 @@ func TestClassify(t *testing.T) {
 		{resp.Null, nil, Answered},
 		{resp.ErrWrongType, nil, Answered},
 		{resp.ErrNotInteger, nil, Answered},
-		{resp.ErrInternal, nil, Answered}, // a defect of the server, which no model explains
+		{resp.ErrInternal, nil, Answered}, // a server bug, which no model accepts
 		{resp.Err("MOVED 1 127.0.0.1:1"), nil, Answered},
 		{resp.Value{}, nil, Unknown},
 		{resp.Err("TIMEOUT outcome unknown: group eu did not answer"), nil, Unknown},
@@ -55,13 +55,12 @@ func TestClassify(t *testing.T) {
 		{resp.Value{}, redisError("redis: nil"), Answered},
 	} {
 		if got := Classify(tt.reply, tt.err); got != tt.want {
-			t.Errorf("%+v, %v: %v, not %v", tt.reply, tt.err, got, tt.want)
+			t.Errorf("Classify(%+v, %v) = %v, want %v", tt.reply, tt.err, got, tt.want)
 		}
 	}
 }
 
-// TestRepliesOfGoRedis: a reply converted by go-redis has the same text as the reply itself, in
-// both protocols.
+// A reply converted by go-redis has the same canonical text as the raw reply, in RESP2 and RESP3.
 func TestRepliesOfGoRedis(t *testing.T) {
 	score := resp.Value{Kind: resp.Double, Str: "3"}
 	for _, tt := range []struct {
@@ -89,22 +88,22 @@ func TestRepliesOfGoRedis(t *testing.T) {
 		}
 		for _, same := range tt.same {
 			if got, want := textOf(tt.command, v), textOf(tt.command, same); got != want {
-				t.Errorf("%s: %s is not %s", tt.command, got, want)
+				t.Errorf("%s: converted reply = %s, want %s", tt.command, got, want)
 			}
 		}
 	}
 	if _, err := FromRedis(nil, io.EOF); err != io.EOF {
-		t.Error("a broken connection became a reply")
+		t.Error("FromRedis converted a connection error to a reply")
 	}
 	if textOf("LRANGE", resp.Strs("a", "b")) == textOf("LRANGE", resp.Strs("b", "a")) {
-		t.Error("the order of a list makes no difference")
+		t.Error("textOf ignores the order of a list")
 	}
 	if textOf("GET", resp.Str("1")) == textOf("GET", resp.Int(1)) || textOf("GET", resp.Str("nil")) == textOf("GET", resp.Null) {
-		t.Error("a string has the text of another type")
+		t.Error("textOf confuses a string with another type")
 	}
 }
 
-// TestRecorderKeepsTheOrderOfOneInstant: in virtual time the clock may not move between two events.
+// Virtual time may not advance between two events, but their timestamps must still differ.
 func TestRecorderKeepsTheOrderOfOneInstant(t *testing.T) {
 	r := NewRecorder(func() time.Duration { return time.Second })
 	for range 2 {
@@ -117,7 +116,7 @@ func TestRecorderKeepsTheOrderOfOneInstant(t *testing.T) {
 	}
 	ops := r.Ops()
 	if !(time.Second <= ops[0].Call && ops[0].Call < ops[0].Return && ops[0].Return < ops[1].Call) {
-		t.Errorf("%v", ops)
+		t.Errorf("recorded operations are wrong: %v", ops)
 	}
 }
 
@@ -133,21 +132,20 @@ func TestRecorderKeepsWhatBecameOfAPipeline(t *testing.T) {
 	commands[0][1] = "changed"
 	ops := r.Ops()
 	if ops[0].Outcome != Answered || ops[0].Args[1] != "a" || ops[1].Outcome != Refused || ops[2].Outcome != Unknown || !ops[2].Garbled || ops[0].Garbled {
-		t.Errorf("%v", ops)
+		t.Errorf("recorded operations are wrong: %v", ops)
 	}
 	if ops[0].Batch == 0 || ops[0].Batch != ops[2].Batch || ops[0].Return != ops[2].Return {
-		t.Errorf("%v", ops)
+		t.Errorf("recorded operations are wrong: %v", ops)
 	}
 	if _, err := r.Pipeline(1, "n", commands, func([][]string) ([]resp.Value, error) { return nil, nil }); err == nil {
-		t.Error("replies are missing, but there is no error")
+		t.Error("Pipeline returned no error for missing replies")
 	}
 	if r.Ops()[3].Batch == ops[0].Batch {
-		t.Error("two pipelines have the same number")
+		t.Error("two pipelines have the same Batch")
 	}
 }
 
-// TestRecorderKnowsWhoWaits: operations without a reply are in the history, and several clients may
-// record at the same time.
+// Operations in flight are part of the history, and several clients may record concurrently.
 func TestRecorderKnowsWhoWaits(t *testing.T) {
 	r := NewRecorder(func() time.Duration { return 0 })
 	var running sync.WaitGroup
@@ -166,11 +164,11 @@ func TestRecorderKnowsWhoWaits(t *testing.T) {
 	}
 	waits := func(op Op) bool { return op.Return == Never && op.Outcome == Unknown && op.Err != "" }
 	if ops := r.Ops(); len(ops) != 10 || !waits(ops[0]) || !waits(ops[9]) {
-		t.Errorf("%v", ops)
+		t.Errorf("recorded operations are wrong: %v", ops)
 	}
 	close(answer)
 	running.Wait()
 	if slices.ContainsFunc(r.Ops(), waits) {
-		t.Errorf("%v", r.Ops())
+		t.Errorf("operations are still in flight after their replies: %v", r.Ops())
 	}
 }

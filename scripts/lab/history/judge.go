@@ -6,52 +6,51 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// model says what operations do to the keys of one partition. Its states are immutable.
+// model is the sequential specification of the keys of one partition. Its states are immutable.
 type model interface {
 	start() any
-	// step reports whether op fits into a state, and returns the state after it. An operation of
-	// unknown outcome fits only if it changes something.
+	// step reports whether op is legal in state, and returns the next state. An operation with an unknown
+	// outcome is legal only if it changes the state.
 	step(state any, op *Op) (fits bool, next any)
 	// equal reports whether two states are the same.
 	equal(a, b any) bool
-	// expected describes the replies that would fit, and describe a state. Both are for people.
+	// expected describes the replies that would be legal, and describe describes a state. Both are for reports.
 	expected(state any, op *Op) string
 	describe(state any) string
 }
 
-// judge searches for an order of the operations of one partition that explains their replies. It
-// adds two rules to those of the model.
+// searcher searches for a linearization of the operations of one partition. It adds two rules to the model.
 //
-// The commands of one pipeline are executed in the order in which they were sent.
+// The commands of a pipeline take effect in the order in which they were sent.
 //
-// An operation of unknown outcome is either placed where it changes something, or after an
-// artificial operation, the end, which follows all replies. After the end everything fits, so
-// operations that were never executed, or whose effect nobody saw, are placed there. Without the
-// end, the search would try each of them in every place where it makes no difference.
+// An operation with an unknown outcome is linearized either where it changes the state, or after an artificial
+// end operation that follows all replies. After the end everything is legal, so operations that never executed,
+// or whose effect nobody saw, go there. Otherwise the search would try each of them at every position where it
+// makes no difference.
 type judge struct {
 	model model
 	ops   []*Op
-	// lines is the number of pipelines with at least two answered operations in this partition. For
-	// an operation of such a pipeline, line is the index of the pipeline, and number the
-	// operation's place in it, from 1.
+	// pipelines is the number of pipelines with at least two answered operations in this partition. For an
+	// operation in such a pipeline, pipeline holds the pipeline's index and position its place in it, counted
+	// from 1.
 	line, number []int
 	lines        int
 	steps, limit int
-	compared     int // how many pairs of states were compared since the last step that this has made
+	compared     int // state comparisons not yet counted as a step
 }
 
-// comparisons is how many comparisons of states count as a step: a search with many states after the same operations does
-// little else.
+// comparisonsPerStep is the number of state comparisons that count as one step. They dominate a search in which
+// many states follow the same operations.
 const comparisons = 50
 
-// place is a state of the search.
+// searchState is a state of the search.
 type place struct {
 	state any
-	lines string // how many operations of each pipeline are placed, one byte for each
+	lines string // one byte per pipeline: the number of its operations linearized so far
 	ended bool
 }
 
-// end is the input of the artificial last operation.
+// end is the input of the artificial end operation.
 const end = -1
 
 // verdict is the result of a search.
@@ -84,8 +83,8 @@ func newJudge(m model, ops []*Op, limit int) *judge {
 	return j
 }
 
-// search looks for an order that fits. If verbose is true, it also returns the longest order that
-// it found, as indices of operations.
+// search searches for a linearization. If verbose is set, it also returns the longest partial linearization, as
+// indexes into the operations.
 func (j *judge) search(verbose bool) (v verdict, longest []int) {
 	history, lastReturn := make([]porcupine.Operation, 0, len(j.ops)+1), int64(0)
 	for i, op := range j.ops {
@@ -131,7 +130,7 @@ func (j *judge) search(verbose bool) (v verdict, longest []int) {
 	return unexplained, longest
 }
 
-// explaining cuts off the operations after the last answered one: no reply confirms them.
+// trimUnconfirmed drops the operations after the last answered one, since no reply confirms them.
 func (j *judge) explaining(order []int) []int {
 	for n := len(order); n > 0; n-- {
 		if i := order[n-1]; i < len(j.ops) && j.ops[i].Outcome == Answered {
@@ -143,7 +142,7 @@ func (j *judge) explaining(order []int) []int {
 
 func (j *judge) step(at place, input int) (bool, place) {
 	if j.steps++; j.steps > j.limit {
-		return false, at // give up: no further step fits
+		return false, at // give up by making every further step illegal
 	}
 	if input == end {
 		return true, place{ended: true}
@@ -169,7 +168,7 @@ func (j *judge) step(at place, input int) (bool, place) {
 	return fits, at
 }
 
-// compare counts comparisons of states, or work that takes as long.
+// compare accounts for n state comparisons, or equivalent work.
 func (j *judge) compare(n int) {
 	j.compared += n
 	j.steps += j.compared / comparisons

@@ -10,27 +10,26 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// value returns a value that was never written before. So a read shows who wrote the value, and
-// whether it is outdated.
+// value returns a unique value, so that a read identifies the write it observed.
 func (c *Client) value() string {
 	c.writes++
 	return fmt.Sprintf("c%d-%d", c.number, c.writes)
 }
 
-// pick returns one of several commands.
+// pick returns one of commands at random.
 func (c *Client) pick(commands ...[]string) []string {
 	return commands[c.rng.IntN(len(commands))]
 }
 
-// small returns one of a few names for fields and members, so that clients use the same ones.
+// small returns one of a few field or member names, so that clients collide.
 func (c *Client) small(prefix string) string { return prefix + strconv.Itoa(c.rng.IntN(4)) }
 
-// amount returns a number for INCRBY and its like.
+// amount returns an increment for INCRBY and similar commands.
 func (c *Client) amount() string { return strconv.Itoa(1 + c.rng.IntN(9)) }
 
 func cmd(args ...string) []string { return args }
 
-// command returns a command for a key. A third to a half are reads, because reads reveal mistakes.
+// command returns a random command for k. A third to a half are reads, because only reads expose anomalies.
 func (c *Client) command(k *key) []string {
 	name := k.name
 	switch k.kind {
@@ -95,7 +94,7 @@ func (c *Client) pair(a, b string) []string {
 	)
 }
 
-// shared returns a command or script for the keys that transactions use.
+// shared returns a command or script on the keys that transactions use.
 func (c *Client) shared(name string) []string {
 	a, b, n, s := name+"a", name+"b", name+"n", name+"s"
 	if c.rng.IntN(2) == 0 {
@@ -140,7 +139,7 @@ func (c *Client) transaction(name string) (watched []string, calls [][]string) {
 	return cmd(n), [][]string{cmd("INCRBY", n, c.amount()), cmd("GETSET", a, c.value())}
 }
 
-// ttl returns a time to live, in ms.
+// ttl returns a random TTL in milliseconds.
 func (c *Client) ttl() string {
 	o := c.w.o
 	span := math.Log(float64(o.MaxTTL) / float64(o.MinTTL))
@@ -148,8 +147,8 @@ func (c *Client) ttl() string {
 	return strconv.FormatInt(max(1, ttl.Milliseconds()), 10)
 }
 
-// lock returns a command that takes a lock. If the client has the lock, it extends it, releases it,
-// or forgets it until it expires.
+// lock returns a command on a SET NX lock. A client that holds the lock extends it, releases it, or abandons it
+// until it expires.
 func (c *Client) lock(name string) []string {
 	token, mine := c.tokens[name]
 	n := c.rng.IntN(20)
@@ -160,7 +159,7 @@ func (c *Client) lock(name string) []string {
 		return c.evalsha(extendSHA, extendText, cmd(name), token, c.ttl(), strconv.Itoa(c.rng.IntN(2)))
 	case mine && n < 12:
 		delete(c.tokens, name)
-	case mine && n == 12: // as if it did not know that it has the lock
+	case mine && n == 12: // try to acquire it again while holding it
 		return cmd("SET", name, c.value(), "NX", "PX", c.ttl())
 	case n < 8:
 		return cmd("SET", name, c.value(), "NX", "PX", c.ttl())
@@ -175,8 +174,7 @@ func (c *Client) run(s *script, keys []string, argv ...string) []string {
 	return c.evalsha(s.sha, s.text, keys, argv...)
 }
 
-// evalsha returns the command that runs a script by its SHA1, or by its text if the last node did
-// not have it.
+// evalsha returns a command that runs a script by its SHA1, or by its source after a NOSCRIPT.
 func (c *Client) evalsha(sha, text string, keys []string, argv ...string) []string {
 	args := cmd("EVALSHA", sha)
 	if c.unknown[sha] {
@@ -187,7 +185,7 @@ func (c *Client) evalsha(sha, text string, keys []string, argv ...string) []stri
 	return slices.Concat(args, keys, argv)
 }
 
-// sawLock remembers whether the client has a lock, as far as it can know.
+// observeLock tracks whether the client may hold a lock.
 func (c *Client) sawLock(name string, args []string, v resp.Value, outcome Outcome) {
 	call, ok := parseLock(args)
 	switch {

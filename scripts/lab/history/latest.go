@@ -9,8 +9,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Latest generates the work of clients that read two keys through all nodes, while one client changes them. It finds every reply that is
-// older than what any client knew before. Package history can check this for all commands, but not for so many reads.
+// FreshReadWorkload checks that reads are never stale. One client writes two keys while others read them
+// through all nodes; a reply older than a value that any client already knew is a violation. [Check] covers
+// this for all commands, but cannot handle so many reads.
 //
 // The keys get the values 1, 2, 3 and so on.
 type Latest struct {
@@ -18,17 +19,18 @@ type Latest struct {
 	now  func() time.Duration
 
 	mu     sync.Mutex
-	number int // of the present keys
-	turn   int // which of them was written last
+	number int // the index of the current pair of keys
+	turn   int // which of the two was written last
 	value  [2]int
-	known  [2]int // the last values that some client knows: they were acknowledged or read
+	known  [2]int // the highest values acknowledged or read by any client
 	wrong  []string
 }
 
-// NewLatest returns such work. The tags of all its keys begin with the name. now returns the time since the beginning of the run.
+// NewFreshReadWorkload returns a workload whose hash tags start with name. now returns the time since the start
+// of the run.
 func NewLatest(name string, now func() time.Duration) *Latest { return &Latest{name: name, now: now} }
 
-// keys returns the names of the present keys, which are always in the same group.
+// keys returns the current keys, which share a hash tag and hence a group.
 func (l *Latest) keys() (keys [2]string) {
 	for i := range keys {
 		keys[i] = fmt.Sprintf("{%s:%d}%d", l.name, l.number, i)
@@ -36,7 +38,7 @@ func (l *Latest) keys() (keys [2]string) {
 	return keys
 }
 
-// Change writes the next value. Only one goroutine may call it.
+// Write writes the next value. Only one goroutine may call it.
 func (l *Latest) Change(do func(args ...string) (resp.Value, error)) error {
 	l.mu.Lock()
 	l.turn = 1 - l.turn
@@ -52,7 +54,7 @@ func (l *Latest) Change(do func(args ...string) (resp.Value, error)) error {
 		l.known[i] = max(l.known[i], value)
 	case Refused:
 		l.value[i]--
-	case Unknown: // it may still come later, so no other write to the key may follow
+	case Unknown: // the write may still take effect, so switch to new keys
 		l.number, l.value, l.known = l.number+1, [2]int{}, [2]int{}
 	}
 	return err
@@ -93,16 +95,16 @@ func (l *Latest) Read(node string, both bool, do func(args ...string) (resp.Valu
 		if !both && i != one {
 			continue
 		}
-		value, _ := strconv.Atoi(v.Str) // 0 if there is none yet
+		value, _ := strconv.Atoi(v.Str) // 0 if the key does not exist yet
 		if value < least[i] {
-			l.wrong = append(l.wrong, fmt.Sprintf("node %s answers with the old value %d of %s at %v, when a client knew value %d", node, value, keys[i], asked, least[i]))
+			l.wrong = append(l.wrong, fmt.Sprintf("stale read: node %s returned value %d of %s at %v, after a client had seen value %d", node, value, keys[i], asked, least[i]))
 		}
 		l.known[i] = max(l.known[i], value)
 	}
 	return nil
 }
 
-// Wrong returns the replies that no client may get.
+// Violations returns the stale reads.
 func (l *Latest) Wrong() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestLatestFindsOldReplies plays a server that answers with an old value.
+// The fake server replies correctly at first, and then with stale values.
 func TestLatestFindsOldReplies(t *testing.T) {
 	values, queued := map[string]string{}, []resp.Value{}
 	old, multi := false, false
@@ -42,16 +42,16 @@ func TestLatestFindsOldReplies(t *testing.T) {
 		}
 	}
 	if wrong := l.Wrong(); len(wrong) > 0 {
-		t.Errorf("%q", wrong)
+		t.Errorf("correct server: got violations %q", wrong)
 	}
 	old = true
 	if err := errors.Join(l.Read("n", false, do), l.Read("n", true, do)); err != nil || len(l.Wrong()) != 3 {
-		t.Errorf("%v, %q", err, l.Wrong())
+		t.Errorf("stale server: got error %v and violations %q, want 3 violations", err, l.Wrong())
 	}
 	if err := l.Change(func(...string) (resp.Value, error) { return resp.Value{}, errors.New("no reply") }); err == nil {
-		t.Error("the client has to connect again")
+		t.Error("Write did not return the connection error")
 	}
 	if err := l.Read("n", true, do); err != nil || len(l.Wrong()) != 3 {
-		t.Errorf("%v, %q: the other keys have no values", err, l.Wrong())
+		t.Errorf("read of the new, empty keys: got error %v and violations %q, want no new violation", err, l.Wrong())
 	}
 }

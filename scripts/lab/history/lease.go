@@ -7,22 +7,21 @@ import (
 	"time"
 )
 
-// lease says when a session can have ended, as far as its clients know: not before from, and not
-// after until.
+// sessionBounds bounds the end of a session, as far as its clients can tell: not before from, and not after
+// until.
 //
-// The promise: a session that is not closed lives for its time to live, counted from the moment at
-// which its client sent the last sign of life that was answered. It may live longer, by the time
-// that the group had no leader, and by its time to live for each new leader. When it ends, the
-// group releases all that it holds in one step.
+// The guarantee: unless it is closed, a session lives for its TTL, counted from when its client sent the last
+// keepalive that was answered. It may live longer, by the time the group had no leader and by one TTL per new
+// leader. When it ends, the group releases everything it holds atomically.
 //
-// These bounds follow from the operations on a session without a search. They limit when the locks
-// of the session can have ended.
+// The bounds follow from the operations on the session, without a search. They limit when its locks can have
+// been released.
 type lease struct {
 	from, until time.Duration
 	ops         []*Op // the operations on the session itself
 }
 
-// closedBy reports whether the session's client may have closed it by a time.
+// closedBy reports whether the client may have closed the session by time t.
 func (l lease) closedBy(t time.Duration) bool {
 	return slices.ContainsFunc(l.ops, func(op *Op) bool {
 		closes, _ := op.ends()
@@ -33,18 +32,18 @@ func (l lease) closedBy(t time.Duration) bool {
 // sessionOps are the operations on one session.
 type sessionOps struct {
 	id string
-	// doubtful is the id of a session whose opening a recovery may have lost.
+	// maybeLostID is the session's id if a recovery may have lost its SESSION.OPEN.
 	doubtful string
 	ttl      time.Duration
 	ops      []*Op
 }
 
-// isSession reports whether a command is about a session itself.
+// isSession reports whether args is a SESSION command.
 func isSession(args []string) bool {
 	return len(args) > 1 && strings.HasPrefix(strings.ToLower(args[0]), "session.")
 }
 
-// leases judges the sessions of a history, and returns the bounds of each by its id.
+// checkSessions checks the sessions of a history, and returns their bounds by session id.
 func (c *check) leases(ops []Op) map[string]lease {
 	byName := map[string]*sessionOps{}
 	var order []*sessionOps
@@ -84,18 +83,17 @@ func (c *check) leases(ops []Op) map[string]lease {
 	return known
 }
 
-// ends reports whether an operation closes its session, and whether its reply says that the session
-// has ended.
+// ends reports whether o closes its session, and whether its reply shows that the session has ended.
 func (o *Op) ends() (closes, over bool) {
 	closes = strings.EqualFold(o.Args[0], "SESSION.CLOSE")
 	return closes, o.Outcome == Answered && (closes && !o.Reply.IsError() || strings.HasPrefix(o.Reply.Str, "NOSESSION "))
 }
 
-// lease judges one session.
+// checkSession checks one session and returns its bounds.
 func (c *check) lease(s *sessionOps) lease {
 	l := locks{rate: 1 - float64(c.o.Drift)/1e6, slack: c.o.Slack}
 	known, closed, over, released := lease{until: Never, ops: s.ops}, Never, Never, Never
-	var last time.Duration // the latest time at which the node may have received a sign of life
+	var last time.Duration // the latest time at which the node may have received a keepalive
 	for _, op := range s.ops {
 		closes, ended := op.ends()
 		if !ended && op.Outcome == Answered {
@@ -116,7 +114,7 @@ func (c *check) lease(s *sessionOps) lease {
 	}
 	known.from = min(known.from, closed)
 	if c.o.Healed > 0 && last != Never {
-		// One more change of the leader may follow.
+		// Allow for one more leader change, which restarts the TTL.
 		known.until = max(last, c.o.Healed) + 2*s.ttl + c.o.Grace
 	}
 	known.until = min(known.until, released)
@@ -125,9 +123,9 @@ func (c *check) lease(s *sessionOps) lease {
 		switch {
 		case op.Outcome != Answered:
 		case ended && op.Return < known.from && !(closes && op.Reply.Int == 1):
-			c.wrongSession(s, op, fmt.Sprintf("the session has ended before %s", instant(known.from)))
+			c.wrongSession(s, op, fmt.Sprintf("session expired early, before %s", instant(known.from)))
 		case !ended && op.Call > over:
-			c.wrongSession(s, op, fmt.Sprintf("the session lives on, although it had ended at %s", instant(over)))
+			c.wrongSession(s, op, fmt.Sprintf("session is alive although it had ended by %s", instant(over)))
 		}
 	}
 	return known

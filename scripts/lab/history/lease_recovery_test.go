@@ -7,7 +7,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestSessionOpenedInTheLossWindowMayBeClosed: a clean end defers a completion, so the model of references has to know of it.
+// SESSION.CLOSE defers a completion, so the reference model must see it even if the session's SESSION.OPEN may
+// have been lost.
 func TestSessionOpenedInTheLossWindowMayBeClosed(t *testing.T) {
 	recovery := Recovery{Lost: 2 * time.Second, Cut: 4 * time.Second, Back: 20 * time.Second}
 	ops := recovery.Explainable([]Op{
@@ -15,6 +16,6 @@ func TestSessionOpenedInTheLossWindowMayBeClosed(t *testing.T) {
 		{Args: []string{"SESSION.CLOSE", "s@east"}, Call: 13 * time.Second, Return: 13 * time.Second, Outcome: Answered, Reply: resp.Int(1)},
 	})
 	if l := new(check).leases(ops)["s@east"]; l.closedBy(12*time.Second) || !l.closedBy(13*time.Second) || l.from != 0 || l.until != Never {
-		t.Errorf("%+v", l)
+		t.Errorf("bounds = %+v, want an unbounded session that is closed at 13 s", l)
 	}
 }

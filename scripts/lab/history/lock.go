@@ -8,44 +8,40 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// locks is the model of locks and semaphores. It has two sets of commands: SET NX PX with
-// redis-py's scripts for release and extension, and GET and PTTL to look at the lock; and
-// LOCK.ACQUIRE, SEM.ACQUIRE and their like, whose grants last for a time, for a session, or both.
+// lockModel is the model of locks and semaphores. It covers two families of commands: SET NX PX with redis-py's
+// release and extend scripts, GET and PTTL; and the LOCK and SEM commands, whose grants are bound to a TTL, a
+// session, or both.
 //
-// The promise: a lock with a time to live is not granted to anybody else before that much real time
-// has passed since it was requested or extended. It may take longer, by the time that the group had
-// no leader. The time begins when the leader receives the request, so the time for writing it to
-// the disks is a part of it, as in Redis. So the moment when a lock expires is unknown; only the
-// earliest one is known.
+// The guarantee: a lock with a TTL is not granted to anyone else until that much real time has passed since it
+// was requested or extended. It may last longer, by the time the group had no leader. The TTL starts when the
+// leader receives the request, so it includes the disk writes, as in Redis. Only the earliest possible expiry
+// is therefore known.
 //
-// The model does not guess that moment. A state with a holder means that the holder has the lock,
-// or has lost it at some time after the earliest one. The first operation whose reply depends on it
-// decides. So the next state follows from the reply alone. Nothing is lost by that: once a reply
-// has shown that the lock is free, no later reply can show the old holder. The same holds for locks
-// of a session, see [lease].
+// The model does not guess the expiry. A state with a holder means that the holder either still has the lock or
+// lost it after the earliest expiry; the first reply that depends on it decides. The next state thus follows
+// from the reply alone. This loses no precision: once a reply has shown the lock free, no later reply can show
+// the old holder. The same goes for locks bound to a session; see [sessionBounds].
 //
-// Neither is it known when an operation was executed between its call and its return. The model
-// assumes the earliest time that its place in the order allows, which leaves the most room to the
-// operations after it.
+// The instant at which an operation executed is also unknown. The model assumes the earliest one that the
+// linearization allows, which constrains later operations least.
 type locks struct {
-	// rate is the part of a time to live that must have passed before a lock may expire, and slack
-	// a time that may be missing beside that. Both allow for the differences between clocks.
+	// rate is the fraction of a TTL that must pass before a lock may expire, and slack is subtracted from that.
+	// Both allow for clock differences.
 	rate  float64
 	slack time.Duration
-	// healed is the time from which on the group has a leader without faults, 0 if that is unknown.
-	// A lock must have expired when its time to live and grace have passed since it was granted or,
-	// if that is later, since healed.
+	// healed is the time after which the group has a leader and no faults, or 0 if unknown. A lock must expire
+	// within its TTL plus grace, counted from its grant or from healed, whichever is later.
 	healed, grace time.Duration
-	// well is the time from which on a disconnected client must lose its grants within notice.
+	// After stable, a disconnected client must lose its grants within wakeWithin.
 	well, notice time.Duration
 	opening      time.Duration   // see [CheckOptions]
 	recovered    []time.Duration // see [CheckOptions]
 	sessions     map[string]lease
 	calls        map[*Op][]lockCall
-	// seen is the last time at which a reply confirmed that a token is valid.
+	// seen is the last time at which a reply confirmed each token as valid.
 	seen map[uint64]time.Duration
-	// waiting has the operations that wait in a queue. Because of them, others may be refused
-	// although the key is free.
+	// waiting lists the operations that wait in a lock's queue. They can cause others to be denied although the
+	// lock is free.
 	waiting []*Op
 }
 
@@ -66,7 +62,7 @@ func newLocks(o *CheckOptions, sessions map[string]lease, ops []*Op) *locks {
 	return l
 }
 
-// understand returns the commands of an operation, parsed.
+// parse returns the parsed commands of op.
 func (l *locks) understand(op *Op) []lockCall {
 	calls := l.calls[op]
 	if calls != nil {
@@ -101,7 +97,7 @@ func (l *locks) step(state any, op *Op) (bool, any) {
 	}
 	s.at = max(s.at, l.earliest(op, &calls[0]))
 	if s.at > back {
-		return false, state // an operation before it in the order was certainly later
+		return false, state // an operation linearized earlier certainly executed after op returned
 	}
 	var fits bool
 	var next lockState
@@ -118,7 +114,7 @@ func (l *locks) step(state any, op *Op) (bool, any) {
 	return fits, next.after(&s, back, l.well)
 }
 
-// together applies a LOCK.MULTI: it gets all of its locks with one token, or none.
+// applyMulti applies a LOCK.MULTI, which acquires all of its locks with one token, or none.
 func (l *locks) together(s lockState, calls []lockCall, op *Op) (fits bool, next lockState) {
 	if op.Outcome == Answered && len(op.Reply.Elems) != 3 {
 		return slices.ContainsFunc(calls, func(c lockCall) bool {
@@ -141,12 +137,12 @@ func (l *locks) together(s lockState, calls []lockCall, op *Op) (fits bool, next
 	return true, s
 }
 
-// all applies a transaction that only reads.
+// applyReads applies a read-only transaction.
 func (l *locks) all(s lockState, calls []lockCall, op *Op) (fits bool, next lockState) {
 	if len(op.Reply.Elems) != len(calls) {
 		return false, s
 	}
-	for range 2 { // what one reply shows must fit all replies, also the earlier ones
+	for range 2 { // a second pass checks earlier replies against what later ones revealed
 		for i := range calls {
 			if fits, s = l.answered(s, &calls[i], op, op.Reply.Elems[i]); !fits {
 				return false, s
@@ -156,8 +152,8 @@ func (l *locks) all(s lockState, calls []lockCall, op *Op) (fits bool, next lock
 	return true, s
 }
 
-// earliest returns the earliest time at which an operation can have been executed. A waiter that
-// got nothing was refused when its time-out had passed.
+// earliest returns the earliest time at which op can have executed. A waiter that got nothing was denied only
+// after its timeout.
 func (l *locks) earliest(op *Op, c *lockCall) time.Duration {
 	if c.waits && op.Outcome == Answered && isNil(op.Reply) {
 		return op.Call + l.least(c.wait)
@@ -165,7 +161,7 @@ func (l *locks) earliest(op *Op, c *lockCall) time.Duration {
 	return op.Call
 }
 
-// effect applies an operation of unknown outcome as if it was executed.
+// applyUnknown applies an operation with an unknown outcome as if it had executed.
 func (l *locks) effect(s lockState, c *lockCall, op *Op) (fits bool, next lockState) {
 	own := s.find(c)
 	switch {
@@ -184,7 +180,7 @@ func (l *locks) effect(s lockState, c *lockCall, op *Op) (fits bool, next lockSt
 	return true, l.extended(s, own, c, op, Never)
 }
 
-// answered applies an operation with a reply.
+// applyAnswered applies an operation that has a reply.
 func (l *locks) answered(s lockState, c *lockCall, op *Op, reply resp.Value) (fits bool, next lockState) {
 	own := s.find(c)
 	switch {
@@ -204,7 +200,7 @@ func (l *locks) answered(s lockState, c *lockCall, op *Op, reply resp.Value) (fi
 		return reply.Kind == resp.Integer && s.mayBeLeft(c.key, time.Duration(reply.Int)*time.Millisecond, op.Return), s
 	case c.lost(reply):
 		if own < 0 || !s.holders[own].knows(c) {
-			return true, s // the caller does not have the lock, whoever has it
+			return true, s // the caller is not a holder, so the reply fits any state
 		}
 		if c.token != 0 && op.Return >= s.holders[own].outdated {
 			return true, l.reserved(s, own)
@@ -226,8 +222,7 @@ func (l *locks) answered(s lockState, c *lockCall, op *Op, reply resp.Value) (fi
 	return reply.Int == 1, l.extended(s, own, c, op, op.Return)
 }
 
-// claimed applies LOCK.ACQUIRE or SEM.ACQUIRE. own is the index of the caller among the holders, -1
-// if it is not a holder.
+// applyAcquire applies LOCK.ACQUIRE or SEM.ACQUIRE. own is the caller's index among the holders, or -1.
 func (l *locks) claimed(s lockState, c *lockCall, own int, op *Op, reply resp.Value) (fits bool, next lockState) {
 	with := l.lease(c.session)
 	if own >= 0 && op.Return >= s.holders[own].outdated && (len(reply.Elems) != 3 || !s.holders[own].mayHave(uint64(reply.Elems[0].Int))) {
@@ -249,7 +244,7 @@ func (l *locks) claimed(s lockState, c *lockCall, own int, op *Op, reply resp.Va
 		g.left = time.Duration(ms) * time.Millisecond
 	}
 	if own >= 0 && s.holders[own].mayHave(g.token) && s.holds(own) {
-		// If the token of the earlier grant is not known, that grant may have ended, and this is a new one.
+		// If the token of the earlier grant is unknown, that grant may have expired and this one may be new.
 		if fits, next = l.again(s, own, c, op, g); fits || s.holders[own].known {
 			return fits, next
 		}
@@ -269,17 +264,17 @@ func (l *locks) claimed(s lockState, c *lockCall, own int, op *Op, reply resp.Va
 	return fits, next
 }
 
-// refused applies a claim that got nothing.
+// applyDenied applies an acquire that was denied.
 func (l *locks) refused(s lockState, c *lockCall, own int, op *Op) (fits bool, next lockState) {
 	next = s
-	if own >= 0 { // a holder would have been granted the lock again
+	if own >= 0 { // a current holder would have been granted the lock again
 		if next, fits = s.lost(op.Return, func(h *lockHolder) bool { return h == &s.holders[own] }); !fits {
 			return false, s
 		}
 	}
 	held := next.held(c.key, "")
-	// The waiter before it could not be served, because the disks were full, or the entry that grants the lock
-	// to that waiter was in flight.
+	// A waiter ahead in the queue blocks op if it could not be served because the disks were full, or if its
+	// grant was still being committed.
 	before := func(w *Op) bool { return w.Outcome == Refused || len(w.Reply.Elems) == 3 && w.Return > op.Return }
 	switch {
 	case c.waits && l.inLine(c.key, op, before):
@@ -294,8 +289,7 @@ func (l *locks) refused(s lockState, c *lockCall, own int, op *Op) (fits bool, n
 	return fits || held > 0 && l.inLine(c.key, op, func(*Op) bool { return true }), next
 }
 
-// inLine reports whether another operation may have waited for a key during op. kind selects the
-// operations that count.
+// queuedDuring reports whether another operation that satisfies kind may have been waiting for key during op.
 func (l *locks) inLine(key string, op *Op, kind func(*Op) bool) bool {
 	return slices.ContainsFunc(l.waiting, func(w *Op) bool {
 		return w != op && kind(w) && l.calls[w][0].key == key && w.Call < op.Return && (w.Outcome == Unknown || w.Return > op.Call)

@@ -14,13 +14,13 @@ type lockAction byte
 
 const (
 	acquire  lockAction = iota // SET NX
-	release                    // redis-py's script for release; extend and replace have scripts, too
-	extend                     // adds to the time that is left
-	replace                    // sets a new time to live
+	release                    // redis-py's release script
+	extend                     // redis-py's extend script: adds to the remaining TTL
+	replace                    // redis-py's extend or reacquire script: replaces the TTL
 	holder                     // GET
 	left                       // PTTL
 	claim                      // LOCK.ACQUIRE and SEM.ACQUIRE
-	renew                      // LOCK.RENEW, with a token, as giveBack and isHeld
+	renew                      // LOCK.RENEW; this and the next two name a token
 	giveBack                   // LOCK.RELEASE
 	isHeld                     // LOCK.CHECK
 )
@@ -29,13 +29,13 @@ const (
 type lockCall struct {
 	action lockAction
 	key    string
-	owner  string        // the owner; with SET NX its random string
-	token  uint64        // the fencing token that a native command names, 0 for none
+	owner  string        // for SET NX, the random value
+	token  uint64        // the fencing token in a LOCK or SEM command, or 0
 	ttl    time.Duration // Never if the grant lasts as long as the session
 	claiming
 }
 
-// claiming has the options of LOCK.ACQUIRE and SEM.ACQUIRE.
+// acquireOptions are the options of LOCK.ACQUIRE and SEM.ACQUIRE.
 type claiming struct {
 	session         string
 	shared, counted bool
@@ -51,7 +51,7 @@ const (
 	reacquireSHA = "1cac51482acf5858da00f6d685d68f886cd6b6b2"
 )
 
-// parseLock parses a command on a lock. ok is false if the model does not have the command.
+// parseLock parses a lock command. ok is false if the model does not support it.
 func parseLock(args []string) (c lockCall, ok bool) {
 	name := strings.ToLower(args[0])
 	if len(args) > 1 {
@@ -67,7 +67,7 @@ func parseLock(args []string) (c lockCall, ok bool) {
 	case name == "set" && len(args) == 6 && strings.EqualFold(args[3], "NX") && strings.EqualFold(args[4], "PX"):
 		c.action, c.owner = acquire, args[2]
 		c.ttl, ok = millis(args[5])
-		return c, ok && args[2] != "" // "" means nobody
+		return c, ok && args[2] != "" // the model uses "" for no owner
 	case (name == "evalsha" || name == "eval") && len(args) >= 5 && args[2] == "1" && args[4] != "":
 		c.key = args[3]
 		ok = c.script(shaIn(args), args[4:])
@@ -94,7 +94,7 @@ func (c *lockCall) script(sha string, argv []string) (ok bool) {
 	return ok
 }
 
-// native parses the commands on locks and semaphores that Redis does not have.
+// parseLockSem parses the LOCK and SEM commands.
 func (c *lockCall) native(name string, args []string) (ok bool) {
 	command, of := strings.CutPrefix(name, "lock.")
 	if !of {
@@ -127,7 +127,7 @@ func (c *lockCall) native(name string, args []string) (ok bool) {
 	return false
 }
 
-// options parses the options of a claim. The model does not have DELAY and META.
+// options parses the options of an acquire command. The model does not support DELAY and META.
 func (c *lockCall) options(args []string) bool {
 	for len(args) > 0 {
 		name := strings.ToUpper(args[0])
@@ -163,8 +163,7 @@ func millis(s string) (time.Duration, bool) {
 	return time.Duration(n) * time.Millisecond, err == nil && n > 0
 }
 
-// claimsOf returns one LOCK.ACQUIRE for each key of a LOCK.MULTI without WAIT. Any other command is
-// returned as it is.
+// splitMulti returns one LOCK.ACQUIRE per key for a LOCK.MULTI without WAIT, and any other command unchanged.
 func claimsOf(args []string) [][]string {
 	if !strings.EqualFold(args[0], "LOCK.MULTI") || len(args) < 2 || slices.Contains(args, "WAIT") {
 		return [][]string{args}
@@ -180,20 +179,19 @@ func claimsOf(args []string) [][]string {
 	return claims
 }
 
-// isLockCommand reports whether the model of locks has a command.
+// isLockCommand reports whether the lock model supports a command.
 func isLockCommand(args []string) bool {
 	_, ok := parseLock(claimsOf(args)[0])
 	return ok
 }
 
-// isLock reports whether a command shows that its key is a lock.
+// isLock reports whether a command identifies its key as a lock.
 func isLock(args []string) bool {
 	c, ok := parseLock(claimsOf(args)[0])
 	return ok && c.action != holder
 }
 
-// lost reports whether a reply says that the caller does not hold the lock. The call names a token,
-// or the owner's string.
+// lost reports whether reply says that the caller, identified by token or owner, does not hold the lock.
 func (c *lockCall) lost(reply resp.Value) bool {
 	if c.action == giveBack {
 		return isNil(reply)

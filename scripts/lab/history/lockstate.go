@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// lockState is a state of the model: who holds what.
+// lockState is a state of [lockModel].
 type lockState struct {
-	holders []lockHolder  // in the order of their grants; the slice is immutable
+	holders []lockHolder  // in grant order; the slice is immutable
 	token   uint64        // the largest token in any reply
 	clock   time.Duration // the earliest possible time of the last change
 	at      time.Duration // the earliest possible time of the last operation
-	freed   []freed       // keys that became free after the end of the faults
+	freed   []freed       // keys that became free after the faults ended
 }
 
-// freed is a key without a holder, and the latest time at which it became free.
+// freed is a key without a holder, and the latest time at which it can have become free.
 type freed struct {
 	key string
 	by  time.Duration
@@ -26,28 +26,28 @@ type freed struct {
 // lockHolder is the holder of a lock or of permits.
 type lockHolder struct {
 	key, owner, session string
-	// token is the fencing token if known is true. Otherwise no reply has shown it, and it is
-	// greater than token.
+	// token is the fencing token if known is true. Otherwise no reply has shown it, and token is an exclusive
+	// lower bound.
 	token  uint64
 	known  bool
 	shared bool
 	sem    bool
-	count  int64         // how often the lock has to be released, or the number of permits; 0 if that is unknown
-	ttl    time.Duration // the longest time that PTTL can show, Never if the grant lasts as long as the session
-	from   time.Duration // the earliest time at which the grant can have ended
-	until  time.Duration // the latest time until which the grant can last
-	// outdated is the time from which on a recovery of the group may have taken the grant from its client, Never if there was
-	// none. The grant then keeps others away for a while: see [locks.reserved].
+	count  int64         // the hold count or the number of permits; 0 if unknown
+	ttl    time.Duration // the largest value that PTTL can show; Never if the grant lasts as long as the session
+	from   time.Duration // the earliest time at which the grant can end
+	until  time.Duration // the latest time at which the grant can end
+	// outdated is the time after which a recovery may have revoked the grant, or Never. A revoked grant still
+	// excludes others for a while; see [lockModel.revoked].
 	outdated time.Duration
-	// loose is true as long as the client may have disconnected before the grant. Then its node
-	// releases what it got.
+	// undelivered is true while the client may have disconnected before the grant, in which case its node
+	// releases it.
 	loose bool
-	// alone is true if the client has renewed the lock, or asked for it again. It may then end earlier or later than the
-	// other locks that the client got with it.
+	// renewed is true if the client has renewed or reacquired the lock. It may then end at a different time
+	// than the other locks of its LOCK.MULTI.
 	alone bool
 }
 
-// grant is the reply to a successful claim.
+// grant is the reply to a successful acquire.
 type grant struct {
 	token uint64
 	left  time.Duration
@@ -66,11 +66,10 @@ func (h *lockHolder) mayHave(token uint64) bool {
 	return h.token == token || !h.known && h.token < token
 }
 
-// knows reports whether a call is certainly about h.
+// knows reports whether c certainly refers to h.
 func (h *lockHolder) knows(c *lockCall) bool { return c.token == 0 || h.known }
 
-// leaves reports whether n can be the reply to a release: how often the holder still has to release
-// the lock.
+// leaves reports whether a release can leave a hold count of n.
 func (h *lockHolder) leaves(n int64) bool {
 	if h.sem {
 		return n == 0
@@ -78,7 +77,7 @@ func (h *lockHolder) leaves(n int64) bool {
 	return n >= 0 && (h.count == 0 || n == h.count-1)
 }
 
-// find returns the index of the holder that a call is about, -1 if there is none.
+// find returns the index of the holder that c refers to, or -1.
 func (s *lockState) find(c *lockCall) int {
 	found := -1
 	for i := range s.holders {
@@ -96,11 +95,11 @@ func (s *lockState) find(c *lockCall) int {
 	return found
 }
 
-// holds reports whether a holder may still have its grant.
+// holds reports whether holder i may still have its grant.
 func (s *lockState) holds(i int) bool { return s.at <= s.holders[i].until }
 
-// held returns how many holders a key may have; permits count one by one. With an owner it counts
-// only the holders whose name GET may show.
+// held returns the number of holders that key may have, counting each permit. With an owner, it counts only
+// holders for which GET may return that name.
 func (s *lockState) held(key, owner string) (n int64) {
 	for i := range s.holders {
 		h := &s.holders[i]
@@ -114,7 +113,7 @@ func (s *lockState) held(key, owner string) (n int64) {
 	return n
 }
 
-// alone reports whether a key may have an exclusive holder.
+// mayBeExclusive reports whether key may have an exclusive holder.
 func (s *lockState) alone(key string) bool {
 	for i := range s.holders {
 		if h := &s.holders[i]; h.key == key && !h.shared && s.holds(i) {
@@ -124,7 +123,7 @@ func (s *lockState) alone(key string) bool {
 	return false
 }
 
-// mayBeLeft reports whether PTTL may answer ttl at a time.
+// allowsTTL reports whether PTTL may return ttl at time at.
 func (s *lockState) mayBeLeft(key string, ttl, at time.Duration) bool {
 	most, least := time.Duration(-1), time.Duration(0)
 	for i := range s.holders {
@@ -142,18 +141,16 @@ func (s *lockState) mayBeLeft(key string, ttl, at time.Duration) bool {
 	return ttl >= least && ttl <= most
 }
 
-// against returns a function that selects the holders whose grants must have ended for a call to
-// succeed.
+// conflicting returns a predicate for the holders whose grants must have ended for c to succeed.
 func (s *lockState) against(c *lockCall, own int) func(*lockHolder) bool {
 	return func(h *lockHolder) bool {
 		return h.key == c.key && (own >= 0 && h == &s.holders[own] || c.permits == 0 && !(c.shared && h.shared))
 	}
 }
 
-// lost returns the state in which the grants of the selected holders have ended by a time. ok is
-// false if one of them cannot have ended so early. If a grant that lasts as long as its session has
-// ended, the session has ended, and with it all of its grants. If a loose grant has ended,
-// everything that the client got with it has ended, too.
+// lost returns the state in which the grants of the selected holders have ended by time by. ok is false if one
+// of them cannot have ended that early. If a session-bound grant has ended, so have its session and all its
+// other grants. If an undelivered grant has ended, so have all grants acquired with it.
 func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next lockState, ok bool) {
 	next, ended, gone := *s, []string(nil), []string(nil)
 	next.holders = nil
@@ -181,8 +178,8 @@ func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next l
 	return next, true
 }
 
-// after returns the state with the keys that have become free since the state before. It has none
-// until the faults have ended, because there is no limit for serving waiters before.
+// after returns s with the keys that have become free since the state before. Nothing is tracked until the
+// faults have ended, because until then waiters may wait indefinitely.
 func (s lockState) after(before *lockState, by, well time.Duration) lockState {
 	if well == 0 || by <= well {
 		return s
@@ -200,8 +197,7 @@ func (s lockState) after(before *lockState, by, well time.Duration) lockState {
 	return s
 }
 
-// freeBy returns the latest time at which a key became free, 0 if it was free when the faults
-// ended.
+// freeBy returns the latest time at which key can have become free, or 0 if it was free when the faults ended.
 func (s *lockState) freeBy(key string) (by time.Duration) {
 	for _, f := range s.freed {
 		if f.key == key {
@@ -216,14 +212,14 @@ func (s *lockState) freeBy(key string) (by time.Duration) {
 	return by
 }
 
-// with returns the state with a changed holder.
+// with returns s with holder i replaced by h.
 func (s lockState) with(i int, h lockHolder) lockState {
 	s.holders = slices.Clone(s.holders)
 	s.holders[i] = h
 	return s
 }
 
-// told returns the state in which the token of a holder is known from a reply.
+// withToken returns the state in which a reply has revealed the token of holder i.
 func (s lockState) told(i int, token uint64) lockState {
 	s.token = max(s.token, token)
 	h := s.holders[i]
@@ -234,8 +230,7 @@ func (s lockState) told(i int, token uint64) lockState {
 	return s.with(i, h)
 }
 
-// released returns the state after a release. n is how often the holder still has to release the
-// lock.
+// released returns the state after a release that leaves a hold count of n.
 func (s lockState) released(i int, op *Op, n int64) lockState {
 	s.clock = max(s.clock, op.Call)
 	h := s.holders[i]
@@ -249,8 +244,8 @@ func (s lockState) released(i int, op *Op, n int64) lockState {
 	return s
 }
 
-// perhapsAgain returns the state after a holder has asked for its lock again and got no reply. It
-// has the same grant, or has lost it and got a new one.
+// maybeReacquired returns the state after a holder has reacquired its lock with an unknown outcome. It either
+// has the same grant, or lost it and got a new one.
 func (s lockState) perhapsAgain(own int, c *lockCall) (changed bool, next lockState) {
 	h := s.holders[own]
 	if h.known {
@@ -275,9 +270,9 @@ func (l *locks) describe(state any) string {
 		case h.token > 0:
 			text += fmt.Sprintf(" with a token above %d", h.token)
 		}
-		text += ", and may lose it from " + instant(h.from) + " on"
+		text += ", expiring no earlier than " + instant(h.from)
 		if h.until != Never {
-			text += " and must have by " + instant(h.until)
+			text += " and no later than " + instant(h.until)
 		}
 		lines = append(lines, text)
 	}
@@ -307,9 +302,9 @@ func (l *locks) expected(state any, op *Op) string {
 		}
 		return oneOf(free, "nil", held, name)
 	case left:
-		return oneOf(free, "-2", held, "what is left of its time")
+		return oneOf(free, "-2", held, "its remaining TTL")
 	}
-	return oneOf(own < 0 || free, "that it is lost", own >= 0, "that it was held")
+	return oneOf(own < 0 || free, "\"not held\"", own >= 0, "\"held\"")
 }
 
 func oneOf(a bool, textA string, b bool, textB string) string {

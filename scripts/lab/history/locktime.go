@@ -2,8 +2,7 @@ package history
 
 import "time"
 
-// granted returns the state in which a call has got what it asked for. The new grant began after
-// those that had to end before it.
+// granted returns the state in which c was granted. The new grant starts after the conflicting ones have ended.
 func (l *locks) granted(s lockState, c *lockCall, op *Op, back time.Duration) lockState {
 	began, with := max(op.Call, s.clock), l.lease(c.session)
 	h := lockHolder{
@@ -16,7 +15,7 @@ func (l *locks) granted(s lockState, c *lockCall, op *Op, back time.Duration) lo
 	}
 	if c.action == claim && back == Never {
 		h.loose, h.from = true, began
-		if op.Gone && c.waits && l.well > 0 && op.Return >= l.well { // a node releases only grants of calls that waited
+		if op.Gone && c.waits && l.well > 0 && op.Return >= l.well { // a node releases an undelivered grant only if the call was blocking
 			h.until = min(h.until, op.Return+l.notice)
 		}
 	}
@@ -25,8 +24,8 @@ func (l *locks) granted(s lockState, c *lockCall, op *Op, back time.Duration) lo
 	return s
 }
 
-// again returns the state after a holder was granted its lock again. It then has it for the new
-// time to live, if that ends later.
+// reacquired returns the state after a holder was granted its lock again. The new TTL applies only if it ends
+// later.
 func (l *locks) again(s lockState, own int, c *lockCall, op *Op, g grant) (fits bool, next lockState) {
 	h, with := s.holders[own], l.lease(c.session)
 	if c.counted && h.count > 0 {
@@ -62,7 +61,7 @@ func (l *locks) extended(s lockState, own int, c *lockCall, op *Op, back time.Du
 	return s.with(own, h)
 }
 
-// taken returns how many permits others certainly still held at a time.
+// taken returns the number of permits that others certainly still held at time by.
 func (l *locks) taken(s *lockState, c *lockCall, by time.Duration) (n int64) {
 	for i := range s.holders {
 		h := &s.holders[i]
@@ -73,7 +72,7 @@ func (l *locks) taken(s *lockState, c *lockCall, by time.Duration) (n int64) {
 	return n
 }
 
-// recoveredAfter returns when a group next lost its majority and was recovered, Never if that did not happen.
+// recoveredAfter returns the first time from at on when the group lost its quorum and was recovered, or Never.
 func (l *locks) recoveredAfter(at time.Duration) time.Duration {
 	next := Never
 	for _, t := range l.recovered {
@@ -84,9 +83,9 @@ func (l *locks) recoveredAfter(at time.Duration) time.Duration {
 	return next
 }
 
-// reserved returns the state after a recovery has taken a grant from its client. The grant has a new token, which no client
-// knows, and keeps others away until its time is over. If it belonged to a session, it ends at the latest when the session would
-// have ended without a sign of life.
+// revoked returns the state after a recovery has revoked grant i. The grant gets a new token that no client
+// knows, and excludes others until its TTL has passed. If it was bound to a session, it ends no later than the
+// session would have without keepalives.
 func (l *locks) reserved(s lockState, i int) lockState {
 	h := s.holders[i]
 	h.token, h.known = h.token+1, false
@@ -97,7 +96,7 @@ func (l *locks) reserved(s lockState, i int) lockState {
 	return s.with(i, h)
 }
 
-// end returns the earliest end of a time to live.
+// end returns the earliest expiry of a TTL that starts at began.
 func (l *locks) end(began, ttl time.Duration) time.Duration {
 	if ttl == Never {
 		return Never
@@ -105,12 +104,12 @@ func (l *locks) end(began, ttl time.Duration) time.Duration {
 	return began + l.least(ttl)
 }
 
-// least returns the shortest real time that a time to live can last.
+// least returns the shortest real duration of a TTL.
 func (l *locks) least(ttl time.Duration) time.Duration {
 	return max(0, time.Duration(float64(ttl)*l.rate)-l.slack)
 }
 
-// latest returns the latest time until which a lock can last that was granted at back or earlier.
+// latest returns the latest expiry of a lock granted no later than back.
 func (l *locks) latest(back, ttl time.Duration) time.Duration {
 	if back == Never || ttl == Never || l.healed == 0 {
 		return Never
@@ -118,8 +117,8 @@ func (l *locks) latest(back, ttl time.Duration) time.Duration {
 	return max(back, l.healed) + ttl + l.grace
 }
 
-// lease returns the bounds for the end of a session. Without a session nothing ends with it; the
-// end of an unknown session may be at any time.
+// bounds returns the bounds on the end of a session. The empty session never ends; an unknown one may end at
+// any time.
 func (l *locks) lease(session string) lease {
 	if session == "" {
 		return lease{from: Never, until: Never}

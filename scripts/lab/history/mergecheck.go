@@ -10,24 +10,23 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Resources of [Merges] are checked by counting events, without a search. The guarantees:
+// mergeChecker checks a resource of a [MergeWorkload] by counting events, without a search. The guarantees:
 //
 //   - A generation has one payload, however often it is executed.
 //   - No event is in two payloads, or twice in one.
-//   - An event that was acknowledged is in a payload: of an executed generation, or in the final reads.
-//   - An event is in no payload if each of its merges is known to have had no effect.
-//   - A repeated merge gets the first reply again.
+//   - An acknowledged event is in the payload of an executed generation, or in the final reads.
+//   - An event is in no payload if all of its merges are known to have had no effect.
+//   - A retried merge gets the first reply again.
 //
-// A reply that a [Recovery] has withdrawn may come from a state that is lost. It obliges the cluster
-// to nothing, but the client has acted on it: it may have executed a payload, or sent an event again
-// under a new owner.
+// A reply that a [Recovery] has withdrawn may come from a lost state. It does not bind the cluster, but the
+// client has acted on it: it may have executed a payload, or resent an event under a new owner.
 type mergeCheck struct {
 	merges      map[string][]*Op // by event
-	events      []string         // the keys of merges, in the order of their first calls
+	events      []string         // the keys of merges, in call order
 	acquires    map[string][]*Op // by owner
 	generations map[int64]payloadRead
-	open        []payloadRead   // of generations that had not ended
-	seen        map[string]bool // the events in any payload, also in withdrawn replies
+	open        []payloadRead   // payloads read before their generation ended
+	seen        map[string]bool // the events in any payload, including withdrawn replies
 	final       *Op             // the last GET that was followed by a read of the completions
 	violation   *Violation
 }
@@ -42,13 +41,13 @@ func (p payloadRead) events() []string {
 	return strings.FieldsFunc(p.payload, func(r rune) bool { return r == ',' })
 }
 
-// usesPayloads reports whether a command is one that only clients of [Merges] send.
+// usesPayloads reports whether only clients of a [MergeWorkload] send this command.
 func usesPayloads(args []string) bool {
 	return isMerge(args) || isReference(args) && slices.Contains(args, "DEFER")
 }
 
-// finalPayloadReads returns the reads of all payloads that are left. A payload moves from its key to
-// the completions when a session ends, so the key is read first.
+// finalPayloadReads returns commands that read all remaining payloads. A payload moves from its key to the
+// completions when a session ends, so the key is read first.
 func finalPayloadReads(resource string) [][]string {
 	return [][]string{cmd("GET", resource), cmd("HGETALL", "phonon_"+resource+".completions")}
 }
@@ -101,7 +100,7 @@ func (m *mergeCheck) failEvent(event, what string, ops ...*Op) {
 	m.fail("event "+event+" "+what, slices.Concat(m.merges[event], ops)...)
 }
 
-// read collects what an operation has sent and seen.
+// read records the events that op sent and the payloads that it returned.
 func (m *mergeCheck) read(op *Op) {
 	v := op.Reply
 	if op.Outcome != Answered {
@@ -146,7 +145,7 @@ func (m *mergeCheck) read(op *Op) {
 	}
 }
 
-// notEnabled reports whether a reply refuses a command because the cluster's feature level is too low.
+// notEnabled reports whether v rejects a command because the cluster's feature level is too low.
 func notEnabled(v resp.Value) bool {
 	return v.IsError() && strings.HasPrefix(v.Str, "ERR this command can be used when ")
 }
@@ -200,7 +199,7 @@ func (m *mergeCheck) countEvents() {
 	}
 }
 
-// checkPayload looks for events that a payload has twice, or must not have.
+// checkPayload reports duplicate events in a payload, and events that must not be in it.
 func (m *mergeCheck) checkPayload(p payloadRead) {
 	has := map[string]bool{}
 	for _, event := range p.events() {
@@ -218,7 +217,7 @@ func (m *mergeCheck) doubled(event string, ops ...*Op) {
 	merges := m.merges[event]
 	for i, op := range merges {
 		if mergeStatus(op.Withdrawn) == "noref" && i+1 < len(merges) && merges[i+1].Args[2] != op.Args[2] {
-			return // a state that is lost has told the client to use a new owner
+			return // a reply from a lost state made the client switch to a new owner
 		}
 	}
 	m.failEvent(event, "was merged twice", ops...)
@@ -234,8 +233,8 @@ func (m *mergeCheck) acknowledged(event string) *Op {
 	return nil
 }
 
-// mayHaveMerged reports whether a merge can have had an effect. One of unknown outcome cannot if a
-// later "noref" rules that out, and its owner has not asked for another reference since.
+// mayHaveMerged reports whether a merge can have taken effect. An unknown outcome is ruled out by a later
+// "noref", unless the owner has acquired another reference since.
 func (m *mergeCheck) mayHaveMerged(event string, op *Op) bool {
 	if op.Outcome != Unknown {
 		return mergeStatus(op.Reply) == "merged"
@@ -247,7 +246,8 @@ func (m *mergeCheck) mayHaveMerged(event string, op *Op) bool {
 	})
 }
 
-// checkRepeats compares the replies after an acknowledgement with it. The token and the payload may differ.
+// checkRepeats checks that retries after an acknowledgement get the same reply. Only the token and the payload
+// may differ.
 func (m *mergeCheck) checkRepeats(event string, ack *Op) {
 	merges := m.merges[event]
 	for _, op := range merges {

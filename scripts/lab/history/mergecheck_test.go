@@ -11,12 +11,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestMergeVerdicts: the digests are "-", because the checker does not read them.
+// The digests in these histories are "-", because the checker ignores them.
 func TestMergeVerdicts(t *testing.T) {
 	const nothingLeft = `
 		9 900-901 GET R = nil
 		9 902-903 HGETALL phonon_R.completions = []`
-	// Node n is apart. What it has acknowledged from 100 to 300 ms may be lost.
+	// Node n is partitioned. Writes that it acknowledged between 100 and 300 ms may be lost.
 	recovery := Recovery{Lost: 100 * time.Millisecond, Cut: 150 * time.Millisecond, Back: 250 * time.Millisecond, Whole: map[string]time.Duration{"n": 300 * time.Millisecond}}
 	for _, tt := range []struct {
 		name, violation, text string
@@ -107,7 +107,7 @@ func TestMergeVerdicts(t *testing.T) {
 	}
 }
 
-// TestMergersOnACorrectServer: there are no violations, and the clients reach every reply of REF.MERGE.
+// A correct server causes no violations, and the workload triggers every kind of REF.MERGE reply.
 func TestMergersOnACorrectServer(t *testing.T) {
 	var ops []Op
 	synctest.Test(t, func(t *testing.T) {
@@ -145,7 +145,7 @@ func TestMergersOnACorrectServer(t *testing.T) {
 	}
 	for _, kind := range []string{"merged", "receipt", "changed", "noref"} {
 		if replies[kind] < 20 {
-			t.Errorf("replies: %v", replies)
+			t.Errorf("too few %q replies: %v", kind, replies)
 		}
 	}
 	if report.Events != replies["merged"] {

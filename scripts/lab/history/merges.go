@@ -14,31 +14,31 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Merges generates the work of clients that merge numbered events into a few shared payloads with
-// REF.MERGE, and execute the completions. A payload is its events, separated by commas. mergecheck.go
-// counts them.
+// MergeWorkload generates clients that merge numbered events into a few shared payloads with REF.MERGE, and
+// execute the completions. A payload is a comma-separated list of events. [mergeChecker] checks them.
 type Merges struct {
 	name    string
 	seed    uint64
-	updates atomic.Int64 // how many the clients have begun
+	updates atomic.Int64 // the number of updates started by all clients
 }
 
-// NewMerges returns such work. Each name, of letters, digits and -, may be used only once in a history.
+// NewMergeWorkload returns a workload whose keys and sessions contain name. The name consists of letters,
+// digits and "-", and must be unique in a history.
 func NewMerges(rng *rand.Rand, name string) *Merges { return &Merges{name: name, seed: rng.Uint64()} }
 
 const (
-	// mergeResources is how many resources are in use at a time. One is replaced after every
-	// resourceUpdates updates, which bounds the payloads.
+	// mergeResources resources are in use at a time. One is replaced every resourceUpdates updates, which
+	// bounds the payload size.
 	mergeResources, resourceUpdates = 3, 40
-	// maxUpdates is how many updates a client has in progress, and maxRetrying how many of them it
-	// lets wait for a retry.
+	// A client has about maxUpdates updates in progress, and delays retries only while it has at most
+	// maxRetrying.
 	maxUpdates, maxRetrying = 8, 6
-	// maxRetryDelay is long enough for a session to end, a snapshot to be installed and a key to move
+	// maxRetryDelay is long enough for a session to expire, a snapshot to be installed and a key to migrate
 	// between a merge and its retry.
 	maxRetryDelay = 30 * time.Second
 )
 
-// Merger is a client that does this work. Only one goroutine may use it.
+// Merger is one client of a [MergeWorkload]. Only one goroutine may use it.
 type Merger struct {
 	w         *Merges
 	number    int
@@ -48,24 +48,24 @@ type Merger struct {
 	ttl       time.Duration
 	keepAlive time.Time // when the next SESSION.KEEPALIVE is due
 	updates   []*update
-	done      []string // the REF.DONE that is due, nil for none
+	done      []string // the REF.DONE to send next, or nil
 }
 
-// update is an event on its way into a payload.
+// update is an event that has not been merged yet.
 type update struct {
 	resource, event, owner string
 	acquired               bool      // the next command is REF.MERGE, not REF.ACQUIRE
 	stored                 string    // the payload that the next merge expects
-	uncertain              time.Time // when the first merge of unknown outcome began; zero if none did
-	due                    time.Time // of the next command
+	uncertain              time.Time // when the first merge with an unknown outcome was sent, or zero
+	due                    time.Time // when to send the next command
 }
 
-// Merger returns the client with a number that no other client of the run has.
+// Merger returns a client. number must be unique in the history.
 func (w *Merges) Merger(number int) *Merger {
 	return &Merger{w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number)))}
 }
 
-// Turn sends one command and records it, as [Consumer.Turn] does.
+// Step sends and records one command, as [Consumer.Step] does.
 func (c *Merger) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
 	args, u := c.next()
 	var stay time.Duration
@@ -96,10 +96,10 @@ func (c *Merger) resource() string {
 	return fmt.Sprint(c.w.name, ":", c.w.updates.Load()/resourceUpdates+c.rng.Int64N(mergeResources))
 }
 
-// next returns the next command, and the update that it is for, if any.
+// next returns the next command and the update that it belongs to, if any.
 func (c *Merger) next() ([]string, *update) {
 	n := c.rng.IntN(60)
-	if n == 0 { // as if the process died and a new one started
+	if n == 0 { // simulate a crash and restart of the client
 		c.session, c.updates, c.done = "", nil, nil
 	}
 	switch {
@@ -153,11 +153,11 @@ func (c *Merger) remove(u *update) {
 	c.updates = slices.DeleteFunc(c.updates, func(other *update) bool { return other == u })
 }
 
-// saw handles the reply to a command other than REF.MERGE.
+// observe handles the reply to a command other than REF.MERGE.
 func (c *Merger) saw(args []string, u *update, v resp.Value) {
 	switch {
 	case strings.HasPrefix(v.Str, "NOSESSION "), args[0] == "SESSION.CLOSE" && !v.IsError():
-		c.session = "" // the updates keep their owners, and the next merge tells what has become of them
+		c.session = "" // the updates keep their owners; the next merge reveals their fate
 	case args[0] == "SESSION.OPEN" && !v.IsError():
 		c.session = v.Str
 	case args[0] == "REF.ACQUIRE":
@@ -169,14 +169,14 @@ func (c *Merger) saw(args []string, u *update, v resp.Value) {
 	}
 }
 
-// execute finishes a completion if the client has got its token. The history has the payload already.
+// execute schedules REF.DONE if the client got a completion's token. The payload is already in the history.
 func (c *Merger) execute(resource string, token resp.Value) {
 	if !isNil(token) {
 		c.done = cmd("REF.DONE", resource, strconv.FormatInt(token.Int, 10))
 	}
 }
 
-// sawMerge follows the rules that docs/commands.md has for clients of REF.MERGE.
+// observeMerge follows the rules for clients of REF.MERGE in docs/commands.md.
 func (c *Merger) sawMerge(u *update, v resp.Value, outcome Outcome, began time.Time) {
 	if outcome == Unknown {
 		if u.uncertain.IsZero() {
@@ -198,7 +198,7 @@ func (c *Merger) sawMerge(u *update, v resp.Value, outcome Outcome, began time.T
 		switch n := c.rng.IntN(4); {
 		case n == 0, !u.uncertain.IsZero() && !receiptsCover(v, time.Since(u.uncertain)):
 			c.remove(u) // reported as not merged, or as unknown if the receipt may have expired
-		case n == 1: // the program gets the update back, and adds it again
+		case n == 1: // the application gets the update back and resubmits it
 			u.owner, u.uncertain = c.name(), time.Time{}
 		}
 	}
@@ -216,8 +216,8 @@ func mergeStatus(v resp.Value) string {
 
 var mergeReplyLengths = map[string]int{"merged": 7, "changed": 3, "noref": 2}
 
-// receiptsCover reports whether a "noref" proves that an attempt of some age was not applied. The
-// margin is for clocks that run at different rates.
+// receiptsCover reports whether a "noref" reply proves that an attempt of the given age was not applied. The
+// margin allows for clock drift.
 func receiptsCover(noref resp.Value, age time.Duration) bool {
 	return age < time.Duration(noref.Elems[1].Int)*time.Millisecond*98/100
 }

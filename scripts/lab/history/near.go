@@ -9,30 +9,32 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Near generates the work of clients whose reads are answered near them, after READONLY, and of one client that changes what they read.
-// It finds replies that are too old, connections that go back in time, and those that do not see their own writes.
+// StaleReadWorkload checks bounded-staleness reads (READONLY). One client writes a key while others read it. It
+// detects reads that exceed the staleness bound, non-monotonic reads, and connections that miss their own
+// writes.
 //
-// A key gets the values 1, 2, 3 and so on.
+// Each key gets the values 1, 2, 3 and so on.
 type Near struct {
 	name  string
 	now   func() time.Duration
-	bound time.Duration // how old a reply may be
+	bound time.Duration // the staleness bound
 
 	mu      sync.Mutex
-	number  int             // of the current key
-	written []time.Duration // when the write of each of its values was acknowledged
+	number  int             // the index of the current key
+	written []time.Duration // when each value's write was acknowledged
 	wrong   []string
 }
 
-// nearValues is how many values a key gets.
+// staleReadValues is the number of values written to each key.
 const nearValues = 1000
 
-// NewNear returns such work. now returns the time since the beginning of the run.
+// NewStaleReadWorkload returns a workload whose keys start with name. now returns the time since the start of
+// the run.
 func NewNear(name string, now func() time.Duration, bound time.Duration) *Near {
 	return &Near{name: name, now: now, bound: bound}
 }
 
-// Change writes the next value. Only one goroutine may call it.
+// Write writes the next value. Only one goroutine may call it.
 func (n *Near) Change(do func(args ...string) (resp.Value, error)) error {
 	n.mu.Lock()
 	key, value := n.key(), len(n.written)+1
@@ -43,7 +45,7 @@ func (n *Near) Change(do func(args ...string) (resp.Value, error)) error {
 	switch Classify(v, err) {
 	case Answered:
 		n.written = append(n.written, n.now())
-	case Unknown: // it may still come later, so no other write to the key may follow
+	case Unknown: // the write may still take effect, so switch to a new key
 		n.next()
 	}
 	if len(n.written) == nearValues {
@@ -56,7 +58,7 @@ func (n *Near) key() string { return fmt.Sprint(n.name, ":", n.number) }
 
 func (n *Near) next() { n.number, n.written = n.number+1, nil }
 
-// Wrong returns the replies that no client may get.
+// Violations returns the reads that broke a guarantee.
 func (n *Near) Wrong() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -69,24 +71,25 @@ func (n *Near) report(format string, args ...any) {
 	n.wrong = append(n.wrong, fmt.Sprintf(format, args...))
 }
 
-// A NearReader is one connection that reads. Only one goroutine may use it.
+// A StaleReader is one READONLY connection. Only one goroutine may use it.
 type NearReader struct {
 	n     *Near
 	name  string
 	begun bool
-	key   string // that was read last
-	last  int    // its value
-	own   int    // the last value of the connection's own key
+	key   string // the key read last
+	last  int    // the value read last
+	own   int    // the last value written to the connection's private key
 }
 
-// Reader returns a reader that begins with a new connection. Its name must be new, too.
+// Reader returns a reader for a new connection. name must be unique.
 func (n *Near) Reader(name string) *NearReader { return &NearReader{n: n, name: name} }
 
-// Turn reads once, or writes and reads what was written. After an error, the connection cannot be used any more.
+// Step reads the shared key or, if write is set, writes a private key and reads it back. After an error, the
+// connection must be closed.
 func (r *NearReader) Turn(node string, write bool, do func(args ...string) (resp.Value, error)) error {
 	if !r.begun {
 		if v, err := do("READONLY"); err != nil || v.IsError() {
-			return err // the next turn tries again
+			return err // the next step retries
 		}
 		r.begun = true
 	}
@@ -101,18 +104,18 @@ func (r *NearReader) Turn(node string, write bool, do func(args ...string) (resp
 	if err != nil || v.IsError() {
 		return err
 	}
-	value, _ := strconv.Atoi(v.Str) // 0 if there is none yet
+	value, _ := strconv.Atoi(v.Str) // 0 if the key does not exist yet
 	if key == r.key && value < r.last {
-		r.n.report("node %s answers a connection with value %d of %s after value %d, at %v", node, value, key, r.last, asked)
+		r.n.report("non-monotonic read: node %s returned value %d of %s after value %d, at %v", node, value, key, r.last, asked)
 	}
 	r.key, r.last = key, value
 	if least := r.n.writtenBy(key, asked-r.n.bound); value < least {
-		r.n.report("node %s answers with value %d of %s at %v, %v after the write of value %d", node, value, key, asked, r.n.bound, least)
+		r.n.report("staleness bound exceeded: node %s returned value %d of %s at %v, %v after the write of value %d", node, value, key, asked, r.n.bound, least)
 	}
 	return nil
 }
 
-// writtenBy returns the last value of the current key that was acknowledged at a time.
+// writtenBy returns the last value of key acknowledged by time at, or 0 if key is not the current key.
 func (n *Near) writtenBy(key string, at time.Duration) (value int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -126,14 +129,14 @@ func (n *Near) writtenBy(key string, at time.Duration) (value int) {
 }
 
 func (r *NearReader) readOwn(node string, do func(args ...string) (resp.Value, error)) error {
-	key := r.n.name + ":own:" + r.name // no key that Change writes has this name
+	key := r.n.name + ":own:" + r.name // never collides with the keys of Write
 	v, err := do("SET", key, strconv.Itoa(r.own+1))
 	if err != nil {
 		return err
 	}
 	switch Classify(v, nil) {
 	case Unknown:
-		return fmt.Errorf("history: the outcome of a write is unknown: %s", v.Str) // another connection begins with another key
+		return fmt.Errorf("history: write has an unknown outcome: %s", v.Str) // the next connection uses a new key
 	case Refused:
 		return nil
 	}
@@ -142,7 +145,7 @@ func (r *NearReader) readOwn(node string, do func(args ...string) (resp.Value, e
 		return err
 	}
 	if v.Str != strconv.Itoa(r.own) {
-		r.n.report("node %s answers with %q to a connection that has written %d to %s", node, v.Str, r.own, key)
+		r.n.report("read-your-writes violated: node %s returned %q to a connection that has written %d to %s", node, v.Str, r.own, key)
 	}
 	return nil
 }

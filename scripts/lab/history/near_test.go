@@ -8,19 +8,19 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestNearFindsWrongReplies lets a server make each mistake that a client may not see.
+// The fake server breaks each guarantee in turn.
 func TestNearFindsWrongReplies(t *testing.T) {
 	const bound = 3 * time.Second
 	for name, tt := range map[string]struct {
-		reply func(value string, reads int) string // what the server answers instead of the value
+		reply func(value string, reads int) string // the server's reply in place of the value
 		own   bool
-		want  string // a part of the finding, "" for none
+		want  string // a substring of the violation, or "" for none
 	}{
-		"right":           {reply: func(v string, _ int) string { return v }},
-		"right, own":      {reply: func(v string, _ int) string { return v }, own: true},
-		"goes back":       {reply: func(v string, reads int) string { return map[bool]string{true: "1", false: v}[reads == 5] }, want: "after value"},
-		"too old":         {reply: func(string, int) string { return "1" }, want: "after the write of value"},
-		"lacks own write": {reply: func(string, int) string { return "0" }, own: true, want: "has written"},
+		"correct":            {reply: func(v string, _ int) string { return v }},
+		"correct, own write": {reply: func(v string, _ int) string { return v }, own: true},
+		"non-monotonic":      {reply: func(v string, reads int) string { return map[bool]string{true: "1", false: v}[reads == 5] }, want: "after value"},
+		"too old":            {reply: func(string, int) string { return "1" }, want: "after the write of value"},
+		"misses own write":   {reply: func(string, int) string { return "0" }, own: true, want: "has written"},
 	} {
 		now, reads, values := time.Duration(0), 0, map[string]string{}
 		do := func(args ...string) (resp.Value, error) {
@@ -45,12 +45,12 @@ func TestNearFindsWrongReplies(t *testing.T) {
 			}
 		}
 		if got := strings.Join(n.Wrong(), "\n"); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
-			t.Errorf("%s: %q, want %q", name, got, tt.want)
+			t.Errorf("%s: got violations %q, want %q", name, got, tt.want)
 		}
 	}
 }
 
-// TestNearReadersHaveKeysOfTheirOwn gives a reader the number of a key that is shared.
+// A reader's name may equal the index of a shared key.
 func TestNearReadersHaveKeysOfTheirOwn(t *testing.T) {
 	values := map[string]string{}
 	do := func(args ...string) (resp.Value, error) {

@@ -8,17 +8,17 @@ import (
 	"phonond/redisproto/command"
 )
 
-// partition is a set of keys that operations use together, mostly a single key, with all operations
-// on them.
+// partition is a set of keys connected by multi-key operations, usually a single key, and all operations on
+// them.
 type partition struct {
 	keys []string
 	ops  []*Op
 }
 
-// reader finds out about commands in the table of the state machine.
+// commandTable looks up commands in the state machine's table.
 type reader struct{ table *fsm.Table }
 
-// keys returns the keys of a command, none if it is unknown or invalid.
+// keys returns the keys of a command, or nil if it is unknown or invalid.
 func (r reader) keys(args []string) []string {
 	call := callOf(args)
 	cmd := r.table.Lookup(call.Args)
@@ -44,23 +44,22 @@ func (r reader) keysOf(op *Op) (keys []string) {
 	return keys
 }
 
-// readOnly reports whether an operation never changes anything.
+// readOnly reports whether all commands of op are read-only.
 func (r reader) readOnly(op *Op) bool {
 	return !slices.ContainsFunc(op.commands(), func(args []string) bool { return !r.has(args, command.ReadOnly) })
 }
 
-// has reports whether a command has a flag in the table.
+// has reports whether a command's spec has flag.
 func (r reader) has(args []string, flag command.Flags) bool {
 	cmd := r.table.Lookup(callOf(args).Args)
 	return cmd != nil && cmd.Has(flag)
 }
 
-// harmless has commands that use no key or only prepare something. They are counted, but not
-// judged.
+// unchecked lists commands that have no key or only prepare others. They are counted but not checked.
 var harmless = wordSet("ping echo script info hello auth select client time dbsize command config watch")
 
-// partitions divides the history into parts that can be judged separately, in the order of their
-// first calls. left has the operations that cannot be judged.
+// partitions splits the history into independently checkable partitions, ordered by first call. left lists the
+// operations that belong to none and cannot be checked.
 func (r reader) partitions(ops []Op) (parts []*partition, left []*Op) {
 	sets := union{}
 	first := make([]string, len(ops))
@@ -117,12 +116,12 @@ func (u union) root(k string) string {
 
 func (u union) join(a, b string) { u[u.root(b)] = u.root(a) }
 
-// has reports whether an operation has a command of a kind.
+// has reports whether any operation of p satisfies kind.
 func (p *partition) has(kind func(args []string) bool) bool {
 	return slices.ContainsFunc(p.ops, func(op *Op) bool { return kind(op.Args) })
 }
 
-// foreign returns an operation that the partition's model does not have, or nil.
+// unsupported returns an operation that the partition's model does not support, or nil.
 func (p *partition) foreign(knows func(args []string) bool) *Op {
 	for _, op := range p.ops {
 		if slices.ContainsFunc(op.commands(), func(args []string) bool { return !knows(args) }) {
@@ -132,7 +131,7 @@ func (p *partition) foreign(knows func(args []string) bool) *Op {
 	return nil
 }
 
-// isJudged reports whether the model of plain values has a command.
+// isValueCommand reports whether [valueModel] supports a command.
 func isJudged(args []string) bool {
 	name := strings.ToLower(args[0])
 	if name == "set" {
@@ -141,7 +140,7 @@ func isJudged(args []string) bool {
 	return judged[name] || findScript(args) != nil
 }
 
-// hasTTL reports whether an option of SET is about a time to live.
+// hasTTL reports whether an option of SET concerns the TTL.
 func hasTTL(option string) bool {
 	switch strings.ToUpper(option) {
 	case "EX", "PX", "EXAT", "PXAT", "KEEPTTL":
@@ -150,8 +149,7 @@ func hasTTL(option string) bool {
 	return false
 }
 
-// relevant returns the operations that matter for the search. Refused operations were not executed,
-// and a read without a reply shows nothing.
+// relevant drops the operations that cannot affect the search: rejected ones, and reads without a reply.
 func (r reader) relevant(ops []*Op) []*Op {
 	var kept []*Op
 	for _, op := range ops {
@@ -162,9 +160,8 @@ func (r reader) relevant(ops []*Op) []*Op {
 	return kept
 }
 
-// FinalReads returns a command for every key in the history that reads its whole value. After the
-// faults have ended, the caller has to send these commands through every node, and record them,
-// too. Otherwise nothing would show the effect of the last operations.
+// FinalReads returns commands that read the whole value of every key in the history. After the faults have
+// ended, the caller must send and record them through every node; otherwise nothing observes the last writes.
 func FinalReads(ops []Op) [][]string {
 	r := reader{fsm.DataCommands()}
 	var reads [][]string
@@ -183,7 +180,7 @@ func FinalReads(ops []Op) [][]string {
 				continue
 			}
 			if isReference(args) {
-				keys = keys[:1] // REF.INFO for one key shows them all
+				keys = keys[:1] // REF.INFO on the first key covers the others
 			}
 			for _, k := range keys {
 				if seen[k] == 0 {
@@ -206,8 +203,8 @@ func FinalReads(ops []Op) [][]string {
 	return reads
 }
 
-// kind returns the type of value that a command is for, as TYPE prints it, and "" for commands on
-// strings or on all types.
+// kind returns the value type that a command operates on, as TYPE names it, or "" for string and generic
+// commands.
 func (r reader) kind(args []string) string {
 	switch cmd := r.table.Lookup(callOf(args).Args); {
 	case cmd == nil: // EXEC, whose commands are in Op.Calls

@@ -9,14 +9,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// errHungUp is returned if the client closed the connection although it had a reply.
+// errHungUp is returned along with a reply if the client has already closed the connection.
 var errHungUp = errors.New("history: the client has hung up")
 
-// patiently records a command that may wait. The client closes its connection with hangUp after
-// stay, if that is not 0, or when leave is closed.
+// doBlocking records a command that may block. It closes the connection with hangUp after stay, if that is not
+// 0, or when leave is closed.
 func (r *Recorder) patiently(client int, node string, args []string, stay time.Duration, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) (resp.Value, error) {
 	var gone atomic.Bool
-	var left time.Duration // when it hung up; the node notices that later
+	var left time.Duration // when the client hung up; the node notices later
 	var watching sync.WaitGroup
 	answered := make(chan struct{})
 	watching.Go(func() {

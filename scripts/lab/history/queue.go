@@ -9,22 +9,22 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Queues generates the work of clients that push elements and clients that wait for them. It uses
-// two lists and a sorted set with one tag, into which each element is pushed once, and a list for
-// elements that were moved out of them. [queueJudge] says what is promised.
+// QueueWorkload generates producers and blocking consumers. Each element is pushed once, into one of two lists
+// or a sorted set with the same hash tag; a third list receives moved elements. [queueChecker] states the
+// guarantees.
 type Queues struct {
 	name string
 	seed uint64
 }
 
-// NewQueues returns the work on one set of queues. Each name may be used only once in a history.
+// NewQueueWorkload returns a workload on one set of queues. name must be unique in a history.
 func NewQueues(rng *rand.Rand, name string) *Queues {
 	return &Queues{name: "{" + name + "}", seed: rng.Uint64()}
 }
 
 func (q *Queues) key(part string) string { return q.name + part }
 
-// worker is the common part of producers and consumers. Only one goroutine may use each of them.
+// worker is the state common to producers and consumers. Only one goroutine may use each.
 type worker struct {
 	q      *Queues
 	number int
@@ -45,19 +45,19 @@ func (q *Queues) worker(number int) worker {
 type Producer struct {
 	worker
 	brought int
-	unknown bool // the node did not have the script
+	unknown bool // the last EVALSHA failed with NOSCRIPT
 }
 
-// Producer returns the producer with a number that no other client of the run has.
+// Producer returns a producer. number must be unique in the history.
 func (q *Queues) Producer(number int) *Producer { return &Producer{worker: q.worker(number)} }
 
-// element returns a new element.
+// element returns a unique element.
 func (p *Producer) element() string {
 	p.brought++
 	return fmt.Sprintf("p%d-%d", p.number, p.brought)
 }
 
-// Turn pushes elements and records it, as [Client.Turn] does.
+// Step pushes elements and records the operation, as [KVClient.Step] does.
 func (p *Producer) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
 	if p.rng.IntN(2) == 0 {
 		p.list, p.other = p.other, p.list
@@ -90,7 +90,7 @@ func (p *Producer) push() []string {
 	return cmd("ZADD", p.zset, strconv.Itoa(p.rng.IntN(100)), p.element())
 }
 
-// fill pushes elements by a script.
+// fill pushes elements with a script.
 func (p *Producer) fill(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
 	args := cmd("EVALSHA", fillScript.sha)
 	if p.unknown {
@@ -102,32 +102,30 @@ func (p *Producer) fill(r *Recorder, node string, do func(commands [][]string) (
 	return err
 }
 
-// Consumer is a client that waits for elements.
+// Consumer is a client that pops elements with blocking commands.
 type Consumer struct{ worker }
 
-// Consumer returns the consumer with a number that no other client of the run has.
+// Consumer returns a consumer. number must be unique in the history.
 func (q *Queues) Consumer(number int) *Consumer { return &Consumer{worker: q.worker(number)} }
 
-// The bounds of the time-outs that a consumer sends, and of the time after which it disconnects if
-// it sends none.
+// The range of a consumer's timeouts, and the longest it blocks before it disconnects.
 const (
 	minPatience = 100 * time.Millisecond
 	maxPatience = 5 * time.Second
 	maxStay     = 12 * time.Second
 )
 
-// Turn sends one command that waits, and records it. do sends the command and waits for the reply
-// without a limit. A consumer hangs up when it has waited long enough, or when leave is closed: then
-// hangUp ends the connection, and do still returns a reply that the node sent before it noticed.
-// After an error the connection must not be used any more.
+// Step sends and records one blocking command. do sends it and waits for the reply without a timeout. When the
+// consumer has waited long enough, or leave is closed, it calls hangUp to close the connection; do must still
+// return a reply that was already in flight. After an error, the connection must be closed.
 func (c *Consumer) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
 	timeout, stay := waiting(c.rng)
 	_, err := r.patiently(c.number, node, c.pop(timeout), stay, do, hangUp, leave)
 	return err
 }
 
-// waiting returns the time-out for a command that waits, 0 for none, and after which time the client disconnects, 0 for
-// never. One of them is not 0.
+// randomBlock returns the timeout of a blocking command and the time after which the client disconnects. 0
+// means never; at most one of them is 0.
 func waiting(rng *rand.Rand) (timeout, stay time.Duration) {
 	between := func(min, max time.Duration) time.Duration {
 		x := rng.Float64()
@@ -137,13 +135,13 @@ func waiting(rng *rand.Rand) (timeout, stay time.Duration) {
 	if rng.IntN(3) > 0 {
 		timeout = between(minPatience, maxPatience)
 		if rng.IntN(4) > 0 {
-			stay = 0 // stay until there is a reply
+			stay = 0 // wait for the reply
 		}
 	}
 	return timeout, stay
 }
 
-// pop returns a command that waits.
+// pop returns a blocking pop command.
 func (c *Consumer) pop(timeout time.Duration) []string {
 	seconds := strconv.FormatFloat(timeout.Seconds(), 'f', 3, 64)
 	if c.rng.IntN(2) == 0 {

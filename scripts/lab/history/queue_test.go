@@ -8,8 +8,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// queueHistories are histories of elements for which clients wait. There are no faults after 1000
-// ms. An operation ends in an array of words, "nil", "gone" for a disconnected client, "?" or "!".
+// queueHistories are histories with blocking pops. The faults end at 1000 ms. A reply is a list of words,
+// "nil", "gone" for a client that disconnected, "?" or "!".
 var queueHistories = []struct {
 	name string
 	good bool
@@ -18,7 +18,7 @@ var queueHistories = []struct {
 	{"delivered once", true, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLPOP {q}l 0 = {q}l a`},
-	{"still there", true, `
+	{"still queued", true, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLPOP {q}l 0 = !
 		3 2000-2001 LRANGE {q}l 0 -1 = a`},
@@ -26,7 +26,7 @@ var queueHistories = []struct {
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLPOP {q}l 0 = {q}l a
 		2 30-40 BLPOP {q}l 0 = {q}l a`},
-	{"delivered and still there", false, `
+	{"delivered and still queued", false, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLPOP {q}l 0 = {q}l a
 		3 2000-2001 LRANGE {q}l 0 -1 = a`},
@@ -34,37 +34,37 @@ var queueHistories = []struct {
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLPOP {q}l 1 = nil
 		3 2000-2001 LRANGE {q}l 0 -1 =`},
-	{"with somebody who cannot tell", true, `
+	{"taken by an unknown pop", true, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLPOP {q}l 1 = ?
 		3 2000-2001 LRANGE {q}l 0 -1 =`},
-	{"two with one who cannot tell", false, `
+	{"two missing with one unknown pop", false, `
 		1 0-10 RPUSH {q}l a b = 2
 		2 0-20 BLPOP {q}l 1 = ?
 		3 2000-2001 LRANGE {q}l 0 -1 =`},
-	{"each with another who cannot tell", true, `
+	{"two missing with two unknown pops", true, `
 		1 0-10 RPUSH {q}l a = 1
 		1 0-10 RPUSH {q}m b = 1
 		2 0-20 BLPOP {q}l {q}m 1 = ?
 		2 0-20 BLPOP {q}l 1 = ?
 		3 2000-2001 LRANGE {q}m 0 -1 =
 		3 2000-2001 LRANGE {q}l 0 -1 =`},
-	{"refused, and taken all the same", false, `
+	{"taken by a rejected pop", false, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLPOP {q}l 1 = !
 		3 2000-2001 LRANGE {q}l 0 -1 =`},
-	{"refused push, and delivered all the same", false, `
+	{"rejected push is delivered", false, `
 		1 0-10 RPUSH {q}l a = !
 		2 0-20 BLPOP {q}l 0 = {q}l a`},
 	{"half of an unknown push", false, `
 		1 0-10 RPUSH {q}l a b = ?
 		2 0-20 BLPOP {q}l 0 = {q}l a
 		3 2000-2001 LRANGE {q}l 0 -1 =`},
-	{"swallowed by one who went away just before", true, `
+	{"taken by a client that just disconnected", true, `
 		1 2500-2510 RPUSH {q}l a = 1
 		2 2000-2400 BLPOP {q}l 0 = gone
 		3 9000-9001 LRANGE {q}l 0 -1 =`},
-	{"swallowed by one who went away long before", false, `
+	{"taken by a client that disconnected long before", false, `
 		1 5500-5510 RPUSH {q}l a = 1
 		2 2000-2400 BLPOP {q}l 0 = gone
 		3 9000-9001 LRANGE {q}l 0 -1 =`},
@@ -73,32 +73,32 @@ var queueHistories = []struct {
 		2 0-20 BLMOVE {q}l {q}d LEFT RIGHT 0 = a
 		3 2000-2001 LRANGE {q}l 0 -1 =
 		3 2000-2001 LRANGE {q}d 0 -1 = a`},
-	{"moved to nowhere", false, `
+	{"moved but missing from the destination", false, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLMOVE {q}l {q}d LEFT RIGHT 0 = a
 		3 2000-2001 LRANGE {q}l 0 -1 =
 		3 2000-2001 LRANGE {q}d 0 -1 =`},
-	{"moved by one who cannot tell", true, `
+	{"moved by an unknown BLMOVE", true, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLMOVE {q}l {q}d LEFT RIGHT 0 = ?
 		3 2000-2001 LRANGE {q}l 0 -1 =
 		3 2000-2001 LRANGE {q}d 0 -1 = a`},
-	{"moved by nobody", false, `
+	{"moved by a rejected BLMOVE", false, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLMOVE {q}l {q}d LEFT RIGHT 0 = !
 		3 2000-2001 LRANGE {q}l 0 -1 =
 		3 2000-2001 LRANGE {q}d 0 -1 = a`},
-	{"kept from one who waits", false, `
+	{"withheld from a blocked client", false, `
 		1 2000-2010 RPUSH {q}l a = 1
 		2 2000-8000 BLPOP {q}l 0 = gone
 		3 9000-9001 LRANGE {q}l 0 -1 = a`},
-	{"kept from one who waits elsewhere", true, `
+	{"client blocked on another key", true, `
 		1 2000-2010 RPUSH {q}l a = 1
 		2 2000-8000 BLPOP {q}m 0 = gone
 		4 0-10 BLPOP {q}l {q}m 1 = !
 		3 9000-9001 LRANGE {q}m 0 -1 =
 		3 9000-9001 LRANGE {q}l 0 -1 = a`},
-	{"kept from one who waits with patience", false, `
+	{"withheld until the client's timeout", false, `
 		1 2000-2010 RPUSH {q}l a = 1
 		2 2000-7000 BLPOP {q}l 5 = nil
 		4 7500-7510 BLPOP {q}l 0 = {q}l a
@@ -114,7 +114,7 @@ func TestQueueVerdicts(t *testing.T) {
 			}
 			report := Check(ops, CheckOptions{Well: time.Second})
 			if good := len(report.Violations) == 0; good != tt.good {
-				t.Errorf("judged as good: %v. %v", good, report.Err())
+				t.Errorf("valid = %t, want %t: %v", good, tt.good, report.Err())
 			}
 		})
 	}
@@ -146,7 +146,7 @@ func parseWait(t *testing.T, line string) Op {
 	return op
 }
 
-// TestDeliveriesInEachForm: RESP2 and RESP3 have different forms for scores.
+// RESP2 and RESP3 encode scores differently.
 func TestDeliveriesInEachForm(t *testing.T) {
 	pair := resp.List(resp.Str("m"), resp.Str("1"))
 	for _, tt := range []struct {
@@ -166,18 +166,18 @@ func TestDeliveriesInEachForm(t *testing.T) {
 			got = append(got, i.key+" "+i.element)
 		}
 		if text := strings.Join(got, ", "); text != tt.want {
-			t.Errorf("%v: %q", tt.args, text)
+			t.Errorf("deliveries(%v) = %q, want %q", tt.args, text, tt.want)
 		}
 	}
 }
 
-// A node whose link to clients was down may give an element to a client that has disconnected long before.
+// A node whose link to clients was down may deliver an element to a client that disconnected long before.
 func TestNodeHearsLateThatAClientIsGone(t *testing.T) {
 	ops := []Op{parseWait(t, "2 2000-2400 BLPOP {q}l 0 = gone"), parseWait(t, "1 9000-9010 RPUSH {q}l a = 1"), parseWait(t, "3 9900-9901 LRANGE {q}l 0 -1 =")}
 	for _, unheard := range [][]string{nil, {"n"}} {
 		report := Check(ops, CheckOptions{Well: time.Second, Unheard: unheard})
 		if good := len(report.Violations) == 0; good != (unheard != nil) {
-			t.Errorf("links that were down: %q; judged as good: %v. %v", unheard, good, report.Err())
+			t.Errorf("LinkDown %q: unexpected result valid = %t: %v", unheard, good, report.Err())
 		}
 	}
 }

@@ -13,39 +13,38 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// queueJudge judges keys into which each element is pushed once, and for which clients wait.
+// queueChecker checks keys that are consumed by blocking pops and into which each element is pushed once.
 //
-// An element that was pushed is delivered to one client, or is still in a key at the end. It may be
-// missing only if it may have been delivered to a client that cannot report it, because its
-// connection broke. A client that had disconnected before the element was pushed does not count.
-// And an element that is available must be delivered to a client that waits for it.
+// A pushed element is delivered to exactly one client, or is still in a key at the end. It may be missing only
+// if it can have been delivered to a client whose connection broke; a client that disconnected before the push
+// does not count. An available element must be delivered to a client that is blocked on its key.
 //
-// There is no search for an order: each element is judged by itself.
+// Each element is checked on its own, without a search.
 type queueJudge struct {
 	c        *check
 	elements map[string]*element
-	takers   []*Op // operations of unknown outcome that may have taken a missing element
-	vain     []*Op // operations that waited, and did not deliver an element
+	takers   []*Op // operations with an unknown outcome that may have taken a missing element
+	vain     []*Op // blocking operations that returned no element
 	lines    []string
 }
 
-// element is what the history shows about an element.
+// element is what the history shows about one element.
 type element struct {
 	name  string
-	key   string // where it was pushed
+	key   string // the key it was pushed to
 	push  *Op    // nil if no operation pushed it
 	taken []*Op  // the operations whose replies delivered it
 	left  []string
-	moved bool // it is in the list to which commands such as BLMOVE move elements
-	// there is when it was surely in its key, Never if that is not known.
+	moved bool // it is in the destination list of BLMOVE and BRPOPLPUSH
+	// presentBy is the time by which it was certainly in its key, or Never if unknown.
 	there time.Duration
-	id    entryID // of an entry of a stream
+	id    entryID // for a stream entry
 }
 
 // item is an element with the key to which it was pushed, or from which it was taken.
 type item struct{ key, element string }
 
-// isQueue reports whether a client has waited for the keys.
+// isQueue reports whether p contains a blocking command.
 func (c *check) isQueue(p *partition) bool {
 	return slices.ContainsFunc(p.ops, func(op *Op) bool { return c.has(op.Args, command.Blocking) })
 }
@@ -70,7 +69,7 @@ func (c *check) judgeQueue(p *partition) judgement {
 	return j.verdict(p)
 }
 
-// verdict returns what was found.
+// verdict returns the violations found as one result.
 func (j *queueJudge) verdict(p *partition) judgement {
 	j.c.mu.Lock()
 	j.c.report.Elements += len(j.elements)
@@ -79,7 +78,7 @@ func (j *queueJudge) verdict(p *partition) judgement {
 		return judgement{}
 	}
 	return judgement{violation: &Violation{
-		Key: strings.Join(p.keys, " "), Why: fmt.Sprintf("%d times elements were lost, delivered twice, made up or kept back", len(j.lines)),
+		Key: strings.Join(p.keys, " "), Why: fmt.Sprintf("%d queue anomalies (lost, duplicated, phantom or withheld elements)", len(j.lines)),
 		Text: strings.Join(j.lines[:min(len(j.lines), maxLines)], "\n") + "\n",
 	}}
 }
@@ -98,7 +97,7 @@ func (j *queueJudge) wrong(e *element, format string, args ...any) {
 	j.lines = append(j.lines, line)
 }
 
-// pushed notes the elements that an operation pushes.
+// recordPushes records the elements that op pushes.
 func (j *queueJudge) pushed(op *Op) {
 	if op.Outcome == Refused || op.Outcome == Answered && (op.Reply.IsError() || isNil(op.Reply)) {
 		return
@@ -136,7 +135,7 @@ func pushes(op *Op) (items []item) {
 	return items
 }
 
-// delivered notes the elements that an operation delivered to its client.
+// recordDeliveries records the elements that op delivered to its client.
 func (j *queueJudge) delivered(op *Op) {
 	if !j.c.has(op.Args, command.Blocking) {
 		return
@@ -154,7 +153,7 @@ func (j *queueJudge) delivered(op *Op) {
 		e := j.find(i.element)
 		e.taken = append(e.taken, op)
 		if !slices.Contains(sources(op.Args), i.key) {
-			j.wrong(e, "it was taken from %q, which the command does not name", i.key)
+			j.wrong(e, "taken from %q, which the command does not name", i.key)
 		}
 	}
 }
@@ -166,7 +165,7 @@ func (j *queueJudge) find(name string) *element {
 	return j.elements[name]
 }
 
-// sources returns the keys from which a waiting command may take elements.
+// sources returns the keys from which a blocking command may pop.
 func sources(args []string) (keys []string) {
 	for _, k := range fsm.ParseBlocking(callOf(args)).Keys {
 		keys = append(keys, string(k))
@@ -174,7 +173,7 @@ func sources(args []string) (keys []string) {
 	return keys
 }
 
-// most returns how many elements a waiting command may take.
+// maxCount returns the number of elements that a command may return at most.
 func most(args []string) int {
 	if i := slices.Index(args, "COUNT"); i >= 0 && i+1 < len(args) {
 		n, _ := strconv.Atoi(args[i+1])
@@ -183,13 +182,13 @@ func most(args []string) int {
 	return 1
 }
 
-// moves reports whether a waiting command moves the element to another list.
+// moves reports whether a blocking command moves the element to another list.
 func moves(args []string) bool {
 	name := strings.ToLower(args[0])
 	return name == "blmove" || name == "brpoplpush"
 }
 
-// deliveries returns the elements in the reply to a waiting command.
+// deliveries returns the elements in the reply to a blocking command.
 func deliveries(op *Op) (items []item) {
 	v := op.Reply
 	switch {
@@ -203,7 +202,7 @@ func deliveries(op *Op) (items []item) {
 	case moves(op.Args):
 		return []item{{op.Args[1], v.Str}}
 	case len(v.Elems) < 2:
-		return []item{{"", textOf("", v)}} // an error, or a reply that Redis never gives
+		return []item{{"", textOf("", v)}} // an error or a malformed reply
 	}
 	key, found := v.Elems[0].Str, v.Elems[1:]
 	switch strings.ToLower(op.Args[0]) {
@@ -224,8 +223,8 @@ func deliveries(op *Op) (items []item) {
 	return items
 }
 
-// left notes the elements that are still in the keys at the end, by the last complete read of each
-// key. It returns false if a key was not read.
+// recordRemaining records the elements left in each key, according to its last full read. It returns false if a
+// key was never read.
 func (j *queueJudge) left(p *partition) bool {
 	last := map[string]*Op{}
 	for _, op := range p.ops {
@@ -262,12 +261,12 @@ func (j *queueJudge) left(p *partition) bool {
 	return true
 }
 
-// once checks that an element was pushed, and is in one place only.
+// checkOnce checks that e was pushed and ended up in at most one place.
 func (j *queueJudge) once(e *element) {
 	places := len(e.left)
 	for _, op := range e.taken {
 		if e.push != nil && op.Return < e.push.Call {
-			j.wrong(e, "it was delivered before it was pushed")
+			j.wrong(e, "delivered before it was pushed")
 		}
 		if !moves(op.Args) {
 			places++
@@ -275,18 +274,18 @@ func (j *queueJudge) once(e *element) {
 	}
 	switch {
 	case e.push == nil:
-		j.wrong(e, "no operation has pushed it")
+		j.wrong(e, "never pushed")
 	case len(e.taken) > 1:
-		j.wrong(e, "it was delivered %d times", len(e.taken))
+		j.wrong(e, "delivered %d times", len(e.taken))
 	case places > 1:
-		j.wrong(e, "it is in %d places", places)
+		j.wrong(e, "found in %d places", places)
 	}
 }
 
-// missing checks that each missing element may have been taken by an operation of unknown outcome,
-// and that each moved element was moved by some operation.
+// checkMissing checks that each missing element can have been taken by an operation with an unknown outcome,
+// and that some operation moved each moved element.
 func (j *queueJudge) missing() {
-	done := map[*Op]bool{} // pushes with an element that was seen later: they were executed completely
+	done := map[*Op]bool{} // pushes of which an element was seen, so that they executed in full
 	for _, e := range j.elements {
 		if e.push != nil && (len(e.taken) > 0 || e.left != nil) {
 			done[e.push] = true
@@ -301,7 +300,7 @@ func (j *queueJudge) missing() {
 		switch {
 		case e.push == nil:
 		case moved && !e.moved:
-			j.wrong(e, "it was moved, but is not in the list to which it was moved")
+			j.wrong(e, "moved, but missing from the destination list")
 		case nowhere, e.moved && len(e.taken) == 0:
 			wanted = append(wanted, e)
 		}
@@ -317,9 +316,9 @@ func (j *queueJudge) missing() {
 			continue
 		}
 		if e.moved {
-			j.wrong(e, "it was moved, but no operation can have moved it")
+			j.wrong(e, "in the destination list, but no operation can have moved it")
 		} else {
-			j.wrong(e, "it is lost: no client can have taken it")
+			j.wrong(e, "lost: no client can have taken it")
 		}
 		j.suspects(e)
 	}
@@ -332,11 +331,11 @@ func (j *queueJudge) missing() {
 	}
 }
 
-// maxSuspects is how many operations are shown for an element.
+// maxSuspects is the maximum number of suspects listed for an element.
 const maxSuspects = 12
 
-// suspects shows the operations that waited for the key of a missing element when it was there, and did not deliver
-// any.
+// listSuspects lists the operations that were blocked on the key of a missing element after its push, and
+// returned nothing.
 func (j *queueJudge) suspects(e *element) {
 	shown := 0
 	for _, op := range j.vain {
@@ -347,8 +346,8 @@ func (j *queueJudge) suspects(e *element) {
 	}
 }
 
-// may reports whether an operation of unknown outcome may have taken an element. A client that
-// disconnected may have done so until its node had time to notice.
+// mayHaveTaken reports whether op, whose outcome is unknown, can have taken e. A disconnected client can do so
+// until its node notices the disconnect.
 func (j *queueJudge) may(op *Op, e *element) bool {
 	if !slices.Contains(sources(op.Args), e.key) || moves(op.Args) != e.moved {
 		return false
@@ -356,13 +355,13 @@ func (j *queueJudge) may(op *Op, e *element) bool {
 	return !op.Gone || slices.Contains(j.c.o.Unheard, op.Node) || e.push.Call < max(op.Return, j.c.o.Well)+j.c.o.Notice
 }
 
-// matching assigns a taker to each wanted element, and each taker to one element at most.
+// matching is a bipartite matching of missing elements to the operations that may have taken them.
 type matching struct {
 	may [][]int // for each element, the takers that may have it
 	by  []int   // for each taker, the index of its element plus 1; 0 for none
 }
 
-// place finds a taker for element i, and moves other elements to other takers if necessary.
+// place finds a taker for element i by an augmenting path, and reports whether there is one.
 func (m *matching) place(i int) bool {
 	seen := map[int]bool{}
 	var try func(i int) bool
@@ -382,14 +381,14 @@ func (m *matching) place(i int) bool {
 	return try(i)
 }
 
-// inVain reports whether an operation waited without a result, and not only during the faults.
+// timedOut reports whether op blocked without a result until after the faults had ended.
 func (j *queueJudge) inVain(op *Op) bool {
 	vain := op.Outcome == Answered && isNil(op.Reply) || op.Gone
 	return j.c.o.Well > 0 && vain && op.Return >= j.c.o.Well && j.c.has(op.Args, command.Blocking)
 }
 
-// kept looks for elements that were available while op waited for them in vain. It begins when the
-// faults have ended.
+// checkStarvation reports an element that stayed available, after the faults had ended, while op was blocked on
+// its key.
 func (j *queueJudge) kept(op *Op) {
 	if !j.inVain(op) {
 		return
@@ -407,7 +406,7 @@ func (j *queueJudge) kept(op *Op) {
 			continue
 		}
 		if to-from > j.c.o.Notice {
-			j.wrong(e, "it was available for %v while this operation waited in vain: %s", (to - from).Round(time.Millisecond), op)
+			j.wrong(e, "available for %v while this operation stayed blocked: %s", (to - from).Round(time.Millisecond), op)
 			return
 		}
 	}

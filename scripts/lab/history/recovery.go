@@ -8,44 +8,47 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Recovery describes how groups went on without the majority of their voters, while some nodes were lost or cut off. All
-// times are those of the history.
+// Recovery describes the forced recovery of groups that lost their quorum while a region was down or
+// partitioned. All times are on the history's clock.
 type Recovery struct {
-	// Lost is the announced loss: writes that were acknowledged after it may be missing.
+	// LossFrom is the start of the announced loss window: writes acknowledged after it may be lost.
 	Lost time.Duration
-	// From Cut to Back the nodes apart had no link to the others. What they acknowledged then has no effect.
+	// The lost nodes were disconnected from the others from Partitioned to Healed. Writes that they
+	// acknowledged in between have no effect.
 	Cut, Back time.Duration
-	// Led is when the groups got their last leader on the nodes apart.
+	// LastElection is when the last leader was elected among the lost nodes.
 	Led time.Duration
-	// Whole has the time from which on each node apart has the state of the recovered groups. Between Back and Whole, the
-	// node may still have served the old state.
+	// Rejoined holds, for each lost node, the time by which it had the recovered state. Between Healed and
+	// then, it may still have served the old state.
 	Whole map[string]time.Duration
 }
 
-// An operation through a node apart may also have been sent over a broken link, and arrive when the link is back. That did not
-// happen if it was answered within oneAttempt, and all nodes apart had known the leader for that time.
+// An operation sent through a lost node may be forwarded over the partitioned link and arrive after it heals.
+// That is ruled out if it was answered within oneAttempt, and all lost nodes had known their leader for that
+// long.
 const oneAttempt = time.Second
 
-// Explainable returns the history that the recovered groups have to explain.
+// Adjust returns the history that the recovered groups must satisfy: it removes operations that executed only
+// in the lost state, and makes the outcome of those in the loss window unknown.
 func (r *Recovery) Explainable(ops []Op) []Op {
 	var kept []Op
 	for _, op := range ops {
 		whole, apart := r.Whole[op.Node]
 		if apart && op.Outcome == Answered && op.Call > max(r.Cut, r.Led)+oneAttempt && op.Return < r.Back && op.Return-op.Call < oneAttempt {
-			if isMerge(op.Args) || isReference(op.Args) { // the client may have acted on the reply in the recovered state
+			if isMerge(op.Args) || isReference(op.Args) { // the client may have acted on this reply later, in the recovered state
 				op.Outcome, op.Withdrawn, op.Reply = Refused, op.Reply, resp.Value{}
 				kept = append(kept, op)
 			}
 			continue
 		}
 		if apart && op.Err != "" && op.Call < r.Back {
-			op.Return = op.Call // the client has waited for a node that may have been switched off
+			op.Return = op.Call // the node may have been down, so the long wait is no violation
 		}
 		until := r.Cut
 		if apart {
 			until = whole
 		}
-		settled := op.Return // when the command had its whole effect
+		settled := op.Return // when the command had taken full effect
 		if op.Outcome != Answered {
 			settled += openingPart
 		}
@@ -61,12 +64,14 @@ func (r *Recovery) Explainable(ops []Op) []Op {
 	return kept
 }
 
-// lateOps is how many of the last forgiven operations a node apart may have sent to the recovered group.
+// lateOps is the number of trailing MaybeLost operations that a lost node may have forwarded to the recovered
+// group.
 const lateOps = 5
 
-// explainedByLostSuffix tries the histories that a recovery usually leaves: the forgiven operations up to some time were
-// executed with their replies, and later ones were lost. Each is a special case of ops, so one that has a linearization
-// decides the search. Without these guesses, it would try all subsets of the forgiven operations.
+// linearizableWithLostSuffix tries the histories that a recovery usually leaves: the MaybeLost operations up to
+// some time took effect with their original replies, and later ones were lost. Each is a special case of ops,
+// so one that is linearizable decides the search, which would otherwise try every subset of the MaybeLost
+// operations.
 func explainedByLostSuffix(m model, ops []*Op, steps int) bool {
 	forgiven := slices.DeleteFunc(slices.Clone(ops), func(op *Op) bool { return !op.Forgiven })
 	slices.SortFunc(forgiven, func(a, b *Op) int { return cmp.Compare(a.Call, b.Call) })
@@ -94,11 +99,11 @@ func explainedByLostSuffix(m model, ops []*Op, steps int) bool {
 	return false
 }
 
-// A node goes on opening a part of a session for this long, even if the client has its reply. A part that only the old state
-// has, or only the recovered one, ends the session.
+// subSessionTimeout is how long a node keeps trying to open a sub-session, even after it has replied. A
+// sub-session that exists in only one of the lost and the recovered state ends the session.
 const openingPart = 25 * time.Second
 
-// sessionOf returns the session that a command uses, "" if there is none.
+// sessionOf returns the session that a command uses, or "".
 func sessionOf(args []string) string {
 	if isSession(args) && len(args) == 2 {
 		return args[1]

@@ -7,8 +7,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestExplainable: a node was cut off after 10 s. The others went on from a state of 9 s, and it was back after 20 s. All times
-// are in tenths of a second.
+// Node a is partitioned at 10 s and returns at 20 s. The others recover from the state at 9 s. Times in the
+// table are in tenths of a second.
 func TestExplainable(t *testing.T) {
 	const tenth = 100 * time.Millisecond
 	r := &Recovery{Lost: 90 * tenth, Cut: 100 * tenth, Back: 200 * tenth, Led: 140 * tenth, Whole: map[string]time.Duration{"a": 250 * tenth}}
@@ -29,32 +29,32 @@ func TestExplainable(t *testing.T) {
 		{"in the recovered state", "b", 110, 190, Answered, false},
 		{"in either state", "a", 190, 210, Unknown, false},
 		{"in either state, later", "a", 210, 270, Unknown, false},
-		{"in the recovered state, by the node that is back", "a", 260, 270, Answered, false},
+		{"in the recovered state, by the rejoined node", "a", 260, 270, Answered, false},
 	} {
 		ops := r.Explainable([]Op{{Node: c.node, Args: []string{"INCR", "n"}, Call: c.call * tenth, Return: c.answer * tenth, Reply: resp.Int(1)}})
 		if c.gone != (len(ops) == 0) || !c.gone && ops[0].Outcome != c.want {
-			t.Errorf("%s: %+v", c.what, ops)
+			t.Errorf("%s: got %+v, want outcome %v, removed: %t", c.what, ops, c.want, c.gone)
 		}
 	}
 }
 
-// TestSessionsOfARecovery: a part of a session may be missing in the recovered state, which ends the session.
+// A sub-session may be missing from the recovered state, which ends the session.
 func TestSessionsOfARecovery(t *testing.T) {
 	r := &Recovery{Lost: 40 * time.Second, Cut: 41 * time.Second, Back: 60 * time.Second, Whole: map[string]time.Duration{"a": 61 * time.Second}}
 	for _, c := range []struct {
 		what    string
 		node    string
-		call    time.Duration // in seconds; the reply comes after half a second
+		call    time.Duration // in seconds; the reply comes half a second later
 		outcome Outcome
 		mayEnd  bool
 	}{
 		{"answered before the loss", "b", 39, Answered, false},
-		{"refused before the loss, with the part still being opened", "b", 39, Refused, true},
-		{"refused long before the loss", "b", 10, Refused, false},
+		{"rejected before the loss, while the sub-session is still being opened", "b", 39, Refused, true},
+		{"rejected long before the loss", "b", 10, Refused, false},
 		{"answered after the loss", "b", 40, Answered, true},
 		{"answered by the recovered group", "b", 50, Answered, false},
-		{"answered by the node that is back, in the old state", "a", 60, Answered, true},
-		{"answered by the node that is back, in the recovered state", "a", 62, Answered, false},
+		{"answered by the rejoined node, in the old state", "a", 60, Answered, true},
+		{"answered by the rejoined node, in the recovered state", "a", 62, Answered, false},
 	} {
 		at := c.call * time.Second
 		ops := []Op{
@@ -68,7 +68,7 @@ func TestSessionsOfARecovery(t *testing.T) {
 			ended = ended || v.Key == "session s@west"
 		}
 		if ended == c.mayEnd {
-			t.Errorf("%s: %v", c.what, report.Violations)
+			t.Errorf("%s: got violations %v; session may end: %t", c.what, report.Violations, c.mayEnd)
 		}
 	}
 }

@@ -8,35 +8,35 @@ import (
 	"time"
 )
 
-// references is the model of a resource to which processes have references, and of the completion
-// that is due when the last reference is gone: REF.ACQUIRE and its like.
+// refModel is the model of the REF commands: references to a resource, and the completion that is due when the
+// last one is gone.
 //
-// The promise: the first reference begins a generation. The generation ends when its last reference
-// is released, or is lost with its session. For each generation one process, the executor, does the
-// completion: one generation after the other, the oldest first. The executor gets a token, and
-// reports with it when the completion is done.
+// The guarantee: the first reference starts a generation. The generation ends when its last reference is
+// released, or lost with its session. One process per generation, the executor, performs the completion;
+// generations complete one at a time, oldest first. The executor gets a token and passes it to REF.DONE.
 //
-// From feature level 5 on, a completion that SESSION.CLOSE leaves is deferred: unless a process
-// executes it first, the next reference with a session dissolves it. The model allows both, because
-// a history does not show the level.
+// From feature level 5 on, a completion left by SESSION.CLOSE is deferred: the next reference with a session
+// dissolves it, unless a process executes it first. The model allows both behaviours, because a history does
+// not show the feature level.
 //
-// Clients mostly learn how many references there are, not whose. So a state of this model is a list
-// of views. Each view is a possibility, and they differ in the sessions that have ended.
+// Replies mostly reveal the number of references, not their owners. A state is therefore a set of possible
+// views, which differ in the sessions that have ended.
 type references struct {
-	*locks // for the bounds of sessions and the operations that wait
+	*locks // for the session bounds and the waiting operations
 	asked  map[*Op]refCall
-	// work is how much the steps have done since it was set to 0, in comparisons of views. A state may have thousands of
-	// them, if that many sessions may have ended.
+	// work is the cost of the steps since it was last reset, in view comparisons. A state may have thousands of
+	// views if many sessions may have ended.
 	work int
 }
 
-// viewWork is how many comparisons take as long as an operation on a view.
+// viewWork is the cost of applying an operation to a view, in view comparisons.
 const viewWork = 10
 
-// minDeferredTTL is how long a deferred completion waits for an executor at least: ten minutes, less a margin for drift.
+// minDeferredTTL is the least time that a deferred completion waits for an executor: ten minutes minus a margin
+// for drift.
 const minDeferredTTL = 590 * time.Second
 
-// refCall is a parsed operation on references.
+// refCall is a parsed REF command.
 type refCall struct {
 	name             string // without "ref.", in lower case
 	process, session string
@@ -85,7 +85,7 @@ func (r *references) equal(a, b any) bool {
 
 func (r *references) step(state any, op *Op) (fits bool, next any) {
 	c, ok := r.asked[op]
-	if !ok { // a copy of an operation, made by check.until
+	if !ok { // a copy of an operation, made by checker.until
 		c, _ = parseRef(op.Args)
 		r.asked[op] = c
 	}
@@ -115,11 +115,10 @@ func (r *references) step(state any, op *Op) (fits bool, next any) {
 	return true, views
 }
 
-// ends returns the views that a view may have become by a time: sessions may or must have ended
-// meanwhile.
+// ends returns the views that v can have become by time by, given that sessions may or must have ended.
 func (r *references) ends(v refView, by time.Duration) []refView {
 	views := []refView{v}
-	// Sessions are ended in one order only, but any of them may have held the last reference.
+	// The loop ends sessions in one order only, but any of them may have held the last reference.
 	mayDefer := slices.ContainsFunc(v.processes, func(p process) bool { return p.session != "" && r.lease(p.session).closedBy(by) })
 	for _, session := range v.sessions() {
 		known := r.lease(session)
@@ -146,7 +145,7 @@ func (r *references) ends(v refView, by time.Duration) []refView {
 		}
 	}
 	for _, v := range views {
-		if v.executor.loose { // its client may have disconnected, and the node released what it got
+		if v.executor.loose { // its client may have disconnected, so that the node released the completion
 			v.executor = executor{}
 			views = append(views, v)
 		}
@@ -156,14 +155,14 @@ func (r *references) ends(v refView, by time.Duration) []refView {
 	})
 }
 
-// lined reports whether an operation may have been refused because of other waiters.
+// hadWaiters reports whether op may have been denied because others were waiting.
 func (r *references) lined(op *Op) bool {
 	return slices.ContainsFunc(r.waiting, func(w *Op) bool {
 		return w != op && w.Call < op.Return && (w.Outcome == Unknown || w.Return > op.Call)
 	})
 }
 
-// do applies a call to a view, and compares the result with the reply.
+// do applies c to v and matches the result against the reply.
 func (r *references) do(v *refView, c *refCall, t *teller) {
 	if t.known && strings.HasPrefix(t.op.Reply.Str, "NOSESSION ") {
 		t.wrong = c.session == "" || t.op.Return < r.lease(c.session).from
@@ -195,7 +194,7 @@ func (r *references) do(v *refView, c *refCall, t *teller) {
 	case "waitlast":
 		v.elect(c, t)
 	case "done":
-		untold := !v.executor.token.told && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // but its client knew it: see [Recovery]
+		untold := !v.executor.token.told && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client knew the token from a withdrawn reply; see [Recovery]
 		if !untold && v.executor.token != (serial{true, c.token}) {
 			t.int(0)
 			return
@@ -216,5 +215,5 @@ func (r *references) describe(state any) string {
 }
 
 func (r *references) expected(state any, op *Op) string {
-	return fmt.Sprintf("what fits one of %d views", len(state.([]refView)))
+	return fmt.Sprintf("a reply consistent with one of %d views", len(state.([]refView)))
 }

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// refHistories are histories that can or cannot be explained, as those of [TestVerdicts]. There are
-// three sessions, s, t and u. Each begins at 0 and has a time to live of a second.
+// refHistories are valid and invalid histories of the REF commands. The sessions s, t and u are opened at time
+// 0; s and t have a TTL of one second, u of nine.
 var refHistories = []example{
-	{"taken, dropped, done", true, `
+	{"acquire, release, complete", true, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		2 20-21 REF.ACQUIRE R b SESSION t@g = [2 5]
 		1 30-31 REF.TOUCH R a MODIFIED = [2 1 5]
@@ -16,12 +16,12 @@ var refHistories = []example{
 		2 50-51 REF.RELEASE R b = [0 1 1 5 9 nil]
 		2 60-61 REF.DONE R 9 = 1
 		2 70-71 REF.DONE R 9 = 0`},
-	{"two are the last", false, `
+	{"two last references", false, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		2 20-21 REF.ACQUIRE R b SESSION t@g = [2 5]
 		1 40-51 REF.RELEASE R a = [0 1 0 5 9 nil]
 		2 40-51 REF.RELEASE R b = [0 1 0 5 9 nil]`},
-	{"nobody is the last", false, `
+	{"no last reference", false, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		2 20-21 REF.ACQUIRE R b SESSION t@g = [2 5]
 		1 40-51 REF.RELEASE R a = [1 0 0 5 nil nil]
@@ -47,18 +47,18 @@ var refHistories = []example{
 		1 20-21 REF.RELEASE R a = [0 1 0 5 9 nil]
 		2 30-31 REF.ACQUIRE R b SESSION t@g = [1 11]
 		2 40-41 REF.RELEASE R b = [0 1 0 11 15 nil]`},
-	{"left after one that nobody heard of was lost", true, `
+	{"release after an unacknowledged reference expired", true, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = ?
 		2 2000-2001 REF.ACQUIRE R b SESSION t@g = [1 11]
 		2 2010-2011 REF.RELEASE R b = [0 1 0 11 nil nil]
 		2 2020-2021 REF.WAITLAST R b SESSION t@g = [0 5 15 nil]`},
-	{"asked who was the last, after one that nobody heard of was lost", true, `
+	{"release after close, with an expired unacknowledged reference", true, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = ?
 		2 2000-2001 REF.ACQUIRE R b SESSION t@g = [1 11]
 		2 2500-2501 SESSION.CLOSE t@g = 1
 		2 2510-2511 REF.RELEASE R b = [0 1 0 11 nil nil]
 		3 2520-2521 REF.WAITLAST R c SESSION u@g = [0 5 15 nil]`},
-	{"asked again who was the last", true, `
+	{"last release retried", true, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		1 20-21 REF.RELEASE R a = ?
 		1 30-31 REF.RELEASE R a = [0 1 0 5 9 nil]
@@ -71,19 +71,19 @@ var refHistories = []example{
 	{"lost before its session can have ended", false, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		2 900-999 REF.WAITLAST R b SESSION u@g = [0 5 9 nil]`},
-	{"one of two is lost, whichever", true, `
+	{"either of two references expires", true, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		2 20-21 REF.ACQUIRE R b SESSION t@g = [2 5]
 		3 1200-1201 REF.ACQUIRE R c SESSION u@g = [2 5]
 		3 1210-1211 REF.RELEASE R c = [1 0 0 5 nil nil]
 		2 1220-1221 REF.RELEASE R b = [0 1 0 5 9 nil]`},
-	{"one of two is lost, and then the other one was", false, `
+	{"both references survive after one expired", false, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		2 20-21 REF.ACQUIRE R b SESSION t@g = [2 5]
 		3 1200-1201 REF.ACQUIRE R c SESSION u@g = [2 5]
 		2 1220-1221 REF.TOUCH R b = [2 0 5]
 		1 1240-1241 REF.TOUCH R a = [2 0 5]`},
-	{"done by one whose session has ended", true, `
+	{"executor's session expires", true, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		1 20-21 REF.RELEASE R a = [0 1 0 5 9 nil]
 		2 1200-1201 REF.WAITLAST R b SESSION u@g = [0 5 15 nil]
@@ -95,11 +95,11 @@ var refHistories = []example{
 		2 1200-1201 REF.WAITLAST R b SESSION u@g = [0 5 15 nil]
 		1 1210-1211 REF.DONE R 9 = 1
 		2 1220-1221 REF.DONE R 15 = 1`},
-	{"done by two at once", false, `
+	{"two concurrent executors", false, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		1 20-21 REF.RELEASE R a = [0 1 0 5 9 nil]
 		2 30-31 REF.WAITLAST R b SESSION u@g = [0 5 15 nil]`},
-	{"never done by anybody", false, `
+	{"completion never offered", false, `
 		1 10-11 REF.ACQUIRE R a SESSION s@g = [1 5]
 		2 5000-5001 REF.WAITLAST R b SESSION u@g = nil`},
 	{"done with a token whose reply counts as unknown", true, `
@@ -136,7 +136,7 @@ var refHistories = []example{
 		3 35-36 REF.WAITLAST R c SESSION t@g = [0 5 6 nil]
 		2 40-41 REF.ACQUIRE R b SESSION u@g = [1 7]
 		2 50-51 REF.RELEASE R b = [0 1 0 7 9 nil]`},
-	{"nothing is left of one without a session", true, `
+	{"reference without a session leaves no completion", true, `
 		1 10-11 REF.ACQUIRE R a = [1 5]
 		1 20-21 REF.RELEASE R a = [0 1 0 5 nil nil]
 		2 30-31 REF.WAITLAST R b SESSION u@g = nil`},
@@ -153,7 +153,7 @@ func TestReferenceVerdicts(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			report := Check(parse(t, sessions+tt.text), o)
 			if good := len(report.Violations) == 0; good != tt.good {
-				t.Errorf("judged as good: %v. %v", good, report.Err())
+				t.Errorf("valid = %t, want %t: %v", good, tt.good, report.Err())
 			}
 		})
 	}

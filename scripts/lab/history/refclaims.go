@@ -7,15 +7,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// referrer is the state of a claimant's work on a resource: it takes a reference, and does the
-// completion if its reference was the last.
+// referrer is a lock client's state for one resource. It acquires a reference, and executes the completion if
+// its reference was the last.
 type referrer struct {
 	resource string
-	process  string // the process name of its reference, "" if it has none; the reference may have ended
-	token    string // the token for the completion that it has to do, "" for none
+	process  string // the process name of its reference, or ""; the reference may have been lost
+	token    string // the token of the completion that it must execute, or ""
 }
 
-// refer returns the next command on the references to a resource.
+// refer returns the next REF command for resource.
 func (c *Claimant) refer(resource string) []string {
 	if c.refers.resource != resource && (c.refers.token == "" || c.rng.IntN(8) == 0) {
 		c.refers = referrer{resource: resource}
@@ -48,7 +48,7 @@ func (c *Claimant) refer(resource string) []string {
 	return args
 }
 
-// sawReference remembers the result of a command.
+// observeReference updates the client's state from the result of a REF command.
 func (c *Claimant) sawReference(args []string, v resp.Value, outcome Outcome) {
 	r := &c.refers
 	switch {

@@ -8,14 +8,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// refView is a possible state of a resource, as far as the replies show.
+// refView is one state of a resource that is consistent with the replies so far.
 type refView struct {
 	at         time.Duration // as in [lockState]
 	processes  []process
-	generation generation   // the generation of the processes
-	left       []generation // generations whose completion is due, the oldest first
+	generation generation   // the current generation
+	left       []generation // generations whose completion is due, oldest first
 	deferred   bool         // the last of these completions is deferred
-	executor   executor     // does the completion of the first one
+	executor   executor     // executes the first of these completions
 	ended      []string     // the sessions that have ended
 	top        int64        // the largest generation number or token in any reply
 }
@@ -28,21 +28,21 @@ type generation struct {
 	last   string // the process that had the last reference
 }
 
-// anyone stands for the last process of a generation that ended with sessions: it is unknown which
-// session ended last.
+// anyone stands for the last process of a generation that ended by session expiry, where the order of the
+// expiries is unknown.
 const anyone = "*"
 
 func (g *generation) endedWith(process string) bool { return g.last == process || g.last == anyone }
 
-// executor is the process that does a completion. Without a name there is none.
+// executor is the process that executes a completion. An empty name means none.
 type executor struct {
 	process
 	token serial
 	loose bool // as in [lockHolder]
 }
 
-// serial is a generation number or a token. If a reply has shown it, told is true and n is the
-// number; otherwise the number is greater than n.
+// serial is a generation number or a token. If a reply has shown it, known is true and n is its value;
+// otherwise n is an exclusive lower bound.
 type serial struct {
 	told bool
 	n    int64
@@ -60,10 +60,10 @@ func (v *refView) clone() refView {
 }
 
 func (v *refView) String() string {
-	return fmt.Sprintf("%v have generation %v, left are %v (deferred: %v), executed by %v, ended are %v", v.processes, v.generation, v.left, v.deferred, v.executor, v.ended)
+	return fmt.Sprintf("processes %v, generation %v, due completions %v (deferred: %v), executor %v, ended sessions %v", v.processes, v.generation, v.left, v.deferred, v.executor, v.ended)
 }
 
-// sessions returns the sessions with a reference, and that of the executor.
+// sessions returns the sessions that hold a reference or the completion.
 func (v *refView) sessions() (list []string) {
 	for _, p := range append(slices.Clip(v.processes), v.executor.process) {
 		if p.session != "" && !slices.Contains(list, p.session) {
@@ -73,7 +73,7 @@ func (v *refView) sessions() (list []string) {
 	return list
 }
 
-// end ends a session with everything that it holds.
+// end ends a session and releases everything it holds.
 func (v *refView) end(session string) {
 	v.ended = append(v.ended, session)
 	slices.Sort(v.ended)
@@ -110,8 +110,8 @@ func (v *refView) acquire(c *refCall, i int) {
 	})
 }
 
-// drop removes a reference. It returns the generation of the reference, whether it was the last
-// one, and whether a completion is due.
+// drop removes reference i. It returns its generation, whether it was the last reference, and whether a
+// completion is due.
 func (v *refView) drop(i int) (g generation, last, left bool) {
 	p := v.processes[i]
 	v.processes = slices.Delete(v.processes, i, i+1)
@@ -125,8 +125,8 @@ func (v *refView) drop(i int) (g generation, last, left bool) {
 	return g, true, p.session != ""
 }
 
-// release removes the reference of a process. If it was the last one, the process becomes the
-// executor, unless completions of older generations are due.
+// release removes the reference of a process. If it was the last one, the process becomes the executor, unless
+// older completions are due.
 func (v *refView) release(c *refCall, i int, t *teller) {
 	held := i >= 0
 	if held {
@@ -152,8 +152,8 @@ func (v *refView) release(c *refCall, i int, t *teller) {
 	t.released(v, len(v.processes), 1, &v.left[i], i == 0 && v.executor.name == c.process)
 }
 
-// leftBy returns the index of the generation that ended with a process, or -1. If several may have, it is the one whose
-// number the reply shows, rather than one whose number is not known.
+// leftBy returns the index of the generation whose last reference belonged to process, or -1. Among several
+// candidates it prefers one whose known number matches the reply.
 func (v *refView) leftBy(process string, t *teller) int {
 	at := -1
 	for i, g := range v.left {
@@ -183,11 +183,11 @@ func (v *refView) elect(c *refCall, t *teller) {
 	t.number(2, &v.executor.token, v)
 }
 
-// teller compares a view with the reply to an operation, if there was one.
+// replyMatcher matches a view against the reply to an operation, if there is one.
 type teller struct {
 	op    *Op
 	known bool
-	lined bool // other operations may have waited
+	lined bool // other operations may have been waiting
 	wrong bool
 }
 
@@ -197,7 +197,7 @@ func (t *teller) none() { t.expect(isNil(t.op.Reply)) }
 
 func (t *teller) int(n int64) { t.expect(t.op.Reply.Kind == resp.Integer && t.op.Reply.Int == n) }
 
-// elem returns an element of the reply.
+// elem returns element i of the reply.
 func (t *teller) elem(i int) resp.Value {
 	if i < len(t.op.Reply.Elems) {
 		return t.op.Reply.Elems[i]
@@ -206,14 +206,14 @@ func (t *teller) elem(i int) resp.Value {
 	return resp.Value{}
 }
 
-// mayBe reports whether an element of the reply may be a number.
+// mayBe reports whether element i of the reply is compatible with n.
 func (t *teller) mayBe(i int, n serial) bool {
 	return !n.told || i >= len(t.op.Reply.Elems) || t.op.Reply.Elems[i].Int == n.n
 }
 
 func (t *teller) is(i, n int) { t.expect(t.elem(i).Int == int64(n)) }
 
-// number compares an element of the reply with a number, which becomes known by that.
+// number matches element i of the reply against n, which thereby becomes known.
 func (t *teller) number(i int, n *serial, v *refView) { t.learn(t.elem(i).Int, n, v) }
 
 func (t *teller) learn(got int64, n *serial, v *refView) {
@@ -222,7 +222,7 @@ func (t *teller) learn(got int64, n *serial, v *refView) {
 	}
 }
 
-// released compares the reply to REF.RELEASE.
+// released matches the reply to REF.RELEASE.
 func (t *teller) released(v *refView, count, last int, g *generation, elected bool) {
 	t.is(0, count)
 	t.is(1, last)
@@ -235,7 +235,7 @@ func (t *teller) released(v *refView, count, last int, g *generation, elected bo
 	}
 }
 
-// shows compares the reply to REF.INFO.
+// info matches the reply to REF.INFO.
 func (t *teller) shows(v *refView) {
 	processes, left := t.op.Reply.Field("processes").Elems, t.op.Reply.Field("completions").Elems
 	t.expect(t.op.Reply.Field("count").Int == int64(len(v.processes)) && len(processes) == len(v.processes) && len(left) == len(v.left))

@@ -9,8 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The texts of the scripts of redis-py's lock (MIT licence), byte for byte: servers
-// know them by their SHA1.
+// The sources of redis-py's lock scripts (MIT licence), byte for byte, because servers recognize them by SHA1.
 const (
 	releaseText = `
         local token = redis.call('get', KEYS[1])
@@ -42,11 +41,10 @@ const (
     `
 )
 
-// script is a script of the workload. do is the same script in Go, for the model.
+// script is a Lua script of the workload, with a Go equivalent for the model.
 type script struct {
 	text, sha string
-	// do executes the commands of the script with call. told is the reply that the client got, or
-	// no reply if there was none.
+	// do runs the script's commands through call. observed is the reply that the client got, if any.
 	do func(call func(args ...string) resp.Value, keys, argv []string, told resp.Value) resp.Value
 }
 
@@ -86,7 +84,7 @@ var (
 		}
 		return value
 	})
-	// casScript replaces a value by another, if it is the one that is expected.
+	// casScript compares and swaps a value.
 	casScript = newScript(`
 		if redis.call('GET', KEYS[1]) == ARGV[1] then
 			redis.call('SET', KEYS[1], ARGV[2])
@@ -100,7 +98,7 @@ var (
 		call("SET", keys[0], argv[1])
 		return resp.Int(1)
 	})
-	// timeScript reads the time between reading and writing.
+	// timeScript calls TIME between a read and a write.
 	timeScript = newScript(`
 		local value = redis.call('GET', KEYS[1])
 		local time = redis.call('TIME')
@@ -116,7 +114,7 @@ var (
 	`, func(call func(args ...string) resp.Value, keys, _ []string, _ resp.Value) resp.Value {
 		return resp.List(call("GET", keys[0]), call("GET", keys[1]), resp.Int(2))
 	})
-	// slowScript computes for a while between reading and writing.
+	// slowScript spins between a read and a write.
 	slowScript = newScript(`
 		local value, x = redis.call('GET', KEYS[1]), 0
 		for i = 1, tonumber(ARGV[2]) do
@@ -125,7 +123,7 @@ var (
 		redis.call('SET', KEYS[1], ARGV[1])
 		return value
 	`, replaceValue)
-	// drawScript takes a random member out of a set, puts it back, and counts.
+	// randomScript pops a random member of a set, puts it back, and increments a counter.
 	drawScript = newScript(`
 		local member = redis.call('SPOP', KEYS[1])
 		if member then
@@ -144,7 +142,7 @@ var (
 		}
 		return member
 	})
-	// endlessScript meets a limit after it has changed something, and then nothing may be changed.
+	// endlessScript writes and then exceeds the step limit, which must undo its writes.
 	endlessScript = newScript(`
 		redis.call('SET', KEYS[1], ARGV[1])
 		redis.call('INCR', KEYS[2])
@@ -155,7 +153,7 @@ var (
 		}
 		return resp.Err("ERR script exceeded its limit")
 	})
-	// fillScript pushes an element to each of two lists. It has no model: [queueJudge] judges it.
+	// fillScript pushes an element to each of two lists. It has no model; [queueChecker] checks it.
 	fillScript = newScript(`
 		redis.call('RPUSH', KEYS[1], ARGV[1])
 		redis.call('LPUSH', KEYS[2], ARGV[2])
@@ -163,14 +161,14 @@ var (
 	`, nil)
 )
 
-// replaceValue sets a key and returns what it was before.
+// replaceValue sets a key and returns its previous value.
 func replaceValue(call func(args ...string) resp.Value, keys, argv []string, _ resp.Value) resp.Value {
 	value := call("GET", keys[0])
 	call("SET", keys[0], argv[0])
 	return value
 }
 
-// modelled has the scripts of which the model of values has a version in Go, by SHA1.
+// modelled holds the scripts that [valueModel] supports, by SHA1.
 var modelled = func() map[string]*script {
 	bySHA := map[string]*script{}
 	for _, s := range []*script{limitScript, moveScript, casScript, timeScript, peekScript, slowScript, drawScript, endlessScript} {
@@ -179,7 +177,7 @@ var modelled = func() map[string]*script {
 	return bySHA
 }()
 
-// shaIn returns the SHA1 of the script that a command runs, "" if it runs none.
+// shaIn returns the SHA1 of the script that a command runs, or "".
 func shaIn(args []string) string {
 	switch {
 	case len(args) < 3:
@@ -191,7 +189,7 @@ func shaIn(args []string) string {
 	return ""
 }
 
-// findScript returns the script that a command runs, nil if the model does not have it.
+// findScript returns the script that a command runs, or nil if the model does not support it.
 func findScript(args []string) *script { return modelled[shaIn(args)] }
 
 // scriptArgs returns the keys and arguments of a script.
@@ -208,8 +206,7 @@ func shaOf(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Setup returns the commands that must have been executed once before a workload begins. Any node
-// will do.
+// Setup returns commands that must be executed once, on any node, before a workload starts.
 func Setup() [][]string {
 	return [][]string{{"SCRIPT", "LOAD", releaseText}, {"SCRIPT", "LOAD", extendText}}
 }

@@ -2,13 +2,14 @@ package history
 
 import "fmt"
 
-// Searches counts the searches for a linearization, one for each partition of a history.
+// Searches counts linearizability searches. There is one per partition.
 type Searches struct {
 	Total int
-	// Recovered is how many of them had operations that a recovery may have lost. Their outcomes are unknown, so the
-	// number of possible orders is exponential in their number.
+	// Recovered counts the searches with operations that a recovery may have lost. The search space is
+	// exponential in the number of such operations.
 	Recovered int
-	// Undecided is how many reached the step limit. Unless it follows a recovery, each is also a violation.
+	// Undecided counts the searches that hit the step limit. Each is also a violation, unless it follows a
+	// recovery.
 	Undecided int
 }
 

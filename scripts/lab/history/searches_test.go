@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestUndecidedSearchesAfterRecoveryAreCounted: no subset of the increments that a recovery may have lost explains the read,
-// but the search reaches its limit before it has tried all.
+// No subset of the possibly lost increments explains the read, but the search hits its step limit before it has
+// tried them all.
 func TestUndecidedSearchesAfterRecoveryAreCounted(t *testing.T) {
 	var text strings.Builder
 	for i := range 20 {
@@ -26,7 +26,7 @@ func TestUndecidedSearchesAfterRecoveryAreCounted(t *testing.T) {
 	var run Searches
 	for n := 1; n <= 4; n++ {
 		if run.Add(report.Searches); (run.Err() != nil) != (n == 4) {
-			t.Errorf("after %d such histories: %v", n, run.Err())
+			t.Errorf("after %d histories: Err() = %v, want an error only after 4", n, run.Err())
 		}
 	}
 }
@@ -52,7 +52,7 @@ func TestLostSuffixDecidesASearch(t *testing.T) {
 	for read, undecided := range map[int]int{1<<8 - 1: 0, -1: 1} {
 		ops := parse(t, fmt.Sprintf("%s2 80-90 GET n = \"%d\"\n", &text, read))
 		if got := Check(recovery.Explainable(ops), CheckOptions{MaxSteps: 100_000}).Searches; got.Undecided != undecided {
-			t.Errorf("with the value %d: %v", read, got)
+			t.Errorf("read of %d: %v, want %d undecided", read, got, undecided)
 		}
 	}
 }

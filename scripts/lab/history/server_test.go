@@ -19,26 +19,26 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// defect is a mistake that a server makes now and then.
+// defect is a bug that the fake server exhibits at random.
 type defect string
 
 const (
 	none          defect = ""
 	losesWrite    defect = "an acknowledged write is lost"
 	appliesTwice  defect = "a write is applied twice"
-	readsStale    defect = "a read is answered from an old state"
-	liesRefused   defect = "a write is refused and applied"
+	readsStale    defect = "a read is stale"
+	liesRefused   defect = "a rejected write is applied"
 	liesUnknown   defect = "a write of unknown outcome is applied twice"
 	tearsMSET     defect = "one half of an MSET is lost"
-	expiresEarly  defect = "its clock runs fast"
-	crossesReply  defect = "a pipeline's replies are in another order"
-	swapsPipeline defect = "a pipeline is done in another order"
-	ignoresWatch  defect = "EXEC does not look at what was watched"
+	expiresEarly  defect = "the server's clock runs fast"
+	crossesReply  defect = "a pipeline's replies are reordered"
+	swapsPipeline defect = "a pipeline executes out of order"
+	ignoresWatch  defect = "EXEC ignores WATCH"
 	halfExec      defect = "half of a transaction is lost"
-	splitScript   defect = "a script's effects are not applied where it read"
+	splitScript   defect = "a script is not atomic"
 )
 
-// server is one state machine behind a lock, and a network that is slow and loses requests and
+// server is a fake server: one state machine behind a mutex, and a slow network that loses requests and
 // replies.
 type server struct {
 	defect defect
@@ -65,7 +65,7 @@ func newServer(seed uint64, d defect) *server {
 	return s
 }
 
-// rebuild makes the state machine anew from a log.
+// rebuild replays log into a new state machine.
 func (s *server) rebuild(log []fsm.Entry) {
 	s.m, s.log = fsm.New(fsm.Config{Group: "g", Table: s.table}), nil
 	for _, e := range log {
@@ -99,7 +99,7 @@ func (s *server) run(args []string) resp.Value {
 	return s.apply(fsm.Request{Kind: fsm.Run, Origin: 1, Seq: seq, Acked: seq, Calls: []command.Call{call}})[0].Replies[0]
 }
 
-// script executes a script that the state machine does not have natively, as Lua would.
+// script runs a script that is not built in, using the Lua engine.
 func (s *server) script(args []string) resp.Value {
 	text := ""
 	for _, known := range append(slices.Collect(maps.Values(modelled)), fillScript) {
@@ -148,7 +148,7 @@ func (s *server) chance(n int) bool {
 	return s.rng.IntN(n) == 0
 }
 
-// wrong reports whether the server has to make the mistake d now.
+// wrong reports whether the server should exhibit defect d in this call.
 func (s *server) wrong(d defect, often int) bool { return s.defect == d && s.rng.IntN(often) == 0 }
 
 func (s *server) locked(args []string) resp.Value {
@@ -183,7 +183,7 @@ func (s *server) locked(args []string) resp.Value {
 	return v
 }
 
-// travel returns the time that a message takes.
+// travel sleeps for a random network delay.
 func (s *server) travel() {
 	s.mu.Lock()
 	d := time.Duration(s.rng.Int64N(int64(20 * time.Millisecond)))
@@ -191,7 +191,7 @@ func (s *server) travel() {
 	time.Sleep(d)
 }
 
-// session is a connection.
+// session is a client connection to the fake server.
 type session struct {
 	*server
 	watched []command.KeyVersion
@@ -230,14 +230,14 @@ func (s *server) exec(watched []command.KeyVersion, calls [][]string) resp.Value
 	return resp.List(replies...)
 }
 
-// serve executes commands that were sent together.
+// serve executes a pipeline.
 func (s *session) serve(commands [][]string) ([]resp.Value, error) {
 	switch commands[0][0] {
 	case "WATCH":
 		var answered atomic.Bool
 		defer answered.Store(true)
 		return s.server.serve(commands, func(args []string) resp.Value {
-			if answered.Load() { // the next command of a connection never overtakes this one
+			if answered.Load() { // a delayed WATCH must not take effect after the connection's next command
 				return resp.OK
 			}
 			return s.watch(args[1:])
@@ -285,7 +285,7 @@ func (s *server) each(commands [][]string, do func(args []string) resp.Value) (r
 				do(args)
 			}
 			return replies, errReset
-		case s.chance(60): // the request takes very long
+		case s.chance(60): // the request is delayed until after its timeout
 			s.late.Go(func() {
 				time.Sleep(time.Second)
 				do(args)
@@ -299,7 +299,7 @@ func (s *server) each(commands [][]string, do func(args []string) resp.Value) (r
 	return replies, nil
 }
 
-// record returns the history of clients that use a server.
+// record returns the history of clients that use a server with defect d.
 func record(t *testing.T, seed uint64, clients, steps int, d defect, o Options) (ops []Op) {
 	synctest.Test(t, func(*testing.T) {
 		s := newServer(seed, d)
@@ -328,8 +328,7 @@ func record(t *testing.T, seed uint64, clients, steps int, d defect, o Options) 
 	return ops
 }
 
-// TestGoodServerIsNotAccused: whatever the network does, the history of a correct server has no
-// violations.
+// A correct server causes no violations, whatever the network does.
 func TestGoodServerIsNotAccused(t *testing.T) {
 	kinds := map[string]Count{}
 	for seed := range uint64(6) {
@@ -340,7 +339,7 @@ func TestGoodServerIsNotAccused(t *testing.T) {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		if report.Unknowns < 50 || report.Refusals < 30 {
-			t.Errorf("%d of unknown outcome, %d refused", report.Unknowns, report.Refusals)
+			t.Errorf("too few failures in the history: %d unknown, %d rejected", report.Unknowns, report.Refusals)
 		}
 		for kind, c := range report.Kinds {
 			n := kinds[kind]
@@ -352,12 +351,12 @@ func TestGoodServerIsNotAccused(t *testing.T) {
 	}
 	for kind := range strings.FieldsSeq("set get getset getdel append incr decrby hset hincrby hgetall sadd smembers rpush lpop lrange zadd zincrby zrange mset mget del evalsha eval exec pttl") {
 		if kinds[kind].Answered < 10 {
-			t.Errorf("%s was answered %d times", kind, kinds[kind].Answered)
+			t.Errorf("the workload has too few answered %s commands: %d", kind, kinds[kind].Answered)
 		}
 	}
 }
 
-// TestDefectsAreCaught: each defect is found within a few runs.
+// Each defect is detected within a few seeds.
 func TestDefectsAreCaught(t *testing.T) {
 	for _, d := range []defect{
 		losesWrite, appliesTwice, readsStale, liesRefused, liesUnknown, tearsMSET, expiresEarly, crossesReply, swapsPipeline,
@@ -368,18 +367,18 @@ func TestDefectsAreCaught(t *testing.T) {
 				ops := record(t, seed, 7, 150, d, Options{})
 				report := Check(ops, CheckOptions{})
 				for _, v := range report.Violations {
-					if strings.HasPrefix(v.Why, "no order") {
+					if strings.HasPrefix(v.Why, "not linearizable") {
 						t.Logf("seed %d, %d operations, %d violations", seed, report.Ops, len(report.Violations))
 						return
 					}
 				}
 			}
-			t.Error("the defect was never found")
+			t.Error("no seed detected the defect")
 		})
 	}
 }
 
-// TestJudgingIsCheap: the search needs only a few steps for each operation.
+// The search needs only a few steps per operation.
 func TestJudgingIsCheap(t *testing.T) {
 	ops := record(t, 1, 6, 2600, none, Options{})
 	began := time.Now()
@@ -389,6 +388,6 @@ func TestJudgingIsCheap(t *testing.T) {
 		t.Fatalf("%d operations, %v", report.Ops, err)
 	}
 	if report.Steps > 20*report.Ops || report.MostSteps > defaultSteps/10 {
-		t.Errorf("%d steps, most %d", report.Steps, report.MostSteps)
+		t.Errorf("checking is too expensive: %d steps, %d in the longest search", report.Steps, report.MostSteps)
 	}
 }

@@ -9,20 +9,21 @@ import (
 	"time"
 )
 
-// streamJudge judges a stream to which each value is added once, and its group: see [groupJudge]. Nothing is ever deleted.
+// streamChecker checks a stream to which each value is added once and from which nothing is deleted.
+// [consumerGroupChecker] checks its consumer group.
 //
-// An entry that was added stays. It has one id, which is higher than those of all entries that were added before. A reply shows
-// all entries for which it was asked and that were surely there, and a client that waits for one gets it.
+// An added entry stays. It has one id, which is higher than those of all entries added before. A reply contains
+// every requested entry that was certainly present, and a blocked client gets a new entry.
 //
-// The entries are the elements of a queue, from which a group takes each of them once.
+// The entries are also checked as the elements of a queue that the consumer group consumes.
 type streamJudge struct {
 	queueJudge
 	ops    []*Op
 	ids    map[entryID]*element
-	sorted []*element // by value, so that the report of a history is always the same
+	sorted []*element // by value, so that reports are deterministic
 }
 
-// isStream reports whether a command is one for streams.
+// isStream reports whether args is a stream command.
 func (r reader) isStream(args []string) bool { return r.kind(args) == "stream" }
 
 func (c *check) judgeStream(p *partition) judgement {
@@ -59,33 +60,33 @@ func (c *check) judgeStream(p *partition) judgement {
 	return j.verdict(p)
 }
 
-// odd notes an operation whose reply is wrong.
+// wrongReply reports an operation whose reply is wrong.
 func (j *streamJudge) odd(op *Op, format string, args ...any) {
 	j.lines = append(j.lines, fmt.Sprintf(format, args...)+"\n    "+op.String())
 }
 
-// shown notes the entries that a reply shows.
+// recordEntries records and validates the entries in a reply.
 func (j *streamJudge) shown(op *Op) {
 	list := entriesIn(op)
 	for i, s := range list {
 		if i > 0 && list[i-1].id.compare(s.id) >= 0 {
-			j.odd(op, "the entries are not in the order of their ids")
+			j.odd(op, "entries are not in id order")
 		}
 		e := j.find(s.value)
 		switch other := j.ids[s.id]; {
 		case e.id != entryID{} && e.id != s.id:
-			j.wrong(e, "it has the ids %s and %s", e.id, s.id)
+			j.wrong(e, "has two ids, %s and %s", e.id, s.id)
 		case other != nil && other != e:
 			j.wrong(e, "%s has the same id", other.name)
 		case e.push != nil && op.Return < e.push.Call:
-			j.wrong(e, "it was shown before it was added: %s", op)
+			j.wrong(e, "read before it was added: %s", op)
 		}
 		e.id, e.there, j.ids[s.id] = s.id, min(e.there, op.Return), e
 	}
 }
 
-// waiting notes the entries that may still wait for a consumer at the end. The group gives them in the order of their ids. So an
-// entry is given, or lost, if a later reply has one with a higher id, or fewer than the consumer has asked for.
+// recordUndelivered records the entries that the group may not have delivered by the end. It delivers in id
+// order, so an entry was delivered or lost if a later reply has a higher id, or fewer entries than requested.
 func (j *streamJudge) waiting() {
 	for _, e := range j.sorted {
 		passed := func(op *Op) bool {
@@ -101,7 +102,7 @@ func (j *streamJudge) waiting() {
 	}
 }
 
-// rising checks that the ids rise from each call to those after it.
+// checkIDOrder checks that ids increase in real-time order.
 func (j *streamJudge) rising() {
 	var added []*element
 	for _, op := range j.ops {
@@ -111,7 +112,7 @@ func (j *streamJudge) rising() {
 		e := j.elements[entriesIn(op)[0].value]
 		for _, before := range added {
 			if before.push.Return < op.Call && before.id.compare(e.id) >= 0 {
-				j.wrong(e, "its id %s is not above %s, which was added before: %s", e.id, before.id, before.push)
+				j.wrong(e, "id %s is not above %s, which was added earlier: %s", e.id, before.id, before.push)
 				break
 			}
 		}
@@ -119,7 +120,7 @@ func (j *streamJudge) rising() {
 	}
 }
 
-// counted checks the reply to XLEN.
+// checkLength checks the reply to XLEN.
 func (j *streamJudge) counted(op *Op) {
 	if op.Outcome != Answered || op.Reply.IsError() {
 		return
@@ -134,11 +135,11 @@ func (j *streamJudge) counted(op *Op) {
 		}
 	}
 	if n := int(op.Reply.Int); n < least || n > most {
-		j.odd(op, "there were %d to %d entries", least, most)
+		j.odd(op, "wrong length, want %d to %d", least, most)
 	}
 }
 
-// complete checks that the reply to XRANGE or XREAD lacks no entry.
+// checkComplete checks that the reply to XRANGE or XREAD omits no entry.
 func (j *streamJudge) complete(op *Op) {
 	answered, vain := op.Outcome == Answered && !op.Reply.IsError(), j.inVain(op)
 	if !answered && !vain {
@@ -157,9 +158,9 @@ func (j *streamJudge) complete(op *Op) {
 		case e.there == Never, e.id.compare(after) <= 0, len(list) == limit && e.id.compare(list[limit-1].id) > 0:
 		case slices.ContainsFunc(list, func(s shownEntry) bool { return s.id == e.id }):
 		case answered && e.there < op.Call:
-			j.wrong(e, "it was there with the id %s, and is missing in a later reply: %s", e.id, op)
+			j.wrong(e, "present with id %s, but missing from a later reply: %s", e.id, op)
 		case vain && op.Return-max(e.there, op.Call, j.c.o.Well) > j.c.o.Notice:
-			j.wrong(e, "it was there for %v while this operation waited in vain: %s", (op.Return - e.there).Round(time.Millisecond), op)
+			j.wrong(e, "available for %v while this operation stayed blocked: %s", (op.Return - e.there).Round(time.Millisecond), op)
 		}
 	}
 }

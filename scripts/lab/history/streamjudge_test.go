@@ -10,43 +10,43 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// streamHistories are histories of a stream s with a group g. There are no faults after 1000 ms. An entry in a reply is its id
-// and its value, as in 1-1:a. Most bad histories differ in one place from a good one beside them.
+// streamHistories are histories of stream s with consumer group g. The faults end at 1000 ms. An entry in a
+// reply is written as id:value. Most invalid histories differ from a neighbouring valid one in one place.
 var streamHistories = []struct {
 	name string
 	good bool
 	text string
 }{
-	{"there at the end", true, `
+	{"present at the end", true, `
 		1 0-10 XADD s * v a = 1-1
 		3 2000-2001 XRANGE s - + = 1-1:a`},
 	{"lost", false, `
 		1 0-10 XADD s * v a = 1-1
 		3 2000-2001 XRANGE s - + =`},
-	{"of unknown outcome, and not there", true, `
+	{"unknown add is absent", true, `
 		1 0-10 XADD s * v a = ?
 		3 2000-2001 XRANGE s - + =`},
-	{"of unknown outcome, and there later", true, `
+	{"unknown add appears later", true, `
 		1 0-10 XADD s * v a = ?
 		3 20-21 XRANGE s - + =
 		3 2000-2001 XRANGE s - + = 1-1:a`},
-	{"refused, and there all the same", false, `
+	{"rejected add is present", false, `
 		1 0-10 XADD s * v a = !
 		3 2000-2001 XRANGE s - + = 1-1:a`},
-	{"there twice", false, `
+	{"duplicate entry", false, `
 		1 0-10 XADD s * v a = 1-1
 		3 2000-2001 XRANGE s - + = 1-1:a 1-2:a`},
-	{"shown, and gone", false, `
+	{"read and then missing", false, `
 		1 0-10 XADD s * v a = ?
 		3 20-21 XRANGE s - + = 1-1:a
 		3 2000-2001 XRANGE s - + =`},
-	{"shown before it was added", false, `
+	{"read before it was added", false, `
 		3 20-21 XRANGE s - + = 1-1:a
 		1 30-40 XADD s * v a = 1-1`},
-	{"two at once in any order", true, `
+	{"concurrent adds in any order", true, `
 		1 0-10 XADD s * v a = 1-2
 		2 5-20 XADD s * v b = 1-1`},
-	{"two after each other in the wrong order", false, `
+	{"sequential adds with decreasing ids", false, `
 		1 0-10 XADD s * v a = 1-2
 		2 15-20 XADD s * v b = 1-1`},
 	{"two with one id", false, `
@@ -68,80 +68,80 @@ var streamHistories = []struct {
 		1 0-10 XADD s * v a = 1-1
 		3 40-41 XREAD COUNT 2 STREAMS s 1-1 = nil
 		3 42-43 XRANGE s (1-1 + COUNT 2 =`},
-	{"read while it comes", true, `
+	{"read concurrent with the add", true, `
 		1 0-10 XADD s * v a = 1-1
 		3 9-11 XREAD COUNT 2 STREAMS s 0 = nil`},
-	{"read in vain", false, `
+	{"read misses an entry", false, `
 		1 0-10 XADD s * v a = 1-1
 		3 11-12 XREAD COUNT 2 STREAMS s 0 = nil`},
-	{"not waited for long enough", true, `
+	{"blocked client disconnects early", true, `
 		1 2000-2010 XADD s * v a = 1-1
 		3 2000-3500 XREAD COUNT 2 BLOCK 0 STREAMS s 0 = gone`},
-	{"kept from one who waits", false, `
+	{"withheld from a blocked client", false, `
 		1 2000-2010 XADD s * v a = 1-1
 		3 2000-4500 XREAD COUNT 2 BLOCK 0 STREAMS s 0 = gone`},
-	{"counted", true, `
+	{"XLEN in range", true, `
 		1 0-10 XADD s * v a = 1-1
 		1 20-30 XADD s * v b = ?
 		3 40-41 XLEN s = 2`},
-	{"counted too low", false, `
+	{"XLEN too low", false, `
 		1 0-10 XADD s * v a = 1-1
 		1 20-30 XADD s * v b = ?
 		3 40-41 XLEN s = 0`},
-	{"counted too high", false, `
+	{"XLEN too high", false, `
 		1 0-10 XADD s * v a = 1-1
 		1 20-30 XADD s * v b = ?
 		3 40-41 XLEN s = 3`},
 	{"an error for no reason", false, `
 		1 0-10 XADD s * v a = ERR no`},
 
-	{"given to each in turn", true, given + `
+	{"delivered in order", true, given + `
 		2 30-40 XREADGROUP GROUP g d COUNT 1 STREAMS s > = 1-2:b`},
-	{"given twice", false, given + `
+	{"delivered twice", false, given + `
 		2 30-40 XREADGROUP GROUP g d COUNT 1 STREAMS s > = 1-1:a`},
-	{"passed over", false, `
+	{"entry skipped", false, `
 		1 0-10 XADD s * v a = 1-1
 		1 11-12 XADD s * v b = 1-2
 		2 30-40 XREADGROUP GROUP g d COUNT 1 STREAMS s > = 1-2:b`},
-	{"given to one who cannot tell", true, `
+	{"delivered to an unknown read", true, `
 		1 0-10 XADD s * v a = 1-1
 		1 11-12 XADD s * v b = 1-2
 		2 13-14 XREADGROUP GROUP g c COUNT 1 STREAMS s > = ?
 		2 30-40 XREADGROUP GROUP g d COUNT 1 STREAMS s > = 1-2:b`},
-	{"two given to one who cannot tell and wants one", false, `
+	{"two missing with one unknown read of COUNT 1", false, `
 		1 0-10 XADD s * v a = 1-1
 		1 11-12 XADD s * v b = 1-2
 		2 13-14 XREADGROUP GROUP g c COUNT 1 STREAMS s > = ?
 		2 30-40 XREADGROUP GROUP g d COUNT 1 STREAMS s > = nil`},
-	{"given to nobody, with nobody who asks", true, `
+	{"undelivered to a concurrent read", true, `
 		1 0-10 XADD s * v a = 1-1
 		2 5-40 XREADGROUP GROUP g d COUNT 1 STREAMS s > = nil`},
-	{"given to nobody, though one asks", false, `
+	{"undelivered to a later read", false, `
 		1 0-10 XADD s * v a = 1-1
 		2 15-40 XREADGROUP GROUP g d COUNT 1 STREAMS s > = nil`},
-	{"given to nobody, though one waits", false, `
+	{"undelivered to a blocked read", false, `
 		1 2000-2010 XADD s * v a = 1-1
 		2 2000-4500 XREADGROUP GROUP g d COUNT 1 BLOCK 0 STREAMS s > = gone`},
-	{"the history of a consumer", true, given + `
+	{"pending for its consumer", true, given + `
 		2 30-40 XREADGROUP GROUP g c STREAMS s 0 = 1-1:a`},
-	{"the history of another consumer", false, given + `
+	{"pending for another consumer", false, given + `
 		2 30-40 XREADGROUP GROUP g d STREAMS s 0 = 1-1:a`},
-	{"the history of one who has claimed it", true, given + `
+	{"pending after a claim", true, given + `
 		2 20-30 XCLAIM s g d 0 1-1 = 1-1:a
 		2 30-40 XREADGROUP GROUP g d STREAMS s 0 = 1-1:a`},
-	{"the history of one who may have claimed it", true, given + `
+	{"pending after an unknown claim", true, given + `
 		2 20-30 XAUTOCLAIM s g d 0 0 COUNT 2 = ?
 		2 30-40 XREADGROUP GROUP g d STREAMS s 0 = 1-1:a`},
-	{"still in the history of one from whom it was claimed", false, given + `
+	{"old consumer reads it after a claim", false, given + `
 		2 20-30 XAUTOCLAIM s g d 0 0 COUNT 2 = 1-1:a
 		2 31-40 XREADGROUP GROUP g c STREAMS s 0 = 1-1:a`},
-	{"still pending for one from whom it was claimed", false, given + `
+	{"XPENDING shows the old consumer after a claim", false, given + `
 		2 20-30 XAUTOCLAIM s g d 0 0 COUNT 2 = 1-1:a
 		2 31-40 XPENDING s g - + 20 = 1-1:c`},
-	{"pending for one who has claimed it", true, given + `
+	{"XPENDING shows the new consumer after a claim", true, given + `
 		2 20-30 XAUTOCLAIM s g d 0 0 COUNT 2 = 1-1:a
 		2 31-40 XPENDING s g - + 20 = 1-1:d`},
-	{"lost from a history", false, given + `
+	{"missing from the pending entries", false, given + `
 		2 30-40 XREADGROUP GROUP g c STREAMS s 0 =`},
 	{"perhaps claimed by another", true, given + `
 		2 25-26 XCLAIM s g d 0 1-1 = ?
@@ -149,7 +149,7 @@ var streamHistories = []struct {
 	{"acknowledged", true, given + `
 		2 25-26 XACK s g 1-1 = 1
 		2 30-40 XREADGROUP GROUP g c STREAMS s 0 =`},
-	{"acknowledged, and in the history", false, given + `
+	{"acknowledged but still pending", false, given + `
 		2 25-26 XACK s g 1-1 = 1
 		2 30-40 XREADGROUP GROUP g c STREAMS s 0 = 1-1:a`},
 	{"acknowledged, and claimed", false, given + `
@@ -164,18 +164,18 @@ var streamHistories = []struct {
 	{"acknowledged again", true, given + `
 		2 25-26 XACK s g 1-1 = ?
 		2 30-40 XACK s g 1-1 = 0`},
-	{"acknowledged in vain", false, given + `
+	{"XACK misses a pending entry", false, given + `
 		2 25-26 XACK s g 1-1 = !
 		2 30-40 XACK s g 1-1 = 0`},
-	{"a group that is not there yet", true, `
+	{"NOGROUP before the group is created", true, `
 		2 0-10 XPENDING s g - + 20 = NOGROUP no
 		2 5-20 XGROUP CREATE s g 0 MKSTREAM = OK`},
-	{"a group that is not there any more", false, `
+	{"NOGROUP after the group is created", false, `
 		2 0-10 XGROUP CREATE s g 0 MKSTREAM = OK
 		2 15-20 XPENDING s g - + 20 = NOGROUP no`},
 }
 
-// given is the beginning of histories in which the consumer c has the first of two entries.
+// given starts a history in which consumer c has received the first of two entries.
 const given = `
 		1 0-10 XADD s * v a = 1-1
 		1 11-12 XADD s * v b = 1-2
@@ -187,17 +187,17 @@ func TestStreamVerdicts(t *testing.T) {
 			report := Check(parseStreamOps(t, tt.text), CheckOptions{Well: time.Second})
 			report.Violations = slices.DeleteFunc(report.Violations, func(v Violation) bool { return v.Key != "s" })
 			if good := len(report.Violations) == 0; good != tt.good {
-				t.Errorf("judged as good: %v. %v", good, report.Err())
+				t.Errorf("valid = %t, want %t: %v", good, tt.good, report.Err())
 			}
 		})
 	}
 }
 
-// TestStreamsOfARecovery: what was acknowledged after 15 ms was lost with a region.
+// Writes acknowledged after 15 ms may have been lost with a region.
 func TestStreamsOfARecovery(t *testing.T) {
 	r := &Recovery{Lost: 15 * time.Millisecond, Cut: 100 * time.Millisecond}
 	for text, good := range map[string]bool{
-		"3 2000-2001 XRANGE s - + = 1-1:a":                                   true, // and b is lost
+		"3 2000-2001 XRANGE s - + = 1-1:a":                                   true, // b is lost
 		"3 2000-2001 XRANGE s - + = 1-2:b":                                   false,
 		"2 2000-2001 XREADGROUP GROUP g d COUNT 9 STREAMS s > = 1-1:a":       true, // the group has lost its position
 		"2 2000-2001 XREADGROUP GROUP g d COUNT 9 STREAMS s > = 1-1:a 1-1:a": false,
@@ -213,7 +213,7 @@ func TestStreamsOfARecovery(t *testing.T) {
 	}
 }
 
-// parseStreamOps parses operations whose replies may have entries.
+// parseStreamOps parses operations whose replies may contain stream entries.
 func parseStreamOps(t *testing.T, text string) (ops []Op) {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		asked, told, _ := strings.Cut(strings.TrimSpace(line), " =")
@@ -235,7 +235,7 @@ func parseStreamOps(t *testing.T, text string) (ops []Op) {
 	return ops
 }
 
-// entriesReply returns the reply of a command with some entries.
+// entriesReply returns the reply of command name that contains entries.
 func entriesReply(name string, entries []string) resp.Value {
 	list := resp.List()
 	for _, e := range entries {

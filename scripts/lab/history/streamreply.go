@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// entryID is the id of an entry of a stream.
+// entryID is the id of a stream entry.
 type entryID struct{ ms, seq uint64 }
 
-// parseID parses an id. It returns the lowest one for "-" and "0", which no entry has.
+// parseID parses an id. For "-" and "0" it returns the zero id, which no entry has.
 func parseID(s string) (id entryID) {
 	ms, seq, _ := strings.Cut(s, "-")
 	id.ms, _ = strconv.ParseUint(ms, 10, 64)
@@ -25,13 +25,13 @@ func (a entryID) compare(b entryID) int {
 	return cmp.Or(cmp.Compare(a.ms, b.ms), cmp.Compare(a.seq, b.seq))
 }
 
-// shownEntry is an entry as a reply shows it.
+// shownEntry is a stream entry in a reply.
 type shownEntry struct {
 	id    entryID
 	value string
 }
 
-// entriesIn returns the entries that the reply to a command on a single stream shows. The reply to XADD shows the new one.
+// entriesIn returns the entries in the reply to a command on a single stream. For XADD that is the new entry.
 func entriesIn(op *Op) (list []shownEntry) {
 	v := op.Reply
 	if op.Outcome != Answered || v.IsError() || isNil(v) {
@@ -61,12 +61,12 @@ func entriesIn(op *Op) (list []shownEntry) {
 	return list
 }
 
-// fresh reports whether a command asks a group for entries that nobody has got.
+// readsNew reports whether a command asks a consumer group for entries that were never delivered.
 func fresh(args []string) bool {
 	return strings.EqualFold(args[0], "xreadgroup") && args[len(args)-1] == ">"
 }
 
-// gives reports whether a command gives entries to a consumer. Others only show what is pending.
+// assigns reports whether a command assigns entries to a consumer, and does not just list pending ones.
 func gives(args []string) bool {
 	return fresh(args) || slices.Contains([]string{"xclaim", "xautoclaim"}, strings.ToLower(args[0]))
 }

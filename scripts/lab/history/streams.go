@@ -12,22 +12,23 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Streams generates the work of clients of a stream with one consumer group. [streamJudge] says what is promised to them.
+// StreamWorkload generates the clients of a stream with one consumer group. [streamChecker] states the
+// guarantees.
 type Streams struct {
 	name string
 	seed uint64
 
 	mu     sync.Mutex
-	number int // the number of the current stream
-	left   int // how many more operations use it
+	number int // the index of the current stream
+	left   int // operations left on the current stream
 }
 
-// NewStreams returns such work. Each name may be used only once in a history.
+// NewStreamWorkload returns a workload whose keys start with name, which must be unique in a history.
 func NewStreams(rng *rand.Rand, name string) *Streams {
 	return &Streams{name: name, seed: rng.Uint64()}
 }
 
-// streamOps is how many operations use a stream. So a client can read all of it at once.
+// streamOps is the number of operations on one stream. It keeps the stream small enough to read in one reply.
 const streamOps = 600
 
 // consumerGroup is the name of the group.
@@ -43,7 +44,7 @@ func (s *Streams) key() string {
 	return fmt.Sprint(s.name, ":", s.number)
 }
 
-// StreamClient is one of these clients. Only one goroutine may use it.
+// StreamClient is one client of a [StreamWorkload]. Only one goroutine may use it.
 type StreamClient struct {
 	s      *Streams
 	number int
@@ -53,20 +54,20 @@ type StreamClient struct {
 	onStream
 }
 
-// onStream is what a client remembers of the current stream.
+// streamState is a client's state for the current stream.
 type onStream struct {
 	key     string
-	last    string   // the id of the last entry that it has read with XREAD, "0" for none
-	grouped bool     // the group is there
-	held    []string // the ids of entries that it has got from the group, and not acknowledged
+	last    string   // the id of the last entry read with XREAD, or "0"
+	grouped bool     // the consumer group exists
+	held    []string // the ids of entries received from the group and not acknowledged
 	others  []string // the ids of some entries that are pending for other consumers
 }
 
-// StreamClients is how many clients [Streams.Clients] returns.
+// StreamClients is the number of clients that [StreamWorkload.Clients] returns.
 const StreamClients = 5
 
-// Clients returns two producers, two consumers and a reader. Their numbers follow each other from first on, and no other
-// client of the run may have them.
+// Clients returns two producers, two consumers and a reader. They are numbered from first on, and the numbers
+// must be unique in the history.
 func (s *Streams) Clients(first int) (list []*StreamClient) {
 	for i := range StreamClients {
 		c := &StreamClient{s: s, number: first + i, rng: rand.New(rand.NewPCG(s.seed, uint64(first+i)))}
@@ -76,8 +77,8 @@ func (s *Streams) Clients(first int) (list []*StreamClient) {
 	return list
 }
 
-// Turn sends one command and records it, as [Consumer.Turn] does. The reply comes, or the client hangs up, within [maxStay] and
-// the time that a command takes.
+// Step sends and records one command, as [Consumer.Step] does. It returns within [maxBlock] plus the duration
+// of a command.
 func (c *StreamClient) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
 	if key := c.s.key(); key != c.key {
 		c.onStream = onStream{key: key, last: "0"}
@@ -136,13 +137,13 @@ func (c *StreamClient) consume() []string {
 	return cmd("XREADGROUP", "GROUP", consumerGroup, me, "COUNT", "2", "BLOCK", "", "STREAMS", c.key, ">")
 }
 
-// saw remembers what a reply says.
+// observe updates the client's state from a reply.
 func (c *StreamClient) saw(op *Op) {
 	switch name := strings.ToLower(op.Args[0]); {
 	case name == "xgroup":
 		c.grouped = true
 	case op.Reply.IsError():
-		c.grouped = false // the group was lost with a region
+		c.grouped = false // a recovery has lost the consumer group
 	case name == "xread":
 		for _, e := range entriesIn(op) {
 			c.last = e.id.String()
@@ -158,7 +159,7 @@ func (c *StreamClient) saw(op *Op) {
 		}
 	case name == "xreadgroup", name == "xclaim", name == "xautoclaim":
 		if name == "xreadgroup" && !fresh(op.Args) {
-			c.held = nil // the reply has all of them
+			c.held = nil // the reply lists all pending entries
 		}
 		for _, e := range entriesIn(op) {
 			if id := e.id.String(); !slices.Contains(c.held, id) {

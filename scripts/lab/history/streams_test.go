@@ -12,16 +12,16 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The mistakes of a server with streams.
+// The defects of a fake stream server.
 const (
-	forgetsPosition defect = "a group goes back to an earlier entry"
-	skipsEntries    defect = "a group passes over entries"
-	forgetsPending  defect = "a consumer leaves the group with its pending entries"
+	forgetsPosition defect = "a consumer group rewinds"
+	skipsEntries    defect = "a consumer group skips entries"
+	forgetsPending  defect = "a consumer's pending entries are dropped"
 	losesEntry      defect = "an entry is deleted"
 	forgetsAck      defect = "an entry that was acknowledged is pending again"
 )
 
-// streamServer executes commands on streams. It answers at once where a client would wait.
+// streamServer is a fake server for stream commands. It never blocks.
 type streamServer struct{ *server }
 
 func (s streamServer) do(args []string) resp.Value {
@@ -49,7 +49,7 @@ func (s streamServer) do(args []string) resp.Value {
 	return v
 }
 
-// recordStreams returns the history of clients that use such a server.
+// recordStreams returns the history of clients that use a streamServer with defect d.
 func recordStreams(t *testing.T, seed uint64, steps int, d defect) (ops []Op) {
 	synctest.Test(t, func(*testing.T) {
 		s := streamServer{newServer(seed, d)}
@@ -73,7 +73,7 @@ func recordStreams(t *testing.T, seed uint64, steps int, d defect) (ops []Op) {
 	return ops
 }
 
-// TestGoodStreamsAreNotAccused: a correct server has no violations, whatever the network does.
+// A correct server causes no violations, whatever the network does.
 func TestGoodStreamsAreNotAccused(t *testing.T) {
 	kinds := map[string]int{}
 	for seed := range uint64(6) {
@@ -85,17 +85,17 @@ func TestGoodStreamsAreNotAccused(t *testing.T) {
 			kinds[kind] += c.Answered
 		}
 		if report.Elements < 500 || report.Unknowns < 20 {
-			t.Errorf("%d entries, %d of unknown outcome", report.Elements, report.Unknowns)
+			t.Errorf("history is too small: %d entries, %d unknown outcomes", report.Elements, report.Unknowns)
 		}
 	}
 	for kind := range strings.FieldsSeq("xadd xlen xrange xread xgroup xreadgroup xack xclaim xautoclaim xpending") {
 		if kinds[kind] < 20 {
-			t.Errorf("%s was answered %d times", kind, kinds[kind])
+			t.Errorf("the workload has too few answered %s commands: %d", kind, kinds[kind])
 		}
 	}
 }
 
-// TestDefectsOfStreamsAreCaught: each defect is found within a few runs.
+// Each defect is detected within a few seeds.
 func TestDefectsOfStreamsAreCaught(t *testing.T) {
 	for _, d := range []defect{forgetsPosition, skipsEntries, forgetsPending, losesEntry, forgetsAck, liesRefused} {
 		t.Run(string(d), func(t *testing.T) {
@@ -105,7 +105,7 @@ func TestDefectsOfStreamsAreCaught(t *testing.T) {
 					return
 				}
 			}
-			t.Error("the defect was never found")
+			t.Error("no seed detected the defect")
 		})
 	}
 }

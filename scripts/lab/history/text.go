@@ -9,12 +9,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// maxWord is how many bytes of an argument or reply are printed.
+// maxWord is the maximum number of bytes printed for an argument or reply.
 const maxWord = 200
 
-// textOf returns a text for a reply, so that equal replies have equal texts. The protocol and
-// library of the client make no difference: all strings look the same, nested pairs are flattened,
-// and elements without an order are sorted.
+// textOf returns a canonical text for a reply that does not depend on the protocol version or client library:
+// all string types look alike, nested pairs are flattened, and unordered elements are sorted.
 func textOf(command string, v resp.Value) string {
 	switch v.Kind {
 	case resp.Array, resp.Map, resp.Set, resp.Push, resp.Tuples, resp.Entries:
@@ -32,7 +31,7 @@ func textOf(command string, v resp.Value) string {
 	return strconv.Quote(v.Str)
 }
 
-// texts appends the texts of all elements of a reply, also of nested ones.
+// texts appends the canonical texts of the elements of v, recursively.
 func texts(dst []string, v resp.Value) []string {
 	for _, e := range v.Elems {
 		switch e.Kind {
@@ -45,7 +44,7 @@ func texts(dst []string, v resp.Value) []string {
 	return dst
 }
 
-// word returns an argument as a person would type it.
+// word formats an argument, and quotes it if necessary.
 func word(s string) string {
 	if s == "" || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' }) {
 		return shorten(strconv.Quote(s))
@@ -60,7 +59,7 @@ func shorten(s string) string {
 	return s
 }
 
-// instant prints a time since the start of the run.
+// instant formats a time since the start of the run.
 func instant(t time.Duration) string {
 	if t == Never {
 		return "never"
@@ -68,8 +67,8 @@ func instant(t time.Duration) string {
 	return fmt.Sprintf("%.6f", t.Seconds())
 }
 
-// String returns the operation in one line: its times in seconds since the start of the run, client
-// and node, the command and its result.
+// String formats the operation on one line: call and return in seconds since the start of the run, client,
+// node, command and result.
 func (o *Op) String() string {
 	line := fmt.Sprintf("%12s %12s  c%d@%s  %s -> ", instant(o.Call), instant(o.Return), o.Client, o.Node, o.asked())
 	name := ""
@@ -92,7 +91,7 @@ func (o *Op) String() string {
 	return line
 }
 
-// asked returns the commands of the operation, and what the client had read of the watched keys.
+// request formats the commands of the operation and the values read from its watched keys.
 func (o *Op) asked() string {
 	line := words(o.Args)
 	for _, args := range o.Calls {

@@ -9,20 +9,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// values is the model of keys without a time to live. It uses the state machine itself. A state is
-// the text of the commands that create the values of the keys, as [fsm.AppendCalls] writes them. So
-// equal values are equal states, whichever commands led to them.
+// valueModel is the model of keys without a TTL. It runs the real state machine. A state is the encoding, by
+// [fsm.AppendCalls], of the commands that would create the current values, so equal values are equal states
+// however they were reached.
 type values struct {
 	table *fsm.Table
 	m     *fsm.Machine
 	seq   uint64
 	keys  [][]byte // the keys of the partition, sorted
-	at    string   // the state that the machine is in
+	at    string   // the machine's current state
 	done  map[doing]result
 }
 
-// doing is an operation in a state, result its reply and the next state. They are kept, because a
-// search repeats the same steps many times.
+// transition is an operation applied in a state, and result is its reply and next state. Results are cached,
+// because a search repeats the same steps many times.
 type doing struct {
 	state string
 	op    *Op
@@ -33,14 +33,14 @@ type result struct {
 	next  string
 }
 
-// The machine's origin, and the cluster clock. It stands still, because nothing here expires.
+// The machine's proposer id and cluster clock. The clock stands still, because nothing here expires.
 const (
 	valuesOrigin = 1
 	valuesClock  = 1000
 )
 
-// judged has the commands that the model can execute. Their replies depend only on the values, and
-// not on chance. SET is one of them unless it has a time to live.
+// valueCommands lists the commands that the model supports. Their replies are a deterministic function of the
+// values. SET is supported only without a TTL.
 var judged = wordSet(`get set getset getdel getrange strlen append setnx setrange mget mset msetnx
 	incr decr incrby decrby incrbyfloat del unlink exists touch type rename renamenx
 	hget hset hmset hsetnx hmget hgetall hdel hexists hlen hkeys hvals hstrlen hincrby hincrbyfloat
@@ -48,8 +48,7 @@ var judged = wordSet(`get set getset getdel getrange strlen append setnx setrang
 	lpush rpush lpushx rpushx lpop rpop llen lindex lrange lset lrem ltrim linsert lpos lmove rpoplpush
 	zadd zincrby zrem zscore zmscore zrank zrevrank zcard zcount zrange zrevrange zrangebyscore zpopmin zpopmax`)
 
-// unordered has the commands whose replies have no defined order: 1 for lists, 2 for lists of
-// pairs.
+// unordered maps commands whose replies have no defined order to the width of an element: 1, or 2 for pairs.
 var unordered = map[string]int{
 	"smembers": 1, "sinter": 1, "sunion": 1, "sdiff": 1, "hkeys": 1, "hvals": 1, "hgetall": 2,
 }
@@ -79,7 +78,7 @@ func (v *values) equal(a, b any) bool { return a == b }
 
 func (v *values) step(state any, op *Op) (fits bool, next any) {
 	if len(op.Watched) > 0 && op.Outcome == Answered && isNil(op.Reply) {
-		return true, state // EXEC may be aborted for any reason, if it changed nothing
+		return true, state // EXEC may abort spuriously, as long as it changes nothing
 	}
 	r := v.do(state.(string), op)
 	if op.Outcome == Unknown {
@@ -141,8 +140,8 @@ func (v *values) execute(op *Op) (reply string) {
 	return textOf("", resp.List(replies...))
 }
 
-// command executes one command. told is the reply that the client got: the model follows it where a
-// command chooses at random.
+// command executes one command. observed is the reply that the client got; the model follows it where the
+// command makes a random choice.
 func (v *values) command(args []string, told resp.Value) resp.Value {
 	if s := findScript(args); s != nil {
 		keys, argv := scriptArgs(args)
@@ -155,21 +154,21 @@ func (v *values) command(args []string, told resp.Value) resp.Value {
 	return v.run(call)[0]
 }
 
-// put changes the machine to a state.
+// restore loads state into the machine.
 func (v *values) put(state string) {
 	if v.at == state {
 		return
 	}
 	calls, _, err := fsm.DecodeCalls([]byte(state))
 	if err != nil {
-		panic(err) // the text was written by state
+		panic(err) // only the state method produces this encoding
 	}
 	v.run(append([]command.Call{{Args: slices.Concat([][]byte{[]byte("DEL")}, v.keys)}}, calls...)...)
 	v.at = state
 }
 
-// contents has the commands that read and create the values of each type. The elements of unordered
-// types are sorted; width is how many replies belong to one element.
+// contents holds the commands that read and create a value of each type. The elements of unordered types are
+// sorted in groups of width.
 var contents = map[string]struct {
 	read  []string // the key is the second argument
 	write string
@@ -180,7 +179,7 @@ var contents = map[string]struct {
 	"set":    {[]string{"SMEMBERS", ""}, "SADD", 1},
 	"hash":   {[]string{"HGETALL", ""}, "HSET", 2},
 	"zset":   {[]string{"ZRANGE", "", "0", "-1", "WITHSCORES"}, "ZADD", 2},
-	"stream": {[]string{"XRANGE", "", "-", "+"}, "", 0}, // no model has streams: see streamJudge
+	"stream": {[]string{"XRANGE", "", "-", "+"}, "", 0}, // streams have no model; see streamChecker
 }
 
 // state returns the current state of the machine.
@@ -195,7 +194,7 @@ func (v *values) state() string {
 		read := callOf(c.read)
 		read.Args[1] = key
 		elems := elements(v.m.Read(read))
-		if kind == "zset" { // ZADD wants the score first
+		if kind == "zset" { // ZADD takes the score first
 			for i := 0; i < len(elems); i += 2 {
 				elems[i], elems[i+1] = elems[i+1], elems[i]
 			}
@@ -220,7 +219,7 @@ func (v *values) apply(r fsm.Request) []fsm.Outcome {
 		Epoch: v.m.Epoch(), Term: 1, Stamp: valuesClock, Wall: valuesClock, Requests: []fsm.Request{r},
 	})
 	if err != nil || out[0].Status != fsm.Applied {
-		panic("history: the model does not apply what it is given")
+		panic("history: the model's state machine rejected an entry")
 	}
 	return out
 }

@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-// example is a history that can be explained if it is good.
+// example is a history and whether it is valid.
 type example struct {
 	name string
 	good bool
 	text string
 }
 
-// histories can or cannot be explained. Good and bad ones differ as little as possible.
+// histories are valid and invalid histories of plain values. Neighbours differ as little as possible.
 var histories = []example{
 	{"write, then read", true, `
 		1 0-10 SET k a = OK
@@ -21,7 +21,7 @@ var histories = []example{
 		1 0-10 SET k a = OK
 		1 20-30 SET k b = OK
 		2 40-50 GET k = a`},
-	{"read beside a write, either", true, `
+	{"reads concurrent with a write", true, `
 		1 0-10 SET k a = OK
 		1 20-50 SET k b = OK
 		2 30-40 GET k = a
@@ -37,7 +37,7 @@ var histories = []example{
 	{"lost update", false, `
 		1 0-10 INCR n = 1
 		2 20-30 INCR n = 1`},
-	{"increments beside each other", true, `
+	{"concurrent increments", true, `
 		1 0-30 INCR n = 2
 		2 10-20 INCR n = 1
 		3 40-50 GET n = "2"`},
@@ -58,7 +58,7 @@ var histories = []example{
 		1 0-10 INCR n = ?
 		2 20-30 GET n = "1"
 		2 60-70 GET n = nil`},
-	{"unknown write that was done before it was asked for", false, `
+	{"unknown write visible before its call", false, `
 		2 0-10 GET k = a
 		1 20-30 SET k a = ?`},
 	{"two unknown writes in turn", true, `
@@ -71,22 +71,22 @@ var histories = []example{
 		1 0-10 SET k a = OK
 		2 20-30 GET k = ?
 		2 40-50 GET k = a`},
-	{"refused and not done", true, `
+	{"rejected write is invisible", true, `
 		1 0-10 SET k a = !
 		2 20-30 GET k = nil`},
-	{"refused but done", false, `
+	{"rejected write is visible", false, `
 		1 0-10 SET k a = !
 		2 20-30 GET k = a`},
-	{"refused increment that was done", false, `
+	{"rejected increment is applied", false, `
 		1 0-10 INCR n = !
 		2 20-30 INCR n = 2`},
 	{"reply of another command", false, `
 		1 0-20 GET k = 1
 		2 0-20 INCR n = nil`},
-	{"both take with NX", false, `
+	{"two SET NX succeed", false, `
 		1 0-20 SET k a NX = OK
 		2 0-20 SET k b NX = OK`},
-	{"one takes with NX", true, `
+	{"one SET NX succeeds", true, `
 		1 0-20 SET k a NX = OK
 		2 0-20 SET k b NX = nil`},
 	{"GETSET chain", true, `
@@ -97,7 +97,7 @@ var histories = []example{
 		1 0-90 GETSET k a = b
 		2 0-90 GETSET k b = nil
 		3 0-90 GETSET k c = b`},
-	{"wrong type, as the machine says it", true, `
+	{"WRONGTYPE error", true, `
 		1 0-10 SET k a = OK
 		1 20-30 HGET k f = WRONGTYPE Operation against a key holding the wrong kind of value`},
 	{"error without a reason", false, `
@@ -155,33 +155,33 @@ var histories = []example{
 		1 0#1-90 GET k = nil`},
 }
 
-// lockHistories are such histories of locks with a time to live of 100 ms.
+// lockHistories are histories of SET NX locks with a TTL of 100 ms.
 var lockHistories = []example{
-	{"given away too early", false, `
+	{"expires early", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		2 20-99 SET l b NX PX 100 = OK`},
-	{"given away after its time", true, `
+	{"expires on time", true, `
 		1 0-10 SET l a NX PX 100 = OK
 		2 20-100 SET l b NX PX 100 = OK`},
 	{"both have it at the same time", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		2 0-10 SET l b NX PX 100 = OK`},
-	{"its time runs from when it was asked for", true, `
+	{"TTL counts from the call", true, `
 		1 0-200 SET l a NX PX 100 = OK
 		2 150-160 GET l = nil
 		2 170-180 GET l = a
 		2 190-249 SET l b NX PX 100 = OK`},
-	{"still held long after its time, as without a leader", true, `
+	{"outlives its TTL, as without a leader", true, `
 		1 0-10 SET l a NX PX 100 = OK
 		2 900-910 SET l b NX PX 100 = nil
 		2 920-930 GET l = a
 		1 940-950 EVALSHA ` + releaseSHA + ` 1 l a = 1
 		2 960-970 SET l b NX PX 100 = OK`},
-	{"given away too early after an extension that came late", false, `
+	{"expires early after a late extension", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 900-910 EVALSHA ` + extendSHA + ` 1 l a 100 0 = 1
 		2 920-999 SET l b NX PX 100 = OK`},
-	{"given away after such an extension", true, `
+	{"expires on time after a late extension", true, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 900-910 EVALSHA ` + extendSHA + ` 1 l a 100 0 = 1
 		2 920-1000 SET l b NX PX 100 = OK`},
@@ -200,7 +200,7 @@ var lockHistories = []example{
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + releaseSHA + ` 1 l a = 1
 		2 40-50 GET l = a`},
-	{"refused though free", false, `
+	{"denied though free", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + releaseSHA + ` 1 l a = 1
 		2 40-50 SET l b NX PX 100 = nil`},
@@ -211,26 +211,26 @@ var lockHistories = []example{
 		1 0-10 SET l a NX PX 100 = OK
 		1 110-120 EVALSHA ` + releaseSHA + ` 1 l a = 0
 		2 130-140 GET l = nil`},
-	{"release that says it came too late, but did not", false, `
+	{"release fails before the TTL", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + releaseSHA + ` 1 l a = 0`},
-	{"release that says it came too late, of a lock that is still there", false, `
+	{"release fails but the lock is still held", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 110-120 EVALSHA ` + releaseSHA + ` 1 l a = 0
 		2 130-140 GET l = a`},
-	{"extended by what is added", true, `
+	{"extension adds to the TTL", true, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + extendSHA + ` 1 l a 100 0 = 1
 		2 40-200 SET l b NX PX 100 = OK`},
-	{"given away before the added time", false, `
+	{"expires before the added TTL", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + extendSHA + ` 1 l a 100 0 = 1
 		2 40-199 SET l b NX PX 100 = OK`},
-	{"given away before the new time", false, `
+	{"expires before the replaced TTL", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + extendSHA + ` 1 l a 100 1 = 1
 		2 40-119 SET l b NX PX 100 = OK`},
-	{"given away after the new, shorter time", true, `
+	{"expires after a shortened TTL", true, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + reacquireSHA + ` 1 l a 10 = 1
 		2 31-32 SET l b NX PX 100 = OK`},
@@ -246,7 +246,7 @@ var lockHistories = []example{
 		1 0-10 SET l a NX PX 100 = ?
 		2 20-30 SET l b NX PX 100 = OK
 		2 200-210 GET l = a`},
-	{"unknown acquisition, later, is given away too early", false, `
+	{"two holders after a late unknown acquisition", false, `
 		1 0-10 SET l a NX PX 100 = ?
 		2 20-30 SET l b NX PX 100 = OK
 		2 200-210 GET l = a
@@ -257,7 +257,7 @@ var lockHistories = []example{
 		2 20-30 GET l = a
 		2 150-160 GET l = nil
 		2 170-180 GET l = a`},
-	{"refused acquisition that was done", false, `
+	{"rejected acquisition is applied", false, `
 		1 0-10 SET l a NX PX 100 = !
 		2 20-30 GET l = a`},
 	{"unknown release", true, `
@@ -269,20 +269,20 @@ var lockHistories = []example{
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + extendSHA + ` 1 l a 100 0 = ?
 		2 110-120 PTTL l = 85`},
-	{"more time left than was given", false, `
+	{"PTTL too high", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		2 40-50 PTTL l = 101`},
-	{"less time left than is promised", false, `
+	{"PTTL too low", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		2 40-50 PTTL l = 48`},
 	{"no time to live", false, `
 		1 0-10 SET l a NX PX 100 = OK
 		2 40-50 PTTL l = -1`},
-	{"gone by PTTL, then given away", true, `
+	{"expired according to PTTL, then acquired", true, `
 		1 0-10 SET l a NX PX 100 = OK
 		2 90-105 PTTL l = -2
 		2 106-107 SET l b NX PX 100 = OK`},
-	{"own lock by the whole script", true, `
+	{"release with another token fails", true, `
 		1 0-10 SET l a NX PX 100 = OK
 		1 20-30 EVALSHA ` + releaseSHA + ` 1 l b = 0
 		2 40-50 GET l = a`},
@@ -290,16 +290,16 @@ var lockHistories = []example{
 
 func TestVerdicts(t *testing.T) { judgeAll(t, CheckOptions{}, append(histories, lockHistories...)) }
 
-// judgeAll checks that the good histories, and only those, can be explained.
+// checkExamples verifies that Check accepts exactly the valid histories.
 func judgeAll(t *testing.T, o CheckOptions, histories []example) {
 	for _, tt := range histories {
 		t.Run(tt.name, func(t *testing.T) {
 			report := Check(parse(t, tt.text), o)
 			if good := len(report.Violations) == 0; good != tt.good {
-				t.Errorf("judged as good: %v. %v", good, report.Err())
+				t.Errorf("valid = %t, want %t: %v", good, tt.good, report.Err())
 			}
 			for _, v := range report.Violations {
-				if !strings.HasPrefix(v.Why, "no order") && !strings.HasPrefix(v.Key, "session") {
+				if !strings.HasPrefix(v.Why, "not linearizable") && !strings.HasPrefix(v.Key, "session") {
 					t.Errorf("%s", v.Why)
 				}
 			}

@@ -11,42 +11,41 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Options are the settings of a [Workload]. Zero values mean defaults.
+// Options configure a [KVWorkload]. Zero values select the defaults.
 type Options struct {
-	// Name is the beginning of all keys. Each workload of a history must have a different one.
+	// Name is the prefix of all keys. It must be unique in a history.
 	Name string
-	// Share is how many clients use the same keys, default 5. The cost of judging grows steeply
-	// with it.
+	// Share is the number of clients that use the same keys, default 5. The cost of checking grows steeply with
+	// it.
 	Share int
-	// KeyOps is how many operations a key is used for, default 60. LongOps is the same for the few
-	// long-lived keys, default 1000. Locks are used four times as long, so that some expire.
+	// KeyOps is the number of operations on a key before it is replaced, default 60. LongOps is the same for
+	// the few long-lived keys, default 1000. Locks get four times KeyOps, so that some expire.
 	KeyOps, LongOps int
-	// MaxUnknown is how many operations of unknown outcome a key may have before it is replaced,
-	// default 4. Each one doubles the cost of judging.
+	// MaxUnknown is the number of unknown outcomes after which a key is replaced, default 4. Each one doubles
+	// the cost of checking.
 	MaxUnknown int
-	// MinTTL and MaxTTL are the limits of the times to live of locks, default 100 ms and 5 s. Short
-	// times are more frequent.
+	// MinTTL and MaxTTL bound the TTLs of locks, default 100 ms and 5 s. Short TTLs are more frequent.
 	MinTTL, MaxTTL time.Duration
-	// Pipeline is the share of steps that are pipelines, default 0.1; negative for none.
+	// Pipeline is the fraction of steps that are pipelines, default 0.1; negative for none.
 	Pipeline float64
-	// Transactions is the share of steps that are transactions, default 0.06; negative for none.
+	// Transactions is the fraction of steps that are transactions, default 0.06; negative for none.
 	Transactions float64
 	// Spin is the largest number of iterations of slowScript, default 1000.
 	Spin int
-	// Endless says that the servers end a script soon that never ends by itself: some clients then run one.
+	// Endless makes some clients run an infinite loop in a script. The servers need a low step limit for it.
 	Endless bool
 	// Kinds are the kinds of keys, default all.
 	Kinds []Kind
 }
 
-// maxPipeline is how many commands a pipeline has at most.
+// maxPipeline is the maximum number of commands in a pipeline.
 const maxPipeline = 5
 
-// Kind is a kind of key with its operations.
+// Kind selects a key's type and the operations on it.
 type Kind string
 
-// The kinds of keys. Pair is two strings with one tag that are mostly written and read together.
-// Shared is some keys with one tag, for transactions and scripts.
+// The kinds of keys. Pair is two strings with one hash tag that are mostly written and read together. Shared is
+// several keys with one hash tag, for transactions and scripts.
 const (
 	Register  Kind = "register"
 	Counter   Kind = "counter"
@@ -96,41 +95,41 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Workload generates the commands of the clients of a run. Its methods are safe for concurrent use;
-// each of its clients may be used by one goroutine only.
+// KVWorkload generates commands, pipelines, transactions and scripts on Redis's data types and on SET NX locks.
+// It is safe for concurrent use; each client may be used by only one goroutine.
 type Workload struct {
 	o    Options
 	seed uint64
 
 	mu     sync.Mutex
 	crowds map[int]*crowd
-	named  int // how many keys were named so far
+	named  int // the number of keys created so far
 }
 
-// NewWorkload returns a workload. With the same rng each client makes the same choices again, but
-// which clients meet at a key depends on their timing.
+// NewKVWorkload returns a workload. The same rng makes each client repeat its choices, but which clients meet
+// on a key depends on timing.
 func NewWorkload(rng *rand.Rand, o Options) *Workload {
 	return &Workload{o: o.withDefaults(), seed: rng.Uint64(), crowds: map[int]*crowd{}}
 }
 
-// crowd is a group of clients that use the same keys: a few short-lived ones, a long-lived one of
-// each kind, and those of transactions.
+// clientGroup is a set of clients that share keys: a few short-lived ones, a long-lived one of each kind, and
+// those for transactions.
 type crowd struct {
 	short, long []*slot
 	shared      *slot
 }
 
-// activeSlots is how many short-lived keys a crowd uses at the same time.
+// activeSlots is the number of short-lived keys that a client group uses at a time.
 const activeSlots = 3
 
-// longShare: one in so many commands is for a long-lived key.
+// One in longShare commands uses a long-lived key.
 const longShare = 16
 
-// sharedShare: one in so many commands is for the keys of transactions.
+// One in sharedShare commands uses the keys of transactions.
 const sharedShare = 8
 
-// slot has a key that is replaced from time to time. The new key has the slot's kind, or a random
-// one if the slot has none.
+// slot holds a key that is replaced from time to time, by one of the slot's kind, or of a random kind if the
+// slot has none.
 type slot struct {
 	key  *key
 	kind Kind
@@ -141,24 +140,24 @@ type slot struct {
 type key struct {
 	name     string
 	kind     Kind
-	left     int // how many more operations use it
+	left     int // operations left before it is replaced
 	unknowns int
 }
 
-// Client generates the commands of one client.
+// KVClient is one client of a [KVWorkload].
 type Client struct {
 	w      *Workload
 	number int
 	rng    *rand.Rand
-	writes int               // how many values it has written; each is unique
-	tokens map[string]string // the owner strings of locks that the client has, or may have
+	writes int               // the number of unique values generated so far
+	tokens map[string]string // the owner values of the locks that the client may hold
 	used   map[string]*key   // the keys of the last step, by their names in the commands
 	last   map[string]string // the value last read from each shared key, for casScript
-	// unknown has the SHA1 of scripts that a node did not have: their text is sent next time.
+	// unknown holds the SHA1s that failed with NOSCRIPT. Their source is sent next time.
 	unknown map[string]bool
 }
 
-// Client returns the client with a number. Each number may be used only once.
+// Client returns a client. number must be unique in the history.
 func (w *Workload) Client(number int) *Client {
 	return &Client{
 		w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number))),
@@ -166,8 +165,7 @@ func (w *Workload) Client(number int) *Client {
 	}
 }
 
-// Step returns the next commands: one, or several to be sent together. The caller has to report the
-// result of each with [Client.Saw].
+// nextBatch returns the next command or pipeline. The caller must pass each result to observe.
 func (c *Client) Step() [][]string {
 	n := 1
 	if c.rng.Float64() < c.w.o.Pipeline {
@@ -194,8 +192,8 @@ func (c *Client) next() []string {
 	return args
 }
 
-// Saw reports the result of a command of the last step; v and err are as for [Classify]. The client
-// remembers its locks, and stops using keys with too many unknown outcomes.
+// observe takes the result of a command of the last batch; v and err are as for [Classify]. The client tracks
+// its locks, and retires keys with too many unknown outcomes.
 func (c *Client) Saw(args []string, v resp.Value, err error) {
 	outcome := Classify(v, err)
 	if v.IsError() && strings.HasPrefix(v.Str, "NOSCRIPT ") {
@@ -225,8 +223,8 @@ func firstKey(args []string) string {
 	return args[1]
 }
 
-// Turn executes one step and records it. do sends the commands together over one connection and
-// returns the replies, or those received before an error.
+// Step executes and records one command, pipeline or transaction. do sends the commands as one pipeline; on
+// error it returns the replies received so far.
 func (c *Client) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
 	if c.rng.Float64() < c.w.o.Transactions {
 		return c.transact(r, node, do)
@@ -262,10 +260,9 @@ func (c *Client) transact(r *Recorder, node string, do func(commands [][]string)
 	return err
 }
 
-// watch watches keys and reads them. It returns nil if a command was refused; then nothing is
-// watched.
+// watch watches keys and reads them. If a command is rejected, it returns nil and leaves nothing watched.
 func (c *Client) watch(r *Recorder, node string, names []string, do func(commands [][]string) ([]resp.Value, error)) ([]Read, error) {
-	// WATCH is not sent together with the reads, because both may take as long as a request may.
+	// WATCH is not pipelined with the reads, because each may take a full request timeout.
 	replies, err := r.Pipeline(c.number, node, [][]string{append(cmd("WATCH"), names...)}, do)
 	if err != nil || replies[0].IsError() {
 		return nil, err
@@ -310,7 +307,7 @@ func (w *Workload) take(c *Client) *key {
 	return w.use(s, c)
 }
 
-// crowd returns the crowd of a client. The lock is held.
+// clientGroup returns the group of c. w.mu must be held.
 func (w *Workload) crowd(c *Client) *crowd {
 	number := c.number / w.o.Share
 	group := w.crowds[number]
@@ -327,8 +324,7 @@ func (w *Workload) crowd(c *Client) *crowd {
 	return group
 }
 
-// use returns the key of a slot for one operation. It replaces a key that was used often enough.
-// The lock is held.
+// use returns the slot's key for one operation, after replacing it if it is used up. w.mu must be held.
 func (w *Workload) use(s *slot, c *Client) *key {
 	if s.key == nil || s.key.left <= 0 || s.key.unknowns >= w.o.MaxUnknown {
 		kind := s.kind
@@ -341,7 +337,7 @@ func (w *Workload) use(s *slot, c *Client) *key {
 	return s.key
 }
 
-// newKey returns a new key. The lock is held.
+// newKey returns a new key. w.mu must be held.
 func (w *Workload) newKey(crowd int, kind Kind, long bool) *key {
 	w.named++
 	k := &key{kind: kind, left: w.o.KeyOps, name: fmt.Sprintf("%s:%s:%d:%d", w.o.Name, kind, crowd, w.named)}

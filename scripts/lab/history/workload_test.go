@@ -16,12 +16,11 @@ func newTestWorkload(o Options) *Workload { return NewWorkload(rand.New(rand.New
 
 func TestScriptsHaveTheirSHA1(t *testing.T) {
 	if shaOf(releaseText) != releaseSHA || shaOf(extendText) != extendSHA {
-		t.Error("the text of a script does not have the known SHA1")
+		t.Error("a lock script's source does not match its SHA1")
 	}
 }
 
-// TestWorkCanBeJudged: every command of every kind has a model, and each value is written only
-// once.
+// Every generated command is supported by a model, and each value is written only once.
 func TestWorkCanBeJudged(t *testing.T) {
 	r := reader{fsm.DataCommands()}
 	knows := map[bool]func([]string) bool{false: isJudged, true: isLockCommand}
@@ -33,7 +32,7 @@ func TestWorkCanBeJudged(t *testing.T) {
 			op := Op{Args: args}
 			p := &partition{ops: []*Op{&op}}
 			if keys := r.keys(args); len(keys) == 0 || keys[0] != firstKey(args) || p.foreign(knows[kind == Lock]) != nil {
-				t.Fatalf("%s: %v has the keys %v", kind, args, keys)
+				t.Fatalf("%s: command %v with keys %v is not supported by its model", kind, args, keys)
 			}
 			v := resp.OK
 			if args[0] == "EVALSHA" {
@@ -50,8 +49,7 @@ func TestWorkCanBeJudged(t *testing.T) {
 	}
 }
 
-// TestKeysAreSharedByFew: each key is used by the clients of one crowd only, and for a limited
-// number of operations.
+// Each key is used by one client group only, for a limited number of operations.
 func TestKeysAreSharedByFew(t *testing.T) {
 	w := newTestWorkload(Options{Name: "t", Share: 3, KeyOps: 20, LongOps: 50})
 	users, uses := map[string]map[int]bool{}, map[string]int{}
@@ -67,7 +65,7 @@ func TestKeysAreSharedByFew(t *testing.T) {
 				pipelines++
 			}
 			if len(step) > maxPipeline {
-				t.Fatalf("a pipeline of %d", len(step))
+				t.Fatalf("pipeline of %d commands exceeds maxPipeline", len(step))
 			}
 			for _, args := range step {
 				k := c.used[firstKey(args)].name
@@ -81,15 +79,15 @@ func TestKeysAreSharedByFew(t *testing.T) {
 	}
 	for k, crowds := range users {
 		if most := 80; len(crowds) != 1 || uses[k] > most || !strings.Contains(k, "t:") {
-			t.Errorf("%s is used %d times by %d crowds", k, uses[k], len(crowds))
+			t.Errorf("key %s is used %d times by %d client groups, want at most 80 times by one", k, uses[k], len(crowds))
 		}
 	}
 	if len(users) < 20 || pipelines < 250 {
-		t.Errorf("%d keys, %d pipelines", len(users), pipelines)
+		t.Errorf("workload is too uniform: %d keys, %d pipelines", len(users), pipelines)
 	}
 }
 
-// TestKeyIsLeftWhenTooMuchIsUnknown: operations of unknown outcome make a history hard to judge.
+// Unknown outcomes make a history expensive to check.
 func TestKeyIsLeftWhenTooMuchIsUnknown(t *testing.T) {
 	for _, kind := range Kinds() {
 		w := newTestWorkload(Options{Kinds: []Kind{kind}, MaxUnknown: 2, Pipeline: -1})
@@ -101,14 +99,13 @@ func TestKeyIsLeftWhenTooMuchIsUnknown(t *testing.T) {
 		}
 		for k, n := range uses {
 			if n > 2 {
-				t.Errorf("%s was used %d times", k, n)
+				t.Errorf("key %s was used %d times, want at most 2", k, n)
 			}
 		}
 	}
 }
 
-// TestSameSeedSameWork: this holds for one client. Which clients meet at a key depends on their
-// timing.
+// This holds for a single client. Which clients meet on a key depends on timing.
 func TestSameSeedSameWork(t *testing.T) {
 	work := func() string {
 		c := newTestWorkload(Options{}).Client(2)
@@ -124,8 +121,7 @@ func TestSameSeedSameWork(t *testing.T) {
 	}
 }
 
-// TestLockHolderUsesItsLock: the client extends and releases a lock with its own token. It sends
-// the text of a script if the server does not have it.
+// The client extends and releases a lock with its own token, and sends a script's source after NOSCRIPT.
 func TestLockHolderUsesItsLock(t *testing.T) {
 	c := newTestWorkload(Options{Kinds: []Kind{Lock}}).Client(0)
 	var held []string
@@ -141,7 +137,7 @@ func TestLockHolderUsesItsLock(t *testing.T) {
 			held, v = append(held, call.owner), resp.OK
 		case release, extend, replace:
 			if !slices.Contains(held, call.owner) {
-				t.Fatalf("%v has a token that nobody got", args)
+				t.Fatalf("%v uses a token that the client never acquired", args)
 			}
 			v = resp.ErrNoScript
 			if args[0] == "EVAL" {
@@ -153,10 +149,10 @@ func TestLockHolderUsesItsLock(t *testing.T) {
 	}
 	for a := acquire; a <= left; a++ {
 		if did[a] < 50 {
-			t.Errorf("action %d: %d times", a, did[a])
+			t.Errorf("lock action %d occurred %d times, want at least 50", a, did[a])
 		}
 	}
 	if text < 50 {
-		t.Errorf("the text was sent %d times", text)
+		t.Errorf("the script source was sent %d times, want at least 50", text)
 	}
 }

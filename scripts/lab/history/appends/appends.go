@@ -1,23 +1,25 @@
-// Package appends is a workload of list-append transactions over ordinary keys and keys that are read everywhere. Package serial
-// checks its history for strict serializability.
+// Package appends is a list-append workload over ordinary keys and everywhere keys. Package serial checks its
+// history for strict serializability. The simulation, the chaos test and the upgrade test run it; it never
+// injects faults.
 //
-// Clients append with single commands, MULTI, scripts, pipelines and BLMOVE, also under locks, and let keys expire. They read with
-// GET, MGET, LRANGE, SORT with patterns, MULTI and scripts, also after READONLY. While a write is in flight, its keys are polled. As
-// soon as anything reveals the write (its reply, a read, a message, a keyspace event, an invalidation, EVENTS, a popped element, a
-// lock hand-off), they are read through every node. Between writes the keys rest, so that replicas answer locally.
+// Clients append with single commands, MULTI, scripts, pipelines and BLMOVE, also under locks, and let keys
+// expire. They read with GET, MGET, LRANGE, SORT with patterns, MULTI and scripts, also after READONLY. While a
+// write is in flight, its keys are polled. As soon as anything reveals the write (its reply, a read, a message,
+// a keyspace event, an invalidation, EVENTS, a popped element, a lock hand-off), they are read through every
+// node. Keys are idle between writes, so that replicas serve reads locally.
 //
 // # Use
 //
-// Give the cluster the placement rule [Everywhere]=everywhere. Keys below [Prefix] may be moved at any time, but must not be flushed
-// or restored. The workload sets notify-keyspace-events.
+// Give the cluster the placement rule [Everywhere]=everywhere. Keys under [Prefix] may migrate at any time, but
+// must not be flushed or restored. The workload sets notify-keyspace-events.
 //
 //	w := appends.New(appends.Options{Name: "w1", Seed: seed, Now: now, Nodes: nodes, Dial: dial, Interval: 50 * time.Millisecond, Staleness: bound})
-//	w.Run(ctx)               // beside the faults; returns when ctx has ended and no request is in flight
+//	w.Run(ctx)               // during the faults; returns when ctx is done and no request is in flight
 //	err := w.ReadAll(node)   // when the cluster has healed
-//	report := w.Check(appends.CheckOptions{Recoveries: recoveries, Unjudged: ranOldRelease})
+//	report := w.Check(appends.CheckOptions{Recoveries: recoveries, SkipReads: ranOldRelease})
 //
-// Fail on report.Violations. The workload cannot see which replica answered, so also fail if the nodes' metric
-// phonond_everywhere_reads_total has not risen.
+// Fail on report.Violations. The workload cannot see which replica served a read, so also fail if the metric
+// phonond_everywhere_reads_total has not increased.
 package appends
 
 import (
@@ -32,65 +34,67 @@ import (
 	"phonond/scripts/lab/history/serial"
 )
 
-// The beginnings of the tags of the workload's keys.
+// The prefixes of the hash tags of the workload's keys.
 const (
 	Prefix     = "appends:"      // all keys
-	Everywhere = Prefix + "all:" // those that are to be read everywhere
-	Ordinary   = Prefix + "one:" // the others
+	Everywhere = Prefix + "all:" // everywhere keys
+	Ordinary   = Prefix + "one:" // all other keys
 )
 
-// Conn is an authenticated connection, such as a proctest.Conn. It never sends a command again. Pipe and Next have to time out, after
-// more than the nodes' request_timeout. Close may be called while they wait.
+// Conn is an authenticated connection that never retries a command, such as a proctest.Conn. Pipe and Next must
+// time out, but later than the nodes' request_timeout. Close may be called while they block.
 type Conn interface {
-	// Pipe sends commands together and returns their replies. With an error it returns the replies received before it.
+	// Pipe sends commands as one pipeline and returns their replies. On error it returns the replies received
+	// so far.
 	Pipe(commands [][]string) ([]resp.Value, error)
 	// Next waits for a message.
 	Next() (resp.Value, error)
 	Close() error
 }
 
-// Options describe a cluster, and how it is loaded.
+// Options describe the cluster and the load.
 type Options struct {
 	Name  string // distinguishes the keys from those of other workloads in the cluster; letters and digits
 	Seed  uint64
 	Now   func() time.Duration // the monotonic time since the start, on the clock of [CheckOptions]
 	Nodes []string
 	Dial  func(node string) (Conn, error)
-	// Interval is the mean time between the starts of two scenarios. Each has a few writes and some dozen reads.
+	// Interval is the mean time between the starts of two scenarios. Each has a few writes and a few dozen
+	// reads.
 	Interval time.Duration
-	// Staleness is how old a reply after READONLY may be: max_staleness, and a margin for clock drift.
+	// Staleness is the bound for reads after READONLY: max_staleness plus a margin for clock drift.
 	Staleness time.Duration
 }
 
-// Workload is the clients of one run, and their history.
+// Workload holds the clients of one run and their history.
 type Workload struct {
 	o         Options
 	pools     map[string]*pool
 	running   sync.WaitGroup
-	ctx       context.Context // that of Run
+	ctx       context.Context // the context of Run
 	notifying atomic.Bool     // notify-keyspace-events is set
-	latency   atomic.Int64    // how long writes have taken recently, in ns
+	latency   atomic.Int64    // the moving average of the write latency, in ns
 
 	mu         sync.Mutex
 	rng        *rand.Rand
 	last       time.Duration // the last timestamp
-	values     int           // the last value
-	cells      []*cell       // all; the active ones are in active, too
+	values     int           // the last value generated
+	cells      []*cell       // all cells, including the active ones
 	active     [activeCells]*cell
 	txns       []*txn
 	writers    map[int]*txn // by value
-	unexpected []string     // replies that no history explains
+	unexpected []string     // replies that are never valid
 }
 
 // txn is a transaction of the history.
 type txn struct {
 	serial.Txn
 	written  []key
-	revealed bool // a client knows of its effect
-	cause    *txn // for the expiry of a key, the transaction that has stored the key
+	revealed bool // some client has observed its effect
+	cause    *txn // for the expiry of a key, the transaction that stored the key
 }
 
-// New returns a workload that has not begun.
+// New returns a workload that has not started.
 func New(o Options) *Workload {
 	w := &Workload{o: o, pools: map[string]*pool{}, rng: rand.New(rand.NewPCG(o.Seed, 0)), writers: map[int]*txn{}}
 	for _, node := range o.Nodes {
@@ -99,16 +103,16 @@ func New(o Options) *Workload {
 	return w
 }
 
-// scenarios has what clients do, each as often as it is listed.
+// scenarios lists what clients do. Repeated entries are chosen more often.
 var scenarios = []func(*client){
 	(*client).writeOne, (*client).writeOne, (*client).writeSeveral, (*client).writeSeveral, (*client).writeAndTell, (*client).writeAndTell,
 	(*client).writeAndTell, (*client).pipeline, (*client).handOffLock, (*client).serveWaiter, (*client).expire, (*client).readOnlySession,
 	(*client).readAround, (*client).readAround,
 }
 
-// Run runs the clients until ctx ends, and waits for their requests. It may be called once.
+// Run runs the clients until ctx is done, and waits for their requests. It may be called once.
 //
-// Scenarios start on a schedule, whether or not earlier ones have ended: clients that wait for a partitioned node must not keep
+// The load is open-loop: scenarios start on schedule, so that clients blocked on a partitioned node do not keep
 // others from writing.
 func (w *Workload) Run(ctx context.Context) {
 	w.ctx = ctx
@@ -126,7 +130,7 @@ func (w *Workload) Run(ctx context.Context) {
 	}
 }
 
-// ReadAll reads every key through a node, so that lost writes show. Call it after Run.
+// ReadAll reads every key through node, to expose lost writes. Call it after Run.
 func (w *Workload) ReadAll(node string) error {
 	conn, err := w.o.Dial(node)
 	if err != nil {
@@ -149,7 +153,7 @@ func (w *Workload) ReadAll(node string) error {
 	return nil
 }
 
-// pause waits for d. It returns false as soon as the run ends.
+// pause sleeps for d. It returns false as soon as the run ends.
 func (w *Workload) pause(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -160,7 +164,7 @@ func (w *Workload) pause(d time.Duration) bool {
 	return w.ctx.Err() == nil
 }
 
-// stamp returns a time that is later than all before, even if virtual time has not moved. The caller holds the lock.
+// timestamp returns a strictly increasing time, even if virtual time has not advanced. w.mu must be held.
 func (w *Workload) stamp() time.Duration {
 	w.last = max(w.o.Now(), w.last+1)
 	return w.last

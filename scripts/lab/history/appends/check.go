@@ -10,25 +10,25 @@ import (
 	"phonond/scripts/lab/history/serial"
 )
 
-// CheckOptions say where the cluster promises less than strict serializability.
+// CheckOptions describe where the cluster guarantees less than strict serializability.
 type CheckOptions struct {
-	// Recoveries has the recoveries of groups during the run.
+	// Recoveries lists the forced recoveries during the run.
 	Recoveries []history.Recovery
-	// Unjudged reports whether the reads of a request through a node, sent at call and answered at ret, are left out: for example because
-	// the node ran an old release then. Its writes still count. If nil, all reads are judged.
+	// SkipReads reports whether to ignore the reads of a request sent through node at call and answered at ret,
+	// for example because the node ran an old release. Its writes still count. If nil, all reads are checked.
 	Unjudged func(node string, call, ret time.Duration) bool
 }
 
 // Report is the result of a check.
 type Report struct {
-	Transactions    int            // how many were answered
-	Writes          int            // how many of these append
-	EverywhereReads int            // how many of these only read keys below [Everywhere], and were judged
-	Notices         map[string]int // how often clients were told of a write, by the means
+	Transactions    int            // answered transactions
+	Writes          int            // those that append
+	EverywhereReads int            // those that only read keys under [Everywhere], and were checked
+	Notices         map[string]int // the number of notifications of writes, by channel
 	Violations      []string
 }
 
-// maxUnexpected is how many unexpected replies are reported.
+// maxUnexpected is the maximum number of unexpected replies reported.
 const maxUnexpected = 3
 
 // Check checks the history. Call it once, after Run.
@@ -71,10 +71,12 @@ func (t *txn) dropReads(of func(key string) bool) {
 	t.Ops = slices.DeleteFunc(t.Ops, func(op serial.Op) bool { return op.Value == 0 && of(op.Key) })
 }
 
-// forgive weakens the history as far as a recovery allows. A transaction that may have been lost counts only if a later read shows
-// it, and then as a whole. One that was certainly executed in the region apart must not show at all.
+// allowRecovery relaxes the history as far as recovery r allows. A possibly lost transaction counts only if a
+// later read shows it, and then in full. One that certainly executed in the lost region must not be visible at
+// all.
 func (w *Workload) forgive(r history.Recovery) {
-	// A node may have its reads answered by a neighbour, so the region apart serves the old state until its last node is whole.
+	// A node may forward reads to a neighbour, so the lost region serves the old state until its last node has
+	// rejoined.
 	whole := r.Cut
 	for _, at := range r.Whole {
 		whole = max(whole, at)
@@ -83,20 +85,20 @@ func (w *Workload) forgive(r history.Recovery) {
 	for node := range r.Whole {
 		r.Whole[node] = whole
 	}
-	// mayBeLost reports whether a transaction may have been executed in the lost state, if it had taken effect at a time.
+	// mayBeLost reports whether t, if it took effect at time at, may have executed in the lost state.
 	mayBeLost := func(t *txn, at time.Duration) bool {
 		if t.cause != nil {
 			t = t.cause
 		}
 		_, apart := r.Whole[t.Node]
-		// A request that was sent over the broken link may reach the old leader when the link is back.
+		// A request sent over the partitioned link may reach the old leader after the link heals.
 		late := t.Outcome == history.Unknown && t.Call <= r.Back && at >= r.Back && at <= whole
 		return late || at >= r.Lost && (t.Call <= r.Cut || apart && t.Call <= whole)
 	}
 	lostKeys := map[string]bool{}
 	for _, t := range w.txns {
 		t.Notices = slices.DeleteFunc(t.Notices, func(n serial.Notice) bool { return mayBeLost(t, n.At) })
-		if t.cause != nil && mayBeLost(t, t.cause.Return) { // a missing key may be lost, not expired
+		if t.cause != nil && mayBeLost(t, t.cause.Return) { // a missing key may have been lost rather than expired
 			lostKeys[t.Ops[0].Key] = true
 		}
 	}
@@ -107,7 +109,7 @@ func (w *Workload) forgive(r history.Recovery) {
 		}
 		switch kept := r.Explainable([]history.Op{{Node: t.Node, Args: []string{"EXEC"}, Call: t.Call - t.Staleness, Return: t.Return}}); {
 		case len(kept) == 0:
-			t.Outcome, t.What = history.Refused, t.What+" in the region apart"
+			t.Outcome, t.What = history.Refused, t.What+" in the lost region"
 		case kept[0].Forgiven:
 			if t.Outcome = history.Unknown; t.Return >= r.Cut { // a retry may have reached the recovered group later
 				t.Return = history.Never

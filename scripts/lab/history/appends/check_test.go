@@ -35,12 +35,12 @@ func TestRecoveryForgivesOnlyTheAnnouncedLoss(t *testing.T) {
 		"revealed after the return":           {[]*txn{timedOut(36), at(40, "kept", read("x"))}, false},
 		"write in the window is lost":         {[]*txn{announced, at(11, "kept", read("x", 1)), at(40, "kept", read("x"))}, true},
 		"write in the window survives":        {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x", 1))}, true},
-		"region apart has its own order":      {[]*txn{at(20, "apart", add("x", 1), read("x", 1)), at(20, "kept", add("x", 2)), at(40, "apart", read("x", 2))}, true},
+		"lost region has its own order":       {[]*txn{at(20, "apart", add("x", 1), read("x", 1)), at(20, "kept", add("x", 2)), at(40, "apart", read("x", 2))}, true},
 		"earlier write is lost":               {[]*txn{at(9, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
 		"later write is lost":                 {[]*txn{at(20, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
 		"half a transaction survives":         {[]*txn{at(11, "kept", add("x", 1), add("y", 2)), at(40, "kept", read("x", 1)), at(41, "kept", read("y"))}, false},
 		"lost write comes back":               {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x")), at(41, "kept", read("x", 1))}, false},
-		"write of the region apart shows":     {[]*txn{at(20, "apart", add("x", 1)), at(40, "kept", read("x", 1))}, false},
+		"write in the lost region is visible": {[]*txn{at(20, "apart", add("x", 1)), at(40, "kept", read("x", 1))}, false},
 		"old state after the return":          {[]*txn{at(20, "kept", add("x", 1)), at(40, "apart", read("x"))}, false},
 	} {
 		w := &Workload{txns: c.txns}

@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	// activeCells is how many cells are written at a time.
+	// activeCells is the number of cells written at a time.
 	activeCells = 3
-	// cellUses is after how many scenarios a cell is replaced, which keeps its lists short.
+	// cellUses is the number of scenarios after which a cell is replaced, which keeps its lists short.
 	cellUses = 24
 )
 
-// cell is a set of keys that are used together. It has one tag below [Everywhere] and one below [Ordinary].
+// cell is a set of keys that are used together. It has one hash tag under [Everywhere] and one under
+// [Ordinary].
 type cell struct {
 	everywhere, ordinary string
 	uses                 int
-	// split is set when the tags turn out to live in different groups. Then a transaction uses only one of them.
+	// split is set when the tags turn out to be in different groups. A transaction then uses only one of them.
 	split atomic.Bool
 }
 
@@ -81,12 +82,13 @@ func (c *cell) together(rng *rand.Rand, keys []key) []key {
 	return slices.DeleteFunc(slices.Clone(keys), func(k key) bool { return k.tag != tag })
 }
 
-// key is a key that the checker sees as a list: a Redis list, a string of values that each end with a comma, or an expiring key.
+// key is a key that the checker sees as a list: a Redis list, a string of comma-terminated values, or an
+// expiring key.
 type key struct {
 	cell      *cell
 	tag, name string
-	// An expiring key is stored once, with the value stored. Its expiry counts as the append of the value expired. It is read only
-	// when it is known to have been stored.
+	// An expiring key is written once, with the value in stored. Its expiry counts as appending the value in
+	// expired. It is read only after the write is acknowledged.
 	stored, expired int
 }
 
@@ -94,7 +96,7 @@ func (k key) String() string { return k.name + "{" + k.tag + "}" }
 
 func (k key) isEverywhere() bool { return k.tag == k.cell.everywhere }
 
-// parse returns the list that a reply shows. Text that is no value becomes -1, which the checker reports.
+// parse returns the list in a reply. Text that is not a number becomes -1, which the checker reports.
 func (k key) parse(v resp.Value) (list []int) {
 	if k.expired != 0 && v.Kind == resp.Nil {
 		return []int{k.stored, k.expired}
@@ -116,8 +118,8 @@ func (k key) parse(v resp.Value) (list []int) {
 // step is a command with its meaning for the checker.
 type step struct {
 	args  []string
-	keys  []key // those that it reads, or the one that it appends to
-	value int   // what it appends
+	keys  []key // the keys it reads, or the key it appends to
+	value int   // the value it appends
 	array bool  // the reply has an element for each key
 	named bool  // each of these elements is followed by the name of its key
 }
@@ -139,7 +141,7 @@ func (k key) read() step {
 	return step{args: []string{"GET", k.String()}, keys: []key{k}}
 }
 
-// mget reads the strings of a tag. With several tags MGET would not be atomic.
+// mget reads the strings of one tag. Across tags, MGET would not be atomic.
 func (c *cell) mget(tag string) step {
 	s := step{args: []string{"MGET"}, keys: c.strings(tag), array: true}
 	for _, k := range s.keys {
@@ -151,11 +153,12 @@ func (c *cell) mget(tag string) step {
 // indexKey returns the name of a set that contains stringNames.
 func indexKey(tag string) string { return "index{" + tag + "}" }
 
-// sort reads the strings of a tag through a pattern, and names only the index of the tag named.
+// sort reads the strings of tag through a SORT pattern. The only key that the command names is the index of the
+// tag in named.
 func (c *cell) sort(rng *rand.Rand, named, tag string) step {
 	pattern := "*{" + tag + "}"
 	args := []string{pick(rng, []string{"SORT", "SORT_RO"}), indexKey(named), "ALPHA", "GET", pattern}
-	if rng.IntN(2) == 0 { // the weights decide the order, so the reply has to name each key
+	if rng.IntN(2) == 0 { // BY makes the order depend on the values, so the reply must name each key
 		return step{args: append(args, "GET", "#", "BY", pattern), keys: c.strings(tag), array: true, named: true}
 	}
 	return step{args: args, keys: c.strings(tag), array: true}
@@ -179,7 +182,7 @@ func (s step) ops(reply resp.Value) (ops []serial.Op) {
 	return ops
 }
 
-// element returns the part of an array reply that belongs to the key with index i. If there is none, it returns text that is no value.
+// element returns the part of an array reply for key i. If there is none, it returns text that is not a number.
 func (s step) element(reply resp.Value, i int) resp.Value {
 	if s.named {
 		i = slices.IndexFunc(reply.Elems, func(e resp.Value) bool { return e.Str == s.keys[i].name }) - 1

@@ -10,22 +10,22 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// A marker is a key whose name has a value of the transaction that writes it. So an event or a message with that name reveals the
-// transaction.
+// marker returns the name of a key that contains a value of the transaction that writes it. Any event or
+// message with that name thus reveals the transaction.
 func (w *Workload) marker(value int) string { return w.markerPrefix() + strconv.Itoa(value) }
 
 func (w *Workload) markerPrefix() string { return "marker:" + w.o.Name + ":" }
 
-// expiringPrefix begins the names of expiring keys. The value that stands for the expiry follows.
+// expiringPrefix returns the prefix of expiring keys. It is followed by the value that stands for the expiry.
 func (w *Workload) expiringPrefix() string { return "expiring:" + w.o.Name + ":" }
 
-// listeners has the ways in which clients are told of changes. Each returns when its connection fails or is closed.
+// listeners has one function per notification channel. Each returns when its connection fails or is closed.
 var listeners = []func(*client){(*client).listenToMessages, (*client).listenToKeyspace, (*client).listenToInvalidations, (*client).listenToLockEvents}
 
 const (
-	// maxListening is how long a listener stays at one node at most.
+	// maxListening is the longest that a listener stays on one node.
 	maxListening = 20 * time.Second
-	// redialPause is the pause before it goes to the next.
+	// redialPause is the pause before it connects to the next node.
 	redialPause = 300 * time.Millisecond
 )
 
@@ -116,7 +116,8 @@ func (c *client) listenToLockEvents() {
 	}
 }
 
-// toldOf handles the name of a key that has changed. If it begins with prefix, a value follows, which identifies the transaction.
+// onKeyChanged handles a notification for the key name. If name starts with prefix, the value after it
+// identifies the transaction.
 func (c *client) toldOf(name, prefix, how string) {
 	rest, ok := strings.CutPrefix(name, prefix)
 	digits, _, _ := strings.Cut(rest, "{")
@@ -132,7 +133,8 @@ func (c *client) toldOf(name, prefix, how string) {
 	}
 }
 
-// told records that the client was told of a transaction at a time, and has its keys read if that is news.
+// onNotice records that the client was notified of t at time at, and probes t's keys if t was not revealed
+// before.
 func (c *client) told(t *txn, at time.Duration, how string) {
 	w := c.w
 	w.notice(t, at, how+" at "+c.node)

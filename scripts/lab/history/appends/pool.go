@@ -12,12 +12,13 @@ type client struct {
 	conn Conn
 	rng  *rand.Rand
 	err  error // the connection has failed, or is not to be used again
-	// session has the last answered transaction for each tag. It is nil unless the connection has sent READONLY.
+	// session holds the last answered transaction for each tag. It is nil unless the connection has sent
+	// READONLY.
 	session map[string]*txn
 }
 
-// slotKind selects one of the limits on a node's clients. Each kind has its own, so that clients that wait for an unreachable leader
-// leave room for reads that a replica may answer.
+// slotKind selects one of the per-node concurrency limits. They are separate so that clients blocked on an
+// unreachable leader do not starve reads that a replica can serve.
 type slotKind int
 
 const (
@@ -27,10 +28,10 @@ const (
 	slotKinds
 )
 
-// maxClients is how many clients of one kind a node has at most.
+// maxClients is the maximum number of concurrent clients of one kind per node.
 const maxClients = 12
 
-// pool has the idle connections to a node.
+// pool holds the idle connections to a node.
 type pool struct {
 	slots [slotKinds]chan struct{}
 
@@ -46,8 +47,8 @@ func newPool() *pool {
 	return p
 }
 
-// spawn runs a client at a node, unless the run has ended, or the node has too many clients or accepts none. The channel is closed
-// when the client has ended or was not started.
+// spawn starts a client on node, unless the run has ended, the node's limit is reached or the dial fails. The
+// returned channel is closed when the client has finished or was not started.
 func (w *Workload) spawn(node string, kind slotKind, run func(*client)) <-chan struct{} {
 	p, done := w.pools[node], make(chan struct{})
 	if w.ctx.Err() == nil {

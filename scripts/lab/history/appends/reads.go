@@ -7,7 +7,7 @@ import (
 	"phonond/scripts/lab/history"
 )
 
-// read reads a key in one of the ways that there are, often together with others.
+// read reads k with a randomly chosen command, often together with other keys.
 func (c *client) read(k key) {
 	cell := k.cell
 	switch way := c.rng.IntN(10); {
@@ -46,7 +46,7 @@ func (c *client) readTogether(keys []key) {
 	}
 }
 
-// target returns one of the keys, if possible one that a replica may answer.
+// target returns one of keys, preferring everywhere keys.
 func (c *client) target(keys []key) key {
 	if local := slices.DeleteFunc(slices.Clone(keys), func(k key) bool { return !k.isEverywhere() }); len(local) > 0 {
 		keys = local
@@ -54,9 +54,10 @@ func (c *client) target(keys []key) key {
 	return pick(c.rng, keys)
 }
 
-// probe reads a key of a write through every node at once. A client knows of the write, so all have to show it.
+// probe reads a key of write t through all nodes concurrently. Some client has observed t, so every node must
+// show it.
 func (w *Workload) probe(t *txn) {
-	if t.written[0].cell == nil { // the grant of a lock, which only its holder reads
+	if t.written[0].cell == nil { // a lock grant, which only its holder reads
 		return
 	}
 	for _, node := range w.o.Nodes {
@@ -65,7 +66,7 @@ func (w *Workload) probe(t *txn) {
 }
 
 const (
-	// pollers is how many clients poll the keys of a write, and maxPolls how often each reads at most.
+	// pollers clients poll the keys of a write, each at most maxPolls times.
 	pollers, maxPolls = 2, 6
 	// maxLatency caps the estimate of how long a write takes, so that an outage does not slow the polls after it.
 	maxLatency = 500 * time.Millisecond
@@ -77,7 +78,7 @@ func (c *client) write(r *request) {
 	c.finishWrite(r)
 }
 
-// finishWrite does the same for a request that has begun.
+// finishWrite is like write, for a request that was already passed to begin.
 func (c *client) finishWrite(r *request) {
 	w, t := c.w, r.txn
 	for range pollers {
@@ -88,7 +89,7 @@ func (c *client) finishWrite(r *request) {
 	}
 }
 
-// poll reads the keys of a write until the write is revealed or refused, for about as long as span.
+// poll reads the keys of write t for about span, or until t is revealed or rejected.
 func (c *client) poll(t *txn, span time.Duration) {
 	for range maxPolls {
 		if !c.w.pause(upTo(c.rng, 2*span/maxPolls)) || c.err != nil || c.w.isDecided(t) {
@@ -108,7 +109,7 @@ func (w *Workload) isDecided(t *txn) bool {
 	return t.revealed || t.Outcome != history.Unknown
 }
 
-// readAround reads the keys of a cell through every node, whether or not they have changed lately.
+// readOnAllNodes reads the keys of a cell through every node, whether or not they have changed recently.
 func (c *client) readAround() {
 	keys := c.w.cell().keys()
 	for _, node := range c.w.o.Nodes {
@@ -120,8 +121,8 @@ func (c *client) readAround() {
 	}
 }
 
-// readOnlySession reads and sometimes writes after READONLY. Its reads may be stale within the bound, but have to be atomic, monotonic,
-// and show the connection's own writes.
+// readOnlySession reads, and sometimes writes, after READONLY. Its reads may be stale within the bound, but
+// must be atomic and monotonic and include the connection's own writes.
 func (c *client) readOnlySession() {
 	if c.do("READONLY").Str != "OK" {
 		return

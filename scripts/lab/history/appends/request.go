@@ -12,13 +12,13 @@ import (
 	"phonond/scripts/lab/history/serial"
 )
 
-// request is the commands of one transaction. The last one gets the reply that counts.
+// request holds the commands of one transaction. The reply to the last command is its result.
 type request struct {
 	what     string
 	commands [][]string
 	steps    []step
 	wrapped  bool // the reply has an element for each step
-	waits    bool // a null reply means that nothing was done
+	waits    bool // a null reply means that it had no effect
 
 	txn   *txn
 	reply resp.Value
@@ -52,8 +52,9 @@ while i <= #ARGV do
 end
 return replies`
 
-// script runs steps in a script. Unless declare is true, KEYS has only the first key, so the node cannot predict the others. The
-// script touches all keys first: if one lives in another group, it fails before it has written.
+// script runs steps in a script. Unless declare is set, KEYS contains only the first key, so the node cannot
+// predict the others. The script then touches all keys first, so that a key in another group fails it before
+// any write.
 func script(declare bool, steps ...step) *request {
 	var names []string
 	var touches []step
@@ -72,7 +73,7 @@ func script(declare bool, steps ...step) *request {
 	return &request{what: "EVAL", commands: [][]string{args}, steps: steps, wrapped: true}
 }
 
-// atomically returns a transaction or a script.
+// atomically wraps steps in a transaction or a script.
 func (c *client) atomically(steps ...step) *request {
 	if c.rng.IntN(2) == 0 {
 		return multi(steps...)
@@ -123,7 +124,8 @@ func (c *client) begin(requests ...*request) {
 	}
 }
 
-// finish sends requests that have begun, and records their replies. Then it has the writes probed that these reveal.
+// finish sends requests that were passed to begin, records their replies, and probes the writes that these
+// reveal.
 func (c *client) finish(requests ...*request) {
 	var commands [][]string
 	for _, r := range requests {
@@ -160,7 +162,7 @@ func (c *client) finish(requests ...*request) {
 	}
 }
 
-// classify returns the outcome of a request from the replies to its commands. The caller holds the lock.
+// classify returns the outcome of a request from the replies to its commands. w.mu must be held.
 func (w *Workload) classify(r *request, replies []resp.Value) history.Outcome {
 	r.reply = replies[len(replies)-1]
 	if slices.ContainsFunc(replies, isCrossGroup) {
@@ -176,19 +178,19 @@ func (w *Workload) classify(r *request, replies []resp.Value) history.Outcome {
 		return history.Refused
 	}
 	if r.reply.IsError() || r.wrapped && (len(r.reply.Elems) != len(r.steps) || slices.ContainsFunc(r.reply.Elems, resp.Value.IsError)) {
-		w.unexpected = append(w.unexpected, fmt.Sprintf("at %v, node %s replies to %q with %v", w.last, r.txn.Node, r.commands, replies))
+		w.unexpected = append(w.unexpected, fmt.Sprintf("at %v, unexpected reply from node %s to %q: %v", w.last, r.txn.Node, r.commands, replies))
 		return history.Unknown
 	}
 	return history.Answered
 }
 
-// isCrossGroup reports whether a request was refused because its keys live in several groups.
+// isCrossGroup reports whether v rejects a request because its keys span several groups.
 func isCrossGroup(v resp.Value) bool {
 	return v.IsError() && (strings.HasPrefix(v.Str, "CROSSSLOT") || strings.Contains(v.Str, "Script attempted to access a non local key"))
 }
 
-// record completes the transaction of an answered request. session has the connection's last transaction for each tag: only keys with
-// the same tag are certain to live in one group, and a connection's order holds within a group.
+// record completes the transaction of an answered request. session holds the connection's last transaction per
+// tag, because session order holds only within a group, and only keys with the same tag certainly share one.
 func (r *request) record(now time.Duration, session map[string]*txn) {
 	t := r.txn
 	t.Return, t.Ops = now, nil
@@ -207,7 +209,8 @@ func (r *request) record(now time.Duration, session map[string]*txn) {
 	}
 }
 
-// revealedBy returns the writes that an answered transaction is the first to reveal, and itself if it writes. The caller holds the lock.
+// revealedBy returns the writes that the answered transaction t is the first to reveal, including t itself.
+// w.mu must be held.
 func (w *Workload) revealedBy(t *txn) (revealed []*txn) {
 	if t.written != nil {
 		t.revealed, revealed = true, append(revealed, t)
@@ -222,7 +225,7 @@ func (w *Workload) revealedBy(t *txn) (revealed []*txn) {
 	return revealed
 }
 
-// notice records that a client was told of a transaction at a time.
+// notice records that a client was notified of t at time at.
 func (w *Workload) notice(t *txn, at time.Duration, how string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

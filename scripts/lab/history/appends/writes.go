@@ -35,7 +35,7 @@ func (c *client) writeSeveral() {
 	c.write(c.atomically(steps...))
 }
 
-// pipeline sends appends and reads together, each a transaction of its own.
+// pipeline pipelines appends and reads, each as its own transaction.
 func (c *client) pipeline() {
 	steps := c.mix(c.w.cell())
 	requests := []*request{single(steps[0].keys[0].read())}
@@ -45,7 +45,7 @@ func (c *client) pipeline() {
 	c.send(append(requests, single(steps[0].keys[0].read()))...)
 }
 
-// writeAndTell appends in a transaction that also does something of which listeners are told.
+// writeAndNotify appends in a transaction that also triggers a notification.
 func (c *client) writeAndTell() {
 	steps := c.mix(c.w.cell())
 	marker := key{tag: steps[0].keys[0].tag, name: c.w.marker(steps[0].value)}.String()
@@ -60,13 +60,14 @@ func (c *client) writeAndTell() {
 }
 
 const (
-	// lockTTL is the time to live of locks, in milliseconds.
+	// lockTTL is the TTL of locks, in milliseconds.
 	lockTTL = "30000"
 	// maxWait is how long a client waits for a lock or an element.
 	maxWait = 3 * time.Second
 )
 
-// beside starts a client at a random node, and gives it time to begin waiting. The channel is closed when it has ended.
+// spawnWaiter starts a client on a random node and gives it time to block. The returned channel is closed when
+// the client has finished.
 func (c *client) beside(run func(*client)) <-chan struct{} {
 	done := c.w.spawn(pick(c.rng, c.w.o.Nodes), scenarioSlots, run)
 	c.w.pause(upTo(c.rng, 3*time.Duration(c.w.latency.Load())))
@@ -93,8 +94,8 @@ func (c *client) handOffLock() {
 	}
 }
 
-// awaitLock waits for a lock, and updates the guarded keys. It returns the request for the lock. The grant counts as the append of owner
-// to the lock's key, which the holder reads.
+// awaitLock waits for a lock and updates the guarded keys. It returns the acquire request. The grant counts as
+// appending owner to the lock's key, which the holder then reads.
 func (c *client) awaitLock(lock key, owner int, guarded []key) *request {
 	name := strconv.Itoa(owner)
 	acquire := blocking(step{
@@ -106,7 +107,7 @@ func (c *client) awaitLock(lock key, owner int, guarded []key) *request {
 	c.read(c.target(guarded))
 	get := single(command("GET", lock.String()))
 	c.send(get)
-	if _, released := c.updateAndRelease(lock, acquire.reply.Elems[0].Int, guarded); released { // else the lock may have expired before the read
+	if _, released := c.updateAndRelease(lock, acquire.reply.Elems[0].Int, guarded); released { // otherwise the lock may have expired before the read
 		op := serial.Op{Key: lock.String()}
 		if get.reply.Str == name {
 			op.List = []int{owner}
@@ -129,8 +130,8 @@ func (c *client) updateAndRelease(lock key, token int64, keys []key) (t *txn, re
 	return r.txn, r.answered() && r.reply.Elems[len(steps)].Kind == resp.Integer
 }
 
-// serveWaiter appends in a transaction that also pushes an element. Another client waits for the element with BLPOP, or has it
-// appended to a list by BLMOVE.
+// serveWaiter appends in a transaction that also pushes an element. Another client is blocked on that element
+// in BLPOP, or in a BLMOVE that appends it to a list.
 func (c *client) serveWaiter() {
 	w := c.w
 	cell, element := w.cell(), w.newValue()
@@ -157,7 +158,8 @@ func (c *client) serveWaiter() {
 
 const (
 	minTTL, maxTTL = 200 * time.Millisecond, 5 * time.Second
-	// massExpiry is how many other keys sometimes expire together with the one that is read: more than one log entry deletes.
+	// massExpiry is the number of other keys that sometimes expire with the one that is read. It exceeds what
+	// one log entry deletes.
 	massExpiry = 300
 )
 
@@ -165,7 +167,8 @@ const (
 const storeMany = `for i = 1, ARGV[1] do redis.call('SET', i .. KEYS[1], '', 'PX', ARGV[3]) end
 return redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])`
 
-// expire stores a key with a time to live, and has it polled around its deadline. Once a client knows that it is gone, it must stay so.
+// expire stores a key with a TTL and polls it around its deadline. Once any client has seen it gone, it must
+// stay gone.
 func (c *client) expire() {
 	w := c.w
 	cell, ttl := w.cell(), minTTL+upTo(c.rng, maxTTL-minTTL)
@@ -178,7 +181,8 @@ func (c *client) expire() {
 	}
 	set := single(step{args: args, keys: []key{k}, value: k.stored})
 	c.begin(set)
-	// Other checkers test how exact deadlines are. Half the time to live tells an expired key from one that a replica does not have yet.
+	// Other checkers test the precision of deadlines. Half the TTL suffices to distinguish an expired key from
+	// one that a replica has not received yet.
 	expiry := &txn{written: []key{k}, cause: set.txn, Txn: serial.Txn{
 		Node: c.node, What: "expiry", Ops: []serial.Op{{Key: k.String(), Value: k.expired}},
 		Outcome: history.Unknown, Call: set.txn.Call + ttl/2, Return: history.Never,

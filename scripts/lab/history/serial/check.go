@@ -26,8 +26,8 @@ type checker struct {
 type write struct {
 	txn        int
 	key        *key
-	prev, next int  // the neighbouring values that the same transaction appends to the key, 0 if there is none
-	read       bool // the value is in the key's order
+	prev, next int  // the adjacent values that the same transaction appends to the key, or 0
+	read       bool // the value appears in the key's version order
 }
 
 // key is what is known about a key.
@@ -35,9 +35,9 @@ type key struct {
 	name    string
 	order   []int // the longest read
 	reader  int   // the transaction with that read
-	broken  bool  // the order is impossible in itself, so no edges follow from it
+	broken  bool  // the order is itself invalid, so no edges follow from it
 	values  []int // all values that transactions tried to append
-	current []int // the transactions that have read the whole order before their own appends
+	current []int // the transactions that read the complete order before their own appends
 }
 
 func newChecker(txns []*Txn) *checker {
@@ -154,7 +154,7 @@ func (c *checker) checkRead(txn int, k *key, list, own []int) {
 		c.report(IncompatibleOrder, "two reads of %s\n  %v\n  %v", k.name, c.txns[txn], c.txns[k.reader])
 		return
 	}
-	n := len(list) - len(own) // how many values are those of other transactions
+	n := len(list) - len(own) // the number of values from other transactions
 	if n < 0 || !slices.Equal(list[n:], own) || slices.ContainsFunc(list[:n], func(v int) bool { return c.writes[v].txn == txn }) {
 		c.report(InternalRead, "the read of %s by %v", k.name, c.txns[txn])
 		return
@@ -174,8 +174,8 @@ func (c *checker) checkRead(txn int, k *key, list, own []int) {
 	}
 }
 
-// addUnreadAppends orders the appends that took effect, but that no read shows, after all reads of their key. That finds lost writes.
-// The edges pass through one hub for each key, so that their number is linear.
+// addUnreadAppends orders appends that took effect but were never read after all reads of their key, which
+// exposes lost writes. The edges pass through one hub per key, so that their number is linear.
 func (c *checker) addUnreadAppends() {
 	for _, k := range c.keyList {
 		if k.broken {
@@ -190,8 +190,8 @@ func (c *checker) addUnreadAppends() {
 		if len(writers) == 0 {
 			continue
 		}
-		// A transaction that is both reader and writer would reach itself through an auxiliary hub. It lies between all other readers
-		// and writers, so it is the hub.
+		// A transaction that both reads and writes would reach itself through an auxiliary hub. It lies between
+		// all other readers and writers, so it serves as the hub.
 		var hub int
 		if i := slices.IndexFunc(k.current, func(txn int) bool { _, ok := slices.BinarySearch(writers, txn); return ok }); i >= 0 {
 			hub = k.current[i]
@@ -224,8 +224,8 @@ func (c *checker) addSessionOrder() {
 	}
 }
 
-// addRealTimeOrder orders each transaction after all that had ended when it began. The ends form a chain of auxiliary vertices, so
-// three edges for each transaction are enough.
+// addRealTimeOrder orders each transaction after all that had finished when it started. The finish times form a
+// chain of auxiliary vertices, so three edges per transaction suffice.
 func (c *checker) addRealTimeOrder() {
 	type end struct {
 		at          time.Duration

@@ -9,7 +9,7 @@ const (
 	writeRead                  // the target reads the source's append
 	readWrite                  // the source does not read the target's append
 	session                    // one connection sent the source first
-	realTime                   // the source had ended when the target began
+	realTime                   // the source finished before the target started
 )
 
 // reason says why one transaction precedes another.
@@ -31,23 +31,25 @@ type graph struct {
 
 func newGraph(txns int) *graph { return &graph{txns: txns, out: make([][]edge, txns)} }
 
-// auxiliary adds a vertex that is no transaction.
+// auxiliary adds a vertex that is not a transaction.
 func (g *graph) auxiliary() int {
 	g.out = append(g.out, nil)
 	return len(g.out) - 1
 }
 
-// add adds an edge, unless it is a loop.
+// add adds an edge, unless it is a self-loop.
 func (g *graph) add(from, to int, why reason) {
 	if from != to {
 		g.out[from] = append(g.out[from], edge{from, to, why})
 	}
 }
 
-// maxStarts is from how many transactions of a component a short cycle is sought. Any one finds a cycle.
+// maxStarts limits the start vertices tried per component in the search for a short cycle. Each finds some
+// cycle.
 const maxStarts = 32
 
-// cycles returns a short cycle from each of the first strongly connected components, up to limit. Their edges connect transactions.
+// cycles returns a short cycle from each strongly connected component, up to limit. The edges of the cycles
+// connect transactions.
 func (g *graph) cycles(limit int) (found [][]edge) {
 	component, size := g.components()
 	var order []int
@@ -108,8 +110,8 @@ func (g *graph) components() (component, size []int) {
 	return component, size
 }
 
-// shortestCycle returns the cycle through start with the fewest transactions, by a breadth-first search. A path through auxiliary
-// vertices becomes one edge, with the reason of its first.
+// shortestCycle returns the cycle through start with the fewest transactions, by breadth-first search. A path
+// through auxiliary vertices becomes one edge, with the reason of its first edge.
 func (g *graph) shortestCycle(start int, component []int) []edge {
 	via := map[int]edge{}
 	for queue := []int{start}; len(queue) > 0; queue = queue[1:] {

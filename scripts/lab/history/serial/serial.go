@@ -17,7 +17,7 @@ import (
 type Op struct {
 	Key   string
 	Value int   // the appended value, unique in the history; 0 for a read
-	List  []int // what a read returned
+	List  []int // the list that a read returned
 }
 
 // Txn is a transaction: operations that take effect at one instant, in their order.
@@ -25,20 +25,20 @@ type Txn struct {
 	Node string // the node that the client was connected to
 	What string // how it was sent, for reports
 	Ops  []Op
-	// Outcome decides what counts. Only answered transactions have reads. One of unknown outcome has taken effect if a read shows one
-	// of its values, or if it has a notice.
+	// Outcome determines what counts. Only answered transactions have reads. One with an unknown outcome took
+	// effect if a read shows one of its values, or if it has a notice.
 	Outcome history.Outcome
 	// If the transaction takes effect, it does so between Call and Return. Return is [history.Never] if there is no such bound.
 	Call, Return time.Duration
 	// Staleness is how long before Call the transaction may take effect: the bound of a READONLY read.
 	Staleness time.Duration
-	// After has earlier transactions of the same connection that have to take effect first.
+	// After lists earlier transactions of the same connection that must take effect first.
 	After   []*Txn
 	Notices []Notice
 }
 
-// Notice says that a client was told of the effect of a transaction by other means than a read, such as an event or a message. So
-// the transaction has taken effect by then, even if its own client is still waiting.
+// Notice records that a client learned of a transaction's effect other than by a read, for example from an
+// event or a message. The transaction has taken effect by then, even if its own client is still waiting.
 type Notice struct {
 	At  time.Duration
 	How string // such as "a keyspace event at n1"
@@ -61,7 +61,7 @@ type Kind string
 // The kinds of anomalies.
 const (
 	Cycle             Kind = "dependency cycle"
-	AbortedRead       Kind = "aborted read"        // the effect of a refused transaction is visible
+	AbortedRead       Kind = "aborted read"        // the effect of a rejected transaction is visible
 	IntermediateRead  Kind = "intermediate read"   // only some of a transaction's appends to a key are visible, or in another order
 	InternalRead      Kind = "internal read"       // a transaction does not see exactly its own earlier appends
 	GarbageRead       Kind = "garbage read"        // a value that nobody has appended to this key
@@ -79,7 +79,7 @@ func (a Anomaly) String() string {
 	return "not strictly serializable: " + string(a.Kind) + ": " + a.Story
 }
 
-// maxAnomalies is how many anomalies of each kind are reported.
+// maxAnomalies is the maximum number of anomalies reported per kind.
 const maxAnomalies = 3
 
 // Check returns the anomalies of a history, none if it is strictly serializable.
@@ -91,7 +91,7 @@ func Check(txns []*Txn) []Anomaly {
 	return c.anomalies
 }
 
-// analyze builds the graph, and reports the anomalies that are no cycles.
+// analyze builds the graph, and reports the anomalies other than cycles.
 func analyze(txns []*Txn) *checker {
 	c := newChecker(txns)
 	c.orderVersions()

@@ -64,31 +64,31 @@ func TestCheck(t *testing.T) {
 		"stale within the bound":       {txns: h{answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 2)}},
 		"read before the notice":       {txns: h{told(answered(1, 9, add("x", 1)), 3), answered(2, 4, read("x"))}},
 
-		"stale read":             {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x")), answered(5, 6, read("x", 1))}, Cycle},
-		"lost write":             {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x"))}, Cycle},
-		"overwritten write":      {h{answered(1, 2, add("x", 1)), answered(3, 4, add("x", 2)), answered(1, 6, read("x", 2))}, Cycle},
-		"read from the future":   {h{answered(1, 2, read("x", 1)), answered(3, 4, add("x", 1))}, Cycle},
-		"lost update":            {h{answered(1, 2, read("x"), add("x", 1)), answered(1, 2, read("x"), add("x", 2))}, Cycle},
-		"write skew":             {h{answered(1, 2, read("x"), add("y", 1)), answered(1, 2, read("y"), add("x", 2))}, Cycle},
-		"write cycle":            {h{answered(1, 2, add("x", 1), add("y", 2)), answered(1, 2, add("x", 3), add("y", 4)), answered(3, 4, read("x", 1, 3), read("y", 4, 2))}, Cycle},
-		"fractured read":         {h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1), read("y"))}, Cycle},
-		"half visible over time": {h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))}, Cycle},
-		"half of unknown write":  {h{unknown(1, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))}, Cycle},
-		"told, then old value":   {h{told(unknown(1, add("x", 1)), 2), answered(3, 4, read("x"))}, Cycle},
-		"stale beyond the bound": {h{answered(1, 2, add("x", 1)), stale(answered(5, 6, read("x")), 2)}, Cycle},
-		"own write missed":       {inSession(answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 9)), Cycle},
-		"session goes back":      {append(inSession(stale(answered(2, 3, read("x", 1)), 9), stale(answered(4, 5, read("x")), 9)), unknown(1, add("x", 1))), Cycle},
-		"aborted read":           {h{refused(1, add("x", 1)), answered(2, 3, read("x", 1))}, AbortedRead},
-		"told of refused write":  {h{told(refused(1, add("x", 1)), 2)}, AbortedRead},
-		"first append only":      {h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 1))}, IntermediateRead},
-		"second append only":     {h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 2))}, IntermediateRead},
-		"interleaved appends":    {h{answered(1, 4, add("x", 1), add("x", 2)), answered(1, 4, add("x", 3)), answered(2, 3, read("x", 1, 3))}, IntermediateRead},
-		"own append missed":      {h{answered(1, 2, add("x", 1), read("x"))}, InternalRead},
-		"own later append read":  {h{answered(1, 2, read("x", 1), add("x", 1))}, InternalRead},
-		"garbage":                {h{answered(1, 2, read("x", 7))}, GarbageRead},
-		"value of another key":   {h{answered(1, 2, add("y", 1)), answered(1, 2, read("x", 1))}, GarbageRead},
-		"duplicate":              {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x", 1, 1))}, Duplicate},
-		"incompatible orders":    {h{unknown(1, add("x", 1)), unknown(1, add("x", 2)), answered(2, 3, read("x", 1)), answered(2, 3, read("x", 2, 1))}, IncompatibleOrder},
+		"stale read":                 {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x")), answered(5, 6, read("x", 1))}, Cycle},
+		"lost write":                 {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x"))}, Cycle},
+		"overwritten write":          {h{answered(1, 2, add("x", 1)), answered(3, 4, add("x", 2)), answered(1, 6, read("x", 2))}, Cycle},
+		"read from the future":       {h{answered(1, 2, read("x", 1)), answered(3, 4, add("x", 1))}, Cycle},
+		"lost update":                {h{answered(1, 2, read("x"), add("x", 1)), answered(1, 2, read("x"), add("x", 2))}, Cycle},
+		"write skew":                 {h{answered(1, 2, read("x"), add("y", 1)), answered(1, 2, read("y"), add("x", 2))}, Cycle},
+		"write cycle":                {h{answered(1, 2, add("x", 1), add("y", 2)), answered(1, 2, add("x", 3), add("y", 4)), answered(3, 4, read("x", 1, 3), read("y", 4, 2))}, Cycle},
+		"fractured read":             {h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1), read("y"))}, Cycle},
+		"half visible over time":     {h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))}, Cycle},
+		"half of unknown write":      {h{unknown(1, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))}, Cycle},
+		"notified, then stale read":  {h{told(unknown(1, add("x", 1)), 2), answered(3, 4, read("x"))}, Cycle},
+		"stale beyond the bound":     {h{answered(1, 2, add("x", 1)), stale(answered(5, 6, read("x")), 2)}, Cycle},
+		"own write missed":           {inSession(answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 9)), Cycle},
+		"non-monotonic session":      {append(inSession(stale(answered(2, 3, read("x", 1)), 9), stale(answered(4, 5, read("x")), 9)), unknown(1, add("x", 1))), Cycle},
+		"aborted read":               {h{refused(1, add("x", 1)), answered(2, 3, read("x", 1))}, AbortedRead},
+		"notified of rejected write": {h{told(refused(1, add("x", 1)), 2)}, AbortedRead},
+		"first append only":          {h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 1))}, IntermediateRead},
+		"second append only":         {h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 2))}, IntermediateRead},
+		"interleaved appends":        {h{answered(1, 4, add("x", 1), add("x", 2)), answered(1, 4, add("x", 3)), answered(2, 3, read("x", 1, 3))}, IntermediateRead},
+		"own append missed":          {h{answered(1, 2, add("x", 1), read("x"))}, InternalRead},
+		"own later append read":      {h{answered(1, 2, read("x", 1), add("x", 1))}, InternalRead},
+		"garbage":                    {h{answered(1, 2, read("x", 7))}, GarbageRead},
+		"value of another key":       {h{answered(1, 2, add("y", 1)), answered(1, 2, read("x", 1))}, GarbageRead},
+		"duplicate":                  {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x", 1, 1))}, Duplicate},
+		"incompatible orders":        {h{unknown(1, add("x", 1)), unknown(1, add("x", 2)), answered(2, 3, read("x", 1)), answered(2, 3, read("x", 2, 1))}, IncompatibleOrder},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := Check(c.txns)
@@ -104,7 +104,7 @@ func TestStoryOmitsBystanders(t *testing.T) {
 		answered(3, 4, add("y", 2)), answered(5, 6, read("y", 2)),
 		told(answered(1, 9, add("x", 1)), 2), answered(7, 8, read("x")),
 	})
-	want := `each transaction has to precede the next
+	want := `each transaction must precede the next
   T1: MULTI at n1, from 1s to 9s, answered: append 1 to x
   T2: MULTI at n1, from 7s to 8s, answered: read x = []
   T1 < T2: a message at n2 revealed T1 at 2s, before T2 began
@@ -126,12 +126,12 @@ func TestGraphIsLinear(t *testing.T) {
 		edges += len(out)
 	}
 	if edges > 4*len(txns) {
-		t.Errorf("%d edges for %d transactions", edges, len(txns))
+		t.Errorf("%d edges for %d transactions, want at most 4 per transaction", edges, len(txns))
 	}
 }
 
-// randomHistory executes transactions one after the other, and gives them overlapping times. A transaction reads an earlier state with
-// the probability fault.
+// randomHistory executes transactions serially, and gives them overlapping times. Each reads a stale state with
+// probability fault.
 func randomHistory(rng *rand.Rand, n int, fault float64) (txns []*Txn) {
 	states, value := []map[string][]int{{}}, 0
 	for i := range n {

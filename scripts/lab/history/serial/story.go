@@ -31,10 +31,10 @@ func (t *Txn) String() string {
 
 func round(d time.Duration) time.Duration { return d.Round(time.Microsecond) }
 
-// story lists the transactions of a cycle, and says why each precedes the next.
+// describeCycle lists the transactions of a cycle, and explains why each precedes the next.
 func (c *checker) story(cycle []edge) string {
 	var b strings.Builder
-	b.WriteString("each transaction has to precede the next")
+	b.WriteString("each transaction must precede the next")
 	for i, e := range cycle {
 		fmt.Fprintf(&b, "\n  T%d: %v", i+1, c.txns[e.from])
 	}
