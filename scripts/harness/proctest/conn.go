@@ -104,15 +104,20 @@ func (c *Conn) Next() (resp.Value, error) {
 // Pipe sends several commands together and returns their replies, which may be error replies. With
 // an error it returns the replies received before it.
 func (c *Conn) Pipe(commands [][]string) (replies []resp.Value, err error) {
-	c.c.SetDeadline(time.Now().Add(replyTimeout))
 	c.buf = c.buf[:0]
 	for _, args := range commands {
 		c.buf = respclient.AppendCommand(c.buf, args...)
 	}
-	if _, err := c.c.Write(c.buf); err != nil {
+	return c.exchange(c.buf, len(commands))
+}
+
+// exchange writes requests and reads n replies.
+func (c *Conn) exchange(requests []byte, n int) (replies []resp.Value, err error) {
+	c.c.SetDeadline(time.Now().Add(replyTimeout))
+	if _, err := c.c.Write(requests); err != nil {
 		return nil, err
 	}
-	for range commands {
+	for range n {
 		v, err := respclient.Read(c.r)
 		if err != nil {
 			return replies, err
@@ -122,21 +127,33 @@ func (c *Conn) Pipe(commands [][]string) (replies []resp.Value, err error) {
 	return replies, nil
 }
 
+// MustPipe is like [Conn.Pipe], but returns the first error reply as an error.
+func (c *Conn) MustPipe(commands [][]string) ([]resp.Value, error) {
+	replies, err := c.Pipe(commands)
+	for i, v := range replies {
+		if v.IsError() {
+			return replies, fmt.Errorf("%.80q: %s", commands[i], v.Str)
+		}
+	}
+	return replies, err
+}
+
+// Bulk sends command(0) to command(n-1) in pipelines of a thousand, and stops after the first error reply.
+func (c *Conn) Bulk(n int, command func(i int) []string) (err error) {
+	for i := 0; i < n && err == nil; {
+		var commands [][]string
+		for ; i < n && len(commands) < 1000; i++ {
+			commands = append(commands, command(i))
+		}
+		_, err = c.MustPipe(commands)
+	}
+	return err
+}
+
 // Type sends several lines together, each a command as one types it into redis-cli, and returns the
 // replies.
 func (c *Conn) Type(lines ...string) (replies []resp.Value, err error) {
-	c.c.SetDeadline(time.Now().Add(replyTimeout))
-	if _, err := c.c.Write([]byte(strings.Join(lines, "\r\n") + "\r\n")); err != nil {
-		return nil, err
-	}
-	for range lines {
-		v, err := respclient.Read(c.r)
-		if err != nil {
-			return replies, err
-		}
-		replies = append(replies, v)
-	}
-	return replies, nil
+	return c.exchange([]byte(strings.Join(lines, "\r\n")+"\r\n"), len(lines))
 }
 
 // Must does the same as Do, but returns an error reply as an error.

@@ -20,9 +20,8 @@ func NewDisk(mount string, size int64) (*Disk, error) {
 	if err := os.Mkdir(mount, 0o700); err != nil {
 		return nil, err
 	}
-	out, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0700", size), "phonond", mount).CombinedOutput()
-	if err != nil {
-		return nil, fmt.Errorf("mount: %w: %s", err, out)
+	if err := Run(exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0700", size), "phonond", mount)); err != nil {
+		return nil, err
 	}
 	return &Disk{mount}, nil
 }
@@ -74,9 +73,4 @@ func (d *Disk) Empty() error {
 }
 
 // Close unmounts the file system. No process may use it.
-func (d *Disk) Close() error {
-	if out, err := exec.Command("umount", d.Mount).CombinedOutput(); err != nil {
-		return fmt.Errorf("umount: %w: %s", err, out)
-	}
-	return nil
-}
+func (d *Disk) Close() error { return Run(exec.Command("umount", d.Mount)) }

@@ -257,3 +257,22 @@ func (l *Load) Check(addr string) error {
 	}
 	return errors.Join(errs...)
 }
+
+// MutexChecker checks mutual exclusion and the order of fencing tokens for one lock. Each client calls
+// Enter after it has acquired the lock, and Leave before it releases it.
+type MutexChecker struct{ holders, token atomic.Int64 }
+
+// Enter returns an error if another client holds the lock, or if token is not above the previous holder's.
+func (m *MutexChecker) Enter(token int64) error {
+	holders, last := m.holders.Add(1), m.token.Swap(token)
+	if holders > 1 {
+		return fmt.Errorf("%d clients hold the lock at the same time", holders)
+	}
+	if token <= last {
+		return fmt.Errorf("fencing token %d was granted after %d", token, last)
+	}
+	return nil
+}
+
+// Leave records that a holder is about to release the lock.
+func (m *MutexChecker) Leave() { m.holders.Add(-1) }

@@ -252,3 +252,24 @@ func (w *readyWatch) Write(b []byte) (int, error) {
 	}
 	return len(b), nil
 }
+
+// StartAndWait starts the process, and waits until the node is ready.
+func (n *Node) StartAndWait(ctx context.Context) error {
+	if err := n.Start(); err != nil {
+		return err
+	}
+	return n.Ready(ctx)
+}
+
+// Fill stores keys through the node. pair returns the name and value of key i.
+func (n *Node) Fill(keys int, pair func(i int) (name, value string)) error {
+	c, err := n.Dial()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return c.Bulk(keys, func(i int) []string {
+		name, value := pair(i)
+		return []string{"SET", name, value}
+	})
+}

@@ -12,30 +12,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 )
-
-// Build builds phonond from the module of the working directory, and returns its path in dir. The
-// flags are those of go build.
-func Build(ctx context.Context, dir string, flags ...string) (string, error) {
-	program := filepath.Join(dir, "phonond")
-	args := append(append([]string{"build"}, flags...), "-o", program, Package("cmd/phonond"))
-	if out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return program, nil
-}
-
-// Package returns the import path of the package in a directory of phonond, whatever name the module has been given.
-func Package(dir string) string {
-	return strings.TrimSuffix(reflect.TypeFor[Region]().PkgPath(), "scripts/harness/proctest") + dir
-}
 
 // Region is a region with its number of nodes.
 type Region struct {
@@ -89,12 +70,9 @@ func New(o Options) (*Cluster, error) {
 	c := &Cluster{opts: o}
 	for _, r := range o.Regions {
 		for i := range r.Nodes {
-			n := &Node{ID: fmt.Sprintf("%s-%d", r.Name, i+1), Region: r.Name, Program: o.Program, cluster: c}
-			n.name, n.DataDir = n.ID, filepath.Join(o.Dir, n.ID)
-			if err := n.settle(); err != nil {
+			if _, err := c.add(fmt.Sprintf("%s-%d", r.Name, i+1), r.Name); err != nil {
 				return nil, err
 			}
-			c.nodes = append(c.nodes, n)
 		}
 	}
 	return c, c.configure()
@@ -130,13 +108,17 @@ func (c *Cluster) regions() string {
 // Add prepares a further node, in a region that may be new. Its configuration lists the nodes of the
 // cluster and itself. The other nodes learn of it only when it has joined.
 func (c *Cluster) Add(id, region string) (*Node, error) {
-	n := &Node{ID: id, Region: region, Program: c.opts.Program, cluster: c}
-	n.name, n.DataDir = n.ID, filepath.Join(c.opts.Dir, n.ID)
-	if err := n.settle(); err != nil {
+	n, err := c.add(id, region)
+	if err != nil {
 		return nil, err
 	}
-	c.nodes = append(c.nodes, n)
 	return n, n.configure(c.regions())
+}
+
+func (c *Cluster) add(id, region string) (*Node, error) {
+	n := &Node{ID: id, Region: region, DataDir: filepath.Join(c.opts.Dir, id), Program: c.opts.Program, name: id, cluster: c}
+	c.nodes = append(c.nodes, n)
+	return n, n.settle()
 }
 
 // Forget removes a node that has left and does not run any more.
@@ -159,13 +141,7 @@ func (c *Cluster) Node(id string) *Node {
 
 // Others returns all nodes but one.
 func (c *Cluster) Others(not *Node) []*Node {
-	var list []*Node
-	for _, n := range c.nodes {
-		if n != not {
-			list = append(list, n)
-		}
-	}
-	return list
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool { return n == not })
 }
 
 // Start starts every node that does not run, and waits until all are ready.
@@ -233,24 +209,6 @@ func (c *Cluster) Logs() string {
 	return b.String()
 }
 
-// pollEvery is the interval of [Until].
-const pollEvery = 20 * time.Millisecond
-
-// Until calls cond until it returns nil. If ctx ends before, it returns the last error of cond.
-func Until(ctx context.Context, cond func() error) error {
-	for {
-		err := cond()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return errors.Join(ctx.Err(), err)
-		case <-time.After(pollEvery):
-		}
-	}
-}
-
 // environ returns the environment for a node, without the variables that phonond reads as settings. Only the address for HTTP is
 // one, because older releases refuse that setting in a file.
 func environ(http string) []string {
@@ -261,4 +219,51 @@ func environ(http string) []string {
 		}
 	}
 	return list
+}
+
+// Start prepares a cluster, starts it, and waits until all nodes are ready. An error includes their logs.
+func Start(ctx context.Context, o Options) (*Cluster, error) {
+	c, err := New(o)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Start(ctx); err != nil {
+		c.Close()
+		return nil, fmt.Errorf("%w\n%s", err, c.Logs())
+	}
+	return c, nil
+}
+
+// With starts a cluster in a temporary directory, calls use, and removes the cluster. It builds phonond
+// unless o.Program is set. An error includes the nodes' logs.
+func With(ctx context.Context, o Options, use func(*Cluster) error) (err error) {
+	if o.Dir, err = os.MkdirTemp("", "phonond-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(o.Dir)
+	if o.Program == "" {
+		if o.Program, err = Build(ctx, o.Dir); err != nil {
+			return err
+		}
+	}
+	c, err := Start(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if err := use(c); err != nil {
+		return fmt.Errorf("%w\n%s", err, c.Logs())
+	}
+	return nil
+}
+
+// Dir returns [Options.Dir], in which callers may keep files of their own.
+func (c *Cluster) Dir() string { return c.opts.Dir }
+
+// Addrs returns the client addresses of nodes.
+func Addrs(nodes []*Node) (addrs []string) {
+	for _, n := range nodes {
+		addrs = append(addrs, n.Addr())
+	}
+	return addrs
 }

@@ -3,7 +3,11 @@
 // The package imports only redisproto/resp.
 package redisdiff
 
-import "phonond/redisproto/resp"
+import (
+	"slices"
+
+	"phonond/redisproto/resp"
+)
 
 // Case is one command with its two replies.
 type Case struct {
@@ -26,10 +30,8 @@ type Difference struct {
 func Find(name string, c Case) *Difference {
 	for i := range Table {
 		d := &Table[i]
-		for _, n := range d.Commands {
-			if n == name && d.Is(c) {
-				return d
-			}
+		if d.Is != nil && slices.Contains(d.Commands, name) && d.Is(c) {
+			return d
 		}
 	}
 	return nil

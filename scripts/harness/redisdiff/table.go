@@ -68,37 +68,31 @@ var Table = []Difference{
 		Commands: []string{"exec"},
 		What:     "A transaction does not fail if one SWAPDB has taken a watched key away and another has brought it back.",
 		Why:      "The versions of the key are compared, and the key has not changed.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"publish", "spublish", "exec"},
 		What:     "If a client of RESP3 publishes a message to itself in a transaction, the message arrives after the reply to EXEC.",
 		Why:      "Redis 7.0 sends it in the middle of that reply, which no client can read; since 7.2 it does as phonond.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"},
 		What:     "Every script begins with the default settings of cjson, such as cjson.encode_sparse_array.",
 		Why:      "In Redis, a change stays until the server ends. Here, another leader may run the next script, and would not know of it.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"monitor"},
 		What:     "Commands that scripts call are not shown.",
 		Why:      "MONITOR shows what the clients of this node send. The leader of the keys' group runs the script.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"eval", "eval_ro"},
 		What:     "If keys live in several groups, KEYS, SCAN, DBSIZE and RANDOMKEY see only the keys of the script's group.",
 		Why:      "A script is run by the leader of one group, as Redis Cluster runs it on one node.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"delex", "set"},
 		What:     "Of the conditions of Redis 8.4, there is IFEQ, and IFNE for DELEX, but none that compares digests. There is no DIGEST.",
 		Why:      "The value of a lock is short, so its owner can compare all of it.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"script|debug"},
@@ -112,19 +106,16 @@ var Table = []Difference{
 		Commands: []string{"del", "unlink", "exists", "touch", "mget", "mset", "dbsize", "keys", "scan", "randomkey", "flushdb", "flushall", "swapdb"},
 		What:     "Where keys live in several regions, a transaction that has such a command and needs more than one of them is refused with CROSSSLOT at EXEC.",
 		Why:      "A transaction is one entry of one group's log.",
-		Is:       func(Case) bool { return false }, // the program sends it separately
 	},
 	{
 		Commands: []string{"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"},
 		What:     "If one transaction, script, SWAPDB or push fills several keys, clients are served in the order of their arrival, each from the first of its keys.",
 		Why:      "Redis goes by the order in which the keys were filled, or, at SWAPDB, by that of a hash table.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"},
 		What:     "A client that waits for a key is also served when SORT or GEORADIUS with STORE, ZUNIONSTORE, ZINTERSTORE, ZDIFFSTORE, ZRANGESTORE or GEOSEARCHSTORE puts a list or a sorted set in the place of another value.",
 		Why:      "Redis wakes waiting clients only if the key did not exist before. Otherwise they keep waiting, although the list has elements.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"eval", "eval_ro", "fcall", "fcall_ro"},
@@ -139,7 +130,6 @@ var Table = []Difference{
 		Commands: []string{"config|set"},
 		What:     "The class m of notify-keyspace-events, for keys that were not found, is accepted, but there are no such events.",
 		Why:      "Events are found by changes of the state, and a read changes nothing.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"wait"},
@@ -182,7 +172,6 @@ var Table = []Difference{
 		Commands: []string{"geosearchstore", "georadius", "georadiusbymember"},
 		What:     "A distance that STOREDIST stores may differ in its last digits.",
 		Why:      "All replicas have to store the same number, so phonond does not use the sines of the machine's C library, as Redis does.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"module|load", "module|loadex", "module|unload"},
@@ -197,7 +186,6 @@ var Table = []Difference{
 		Commands: []string{"exec", "eval", "evalsha", "fcall"},
 		What:     "No command is answered with BUSY, nor EXEC with EXECABORT, because a script takes long.",
 		Why:      "A slow script does not stop other commands.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"object|help", "memory|help", "slowlog|help", "latency|help", "script|help", "client|help", "command|help", "config|help", "pubsub|help",
@@ -223,7 +211,6 @@ var Table = []Difference{
 		Commands: []string{"dump", "restore"},
 		What:     "DUMP returns a [format](formats.md#dump) of phonond's own, which Redis does not read, unless the key holds a stream. RESTORE reads it, and what Redis 7.0 dumps.",
 		Why:      "A dump may be older than the program, and Redis's format changes with its versions.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"xinfo|stream"},
@@ -243,62 +230,52 @@ var Table = []Difference{
 		Commands: []string{"xread", "xreadgroup"},
 		What:     "A client that waits for several streams gets the entries of all that one transaction has filled.",
 		Why:      "Redis returns the entries of the stream that was filled first, and the client asks again for the others.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"client|tracking"},
 		What:     "Clients are told that any key may have changed also after SWAPDB, after CLIENT TRACKING in a transaction, when a group gets another leader, and when their node hears nothing of a group for three seconds.",
 		Why:      "In these cases a key may have changed without the node's knowledge. Redis does not tell clients of SWAPDB, although it changes the values of keys.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"client|tracking"},
 		What: "An invalidation may have several keys, each once. The keys that a script names count as read by its client, and no others. " +
 			"With NOLOOP, a client goes on hearing of a key that it has changed itself, and hears of its own changes when they are those of a session that ends.",
 		Why: "The news comes from other nodes, for many keys at once, and while the client may be reading a key again. The leader runs a script, and does not report what that reads.",
-		Is:  func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"client|tracking"},
 		What:     "With BCAST, a client hears only of keys that its user may read, and has 1024 prefixes at most. With REDIRECT, a user without full rights chooses among its own connections.",
 		Why:      "A user should not see the keys of others, nor disturb their clients. Each prefix is compared with all others of the client.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"debug"},
 		What:     "There are SLEEP and HELP only.",
 		Why:      "The other subcommands look into a Redis server, or break it.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"shutdown", "replicaof", "slaveof"},
 		What:     "SHUTDOWN is refused, and REPLICAOF accepts NO ONE only.",
 		Why:      "A node ends by a signal. The nodes of a cluster have the same data by Raft, and follow no Redis.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"save", "bgsave", "bgrewriteaof", "lastsave"},
 		What:     "They do nothing, and LASTSAVE returns the present time.",
 		Why:      "Every acknowledged write is on the disks of a majority. Nodes write snapshots and shorten their logs by themselves.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"config|get", "config|set"},
 		What:     "There are only the settings that have a meaning here, and some of them cannot be changed. `lua-time-limit` has no effect, and `requirepass` does not show the password.",
 		Why:      "The others are about files, replicas and data structures of Redis. A node is [configured](configuration.md) by its file.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"info", "role", "lolwut", "memory|usage", "memory|stats", "memory|doctor", "memory|malloc-stats", "command|docs", "command|info"},
 		What:     "They tell of phonond: its memory and its commands, and a node has no replicas.",
 		Why:      "Tools can read the replies, because their form is that of Redis.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"cluster|info", "cluster|myid", "cluster|nodes", "cluster|slots", "cluster|shards", "cluster|keyslot"},
 		What:     "SLOTS, SHARDS, KEYSLOT and MYID answer, though INFO says cluster_enabled:0, and show the groups of the regions as shards. INFO answers cluster_enabled:0 instead of an error. NODES and INFO describe the cluster with resp.cluster_enabled. Without it, rueidis and valkey-go get Redis's error from all.",
 		Why:      "Programs that are set up for Redis Cluster find their nodes, and all others see one Redis. Those two libraries would take any server with slots for a Redis Cluster.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"readonly", "readwrite"},
@@ -310,7 +287,6 @@ var Table = []Difference{
 		Commands: []string{"append", "setrange", "setbit", "getbit", "bitfield", "bitfield_ro", "restore"},
 		What:     "A string has at most 16 MiB. Beyond that, clients get the errors that Redis gives at 512 MiB.",
 		Why:      "Every replica holds all strings in memory, and an entry of the log holds what a command brings. The other [limits](operate.md#limits) are settings, with narrower defaults than Redis's.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"lcs"},
@@ -324,19 +300,16 @@ var Table = []Difference{
 		Commands: []string{"srandmember", "hrandfield", "zrandmember"},
 		What:     "More than 1048576 draws, or than 64 MiB of them, are refused.",
 		Why:      "With a negative count, even a small set can have a reply of any length.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"exec"},
 		What:     "In a transaction that writes, the replies to reads may take 16 MiB in all. Reads beyond that are answered with an error.",
 		Why:      "Every replica keeps the replies until the client's node has them.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"},
 		What:     "A script that meets a [limit](#scripts) ends with an error, and changes nothing. One that `SCRIPT KILL` ends has changed nothing either.",
 		Why:      "Its changes and its reply are one entry of the log, which every replica holds in memory. Redis lets a script run for ever, and does not end one that has written.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"acl|getuser", "acl|list", "acl|load", "acl|save", "acl|setuser"},
@@ -355,25 +328,21 @@ var Table = []Difference{
 		Commands: []string{"fcall", "fcall_ro"},
 		What:     "Each call finds the variables of its library as they were when the library was loaded.",
 		Why:      "The calls of a function run side by side, and on different nodes.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"function|load", "function|restore", "function|delete", "function|flush"},
 		What:     "In a transaction, they are executed after the commands on data, among them `FCALL`. All libraries together may take 1 MiB, and each 100,000 steps of Lua to register its functions. Names of functions that differ only in case are the same.",
 		Why:      "The cluster keeps the libraries apart from the keys, the same on all nodes. Redis takes such names within a library, and calls one of the functions.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
 		Commands: []string{"function|kill", "script|kill"},
 		What:     "Both end scripts and functions, on all nodes.",
 		Why:      "Several of them may run at once.",
-		Is:       func(Case) bool { return false }, // the program does not send it
 	},
 	{
-		Commands: []string{"pfcount"},
+		Commands: []string{"pfcount"}, // the comparison runs PFCOUNT on copies of keys
 		What:     "The estimate is not stored in the value. In Redis `GET` shows it afterwards, in the bytes 9 to 16, and `EXEC` fails for clients that watch the key.",
 		Why:      "A read changes nothing, and needs no entry in the log. An estimate that a Redis has stored is used.",
-		Is:       func(Case) bool { return false }, // the program counts copies
 	},
 	{
 		Commands: []string{"eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"},
@@ -387,19 +356,16 @@ var Table = []Difference{
 		Commands: []string{"pfadd"},
 		What:     "If the registers of the value are damaged, no element is added.",
 		Why:      "A command that fails changes nothing. Redis keeps the elements before the one that met the damage.",
-		Is:       func(Case) bool { return false }, // the program has no damaged values
 	},
 	{
 		Commands: []string{"xread", "xreadgroup"},
 		What:     "A client that waits goes on waiting when an entry is removed by the command or transaction that has added it. XGROUP SETID can bring a waiting client older entries.",
 		Why:      "The client gets what the stream has for it after each change. Redis replies an empty list, and looks only after new entries.",
-		Is:       func(Case) bool { return false },
 	},
 	{
 		Commands: []string{"exec"},
 		What:     "A transaction also fails if only the consumer groups or the last id of a watched stream have changed.",
 		Why:      "A key has one version, by which mirrors find all that has changed. Redis does not count XREADGROUP, XACK, XCLAIM, XAUTOCLAIM, XGROUP and XSETID.",
-		Is:       func(Case) bool { return false },
 	},
 }
 
@@ -456,13 +422,5 @@ func numbers(v resp.Value) resp.Value {
 }
 
 func equal(a, b resp.Value) bool {
-	if a.Kind != b.Kind || a.Int != b.Int || a.Str != b.Str || len(a.Elems) != len(b.Elems) {
-		return false
-	}
-	for i := range a.Elems {
-		if !equal(a.Elems[i], b.Elems[i]) {
-			return false
-		}
-	}
-	return true
+	return a.Kind == b.Kind && a.Int == b.Int && a.Str == b.Str && slices.EqualFunc(a.Elems, b.Elems, equal)
 }

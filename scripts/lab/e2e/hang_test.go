@@ -80,7 +80,7 @@ func TestNodeThatHangs(t *testing.T) {
 // processAt opens a process that is connected to a node and knows the others.
 func processAt(t *testing.T, c *proctest.Cluster, first *proctest.Node) (*client.Process, client.Admin) {
 	t.Helper()
-	cl, err := client.New(client.Config{Regions: map[string][]string{"here": {first.RESP}, "there": addrs(c.Others(first))}, Region: "here"})
+	cl, err := client.New(client.Config{Regions: map[string][]string{"here": {first.RESP}, "there": proctest.Addrs(c.Others(first))}, Region: "here"})
 	must(t, err)
 	t.Cleanup(func() { cl.Close() })
 	p, err := cl.OpenProcess(t.Context(), client.ProcessOptions{})

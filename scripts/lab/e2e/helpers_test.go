@@ -2,8 +2,9 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"os"
-	"slices"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -93,15 +94,6 @@ func do(t testing.TB, c *proctest.Conn, args ...string) resp.Value {
 	return v
 }
 
-// addrs returns the nodes' addresses for clients.
-func addrs(nodes []*proctest.Node) []string {
-	list := make([]string, len(nodes))
-	for i, n := range nodes {
-		list[i] = n.RESP
-	}
-	return list
-}
-
 // settled waits until all replicas are equal.
 func settled(t testing.TB, c *proctest.Cluster) {
 	t.Helper()
@@ -124,12 +116,85 @@ func number(t testing.TB, name string, fallback int) int {
 	return n
 }
 
-// spread describes a distribution of times.
-type spread []time.Duration
-
-func (s spread) log(t *testing.T, what string) {
+// startLoad starts the standard load on nodes. Each load of a cluster needs a different name.
+func startLoad(t *testing.T, name string, nodes []*proctest.Node) *proctest.Load {
 	t.Helper()
-	slices.Sort(s)
-	at := func(share float64) time.Duration { return s[int(share*float64(len(s)-1)+0.5)].Round(time.Millisecond) }
-	t.Logf("%s: n=%d min=%v median=%v p90=%v max=%v", what, len(s), at(0), at(0.5), at(0.9), at(1))
+	load, err := proctest.StartLoad(proctest.LoadOptions{Name: name, Addrs: proctest.Addrs(nodes), Clients: clients, Shared: shared})
+	must(t, err)
+	return load
+}
+func until(t *testing.T, what string, cond func() error) {
+	t.Helper()
+	if err := proctest.Until(within(t, patience), cond); err != nil {
+		t.Fatalf("waited for %s: %v", what, err)
+	}
+}
+
+// stop stops a node as a supervisor does.
+func stop(t *testing.T, node *proctest.Node) {
+	t.Helper()
+	if code, _, err := node.Terminate(within(t, patience)); err != nil || code != 0 {
+		t.Fatalf("node %s ends with %d: %v", node.ID, code, err)
+	}
+}
+
+// keep copies the node's data directory, and returns a function that restores the copy.
+func keep(t *testing.T, node *proctest.Node) (restore func()) {
+	t.Helper()
+	copied := filepath.Join(t.TempDir(), "data")
+	must(t, os.CopyFS(copied, os.DirFS(node.DataDir)))
+	return func() {
+		t.Helper()
+		must(t, os.RemoveAll(node.DataDir))
+		must(t, os.CopyFS(node.DataDir, os.DirFS(copied)))
+	}
+}
+
+// refuses starts a node that must end by itself with an exit code above 0, and returns its
+// messages.
+func refuses(t *testing.T, node *proctest.Node) string {
+	t.Helper()
+	before := len(node.Log())
+	must(t, node.Start())
+	code, err := node.Exit(within(t, patience))
+	if err != nil {
+		t.Fatalf("%v\n%s", err, node.Log()[before:])
+	}
+	says := node.Log()[before:]
+	if code <= 0 || strings.Contains(says, "goroutine ") {
+		t.Errorf("exit code %d:\n%s", code, says)
+	}
+	return says
+}
+
+// serves checks that each node accepts writes.
+func serves(t *testing.T, nodes []*proctest.Node) {
+	t.Helper()
+	for _, n := range nodes {
+		conn := dial(t, n.RESP)
+		for i := range 16 {
+			do(t, conn, "INCR", fmt.Sprintf("served:%d", i))
+		}
+		conn.Close()
+	}
+}
+
+// program is the path of phonond, built once for all tests.
+var program string
+
+// TestMain builds phonond. PHONOND_BUILDFLAGS, such as -race, are given to go build.
+func TestMain(m *testing.M) { os.Exit(run(m)) }
+
+func run(m *testing.M) int {
+	dir, err := os.MkdirTemp("", "phonond-proctest-")
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	defer os.RemoveAll(dir)
+	if program, err = proctest.Build(context.Background(), dir, strings.Fields(os.Getenv("PHONOND_BUILDFLAGS"))...); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return m.Run()
 }

@@ -77,13 +77,6 @@ func TestProbesAndMetrics(t *testing.T) {
 	}
 }
 
-func until(t *testing.T, what string, cond func() error) {
-	t.Helper()
-	if err := proctest.Until(within(t, patience), cond); err != nil {
-		t.Fatalf("waited for %s: %v", what, err)
-	}
-}
-
 func get(t *testing.T, n *proctest.Node, path string) (code int, body string) {
 	t.Helper()
 	return visit(t, n, "GET "+path, "")

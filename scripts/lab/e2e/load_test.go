@@ -15,7 +15,7 @@ func TestLoadNoticesMiscounts(t *testing.T) {
 	conn := dial(t, node.RESP)
 	run := func(name string) *proctest.Load {
 		t.Helper()
-		load, err := proctest.StartLoad(proctest.LoadOptions{Name: name, Addrs: addrs(c.Nodes()), Clients: 2, Shared: 1})
+		load, err := proctest.StartLoad(proctest.LoadOptions{Name: name, Addrs: proctest.Addrs(c.Nodes()), Clients: 2, Shared: 1})
 		must(t, err)
 		must(t, load.Progress(within(t, patience), steady))
 		return load

@@ -32,14 +32,12 @@ func newMirrorRig(t *testing.T) *mirrorRig {
 // until waits for a condition. If it never holds, the test fails and shows the last value.
 func (r *mirrorRig) until(what string, ok func() (now any, done bool)) {
 	r.Helper()
-	err := proctest.Until(within(r, patience), func() error {
-		now, done := ok()
-		if done {
-			return nil
+	until(r.T, what, func() error {
+		if now, done := ok(); !done {
+			return fmt.Errorf("last value: %+v", now)
 		}
-		return fmt.Errorf("waited in vain for %s, the last value is %+v", what, now)
+		return nil
 	})
-	must(r, err)
 }
 
 // write writes a key, and waits until the mirror has it.
@@ -183,8 +181,7 @@ func TestMirrorThatHangsDelaysNoStop(t *testing.T) {
 			t.Errorf("%s ended after %v with code %d: %v", name, took, code, err)
 		}
 		if name == "us-east-1-1" {
-			must(t, node.Start())
-			must(t, node.Ready(within(t, patience)))
+			must(t, node.StartAndWait(within(t, patience)))
 		}
 	}
 }

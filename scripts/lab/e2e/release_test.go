@@ -21,9 +21,7 @@ func TestDataOfTheRelease(t *testing.T) {
 	released, err := filepath.Abs("testdata/64484a1")
 	must(t, err)
 	dir := t.TempDir()
-	if out, err := exec.Command("tar", "-xzf", released+".tar.gz", "-C", dir).CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v\n%s", err, out)
-	}
+	must(t, proctest.Run(exec.Command("tar", "-xzf", released+".tar.gz", "-C", dir)))
 	c := startCluster(t, proctest.GoldenCluster(program, dir))
 	text, err := os.ReadFile(released + ".txt")
 	must(t, err)

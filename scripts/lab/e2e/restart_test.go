@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,10 +28,7 @@ func TestEveryNodeKilledAtOnce(t *testing.T) {
 			{"with a new address for one of them", all, all[:1]},
 			{"with a new address for one while the others run", all[len(all)-1:], all[len(all)-1:]},
 		} {
-			load, err := proctest.StartLoad(proctest.LoadOptions{
-				Name: fmt.Sprintf("all%d %s", round, restart.name), Addrs: addrs(all), Clients: clients, Shared: shared,
-			})
-			must(t, err)
+			load := startLoad(t, fmt.Sprintf("all%d %s", round, restart.name), all)
 			loads = append(loads, load)
 			must(t, load.Progress(within(t, patience), steady))
 			must(t, c.Kill(restart.kill...))
@@ -52,4 +50,17 @@ func TestEveryNodeKilledAtOnce(t *testing.T) {
 			t.Logf("round %d, %s: ready after %v, %d increments kept", round, restart.name, ready.Round(time.Millisecond), load.Acked())
 		}
 	}
+}
+
+// TestNodeFarBehindCatchesUp kills a node, writes values of 1 to 16 MiB, and starts the node again.
+func TestNodeFarBehindCatchesUp(t *testing.T) {
+	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
+	away := c.Nodes()[2]
+	must(t, c.Kill(away))
+	client, value := dial(t, c.Nodes()[0].RESP), strings.Repeat("v", 16<<20)
+	for size := 1 << 20; size <= len(value); size += 1 << 20 {
+		do(t, client, "SET", "k", value[:size])
+	}
+	must(t, c.Start(within(t, patience)))
+	settled(t, c)
 }

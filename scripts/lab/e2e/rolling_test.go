@@ -42,10 +42,9 @@ func TestReplacementByReadiness(t *testing.T) {
 		must(t, err)
 	}
 	for round, n := range c.Nodes() {
-		load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprint("round-", round), Addrs: addrs(c.Others(n)), Clients: clients, Shared: shared})
-		must(t, err)
+		load := startLoad(t, fmt.Sprint("round-", round), c.Others(n))
 		began := time.Now()
-		_, _, err = n.Terminate(within(t, patience))
+		_, _, err := n.Terminate(within(t, patience))
 		must(t, err)
 		must(t, os.RemoveAll(n.DataDir))
 		must(t, n.Start())
@@ -69,14 +68,13 @@ func TestReplacementByReadiness(t *testing.T) {
 func TestRestartsByStatus(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
-	cl, err := client.New(client.Config{Addrs: addrs(c.Nodes())})
+	cl, err := client.New(client.Config{Addrs: proctest.Addrs(c.Nodes())})
 	must(t, err)
 	defer cl.Close()
 	for round := range 2 {
 		for i, n := range c.Nodes() {
 			next := c.Nodes()[(i+1)%len(c.Nodes())]
-			load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprint(n.ID, round), Addrs: []string{next.RESP}, Clients: clients, Shared: shared})
-			must(t, err)
+			load := startLoad(t, fmt.Sprint(n.ID, round), []*proctest.Node{next})
 			began := time.Now()
 			until(t, n.ID+" to be dispensable", func() error {
 				s, err := cl.Admin().Status(t.Context())

@@ -10,12 +10,9 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -57,21 +54,17 @@ func Run(ctx context.Context, args []string) error {
 type run struct {
 	options
 	from      *proctest.Cluster
-	first     []*proctest.Node // to which the clients connect
+	first     []string // to which the clients connect
 	redis     *proctest.Redis
 	phononctl string
 	file      string
 }
 
 func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err error) {
-	dir, err := os.MkdirTemp("", "phonond-backups-")
-	if err != nil {
+	dir := from.Dir()
+	r := run{options: o, from: from, first: proctest.Addrs(from.Nodes()), file: filepath.Join(dir, "backup")}
+	if r.phononctl, err = proctest.BuildPhononctl(ctx, dir); err != nil {
 		return err
-	}
-	defer os.RemoveAll(dir)
-	r := run{options: o, from: from, first: slices.Clone(from.Nodes()), phononctl: filepath.Join(dir, "phononctl"), file: filepath.Join(dir, "backup")}
-	if out, err := exec.CommandContext(ctx, "go", "build", "-o", r.phononctl, proctest.Package("cmd/phononctl")).CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
 	}
 	if r.redis, err = proctest.StartRedis(ctx, dir); err != nil {
 		return err
@@ -98,7 +91,7 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 		fmt.Printf("BGSAVE %v; backup %v, phononctl took %d MiB, the nodes at most %d MiB more than before\n",
 			took.Round(time.Millisecond), u.took.Round(time.Millisecond), u.phononctl>>20, u.nodes>>20)
 	}
-	save, backup := median(saves), median(backups)
+	save, backup := proctest.Quantile(saves, 0.5), proctest.Quantile(backups, 0.5)
 	fmt.Printf("median: BGSAVE %v, backup %v: %.2f times as long\n\n", save.Round(time.Millisecond), backup.Round(time.Millisecond), backup.Seconds()/save.Seconds())
 	if err := r.beside(ctx); err != nil {
 		return err
@@ -109,11 +102,6 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 	return r.restore(ctx, to)
 }
 
-func median(list []time.Duration) time.Duration {
-	list = slices.Sorted(slices.Values(list))
-	return list[len(list)/2]
-}
-
 // load stores the keys, a thousand at a time.
 func (r *run) load(addr string) error {
 	c, err := proctest.Dial(addr)
@@ -122,16 +110,7 @@ func (r *run) load(addr string) error {
 	}
 	defer c.Close()
 	value := strings.Repeat("v", r.value)
-	for i := 0; i < r.keys; {
-		var batch [][]string
-		for ; i < r.keys && len(batch) < 1000; i++ {
-			batch = append(batch, []string{"SET", fmt.Sprintf("key:%012d", i), value})
-		}
-		if _, err := c.Pipe(batch); err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.Bulk(r.keys, func(i int) []string { return []string{"SET", fmt.Sprintf("key:%012d", i), value} })
 }
 
 // bgsave returns how long the redis-server takes to save its keys.
@@ -217,56 +196,18 @@ func (r *run) beside(ctx context.Context) error {
 		busy, pause = append(busy, rate), max(pause, longest)
 		fmt.Printf("beside backups %.0f writes/s, longest pause %v\n", rate, longest.Round(time.Millisecond))
 	}
-	slices.Sort(alone)
-	slices.Sort(busy)
-	fmt.Printf("median: %.2f of the writes, longest pause %v\n\n", busy[len(busy)/2]/alone[len(alone)/2], pause.Round(time.Millisecond))
+	fmt.Printf("median: %.2f of the writes, longest pause %v\n\n", proctest.Quantile(busy, 0.5)/proctest.Quantile(alone, 0.5), pause.Round(time.Millisecond))
 	return nil
 }
 
 // write has the clients write until f returns. It returns the writes per second, and the longest time
 // that a client waited for a reply.
 func (r *run) write(f func() error) (rate float64, longest time.Duration, err error) {
-	var (
-		wg    sync.WaitGroup
-		mu    sync.Mutex
-		total int
-		errs  error
-	)
-	stop := make(chan struct{})
-	began := time.Now()
-	for i := range r.clients {
-		wg.Go(func() {
-			n, most, err := r.writer(i, stop)
-			mu.Lock()
-			defer mu.Unlock()
-			total, longest, errs = total+n, max(longest, most), errors.Join(errs, err)
-		})
-	}
-	err = f()
-	close(stop)
-	wg.Wait()
-	return float64(total) / time.Since(began).Seconds(), longest, errors.Join(err, errs)
-}
-
-func (r *run) writer(i int, stop <-chan struct{}) (n int, longest time.Duration, err error) {
-	c, err := proctest.Dial(r.first[i%len(r.first)].RESP)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer c.Close()
-	value := strings.Repeat("w", r.value)
-	for ; ; n++ {
-		select {
-		case <-stop:
-			return n, longest, nil
-		default:
-		}
-		began := time.Now()
-		if _, err := c.Must("SET", fmt.Sprintf("key:%012d", (i*7919+n*104729)%r.keys), value); err != nil {
-			return n, longest, err
-		}
-		longest = max(longest, time.Since(began))
-	}
+	began, value := time.Now(), strings.Repeat("w", r.value)
+	took, err := proctest.MeasureDuring(r.first, r.clients, func(client, i int) []string {
+		return []string{"SET", fmt.Sprintf("key:%012d", (client*7919+i*104729)%r.keys), value}
+	}, f)
+	return float64(len(took)) / time.Since(began).Seconds(), proctest.Quantile(took, 1), err
 }
 
 // newcomer is the node that joins.
@@ -285,11 +226,8 @@ func (r *run) joining(ctx context.Context) error {
 	var took time.Duration
 	busy, longest, err := r.write(func() error {
 		began := time.Now()
-		if err := n.Start(); err != nil {
-			return err
-		}
 		defer func() { took = time.Since(began) }()
-		return n.Ready(ctx)
+		return n.StartAndWait(ctx)
 	})
 	if err != nil {
 		return err
@@ -304,8 +242,8 @@ func (r *run) restore(ctx context.Context, to *proctest.Cluster) error {
 	}
 	began := time.Now()
 	addr := to.Nodes()[0].RESP
-	if out, err := exec.CommandContext(ctx, r.phononctl, "--addr", addr, "restore", r.file).CombinedOutput(); err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
+	if err := proctest.Run(exec.CommandContext(ctx, r.phononctl, "--addr", addr, "restore", r.file)); err != nil {
+		return err
 	}
 	took := time.Since(began)
 	size, err := proctest.Ask(addr, "DBSIZE")

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // locker is one client of a contender, with one lock.
@@ -67,7 +69,8 @@ func contend(ctx context.Context, open opener, pids []int, clients int, d time.D
 	if err != nil {
 		return result{}, err
 	}
-	err = sideBySide(all, func(i int, l locker) error {
+	err = proctest.Parallel(clients, func(i int) error {
+		l := all[i]
 		for time.Since(m.began) < d {
 			if err := l.lock(ctx); err != nil {
 				return err
@@ -107,7 +110,8 @@ func uncontended(ctx context.Context, open opener, pids []int, clients int, d ti
 	if err != nil {
 		return result{}, err
 	}
-	err = sideBySide(all, func(_ int, l locker) error {
+	err = proctest.Parallel(clients, func(i int) error {
+		l := all[i]
 		var mine []time.Duration
 		for time.Since(m.began) < d {
 			began := time.Now()
@@ -128,24 +132,9 @@ func uncontended(ctx context.Context, open opener, pids []int, clients int, d ti
 	return r, errors.Join(err, err2)
 }
 
-func sideBySide(all []locker, work func(i int, l locker) error) error {
-	errs := make([]error, len(all))
-	var wg sync.WaitGroup
-	for i, l := range all {
-		wg.Go(func() { errs[i] = work(i, l) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
-}
-
 // summary has the percentiles of times.
-func summary(times []time.Duration) (r result) {
-	if len(times) == 0 {
-		return r
-	}
-	slices.Sort(times)
-	r.p50, r.p99 = times[len(times)/2], times[len(times)*99/100]
-	return r
+func summary(times []time.Duration) result {
+	return result{p50: proctest.Quantile(times, 0.5), p99: proctest.Quantile(times, 0.99)}
 }
 
 // median returns the median of each figure.
@@ -155,8 +144,7 @@ func median(rs []result) result {
 		for _, r := range rs {
 			list = append(list, f(r))
 		}
-		slices.Sort(list)
-		return list[len(list)/2]
+		return proctest.Quantile(list, 0.5)
 	}
 	return result{
 		perSecond:  of(func(r result) float64 { return r.perSecond }),

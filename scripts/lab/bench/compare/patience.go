@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -110,19 +109,18 @@ func (s *servers) compareMemory(ctx context.Context, _ options) error {
 
 // needs has a server execute many commands, and returns by how many bytes each has increased the memory in use.
 func needs(ctx context.Context, addr string, number int, command func(i int) []string) (float64, error) {
-	before, err := used(addr)
+	before, err := proctest.LiveMemory(addr)
 	if err != nil {
 		return 0, err
 	}
 	const connections = 50 // sessions are opened one after the other on each connection
-	errs := make([]error, connections)
-	var wg sync.WaitGroup
-	for i := range connections {
-		wg.Go(func() { errs[i] = pipeline(ctx, addr, command, i*number/connections, (i+1)*number/connections) })
+	if err := proctest.Parallel(connections, func(i int) error {
+		return pipeline(ctx, addr, command, i*number/connections, (i+1)*number/connections)
+	}); err != nil {
+		return 0, err
 	}
-	wg.Wait()
-	after, err := used(addr)
-	return (after - before) / float64(number), errors.Join(append(errs, err)...)
+	after, err := proctest.LiveMemory(addr)
+	return (after - before) / float64(number), err
 }
 
 // pipeline sends commands to a server, a hundred at a time: a busy cluster answers those of all connections before they time out.
@@ -156,15 +154,6 @@ func pipe(c *proctest.Conn, commands [][]string) error {
 		}
 	}
 	return nil
-}
-
-// used returns how many bytes a server uses, without garbage.
-func used(addr string) (float64, error) {
-	if v, err := proctest.Ask(addr, "MEMORY", "PURGE"); err != nil || v.IsError() {
-		return 0, fmt.Errorf("MEMORY PURGE: %q, %w", v.Str, err)
-	}
-	v, err := proctest.Ask(addr, "INFO", "memory")
-	return number(v.Str, "\nused_memory:"), err
 }
 
 // number returns the number behind the first place of a text, 0 if there is none.
@@ -206,8 +195,7 @@ func (s *servers) compareKills(ctx context.Context, o options) error {
 			}
 			pauses = append(pauses, pause)
 		}
-		slices.Sort(pauses)
-		fmt.Printf("| %s | %s | %s |\n", t.name, millis(pauses[len(pauses)/2]), millis(pauses[len(pauses)-1]))
+		fmt.Printf("| %s | %s | %s |\n", t.name, millis(proctest.Quantile(pauses, 0.5)), millis(proctest.Quantile(pauses, 1)))
 	}
 	fmt.Println()
 	return nil
@@ -220,7 +208,7 @@ func (t *trio) kill(ctx context.Context, round int) (time.Duration, error) {
 		return 0, err
 	}
 	rest := t.cluster.Others(victim)
-	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprint("kill", round), Addrs: []string{rest[0].RESP, rest[1].RESP}, Clients: crowd, Shared: 1})
+	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprint("kill", round), Addrs: proctest.Addrs(rest), Clients: crowd, Shared: 1})
 	if err != nil {
 		return 0, err
 	}
@@ -236,10 +224,7 @@ func (t *trio) kill(ctx context.Context, round int) (time.Duration, error) {
 	if err = errors.Join(err, load.Stop()); err != nil {
 		return 0, err
 	}
-	if err := victim.Start(); err != nil {
-		return 0, err
-	}
-	if err := victim.Ready(ctx); err != nil {
+	if err := victim.StartAndWait(ctx); err != nil {
 		return 0, err
 	}
 	t.leader, err = rest[0].Leader(ctx, region, nil)
@@ -282,10 +267,7 @@ func (t *trio) snapshots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	select {
-	case <-time.After(snapshotTook): // the last snapshot is counted when it is complete
-	case <-ctx.Done():
-	}
+	proctest.Sleep(ctx, snapshotTook) // a snapshot is only counted once it is complete
 	stop()
 	moments := <-found
 	var quiet, busy []time.Duration
@@ -300,8 +282,8 @@ func (t *trio) snapshots(ctx context.Context) error {
 		name  string
 		times []time.Duration
 	}{{"without a snapshot", quiet}, {fmt.Sprintf("beside one of %d snapshots", len(moments)), busy}} {
-		r := summary(row.times) // sorts them
-		fmt.Printf("| %s, %s | %s | %s | %s |\n", t.name, row.name, millis(r.p50), millis(r.p99), millis(append([]time.Duration{0}, row.times...)[len(row.times)]))
+		r := summary(row.times)
+		fmt.Printf("| %s, %s | %s | %s | %s |\n", t.name, row.name, millis(r.p50), millis(r.p99), millis(proctest.Quantile(row.times, 1)))
 	}
 	return nil
 }
@@ -326,10 +308,7 @@ func (t *trio) watchSnapshots(ctx context.Context) (found []moment) {
 			}
 			seen[n.ID] = count
 		}
-		select {
-		case <-time.After(look):
-		case <-ctx.Done():
-		}
+		proctest.Sleep(ctx, look)
 	}
 	return found
 }

@@ -71,8 +71,8 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 			return s, fmt.Errorf("%s: %w", addr, err)
 		}
 		if slices.Contains(o.works, streamGroup) {
-			if v, err := proctest.Ask(addr, "XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"); err != nil || v.IsError() {
-				return s, fmt.Errorf("%s: XGROUP CREATE: %q, %w", addr, v.Str, err)
+			if _, err := proctest.Ask(addr, "XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"); err != nil {
+				return s, fmt.Errorf("%s: %w", addr, err)
 			}
 		}
 	}
@@ -87,29 +87,19 @@ func startTrio(ctx context.Context, name, program, config, dir, profiles string)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	c, err := proctest.New(proctest.Options{Program: program, Dir: dir, Regions: []proctest.Region{{Name: region, Nodes: 3}}, Config: config + "\n"})
-	if err != nil {
+	o := proctest.Options{Program: program, Dir: dir, Regions: []proctest.Region{{Name: region, Nodes: 3}}, Config: config + "\n"}
+	if profiles != "" {
+		o.Host = func(node, _ string) (proctest.Host, error) {
+			return proctest.Host{Flags: []string{"--cpuprofile", filepath.Join(profiles, filepath.Base(dir)+"-"+node+".pprof")}}, nil
+		}
+	}
+	t := &trio{name: name}
+	if t.cluster, err = proctest.Start(ctx, o); err != nil {
 		return nil, err
 	}
-	t := &trio{name: name, cluster: c}
-	defer func() {
-		if err != nil {
-			c.Close()
-		}
-	}()
-	for _, n := range c.Nodes() {
-		var flags []string
-		if profiles != "" {
-			flags = []string{"--cpuprofile", filepath.Join(profiles, filepath.Base(dir)+"-"+n.ID+".pprof")}
-		}
-		if err := n.Start(flags...); err != nil {
-			return nil, err
-		}
+	if t.leader, err = t.cluster.Nodes()[0].Leader(ctx, region, nil); err != nil {
+		t.cluster.Close()
 	}
-	if err := c.Start(ctx); err != nil { // this waits until the nodes are ready
-		return nil, fmt.Errorf("%w\n%s", err, c.Logs())
-	}
-	t.leader, err = c.Nodes()[0].Leader(ctx, region, nil)
 	return t, err
 }
 

@@ -13,8 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -106,7 +104,7 @@ func (o options) load(ctx context.Context, addr string) error {
 		return err
 	}
 	defer w.Close()
-	if err := w.inBatches(o.keys, func(i int) []string { return []string{"SET", "key:" + strconv.Itoa(i), "value"} }); err != nil {
+	if err := w.Bulk(o.keys, func(i int) []string { return []string{"SET", "key:" + strconv.Itoa(i), "value"} }); err != nil {
 		return err
 	}
 	for _, fill := range [][]string{{"SADD", "{big}set"}, {"SADD", "{big}other"}, {"HSET", "{big}hash"}, {"RPUSH", "{big}list"}} {
@@ -132,43 +130,18 @@ func (o options) measure(ctx context.Context, addr string, w work) (found waits,
 			return found, err
 		}
 	}
-	var over atomic.Bool
-	var clients sync.WaitGroup
-	all, errs := make([][]time.Duration, o.clients), make([]error, o.clients+1)
-	for i := range all {
-		clients.Go(func() { all[i], errs[i] = ask(addr, i, &over) })
-	}
-	began := time.Now()
-	errs[o.clients] = w.do(worker)
-	worked := time.Since(began)
-	time.Sleep(o.least - worked)
-	over.Store(true)
-	clients.Wait()
-	if err := errors.Join(errs...); err != nil {
-		return found, err
-	}
-	took := slices.Sorted(slices.Values(slices.Concat(all...)))
-	return waits{took[len(took)*99/100], took[len(took)-1], worked}, nil
-}
-
-// ask writes and reads a key in turn until the work is over, and returns how long each reply took.
-func ask(addr string, client int, over *atomic.Bool) (took []time.Duration, err error) {
-	c, err := proctest.Dial(addr)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	key := "client:" + strconv.Itoa(client)
-	for i := 0; !over.Load() || i == 0; i++ {
-		for _, args := range [][]string{{"SET", key, strconv.Itoa(i)}, {"GET", key}} {
-			began := time.Now()
-			if _, err := c.Must(args...); err != nil {
-				return nil, err
-			}
-			took = append(took, time.Since(began))
-		}
-	}
-	return took, nil
+	var worked time.Duration
+	took, err := proctest.MeasureDuring([]string{addr}, o.clients, func(client, i int) []string {
+		key := "client:" + strconv.Itoa(client)
+		return [][]string{{"SET", key, strconv.Itoa(i / 2)}, {"GET", key}}[i%2]
+	}, func() error {
+		began := time.Now()
+		err := w.do(worker)
+		worked = time.Since(began)
+		time.Sleep(o.least - worked)
+		return err
+	})
+	return waits{proctest.Quantile(took, 0.99), proctest.Quantile(took, 1), worked}, err
 }
 
 // worker is the client that does the large work.
@@ -202,29 +175,9 @@ func failure(v resp.Value, err error) error {
 // batch is how many commands or elements are sent together.
 const batch = 1000
 
-// inBatches sends a number of commands.
-func (w *worker) inBatches(n int, command func(i int) []string) error {
-	for i := 0; i < n; {
-		var commands [][]string
-		for ; i < n && len(commands) < batch; i++ {
-			commands = append(commands, command(i))
-		}
-		replies, err := w.Pipe(commands)
-		if err != nil {
-			return err
-		}
-		for _, v := range replies {
-			if v.IsError() {
-				return errors.New(v.Str)
-			}
-		}
-	}
-	return nil
-}
-
 // fill adds elements to a value with a command such as SADD KEY.
 func (w *worker) fill(command ...string) error {
-	return w.inBatches(w.o.members/batch, func(i int) []string {
+	return w.Bulk(w.o.members/batch, func(i int) []string {
 		args := slices.Clone(command)
 		for n := range batch {
 			args = append(args, "element:"+strconv.Itoa(i*batch+n))

@@ -42,12 +42,12 @@ func sessionEnd(how ending, sessions, n int) work {
 			ids = append(ids, id.Str)
 		}
 		for from := 0; from < sessions*n && err == nil; from += batch {
-			err = owner.inBatches(min(batch, sessions*n-from), func(i int) []string {
+			err = owner.Bulk(min(batch, sessions*n-from), func(i int) []string {
 				session := (from + i) / n
 				return []string{"REF.ACQUIRE", resource(session, (from+i)%n), "owner", "SESSION", ids[session]}
 			})
 			if err == nil && how == byExpiry {
-				err = owner.inBatches(sessions, func(i int) []string { return []string{"SESSION.KEEPALIVE", ids[i]} })
+				err = owner.Bulk(sessions, func(i int) []string { return []string{"SESSION.KEEPALIVE", ids[i]} })
 			}
 		}
 		return err

@@ -86,7 +86,7 @@ func transaction(w *worker) error {
 	if err := w.run("MULTI"); err != nil {
 		return err
 	}
-	if err := w.inBatches(manyCalls, func(i int) []string { return []string{"SET", "{big}call:" + strconv.Itoa(i), "x"} }); err != nil {
+	if err := w.Bulk(manyCalls, func(i int) []string { return []string{"SET", "{big}call:" + strconv.Itoa(i), "x"} }); err != nil {
 		return err
 	}
 	return w.run("EXEC")

@@ -16,16 +16,3 @@ func TestRun(t *testing.T) {
 		t.Error("keys that cannot all differ were accepted")
 	}
 }
-
-func TestLatencies(t *testing.T) {
-	var l latencies
-	if got := l.String(); got != "none" {
-		t.Errorf("no latencies print as %q", got)
-	}
-	for i := range 1001 {
-		l = append(l, time.Duration(i)*time.Millisecond)
-	}
-	if got, want := l.String(), "p50 500ms  p99 990ms  p99.9 999ms  max 1s"; got != want {
-		t.Errorf("they print as %q, not %q", got, want)
-	}
-}

@@ -3,7 +3,6 @@ package snapshot
 import (
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
 )
 
 // The keys are written in waves of requests, each with several commands.
@@ -99,23 +99,12 @@ func (w *writer) load(o options) error {
 	return nil
 }
 
-// latencies are the latencies of single writes, sorted.
-type latencies []time.Duration
-
-func (l latencies) String() string {
-	if len(l) == 0 {
-		return "none"
-	}
-	at := func(q float64) time.Duration { return l[int(q*float64(len(l)-1))].Round(time.Microsecond) }
-	return fmt.Sprintf("p50 %v  p99 %v  p99.9 %v  max %v", at(0.5), at(0.99), at(0.999), at(1))
-}
-
 // write sets random keys at a constant rate until over is closed. The latency of each write is
 // measured from the time at which it was due, so that writes delayed by a stall count fully.
-func (w *writer) write(o options, over <-chan time.Time) (latencies, error) {
+func (w *writer) write(o options, over <-chan time.Time) (proctest.Latencies, error) {
 	gap := time.Second / time.Duration(o.rate)
 	out := make(chan result, 1<<16)
-	var all latencies
+	var all proctest.Latencies
 	var failed error
 	var wg sync.WaitGroup
 	done := make(chan struct{})
@@ -151,7 +140,6 @@ func (w *writer) write(o options, over <-chan time.Time) (latencies, error) {
 	time.Sleep(10 * time.Millisecond)
 	close(done)
 	wg.Wait()
-	slices.Sort(all)
 	if failed == nil {
 		failed = last.err
 	}

@@ -28,10 +28,7 @@ func redisBenchmark(ctx context.Context, r *report) error {
 }
 
 func (r *report) benchmark(ctx context.Context, args []string) error {
-	cmd, err := r.tool(ctx, "redis-benchmark", append(args, "-q")...)
-	if err != nil {
-		return err
-	}
+	cmd := r.tool(ctx, "redis-benchmark", append(args, "-q")...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, out)

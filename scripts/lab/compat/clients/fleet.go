@@ -18,6 +18,8 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // fleetTime is the default of -fleet.
@@ -33,9 +35,8 @@ const (
 // judge checks that only one client has the lock. Each client reports when it gets the lock and
 // before it releases it.
 type judge struct {
+	proctest.MutexChecker
 	mu     sync.Mutex
-	inside string
-	token  int64
 	grants map[string]int
 	faults []error
 }
@@ -43,20 +44,10 @@ type judge struct {
 func (j *judge) enter(kind string, token int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.inside != "" {
-		j.faults = append(j.faults, fmt.Errorf("%s has the lock while %s has it", kind, j.inside))
+	if err := j.Enter(token); err != nil {
+		j.faults = append(j.faults, fmt.Errorf("%s: %w", kind, err))
 	}
-	if token <= j.token {
-		j.faults = append(j.faults, fmt.Errorf("%s has token %d, the one before was %d", kind, token, j.token))
-	}
-	j.inside, j.token = kind, token
 	j.grants[kind]++
-}
-
-func (j *judge) leave() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.inside = ""
 }
 
 // fleet runs clients of all kinds that compete for one lock through all nodes: redis-py, redsync,
@@ -75,7 +66,7 @@ func mixedFleet(ctx context.Context, r *report) error {
 		name string
 		run  func(ctx context.Context, rdb *redis.Client, node string) error
 	}{{"redis-py", f.redisPy}, {"redsync", f.redSync}, {"SET NX", f.setNX}, {"native", f.native}}
-	err := together(len(kinds)*fleetOfKind, func(i int) error {
+	err := proctest.Parallel(len(kinds)*fleetOfKind, func(i int) error {
 		kind, node := kinds[i%len(kinds)], r.nodes[i%len(r.nodes)]
 		rdb := redis.NewClient(&redis.Options{Addr: node, MaxRetries: -1, ReadTimeout: time.Minute})
 		defer rdb.Close()
@@ -117,17 +108,12 @@ func (f *fleet) hold(ctx context.Context, kind string, rdb *redis.Client, token 
 	}
 	f.enter(kind, token)
 	pauseAbout(ctx, time.Millisecond)
-	f.leave()
+	f.Leave()
 	return nil
 }
 
 // pauseAbout waits for a random time up to twice the given one.
-func pauseAbout(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(rand.N(2 * d)):
-	}
-}
+func pauseAbout(ctx context.Context, d time.Duration) { proctest.Sleep(ctx, rand.N(2*d)) }
 
 func (f *fleet) redSync(ctx context.Context, rdb *redis.Client, _ string) error {
 	m := redsync.New(goredis.NewPool(rdb)).NewMutex(fleetKey, redsync.WithExpiry(fleetTTL), redsync.WithTries(1))
@@ -223,7 +209,7 @@ func (f *fleet) listen(in io.WriteCloser, out io.Reader) error {
 			}
 			f.enter("redis-py", token)
 		case "leave":
-			f.leave()
+			f.Leave()
 		default:
 			return fmt.Errorf("redis-py says %q", lines.Text())
 		}

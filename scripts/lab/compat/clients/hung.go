@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -59,9 +57,9 @@ func nodeThatHangs(ctx context.Context, r *report) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	h := &hungNode{programs: r.programs, phononPython: r.phononPython(), phononctl: filepath.Join(dir, "phononctl")}
-	if out, err := exec.CommandContext(ctx, "go", "build", "-o", h.phononctl, proctest.Package("cmd/phononctl")).CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
+	h := &hungNode{programs: r.programs, phononPython: r.phononPython()}
+	if h.phononctl, err = proctest.BuildPhononctl(ctx, dir); err != nil {
+		return err
 	}
 	if err := h.start(ctx, r.program, dir); err != nil {
 		return err
@@ -104,7 +102,7 @@ func (h *hungNode) start(ctx context.Context, program, dir string) (err error) {
 	if h.supervisor, err = proctest.NewSupervisor(dir, "first", silence); err != nil {
 		return err
 	}
-	h.cluster, err = proctest.New(proctest.Options{
+	h.cluster, err = proctest.Start(ctx, proctest.Options{
 		Program: program, Dir: dir, Regions: []proctest.Region{{Name: first, Nodes: 3}},
 		Host: func(node, _ string) (host proctest.Host, err error) {
 			if node == first+"-1" {
@@ -114,9 +112,6 @@ func (h *hungNode) start(ctx context.Context, program, dir string) (err error) {
 		},
 	})
 	if err != nil {
-		return err
-	}
-	if err := h.cluster.Start(ctx); err != nil {
 		return err
 	}
 	h.healthy = h.cluster.Nodes()[1].RESP
@@ -183,7 +178,7 @@ func (h *hungNode) hang(ctx context.Context, who string, results []handedOver) e
 	}
 	restarted := make(chan error, 1)
 	go func() { restarted <- h.supervise(ctx) }()
-	err := together(len(lockers), func(i int) error {
+	err := proctest.Parallel(len(lockers), func(i int) error {
 		results[i] = handOver(ctx, pairs[i][0], pairs[i][1], has[i])
 		return nil
 	})

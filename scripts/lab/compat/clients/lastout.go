@@ -111,7 +111,7 @@ func (l *lastOut) round(ctx context.Context, all []worker, kill []*pythonWorker)
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	l.lasts = nil
-	if err := together(len(all), func(i int) error { return all[i].take(ctx) }); err != nil {
+	if err := proctest.Parallel(len(all), func(i int) error { return all[i].take(ctx) }); err != nil {
 		return err
 	}
 	if n, err := countReferences(l.node()); n != len(all) || err != nil {
@@ -122,7 +122,7 @@ func (l *lastOut) round(ctx context.Context, all []worker, kill []*pythonWorker)
 		p.end()
 		dead[p] = true
 	}
-	err := together(len(all), func(i int) error {
+	err := proctest.Parallel(len(all), func(i int) error {
 		if dead[all[i]] {
 			return nil
 		}

@@ -50,7 +50,7 @@ var queues = []queue{
 // jobQueues runs all job queues at the same time. Each has two workers at two nodes. One worker is
 // killed when a third of the jobs is done.
 func jobQueues(ctx context.Context, r *report) error {
-	return together(len(queues), func(i int) error {
+	return proctest.Parallel(len(queues), func(i int) error {
 		q := queues[i]
 		ctx, cancel := context.WithTimeout(ctx, queueTimeout)
 		defer cancel()

@@ -163,11 +163,7 @@ func (r *report) bigKeys(ctx context.Context) error {
 
 // stat reads three rows of the output of redis-cli --stat, which is made from INFO.
 func (r *report) stat(ctx context.Context) error {
-	cmd, err := r.tool(ctx, "redis-cli", "--stat", "-i", "0.05")
-	if err != nil {
-		return err
-	}
-	s, err := begin(cmd)
+	s, err := begin(r.tool(ctx, "redis-cli", "--stat", "-i", "0.05"))
 	if err != nil {
 		return err
 	}
@@ -198,11 +194,7 @@ func (r *report) latency(ctx context.Context) error {
 
 // monitor checks that MONITOR shows the commands of another client at the same node.
 func (r *report) monitor(ctx context.Context) error {
-	cmd, err := r.tool(ctx, "redis-cli", "MONITOR")
-	if err != nil {
-		return err
-	}
-	s, err := begin(cmd)
+	s, err := begin(r.tool(ctx, "redis-cli", "MONITOR"))
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // redSync uses redsync's own mutex over go-redis.
@@ -93,7 +95,7 @@ func (s *syncs) expired(ctx context.Context) error {
 func (s *syncs) contention(ctx context.Context) error {
 	const workers, rounds = 8, 10
 	var inside atomic.Int64
-	err := together(workers, func(worker int) error {
+	err := proctest.Parallel(workers, func(worker int) error {
 		from := s.here
 		if worker%2 == 1 {
 			from = s.there

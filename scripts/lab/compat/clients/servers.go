@@ -36,7 +36,7 @@ func startCluster(ctx context.Context, dir string, flags ...string) (*servers, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	c, err := proctest.New(proctest.Options{
+	c, err := proctest.Start(ctx, proctest.Options{
 		Program: built, Dir: dir,
 		Regions: []proctest.Region{{Name: first, Nodes: 2}, {Name: second, Nodes: 2}}, Flags: flags,
 	})
@@ -44,10 +44,6 @@ func startCluster(ctx context.Context, dir string, flags ...string) (*servers, e
 		return nil, err
 	}
 	s := &servers{program: built, stop: func() { c.Close() }, logs: func() string { return crashes(c) + c.Logs() }}
-	if err := c.Start(ctx); err != nil {
-		s.stop()
-		return nil, fmt.Errorf("%w\n%s", err, c.Logs())
-	}
 	follower, err := follower(ctx, c)
 	if err != nil {
 		s.stop()

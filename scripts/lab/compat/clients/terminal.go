@@ -3,20 +3,17 @@ package clients
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"regexp"
+	"strings"
 
 	"phonond/scripts/harness/proctest"
 )
 
 // inTerminal starts redis-cli in a pseudo-terminal and waits for its prompt.
 func (r *report) inTerminal(ctx context.Context) (s *session, err error) {
-	host, port, err := net.SplitHostPort(r.node())
-	if err != nil {
-		return nil, err
-	}
+	host, port, _ := strings.Cut(r.node(), ":")
 	// The program script creates the terminal. It sets a size, because redis-cli would ask a
 	// terminal without one.
 	cmd := exec.CommandContext(ctx, "script", "-qefc", fmt.Sprintf("stty cols 200 rows 50; exec redis-cli -h %s -p %s", host, port), "/dev/null")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -19,22 +18,16 @@ import (
 const patience = 20 * time.Second
 
 // tool is one of Redis's own programs, connected to a node.
-func (r *report) tool(ctx context.Context, name string, args ...string) (*exec.Cmd, error) {
-	host, port, err := net.SplitHostPort(r.node())
-	if err != nil {
-		return nil, err
-	}
-	return exec.CommandContext(ctx, name, append([]string{"-h", host, "-p", port}, args...)...), nil
+func (r *report) tool(ctx context.Context, name string, args ...string) *exec.Cmd {
+	host, port, _ := strings.Cut(r.node(), ":")
+	return exec.CommandContext(ctx, name, append([]string{"-h", host, "-p", port}, args...)...)
 }
 
 // cli runs redis-cli and returns its output.
 func (r *report) cli(ctx context.Context, stdin string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	cmd, err := r.tool(ctx, "redis-cli", args...)
-	if err != nil {
-		return "", err
-	}
+	cmd := r.tool(ctx, "redis-cli", args...)
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -87,10 +80,8 @@ func (s *session) types(line string) error {
 
 // sees waits until the output since the last match fits a pattern.
 func (s *session) sees(ctx context.Context, pattern string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	re := regexp.MustCompile(pattern)
-	return proctest.Until(ctx, func() error {
+	return proctest.Within(ctx, patience, func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if at := re.FindStringIndex(s.out.String()[s.read:]); at != nil {

@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"phonond/scripts/harness/proctest"
@@ -36,9 +37,7 @@ type options struct {
 	without *regexp.Regexp // the names of commands that are left out
 }
 
-var (
-	errDiffers = errors.New("replies differ")
-)
+var errDiffers = errors.New("replies differ")
 
 func parseFlags(args []string) (o options, err error) {
 	fs := flag.NewFlagSet("compat", flag.ContinueOnError)
@@ -115,10 +114,5 @@ func Run(ctx context.Context, args []string) error {
 }
 
 func isKind(name string) bool {
-	for _, k := range kinds {
-		if k.name == name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(kinds, func(k kind) bool { return k.name == name })
 }

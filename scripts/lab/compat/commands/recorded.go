@@ -2,12 +2,14 @@ package commands
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"phonond/redisproto/resp"
+	"phonond/redisproto/splitargs"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -126,34 +128,12 @@ func (l *lab) together(args []string) ([]string, error) {
 
 // splitLine splits a line as redis-cli does.
 func splitLine(line string) (args []string, err error) {
-	for {
-		line = strings.TrimLeft(line, " ")
-		if line == "" {
-			return args, nil
-		}
-		if line[0] != '"' && line[0] != '\'' {
-			word, rest, _ := strings.Cut(line, " ")
-			args, line = append(args, word), rest
-			continue
-		}
-		end := 1
-		for end < len(line) && line[end] != line[0] {
-			if line[end] == '\\' {
-				end++
-			}
-			end++
-		}
-		if end >= len(line) {
-			return nil, fmt.Errorf("unbalanced quotes")
-		}
-		word, quoted := line[1:end], line[:end+1]
-		if quoted[0] == '"' {
-			if word, err = unquote(word); err != nil {
-				return nil, err
-			}
-		} else {
-			word = strings.ReplaceAll(word, `\'`, `'`)
-		}
-		args, line = append(args, word), line[end+1:]
+	words, ok := splitargs.Split([]byte(line))
+	if !ok {
+		return nil, errors.New("unbalanced quotes")
 	}
+	for _, word := range words {
+		args = append(args, string(word))
+	}
+	return args, nil
 }

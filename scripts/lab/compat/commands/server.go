@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strconv"
 	"time"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // server is one of the compared servers.
@@ -43,10 +45,8 @@ func (s *server) awaitStreams(ctx context.Context) error {
 		if v, err := s.ctl.do("XLEN", "x"); err != nil || !v.IsError() {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%s has no streams: %w", s.name, ctx.Err())
-		case <-time.After(100 * time.Millisecond):
+		if !proctest.Sleep(ctx, 100*time.Millisecond) {
+			return fmt.Errorf("%s does not support streams: %w", s.name, ctx.Err())
 		}
 	}
 }

@@ -176,9 +176,7 @@ func crowd(addr string) error {
 
 // await waits until exactly these alerts fire.
 func await(ctx context.Context, p *proctest.Prometheus, want []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return proctest.Until(ctx, func() error {
+	return proctest.Within(ctx, patience, func() error {
 		got, err := p.Firing(ctx)
 		if err == nil && !slices.Equal(got, want) {
 			err = fmt.Errorf("these alerts fire: %v, want %v", got, want)

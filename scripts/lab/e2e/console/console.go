@@ -67,7 +67,7 @@ func Run(ctx context.Context, args []string) error {
 
 // prepare makes a user with few rights, locks with holders and waiters, and clients that work until ctx ends.
 func prepare(ctx context.Context, working *sync.WaitGroup, nodes []*proctest.Node) error {
-	admin, err := proctest.DialAs(nodes[0].RESP, password)
+	admin, err := nodes[0].Dial()
 	if err != nil {
 		return err
 	}
@@ -81,14 +81,8 @@ func prepare(ctx context.Context, working *sync.WaitGroup, nodes []*proctest.Nod
 	for i := range 40 {
 		commands = append(commands, []string{"LOCK.ACQUIRE", fmt.Sprint("job:", i), fmt.Sprint("worker-", i%7), "600000"})
 	}
-	replies, err := admin.Pipe(commands)
-	if err != nil {
+	if _, err := admin.MustPipe(commands); err != nil {
 		return err
-	}
-	for i, v := range replies {
-		if v.IsError() {
-			return fmt.Errorf("%v: %s", commands[i], v.Str)
-		}
 	}
 	working.Go(func() { <-ctx.Done(); admin.Close() })
 	for i := range 5 { // job:1 has most waiters
@@ -97,7 +91,7 @@ func prepare(ctx context.Context, working *sync.WaitGroup, nodes []*proctest.Nod
 		}
 	}
 	for i := range 4 {
-		conn, err := proctest.DialAs(nodes[i%3].RESP, password)
+		conn, err := nodes[i%3].Dial()
 		if err != nil {
 			return err
 		}
@@ -116,7 +110,7 @@ func prepare(ctx context.Context, working *sync.WaitGroup, nodes []*proctest.Nod
 
 // wait has a client wait for a lock until ctx ends.
 func wait(ctx context.Context, working *sync.WaitGroup, node *proctest.Node, key, owner string) error {
-	conn, err := proctest.DialAs(node.RESP, password)
+	conn, err := node.Dial()
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ var rights = []struct{ path, form, commands string }{
 // checkRights opens each page and tries each action as two users. The first user has only the rights that the table lists, and must not be
 // refused. The second user has none of them, and must be refused.
 func checkRights(node *proctest.Node) error {
-	admin, err := proctest.DialAs(node.RESP, password)
+	admin, err := node.Dial()
 	if err != nil {
 		return err
 	}
@@ -55,8 +55,8 @@ func checkRights(node *proctest.Node) error {
 					rule = append(rule, "+"+c)
 				}
 			}
-			if v, err := admin.Do(rule...); err != nil || v.IsError() {
-				return errors.Join(err, fmt.Errorf("%v: %s", rule, v.Str))
+			if _, err := admin.Must(rule...); err != nil {
+				return err
 			}
 			said, err := answer("http://"+node.HTTP+r.path, r.form, user)
 			if err != nil {

@@ -100,9 +100,7 @@ func on(node, command string) string { return "ssh root@" + node + domain + " '"
 
 // eventually repeats a command until it succeeds with an output that is accepted.
 func (t *trial) eventually(ctx context.Context, command string, accept func(out string) bool) error {
-	limited, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	return proctest.Until(limited, func() error {
+	return proctest.Within(ctx, stepTimeout, func() error {
 		out, err := t.run(ctx, command)
 		if err == nil && !accept(out) {
 			err = fmt.Errorf("%s: unexpected output:\n%s", command, out)

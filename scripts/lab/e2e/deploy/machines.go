@@ -98,9 +98,7 @@ func (m *machines) boot(ctx context.Context, name, hosts string) error {
 		return err
 	}
 	m.processes[name] = p
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	if err := proctest.Until(ctx, func() error { _, err := os.Stat(m.path(name, "up")); return err }); err != nil {
+	if err := proctest.Within(ctx, stepTimeout, func() error { _, err := os.Stat(m.path(name, "up")); return err }); err != nil {
 		return fmt.Errorf("machine %s did not start: %w", name, err)
 	}
 	return os.WriteFile(m.path(name, "pid"), []byte(strconv.Itoa(p.Pid())), 0o600)

@@ -114,10 +114,8 @@ func (c *cell) fail(err error) {
 
 // ask sends a command past the proxies, and retries it until a node answers. It has to be idempotent.
 func (c *cell) ask(ctx context.Context, args ...string) (reply resp.Value, err error) {
-	ctx, cancel := context.WithTimeout(ctx, proctest.Patience)
-	defer cancel()
 	attempt := 0
-	err = proctest.Until(ctx, func() error {
+	err = proctest.Within(ctx, proctest.Patience, func() error {
 		attempt++
 		reply, err = proctest.Ask(c.nodes[attempt%len(c.nodes)], args...)
 		if strings.HasPrefix(reply.Str, "NOSESSION") {

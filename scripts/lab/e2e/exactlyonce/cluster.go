@@ -26,22 +26,13 @@ type cluster struct {
 
 // AwaitFeatures waits until a new cluster has reached its feature level, so that clients do not change protocols later.
 func AwaitFeatures(ctx context.Context, node string) error {
-	ctx, cancel := context.WithTimeout(ctx, proctest.Patience)
-	defer cancel()
-	return proctest.Until(ctx, func() error {
+	return proctest.Within(ctx, proctest.Patience, func() error {
 		reply, err := proctest.Ask(node, "REF.MERGE", "probe", "probe", "", "")
 		if strings.HasPrefix(reply.Str, "ERR unknown command") {
 			return nil
 		}
 		return err
 	})
-}
-
-func (c *cluster) addrs() (addrs []string) {
-	for _, n := range c.Nodes() {
-		addrs = append(addrs, n.Addr())
-	}
-	return addrs
 }
 
 // killLeader kills the leader, unless a node is still down, and returns the address of the node that is down. The node

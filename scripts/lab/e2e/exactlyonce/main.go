@@ -85,7 +85,7 @@ func Run(ctx context.Context, args []string) error {
 	began := time.Now()
 	err = proctest.With(ctx, proctest.Options{Program: server, Regions: []proctest.Region{{Name: region, Nodes: 3}}}, func(c *proctest.Cluster) error {
 		l.cluster = &cluster{Cluster: c}
-		l.settings = settings{nodes: l.cluster.addrs(), version: clients, ttl: o.ttl, timeout: o.timeout}
+		l.settings = settings{nodes: proctest.Addrs(c.Nodes()), version: clients, ttl: o.ttl, timeout: o.timeout}
 		if err := AwaitFeatures(ctx, l.settings.nodes[0]); err != nil {
 			return err
 		}

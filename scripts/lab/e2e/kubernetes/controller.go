@@ -3,7 +3,6 @@
 package kubernetes
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -97,10 +96,8 @@ func (s *set) updated(p *pod) bool { return p.revision == s.revision && p.termin
 
 // run runs the controller, and answers kubectl, until a condition returns nil.
 func (s *set) run(condition func() error) error {
-	ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
-	defer cancel()
 	var fault error
-	err := proctest.Until(ctx, func() error {
+	err := proctest.Within(s.ctx, s.timeout, func() error {
 		if fault = errors.Join(s.reconcile(), s.kubectl.serve(s), s.fault()); fault != nil {
 			return nil
 		}

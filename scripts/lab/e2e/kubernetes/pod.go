@@ -91,12 +91,7 @@ func (p *pod) ask(ctx context.Context, probe kubemanifest.Probe, judge func(ok b
 	}
 	url := strings.ToLower(probe.HTTPGet.Scheme) + "://" + p.addrs[probe.HTTPGet.Port] + probe.HTTPGet.Path
 	passed, failed := 0, 0
-	for wait := probe.Delay; ; wait = probe.Period {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Duration(wait) * time.Second):
-		}
+	for wait := probe.Delay; proctest.Sleep(ctx, time.Duration(wait)*time.Second); wait = probe.Period {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
 			return // the port has no address

@@ -7,7 +7,6 @@ package kubernetes
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -15,7 +14,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 
 	"phonond/scripts/harness/kubemanifest"
 	"phonond/scripts/harness/proctest"
@@ -162,19 +161,14 @@ const fillers = 8
 
 // fill stores keys until the node refuses them for want of memory.
 func (o options) fill(n *proctest.Node, prefix string) error {
-	var keys [fillers]int
-	var errs [fillers]error
-	var running sync.WaitGroup
-	for i := range fillers {
-		running.Go(func() { keys[i], errs[i] = o.store(n, fmt.Sprint(prefix, i, ":")) })
-	}
-	running.Wait()
-	sum := 0
-	for _, n := range keys {
-		sum += n
-	}
-	fmt.Printf("%d keys of %d bytes fill the nodes\n", sum, o.value)
-	return errors.Join(errs[:]...)
+	var keys atomic.Int64
+	err := proctest.Parallel(fillers, func(i int) error {
+		stored, err := o.store(n, fmt.Sprint(prefix, i, ":"))
+		keys.Add(int64(stored))
+		return err
+	})
+	fmt.Printf("%d keys of %d bytes fill the nodes\n", keys.Load(), o.value)
+	return err
 }
 
 // store does so over one connection, and returns the number of keys.
@@ -206,27 +200,14 @@ func (o options) store(n *proctest.Node, prefix string) (keys int, err error) {
 	}
 }
 
-var used = regexp.MustCompile(`used_memory:(\d+)`)
-
 // emptied returns an error if a node still has the memory of deleted keys. A snapshot that is being written keeps it.
 func emptied(c *proctest.Cluster) error {
 	for _, n := range c.Nodes() {
 		if !n.Running() {
 			continue
 		}
-		if _, err := n.Ask("MEMORY", "PURGE"); err != nil {
-			return err
-		}
-		info, err := n.Ask("INFO", "memory")
-		if err != nil {
-			return err
-		}
-		m := used.FindStringSubmatch(info.Str)
-		if m == nil {
-			return fmt.Errorf("node %s does not tell its memory", n.ID)
-		}
-		if bytes, err := strconv.Atoi(m[1]); err != nil || bytes > empty {
-			return fmt.Errorf("node %s has no keys and uses %s bytes (%v)", n.ID, m[1], err)
+		if used, err := proctest.LiveMemory(n.RESP); err != nil || used > empty {
+			return fmt.Errorf("node %s has no keys but uses %.0f bytes (%v)", n.ID, used, err)
 		}
 	}
 	return nil

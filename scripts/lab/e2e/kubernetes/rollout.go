@@ -109,10 +109,7 @@ func (s *set) play(short bool, mib int) error {
 func (s *set) fill(mib int) error {
 	c := redis.NewClient(s.options())
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(s.ctx, proctest.Patience)
-	err := proctest.Until(ctx, s.service.open)
-	cancel()
-	if err != nil {
+	if err := proctest.Within(s.ctx, proctest.Patience, s.service.open); err != nil {
 		return err
 	}
 	value := strings.Repeat("v", 64<<10)

@@ -44,7 +44,7 @@ func newSet(ctx context.Context, dir string) (s *set, err error) {
 	if s.Spec.Policy != "Parallel" {
 		return nil, errors.New("a new cluster needs all its nodes at once: podManagementPolicy has to be Parallel")
 	}
-	if err := proctest.BuildFrom(ctx, ".", "./cmd/phononctl", filepath.Join(dir, "phononctl")); err != nil {
+	if _, err := proctest.BuildPhononctl(ctx, dir); err != nil {
 		return nil, err
 	}
 	if s.program, err = proctest.Build(ctx, dir); err != nil {
@@ -77,10 +77,7 @@ func (s *set) secret(name string) string { return filepath.Join(s.dir, "secrets"
 
 // cert runs "phonond cert".
 func (s *set) cert(args ...string) error {
-	if out, err := exec.CommandContext(s.ctx, s.program, append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
-		return fmt.Errorf("phonond cert: %w\n%s", err, out)
-	}
-	return nil
+	return proctest.Run(exec.CommandContext(s.ctx, s.program, append([]string{"cert"}, args...)...))
 }
 
 // certify makes the secrets of the pods, also for nodes that the manifest does not name.

@@ -14,8 +14,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -41,7 +39,7 @@ func Run(ctx context.Context, args []string) error {
 	}
 	o := proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}, Config: "log_store: " + *store + "\n"}
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
-		l := &life{ctx: ctx, c: c, dir: filepath.Dir(c.Nodes()[0].DataDir)}
+		l := &life{ctx: ctx, c: c, dir: c.Dir()}
 		return l.live(*keys, *worst)
 	})
 }
@@ -64,13 +62,11 @@ type step struct {
 	do   func(context.Context) error
 }
 
-func (l *life) live(keys int, worst bool) error {
-	l.phononctl = filepath.Join(l.dir, "phononctl")
-	if out, err := exec.CommandContext(l.ctx, "go", "build", "-o", l.phononctl, proctest.Package("cmd/phononctl")).CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
+func (l *life) live(keys int, worst bool) (err error) {
+	if l.phononctl, err = proctest.BuildPhononctl(l.ctx, l.dir); err != nil {
+		return err
 	}
 	first := slices.Clone(l.c.Nodes())
-	var addrs []string
 	for _, n := range later {
 		n, err := l.c.Add(n.id, n.region)
 		if err != nil {
@@ -79,9 +75,7 @@ func (l *life) live(keys int, worst bool) error {
 		l.spare = append(l.spare, n)
 		l.c.Forget(n)
 	}
-	for _, n := range slices.Concat(first, l.spare) {
-		addrs = append(addrs, n.RESP)
-	}
+	addrs := proctest.Addrs(slices.Concat(first, l.spare))
 	if err := first[0].Fill(keys, func(i int) (name, value string) { return fmt.Sprint("key:", i), "some value" }); err != nil {
 		return err
 	}
@@ -184,10 +178,7 @@ func (l *life) loseDisk(ctx context.Context, n *proctest.Node) error {
 	if err := os.RemoveAll(n.DataDir); err != nil {
 		return err
 	}
-	if err := n.Start(); err != nil {
-		return err
-	}
-	return n.Ready(ctx)
+	return n.StartAndWait(ctx)
 }
 
 func (l *life) join(ctx context.Context) error {
@@ -200,10 +191,7 @@ func (l *life) join(ctx context.Context) error {
 	if err := n.Configure(n.ID, n.Region, ""); err != nil {
 		return err
 	}
-	if err := n.Start(); err != nil {
-		return err
-	}
-	return n.Ready(ctx)
+	return n.StartAndWait(ctx)
 }
 
 // leave has a node leave.

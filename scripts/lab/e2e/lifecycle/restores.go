@@ -73,10 +73,7 @@ func (l *life) ctl(ctx context.Context, args ...string) error {
 func (l *life) ctlTo(ctx context.Context, addrs []string, args ...string) error {
 	cmd := exec.CommandContext(ctx, l.phononctl, append([]string{"--addr", strings.Join(addrs, ",")}, args...)...)
 	cmd.Dir = l.dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("phononctl %s: %w\n%s", strings.Join(args, " "), err, out)
-	}
-	return nil
+	return proctest.Run(cmd)
 }
 
 // placeKeys changes where keys live, and waits until they are there.
@@ -96,8 +93,8 @@ func (l *life) placeKeys(ctx context.Context, args ...string) error {
 // worstDays are the steps after which acknowledged writes may be missing, so that no clients work meanwhile.
 func (l *life) worstDays() []step {
 	return []step{
-		{"two of three nodes are lost for good", l.loseMajority}, {"the lost nodes are back", l.bringBack},
-		{"two of three nodes are lost again", l.loseMajority}, {"they are back again", l.bringBack},
+		{"two of three nodes are lost for good", l.loseMajority}, {"the lost nodes are back", l.c.Start},
+		{"two of three nodes are lost again", l.loseMajority}, {"they are back again", l.c.Start},
 		{"somebody types FLUSHALL", l.flushAndRestore},
 	}
 }
@@ -109,10 +106,8 @@ func (l *life) loseMajority(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range nodes[1:] {
-		if err := n.Kill(); err != nil {
-			return err
-		}
+	if err := l.c.Kill(nodes[1:]...); err != nil {
+		return err
 	}
 	if err := proctest.Until(ctx, func() error { // the node that is left may have led
 		now, err := nodes[0].Groups()
@@ -139,8 +134,6 @@ func (l *life) loseMajority(ctx context.Context) error {
 	return nil
 }
 
-func (l *life) bringBack(ctx context.Context) error { return l.c.Start(ctx) }
-
 // flushAndRestore deletes all keys, and restores them in place.
 func (l *life) flushAndRestore(ctx context.Context) error {
 	file := filepath.Join(l.dir, "before")
@@ -149,8 +142,8 @@ func (l *life) flushAndRestore(ctx context.Context) error {
 		return err
 	}
 	for _, command := range [][]string{{"FLUSHALL"}, {"SET", "key:1", "a new value"}, {"SET", "other", "a new key"}} {
-		if v, err := l.c.Nodes()[0].Ask(command...); err != nil || v.IsError() {
-			return fmt.Errorf("%v: %s, %v", command, v.Str, err)
+		if _, err := l.c.Nodes()[0].Ask(command...); err != nil {
+			return err
 		}
 	}
 	if err := l.ctl(ctx, "restore", "--replace", file); err != nil {

@@ -24,8 +24,7 @@ type workers struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	inside  atomic.Int32   // holders of the lock, at most 1
-	token   atomic.Int64   // the last fencing token
+	mutex   proctest.MutexChecker
 	guarded atomic.Int64   // increments made while the lock was held
 	losses  atomic.Int64   // how often a process has lost its session
 	killing atomic.Bool    // a node is killed, so replies may be lost
@@ -115,13 +114,10 @@ func (w *workers) lock(ctx context.Context, c *client.Client, progress *progress
 
 // guard is called while the lock is held.
 func (w *workers) guard(ctx context.Context, c *client.Client, l *client.Lock) error {
-	if n := w.inside.Add(1); n > 1 {
-		w.violation("%d clients hold the lock at the same time", n)
+	if err := w.mutex.Enter(int64(l.Token())); err != nil {
+		w.violation("%w", err)
 	}
-	defer w.inside.Add(-1)
-	if last := w.token.Swap(int64(l.Token())); int64(l.Token()) <= last {
-		w.violation("fencing token %d was given after %d", l.Token(), last)
-	}
+	defer w.mutex.Leave()
 	n, err := c.Redis().Get(ctx, "guarded").Int64()
 	if err != nil && !errors.Is(err, redis.Nil) {
 		return err

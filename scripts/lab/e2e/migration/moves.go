@@ -74,7 +74,7 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 		return err
 	}
 	defer w.end()
-	wait := func() error { return sleep(ctx, o.each) }
+	wait := func() error { proctest.Sleep(ctx, o.each); return ctx.Err() }
 	for _, part := range []struct {
 		name string
 		do   func() error
@@ -100,15 +100,6 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 	}
 	fmt.Printf("the lock that moved had %d holders; %d increments were refused\n", w.grants.Load(), w.refused.Load())
 	return check(admin, o.keys, w)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }
 
 // move moves the keys, and prints how long each fifth of the slots took.

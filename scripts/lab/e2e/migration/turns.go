@@ -61,11 +61,11 @@ func (w *workers) measure(ctx context.Context, c *proctest.Cluster, turn time.Du
 		return err
 	}
 	writes, began := w.staying.done.Load(), time.Now()
-	ended := sleep(ctx, turn)
+	proctest.Sleep(ctx, turn)
 	took, written := time.Since(began), w.staying.done.Load()-writes
 	_, now, err := c.Spent()
 	s.took, s.cpu, s.writes = s.took+took, s.cpu+now-cpu, s.writes+written
-	return errors.Join(ended, err)
+	return errors.Join(ctx.Err(), err)
 }
 
 // pause pauses the move, and waits until no key is on its way.

@@ -31,8 +31,7 @@ type workers struct {
 	stop            atomic.Bool
 	running         sync.WaitGroup
 
-	holders atomic.Int32 // of the lock, at most 1
-	token   atomic.Int64 // the latest one
+	mutex   proctest.MutexChecker
 	grants  atomic.Int64
 	refused atomic.Int64 // increments that were not done
 
@@ -139,32 +138,20 @@ func (w *workers) count(name string, t *tally, think time.Duration) func(c *proc
 func (w *workers) lock(c *proctest.Conn, i int) error {
 	const key = moving + "lock"
 	began := time.Now()
-	v, err := c.Do("LOCK.ACQUIRE", key, fmt.Sprint("client ", i), "60000", "WAIT", "10000")
+	v, err := c.Must("LOCK.ACQUIRE", key, fmt.Sprint("client ", i), "60000", "WAIT", "10000")
 	if err != nil || len(v.Elems) == 0 {
-		return errors.Join(err, errOf(v))
+		return err
 	}
 	w.moving.note(time.Since(began))
 	w.grants.Add(1)
 	token := v.Elems[0].Int
-	if n := w.holders.Add(1); n > 1 {
-		return fmt.Errorf("%d clients hold the lock at the same time", n)
-	}
-	if last := w.token.Swap(token); token <= last {
-		return fmt.Errorf("fencing token %d was given after %d", token, last)
+	if err := w.mutex.Enter(token); err != nil {
+		return err
 	}
 	time.Sleep(think)
-	w.holders.Add(-1)
-	if v, err = c.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10)); err == nil {
-		err = errOf(v)
-	}
+	w.mutex.Leave()
+	_, err = c.Must("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
 	return err
-}
-
-func errOf(v resp.Value) error {
-	if v.IsError() {
-		return errors.New(v.Str)
-	}
-	return nil
 }
 
 // end stops the clients, and returns what they have found.

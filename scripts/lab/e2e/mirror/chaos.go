@@ -50,23 +50,13 @@ func within(ctx context.Context, d time.Duration, do func(context.Context) error
 	return do(ctx)
 }
 
-// pause waits for d. It returns false if ctx ends before.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 // startTimeout is how long a node or a redis-server may take to start.
 const startTimeout = time.Minute
 
 // failNodes kills a writer, starts it again, and transfers the leads of groups, until failing ends.
 // All nodes run when it returns.
 func (o chaos) failNodes(ctx, failing context.Context, l *lab) error {
-	for i := 0; pause(failing, o.every/2); i++ {
+	for i := 0; proctest.Sleep(failing, o.every/2); i++ {
 		region, group := regions[i%2].Name, regions[i/2%2].Name
 		n, err := l.writer(region, group)
 		if err != nil { // the writer or its target is down: kill any node
@@ -76,14 +66,11 @@ func (o chaos) failNodes(ctx, failing context.Context, l *lab) error {
 		if err := n.Kill(); err != nil {
 			return err
 		}
-		pause(failing, o.every/4)
-		if err := n.Start(); err != nil {
+		proctest.Sleep(failing, o.every/4)
+		if err := within(ctx, startTimeout, n.StartAndWait); err != nil {
 			return err
 		}
-		if err := within(ctx, startTimeout, n.Ready); err != nil {
-			return err
-		}
-		if !pause(failing, o.every/4) {
+		if !proctest.Sleep(failing, o.every/4) {
 			break
 		}
 		heir := l.Others(n)[i%3]
@@ -110,7 +97,7 @@ func (o chaos) failTargets(ctx, failing context.Context, l *lab) error {
 		{"is killed, and starts with what it had saved before", o.restore},
 		{"has no memory left", o.fill},
 	}
-	for i := 0; pause(failing, o.every/4); i++ {
+	for i := 0; proctest.Sleep(failing, o.every/4); i++ {
 		// With an odd number of steps each kind of fault affects each target.
 		t, f := l.targets[(i+i/len(failures))%len(l.targets)], failures[i%len(failures)]
 		l.say("the target of %s %s", t.region, f.name)
@@ -129,7 +116,7 @@ func (o chaos) empty(ctx, failing context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	pause(failing, o.every/8)
+	proctest.Sleep(failing, o.every/8)
 	return errors.Join(t.start(ctx), t.settle())
 }
 
@@ -137,7 +124,7 @@ func (o chaos) stop(_, failing context.Context, t *target) error {
 	if err := t.redis.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	pause(failing, o.stopped)
+	proctest.Sleep(failing, o.stopped)
 	return t.redis.Signal(syscall.SIGCONT)
 }
 
@@ -145,7 +132,7 @@ func (o chaos) restore(ctx, failing context.Context, t *target) error {
 	if _, err := proctest.Ask(t.redis.Addr, "SAVE"); err != nil {
 		return err
 	}
-	pause(failing, o.every/2) // so that the saved state is old
+	proctest.Sleep(failing, o.every/2) // so that the saved state is old
 	if err := t.redis.Kill(); err != nil {
 		return err
 	}
@@ -155,14 +142,14 @@ func (o chaos) restore(ctx, failing context.Context, t *target) error {
 // fill leaves the target memory for a few keys only.
 func (o chaos) fill(_, failing context.Context, t *target) error {
 	const room = 64 << 10
-	used, err := t.used()
+	used, err := proctest.LiveMemory(t.redis.Addr)
 	if err != nil {
 		return err
 	}
-	if _, err := proctest.Ask(t.redis.Addr, "CONFIG", "SET", "maxmemory", strconv.Itoa(used+room)); err != nil {
+	if _, err := proctest.Ask(t.redis.Addr, "CONFIG", "SET", "maxmemory", strconv.Itoa(int(used)+room)); err != nil {
 		return err
 	}
-	pause(failing, o.every/2)
+	proctest.Sleep(failing, o.every/2)
 	_, err = proctest.Ask(t.redis.Addr, "CONFIG", "SET", "maxmemory", "0")
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/redisproto/resp"
 	"phonond/scripts/harness/netns"
 	"phonond/scripts/harness/proctest"
 )
@@ -98,13 +99,8 @@ func (l *lab) statuses() (list []status, err error) {
 		if !n.Running() {
 			continue
 		}
-		c, dialErr := n.Dial()
-		if err = dialErr; err != nil {
-			continue
-		}
-		v, askErr := c.Must("PHONON.MIRROR", "STATUS")
-		c.Close()
-		if err = askErr; err != nil {
+		var v resp.Value
+		if v, err = n.Ask("PHONON.MIRROR", "STATUS"); err != nil {
 			continue
 		}
 		for _, e := range v.Elems {

@@ -2,13 +2,11 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"phonond/scripts/harness/proctest"
@@ -46,21 +44,12 @@ func stampOf(value string) (time.Time, bool) {
 
 // run writes through all nodes of a cluster for a while. Every write must succeed.
 func (o load) run(ctx context.Context, c *proctest.Cluster, d time.Duration) (f figures, err error) {
-	var mu sync.Mutex
-	var errs []error
-	var writing sync.WaitGroup
-	began := time.Now()
-	for i := range o.clients {
-		writing.Go(func() {
-			list, err := o.write(ctx, c.Nodes()[i%len(c.Nodes())], began.Add(o.gap()*time.Duration(i)/time.Duration(o.clients)), began.Add(d))
-			mu.Lock()
-			defer mu.Unlock()
-			f.latencies, errs = append(f.latencies, list...), append(errs, err)
-		})
-	}
-	writing.Wait()
-	f.took = time.Since(began)
-	return f, errors.Join(errs...)
+	began, all := time.Now(), make([][]time.Duration, o.clients)
+	err = proctest.Parallel(o.clients, func(i int) (err error) {
+		all[i], err = o.write(ctx, c.Nodes()[i%len(c.Nodes())], began.Add(o.gap()*time.Duration(i)/time.Duration(o.clients)), began.Add(d))
+		return err
+	})
+	return figures{time.Since(began), slices.Concat(all...)}, err
 }
 
 // gap returns the time between two writes of a client.
@@ -100,11 +89,8 @@ func (f *figures) add(more figures) {
 // rate returns the number of writes a second.
 func (f *figures) rate() float64 { return float64(len(f.latencies)) / f.took.Seconds() }
 
-// quantile returns the latency that a share of the writes did not exceed.
-func quantile(list []time.Duration, q float64) time.Duration {
-	if len(list) == 0 {
-		return 0
-	}
-	list = slices.Sorted(slices.Values(list))
-	return list[int(q*float64(len(list)-1))].Round(10 * time.Microsecond)
+// printRow prints a table row with a rate, and the p50, p99 and p99.9 of latencies.
+func printRow(name string, rate float64, latencies []time.Duration) {
+	at := func(q float64) time.Duration { return proctest.Quantile(latencies, q).Round(10 * time.Microsecond) }
+	fmt.Printf("%-28s %10.0f %10v %10v %10v\n", name, rate, at(0.5), at(0.99), at(0.999))
 }

@@ -103,7 +103,7 @@ func (o outage) compare(ctx context.Context, l *lab, all []*contender) error {
 	}
 	fmt.Printf("\n%-28s %10s %10s %10s %10s\n", fmt.Sprintf("%d clients, %v each", o.clients, o.duration), "writes/s", "p50", "p99", "p99.9")
 	for _, c := range all {
-		fmt.Printf("%-28s %10.0f %10v %10v %10v\n", c.name, c.rate(), quantile(c.latencies, 0.5), quantile(c.latencies, 0.99), quantile(c.latencies, 0.999))
+		printRow(c.name, c.rate(), c.latencies)
 	}
 	fmt.Printf("\n%-28s %10s %10s %10s\n", "MiB in use (resident)", "before", "at most", "after")
 	for _, id := range slices.Sorted(maps.Keys(most)) {

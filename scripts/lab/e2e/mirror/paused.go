@@ -87,7 +87,7 @@ func (o paused) run(ctx context.Context, l *lab) error {
 // restartNode kills a writer and starts it at once. The node then applies entries again whose
 // changes it had already copied.
 func (o paused) restartNode(ctx context.Context, l *lab, t *target) error {
-	if !pause(ctx, max(2*time.Second, o.stopped/2)) { // so that there are entries to apply
+	if !proctest.Sleep(ctx, max(2*time.Second, o.stopped/2)) { // so that there are entries to apply
 		return ctx.Err()
 	}
 	n, err := l.writer(t.region, t.region)
@@ -101,17 +101,15 @@ func (o paused) restartNode(ctx context.Context, l *lab, t *target) error {
 	if err := within(ctx, startTimeout, n.Ready); err != nil {
 		return err
 	}
-	return within(ctx, quietTimeout, func(ctx context.Context) error {
-		return proctest.Until(ctx, func() error {
-			_, err := l.writer(t.region, t.region)
-			return err
-		})
+	return proctest.Within(ctx, quietTimeout, func() error {
+		_, err := l.writer(t.region, t.region)
+		return err
 	})
 }
 
 // pauseNode pauses a writer until another node has taken over, and continues it.
 func (o paused) pauseNode(ctx context.Context, l *lab, t *target) (*proctest.Node, error) {
-	if !pause(ctx, time.Second) { // so that it is paused while it copies
+	if !proctest.Sleep(ctx, time.Second) { // so that it is paused while it copies
 		return nil, ctx.Err()
 	}
 	old, err := l.writer(t.region, t.region)
@@ -122,21 +120,19 @@ func (o paused) pauseNode(ctx context.Context, l *lab, t *target) (*proctest.Nod
 	if err := old.Signal(syscall.SIGSTOP); err != nil {
 		return nil, err
 	}
-	pause(ctx, o.stopped)
-	err = within(ctx, quietTimeout, func(ctx context.Context) error {
-		return proctest.Until(ctx, func() error {
-			for _, g := range regions {
-				v, err := proctest.Ask(t.redis.Addr, "HGET", cursorPrefix+g.Name, "writer")
-				if err != nil || v.Str == old.ID {
-					return fmt.Errorf("%s is still the writer of %s: %w", old.ID, g.Name, err)
-				}
+	proctest.Sleep(ctx, o.stopped)
+	err = proctest.Within(ctx, quietTimeout, func() error {
+		for _, g := range regions {
+			v, err := proctest.Ask(t.redis.Addr, "HGET", cursorPrefix+g.Name, "writer")
+			if err != nil || v.Str == old.ID {
+				return fmt.Errorf("%s is still the writer of %s: %w", old.ID, g.Name, err)
 			}
-			return nil
-		})
+		}
+		return nil
 	})
 	l.say("continue %s", old.ID)
 	err = errors.Join(err, old.Signal(syscall.SIGCONT))
-	pause(ctx, max(5*time.Second, o.stopped/3))
+	proctest.Sleep(ctx, max(5*time.Second, o.stopped/3))
 	return old, err
 }
 
@@ -151,7 +147,7 @@ func (o paused) count(ctx context.Context, l *lab) {
 				return // only the copies are judged
 			}
 			defer conn.Close()
-			for pause(ctx, clients*time.Second/time.Duration(o.rate)) {
+			for proctest.Sleep(ctx, clients*time.Second/time.Duration(o.rate)) {
 				if _, err := conn.Do("INCR", counter(rand.IntN(counters))); err != nil {
 					return
 				}

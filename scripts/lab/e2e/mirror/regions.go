@@ -7,9 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,8 +37,8 @@ type scenario struct {
 // runRegions causes one fault after the other while clients write. After each, the mirrors must equal the cluster within
 // convergeTimeout. If short is true, the alert has no delay.
 func runRegions(ctx context.Context, l *lab, short bool) (err error) {
-	s := &scenario{lab: l, phononctl: filepath.Join(l.dir, "phononctl")}
-	if err := proctest.BuildFrom(ctx, ".", "./cmd/phononctl", s.phononctl); err != nil {
+	s := &scenario{lab: l}
+	if s.phononctl, err = proctest.BuildPhononctl(ctx, l.dir); err != nil {
 		return err
 	}
 	if s.prometheus, err = proctest.StartPrometheus(l.Cluster, l.dir, short); err != nil {
@@ -116,7 +114,7 @@ func until(ctx context.Context, d time.Duration, cond func(context.Context) erro
 		if last = err; err == nil {
 			return nil
 		}
-		pause(ctx, 500*time.Millisecond)
+		proctest.Sleep(ctx, 500*time.Millisecond)
 	}
 }
 
@@ -134,10 +132,7 @@ func (s *scenario) ctl(ctx context.Context, node string, args ...string) error {
 	cmd := exec.CommandContext(ctx, s.phononctl, append([]string{"--addr", s.Node(node).RESP}, args...)...)
 	cmd.Dir = s.dir // a restore in place writes a backup there
 	cmd.Env = append(os.Environ(), "PHONONCTL_PASSWORD="+s.password)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("phononctl %s: %w\n%s", strings.Join(args, " "), err, out)
-	}
-	return nil
+	return proctest.Run(cmd)
 }
 
 // startClients has a client write to each prefix through each node, until stopClients is called. One key in two exists, so a
@@ -152,7 +147,7 @@ func (s *scenario) startClients(ctx context.Context) {
 	for _, n := range s.Nodes() {
 		for prefix := range homes {
 			clients.Go(func() {
-				for pause(ctx, 100*time.Millisecond) {
+				for proctest.Sleep(ctx, 100*time.Millisecond) {
 					command := []string{"SET", key(prefix, rand.IntN(2*keysPerPrefix)), randomValue()}
 					if rand.IntN(2) == 0 {
 						command = []string{"DEL", command[1]}

@@ -51,12 +51,10 @@ func (o steady) run(ctx context.Context, l *lab) error {
 		}
 	}
 	fmt.Printf("\n%-28s %10s %10s %10s %10s\n", fmt.Sprintf("%v, %d writes/s due", o.duration, o.rate), "keys/s", "p50", "p99", "p99.9")
-	row := func(name string, rate float64, list []time.Duration) {
-		fmt.Printf("%-28s %10.0f %10v %10v %10v\n", name, rate, quantile(list, 0.5), quantile(list, 0.99), quantile(list, 0.999))
-	}
-	row("answered by the cluster", with.rate(), with.latencies)
+
+	printRow("answered by the cluster", with.rate(), with.latencies)
 	for i, t := range l.targets {
-		row("in the target of "+t.region, float64(len(lags[i]))/with.took.Seconds(), lags[i])
+		printRow("in the target of "+t.region, float64(len(lags[i]))/with.took.Seconds(), lags[i])
 	}
 	return proctest.With(ctx, proctest.Options{Regions: regions}, func(plain *proctest.Cluster) error {
 		if _, err := o.load.run(ctx, plain, warmUp); err != nil {
@@ -66,7 +64,7 @@ func (o steady) run(ctx context.Context, l *lab) error {
 		if err != nil {
 			return err
 		}
-		row("answered without a mirror", without.rate(), without.latencies)
+		printRow("answered without a mirror", without.rate(), without.latencies)
 		fmt.Printf("CPUs used by all nodes: %.2f, without a mirror %.2f\n\n", cpu/with.took.Seconds(), plainCPU/without.took.Seconds())
 		return nil
 	})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -111,17 +110,6 @@ func (t *target) unsettled(found keyspace) (list []string) {
 		}
 	}
 	return list
-}
-
-// used returns how many bytes the keys of the target use.
-func (t *target) used() (int, error) {
-	v, err := proctest.Ask(t.redis.Addr, "INFO", "memory")
-	if err != nil {
-		return 0, err
-	}
-	_, text, _ := strings.Cut(v.Str, "used_memory:")
-	text, _, _ = strings.Cut(text, "\r")
-	return strconv.Atoi(text)
 }
 
 // start restarts the target with the data on its disk.

@@ -3,12 +3,22 @@
 package stress
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"flag"
 	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/respclient"
 )
 
 // Hostile attacks a node with one slow client of each kind, and then with connections that send
@@ -17,12 +27,13 @@ import (
 // the node's memory. It fails if that client was not served, or the memory exceeded the limit.
 func Hostile(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("hostile", flag.ContinueOnError)
-	slow := fs.Duration("slow", 5*time.Second, "how long each slow client takes; 0 for none")
-	idle := fs.Int("idle", 10_000, "`connections` that say nothing")
-	mute := fs.Int("mute", 1_000, "`clients` that never read")
-	busy := fs.Int("busy", 1_000, "`clients` that work without a pause")
+	var siege Siege
+	fs.DurationVar(&siege.Slow, "slow", 5*time.Second, "how long each slow client takes; 0 for none")
+	fs.IntVar(&siege.Idle, "idle", 10_000, "`connections` that say nothing")
+	fs.IntVar(&siege.Mute, "mute", 1_000, "`clients` that never read")
+	fs.IntVar(&siege.Busy, "busy", 1_000, "`clients` that work without a pause")
 	garbage := fs.Int64("garbage", 1024, "`MiB` of garbage")
-	scripts := fs.Int("scripts", 16, "`scripts` that do not end, or take all memory")
+	fs.IntVar(&siege.Scripts, "scripts", 16, "`scripts` that do not end, or take all memory")
 	limit := fs.Int64("limit", 1536, "`MiB` of memory that the node may have")
 	program := fs.String("program", "", "another `phonond`, such as that of a release, instead of this one")
 	patience := fs.Duration("patience", 10*time.Minute, "how long all of it may take")
@@ -31,12 +42,12 @@ func Hostile(ctx context.Context, args []string) error {
 	}
 	o := proctest.Options{
 		Program: *program, Regions: []proctest.Region{{Name: "a", Nodes: 1}},
-		Flags: []string{fmt.Sprintf("--resp-output-buffer=%d", 2*proctest.LongReply)},
+		Flags: []string{fmt.Sprintf("--resp-output-buffer=%d", 2*LongReply)},
 	}
 	beyond := false
-	err := with(ctx, o, *idle+*mute+*busy, *patience, func(ctx context.Context, c *proctest.Cluster) error {
-		siege := proctest.Siege{Slow: *slow, Idle: *idle, Mute: *mute, Busy: *busy, Garbage: *garbage << 20, Scripts: *scripts}
-		return siege.Run(ctx, c.Nodes()[0], func(p proctest.Phase) {
+	err := with(ctx, o, siege.Idle+siege.Mute+siege.Busy, *patience, func(ctx context.Context, c *proctest.Cluster) error {
+		siege.Garbage = *garbage << 20
+		return siege.Run(ctx, c.Nodes()[0], func(p Phase) {
 			fmt.Println(p)
 			beyond = beyond || p.Resident > *limit<<20
 		})
@@ -46,3 +57,306 @@ func Hostile(ctx context.Context, args []string) error {
 	}
 	return err
 }
+
+// Siege attacks one node while another client works: first with one slow client of each kind, then with large numbers of
+// hostile clients.
+type Siege struct {
+	Slow    time.Duration // how long each slow client takes; 0: there are none
+	Idle    int           // connections that send nothing
+	Mute    int           // clients that request much data and never read the replies
+	Busy    int           // clients that work without a pause, which is not hostile
+	Garbage int64         // bytes that are no commands, or commands that never end
+	Scripts int           // scripts that loop for ever, or use all memory
+}
+
+const (
+	// leastCommands is how many commands a phase has at least.
+	leastCommands = 1000
+	// A mute client sends muteAsks requests for a value of muteValue bytes.
+	muteAsks  = 400
+	muteValue = 64 << 10
+	// throwers is how many connections send garbage at the same time.
+	throwers = 8
+	// busyTime is how long busy clients work.
+	busyTime = 5 * time.Second
+	// A slow reader reads a list of longItems values of longItem bytes.
+	longItems = 64
+	longItem  = 1 << 20
+)
+
+// LongReply is the length of the reply that a slow reader reads. The node's output buffer has to accept it.
+const LongReply = longItems * (longItem + 32)
+
+// Run executes the attacks one after the other. The connections of an attack stay open during the
+// next ones. report is called after every phase. The error is that of the working client: hostile
+// clients may fail.
+func (s Siege) Run(ctx context.Context, n *proctest.Node, report func(Phase)) error {
+	work, err := n.Dial()
+	if err != nil {
+		return err
+	}
+	defer work.Close()
+	if _, err := work.Must("SET", "siege:value", strings.Repeat("x", muteValue)); err != nil {
+		return err
+	}
+	var held crowd
+	defer held.disperse()
+	if s.Slow > 0 {
+		if err := s.slow(ctx, n, work, &held, report); err != nil {
+			return err
+		}
+	}
+	var idle, mute, thrown atomic.Int64
+	var fewest, most int64
+	for _, p := range []attack{
+		{func() string { return "quiet" }, func(context.Context) {}},
+		{func() string { return fmt.Sprintf("%d idle connections", idle.Load()) }, func(ctx context.Context) {
+			for range s.Idle {
+				if held.join(ctx, n.Addr()) != nil {
+					idle.Add(1)
+				}
+			}
+		}},
+		{func() string { return fmt.Sprintf("%d clients that never read", mute.Load()) }, func(ctx context.Context) {
+			asks := bytes.Repeat([]byte("*2\r\n$3\r\nGET\r\n$11\r\nsiege:value\r\n"), muteAsks)
+			var asking sync.WaitGroup
+			for range s.Mute {
+				if c := held.join(ctx, n.Addr()); c != nil {
+					mute.Add(1)
+					asking.Go(func() { c.Write(asks) }) // as much as the node accepts
+				}
+			}
+			asking.Wait()
+		}},
+		{func() string { return fmt.Sprintf("%d busy clients, %d to %d replies each", s.Busy, fewest, most) }, func(ctx context.Context) {
+			fewest, most = s.toil(ctx, n)
+		}},
+		{func() string { return fmt.Sprintf("%d MiB of garbage", thrown.Load()>>20) }, func(ctx context.Context) {
+			var throwing sync.WaitGroup
+			for i := range throwers {
+				throwing.Go(func() {
+					r := rand.New(rand.NewPCG(uint64(i), 0))
+					for thrown.Load() < s.Garbage && ctx.Err() == nil {
+						throw(r, n.Addr(), &thrown)
+					}
+				})
+			}
+			throwing.Wait()
+		}},
+		{func() string { return fmt.Sprintf("%d hostile scripts", s.Scripts) }, func(ctx context.Context) {
+			var running sync.WaitGroup
+			for i := range s.Scripts {
+				running.Go(func() { held.eval(ctx, n.Addr(), hostileScripts[i%len(hostileScripts)]) })
+			}
+			running.Wait()
+		}},
+	} {
+		if err := p.run(ctx, n, work, report); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// attack is a part of a siege. Its name is asked for at the end, and may have results.
+type attack struct {
+	name  func() string
+	carry func(ctx context.Context)
+}
+
+func (a attack) run(ctx context.Context, n *proctest.Node, work *proctest.Conn, report func(Phase)) error {
+	seen, err := during(ctx, work, a.carry)
+	if err != nil {
+		return fmt.Errorf("%s: %w", a.name(), err)
+	}
+	seen.Name = a.name()
+	if seen.Resident, err = n.Resident(); err != nil {
+		return err
+	}
+	report(seen)
+	return nil
+}
+
+// slow has one slow client of each kind after the other.
+func (s Siege) slow(ctx context.Context, n *proctest.Node, work *proctest.Conn, held *crowd, report func(Phase)) error {
+	for range longItems {
+		if _, err := work.Must("RPUSH", "siege:long", strings.Repeat("x", longItem)); err != nil {
+			return err
+		}
+	}
+	for _, a := range []attack{
+		{func() string { return "one slow script" }, func(ctx context.Context) { held.eval(ctx, n.Addr(), "while true do end") }},
+		{func() string { return "one client reads 64 MiB slowly" }, func(ctx context.Context) { held.sip(ctx, n.Addr(), s.Slow) }},
+		{func() string { return "one client sends 1 MiB without an end" }, func(ctx context.Context) { held.drip(ctx, n.Addr(), s.Slow) }},
+	} {
+		if err := a.run(ctx, n, work, report); err != nil {
+			return err
+		}
+	}
+	_, err := work.Must("DEL", "siege:long") // the next attacks are measured without it
+	return err
+}
+
+// toil has the busy clients work, and returns the smallest and the largest number of replies that one of them got.
+func (s Siege) toil(ctx context.Context, n *proctest.Node) (fewest, most int64) {
+	var all crowd
+	defer all.disperse()
+	replies := make([]int64, s.Busy)
+	ask := respclient.AppendCommand(nil, "INCR", "siege:busy")
+	var working sync.WaitGroup
+	end := time.Now().Add(busyTime)
+	for i := range replies {
+		conn := all.join(ctx, n.Addr())
+		if conn == nil {
+			continue
+		}
+		working.Go(func() {
+			for r := bufio.NewReader(conn); time.Now().Before(end); replies[i]++ {
+				if _, err := conn.Write(ask); err != nil {
+					return
+				}
+				if _, err := respclient.Read(r); err != nil {
+					return
+				}
+			}
+		})
+	}
+	working.Wait()
+	if s.Busy == 0 {
+		return 0, 0
+	}
+	return slices.Min(replies), slices.Max(replies)
+}
+
+// hostileScripts loop for ever, or create data that does not fit into memory.
+var hostileScripts = []string{
+	"while true do end",
+	"local s = 'x' while true do s = s .. s end",
+	"local t = {} while true do t[#t + 1] = {} end",
+	"return string.rep('x', 1e9)",
+	"return string.find(string.rep('a', 30000), string.rep('a?', 30000) .. 'b')",
+	"while true do pcall(error, 'x') end",
+	"while true do redis.call('SET', KEYS[1], string.rep('x', 1e5)) end",
+	"local function f() return f() + 1 end return f()",
+}
+
+// crowd is a set of connections that stay open.
+type crowd struct {
+	mu    sync.Mutex
+	conns []net.Conn
+}
+
+// join opens a connection and adds it. It returns nil if the node accepts none.
+func (c *crowd) join(ctx context.Context, addr string) net.Conn {
+	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.conns = append(c.conns, conn)
+	return conn
+}
+
+// eval runs a script, and waits until the node stops it or closes the connection.
+func (c *crowd) eval(ctx context.Context, addr, script string) {
+	conn := c.join(ctx, addr)
+	if conn == nil {
+		return
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	conn.Write(respclient.AppendCommand(nil, "EVAL", script, "1", "siege:hostile"))
+	respclient.Read(bufio.NewReader(conn))
+}
+
+// sip reads a long reply in small portions.
+func (c *crowd) sip(ctx context.Context, addr string, slow time.Duration) {
+	conn := c.join(ctx, addr)
+	if conn == nil {
+		return
+	}
+	defer conn.Close()
+	conn.Write(respclient.AppendCommand(nil, "LRANGE", "siege:long", "0", "-1"))
+	portion := make([]byte, 64<<10)
+	inPortions(ctx, slow, LongReply/len(portion), func() error {
+		_, err := io.ReadFull(conn, portion)
+		return err
+	})
+}
+
+// drip sends 1 MiB of a command with very many arguments, in small portions, and never the rest.
+func (c *crowd) drip(ctx context.Context, addr string, slow time.Duration) {
+	conn := c.join(ctx, addr)
+	if conn == nil {
+		return
+	}
+	conn.Write([]byte("*1000000\r\n"))
+	portion := bytes.Repeat([]byte("$1\r\nx\r\n"), 146) // 1 KiB
+	inPortions(ctx, slow, 1<<10, func() error {
+		_, err := conn.Write(portion)
+		return err
+	})
+}
+
+// inPortions calls a function a number of times, evenly spread over a time.
+func inPortions(ctx context.Context, during time.Duration, portions int, next func() error) {
+	tick := time.NewTicker(during / time.Duration(portions))
+	defer tick.Stop()
+	for range portions {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if next() != nil {
+			return
+		}
+	}
+}
+
+func (c *crowd) disperse() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, conn := range c.conns {
+		conn.Close()
+	}
+}
+
+// throw sends garbage over one connection until the node closes it.
+func throw(r *rand.Rand, addr string, thrown *atomic.Int64) {
+	c, err := net.DialTimeout("tcp", addr, connectTimeout)
+	if err != nil {
+		return
+	}
+	defer c.Close()
+	chunk := make([]byte, 64<<10)
+	for i := range chunk {
+		chunk[i] = byte(r.Uint32())
+	}
+	opening, times := "", 1+r.IntN(200)
+	switch r.IntN(4) {
+	case 0: // random bytes only
+	case 1:
+		opening = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$16000000\r\n" // a command that never ends
+	case 2:
+		opening, chunk = "*1000000\r\n", bytes.Repeat([]byte("$1\r\nx\r\n"), 9000)
+	case 3:
+		chunk = bytes.Repeat([]byte("no such command\r\n"), 4000)
+	}
+	c.SetDeadline(time.Now().Add(connectTimeout))
+	for i := range times {
+		b := chunk
+		if i == 0 {
+			b = append([]byte(opening), chunk...)
+		}
+		sent, err := c.Write(b)
+		thrown.Add(int64(sent))
+		if err != nil {
+			return // the node has closed the connection, as it should
+		}
+	}
+}
+
+// connectTimeout bounds a hostile client's attempt to connect, and each of its bursts of garbage.
+const connectTimeout = 5 * time.Second

@@ -3,12 +3,19 @@
 package stress
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"slices"
+	"strconv"
+	"sync"
 	"time"
 
+	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -26,7 +33,7 @@ func Waiters(ctx context.Context, args []string) error {
 	}
 	regions := []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}
 	return with(ctx, proctest.Options{Regions: regions}, *waiters, *patience, func(ctx context.Context, c *proctest.Cluster) error {
-		r, err := proctest.Line{Waiters: *waiters, Killed: *killed, Settle: true}.Run(ctx, c, func(s string) { fmt.Println(s) })
+		r, err := Line{Waiters: *waiters, Killed: *killed, Settle: true}.Run(ctx, c, func(s string) { fmt.Println(s) })
 		if err != nil {
 			return err
 		}
@@ -36,15 +43,10 @@ func Waiters(ctx context.Context, args []string) error {
 
 // reportRound prints the measurements. It returns an error with the logs of the nodes if waiters
 // were passed over.
-func reportRound(r proctest.Round, c *proctest.Cluster) error {
+func reportRound(r Round, c *proctest.Cluster) error {
 	fmt.Printf("%d grants in %v, %.0f a second, %.2f log entries each; %d out of order, %d ghosts\n",
 		r.Granted, r.Took.Round(time.Millisecond), float64(r.Granted)/r.Took.Seconds(), float64(r.Entries)/float64(r.Granted), r.OutOfOrder, r.Ghosts)
-	var ids []string
-	for id := range r.Before {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	for _, id := range ids {
+	for _, id := range slices.Sorted(maps.Keys(r.Before)) {
 		b, m, a := r.Before[id], r.Most[id], r.After[id]
 		fmt.Printf("%s: MiB in use (resident): %d (%d) before, %d (%d) with all waiters, %d (%d) after\n",
 			id, b.Used>>20, b.Resident>>20, m.Used>>20, m.Resident>>20, a.Used>>20, a.Resident>>20)
@@ -54,4 +56,232 @@ func reportRound(r proctest.Round, c *proctest.Cluster) error {
 		return fmt.Errorf("%d waiters were passed over, %d dead clients got the lock\n%s", r.OutOfOrder, r.Ghosts, c.Logs())
 	}
 	return nil
+}
+
+// Line has many clients wait for one lock, spread over all nodes of a cluster. Some of them
+// disconnect while they wait. Then each client in the queue gets the lock and releases it.
+type Line struct {
+	Waiters int
+	Killed  int
+	Settle  bool // wait until the nodes have released the memory
+}
+
+// Round has the measurements of a [Line].
+type Round struct {
+	Granted    int
+	Took       time.Duration // from the first release to the last
+	Entries    int64         // log entries of all groups between these releases
+	OutOfOrder int           // clients that got the lock before another one that was queued earlier
+	Ghosts     int           // holders of the lock when all clients are served
+	Before     map[string]proctest.Memory
+	Most       map[string]proctest.Memory
+	After      map[string]proctest.Memory // the memory of the nodes, by their ids
+	Settled    time.Duration              // how long it took until the memory was released
+}
+
+const (
+	lineKey   = "line:lock"
+	lineOwner = "first"
+	// lineTTL is so long that a grant to a disconnected client would stop the queue for good.
+	lineTTL = "3600000"
+	// lineSettle is how long the release of the memory may take.
+	lineSettle = 90 * time.Second
+	// lineKept is the memory that a node keeps all the same. It is limited: the last events, the
+	// keys with most waiters, replies that may be requested again. lineResident has room for
+	// short-lived data, too, and for gaps in the heap.
+	lineKept     = 20 << 20
+	lineResident = 40 << 20
+)
+
+// lineWaiter is one client of the queue.
+type lineWaiter struct {
+	conn  *proctest.Conn
+	owner string
+	token int64
+}
+
+// Run does this. The nodes learn of disconnected clients only because the connections are closed.
+func (l Line) Run(ctx context.Context, c *proctest.Cluster, say func(string)) (r Round, err error) {
+	watch, err := c.Nodes()[0].Dial()
+	if err != nil {
+		return r, err
+	}
+	defer watch.Close()
+	first, err := watch.Must("LOCK.ACQUIRE", lineKey, lineOwner, lineTTL)
+	if err != nil {
+		return r, err
+	}
+	if r.Before, err = c.Memory(); err != nil {
+		return r, err
+	}
+	all, err := l.join(ctx, c)
+	defer func() {
+		for _, w := range all {
+			w.conn.Close()
+		}
+	}()
+	if err != nil {
+		return r, err
+	}
+	if err := inLine(ctx, watch, l.Waiters); err != nil {
+		return r, err
+	}
+	order, err := queueOf(watch)
+	if err != nil {
+		return r, err
+	}
+	if r.Most, err = c.Memory(); err != nil {
+		return r, err
+	}
+	say(fmt.Sprintf("%d wait", len(order)))
+	for _, i := range rand.Perm(l.Waiters)[:l.Killed] {
+		w := all["w-"+strconv.Itoa(i)]
+		w.conn.Close()
+		delete(all, w.owner)
+	}
+	order = slices.DeleteFunc(order, func(owner string) bool { return all[owner] == nil })
+	if err := inLine(ctx, watch, len(order)); err != nil {
+		return r, fmt.Errorf("disconnected clients stay in the queue: %w", err)
+	}
+	say(fmt.Sprintf("%d of them died", l.Killed))
+	before, err := c.Entries()
+	if err != nil {
+		return r, err
+	}
+	began := time.Now()
+	if err := goRound(ctx, watch, first.Elems[0].Int, all); err != nil {
+		return r, err
+	}
+	r.Took, r.Granted = time.Since(began), len(all)
+	after, err := c.Entries()
+	if err != nil {
+		return r, err
+	}
+	r.Entries = after - before
+	r.OutOfOrder = outOfOrder(order, all)
+	if v, err := watch.Must("EXISTS", lineKey); err != nil || v.Int != 0 {
+		r.Ghosts++
+	}
+	for _, w := range all {
+		w.conn.Close()
+	}
+	err = l.settle(ctx, c, &r)
+	return r, err
+}
+
+// join makes all clients wait, each connected to the next node.
+func (l Line) join(ctx context.Context, c *proctest.Cluster) (map[string]*lineWaiter, error) {
+	all := make(map[string]*lineWaiter, l.Waiters)
+	for i := range l.Waiters {
+		if ctx.Err() != nil {
+			return all, ctx.Err()
+		}
+		conn, err := c.Nodes()[i%len(c.Nodes())].Dial()
+		if err != nil {
+			return all, err
+		}
+		w := &lineWaiter{conn: conn, owner: "w-" + strconv.Itoa(i)}
+		all[w.owner] = w
+		if err := conn.Send("LOCK.ACQUIRE", lineKey, w.owner, lineTTL, "WAIT", "0"); err != nil {
+			return all, err
+		}
+	}
+	return all, nil
+}
+
+// goRound makes each client release the lock as soon as it gets it. It ends with the first error,
+// because the clients behind would wait for ever.
+func goRound(ctx context.Context, watch *proctest.Conn, token int64, all map[string]*lineWaiter) error {
+	round, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var waiting sync.WaitGroup
+	for _, w := range all {
+		waiting.Go(func() {
+			v, err := w.conn.Wait(round)
+			if err == nil && len(v.Elems) != 3 {
+				err = fmt.Errorf("%s was answered %+v", w.owner, v)
+			}
+			if err == nil {
+				w.token = v.Elems[0].Int
+				err = release(round, w.conn, w.token)
+			}
+			if err != nil {
+				fail(fmt.Errorf("%s: %w", w.owner, err))
+			}
+		})
+	}
+	if err := release(round, watch, token); err != nil {
+		fail(err)
+	}
+	waiting.Wait()
+	return context.Cause(round)
+}
+
+// release releases the lock. If the node did not answer in time, the command is sent again. That is
+// harmless, because it names the token.
+func release(ctx context.Context, conn *proctest.Conn, token int64) error {
+	asked, lost := false, false
+	err := proctest.Until(ctx, func() error {
+		v, err := conn.Must("LOCK.RELEASE", lineKey, strconv.FormatInt(token, 10))
+		lost = v.Kind != resp.Integer && !asked
+		asked = true
+		return err
+	})
+	if err == nil && lost {
+		err = errors.New("another client had the lock before it was released")
+	}
+	return err
+}
+
+// outOfOrder counts the clients that got the lock before another one that was queued earlier, by
+// their tokens.
+func outOfOrder(order []string, all map[string]*lineWaiter) (n int) {
+	granted := slices.SortedFunc(maps.Values(all), func(a, b *lineWaiter) int { return cmp.Compare(a.token, b.token) })
+	for i, w := range granted {
+		if i >= len(order) || w.owner != order[i] {
+			n++
+		}
+	}
+	return n
+}
+
+// inLine waits until the queue has a number of clients.
+func inLine(ctx context.Context, watch *proctest.Conn, want int) error {
+	return proctest.Until(ctx, func() error {
+		list, err := queueOf(watch)
+		if err == nil && len(list) != want {
+			err = fmt.Errorf("%d wait, not %d", len(list), want)
+		}
+		return err
+	})
+}
+
+// queueOf returns the clients in the queue, in order.
+func queueOf(watch *proctest.Conn) ([]string, error) {
+	v, err := watch.Must("LOCK.INFO", lineKey)
+	if err != nil {
+		return nil, err
+	}
+	var list []string
+	for _, e := range v.Field("queue").Elems {
+		list = append(list, e.Field("owner").Str)
+	}
+	return list, nil
+}
+
+// settle waits until the nodes use about as much memory as at the beginning.
+func (l Line) settle(ctx context.Context, c *proctest.Cluster, r *Round) error {
+	began := time.Now()
+	defer func() { r.Settled = time.Since(began) }()
+	return proctest.Within(ctx, lineSettle, func() (err error) {
+		if r.After, err = c.Memory(); err != nil || !l.Settle {
+			return err
+		}
+		for id, m := range r.After {
+			if b := r.Before[id]; m.Used > b.Used+lineKept || m.Resident > b.Resident+lineResident {
+				return fmt.Errorf("%s still uses %d MiB and has %d from the system, %d and %d before", id, m.Used>>20, m.Resident>>20, b.Used>>20, b.Resident>>20)
+			}
+		}
+		return nil
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"phonond/scripts/harness/proctest"
@@ -83,9 +84,7 @@ func (r *rolling) play(n *proctest.Node) error {
 	lines = append(lines, "SELECT 5", "FLUSHDB")
 	lines = append(lines, r.commands...)
 	lines = append(lines, "SESSION.CLOSE "+v.Str)
-	for len(lines) > 0 {
-		some := lines[:min(len(lines), 100)]
-		lines = lines[len(some):]
+	for some := range slices.Chunk(lines, 100) {
 		replies, err := c.Type(some...)
 		if err != nil {
 			return fmt.Errorf("node %s, %s: %w", n.ID, some[len(replies)], err)

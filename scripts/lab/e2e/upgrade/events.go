@@ -44,11 +44,7 @@ type recordGeneration struct {
 func openEvents(ctx context.Context, nodes []*proctest.Node) (*events, error) {
 	e := &events{added: map[int64]bool{}, stored: map[int64]int{}, generations: map[recordGeneration]bool{}}
 	for i := range workers {
-		var addrs []string
-		for j := range nodes {
-			addrs = append(addrs, nodes[(i+j)%len(nodes)].RESP)
-		}
-		if err := e.open(ctx, addrs); err != nil {
+		if err := e.open(ctx, proctest.Addrs(slices.Concat(nodes[i%len(nodes):], nodes[:i%len(nodes)]))); err != nil {
 			e.close()
 			return nil, err
 		}

@@ -16,14 +16,11 @@ import (
 // makeGolden runs a cluster of two nodes, each with another log store, and writes keys of all
 // kinds. It keeps the data directories and the replies of the cluster.
 func makeGolden(ctx context.Context, program, dir, name string) error {
-	c, err := proctest.New(proctest.GoldenCluster(program, dir))
+	c, err := proctest.Start(ctx, proctest.GoldenCluster(program, dir))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := c.Start(ctx); err != nil {
-		return fmt.Errorf("%w\n%s", err, c.Logs())
-	}
 	n := c.Nodes()[0]
 	conn, err := n.Dial()
 	if err != nil {
@@ -103,10 +100,7 @@ func makeGolden(ctx context.Context, program, dir, name string) error {
 		pack.Args = append(pack.Args, n.ID)
 	}
 	pack.Dir, pack.Env = dir, append(os.Environ(), "GZIP=-9")
-	if out, err := pack.CombinedOutput(); err != nil {
-		return fmt.Errorf("tar: %w\n%s", err, out)
-	}
-	return nil
+	return proctest.Run(pack)
 }
 
 // readers returns commands that read all keys.

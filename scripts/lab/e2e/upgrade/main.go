@@ -64,7 +64,7 @@ func Run(ctx context.Context, args []string) error {
 			return err
 		}
 		began := time.Now()
-		if err := upgradeFrom(ctx, old, present, dir, *patience); err != nil {
+		if err := upgradeFrom(ctx, old, present, *patience); err != nil {
 			return fmt.Errorf("from %s: %w", commit, err)
 		}
 		fmt.Printf("from %s: passed in %v\n", commit, time.Since(began).Round(time.Second))
@@ -73,7 +73,7 @@ func Run(ctx context.Context, args []string) error {
 }
 
 // upgradeFrom upgrades two clusters. The upgrade of the first is held open, that of the second ends by itself.
-func upgradeFrom(ctx context.Context, old, present, dir string, timeout time.Duration) error {
+func upgradeFrom(ctx context.Context, old, present string, timeout time.Duration) error {
 	commands, err := transcripts()
 	if err != nil {
 		return err
@@ -84,7 +84,8 @@ func upgradeFrom(ctx context.Context, old, present, dir string, timeout time.Dur
 	// executed.
 	for i, regions := range [][]proctest.Region{{{Name: "east", Nodes: 3}}, {{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}} {
 		r := &rolling{from: old, to: present, commands: commands, hold: i == 0}
-		if err := r.run(ctx, dir, regions); err != nil {
+		o := proctest.Options{Program: old, Regions: regions, Config: settings}
+		if err := proctest.With(ctx, o, func(c *proctest.Cluster) error { r.cluster = c; return r.upgrade(ctx) }); err != nil {
 			return fmt.Errorf("%v: %w", regions, err)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,24 +37,6 @@ const stepTime = 2 * time.Minute
 // clients is how many clients count while a node is restarted. steady is how many more replies each
 // of them must get before and after it.
 const clients, steady = 6, 100
-
-func (r *rolling) run(ctx context.Context, dir string, regions []proctest.Region) (err error) {
-	if dir, err = os.MkdirTemp(dir, "cluster-"); err != nil {
-		return err
-	}
-	r.cluster, err = proctest.New(proctest.Options{Program: r.from, Dir: dir, Regions: regions, Config: settings})
-	if err != nil {
-		return err
-	}
-	defer r.cluster.Close()
-	if err = r.cluster.Start(ctx); err == nil {
-		err = r.upgrade(ctx)
-	}
-	if err != nil {
-		return fmt.Errorf("%w\n%s", err, r.cluster.Logs())
-	}
-	return nil
-}
 
 func (r *rolling) upgrade(ctx context.Context) error {
 	v, err := proctest.Ask(r.cluster.Nodes()[0].RESP, "LOCK.ACQUIRE", "held", "upgrade", "3600000")
@@ -189,9 +170,6 @@ func (r *rolling) order(n *proctest.Node, verb string) error {
 	if err != nil {
 		return err
 	}
-	if v.IsError() {
-		return fmt.Errorf("PHONON.UPGRADE %s: %s", verb, v.Str)
-	}
 	fmt.Printf("%d nodes: %s: all nodes could go back to release %q\n", len(r.cluster.Nodes()), strings.ToLower(verb), v.Field("back_to").Str)
 	return nil
 }
@@ -216,10 +194,7 @@ func (r *rolling) tooLate(ctx context.Context, n *proctest.Node) error {
 		return fmt.Errorf("node %s does not say why it ended itself: %s", n.ID, says)
 	}
 	n.Program = r.to
-	if err := n.Start(); err != nil {
-		return err
-	}
-	if err := n.Ready(ctx); err != nil {
+	if err := n.StartAndWait(ctx); err != nil {
 		return err
 	}
 	_, err := r.cluster.Settled(ctx)
@@ -246,10 +221,7 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) er
 // restart stops a node and starts it with another program, while clients of the other nodes count. It calls
 // switched while the node is down.
 func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string, switched func()) error {
-	var addrs []string
-	for _, other := range r.cluster.Others(n) {
-		addrs = append(addrs, other.RESP)
-	}
+	addrs := proctest.Addrs(r.cluster.Others(n))
 	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprintf("load%d", len(r.loads)), Addrs: addrs, Clients: clients, Shared: 2})
 	if err != nil {
 		return err
@@ -264,10 +236,7 @@ func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string,
 		}
 		n.Program = program
 		switched()
-		if err := n.Start(); err != nil {
-			return err
-		}
-		if err := n.Ready(ctx); err != nil {
+		if err := n.StartAndWait(ctx); err != nil {
 			return err
 		}
 		return load.Progress(ctx, steady)

@@ -28,29 +28,3 @@ func Main(name string, args []string, run func(ctx context.Context, args []strin
 	}
 	os.Exit(1)
 }
-
-// With builds phonond, unless o names another program, starts a cluster of it in a temporary directory, and calls use. An error
-// includes the logs of the nodes.
-func With(ctx context.Context, o Options, use func(*Cluster) error) (err error) {
-	if o.Dir, err = os.MkdirTemp("", "phonond-"); err != nil {
-		return err
-	}
-	defer os.RemoveAll(o.Dir)
-	if o.Program == "" {
-		if o.Program, err = Build(ctx, o.Dir); err != nil {
-			return err
-		}
-	}
-	c, err := New(o)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if err = c.Start(ctx); err == nil {
-		err = use(c)
-	}
-	if err != nil {
-		return fmt.Errorf("%w\n%s", err, c.Logs())
-	}
-	return nil
-}

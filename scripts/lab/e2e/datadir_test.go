@@ -3,11 +3,92 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"phonond/scripts/harness/proctest"
 )
+
+// TestOldDirectoryIsRefused starts a node with an older copy of its data directory, while the only
+// other node with the latest writes is down. With a third node, which has missed these writes, it
+// would have a majority without them.
+func TestOldDirectoryIsRefused(t *testing.T) {
+	t.Parallel()
+	const writes, before = 50, 16
+	c := startRegions(t, []proctest.Region{{Name: "us-east-1", Nodes: 3}})
+	late, full, old := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
+
+	stop(t, old)
+	restore := keep(t, old)
+	must(t, old.StartAndWait(within(t, patience)))
+	serves(t, c.Nodes())
+	settled(t, c)
+	stop(t, old) // the others learn its position before
+	must(t, old.StartAndWait(within(t, patience)))
+
+	stop(t, late)
+	conn := dial(t, full.RESP)
+	for i := range writes {
+		do(t, conn, "SET", fmt.Sprint("write:", i), "acknowledged")
+	}
+	must(t, c.Kill(full, old))
+	latest := keep(t, old)
+	restore()
+
+	must(t, late.Start())
+	must(t, old.Start())
+	must(t, proctest.Until(within(t, patience), func() error {
+		if !old.Running() {
+			return nil
+		}
+		if old.Ready(within(t, 0)) != nil {
+			return fmt.Errorf("node %s neither serves requests nor ends", old.ID)
+		}
+		left := do(t, dial(t, old.RESP), "DBSIZE").Int - before
+		t.Fatalf("%d of %d acknowledged writes are lost, and the cluster serves requests", writes-left, writes)
+		return nil
+	}))
+	said, err := os.ReadFile(filepath.Join(old.DataDir, "fatal.txt"))
+	must(t, err)
+	for _, want := range []string{"group ", "had acknowledged entry", "old copy", "the directory that it used last"} {
+		if !strings.Contains(string(said), want) {
+			t.Errorf("the message does not say %q:\n%s", want, said)
+		}
+	}
+
+	latest()
+	must(t, old.StartAndWait(within(t, patience)))
+	if left := do(t, dial(t, old.RESP), "DBSIZE").Int - before; left != writes {
+		t.Errorf("%d of %d acknowledged writes are there", left, writes)
+	}
+}
+
+// TestAllDirectoriesOfOneMoment restores all nodes from copies of the same moment. No node knows
+// about later writes, and all earlier acknowledged writes must be there.
+func TestAllDirectoriesOfOneMoment(t *testing.T) {
+	t.Parallel()
+	c := startRegions(t, []proctest.Region{{Name: "us-east-1", Nodes: 3}})
+	serves(t, c.Nodes())
+	must(t, c.Kill(c.Nodes()...))
+	var restore []func()
+	for _, n := range c.Nodes() {
+		restore = append(restore, keep(t, n))
+	}
+	must(t, c.Start(within(t, patience)))
+	serves(t, c.Nodes())
+	settled(t, c)
+	for _, n := range c.Nodes() {
+		stop(t, n)
+	}
+	for _, f := range restore {
+		f()
+	}
+	must(t, c.Start(within(t, patience)))
+	if got := do(t, dial(t, c.Nodes()[0].RESP), "GET", "served:0").Str; got != "3" {
+		t.Errorf("%s of 3 increments from before the copies are there", got)
+	}
+}
 
 // TestNodeKeepsItsIdentity starts a node under another name, and in another region. It must end itself,
 // with a message that gives the reason. The others must go on.
@@ -34,8 +115,7 @@ func TestNodeKeepsItsIdentity(t *testing.T) {
 				must(t, node.Kill())
 				restore()
 				must(t, node.Configure(node.ID, node.Region, ""))
-				must(t, node.Start())
-				must(t, node.Ready(within(t, patience)))
+				must(t, node.StartAndWait(within(t, patience)))
 				settled(t, c)
 			}()
 			test.spoil()
@@ -60,8 +140,7 @@ func TestEmptyDataDirectory(t *testing.T) {
 	must(t, node.Kill())
 	restore := keep(t, node)
 	must(t, os.RemoveAll(node.DataDir))
-	must(t, node.Start())
-	must(t, node.Ready(within(t, patience)))
+	must(t, node.StartAndWait(within(t, patience)))
 	settled(t, c)
 	must(t, node.Kill())
 	restore()
@@ -87,10 +166,7 @@ func TestDataDirectoryInUse(t *testing.T) {
 				t.Errorf("the message does not say %q:\n%s", want, says)
 			}
 		}
-		load, err := proctest.StartLoad(proctest.LoadOptions{
-			Name: fmt.Sprint("twin", movedAway), Addrs: addrs(c.Nodes()), Clients: clients, Shared: shared,
-		})
-		must(t, err)
+		load := startLoad(t, fmt.Sprint("twin", movedAway), c.Nodes())
 		// The lead moves to another node and back, so every node has to find the first one again.
 		for _, g := range []string{"us-east-1", "us-west-1"} {
 			must(t, c.Node("us-west-1-2").Lead(within(t, patience), g))

@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -33,11 +35,37 @@ func BuildFrom(ctx context.Context, source, target, program string) error {
 	return runIn(ctx, source, "go", "build", "-buildvcs=false", "-o", program, target)
 }
 
+// Package returns the import path of the package in a directory of phonond, whatever name the module has been given.
+func Package(dir string) string {
+	return strings.TrimSuffix(reflect.TypeFor[Region]().PkgPath(), "scripts/harness/proctest") + dir
+}
+
+// Build builds phonond into dir, and returns the path of the binary. The flags are passed to go build.
+func Build(ctx context.Context, dir string, flags ...string) (string, error) {
+	return build(ctx, "phonond", dir, flags...)
+}
+
+// BuildPhononctl is like [Build], for phononctl.
+func BuildPhononctl(ctx context.Context, dir string) (string, error) {
+	return build(ctx, "phononctl", dir)
+}
+
+func build(ctx context.Context, name, dir string, flags ...string) (string, error) {
+	binary := filepath.Join(dir, name)
+	args := slices.Concat([]string{"build"}, flags, []string{"-o", binary, Package("cmd/" + name)})
+	return binary, Run(exec.CommandContext(ctx, "go", args...))
+}
+
 func runIn(ctx context.Context, dir string, args ...string) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off") // dir is outside of the workspace
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off") // dir may be outside the workspace
+	return Run(cmd)
+}
+
+// Run runs cmd to completion. An error includes the command line and the output.
+func Run(cmd *exec.Cmd) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", strings.Join(args, " "), err, out)
+		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/stress"
 )
 
 // The size of the attack.
@@ -67,8 +68,7 @@ func blow(r *rand.Rand) []byte {
 // count. No node may crash, and no client may see an error.
 func TestHostileInput(t *testing.T) {
 	c := start(t)
-	load, err := proctest.StartLoad(proctest.LoadOptions{Name: "hostile", Addrs: addrs(c.Nodes()), Clients: clients, Shared: shared})
-	must(t, err)
+	load := startLoad(t, "hostile", c.Nodes())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(number(t, "PHONOND_SECONDS", 4))*time.Second)
 	defer cancel()
 	var attack sync.WaitGroup
@@ -121,10 +121,7 @@ func strike(ctx context.Context, r *rand.Rand, network, addr string, blows *atom
 			}
 			c.Close()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(attackPause):
-		}
+		proctest.Sleep(ctx, attackPause)
 	}
 }
 
@@ -147,11 +144,36 @@ func linger(ctx context.Context, addr string) {
 func TestSiege(t *testing.T) {
 	const limit = 512 << 20
 	c := startRegions(t, []proctest.Region{{Name: "a", Nodes: 1}}, "--resp-max-buffers=32mb")
-	siege := proctest.Siege{Idle: 300, Mute: 50, Busy: 100, Garbage: 32 << 20, Scripts: 3}
-	must(t, siege.Run(within(t, patience), c.Nodes()[0], func(p proctest.Phase) {
+	siege := stress.Siege{Idle: 300, Mute: 50, Busy: 100, Garbage: 32 << 20, Scripts: 3}
+	must(t, siege.Run(within(t, patience), c.Nodes()[0], func(p stress.Phase) {
 		t.Log(p)
 		if p.Resident > limit {
 			t.Errorf("the node uses more than %d MiB", limit>>20)
 		}
 	}))
+}
+
+// TestLineForALock is a short version of "make waiters".
+func TestLineForALock(t *testing.T) {
+	r, err := stress.Line{Waiters: 400, Killed: 100}.Run(within(t, patience), start(t), func(s string) { t.Log(s) })
+	must(t, err)
+	if r.Granted != 300 || r.OutOfOrder != 0 || r.Ghosts != 0 {
+		t.Errorf("%+v", r)
+	}
+	if r.Entries > 2*int64(r.Granted) {
+		t.Errorf("%d entries for %d grants", r.Entries, r.Granted)
+	}
+}
+
+// TestManySessions is a short version of "make sessions".
+func TestManySessions(t *testing.T) {
+	l := stress.Leases{Sessions: 500, Conns: 16, TTL: 12 * time.Second, Keep: 10 * time.Second, Locks: true}
+	r, err := l.Run(within(t, patience), startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}}))
+	must(t, err)
+	if r.KeepAlives < 2*l.Sessions {
+		t.Errorf("%d keep-alives", r.KeepAlives)
+	}
+	if r.Entries > 50 { // entries of elections and clocks
+		t.Errorf("%d log entries for %d keep-alives", r.Entries, r.KeepAlives)
+	}
 }

@@ -86,8 +86,7 @@ func stopsTheNode(t *testing.T, store string, damages []damage) {
 			defer func() {
 				must(t, node.Kill())
 				restore()
-				must(t, node.Start())
-				must(t, node.Ready(within(t, patience)))
+				must(t, node.StartAndWait(within(t, patience)))
 				settled(t, c)
 			}()
 			for _, f := range files {
@@ -130,8 +129,7 @@ func TestLogWithOneHeadGoesOn(t *testing.T) {
 		b, err := os.ReadFile(file)
 		must(t, err)
 		must(t, os.WriteFile(file, overwrite(from, os.Getpagesize())(b), 0o600))
-		must(t, node.Start())
-		must(t, node.Ready(within(t, patience)))
+		must(t, node.StartAndWait(within(t, patience)))
 		serves(t, c.Nodes())
 		settled(t, c)
 	}
@@ -185,47 +183,6 @@ func keyOf(t *testing.T, c *proctest.Cluster, group string) string {
 	}
 	t.Fatalf("no key lives in group %s", group)
 	return ""
-}
-
-// keep copies the node's data directory, and returns a function that restores the copy.
-func keep(t *testing.T, node *proctest.Node) (restore func()) {
-	t.Helper()
-	copied := filepath.Join(t.TempDir(), "data")
-	must(t, os.CopyFS(copied, os.DirFS(node.DataDir)))
-	return func() {
-		t.Helper()
-		must(t, os.RemoveAll(node.DataDir))
-		must(t, os.CopyFS(node.DataDir, os.DirFS(copied)))
-	}
-}
-
-// refuses starts a node that must end by itself with an exit code above 0, and returns its
-// messages.
-func refuses(t *testing.T, node *proctest.Node) string {
-	t.Helper()
-	before := len(node.Log())
-	must(t, node.Start())
-	code, err := node.Exit(within(t, patience))
-	if err != nil {
-		t.Fatalf("%v\n%s", err, node.Log()[before:])
-	}
-	says := node.Log()[before:]
-	if code <= 0 || strings.Contains(says, "goroutine ") {
-		t.Errorf("exit code %d:\n%s", code, says)
-	}
-	return says
-}
-
-// serves checks that each node accepts writes.
-func serves(t *testing.T, nodes []*proctest.Node) {
-	t.Helper()
-	for _, n := range nodes {
-		conn := dial(t, n.RESP)
-		for i := range 16 {
-			do(t, conn, "INCR", fmt.Sprintf("served:%d", i))
-		}
-		conn.Close()
-	}
 }
 
 // The kinds of damage.

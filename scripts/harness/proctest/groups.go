@@ -175,3 +175,14 @@ func (n *Node) LocalReads() (map[string]int64, error) {
 	}
 	return reads, err
 }
+
+// Newest waits until the cluster works at the highest feature level that the node knows. From then on, nodes of older releases cannot be used.
+func (n *Node) Newest(ctx context.Context) error {
+	return Until(ctx, func() error {
+		v, err := n.Ask("PHONON.UPGRADE", "STATUS")
+		if err == nil && v.Field("features").Int < v.Field("newest").Int {
+			err = fmt.Errorf("the cluster works at feature level %d", v.Field("features").Int)
+		}
+		return err
+	})
+}

@@ -20,15 +20,12 @@ const (
 // the other nodes must only see a pause.
 func TestLeaderKilledUnderLoad(t *testing.T) {
 	c := start(t, spreading)
-	var pauses, returns spread
+	var pauses, returns proctest.Latencies
 	var total int64
 	for round := range number(t, "PHONOND_ROUNDS", 3) {
 		victim, led := chooseVictim(t, c, round)
 		others := c.Others(victim)
-		load, err := proctest.StartLoad(proctest.LoadOptions{
-			Name: fmt.Sprintf("kill%d", round), Addrs: addrs(others), Clients: clients, Shared: shared,
-		})
-		must(t, err)
+		load := startLoad(t, fmt.Sprintf("kill%d", round), others)
 		must(t, load.Progress(within(t, patience), steady))
 
 		pace := proctest.NewPace(others...)
@@ -42,8 +39,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 		limit := pace.Stretch(pauseLimit)
 		progress := load.Progress(within(t, patience), steady)
 		back := time.Now()
-		must(t, victim.Start())
-		must(t, victim.Ready(within(t, patience)))
+		must(t, victim.StartAndWait(within(t, patience)))
 		if progress == nil {
 			progress = load.Progress(within(t, patience), steady)
 		}
@@ -65,8 +61,8 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 			t.Errorf("round %d: a client waited %v, more than %v", round, pause, limit)
 		}
 	}
-	pauses.log(t, "longest pause of any client after a kill")
-	returns.log(t, "longest pause of any client when the node came back")
+	t.Logf("longest pause of any client after a kill: %v", pauses)
+	t.Logf("longest pause of any client when the node came back: %v", returns)
 	t.Logf("%d increments, each of them counted once", total)
 }
 
@@ -110,13 +106,10 @@ func chooseVictim(t *testing.T, c *proctest.Cluster, round int) (victim *proctes
 func TestStoppedNodeHandsOver(t *testing.T) {
 	const stopLimit = 10 * time.Second
 	c := start(t, spreading)
-	var pauses, stops spread
+	var pauses, stops proctest.Latencies
 	for round := range number(t, "PHONOND_ROUNDS", 3) {
 		victim, led := chooseVictim(t, c, round)
-		load, err := proctest.StartLoad(proctest.LoadOptions{
-			Name: fmt.Sprintf("stop%d", round), Addrs: addrs(c.Others(victim)), Clients: clients, Shared: shared,
-		})
-		must(t, err)
+		load := startLoad(t, fmt.Sprintf("stop%d", round), c.Others(victim))
 		must(t, load.Progress(within(t, patience), steady))
 
 		pace := proctest.NewPace(c.Others(victim)...)
@@ -140,10 +133,9 @@ func TestStoppedNodeHandsOver(t *testing.T) {
 		if pause >= mostPause {
 			t.Errorf("round %d: a client waited %v, more than %v", round, pause, mostPause)
 		}
-		must(t, victim.Start())
-		must(t, victim.Ready(within(t, patience)))
+		must(t, victim.StartAndWait(within(t, patience)))
 		settled(t, c)
 	}
-	pauses.log(t, "longest pause of any client when a node is stopped")
-	stops.log(t, "time to stop")
+	t.Logf("longest pause of any client when a node is stopped: %v", pauses)
+	t.Logf("time to stop: %v", stops)
 }

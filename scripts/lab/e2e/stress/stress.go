@@ -1,0 +1,70 @@
+//go:build unix
+
+// Package stress has very many clients use a cluster at the same time: hostile clients, clients
+// that wait for one lock, and clients with a session each.
+package stress
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// with starts a cluster whose nodes accept a number of clients, and calls use with a time limit.
+func with(ctx context.Context, o proctest.Options, clients int, patience time.Duration, use func(context.Context, *proctest.Cluster) error) error {
+	if err := proctest.AllowFiles(uint64(clients + 1000)); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	o.Flags = append(o.Flags, fmt.Sprintf("--resp-max-clients=%d", clients+100))
+	return proctest.With(ctx, o, func(c *proctest.Cluster) error { return use(ctx, c) })
+}
+
+// Phase has the measurements of the node and of the working client during one part of a siege.
+type Phase struct {
+	Name      string
+	Latencies proctest.Latencies // of the well-behaved client's commands
+	Resident  int64              // the node's memory at the end, in bytes
+}
+
+func (p Phase) String() string {
+	return fmt.Sprintf("%-45s %6d commands, %v, %d MiB resident", p.Name, len(p.Latencies), p.Latencies, p.Resident>>20)
+}
+
+// during runs the working client during an attack, and at least for leastCommands.
+func during(ctx context.Context, work *proctest.Conn, attack func(ctx context.Context)) (Phase, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var attacking sync.WaitGroup
+	var over atomic.Bool
+	attacking.Go(func() {
+		attack(ctx)
+		over.Store(true)
+	})
+	defer attacking.Wait()
+	defer cancel()
+	var took []time.Duration
+	for i := 0; !over.Load() || i < leastCommands; i++ {
+		key, value := fmt.Sprintf("siege:%d", i%100), strconv.Itoa(i)
+		for _, args := range [][]string{{"SET", key, value}, {"GET", key}} {
+			began := time.Now()
+			v, err := work.Must(args...)
+			took = append(took, time.Since(began))
+			if err != nil {
+				return Phase{}, err
+			}
+			if args[0] == "GET" && v.Str != value {
+				return Phase{}, fmt.Errorf("GET %s: %q, not %q", key, v.Str, value)
+			}
+		}
+		if ctx.Err() != nil {
+			return Phase{}, ctx.Err()
+		}
+	}
+	return Phase{Latencies: took}, nil
+}
