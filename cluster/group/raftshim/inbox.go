@@ -17,7 +17,7 @@ import (
 // the end raft would install a snapshot that is older than the state that clients have already
 // read.
 //
-// While a promise forbids this replica to vote, inbox refuses the candidates itself: see [promise].
+// While a promise forbids this replica to vote, inbox refuses the candidates itself: see [leaseGrants].
 //
 // inbox also lets raft vote for candidates that have become voters a moment ago: see admit.
 //
@@ -30,7 +30,7 @@ type inbox struct {
 	logs    raft.LogStore // the log as raft sees it
 	raft    *raft.Raft
 	header  raft.RPCHeader // the header of answers
-	promise *promise
+	grants  *leaseGrants
 	waiting []raft.RPC // messages that arrived while raft was writing to the disk, in order
 	answer  chan raft.RPCResponse
 	own     chan struct{}     // has a token when this replica has to ask for votes
@@ -44,9 +44,9 @@ type inbox struct {
 type commitNotice struct{ term, index uint64 }
 
 // newInbox returns an inbox that passes no messages on until run is called.
-func newInbox(in <-chan raft.RPC, store *watchedStore, logs raft.LogStore, promise *promise) *inbox {
+func newInbox(in <-chan raft.RPC, store *watchedStore, logs raft.LogStore, promise *leaseGrants) *inbox {
 	return &inbox{
-		in: in, out: make(chan raft.RPC), store: store, logs: logs, promise: promise,
+		in: in, out: make(chan raft.RPC), store: store, logs: logs, grants: promise,
 		answer: make(chan raft.RPCResponse, 1), own: make(chan struct{}, 1), news: make(chan commitNotice, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
@@ -145,7 +145,7 @@ func (b *inbox) handle(rpc raft.RPC) {
 	pass := func() { answer = b.pass(rpc.Command, rpc.Reader) }
 	if refusal == nil {
 		pass()
-	} else if !b.promise.decide(pass) {
+	} else if !b.grants.tryVote(pass) {
 		answer.Response = refusal
 	}
 	if snapshot != nil {

@@ -10,11 +10,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// promise is what a voter has promised to its leader: not to help to elect another leader for a while. Meanwhile the
+// leaseGrants is what a voter has promised to its leader: not to help to elect another leader for a while. Meanwhile the
 // leader answers reads without asking anybody: see [lease].
 //
 // A promise binds the replica in both directions: it grants no votes, and asks for none.
-type promise struct {
+type leaseGrants struct {
 	uptime func() time.Duration
 	mu     sync.Mutex
 	until  time.Duration
@@ -22,9 +22,9 @@ type promise struct {
 	voting bool
 }
 
-// give promises not to vote for d. The caller reads the term of the replica after that, and sends it with the promise.
+// grant promises not to vote for d. The caller reads the term of the replica after that, and sends it with the promise.
 // The result is 0 if no promise can be given now.
-func (p *promise) give(d time.Duration) time.Duration {
+func (p *leaseGrants) grant(d time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.voting {
@@ -34,8 +34,8 @@ func (p *promise) give(d time.Duration) time.Duration {
 	return d
 }
 
-// decide calls f, in which raft may vote, unless a promise forbids it.
-func (p *promise) decide(f func()) (allowed bool) {
+// tryVote calls f, in which raft may vote, unless a promise forbids it.
+func (p *leaseGrants) tryVote(f func()) (allowed bool) {
 	p.mu.Lock()
 	p.voting = p.uptime() >= p.until
 	allowed = p.voting
@@ -49,18 +49,18 @@ func (p *promise) decide(f func()) (allowed bool) {
 	return allowed
 }
 
-// errPromised is the error of raft's requests for votes while a promise forbids them.
-var errPromised = errors.New("this replica has promised its leader not to ask for votes yet")
+// errLeaseGranted is the error of raft's requests for votes while a promise forbids them.
+var errLeaseGranted = errors.New("this replica has promised its leader not to ask for votes yet")
 
-func (p *promise) free() error {
-	if p.left() > 0 {
-		return errPromised
+func (p *leaseGrants) checkExpired() error {
+	if p.remaining() > 0 {
+		return errLeaseGranted
 	}
 	return nil
 }
 
-// left returns for how long the promise still binds this replica.
-func (p *promise) left() time.Duration {
+// remaining returns for how long the promise still binds this replica.
+func (p *leaseGrants) remaining() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return max(p.until-p.uptime(), 0)
@@ -68,31 +68,31 @@ func (p *promise) left() time.Duration {
 
 // RequestVote asks another voter for its vote.
 func (t transport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.askForVote(func() error { return t.NetworkTransport.RequestVote(id, to, args, resp) })
+	return t.sendVoteRequest(func() error { return t.NetworkTransport.RequestVote(id, to, args, resp) })
 }
 
 // RequestPreVote asks another voter whether it would vote for this replica.
 func (t transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.askForVote(func() error { return t.NetworkTransport.RequestPreVote(id, to, args, resp) })
+	return t.sendVoteRequest(func() error { return t.NetworkTransport.RequestPreVote(id, to, args, resp) })
 }
 
-// askForVote asks another voter unless a promise forbids it, and asks again while the connection turns out to be closed. Raft keeps
+// sendVoteRequest asks another voter unless a promise forbids it, and asks again while the connection turns out to be closed. Raft keeps
 // up to pooledConnections to another replica, and all of them are closed if its process has started again since. Raft itself
 // would ask again only in the next election.
-func (t transport) askForVote(ask func() error) (err error) {
+func (t transport) sendVoteRequest(ask func() error) (err error) {
 	for range pooledConnections + 1 {
-		if err = t.promise.free(); err != nil {
+		if err = t.grants.checkExpired(); err != nil {
 			break
 		}
-		if err = ask(); !hungUp(err) {
+		if err = ask(); !isConnClosed(err) {
 			break
 		}
 	}
 	return err
 }
 
-// hungUp reports whether the other replica's system has closed the connection.
-func hungUp(err error) bool {
+// isConnClosed reports whether the other replica's system has closed the connection.
+func isConnClosed(err error) bool {
 	if decoding, ok := errors.AsType[interface {
 		error
 		Cause() error

@@ -47,7 +47,7 @@ func TestVotesOverConnectionsThatAreReset(t *testing.T) {
 	must(t, err)
 	candidate := transport{
 		NetworkTransport: raft.NewNetworkTransport(&rebooted{l, pooledConnections}, pooledConnections, time.Minute, io.Discard),
-		promise:          &promise{uptime: func() time.Duration { return time.Hour }},
+		grants:           &leaseGrants{uptime: func() time.Duration { return time.Hour }},
 	}
 	defer candidate.Close()
 	var answer raft.RequestPreVoteResponse
@@ -59,18 +59,18 @@ func TestVotesOverConnectionsThatAreReset(t *testing.T) {
 // TestPromiseDuringAVote: while raft decides about a vote, it still has the old term. A promise given then would be broken.
 func TestPromiseDuringAVote(t *testing.T) {
 	now := time.Duration(0)
-	p := promise{uptime: func() time.Duration { return now }}
-	if !p.decide(func() {
-		if d := p.give(time.Second); d != 0 {
+	p := leaseGrants{uptime: func() time.Duration { return now }}
+	if !p.tryVote(func() {
+		if d := p.grant(time.Second); d != 0 {
 			t.Errorf("it promises %v while it votes", d)
 		}
 	}) {
 		t.Error("it may not vote without a promise")
 	}
-	if d := p.give(time.Second); d != time.Second || p.decide(func() { t.Error("it votes") }) || p.free() == nil {
+	if d := p.grant(time.Second); d != time.Second || p.tryVote(func() { t.Error("it votes") }) || p.checkExpired() == nil {
 		t.Errorf("it promises %v, and may vote", d)
 	}
-	if now = time.Second; p.free() != nil || !p.decide(func() {}) {
+	if now = time.Second; p.checkExpired() != nil || !p.tryVote(func() {}) {
 		t.Error("it may not vote after the promised time")
 	}
 }

@@ -65,16 +65,16 @@ type Raft struct {
 	store    *watchedStore
 	asyncLog *asyncLog
 	retained *retained // the outermost log store
-	promise  promise
+	grants   leaseGrants
 	hangups  chan struct{}
 }
 
 // New wraps the storage. Construction is separate from [Raft.Start] because the library calls the
 // state machine, which needs the Raft, before its own constructor returns.
 func New(cfg Config) *Raft {
-	r := &Raft{cfg: cfg, promise: promise{uptime: cfg.Uptime}, hangups: make(chan struct{}, 1)}
+	r := &Raft{cfg: cfg, grants: leaseGrants{uptime: cfg.Uptime}, hangups: make(chan struct{}, 1)}
 	if cfg.PriorGrant > 0 {
-		r.promise.until = cfg.Uptime() + cfg.PriorGrant
+		r.grants.until = cfg.Uptime() + cfg.PriorGrant
 	}
 	r.store = watch(cfg.Storage, cfg.DiskStall, cfg.Space, cfg.Fatal)
 	r.store.essential, r.store.logWritten = cfg.Essential, cfg.LogWritten
@@ -107,14 +107,14 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(conf.LocalID), Addr: r.trans.EncodePeer(conf.LocalID, r.trans.LocalAddr()),
 	}
 	logs := r.retained.outlines
-	r.inbox = newInbox(r.trans.Consumer(), r.store, logs, &r.promise)
+	r.inbox = newInbox(r.trans.Consumer(), r.store, logs, &r.grants)
 	if err = r.checkPosition(); err == nil {
 		err = r.bootstrap(conf)
 	}
 	if err == nil {
 		r.Raft, err = raft.NewRaft(conf, fsm, r.retained, r.asyncLog, r.store.snapshots, transport{
 			NetworkTransport: r.trans, inbox: r.inbox, store: r.asyncLog, log: r.retained,
-			space: r.cfg.PeerSpace, promise: &r.promise, stopped: ctx.Done(),
+			space: r.cfg.PeerSpace, grants: &r.grants, stopped: ctx.Done(),
 		})
 	}
 	if err != nil {
@@ -238,10 +238,10 @@ func (r *Raft) Preallocate() error {
 
 // GrantLease commits this replica to neither vote nor campaign for d. It returns d, or 0 if a vote is
 // being decided. The caller must read the term afterwards and send it with the grant.
-func (r *Raft) GrantLease(d time.Duration) time.Duration { return r.promise.give(d) }
+func (r *Raft) GrantLease(d time.Duration) time.Duration { return r.grants.grant(d) }
 
 // GrantRemaining returns how long this replica's lease grants still bind it.
-func (r *Raft) GrantRemaining() time.Duration { return r.promise.left() }
+func (r *Raft) GrantRemaining() time.Duration { return r.grants.remaining() }
 
 // Hangups returns a channel that is signalled when an incoming connection closes.
 func (r *Raft) Hangups() <-chan struct{} { return r.hangups }

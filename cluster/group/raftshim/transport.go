@@ -24,7 +24,7 @@ import (
 //     from the leader's.
 //   - The leader tells its followers that an entry is committed only when the entry is on the
 //     leader's own disk, too.
-//   - A voter that has promised its leader not to vote asks for no votes: see [promise].
+//   - A voter that has promised its leader not to vote asks for no votes: see [leaseGrants].
 //   - A replica learns that it has no vote any more only when that is committed.
 //   - The next entries do not wait for the answer to a message without entries.
 //   - The size of a message is limited, so that it arrives in time and fits into the follower's
@@ -34,11 +34,11 @@ import (
 // whether a transport supports pre-vote.
 type transport struct {
 	*raft.NetworkTransport
-	inbox   *inbox
-	store   *asyncLog
-	log     *retained // the log store that raft uses
-	space   func(node string) storage.Space
-	promise *promise
+	inbox  *inbox
+	store  *asyncLog
+	log    *retained // the log store that raft uses
+	space  func(node string) storage.Space
+	grants *leaseGrants
 	// The channel stopped is closed when the group stops.
 	stopped <-chan struct{}
 }
