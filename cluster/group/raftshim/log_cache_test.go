@@ -14,7 +14,7 @@ import (
 func TestCacheReadsAsTheLogDoes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	store := raft.NewInmemStore()
-	cache := newOutlines(&logCache{LogStore: store})
+	cache := newStubLog(&logCache{LogStore: store})
 	large := make([]byte, StubThreshold)
 	next := uint64(1)
 	for range 3000 {
@@ -53,7 +53,7 @@ func TestCacheReadsAsTheLogDoes(t *testing.T) {
 			if len(got.Data) >= StubThreshold {
 				t.Fatalf("raft gets the data of entry %d, %d bytes", i, len(got.Data))
 			}
-			if whole, err := cache.whole(&got); err == nil {
+			if whole, err := cache.expand(&got); err == nil {
 				got = *whole
 			} else {
 				gotErr = err

@@ -22,7 +22,7 @@ const RetentionTime = 2 * time.Minute
 // followers still need. There are two exceptions: followers that are too far behind, and times when
 // the disk is low.
 type retained struct {
-	*outlines
+	*stubLog
 	space func() storage.Space
 	most  atomic.Uint64 // how many entries may be kept for a follower, besides those that raft keeps
 
@@ -35,7 +35,7 @@ type retained struct {
 
 func newRetained(logs raft.LogStore, space func() storage.Space) *retained {
 	return &retained{
-		outlines: newOutlines(&logCache{LogStore: logs}), space: space,
+		stubLog: newStubLog(&logCache{LogStore: logs}), space: space,
 		needs: map[raft.ServerID]need{}, answered: map[raft.ServerID]time.Time{},
 	}
 }
@@ -94,12 +94,12 @@ func (r *retained) DeleteRange(from, to uint64) error {
 			return nil
 		}
 	}
-	return r.outlines.DeleteRange(from, to)
+	return r.stubLog.DeleteRange(from, to)
 }
 
 // StoreLogs adds entries to the log.
 func (r *retained) StoreLogs(logs []*raft.Log) error {
-	err := r.outlines.StoreLogs(logs)
+	err := r.stubLog.StoreLogs(logs)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.end = logs[len(logs)-1].Index; r.grown != nil {

@@ -13,15 +13,15 @@ import (
 // StubThreshold, they fit into the message.
 const StubThreshold = MaxMessageBytes / maxAppendEntries
 
-// outlined marks an entry as the outline of a command. An outline has the index and the term of the
+// stubMarker marks an entry as the outline of a command. An outline has the index and the term of the
 // command, but not its data.
-var outlined = []byte("outlined")
+var stubMarker = []byte("outlined")
 
-// outlines is a log store from which raft reads large commands as outlines. Raft reads up to 512
+// stubLog is a log store from which raft reads large commands as outlines. Raft reads up to 512
 // entries for each message to a follower, and for each batch that it applies. With their data,
 // these entries could take gigabytes of memory. Raft itself needs only their indexes and terms.
 // [transport] and [raftFSM] read the data of each command when they need it.
-type outlines struct {
+type stubLog struct {
 	raft.LogStore
 
 	mu       sync.Mutex
@@ -29,12 +29,12 @@ type outlines struct {
 	removals int               // how often entries were removed from the log
 }
 
-func newOutlines(logs raft.LogStore) *outlines {
-	return &outlines{LogStore: logs, terms: map[uint64]uint64{}}
+func newStubLog(logs raft.LogStore) *stubLog {
+	return &stubLog{LogStore: logs, terms: map[uint64]uint64{}}
 }
 
 // GetLog reads an entry. For a large command it returns only the outline.
-func (o *outlines) GetLog(index uint64, l *raft.Log) error {
+func (o *stubLog) GetLog(index uint64, l *raft.Log) error {
 	o.mu.Lock()
 	term, known := o.terms[index]
 	removals := o.removals
@@ -50,12 +50,12 @@ func (o *outlines) GetLog(index uint64, l *raft.Log) error {
 		}
 		o.mu.Unlock()
 	}
-	*l = raft.Log{Index: index, Term: term, Type: raft.LogCommand, Extensions: outlined}
+	*l = raft.Log{Index: index, Term: term, Type: raft.LogCommand, Extensions: stubMarker}
 	return nil
 }
 
 // DeleteRange removes the oldest entries, or the newest.
-func (o *outlines) DeleteRange(from, to uint64) error {
+func (o *stubLog) DeleteRange(from, to uint64) error {
 	err := o.LogStore.DeleteRange(from, to)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -64,8 +64,8 @@ func (o *outlines) DeleteRange(from, to uint64) error {
 	return err
 }
 
-// whole returns an entry with its data. If l is an outline, whole reads the entry again.
-func (o *outlines) whole(l *raft.Log) (*raft.Log, error) {
+// expand returns an entry with its data. If l is an outline, whole reads the entry again.
+func (o *stubLog) expand(l *raft.Log) (*raft.Log, error) {
 	if len(l.Extensions) == 0 {
 		return l, nil
 	}

@@ -106,7 +106,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	r.header = raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(conf.LocalID), Addr: r.trans.EncodePeer(conf.LocalID, r.trans.LocalAddr()),
 	}
-	logs := r.retained.outlines
+	logs := r.retained.stubLog
 	r.inbox = newInbox(r.trans.Consumer(), r.store, logs, &r.grants)
 	if err = r.checkPosition(); err == nil {
 		err = r.bootstrap(conf)
@@ -212,7 +212,7 @@ func (r *Raft) AwaitDurable(index uint64) { r.asyncLog.awaitCommitted(index) }
 func (r *Raft) GetLog(index uint64, l *raft.Log) error { return r.retained.GetLog(index, l) }
 
 // Expand returns l with its data, which it reads from the log if l is a stub.
-func (r *Raft) Expand(l *raft.Log) (*raft.Log, error) { return r.retained.whole(l) }
+func (r *Raft) Expand(l *raft.Log) (*raft.Log, error) { return r.retained.expand(l) }
 
 // ArrivalTime returns when an entry reached this replica, or the current time if that is unknown.
 func (r *Raft) ArrivalTime(index uint64) time.Time { return r.store.storedTime(index) }

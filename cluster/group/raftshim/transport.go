@@ -139,7 +139,7 @@ func (t transport) fill(args *raft.AppendEntriesRequest) error {
 			args.Entries = args.Entries[:i]
 			break
 		}
-		whole, err := t.log.whole(l)
+		whole, err := t.log.expand(l)
 		if err != nil {
 			return err
 		}

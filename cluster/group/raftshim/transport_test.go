@@ -26,7 +26,7 @@ func TestMessagesAreFilledWithWhatFits(t *testing.T) {
 		read += len(l.Data)
 		return err
 	}
-	trans := transport{log: &retained{outlines: newOutlines(d)}}
+	trans := transport{log: &retained{stubLog: newStubLog(d)}}
 	for next := uint64(1); next <= entries; {
 		req := &raft.AppendEntriesRequest{}
 		for i := next; i <= entries; i++ {
