@@ -24,30 +24,30 @@ import (
 // After a snapshot was installed, inbox removes the part of the log that contradicts the snapshot
 // (hashicorp/raft#697).
 type inbox struct {
-	in      <-chan raft.RPC
-	out     chan raft.RPC
-	store   *watchedStore
-	logs    raft.LogStore // the log as raft sees it
-	raft    *raft.Raft
-	header  raft.RPCHeader // the header of answers
-	grants  *leaseGrants
-	waiting []raft.RPC // messages that arrived while raft was writing to the disk, in order
-	answer  chan raft.RPCResponse
-	own     chan struct{}     // has a token when this replica has to ask for votes
-	news    chan commitNotice // the latest of the leader, which names a committed entry
-	latest  *commitNotice     // nil once raft knows it
-	stop    chan struct{}
-	stopped chan struct{}
+	in            <-chan raft.RPC
+	out           chan raft.RPC
+	store         *guardedStore
+	logs          raft.LogStore // the log as raft sees it
+	raft          *raft.Raft
+	header        raft.RPCHeader // the header of answers
+	grants        *leaseGrants
+	waiting       []raft.RPC // messages that arrived while raft was writing to the disk, in order
+	response      chan raft.RPCResponse
+	campaigns     chan struct{}     // has a token when this replica has to ask for votes
+	notices       chan commitNotice // the latest of the leader, which names a committed entry
+	pendingNotice *commitNotice     // nil once raft knows it
+	stop          chan struct{}
+	stopped       chan struct{}
 }
 
 // commitNotice identifies an entry that the leader of its term has reported as committed.
 type commitNotice struct{ term, index uint64 }
 
 // newInbox returns an inbox that passes no messages on until run is called.
-func newInbox(in <-chan raft.RPC, store *watchedStore, logs raft.LogStore, promise *leaseGrants) *inbox {
+func newInbox(in <-chan raft.RPC, store *guardedStore, logs raft.LogStore, promise *leaseGrants) *inbox {
 	return &inbox{
 		in: in, out: make(chan raft.RPC), store: store, logs: logs, grants: promise,
-		answer: make(chan raft.RPCResponse, 1), own: make(chan struct{}, 1), news: make(chan commitNotice, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
+		response: make(chan raft.RPCResponse, 1), campaigns: make(chan struct{}, 1), notices: make(chan commitNotice, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
@@ -56,8 +56,8 @@ func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 	defer close(b.stopped)
 	b.raft, b.header = r, header
 	for {
-		if b.latest != nil {
-			b.passNews()
+		if b.pendingNotice != nil {
+			b.deliverNotice()
 		}
 		if len(b.waiting) > 0 {
 			next := b.waiting[0]
@@ -68,48 +68,48 @@ func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 		select {
 		case rpc := <-b.in:
 			b.handle(rpc)
-		case a := <-b.news:
-			b.latest = &a
-		case <-b.own:
-			b.pass(&raft.TimeoutNowRequest{RPCHeader: b.header}, nil)
+		case a := <-b.notices:
+			b.pendingNotice = &a
+		case <-b.campaigns:
+			b.deliver(&raft.TimeoutNowRequest{RPCHeader: b.header}, nil)
 		case <-b.stop:
 			return
 		}
 	}
 }
 
-// learn makes raft learn soon that an entry is committed. Raft itself tells its followers with the next entries, or up to 100 ms later.
-func (b *inbox) learn(n commitNotice) {
+// notifyCommitted makes raft learn soon that an entry is committed. Raft itself tells its followers with the next entries, or up to 100 ms later.
+func (b *inbox) notifyCommitted(n commitNotice) {
 	select {
-	case <-b.news: // an older one
+	case <-b.notices: // an older one
 	default:
 	}
 	select {
-	case b.news <- n:
+	case b.notices <- n:
 	default:
 	}
 }
 
-// passNews passes the latest news to raft as a message of the leader without entries, as soon as the log here has come as far.
-func (b *inbox) passNews() {
-	n := b.latest
+// deliverNotice passes the latest news to raft as a message of the leader without entries, as soon as the log here has come as far.
+func (b *inbox) deliverNotice() {
+	n := b.pendingNotice
 	if n.index > b.raft.LastIndex() {
 		return
 	}
-	b.latest = nil
+	b.pendingNotice = nil
 	_, leader := b.raft.LeaderWithID()
 	if n.index <= b.raft.AppliedIndex() || n.term != b.raft.CurrentTerm() || b.raft.State() != raft.Follower || leader == "" {
 		return
 	}
 	header := b.header
 	header.ID, header.Addr = []byte(leader), []byte(leader)
-	b.pass(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.term, PrevLogEntry: n.index, PrevLogTerm: n.term, LeaderCommitIndex: n.index}, nil)
+	b.deliver(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.term, PrevLogEntry: n.index, PrevLogTerm: n.term, LeaderCommitIndex: n.index}, nil)
 }
 
 // campaign makes raft ask for votes now, as if the leader had handed over the leadership.
 func (b *inbox) campaign() {
 	select {
-	case b.own <- struct{}{}:
+	case b.campaigns <- struct{}{}:
 	default:
 	}
 }
@@ -121,7 +121,7 @@ func (b *inbox) close() {
 }
 
 func (b *inbox) handle(rpc raft.RPC) {
-	if err := b.store.ending(); err != nil { // this replica stores nothing any more: it must not keep a leader in place
+	if err := b.store.failure(); err != nil { // this replica stores nothing any more: it must not keep a leader in place
 		rpc.Respond(nil, err)
 		return
 	}
@@ -133,16 +133,16 @@ func (b *inbox) handle(rpc raft.RPC) {
 	var refusal any // the answer to a candidate that may get no vote yet
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		cutApplied(req, b.raft.AppliedIndex())
+		trimApplied(req, b.raft.AppliedIndex())
 	case *raft.RequestVoteRequest:
-		b.admit(&req.RPCHeader)
+		b.disguiseAsVoter(&req.RPCHeader)
 		refusal = &raft.RequestVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
 	case *raft.RequestPreVoteRequest:
-		b.admit(&req.RPCHeader)
+		b.disguiseAsVoter(&req.RPCHeader)
 		refusal = &raft.RequestPreVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
 	}
 	var answer raft.RPCResponse
-	pass := func() { answer = b.pass(rpc.Command, rpc.Reader) }
+	pass := func() { answer = b.deliver(rpc.Command, rpc.Reader) }
 	if refusal == nil {
 		pass()
 	} else if !b.grants.tryVote(pass) {
@@ -154,13 +154,13 @@ func (b *inbox) handle(rpc raft.RPC) {
 	rpc.Respond(answer.Response, answer.Error)
 }
 
-// admit makes raft judge a candidate by its term and its log only. Raft would also refuse every
+// disguiseAsVoter makes raft judge a candidate by its term and its log only. Raft would also refuse every
 // candidate that is no voter in the configuration that this replica knows. But the entry that made
 // the candidate a voter may not have arrived here yet. If the leader that wrote the entry is lost,
 // the group would never have a leader again: this replica's log is older than the candidate's.
 //
 // Raft reads the candidate's ID only for this check, so admit replaces it by the ID of a voter.
-func (b *inbox) admit(candidate *raft.RPCHeader) {
+func (b *inbox) disguiseAsVoter(candidate *raft.RPCHeader) {
 	for _, s := range b.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
 			candidate.ID = []byte(s.ID)
@@ -169,38 +169,38 @@ func (b *inbox) admit(candidate *raft.RPCHeader) {
 	}
 }
 
-// takesLong reports whether raft writes to the disk before it answers a message.
-func takesLong(message any) bool {
+// writesToDisk reports whether raft writes to the disk before it answers a message.
+func writesToDisk(message any) bool {
 	entries, appends := message.(*raft.AppendEntriesRequest)
 	_, installs := message.(*raft.InstallSnapshotRequest)
 	return installs || appends && len(entries.Entries) > 0
 }
 
-// pass gives a message to raft and returns the answer. While raft installs a snapshot or stores entries, pass answers heartbeats
+// deliver gives a message to raft and returns the answer. While raft installs a snapshot or stores entries, pass answers heartbeats
 // itself.
-func (b *inbox) pass(message any, data io.Reader) raft.RPCResponse {
+func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 	select {
-	case b.out <- raft.RPC{Command: message, Reader: data, RespChan: b.answer}:
+	case b.out <- raft.RPC{Command: message, Reader: data, RespChan: b.response}:
 	case <-b.stop:
 		return raft.RPCResponse{Error: raft.ErrRaftShutdown}
 	}
 	var meanwhile <-chan raft.RPC
-	if takesLong(message) {
+	if writesToDisk(message) {
 		meanwhile = b.in
 	}
 	for {
 		select {
-		case answer := <-b.answer:
+		case answer := <-b.response:
 			return answer
 		case rpc := <-meanwhile:
-			if !b.beat(rpc) {
+			if !b.handleHeartbeat(rpc) {
 				b.waiting = append(b.waiting, rpc)
 			}
 		}
 	}
 }
 
-// beat answers a heartbeat while raft installs a snapshot or stores entries. That may take minutes for a snapshot, and a second for
+// handleHeartbeat answers a heartbeat while raft installs a snapshot or stores entries. That may take minutes for a snapshot, and a second for
 // a large value on a busy machine, and a leader that gets no answers from a majority gives up the leadership. If the message has to
 // wait for raft, beat returns false.
 //
@@ -208,9 +208,9 @@ func (b *inbox) pass(message any, data io.Reader) raft.RPCResponse {
 // would give the same answer and change nothing. Raft also has its own handler for heartbeats,
 // which does not wait for raft's main loop. This handler is not used, because it changes raft's
 // term and state at the wrong moment (hashicorp/raft#695).
-func (b *inbox) beat(rpc raft.RPC) bool {
+func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || lastOf(req) > 0 || req.LeaderCommitIndex > 0 {
+	if !ok || lastIndexOf(req) > 0 || req.LeaderCommitIndex > 0 {
 		return false
 	}
 	_, leader := b.raft.LeaderWithID()
@@ -221,12 +221,12 @@ func (b *inbox) beat(rpc raft.RPC) bool {
 	return true
 }
 
-// cutApplied removes the applied entries from a message. The parameter applied is the index of the
-// last applied entry. cutApplied also limits the message's commit index to the index of the
+// trimApplied removes the applied entries from a message. The parameter applied is the index of the
+// last applied entry. trimApplied also limits the message's commit index to the index of the
 // message's last entry. This replica's log may contain later entries, but the leader has not
 // compared these with its own log.
-func cutApplied(req *raft.AppendEntriesRequest, applied uint64) {
-	req.LeaderCommitIndex = min(req.LeaderCommitIndex, lastOf(req))
+func trimApplied(req *raft.AppendEntriesRequest, applied uint64) {
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, lastIndexOf(req))
 	if req.PrevLogEntry > applied {
 		return
 	}
@@ -238,10 +238,10 @@ func cutApplied(req *raft.AppendEntriesRequest, applied uint64) {
 	req.Entries = req.Entries[first:]
 }
 
-// lastOf returns the index of the last entry that a message covers. When a follower has accepted
+// lastIndexOf returns the index of the last entry that a message covers. When a follower has accepted
 // the message, its log is the same as the leader's up to this entry. For a heartbeat the index is
 // 0, because a heartbeat does not concern the log.
-func lastOf(req *raft.AppendEntriesRequest) uint64 {
+func lastIndexOf(req *raft.AppendEntriesRequest) uint64 {
 	if n := len(req.Entries); n > 0 {
 		return req.Entries[n-1].Index
 	}
@@ -252,7 +252,7 @@ func lastOf(req *raft.AppendEntriesRequest) uint64 {
 // the sender without installing the snapshot. Instead of the snapshot, raft gets a heartbeat, from
 // which it learns the leader and the term.
 func (b *inbox) skipSnapshot(req *raft.InstallSnapshotRequest, rpc raft.RPC) {
-	answer := b.pass(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, nil)
+	answer := b.deliver(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, nil)
 	if beat, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
 		answer.Response = &raft.InstallSnapshotResponse{RPCHeader: beat.RPCHeader, Term: beat.Term, Success: beat.Success}
 	}
@@ -269,14 +269,14 @@ func (b *inbox) installed(req *raft.InstallSnapshotRequest) {
 	if b.raft.AppliedIndex() < req.LastLogIndex {
 		return
 	}
-	if err := dropContradicting(b.logs, req.LastLogIndex, req.LastLogTerm); err != nil {
-		b.store.failed("trimming the log", err)
+	if err := dropConflicting(b.logs, req.LastLogIndex, req.LastLogTerm); err != nil {
+		b.store.failOp("trimming the log", err)
 	}
 }
 
-// dropContradicting compares the log with a snapshot. The parameters index and term are those of
+// dropConflicting compares the log with a snapshot. The parameters index and term are those of
 // the last entry that the snapshot covers. If the log has an entry with this index and this term,
-// the log agrees with the snapshot, and nothing is removed. Otherwise dropContradicting removes all
+// the log agrees with the snapshot, and nothing is removed. Otherwise dropConflicting removes all
 // entries up to this index, for two reasons. Raft itself would keep these wrong entries, and send
 // them to followers when it is leader. And if the log ended before this index, the next entry would
 // leave a gap, which not every log store accepts.
@@ -285,7 +285,7 @@ func (b *inbox) installed(req *raft.InstallSnapshotRequest) {
 // find that entry when it compares logs. Raft deletes the wrong entries when a leader sends others
 // for the same indexes. Until then this replica is not elected, because its log looks older than
 // those of a majority.
-func dropContradicting(logs raft.LogStore, index, term uint64) error {
+func dropConflicting(logs raft.LogStore, index, term uint64) error {
 	first, err1 := logs.FirstIndex()
 	last, err2 := logs.LastIndex()
 	if err := errors.Join(err1, err2); err != nil || last == 0 || first > index {

@@ -28,7 +28,7 @@ func TestCutApplied(t *testing.T) {
 		for i := tc.prev + 1; i <= tc.last; i++ {
 			req.Entries = append(req.Entries, &raft.Log{Index: i, Term: 3})
 		}
-		cutApplied(req, tc.applied)
+		trimApplied(req, tc.applied)
 		var first, top uint64
 		if n := len(req.Entries); n > 0 {
 			first, top = req.Entries[0].Index, req.Entries[n-1].Index

@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// rebooted is a replica whose first connections are reset when they are used: its machine has started again, and does not know
+// resettingStream is a replica whose first connections are reset when they are used: its machine has started again, and does not know
 // them any more.
-type rebooted struct {
+type resettingStream struct {
 	net.Listener
 	resets int
 }
 
-func (r *rebooted) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (r *resettingStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if r.resets > 0 {
 		r.resets--
 		to = raft.ServerAddress(r.Addr().String())
@@ -25,7 +25,7 @@ func (r *rebooted) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn,
 }
 
 // Accept resets a connection after the first byte.
-func (r *rebooted) Accept() (net.Conn, error) {
+func (r *resettingStream) Accept() (net.Conn, error) {
 	c, err := r.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func TestVotesOverConnectionsThatAreReset(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	candidate := transport{
-		NetworkTransport: raft.NewNetworkTransport(&rebooted{l, pooledConnections}, pooledConnections, time.Minute, io.Discard),
+		NetworkTransport: raft.NewNetworkTransport(&resettingStream{l, pooledConnections}, pooledConnections, time.Minute, io.Discard),
 		grants:           &leaseGrants{uptime: func() time.Duration { return time.Hour }},
 	}
 	defer candidate.Close()

@@ -25,7 +25,7 @@ import (
 // replicas. So the old leader writes all its entries to disk before it stores a later term or a
 // vote.
 type asyncLog struct {
-	*watchedStore
+	*guardedStore
 	raft  atomic.Pointer[raft.Raft] // nil until raft runs
 	waits storage.Waits             // of entries that a majority of the voters would have without this replica
 
@@ -48,7 +48,7 @@ func (e *asyncLog) StoreLogs(ls []*raft.Log) error {
 	// written at once.
 	if r == nil || r.State() != raft.Leader || slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type != raft.LogCommand }) {
 		e.flush()
-		return e.watchedStore.StoreLogs(ls)
+		return e.guardedStore.StoreLogs(ls)
 	}
 	if err := e.accept(ls); err != nil {
 		return err
@@ -138,34 +138,34 @@ func (e *asyncLog) commitLimit() uint64 {
 
 func (e *asyncLog) FirstIndex() (uint64, error) {
 	e.flush()
-	return e.watchedStore.FirstIndex()
+	return e.guardedStore.FirstIndex()
 }
 
 func (e *asyncLog) LastIndex() (uint64, error) {
 	e.flush()
-	return e.watchedStore.LastIndex()
+	return e.guardedStore.LastIndex()
 }
 
 // GetLog reads an entry from the disk, and waits if the entry is not written yet. It rarely has to
 // wait, because raft gets the newest entries from the [logCache].
 func (e *asyncLog) GetLog(index uint64, l *raft.Log) error {
 	e.await(index)
-	return e.watchedStore.GetLog(index, l)
+	return e.guardedStore.GetLog(index, l)
 }
 
 func (e *asyncLog) DeleteRange(from, to uint64) error {
 	e.flush()
-	return e.watchedStore.DeleteRange(from, to)
+	return e.guardedStore.DeleteRange(from, to)
 }
 
 // SetUint64 stores a number, such as the new term when a term begins. It first waits until the
 // entries of earlier terms are on the disk.
 func (e *asyncLog) SetUint64(key []byte, n uint64) error {
 	e.flush()
-	return e.watchedStore.SetUint64(key, n)
+	return e.guardedStore.SetUint64(key, n)
 }
 
 func (e *asyncLog) Set(key, value []byte) error {
 	e.flush()
-	return e.watchedStore.Set(key, value)
+	return e.guardedStore.Set(key, value)
 }

@@ -13,7 +13,7 @@ import (
 // RetentionTime is how long the log is kept for a follower that does not answer.
 const RetentionTime = 2 * time.Minute
 
-// retained is the log store that raft uses. When raft deletes old entries, this store keeps those
+// retentionLog is the log store that raft uses. When raft deletes old entries, this store keeps those
 // that followers still need.
 //
 // After a snapshot raft keeps a fixed number of entries. If more entries than that are written
@@ -21,22 +21,22 @@ const RetentionTime = 2 * time.Minute
 // would need the next snapshot, and so on for ever. So the leader keeps all entries that reachable
 // followers still need. There are two exceptions: followers that are too far behind, and times when
 // the disk is low.
-type retained struct {
+type retentionLog struct {
 	*stubLog
-	space func() storage.Space
-	most  atomic.Uint64 // how many entries may be kept for a follower, besides those that raft keeps
+	space       func() storage.Space
+	maxRetained atomic.Uint64 // how many entries may be kept for a follower, besides those that raft keeps
 
-	mu       sync.Mutex
-	end      uint64        // the index of the entry that was added last
-	grown    chan struct{} // closed when entries are added, nil if nobody waits for that
-	needs    map[raft.ServerID]need
-	answered map[raft.ServerID]time.Time // when the other replicas have last answered
+	mu          sync.Mutex
+	end         uint64        // the index of the entry that was added last
+	grown       chan struct{} // closed when entries are added, nil if nobody waits for that
+	followers   map[raft.ServerID]need
+	lastContact map[raft.ServerID]time.Time // when the other replicas have last answered
 }
 
-func newRetained(logs raft.LogStore, space func() storage.Space) *retained {
-	return &retained{
+func newRetentionLog(logs raft.LogStore, space func() storage.Space) *retentionLog {
+	return &retentionLog{
 		stubLog: newStubLog(&logCache{LogStore: logs}), space: space,
-		needs: map[raft.ServerID]need{}, answered: map[raft.ServerID]time.Time{},
+		followers: map[raft.ServerID]need{}, lastContact: map[raft.ServerID]time.Time{},
 	}
 }
 
@@ -44,53 +44,53 @@ func newRetained(logs raft.LogStore, space func() storage.Space) *retained {
 type need struct {
 	last  uint64    // the index of the last entry that the follower has: the next message refers to that entry
 	until time.Time // the end of the time for which the log is kept; zero (no end) while the follower gets a snapshot
-	// filling is true while the follower needs a snapshot that ends with last. Until it has installed that, it has only the
+	// installing is true while the follower needs a snapshot that ends with last. Until it has installed that, it has only the
 	// entries up to confirmed.
-	filling   bool
-	confirmed uint64
+	installing bool
+	match      uint64
 }
 
 // The method has is called after entries or a snapshot were sent to a follower. The parameter last
 // is the index of the last entry that the follower has. That entry and all later ones are kept for
 // the follower until RetentionTime has passed.
-func (r *retained) has(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, until: time.Now().Add(RetentionTime), confirmed: last})
+func (r *retentionLog) noteMatch(follower raft.ServerID, last uint64) {
+	r.note(follower, need{last: last, until: time.Now().Add(RetentionTime), match: last})
 }
 
 // The method installs is called before a snapshot is sent to a follower. The parameter last is the
 // index of the last entry in the snapshot. That entry and all later ones are kept for the follower
-// until [retained.has] or [retained.lacks] is called.
-func (r *retained) installs(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, filling: true, confirmed: r.progress(follower).Match})
+// until [retentionLog.noteMatch] or [retentionLog.noteSnapshotFailure] is called.
+func (r *retentionLog) noteSnapshotStart(follower raft.ServerID, last uint64) {
+	r.note(follower, need{last: last, installing: true, match: r.progress(follower).Match})
 }
 
 // The method lacks is called when a follower has not installed a snapshot, which raft sends again.
-func (r *retained) lacks(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, until: time.Now().Add(RetentionTime), filling: true, confirmed: r.progress(follower).Match})
+func (r *retentionLog) noteSnapshotFailure(follower raft.ServerID, last uint64) {
+	r.note(follower, need{last: last, until: time.Now().Add(RetentionTime), installing: true, match: r.progress(follower).Match})
 }
 
-func (r *retained) note(follower raft.ServerID, n need) {
+func (r *retentionLog) note(follower raft.ServerID, n need) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.needs[follower] = n
+	r.followers[follower] = n
 }
 
-// heard is called when another replica has answered, whatever the message was.
-func (r *retained) heard(replica raft.ServerID) {
+// noteContact is called when another replica has answered, whatever the message was.
+func (r *retentionLog) noteContact(replica raft.ServerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.answered[replica] = time.Now()
+	r.lastContact[replica] = time.Now()
 }
 
 // DeleteRange deletes entries at the end of the log, or at its beginning. At the beginning it keeps
 // the entries that followers still need.
-func (r *retained) DeleteRange(from, to uint64) error {
+func (r *retentionLog) DeleteRange(from, to uint64) error {
 	last, err := r.LastIndex()
 	if err != nil {
 		return err
 	}
 	if to < last {
-		if to = r.removable(to); to < from {
+		if to = r.compactionLimit(to); to < from {
 			return nil
 		}
 	}
@@ -98,7 +98,7 @@ func (r *retained) DeleteRange(from, to uint64) error {
 }
 
 // StoreLogs adds entries to the log.
-func (r *retained) StoreLogs(logs []*raft.Log) error {
+func (r *retentionLog) StoreLogs(logs []*raft.Log) error {
 	err := r.stubLog.StoreLogs(logs)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,8 +109,8 @@ func (r *retained) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// awaitMore returns a channel that is closed when the log has an entry after this one.
-func (r *retained) awaitMore(last uint64) <-chan struct{} {
+// appendedAfter returns a channel that is closed when the log has an entry after this one.
+func (r *retentionLog) appendedAfter(last uint64) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.grown == nil {
@@ -124,20 +124,20 @@ func (r *retained) awaitMore(last uint64) <-chan struct{} {
 	return more
 }
 
-// removable returns the index of the last entry that may be deleted. Its parameter is the index of
+// compactionLimit returns the index of the last entry that may be deleted. Its parameter is the index of
 // the last entry that raft asks to delete. That entry always stays. It may be the last entry in the
 // snapshot. In that case the first message to a follower that has installed the snapshot refers to
 // that entry.
-func (r *retained) removable(to uint64) uint64 {
+func (r *retentionLog) compactionLimit(to uint64) uint64 {
 	free := to - 1
 	if r.space().Level != storage.SpaceOK {
 		return free
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, n := range r.needs {
+	for _, n := range r.followers {
 		inTouch := n.until.IsZero() || time.Now().Before(n.until)
-		if inTouch && n.last <= free && to-n.last <= r.most.Load() {
+		if inTouch && n.last <= free && to-n.last <= r.maxRetained.Load() {
 			free = n.last - 1
 		}
 	}
@@ -151,12 +151,12 @@ type Progress struct {
 	Contact    time.Duration // time since its last response; -1 if there was none
 }
 
-func (r *retained) progress(id raft.ServerID) Progress {
+func (r *retentionLog) progress(id raft.ServerID) Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	need := r.needs[id]
-	p := Progress{Match: need.confirmed, Installing: need.filling, Contact: -1}
-	if at, ok := r.answered[id]; ok {
+	need := r.followers[id]
+	p := Progress{Match: need.match, Installing: need.installing, Contact: -1}
+	if at, ok := r.lastContact[id]; ok {
 		p.Contact = time.Since(at)
 	}
 	return p

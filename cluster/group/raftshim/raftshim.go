@@ -58,15 +58,15 @@ type Config struct {
 type Raft struct {
 	*raft.Raft // nil until Start
 
-	cfg      Config
-	trans    *raft.NetworkTransport
-	header   raft.RPCHeader
-	inbox    *inbox
-	store    *watchedStore
-	asyncLog *asyncLog
-	retained *retained // the outermost log store
-	grants   leaseGrants
-	hangups  chan struct{}
+	cfg          Config
+	trans        *raft.NetworkTransport
+	header       raft.RPCHeader
+	inbox        *inbox
+	store        *guardedStore
+	asyncLog     *asyncLog
+	retentionLog *retentionLog // the outermost log store
+	grants       leaseGrants
+	hangups      chan struct{}
 }
 
 // New wraps the storage. Construction is separate from [Raft.Start] because the library calls the
@@ -76,10 +76,10 @@ func New(cfg Config) *Raft {
 	if cfg.PriorGrant > 0 {
 		r.grants.until = cfg.Uptime() + cfg.PriorGrant
 	}
-	r.store = watch(cfg.Storage, cfg.DiskStall, cfg.Space, cfg.Fatal)
+	r.store = newGuardedStore(cfg.Storage, cfg.DiskStall, cfg.Space, cfg.Fatal)
 	r.store.essential, r.store.logWritten = cfg.Essential, cfg.LogWritten
-	r.asyncLog = &asyncLog{watchedStore: r.store}
-	r.retained = newRetained(r.asyncLog, cfg.Space)
+	r.asyncLog = &asyncLog{guardedStore: r.store}
+	r.retentionLog = newRetentionLog(r.asyncLog, cfg.Space)
 	return r
 }
 
@@ -98,7 +98,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	}()
 	conf.Logger, conf.MaxAppendEntries = storage.NewLogger(ctx, r.cfg.Log), maxAppendEntries
 	r.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: patient{hangups{r.cfg.Stream, r.hangups}}, MaxPool: pooledConnections, Timeout: r.cfg.RPCTimeout,
+		Stream: scaledDeadlines{hangupNotifier{r.cfg.Stream, r.hangups}}, MaxPool: pooledConnections, Timeout: r.cfg.RPCTimeout,
 		// One RPC in flight disables pipelining, with which a failed append can block a follower forever
 		// (hashicorp/raft#612).
 		MaxRPCsInFlight: 1, Logger: conf.Logger, ServerAddressProvider: idAsAddress{},
@@ -106,14 +106,14 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	r.header = raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(conf.LocalID), Addr: r.trans.EncodePeer(conf.LocalID, r.trans.LocalAddr()),
 	}
-	logs := r.retained.stubLog
+	logs := r.retentionLog.stubLog
 	r.inbox = newInbox(r.trans.Consumer(), r.store, logs, &r.grants)
 	if err = r.checkPosition(); err == nil {
 		err = r.bootstrap(conf)
 	}
 	if err == nil {
-		r.Raft, err = raft.NewRaft(conf, fsm, r.retained, r.asyncLog, r.store.snapshots, transport{
-			NetworkTransport: r.trans, inbox: r.inbox, store: r.asyncLog, log: r.retained,
+		r.Raft, err = raft.NewRaft(conf, fsm, r.retentionLog, r.asyncLog, r.store.snapshots, transport{
+			NetworkTransport: r.trans, inbox: r.inbox, store: r.asyncLog, log: r.retentionLog,
 			space: r.cfg.PeerSpace, grants: &r.grants, stopped: ctx.Done(),
 		})
 	}
@@ -154,7 +154,7 @@ func (r *Raft) finishInstall(logs raft.LogStore) error {
 	}
 	for _, s := range list {
 		if s.Index == r.AppliedIndex() {
-			return dropContradicting(logs, s.Index, s.Term)
+			return dropConflicting(logs, s.Index, s.Term)
 		}
 	}
 	return nil
@@ -202,26 +202,26 @@ func (r *Raft) Stop() error {
 func (r *Raft) Close() error { return r.store.close() }
 
 // Err returns the first disk failure, or nil. After a failure nothing is written or sent.
-func (r *Raft) Err() error { return r.store.ending() }
+func (r *Raft) Err() error { return r.store.failure() }
 
 // AwaitDurable blocks until a committed entry is on the local disk, or a write has failed. The state
 // machine must call it before it applies the entry.
 func (r *Raft) AwaitDurable(index uint64) { r.asyncLog.awaitCommitted(index) }
 
 // GetLog reads an entry as the library sees it, so a large command is returned as a stub.
-func (r *Raft) GetLog(index uint64, l *raft.Log) error { return r.retained.GetLog(index, l) }
+func (r *Raft) GetLog(index uint64, l *raft.Log) error { return r.retentionLog.GetLog(index, l) }
 
 // Expand returns l with its data, which it reads from the log if l is a stub.
-func (r *Raft) Expand(l *raft.Log) (*raft.Log, error) { return r.retained.expand(l) }
+func (r *Raft) Expand(l *raft.Log) (*raft.Log, error) { return r.retentionLog.expand(l) }
 
 // ArrivalTime returns when an entry reached this replica, or the current time if that is unknown.
-func (r *Raft) ArrivalTime(index uint64) time.Time { return r.store.storedTime(index) }
+func (r *Raft) ArrivalTime(index uint64) time.Time { return r.store.arrivalTime(index) }
 
 // SetMaxRetained limits how many compacted entries are kept for a lagging follower.
-func (r *Raft) SetMaxRetained(entries uint64) { r.retained.most.Store(entries) }
+func (r *Raft) SetMaxRetained(entries uint64) { r.retentionLog.maxRetained.Store(entries) }
 
 // Progress returns the replication progress of another replica.
-func (r *Raft) Progress(id raft.ServerID) Progress { return r.retained.progress(id) }
+func (r *Raft) Progress(id raft.ServerID) Progress { return r.retentionLog.progress(id) }
 
 // WriteLatency returns the recent latency of log writes, or 0 if it is unknown.
 func (r *Raft) WriteLatency() time.Duration { return r.store.writes.Recent() }
@@ -251,7 +251,9 @@ func (r *Raft) Campaign() { r.inbox.campaign() }
 
 // NotifyCommitted passes on the leader's word that its entry at index is committed. The library alone
 // would learn that with the next entries, or up to 100 ms later.
-func (r *Raft) NotifyCommitted(term, index uint64) { r.inbox.learn(commitNotice{term, index}) }
+func (r *Raft) NotifyCommitted(term, index uint64) {
+	r.inbox.notifyCommitted(commitNotice{term, index})
+}
 
 // SendTimeoutNow asks another voter to start an election.
 func (r *Raft) SendTimeoutNow(to raft.Server) error {

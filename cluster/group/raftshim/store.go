@@ -16,7 +16,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-// watchedStore stands between raft and the disk. It
+// guardedStore stands between raft and the disk. It
 //   - stops the node at the first write that fails. After a failed write the content of the disk is
 //     unknown, and a second sync may report lost pages as written.
 //   - stops the node when a write, or the reading of an entry, hangs. Otherwise a leader with a
@@ -30,7 +30,7 @@ import (
 //   - stores the term and the candidate of a vote in one write. With two writes, a crash between
 //     them would make the node vote without comparing the candidate's log with its own
 //     (hashicorp/raft#661).
-type watchedStore struct {
+type guardedStore struct {
 	raft.LogStore
 	stable    raft.StableStore
 	snapshots raft.SnapshotStore
@@ -50,38 +50,38 @@ type watchedStore struct {
 	truncatedAt atomic.Uint64
 
 	mu         sync.Mutex
-	underWay   map[int]*time.Timer // the timers of the operations that have not ended
+	watchdogs  map[int]*time.Timer // the timers of the operations that have not ended
 	next       int
 	closed     bool
-	broken     error  // the first failure: after it nothing is written
+	err        error  // the first failure: after it nothing is written
 	unreadable error  // the error of the last snapshot that could not be opened
 	term       uint64 // the term of a vote, until raft stores the candidate; used on raft's goroutine only
 	hasTerm    bool
-	stored     [storedTimes]storedAt // the arrival times of entries, by index modulo storedTimes
+	arrivals   [maxArrivals]arrival // the arrival times of entries, by index modulo maxArrivals
 }
 
-// storedTimes is how many arrival times are kept: those of the newest entries. This number is
+// maxArrivals is how many arrival times are kept: those of the newest entries. This number is
 // enough for a follower that keeps up, because such a follower never has so many stored entries
 // left to apply.
-const storedTimes = 2048
+const maxArrivals = 2048
 
-type storedAt struct {
+type arrival struct {
 	index uint64
 	at    time.Time
 }
 
-func watch(s *storage.Storage, limit time.Duration, space func() storage.Space, fatal func(error)) *watchedStore {
-	w := &watchedStore{
-		LogStore: s.Logs, stable: s.Stable, closer: s.Closer, path: s.Path, limit: limit, space: space, fatal: fatal, underWay: map[int]*time.Timer{},
+func newGuardedStore(s *storage.Storage, limit time.Duration, space func() storage.Space, fatal func(error)) *guardedStore {
+	w := &guardedStore{
+		LogStore: s.Logs, stable: s.Stable, closer: s.Closer, path: s.Path, limit: limit, space: space, fatal: fatal, watchdogs: map[int]*time.Timer{},
 	}
-	w.snapshots = watchSnapshots(s, w)
+	w.snapshots = newGuardedSnapshots(s, w)
 	return w
 }
 
-func (w *watchedStore) close() error {
+func (w *guardedStore) close() error {
 	w.mu.Lock()
 	w.closed = true
-	for _, t := range w.underWay {
+	for _, t := range w.watchdogs {
 		t.Stop()
 	}
 	w.mu.Unlock()
@@ -92,31 +92,31 @@ func (w *watchedStore) close() error {
 }
 
 // write runs one write to the disk. If the write fails, the node stops.
-func (w *watchedStore) write(what string, f func() error) error {
+func (w *guardedStore) write(what string, f func() error) error {
 	err := w.tryWrite(what, f)
 	if err != nil {
-		w.failed(what, err)
+		w.failOp(what, err)
 	}
 	return err
 }
 
 // tryWrite runs one write to the disk, unless an earlier one has failed. If this write returns an
 // error, the node does not stop.
-func (w *watchedStore) tryWrite(what string, f func() error) error {
-	if err := w.ending(); err != nil {
+func (w *guardedStore) tryWrite(what string, f func() error) error {
+	if err := w.failure(); err != nil {
 		return err
 	}
 	return w.timed(what, f)
 }
 
-// ending returns the failure that is about to end the node, nil if there is none.
-func (w *watchedStore) ending() error {
+// failure returns the failure that is about to end the node, nil if there is none.
+func (w *guardedStore) failure() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.broken
+	return w.err
 }
 
-func (w *watchedStore) failed(what string, err error) {
+func (w *guardedStore) failOp(what string, err error) {
 	w.fail(fmt.Errorf("%s in %s failed: %w", what, w.path, err))
 }
 
@@ -125,17 +125,17 @@ func (w *watchedStore) failed(what string, err error) {
 // time at most one timer runs out, so the operation still has the time of the other timers.
 const stallSteps = 10
 
-// slowestDisk is the least speed at which a disk has to write, in bytes a second.
-const slowestDisk = 4 << 20
+// minDiskThroughput is the least speed at which a disk has to write, in bytes a second.
+const minDiskThroughput = 4 << 20
 
-// limitTime starts the next timer of an operation. When the operation's last timer runs out, the
+// armWatchdog starts the next timer of an operation. When the operation's last timer runs out, the
 // node stops. The caller holds the lock.
-func (w *watchedStore) limitTime(id int, what string, limit time.Duration, steps int) {
-	w.underWay[id] = time.AfterFunc(limit/stallSteps, func() {
+func (w *guardedStore) armWatchdog(id int, what string, limit time.Duration, steps int) {
+	w.watchdogs[id] = time.AfterFunc(limit/stallSteps, func() {
 		w.mu.Lock()
-		_, hangs := w.underWay[id]
+		_, hangs := w.watchdogs[id]
 		if hangs && steps > 1 {
-			w.limitTime(id, what, limit, steps-1)
+			w.armWatchdog(id, what, limit, steps-1)
 			hangs = false
 		}
 		w.mu.Unlock()
@@ -146,30 +146,30 @@ func (w *watchedStore) limitTime(id int, what string, limit time.Duration, steps
 }
 
 // The method timed runs an operation on the disk. If the operation hangs, the node stops.
-func (w *watchedStore) timed(what string, f func() error) error { return w.timedBytes(what, 0, f) }
+func (w *guardedStore) timed(what string, f func() error) error { return w.timedBytes(what, 0, f) }
 
 // timedBytes runs an operation that writes the given number of bytes. If the operation hangs, the
 // node stops. The time limit grows with the number of bytes.
-func (w *watchedStore) timedBytes(what string, bytes int, f func() error) error {
+func (w *guardedStore) timedBytes(what string, bytes int, f func() error) error {
 	w.mu.Lock()
 	id := w.next
 	w.next++
-	w.limitTime(id, what, w.limit+time.Duration(bytes/slowestDisk)*time.Second, stallSteps)
+	w.armWatchdog(id, what, w.limit+time.Duration(bytes/minDiskThroughput)*time.Second, stallSteps)
 	w.mu.Unlock()
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.underWay[id].Stop()
-		delete(w.underWay, id)
+		w.watchdogs[id].Stop()
+		delete(w.watchdogs, id)
 	}()
 	return f()
 }
 
-func (w *watchedStore) fail(err error) {
+func (w *guardedStore) fail(err error) {
 	w.mu.Lock()
-	report := !w.closed && w.broken == nil
-	if w.broken == nil {
-		w.broken = err
+	report := !w.closed && w.err == nil
+	if w.err == nil {
+		w.err = err
 	}
 	w.mu.Unlock()
 	if report {
@@ -177,9 +177,9 @@ func (w *watchedStore) fail(err error) {
 	}
 }
 
-func (w *watchedStore) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
+func (w *guardedStore) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
-func (w *watchedStore) StoreLogs(ls []*raft.Log) error {
+func (w *guardedStore) StoreLogs(ls []*raft.Log) error {
 	if err := w.accept(ls); err != nil {
 		return err
 	}
@@ -188,23 +188,23 @@ func (w *watchedStore) StoreLogs(ls []*raft.Log) error {
 
 // accept records the arrival time of entries, or returns ErrDiskFull if the disk has no room for
 // them.
-func (w *watchedStore) accept(ls []*raft.Log) error {
-	if cut := w.truncatedAt.Swap(0); (cut == 0 || cut != ls[0].Index) && !w.roomFor(ls) {
+func (w *guardedStore) accept(ls []*raft.Log) error {
+	if cut := w.truncatedAt.Swap(0); (cut == 0 || cut != ls[0].Index) && !w.hasSpaceFor(ls) {
 		return ErrDiskFull
 	}
 	now := time.Now()
 	w.mu.Lock()
 	for _, l := range ls {
-		w.stored[l.Index%storedTimes] = storedAt{l.Index, now}
+		w.arrivals[l.Index%maxArrivals] = arrival{l.Index, now}
 	}
 	w.mu.Unlock()
 	return nil
 }
 
 // writeEntries writes entries to the log.
-func (w *watchedStore) writeEntries(ls []*raft.Log) error {
+func (w *guardedStore) writeEntries(ls []*raft.Log) error {
 	const what = "writing the log"
-	if err := w.ending(); err != nil {
+	if err := w.failure(); err != nil {
 		return err
 	}
 	bytes := 0
@@ -219,15 +219,15 @@ func (w *watchedStore) writeEntries(ls []*raft.Log) error {
 		w.logWritten(began)
 	}
 	if err != nil {
-		w.failed(what, err)
+		w.failOp(what, err)
 	}
 	return err
 }
 
-// roomFor reports whether the disk has room for entries. The result is also true if all these
+// hasSpaceFor reports whether the disk has room for entries. The result is also true if all these
 // entries begin a term or change the group's members, so that the store always tries to write such
 // entries.
-func (w *watchedStore) roomFor(ls []*raft.Log) bool {
+func (w *guardedStore) hasSpaceFor(ls []*raft.Log) bool {
 	space, need := w.space(), uint64(0)
 	for _, l := range ls {
 		need += DiskUsage(len(l.Data))
@@ -235,12 +235,12 @@ func (w *watchedStore) roomFor(ls []*raft.Log) bool {
 	return need <= space.Room && space.Level != storage.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type == raft.LogCommand && !w.essential(l.Data) })
 }
 
-// storedTime returns when an entry arrived at this replica, or the present time if that is not
+// arrivalTime returns when an entry arrived at this replica, or the present time if that is not
 // known.
-func (w *watchedStore) storedTime(index uint64) time.Time {
+func (w *guardedStore) arrivalTime(index uint64) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s := w.stored[index%storedTimes]; s.index == index {
+	if s := w.arrivals[index%maxArrivals]; s.index == index {
 		return s.at
 	}
 	return time.Now()
@@ -253,7 +253,7 @@ func (w *watchedStore) storedTime(index uint64) time.Time {
 // the deleted entries as present, confirm them to the next leader, and panic when these entries are
 // committed. So either the deletion itself is refused, or the replacements are written whatever
 // room there is.
-func (w *watchedStore) DeleteRange(from, to uint64) error {
+func (w *guardedStore) DeleteRange(from, to uint64) error {
 	first, err1 := w.FirstIndex()
 	last, err2 := w.LastIndex()
 	if err := errors.Join(err1, err2); err != nil {
@@ -270,7 +270,7 @@ func (w *watchedStore) DeleteRange(from, to uint64) error {
 
 // GetLog reads an entry. A damaged entry stops the node, because raft would ignore the error and
 // continue without the entry.
-func (w *watchedStore) GetLog(index uint64, l *raft.Log) error {
+func (w *guardedStore) GetLog(index uint64, l *raft.Log) error {
 	err := w.timed("reading the log", func() (err error) {
 		defer func() {
 			if p := recover(); p != nil {
@@ -305,7 +305,7 @@ const (
 // errNotFound has the text by which raft recognizes a missing key.
 var errNotFound = errors.New("not found")
 
-func (w *watchedStore) SetUint64(key []byte, n uint64) error {
+func (w *guardedStore) SetUint64(key []byte, n uint64) error {
 	if string(key) == keyVoteTerm {
 		w.term, w.hasTerm = n, true // written together with the candidate, which raft stores next
 		return nil
@@ -317,7 +317,7 @@ func (w *watchedStore) SetUint64(key []byte, n uint64) error {
 	return nil
 }
 
-func (w *watchedStore) Set(key, value []byte) error {
+func (w *guardedStore) Set(key, value []byte) error {
 	if string(key) != keyVoteCand {
 		return w.write("writing the state", func() error { return w.stable.Set(key, value) })
 	}
@@ -329,7 +329,7 @@ func (w *watchedStore) Set(key, value []byte) error {
 	return w.write("writing the vote", func() error { return w.stable.Set([]byte(keyVote), vote) })
 }
 
-func (w *watchedStore) GetUint64(key []byte) (uint64, error) {
+func (w *guardedStore) GetUint64(key []byte) (uint64, error) {
 	if string(key) != keyVoteTerm {
 		return w.stable.GetUint64(key)
 	}
@@ -337,7 +337,7 @@ func (w *watchedStore) GetUint64(key []byte) (uint64, error) {
 	return term, err
 }
 
-func (w *watchedStore) Get(key []byte) ([]byte, error) {
+func (w *guardedStore) Get(key []byte) ([]byte, error) {
 	if string(key) != keyVoteCand {
 		return w.stable.Get(key)
 	}
@@ -345,7 +345,7 @@ func (w *watchedStore) Get(key []byte) ([]byte, error) {
 	return candidate, err
 }
 
-func (w *watchedStore) vote() (term uint64, candidate []byte, err error) {
+func (w *guardedStore) vote() (term uint64, candidate []byte, err error) {
 	v, err := w.stable.Get([]byte(keyVote))
 	switch {
 	case err != nil:
@@ -359,11 +359,11 @@ func (w *watchedStore) vote() (term uint64, candidate []byte, err error) {
 }
 
 // ErrDiskFull is returned for a write that was refused before it began. The error wraps ENOSPC, so
-// [noRoom] treats it like the error of a full disk.
+// [isDiskFull] treats it like the error of a full disk.
 var ErrDiskFull = fmt.Errorf("the write was refused, to keep some disk space free: %w", syscall.ENOSPC)
 
-// noRoom reports whether a write failed for want of space.
-func noRoom(err error) bool {
+// isDiskFull reports whether a write failed for want of space.
+func isDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 

@@ -21,17 +21,17 @@ import (
 // step is one operation of raft on its storage, with the contents after it.
 type step struct {
 	name string
-	do   func(w *watchedStore) error
+	do   func(w *guardedStore) error
 	then func(c *contents)
 }
 
-// steps returns random operations of raft: it appends, sometimes an entry longer than a segment,
+// randomSteps returns random operations of raft: it appends, sometimes an entry longer than a segment,
 // votes, and deletes entries at either end of the log.
-func steps(rnd *rand.Rand, n int) (all []step) {
+func randomSteps(rnd *rand.Rand, n int) (all []step) {
 	var first, next, term uint64 = 1, 1, 1
 	add := func(ls []*raft.Log) {
 		all = append(all, step{fmt.Sprintf("append %d to %d", ls[0].Index, ls[len(ls)-1].Index),
-			func(w *watchedStore) error { return w.StoreLogs(ls) },
+			func(w *guardedStore) error { return w.StoreLogs(ls) },
 			func(c *contents) {
 				if c.First == 0 {
 					c.First = ls[0].Index
@@ -44,7 +44,7 @@ func steps(rnd *rand.Rand, n int) (all []step) {
 	}
 	remove := func(from, to uint64) {
 		all = append(all, step{fmt.Sprintf("remove %d to %d of %d to %d", from, to, first, next-1),
-			func(w *watchedStore) error { return w.DeleteRange(from, to) },
+			func(w *guardedStore) error { return w.DeleteRange(from, to) },
 			func(c *contents) {
 				maps.DeleteFunc(c.Entries, func(i uint64, _ string) bool { return from <= i && i <= to })
 				switch {
@@ -64,10 +64,10 @@ func steps(rnd *rand.Rand, n int) (all []step) {
 			term++
 			t, who := term, fmt.Sprintf("n%d", rnd.IntN(9))
 			all = append(all, step{fmt.Sprintf("term %d", t),
-				func(w *watchedStore) error { return w.SetUint64([]byte("CurrentTerm"), t) },
+				func(w *guardedStore) error { return w.SetUint64([]byte("CurrentTerm"), t) },
 				func(c *contents) { c.Term = t }})
 			all = append(all, step{fmt.Sprintf("vote for %s", who),
-				func(w *watchedStore) error {
+				func(w *guardedStore) error {
 					if err := w.SetUint64([]byte(keyVoteTerm), t); err != nil {
 						return err
 					}
@@ -101,9 +101,9 @@ func steps(rnd *rand.Rand, n int) (all []step) {
 	return all
 }
 
-// life executes the steps. It calls before when the contents after a step may be on the disk, and
+// runSteps executes the steps. It calls before when the contents after a step may be on the disk, and
 // after when they must be.
-func life(t *testing.T, w *watchedStore, all []step, before func(step, ...contents), after func(contents)) {
+func runSteps(t *testing.T, w *guardedStore, all []step, before func(step, ...contents), after func(contents)) {
 	t.Helper()
 	now := contents{Entries: map[uint64]string{}}
 	for _, s := range all {
@@ -119,15 +119,15 @@ func life(t *testing.T, w *watchedStore, all []step, before func(step, ...conten
 	}
 }
 
-// found opens the storage that a crash left, and checks that its contents are among the possible
+// checkRecovery opens the storage that a crash left, and checks that its contents are among the possible
 // ones and that the replica can continue from them. Then it closes the storage.
-func found(t *testing.T, kind, dir, when string, may []contents) {
+func checkRecovery(t *testing.T, kind, dir, when string, may []contents) {
 	t.Helper()
 	s, err := reopen(kind, dir, nil)
 	if err != nil {
 		t.Fatalf("%s: %v", when, err)
 	}
-	w := opened(t)(s, nil)
+	w := guarded(t)(s, nil)
 	got := contentsOf(t, w)
 	if !slices.ContainsFunc(may, func(c contents) bool { return reflect.DeepEqual(c, got) }) {
 		t.Errorf("%s: the contents are\n%+v\nwant one of\n%+v", when, got, may)
@@ -144,7 +144,7 @@ func found(t *testing.T, kind, dir, when string, may []contents) {
 	must(t, vote(w, 99, "after"))
 	got.Term, got.Vote = 99, "99 after"
 	must(t, w.close())
-	w = opened(t)(reopen(kind, dir, nil))
+	w = guarded(t)(reopen(kind, dir, nil))
 	if again := contentsOf(t, w); !reflect.DeepEqual(again, got) {
 		t.Errorf("%s, then two entries and a vote: the contents are\n%+v\nwant\n%+v", when, again, got)
 	}
@@ -159,12 +159,12 @@ func TestBoltCrashPoints(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
 	dir, crashed := t.TempDir(), t.TempDir()
 	file, copied := filepath.Join(dir, "raft.db"), filepath.Join(crashed, "raft.db")
-	w := opened(t)(reopen("bolt", dir, nil))
+	w := guarded(t)(reopen("bolt", dir, nil))
 	var old []byte
 	var may []contents
 	var name string
 	points := 0
-	life(t, w, steps(rnd, 16), func(s step, c ...contents) {
+	runSteps(t, w, randomSteps(rnd, 16), func(s step, c ...contents) {
 		old, may, name = read(t, file), c, s.name
 	}, func(now contents) {
 		full := read(t, file)
@@ -174,7 +174,7 @@ func TestBoltCrashPoints(t *testing.T) {
 		check := func(when string, b []byte, may ...contents) {
 			points++
 			must(t, os.WriteFile(copied, b, 0o600))
-			found(t, "bolt", crashed, fmt.Sprintf("%s, %s", name, when), may)
+			checkRecovery(t, "bolt", crashed, fmt.Sprintf("%s, %s", name, when), may)
 		}
 		b := slices.Clone(old)
 		for range 3 {
@@ -250,13 +250,13 @@ func TestWALCrashPoints(t *testing.T) {
 		}
 		return parts
 	}
-	c := &camera{t: t, dir: t.TempDir(), out: t.TempDir(), tear: someSectors}
+	c := &crashRecorder{t: t, dir: t.TempDir(), out: t.TempDir(), tear: someSectors}
 	c.allow("open", contents{Entries: map[uint64]string{}})
-	w := opened(t)(reopen("wal", c.dir, c))
-	life(t, w, steps(rnd, 36), func(s step, may ...contents) { c.allow(s.name, may...) }, func(now contents) { c.allow("", now) })
+	w := guarded(t)(reopen("wal", c.dir, c))
+	runSteps(t, w, randomSteps(rnd, 36), func(s step, may ...contents) { c.allow(s.name, may...) }, func(now contents) { c.allow("", now) })
 	must(t, w.close())
 	for _, p := range c.all {
-		found(t, "wal", p.dir, p.when, p.may)
+		checkRecovery(t, "wal", p.dir, p.when, p.may)
 	}
 	t.Logf("%d crashes", len(c.all))
 }
@@ -266,14 +266,14 @@ func TestWALCrashPoints(t *testing.T) {
 func TestWALCrashAtEveryByte(t *testing.T) {
 	t.Parallel()
 	every := 0
-	c := &camera{t: t, dir: t.TempDir(), out: t.TempDir()}
+	c := &crashRecorder{t: t, dir: t.TempDir(), out: t.TempDir()}
 	c.tear = func(n int) (parts [][]int) {
 		for i := 0; i < n && every > 0; i += every {
 			parts = append(parts, []int{0, i})
 		}
 		return parts
 	}
-	w := opened(t)(reopen("wal", c.dir, c))
+	w := guarded(t)(reopen("wal", c.dir, c))
 	must(t, vote(w, 1, "n1"))
 	must(t, w.StoreLogs(entries(1, 3, 1, testSegment/4+100)))
 	now, begun := contentsOf(t, w), len(c.all)
@@ -283,7 +283,7 @@ func TestWALCrashAtEveryByte(t *testing.T) {
 		then.Entries = maps.Clone(now.Entries)
 		ls := entries(now.Last+1, 2, 1, a.size)
 		for _, l := range ls {
-			l.Extensions = likeFrames()
+			l.Extensions = fakeFrames()
 			then.Entries[l.Index], then.Last = entryText(l), l.Index
 		}
 		c.allow("append", now, then)
@@ -293,14 +293,14 @@ func TestWALCrashAtEveryByte(t *testing.T) {
 	}
 	must(t, w.close())
 	for _, p := range c.all[begun:] {
-		found(t, "wal", p.dir, p.when, p.may)
+		checkRecovery(t, "wal", p.dir, p.when, p.may)
 	}
 	t.Logf("%d crashes", len(c.all)-begun)
 }
 
-// likeFrames returns data that looks like the end of a batch and the beginning of another, wherever
+// fakeFrames returns data that looks like the end of a batch and the beginning of another, wherever
 // in a segment it is stored.
-func likeFrames() (b []byte) {
+func fakeFrames() (b []byte) {
 	for range frameHeader {
 		b = append(b, frameCommit, 0, 0, 0, 0, 0, 0, 0, frameEntry, 0, 0, 0, 0, 0, 0, 0, 0)
 	}
@@ -320,7 +320,7 @@ func TestWALFlippedBits(t *testing.T) {
 
 func flipBits(t *testing.T, batches int) {
 	dir := t.TempDir()
-	w := opened(t)(reopen("wal", dir, nil))
+	w := guarded(t)(reopen("wal", dir, nil))
 	files, err := filepath.Glob(filepath.Join(dir, "wal", "*.wal"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("the segments are %q (%v)", files, err)
@@ -331,7 +331,7 @@ func flipBits(t *testing.T, batches int) {
 	for i := range batches {
 		ls := entries(uint64(1+2*i), 2, 1, 10)
 		if i > 1 {
-			ls[0].Extensions = likeFrames()
+			ls[0].Extensions = fakeFrames()
 		}
 		must(t, w.StoreLogs(ls))
 		sound = read(t, files[0])
@@ -360,7 +360,7 @@ func flipBits(t *testing.T, batches int) {
 				}
 				continue
 			}
-			w := opened(t)(s, nil)
+			w := guarded(t)(s, nil)
 			got := contentsOf(t, w)
 			must(t, w.close())
 			switch {
@@ -383,8 +383,8 @@ func TestWALCrashAfterACrash(t *testing.T) {
 	torn := func(lost int) func(n int) [][]int {
 		return func(n int) [][]int { return [][]int{{0, lost, lost + sector, n}} }
 	}
-	c := &camera{t: t, dir: t.TempDir(), out: t.TempDir(), tear: func(int) [][]int { return nil }}
-	w := opened(t)(reopen("wal", c.dir, c))
+	c := &crashRecorder{t: t, dir: t.TempDir(), out: t.TempDir(), tear: func(int) [][]int { return nil }}
+	w := guarded(t)(reopen("wal", c.dir, c))
 	must(t, w.StoreLogs(entries(1, 1, 1, 100)))
 	want := contentsOf(t, w)
 	c.tear = torn(sector)
@@ -394,15 +394,15 @@ func TestWALCrashAfterACrash(t *testing.T) {
 
 	// The frame of the next batch ends where the second entry of the incomplete one began.
 	dir := c.all[taken].dir
-	c = &camera{t: t, dir: dir, out: t.TempDir(), tear: torn(sector)}
-	w = opened(t)(reopen("wal", dir, c))
+	c = &crashRecorder{t: t, dir: dir, out: t.TempDir(), tear: torn(sector)}
+	w = guarded(t)(reopen("wal", dir, c))
 	if got := contentsOf(t, w); !reflect.DeepEqual(got, want) {
 		t.Fatalf("the contents are %+v, want %+v", got, want)
 	}
 	taken = len(c.all)
 	must(t, w.StoreLogs(entries(2, 1, 2, 3*sector-frameHeader)))
 	must(t, w.close())
-	found(t, "wal", c.all[taken].dir, "twice", []contents{want})
+	checkRecovery(t, "wal", c.all[taken].dir, "twice", []contents{want})
 }
 
 // TestSnapshotCrashPoints: after a crash there is either the complete new snapshot or the one
@@ -410,7 +410,7 @@ func TestWALCrashAfterACrash(t *testing.T) {
 func TestSnapshotCrashPoints(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, open func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
-		w := opened(t)(open(dir))
+		w := guarded(t)(open(dir))
 		must(t, w.StoreLogs(entries(1, 9, 1, 50)))
 		must(t, vote(w, 1, "n1"))
 		want := contentsOf(t, w)
@@ -418,7 +418,7 @@ func TestSnapshotCrashPoints(t *testing.T) {
 			t.Helper()
 			crashed := t.TempDir()
 			must(t, os.CopyFS(crashed, os.DirFS(dir)))
-			w := opened(t)(open(crashed))
+			w := guarded(t)(open(crashed))
 			defer w.close()
 			if got := contentsOf(t, w); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s: the contents are %+v, want %+v", when, got, want)

@@ -35,21 +35,21 @@ const (
 
 // reopen opens a storage with short segments. The camera, if there is one, sees all writes to the
 // segments and their list.
-func reopen(kind, dir string, c *camera) (*storage.Storage, error) {
+func reopen(kind, dir string, c *crashRecorder) (*storage.Storage, error) {
 	log := slog.New(slog.DiscardHandler)
 	if kind == "bolt" {
 		return storage.OpenBolt(dir, log)
 	}
 	conf := storage.WALConfig{Log: log, SegmentBytes: testSegment}
 	if c != nil {
-		conf.Files, conf.Meta = cameraFiles{walfs.New(), c}, cameraMeta{&metadb.BoltMetaDB{}, c}
+		conf.Files, conf.Meta = recordingFiles{walfs.New(), c}, recordingMeta{&metadb.BoltMetaDB{}, c}
 	}
 	return storage.OpenWALAs(dir, conf)
 }
 
-// camera saves the directory of a WAL before, during and after every write. The library writes on
+// crashRecorder saves the directory of a WAL before, during and after every write. The library writes on
 // two goroutines.
-type camera struct {
+type crashRecorder struct {
 	t    *testing.T
 	dir  string
 	out  string // the directory of the pictures
@@ -58,16 +58,16 @@ type camera struct {
 	mu   sync.Mutex
 	name string
 	may  []contents
-	all  []picture
+	all  []crashImage
 }
 
-// picture is a directory as a crash would leave it.
-type picture struct {
+// crashImage is a directory as a crash would leave it.
+type crashImage struct {
 	dir, when string
 	may       []contents
 }
 
-func (c *camera) allow(name string, may ...contents) {
+func (c *crashRecorder) allow(name string, may ...contents) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if name != "" {
@@ -76,11 +76,11 @@ func (c *camera) allow(name string, may ...contents) {
 	c.may = may
 }
 
-// take saves a picture. change may modify it.
-func (c *camera) take(when string, change func(dir string)) {
+// capture saves a picture. change may modify it.
+func (c *crashRecorder) capture(when string, change func(dir string)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := picture{filepath.Join(c.out, fmt.Sprint(len(c.all))), fmt.Sprintf("%s, %s", c.name, when), c.may}
+	p := crashImage{filepath.Join(c.out, fmt.Sprint(len(c.all))), fmt.Sprintf("%s, %s", c.name, when), c.may}
 	if err := os.CopyFS(p.dir, os.DirFS(c.dir)); err != nil {
 		c.t.Error(err)
 		return
@@ -91,44 +91,44 @@ func (c *camera) take(when string, change func(dir string)) {
 	c.all = append(c.all, p)
 }
 
-type cameraFiles struct {
+type recordingFiles struct {
 	types.VFS
-	c *camera
+	c *crashRecorder
 }
 
-func (f cameraFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	f.c.take("before making "+name, nil)
+func (f recordingFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
+	f.c.capture("before making "+name, nil)
 	w, err := f.VFS.Create(dir, name, size)
-	f.c.take("after making "+name, nil)
-	f.c.take("half-way of making "+name, func(dir string) {
+	f.c.capture("after making "+name, nil)
+	f.c.capture("half-way of making "+name, func(dir string) {
 		if err := os.Truncate(filepath.Join(dir, name), sector); err != nil {
 			f.c.t.Error(err)
 		}
 	})
-	return cameraFile{w, name, f.c}, err
+	return recordingFile{w, name, f.c}, err
 }
 
-func (f cameraFiles) Delete(dir, name string) error {
-	f.c.take("before removing "+name, nil)
+func (f recordingFiles) Delete(dir, name string) error {
+	f.c.capture("before removing "+name, nil)
 	return f.VFS.Delete(dir, name)
 }
 
-func (f cameraFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
+func (f recordingFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	w, err := f.VFS.OpenWriter(dir, name)
-	return cameraFile{w, name, f.c}, err
+	return recordingFile{w, name, f.c}, err
 }
 
-type cameraFile struct {
+type recordingFile struct {
 	types.WritableFile
 	name string
-	c    *camera
+	c    *crashRecorder
 }
 
 // WriteAt writes to a segment. If a crash comes before the next sync, any sector of the write may
 // be lost.
-func (f cameraFile) WriteAt(b []byte, at int64) (int, error) {
+func (f recordingFile) WriteAt(b []byte, at int64) (int, error) {
 	for _, part := range f.c.tear(len(b)) {
-		f.c.take(fmt.Sprintf("with bytes %d of %d at %d of %s", part, len(b), at, f.name), func(dir string) {
+		f.c.capture(fmt.Sprintf("with bytes %d of %d at %d of %s", part, len(b), at, f.name), func(dir string) {
 			w, err := os.OpenFile(filepath.Join(dir, f.name), os.O_WRONLY, 0)
 			if err != nil {
 				f.c.t.Error(err)
@@ -143,25 +143,25 @@ func (f cameraFile) WriteAt(b []byte, at int64) (int, error) {
 		})
 	}
 	n, err := f.WritableFile.WriteAt(b, at)
-	f.c.take("after writing "+f.name, nil)
+	f.c.capture("after writing "+f.name, nil)
 	return n, err
 }
 
-type cameraMeta struct {
+type recordingMeta struct {
 	types.MetaStore
-	c *camera
+	c *crashRecorder
 }
 
-func (m cameraMeta) CommitState(s types.PersistentState) error {
-	m.c.take("before listing segments", nil)
+func (m recordingMeta) CommitState(s types.PersistentState) error {
+	m.c.capture("before listing segments", nil)
 	err := m.MetaStore.CommitState(s)
-	m.c.take("after listing segments", nil)
+	m.c.capture("after listing segments", nil)
 	return err
 }
 
-func (m cameraMeta) SetStable(key, value []byte) error {
-	m.c.take("before setting "+string(key), nil)
+func (m recordingMeta) SetStable(key, value []byte) error {
+	m.c.capture("before setting "+string(key), nil)
 	err := m.MetaStore.SetStable(key, value)
-	m.c.take("after setting "+string(key), nil)
+	m.c.capture("after setting "+string(key), nil)
 	return err
 }

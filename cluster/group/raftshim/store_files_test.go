@@ -33,9 +33,9 @@ func onStores(t *testing.T, test func(t *testing.T, kind string, open func(dir s
 	}
 }
 
-// opened wraps the results of Open into the store that raft gets.
-func opened(t *testing.T) func(*storage.Storage, error) *watchedStore {
-	return func(s *storage.Storage, err error) *watchedStore {
+// guarded wraps the results of Open into the store that raft gets.
+func guarded(t *testing.T) func(*storage.Storage, error) *guardedStore {
+	return func(s *storage.Storage, err error) *guardedStore {
 		t.Helper()
 		must(t, err)
 		return guard(t, s, new(storage.UnlimitedSpace()))
@@ -51,7 +51,7 @@ type contents struct {
 }
 
 // contentsOf reads the contents of a store.
-func contentsOf(t *testing.T, w *watchedStore) contents {
+func contentsOf(t *testing.T, w *guardedStore) contents {
 	t.Helper()
 	c := contents{Entries: map[uint64]string{}}
 	var errs [3]error
@@ -97,7 +97,7 @@ func entries(from uint64, n int, term uint64, size int) []*raft.Log {
 	return all
 }
 
-func vote(w *watchedStore, term uint64, candidate string) error {
+func vote(w *guardedStore, term uint64, candidate string) error {
 	return errors.Join(w.SetUint64([]byte("CurrentTerm"), term),
 		w.SetUint64([]byte(keyVoteTerm), term), w.Set([]byte(keyVoteCand), []byte(candidate)))
 }
@@ -162,7 +162,7 @@ func TestStorageKeepsItsKind(t *testing.T) {
 	for i, s := range stores {
 		other := stores[1-i]
 		dir := t.TempDir()
-		w := opened(t)(s.open(dir, log))
+		w := guarded(t)(s.open(dir, log))
 		must(t, vote(w, 3, "n1"))
 		must(t, w.close())
 		_, err := other.open(dir, log)
@@ -170,7 +170,7 @@ func TestStorageKeepsItsKind(t *testing.T) {
 			!strings.Contains(err.Error(), "log_store is "+other.kind) || !strings.Contains(err.Error(), "set log_store: "+s.kind) {
 			t.Errorf("%s opened as %s: %v", s.kind, other.kind, err)
 		}
-		w = opened(t)(s.open(dir, log))
+		w = guarded(t)(s.open(dir, log))
 		if c := contentsOf(t, w); c.Vote != "3 n1" {
 			t.Errorf("after the refusal the vote is %q", c.Vote)
 		}
@@ -184,7 +184,7 @@ func TestVoteSurvivesTheDisk(t *testing.T) {
 		dir := t.TempDir()
 		want := contents{Entries: map[uint64]string{}}
 		for i := range uint64(3) {
-			w := opened(t)(open(dir))
+			w := guarded(t)(open(dir))
 			if has, err := raft.HasExistingState(w, w, w.snapshots); err != nil || has != (i > 0) {
 				t.Errorf("raft finds state: %v (%v)", has, err)
 			}
@@ -206,7 +206,7 @@ func TestLogThroughManyStarts(t *testing.T) {
 		want := contents{Entries: map[uint64]string{}}
 		var next uint64 = 1
 		for i := range uint64(100) {
-			w := opened(t)(reopen(kind, dir, nil))
+			w := guarded(t)(reopen(kind, dir, nil))
 			if got := contentsOf(t, w); !reflect.DeepEqual(got, want) {
 				t.Fatalf("at start %d the contents are %+v, want %+v", i, got, want)
 			}
@@ -261,7 +261,7 @@ func TestDamagedStorageIsRefused(t *testing.T) {
 	} {
 		t.Run(tc.kind+" "+tc.name, func(t *testing.T) {
 			dir := t.TempDir()
-			w := opened(t)(reopen(tc.kind, dir, nil))
+			w := guarded(t)(reopen(tc.kind, dir, nil))
 			must(t, vote(w, 1, "n1"))
 			for i := uint64(1); i <= 12; i++ {
 				must(t, w.StoreLogs(entries(i, 1, 1, testSegment/8)))
@@ -282,7 +282,7 @@ func TestDamagedStorageIsRefused(t *testing.T) {
 			}
 			s, err := reopen(tc.kind, dir, nil)
 			if err == nil {
-				t.Fatalf("the damaged storage is opened, with %+v", contentsOf(t, opened(t)(s, err)))
+				t.Fatalf("the damaged storage is opened, with %+v", contentsOf(t, guarded(t)(s, err)))
 			}
 			if !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), storage.Advice) {
 				t.Errorf("the error is: %v", err)

@@ -16,23 +16,23 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// watchedSnapshots watches the writes of snapshots. A failed write to the log stops the node. But a
+// guardedSnapshots watches the writes of snapshots. A failed write to the log stops the node. But a
 // snapshot may fail for want of disk space, because nothing depends on the snapshot yet. In that
 // case its remains are removed.
-type watchedSnapshots struct {
+type guardedSnapshots struct {
 	raft.SnapshotStore
-	w   *watchedStore
+	w   *guardedStore
 	dir string // the directory of the snapshots, "" if they are in memory
 
 	// The channel turn holds a token while a snapshot is created or removed. A mutex would not do for
 	// the tests with a virtual clock: that clock stands still while a goroutine waits for a mutex.
-	turn  chan struct{}
+	lock  chan struct{}
 	open  map[string]bool // the ids of the snapshots that are being written
 	begun time.Time       // when the last snapshot was created
 }
 
-func watchSnapshots(s *storage.Storage, w *watchedStore) *watchedSnapshots {
-	watched := &watchedSnapshots{SnapshotStore: s.Snapshots, w: w, turn: make(chan struct{}, 1), open: map[string]bool{}}
+func newGuardedSnapshots(s *storage.Storage, w *guardedStore) *guardedSnapshots {
+	watched := &guardedSnapshots{SnapshotStore: s.Snapshots, w: w, lock: make(chan struct{}, 1), open: map[string]bool{}}
 	if _, files := s.Snapshots.(*raft.FileSnapshotStore); files {
 		watched.dir = filepath.Join(s.Path, storage.SnapshotDir)
 	}
@@ -44,7 +44,7 @@ const stateFile = "state.bin"
 
 // List returns the snapshots. The library leaves out snapshots that it cannot open. So List first
 // frees spare file descriptors, and no snapshot is left out for want of a descriptor.
-func (s *watchedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
+func (s *guardedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
 	err = atomicfile.Lend(func() error {
 		list, err = s.SnapshotStore.List()
 		return err
@@ -54,7 +54,7 @@ func (s *watchedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
 
 // Open opens a snapshot. If that fails, Open also stores the error in the field unreadable, because
 // raft reports only that no snapshot could be read.
-func (s *watchedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCloser, err error) {
+func (s *guardedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCloser, err error) {
 	err = atomicfile.Opening(func() (err error) {
 		meta, r, err = s.SnapshotStore.Open(id)
 		return err
@@ -69,13 +69,13 @@ func (s *watchedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCl
 }
 
 // Create creates a snapshot, to be written by the caller.
-func (s *watchedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	space := s.w.space()
 	if space.Level == storage.SpaceFull {
 		return nil, ErrDiskFull
 	}
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
 	// The library names the directory of a snapshot by the last entry and the present millisecond.
 	// Without this pause, a snapshot that this replica takes and a snapshot that it receives from the
 	// leader could get the same directory.
@@ -89,26 +89,26 @@ func (s *watchedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 		})
 	})
 	if err != nil {
-		return nil, errors.Join(err, s.sweep())
+		return nil, errors.Join(err, s.removeFailed())
 	}
 	s.open[sink.ID()] = true
-	return &watchedSink{SnapshotSink: sink, s: s, spare: min(space.Room/2, spareRoom)}, nil
+	return &guardedSink{SnapshotSink: sink, s: s, spare: min(space.Room/2, maxLogReserve)}, nil
 }
 
 // write runs one write to a snapshot. An error stops the node, with three exceptions: no space, no
 // free file descriptor, and a file that exists already. A file can exist already if the clock was
 // set back, because the name of a snapshot contains the time.
-func (s *watchedSnapshots) write(what string, f func() error) error {
+func (s *guardedSnapshots) write(what string, f func() error) error {
 	err := s.w.tryWrite(what, f)
-	if err != nil && !noRoom(err) && !atomicfile.NoDescriptor(err) && !errors.Is(err, fs.ErrExist) {
-		s.w.failed(what, err)
+	if err != nil && !isDiskFull(err) && !atomicfile.NoDescriptor(err) && !errors.Is(err, fs.ErrExist) {
+		s.w.failOp(what, err)
 	}
 	return err
 }
 
-// sweep removes the remains of failed snapshots. The caller has put its token into the channel
+// removeFailed removes the remains of failed snapshots. The caller has put its token into the channel
 // s.turn.
-func (s *watchedSnapshots) sweep() error {
+func (s *guardedSnapshots) removeFailed() error {
 	if s.dir == "" {
 		return nil
 	}
@@ -137,7 +137,7 @@ func (s *watchedSnapshots) sweep() error {
 
 // sync syncs the written part of a snapshot to the disk. It opens the file again, because the
 // library gives no access to the file that it has open.
-func (s *watchedSnapshots) sync(id string) error {
+func (s *guardedSnapshots) sync(id string) error {
 	if s.dir == "" {
 		return nil
 	}
@@ -154,38 +154,38 @@ func (s *watchedSnapshots) sync(id string) error {
 
 // The method done is called when a snapshot is complete or has failed. It removes the remains of a
 // failed snapshot.
-func (s *watchedSnapshots) done(id string, failed bool) error {
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
+func (s *guardedSnapshots) done(id string, failed bool) error {
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
 	delete(s.open, id)
 	if failed {
-		return s.sweep()
+		return s.removeFailed()
 	}
 	return nil
 }
 
-// A snapshot leaves some space to the log: half of the free space, or spareRoom if that is less.
-// The free space is checked whenever roomStep more bytes of the snapshot are written.
+// A snapshot leaves some space to the log: half of the free space, or maxLogReserve if that is less.
+// The free space is checked whenever spaceCheckBytes more bytes of the snapshot are written.
 const (
-	spareRoom = 256 << 20
-	roomStep  = 1 << 20
+	maxLogReserve   = 256 << 20
+	spaceCheckBytes = 1 << 20
 )
 
-// syncStep is how many bytes of a snapshot are written between two syncs. The log's syncs wait for those of a snapshot, so
+// syncBytes is how many bytes of a snapshot are written between two syncs. The log's syncs wait for those of a snapshot, so
 // each has to be short. After each, the disk is left to the log for as long as the sync took.
-const syncStep = 1 << 20
+const syncBytes = 1 << 20
 
-// watchedSink is a snapshot that is being written.
-type watchedSink struct {
+// guardedSink is a snapshot that is being written.
+type guardedSink struct {
 	raft.SnapshotSink
-	s       *watchedSnapshots
+	s       *guardedSnapshots
 	spare   uint64
 	written int // bytes since the free space was checked
 	dirty   int // bytes since the last sync
 }
 
-func (k *watchedSink) Write(b []byte) (n int, err error) {
-	if k.written += len(b); k.written >= roomStep {
+func (k *guardedSink) Write(b []byte) (n int, err error) {
+	if k.written += len(b); k.written >= spaceCheckBytes {
 		k.written = 0
 		if space := k.s.w.space(); space.Level == storage.SpaceFull || space.Room < k.spare {
 			return 0, ErrDiskFull
@@ -195,7 +195,7 @@ func (k *watchedSink) Write(b []byte) (n int, err error) {
 		n, err = k.SnapshotSink.Write(b)
 		return err
 	})
-	if k.dirty += n; err == nil && k.dirty >= syncStep {
+	if k.dirty += n; err == nil && k.dirty >= syncBytes {
 		k.dirty = 0
 		began := time.Now()
 		err = k.s.sync(k.ID())
@@ -204,16 +204,16 @@ func (k *watchedSink) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (k *watchedSink) Close() error {
+func (k *guardedSink) Close() error {
 	err := k.s.write("closing a snapshot", func() error { return atomicfile.Lend(k.SnapshotSink.Close) })
 	return errors.Join(err, k.s.done(k.ID(), err != nil))
 }
 
 // Cancel gives up a snapshot. The library still writes its buffer to the file. If the disk has no
 // room for the buffer, that does not matter.
-func (k *watchedSink) Cancel() error {
+func (k *guardedSink) Cancel() error {
 	err := k.s.w.timed("giving up a snapshot", k.SnapshotSink.Cancel)
-	if noRoom(err) {
+	if isDiskFull(err) {
 		err = nil
 	}
 	return errors.Join(err, k.s.done(k.ID(), true))

@@ -38,7 +38,7 @@ func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 		return names
 	}
 	failing, other := create(), create()
-	block := make([]byte, roomStep)
+	block := make([]byte, spaceCheckBytes)
 	if _, err := failing.Write(block); err != nil {
 		t.Fatal(err)
 	}
@@ -122,12 +122,12 @@ func TestLargeSnapshotIsSyncedOnItsWay(t *testing.T) {
 	w := guard(t, &storage.Storage{Path: dir, Snapshots: files}, new(storage.UnlimitedSpace()))
 	sink, err := w.snapshots.Create(raft.SnapshotVersionMax, 7, 1, raft.Configuration{}, 1, nil)
 	must(t, err)
-	part := make([]byte, syncStep/4)
-	for range syncStep/len(part) + 1 {
+	part := make([]byte, syncBytes/4)
+	for range syncBytes/len(part) + 1 {
 		_, err := sink.Write(part)
 		must(t, err)
 	}
-	if left := sink.(*watchedSink).dirty; left != len(part) {
+	if left := sink.(*guardedSink).dirty; left != len(part) {
 		t.Errorf("%d bytes are left to the end", left)
 	}
 	must(t, sink.Close())

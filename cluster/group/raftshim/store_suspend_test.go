@@ -20,7 +20,7 @@ func TestStoppedProcessDoesNotBlameTheDisk(t *testing.T) {
 	t.Parallel()
 	const limit, stopped = 2 * time.Second, "PHONOND_TEST_STOPPED"
 	if os.Getenv(stopped) != "" { // this is the process that the test suspends
-		w := watch(storage.Memory(), limit, nil, func(err error) {
+		w := newGuardedStore(storage.Memory(), limit, nil, func(err error) {
 			fmt.Println(err)
 			os.Exit(1)
 		})

@@ -23,7 +23,7 @@ func TestLargeWritesHaveMoreTime(t *testing.T) {
 	}{{100, 9 * time.Second, false}, {100, 11 * time.Second, true}, {16 << 20, 13 * time.Second, false}, {16 << 20, 15 * time.Second, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			d, fatal := newDisk(), atomic.Bool{}
-			w := watch(d.storage(), 10*time.Second, storage.UnlimitedSpace, func(error) { fatal.Store(true) })
+			w := newGuardedStore(d.storage(), 10*time.Second, storage.UnlimitedSpace, func(error) { fatal.Store(true) })
 			d.delay = tc.takes
 			must(t, w.StoreLog(&raft.Log{Index: 1, Data: make([]byte, tc.bytes)}))
 			if fatal.Load() != tc.fatal {
@@ -51,7 +51,7 @@ func TestUnreadableEntryIsFatal(t *testing.T) {
 			d.StoreLog(&raft.Log{Index: 7})
 			d.read = tc.read
 			fatal := ""
-			w := watch(d.storage(), time.Second, storage.UnlimitedSpace, func(err error) { fatal += err.Error() })
+			w := newGuardedStore(d.storage(), time.Second, storage.UnlimitedSpace, func(err error) { fatal += err.Error() })
 			err := w.GetLog(7, new(raft.Log))
 			if (err == nil) != (tc.read == nil) || fatal != tc.fatal {
 				t.Errorf("GetLog returns %v, Fatal was called with %q", err, fatal)
@@ -120,8 +120,8 @@ func TestFullDiskAcceptsOnlyEssentialEntries(t *testing.T) {
 }
 
 // guard wraps s in a store whose free space is *space, and that fails the test on a fatal error.
-func guard(t *testing.T, s *storage.Storage, space *storage.Space) *watchedStore {
-	w := watch(s, time.Minute, func() storage.Space { return *space }, func(err error) { t.Errorf("unexpected call of Fatal: %v", err) })
+func guard(t *testing.T, s *storage.Storage, space *storage.Space) *guardedStore {
+	w := newGuardedStore(s, time.Minute, func() storage.Space { return *space }, func(err error) { t.Errorf("unexpected call of Fatal: %v", err) })
 	w.essential = func(data []byte) bool { return string(data) == "essential" }
 	return w
 }

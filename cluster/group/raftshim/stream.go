@@ -7,51 +7,51 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// slowestLink is the least bandwidth that a link between replicas needs, in bytes a second.
-const slowestLink = 512 << 10
+// minBandwidth is the least bandwidth that a link between replicas needs, in bytes a second.
+const minBandwidth = 512 << 10
 
-// patient is a stream layer that gives long messages to other replicas more time. Raft allows the
+// scaledDeadlines is a stream layer that gives long messages to other replicas more time. Raft allows the
 // same time for a heartbeat and for a value of 16 MiB. Over a slow link such a value would never
 // arrive in that time, however often raft sent it.
-type patient struct{ raft.StreamLayer }
+type scaledDeadlines struct{ raft.StreamLayer }
 
 // Dial connects to another replica.
-func (p patient) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (p scaledDeadlines) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	c, err := p.StreamLayer.Dial(to, timeout)
 	if err != nil {
 		return nil, err
 	}
-	return &patientConn{Conn: c}, nil
+	return &scaledDeadlineConn{Conn: c}, nil
 }
 
-type patientConn struct {
+type scaledDeadlineConn struct {
 	net.Conn
 	deadline time.Time
 }
 
 // SetDeadline sets the deadline of the next message and its answer.
-func (c *patientConn) SetDeadline(t time.Time) error {
+func (c *scaledDeadlineConn) SetDeadline(t time.Time) error {
 	c.deadline = t
 	return c.Conn.SetDeadline(t)
 }
 
 // Write sends bytes. Before that it extends the deadline by the time that sending them may take.
-func (c *patientConn) Write(b []byte) (int, error) {
+func (c *scaledDeadlineConn) Write(b []byte) (int, error) {
 	if !c.deadline.IsZero() {
-		if err := c.SetDeadline(c.deadline.Add(time.Duration(len(b)) * time.Second / slowestLink)); err != nil {
+		if err := c.SetDeadline(c.deadline.Add(time.Duration(len(b)) * time.Second / minBandwidth)); err != nil {
 			return 0, err
 		}
 	}
 	return c.Conn.Write(b)
 }
 
-// hangups tells the group that a connection from another replica has ended.
-type hangups struct {
+// hangupNotifier tells the group that a connection from another replica has ended.
+type hangupNotifier struct {
 	raft.StreamLayer
 	ended chan<- struct{}
 }
 
-func (h hangups) Accept() (net.Conn, error) {
+func (h hangupNotifier) Accept() (net.Conn, error) {
 	c, err := h.StreamLayer.Accept()
 	if err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ type transport struct {
 	*raft.NetworkTransport
 	inbox  *inbox
 	store  *asyncLog
-	log    *retained // the log store that raft uses
+	log    *retentionLog // the log store that raft uses
 	space  func(node string) storage.Space
 	grants *leaseGrants
 	// The channel stopped is closed when the group stops.
@@ -55,8 +55,8 @@ const (
 // entries, and for what is committed.
 const pooledConnections = 3
 
-// refusalPause is the time after which a follower that could not store entries gets them again.
-const refusalPause = time.Second
+// resendDelay is the time after which a follower that could not store entries gets them again.
+const resendDelay = time.Second
 
 // AppendEntries sends entries to a follower.
 //
@@ -69,26 +69,26 @@ const refusalPause = time.Second
 func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.store.commitLimit())
 	if len(args.Entries) == 0 && args.PrevLogEntry > 0 {
-		return t.tellCommitted(id, to, args, resp)
+		return t.sendCommitIndex(id, to, args, resp)
 	}
-	if err := t.fill(args); err != nil {
+	if err := t.expandEntries(args); err != nil {
 		return err
 	}
-	t.withhold(id, args)
-	if err := t.store.ending(); err != nil {
+	t.withholdDemotion(id, args)
+	if err := t.store.failure(); err != nil {
 		// The entries in args may be the empty ones that GetLog returns after a failure.
 		return fmt.Errorf("no entries are sent after a failure of the disk: %w", err)
 	}
 	if err := t.NetworkTransport.AppendEntries(id, to, args, resp); err != nil {
 		return err
 	}
-	if t.noteAnswer(id, args, resp); resp.Success {
+	if t.noteResponse(id, args, resp); resp.Success {
 		return nil
 	}
 	if differs, newer := resp.NoRetryBackoff, resp.Term > args.Term; differs || newer {
 		return nil
 	}
-	pause := time.NewTimer(refusalPause)
+	pause := time.NewTimer(resendDelay)
 	defer pause.Stop()
 	select {
 	case <-pause.C:
@@ -99,28 +99,28 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *
 	}
 }
 
-// noteAnswer notes that a follower has answered a message, and up to where its log is the same if it has accepted that.
-func (t transport) noteAnswer(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
-	t.log.heard(id)
-	if last := lastOf(args); resp.Success && last > 0 {
-		t.log.has(id, last)
+// noteResponse notes that a follower has answered a message, and up to where its log is the same if it has accepted that.
+func (t transport) noteResponse(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+	t.log.noteContact(id)
+	if last := lastIndexOf(args); resp.Success && last > 0 {
+		t.log.noteMatch(id, last)
 	}
 }
 
-// tellCommitted sends a message without entries, which tells a follower how much is committed. Raft sends the next entries only after the
-// answer, which takes a round trip. So as soon as there are any, tellCommitted waits no longer. The answer would change nothing: raft
+// sendCommitIndex sends a message without entries, which tells a follower how much is committed. Raft sends the next entries only after the
+// answer, which takes a round trip. So as soon as there are any, sendCommitIndex waits no longer. The answer would change nothing: raft
 // learns from the next one, too, if the follower has another log or a higher term.
-func (t transport) tellCommitted(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if err := t.store.ending(); err != nil {
+func (t transport) sendCommitIndex(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if err := t.store.failure(); err != nil {
 		return fmt.Errorf("nothing is sent after a failure of the disk: %w", err)
 	}
-	more := t.log.awaitMore(args.PrevLogEntry)
+	more := t.log.appendedAfter(args.PrevLogEntry)
 	message, answer, answered := *args, new(raft.AppendEntriesResponse), make(chan error, 1)
 	go func() { answered <- t.NetworkTransport.AppendEntries(id, to, &message, answer) }()
 	select {
 	case err := <-answered:
 		if *resp = *answer; err == nil {
-			t.noteAnswer(id, args, resp)
+			t.noteResponse(id, args, resp)
 		}
 		return err
 	case <-more:
@@ -129,10 +129,10 @@ func (t transport) tellCommitted(id raft.ServerID, to raft.ServerAddress, args *
 	}
 }
 
-// fill prepares the entries of a message. Raft has only the outlines of large commands, so fill
+// expandEntries prepares the entries of a message. Raft has only the outlines of large commands, so fill
 // reads their data. It removes the entries that are too much for one message. Raft sends the
 // removed entries with the next message.
-func (t transport) fill(args *raft.AppendEntriesRequest) error {
+func (t transport) expandEntries(args *raft.AppendEntriesRequest) error {
 	bytes := 0
 	for i, l := range args.Entries {
 		if bytes >= MaxMessageBytes {
@@ -149,22 +149,22 @@ func (t transport) fill(args *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// withholdPause is how long the leader waits before it looks again whether it may send a withheld entry.
-const withholdPause = 10 * time.Millisecond
+// withholdDelay is how long the leader waits before it looks again whether it may send a withheld entry.
+const withholdDelay = 10 * time.Millisecond
 
-// withhold removes the entry that takes a replica's vote from a message, and all that follow it, while the entry is not
+// withholdDemotion removes the entry that takes a replica's vote from a message, and all that follow it, while the entry is not
 // committed. Otherwise the replica may be the only one that has the entry when the leader fails. Then it would not ask for
 // votes, and would refuse its own to the others, whose logs are shorter. Without the leader's disk, the group would never
 // have a leader again.
-func (t transport) withhold(id raft.ServerID, args *raft.AppendEntriesRequest) {
+func (t transport) withholdDemotion(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	i := slices.IndexFunc(args.Entries, func(l *raft.Log) bool {
-		return l.Index > args.LeaderCommitIndex && l.Type == raft.LogConfiguration && !votes(raft.DecodeConfiguration(l.Data), id)
+		return l.Index > args.LeaderCommitIndex && l.Type == raft.LogConfiguration && !isVoter(raft.DecodeConfiguration(l.Data), id)
 	})
 	if i < 0 {
 		return
 	}
 	if args.Entries = args.Entries[:i]; i == 0 {
-		pause := time.NewTimer(withholdPause)
+		pause := time.NewTimer(withholdDelay)
 		defer pause.Stop()
 		select {
 		case <-pause.C:
@@ -173,7 +173,7 @@ func (t transport) withhold(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	}
 }
 
-func votes(c raft.Configuration, id raft.ServerID) bool {
+func isVoter(c raft.Configuration, id raft.ServerID) bool {
 	return slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
 }
 
@@ -182,12 +182,12 @@ func (t transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args
 	if t.space(string(id)).Level == storage.SpaceFull {
 		return fmt.Errorf("send snapshot to node %s: %w", placement.ReplicaNode(string(id)), ErrDiskFull)
 	}
-	t.log.installs(id, args.LastLogIndex)
+	t.log.noteSnapshotStart(id, args.LastLogIndex)
 	err := t.NetworkTransport.InstallSnapshot(id, to, args, resp, data)
 	if err == nil && resp.Success {
-		t.log.has(id, args.LastLogIndex)
+		t.log.noteMatch(id, args.LastLogIndex)
 	} else {
-		t.log.lacks(id, args.LastLogIndex)
+		t.log.noteSnapshotFailure(id, args.LastLogIndex)
 	}
 	return err
 }

@@ -26,7 +26,7 @@ func TestMessagesAreFilledWithWhatFits(t *testing.T) {
 		read += len(l.Data)
 		return err
 	}
-	trans := transport{log: &retained{stubLog: newStubLog(d)}}
+	trans := transport{log: &retentionLog{stubLog: newStubLog(d)}}
 	for next := uint64(1); next <= entries; {
 		req := &raft.AppendEntriesRequest{}
 		for i := next; i <= entries; i++ {
@@ -34,7 +34,7 @@ func TestMessagesAreFilledWithWhatFits(t *testing.T) {
 			must(t, trans.log.GetLog(i, l))
 			req.Entries = append(req.Entries, l)
 		}
-		must(t, trans.fill(req))
+		must(t, trans.expandEntries(req))
 		bytes := 0
 		for _, l := range req.Entries {
 			if l.Index != next || l.Term != 7 || len(l.Data) != size {
@@ -71,7 +71,7 @@ func TestVoteIsTakenWhenCommitted(t *testing.T) {
 		args := &raft.AppendEntriesRequest{LeaderCommitIndex: c.committed, Entries: []*raft.Log{
 			{Index: 6, Type: raft.LogCommand}, {Index: 7, Type: raft.LogConfiguration, Data: members(c.suffrage)}, {Index: 8, Type: raft.LogCommand},
 		}}
-		if trans.withhold(c.to, args); len(args.Entries) != c.sent {
+		if trans.withholdDemotion(c.to, args); len(args.Entries) != c.sent {
 			t.Errorf("%+v: %d entries are sent", c, len(args.Entries))
 		}
 	}
@@ -125,7 +125,7 @@ func newLoopback(t *testing.T) transport {
 	r := New(Config{Storage: storage.Memory(), Fatal: func(error) {}})
 	trans := raft.NewNetworkTransport(make(pipeStream), 0, time.Second, io.Discard)
 	t.Cleanup(func() { trans.Close() })
-	return transport{NetworkTransport: trans, store: r.asyncLog, log: r.retained}
+	return transport{NetworkTransport: trans, store: r.asyncLog, log: r.retentionLog}
 }
 
 // A follower that could not store entries must be sent the same entries again, not older ones.
@@ -147,7 +147,7 @@ func TestFailedStoreIsNotTreatedAsLogMismatch(t *testing.T) {
 			began, args := time.Now(), request()
 			out, err := exchange(trans, args, tc.reply)
 			must(t, err)
-			paused := time.Since(began) >= refusalPause
+			paused := time.Since(began) >= resendDelay
 			if empty := out.Success && args.Entries == nil; paused != tc.resend || empty != tc.resend || !empty && out.Success != tc.reply.Success {
 				t.Errorf("reply %+v: paused = %v, raft sees %+v for %d entries; want resend = %v", tc.reply, paused, out, len(args.Entries), tc.resend)
 			}
