@@ -72,7 +72,7 @@ func (g *Group) watchSpace() {
 			voters := g.otherVoters()
 			for _, node := range voters {
 				asked := time.Now()
-				g.cfg.Peers.Heartbeat(node, false, func(p Pulse, err error) {
+				g.cfg.Peers.Heartbeat(node, false, func(p HeartbeatResponse, err error) {
 					if err == nil {
 						g.trips.note(node, time.Since(asked))
 						g.noteSpace(node, p.Space)

@@ -28,7 +28,7 @@ type spaceRig struct {
 
 func withSpace(r *rig) *spaceRig {
 	s := &spaceRig{rig: r, levels: map[string]storage.Level{}}
-	r.rounds = true
+	r.heartbeats = true
 	r.config = func(c *Config) {
 		c.Space = func() storage.Space {
 			s.mu.Lock()

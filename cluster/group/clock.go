@@ -38,9 +38,9 @@ func (g *Group) noteClock(index uint64) {
 	g.clockRef = clockRef{came: g.raft.ArrivalTime(index), index: index}
 }
 
-// Pulse is what a replica answers when the leader asks for the replica's term, clock and disk
+// HeartbeatResponse is what a replica answers when the leader asks for the replica's term, clock and disk
 // space.
-type Pulse struct {
+type HeartbeatResponse struct {
 	// Term is the raft term of the replica, read after the question arrived. A voter raises its term
 	// before it votes for another leader. So if Term is still the leader's term, the voter had not
 	// done so when the question arrived.
@@ -56,13 +56,13 @@ type Pulse struct {
 	Promise time.Duration
 }
 
-// Pulse returns the pulse of this replica. If promise is true, it comes with a promise if possible.
-func (g *Group) Pulse(promise bool) Pulse {
+// Heartbeat returns the pulse of this replica. If promise is true, it comes with a promise if possible.
+func (g *Group) Heartbeat(promise bool) HeartbeatResponse {
 	var promised time.Duration
 	if promise && g.cfg.Promise > 0 {
 		promised = g.raft.GrantLease(g.cfg.Promise) // before the term is read
 	}
-	p := Pulse{Promise: promised, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
+	p := HeartbeatResponse{Promise: promised, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	p.Clock, p.Index = g.estimateClock(), g.machine.Index()
@@ -124,15 +124,15 @@ func (g *Group) agreeClock() (clock int64, at time.Time) {
 		return clock, at
 	}
 	servers := g.Servers()
-	heard := make(chan Pulse, len(servers))
+	heard := make(chan HeartbeatResponse, len(servers))
 	for _, s := range servers {
 		if string(s.ID) == g.cfg.Replica {
-			heard <- Pulse{}
+			heard <- HeartbeatResponse{}
 			continue
 		}
-		g.cfg.Peers.Heartbeat(string(s.ID), false, func(p Pulse, err error) {
+		g.cfg.Peers.Heartbeat(string(s.ID), false, func(p HeartbeatResponse, err error) {
 			if err != nil {
-				p = Pulse{}
+				p = HeartbeatResponse{}
 			} else {
 				// Note the replica's disk space: the last report may be from an earlier leadership.
 				g.noteSpace(string(s.ID), p.Space)

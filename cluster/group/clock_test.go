@@ -22,7 +22,7 @@ func TestClockNeverRunsAhead(t *testing.T) {
 		for seed := range uint64(8) {
 			t.Run(fmt.Sprintf("rounds=%v/seed=%d", rounds, seed), func(t *testing.T) {
 				bubble(t, func(r *rig) {
-					r.rounds = rounds
+					r.heartbeats = rounds
 					r.openAll()
 					r.leader()
 					r.changeLeaders(rand.New(rand.NewPCG(seed, 2)))
@@ -132,7 +132,7 @@ func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
 	for _, late := range []time.Duration{0, 50 * time.Millisecond, 5 * time.Second} {
 		t.Run(late.String(), func(t *testing.T) {
 			bubble(t, func(r *rig) {
-				r.rounds = true
+				r.heartbeats = true
 				r.openAll()
 				r.leader().must("SET", "k", "v")
 				r.level()
@@ -167,7 +167,7 @@ func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
 // which the first leader has set right, would be a minute ahead.
 func TestTimeOfDayWithALostClock(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.rounds = true
+		r.heartbeats = true
 		r.openAll()
 		r.leader().must("SET", "lock", "me", "PX", "3600000")
 		r.level()
@@ -208,7 +208,7 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 // replica that was up all the time.
 func TestTimeOfAnotherReplicaCounts(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.rounds = true
+		r.heartbeats = true
 		r.openAll()
 		r.leader().must("SET", "lock", "me", "PX", "60000")
 		asked := time.Now()

@@ -46,7 +46,7 @@ func timed(t *testing.T, test func(r *rig, later func(at int64))) {
 	t.Helper()
 	bubble(t, func(r *rig) {
 		r.config = func(cfg *Config) { cfg.Scripts = timers{} }
-		r.rounds = true
+		r.heartbeats = true
 		r.openAll()
 		last := int64(0)
 		test(r, func(at int64) {

@@ -96,8 +96,8 @@ type Config struct {
 // Peers carries a replica's RPCs, other than Raft's own, to the other replicas of its group. Package rpc
 // implements it. The methods do not block and call done exactly once, with an error if there is no reply.
 type Peers interface {
-	// Heartbeat calls [Group.Pulse] on a replica. With lease, it also requests a lease grant.
-	Heartbeat(replica string, lease bool, done func(Pulse, error))
+	// Heartbeat calls [Group.Heartbeat] on a replica. With lease, it also requests a lease grant.
+	Heartbeat(replica string, lease bool, done func(HeartbeatResponse, error))
 	// Send delivers a message of package everywhere to [Group.Told] on a replica.
 	Send(replica string, message []byte, done func(reply []byte, err error))
 }

@@ -11,14 +11,14 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-const pulsePort = 7380
+const heartbeatPort = 7380
 
-// servePulses answers other replicas that ask for the pulse of n, and returns the function with
+// serveHeartbeats answers other replicas that ask for the pulse of n, and returns the function with
 // which n asks them. Questions and answers go over the simulated network, which cuts and delays
 // them like all messages.
-func (r *rig) servePulses(n *replica, host *simnet.Host) Peers {
+func (r *rig) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 	r.t.Helper()
-	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.name, pulsePort))
+	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.name, heartbeatPort))
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func (r *rig) servePulses(n *replica, host *simnet.Host) Peers {
 				defer c.Close()
 				question := make([]byte, 1)
 				if _, err := io.ReadFull(c, question); err == nil && n.opened.Load() {
-					p := n.Pulse(question[0] == 1)
+					p := n.Heartbeat(question[0] == 1)
 					b := binary.BigEndian.AppendUint64(nil, p.Term)
 					b = binary.BigEndian.AppendUint64(b, p.Index)
 					b = append(binary.BigEndian.AppendUint64(b, uint64(p.Clock)), byte(p.Space.Level))
@@ -43,12 +43,12 @@ func (r *rig) servePulses(n *replica, host *simnet.Host) Peers {
 			}()
 		}
 	}()
-	ask := func(node string, promise bool) (Pulse, error) {
+	ask := func(node string, promise bool) (HeartbeatResponse, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		c, err := host.Dial(ctx, fmt.Sprintf("%s:%d", node, pulsePort))
+		c, err := host.Dial(ctx, fmt.Sprintf("%s:%d", node, heartbeatPort))
 		if err != nil {
-			return Pulse{}, err
+			return HeartbeatResponse{}, err
 		}
 		defer c.Close()
 		// This is longer than any delay in the tests, because late answers must do no harm.
@@ -58,11 +58,11 @@ func (r *rig) servePulses(n *replica, host *simnet.Host) Peers {
 			question = 1
 		}
 		if _, err := c.Write([]byte{question}); err != nil {
-			return Pulse{}, err
+			return HeartbeatResponse{}, err
 		}
 		b := make([]byte, 49)
 		_, err = io.ReadFull(c, b)
-		return Pulse{
+		return HeartbeatResponse{
 			Term: binary.BigEndian.Uint64(b), Index: binary.BigEndian.Uint64(b[8:]), Clock: int64(binary.BigEndian.Uint64(b[16:])),
 			Space: storage.Space{Level: storage.Level(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, Promise: time.Duration(binary.BigEndian.Uint64(b[41:])),
 		}, err
@@ -71,9 +71,9 @@ func (r *rig) servePulses(n *replica, host *simnet.Host) Peers {
 }
 
 // heartbeatOnly is a [Peers] that sends heartbeats and fails all other messages.
-type heartbeatOnly func(replica string, lease bool) (Pulse, error)
+type heartbeatOnly func(replica string, lease bool) (HeartbeatResponse, error)
 
-func (h heartbeatOnly) Heartbeat(replica string, lease bool, done func(Pulse, error)) {
+func (h heartbeatOnly) Heartbeat(replica string, lease bool, done func(HeartbeatResponse, error)) {
 	go func() { done(h(replica, lease)) }()
 }
 

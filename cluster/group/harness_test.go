@@ -22,13 +22,13 @@ import (
 
 // rig is one group whose replicas run in memory and in virtual time.
 type rig struct {
-	t       *testing.T
-	net     *simnet.Network
-	servers []raft.Server
-	disks   map[string]*disk
-	running map[string]*replica
-	origins uint64
-	rounds  bool // replicas can ask each other for their pulses
+	t          *testing.T
+	net        *simnet.Network
+	servers    []raft.Server
+	disks      map[string]*disk
+	running    map[string]*replica
+	origins    uint64
+	heartbeats bool // replicas can ask each other for their pulses
 	// config, if not nil, may change a replica's configuration before it is opened.
 	config func(*Config)
 }
@@ -112,8 +112,8 @@ func (r *rig) tryOpen(name string) (*replica, error) {
 			n.fatal = append(n.fatal, err)
 		},
 	}
-	if r.rounds {
-		cfg.Peers = r.servePulses(n, host)
+	if r.heartbeats {
+		cfg.Peers = r.serveHeartbeats(n, host)
 	}
 	if r.config != nil {
 		r.config(&cfg)

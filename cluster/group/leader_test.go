@@ -27,7 +27,7 @@ func TestReadsAreLinearizable(t *testing.T) {
 		for seed := range uint64(4) {
 			t.Run(fmt.Sprintf("rounds=%v/seed=%d", rounds, seed), func(t *testing.T) {
 				bubble(t, func(r *rig) {
-					r.rounds = rounds
+					r.heartbeats = rounds
 					r.openAll()
 					r.leader()
 					r.register(rand.New(rand.NewPCG(seed, 1)))
@@ -296,7 +296,7 @@ func TestCloseWithRequestsInFlight(t *testing.T) {
 	for i := range 12 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			bubble(t, func(r *rig) {
-				r.rounds = i%2 == 0
+				r.heartbeats = i%2 == 0
 				r.openAll()
 				n := r.leader()
 				n.must("SET", "k", "0")

@@ -40,7 +40,7 @@ func (g *Group) Members(index uint64) []placement.Member {
 			answers <- answer{i, m.Name == g.cfg.Replica}
 			continue
 		}
-		g.cfg.Peers.Heartbeat(m.Name, false, func(p Pulse, err error) {
+		g.cfg.Peers.Heartbeat(m.Name, false, func(p HeartbeatResponse, err error) {
 			answers <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != storage.SpaceFull}
 		})
 	}

@@ -114,7 +114,7 @@ func TestLeaderLostWhileItWritesPieces(t *testing.T) {
 // waits.
 func TestFarMajorityGetsLargerPieces(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.rounds = true
+		r.heartbeats = true
 		const trip = 60 * time.Millisecond
 		for _, pair := range [][2]string{{"a", "b"}, {"a", "c"}, {"b", "c"}} {
 			r.net.Latency(pair[0], pair[1], trip)

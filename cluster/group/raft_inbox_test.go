@@ -92,7 +92,7 @@ func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
 func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 	bubble(t, func(r *rig) {
 		s := withSpace(r)
-		r.rounds = false // so that the leader does not learn of other disks
+		r.heartbeats = false // so that the leader does not learn of other disks
 		space := r.config
 		r.config = func(c *Config) {
 			space(c)

@@ -130,7 +130,7 @@ func (g *Group) askVoters(r *round, n int) {
 	}
 	g.rounds.mu.Unlock()
 	for _, v := range voters {
-		g.cfg.Peers.Heartbeat(v, false, func(p Pulse, err error) { g.answer(r, v, err == nil && p.Term == r.lead.term) })
+		g.cfg.Peers.Heartbeat(v, false, func(p HeartbeatResponse, err error) { g.answer(r, v, err == nil && p.Term == r.lead.term) })
 	}
 }
 

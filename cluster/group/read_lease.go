@@ -68,7 +68,7 @@ func (g *Group) askPromises(lead *leadership) {
 	l.bind(asked, g.cfg.Promise)
 	l.mu.Unlock()
 	for _, v := range voters {
-		g.cfg.Peers.Heartbeat(v, true, func(p Pulse, err error) {
+		g.cfg.Peers.Heartbeat(v, true, func(p HeartbeatResponse, err error) {
 			if err == nil && p.Promise > 0 {
 				g.promised(lead, v, p, asked)
 			}
@@ -80,7 +80,7 @@ func (g *Group) askPromises(lead *leadership) {
 func (l *lease) bind(at, promise time.Duration) { l.free = max(l.free, at+promise+promise/drift) }
 
 // promised notes a promise, and finds out until when a majority has promised.
-func (g *Group) promised(lead *leadership, voter string, p Pulse, asked time.Duration) {
+func (g *Group) promised(lead *leadership, voter string, p HeartbeatResponse, asked time.Duration) {
 	l := &g.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()

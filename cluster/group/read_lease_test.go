@@ -12,7 +12,7 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 	for name, restart := range map[string]bool{"running voters": false, "restarted voters": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(r *rig) {
-				r.rounds = true
+				r.heartbeats = true
 				r.config = func(c *Config) { c.Promise = promise }
 				r.openAll()
 				lead := r.leader()
@@ -38,7 +38,7 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 // TestLeaseEndsWithTheFollowers: the lease lasts no longer than promised, and begins again.
 func TestLeaseEndsWithTheFollowers(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.rounds = true
+		r.heartbeats = true
 		r.config = func(c *Config) { c.Promise = 500 * time.Millisecond }
 		r.openAll()
 		lead := r.leader()

@@ -94,7 +94,7 @@ func scripted(t *testing.T, test func(r *rig)) {
 	t.Helper()
 	bubble(t, func(r *rig) {
 		r.config = func(cfg *Config) { cfg.Scripts = lines{} }
-		r.rounds = true
+		r.heartbeats = true
 		r.openAll()
 		test(r)
 	}, "a", "b", "c")

@@ -130,7 +130,7 @@ func FuzzCutString(f *testing.F) {
 func TestPulse(t *testing.T) {
 	for _, promise := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
-			p := group.Pulse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, Promise: promise}
+			p := group.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, Promise: promise}
 			if got, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || got != p {
 				t.Errorf("%+v arrives as %+v: %v", p, got, err)
 			}
@@ -139,7 +139,7 @@ func TestPulse(t *testing.T) {
 }
 
 func FuzzDecodePulse(f *testing.F) {
-	f.Add(appendHeartbeat(nil, group.Pulse{Term: 3, Index: 99, Clock: 1 << 40, Space: storage.Space{Level: storage.SpaceLow, Free: 1 << 30, Room: 7}}))
+	f.Add(appendHeartbeat(nil, group.HeartbeatResponse{Term: 3, Index: 99, Clock: 1 << 40, Space: storage.Space{Level: storage.SpaceLow, Free: 1 << 30, Room: 7}}))
 	f.Add([]byte{0x80, 0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := decodeHeartbeat(b)

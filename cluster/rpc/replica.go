@@ -30,14 +30,14 @@ func (g groupPeers) send(kind frameKind, replica string, body []byte, done func(
 	}, done)
 }
 
-func (g groupPeers) Heartbeat(replica string, lease bool, done func(group.Pulse, error)) {
+func (g groupPeers) Heartbeat(replica string, lease bool, done func(group.HeartbeatResponse, error)) {
 	var body []byte
 	if lease {
 		body = []byte{1}
 	}
 	g.send(frameHeartbeat, replica, body, func(r Reply) {
 		if r.Err != nil {
-			done(group.Pulse{}, r.Err)
+			done(group.HeartbeatResponse{}, r.Err)
 			return
 		}
 		done(decodeHeartbeat(r.data))
@@ -53,7 +53,7 @@ func (p *Peers) serveHeartbeat(payload []byte) Reply {
 	if err != nil {
 		return failed(err)
 	}
-	return Reply{data: appendHeartbeat(nil, g.Pulse(len(body) > 0))}
+	return Reply{data: appendHeartbeat(nil, g.Heartbeat(len(body) > 0))}
 }
 
 func (p *Peers) serveMessage(payload []byte, done func(Reply)) {
@@ -82,7 +82,7 @@ func (p *Peers) cutReplica(payload []byte) (g *group.Group, rest []byte, err err
 	return g, rest, nil
 }
 
-func appendHeartbeat(b []byte, p group.Pulse) []byte {
+func appendHeartbeat(b []byte, p group.HeartbeatResponse) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Term), p.Index)
 	b = append(binary.AppendVarint(b, p.Clock), byte(p.Space.Level))
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Space.Free), p.Space.Room)
@@ -95,7 +95,7 @@ func appendHeartbeat(b []byte, p group.Pulse) []byte {
 	return b
 }
 
-func decodeHeartbeat(b []byte) (p group.Pulse, err error) {
+func decodeHeartbeat(b []byte) (p group.HeartbeatResponse, err error) {
 	term, n := binary.Uvarint(b)
 	if n <= 0 {
 		return p, errFrame
@@ -120,5 +120,5 @@ func decodeHeartbeat(b []byte) (p group.Pulse, err error) {
 	b = b[n+m:]
 	promise, n := binary.Uvarint(b) // 0 if there is none
 	space.Slow = n > 0 && n < len(b)
-	return group.Pulse{Term: term, Index: index, Clock: clock, Space: space, Promise: time.Duration(promise)}, nil
+	return group.HeartbeatResponse{Term: term, Index: index, Clock: clock, Space: space, Promise: time.Duration(promise)}, nil
 }
