@@ -51,18 +51,18 @@ type HeartbeatResponse struct {
 	Index uint64
 	// Space says how much room the replica's disk has.
 	Space storage.Space
-	// Promise is for how long the replica will not help to elect another leader, see [promise]. It is 0
+	// LeaseGrant is for how long the replica will not help to elect another leader, see [promise]. It is 0
 	// if it was not asked for that, or does not promise it.
-	Promise time.Duration
+	LeaseGrant time.Duration
 }
 
 // Heartbeat returns the pulse of this replica. If promise is true, it comes with a promise if possible.
 func (g *Group) Heartbeat(promise bool) HeartbeatResponse {
 	var promised time.Duration
-	if promise && g.cfg.Promise > 0 {
-		promised = g.raft.GrantLease(g.cfg.Promise) // before the term is read
+	if promise && g.cfg.LeaseGrant > 0 {
+		promised = g.raft.GrantLease(g.cfg.LeaseGrant) // before the term is read
 	}
-	p := HeartbeatResponse{Promise: promised, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
+	p := HeartbeatResponse{LeaseGrant: promised, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	p.Clock, p.Index = g.estimateClock(), g.machine.Index()

@@ -43,10 +43,10 @@ type Config struct {
 	// Heirs returns the nodes that ask for votes when the process of the leader on a node has ended, one after the other. If
 	// Heirs is nil, the election timeout applies.
 	Heirs func(leader string) []string
-	// Promise is for how long this replica promises not to help to elect another leader. It must be less
+	// LeaseGrant is for how long this replica promises not to help to elect another leader. It must be less
 	// than the shortest election timeout. With 0 it gives no promises, and asks for none: see [lease].
 	// Promised is for how long it may have promised that before it was closed.
-	Promise, Promised time.Duration
+	LeaseGrant, PriorLeaseGrant time.Duration
 	// Uptime is a clock that goes on while the machine sleeps. The default stops meanwhile.
 	Uptime func() time.Duration
 	// Events, if not nil, is called with the key events of each entry ([fsm.Machine.TakeEvents]).

@@ -212,7 +212,7 @@ func Open(cfg Config) (*Group, error) {
 	g.raft = raftshim.New(raftshim.Config{
 		Storage: cfg.Storage, Stream: cfg.Stream, Servers: cfg.Servers, RPCTimeout: cfg.Timing.RPC, DiskStall: cfg.Timing.DiskStall,
 		Space: g.cfg.Space, PeerSpace: g.voterSpace, Essential: opensTerm, CheckPosition: cfg.Admit,
-		Uptime: g.cfg.Uptime, PriorGrant: cfg.Promised, Fatal: g.fatal, Log: g.log,
+		Uptime: g.cfg.Uptime, PriorGrant: cfg.PriorLeaseGrant, Fatal: g.fatal, Log: g.log,
 		LogWritten: func(began time.Time) { observe(cfg.Timers.LogWrite, began) },
 	})
 	if err := g.raft.Start(g.stopped, g.raftConfig(), (*raftFSM)(g)); err != nil {
@@ -226,7 +226,7 @@ func Open(cfg Config) (*Group, error) {
 	g.loops.Go(g.snapshots)
 	g.loops.Go(g.watchSpace)
 	g.loops.Go(g.keep)
-	g.loops.Go(g.keepLease)
+	g.loops.Go(g.maintainLease)
 	g.loops.Go(g.renewLease)
 	g.loops.Go(g.replaceLeader)
 	g.loops.Go(g.takeCensus)

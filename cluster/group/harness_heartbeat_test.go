@@ -38,7 +38,7 @@ func (r *rig) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 					b = append(binary.BigEndian.AppendUint64(b, uint64(p.Clock)), byte(p.Space.Level))
 					b = binary.BigEndian.AppendUint64(b, p.Space.Free)
 					b = binary.BigEndian.AppendUint64(b, p.Space.Room)
-					c.Write(binary.BigEndian.AppendUint64(b, uint64(p.Promise)))
+					c.Write(binary.BigEndian.AppendUint64(b, uint64(p.LeaseGrant)))
 				}
 			}()
 		}
@@ -64,7 +64,7 @@ func (r *rig) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 		_, err = io.ReadFull(c, b)
 		return HeartbeatResponse{
 			Term: binary.BigEndian.Uint64(b), Index: binary.BigEndian.Uint64(b[8:]), Clock: int64(binary.BigEndian.Uint64(b[16:])),
-			Space: storage.Space{Level: storage.Level(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, Promise: time.Duration(binary.BigEndian.Uint64(b[41:])),
+			Space: storage.Space{Level: storage.Level(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, LeaseGrant: time.Duration(binary.BigEndian.Uint64(b[41:])),
 		}, err
 	}
 	return heartbeatOnly(ask)

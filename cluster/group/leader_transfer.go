@@ -55,7 +55,7 @@ func (g *Group) Transfer(ctx context.Context, node string) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	defer g.endLease(ctx)()
+	defer g.suspendLease(ctx)()
 	limit := 2*g.cfg.Timing.Election + transferWrites*g.raft.WriteLatency()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errLate)
 	defer cancel()

@@ -20,19 +20,19 @@ import (
 type lease struct {
 	until atomic.Int64 // on the clock of Config.Uptime, in ns; 0 if there is no lease
 
-	mu       sync.Mutex
-	lead     *leadership              // that the promises were given to
-	promises map[string]time.Duration // until when each voter has promised, by replica
-	free     time.Duration            // when all promises have ended that were ever asked for
-	off      bool                     // set while the leadership is handed over
+	mu        sync.Mutex
+	lead      *leadership              // that the promises were given to
+	grants    map[string]time.Duration // until when each voter has promised, by replica
+	grantsEnd time.Duration            // when all promises have ended that were ever asked for
+	suspended bool                     // set while the leadership is handed over
 }
 
-// drift is how much slower than all others the clock of a voter may run: one part in drift.
-const drift = 50
+// driftDivisor is how much slower than all others the clock of a voter may run: one part in drift.
+const driftDivisor = 50
 
-// keepLease asks for new promises again and again while this replica leads.
-func (g *Group) keepLease() {
-	if g.cfg.Promise == 0 || g.cfg.Peers == nil {
+// maintainLease asks for new promises again and again while this replica leads.
+func (g *Group) maintainLease() {
+	if g.cfg.LeaseGrant == 0 || g.cfg.Peers == nil {
 		return
 	}
 	again := time.NewTimer(0)
@@ -40,9 +40,9 @@ func (g *Group) keepLease() {
 	for {
 		changed := g.LeaderChanged()
 		if lead := g.lead.Load(); lead != nil {
-			g.askPromises(lead)
+			g.requestGrants(lead)
 		}
-		again.Reset(g.cfg.Promise / 3)
+		again.Reset(g.cfg.LeaseGrant / 3)
 		select {
 		case <-again.C:
 		case <-changed:
@@ -52,46 +52,48 @@ func (g *Group) keepLease() {
 	}
 }
 
-func (g *Group) askPromises(lead *leadership) {
+func (g *Group) requestGrants(lead *leadership) {
 	voters := g.otherVoters()
 	l := &g.lease
 	l.mu.Lock()
 	if l.lead != lead {
-		l.lead, l.promises = lead, map[string]time.Duration{}
+		l.lead, l.grants = lead, map[string]time.Duration{}
 		l.until.Store(0)
 	}
-	if l.off || len(voters) == 0 { // without other voters, no read has to wait
+	if l.suspended || len(voters) == 0 { // without other voters, no read has to wait
 		l.mu.Unlock()
 		return
 	}
 	asked := g.cfg.Uptime()
-	l.bind(asked, g.cfg.Promise)
+	l.noteGrant(asked, g.cfg.LeaseGrant)
 	l.mu.Unlock()
 	for _, v := range voters {
 		g.cfg.Peers.Heartbeat(v, true, func(p HeartbeatResponse, err error) {
-			if err == nil && p.Promise > 0 {
-				g.promised(lead, v, p, asked)
+			if err == nil && p.LeaseGrant > 0 {
+				g.handleGrant(lead, v, p, asked)
 			}
 		})
 	}
 }
 
-// bind notes that a voter may have promised something at a time.
-func (l *lease) bind(at, promise time.Duration) { l.free = max(l.free, at+promise+promise/drift) }
+// noteGrant notes that a voter may have promised something at a time.
+func (l *lease) noteGrant(at, promise time.Duration) {
+	l.grantsEnd = max(l.grantsEnd, at+promise+promise/driftDivisor)
+}
 
-// promised notes a promise, and finds out until when a majority has promised.
-func (g *Group) promised(lead *leadership, voter string, p HeartbeatResponse, asked time.Duration) {
+// handleGrant notes a promise, and finds out until when a majority has promised.
+func (g *Group) handleGrant(lead *leadership, voter string, p HeartbeatResponse, asked time.Duration) {
 	l := &g.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.bind(g.cfg.Uptime(), p.Promise)
-	if l.lead != lead || l.off || p.Term != lead.term {
+	l.noteGrant(g.cfg.Uptime(), p.LeaseGrant)
+	if l.lead != lead || l.suspended || p.Term != lead.term {
 		return
 	}
-	l.promises[voter] = max(asked+p.Promise-p.Promise/drift, l.promises[voter])
+	l.grants[voter] = max(asked+p.LeaseGrant-p.LeaseGrant/driftDivisor, l.grants[voter])
 	var all []time.Duration
 	for _, v := range g.otherVoters() {
-		all = append(all, l.promises[v])
+		all = append(all, l.grants[v])
 	}
 	slices.SortFunc(all, func(a, b time.Duration) int { return cmp.Compare(b, a) })
 	if need := (len(all) + 1) / 2; need > 0 { // with this replica, they are a majority
@@ -107,16 +109,16 @@ func (g *Group) dropLease() {
 	g.lease.until.Store(0)
 }
 
-// endLease ends the lease, and waits until the voters may vote again. It returns the function that allows a new lease.
-func (g *Group) endLease(ctx context.Context) (resume func()) {
+// suspendLease ends the lease, and waits until the voters may vote again. It returns the function that allows a new lease.
+func (g *Group) suspendLease(ctx context.Context) (resume func()) {
 	l := &g.lease
 	set := func(off bool) (wait time.Duration) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.off = off; off {
+		if l.suspended = off; off {
 			l.until.Store(0)
 		}
-		return l.free - g.cfg.Uptime()
+		return l.grantsEnd - g.cfg.Uptime()
 	}
 	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) { // late answers make it longer
 		select {
@@ -127,9 +129,9 @@ func (g *Group) endLease(ctx context.Context) (resume func()) {
 	return func() { set(false) }
 }
 
-// leased reports whether the lease of a leadership still holds.
-func (g *Group) leased(lead *leadership) bool {
-	return g.cfg.Promise > 0 && int64(g.cfg.Uptime()) < g.lease.until.Load() && g.lead.Load() == lead && g.raft.CurrentTerm() == lead.term
+// leaseValid reports whether the lease of a leadership still holds.
+func (g *Group) leaseValid(lead *leadership) bool {
+	return g.cfg.LeaseGrant > 0 && int64(g.cfg.Uptime()) < g.lease.until.Load() && g.lead.Load() == lead && g.raft.CurrentTerm() == lead.term
 }
 
 // confirmedRead is a state that may be read: see [Group.beginRead].
@@ -152,7 +154,7 @@ func (g *Group) beginRead(clock bool, done func(confirmedRead, error)) {
 			done(r, err)
 		}
 	}
-	if lead != nil && !clock && g.leased(lead) && (next == 0 || lead.now() <= next) {
+	if lead != nil && !clock && g.leaseValid(lead) && (next == 0 || lead.now() <= next) {
 		g.whenApplied(g.raft.CommitIndex(), then(confirmedRead{g: g, lead: lead}))
 		return
 	}
@@ -165,7 +167,7 @@ func (r confirmedRead) Ready() bool { return r.g != nil }
 // Read answers calls that only read. If a later leader may have changed the state since, the error is [ErrNotLeader].
 func (r confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
 	replies := r.g.Read(calls)
-	if r.lead != nil && !r.g.leased(r.lead) {
+	if r.lead != nil && !r.g.leaseValid(r.lead) {
 		return nil, ErrNotLeader
 	}
 	if r.clock {

@@ -13,14 +13,14 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(r *rig) {
 				r.heartbeats = true
-				r.config = func(c *Config) { c.Promise = promise }
+				r.config = func(c *Config) { c.LeaseGrant = promise }
 				r.openAll()
 				lead := r.leader()
 				time.Sleep(promise) // the leader asks for promises again and again
 				died := time.Now()
 				r.crash(lead.name)
 				if restart {
-					r.config = func(c *Config) { c.Promise, c.Promised = promise, promise }
+					r.config = func(c *Config) { c.LeaseGrant, c.PriorLeaseGrant = promise, promise }
 					for name := range r.running {
 						r.crash(name)
 						r.open(name)
@@ -39,10 +39,10 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 func TestLeaseEndsWithTheFollowers(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.heartbeats = true
-		r.config = func(c *Config) { c.Promise = 500 * time.Millisecond }
+		r.config = func(c *Config) { c.LeaseGrant = 500 * time.Millisecond }
 		r.openAll()
 		lead := r.leader()
-		leased := func() bool { l := lead.lead.Load(); return l != nil && lead.leased(l) }
+		leased := func() bool { l := lead.lead.Load(); return l != nil && lead.leaseValid(l) }
 		r.wait("a lease", leased)
 		for _, name := range []string{"a", "b", "c"} {
 			if name != lead.name {
@@ -57,7 +57,7 @@ func TestLeaseEndsWithTheFollowers(t *testing.T) {
 		r.wait("another lease", func() bool {
 			now := r.leader()
 			l := now.lead.Load()
-			return l != nil && now.leased(l)
+			return l != nil && now.leaseValid(l)
 		})
 	}, "a", "b", "c")
 }

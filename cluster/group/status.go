@@ -46,7 +46,7 @@ type Status struct {
 	Replicas []string // the names of all members
 	Settled  bool     // the replica is leader, and a majority has stored who the members are
 	Changing string   // on the leader: what the next change of the members waits for
-	Leases   bool     // the replica has reads with a lease, see [Config.Promise]
+	Leases   bool     // the replica has reads with a lease, see [Config.LeaseGrant]
 	Leased   bool     // as leader it has a lease, or had one a moment ago
 	LastLog  uint64   // index of the last entry in the log
 	Commit   uint64
@@ -134,8 +134,8 @@ func (g *Group) Status() Status {
 	}
 	s.Recent, s.Done, s.Peers = g.logEnds.oldest(), g.raft.AppliedIndex(), g.Peers()
 	s.Settled = g.settled(lead)
-	s.Leases = g.cfg.Promise > 0
-	s.Leased = s.Leases && g.lease.until.Load() > int64(g.cfg.Uptime()-g.cfg.Promise)
+	s.Leases = g.cfg.LeaseGrant > 0
+	s.Leased = s.Leases && g.lease.until.Load() > int64(g.cfg.Uptime()-g.cfg.LeaseGrant)
 	s.LastContact = g.LastContact()
 	return s
 }

@@ -130,7 +130,7 @@ func FuzzCutString(f *testing.F) {
 func TestPulse(t *testing.T) {
 	for _, promise := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
-			p := group.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, Promise: promise}
+			p := group.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, LeaseGrant: promise}
 			if got, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || got != p {
 				t.Errorf("%+v arrives as %+v: %v", p, got, err)
 			}

@@ -86,8 +86,8 @@ func appendHeartbeat(b []byte, p group.HeartbeatResponse) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Term), p.Index)
 	b = append(binary.AppendVarint(b, p.Clock), byte(p.Space.Level))
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Space.Free), p.Space.Room)
-	if p.Promise > 0 || p.Space.Slow {
-		b = binary.AppendUvarint(b, uint64(p.Promise))
+	if p.LeaseGrant > 0 || p.Space.Slow {
+		b = binary.AppendUvarint(b, uint64(p.LeaseGrant))
 	}
 	if p.Space.Slow { // nodes of release 0.2.0 do not read this
 		b = append(b, 1)
@@ -120,5 +120,5 @@ func decodeHeartbeat(b []byte) (p group.HeartbeatResponse, err error) {
 	b = b[n+m:]
 	promise, n := binary.Uvarint(b) // 0 if there is none
 	space.Slow = n > 0 && n < len(b)
-	return group.HeartbeatResponse{Term: term, Index: index, Clock: clock, Space: space, Promise: time.Duration(promise)}, nil
+	return group.HeartbeatResponse{Term: term, Index: index, Clock: clock, Space: space, LeaseGrant: time.Duration(promise)}, nil
 }
