@@ -74,7 +74,7 @@ func (n *Node) setScripts(conf *group.Config) {
 	conf.Denies = func(user string, args [][]byte) resp.Value { return n.resp.Denies(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
 	conf.Drains = n.drains
-	conf.RefuseRecent, conf.Pieces = n.refuseRecent, func() bool { return n.supports(system.FeatureRepair) }
+	conf.RefuseRecent, conf.CanChunk = n.refuseRecent, func() bool { return n.supports(system.FeatureRepair) }
 }
 
 // timers measures the writes of a group for the metrics, and for the judgement on this node's disk.

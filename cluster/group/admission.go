@@ -74,12 +74,12 @@ func (g *Group) watchSpace() {
 				asked := time.Now()
 				g.cfg.Peers.Heartbeat(node, false, func(p HeartbeatResponse, err error) {
 					if err == nil {
-						g.trips.note(node, time.Since(asked))
+						g.roundTrips.note(node, time.Since(asked))
 						g.noteSpace(node, p.Space)
 					}
 				})
 			}
-			g.queue.pieces.Store(pieceFor(g.trips.toMajority(voters)))
+			g.queue.chunkTarget.Store(chunkSizeFor(g.roundTrips.toQuorum(voters)))
 		}
 		g.judgeSpace()
 		if g.cfg.Space().Level == storage.SpaceOK {

@@ -74,8 +74,8 @@ type Config struct {
 	// RefuseRecent returns the reply to a script's call with a [command.Spec.Level] while some nodes may not know it.
 	// If RefuseRecent is nil, all nodes do.
 	RefuseRecent func(level int) resp.Value
-	// Pieces reports whether large requests may be written in pieces, because all nodes know these. If Pieces is nil, they may.
-	Pieces func() bool
+	// CanChunk reports whether large requests may be written in pieces, because all nodes know these. If Pieces is nil, they may.
+	CanChunk func() bool
 	// Drains reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do.
 	Drains func() bool
 	// MemoryFull reports whether this node has no memory left. If so, and if this replica is leader,

@@ -124,7 +124,7 @@ type Group struct {
 	failed   atomic.Bool // the process is about to end: nothing is applied or answered any more
 
 	queue          queue
-	trips          trips
+	roundTrips     roundTrips
 	rounds         rounds
 	progress       progress
 	waiters        waiterTable
@@ -183,8 +183,8 @@ func Open(cfg Config) (*Group, error) {
 	if g.cfg.RefuseRecent == nil {
 		g.cfg.RefuseRecent = func(int) (known resp.Value) { return known }
 	}
-	if g.queue.inPieces = g.cfg.Pieces; g.queue.inPieces == nil {
-		g.queue.inPieces = func() bool { return true }
+	if g.queue.canChunk = g.cfg.CanChunk; g.queue.canChunk == nil {
+		g.queue.canChunk = func() bool { return true }
 	}
 	if g.cfg.MemoryFull == nil {
 		g.cfg.MemoryFull = func() bool { return false }

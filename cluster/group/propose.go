@@ -133,7 +133,7 @@ func (p *proposer) send(due bool) bool {
 	p.mu.RUnlock()
 	first, answers := p.scripts(lead, batch, stamp, wall)
 	if len(first) > 0 {
-		p.writeAhead(lead, stamp, wall, first)
+		p.writeLeadingChunks(lead, stamp, wall, first)
 	}
 	// The effects of scripts come first in the entry, because they were computed on the state before
 	// it. The calls of waiters come before new requests, because the waiters are older.

@@ -12,30 +12,30 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Larger requests than pieceBytes are written in pieces, one in each entry, besides other requests. So no entry takes long to write: others
+// Larger requests than chunkBytes are written in pieces, one in each entry, besides other requests. So no entry takes long to write: others
 // would wait for it, a leader could lose its lead, and raft and its log would need many times its size.
-const pieceBytes = maxEntryBytes
+const chunkBytes = maxEntryBytes
 
-// piecePace is how many bytes a second the pieces in one of the entries in flight should reach. If a majority is far away, pieces are
-// larger than pieceBytes, because an entry takes a round trip.
-const piecePace = 16 << 20
+// chunkThroughput is how many bytes a second the pieces in one of the entries in flight should reach. If a majority is far away, pieces are
+// larger than chunkBytes, because an entry takes a round trip.
+const chunkThroughput = 16 << 20
 
-// pieceFor returns how many bytes a piece has if a round trip to a majority of the voters takes so long.
-func pieceFor(trip time.Duration) int64 {
-	return min(max(int64(trip.Seconds()*piecePace), pieceBytes), raftshim.MaxMessageBytes)
+// chunkSizeFor returns how many bytes a piece has if a round trip to a majority of the voters takes so long.
+func chunkSizeFor(trip time.Duration) int64 {
+	return min(max(int64(trip.Seconds()*chunkThroughput), chunkBytes), raftshim.MaxMessageBytes)
 }
 
-// pieceSize returns how many bytes the next piece has.
-func (q *queue) pieceSize() int { return max(int(q.pieces.Load()), pieceBytes) }
+// chunkSize returns how many bytes the next piece has.
+func (q *queue) chunkSize() int { return max(int(q.chunkTarget.Load()), chunkBytes) }
 
-// trips has how long round trips to the other voters take.
-type trips struct {
+// roundTrips has how long round trips to the other voters take.
+type roundTrips struct {
 	mu     sync.Mutex
 	byNode map[string]time.Duration
 }
 
 // note takes the shortest of the last trips: the others have waited for a busy machine.
-func (t *trips) note(node string, took time.Duration) {
+func (t *roundTrips) note(node string, took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byNode == nil {
@@ -47,9 +47,9 @@ func (t *trips) note(node string, took time.Duration) {
 	t.byNode[node] = max(took, 1)
 }
 
-// toMajority returns how long an entry takes to enough of the other voters, so that they are a majority with this replica. It returns 0
+// toQuorum returns how long an entry takes to enough of the other voters, so that they are a majority with this replica. It returns 0
 // if that is not known.
-func (t *trips) toMajority(voters []string) time.Duration {
+func (t *roundTrips) toQuorum(voters []string) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var known []time.Duration
@@ -72,28 +72,28 @@ type largeRequest struct {
 	sent int // bytes that are in entries
 }
 
-// mayCut reports whether a request of more than pieceBytes is written in pieces.
-func (q *queue) mayCut() bool { return q.inPieces != nil && q.inPieces() }
+// mayChunk reports whether a request of more than chunkBytes is written in pieces.
+func (q *queue) mayChunk() bool { return q.canChunk != nil && q.canChunk() }
 
-// nextPiece returns the next piece of the oldest large request as a request of its own. The last piece gets the outcome. The caller
+// nextChunk returns the next piece of the oldest large request as a request of its own. The last piece gets the outcome. The caller
 // holds the lock.
-func (q *queue) nextPiece() *proposal {
+func (q *queue) nextChunk() *proposal {
 	l := q.large[0]
-	from, to := l.sent, min(l.sent+q.pieceSize(), len(l.Request))
+	from, to := l.sent, min(l.sent+q.chunkSize(), len(l.Request))
 	l.sent = to
 	q.bytes -= int64(to - from)
-	piece := &proposal{Request: fsm.AppendPiece(nil, l.Request, from, to)}
+	chunk := &proposal{Request: fsm.AppendPiece(nil, l.Request, from, to)}
 	if to == len(l.Request) {
 		q.large = q.large[1:]
-		piece.Calls, piece.Done, piece.whole = l.Calls, l.Done, l.proposal
-		return piece
+		chunk.Calls, chunk.Done, chunk.whole = l.Calls, l.Done, l.proposal
+		return chunk
 	}
-	piece.Done = func(_ []resp.Value, err error) {
+	chunk.Done = func(_ []resp.Value, err error) {
 		if err != nil && q.dropLarge(l) { // nothing was applied, because the last piece is not in the log
 			l.Done(nil, ErrNotLeader)
 		}
 	}
-	return piece
+	return chunk
 }
 
 // dropLarge removes a large request from the queue. It returns false if the request is not there any more.
@@ -109,18 +109,18 @@ func (q *queue) dropLarge(l *largeRequest) bool {
 	return true
 }
 
-// writeAhead writes the changes of scripts that are too large for one entry, except their last pieces, which it leaves in the
+// writeLeadingChunks writes the changes of scripts that are too large for one entry, except their last pieces, which it leaves in the
 // proposals. The changes hold for the present state, so no other request may come between the pieces.
-func (p *proposer) writeAhead(lead *leadership, stamp, wall int64, changes []*proposal) {
+func (p *proposer) writeLeadingChunks(lead *leadership, stamp, wall int64, changes []*proposal) {
 	for _, c := range changes {
-		if len(c.Request) <= pieceBytes || !p.queue.mayCut() {
+		if len(c.Request) <= chunkBytes || !p.queue.mayChunk() {
 			continue
 		}
-		whole, from, size := c.Request, 0, p.queue.pieceSize()
+		whole, from, size := c.Request, 0, p.queue.chunkSize()
 		for ; len(whole)-from > size; from += size {
-			piece := &proposal{Request: fsm.AppendPiece(nil, whole, from, from+size)}
+			chunk := &proposal{Request: fsm.AppendPiece(nil, whole, from, from+size)}
 			// Raft writes what it gets at once in one go, so it gets one piece after the other. After a failure the last piece is void.
-			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, stamp, wall, []*proposal{piece})}, 0).Error() != nil {
+			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, stamp, wall, []*proposal{chunk})}, 0).Error() != nil {
 				break
 			}
 		}

@@ -30,7 +30,7 @@ func (n *replica) longestEntry() (most int) {
 	return most
 }
 
-var large = strings.Repeat("0123456789abcdef", 20*pieceBytes/16)
+var large = strings.Repeat("0123456789abcdef", 20*chunkBytes/16)
 
 // TestOthersDoNotWaitForALargeRequest: their requests are in the entries that have its pieces.
 func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
@@ -59,7 +59,7 @@ func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 		if got := f.Read(oneCall("GET", "large"))[0].Str; got != large {
 			t.Errorf("a follower has %d bytes of %d", len(got), len(large))
 		}
-		if most := f.longestEntry(); most > pieceBytes+maxEntryBytes+1000 {
+		if most := f.longestEntry(); most > chunkBytes+maxEntryBytes+1000 {
 			t.Errorf("an entry has %d bytes", most)
 		}
 	}, "a", "b", "c")
@@ -68,7 +68,7 @@ func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 // TestOldNodesGetNoPieces: their release does not know them.
 func TestOldNodesGetNoPieces(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.config = func(c *Config) { c.Pieces = func() bool { return false } }
+		r.config = func(c *Config) { c.CanChunk = func() bool { return false } }
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "large", large)
@@ -129,8 +129,8 @@ func TestFarMajorityGetsLargerPieces(t *testing.T) {
 			t.Errorf("60 MiB were written in %d pieces", pieces)
 		}
 	}, "a", "b", "c")
-	for trip, want := range map[time.Duration]int64{0: pieceBytes, time.Millisecond: pieceBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: raftshim.MaxMessageBytes} {
-		if got := pieceFor(trip); got != want {
+	for trip, want := range map[time.Duration]int64{0: chunkBytes, time.Millisecond: chunkBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: raftshim.MaxMessageBytes} {
+		if got := chunkSizeFor(trip); got != want {
 			t.Errorf("%v: %d bytes, want %d", trip, got, want)
 		}
 	}
@@ -152,7 +152,7 @@ func TestLargeChangesOfAScript(t *testing.T) {
 		if got, err := n.get("large"); err != nil || got.Str != large {
 			t.Errorf("%d bytes of %d, %v", len(got.Str), len(large), err)
 		}
-		if most := n.longestEntry(); most > pieceBytes+maxEntryBytes+1000 {
+		if most := n.longestEntry(); most > chunkBytes+maxEntryBytes+1000 {
 			t.Errorf("an entry has %d bytes", most)
 		}
 	})

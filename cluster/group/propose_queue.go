@@ -26,11 +26,11 @@ type queue struct {
 	mu    sync.Mutex
 	calls []*proposal
 	large []*largeRequest // the oldest first
-	// The field pieces is how many bytes the pieces of large requests have, 0 for pieceBytes. inPieces reports whether there may be any;
+	// The field pieces is how many bytes the pieces of large requests have, 0 for chunkBytes. canChunk reports whether there may be any;
 	// nil stands for no.
-	pieces   atomic.Int64
-	inPieces func() bool
-	reads    []func(error)
+	chunkTarget atomic.Int64
+	canChunk    func() bool
+	reads       []func(error)
 	// The field scripts has the requests that run scripts. These requests are evaluated when no entry
 	// is in flight.
 	scripts []*evaluation
@@ -70,7 +70,7 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 		return ErrBusy
 	}
 	q.bytes += n
-	if len(c.Request) > pieceBytes && c.waiter == nil && q.mayCut() {
+	if len(c.Request) > chunkBytes && c.waiter == nil && q.mayChunk() {
 		q.large = append(q.large, &largeRequest{proposal: c})
 	} else {
 		q.calls = append(q.calls, c)
@@ -220,7 +220,7 @@ func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 	q.calls, q.reads = q.calls[n:], nil
 	q.bytes -= bytes
 	if len(q.large) > 0 {
-		calls = append(calls, q.nextPiece())
+		calls = append(calls, q.nextChunk())
 	}
 	if len(q.calls) == 0 {
 		q.calls = nil
