@@ -73,7 +73,7 @@ func (n *Node) setScripts(conf *group.Config) {
 	conf.Scripts, conf.Elsewhere, conf.Publish = n.scripts, n.elsewhere(conf.Name), n.publishScripts
 	conf.Denies = func(user string, args [][]byte) resp.Value { return n.resp.Denies(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
-	conf.Drains = n.drains
+	conf.CanDrain = n.drains
 	conf.RefuseRecent, conf.CanChunk = n.refuseRecent, func() bool { return n.supports(system.FeatureRepair) }
 }
 

@@ -76,8 +76,8 @@ type Config struct {
 	RefuseRecent func(level int) resp.Value
 	// CanChunk reports whether large requests may be written in pieces, because all nodes know these. If Pieces is nil, they may.
 	CanChunk func() bool
-	// Drains reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do.
-	Drains func() bool
+	// CanDrain reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do.
+	CanDrain func() bool
 	// MemoryFull reports whether this node has no memory left. If so, and if this replica is leader,
 	// it refuses requests that may make the state grow, with [ErrNoMemory]. The group calls
 	// MemoryFull before every request, so it must be quick. If MemoryFull is nil, there is always

@@ -128,7 +128,7 @@ type Group struct {
 	rounds         rounds
 	progress       progress
 	waiters        waiterTable
-	keeper         sessionKeeper
+	keeper         sessionExpirer
 	tally          lockStats
 	watch          atomic.Pointer[watcher] // see [Group.Watch]
 	slowScripts    atomic.Int64            // scripts that still run after the proposer stopped waiting for them
@@ -176,7 +176,7 @@ func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
 		clockRef: clockRef{came: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), inFlight: make(chan struct{}, maxInFlight), leader: newLeaderWatch(), members: make(chan struct{}, 1),
-		keeper: newKeeper(), tally: newTally(), rounds: rounds{quick: map[string]uint64{}},
+		keeper: newExpirer(), tally: newTally(), rounds: rounds{quick: map[string]uint64{}},
 		census: census{wanted: make(chan struct{}, 1)},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)
@@ -225,7 +225,7 @@ func Open(cfg Config) (*Group, error) {
 	g.loops.Go(g.propose)
 	g.loops.Go(g.snapshots)
 	g.loops.Go(g.watchSpace)
-	g.loops.Go(g.keep)
+	g.loops.Go(g.expireSessions)
 	g.loops.Go(g.maintainLease)
 	g.loops.Go(g.renewLease)
 	g.loops.Go(g.replaceLeader)

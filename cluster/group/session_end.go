@@ -15,15 +15,15 @@ var drainLimit = strconv.Itoa(fsm.DrainLimit)
 // endSessions ends expired sessions. It does not wait for those that hold covered keys, because the
 // end of other sessions must not wait for intents.
 func (g *Group) endSessions(lead *leadership, ids []string) {
-	ids, covered := g.splitCovered(ids)
+	ids, covered := g.splitEverywhere(ids)
 	if len(covered) > 0 {
 		g.loops.Go(func() { g.stopSessions(lead, covered) })
 	}
 	g.stopSessions(lead, ids)
 }
 
-// splitCovered separates the sessions whose end or next drain releases covered keys.
-func (g *Group) splitCovered(ids []string) (plain, covered []string) {
+// splitEverywhere separates the sessions whose end or next drain releases covered keys.
+func (g *Group) splitEverywhere(ids []string) (plain, covered []string) {
 	if g.holder.coverage.Load() == nil {
 		return ids, nil
 	}
@@ -45,10 +45,10 @@ func (g *Group) stopSessions(lead *leadership, ids []string) {
 	for len(ids) > 0 {
 		var err error
 		n := len(ids)
-		if g.cfg.Drains == nil || g.cfg.Drains() {
+		if g.cfg.CanDrain == nil || g.cfg.CanDrain() {
 			err = g.proposeForSessions(lead, fsm.SessionStop, ids, "expired", drainLimit)
 		} else {
-			n = g.endable(ids)
+			n = g.sessionsPerEntry(ids)
 			err = g.proposeForSessions(lead, "session.end", ids[:n], "expired")
 		}
 		if err != nil {
@@ -58,9 +58,9 @@ func (g *Group) stopSessions(lead *leadership, ids []string) {
 	}
 }
 
-// endable returns how many of the given sessions, counted from the first, have at most
+// sessionsPerEntry returns how many of the given sessions, counted from the first, have at most
 // [fsm.DrainLimit] grants together. It returns at least 1.
-func (g *Group) endable(ids []string) (n int) {
+func (g *Group) sessionsPerEntry(ids []string) (n int) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	for grants := 0; n < len(ids); n++ {
@@ -80,11 +80,11 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	}
 	var ids []string
 	g.mu.RLock()
-	ids, *cursor = g.machine.Draining(*cursor, maxEnding)
+	ids, *cursor = g.machine.Draining(*cursor, maxSessionsPerEntry)
 	g.mu.RUnlock()
-	ids, covered := g.splitCovered(ids)
-	if len(covered) > 0 && !g.keeper.drainsCovered.Swap(true) {
-		g.loops.Go(func() { g.drainCovered(lead, covered) })
+	ids, covered := g.splitEverywhere(ids)
+	if len(covered) > 0 && !g.keeper.drainingEverywhere.Swap(true) {
+		g.loops.Go(func() { g.drainEverywhere(lead, covered) })
 	}
 	if len(ids) == 0 {
 		return false, nil
@@ -93,15 +93,15 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	return err == nil, err
 }
 
-// drainCovered proposes one entry that releases covered keys of ended sessions, and then wakes the keeper.
-func (g *Group) drainCovered(lead *leadership, ids []string) {
+// drainEverywhere proposes one entry that releases covered keys of ended sessions, and then wakes the keeper.
+func (g *Group) drainEverywhere(lead *leadership, ids []string) {
 	if g.proposeForSessions(lead, fsm.SessionDrain, ids, drainLimit) != nil {
 		select {
-		case <-time.After(keeperNap):
+		case <-time.After(expirerMaxSleep):
 		case <-g.stopped.Done():
 		}
 	}
-	g.keeper.drainsCovered.Store(false)
+	g.keeper.drainingEverywhere.Store(false)
 	g.keeper.signal()
 }
 

@@ -9,7 +9,7 @@ import (
 	"phonond/fsm"
 )
 
-// sessionKeeper ends the sessions of clients that send no more keep-alives. While this replica is
+// sessionExpirer ends the sessions of clients that send no more keep-alives. While this replica is
 // leader, the keeper remembers when the last keep-alive of each session arrived. So a keep-alive
 // writes nothing to the log; only the end of a session does.
 //
@@ -19,13 +19,13 @@ import (
 // But no session ends too early. A leader confirms a keep-alive only after it has proved that it is
 // still leader (see [Group.readIndex]). So every confirmed keep-alive arrived before the next leader
 // was elected, and that leader counts the time to live from a later moment.
-type sessionKeeper struct {
-	drainsCovered atomic.Bool // [Group.drainCovered] is running
+type sessionExpirer struct {
+	drainingEverywhere atomic.Bool // [Group.drainEverywhere] is running
 
 	mu   sync.Mutex
 	lead *leadership // nil while this replica is not leader; then no session is tracked
-	byID map[string]*keptSession
-	due  dueSessions
+	byID map[string]*trackedSession
+	due  sessionHeap
 	// The field slack is the total time for which this process was suspended, for example while its
 	// virtual machine was moved. Keep-alives that arrived during a suspension may still be unread. So
 	// sessions live longer by the time of the suspension.
@@ -33,34 +33,34 @@ type sessionKeeper struct {
 	wake  chan struct{} // holds a token when the next session to check may have changed
 }
 
-type keptSession struct {
-	id        string
-	ttl       time.Duration
-	heard     time.Time     // when the last keep-alive arrived
-	slack     time.Duration // the keeper's slack when the last keep-alive arrived
-	at        time.Time     // when the session is checked next
-	heapIndex int           // the session's index in due, -1 while it is being ended
-	ending    bool
+type trackedSession struct {
+	id            string
+	ttl           time.Duration
+	lastKeepAlive time.Time     // when the last keep-alive arrived
+	slack         time.Duration // the keeper's slack when the last keep-alive arrived
+	at            time.Time     // when the session is checked next
+	heapIndex     int           // the session's index in due, -1 while it is being ended
+	ending        bool
 }
 
 // The timing of the session keeper.
 const (
-	// keeperNap is the longest sleep of the keeper while there are sessions. If the keeper wakes up
-	// more than keeperLate after the planned time, the process was suspended.
-	keeperNap  = time.Second
-	keeperLate = 250 * time.Millisecond
-	// maxEnding is how many sessions one entry ends or drains. So even if many sessions expire at once,
+	// expirerMaxSleep is the longest sleep of the keeper while there are sessions. If the keeper wakes up
+	// more than suspendThreshold after the planned time, the process was suspended.
+	expirerMaxSleep  = time.Second
+	suspendThreshold = 250 * time.Millisecond
+	// maxSessionsPerEntry is how many sessions one entry ends or drains. So even if many sessions expire at once,
 	// other requests are served between the entries that end them.
-	maxEnding = 512
+	maxSessionsPerEntry = 512
 )
 
-func newKeeper() sessionKeeper { return sessionKeeper{wake: make(chan struct{}, 1)} }
+func newExpirer() sessionExpirer { return sessionExpirer{wake: make(chan struct{}, 1)} }
 
 // begin starts to track all sessions in the state.
-func (k *sessionKeeper) begin(lead *leadership, m *fsm.Machine) {
+func (k *sessionExpirer) begin(lead *leadership, m *fsm.Machine) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.lead, k.byID, k.due, k.slack = lead, map[string]*keptSession{}, nil, 0
+	k.lead, k.byID, k.due, k.slack = lead, map[string]*trackedSession{}, nil, 0
 	m.Sessions(func(s fsm.Session) bool {
 		k.add(s)
 		return true
@@ -70,7 +70,7 @@ func (k *sessionKeeper) begin(lead *leadership, m *fsm.Machine) {
 
 // end stops the tracking of sessions, if the tracking began with the given leadership. If the
 // parameter lead is nil, end stops the tracking in any case.
-func (k *sessionKeeper) end(lead *leadership) {
+func (k *sessionExpirer) end(lead *leadership) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if lead == nil || k.lead == lead {
@@ -79,7 +79,7 @@ func (k *sessionKeeper) end(lead *leadership) {
 }
 
 // changed is called when an entry has begun, changed or ended a session.
-func (k *sessionKeeper) changed(s fsm.Session, ended bool) {
+func (k *sessionExpirer) changed(s fsm.Session, ended bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	known := k.byID[s.ID]
@@ -98,15 +98,15 @@ func (k *sessionKeeper) changed(s fsm.Session, ended bool) {
 }
 
 // add starts to track a session. The lock is held.
-func (k *sessionKeeper) add(s fsm.Session) {
+func (k *sessionExpirer) add(s fsm.Session) {
 	now, ttl := time.Now(), time.Duration(s.TTL)*time.Millisecond
-	added := &keptSession{id: s.ID, ttl: ttl, heard: now, slack: k.slack, at: now.Add(ttl)}
+	added := &trackedSession{id: s.ID, ttl: ttl, lastKeepAlive: now, slack: k.slack, at: now.Add(ttl)}
 	k.byID[s.ID] = added
 	heap.Push(&k.due, added)
 }
 
 // touch records a keep-alive. It returns false if the session is being ended.
-func (k *sessionKeeper) touch(id string) bool {
+func (k *sessionExpirer) touch(id string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	s := k.byID[id]
@@ -116,17 +116,17 @@ func (k *sessionKeeper) touch(id string) bool {
 	if s.ending {
 		return false
 	}
-	s.heard, s.slack = time.Now(), k.slack
+	s.lastKeepAlive, s.slack = time.Now(), k.slack
 	return true
 }
 
 // failed is called with the sessions that could not be ended. The keeper checks them again later.
-func (k *sessionKeeper) failed(ids []string) {
+func (k *sessionExpirer) failed(ids []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, id := range ids {
 		if s := k.byID[id]; s != nil && s.ending {
-			s.ending, s.at = false, time.Now().Add(keeperNap)
+			s.ending, s.at = false, time.Now().Add(expirerMaxSleep)
 			heap.Push(&k.due, s)
 		}
 	}
@@ -134,15 +134,15 @@ func (k *sessionKeeper) failed(ids []string) {
 
 // next returns the expired sessions and marks them as being ended. The result nap is the time until
 // the next check, or 0 if no session is left to check.
-func (k *sessionKeeper) next() (lead *leadership, ended []string, nap time.Duration) {
+func (k *sessionExpirer) next() (lead *leadership, ended []string, sleep time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for len(k.due) > 0 && len(ended) < maxEnding {
+	for len(k.due) > 0 && len(ended) < maxSessionsPerEntry {
 		s, now := k.due[0], time.Now()
 		if s.at.After(now) {
-			return k.lead, ended, min(s.at.Sub(now), keeperNap)
+			return k.lead, ended, min(s.at.Sub(now), expirerMaxSleep)
 		}
-		if end := s.heard.Add(s.ttl + k.slack - s.slack); end.After(now) {
+		if end := s.lastKeepAlive.Add(s.ttl + k.slack - s.slack); end.After(now) {
 			s.at = end
 			heap.Fix(&k.due, 0)
 			continue
@@ -152,32 +152,32 @@ func (k *sessionKeeper) next() (lead *leadership, ended []string, nap time.Durat
 		ended = append(ended, s.id)
 	}
 	if len(k.due) > 0 {
-		nap = time.Nanosecond
+		sleep = time.Nanosecond
 	}
-	return k.lead, ended, nap
+	return k.lead, ended, sleep
 }
 
-// overslept records that the process was suspended for the duration d.
-func (k *sessionKeeper) overslept(d time.Duration) {
+// noteSuspension records that the process was suspended for the duration d.
+func (k *sessionExpirer) noteSuspension(d time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.slack += d
 }
 
-func (k *sessionKeeper) signal() {
+func (k *sessionExpirer) signal() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
 	}
 }
 
-// keep ends expired sessions and drains ended ones, in turns, until the group stops.
-func (g *Group) keep() {
+// expireSessions ends expired sessions and drains ended ones, in turns, until the group stops.
+func (g *Group) expireSessions() {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
 	var cursor uint64
 	for {
-		lead, ended, nap := g.keeper.next()
+		lead, ended, sleep := g.keeper.next()
 		if len(ended) > 0 {
 			g.endSessions(lead, ended)
 		}
@@ -185,22 +185,22 @@ func (g *Group) keep() {
 		switch {
 		case len(ended) > 0, drained:
 			continue
-		case err != nil && nap == 0:
-			nap = keeperNap
+		case err != nil && sleep == 0:
+			sleep = expirerMaxSleep
 		}
-		sleeping := nap > 0
+		sleeping := sleep > 0
 		if !sleeping {
-			nap = time.Hour
+			sleep = time.Hour
 		}
-		t.Reset(nap)
+		t.Reset(sleep)
 		began := time.Now()
 		select {
 		case <-g.stopped.Done():
 			return
 		case <-g.keeper.wake:
 		case <-t.C:
-			if late := time.Since(began) - nap; sleeping && late > keeperLate {
-				g.keeper.overslept(late)
+			if late := time.Since(began) - sleep; sleeping && late > suspendThreshold {
+				g.keeper.noteSuspension(late)
 			}
 		}
 	}
@@ -219,23 +219,23 @@ func (g *Group) Sessions() int {
 	return len(g.keeper.byID)
 }
 
-// dueSessions is a heap of sessions, the next one to check first.
-type dueSessions []*keptSession
+// sessionHeap is a heap of sessions, the next one to check first.
+type sessionHeap []*trackedSession
 
-func (d dueSessions) Len() int           { return len(d) }
-func (d dueSessions) Less(i, j int) bool { return d[i].at.Before(d[j].at) }
-func (d dueSessions) Swap(i, j int) {
+func (d sessionHeap) Len() int           { return len(d) }
+func (d sessionHeap) Less(i, j int) bool { return d[i].at.Before(d[j].at) }
+func (d sessionHeap) Swap(i, j int) {
 	d[i], d[j] = d[j], d[i]
 	d[i].heapIndex, d[j].heapIndex = i, j
 }
 
-func (d *dueSessions) Push(x any) {
-	s := x.(*keptSession)
+func (d *sessionHeap) Push(x any) {
+	s := x.(*trackedSession)
 	s.heapIndex = len(*d)
 	*d = append(*d, s)
 }
 
-func (d *dueSessions) Pop() any {
+func (d *sessionHeap) Pop() any {
 	last := len(*d) - 1
 	s := (*d)[last]
 	(*d)[last], *d = nil, (*d)[:last]

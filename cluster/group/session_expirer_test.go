@@ -61,7 +61,7 @@ func TestSessionsLiveInTheLeadersMemory(t *testing.T) {
 		if c := n.sessions(); c != 0 {
 			t.Fatalf("%d sessions outlive their time", c)
 		}
-		if now, _ := n.Digest(); now-index != (sessions+maxEnding-1)/maxEnding {
+		if now, _ := n.Digest(); now-index != (sessions+maxSessionsPerEntry-1)/maxSessionsPerEntry {
 			t.Errorf("%d entries to end %d sessions", now-index, sessions)
 		}
 		if v, err := n.keepAlive(ids[0]); err != nil || !v.IsError() {
@@ -92,7 +92,7 @@ func (n *replica) lockMany(id, prefix string, locks int) {
 func TestSessionsWithManyLocksEnd(t *testing.T) {
 	for drains, entries := range map[bool]uint64{false: 4, true: 3} {
 		bubble(t, func(r *rig) {
-			r.config = func(cfg *Config) { cfg.Drains = func() bool { return drains } }
+			r.config = func(cfg *Config) { cfg.CanDrain = func() bool { return drains } }
 			r.openAll()
 			n := r.leader()
 			for i := range 4 {
@@ -245,21 +245,21 @@ func TestDeposedLeaderEndsNobody(t *testing.T) {
 func TestKeeperThatDidNotRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := fsm.New(fsm.Config{Group: "eu", Table: fsm.DataCommands()})
-		k := newKeeper()
+		k := newExpirer()
 		lead := &leadership{term: 1}
 		k.begin(lead, m)
 		k.changed(fsm.Session{ID: "s@eu", TTL: 5000}, false)
 		time.Sleep(4 * time.Second)
 		k.touch("s@eu")
 		time.Sleep(30 * time.Second)
-		k.overslept(29 * time.Second)
+		k.noteSuspension(29 * time.Second)
 		if _, ended, _ := k.next(); len(ended) != 0 {
 			t.Fatalf("%q end", ended)
 		}
 		time.Sleep(4 * time.Second)
-		by, ended, nap := k.next()
-		if !slices.Equal(ended, []string{"s@eu"}) || by != lead || nap != 0 {
-			t.Fatalf("%q end, then sleep for %v", ended, nap)
+		by, ended, sleep := k.next()
+		if !slices.Equal(ended, []string{"s@eu"}) || by != lead || sleep != 0 {
+			t.Fatalf("%q end, then sleep for %v", ended, sleep)
 		}
 		if k.touch("s@eu") {
 			t.Error("a keep-alive is confirmed for a session that is being ended")
@@ -269,8 +269,8 @@ func TestKeeperThatDidNotRun(t *testing.T) {
 			t.Error("a session whose end has failed is not kept")
 		}
 		k.end(lead)
-		if _, ended, nap := k.next(); len(ended) != 0 || nap != 0 {
-			t.Errorf("%q end, sleep for %v: the lead is lost", ended, nap)
+		if _, ended, sleep := k.next(); len(ended) != 0 || sleep != 0 {
+			t.Errorf("%q end, sleep for %v: the lead is lost", ended, sleep)
 		}
 	})
 }
