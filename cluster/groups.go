@@ -70,11 +70,11 @@ func (n *Node) setElections(conf *group.Config) {
 
 // setScripts configures how a leader runs scripts, and what they may do.
 func (n *Node) setScripts(conf *group.Config) {
-	conf.Scripts, conf.Elsewhere, conf.Publish = n.scripts, n.elsewhere(conf.Name), n.publishScripts
-	conf.Denies = func(user string, args [][]byte) resp.Value { return n.resp.Denies(user, args) }
+	conf.Scripts, conf.WrongGroup, conf.Publish = n.scripts, n.elsewhere(conf.Name), n.publishScripts
+	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.Denies(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
 	conf.CanDrain = n.drains
-	conf.RefuseRecent, conf.CanChunk = n.refuseRecent, func() bool { return n.supports(system.FeatureRepair) }
+	conf.CheckFeatureLevel, conf.CanChunk = n.refuseRecent, func() bool { return n.supports(system.FeatureRepair) }
 }
 
 // timers measures the writes of a group for the metrics, and for the judgement on this node's disk.

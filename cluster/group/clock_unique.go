@@ -73,9 +73,9 @@ func timeReply(at int64) resp.Value {
 	return resp.Strs(strconv.FormatInt(at/1e6, 10), strconv.FormatInt(at%1e6, 10))
 }
 
-// exactTimes returns the replies with new times for the calls of TIME among them. If asOne is true, as for
+// exactTimes returns the replies with new times for the calls of TIME among them. If inTx is true, as for
 // MULTI/EXEC, all of them get the same time. The given slice may be part of the state, and stays as it is.
-func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, asOne bool) []resp.Value {
+func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, inTx bool) []resp.Value {
 	if !slices.ContainsFunc(calls, asksTime) {
 		return replies
 	}
@@ -85,7 +85,7 @@ func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, asOne boo
 		if !asksTime(calls[i]) || replies[i].Kind != resp.Array {
 			continue
 		}
-		if at == 0 || !asOne {
+		if at == 0 || !inTx {
 			at = g.instant(replies[i])
 		}
 		replies[i] = timeReply(at)
@@ -95,6 +95,6 @@ func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, asOne boo
 
 // withExactTimes has the replies to a proposal go through [Group.exactTimes].
 func (g *Group) withExactTimes(c *proposal) {
-	done, asOne := c.Done, fsm.RequestKind(c.Request[0]) == fsm.Exec
-	c.Done = func(replies []resp.Value, err error) { done(g.exactTimes(c.Calls, replies, asOne), err) }
+	done, inTx := c.Done, fsm.RequestKind(c.Request[0]) == fsm.Exec
+	c.Done = func(replies []resp.Value, err error) { done(g.exactTimes(c.Calls, replies, inTx), err) }
 }

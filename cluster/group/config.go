@@ -57,23 +57,23 @@ type Config struct {
 	Feed Feed
 	// Scripts runs the scripts of clients. It is nil in a group without script commands.
 	Scripts Scripts
-	// Elsewhere checks a call in a script. If the call needs a key that another group owns, Elsewhere
+	// WrongGroup checks a call in a script. If the call needs a key that another group owns, Elsewhere
 	// returns an explanation for the client, else "". If Elsewhere is nil, this group owns every key.
-	Elsewhere func(c *command.Call) string
+	WrongGroup func(c *command.Call) string
 	// Publish, if not nil, is called with the messages that a script has published, in order, after
 	// the script's request has succeeded. Publish must not block.
 	Publish func([]Message)
 	// Space returns how much room the disk of Storage has. The group calls it before every write, so
 	// it must be quick. If Space is nil, the room is unlimited.
 	Space func() storage.Space
-	// Denies returns an error if a user may not execute a command of a script. If Denies is nil, every user may do everything.
-	Denies func(user string, args [][]byte) resp.Value
+	// CheckACL returns an error if a user may not execute a command of a script. If Denies is nil, every user may do everything.
+	CheckACL func(user string, args [][]byte) resp.Value
 	// Audit, if not nil, is called for each administrative or destructive command that a script has executed, and for each command
 	// that it was denied. The call has the signature of the script's client, and may lack its Spec.
 	Audit func(call command.Call, reply resp.Value, denied bool)
-	// RefuseRecent returns the reply to a script's call with a [command.Spec.Level] while some nodes may not know it.
-	// If RefuseRecent is nil, all nodes do.
-	RefuseRecent func(level int) resp.Value
+	// CheckFeatureLevel returns the reply to a script's call with a [command.Spec.Level] while some nodes may not know it.
+	// If CheckFeatureLevel is nil, all nodes do.
+	CheckFeatureLevel func(level int) resp.Value
 	// CanChunk reports whether large requests may be written in pieces, because all nodes know these. If Pieces is nil, they may.
 	CanChunk func() bool
 	// CanDrain reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do.

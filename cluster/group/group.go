@@ -180,8 +180,8 @@ func Open(cfg Config) (*Group, error) {
 		census: census{wanted: make(chan struct{}, 1)},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)
-	if g.cfg.RefuseRecent == nil {
-		g.cfg.RefuseRecent = func(int) (known resp.Value) { return known }
+	if g.cfg.CheckFeatureLevel == nil {
+		g.cfg.CheckFeatureLevel = func(int) (known resp.Value) { return known }
 	}
 	if g.queue.canChunk = g.cfg.CanChunk; g.queue.canChunk == nil {
 		g.queue.canChunk = func() bool { return true }

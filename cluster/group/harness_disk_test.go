@@ -17,13 +17,13 @@ type disk struct {
 	*raft.InmemStore
 	snapshots *raft.InmemSnapshotStore
 
-	mu      sync.Mutex
-	journal []func(*raft.InmemStore) error
-	fault   error         // the error of all writes
-	hang    chan struct{} // writes wait until it is closed
-	slow    time.Duration // how long a write takes
-	read    func(uint64, *raft.Log) error
-	refused int // how many writes were tried while fault was set
+	mu       sync.Mutex
+	journal  []func(*raft.InmemStore) error
+	errReply error         // the error of all writes
+	hang     chan struct{} // writes wait until it is closed
+	slow     time.Duration // how long a write takes
+	read     func(uint64, *raft.Log) error
+	refused  int // how many writes were tried while fault was set
 }
 
 func newDisk() *disk {
@@ -60,7 +60,7 @@ var errDisk = errors.New("input/output error")
 func (d *disk) breakDown() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.fault = errDisk
+	d.errReply = errDisk
 	d.release()
 }
 
@@ -88,7 +88,7 @@ func (d *disk) onRead(read func(uint64, *raft.Log) error) {
 func (d *disk) repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.fault, d.read = nil, nil
+	d.errReply, d.read = nil, nil
 	d.release()
 }
 
@@ -110,9 +110,9 @@ func (d *disk) write(f func(*raft.InmemStore) error) error {
 	time.Sleep(slow)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.fault != nil {
+	if d.errReply != nil {
 		d.refused++
-		return d.fault
+		return d.errReply
 	}
 	d.journal = append(d.journal, f)
 	return f(d.InmemStore)

@@ -143,7 +143,7 @@ func (p *proposer) send(due bool) bool {
 	calls = slices.Concat(first, waiting, calls)
 	if len(calls)+len(reads) == 0 && !due {
 		for _, t := range answers {
-			p.readIndex(t.clock, t.answer)
+			p.readIndex(t.clock, t.finishRead)
 		}
 		return false
 	}
@@ -151,7 +151,7 @@ func (p *proposer) send(due bool) bool {
 		p.ticked = time.Now()
 	}
 	for _, t := range answers {
-		reads = append(reads, t.answer)
+		reads = append(reads, t.finishRead)
 	}
 	var intents fsm.Buckets
 	if p.holder.guarded() { // released nodes do not know the declaration

@@ -37,7 +37,7 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 }
 
 // auditCalls records the calls of the trial. err is the outcome of its effects.
-func (t *trial) auditCalls(err error) {
+func (t *speculation) auditCalls(err error) {
 	if err != nil && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStopped) {
 		return // nothing was applied
 	}

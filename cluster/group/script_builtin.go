@@ -11,20 +11,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// native is a request with one script that does the same as a known lock script. The log gets the
+// builtinScript is a request with one script that does the same as a known lock script. The log gets the
 // known script instead of the client's script, and the state machines execute it with built-in
 // code. So the request needs no fork, and the proposer does not wait for a script.
-type native struct {
+type builtinScript struct {
 	*Group
 	*evaluation
 	call command.Call
 }
 
-// asNative returns the request as a native. If the request has to be evaluated, asNative returns
+// asBuiltin returns the request as a native. If the request has to be evaluated, asBuiltin returns
 // nil.
-func (g *Group) asNative(e *evaluation) *native {
+func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 	calls := e.Request.Calls
-	if e.Again || e.notNative || len(calls) != 1 || e.Request.Kind != fsm.Run || len(e.Request.Reads) > 0 {
+	if e.Again || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != fsm.Run || len(e.Request.Reads) > 0 {
 		return nil
 	}
 	c := calls[0]
@@ -40,7 +40,7 @@ func (g *Group) asNative(e *evaluation) *native {
 		return nil
 	}
 	args := append([][]byte{[]byte("EVAL"), []byte(like)}, c.Args[2:]...)
-	return &native{g, e, command.Call{Spec: &g.cfg.Machine.Table.Lookup(args).Spec, DB: c.DB, Args: args, Client: c.Client}}
+	return &builtinScript{g, e, command.Call{Spec: &g.cfg.Machine.Table.Lookup(args).Spec, DB: c.DB, Args: args, Client: c.Client}}
 }
 
 // Script returns the text of the script that a call runs, and its SHA1. The result known is false unless the group has
@@ -70,7 +70,7 @@ func (g *Group) Script(c command.Call, wait bool) (sha, text string, known bool)
 // own script has to be evaluated. The built-in code cannot replace a script that fails, for two
 // reasons. The error has to name a line of the client's script. And what the client's script wrote
 // before the error has to stay, but built-in code that fails changes nothing.
-func (n *native) try() (reply resp.Value, changes, ok bool, reads []command.KeyVersion) {
+func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []command.KeyVersion) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	if n.machine.Lacks([]command.Call{n.call}) != nil || n.machine.Fenced(n.call) {
@@ -88,7 +88,7 @@ func (n *native) try() (reply resp.Value, changes, ok bool, reads []command.KeyV
 
 // run answers the script like a read if the script would change nothing. Otherwise run proposes the
 // known script.
-func (n *native) run() {
+func (n *builtinScript) run() {
 	_, changes, ok, _ := n.try()
 	if !ok || changes {
 		n.propose()
@@ -109,7 +109,7 @@ func (n *native) run() {
 
 // propose proposes the known script. If a key changes before the entry is applied, the known script
 // may fail. So in this case the client's script is evaluated instead.
-func (n *native) propose() {
+func (n *builtinScript) propose() {
 	_, _, ok, reads := n.try()
 	if !ok || n.cfg.MemoryFull() || n.refusal(n.cfg.Space()) != nil {
 		n.evaluate()
@@ -126,7 +126,7 @@ func (n *native) propose() {
 	}})
 }
 
-func (n *native) evaluate() {
-	n.notNative = true
+func (n *builtinScript) evaluate() {
+	n.skipBuiltin = true
 	n.submitScript(n.evaluation)
 }

@@ -88,9 +88,9 @@ func forbidden(args [][]byte) resp.Value {
 }
 
 func (s *scriptCalls) selectDB(arg []byte) resp.Value {
-	db, fault := fsm.ParseDB(arg)
-	if fault.IsError() {
-		return fault
+	db, errReply := fsm.ParseDB(arg)
+	if errReply.IsError() {
+		return errReply
 	}
 	s.db = db
 	return resp.OK

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// scriptLimit is how long the proposer waits for a batch of scripts. A script that takes longer
+	// slowScriptThreshold is how long the proposer waits for a batch of scripts. A script that takes longer
 	// becomes a slow script: it goes on running while the proposer proposes entries without its
 	// effects.
-	scriptLimit = 2 * time.Millisecond
+	slowScriptThreshold = 2 * time.Millisecond
 	// maxScriptBatch is the largest number of requests with scripts that are evaluated for one entry.
 	maxScriptBatch = 512
 	// An attempt to run a script fails if a key that the script has read was changed meanwhile. After
 	// maxConflicts failed attempts, no entry is proposed until the script is done, however long it
-	// takes. After maxTries failed attempts, the client gets an error.
+	// takes. After maxAttempts failed attempts, the client gets an error.
 	maxConflicts = 3
-	maxTries     = 10
+	maxAttempts  = 10
 )
 
 // maxSlowScripts is how many slow scripts may run at once, so that some processors stay free. While
@@ -55,26 +55,26 @@ type evaluation struct {
 	// Done is called once, like the function Done of a [proposal].
 	Done func(replies []resp.Value, err error)
 
-	tries     int
-	notNative bool   // evaluate the script even if it is a known lock script
-	refreshed bool   // this node has asked for the functions that it did not know
-	intent    intent // for the covered keys that earlier attempts have changed
+	tries       int
+	skipBuiltin bool   // evaluate the script even if it is a known lock script
+	refreshed   bool   // this node has asked for the functions that it did not know
+	intent      intent // for the covered keys that earlier attempts have changed
 }
 
 // submitScript queues a request with scripts for evaluation. e.Done gets the outcome.
 func (g *Group) submitScript(e *evaluation) {
 	err := ErrNotLeader
 	if g.lead.Load() != nil {
-		if !e.refreshed && g.lacksFunction(e.Request.Calls) {
+		if !e.refreshed && g.needsUnknownFunction(e.Request.Calls) {
 			e.refreshed = true
 			g.cfg.Scripts.Refresh(func() { g.submitScript(e) })
 			return
 		}
-		if n := g.asNative(e); n != nil {
+		if n := g.asBuiltin(e); n != nil {
 			n.run()
 			return
 		}
-		if err = g.admitPlain(e.Request.Calls); err == nil {
+		if err = g.admitNonScripts(e.Request.Calls); err == nil {
 			err = g.queue.addScript(e)
 		}
 	}
@@ -83,10 +83,10 @@ func (g *Group) submitScript(e *evaluation) {
 	}
 }
 
-// admitPlain checks the calls of a request that are not scripts. If this node has no memory left
-// and one of these calls may make the state grow, admitPlain returns [ErrNoMemory]. The calls in a
+// admitNonScripts checks the calls of a request that are not scripts. If this node has no memory left
+// and one of these calls may make the state grow, admitNonScripts returns [ErrNoMemory]. The calls in a
 // script are checked one by one, while the script runs.
-func (g *Group) admitPlain(calls []command.Call) error {
+func (g *Group) admitNonScripts(calls []command.Call) error {
 	if !g.cfg.MemoryFull() {
 		return nil
 	}
@@ -101,18 +101,18 @@ func (g *Group) admitPlain(calls []command.Call) error {
 // evaluated is an evaluation with its result.
 type evaluated struct {
 	*evaluation
-	trial
-	lead      *leadership    // the leadership during which the scripts ran
-	elsewhere *fsm.Elsewhere // not nil if the group does not have all keys
-	alone     bool           // no script before this request had changed the fork
-	known     bool           // an earlier attempt was applied, and its replies are in the field replies
-	replies   []resp.Value
-	err       error
+	speculation
+	lead     *leadership    // the leadership during which the scripts ran
+	redirect *fsm.Elsewhere // not nil if the group does not have all keys
+	pristine bool           // no script before this request had changed the fork
+	replayed bool           // an earlier attempt was applied, and its replies are in the field replies
+	replies  []resp.Value
+	err      error
 }
 
 // try evaluates a request on its fork.
 func (g *Group) try(t *evaluated) {
-	if t.known {
+	if t.replayed {
 		return
 	}
 	t.tries++
@@ -123,9 +123,9 @@ func (g *Group) try(t *evaluated) {
 			return
 		}
 	}
-	if t.elsewhere = t.fork.Lacks(t.Request.Calls); t.elsewhere != nil {
+	if t.redirect = t.fork.Lacks(t.Request.Calls); t.redirect != nil {
 		if !t.Again {
-			t.err = t.elsewhere
+			t.err = t.redirect
 		}
 		t.replies = make([]resp.Value, len(t.Request.Calls)) // only the log shows whether an earlier attempt was applied
 		return
@@ -140,7 +140,7 @@ func (g *Group) try(t *evaluated) {
 	t.replies = t.run(t.Request.Calls, t.Request.Kind == fsm.Exec)
 	if g.stopped.Err() != nil {
 		t.err = ErrNotLeader // the script was aborted, and its effects are not proposed
-	} else if buckets := g.predict(t.trial.effects); t.intent.lacks(buckets) {
+	} else if buckets := g.predict(t.speculation.effects); t.intent.lacks(buckets) {
 		t.err = &noIntentError{buckets}
 	}
 }
@@ -197,9 +197,9 @@ func (g *Group) fork(lead *leadership, batch []*evaluation, stamp, wall int64) *
 	fork := g.machine.Fork(stamp, wall)
 	b := &scriptBatch{finished: make(chan struct{})}
 	for _, e := range batch {
-		t := &evaluated{evaluation: e, lead: lead, trial: trial{g: g, fork: fork}}
+		t := &evaluated{evaluation: e, lead: lead, speculation: speculation{g: g, fork: fork}}
 		if e.Again {
-			t.replies, t.known = g.machine.Replied(e.Request.Origin, e.Request.Seq)
+			t.replies, t.replayed = g.machine.Replied(e.Request.Origin, e.Request.Seq)
 		}
 		b.waiting = append(b.waiting, t)
 	}
@@ -211,10 +211,10 @@ func (g *Group) run(b *scriptBatch) {
 	defer close(b.finished)
 	size, alone := 0, true
 	for t := b.next(); t != nil; t = b.next() {
-		t.alone, t.stateVersion = alone, t.fork.StateVersion()
+		t.pristine, t.stateVersion = alone, t.fork.StateVersion()
 		g.try(t)
 		if !b.add(t) {
-			g.settleSlow(t)
+			g.finishSlow(t)
 			return
 		}
 		size, alone = size+t.size+int(resp.Size(t.replies)), alone && len(t.effects) == 0
@@ -235,7 +235,7 @@ func (p *proposer) evaluate(lead *leadership, batch []*evaluation, stamp, wall i
 	p.loops.Go(func() { p.run(b) })
 	var over <-chan time.Time
 	if !unlimited {
-		timer := time.NewTimer(scriptLimit)
+		timer := time.NewTimer(slowScriptThreshold)
 		defer timer.Stop()
 		over = timer.C
 	}
@@ -246,17 +246,17 @@ func (p *proposer) evaluate(lead *leadership, batch []*evaluation, stamp, wall i
 	done, left := b.close()
 	p.queue.returnScripts(left)
 	if len(done)+len(left) < len(batch) {
-		p.slowScripts.Add(1) // until settleSlow has handled the result
+		p.slowScripts.Add(1) // until finishSlow has handled the result
 	}
 	return done
 }
 
-// settleSlow handles the result of a slow script.
-func (g *Group) settleSlow(t *evaluated) {
+// finishSlow handles the result of a slow script.
+func (g *Group) finishSlow(t *evaluated) {
 	if c := g.effects(t); c != nil {
 		g.proposeUnder(c, t.lead)
 	} else if t.err == nil {
-		g.readIndex(t.clock, t.answer)
+		g.readIndex(t.clock, t.finishRead)
 	}
 	g.slowScripts.Add(-1)
 	g.queue.nudge() // other scripts may have waited for the end of this one
@@ -285,19 +285,19 @@ func (g *Group) effects(t *evaluated) *proposal {
 	case t.err != nil:
 		t.Done(nil, t.err)
 		return nil
-	case t.known, len(t.trial.effects) == 0 && !t.Again && t.alone:
+	case t.replayed, len(t.speculation.effects) == 0 && !t.Again && t.pristine:
 		return nil
 	}
-	return &proposal{Request: t.request(&t.Request, t.replies), Calls: t.trial.effects, once: true, Done: func(replies []resp.Value, err error) {
+	return &proposal{Request: t.request(&t.Request, t.replies), Calls: t.speculation.effects, once: true, Done: func(replies []resp.Value, err error) {
 		if missing := missingIntents(err); missing != nil {
 			g.evaluateAfter(t, missing)
 			return
 		}
-		if t.elsewhere != nil && (errors.Is(err, ErrConflict) || err == nil && replies[0].Kind == resp.None) {
-			t.Done(nil, t.elsewhere)
+		if t.redirect != nil && (errors.Is(err, ErrConflict) || err == nil && replies[0].Kind == resp.None) {
+			t.Done(nil, t.redirect)
 			return
 		}
-		if errors.Is(err, ErrConflict) && t.tries < maxTries {
+		if errors.Is(err, ErrConflict) && t.tries < maxAttempts {
 			g.stats.scriptRetries.Add(1)
 			g.submitScript(t.evaluation)
 			return
@@ -330,10 +330,10 @@ func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
 	})
 }
 
-// answer answers an evaluation that needs no entry of its own. The parameter err is the result of a
+// finishRead answers an evaluation that needs no entry of its own. The parameter err is the result of a
 // barrier (see [Group.readIndex]). If err is nil, the state on which the scripts ran was recent
 // enough.
-func (t *evaluated) answer(err error) {
+func (t *evaluated) finishRead(err error) {
 	if err == nil && t.g.lead.Load() != t.lead {
 		err = ErrNotLeader
 	}

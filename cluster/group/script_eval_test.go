@@ -510,7 +510,7 @@ func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
 	bubble(t, func(r *rig) {
 		var all atomic.Bool
 		r.config = func(cfg *Config) {
-			cfg.Scripts, cfg.RefuseRecent = lines{}, func(int) (refusal resp.Value) {
+			cfg.Scripts, cfg.CheckFeatureLevel = lines{}, func(int) (refusal resp.Value) {
 				if !all.Load() {
 					refusal = resp.ErrRecent
 				}
@@ -565,7 +565,7 @@ func TestScriptBeyondALimitChangesNothing(t *testing.T) {
 		n.must("SET", "k", strings.Repeat("x", 1<<20))
 		long := strings.Repeat("GET KEYS[1]\nRPUSH other $\n", 65)
 		for text, want := range map[string]string{
-			long + "GET none": "ERR " + errManyEffects.Error(),
+			long + "GET none": "ERR " + errEffectsTooLarge.Error(),
 			"SET other x\nMGET" + strings.Repeat(" KEYS[1]", 17): errLongReply.Str,
 		} {
 			for _, kind := range []fsm.RequestKind{fsm.Run, fsm.Exec} {
@@ -608,14 +608,14 @@ func TestDeletionsOfAScriptShareCalls(t *testing.T) {
 		n.must("SET", "first", "v")
 		n.must("SET", "last", "v")
 		var effects [][]string
-		fork := trial{g: n.Group, ctx: context.Background(), fork: n.machine.Fork(0, 0)}
+		fork := speculation{g: n.Group, ctx: context.Background(), fork: n.machine.Fork(0, 0)}
 		fork.run([]command.Call{call("EVAL", "DEL first", "1", "k"), call("EVAL", text, "1", "k"), call("EVAL", "DEL last", "1", "k")}, true)
 		for _, c := range fork.effects {
 			if c.Spec.Name == "del" {
 				effects = append(effects, strings.Fields(string(bytes.Join(c.Args[1:], []byte(" ")))))
 			}
 		}
-		if len(effects) != 5 || len(effects[0]) != 1 || len(effects[1]) != maxTogether || len(effects[3]) != 20-2*maxTogether || effects[4][0] != "last" {
+		if len(effects) != 5 || len(effects[0]) != 1 || len(effects[1]) != maxMergedDelKeys || len(effects[3]) != 20-2*maxMergedDelKeys || effects[4][0] != "last" {
 			t.Errorf("%q", effects)
 		}
 		version := n.machine.StateVersion()

@@ -23,9 +23,9 @@ var (
 	errFunctionKeys = resp.Err("ERR Bad number of keys provided")
 )
 
-// lacksFunction reports whether a call needs a function that this node does not know. The function may have been loaded while
+// needsUnknownFunction reports whether a call needs a function that this node does not know. The function may have been loaded while
 // this node could not be reached.
-func (g *Group) lacksFunction(calls []command.Call) bool {
+func (g *Group) needsUnknownFunction(calls []command.Call) bool {
 	return slices.ContainsFunc(calls, func(c command.Call) bool {
 		if c.Spec.Scripting != command.RunFunction {
 			return false
@@ -36,17 +36,17 @@ func (g *Group) lacksFunction(calls []command.Call) bool {
 }
 
 // function runs the function of FCALL or FCALL_RO.
-func (t *trial) function(c command.Call) resp.Value {
+func (t *speculation) function(c command.Call) resp.Value {
 	f, ok := t.g.cfg.Scripts.Function(string(c.Args[1]))
 	if !ok {
 		return errNoFunction
 	}
-	keys, argv, fault := fsm.ScriptArgs(c.Args)
+	keys, argv, errReply := fsm.ScriptArgs(c.Args)
 	switch {
-	case fault.Str == resp.ErrNotInteger.Str:
+	case errReply.Str == resp.ErrNotInteger.Str:
 		return errFunctionKeys
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	}
 	now := &RunningFunction{Name: f.Name, Began: time.Now()}
 	for _, a := range c.Args {

@@ -66,21 +66,21 @@ func (g *Group) RunningFunction() (longest *RunningFunction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for s := range r.now {
-		if f := s.function; f != nil && time.Since(s.began) > scriptLimit && (longest == nil || f.Began.Before(longest.Began)) {
+		if f := s.function; f != nil && time.Since(s.began) > slowScriptThreshold && (longest == nil || f.Began.Before(longest.Began)) {
 			longest = f
 		}
 	}
 	return longest
 }
 
-// KillScripts ends all scripts and functions that have run for longer than scriptLimit, and returns their number.
+// KillScripts ends all scripts and functions that have run for longer than slowScriptThreshold, and returns their number.
 func (g *Group) KillScripts() int {
 	r := &g.runningScripts
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := 0
 	for s := range r.now {
-		if time.Since(s.began) > scriptLimit {
+		if time.Since(s.began) > slowScriptThreshold {
 			s.kill(errKilled)
 			n++
 		}

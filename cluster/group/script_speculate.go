@@ -46,28 +46,28 @@ type Message struct {
 	Channel, Payload string
 }
 
-// trial executes the calls of one request on a fork of the state, to find out what they read, what
+// speculation executes the calls of one request on a fork of the state, to find out what they read, what
 // they change and what they reply.
-type trial struct {
+type speculation struct {
 	g            *Group
 	ctx          context.Context
 	fork         *fsm.Machine
 	stateVersion uint64 // the fork's version of the whole state when the trial began
 
-	reads    []command.KeyVersion
-	seen     map[dbKey]struct{} // the same keys as in reads
-	everyKey bool               // the calls may have read any key: any change of the state is a conflict
-	clock    bool               // the replies depend on the time
-	effects  []command.Call
-	messages []Message
-	audited  []auditedCall
-	begun    int   // how many effects there were when the script began
-	size     int   // of effects, in bytes
-	instant  int64 // what TIME replies to the call that is being run, Unix µs; 0 until it is asked
-	asOne    bool  // the calls are a transaction
-	room     int64 // bytes that further replies may have
-	undone   bool  // the changes of a script were undone
-	running  *runningScript
+	reads       []command.KeyVersion
+	seen        map[dbKey]struct{} // the same keys as in reads
+	everyKey    bool               // the calls may have read any key: any change of the state is a conflict
+	clock       bool               // the replies depend on the time
+	effects     []command.Call
+	messages    []Message
+	audited     []auditedCall
+	begun       int   // how many effects there were when the script began
+	size        int   // of effects, in bytes
+	timeMicros  int64 // what TIME replies to the call that is being run, Unix µs; 0 until it is asked
+	inTx        bool  // the calls are a transaction
+	replyBudget int64 // bytes that further replies may have
+	undone      bool  // the changes of a script were undone
+	running     *runningScript
 }
 
 // The bounds of the effects and replies that a request with scripts may bring into the log.
@@ -78,23 +78,23 @@ const (
 )
 
 var (
-	errManyEffects = errors.New("the changes of this script are larger than 64 MiB, and nothing was changed: change less at once")
-	errLongReply   = resp.Err("ERR the reply of this script is longer than 16 MiB, and nothing was changed")
-	errLongReplies = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
+	errEffectsTooLarge = errors.New("the changes of this script are larger than 64 MiB, and nothing was changed: change less at once")
+	errLongReply       = resp.Err("ERR the reply of this script is longer than 16 MiB, and nothing was changed")
+	errLongReplies     = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
 )
 
-// run executes the calls and returns their replies. The parameter asOne is true for MULTI/EXEC, whose calls share one entry.
+// run executes the calls and returns their replies. The parameter inTx is true for MULTI/EXEC, whose calls share one entry.
 // The calls of other requests are executed up to a script that was undone, or until their effects fill an entry or their
 // replies the room. The replies after that are empty, and the router sends these calls again.
-func (t *trial) run(calls []command.Call, asOne bool) []resp.Value {
+func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 	replies := make([]resp.Value, len(calls))
-	t.room, t.asOne = maxScriptReply, asOne
+	t.replyBudget, t.inTx = maxScriptReply, inTx
 	for i, c := range calls {
-		if !asOne {
+		if !inTx {
 			if t.undone || t.size > maxEntryBytes {
 				break
 			}
-			t.instant = 0
+			t.timeMicros = 0
 		}
 		cmd := t.g.cfg.Machine.Table.Lookup(c.Args)
 		c.Spec = &cmd.Spec
@@ -107,23 +107,23 @@ func (t *trial) run(calls []command.Call, asOne bool) []resp.Value {
 			replies[i] = t.call(c)
 		}
 		size := replies[i].Size()
-		if size > t.room && !c.Spec.Has(command.Write) {
-			if replies[i] = errLongReplies; !asOne && i > 0 {
+		if size > t.replyBudget && !c.Spec.Has(command.Write) {
+			if replies[i] = errLongReplies; !inTx && i > 0 {
 				replies[i] = resp.Value{}
 				break
 			}
 		}
-		t.room -= size
+		t.replyBudget -= size
 	}
 	return replies
 }
 
 // call executes a call of the request itself.
-func (t *trial) call(c command.Call) resp.Value { return t.record(c, t.fork.Try) }
+func (t *speculation) call(c command.Call) resp.Value { return t.record(c, t.fork.Try) }
 
 // record executes a call by the given function of the fork, and notes what it has read and changed.
-func (t *trial) record(c command.Call, try func(command.Call) resp.Value) resp.Value {
-	t.note(c)
+func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) resp.Value {
+	t.noteReads(c)
 	before := t.fork.StateVersion()
 	reply := try(c)
 	if asksTime(c) {
@@ -137,16 +137,16 @@ func (t *trial) record(c command.Call, try func(command.Call) resp.Value) resp.V
 	return reply
 }
 
-// maxTogether is how many keys a call of DEL in the log may have because several calls became one. With more keys, the state
+// maxMergedDelKeys is how many keys a call of DEL in the log may have because several calls became one. With more keys, the state
 // machine would need a map for them.
-const maxTogether = 8
+const maxMergedDelKeys = 8
 
 // add adds an effect. Calls of DEL that follow each other in a script become one, which costs the replicas less.
-func (t *trial) add(c command.Call) {
+func (t *speculation) add(c command.Call) {
 	t.size += sizeOf(c.Args)
 	if n := len(t.effects); n > t.begun && c.Spec.Name == "del" {
 		last := &t.effects[n-1]
-		if last.Spec == c.Spec && last.DB == c.DB && last.Client == c.Client && len(last.Args)+len(c.Args)-2 <= maxTogether {
+		if last.Spec == c.Spec && last.DB == c.DB && last.Client == c.Client && len(last.Args)+len(c.Args)-2 <= maxMergedDelKeys {
 			last.Args = append(last.Args, c.Args[1:]...)
 			return
 		}
@@ -155,18 +155,18 @@ func (t *trial) add(c command.Call) {
 }
 
 // time returns the reply of TIME. Time stands still during a script or a transaction.
-func (t *trial) time(reply resp.Value) resp.Value {
+func (t *speculation) time(reply resp.Value) resp.Value {
 	if reply.IsError() {
 		return reply
 	}
-	if t.instant == 0 {
-		t.instant = t.g.instant(reply)
+	if t.timeMicros == 0 {
+		t.timeMicros = t.g.instant(reply)
 	}
-	return timeReply(t.instant)
+	return timeReply(t.timeMicros)
 }
 
-// note records what a call may read: the keys that it names, or all keys.
-func (t *trial) note(c command.Call) {
+// noteReads records what a call may read: the keys that it names, or all keys.
+func (t *speculation) noteReads(c command.Call) {
 	t.clock = t.clock || c.Spec.Has(command.Clock)
 	t.everyKey = t.everyKey || c.Spec.Has(command.EveryKey) || c.Spec.Patterns != nil && len(c.Spec.Patterns(c.Args)) > 0
 	if t.everyKey {
@@ -196,7 +196,7 @@ func sizeOf(args [][]byte) (n int) {
 
 // effectOf returns the call that goes into the log for c. On any replica and at any later time,
 // that call has the effect that c had on the fork. The result ok is false if c had no effect.
-func (t *trial) effectOf(c command.Call, reply resp.Value) (effect command.Call, ok bool) {
+func (t *speculation) effectOf(c command.Call, reply resp.Value) (effect command.Call, ok bool) {
 	table := t.g.cfg.Machine.Table
 	cmd := table.Lookup(c.Args)
 	if cmd.Effect == nil {
@@ -210,7 +210,7 @@ func (t *trial) effectOf(c command.Call, reply resp.Value) (effect command.Call,
 }
 
 // request encodes the request that applies the effects.
-func (t *trial) request(of *fsm.Request, replies []resp.Value) []byte {
+func (t *speculation) request(of *fsm.Request, replies []resp.Value) []byte {
 	r := fsm.Request{
 		Kind: fsm.Effects, Origin: of.Origin, Seq: of.Seq, Acked: of.Acked,
 		Reads: append(t.reads, of.Reads...), Calls: t.effects, Replies: replies,
@@ -222,14 +222,14 @@ func (t *trial) request(of *fsm.Request, replies []resp.Value) []byte {
 }
 
 // script runs the script of EVAL, EVALSHA and their like.
-func (t *trial) script(c command.Call) resp.Value {
+func (t *speculation) script(c command.Call) resp.Value {
 	bySHA := c.Spec.Scripting == command.RunSHA
 	if bySHA && len(c.Args[1]) != 2*sha1.Size {
 		return resp.ErrNoScript
 	}
-	keys, argv, fault := fsm.ScriptArgs(c.Args)
-	if fault.IsError() {
-		return fault
+	keys, argv, errReply := fsm.ScriptArgs(c.Args)
+	if errReply.IsError() {
+		return errReply
 	}
 	sha, text := strings.ToLower(string(c.Args[1])), string(c.Args[1])
 	known := true
@@ -243,8 +243,8 @@ func (t *trial) script(c command.Call) resp.Value {
 		sha = hex.EncodeToString(sum[:])
 		_, known = t.fork.Script([]byte(sha))
 	}
-	if fault := t.g.cfg.Scripts.Compile(sha, text); fault.IsError() {
-		return fault
+	if errReply := t.g.cfg.Scripts.Compile(sha, text); errReply.IsError() {
+		return errReply
 	}
 	if !known {
 		t.call(t.loadOf(c.Args[1]))
@@ -255,13 +255,13 @@ func (t *trial) script(c command.Call) resp.Value {
 }
 
 // execute runs the script or function of a call, if its flags allow that.
-func (t *trial) execute(c command.Call, flags ScriptFlags, run func(context.Context, *scriptCalls) (reply resp.Value, whole bool)) resp.Value {
+func (t *speculation) execute(c command.Call, flags ScriptFlags, run func(context.Context, *scriptCalls) (reply resp.Value, whole bool)) resp.Value {
 	only := c.Spec.Has(command.ReadOnlyScript)
 	if only && flags.Declared && !flags.NoWrites {
 		return errScriptWrites
 	}
 	s := &scriptCalls{
-		trial: t, db: c.DB, client: c.Client, user: c.User(), readOnly: only || flags.NoWrites,
+		speculation: t, db: c.DB, client: c.Client, user: c.User(), readOnly: only || flags.NoWrites,
 		noMemory: !flags.AllowOOM && t.g.cfg.MemoryFull(), marked: c.Mark() != "",
 	}
 	if s.noMemory && flags.Declared && !s.readOnly {
@@ -271,14 +271,14 @@ func (t *trial) execute(c command.Call, flags ScriptFlags, run func(context.Cont
 }
 
 // attempt runs a script, and undoes its changes if it was not executed to its end.
-func (t *trial) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) (reply resp.Value, whole bool)) resp.Value {
+func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) (reply resp.Value, whole bool)) resp.Value {
 	ctx, stop := context.WithCancelCause(t.ctx)
 	defer stop(nil)
 	s.stop = stop
 	effects, messages, size, before := len(t.effects), len(t.messages), t.size, t.fork
 	audited := len(t.audited)
 	t.begun = effects
-	if t.asOne { // the calls after the script need a fork without its changes
+	if t.inTx { // the calls after the script need a fork without its changes
 		before = t.fork.Copy()
 	}
 	reply, whole := run(ctx, s)
@@ -286,8 +286,8 @@ func (t *trial) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) 
 	case context.Cause(ctx) == errScriptMoving, context.Cause(ctx) == errScriptFenced:
 		reply = resp.Err(context.Cause(ctx).Error())
 	case !whole || ctx.Err() != nil:
-	case reply.Size() > t.room:
-		if reply = errLongReply; !t.asOne && t.room < maxScriptReply {
+	case reply.Size() > t.replyBudget:
+		if reply = errLongReply; !t.inTx && t.replyBudget < maxScriptReply {
 			reply = resp.Value{} // it has more room when the router sends the call again
 		}
 	default:
@@ -300,7 +300,7 @@ func (t *trial) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) 
 
 // loadOf returns a call of SCRIPT LOAD that stores a script. EVAL needs it, because EVAL stores its
 // script, too.
-func (t *trial) loadOf(text []byte) command.Call {
+func (t *speculation) loadOf(text []byte) command.Call {
 	args := [][]byte{[]byte("SCRIPT"), []byte("LOAD"), text}
 	return command.Call{Spec: &t.g.cfg.Machine.Table.Lookup(args).Spec, Args: args}
 }
@@ -329,7 +329,7 @@ func unknownInScript(args [][]byte) resp.Value {
 
 // scriptCalls executes the commands of one script.
 type scriptCalls struct {
-	*trial
+	*speculation
 	db       int
 	client   *string // the client that sent the script
 	user     string  // whose rights the script has, "" if it may do everything
@@ -344,8 +344,8 @@ type scriptCalls struct {
 }
 
 func (s *scriptCalls) call(args [][]byte) resp.Value {
-	if s.user != "" && s.g.cfg.Denies != nil {
-		if denied := s.g.cfg.Denies(s.user, args); denied.IsError() {
+	if s.user != "" && s.g.cfg.CheckACL != nil {
+		if denied := s.g.cfg.CheckACL(s.user, args); denied.IsError() {
 			s.g.audit(command.Call{DB: s.db, Args: args, Client: s.client}, denied, true)
 			return denied
 		}
@@ -368,11 +368,11 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 	case cmd.Has(command.DenyOOM) && s.noMemory && !s.wrote:
 		return resp.ErrNoMemory
 	case cmd.Has(command.Write) && s.size+sizeOf(args) > maxEffects:
-		s.stop(errManyEffects)
-		return resp.Err("ERR " + errManyEffects.Error())
+		s.stop(errEffectsTooLarge)
+		return resp.Err("ERR " + errEffectsTooLarge.Error())
 	}
 	if level := cmd.Level(args); level > 0 {
-		if refusal := s.g.cfg.RefuseRecent(level); refusal.IsError() {
+		if refusal := s.g.cfg.CheckFeatureLevel(level); refusal.IsError() {
 			return refusal
 		}
 	}
@@ -380,11 +380,11 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 	if s.marked || cmd.Signed != nil && cmd.Signed(args) {
 		c.Client = s.client
 	}
-	if ms, fault := waitTime(cmd, args); !fault.IsError() && ms >= 0 {
+	if ms, errReply := waitTime(cmd, args); !errReply.IsError() && ms >= 0 {
 		return resp.Err("ERR " + string(args[0]) + " command is not allowed with BLOCK option from scripts")
 	}
-	if fault := s.foreign(c); fault.IsError() {
-		return fault
+	if errReply := s.checkOwnership(c); errReply.IsError() {
+		return errReply
 	}
 	if cmd.Has(command.DenyOOM) && !s.wrote {
 		if why := s.g.refusal(s.g.cfg.Space()); why != nil {
@@ -400,18 +400,18 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 }
 
 // waitTime returns how long a call of a command for streams would wait, and a negative number for others.
-func waitTime(cmd *fsm.Command, args [][]byte) (ms int64, fault resp.Value) {
+func waitTime(cmd *fsm.Command, args [][]byte) (ms int64, errReply resp.Value) {
 	if cmd.Group != "stream" || !cmd.Has(command.Blocking) {
-		return -1, fault
+		return -1, errReply
 	}
 	return fsm.BlockTimeout(args)
 }
 
-// foreign returns an error if the group does not have all keys that a call needs, or is restoring one.
-func (s *scriptCalls) foreign(c command.Call) (fault resp.Value) {
+// checkOwnership returns an error if the group does not have all keys that a call needs, or is restoring one.
+func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 	what := ""
-	if s.g.cfg.Elsewhere != nil {
-		what = s.g.cfg.Elsewhere(&c)
+	if s.g.cfg.WrongGroup != nil {
+		what = s.g.cfg.WrongGroup(&c)
 	}
 	lacks := s.fork.Lacks([]command.Call{c}) != nil
 	// After a move, the state knows better than this node which of the named keys the group has.
@@ -426,5 +426,5 @@ func (s *scriptCalls) foreign(c command.Call) (fault resp.Value) {
 		s.stop(errScriptFenced) // so does LOADING
 		return fsm.ErrRestoring
 	}
-	return fault
+	return errReply
 }

@@ -45,8 +45,8 @@ func (g *Group) submitWait(wait *Wait) {
 	full := g.admit(&proposal{Request: w.request})
 	g.mu.RLock()
 	replies, replied := g.machine.Replied(wait.Origin, wait.Seq)
-	fault := g.machine.Fault(wait.Call)
-	refused := fault.IsError() || full != nil
+	errReply := g.machine.Fault(wait.Call)
+	refused := errReply.IsError() || full != nil
 	ready := g.ready(w)
 	// Check the origin now. Otherwise the entry that could serve the call would reject it, and would
 	// serve a younger waiter instead.
@@ -71,8 +71,8 @@ func (g *Group) submitWait(wait *Wait) {
 		wait.Reply(noReply, ErrUnknownOrigin)
 	case wait.Ended:
 		g.readIndex(false, func(err error) { g.answerEnded(w, err) })
-	case fault.IsError():
-		g.readIndex(false, func(err error) { wait.Reply(fault, err) })
+	case errReply.IsError():
+		g.readIndex(false, func(err error) { wait.Reply(errReply, err) })
 	case full != nil:
 		wait.Reply(noReply, full)
 	case ready:
@@ -94,7 +94,7 @@ func (g *Group) answerEnded(w *waiter, err error) {
 	}
 	g.mu.RLock()
 	replies, replied := g.machine.Replied(w.id.origin, w.id.seq)
-	fault := g.machine.Fault(w.call)
+	errReply := g.machine.Fault(w.call)
 	ready := g.ready(w)
 	var next followUp
 	if !replied && ready {
@@ -106,8 +106,8 @@ func (g *Group) answerEnded(w *waiter, err error) {
 		w.wait.Reply(replies[0], nil)
 	case ready:
 		g.followUp(next)
-	case fault.IsError():
-		w.wait.Reply(fault, nil)
+	case errReply.IsError():
+		w.wait.Reply(errReply, nil)
 	default:
 		w.wait.Reply(noReply, ErrCancelled)
 	}
