@@ -65,7 +65,7 @@ func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
 	conf.Wall, conf.LearnTime = n.clock.Clocks.Time, n.clock.Learn
 	conf.Peers = n.peers.ForGroup(name)
-	conf.Heirs = func(leader string) []string { return rebalance.Heirs(n.state.Load(), name, leader) }
+	conf.FailoverOrder = func(leader string) []string { return rebalance.Heirs(n.state.Load(), name, leader) }
 }
 
 // setScripts configures how a leader runs scripts, and what they may do.

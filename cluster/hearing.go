@@ -192,7 +192,7 @@ func (n *Node) answerChanges(in []byte) ([]byte, error) {
 // ledHere returns the groups with keys of clients that this node leads.
 func (n *Node) ledHere() (names []string) {
 	for name, g := range n.groupsHere() { // the present ones, because an answer may have waited for long
-		if name != placement.System && g.Leads() {
+		if name != placement.System && g.IsLeader() {
 			names = append(names, name)
 		}
 	}

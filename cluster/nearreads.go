@@ -107,7 +107,7 @@ func (n *Node) setEverywhere() {
 	for n.tasks.Pause(registerEvery, false) {
 		r := n.running.Load()
 		for name, g := range n.groupsHere() {
-			if name == placement.System || !g.Leads() || !n.supports(system.FeatureMerge) || g.SetEverywhere(n.state.Load().Everywhere) == nil {
+			if name == placement.System || !g.IsLeader() || !n.supports(system.FeatureMerge) || g.SetEverywhere(n.state.Load().Everywhere) == nil {
 				continue
 			}
 			s, err := r.state.Latest(n.ctx) // the state here may be old

@@ -397,7 +397,7 @@ func (n *Node) groupsHere() map[string]*group.Group {
 // Leads reports whether this node leads a group and serves it.
 func (n *Node) Leads(name string) bool {
 	g := n.groupsHere()[name]
-	return g != nil && g.Leads()
+	return g != nil && g.IsLeader()
 }
 
 // silent returns the nodes that do not answer. The leader of the group system notes them.

@@ -26,7 +26,7 @@ func (n *Node) Stop(ctx context.Context) {
 	})
 	for _, g := range n.groupsHere() {
 		wg.Go(func() { g.ReleaseLease(ctx) })
-		if g.Leads() {
+		if g.IsLeader() {
 			wg.Go(func() {
 				if err := n.lead.HandOver(ctx, g, ""); err != nil {
 					n.log.Warn("could not transfer the leadership", "group", g.Name(), "error", err)

@@ -68,7 +68,7 @@ func (g *Group) watchSpace() {
 			return
 		}
 		g.logEnds.note(g.raft.LastIndex())
-		if g.Leads() && g.cfg.Peers != nil {
+		if g.IsLeader() && g.cfg.Peers != nil {
 			voters := g.otherVoters()
 			for _, node := range voters {
 				asked := time.Now()
@@ -157,7 +157,7 @@ func (g *Group) judgeSpace() *NoSpaceError {
 	if was.level() != level {
 		g.queue.nudge() // keys may be due that could not expire while the disks were full
 		switch {
-		case !g.Leads():
+		case !g.IsLeader():
 		case now != nil:
 			g.log.Warn("the disks have too little room: the group refuses writes that make the state grow, or all writes if the level is full", "level", level, "disks", now.Where)
 		default:

@@ -223,14 +223,14 @@ func TestNewLeaderDoesNotGoByWhatItHeardBefore(t *testing.T) {
 		wantNoSpace(t, err, storage.SpaceLow)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		must(t, n.Transfer(ctx, other.name))
-		r.wait("the other to lead", other.Leads)
+		must(t, n.TransferLeadership(ctx, other.name))
+		r.wait("the other to lead", other.IsLeader)
 		for _, server := range r.servers {
 			s.set(storage.SpaceOK, string(server.ID))
 			r.net.Latency(n.name, string(server.ID), 20*time.Millisecond)
 		}
-		must(t, other.Transfer(ctx, n.name))
-		for !n.Leads() {
+		must(t, other.TransferLeadership(ctx, n.name))
+		for !n.IsLeader() {
 			time.Sleep(time.Millisecond)
 		}
 		n.must("SET", "k", "3")

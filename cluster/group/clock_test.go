@@ -57,16 +57,16 @@ func (r *rig) changeLeaders(rnd *rand.Rand) {
 			r.net.HealAll()
 			r.net.Delay(a, b, time.Duration(rnd.IntN(2)*rnd.IntN(800))*time.Millisecond)
 		case 5:
-			if n := r.running[a]; n != nil && n.Leads() {
+			if n := r.running[a]; n != nil && n.IsLeader() {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-				n.Transfer(ctx, b)
+				n.TransferLeadership(ctx, b)
 				cancel()
 			}
 		}
 		for end := time.Now().Add(time.Duration(rnd.IntN(4000)) * time.Millisecond); time.Now().Before(end); {
 			time.Sleep(time.Duration(1+rnd.IntN(300_000)) * time.Microsecond)
 			for _, n := range r.running {
-				if n.Leads() {
+				if n.IsLeader() {
 					origin++
 					id := uint64(1e6 + origin)
 					n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: id, Node: n.name})
@@ -196,7 +196,7 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		must(t, first.Transfer(ctx, second))
+		must(t, first.TransferLeadership(ctx, second))
 		n := r.leader(first.name)
 		right(n)
 		time.Sleep(2 * clockEvery)
@@ -222,7 +222,7 @@ func TestTimeOfAnotherReplicaCounts(t *testing.T) {
 		if n.name == "n3" {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
-			must(t, n.Transfer(ctx, "n1"))
+			must(t, n.TransferLeadership(ctx, "n1"))
 			n = r.leader("n3")
 		}
 		r.wait("the end of the lock", func() bool {

@@ -125,10 +125,10 @@ func TestTheNextLeaderGoesOnWithTheTime(t *testing.T) {
 			for range 3 {
 				later(toldBy(n.eval("x", "w").replies[0]))
 			}
-			heir := r.follower()
-			r.wait("another leader", func() bool { return n.Transfer(context.Background(), heir.name) == nil })
-			n = heir
-			r.wait("its lead", n.Leads)
+			target := r.follower()
+			r.wait("another leader", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
+			n = target
+			r.wait("its lead", n.IsLeader)
 			n.must("SET", "k", "0")
 		}
 		r.level()

@@ -40,9 +40,9 @@ type Config struct {
 	Fatal func(error)
 	// Peers reaches the other replicas. If it is nil, every read goes through the log and no key is read locally.
 	Peers Peers
-	// Heirs returns the nodes that ask for votes when the process of the leader on a node has ended, one after the other. If
+	// FailoverOrder returns the nodes that ask for votes when the process of the leader on a node has ended, one after the other. If
 	// Heirs is nil, the election timeout applies.
-	Heirs func(leader string) []string
+	FailoverOrder func(leader string) []string
 	// LeaseGrant is for how long this replica promises not to help to elect another leader. It must be less
 	// than the shortest election timeout. With 0 it gives no promises, and asks for none: see [lease].
 	// Promised is for how long it may have promised that before it was closed.

@@ -228,7 +228,7 @@ func Open(cfg Config) (*Group, error) {
 	g.loops.Go(g.expireSessions)
 	g.loops.Go(g.maintainLease)
 	g.loops.Go(g.renewLease)
-	g.loops.Go(g.replaceLeader)
+	g.loops.Go(g.watchForFailover)
 	g.loops.Go(g.takeCensus)
 	return g, nil
 }
@@ -297,7 +297,7 @@ func (g *Group) Drain() {
 
 // Close stops the replica and closes the storage. The replica stays a member of the group.
 //
-// If the replica is leader, call [Group.Transfer] first. Otherwise the group has no leader until
+// If the replica is leader, call [Group.TransferLeadership] first. Otherwise the group has no leader until
 // the other replicas notice. Also close the connections between nodes first, because Close waits
 // for raft's goroutines, and these wait for answers on the connections.
 func (g *Group) Close() error { return errors.Join(g.halt(), g.raft.Close()) }

@@ -154,7 +154,7 @@ func (r *rig) leader(not ...string) *replica {
 	var found *replica
 	r.wait("a leader", func() bool {
 		for name, n := range r.running {
-			if !slices.Contains(not, name) && n.Leads() {
+			if !slices.Contains(not, name) && n.IsLeader() {
 				found = n
 			}
 		}

@@ -13,7 +13,7 @@ import (
 
 // leadership is a period in which this replica is leader and serves requests. It lies within one
 // term, but a term may contain several leaderships. If a leadership ends while raft still considers
-// this replica the leader, the next one begins in the same term: see [Group.lostLead].
+// this replica the leader, the next one begins in the same term: see [Group.endLeadership].
 type leadership struct {
 	term   uint64
 	clock  int64     // the cluster clock when the leadership began, ms
@@ -27,9 +27,9 @@ func (l *leadership) now() int64 {
 	return l.clock + time.Since(l.start).Milliseconds()
 }
 
-// changeLead is called on the proposer's goroutine when raft reports that this replica has won or
+// handleLeaderChange is called on the proposer's goroutine when raft reports that this replica has won or
 // lost the leadership.
-func (g *Group) changeLead(leads bool) {
+func (g *Group) handleLeaderChange(leads bool) {
 	g.lead.Store(nil)
 	g.keeper.end(nil)
 	g.queue.fail(ErrNotLeader)
@@ -96,10 +96,10 @@ func (g *Group) firstEntry(term uint64) []byte {
 	return appendChecksum(e.Append(nil))
 }
 
-// lostLead stops accepting requests if l is still the current leadership. Raft may still consider
+// endLeadership stops accepting requests if l is still the current leadership. Raft may still consider
 // this replica the leader. Then the proposer has to begin a new leadership in the same term. So
-// lostLead wakes the proposer, because refused requests do not wake it.
-func (g *Group) lostLead(l *leadership) {
+// endLeadership wakes the proposer, because refused requests do not wake it.
+func (g *Group) endLeadership(l *leadership) {
 	if g.lead.CompareAndSwap(l, nil) {
 		g.keeper.end(l)
 		g.queue.fail(ErrNotLeader)
@@ -170,12 +170,12 @@ func (g *Group) reloadElection() {
 	})
 }
 
-// Leads reports whether this replica is leader and serves requests.
-func (g *Group) Leads() bool { return g.lead.Load() != nil }
+// IsLeader reports whether this replica is leader and serves requests.
+func (g *Group) IsLeader() bool { return g.lead.Load() != nil }
 
-// FirstLead reports whether this replica is leader and has seen no other leader since its start.
+// IsFirstLeader reports whether this replica is leader and has seen no other leader since its start.
 // This is so after a start of the whole group, but not after the failure of another leader.
-func (g *Group) FirstLead() bool { return g.Leads() && !g.followed.Load() }
+func (g *Group) IsFirstLeader() bool { return g.IsLeader() && !g.followed.Load() }
 
 // Leader returns the id of the node that this replica regards as leader, "" for none.
 func (g *Group) Leader() string {
@@ -184,5 +184,5 @@ func (g *Group) Leader() string {
 }
 
 // LeaderChanged returns a channel that is closed when the results of [Group.Leader] or
-// [Group.Leads] may have changed.
+// [Group.IsLeader] may have changed.
 func (g *Group) LeaderChanged() <-chan struct{} { return g.leader.wait() }

@@ -23,15 +23,15 @@ import (
 const (
 	// probeTimeout is how long the system of a leader's machine has to refuse a connection.
 	probeTimeout = time.Second
-	// silence: a leader counts as silent if nothing has come from it for 1/silence of the home voters' election timeout.
+	// silenceDivisor: a leader counts as silent if nothing has come from it for 1/silence of the home voters' election timeout.
 	// Meanwhile one that works sends one or two heartbeats.
-	silence = 5
-	// turns is the part of that timeout after which the next heir asks for votes.
-	turns = 7
+	silenceDivisor = 5
+	// turnDivisor is the part of that timeout after which the next heir asks for votes.
+	turnDivisor = 7
 )
 
-// replaceLeader asks for votes when the process of the leader has ended, and returns when the group stops.
-func (g *Group) replaceLeader() {
+// watchForFailover asks for votes when the process of the leader has ended, and returns when the group stops.
+func (g *Group) watchForFailover() {
 	for {
 		select {
 		case <-g.raft.Hangups():
@@ -39,22 +39,22 @@ func (g *Group) replaceLeader() {
 			return
 		}
 		addr, dead := g.raft.LeaderWithID()
-		if dead == "" || string(dead) == g.cfg.Replica || g.cfg.Heirs == nil {
+		if dead == "" || string(dead) == g.cfg.Replica || g.cfg.FailoverOrder == nil {
 			continue
 		}
-		turn := slices.Index(g.cfg.Heirs(placement.ReplicaNode(string(dead))), g.cfg.Node)
-		if since := time.Now(); turn >= 0 && g.refuses(addr) {
-			g.succeed(dead, turn, since)
+		turn := slices.Index(g.cfg.FailoverOrder(placement.ReplicaNode(string(dead))), g.cfg.Node)
+		if since := time.Now(); turn >= 0 && g.refusesConnections(addr) {
+			g.campaignInTurn(dead, turn, since)
 		}
 	}
 }
 
-// succeed asks for votes when it is this replica's turn, unless the leader is heard again or the group has another one. The
+// campaignInTurn asks for votes when it is this replica's turn, unless the leader is heard again or the group has another one. The
 // parameter since is when the leader was found to be gone.
-func (g *Group) succeed(dead raft.ServerID, turn int, since time.Time) {
+func (g *Group) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
 	election, term := g.cfg.Timing.Home, g.raft.CurrentTerm()
 	gone := func(d time.Duration) bool { return g.leaderless(dead, d) && !g.raft.LastContact().After(since) }
-	if !gone(election / silence) {
+	if !gone(election / silenceDivisor) {
 		return
 	}
 	// A voter refuses its vote while it is bound by a promise to the old leader.
@@ -63,19 +63,19 @@ func (g *Group) succeed(dead raft.ServerID, turn int, since time.Time) {
 			return
 		}
 	}
-	if !gone(time.Duration(turn) * election / turns) {
+	if !gone(time.Duration(turn) * election / turnDivisor) {
 		return
 	}
-	if g.raft.CurrentTerm() != term && !gone(election/turns) { // another heir is being elected
+	if g.raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another heir is being elected
 		return
 	}
 	g.log.Info("the leader's process has ended: asking for votes", "leader", dead)
 	g.raft.Campaign()
-	g.leaderless(dead, election/turns) // until raft has forgotten the old leader
+	g.leaderless(dead, election/turnDivisor) // until raft has forgotten the old leader
 }
 
-// refuses reports whether a machine refuses connections to a replica. Then no process is listening.
-func (g *Group) refuses(addr raft.ServerAddress) bool {
+// refusesConnections reports whether a machine refuses connections to a replica. Then no process is listening.
+func (g *Group) refusesConnections(addr raft.ServerAddress) bool {
 	c, err := g.cfg.Stream.Dial(addr, probeTimeout)
 	if err == nil {
 		c.Close()

@@ -59,7 +59,7 @@ func (r *rig) register(rnd *rand.Rand) {
 	next := int64(0)
 	every(17*time.Millisecond, func() {
 		for _, n := range r.running {
-			if n.Leads() {
+			if n.IsLeader() {
 				next++
 				if _, err := n.once(next, "SET", "k", strconv.FormatInt(next, 10)); err == nil {
 					acked.Store(next)
@@ -93,11 +93,11 @@ func (r *rig) register(rnd *rand.Rand) {
 		case 2: // delay only the answers
 			r.net.Delay(a, b, time.Duration(rnd.IntN(1500))*time.Millisecond)
 		case 3:
-			if lead := r.running[a]; lead.Leads() {
+			if lead := r.running[a]; lead.IsLeader() {
 				wg.Go(func() {
 					ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 					defer cancel()
-					lead.Transfer(ctx, b)
+					lead.TransferLeadership(ctx, b)
 				})
 			}
 		case 4:
@@ -168,21 +168,21 @@ func TestTransfer(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		for to, want := range map[string]string{"l1": "is no voter", "nobody": "has no replica"} {
-			if err := n.Transfer(ctx, to); err == nil || !strings.Contains(err.Error(), want) {
+			if err := n.TransferLeadership(ctx, to); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("transfer to %s: %v", to, err)
 			}
 		}
-		if !n.Leads() {
+		if !n.IsLeader() {
 			t.Error("a refused transfer cost the lead")
 		}
-		heir := r.follower()
-		if err := n.Transfer(ctx, heir.name); err != nil {
+		target := r.follower()
+		if err := n.TransferLeadership(ctx, target.name); err != nil {
 			t.Error(err)
 		}
-		if r.leader(n.name) != heir {
-			t.Errorf("%s does not lead", heir.name)
+		if r.leader(n.name) != target {
+			t.Errorf("%s does not lead", target.name)
 		}
-		heir.must("SET", "k", "v")
+		target.must("SET", "k", "v")
 		if _, err := n.do("SET", "k", "v"); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("the former leader says %v", err)
 		}
@@ -194,29 +194,29 @@ func TestTransfer(t *testing.T) {
 func TestRequestsWaitWhileATransferFails(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.openAll()
-		n, heir := r.leader(), r.follower()
+		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "1")
-		r.net.Isolate(heir.name)
+		r.net.Isolate(target.name)
 		n.must("SET", "k", "2") // the heir lacks this entry
 		began := time.Now()
 		transferred := make(chan error, 1)
-		go func() { transferred <- n.Transfer(context.Background(), heir.name) }()
+		go func() { transferred <- n.TransferLeadership(context.Background(), target.name) }()
 		r.wait("the transfer", n.transferring.Load)
-		if err := n.Transfer(context.Background(), heir.name); !errors.Is(err, ErrTransferring) {
+		if err := n.TransferLeadership(context.Background(), target.name); !errors.Is(err, ErrTransferring) {
 			t.Errorf("a second transfer: %v", err)
 		}
 		if err := n.Change(placement.Step{Do: placement.Add, Name: "n4"}); !errors.Is(err, ErrTransferring) {
 			t.Errorf("a change of the members during the transfer: %v", err)
 		}
 		n.must("SET", "k", "3")
-		if err := <-transferred; err == nil || !n.Leads() {
+		if err := <-transferred; err == nil || !n.IsLeader() {
 			t.Errorf("the leadership was handed over to a node in a partition: %v", err)
 		}
 		if took := time.Since(began); took > 2*n.cfg.Timing.Election+time.Second {
 			t.Errorf("a write waited for %v", took)
 		}
 		r.net.HealAll()
-		r.wait("the heir to have all", func() bool { return n.Transfer(context.Background(), heir.name) == nil })
+		r.wait("the heir to have all", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
 		if v, err := r.leader(n.name).get("k"); err != nil || v.Str != "3" {
 			t.Errorf("%+v, %v", v, err)
 		}
@@ -227,10 +227,10 @@ func TestRequestsWaitWhileATransferFails(t *testing.T) {
 func TestFailedTransferOpensTheGroupAgain(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.openAll()
-		n, heir := r.leader(), r.follower()
-		r.crash(heir.name)
+		n, target := r.leader(), r.follower()
+		r.crash(target.name)
 		n.must("SET", "k", "v")
-		if err := n.Transfer(context.Background(), heir.name); err == nil {
+		if err := n.TransferLeadership(context.Background(), target.name); err == nil {
 			t.Error("the leadership was handed over to a node that is down")
 		}
 		n.must("SET", "k", "v")
@@ -242,19 +242,19 @@ func TestFailedTransferOpensTheGroupAgain(t *testing.T) {
 func TestHeirIsGivenAllFirst(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.openAll()
-		n, heir := r.leader(), r.follower()
+		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "0")
-		r.net.Delay(n.name, heir.name, 100*time.Millisecond)
+		r.net.Delay(n.name, target.name, 100*time.Millisecond)
 		term := n.raft.CurrentTerm()
 		for range 20 {
 			n.must("SET", "k", "1")
 		}
-		if have := heir.raft.LastIndex(); have >= n.raft.LastIndex() {
+		if have := target.raft.LastIndex(); have >= n.raft.LastIndex() {
 			t.Fatalf("the heir has all %d entries", have)
 		}
-		must(t, n.Transfer(context.Background(), heir.name))
-		r.wait("the heir to lead", heir.Leads)
-		if now := heir.raft.CurrentTerm(); now != term+1 {
+		must(t, n.TransferLeadership(context.Background(), target.name))
+		r.wait("the heir to lead", target.IsLeader)
+		if now := target.raft.CurrentTerm(); now != term+1 {
 			t.Errorf("the lead went from term %d to %d", term, now)
 		}
 	}, "n1", "n2", "n3")
@@ -266,25 +266,25 @@ func TestHeirIsGivenAllFirst(t *testing.T) {
 func TestTransferAfterTransfersThatFailed(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.openAll()
-		n, heir := r.leader(), r.follower()
+		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "1")
-		r.net.Delay(heir.name, n.name, 8*time.Second) // delays the heir's answers
+		r.net.Delay(target.name, n.name, 8*time.Second) // delays the heir's answers
 		n.must("SET", "k", "2")
 		for range 3 {
-			if err := n.Transfer(context.Background(), heir.name); err == nil {
+			if err := n.TransferLeadership(context.Background(), target.name); err == nil {
 				t.Error("the leadership was handed over to a node that does not answer")
 			}
 		}
 		r.net.Isolate(n.name)
-		r.net.Delay(heir.name, n.name, 0)
+		r.net.Delay(target.name, n.name, 0)
 		r.leader(n.name).must("SET", "k", "3")
 		r.net.HealAll()
 		r.wait("the first to lead again", func() bool {
-			if n.Leads() {
+			if n.IsLeader() {
 				return true
 			}
 			next := r.leader()
-			return next.Transfer(context.Background(), n.name) == nil && r.leader() == n
+			return next.TransferLeadership(context.Background(), n.name) == nil && r.leader() == n
 		})
 		n.must("SET", "k", "4")
 	}, "n1", "n2", "n3")

@@ -11,10 +11,10 @@ import (
 	"phonond/cluster/placement"
 )
 
-// probeEvery is a pause in the transfer of the leadership. The leader asks its heir, the voter that
+// probeInterval is a pause in the transfer of the leadership. The leader asks its heir, the voter that
 // gets the leadership, whether the heir has all entries. If not, the leader asks again after this
 // pause.
-const probeEvery = 10 * time.Millisecond
+const probeInterval = 10 * time.Millisecond
 
 // transferWrites is for how many average writes a transfer may wait for the leader's own disk: two entries in flight, the new
 // term and the vote, each of which may take twice as long.
@@ -23,21 +23,21 @@ const transferWrites = 8
 var (
 	// ErrTransferring is returned while the leadership is being handed over.
 	ErrTransferring = errors.New("the lead is being handed over already")
-	// ErrUndecided is returned if the heir was told to take the lead, and this replica still leads. The heir may win its
+	// ErrTransferUnconfirmed is returned if the heir was told to take the lead, and this replica still leads. The heir may win its
 	// election yet.
-	ErrUndecided = errors.New("it has not been elected")
-	errLate      = errors.New("that takes too long")
+	ErrTransferUnconfirmed = errors.New("it has not been elected")
+	errTransferTimeout     = errors.New("that takes too long")
 )
 
-// Transfer hands the leadership over to a voter, which should be up to date. During the transfer
+// TransferLeadership hands the leadership over to a voter, which should be up to date. During the transfer
 // requests wait, for two election timeouts at most, or longer if the disk here is slow. A nil error means that this replica is not
 // leader any more, but not that the voter is leader.
 //
 // Raft's own transfer is not used, because it may wait for ever for a follower that is behind. Raft
 // accepts no entries during a transfer. So this replica would accept no entries until it is
 // restarted, even if it loses the leadership and wins it again (hashicorp/raft#696).
-func (g *Group) Transfer(ctx context.Context, node string) error {
-	heir, err := g.voter(node)
+func (g *Group) TransferLeadership(ctx context.Context, node string) error {
+	target, err := g.voter(node)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (g *Group) Transfer(ctx context.Context, node string) error {
 	}
 	defer g.suspendLease(ctx)()
 	limit := 2*g.cfg.Timing.Election + transferWrites*g.raft.WriteLatency()
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errLate)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errTransferTimeout)
 	defer cancel()
 	defer context.AfterFunc(g.stopped, cancel)()
 
@@ -69,10 +69,10 @@ func (g *Group) Transfer(ctx context.Context, node string) error {
 	}()
 	if err != nil {
 		err = fmt.Errorf("the entries in flight have to end before: %w", err)
-	} else if err = g.catchUp(ctx, lead, heir); err != nil {
+	} else if err = g.catchUp(ctx, lead, target); err != nil {
 		err = fmt.Errorf("it has to get all entries before: %w", err)
 	} else {
-		err = g.exalt(ctx, lead, heir)
+		err = g.sendTimeoutNow(ctx, lead, target)
 	}
 	if g.lead.Load() != lead {
 		return nil
@@ -80,13 +80,13 @@ func (g *Group) Transfer(ctx context.Context, node string) error {
 	return fmt.Errorf("node %s does not take the lead: %w", node, err)
 }
 
-// exalt tells the heir to take the lead, and waits until this replica is not leader any more.
-func (g *Group) exalt(ctx context.Context, lead *leadership, heir raft.Server) error {
-	err := g.exchange(ctx, lead, func() error { return g.raft.SendTimeoutNow(heir) })
+// sendTimeoutNow tells the heir to take the lead, and waits until this replica is not leader any more.
+func (g *Group) sendTimeoutNow(ctx context.Context, lead *leadership, target raft.Server) error {
+	err := g.exchange(ctx, lead, func() error { return g.raft.SendTimeoutNow(target) })
 	if err == nil {
 		err = g.whileLeading(ctx, lead, nil)
 	}
-	return fmt.Errorf("%w: %w", ErrUndecided, err)
+	return fmt.Errorf("%w: %w", ErrTransferUnconfirmed, err)
 }
 
 // voter returns the group's voter on a node.
@@ -121,10 +121,10 @@ func (g *Group) pauseProposals(ctx context.Context) (held int, err error) {
 // leader's own term. To ask the heir, catchUp sends an AppendEntries message that has no entries,
 // but names the index and the term of the last entry in the log. The message succeeds if the heir
 // has that entry.
-func (g *Group) catchUp(ctx context.Context, lead *leadership, heir raft.Server) error {
+func (g *Group) catchUp(ctx context.Context, lead *leadership, target raft.Server) error {
 	for {
 		answer := new(raft.AppendEntriesResponse)
-		err := g.exchange(ctx, lead, func() error { return g.raft.Probe(heir, lead.term, answer) })
+		err := g.exchange(ctx, lead, func() error { return g.raft.Probe(target, lead.term, answer) })
 		if err != nil || answer.Success {
 			return err
 		}
@@ -132,7 +132,7 @@ func (g *Group) catchUp(ctx context.Context, lead *leadership, heir raft.Server)
 			return ErrNotLeader
 		}
 		select {
-		case <-time.After(probeEvery):
+		case <-time.After(probeInterval):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -37,7 +37,7 @@ func (g *Group) Census() *fsm.Census {
 	default:
 	}
 	last := g.census.last.Load()
-	if !g.Leads() || last == nil || time.Since(last.at) > censusKept {
+	if !g.IsLeader() || last == nil || time.Since(last.at) > censusKept {
 		return nil
 	}
 	return &last.Census
@@ -60,7 +60,7 @@ func (g *Group) count() *counted {
 	c := new(counted)
 	for db := range fsm.Databases {
 		for cursor, more := uint64(0), true; more; more = cursor != 0 {
-			if !g.Leads() {
+			if !g.IsLeader() {
 				return nil
 			}
 			g.mu.RLock()

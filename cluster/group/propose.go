@@ -23,9 +23,9 @@ const (
 	// stores the cluster clock. If all replicas stop together, the clock loses the time since the last
 	// entry.
 	clockEvery = 10 * time.Second
-	// retryLead is the time after which a new leader tries again if the first entry of its term has
+	// beginTermRetry is the time after which a new leader tries again if the first entry of its term has
 	// failed.
-	retryLead = 50 * time.Millisecond
+	beginTermRetry = 50 * time.Millisecond
 	// entryOverhead is how many bytes an entry may need besides its requests.
 	entryOverhead = 96
 )
@@ -75,7 +75,7 @@ func (p *proposer) step() bool {
 	case <-p.stopped.Done():
 		return false
 	case p.leads = <-p.raft.LeaderCh():
-		p.changeLead(p.leads)
+		p.handleLeaderChange(p.leads)
 		return true
 	case <-p.queue.wake:
 	case <-p.timer.C:
@@ -93,7 +93,7 @@ func (p *proposer) step() bool {
 	case <-p.stopped.Done():
 		return false
 	case p.leads = <-p.raft.LeaderCh():
-		p.changeLead(p.leads)
+		p.handleLeaderChange(p.leads)
 	case p.inFlight <- struct{}{}:
 		if !p.send(due) {
 			<-p.inFlight
@@ -182,7 +182,7 @@ func (p *proposer) sleep() time.Duration {
 	p.armedFor.Store(next)
 	switch {
 	case lead == nil && p.leads:
-		return retryLead
+		return beginTermRetry
 	case lead == nil, next == 0:
 		return time.Hour
 	case p.spaceFull() != nil:
@@ -212,7 +212,7 @@ func (g *Group) entry(term uint64, stamp, wall int64, calls []*proposal) []byte 
 // the entry.
 func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets, calls []*proposal, reads []func(error)) {
 	if err := raftError(f.Error()); err != nil {
-		g.lostLead(lead)
+		g.endLeadership(lead)
 		finish(calls, reads, err)
 		return
 	}
@@ -221,7 +221,7 @@ func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets,
 	case !ok: // the replica has failed and applies nothing any more
 		finish(calls, reads, ErrUncertain)
 	case done.void:
-		g.lostLead(lead)
+		g.endLeadership(lead)
 		finish(calls, reads, ErrNotLeader)
 	default:
 		if len(intents) > 0 {

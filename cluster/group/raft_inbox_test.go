@@ -233,7 +233,7 @@ func TestHeartbeatsDoNotWaitForTheDisk(t *testing.T) {
 		for range 3 {
 			n.must("SET", "k", "large")
 		}
-		if !n.Leads() || n.raft.CurrentTerm() != term {
+		if !n.IsLeader() || n.raft.CurrentTerm() != term {
 			t.Errorf("the leader of term %d has lost the lead, the term is %d", term, n.raft.CurrentTerm())
 		}
 		for _, d := range r.disks {

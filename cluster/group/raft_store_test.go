@@ -163,7 +163,7 @@ func wantFailure(t *testing.T, n *replica, cause error, text string) {
 	if cause != nil && !errors.Is(all[0], cause) || !strings.Contains(all[0].Error(), text) {
 		t.Errorf("Fatal was called with %q, want the text %q and the cause %v", all[0], text, cause)
 	}
-	if n.Leads() {
+	if n.IsLeader() {
 		t.Error("the replica leads although it has failed")
 	}
 }

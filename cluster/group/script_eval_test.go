@@ -488,7 +488,7 @@ func TestScriptOfALostLeadIsVoid(t *testing.T) {
 				r.net.HealAll()
 				r.wait("the first to lead again", func() bool {
 					if next := r.leader(); next != n {
-						next.Transfer(context.Background(), n.name)
+						next.TransferLeadership(context.Background(), n.name)
 						time.Sleep(200 * time.Millisecond)
 						return false
 					}

@@ -38,7 +38,7 @@ type Peer struct {
 
 // Peers returns what this replica knows of the others if it is leader, else nil.
 func (g *Group) Peers() []Peer {
-	if !g.Leads() {
+	if !g.IsLeader() {
 		return nil
 	}
 	var list []Peer

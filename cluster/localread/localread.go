@@ -56,7 +56,7 @@ type Reads struct {
 
 // Replica is what this package needs of a replica: see package group.
 type Replica interface {
-	Leads() bool
+	IsLeader() bool
 	ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64)
 	ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool)
 	Reached(epoch, index uint64) bool
@@ -223,7 +223,7 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, ol
 	switch {
 	case g == nil:
 		replies, p, ok = r.beside(ctx, question{group: name, seen: seen, calls: calls})
-	case g.Leads():
+	case g.IsLeader():
 		return nil, false
 	default:
 		replies, p, ok = r.here(name, g, seen, calls)

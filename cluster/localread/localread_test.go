@@ -28,7 +28,7 @@ type world struct {
 
 type state struct{ epoch, index uint64 }
 
-func (w *world) Leads() bool { return w.leads }
+func (w *world) IsLeader() bool { return w.leads }
 
 func (w *world) KnowsMove(number uint64) bool { return w.heardOf >= number }
 

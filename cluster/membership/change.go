@@ -17,7 +17,7 @@ const lookEvery = 2 * time.Second
 func (m *Membership) CompleteChanges() {
 	var back returning
 	for m.Tasks.Pause(lookEvery, false) {
-		if g := m.Groups()[placement.System]; g == nil || !g.Leads() {
+		if g := m.Groups()[placement.System]; g == nil || !g.IsLeader() {
 			continue
 		}
 		if s := m.State.Load(); s.Features < system.Features && !metadata.UpgradeHeld(s) {

@@ -106,7 +106,7 @@ func (s *Sampler) values() map[Name]int64 {
 		_, _, v[Name{"sync-p99", name}] = syncs.Take()
 		_, _, commit := commits.Take()
 		entries := g.Entries()
-		if g.Leads() {
+		if g.IsLeader() {
 			v[Name{"commits", name}], v[Name{"commit-p99", name}] = max(entries-s.entries[name], 0)/seconds, commit
 			v[Name{"sessions", name}], v[Name{"waiting", name}] = int64(g.Sessions()), int64(g.Waiters())
 			v[Name{"lock-wait-p99", name}] = s.lockWait(name, g.Tally().Wait)

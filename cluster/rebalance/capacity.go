@@ -74,7 +74,7 @@ const sizesSample = 1 << 20
 
 func (m *Moves) sizesHere(q sizesQuery) (map[string]int64, error) {
 	g := m.Groups()[q.Group]
-	if g == nil || !g.Leads() {
+	if g == nil || !g.IsLeader() {
 		return nil, group.ErrNotLeader
 	}
 	places, err := q.Places.places(0)

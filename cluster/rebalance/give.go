@@ -107,7 +107,7 @@ func (l *Lead) leaderAfter(term uint64, name string, voters []string) string {
 // answerTransfer answers the question "transfer".
 func (l *Lead) answerTransfer(t transfer) error {
 	g := l.Groups()[t.Group]
-	if g == nil || !g.Leads() {
+	if g == nil || !g.IsLeader() {
 		return errors.New("node " + l.Node + " does not lead the group any more")
 	}
 	return l.handOverNow(g, t.To)
@@ -119,14 +119,14 @@ func (l *Lead) handOverNow(g *group.Group, to string) error {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout-time.Second) // the node that asks should get the reason
 	defer cancel()
 	err := l.HandOver(ctx, g, to)
-	for errors.Is(err, group.ErrTransferring) && g.Leads() && ctx.Err() == nil { // this node leaves a slow disk, for example
+	for errors.Is(err, group.ErrTransferring) && g.IsLeader() && ctx.Err() == nil { // this node leaves a slow disk, for example
 		time.Sleep(takeoverLook)
 		err = l.HandOver(ctx, g, to)
 	}
-	if errors.Is(err, group.ErrUndecided) { // clients are served meanwhile
+	if errors.Is(err, group.ErrTransferUnconfirmed) { // clients are served meanwhile
 		awaitLoss(ctx, g)
 	}
-	if !g.Leads() {
+	if !g.IsLeader() {
 		return nil
 	}
 	return err
@@ -136,7 +136,7 @@ func (l *Lead) handOverNow(g *group.Group, to string) error {
 func awaitLoss(ctx context.Context, g *group.Group) {
 	for {
 		changed := g.LeaderChanged()
-		if !g.Leads() {
+		if !g.IsLeader() {
 			return
 		}
 		select {

@@ -14,12 +14,12 @@ func (l *Lead) PreferHome() {
 	notBefore := map[string]time.Time{} // by group
 	for l.Tasks.Pause(lookEvery, false) {
 		for name, g := range l.Groups() {
-			if !g.Leads() || l.Region == l.State.Load().Group(name).Home {
+			if !g.IsLeader() || l.Region == l.State.Load().Group(name).Home {
 				delete(notBefore, name)
 				continue
 			}
 			heir := l.heir(name, g)
-			if _, known := notBefore[name]; heir == "" || !known && !g.FirstLead() {
+			if _, known := notBefore[name]; heir == "" || !known && !g.IsFirstLeader() {
 				notBefore[name] = time.Now().Add(l.Settle)
 			}
 			if time.Now().Before(notBefore[name]) {

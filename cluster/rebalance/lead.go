@@ -58,14 +58,14 @@ func (l *Lead) HandOver(ctx context.Context, g *group.Group, to string) error {
 	if err != nil {
 		return err
 	}
-	return g.Transfer(ctx, successor)
+	return g.TransferLeadership(ctx, successor)
 }
 
 // transfer has a node lead a group from now on that this node leads. All writes wait for the outcome.
 func (l *Lead) transfer(g *group.Group, heir string) {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout)
 	defer cancel()
-	if err := g.Transfer(ctx, heir); err != nil {
+	if err := g.TransferLeadership(ctx, heir); err != nil {
 		l.Log.Warn("could not transfer the leadership", "group", g.Name(), "to", heir, "error", err)
 	}
 }

@@ -53,7 +53,7 @@ type changer struct {
 // look takes the next step if one is due.
 func (c *changer) look(l *Lead, g *group.Group) {
 	led, since := c.led, c.applied
-	c.led = g.Leads()
+	c.led = g.IsLeader()
 	c.applied, _ = g.Digest()
 	if !c.led || metadata.Placed(l.State.Load(), g.Name(), g.Configured()) {
 		c.waits = ""

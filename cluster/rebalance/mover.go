@@ -85,7 +85,7 @@ func (m *mover) run() error {
 			return nil
 		case at.Closed == at.Cleared && m.State.Load().Settings[metadata.MovesPaused] != "":
 			return nil
-		case !m.from.Leads() || m.superseded():
+		case !m.from.IsLeader() || m.superseded():
 			return nil
 		}
 		if at.Cleared >= m.known || at.Closed > m.known {

@@ -62,12 +62,12 @@ func (m *Moves) Run() {
 		var moving sync.WaitGroup
 		groups := m.Groups()
 		for name, g := range groups {
-			if name != placement.System && g.Leads() {
+			if name != placement.System && g.IsLeader() {
 				moving.Go(func() { m.noteResult(name, s.Move.Number, m.work(s, g)) })
 			}
 		}
 		moving.Wait()
-		if g := groups[placement.System]; g != nil && g.Leads() {
+		if g := groups[placement.System]; g != nil && g.IsLeader() {
 			m.noteResult(placement.System, s.Move.Number, m.advance(s))
 		}
 	}
@@ -159,7 +159,7 @@ func (m *Moves) settle(s *system.State) {
 	settled.Move = &system.Move{Places: s.Places()}
 	text := textOf(&settled)
 	for name, g := range m.Groups() {
-		if spec := s.Group(name); name == placement.System || spec == nil || spec.Born == 0 || !g.Leads() {
+		if spec := s.Group(name); name == placement.System || spec == nil || spec.Born == 0 || !g.IsLeader() {
 			continue
 		}
 		one := mover{Moves: m, from: g, move: s.LastMove, text: text}

@@ -120,7 +120,7 @@ func (m *Moves) noteResult(group string, move uint64, err error) {
 
 func (m *Moves) stallsHere(move uint64) (reasons []string) {
 	for name, g := range m.Groups() {
-		if s, ok := m.stalls.Load(name); ok && s.(stall).move == move && g.Leads() {
+		if s, ok := m.stalls.Load(name); ok && s.(stall).move == move && g.IsLeader() {
 			reasons = append(reasons, s.(stall).why)
 		}
 	}

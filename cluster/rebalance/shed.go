@@ -23,7 +23,7 @@ func (l *Lead) Shed() {
 			continue
 		}
 		for name, g := range l.Groups() {
-			if !g.Leads() || time.Now().Before(notBefore[name]) {
+			if !g.IsLeader() || time.Now().Before(notBefore[name]) {
 				continue
 			}
 			heir, err := l.successor(g, l.State.Load().Group(name).Leaders, max(level, storage.SpaceLow)-1)

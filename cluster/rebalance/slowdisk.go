@@ -48,13 +48,13 @@ func (l *Lead) LeaveSlowDisk() {
 		}
 		for name, g := range l.Groups() {
 			waited, write := g.DiskWait()
-			if write < storage.Slow || !l.Slow.Lately() && (!g.Leads() || waited < patience) {
+			if write < storage.Slow || !l.Slow.Lately() && (!g.IsLeader() || waited < patience) {
 				continue
 			}
 			if l.Slow.note() {
 				l.Log.Warn("the disk of this node is slow, and clients wait for it", "group", name, "write", write, "waited", waited)
 			}
-			if !g.Leads() || waited < patience || time.Now().Before(notBefore[name]) {
+			if !g.IsLeader() || waited < patience || time.Now().Before(notBefore[name]) {
 				continue
 			}
 			if heir := l.fasterHeir(name, g, write); heir != "" {

@@ -58,7 +58,7 @@ func (l *Lead) successor(g *group.Group, candidates []string, worst storage.Leve
 				continue
 			}
 			if s.Term > mine.Term {
-				reason = fmt.Errorf("node %s takes part in a later election: %w", id, group.ErrUndecided)
+				reason = fmt.Errorf("node %s takes part in a later election: %w", id, group.ErrTransferUnconfirmed)
 				continue
 			}
 			reason = fmt.Errorf("node %s is not up to date: its last entry is %d, the group has committed %d, and it heard from the leader %v ago", id, s.LastLog, mine.Commit, s.LastContact)

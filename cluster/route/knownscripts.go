@@ -66,7 +66,7 @@ func (r *Router) like(c *command.Call) (like command.Call, ok bool) {
 	}
 	owner, _ := r.owner(r.cfg.Table(), c)
 	g := r.peers.Groups()[owner]
-	if g == nil || !g.Leads() { // a follower may have scripts that SCRIPT FLUSH has deleted
+	if g == nil || !g.IsLeader() { // a follower may have scripts that SCRIPT FLUSH has deleted
 		return like, false
 	}
 	sha, text, ok := g.Script(*c, false)

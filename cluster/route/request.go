@@ -266,7 +266,7 @@ func (r *Router) try(q *request) *attempt {
 	g := r.peers.Groups()[q.group]
 	if g != nil {
 		a.changed = g.LeaderChanged()
-		if g.Leads() {
+		if g.IsLeader() {
 			a.node = r.peers.Self
 			g.Submit(req, a.finish)
 			return a

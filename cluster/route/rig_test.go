@@ -98,7 +98,7 @@ func (r *rig) start(names ...string) {
 	}
 	for _, n := range r.nodes {
 		for _, g := range n.groups {
-			for !g.Leads() {
+			for !g.IsLeader() {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}

@@ -49,7 +49,7 @@ func (r *Router) kindOf(c *command.Call, group string) Kind {
 	case c.Spec.Has(command.Write):
 		// The replies of a request have to fit into an answer. If another node leads the group, a reply with what clients have
 		// stored could be dropped after the data were deleted.
-		if g := r.peers.Groups()[group]; returnsData(c) && (g == nil || !g.Leads()) {
+		if g := r.peers.Groups()[group]; returnsData(c) && (g == nil || !g.IsLeader()) {
 			return Alone
 		}
 		return Writes

@@ -22,7 +22,7 @@ func (c *Commands) Run() {
 		var following sync.WaitGroup
 		groups := c.Groups()
 		for name, g := range groups {
-			if name != placement.System && g.Leads() {
+			if name != placement.System && g.IsLeader() {
 				following.Go(func() { c.follow(g) })
 			}
 		}
@@ -30,7 +30,7 @@ func (c *Commands) Run() {
 		s := c.State.Load()
 		r := InPlaceOf(s.Settings)
 		switch expired, g := lease.expired(r), groups[placement.System]; {
-		case g == nil || !g.Leads():
+		case g == nil || !g.IsLeader():
 			lease = leaseWatch{} // a new leader grants a whole lease: renewals fail while there is none
 		case r.Step == Committed && c.applied(r.ID):
 			c.end(r, "a restore in place is complete")
@@ -69,7 +69,7 @@ func (c *Commands) follow(g *group.Group) {
 		}
 	}
 	reply := run(fsm.RestoreApply)
-	for reply.Int == 1 && g.Leads() {
+	for reply.Int == 1 && g.IsLeader() {
 		reply = run(fsm.RestoreApply)
 	}
 }

@@ -165,7 +165,7 @@ const leadTimeout = 5 * time.Minute
 
 func waitLeading(g *group.Group) error {
 	timeout := time.After(leadTimeout)
-	for !g.Leads() {
+	for !g.IsLeader() {
 		select {
 		case <-g.LeaderChanged():
 		case <-time.After(time.Millisecond):
