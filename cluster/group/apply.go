@@ -34,7 +34,7 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	g.raft.AwaitDurable(l.Index)
 	done := g.apply(l)
 	if done != ErrStopped {
-		g.offerChanged()
+		g.serveReadyKeys()
 		g.reached(l.Index)
 	}
 	return done

@@ -27,7 +27,7 @@
 //     how many elements the list has, so the entry may contain too few waiters. Or a waiter arrives
 //     while the entry that brings an element is already in flight. So if the waiters of a key can
 //     still be served after an entry, the leader makes another entry with their calls: see
-//     offerChanged.
+//     serveReadyKeys.
 //
 // When the time-out of a client is over, an entry in flight may contain the client's call. Then the
 // client gets the outcome of that entry. If the client got nil instead, the entry could still take
@@ -80,9 +80,9 @@ var (
 	// ErrConflict is returned when a key has changed since it was read for the request. The request
 	// was not applied.
 	ErrConflict = errors.New("a key that was read has changed")
-	// errNothing is the outcome of a blocking call that was in an entry but was not served, because
+	// errNotServed is the outcome of a blocking call that was in an entry but was not served, because
 	// its keys held nothing for it.
-	errNothing = errors.New("the keys hold nothing for this call")
+	errNotServed = errors.New("the keys hold nothing for this call")
 	// ErrStopped is returned when the group is stopped. Whether the request was applied is unknown.
 	ErrStopped = errors.New("the group is stopped")
 )
@@ -109,7 +109,7 @@ type proposal struct {
 	// once is true if the request must not be proposed again as it is. Then Done gets a noIntentError.
 	once   bool
 	whole  *proposal // for the last piece of a large request
-	waiter *waiter   // whose call has waited for intents: see [Group.offerAfter]
+	waiter *waiter   // whose call has waited for intents: see [Group.proposeWaiterAfter]
 }
 
 // Group is one replica of a Raft group.

@@ -124,7 +124,7 @@ func (p *proposer) send(due bool) bool {
 			return false // propose nothing: the scripts can be evaluated as soon as no entry is in flight
 		}
 	}
-	calls, reads, offers := p.queue.take()
+	calls, reads, readyKeys := p.queue.take()
 	// Read the time after taking the requests: a time to live must not begin before its request has
 	// arrived.
 	stamp := lead.now()
@@ -139,7 +139,7 @@ func (p *proposer) send(due bool) bool {
 	// it. The calls of waiters come before new requests, because the waiters are older.
 	asked := len(first)+len(calls)+len(reads) > 0 // false if no client has asked for this entry
 	calls, announced := splitAnnounced(calls)
-	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(offers, p.expiredBy(stamp)...))
+	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(stamp)...))
 	calls = slices.Concat(first, waiting, calls)
 	if len(calls)+len(reads) == 0 && !due {
 		for _, t := range answers {
@@ -257,7 +257,7 @@ func statusError(s fsm.Status) error {
 	case fsm.Overrun:
 		return ErrBusy
 	case fsm.Waiting:
-		return errNothing
+		return errNotServed
 	case fsm.Void: // an earlier piece of the request was not written
 		return ErrNotLeader
 	}

@@ -36,11 +36,11 @@ type queue struct {
 	scripts []*evaluation
 	// The field offers has the keys that may hold something for their waiters. The next entry includes
 	// the calls of these waiters. While the disks are full, the keys stay in the queue.
-	offers   map[dbKey]struct{}
-	bytes    int64
-	limit    int64
-	inFlight int // entries in flight
-	closed   error
+	readyKeys map[dbKey]struct{}
+	bytes     int64
+	limit     int64
+	inFlight  int // entries in flight
+	closed    error
 	// The channel wake holds a token when the proposer has something to do.
 	wake chan struct{}
 }
@@ -79,18 +79,18 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	return nil
 }
 
-// addOffers asks for an entry that includes the calls of these keys' waiters.
-func (q *queue) addOffers(keys ...dbKey) {
+// addReadyKeys asks for an entry that includes the calls of these keys' waiters.
+func (q *queue) addReadyKeys(keys ...dbKey) {
 	if len(keys) == 0 {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.offers == nil {
-		q.offers = map[dbKey]struct{}{}
+	if q.readyKeys == nil {
+		q.readyKeys = map[dbKey]struct{}{}
 	}
 	for _, k := range keys {
-		q.offers[k] = struct{}{}
+		q.readyKeys[k] = struct{}{}
 	}
 	q.signalIfWorthwhile()
 }
@@ -182,7 +182,7 @@ func (q *queue) entryDone() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.inFlight--
-	if len(q.calls)+len(q.large)+len(q.reads)+len(q.scripts)+len(q.offers) > 0 {
+	if len(q.calls)+len(q.large)+len(q.reads)+len(q.scripts)+len(q.readyKeys) > 0 {
 		q.signalIfWorthwhile()
 	}
 }
@@ -228,9 +228,9 @@ func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 	if len(q.calls)+len(q.large) > 0 {
 		q.signal()
 	}
-	offers := slices.Collect(maps.Keys(q.offers))
-	q.offers = nil
-	return calls, reads, offers
+	readyKeys := slices.Collect(maps.Keys(q.readyKeys))
+	q.readyKeys = nil
+	return calls, reads, readyKeys
 }
 
 // fail removes all requests and reads from the queue, and answers them with an error. None of them

@@ -76,7 +76,7 @@ func (g *Group) submitWait(wait *Wait) {
 	case full != nil:
 		wait.Reply(noReply, full)
 	case ready:
-		g.queue.addOffers(w.keys...)
+		g.queue.addReadyKeys(w.keys...)
 	}
 	if g.lead.Load() == nil {
 		g.failWaiters() // the lead was lost meanwhile, perhaps before w was in the table
@@ -130,16 +130,16 @@ func (g *Group) ready(w *waiter) bool {
 	if g.machine.Fenced(w.call.Call) {
 		return true
 	}
-	holds := once(g.machine.Holds)
+	holds := memoize(g.machine.Holds)
 	return !slices.ContainsFunc(w.keys, func(k dbKey) bool {
 		next := g.waiters.next(k, holds)
 		return next != nil && next != w && next.call.Identity != w.call.Identity
 	})
 }
 
-// once returns a function that calls the function ask only once for each waiter, and remembers the
+// memoize returns a function that calls the function ask only once for each waiter, and remembers the
 // answer. This saves time, because a waiter can be the first in the queues of a thousand keys.
-func once(ask func(*fsm.BlockingCall) bool) func(*waiter) bool {
+func memoize(ask func(*fsm.BlockingCall) bool) func(*waiter) bool {
 	known := map[*waiter]bool{}
 	return func(w *waiter) bool {
 		is, ok := known[w]
@@ -199,13 +199,13 @@ func (g *Group) followUp(next followUp) {
 	}
 	if w := next.propose; w != nil {
 		if buckets := g.predict([]command.Call{w.call.Call}); len(buckets) > 0 {
-			g.offerAfter(w, buckets)
+			g.proposeWaiterAfter(w, buckets)
 		} else if err := g.queue.addProposal(g.proposal(w)); err != nil {
 			g.entryDone(w, nil, err)
 		}
 	}
 	if next.known || next.cancelled != nil {
-		g.offerChanged()
+		g.serveReadyKeys()
 	}
 }
 
@@ -215,10 +215,10 @@ func (g *Group) proposal(w *waiter) *proposal {
 	return &proposal{Request: w.request, once: true, Done: func(replies []resp.Value, err error) { g.entryDone(w, replies, err) }}
 }
 
-// offerAfter queues the call of a waiter when intents for buckets are ready. The caller has called [waiter.joinEntry].
+// proposeWaiterAfter queues the call of a waiter when intents for buckets are ready. The caller has called [waiter.joinEntry].
 // [Group.waitersFor] decides whether the call is proposed, and where: another entry may serve it meanwhile, and younger
 // waiters must not stand before it.
-func (g *Group) offerAfter(w *waiter, buckets fsm.Buckets) {
+func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 	lead := g.lead.Load()
 	if lead == nil {
 		g.entryDone(w, nil, ErrNotLeader)
@@ -226,7 +226,7 @@ func (g *Group) offerAfter(w *waiter, buckets fsm.Buckets) {
 	}
 	lead.ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
 		c := &proposal{Request: w.request, once: true, waiter: w, Done: func(replies []resp.Value, err error) {
-			if !errors.Is(err, errNothing) || !g.awaitsOrdinaryKey(w) || !g.waiters.keepIntent(w, i) {
+			if !errors.Is(err, errNotServed) || !g.awaitsOrdinaryKey(w) || !g.waiters.keepIntent(w, i) {
 				i.Close()
 			}
 			g.entryDone(w, replies, err)
@@ -248,10 +248,10 @@ func (g *Group) awaitsOrdinaryKey(w *waiter) bool {
 // entryDone handles the outcome of an entry that contained the call of a waiter.
 func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
 	if missing := missingIntents(err); missing != nil {
-		g.offerAfter(w, missing.Union(g.predict([]command.Call{w.call.Call})))
+		g.proposeWaiterAfter(w, missing.Union(g.predict([]command.Call{w.call.Call})))
 		return
 	}
-	nothing := errors.Is(err, errNothing)
+	nothing := errors.Is(err, errNotServed)
 	if nothing {
 		err = ErrCancelled // the answer if the client has stopped waiting; otherwise the waiter goes on waiting
 	}
@@ -267,14 +267,14 @@ func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
 		receiver.Reply(replies[0], nil)
 	}
 	if offer {
-		g.offerChanged()
+		g.serveReadyKeys()
 	}
 }
 
-// offerChanged finds the marked keys whose waiters can be answered now, and asks for an entry with
+// serveReadyKeys finds the marked keys whose waiters can be answered now, and asks for an entry with
 // the calls of these waiters. A key is marked when an entry changes the key, and when a waiter
 // leaves the key's queue.
-func (g *Group) offerChanged() {
+func (g *Group) serveReadyKeys() {
 	keys := g.waiters.takeMarked()
 	if len(keys) == 0 || g.lead.Load() == nil {
 		return
@@ -282,7 +282,7 @@ func (g *Group) offerChanged() {
 	left := keys[:0]
 	var readers []*waiter
 	g.mu.RLock()
-	holds, ready := once(g.machine.Holds), once(g.machine.Ready)
+	holds, ready := memoize(g.machine.Holds), memoize(g.machine.Ready)
 	for _, k := range keys {
 		next := g.waiters.next(k, holds)
 		now, news := g.readableNow(k, ready)
@@ -292,7 +292,7 @@ func (g *Group) offerChanged() {
 		}
 	}
 	g.mu.RUnlock()
-	g.queue.addOffers(left...)
+	g.queue.addReadyKeys(left...)
 	g.answerReaders(false, readers...)
 }
 

@@ -142,7 +142,7 @@ func TestWhoAsksAgainSoonKeepsHisPlace(t *testing.T) {
 	for _, c := range []struct {
 		away time.Duration
 		next string
-	}{{placeKept / 2, "owner"}, {2 * placeKept, "other"}} {
+	}{{positionGrace / 2, "owner"}, {2 * positionGrace, "other"}} {
 		waitRig(t, func(r *rig, n *replica) {
 			token := n.take("holder", "60000")
 			first := n.lockWait(1, "owner", "60000")
@@ -157,8 +157,8 @@ func TestWhoAsksAgainSoonKeepsHisPlace(t *testing.T) {
 				t.Errorf("after %v the lock went to %s", c.away, n.granted())
 			}
 			n.must("LOCK.RELEASE", "k", n.holderToken(0)) // so that the other call gets it
-			if time.Sleep(2 * placeKept); len(n.waiters.places) != 0 {
-				t.Errorf("%d places are kept", len(n.waiters.places))
+			if time.Sleep(2 * positionGrace); len(n.waiters.positions) != 0 {
+				t.Errorf("%d places are kept", len(n.waiters.positions))
 			}
 		})
 	}

@@ -23,7 +23,7 @@ func (t *waiterTable) queuesFor(w *waiter) map[dbKey][]*waiter {
 // youngest, unless it has waited at another leader before, or its client has a place in the queue.
 // The caller holds the lock.
 func (t *waiterTable) enqueue(w *waiter) {
-	t.takePlace(w)
+	t.takePosition(w)
 	queues := t.queuesFor(w)
 	for _, k := range w.keys {
 		queue := queues[k]
@@ -150,15 +150,15 @@ func (t *waiterTable) sessionEnded(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, w := range t.bySession[id] {
-		t.hurry(w)
+		t.markUrgent(w)
 	}
 }
 
-// hurry makes a waiter urgent: the next entry has an answer for the waiter, whatever its place in
+// markUrgent makes a waiter urgent: the next entry has an answer for the waiter, whatever its place in
 // the queue. There are two reasons. Either the waiter's session has ended, or its client has got
 // the grant by another call, for example through a second node when the first node hangs. The
 // caller holds the lock.
-func (t *waiterTable) hurry(w *waiter) {
+func (t *waiterTable) markUrgent(w *waiter) {
 	if !w.urgent {
 		w.urgent = true
 		t.urgent++

@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// maxOffered is how many waiters for a key are chosen for one entry if it is unknown how many of
+	// maxWaitersPerKey is how many waiters for a key are chosen for one entry if it is unknown how many of
 	// them the entry can serve. If the key still holds something afterwards, the next entry contains
 	// the next waiters.
-	maxOffered = 64
-	// maxChosen is the largest number of waiters in one entry. There is a limit because the state
+	maxWaitersPerKey = 64
+	// maxWaitersPerEntry is the largest number of waiters in one entry. There is a limit because the state
 	// machine looks at all these waiters after each call.
-	maxChosen = 1024
+	maxWaitersPerEntry = 1024
 )
 
 // waitersFor chooses the waiters that an entry with the given calls may serve. It returns their
@@ -26,18 +26,18 @@ const (
 // earlier entry does not serve them.
 //
 // The waiters of the proposals in announced are chosen too, unless they have been answered.
-func (g *Group) waitersFor(calls, announced []*proposal, offered []dbKey) []*proposal {
+func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*proposal {
 	t := &g.waiters
 	if t.count.Load() == 0 {
-		finish(announced, nil, errNothing)
+		finish(announced, nil, errNotServed)
 		return nil
 	}
 	released := g.releasedBy(calls)
 	var unused []*proposal
-	defer func() { finish(unused, nil, errNothing) }() // after the lock is released
+	defer func() { finish(unused, nil, errNotServed) }() // after the lock is released
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := t.choose()
+	c := t.newSelection()
 	proposals := map[*waiter]*proposal{}
 	for _, p := range announced {
 		w := p.waiter
@@ -45,16 +45,16 @@ func (g *Group) waitersFor(calls, announced []*proposal, offered []dbKey) []*pro
 			unused = append(unused, p)
 			continue
 		}
-		if proposals[w] = p; w.chosen != t.choices {
+		if proposals[w] = p; w.selectedIn != t.selections {
 			c.take(w)
 		}
 	}
 	for _, k := range released {
 		c.addQueued(t.queued[k])
 	}
-	for _, k := range offered {
-		c.add(t.pops[k], maxOffered)
-		c.addGroups(t.streams[k], maxOffered)
+	for _, k := range readyKeys {
+		c.add(t.pops[k], maxWaitersPerKey)
+		c.addGroups(t.streams[k], maxWaitersPerKey)
 		c.addQueued(t.queued[k])
 	}
 	var keys [][]byte
@@ -68,10 +68,10 @@ func (g *Group) waitersFor(calls, announced []*proposal, offered []dbKey) []*pro
 			switch call.Spec.Wakes {
 			case command.AllWaiters:
 				for _, queue := range t.pops {
-					c.add(queue, maxOffered)
+					c.add(queue, maxWaitersPerKey)
 				}
 				for _, queue := range t.streams {
-					c.addGroups(queue, maxOffered)
+					c.addGroups(queue, maxWaitersPerKey)
 				}
 				for _, queue := range t.queued {
 					c.addQueued(queue)
@@ -134,7 +134,7 @@ func (g *Group) expiredBy(stamp int64) (expired []dbKey) {
 
 // releasedBy returns the keys that the given calls release by ending or draining sessions, up to
 // [fsm.DrainLimit] grants. The waiters for any other key that is released get the next entry: see
-// [Group.offerChanged].
+// [Group.serveReadyKeys].
 func (g *Group) releasedBy(calls []*proposal) (released []dbKey) {
 	grants := 0
 	for _, c := range calls {
@@ -156,30 +156,30 @@ func (g *Group) releasedBy(calls []*proposal) (released []dbKey) {
 	return released
 }
 
-// choice collects the waiters for one entry.
-type choice struct {
+// selection collects the waiters for one entry.
+type selection struct {
 	t       *waiterTable
 	waiters []*waiter
 	bytes   int
 }
 
-// choose begins the choice for the next entry. The caller holds the table's lock until the choice
+// newSelection begins the choice for the next entry. The caller holds the table's lock until the choice
 // is complete.
-func (t *waiterTable) choose() choice {
-	t.choices++
-	return choice{t: t}
+func (t *waiterTable) newSelection() selection {
+	t.selections++
+	return selection{t: t}
 }
 
 // add chooses waiters of a queue, in order, until it has chosen n waiters whose calls are in no
 // entry in flight. It also chooses the waiters between them whose calls are in an entry in flight,
 // but does not count these. A call such as BLMOVE moves an element to another key. For such a call,
 // add also chooses the first waiter for the other key.
-func (c *choice) add(queue []*waiter, n int) {
+func (c *selection) add(queue []*waiter, n int) {
 	for _, w := range queue {
 		switch {
-		case n == 0, len(c.waiters) == maxChosen, c.bytes > maxEntryBytes:
+		case n == 0, len(c.waiters) == maxWaitersPerEntry, c.bytes > maxEntryBytes:
 			return
-		case w.chosen == c.t.choices, w.wait.Ended:
+		case w.selectedIn == c.t.selections, w.wait.Ended:
 			continue
 		}
 		if w.state == stateWaiting {
@@ -189,8 +189,8 @@ func (c *choice) add(queue []*waiter, n int) {
 	}
 }
 
-func (c *choice) take(w *waiter) {
-	w.chosen = c.t.choices
+func (c *selection) take(w *waiter) {
+	w.selectedIn = c.t.selections
 	c.waiters = append(c.waiters, w)
 	c.bytes += len(w.request)
 	for _, k := range w.targets {
@@ -200,10 +200,10 @@ func (c *choice) take(w *waiter) {
 
 // addGroups chooses the first n waiters of each consumer group, because groups read a stream
 // independently. Calls of XREAD need no entry.
-func (c *choice) addGroups(queue []*waiter, n int) {
+func (c *selection) addGroups(queue []*waiter, n int) {
 	var taken map[string]int
 	for _, w := range queue {
-		if !w.call.Grouped || w.chosen == c.t.choices || taken[w.call.Group] == n {
+		if !w.call.Grouped || w.selectedIn == c.t.selections || taken[w.call.Group] == n {
 			continue
 		}
 		if w.state == stateWaiting {
@@ -220,7 +220,7 @@ func (c *choice) addGroups(queue []*waiter, n int) {
 // call is for a shared lock, addQueued chooses all waiters before the first call that is not for a
 // shared lock. Otherwise it chooses only the first waiter. Urgent waiters are chosen too, wherever
 // they are in the queue.
-func (c *choice) addQueued(queue []*waiter) {
+func (c *selection) addQueued(queue []*waiter) {
 	n := 1
 	for n < len(queue) && queue[n-1].call.Shared && queue[n].call.Shared {
 		n++
@@ -237,7 +237,7 @@ func (c *choice) addQueued(queue []*waiter) {
 }
 
 // byAge returns the chosen waiters, the oldest first.
-func (c *choice) byAge() []*waiter {
+func (c *selection) byAge() []*waiter {
 	slices.SortStableFunc(c.waiters, func(x, y *waiter) int { return x.wait.Since.Compare(y.wait.Since) })
 	return c.waiters
 }

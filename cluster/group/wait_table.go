@@ -27,14 +27,14 @@ type waiter struct {
 	keys    []dbKey // the keys that the call waits for, without duplicates: the waiter is in the queue of each key
 	targets []dbKey // the other keys of a pop call, such as the list to which BLMOVE moves an element
 
-	state   waiterState
-	wait    *Wait              // the newest Wait with this id: the reply goes there
-	entries int                // how many entries in flight contain the call
-	chosen  uint64             // the last choice that the waiter was part of: see [choice]
-	ready   bool               // a call of XREAD that could be answered when it came, perhaps with an error
-	urgent  bool               // to be answered whatever its place in the queue: see [waiterTable.hurry]
-	place   *place             // the place of its client in the queue; only queued calls have one
-	intent  *everywhere.Intent // stays open until it is answered: see [waiterTable.keepIntent]
+	state         waiterState
+	wait          *Wait              // the newest Wait with this id: the reply goes there
+	entries       int                // how many entries in flight contain the call
+	selectedIn    uint64             // the last choice that the waiter was part of: see [selection]
+	ready         bool               // a call of XREAD that could be answered when it came, perhaps with an error
+	urgent        bool               // to be answered whatever its place in the queue: see [waiterTable.markUrgent]
+	queuePosition *queuePosition     // the place of its client in the queue; only queued calls have one
+	intent        *everywhere.Intent // stays open until it is answered: see [waiterTable.keepIntent]
 }
 
 type waiterState uint8
@@ -77,17 +77,17 @@ func distinct(db int, all [][]byte, except []dbKey) []dbKey {
 
 // waiterTable has the waiters of a leader. On other replicas it is empty.
 type waiterTable struct {
-	count     atomic.Int64 // waiters that are not answered; read without the lock
-	mu        sync.Mutex
-	byID      map[waitID]*waiter
-	pops      map[dbKey][]*waiter  // the queues of pop calls, the oldest waiter first
-	streams   map[dbKey][]*waiter  // the calls of XREAD and XREADGROUP, the oldest waiter first
-	queued    map[dbKey][]*waiter  // the queues of queued calls, the oldest waiter first
-	bySession map[string][]*waiter // the waiters whose calls name a session
-	places    map[placeID]*place
-	marked    map[dbKey]struct{} // keys that may have something for their waiters: see [Group.offerChanged]
-	urgent    int                // how many waiters are urgent
-	choices   uint64             // counts the entries for which waiters were chosen
+	count      atomic.Int64 // waiters that are not answered; read without the lock
+	mu         sync.Mutex
+	byID       map[waitID]*waiter
+	pops       map[dbKey][]*waiter  // the queues of pop calls, the oldest waiter first
+	streams    map[dbKey][]*waiter  // the calls of XREAD and XREADGROUP, the oldest waiter first
+	queued     map[dbKey][]*waiter  // the queues of queued calls, the oldest waiter first
+	bySession  map[string][]*waiter // the waiters whose calls name a session
+	positions  map[positionID]*queuePosition
+	marked     map[dbKey]struct{} // keys that may have something for their waiters: see [Group.serveReadyKeys]
+	urgent     int                // how many waiters are urgent
+	selections uint64             // counts the entries for which waiters were chosen
 }
 
 // followUp is what remains to be done for waiters when the locks are released: see
@@ -165,7 +165,7 @@ func (t *waiterTable) end(w *waiter, ready bool, next *followUp) {
 		w.joinEntry()
 		next.propose = w
 	default:
-		t.leavePlace(w, true)
+		t.leavePosition(w, true)
 		next.cancelled = t.answer(w)
 	}
 }
@@ -225,11 +225,11 @@ func (t *waiterTable) entryDone(w *waiter, nothing bool) (receiver *Wait, offer 
 		}
 		return nil, w.call.Grouped
 	}
-	t.leavePlace(w, nothing)
+	t.leavePosition(w, nothing)
 	if w.call.Queued && !nothing {
 		for _, other := range t.queued[w.keys[0]] {
 			if other != w && other.call.Identity == w.call.Identity {
-				t.hurry(other)
+				t.markUrgent(other)
 				offer = true
 			}
 		}
@@ -277,7 +277,7 @@ func (t *waiterTable) clear() []*Wait {
 			left = append(left, w.wait)
 		}
 	}
-	t.byID, t.pops, t.streams, t.queued, t.bySession, t.places, t.marked, t.urgent = nil, nil, nil, nil, nil, nil, nil, 0
+	t.byID, t.pops, t.streams, t.queued, t.bySession, t.positions, t.marked, t.urgent = nil, nil, nil, nil, nil, nil, nil, 0
 	t.count.Store(0)
 	return left
 }

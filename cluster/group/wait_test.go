@@ -506,7 +506,7 @@ func TestWaitsOnAFullDisk(t *testing.T) {
 		level.Store(uint32(storage.SpaceFull))
 		n.waitFor(2, "BLPOP", "there", "0").want(t, n.spaceFull().Error())
 		n.waitFor(3, "BLPOP", "k", "0").want(t, n.spaceFull().Error())
-		n.queue.addOffers(dbKey{0, "k"}) // as if the key had something
+		n.queue.addReadyKeys(dbKey{0, "k"}) // as if the key had something
 		w.want(t, "")
 		index, _ := n.Digest()
 		level.Store(uint32(storage.SpaceOK))
@@ -532,10 +532,10 @@ func TestAttendanceIsBounded(t *testing.T) {
 	for range 4000 {
 		calls = append(calls, &proposal{Calls: oneCall("RPUSH", "k", "v")})
 	}
-	if got := g.waitersFor(calls, nil, nil); len(got) != maxChosen {
+	if got := g.waitersFor(calls, nil, nil); len(got) != maxWaitersPerEntry {
 		t.Errorf("%d are in an entry", len(got))
 	}
-	if got := g.waitersFor(calls[:3], nil, nil); len(got) != maxChosen {
+	if got := g.waitersFor(calls[:3], nil, nil); len(got) != maxWaitersPerEntry {
 		t.Errorf("%d are in the next, which has to have those before", len(got))
 	}
 	if got := g.waitersFor([]*proposal{{Calls: []command.Call{call("GET", "k"), call("RPUSH", "other", "v")}}}, nil, nil); len(got) != 0 {
