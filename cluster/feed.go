@@ -43,8 +43,8 @@ const (
 
 func newFeed() *feed { return &feed{number: rand.Uint64(), news: make(chan struct{})} }
 
-// Wanted implements [group.Feed].
-func (f *feed) Wanted() bool { return f.wanted.Load() }
+// HasSubscribers implements [group.Feed].
+func (f *feed) HasSubscribers() bool { return f.wanted.Load() }
 
 // Changed implements [group.Feed].
 func (f *feed) Changed(keys []command.KeyChange, all bool) {
@@ -75,8 +75,8 @@ func sizeOf(keys []command.KeyChange) (size int) {
 	return size
 }
 
-// Led implements [group.Feed]. What has changed in the group before is not in the feed.
-func (f *feed) Led() {
+// BecameLeader implements [group.Feed]. What has changed in the group before is not in the feed.
+func (f *feed) BecameLeader() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.renumber()

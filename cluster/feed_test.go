@@ -24,12 +24,12 @@ func change(names ...string) (keys []command.KeyChange) {
 func TestFeedHasEveryChangeOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFeed()
-		if f.Wanted() {
+		if f.HasSubscribers() {
 			t.Error("changes are listed although nobody has asked")
 		}
 		ask := func(q changesQuery) changesAnswer { return f.answer(context.Background(), q, noGroups) }
 		first := ask(changesQuery{}).changesQuery
-		if !f.Wanted() || first.Feed == 0 {
+		if !f.HasSubscribers() || first.Feed == 0 {
 			t.Error("after a question, changes are not listed")
 		}
 		f.Changed(change("a", "b"), false)
@@ -47,11 +47,11 @@ func TestFeedHasEveryChangeOnce(t *testing.T) {
 		}
 		for what, anew := range map[string]func(){
 			"any key may have changed": func() { f.Changed(nil, true) },
-			"a group is led":           f.Led,
+			"a group is led":           f.BecameLeader,
 			"nobody has asked for long": func() {
 				time.Sleep(feedIdle + time.Second)
 				f.Changed(change("d"), false)
-				if f.Wanted() {
+				if f.HasSubscribers() {
 					t.Error("changes are still listed")
 				}
 			},

@@ -60,10 +60,10 @@ func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.V
 
 // infoLocks sums up the locks, permits and references of the groups that this node leads or has led.
 func (c *InfoCommands) infoLocks() []redisproto.Field {
-	var t group.Tally
+	var t group.LockStats
 	waiting, sessions := 0, 0
 	for _, g := range c.Groups() {
-		t.Add(g.Tally())
+		t.Add(g.LockStats())
 		waiting += g.Waiters()
 		sessions += g.Sessions()
 	}
@@ -81,7 +81,7 @@ func (c *InfoCommands) infoLocks() []redisproto.Field {
 func histogram(name string, h group.Histogram) []redisproto.Field {
 	var b strings.Builder
 	total := int64(0)
-	for i, bound := range group.Bounds() {
+	for i, bound := range group.HistogramBounds() {
 		total += h.Counts[i]
 		fmt.Fprintf(&b, "le_%dms=%d,", bound.Milliseconds(), total)
 	}

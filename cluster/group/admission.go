@@ -33,19 +33,19 @@ func (e *NoSpaceError) Error() string {
 
 func (e *NoSpaceError) Unwrap() error { return ErrNoSpace }
 
-// The leader asks the voters for their free space at intervals of spaceEvery. An answer is valid
+// The leader asks the voters for their free space at intervals of spacePollInterval. An answer is valid
 // for spaceMaxAge.
 const (
-	spaceEvery  = time.Second
-	spaceMaxAge = 10 * time.Second
+	spacePollInterval = time.Second
+	spaceMaxAge       = 10 * time.Second
 )
 
 // reportedSpaces holds the latest answers of the voters about their disks.
 type reportedSpaces struct {
 	mu     sync.Mutex
 	byNode map[string]reportedSpace
-	// refusal is the reason why the group refuses some or all writes, nil if it accepts everything.
-	refusal atomic.Pointer[NoSpaceError]
+	// rejection is the reason why the group refuses some or all writes, nil if it accepts everything.
+	rejection atomic.Pointer[NoSpaceError]
 }
 
 type reportedSpace struct {
@@ -58,7 +58,7 @@ type reportedSpace struct {
 // also reserves disk space for votes while the disk has room, so that the node can still vote when
 // the disk is full.
 func (g *Group) watchSpace() {
-	t := time.NewTicker(spaceEvery)
+	t := time.NewTicker(spacePollInterval)
 	defer t.Stop()
 	unfilled := false
 	for {
@@ -81,7 +81,7 @@ func (g *Group) watchSpace() {
 			}
 			g.queue.chunkTarget.Store(chunkSizeFor(g.roundTrips.toQuorum(voters)))
 		}
-		g.judgeSpace()
+		g.updateAdmission()
 		if g.cfg.Space().Level == storage.SpaceOK {
 			if err := g.raft.Preallocate(); err != nil && !unfilled {
 				unfilled = true // log it only once
@@ -102,7 +102,7 @@ func (g *Group) noteSpace(node string, now storage.Space) {
 	s.byNode[node] = reportedSpace{node, now, time.Now()}
 	s.mu.Unlock()
 	if now.Level != was {
-		g.judgeSpace()
+		g.updateAdmission()
 	}
 }
 
@@ -118,18 +118,18 @@ func (g *Group) voterSpace(node string) storage.Space {
 	return storage.UnlimitedSpace()
 }
 
-// judgeSpace decides which writes the group accepts while this replica is its leader. If the group
-// refuses some or all writes, judgeSpace returns the reason. An entry needs room on this replica's
+// updateAdmission decides which writes the group accepts while this replica is its leader. If the group
+// refuses some or all writes, updateAdmission returns the reason. An entry needs room on this replica's
 // disk and on the disks of a majority of the voters. So the group's level is the worse of two
-// levels. One is the level of this replica's disk. For the other, judgeSpace takes just enough
+// levels. One is the level of this replica's disk. For the other, updateAdmission takes just enough
 // voters for a majority, those with the best disks, and uses the worst level among them. For
 // example, if the disks of three voters are ok, low and full, the best two are ok and low, so this
 // second level is low.
 //
-// judgeSpace ignores voters that have not answered recently. If the remaining voters are not a
+// updateAdmission ignores voters that have not answered recently. If the remaining voters are not a
 // majority, only the level of this replica's disk counts. In that case the group may be unable to
 // commit entries, but raft itself notices that.
-func (g *Group) judgeSpace() *NoSpaceError {
+func (g *Group) updateAdmission() *NoSpaceError {
 	mine := g.cfg.Space()
 	known := []reportedSpace{{node: g.cfg.Replica, Space: mine}}
 	voters := g.voters()
@@ -153,9 +153,9 @@ func (g *Group) judgeSpace() *NoSpaceError {
 			now.add(h.node, h.Space)
 		}
 	}
-	was := s.refusal.Swap(now)
+	was := s.rejection.Swap(now)
 	if was.level() != level {
-		g.queue.nudge() // keys may be due that could not expire while the disks were full
+		g.queue.wakeProposer() // keys may be due that could not expire while the disks were full
 		switch {
 		case !g.IsLeader():
 		case now != nil:
@@ -185,19 +185,19 @@ func (e *NoSpaceError) level() storage.Level {
 	return e.Level
 }
 
-// refusal returns the reason why the group refuses some or all writes now, nil if it accepts
+// spaceError returns the reason why the group refuses some or all writes now, nil if it accepts
 // everything. The parameter mine is the present space of this node's disk. The levels of the other
 // disks come from the last answers of the voters.
-func (g *Group) refusal(mine storage.Space) *NoSpaceError {
-	if v := g.reportedSpaces.refusal.Load(); v.level() == storage.SpaceOK && mine.Level == storage.SpaceOK {
+func (g *Group) spaceError(mine storage.Space) *NoSpaceError {
+	if v := g.reportedSpaces.rejection.Load(); v.level() == storage.SpaceOK && mine.Level == storage.SpaceOK {
 		return nil
 	}
-	return g.judgeSpace()
+	return g.updateAdmission()
 }
 
 // spaceFull returns an error while the group refuses all writes.
 func (g *Group) spaceFull() error {
-	if why := g.refusal(g.cfg.Space()); why.level() == storage.SpaceFull {
+	if why := g.spaceError(g.cfg.Space()); why.level() == storage.SpaceFull {
 		return why
 	}
 	return nil
@@ -217,7 +217,7 @@ func (g *Group) admit(c *proposal) error {
 		return ErrNoMemory
 	}
 	mine := g.cfg.Space()
-	why := g.refusal(mine)
+	why := g.spaceError(mine)
 	switch {
 	case why.level() == storage.SpaceFull, why.level() == storage.SpaceLow && g.grows(c):
 		return why

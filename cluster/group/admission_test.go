@@ -57,7 +57,7 @@ func (s *spaceRig) all(level storage.Level) {
 	for _, server := range s.servers {
 		s.set(level, string(server.ID))
 	}
-	time.Sleep(2 * spaceEvery)
+	time.Sleep(2 * spacePollInterval)
 }
 
 // wantNoSpace checks that a command is refused for want of space.
@@ -186,7 +186,7 @@ func TestFullFollowerCatchesUp(t *testing.T) {
 		n.must("SET", "k", "v")
 		full := r.follower()
 		s.set(storage.SpaceFull, full.name)
-		time.Sleep(2 * spaceEvery)
+		time.Sleep(2 * spacePollInterval)
 		had, _ := r.disks[full.name].LastIndex()
 		for i := range 50 {
 			n.must("SET", "k", fmt.Sprint(i))
@@ -251,10 +251,10 @@ func TestMajorityOfDisksDecides(t *testing.T) {
 			}
 		}
 		s.set(storage.SpaceFull, others[0])
-		time.Sleep(2 * spaceEvery)
+		time.Sleep(2 * spacePollInterval)
 		n.must("SET", "k", "1")
 		s.set(storage.SpaceLow, others[1])
-		time.Sleep(2 * spaceEvery)
+		time.Sleep(2 * spacePollInterval)
 		_, err := n.do("SET", "k", "2")
 		wantNoSpace(t, err, storage.SpaceLow)
 		n.must("DEL", "k")
@@ -265,7 +265,7 @@ func TestMajorityOfDisksDecides(t *testing.T) {
 		wantNoSpace(t, err, storage.SpaceFull)
 		r.open(others[1])
 		s.set(storage.SpaceOK, others[0])
-		time.Sleep(2 * spaceEvery)
+		time.Sleep(2 * spacePollInterval)
 		n.must("SET", "k", "3")
 		r.level()
 	}, "n1", "n2", "n3")

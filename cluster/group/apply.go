@@ -35,7 +35,7 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	done := g.apply(l)
 	if done != ErrStopped {
 		g.serveReadyKeys()
-		g.reached(l.Index)
+		g.noteApplied(l.Index)
 	}
 	return done
 }
@@ -74,7 +74,7 @@ func (g *Group) apply(l *raft.Log) any {
 		}
 		return ErrStopped
 	}
-	g.feed()
+	g.flushFeed()
 	g.holder.follow(g.machine)
 	g.reportEvents(l.Term)
 	g.tally.follow(g.machine, g.ledTerm.Load() == l.Term)
@@ -97,7 +97,9 @@ func (g *Group) reportEvents(term uint64) {
 
 // StoreConfiguration is called for membership changes. The state machine does not store the
 // members. But without this method, raft could not take a snapshot right after such a change.
-func (m *raftFSM) StoreConfiguration(index uint64, _ raft.Configuration) { (*Group)(m).reached(index) }
+func (m *raftFSM) StoreConfiguration(index uint64, _ raft.Configuration) {
+	(*Group)(m).noteApplied(index)
+}
 
 // Snapshot copies the state between two entries. Raft then calls Persist, which writes the copy
 // while further entries are applied.
@@ -128,7 +130,7 @@ func (m *raftFSM) Restore(r io.ReadCloser) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.tally.counted = restored.LastLockEvent()
-	g.machine, g.clockRef = restored, clockRef{came: time.Now(), index: restored.Index()}
+	g.machine, g.clockRef = restored, clockRef{arrived: time.Now(), index: restored.Index()}
 	g.nextDeadline.Store(restored.NextDeadline())
 	g.holder.follow(restored)
 	if c := g.cfg.Machine.Changes; c != nil {
@@ -193,8 +195,8 @@ func (u untilStopped) Read(b []byte) (int, error) {
 // Release is called when raft does not need the snapshot any more.
 func (*snapshot) Release() {}
 
-// errDamaged is returned for an entry with a wrong checksum.
-var errDamaged = errors.New("its checksum is wrong, the log is damaged: " + storage.Advice)
+// errChecksum is returned for an entry with a wrong checksum.
+var errChecksum = errors.New("its checksum is wrong, the log is damaged: " + storage.Advice)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -207,11 +209,11 @@ func appendChecksum(entry []byte) []byte {
 // decodeChecked verifies the checksum of an entry and decodes it.
 func decodeChecked(data []byte) (*fsm.Entry, error) {
 	if len(data) < 4 {
-		return nil, errDamaged
+		return nil, errChecksum
 	}
 	entry, sum := data[:len(data)-4], binary.BigEndian.Uint32(data[len(data)-4:])
 	if crc32.Checksum(entry, castagnoli) != sum {
-		return nil, errDamaged
+		return nil, errChecksum
 	}
 	return fsm.DecodeEntry(entry)
 }

@@ -31,7 +31,7 @@ func FuzzDecodeChecked(f *testing.F) {
 		}
 		one := bytes.Clone(sealed)
 		one[int(at)%len(one)] ^= byte(damage | 1)
-		if _, err := decodeChecked(one); !errors.Is(err, errDamaged) {
+		if _, err := decodeChecked(one); !errors.Is(err, errChecksum) {
 			t.Fatalf("%x damaged to %x: error %v", sealed, one, err)
 		}
 		if len(b) < 4 {
@@ -41,7 +41,7 @@ func FuzzDecodeChecked(f *testing.F) {
 		for i := range 4 {
 			four[int(at)%(len(b)-3)+i] ^= byte(damage >> (8 * i))
 		}
-		if _, err := decodeChecked(four); !errors.Is(err, errDamaged) {
+		if _, err := decodeChecked(four); !errors.Is(err, errChecksum) {
 			t.Fatalf("%x damaged to %x: error %v", sealed, four, err)
 		}
 	})
@@ -52,7 +52,7 @@ func checkOpened(t *testing.T, data []byte) {
 	t.Helper()
 	e, err := decodeChecked(data)
 	if err != nil {
-		if e != nil || !errors.Is(err, errDamaged) && !errors.Is(err, fsm.ErrEntry) {
+		if e != nil || !errors.Is(err, errChecksum) && !errors.Is(err, fsm.ErrEntry) {
 			t.Fatalf("%x: entry %v, error %v", data, e, err)
 		}
 		return

@@ -19,12 +19,12 @@ type clockRef struct {
 	// The field came is the arrival time of an entry at this replica. This entry is the last one that
 	// moved the clock or held requests. If its arrival time is unknown, came is the time at which the
 	// entry was applied, or at which the snapshot that covers the entry was restored.
-	came time.Time
+	arrived time.Time
 	// The field index is that of this entry. A new leader ignores the estimates of replicas that have
 	// not applied it, because these estimates may be too high.
 	//
 	// For example, the replicas A, B and C lead one after the other. B's clock is ten seconds behind
-	// A's (see agreeClock), and B proposes an entry that sets the deadline of a key by B's clock. A
+	// A's (see recoverClock), and B proposes an entry that sets the deadline of a key by B's clock. A
 	// replica that has received nothing from B still follows A's clock, so its estimate is ten
 	// seconds ahead of B's clock. If C used that estimate, the key would expire ten seconds early. And
 	// B's first entry has set the time of day right, as a distance from B's clock. So with A's clock,
@@ -35,7 +35,7 @@ type clockRef struct {
 // noteClock updates g.clockRef after an entry was applied that moved the cluster clock or held
 // requests. The group's lock is held.
 func (g *Group) noteClock(index uint64) {
-	g.clockRef = clockRef{came: g.raft.ArrivalTime(index), index: index}
+	g.clockRef = clockRef{arrived: g.raft.ArrivalTime(index), index: index}
 }
 
 // HeartbeatResponse is what a replica answers when the leader asks for the replica's term, clock and disk
@@ -79,11 +79,11 @@ func (g *Group) Now() int64 {
 // estimateClock returns this replica's estimate of the cluster clock, in ms. The group's lock is
 // held.
 func (g *Group) estimateClock() int64 {
-	return g.machine.Clock() + time.Since(g.clockRef.came).Milliseconds()
+	return g.machine.Clock() + time.Since(g.clockRef.arrived).Milliseconds()
 }
 
-// Time returns the time of day in the group, in Unix ms. ok is false if the group has none yet.
-func (g *Group) Time() (ms int64, ok bool) {
+// WallTime returns the time of day in the group, in Unix ms. ok is false if the group has none yet.
+func (g *Group) WallTime() (ms int64, ok bool) {
 	lead := g.lead.Load()
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -95,27 +95,27 @@ func (g *Group) Time() (ms int64, ok bool) {
 }
 
 // wallAt returns the time of day for an entry with this stamp. The group's lock is held.
-func (g *Group) wallAt(stamp int64) int64 { return g.cfg.Wall(stamp + g.machine.Offset()) }
+func (g *Group) wallAt(stamp int64) int64 { return g.cfg.WallTime(stamp + g.machine.Offset()) }
 
-// learnTime has the node find out the time of day. It takes no longer than agreeClock may.
-func (g *Group) learnTime() {
-	if g.cfg.LearnTime == nil {
+// syncWallTime has the node find out the time of day. It takes no longer than recoverClock may.
+func (g *Group) syncWallTime() {
+	if g.cfg.SyncWallTime == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(g.stopped, g.roundTimeout())
 	defer cancel()
-	g.cfg.LearnTime(ctx)
+	g.cfg.SyncWallTime(ctx)
 }
 
-// agreeClock returns the value from which a new leader's clock continues, and the local time at
-// which the clock had this value. A new leader calls agreeClock before it accepts requests, because
+// recoverClock returns the value from which a new leader's clock continues, and the local time at
+// which the clock had this value. A new leader calls recoverClock before it accepts requests, because
 // the clock must not jump once a lock was granted.
 //
 // This replica's own estimate is too low if the last stamp arrived late, for example because the
-// replica was just started. So agreeClock asks the other replicas for their estimates and uses the
+// replica was just started. So recoverClock asks the other replicas for their estimates and uses the
 // highest. The clock loses time only if the stamp arrived late at this replica and at all replicas
 // that answer.
-func (g *Group) agreeClock() (clock int64, at time.Time) {
+func (g *Group) recoverClock() (clock int64, at time.Time) {
 	g.mu.RLock()
 	mine, clock := g.clockRef, g.estimateClock()
 	g.mu.RUnlock()

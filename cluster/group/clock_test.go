@@ -181,13 +181,13 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 		second := map[string]string{"n1": "n2", "n2": "n1"}[first.name]
 		right := func(n *replica) {
 			t.Helper()
-			r.wait("a time of day", func() bool { _, ok := n.Time(); return ok })
-			ms, _ := n.Time()
+			r.wait("a time of day", func() bool { _, ok := n.WallTime(); return ok })
+			ms, _ := n.WallTime()
 			if ahead := time.Until(time.UnixMilli(ms)); ahead.Abs() > time.Second {
 				t.Errorf("the time of day under %s is ahead by %v", n.name, ahead)
 			}
 		}
-		time.Sleep(2 * clockEvery) // the clock is logged, without a request
+		time.Sleep(2 * clockLogInterval) // the clock is logged, without a request
 		right(first)
 		// The next leader asks n3 for its clock before n3 gets the entries that it lacks.
 		r.net.HealAll()
@@ -199,7 +199,7 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 		must(t, first.TransferLeadership(ctx, second))
 		n := r.leader(first.name)
 		right(n)
-		time.Sleep(2 * clockEvery)
+		time.Sleep(2 * clockLogInterval)
 		right(n)
 	}, "n1", "n2", "n3")
 }
@@ -270,7 +270,7 @@ func TestDistantDeadlineCostsLittle(t *testing.T) {
 			}
 			before := n.Status().Entries
 			time.Sleep(time.Minute)
-			if more := n.Status().Entries - before; more > int64(time.Minute/clockEvery) {
+			if more := n.Status().Entries - before; more > int64(time.Minute/clockLogInterval) {
 				t.Errorf("%d entries in an idle minute with a deadline %s ms away", more, px)
 			}
 		}

@@ -16,25 +16,25 @@ import (
 // to these replies, and gives no time twice. The added part is never computed by a replica: it reaches
 // the state only through the effects of scripts.
 
-// instants are the times that this replica has replied to TIME as leader.
-type instants struct {
+// uniqueTimes are the times that this replica has replied to TIME as leader.
+type uniqueTimes struct {
 	last atomic.Int64 // the latest of them, Unix µs
 }
 
 const (
-	// leadAhead is how much later than the last entry a new leader begins to serve. An earlier leader
+	// maxTimeLead is how much later than the last entry a new leader begins to serve. An earlier leader
 	// that has given more than 1000 times in a ms was ahead of its entries, by less than this.
-	leadAhead = 10 * time.Millisecond
-	// setBack is by how much the time of day goes back at least if an operator has corrected it. Then
+	maxTimeLead = 10 * time.Millisecond
+	// minClockStepBack is by how much the time of day goes back at least if an operator has corrected it. Then
 	// TIME follows.
-	setBack = time.Second
+	minClockStepBack = time.Second
 )
 
 // next returns the time now, in Unix µs, or the first one after it that was not given before.
-func (i *instants) next(now int64) int64 {
+func (i *uniqueTimes) next(now int64) int64 {
 	for {
 		last, at := i.last.Load(), now
-		if last >= now && last-now < setBack.Microseconds() {
+		if last >= now && last-now < minClockStepBack.Microseconds() {
 			at = last + 1
 		}
 		if i.last.CompareAndSwap(last, at) {
@@ -43,9 +43,9 @@ func (i *instants) next(now int64) int64 {
 	}
 }
 
-// passInstants waits until the cluster clock has passed all times that an earlier leader may have given.
-func (g *Group) passInstants(lead *leadership) {
-	ahead := g.Clock() + leadAhead.Milliseconds() - lead.now()
+// waitOutUniqueTimes waits until the cluster clock has passed all times that an earlier leader may have given.
+func (g *Group) waitOutUniqueTimes(lead *leadership) {
+	ahead := g.Clock() + maxTimeLead.Milliseconds() - lead.now()
 	if ahead <= 0 {
 		return
 	}
@@ -55,18 +55,18 @@ func (g *Group) passInstants(lead *leadership) {
 	}
 }
 
-// instant returns a new time for a reply in which the state machine has given whole ms.
-func (g *Group) instant(reply resp.Value) int64 {
+// uniqueTime returns a new time for a reply in which the state machine has given whole ms.
+func (g *Group) uniqueTime(reply resp.Value) int64 {
 	seconds, _ := strconv.ParseInt(reply.Elems[0].Str, 10, 64)
 	us, _ := strconv.ParseInt(reply.Elems[1].Str, 10, 64)
 	if lead := g.lead.Load(); lead != nil {
 		us += time.Since(lead.start).Microseconds() % 1000
 	}
-	return g.instants.next(seconds*1e6 + us)
+	return g.uniqueTimes.next(seconds*1e6 + us)
 }
 
-// asksTime reports whether a call is TIME.
-func asksTime(c command.Call) bool { return c.Spec != nil && c.Spec.Name == "time" }
+// isTimeCommand reports whether a call is TIME.
+func isTimeCommand(c command.Call) bool { return c.Spec != nil && c.Spec.Name == "time" }
 
 // timeReply returns the reply of TIME for a time in Unix µs.
 func timeReply(at int64) resp.Value {
@@ -76,17 +76,17 @@ func timeReply(at int64) resp.Value {
 // exactTimes returns the replies with new times for the calls of TIME among them. If inTx is true, as for
 // MULTI/EXEC, all of them get the same time. The given slice may be part of the state, and stays as it is.
 func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, inTx bool) []resp.Value {
-	if !slices.ContainsFunc(calls, asksTime) {
+	if !slices.ContainsFunc(calls, isTimeCommand) {
 		return replies
 	}
 	replies = slices.Clone(replies)
 	at := int64(0)
 	for i := range replies {
-		if !asksTime(calls[i]) || replies[i].Kind != resp.Array {
+		if !isTimeCommand(calls[i]) || replies[i].Kind != resp.Array {
 			continue
 		}
 		if at == 0 || !inTx {
-			at = g.instant(replies[i])
+			at = g.uniqueTime(replies[i])
 		}
 		replies[i] = timeReply(at)
 	}

@@ -136,7 +136,7 @@ func TestTheNextLeaderGoesOnWithTheTime(t *testing.T) {
 }
 
 func TestTimeFollowsAnOperatorBack(t *testing.T) {
-	var given instants
+	var given uniqueTimes
 	now := time.Now().UnixMicro()
 	if at := given.next(now); at != now {
 		t.Errorf("%d instead of %d", at, now)

@@ -25,14 +25,14 @@ type Config struct {
 	// the storage is empty. For a replica that is added later, Servers is empty: the replica waits
 	// until a leader sends it the log.
 	Servers []raft.Server
-	// Admit, if not nil, is called before the storage is used. It gets the last vote on the disk, and
+	// CheckPosition, if not nil, is called before the storage is used. It gets the last vote on the disk, and
 	// the term and index of the last entry. If Admit returns an error, the replica is not opened.
-	Admit  func(Position) error
-	Timing Timing
-	Limits Limits
-	// Opening, if not nil, is a context that ends [Open] early when it is cancelled. Open may take a
+	CheckPosition func(Position) error
+	Timing        Timing
+	Limits        Limits
+	// OpenContext, if not nil, is a context that ends [Open] early when it is cancelled. Open may take a
 	// while, because it reads the last snapshot.
-	Opening context.Context
+	OpenContext context.Context
 	// Fatal is called when the group cannot continue: a write to the disk failed or hangs, an entry
 	// is damaged or has an unknown format, or the state differs from the leader's. The process has to
 	// end then. Until it ends, the group applies no entries and answers no requests. Fatal is called
@@ -83,14 +83,14 @@ type Config struct {
 	// MemoryFull before every request, so it must be quick. If MemoryFull is nil, there is always
 	// memory.
 	MemoryFull func() bool
-	// Wall returns the time of day for an entry, in Unix ms. last is the group's own time at that moment, if
+	// WallTime returns the time of day for an entry, in Unix ms. last is the group's own time at that moment, if
 	// nobody corrects it. Times to live do not depend on the time of day.
-	Wall func(last int64) int64
-	// LearnTime, if not nil, is called when a term begins here. It finds out what Wall has to know, and returns
+	WallTime func(last int64) int64
+	// SyncWallTime, if not nil, is called when a term begins here. It finds out what Wall has to know, and returns
 	// when it does or when ctx ends.
-	LearnTime func(ctx context.Context)
-	Timers    Timers
-	Log       *slog.Logger
+	SyncWallTime func(ctx context.Context)
+	Timers       Timers
+	Log          *slog.Logger
 }
 
 // Peers carries a replica's RPCs, other than Raft's own, to the other replicas of its group. Package rpc
@@ -115,10 +115,10 @@ type Timing struct {
 	// The field First replaces Election from the start of this replica until it has seen a leader.
 	// When all nodes start together, the first voter that asks for votes is elected. This should be a
 	// home voter, so voters outside the home region have a longer timeout here. Default 1 s.
-	First time.Duration
-	// Home is the Election of the voters in the home region. The voters that replace a leader whose
+	InitialElection time.Duration
+	// HomeElection is the Election of the voters in the home region. The voters that replace a leader whose
 	// process has ended take turns: all of them have to measure these by the same timeout. Default 1 s.
-	Home time.Duration
+	HomeElection time.Duration
 	// Lease is how long a leader keeps the leadership without an answer from a majority. Lease must
 	// not exceed the Election of any voter. Default 500 ms.
 	Lease time.Duration
@@ -132,7 +132,7 @@ type Timing struct {
 // DefaultTiming suits replicas with round trips of up to about 140 ms between them.
 func DefaultTiming() Timing {
 	return Timing{
-		Election: time.Second, First: time.Second, Home: time.Second, Lease: 500 * time.Millisecond, RPC: 10 * time.Second, DiskStall: 10 * time.Second,
+		Election: time.Second, InitialElection: time.Second, HomeElection: time.Second, Lease: 500 * time.Millisecond, RPC: 10 * time.Second, DiskStall: 10 * time.Second,
 	}
 }
 
@@ -142,13 +142,13 @@ const (
 	awayFirst    = 2
 )
 
-// At returns the timing of one voter. The parameter election is the election timeout of the group's
+// ForVoter returns the timing of one voter. The parameter election is the election timeout of the group's
 // home voters; round trips may take up to a seventh of this timeout. The parameter home says
 // whether this voter is in the home region.
-func (t Timing) At(election time.Duration, home bool) Timing {
-	t.Election, t.First, t.Home, t.Lease = election, election, election, election/2
+func (t Timing) ForVoter(election time.Duration, home bool) Timing {
+	t.Election, t.InitialElection, t.HomeElection, t.Lease = election, election, election, election/2
 	if !home {
-		t.Election, t.First = time.Duration(float64(election)*awayElection), awayFirst*election
+		t.Election, t.InitialElection = time.Duration(float64(election)*awayElection), awayFirst*election
 	}
 	return t
 }

@@ -51,8 +51,8 @@ func (i *intent) widen(lead *leadership, more fsm.Buckets, done func(error)) {
 	})
 }
 
-// lacks reports whether the intent lacks any of buckets.
-func (i *intent) lacks(buckets fsm.Buckets) bool {
+// missesAny reports whether the intent lacks any of buckets.
+func (i *intent) missesAny(buckets fsm.Buckets) bool {
 	return slices.ContainsFunc(buckets, func(b fsm.Bucket) bool { return !i.buckets.Covers(b) })
 }
 
@@ -142,7 +142,7 @@ func (g *Group) announce(lead *leadership) {
 
 // sendAnnouncement calls done when the replica has answered or failed.
 func (g *Group) sendAnnouncement(lead *leadership, to string, a everywhere.Announcement, done func()) {
-	g.tell(to, a.Append(nil), func(answer []byte, _ error) {
+	g.sendLeaseMessage(to, a.Append(nil), func(answer []byte, _ error) {
 		if holder, err := everywhere.ParseAck(answer); err == nil {
 			lead.ledger.Ack(holder, a.Seq)
 		}

@@ -93,7 +93,7 @@ func (g *Group) renewLease() {
 
 func (g *Group) requestLease() {
 	asked := g.cfg.Uptime()
-	g.tellLeader(everywhere.Request{Holder: g.holder.id, Replica: g.cfg.Replica}, func(answer []byte, _ error) {
+	g.sendToLeader(everywhere.Request{Holder: g.holder.id, Replica: g.cfg.Replica}, func(answer []byte, _ error) {
 		message, _ := everywhere.Parse(answer) // after an error the next renewal tries again
 		if grant, ok := message.(everywhere.Grant); ok {
 			g.holder.lease.Take(grant, asked)
@@ -112,21 +112,21 @@ func (g *Group) ReleaseLease(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
-	g.tellLeader(everywhere.Request{Holder: g.holder.id, Replica: g.cfg.Replica, Release: true}, func([]byte, error) { cancel() })
+	g.sendToLeader(everywhere.Request{Holder: g.holder.id, Replica: g.cfg.Replica, Release: true}, func([]byte, error) { cancel() })
 	<-ctx.Done()
 }
 
-func (g *Group) tellLeader(r everywhere.Request, done func(answer []byte, err error)) {
+func (g *Group) sendToLeader(r everywhere.Request, done func(answer []byte, err error)) {
 	if _, leader := g.raft.LeaderWithID(); leader != "" {
-		g.tell(string(leader), r.Append(nil), done)
+		g.sendLeaseMessage(string(leader), r.Append(nil), done)
 	} else {
 		done(nil, ErrNotLeader)
 	}
 }
 
-func (g *Group) tell(to string, message []byte, done func(answer []byte, err error)) {
+func (g *Group) sendLeaseMessage(to string, message []byte, done func(answer []byte, err error)) {
 	if to == g.cfg.Replica {
-		g.Told(message, done)
+		g.HandleLeaseMessage(message, done)
 	} else {
 		g.cfg.Peers.Send(to, message, done)
 	}
@@ -134,8 +134,8 @@ func (g *Group) tell(to string, message []byte, done func(answer []byte, err err
 
 var errUnexpectedMessage = errors.New("unexpected lease message")
 
-// Told answers a message of another replica. It does not block.
-func (g *Group) Told(b []byte, done func(answer []byte, err error)) {
+// HandleLeaseMessage answers a message of another replica. It does not block.
+func (g *Group) HandleLeaseMessage(b []byte, done func(answer []byte, err error)) {
 	message, err := everywhere.Parse(b)
 	if err != nil {
 		done(nil, err)

@@ -74,9 +74,9 @@ var (
 	// ErrBusy is returned when too many requests wait to be proposed, or when the request's origin
 	// has too many unacknowledged requests. The request was not applied.
 	ErrBusy = errors.New("too many requests are waiting")
-	// ErrUnknownOrigin is returned when the group does not know the origin of the request. The origin
+	// ErrUnknownProposer is returned when the group does not know the origin of the request. The origin
 	// is the run of the node that sent the request: see [fsm.Request]. This attempt was not applied.
-	ErrUnknownOrigin = errors.New("the request's origin is not known to the group")
+	ErrUnknownProposer = errors.New("the request's origin is not known to the group")
 	// ErrConflict is returned when a key has changed since it was read for the request. The request
 	// was not applied.
 	ErrConflict = errors.New("a key that was read has changed")
@@ -129,14 +129,14 @@ type Group struct {
 	progress       progress
 	waiters        waiterTable
 	keeper         sessionExpirer
-	tally          lockStats
+	tally          lockTracker
 	watch          atomic.Pointer[watcher] // see [Group.Watch]
 	slowScripts    atomic.Int64            // scripts that still run after the proposer stopped waiting for them
 	runningScripts runningScripts
 	lead           atomic.Pointer[leadership] // nil unless this replica is leader and serves requests
 	ledTerm        atomic.Uint64              // the last term in which this replica was leader
 	leader         *leaderWatch
-	fed            fed
+	changeBatch    changeBatch
 	reportedSpaces reportedSpaces
 	logEnds        logEnds
 	inFlight       chan struct{} // one token for each entry in flight
@@ -152,13 +152,13 @@ type Group struct {
 	lease    lease
 	holder   leaseholder
 	// heard is true if this replica has seen a leader since it started. Until then the election timeout is that of
-	// [Timing.First], then that in election, in ns.
+	// [Timing.InitialElection], then that in election, in ns.
 	heard    atomic.Bool
 	election atomic.Int64
 
 	nextDeadline atomic.Int64 // the earliest deadline of a key on the cluster clock, 0 for none
 	armedFor     atomic.Int64 // the deadline for which the proposer's timer is set
-	instants     instants
+	uniqueTimes  uniqueTimes
 	stats        counters
 	census       census
 
@@ -175,8 +175,8 @@ type Group struct {
 func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
-		clockRef: clockRef{came: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), inFlight: make(chan struct{}, maxInFlight), leader: newLeaderWatch(), members: make(chan struct{}, 1),
-		keeper: newExpirer(), tally: newTally(), rounds: rounds{quick: map[string]uint64{}},
+		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), inFlight: make(chan struct{}, maxInFlight), leader: newLeaderWatch(), members: make(chan struct{}, 1),
+		keeper: newExpirer(), tally: newLockTracker(), rounds: rounds{quick: map[string]uint64{}},
 		census: census{wanted: make(chan struct{}, 1)},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)
@@ -194,14 +194,14 @@ func Open(cfg Config) (*Group, error) {
 	}
 	g.cfg.Machine.Changed = g.changed
 	g.cfg.Machine.Swapped = g.waiters.swapped
-	g.cfg.Machine.Replaced = g.fed.replaced
+	g.cfg.Machine.Replaced = g.changeBatch.replaced
 	g.cfg.Machine.SessionChanged = g.sessionChanged
 	g.cfg.Machine.Queue = g.waiters.inQueue
 	g.cfg.Machine.Hottest = g.hottest
 	g.machine = fsm.New(g.cfg.Machine)
 	g.stopped, g.stop = context.WithCancel(context.Background())
-	if cfg.Opening != nil {
-		defer context.AfterFunc(cfg.Opening, g.stop)()
+	if cfg.OpenContext != nil {
+		defer context.AfterFunc(cfg.OpenContext, g.stop)()
 	}
 	g.election.Store(int64(cfg.Timing.Election))
 	if cfg.Uptime == nil {
@@ -211,7 +211,7 @@ func Open(cfg Config) (*Group, error) {
 	g.holder.init()
 	g.raft = raftshim.New(raftshim.Config{
 		Storage: cfg.Storage, Stream: cfg.Stream, Servers: cfg.Servers, RPCTimeout: cfg.Timing.RPC, DiskStall: cfg.Timing.DiskStall,
-		Space: g.cfg.Space, PeerSpace: g.voterSpace, Essential: opensTerm, CheckPosition: cfg.Admit,
+		Space: g.cfg.Space, PeerSpace: g.voterSpace, Essential: opensTerm, CheckPosition: cfg.CheckPosition,
 		Uptime: g.cfg.Uptime, PriorGrant: cfg.PriorLeaseGrant, Fatal: g.fatal, Log: g.log,
 		LogWritten: func(began time.Time) { observe(cfg.Timers.LogWrite, began) },
 	})
@@ -236,9 +236,9 @@ func Open(cfg Config) (*Group, error) {
 func (g *Group) raftConfig() *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(g.cfg.Replica)
-	conf.ShutdownOnRemove = false              // only [Group.Close] stops raft, after everything that depends on raft
-	conf.HeartbeatTimeout = g.cfg.Timing.First // until watchLeader has seen a leader
-	conf.ElectionTimeout = g.cfg.Timing.First
+	conf.ShutdownOnRemove = false                        // only [Group.Close] stops raft, after everything that depends on raft
+	conf.HeartbeatTimeout = g.cfg.Timing.InitialElection // until watchLeader has seen a leader
+	conf.ElectionTimeout = g.cfg.Timing.InitialElection
 	conf.LeaderLeaseTimeout = min(g.cfg.Timing.Lease, g.cfg.Timing.Election)
 	// Turn off raft's own rule for snapshots, because it counts only entries. The rule in
 	// snapshots.go replaces it.
@@ -355,14 +355,14 @@ func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []res
 	return replies, index
 }
 
-// Reached reports whether this replica has applied an entry of an epoch.
-func (g *Group) Reached(epoch, index uint64) (reached bool) {
+// HasApplied reports whether this replica has applied an entry of an epoch.
+func (g *Group) HasApplied(epoch, index uint64) (reached bool) {
 	g.View(func(m *fsm.Machine) { reached = m.Epoch() == epoch && m.Index() >= index })
 	return reached
 }
 
-// KnowsMove reports whether this replica has heard of a move of keys, or of a later one.
-func (g *Group) KnowsMove(number uint64) (knows bool) {
+// KnowsMigration reports whether this replica has heard of a move of keys, or of a later one.
+func (g *Group) KnowsMigration(number uint64) (knows bool) {
 	g.View(func(m *fsm.Machine) { knows = m.Moves().Number >= number })
 	return knows
 }
@@ -397,7 +397,7 @@ func (g *Group) changed(db int, key string, by string) {
 		}
 	}()
 	g.waiters.changed(db, key)
-	g.fed.changed(key, by)
+	g.changeBatch.changed(key, by)
 	if w := g.watch.Load(); w != nil {
 		w.changed(db, key)
 	}

@@ -105,7 +105,7 @@ func (r *rig) tryOpen(name string) (*replica, error) {
 	cfg := Config{
 		Name: "eu", Node: name, Servers: r.servers, Stream: rigStream{ln, host, name}, Storage: r.disks[name].storage(),
 		Machine: fsm.Config{Group: "eu", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
-		Timing:  DefaultTiming(), Limits: DefaultLimits(), Wall: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
+		Timing:  DefaultTiming(), Limits: DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
 		Fatal: func(err error) {
 			n.mu.Lock()
 			defer n.mu.Unlock()

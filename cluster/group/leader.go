@@ -59,19 +59,19 @@ func (g *Group) beginTerm() {
 			return
 		}
 		var learning sync.WaitGroup
-		learning.Go(g.learnTime)
-		clock, start := g.agreeClock()
+		learning.Go(g.syncWallTime)
+		clock, start := g.recoverClock()
 		learning.Wait() // the first entry that moves the clock may set the time of day ahead, and none after it
 		g.ledTerm.Store(term)
 		lead := &leadership{term: term, clock: clock, start: start, ledger: everywhere.NewLedger(g.cfg.Uptime, term, f.Index())}
-		g.passInstants(lead)
+		g.waitOutUniqueTimes(lead)
 		g.mu.RLock()
 		g.keeper.begin(lead, g.machine)
 		g.mu.RUnlock()
 		g.lead.Store(lead)
 		g.proposals.Go(func() { g.announce(lead) })
 		if g.cfg.Feed != nil {
-			g.cfg.Feed.Led()
+			g.cfg.Feed.BecameLeader()
 		}
 		if g.failed.Load() || g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term {
 			g.lead.Store(nil)
@@ -81,8 +81,8 @@ func (g *Group) beginTerm() {
 			return
 		}
 		g.log.Info("leading", "term", term)
-		g.queue.nudge()   // so that the proposer checks the deadlines
-		g.keeper.signal() // the last leader may have left sessions to drain
+		g.queue.wakeProposer() // so that the proposer checks the deadlines
+		g.keeper.signal()      // the last leader may have left sessions to drain
 		g.leader.changed()
 	})
 }
@@ -104,7 +104,7 @@ func (g *Group) endLeadership(l *leadership) {
 		g.keeper.end(l)
 		g.queue.fail(ErrNotLeader)
 		g.failWaiters()
-		g.queue.nudge()
+		g.queue.wakeProposer()
 		g.leader.changed()
 	}
 }
@@ -156,7 +156,7 @@ func (g *Group) watchLeader() {
 	}
 }
 
-// SetElectionTimeout changes the election timeout, because the group has another home: see [Timing.At].
+// SetElectionTimeout changes the election timeout, because the group has another home: see [Timing.ForVoter].
 func (g *Group) SetElectionTimeout(d time.Duration) {
 	if g.election.Swap(int64(d)) != int64(d) && g.heard.Load() {
 		g.reloadElection()

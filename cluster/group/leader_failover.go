@@ -52,7 +52,7 @@ func (g *Group) watchForFailover() {
 // campaignInTurn asks for votes when it is this replica's turn, unless the leader is heard again or the group has another one. The
 // parameter since is when the leader was found to be gone.
 func (g *Group) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
-	election, term := g.cfg.Timing.Home, g.raft.CurrentTerm()
+	election, term := g.cfg.Timing.HomeElection, g.raft.CurrentTerm()
 	gone := func(d time.Duration) bool { return g.leaderless(dead, d) && !g.raft.LastContact().After(since) }
 	if !gone(election / silenceDivisor) {
 		return

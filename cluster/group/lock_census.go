@@ -8,26 +8,26 @@ import (
 )
 
 // A census counts censusStep locks, and then pauses for censusPause, so that nobody notices it. The next one begins
-// censusEvery after its end at the earliest.
+// censusInterval after its end at the earliest.
 const (
-	censusStep  = 256
-	censusPause = time.Millisecond
-	censusEvery = 15 * time.Second
+	censusStep     = 256
+	censusPause    = time.Millisecond
+	censusInterval = 15 * time.Second
 )
 
 // census has the last census of a group.
 type census struct {
-	last   atomic.Pointer[counted]
+	last   atomic.Pointer[censusResult]
 	wanted chan struct{} // has a token if somebody has asked since the last census began
 }
 
-type counted struct {
+type censusResult struct {
 	fsm.Census
 	at time.Time
 }
 
-// censusKept is how long a census is shown.
-const censusKept = 5 * time.Minute
+// censusMaxAge is how long a census is shown.
+const censusMaxAge = 5 * time.Minute
 
 // Census returns the last census of the group, nil if there is none yet, or this replica does not lead. A census is taken
 // only after somebody has asked for it, because it looks at every lock.
@@ -37,7 +37,7 @@ func (g *Group) Census() *fsm.Census {
 	default:
 	}
 	last := g.census.last.Load()
-	if !g.IsLeader() || last == nil || time.Since(last.at) > censusKept {
+	if !g.IsLeader() || last == nil || time.Since(last.at) > censusMaxAge {
 		return nil
 	}
 	return &last.Census
@@ -45,7 +45,7 @@ func (g *Group) Census() *fsm.Census {
 
 // takeCensus takes a census when one is wanted, until the group stops.
 func (g *Group) takeCensus() {
-	for pause := time.Duration(0); g.pause(pause); pause = censusEvery {
+	for pause := time.Duration(0); g.pause(pause); pause = censusInterval {
 		select {
 		case <-g.stopped.Done():
 			return
@@ -56,8 +56,8 @@ func (g *Group) takeCensus() {
 }
 
 // count returns nil if this replica does not lead the group from the beginning to the end.
-func (g *Group) count() *counted {
-	c := new(counted)
+func (g *Group) count() *censusResult {
+	c := new(censusResult)
 	for db := range fsm.Databases {
 		for cursor, more := uint64(0), true; more; more = cursor != 0 {
 			if !g.IsLeader() {

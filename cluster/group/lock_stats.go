@@ -11,9 +11,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Tally counts the events of locks, permits and references that happened while this replica was
+// LockStats counts the events of locks, permits and references that happened while this replica was
 // leader.
-type Tally struct {
+type LockStats struct {
 	Granted   int64 // all grants
 	Contended int64 // the grants for which a client had to wait
 	Released  int64
@@ -25,7 +25,7 @@ type Tally struct {
 }
 
 // Add adds the counts of another group.
-func (t *Tally) Add(o Tally) {
+func (t *LockStats) Add(o LockStats) {
 	t.Granted += o.Granted
 	t.Contended += o.Contended
 	t.Released += o.Released
@@ -49,8 +49,8 @@ var bounds = [...]time.Duration{
 	time.Second, 5 * time.Second, 10 * time.Second, time.Minute, 10 * time.Minute,
 }
 
-// Bounds returns the upper bounds of a histogram's counts.
-func Bounds() []time.Duration { return bounds[:] }
+// HistogramBounds returns the upper bounds of a histogram's counts.
+func HistogramBounds() []time.Duration { return bounds[:] }
 
 func (h *Histogram) add(o Histogram) {
 	for i, n := range o.Counts {
@@ -65,8 +65,8 @@ func (h *Histogram) note(d time.Duration) {
 	h.Sum += d
 }
 
-// hot has the counts of one key.
-type hot struct {
+// keyStats has the counts of one key.
+type keyStats struct {
 	dbKey
 	granted   int64
 	contended int64         // grants for which a client had to wait
@@ -74,30 +74,30 @@ type hot struct {
 	held      time.Duration // the sum of all times for which the key was held
 }
 
-// lockStats counts lock events, in total and for each key. It also wakes the calls that wait for
+// lockTracker counts lock events, in total and for each key. It also wakes the calls that wait for
 // lock events.
-type lockStats struct {
+type lockTracker struct {
 	mu        sync.Mutex
-	all       Tally
-	hot       map[dbKey]*hot
+	all       LockStats
+	keyStats  map[dbKey]*keyStats
 	counted   uint64 // the number of the last lock event that was handled; guarded by the group's mu
 	listeners eventListeners
 }
 
-// maxHot is the largest number of keys with counts of their own. When there are more, the half with
+// maxTrackedKeys is the largest number of keys with counts of their own. When there are more, the half with
 // the shortest waits is dropped.
-const maxHot = 4096
+const maxTrackedKeys = 4096
 
-// maxHotKey is the length of the longest key that is counted, in bytes.
-const maxHotKey = 1024
+// maxTrackedKeyLen is the length of the longest key that is counted, in bytes.
+const maxTrackedKeyLen = 1024
 
-func newTally() lockStats {
-	return lockStats{hot: map[dbKey]*hot{}, listeners: eventListeners{all: map[*eventListener]struct{}{}}}
+func newLockTracker() lockTracker {
+	return lockTracker{keyStats: map[dbKey]*keyStats{}, listeners: eventListeners{all: map[*eventListener]struct{}{}}}
 }
 
 // follow handles the lock events of the entry that was just applied. Only the leader counts them,
 // so that no event counts twice.
-func (t *lockStats) follow(m *fsm.Machine, leads bool) {
+func (t *lockTracker) follow(m *fsm.Machine, leads bool) {
 	if m.LastLockEvent() == t.counted {
 		return
 	}
@@ -114,7 +114,7 @@ func (t *lockStats) follow(m *fsm.Machine, leads bool) {
 	t.counted = m.LastLockEvent()
 }
 
-func (t *lockStats) note(e *fsm.LockEvent) {
+func (t *lockTracker) note(e *fsm.LockEvent) {
 	switch e.Event {
 	case "granted":
 		t.all.Granted++
@@ -138,7 +138,7 @@ func (t *lockStats) note(e *fsm.LockEvent) {
 }
 
 // The method waited records how long a client has waited for a lock, permits or a completion.
-func (t *lockStats) waited(keys []dbKey, d time.Duration) {
+func (t *lockTracker) waited(keys []dbKey, d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.all.Contended++
@@ -150,33 +150,33 @@ func (t *lockStats) waited(keys []dbKey, d time.Duration) {
 	}
 }
 
-func (t *lockStats) key(k dbKey) *hot {
-	h := t.hot[k]
-	if h == nil && len(k.key) > maxHotKey {
-		return &hot{}
+func (t *lockTracker) key(k dbKey) *keyStats {
+	h := t.keyStats[k]
+	if h == nil && len(k.key) > maxTrackedKeyLen {
+		return &keyStats{}
 	}
 	if h == nil {
-		if len(t.hot) >= maxHot {
-			for _, cold := range t.sorted()[maxHot/2:] {
-				delete(t.hot, cold.dbKey)
+		if len(t.keyStats) >= maxTrackedKeys {
+			for _, cold := range t.sorted()[maxTrackedKeys/2:] {
+				delete(t.keyStats, cold.dbKey)
 			}
 		}
-		h = &hot{dbKey: k}
-		t.hot[k] = h
+		h = &keyStats{dbKey: k}
+		t.keyStats[k] = h
 	}
 	return h
 }
 
 // The method sorted returns the keys, beginning with the key that has the longest waits. The caller
 // holds the lock.
-func (t *lockStats) sorted() []*hot {
-	return slices.SortedFunc(maps.Values(t.hot), func(a, b *hot) int {
+func (t *lockTracker) sorted() []*keyStats {
+	return slices.SortedFunc(maps.Values(t.keyStats), func(a, b *keyStats) int {
 		return cmp.Or(cmp.Compare(b.waited, a.waited), cmp.Compare(b.granted, a.granted), cmp.Compare(a.key, b.key), cmp.Compare(a.db, b.db))
 	})
 }
 
-// Tally returns the counts since the start.
-func (g *Group) Tally() Tally {
+// LockStats returns the counts since the start.
+func (g *Group) LockStats() LockStats {
 	g.tally.mu.Lock()
 	defer g.tally.mu.Unlock()
 	return g.tally.all

@@ -13,9 +13,9 @@ import (
 // changeTimeout is how long a change of the members may wait for an earlier change.
 const changeTimeout = 10 * time.Second
 
-// Configured returns the members of the group as far as this replica knows them. It does not set
+// Configuration returns the members of the group as far as this replica knows them. It does not set
 // their field Up.
-func (g *Group) Configured() []placement.Member {
+func (g *Group) Configuration() []placement.Member {
 	servers := g.Servers()
 	members := make([]placement.Member, len(servers))
 	for i, s := range servers {
@@ -24,12 +24,12 @@ func (g *Group) Configured() []placement.Member {
 	return members
 }
 
-// Members asks all members of the group whether they are up, and returns the members with the
+// ProbeMembers asks all members of the group whether they are up, and returns the members with the
 // answers. It is meant for the leader. A member is up if it follows this leader, has applied the
 // entry with the given index, and has room on its disk.
-func (g *Group) Members(index uint64) []placement.Member {
+func (g *Group) ProbeMembers(index uint64) []placement.Member {
 	term := g.raft.CurrentTerm()
-	members := g.Configured()
+	members := g.Configuration()
 	type answer struct {
 		of int
 		up bool
@@ -57,22 +57,22 @@ func (g *Group) Members(index uint64) []placement.Member {
 	return members
 }
 
-// settled reports whether the members that the caller has just read are final. The parameter lead
+// membershipCommitted reports whether the members that the caller has just read are final. The parameter lead
 // is the leadership that the caller read before it read the members. The members are final if this
 // leadership still lasts, and no change of the members is in flight.
 //
 // During a change, raft uses the new members before a majority has stored them. If the leader fails
 // then, the next leader may go on with the old members.
-func (g *Group) settled(lead *leadership) bool {
+func (g *Group) membershipCommitted(lead *leadership) bool {
 	return lead != nil && !g.stepping.Load() && g.lead.Load() == lead && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == lead.term
 }
 
-// SetChanging sets what [Status.Changing] shows.
-func (g *Group) SetChanging(waits string) { g.changing.Store(&waits) }
+// SetChangeBlocker sets what [Status.Changing] shows.
+func (g *Group) SetChangeBlocker(waits string) { g.changing.Store(&waits) }
 
-// Change makes one change of the members, and returns when the group has committed it. Only one
+// ChangeMembership makes one change of the members, and returns when the group has committed it. Only one
 // goroutine may call Change. The error is [ErrTransferring] while the leadership is being handed over.
-func (g *Group) Change(s placement.Step) error {
+func (g *Group) ChangeMembership(s placement.Step) error {
 	select {
 	case g.members <- struct{}{}:
 		defer func() { <-g.members }()

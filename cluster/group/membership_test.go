@@ -15,7 +15,9 @@ func TestMembersAreSettled(t *testing.T) {
 		r.wait("the first members are final", func() bool { return leader.Status().Settled })
 		r.net.Isolate(leader.name)
 		changed := make(chan error, 1)
-		go func() { changed <- leader.Change(placement.Step{Do: placement.Remove, Name: r.follower().name}) }()
+		go func() {
+			changed <- leader.ChangeMembership(placement.Step{Do: placement.Remove, Name: r.follower().name})
+		}()
 		r.wait("the leader has new members", func() bool { return len(leader.Status().Replicas) == 2 })
 		if s := leader.Status(); s.Settled || !s.Serving {
 			t.Errorf("settled: %v, serving: %v", s.Settled, s.Serving)

@@ -16,13 +16,13 @@ const (
 	// enough requests wait (see overlapBytes). With two entries in flight, the leader's disk and the
 	// disks of its followers are busy at the same time. More would only make the entries smaller.
 	maxInFlight = 2
-	// tickGap is the least time between two entries that the leader proposes without a request, to
+	// minTickInterval is the least time between two entries that the leader proposes without a request, to
 	// expire keys or to log the clock.
-	tickGap = 100 * time.Millisecond
-	// clockEvery is the longest time between two entries while any key has a deadline. Each entry
+	minTickInterval = 100 * time.Millisecond
+	// clockLogInterval is the longest time between two entries while any key has a deadline. Each entry
 	// stores the cluster clock. If all replicas stop together, the clock loses the time since the last
 	// entry.
-	clockEvery = 10 * time.Second
+	clockLogInterval = 10 * time.Second
 	// beginTermRetry is the time after which a new leader tries again if the first entry of its term has
 	// failed.
 	beginTermRetry = 50 * time.Millisecond
@@ -186,12 +186,12 @@ func (p *proposer) sleep() time.Duration {
 	case lead == nil, next == 0:
 		return time.Hour
 	case p.spaceFull() != nil:
-		return time.Hour // judgeSpace wakes the loop when there is room
+		return time.Hour // updateAdmission wakes the loop when there is room
 	}
 	// A deadline may be too far away for a time.Duration.
-	away := min(next+1-lead.now(), clockEvery.Milliseconds())
-	due := min(time.Duration(away)*time.Millisecond, clockEvery-time.Since(p.sent))
-	return max(due, tickGap-time.Since(p.ticked), 0)
+	away := min(next+1-lead.now(), clockLogInterval.Milliseconds())
+	due := min(time.Duration(away)*time.Millisecond, clockLogInterval-time.Since(p.sent))
+	return max(due, minTickInterval-time.Since(p.ticked), 0)
 }
 
 // entry encodes a log entry that contains the given requests.
@@ -251,7 +251,7 @@ func statusError(s fsm.Status) error {
 	case fsm.Applied, fsm.Repeated:
 		return nil
 	case fsm.UnknownOrigin:
-		return ErrUnknownOrigin
+		return ErrUnknownProposer
 	case fsm.Conflict:
 		return ErrConflict
 	case fsm.Overrun:
@@ -282,6 +282,6 @@ func raftError(err error) error {
 func (g *Group) rearm() {
 	next, armed := g.nextDeadline.Load(), g.armedFor.Load()
 	if next != 0 && (armed == 0 || next < armed) {
-		g.queue.nudge()
+		g.queue.wakeProposer()
 	}
 }

@@ -195,8 +195,8 @@ func (q *queue) signal() {
 	}
 }
 
-// nudge wakes the proposer although nothing was added to the queue.
-func (q *queue) nudge() {
+// wakeProposer wakes the proposer although nothing was added to the queue.
+func (q *queue) wakeProposer() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.signal()

@@ -43,7 +43,7 @@ func TestGroupOnFiles(t *testing.T) {
 			for i := range more {
 				n.must("SET", fmt.Sprintf("key-%d", i), "v")
 			}
-			time.Sleep(2 * snapshotPoll) // sizeLog has run
+			time.Sleep(2 * snapshotPoll) // adjustRetention has run
 			must(t, n.Snapshot())
 			if first, _ := n.cfg.Storage.Logs.FirstIndex(); first <= had+1 {
 				t.Fatalf("the leader still has entry %d, which the replica lacks", first)

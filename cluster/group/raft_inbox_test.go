@@ -52,7 +52,7 @@ func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
 			t.Fatalf("the first entries: %+v", out)
 		}
 		r.wait("applied", func() bool { index, _ := n.Digest(); return index == 30 })
-		time.Sleep(2 * snapshotPoll) // sizeLog has run
+		time.Sleep(2 * snapshotPoll) // adjustRetention has run
 		must(t, n.Snapshot())
 		if first, _ := r.disks["v"].FirstIndex(); first < 25 {
 			t.Fatalf("the log begins with entry %d", first)
@@ -105,7 +105,7 @@ func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 			n.must("SET", "k", fmt.Sprint(i))
 		}
 		r.level()
-		time.Sleep(2 * snapshotPoll) // sizeLog has run
+		time.Sleep(2 * snapshotPoll) // adjustRetention has run
 		must(t, n.Snapshot())
 		for i := range 20 {
 			n.must("SET", "k", fmt.Sprint(i))
@@ -197,7 +197,7 @@ func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
 // voter has not arrived. The leader that wrote this entry may be lost for good.
 func TestVoteForANewVoter(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.config = func(c *Config) { c.Timing = c.Timing.At(time.Minute, true) } // v does not become a candidate itself
+		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
 		r.open("v")
 		p := r.peer("new")
 		defer p.trans.Close()

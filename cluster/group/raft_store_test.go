@@ -66,7 +66,7 @@ func (p *peer) lead(t *testing.T, term, last uint64) {
 // candidate whose log is behind.
 func TestCrashWithinAVote(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.config = func(c *Config) { c.Timing = c.Timing.At(time.Minute, true) } // v does not become a candidate itself
+		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
 		a, c := r.peer("a"), r.peer("c")
 		defer a.trans.Close()
 		defer c.trans.Close()
@@ -209,8 +209,8 @@ func TestDamagedEntryEndsTheReplica(t *testing.T) {
 		cause error
 		text  string
 	}{
-		{"flipped byte", func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil }, errDamaged, storage.Advice},
-		{"cut short", func(l *raft.Log) error { l.Data = l.Data[:3]; return nil }, errDamaged, storage.Advice},
+		{"flipped byte", func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil }, errChecksum, storage.Advice},
+		{"cut short", func(l *raft.Log) error { l.Data = l.Data[:3]; return nil }, errChecksum, storage.Advice},
 		{"newer version", func(l *raft.Log) error {
 			sealedBy(l, func(*fsm.Entry) {})
 			entry := l.Data[:len(l.Data)-4]

@@ -261,7 +261,7 @@ func (p *progress) end(err error) {
 }
 
 // The method reached is called after an entry was applied.
-func (g *Group) reached(index uint64) {
+func (g *Group) noteApplied(index uint64) {
 	p := &g.progress
 	p.mu.Lock()
 	p.index = index

@@ -11,15 +11,15 @@ import (
 	"phonond/redisproto/command"
 )
 
-// Successor is the replica with which a new life of a group begins.
-type Successor struct {
+// RecoveryTarget is the replica with which a new life of a group begins.
+type RecoveryTarget struct {
 	Replica string           // its name
 	Storage *storage.Storage // empty
 	Calls   []command.Call   // executed in one more entry, if there are any
 	Token   uint64           // the highest fencing token that any group is known to have given
 }
 
-// Succeed closes this replica, and writes its state into the storage of a successor. The group then has the
+// Recover closes this replica, and writes its state into the storage of a successor. The group then has the
 // successor as its only voter. Succeed is meant for a group that has lost the majority of its voters for
 // good.
 //
@@ -27,15 +27,15 @@ type Successor struct {
 // outcome of those that were not. choose gets this state, and returns the successor.
 //
 // The storage of this replica stays as it is. After an error or a crash, Succeed can be repeated.
-func (g *Group) Succeed(choose func(*fsm.Machine) (Successor, error)) error {
+func (g *Group) Recover(choose func(*fsm.Machine) (RecoveryTarget, error)) error {
 	err := g.halt()
 	if err == nil {
-		err = g.writeSuccessor(choose)
+		err = g.writeRecovered(choose)
 	}
 	return errors.Join(err, g.raft.Close())
 }
 
-func (g *Group) writeSuccessor(choose func(*fsm.Machine) (Successor, error)) (err error) {
+func (g *Group) writeRecovered(choose func(*fsm.Machine) (RecoveryTarget, error)) (err error) {
 	end, err := g.raft.Position()
 	if err != nil {
 		return err
@@ -72,8 +72,8 @@ func (g *Group) writeSuccessor(choose func(*fsm.Machine) (Successor, error)) (er
 	return g.raft.Seed(to.Storage, to.Replica, end, m.Snapshot())
 }
 
-// End returns the last vote and the last entry on the disk of this replica, and when that entry was made, in Unix ms.
-func (g *Group) End() (end Position, wall int64, err error) {
+// LogEnd returns the last vote and the last entry on the disk of this replica, and when that entry was made, in Unix ms.
+func (g *Group) LogEnd() (end Position, wall int64, err error) {
 	end, err = g.raft.Position()
 	g.mu.RLock()
 	applied := g.machine.Index()

@@ -23,7 +23,7 @@ func TestEndOfAReplicaWithoutALeader(t *testing.T) {
 				r.crash(string(s.ID))
 			}
 			time.Sleep(time.Hour)
-			if _, wall, err := r.open("b").End(); err != nil || wall < began.UnixMilli() || wall > ended.UnixMilli() {
+			if _, wall, err := r.open("b").LogEnd(); err != nil || wall < began.UnixMilli() || wall > ended.UnixMilli() {
 				t.Errorf("the last entry, of %d bytes, was made at %v, %v", size, time.UnixMilli(wall), err)
 			}
 		}, "a", "b", "c")

@@ -111,7 +111,7 @@ func (n *builtinScript) run() {
 // may fail. So in this case the client's script is evaluated instead.
 func (n *builtinScript) propose() {
 	_, _, ok, reads := n.try()
-	if !ok || n.cfg.MemoryFull() || n.refusal(n.cfg.Space()) != nil {
+	if !ok || n.cfg.MemoryFull() || n.spaceError(n.cfg.Space()) != nil {
 		n.evaluate()
 		return
 	}

@@ -140,7 +140,7 @@ func (g *Group) try(t *evaluated) {
 	t.replies = t.run(t.Request.Calls, t.Request.Kind == fsm.Exec)
 	if g.stopped.Err() != nil {
 		t.err = ErrNotLeader // the script was aborted, and its effects are not proposed
-	} else if buckets := g.predict(t.speculation.effects); t.intent.lacks(buckets) {
+	} else if buckets := g.predict(t.speculation.effects); t.intent.missesAny(buckets) {
 		t.err = &noIntentError{buckets}
 	}
 }
@@ -259,7 +259,7 @@ func (g *Group) finishSlow(t *evaluated) {
 		g.readIndex(t.clock, t.finishRead)
 	}
 	g.slowScripts.Add(-1)
-	g.queue.nudge() // other scripts may have waited for the end of this one
+	g.queue.wakeProposer() // other scripts may have waited for the end of this one
 }
 
 // proposeUnder proposes the effects of a script, which was evaluated during the given leadership.

@@ -259,7 +259,7 @@ func TestScriptsWaitInPeace(t *testing.T) {
 		write := n.submit(n.request(call("INCR", "k")))
 		r.wait("an entry is on its way", func() bool { return !n.queue.nothingInFlight() })
 		script := n.evaluate(n.request(call("EVAL", "INCR KEYS[1]", "1", "k")))
-		time.Sleep(3 * clockEvery)
+		time.Sleep(3 * clockLogInterval)
 		for _, d := range r.disks {
 			d.repair()
 		}

@@ -126,7 +126,7 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 	t.noteReads(c)
 	before := t.fork.StateVersion()
 	reply := try(c)
-	if asksTime(c) {
+	if isTimeCommand(c) {
 		return t.time(reply)
 	}
 	if c.Spec.Has(command.Write) && !reply.IsError() && (t.fork.StateVersion() != before || c.Spec.Scripting != command.NoScripting) {
@@ -160,7 +160,7 @@ func (t *speculation) time(reply resp.Value) resp.Value {
 		return reply
 	}
 	if t.timeMicros == 0 {
-		t.timeMicros = t.g.instant(reply)
+		t.timeMicros = t.g.uniqueTime(reply)
 	}
 	return timeReply(t.timeMicros)
 }
@@ -387,7 +387,7 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 		return errReply
 	}
 	if cmd.Has(command.DenyOOM) && !s.wrote {
-		if why := s.g.refusal(s.g.cfg.Space()); why != nil {
+		if why := s.g.spaceError(s.g.cfg.Space()); why != nil {
 			return resp.Err("MISCONF " + why.Error())
 		}
 	}

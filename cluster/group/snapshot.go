@@ -42,7 +42,7 @@ func (g *Group) snapshots() {
 		wasLow := low
 		low = g.cfg.Space().Level != storage.SpaceOK
 		atOnce = low && (atOnce || !wasLow) // take a snapshot at once when the disk gets low, to delete old entries
-		g.sizeLog(low)
+		g.adjustRetention(low)
 		entries, bytes := g.stats.entries.Load(), g.stats.bytes.Load()
 		if !atOnce && !plan.due(entries, bytes, low) || time.Since(failed) < snapshotRetry {
 			continue
@@ -70,9 +70,9 @@ func (g *Group) Snapshot() error {
 	}
 }
 
-// sizeLog sets how many entries raft keeps after a snapshot: about as many as fill TrailingBytes,
+// adjustRetention sets how many entries raft keeps after a snapshot: about as many as fill TrailingBytes,
 // but at least TrailingEntries. While the disk is low, raft keeps only TrailingEntries.
-func (g *Group) sizeLog(low bool) {
+func (g *Group) adjustRetention(low bool) {
 	entries := g.stats.entries.Load()
 	if entries == 0 {
 		return

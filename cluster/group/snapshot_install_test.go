@@ -197,7 +197,7 @@ func (s slowReader) Read(b []byte) (int, error) {
 	return s.ReadCloser.Read(b)
 }
 
-// TestStartThatIsGivenUpDoesNotReadTheSnapshot: when Config.Opening is cancelled, Open does not
+// TestStartThatIsGivenUpDoesNotReadTheSnapshot: when Config.OpenContext is cancelled, Open does not
 // read the rest of the snapshot.
 func TestStartThatIsGivenUpDoesNotReadTheSnapshot(t *testing.T) {
 	bubble(t, func(r *rig) {
@@ -211,7 +211,7 @@ func TestStartThatIsGivenUpDoesNotReadTheSnapshot(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
 		r.config = func(c *Config) {
-			c.Storage.Snapshots, c.Opening = slowReads{c.Storage.Snapshots}, ctx
+			c.Storage.Snapshots, c.OpenContext = slowReads{c.Storage.Snapshots}, ctx
 		}
 		began := time.Now()
 		if _, err := r.tryOpen("v"); !errors.Is(err, ErrStopped) && (err == nil || !strings.Contains(err.Error(), "snapshot")) {

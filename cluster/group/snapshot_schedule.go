@@ -7,12 +7,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// schedule decides when a snapshot is due. All replicas apply the same entries, so with the same
+// snapshotSchedule decides when a snapshot is due. All replicas apply the same entries, so with the same
 // limits all would write their snapshots at the same moment. Therefore each replica subtracts a
 // different part of each limit for its first snapshot. For the first snapshot after a pause without
 // writes, the replica subtracts its part from the interval only. All other snapshots are due after
 // the full limits.
-type schedule struct {
+type snapshotSchedule struct {
 	limits Limits
 	offset float64 // the part of each limit that is subtracted for the first snapshot, from 0 to 1
 	last   int64   // how many entries were applied when the last snapshot was taken
@@ -24,8 +24,8 @@ type schedule struct {
 	entries, bytes int64
 }
 
-func newSchedule(l Limits, offset float64) *schedule {
-	return &schedule{
+func newSchedule(l Limits, offset float64) *snapshotSchedule {
+	return &snapshotSchedule{
 		limits: l, offset: offset, since: time.Now().Add(-part(l.SnapshotInterval, offset)),
 		entries: -part(l.SnapshotEntries, offset), bytes: -part(l.SnapshotBytes, offset),
 	}
@@ -42,7 +42,7 @@ func offsetOf(node string, servers []raft.Server) float64 {
 
 // due reports whether a snapshot is due. The parameters entries and bytes say how much this replica
 // has applied since its start. The parameter low is true if the disk is low.
-func (s *schedule) due(entries, bytes int64, low bool) bool {
+func (s *snapshotSchedule) due(entries, bytes int64, low bool) bool {
 	l := s.limits
 	if low {
 		l.SnapshotBytes /= lowSpaceDivisor
@@ -61,6 +61,6 @@ func (s *schedule) due(entries, bytes int64, low bool) bool {
 }
 
 // The method taken is called when a snapshot was taken.
-func (s *schedule) taken(entries, bytes int64) {
+func (s *snapshotSchedule) taken(entries, bytes int64) {
 	s.since, s.last, s.entries, s.bytes = time.Now(), entries, entries, bytes
 }

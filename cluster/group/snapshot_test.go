@@ -26,7 +26,7 @@ func TestReplicaThatWasAwayGetsASnapshot(t *testing.T) {
 		for i := range 2 * DefaultLimits().TrailingEntries {
 			n.must("SET", fmt.Sprintf("key-%d", i), "v")
 		}
-		time.Sleep(2 * snapshotPoll) // sizeLog has run
+		time.Sleep(2 * snapshotPoll) // adjustRetention has run
 		must(t, n.Snapshot())
 		if first, _ := r.disks[n.name].FirstIndex(); first <= had+1 {
 			t.Fatalf("the leader still has entry %d, which the replica lacks", first)

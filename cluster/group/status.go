@@ -133,7 +133,7 @@ func (g *Group) Status() Status {
 		}
 	}
 	s.Recent, s.Done, s.Peers = g.logEnds.oldest(), g.raft.AppliedIndex(), g.Peers()
-	s.Settled = g.settled(lead)
+	s.Settled = g.membershipCommitted(lead)
 	s.Leases = g.cfg.LeaseGrant > 0
 	s.Leased = s.Leases && g.lease.until.Load() > int64(g.cfg.Uptime()-g.cfg.LeaseGrant)
 	s.LastContact = g.LastContact()

@@ -68,7 +68,7 @@ func (g *Group) submitWait(wait *Wait) {
 	case next.known:
 		g.followUp(next)
 	case unknown:
-		wait.Reply(noReply, ErrUnknownOrigin)
+		wait.Reply(noReply, ErrUnknownProposer)
 	case wait.Ended:
 		g.readIndex(false, func(err error) { g.answerEnded(w, err) })
 	case errReply.IsError():

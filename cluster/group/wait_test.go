@@ -401,8 +401,8 @@ func TestOutcomeOfALaterEntryIsOfTheSameWait(t *testing.T) {
 		for range 2 {
 			entries = append(entries, g.waitersFor(nil, nil, []dbKey{{0, "k"}}))
 		}
-		entries[0][0].Done(nil, ErrUnknownOrigin)
-		if out := <-first.got; !errors.Is(out.err, ErrUnknownOrigin) {
+		entries[0][0].Done(nil, ErrUnknownProposer)
+		if out := <-first.got; !errors.Is(out.err, ErrUnknownProposer) {
 			t.Fatalf("%+v", out)
 		}
 		again := newWait(1, "BLPOP", "k", "0")
@@ -518,7 +518,7 @@ func TestWaitsOnAFullDisk(t *testing.T) {
 		w.want(t, "b")
 		n.must("RPUSH", "k", "c")
 		level.Store(uint32(storage.SpaceLow))
-		n.waitFor(4, "BLMOVE", "k", "j", "LEFT", "LEFT", "0").want(t, n.refusal(n.cfg.Space()).Error())
+		n.waitFor(4, "BLMOVE", "k", "j", "LEFT", "LEFT", "0").want(t, n.spaceError(n.cfg.Space()).Error())
 		n.waitFor(5, "BLPOP", "k", "0").want(t, "c")
 	}, "v")
 }

@@ -59,9 +59,9 @@ type Replica interface {
 	IsLeader() bool
 	ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64)
 	ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool)
-	Reached(epoch, index uint64) bool
-	// KnowsMove reports whether the replica has heard of a move of keys, or of a later one.
-	KnowsMove(number uint64) bool
+	HasApplied(epoch, index uint64) bool
+	// KnowsMigration reports whether the replica has heard of a move of keys, or of a later one.
+	KnowsMigration(number uint64) bool
 }
 
 // point is how far a group had come at a time.
@@ -291,7 +291,7 @@ func (r *Reads) here(name string, g Replica, seen point, calls []command.Call) (
 	if p.asked == 0 || age > r.MaxAge/2 {
 		r.refresh(name)
 	}
-	if p.asked == 0 || age > r.MaxAge || seen.epoch > p.epoch || !g.KnowsMove(r.moveToKnow()) {
+	if p.asked == 0 || age > r.MaxAge || seen.epoch > p.epoch || !g.KnowsMigration(r.moveToKnow()) {
 		return nil, p, false
 	}
 	least := p.index
@@ -319,7 +319,7 @@ func (r *Reads) progress(name string, g Replica) point {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k := r.known(name)
-	if k.next.asked > k.reached.asked && g.Reached(k.next.epoch, k.next.index) {
+	if k.next.asked > k.reached.asked && g.HasApplied(k.next.epoch, k.next.index) {
 		k.reached = k.next
 	}
 	return k.reached

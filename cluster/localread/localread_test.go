@@ -30,14 +30,14 @@ type state struct{ epoch, index uint64 }
 
 func (w *world) IsLeader() bool { return w.leads }
 
-func (w *world) KnowsMove(number uint64) bool { return w.heardOf >= number }
+func (w *world) KnowsMigration(number uint64) bool { return w.heardOf >= number }
 
-func (w *world) Reached(epoch, index uint64) bool {
+func (w *world) HasApplied(epoch, index uint64) bool {
 	return w.here.epoch == epoch && w.here.index >= index
 }
 
 func (w *world) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Value, uint64) {
-	if !w.Reached(epoch, least) {
+	if !w.HasApplied(epoch, least) {
 		return nil, 0
 	}
 	w.now += w.paused

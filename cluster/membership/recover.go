@@ -70,7 +70,7 @@ func (m *Membership) endOf(name []byte) ([]byte, error) {
 	if g == nil {
 		return json.Marshal(end{})
 	}
-	at, wall, err := g.End()
+	at, wall, err := g.LogEnd()
 	if err != nil {
 		return nil, err
 	}

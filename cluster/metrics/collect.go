@@ -35,10 +35,10 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	if server := c.Server(); server != nil {
 		out.server(server)
 	}
-	var tally group.Tally
+	var tally group.LockStats
 	for name, g := range c.Groups() {
 		out.group(name, g, closed)
-		tally.Add(g.Tally())
+		tally.Add(g.LockStats())
 	}
 	out.locks(&tally)
 	for _, m := range c.Mirrors() {
@@ -202,13 +202,13 @@ func (s sink) clocks(node string, f *clock.Findings) {
 	}
 }
 
-func (s sink) locks(t *group.Tally) {
+func (s sink) locks(t *group.LockStats) {
 	s.set(lockGrants, float64(t.Granted))
 	s.set(lockWaits, float64(t.Contended))
 	s.set(lockEnds, float64(t.Released), "released")
 	s.set(lockEnds, float64(t.Expired), "expired")
 	s.set(lockEnds, float64(t.Forced), "forced")
 	s.set(sessionsEnded, float64(t.Ended))
-	s.spread(lockWait, t.Wait.Sum, group.Bounds(), t.Wait.Counts[:])
-	s.spread(lockHold, t.Hold.Sum, group.Bounds(), t.Hold.Counts[:])
+	s.spread(lockWait, t.Wait.Sum, group.HistogramBounds(), t.Wait.Counts[:])
+	s.spread(lockHold, t.Hold.Sum, group.HistogramBounds(), t.Hold.Counts[:])
 }

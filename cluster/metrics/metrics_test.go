@@ -88,7 +88,7 @@ func TestHistograms(t *testing.T) {
 	var h group.Histogram
 	h.Counts[0], h.Counts[2], h.Counts[len(h.Counts)-1], h.Sum = 2, 3, 1, 90*time.Minute
 	to := make(chan prometheus.Metric, 1)
-	sink(to).spread(lockWait, h.Sum, group.Bounds(), h.Counts[:])
+	sink(to).spread(lockWait, h.Sum, group.HistogramBounds(), h.Counts[:])
 	var got dto.Metric
 	if err := (<-to).Write(&got); err != nil {
 		t.Fatal(err)

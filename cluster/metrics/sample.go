@@ -109,7 +109,7 @@ func (s *Sampler) values() map[Name]int64 {
 		if g.IsLeader() {
 			v[Name{"commits", name}], v[Name{"commit-p99", name}] = max(entries-s.entries[name], 0)/seconds, commit
 			v[Name{"sessions", name}], v[Name{"waiting", name}] = int64(g.Sessions()), int64(g.Waiters())
-			v[Name{"lock-wait-p99", name}] = s.lockWait(name, g.Tally().Wait)
+			v[Name{"lock-wait-p99", name}] = s.lockWait(name, g.LockStats().Wait)
 		}
 		s.entries[name] = entries
 	}
@@ -123,6 +123,6 @@ func (s *Sampler) lockWait(name string, now group.Histogram) int64 {
 		since[i] = n - last.Counts[i]
 	}
 	s.waits[name] = now
-	bounds := group.Bounds()
+	bounds := group.HistogramBounds()
 	return percentile(since, func(i int) int64 { return bounds[min(i, len(bounds)-1)].Microseconds() }, 99)
 }

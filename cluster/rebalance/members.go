@@ -55,9 +55,9 @@ func (c *changer) look(l *Lead, g *group.Group) {
 	led, since := c.led, c.applied
 	c.led = g.IsLeader()
 	c.applied, _ = g.Digest()
-	if !c.led || metadata.Placed(l.State.Load(), g.Name(), g.Configured()) {
+	if !c.led || metadata.Placed(l.State.Load(), g.Name(), g.Configuration()) {
 		c.waits = ""
-		g.SetChanging("")
+		g.SetChangeBlocker("")
 		return
 	}
 	if !led {
@@ -73,7 +73,7 @@ func (c *changer) look(l *Lead, g *group.Group) {
 		l.Log.Info("the members of the group have to be changed, which waits", "group", g.Name(), "until", step.Waits)
 	}
 	c.waits = step.Waits
-	g.SetChanging(step.Waits)
+	g.SetChangeBlocker(step.Waits)
 	if step.HandOver && time.Now().After(c.later) {
 		if err := l.HandOver(l.Tasks.Ctx, g, ""); err != nil {
 			l.Log.Warn("could not hand over the leadership of a group that this node leaves", "group", g.Name(), "error", err)
@@ -97,11 +97,11 @@ func (l *Lead) changeMember(g *group.Group, since uint64) (step placement.Step, 
 		return step, metadata.ErrNotUp
 	}
 	voters, learners := metadata.Names(s.Group(g.Name()))
-	step = placement.NextStep(g.Replica(), g.Members(since), voters, learners)
+	step = placement.NextStep(g.Replica(), g.ProbeMembers(since), voters, learners)
 	if step.Do == "" {
 		return step, nil
 	}
-	if err = g.Change(step); errors.Is(err, group.ErrTransferring) {
+	if err = g.ChangeMembership(step); errors.Is(err, group.ErrTransferring) {
 		return placement.Step{Waits: err.Error()}, nil
 	}
 	return step, err

@@ -140,7 +140,7 @@ var verdicts = []struct {
 	{group.ErrNotLeader, rejected},
 	{group.ErrBusy, rejected},
 	{rpc.ErrNoReplica, rejected},
-	{group.ErrUnknownOrigin, unregistered},
+	{group.ErrUnknownProposer, unregistered},
 	{group.ErrConflict, conflict},
 	{group.ErrCancelled, conflict},
 	{rpc.ErrRejected, refused},

@@ -30,7 +30,7 @@ func TestWhatClientsAreTold(t *testing.T) {
 		{"not leader", always(errReply(group.ErrNotLeader)), "CLUSTERDOWN", "CLUSTERDOWN"},
 		{"leader lost", always(errReply(group.ErrUncertain)), "TIMEOUT", "CLUSTERDOWN"},
 		{"busy", always(errReply(group.ErrBusy)), "TRYAGAIN", "TRYAGAIN"},
-		{"unknown origin", always(errReply(group.ErrUnknownOrigin)), "CLUSTERDOWN", "CLUSTERDOWN"},
+		{"unknown origin", always(errReply(group.ErrUnknownProposer)), "CLUSTERDOWN", "CLUSTERDOWN"},
 		{"conflict", always(errReply(group.ErrConflict)), "TRYAGAIN", "TRYAGAIN"},
 		{"stopped", always(errReply(group.ErrStopped)), "TIMEOUT", "CLUSTERDOWN"},
 		{"no replica", always(errReply(rpc.ErrNoReplica)), "CLUSTERDOWN", "CLUSTERDOWN"},

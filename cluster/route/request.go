@@ -243,7 +243,7 @@ func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
 		return // the replica of this node knows the leader
 	}
 	leader := got.Leader
-	if got.Err == nil || errors.Is(got.Err, group.ErrUnknownOrigin) || errors.Is(got.Err, group.ErrConflict) || errors.Is(got.Err, group.ErrCancelled) {
+	if got.Err == nil || errors.Is(got.Err, group.ErrUnknownProposer) || errors.Is(got.Err, group.ErrConflict) || errors.Is(got.Err, group.ErrCancelled) {
 		leader = a.node // only a leader answers so
 	}
 	r.mu.Lock()

@@ -71,7 +71,7 @@ func TestWaitOpensItsOriginAtTheLeader(t *testing.T) {
 			})
 		}
 		r.peer("leader", func(kind byte) ([]byte, bool) {
-			a := errReply(group.ErrUnknownOrigin)
+			a := errReply(group.ErrUnknownProposer)
 			switch {
 			case kind == frameWrite:
 				opened.Add(1)

@@ -28,7 +28,7 @@ var wireErrors = map[byte]error{
 	1:           group.ErrNotLeader,
 	2:           group.ErrUncertain,
 	3:           group.ErrBusy,
-	4:           group.ErrUnknownOrigin,
+	4:           group.ErrUnknownProposer,
 	5:           group.ErrConflict,
 	6:           group.ErrStopped,
 	7:           ErrNoReplica,

@@ -87,7 +87,7 @@ func TestForwardedGarbageIsRefused(t *testing.T) {
 		if len(a.Replies) != 1 || !a.Replies[0].IsError() {
 			t.Errorf("a write as a read: %+v", a)
 		}
-		if a := w.roundTrip(frameWrite, named("east", good)); !errors.Is(a.Err, group.ErrUnknownOrigin) {
+		if a := w.roundTrip(frameWrite, named("east", good)); !errors.Is(a.Err, group.ErrUnknownProposer) {
 			t.Errorf("a valid request of an unknown origin: %+v", a)
 		}
 		if r.east.Read(calls("DBSIZE"))[0].Int != 0 {

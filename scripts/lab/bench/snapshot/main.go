@@ -147,7 +147,7 @@ func open(dir string) (*group.Group, error) {
 		Name: "bench", Node: "n1", Storage: storage, Stream: alone{ln},
 		Servers: []raft.Server{{ID: "n1", Address: "n1"}},
 		Machine: fsm.Config{Group: "bench", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
-		Timing:  group.DefaultTiming().At(100*time.Millisecond, true), Limits: limits, Wall: func(int64) int64 { return time.Now().UnixMilli() }, Log: log,
+		Timing:  group.DefaultTiming().ForVoter(100*time.Millisecond, true), Limits: limits, WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: log,
 		Fatal: func(err error) {
 			fmt.Fprintln(os.Stderr, "snapshotbench:", err)
 			os.Exit(1)
