@@ -19,15 +19,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// spaceRig is a rig in which the test sets the level of each replica's disk.
-type spaceRig struct {
-	*rig
+// spaceHarness is a rig in which the test sets the level of each replica's disk.
+type spaceHarness struct {
+	*harness
 	mu     sync.Mutex
 	levels map[string]storage.Level
 }
 
-func withSpace(r *rig) *spaceRig {
-	s := &spaceRig{rig: r, levels: map[string]storage.Level{}}
+func withSpace(r *harness) *spaceHarness {
+	s := &spaceHarness{harness: r, levels: map[string]storage.Level{}}
 	r.heartbeats = true
 	r.config = func(c *Config) {
 		c.Space = func() storage.Space {
@@ -44,7 +44,7 @@ func withSpace(r *rig) *spaceRig {
 	return s
 }
 
-func (s *spaceRig) set(level storage.Level, names ...string) {
+func (s *spaceHarness) set(level storage.Level, names ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range names {
@@ -53,7 +53,7 @@ func (s *spaceRig) set(level storage.Level, names ...string) {
 }
 
 // all sets the level of every disk, and waits until the leader knows it.
-func (s *spaceRig) all(level storage.Level) {
+func (s *spaceHarness) all(level storage.Level) {
 	for _, server := range s.servers {
 		s.set(level, string(server.ID))
 	}
@@ -78,7 +78,7 @@ const (
 // TestLowDisksTakeWhatNeedsNoSpace: locks can be renewed and released, and keys deleted and
 // expired. Commands that need space are refused.
 func TestLowDisksTakeWhatNeedsNoSpace(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
 		n := r.leader()
@@ -108,20 +108,20 @@ func TestLowDisksTakeWhatNeedsNoSpace(t *testing.T) {
 		}
 		s.all(storage.SpaceOK)
 		n.must("SET", "k", "w")
-		r.level()
+		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
 // TestFullDisksAnswerReads: reads work, and nothing is written. Keys that are due stay until there
 // is room.
 func TestFullDisksAnswerReads(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "v")
 		n.must("SET", "short", "v", "PX", "5000")
-		r.level()
+		r.awaitConvergence()
 		s.all(storage.SpaceFull)
 		had, _ := r.disks[n.name].LastIndex()
 		for _, write := range [][]string{{"SET", "k", "w"}, {"DEL", "k"}, {"PEXPIRE", "k", "1"}} {
@@ -145,19 +145,19 @@ func TestFullDisksAnswerReads(t *testing.T) {
 		if v, err := n.get("short"); err != nil || v.Kind != resp.Null.Kind {
 			t.Errorf("a key that was due all the time is %+v, %v", v, err)
 		}
-		r.level()
+		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
 // TestGroupElectsOnFullDisks: a leader stops while all disks are full. The group elects exactly one
 // new leader, which answers reads.
 func TestGroupElectsOnFullDisks(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
 		old := r.leader()
 		old.must("SET", "k", "v")
-		r.level()
+		r.awaitConvergence()
 		s.all(storage.SpaceFull)
 		term := old.Status().Term
 		r.crash(old.name)
@@ -172,14 +172,14 @@ func TestGroupElectsOnFullDisks(t *testing.T) {
 		r.open(old.name)
 		s.all(storage.SpaceOK)
 		r.leader().must("SET", "k", "w")
-		r.level()
+		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
 // TestFullFollowerCatchesUp: the others continue without a follower whose disk is full. It catches
 // up when it has room, and is not regarded as damaged.
 func TestFullFollowerCatchesUp(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
 		n := r.leader()
@@ -200,7 +200,7 @@ func TestFullFollowerCatchesUp(t *testing.T) {
 		}
 		s.set(storage.SpaceOK, full.name)
 		freed := time.Now()
-		r.level()
+		r.awaitConvergence()
 		if took := time.Since(freed); took > 15*time.Second {
 			t.Errorf("it took %v to catch up", took)
 		}
@@ -213,7 +213,7 @@ func TestFullFollowerCatchesUp(t *testing.T) {
 // TestNewLeaderDoesNotGoByWhatItHeardBefore: a replica was leader when disks were low. When it is
 // leader again, the disks have room, and it must not use the old answers.
 func TestNewLeaderDoesNotGoByWhatItHeardBefore(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
 		n, other := r.leader(), r.follower()
@@ -240,7 +240,7 @@ func TestNewLeaderDoesNotGoByWhatItHeardBefore(t *testing.T) {
 // TestMajorityOfDisksDecides: of three voters, one with a low disk does not matter. If two have low
 // disks, the group refuses writes, even if the leader's own disk has room.
 func TestMajorityOfDisksDecides(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
 		n := r.leader()
@@ -267,12 +267,12 @@ func TestMajorityOfDisksDecides(t *testing.T) {
 		s.set(storage.SpaceOK, others[0])
 		time.Sleep(2 * spacePollInterval)
 		n.must("SET", "k", "3")
-		r.level()
+		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
 func TestScriptsCountByWhatTheyWouldDo(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		withSpace(r)
 		r.open("v")
 		n := r.leader()
@@ -305,7 +305,7 @@ func TestScriptsCountByWhatTheyWouldDo(t *testing.T) {
 // TestLeaderWithoutRoomForOneRequest: a request that is too long for the free space is refused,
 // shorter ones are not.
 func TestLeaderWithoutRoomForOneRequest(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Space = func() storage.Space { return storage.Space{Free: 2 << 20, Room: 1 << 20} } }
 		r.open("v")
 		n := r.leader()
@@ -326,7 +326,7 @@ func (fullSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configura
 // TestSnapshotThatTheSystemRefusesIsNotFatal: a snapshot that fails for want of space does not stop
 // the node; a write to the log that fails does.
 func TestSnapshotThatTheSystemRefusesIsNotFatal(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Storage.Snapshots = fullSnapshots{c.Storage.Snapshots} }
 		r.open("v")
 		n := r.leader()
@@ -343,7 +343,7 @@ func TestSnapshotThatTheSystemRefusesIsNotFatal(t *testing.T) {
 
 // TestLogIsCutWhenTheDiskGetsLow: old entries are deleted to make room for new ones.
 func TestLogIsCutWhenTheDiskGetsLow(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.open("v")
 		n := r.leader()

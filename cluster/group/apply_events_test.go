@@ -13,7 +13,7 @@ import (
 // TestEventsComeFromTheLeaderAlone: only the replica that proposed an entry reports its events, and
 // only once: before and after a change of leader, and not again after a restart.
 func TestEventsComeFromTheLeaderAlone(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
 		told := map[string][]string{}
 		r.config = func(c *Config) {
@@ -34,7 +34,7 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 		}
 		first.must("SET", "short", "v", "PX", "100")
 		time.Sleep(5 * time.Second)
-		r.level()
+		r.awaitConvergence()
 		want := []string{"new key-0", "new key-1", "new key-2", "new short", "expired short"}
 		mu.Lock()
 		if got := told[first.name]; !slices.Equal(got, want) || len(told) != 1 {
@@ -46,7 +46,7 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 		second := r.leader()
 		second.must("SET", "key-3", "v")
 		r.open(first.name)
-		r.level()
+		r.awaitConvergence()
 		mu.Lock()
 		defer mu.Unlock()
 		if got := told[second.name]; !slices.Equal(got, []string{"new key-3"}) || len(told) != 1 {
@@ -58,7 +58,7 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 // TestADeposedLeaderTellsNoOldNews: a leader learns after a partition that its entry was committed.
 // By then another leader reports events, so the old one must not.
 func TestADeposedLeaderTellsNoOldNews(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
 		var told []string
 		r.config = func(c *Config) {
@@ -86,7 +86,7 @@ func TestADeposedLeaderTellsNoOldNews(t *testing.T) {
 		next := r.leader(old.name)
 		next.must("SET", "c", "3")
 		r.net.HealAll()
-		r.level()
+		r.awaitConvergence()
 		if v := old.Read(oneCall("GET", "b"))[0]; v.Str != "2" {
 			t.Fatalf("the entry did not survive: %+v", v)
 		}

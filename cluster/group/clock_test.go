@@ -21,7 +21,7 @@ func TestClockNeverRunsAhead(t *testing.T) {
 	for _, rounds := range []bool{false, true} {
 		for seed := range uint64(8) {
 			t.Run(fmt.Sprintf("rounds=%v/seed=%d", rounds, seed), func(t *testing.T) {
-				bubble(t, func(r *rig) {
+				runGroup(t, func(r *harness) {
 					r.heartbeats = rounds
 					r.openAll()
 					r.leader()
@@ -34,7 +34,7 @@ func TestClockNeverRunsAhead(t *testing.T) {
 }
 
 // changeLeaders writes and reads while the group changes its leader.
-func (r *rig) changeLeaders(rnd *rand.Rand) {
+func (r *harness) changeLeaders(rnd *rand.Rand) {
 	origin := int64(0)
 	for range 60 {
 		for _, s := range r.servers {
@@ -82,11 +82,11 @@ func (r *rig) changeLeaders(rnd *rand.Rand) {
 		}
 	}
 	r.leader()
-	r.level()
+	r.awaitConvergence()
 }
 
 // checkClock checks the stamps in the committed log.
-func (r *rig) checkClock() {
+func (r *harness) checkClock() {
 	r.t.Helper()
 	// Both times are rounded down to milliseconds.
 	const tolerance = 1
@@ -131,11 +131,11 @@ func (r *rig) checkClock() {
 func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
 	for _, late := range []time.Duration{0, 50 * time.Millisecond, 5 * time.Second} {
 		t.Run(late.String(), func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			runGroup(t, func(r *harness) {
 				r.heartbeats = true
 				r.openAll()
 				r.leader().must("SET", "k", "v")
-				r.level()
+				r.awaitConvergence()
 				r.crash("n1")
 				r.crash("n2")
 				time.Sleep(time.Minute)
@@ -166,11 +166,11 @@ func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
 // not heard of their leader. The next leader must not take over that replica's clock: the time of day,
 // which the first leader has set right, would be a minute ahead.
 func TestTimeOfDayWithALostClock(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.heartbeats = true
 		r.openAll()
 		r.leader().must("SET", "lock", "me", "PX", "3600000")
-		r.level()
+		r.awaitConvergence()
 		r.crash("n1")
 		r.crash("n2")
 		time.Sleep(time.Minute)
@@ -207,12 +207,12 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 // TestTimeOfAnotherReplicaCounts: a leader that has just started continues from the clock of a
 // replica that was up all the time.
 func TestTimeOfAnotherReplicaCounts(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.heartbeats = true
 		r.openAll()
 		r.leader().must("SET", "lock", "me", "PX", "60000")
 		asked := time.Now()
-		r.level()
+		r.awaitConvergence()
 		r.crash("n1")
 		r.crash("n2")
 		time.Sleep(40 * time.Second)
@@ -238,7 +238,7 @@ func TestTimeOfAnotherReplicaCounts(t *testing.T) {
 // TestAnEarlierDeadlineIsKept: the leader sleeps until the earliest deadline, even if that one is
 // set while it sleeps.
 func TestAnEarlierDeadlineIsKept(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		n := r.open("v")
 		r.leader()
 		for _, s := range []int{9, 5, 2, 7} {
@@ -261,7 +261,7 @@ func TestAnEarlierDeadlineIsKept(t *testing.T) {
 // TestDistantDeadlineCostsLittle: with a deadline in three hundred years, the only entries are
 // those that log the clock.
 func TestDistantDeadlineCostsLittle(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		n := r.open("v")
 		r.leader()
 		for _, px := range []string{"9999999999999", "9000000000000000000"} {

@@ -11,14 +11,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// timers runs scripts that ask twice for the time, and add it to the sorted set KEYS[1] as limiters of
+// timeScripts runs scripts that ask twice for the time, and add it to the sorted set KEYS[1] as limiters of
 // rates do.
-type timers struct{ lines }
+type timeScripts struct{ lineScripts }
 
-func (timers) run(_ context.Context, _ string, call func([][]byte) resp.Value, _, _ string, keys, _ [][]byte) resp.Value {
+func (timeScripts) run(_ context.Context, _ string, call func([][]byte) resp.Value, _, _ string, keys, _ [][]byte) resp.Value {
 	ask := [][]byte{[]byte("TIME")}
 	first, second := call(ask), call(ask)
-	if toldBy(first) != toldBy(second) {
+	if microsOf(first) != microsOf(second) {
 		return resp.Err("ERR time went on during the script")
 	}
 	member := first.Elems[0].Str + "." + first.Elems[1].Str
@@ -28,24 +28,24 @@ func (timers) run(_ context.Context, _ string, call func([][]byte) resp.Value, _
 	return first
 }
 
-func (t timers) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+func (t timeScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
 	reply = t.run(ctx, user, call, sha, text, keys, argv)
 	return reply, ctx.Err() == nil
 }
 
-// toldBy returns the time in a reply of TIME, in Unix µs.
-func toldBy(reply resp.Value) int64 {
+// microsOf returns the time in a reply of TIME, in Unix µs.
+func microsOf(reply resp.Value) int64 {
 	s, _ := strconv.ParseInt(reply.Elems[0].Str, 10, 64)
 	us, _ := strconv.ParseInt(reply.Elems[1].Str, 10, 64)
 	return s*1e6 + us
 }
 
-// timed is [bubble] with groups whose scripts are [timers]. Each number that the test passes to later has to be
+// runTimed is [runGroup] with groups whose scripts are [timeScripts]. Each number that the test passes to later has to be
 // above those before it.
-func timed(t *testing.T, test func(r *rig, later func(at int64))) {
+func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
 	t.Helper()
-	bubble(t, func(r *rig) {
-		r.config = func(cfg *Config) { cfg.Scripts = timers{} }
+	runGroup(t, func(r *harness) {
+		r.config = func(cfg *Config) { cfg.Scripts = timeScripts{} }
 		r.heartbeats = true
 		r.openAll()
 		last := int64(0)
@@ -60,7 +60,7 @@ func timed(t *testing.T, test func(r *rig, later func(at int64))) {
 }
 
 func TestEveryScriptHasATimeOfItsOwn(t *testing.T) {
-	timed(t, func(r *rig, later func(int64)) {
+	runTimed(t, func(r *harness, later func(int64)) {
 		n := r.leader()
 		n.must("SET", "k", "0")
 		var calls []command.Call
@@ -73,31 +73,31 @@ func TestEveryScriptHasATimeOfItsOwn(t *testing.T) {
 				t.Fatal(out.err)
 			}
 			for _, reply := range out.replies {
-				later(toldBy(reply))
+				later(microsOf(reply))
 			}
 		}
 		if has := n.must("ZCARD", "w"); has.Int != 200 {
 			t.Errorf("200 scripts have left %d members", has.Int)
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 func TestTimeStandsStillInATransactionOnly(t *testing.T) {
-	timed(t, func(r *rig, later func(int64)) {
+	runTimed(t, func(r *harness, later func(int64)) {
 		n := r.leader()
 		n.must("SET", "k", "0")
 		for range 3 {
 			req := n.request(call("TIME"), call("SET", "k", "1"), call("TIME"))
 			out := <-n.submit(req)
-			later(toldBy(out.replies[0]))
-			later(toldBy(out.replies[2]))
+			later(microsOf(out.replies[0]))
+			later(microsOf(out.replies[2]))
 
 			req = n.request(call("TIME"), call("SET", "k", "1"), call("TIME"))
 			req.Kind = fsm.Exec
 			out = <-n.submit(req)
-			later(toldBy(out.replies[0]))
-			if toldBy(out.replies[0]) != toldBy(out.replies[2]) {
+			later(microsOf(out.replies[0]))
+			if microsOf(out.replies[0]) != microsOf(out.replies[2]) {
 				t.Error("time went on during a transaction")
 			}
 			read := make(chan confirmedRead, 1)
@@ -110,20 +110,20 @@ func TestTimeStandsStillInATransactionOnly(t *testing.T) {
 			replies, err := (<-read).Read([]command.Call{call("TIME"), call("TIME")})
 			must(t, err)
 			for _, reply := range replies {
-				later(toldBy(reply))
+				later(microsOf(reply))
 			}
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 func TestTheNextLeaderGoesOnWithTheTime(t *testing.T) {
-	timed(t, func(r *rig, later func(int64)) {
+	runTimed(t, func(r *harness, later func(int64)) {
 		n := r.leader()
 		n.must("SET", "k", "0")
 		for range 4 {
 			for range 3 {
-				later(toldBy(n.eval("x", "w").replies[0]))
+				later(microsOf(n.eval("x", "w").replies[0]))
 			}
 			target := r.follower()
 			r.wait("another leader", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
@@ -131,7 +131,7 @@ func TestTheNextLeaderGoesOnWithTheTime(t *testing.T) {
 			r.wait("its lead", n.IsLeader)
 			n.must("SET", "k", "0")
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 

@@ -56,16 +56,16 @@ func (d *disk) writes() int {
 
 var errDisk = errors.New("input/output error")
 
-// breakDown makes all writes fail, including those that hang.
-func (d *disk) breakDown() {
+// failWrites makes all writes fail, including those that hang.
+func (d *disk) failWrites() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.errReply = errDisk
 	d.release()
 }
 
-// brake makes every write take some time.
-func (d *disk) brake(each time.Duration) {
+// setLatency makes every write take some time.
+func (d *disk) setLatency(each time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.slow = each

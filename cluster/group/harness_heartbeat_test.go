@@ -16,7 +16,7 @@ const heartbeatPort = 7380
 // serveHeartbeats answers other replicas that ask for the pulse of n, and returns the function with
 // which n asks them. Questions and answers go over the simulated network, which cuts and delays
 // them like all messages.
-func (r *rig) serveHeartbeats(n *replica, host *simnet.Host) Peers {
+func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 	r.t.Helper()
 	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.name, heartbeatPort))
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// rig is one group whose replicas run in memory and in virtual time.
-type rig struct {
+// harness is one group whose replicas run in memory and in virtual time.
+type harness struct {
 	t          *testing.T
 	net        *simnet.Network
 	servers    []raft.Server
@@ -36,21 +36,21 @@ type rig struct {
 // replica is a running replica of the group.
 type replica struct {
 	*Group
-	rig    *rig
-	name   string
-	client client
-	opened atomic.Bool // true once Group is set
+	harness *harness
+	name    string
+	client  client
+	opened  atomic.Bool // true once Group is set
 
 	mu    sync.Mutex
 	fatal []error
 }
 
-// bubble runs a test on a group of the given replicas. A name that starts with "l" is a learner's,
+// runGroup runs a test on a group of the given replicas. A name that starts with "l" is a learner's,
 // all others are voters'.
-func bubble(t *testing.T, test func(r *rig), names ...string) {
+func runGroup(t *testing.T, test func(r *harness), names ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, net: simnet.New(), disks: map[string]*disk{}, running: map[string]*replica{}}
+		r := &harness{t: t, net: simnet.New(), disks: map[string]*disk{}, running: map[string]*replica{}}
 		for _, name := range names {
 			s := raft.Server{ID: raft.ServerID(name), Address: raft.ServerAddress(name)}
 			if name[0] == 'l' {
@@ -65,7 +65,7 @@ func bubble(t *testing.T, test func(r *rig), names ...string) {
 	})
 }
 
-func (r *rig) closeAll() {
+func (r *harness) closeAll() {
 	r.net.HealAll()
 	for _, d := range r.disks {
 		d.repair()
@@ -75,16 +75,16 @@ func (r *rig) closeAll() {
 	}
 }
 
-const rigPort = 7379
+const raftPort = 7379
 
-func (r *rig) openAll() {
+func (r *harness) openAll() {
 	r.t.Helper()
 	for _, s := range r.servers {
 		r.open(string(s.ID))
 	}
 }
 
-func (r *rig) open(name string) *replica {
+func (r *harness) open(name string) *replica {
 	r.t.Helper()
 	n, err := r.tryOpen(name)
 	if err != nil {
@@ -93,17 +93,17 @@ func (r *rig) open(name string) *replica {
 	return n
 }
 
-func (r *rig) tryOpen(name string) (*replica, error) {
+func (r *harness) tryOpen(name string) (*replica, error) {
 	r.t.Helper()
 	host := r.net.Host(name, "")
-	ln, err := host.Listen(fmt.Sprintf("%s:%d", name, rigPort))
+	ln, err := host.Listen(fmt.Sprintf("%s:%d", name, raftPort))
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	r.origins++
-	n := &replica{rig: r, name: name, client: client{origin: r.origins}}
+	n := &replica{harness: r, name: name, client: client{origin: r.origins}}
 	cfg := Config{
-		Name: "eu", Node: name, Servers: r.servers, Stream: rigStream{ln, host, name}, Storage: r.disks[name].storage(),
+		Name: "eu", Node: name, Servers: r.servers, Stream: simStream{ln, host, name}, Storage: r.disks[name].storage(),
 		Machine: fsm.Config{Group: "eu", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
 		Timing:  DefaultTiming(), Limits: DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
 		Fatal: func(err error) {
@@ -127,7 +127,7 @@ func (r *rig) tryOpen(name string) (*replica, error) {
 }
 
 // crash ends a replica. Its disk keeps what was written.
-func (r *rig) crash(name string) {
+func (r *harness) crash(name string) {
 	r.t.Helper()
 	r.net.Crash(name)
 	if err := r.running[name].Close(); err != nil {
@@ -137,7 +137,7 @@ func (r *rig) crash(name string) {
 }
 
 // wait waits, in virtual time, until ok returns true.
-func (r *rig) wait(what string, ok func() bool) {
+func (r *harness) wait(what string, ok func() bool) {
 	r.t.Helper()
 	for range 60 * 100 {
 		if ok() {
@@ -149,7 +149,7 @@ func (r *rig) wait(what string, ok func() bool) {
 }
 
 // leader waits until a replica serves as leader that is not among the given ones, and returns it.
-func (r *rig) leader(not ...string) *replica {
+func (r *harness) leader(not ...string) *replica {
 	r.t.Helper()
 	var found *replica
 	r.wait("a leader", func() bool {
@@ -164,7 +164,7 @@ func (r *rig) leader(not ...string) *replica {
 }
 
 // follower returns a running voter that is not leader.
-func (r *rig) follower() *replica {
+func (r *harness) follower() *replica {
 	leader := r.leader()
 	for _, s := range r.servers {
 		if n := r.running[string(s.ID)]; n != nil && n != leader && s.Suffrage == raft.Voter {
@@ -175,8 +175,8 @@ func (r *rig) follower() *replica {
 	return nil
 }
 
-// level waits until all running replicas have applied the same entries.
-func (r *rig) level() {
+// awaitConvergence waits until all running replicas have applied the same entries.
+func (r *harness) awaitConvergence() {
 	r.t.Helper()
 	r.wait("equal digests", func() bool {
 		seen := map[[2]uint64]bool{}
@@ -195,20 +195,20 @@ func (n *replica) failures() []error {
 	return slices.Clone(n.fatal)
 }
 
-// rigStream connects replicas over the simulated network, where a replica's address is its name.
-type rigStream struct {
+// simStream connects replicas over the simulated network, where a replica's address is its name.
+type simStream struct {
 	net.Listener
 	host *simnet.Host
 	name string
 }
 
-func (s rigStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s simStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.host.Dial(ctx, fmt.Sprintf("%s:%d", to, rigPort))
+	return s.host.Dial(ctx, fmt.Sprintf("%s:%d", to, raftPort))
 }
 
-func (s rigStream) Addr() net.Addr { return nameAddr(s.name) }
+func (s simStream) Addr() net.Addr { return nameAddr(s.name) }
 
 type nameAddr string
 
@@ -259,7 +259,7 @@ func (n *replica) request(calls ...command.Call) fsm.Request {
 
 // do executes one command through the log.
 func (n *replica) do(args ...string) (resp.Value, error) {
-	n.rig.t.Helper()
+	n.harness.t.Helper()
 	if !n.client.opened {
 		if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: n.client.origin, Node: n.name}); out.err != nil {
 			return resp.Value{}, out.err
@@ -275,10 +275,10 @@ func (n *replica) do(args ...string) (resp.Value, error) {
 
 // must executes a command that has to succeed.
 func (n *replica) must(args ...string) resp.Value {
-	n.rig.t.Helper()
+	n.harness.t.Helper()
 	v, err := n.do(args...)
 	if err != nil || v.IsError() {
-		n.rig.t.Fatalf("%v at %s: %+v, %v", args, n.name, v, err)
+		n.harness.t.Fatalf("%v at %s: %+v, %v", args, n.name, v, err)
 	}
 	return v
 }

@@ -26,19 +26,19 @@ func TestReadsAreLinearizable(t *testing.T) {
 	for _, rounds := range []bool{false, true} {
 		for seed := range uint64(4) {
 			t.Run(fmt.Sprintf("rounds=%v/seed=%d", rounds, seed), func(t *testing.T) {
-				bubble(t, func(r *rig) {
+				runGroup(t, func(r *harness) {
 					r.heartbeats = rounds
 					r.openAll()
 					r.leader()
-					r.register(rand.New(rand.NewPCG(seed, 1)))
+					r.checkLinearizable(rand.New(rand.NewPCG(seed, 1)))
 				}, "n1", "n2", "n3")
 			})
 		}
 	}
 }
 
-// register runs one history of [TestReadsAreLinearizable].
-func (r *rig) register(rnd *rand.Rand) {
+// checkLinearizable runs one history of [TestReadsAreLinearizable].
+func (r *harness) checkLinearizable(rnd *rand.Rand) {
 	var acked, reads atomic.Int64
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -117,7 +117,7 @@ func (r *rig) register(rnd *rand.Rand) {
 	if reads.Load() < 20 || acked.Load() < 20 {
 		r.t.Errorf("only %d reads and %d writes", reads.Load(), acked.Load())
 	}
-	r.level()
+	r.awaitConvergence()
 }
 
 // once executes one command with a new origin.
@@ -137,7 +137,7 @@ func (n *replica) once(origin int64, args ...string) (resp.Value, error) {
 // only then the entry gets into the log. Its stamp and its reads belong to the old term, so it must
 // not be applied.
 func TestEntryOfAnOlderTermIsVoid(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "1")
@@ -157,12 +157,12 @@ func TestEntryOfAnOlderTermIsVoid(t *testing.T) {
 		if n.Clock()-clock > 1000 {
 			t.Errorf("the void entry moved the clock by %d ms", n.Clock()-clock)
 		}
-		r.level()
+		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
 func TestTransfer(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -192,7 +192,7 @@ func TestTransfer(t *testing.T) {
 // TestRequestsWaitWhileATransferFails: no request is refused, and all are executed after the
 // transfer.
 func TestRequestsWaitWhileATransferFails(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "1")
@@ -225,7 +225,7 @@ func TestRequestsWaitWhileATransferFails(t *testing.T) {
 
 // TestFailedTransferOpensTheGroupAgain: the group accepts requests again, even if the heir is down.
 func TestFailedTransferOpensTheGroupAgain(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
 		r.crash(target.name)
@@ -240,7 +240,7 @@ func TestFailedTransferOpensTheGroupAgain(t *testing.T) {
 // TestHeirIsGivenAllFirst: the heir gets all entries before it becomes a candidate. Otherwise it
 // would not be elected, and the group would have no leader meanwhile.
 func TestHeirIsGivenAllFirst(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "0")
@@ -264,7 +264,7 @@ func TestHeirIsGivenAllFirst(t *testing.T) {
 // because the leadership is lost and won again. After such transfers of raft itself a leader would
 // refuse all entries (hashicorp/raft#696).
 func TestTransferAfterTransfersThatFailed(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "1")
@@ -295,7 +295,7 @@ func TestTransferAfterTransfersThatFailed(t *testing.T) {
 func TestCloseWithRequestsInFlight(t *testing.T) {
 	for i := range 12 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			runGroup(t, func(r *harness) {
 				r.heartbeats = i%2 == 0
 				r.openAll()
 				n := r.leader()

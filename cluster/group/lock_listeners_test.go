@@ -10,7 +10,7 @@ import (
 // TestListenersHearWhatTheyAskFor: listeners are woken at once for events that match their pattern,
 // and not for others.
 func TestListenersHearWhatTheyAskFor(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		done := make(chan string, 4)
 		for _, pattern := range []string{"k", "k*", "other", "*"} {
 			go func() {

@@ -9,7 +9,7 @@ import (
 // TestMembersAreSettled: a leader shows new members at once, but must not pass them off as final before a majority has
 // stored them. If it fails before that, the next leader may need the replica that was to be removed.
 func TestMembersAreSettled(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		leader := r.leader()
 		r.wait("the first members are final", func() bool { return leader.Status().Settled })

@@ -14,16 +14,16 @@ import (
 
 // longestEntry returns the size of the largest entry in a replica's log.
 func (n *replica) longestEntry() (most int) {
-	n.rig.t.Helper()
+	n.harness.t.Helper()
 	first, err1 := n.cfg.Storage.Logs.FirstIndex()
 	last, err2 := n.cfg.Storage.Logs.LastIndex()
 	if err := errors.Join(err1, err2); err != nil {
-		n.rig.t.Fatal(err)
+		n.harness.t.Fatal(err)
 	}
 	for i := first; i <= last; i++ {
 		var l raft.Log
 		if err := n.cfg.Storage.Logs.GetLog(i, &l); err != nil {
-			n.rig.t.Fatal(err)
+			n.harness.t.Fatal(err)
 		}
 		most = max(most, len(l.Data))
 	}
@@ -34,7 +34,7 @@ var large = strings.Repeat("0123456789abcdef", 20*chunkBytes/16)
 
 // TestOthersDoNotWaitForALargeRequest: their requests are in the entries that have its pieces.
 func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		for _, s := range r.servers { // without a delay, the scheduler decides whether a request is in time for the next piece
@@ -54,7 +54,7 @@ func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 		if out := <-done; out.err != nil || between < 8 {
 			t.Errorf("%v, %d requests meanwhile", out.err, between)
 		}
-		r.level()
+		r.awaitConvergence()
 		f := r.follower()
 		if got := f.Read(oneCall("GET", "large"))[0].Str; got != large {
 			t.Errorf("a follower has %d bytes of %d", len(got), len(large))
@@ -67,7 +67,7 @@ func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 
 // TestOldNodesGetNoPieces: their release does not know them.
 func TestOldNodesGetNoPieces(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.CanChunk = func() bool { return false } }
 		r.openAll()
 		n := r.leader()
@@ -80,7 +80,7 @@ func TestOldNodesGetNoPieces(t *testing.T) {
 
 // TestLeaderLostWhileItWritesPieces: the request is not applied, and the next leader can execute it.
 func TestLeaderLostWhileItWritesPieces(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		old := r.leader()
 		for _, s := range r.servers {
@@ -103,7 +103,7 @@ func TestLeaderLostWhileItWritesPieces(t *testing.T) {
 		if out := <-next.submit(req); out.err != nil {
 			t.Error(out.err)
 		}
-		r.level()
+		r.awaitConvergence()
 		if got := old.Read(oneCall("GET", "large"))[0].Str; got != large {
 			t.Errorf("the old leader has %d bytes of %d", len(got), len(large))
 		}
@@ -113,7 +113,7 @@ func TestLeaderLostWhileItWritesPieces(t *testing.T) {
 // TestFarMajorityGetsLargerPieces: an entry takes a round trip. With small pieces, a large request would take longer than its client
 // waits.
 func TestFarMajorityGetsLargerPieces(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.heartbeats = true
 		const trip = 60 * time.Millisecond
 		for _, pair := range [][2]string{{"a", "b"}, {"a", "c"}, {"b", "c"}} {
@@ -138,7 +138,7 @@ func TestFarMajorityGetsLargerPieces(t *testing.T) {
 
 // TestLargeChangesOfAScript are written in pieces, too, also those of a script that runs for long.
 func TestLargeChangesOfAScript(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "v")
 		for _, text := range []string{"", "sleep 1s\n"} {
@@ -148,7 +148,7 @@ func TestLargeChangesOfAScript(t *testing.T) {
 				t.Fatalf("%+v", out)
 			}
 		}
-		r.level()
+		r.awaitConvergence()
 		if got, err := n.get("large"); err != nil || got.Str != large {
 			t.Errorf("%d bytes of %d, %v", len(got.Str), len(large), err)
 		}

@@ -91,7 +91,7 @@ func TestEntriesAreBounded(t *testing.T) {
 
 // TestBusyGroupRefusesWithoutApplying stalls the disk, so that requests gather.
 func TestBusyGroupRefusesWithoutApplying(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.QueueBytes = 10_000 }
 		n := r.open("v")
 		r.leader()

@@ -9,14 +9,14 @@ import (
 
 // TestCommitTakesAsLongAsOneDisk: the leader and a follower write an entry at the same time.
 func TestCommitTakesAsLongAsOneDisk(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "1")
-		r.level()
+		r.awaitConvergence()
 		const each = 10 * time.Millisecond
 		for _, d := range r.disks {
-			d.brake(each)
+			d.setLatency(each)
 		}
 		for range 10 {
 			began := time.Now()
@@ -24,19 +24,19 @@ func TestCommitTakesAsLongAsOneDisk(t *testing.T) {
 			if took := time.Since(began); took < each || took > each*3/2 {
 				t.Errorf("a commit took %v, a write to a disk %v", took, each)
 			}
-			r.level()
+			r.awaitConvergence()
 		}
 	}, "n1", "n2", "n3")
 }
 
-// strand proposes an increment of k while the leader's disk hangs, and returns when the followers
+// stallLeaderWrite proposes an increment of k while the leader's disk hangs, and returns when the followers
 // have the entry.
-func (n *replica) strand(followers ...*replica) (before uint64, outcome <-chan result) {
-	n.rig.t.Helper()
+func (n *replica) stallLeaderWrite(followers ...*replica) (before uint64, outcome <-chan result) {
+	n.harness.t.Helper()
 	before = n.raft.LastIndex()
-	n.rig.disks[n.name].stall()
+	n.harness.disks[n.name].stall()
 	outcome = n.submit(n.request(call("INCR", "k")))
-	n.rig.wait("the followers have the entry", func() bool {
+	n.harness.wait("the followers have the entry", func() bool {
 		return !slices.ContainsFunc(followers, func(f *replica) bool { return f.raft.LastIndex() == before })
 	})
 	return before, outcome
@@ -45,12 +45,12 @@ func (n *replica) strand(followers ...*replica) (before uint64, outcome <-chan r
 // TestFollowersGetEntriesWhileTheLeaderWritesThem: and no replica applies an entry before the
 // leader has written it.
 func TestFollowersGetEntriesWhileTheLeaderWritesThem(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "1")
-		r.level()
-		before, outcome := n.strand(slices.Collect(maps.Values(r.running))...)
+		r.awaitConvergence()
+		before, outcome := n.stallLeaderWrite(slices.Collect(maps.Values(r.running))...)
 		time.Sleep(time.Second)
 		for _, m := range r.running {
 			if index, _ := m.Digest(); index > before {
@@ -66,7 +66,7 @@ func TestFollowersGetEntriesWhileTheLeaderWritesThem(t *testing.T) {
 		if out := <-outcome; out.err != nil || out.replies[0].Int != 2 {
 			t.Errorf("the outcome is %+v", out)
 		}
-		r.level()
+		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
@@ -74,11 +74,11 @@ func TestFollowersGetEntriesWhileTheLeaderWritesThem(t *testing.T) {
 // its disk. The other two replicas continue without the entry, so that follower must not have
 // applied it.
 func TestLeaderForgetsWhatItDidNotWrite(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "1")
-		r.level()
+		r.awaitConvergence()
 		has, away := r.follower(), (*replica)(nil)
 		for _, m := range r.running {
 			if m != n && m != has {
@@ -86,11 +86,11 @@ func TestLeaderForgetsWhatItDidNotWrite(t *testing.T) {
 			}
 		}
 		r.net.Isolate(away.name)
-		_, outcome := n.strand(has)
+		_, outcome := n.stallLeaderWrite(has)
 		time.Sleep(200 * time.Millisecond) // time for the follower to learn that the entry is committed
 
 		r.net.Crash(n.name)
-		r.disks[n.name].breakDown()
+		r.disks[n.name].failWrites()
 		r.crash(n.name)
 		if out := <-outcome; out.err == nil {
 			t.Errorf("the leader answered %+v", out)
@@ -101,7 +101,7 @@ func TestLeaderForgetsWhatItDidNotWrite(t *testing.T) {
 		r.open(n.name)
 		r.leader().must("SET", "other", "2")
 		r.net.HealAll()
-		r.level()
+		r.awaitConvergence()
 		if v := r.leader().must("GET", "k"); v.Str != "1" {
 			t.Errorf("the count is %s, though the majority never had the entry", v.Str)
 		}

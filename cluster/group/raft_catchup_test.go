@@ -9,11 +9,11 @@ import (
 // TestFollowerFarBehindCatchesUp: the link has 1 MiB a second. A message with all entries that the
 // follower lacks would miss its deadline, and so would one with only the largest value.
 func TestFollowerFarBehindCatchesUp(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "before", "1")
-		r.level()
+		r.awaitConvergence()
 		away := r.follower().name
 		r.crash(away)
 		for range 16 {
@@ -22,7 +22,7 @@ func TestFollowerFarBehindCatchesUp(t *testing.T) {
 		n.must("SET", "k", strings.Repeat("v", 16<<20))
 		r.net.Delay(n.name, away, time.Second/4) // a connection transfers 256 KiB in this time
 		back := r.open(away)
-		r.level()
+		r.awaitConvergence()
 		if back.stats.restored.Load() > 0 {
 			t.Error("the follower was sent a snapshot")
 		}

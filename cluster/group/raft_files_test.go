@@ -27,7 +27,7 @@ func onFiles(t *testing.T, kind, dir string) func(*Config) {
 func TestGroupOnFiles(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		dir := t.TempDir()
-		bubble(t, func(r *rig) {
+		runGroup(t, func(r *harness) {
 			r.config = func(c *Config) {
 				c.Limits.TrailingBytes, c.Limits.CatchUpBytes = 1, 0
 				onFiles(t, kind, filepath.Join(dir, c.Node))(c)
@@ -35,7 +35,7 @@ func TestGroupOnFiles(t *testing.T) {
 			r.openAll()
 			n := r.leader()
 			n.must("SET", "before", "1")
-			r.level()
+			r.awaitConvergence()
 			away := r.follower()
 			had := away.raft.LastIndex()
 			r.crash(away.name)
@@ -50,9 +50,9 @@ func TestGroupOnFiles(t *testing.T) {
 			}
 			for range 3 { // get a snapshot, then start from it
 				back := r.open(away.name)
-				r.level()
+				r.awaitConvergence()
 				n.must("INCR", "before")
-				r.level()
+				r.awaitConvergence()
 				if list, err := back.cfg.Storage.Snapshots.List(); err != nil || len(list) == 0 {
 					t.Errorf("the replica was sent no snapshot (%v)", err)
 				}
@@ -66,7 +66,7 @@ func TestGroupOnFiles(t *testing.T) {
 				r.crash(name)
 				r.leader().must("INCR", "before")
 				r.open(name)
-				r.level()
+				r.awaitConvergence()
 			}
 			if v := r.leader().must("GET", "before"); v.Str != "7" {
 				t.Errorf("the count is %s", v.Str)
@@ -82,7 +82,7 @@ func TestSnapshotAheadOfTheLog(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		for _, sound := range []bool{true, false} {
 			dir := t.TempDir()
-			bubble(t, func(r *rig) {
+			runGroup(t, func(r *harness) {
 				r.config = onFiles(t, kind, dir)
 				n := r.open("v")
 				var state bytes.Buffer

@@ -42,7 +42,7 @@ func (p *peer) install(t *testing.T, term, index uint64, state *bytes.Buffer) ra
 // TestAppliedEntriesAreNotLookedUp: a repeated message, whose entries are not in the log any more,
 // changes nothing. Neither does a snapshot that is older than the state.
 func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.TrailingEntries, c.Limits.CatchUpBytes = 1, 1, 0 }
 		n := r.open("v")
 		p := r.peer("a")
@@ -90,7 +90,7 @@ func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
 // the leader does not know. The leader keeps only a short log, and needs this follower for a
 // majority.
 func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.heartbeats = false // so that the leader does not learn of other disks
 		space := r.config
@@ -104,13 +104,13 @@ func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 		for i := range 100 {
 			n.must("SET", "k", fmt.Sprint(i))
 		}
-		r.level()
+		r.awaitConvergence()
 		time.Sleep(2 * snapshotPoll) // adjustRetention has run
 		must(t, n.Snapshot())
 		for i := range 20 {
 			n.must("SET", "k", fmt.Sprint(i))
 		}
-		r.level()
+		r.awaitConvergence()
 		full := r.follower()
 		must(t, full.Snapshot())
 		s.set(storage.SpaceFull, full.name)
@@ -133,7 +133,7 @@ func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 		if taken := full.stats.restored.Load(); taken > 0 {
 			t.Error("the follower was sent a snapshot")
 		}
-		r.level()
+		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
@@ -150,7 +150,7 @@ func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
 			for _, restart := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%d %v %v", tc.at, tc.same, restart), func(t *testing.T) {
 					dir := t.TempDir()
-					bubble(t, func(r *rig) {
+					runGroup(t, func(r *harness) {
 						r.config = onFiles(t, kind, dir)
 						n := r.open("v")
 						p := r.peer("a")
@@ -196,7 +196,7 @@ func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
 // TestVoteForANewVoter: a replica votes for a candidate with a newer log, although the entry that made the candidate a
 // voter has not arrived. The leader that wrote this entry may be lost for good.
 func TestVoteForANewVoter(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
 		r.open("v")
 		p := r.peer("new")
@@ -219,15 +219,15 @@ func TestVoteForANewVoter(t *testing.T) {
 
 // TestHeartbeatsDoNotWaitForTheDisk: a leader keeps the lead while its followers store entries, however long that takes.
 func TestHeartbeatsDoNotWaitForTheDisk(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "v")
-		r.level()
+		r.awaitConvergence()
 		term := n.raft.CurrentTerm()
 		for name, d := range r.disks {
 			if name != n.name {
-				d.brake(3 * time.Second)
+				d.setLatency(3 * time.Second)
 			}
 		}
 		for range 3 {
@@ -237,7 +237,7 @@ func TestHeartbeatsDoNotWaitForTheDisk(t *testing.T) {
 			t.Errorf("the leader of term %d has lost the lead, the term is %d", term, n.raft.CurrentTerm())
 		}
 		for _, d := range r.disks {
-			d.brake(0)
+			d.setLatency(0)
 		}
 	}, "a", "b", "c")
 }

@@ -20,15 +20,15 @@ type peer struct {
 	trans *raft.NetworkTransport
 }
 
-func (r *rig) peer(name string) *peer {
+func (r *harness) peer(name string) *peer {
 	r.t.Helper()
 	host := r.net.Host(name, "")
-	ln, err := host.Listen(fmt.Sprintf("%s:%d", name, rigPort))
+	ln, err := host.Listen(fmt.Sprintf("%s:%d", name, raftPort))
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	return &peer{name, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: rigStream{ln, host, name}, MaxPool: 0, Timeout: time.Second, Logger: hclog.NewNullLogger(),
+		Stream: simStream{ln, host, name}, MaxPool: 0, Timeout: time.Second, Logger: hclog.NewNullLogger(),
 	})}
 }
 
@@ -65,7 +65,7 @@ func (p *peer) lead(t *testing.T, term, last uint64) {
 // Whichever writes of a vote are on the disk, v votes only once in a term, and never for a
 // candidate whose log is behind.
 func TestCrashWithinAVote(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
 		a, c := r.peer("a"), r.peer("c")
 		defer a.trans.Close()
@@ -111,25 +111,25 @@ func TestCrashWithinAVote(t *testing.T) {
 // TestCrashAtTheFirstStart: a crash interrupts the writing of the first configuration. The next
 // start completes it, whatever is on the disk.
 func TestCrashAtTheFirstStart(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.open("v")
 		r.leader()
 		r.crash("v")
 		full := r.disks["v"]
 		for n := range full.writes() + 1 {
 			r.disks["v"] = full.after(n)
-			r.open("v").rig.leader().must("SET", "k", "v")
+			r.open("v").harness.leader().must("SET", "k", "v")
 			r.crash("v")
 		}
 	}, "v")
 }
 
 func TestFailedWriteEndsTheReplica(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "1")
-		n.rig.disks[n.name].breakDown()
+		n.harness.disks[n.name].failWrites()
 		for range 3 {
 			if _, err := n.do("INCR", "k"); err == nil {
 				t.Error("a write was acknowledged after the disk failed")
@@ -155,7 +155,7 @@ func TestFailedWriteEndsTheReplica(t *testing.T) {
 // wantFailure checks that the replica has reported exactly one failure, with the given text.
 func wantFailure(t *testing.T, n *replica, cause error, text string) {
 	t.Helper()
-	n.rig.wait("Fatal is called", func() bool { return len(n.failures()) > 0 })
+	n.harness.wait("Fatal is called", func() bool { return len(n.failures()) > 0 })
 	all := n.failures()
 	if len(all) != 1 {
 		t.Errorf("Fatal was called %d times: %v", len(all), all)
@@ -169,7 +169,7 @@ func wantFailure(t *testing.T, n *replica, cause error, text string) {
 }
 
 func TestHungWriteEndsTheReplica(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "1")
@@ -225,7 +225,7 @@ func TestDamagedEntryEndsTheReplica(t *testing.T) {
 		}, fsm.ErrEntry, `"NOSUCH`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			runGroup(t, func(r *harness) {
 				r.open("v")
 				n := r.leader()
 				n.must("SET", "k", "v")
@@ -261,7 +261,7 @@ func TestUnreadableLogAtTheStart(t *testing.T) {
 		"panic": func(uint64, *raft.Log) error { panic("page 7 already freed") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			runGroup(t, func(r *harness) {
 				r.open("v")
 				r.leader().must("SET", "k", "v")
 				r.crash("v")

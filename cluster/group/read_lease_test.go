@@ -11,7 +11,7 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 	const promise = 10 * time.Second
 	for name, restart := range map[string]bool{"running voters": false, "restarted voters": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			runGroup(t, func(r *harness) {
 				r.heartbeats = true
 				r.config = func(c *Config) { c.LeaseGrant = promise }
 				r.openAll()
@@ -37,7 +37,7 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 
 // TestLeaseEndsWithTheFollowers: the lease lasts no longer than promised, and begins again.
 func TestLeaseEndsWithTheFollowers(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.heartbeats = true
 		r.config = func(c *Config) { c.LeaseGrant = 500 * time.Millisecond }
 		r.openAll()

@@ -12,12 +12,12 @@ import (
 // entries without their data.
 func TestEndOfAReplicaWithoutALeader(t *testing.T) {
 	for _, size := range []int{100, 2 * raftshim.StubThreshold} {
-		bubble(t, func(r *rig) {
+		runGroup(t, func(r *harness) {
 			r.openAll()
 			time.Sleep(time.Minute)
 			began := time.Now()
 			r.leader().must("SET", "k", strings.Repeat("x", size))
-			r.level()
+			r.awaitConvergence()
 			ended := time.Now()
 			for _, s := range r.servers {
 				r.crash(string(s.ID))

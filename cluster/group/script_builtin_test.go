@@ -9,7 +9,7 @@ import (
 // script, or answered without an entry. It is evaluated only if it fails, because only then the
 // error names the script's own lines.
 func TestScriptLikeALockScriptIsNotEvaluated(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("RPUSH", "list", "x")
 		n.must("SET", "k", "me", "PX", "100000")
@@ -36,14 +36,14 @@ func TestScriptLikeALockScriptIsNotEvaluated(t *testing.T) {
 		if out := <-n.evaluate(n.request(call("EVAL", release, "1", "list", "me"))); out.err != nil || !strings.HasPrefix(out.replies[0].Str, "WRONGTYPE") {
 			t.Errorf("a lock script on a list: %+v", out)
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 // TestLockScriptsAtOnce: of many scripts that release the same lock at once, only one succeeds,
 // although each would have succeeded when it was tried.
 func TestLockScriptsAtOnce(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		<-n.evaluate(n.request(call("EVAL", release, "1", "k", "me")))
 		for range 20 {
@@ -64,6 +64,6 @@ func TestLockScriptsAtOnce(t *testing.T) {
 				t.Fatalf("the lock was released %d times", released)
 			}
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }

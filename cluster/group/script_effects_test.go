@@ -13,15 +13,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// itsArguments is a script language for tests: the arguments of a script are the command that it
+// echoScripts is a script language for tests: the arguments of a script are the command that it
 // calls.
-type itsArguments struct{ lines }
+type echoScripts struct{ lineScripts }
 
-func (itsArguments) run(_ context.Context, _ string, call func([][]byte) resp.Value, _, _ string, _, argv [][]byte) resp.Value {
+func (echoScripts) run(_ context.Context, _ string, call func([][]byte) resp.Value, _, _ string, _, argv [][]byte) resp.Value {
 	return call(argv)
 }
 
-func (i itsArguments) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+func (i echoScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
 	reply = i.run(ctx, user, call, sha, text, keys, argv)
 	return reply, ctx.Err() == nil
 }
@@ -161,11 +161,11 @@ FLUSHALL
 // TestScriptsTellTheEventsOfTheirCalls: for each call of a script, the command in the log causes
 // the same key events as the call itself. So every command that writes has to be in writes.
 func TestScriptsTellTheEventsOfTheirCalls(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
 		var told []string
 		r.config = func(c *Config) {
-			c.Scripts = itsArguments{}
+			c.Scripts = echoScripts{}
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventAll | fsm.EventNew }
 			c.Events = func(events []fsm.Event) {
 				mu.Lock()

@@ -17,18 +17,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lines is a script language for tests. Each line is a command or "sleep DURATION". KEYS[1] stands
+// lineScripts is a script language for tests. Each line is a command or "sleep DURATION". KEYS[1] stands
 // for the key, $ for the reply to the line before. The script returns its last reply.
-type lines struct{}
+type lineScripts struct{}
 
-func (lines) Compile(_, text string) resp.Value {
+func (lineScripts) Compile(_, text string) resp.Value {
 	if text == "" {
 		return resp.Err("ERR nothing to run")
 	}
 	return resp.Value{}
 }
 
-func (lines) Flags(text string) ScriptFlags {
+func (lineScripts) Flags(text string) ScriptFlags {
 	return ScriptFlags{
 		Declared: strings.HasPrefix(text, "#"), NoWrites: strings.HasPrefix(text, "#readonly"), AllowOOM: strings.HasPrefix(text, "#oom"),
 	}
@@ -37,17 +37,17 @@ func (lines) Flags(text string) ScriptFlags {
 // release does the same as redis-py's script for releasing a lock.
 const release = "release it if it is mine"
 
-func (lines) LockScript(_, text string) string {
+func (lineScripts) LockScript(_, text string) string {
 	if text == release {
 		return fsm.LockScripts()[1]
 	}
 	return ""
 }
 
-func (lines) Function(string) (f Function, ok bool) { return f, false }
-func (lines) Refresh(done func())                   { done() }
+func (lineScripts) Function(string) (f Function, ok bool) { return f, false }
+func (lineScripts) Refresh(done func())                   { done() }
 
-func (lines) run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, text string, keys, argv [][]byte) (reply resp.Value) {
+func (lineScripts) run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, text string, keys, argv [][]byte) (reply resp.Value) {
 	if text == release {
 		switch reply = call([][]byte{[]byte("GET"), keys[0]}); {
 		case reply.IsError():
@@ -84,16 +84,16 @@ func (lines) run(ctx context.Context, _ string, call func([][]byte) resp.Value, 
 	return reply
 }
 
-func (l lines) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+func (l lineScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
 	reply = l.run(ctx, user, call, sha, text, keys, argv)
 	return reply, ctx.Err() == nil
 }
 
-// scripted is [bubble] with groups that run scripts.
-func scripted(t *testing.T, test func(r *rig)) {
+// runScripted is [runGroup] with groups that run scripts.
+func runScripted(t *testing.T, test func(r *harness)) {
 	t.Helper()
-	bubble(t, func(r *rig) {
-		r.config = func(cfg *Config) { cfg.Scripts = lines{} }
+	runGroup(t, func(r *harness) {
+		r.config = func(cfg *Config) { cfg.Scripts = lineScripts{} }
 		r.heartbeats = true
 		r.openAll()
 		test(r)
@@ -107,13 +107,13 @@ func (n *replica) evaluate(req fsm.Request) <-chan result {
 	return done
 }
 
-// slowly is evaluate for an origin of its own. Later requests of the replica's origin then do not
+// evaluateAsOtherProposer is evaluate for an origin of its own. Later requests of the replica's origin then do not
 // acknowledge this one before its end.
-func (n *replica) slowly(calls ...command.Call) <-chan result {
-	n.rig.t.Helper()
+func (n *replica) evaluateAsOtherProposer(calls ...command.Call) <-chan result {
+	n.harness.t.Helper()
 	const origin = 1 << 40
 	if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: origin, Node: n.name}); out.err != nil {
-		n.rig.t.Fatal(out.err)
+		n.harness.t.Fatal(out.err)
 	}
 	return n.evaluate(fsm.Request{Kind: fsm.Run, Origin: origin, Seq: 1, Acked: 1, Calls: calls})
 }
@@ -124,7 +124,7 @@ func (n *replica) eval(text, key string) result {
 }
 
 func TestScriptsThatComeTogetherShareAnEntry(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
 		entries, requests := n.stats.entries.Load(), 0
@@ -144,12 +144,12 @@ func TestScriptsThatComeTogetherShareAnEntry(t *testing.T) {
 		if n.stats.scriptRetries.Load() != 0 {
 			t.Errorf("%d scripts were retried", n.stats.scriptRetries.Load())
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 func TestScriptWithoutEffectsNeedsNoEntry(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "held")
 		n.eval("SET KEYS[1] mine NX", "k") // stores the script for EVALSHA
@@ -166,10 +166,10 @@ func TestScriptWithoutEffectsNeedsNoEntry(t *testing.T) {
 }
 
 func TestSlowScriptHoldsUpNothingElse(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
-		slow := n.slowly(call("EVAL", "GET KEYS[1]\nsleep 500ms\nAPPEND KEYS[1] -$", "1", "k"))
+		slow := n.evaluateAsOtherProposer(call("EVAL", "GET KEYS[1]\nsleep 500ms\nAPPEND KEYS[1] -$", "1", "k"))
 		began := time.Now()
 		for i := range 20 {
 			n.must("SET", "other", fmt.Sprint(i))
@@ -193,7 +193,7 @@ func TestSlowScriptHoldsUpNothingElse(t *testing.T) {
 // A request that arrives while the proposer waits for a script gets a later stamp than the script.
 // With the script's stamp a lock would expire earlier than its holder expects.
 func TestNothingIsStampedBeforeItCame(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "held", "1", "PX", "1000")
 		held := n.nextDeadline.Load()
@@ -221,12 +221,12 @@ func TestNothingIsStampedBeforeItCame(t *testing.T) {
 // TestScriptIsNotStoppedInItsMiddle: on a disk without room, a script's first write is refused, but
 // not a later one.
 func TestScriptIsNotStoppedInItsMiddle(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		space := r.config
 		r.config = func(cfg *Config) {
 			space(cfg)
-			cfg.Scripts = lines{}
+			cfg.Scripts = lineScripts{}
 		}
 		r.openAll()
 		n := r.leader()
@@ -247,7 +247,7 @@ func TestScriptIsNotStoppedInItsMiddle(t *testing.T) {
 // TestScriptsWaitInPeace: no majority accepts an entry, a key is due to expire, and scripts wait
 // for the entry in flight. Meanwhile the leader must not loop without a pause.
 func TestScriptsWaitInPeace(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
 		n.must("SET", "short", "1", "PX", "50")
@@ -269,10 +269,10 @@ func TestScriptsWaitInPeace(t *testing.T) {
 }
 
 func TestScriptWhoseKeyIsNeverStillEndsAllTheSame(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
-		slow := n.slowly(call("EVAL", "GET KEYS[1]\nsleep 100ms\nSET KEYS[1]-seen $", "1", "k"))
+		slow := n.evaluateAsOtherProposer(call("EVAL", "GET KEYS[1]\nsleep 100ms\nSET KEYS[1]-seen $", "1", "k"))
 		for {
 			select {
 			case out := <-slow:
@@ -292,7 +292,7 @@ func TestScriptWhoseKeyIsNeverStillEndsAllTheSame(t *testing.T) {
 }
 
 func TestScriptsInATransaction(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
 		version := n.machine.Version(0, []byte("k"))
@@ -314,7 +314,7 @@ func TestScriptsInATransaction(t *testing.T) {
 }
 
 func TestWhatAScriptDrewIsWhatItTakes(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		for i := range 50 {
 			n.must("SADD", "k", fmt.Sprint(i))
@@ -336,12 +336,12 @@ func TestWhatAScriptDrewIsWhatItTakes(t *testing.T) {
 		if len(drawn) != 50 || len(seen) != 50 {
 			t.Errorf("%d were drawn, %d of them different", len(drawn), len(seen))
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 func TestScriptIsAskedForAgainAtTheNextLeader(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		first := r.leader()
 		first.must("SET", "k", "0")
 		req := first.request(call("EVAL", "INCR KEYS[1]", "1", "k"))
@@ -362,7 +362,7 @@ func TestScriptIsAskedForAgainAtTheNextLeader(t *testing.T) {
 }
 
 func TestScriptMayNotDo(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "v")
 		for _, tt := range []struct{ text, want string }{
@@ -407,7 +407,7 @@ func TestScriptMayNotDo(t *testing.T) {
 }
 
 func TestWhoWaitsIsServedBetweenTwoScripts(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		w := n.waitFor(1, "BLPOP", "k", "0")
 		push, pop := n.evaluate(n.request(call("EVAL", "RPUSH KEYS[1] a\nRPUSH KEYS[1] b", "1", "k"))), n.evaluate(n.request(call("EVAL", "LPOP KEYS[1]", "1", "k")))
 		if out := <-push; out.err != nil || out.replies[0].Int != 2 {
@@ -424,10 +424,10 @@ func TestWhoWaitsIsServedBetweenTwoScripts(t *testing.T) {
 }
 
 func TestScriptsEndWithTheGroup(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
-		slow := n.slowly(call("EVAL", "SET KEYS[1] 2\nsleep 1h\nSET KEYS[1] 3", "1", "k"))
+		slow := n.evaluateAsOtherProposer(call("EVAL", "SET KEYS[1] 2\nsleep 1h\nSET KEYS[1] 3", "1", "k"))
 		time.Sleep(time.Second)
 		began := time.Now()
 		r.crash(n.name)
@@ -444,7 +444,7 @@ func TestScriptsEndWithTheGroup(t *testing.T) {
 }
 
 func TestKilledScriptHasNoEffect(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
 		if killed := n.KillScripts(); killed != 0 {
@@ -466,7 +466,7 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 		if v := n.must("GET", "k"); v.Str != "4" {
 			t.Errorf("k is %q", v.Str)
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
@@ -474,11 +474,11 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 // never have been committed.
 func TestScriptOfALostLeadIsVoid(t *testing.T) {
 	for _, text := range []string{"GET KEYS[1]\nsleep 20s", "GET KEYS[1]\nsleep 20s\nSET KEYS[1] late"} {
-		scripted(t, func(r *rig) {
+		runScripted(t, func(r *harness) {
 			n := r.leader()
 			n.must("SET", "k", "1")
 			n.eval(text[:12], "k")
-			slow := n.slowly(call("EVAL", text, "1", "k"))
+			slow := n.evaluateAsOtherProposer(call("EVAL", text, "1", "k"))
 			time.Sleep(time.Second)
 			lead := n.lead.Load()
 			for n.lead.Load() == lead {
@@ -507,10 +507,10 @@ func TestScriptOfALostLeadIsVoid(t *testing.T) {
 
 // TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem: a node that finds an unknown command in the log stops.
 func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		var all atomic.Bool
 		r.config = func(cfg *Config) {
-			cfg.Scripts, cfg.CheckFeatureLevel = lines{}, func(int) (refusal resp.Value) {
+			cfg.Scripts, cfg.CheckFeatureLevel = lineScripts{}, func(int) (refusal resp.Value) {
 				if !all.Load() {
 					refusal = resp.ErrRecent
 				}
@@ -531,9 +531,9 @@ func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
 }
 
 func TestScriptsWithoutMemory(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		var full atomic.Bool
-		r.config = func(cfg *Config) { cfg.Scripts, cfg.MemoryFull = lines{}, full.Load }
+		r.config = func(cfg *Config) { cfg.Scripts, cfg.MemoryFull = lineScripts{}, full.Load }
 		n := r.open("v")
 		r.leader()
 		n.must("SET", "k", "v")
@@ -560,7 +560,7 @@ func TestScriptsWithoutMemory(t *testing.T) {
 
 // TestScriptBeyondALimitChangesNothing: the changes of a script may have 64 MiB, and its reply 16.
 func TestScriptBeyondALimitChangesNothing(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", strings.Repeat("x", 1<<20))
 		long := strings.Repeat("GET KEYS[1]\nRPUSH other $\n", 65)
@@ -584,7 +584,7 @@ func TestScriptBeyondALimitChangesNothing(t *testing.T) {
 				t.Errorf("a script that has ended with %q has left changes", want)
 			}
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
@@ -598,7 +598,7 @@ func TestOneScriptMayDeleteManyKeys(t *testing.T) {
 // TestDeletionsOfAScriptShareCalls: they become few calls in the log, but those of another script, or of one that is undone, do not
 // become part of them.
 func TestDeletionsOfAScriptShareCalls(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		text := ""
 		for i := range 20 {
@@ -625,13 +625,13 @@ func TestDeletionsOfAScriptShareCalls(t *testing.T) {
 		if v := n.machine.StateVersion(); v != version+20 {
 			t.Errorf("20 keys were deleted in %d steps", v-version)
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 // TestScriptsShareTheRoomForReplies: the router sends the calls again whose replies are empty.
 func TestScriptsShareTheRoomForReplies(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", strings.Repeat("x", 1<<20))
 		req := n.request()
@@ -646,18 +646,18 @@ func TestScriptsShareTheRoomForReplies(t *testing.T) {
 		if done < 10 || n.must("GET", "n").Str != fmt.Sprint(done) {
 			t.Errorf("%d scripts have replies, and %s were executed", done, n.must("GET", "n").Str)
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 // A script reads the effects of another one that are not in the log yet. They may never be
 // committed.
 func TestAnswerFromOthersEffectsGoesThroughTheLog(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
 		first := n.evaluate(n.request(call("EVAL", "INCR KEYS[1]", "1", "k")))
-		second := n.slowly(call("EVAL", "sleep 50ms\nGET KEYS[1]", "1", "k"))
+		second := n.evaluateAsOtherProposer(call("EVAL", "sleep 50ms\nGET KEYS[1]", "1", "k"))
 		if out := <-first; out.err != nil {
 			t.Fatal(out.err)
 		}
@@ -665,15 +665,15 @@ func TestAnswerFromOthersEffectsGoesThroughTheLog(t *testing.T) {
 		if out := <-second; out.err != nil || out.replies[0].Str == "" {
 			t.Fatalf("%+v", out)
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 func TestConditionalDeadlineIsSetAsFound(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "v", "PX", "60000")
-		slow := n.slowly(call("EVAL", "PEXPIRE KEYS[1] 59900 LT\nsleep 5s", "1", "k"))
+		slow := n.evaluateAsOtherProposer(call("EVAL", "PEXPIRE KEYS[1] 59900 LT\nsleep 5s", "1", "k"))
 		if out := <-slow; out.err != nil {
 			t.Fatal(out.err)
 		}
@@ -684,7 +684,7 @@ func TestConditionalDeadlineIsSetAsFound(t *testing.T) {
 }
 
 func TestScriptAmongCommandsThatMoveKeysAbout(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
 		there := call("SET", "k", "there")

@@ -12,9 +12,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// library has functions whose names are texts in the language of [lines]. A node knows them after it has refreshed.
+// library has functions whose names are texts in the language of [lineScripts]. A node knows them after it has refreshed.
 type library struct {
-	lines
+	lineScripts
 	fresh *atomic.Int64 // how often nodes have refreshed
 }
 
@@ -36,7 +36,7 @@ func (l library) Refresh(done func()) {
 }
 
 func TestFunctions(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		fresh := new(atomic.Int64)
 		r.config = func(cfg *Config) { cfg.Scripts = library{fresh: fresh} }
 		r.openAll()
@@ -59,13 +59,13 @@ func TestFunctions(t *testing.T) {
 		if asked := fresh.Load(); asked != 2 {
 			t.Errorf("the node has asked %d times for functions, and lacked two", asked)
 		}
-		r.level()
+		r.awaitConvergence()
 	}, "a", "b", "c")
 }
 
 // TestFunctionNamedLikeAScript: a function may have the SHA1 of a known lock script as its name.
 func TestFunctionNamedLikeAScript(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		text := fsm.LockScripts()[1]
 		n.must("SCRIPT", "LOAD", text)
@@ -85,13 +85,13 @@ func TestFunctionNamedLikeAScript(t *testing.T) {
 }
 
 func TestRunningFunction(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		fresh := new(atomic.Int64)
 		r.config = func(cfg *Config) { cfg.Scripts = library{fresh: fresh} }
 		r.openAll()
 		n := r.leader()
 		name := "SET_KEYS[1]_a;sleep_1h"
-		slow := n.slowly(call("FCALL", name, "1", "k"))
+		slow := n.evaluateAsOtherProposer(call("FCALL", name, "1", "k"))
 		r.wait("the function to run for long", func() bool { return n.RunningFunction() != nil })
 		if f := n.RunningFunction(); f.Name != name || !slices.Equal(f.Command, []string{"FCALL", name, "1", "k"}) {
 			t.Errorf("%+v runs", f)

@@ -34,7 +34,7 @@ func (n *replica) keepAlive(id string) (resp.Value, error) {
 // TestSessionsLiveInTheLeadersMemory: keep-alives of many clients cost no entries. Their sessions
 // end when the keep-alives stop, and not before.
 func TestSessionsLiveInTheLeadersMemory(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		const sessions = 2000
 		var ids []string
@@ -91,7 +91,7 @@ func (n *replica) lockMany(id, prefix string, locks int) {
 // level 5 an entry cannot release a part of a session.
 func TestSessionsWithManyLocksEnd(t *testing.T) {
 	for drains, entries := range map[bool]uint64{false: 4, true: 3} {
-		bubble(t, func(r *rig) {
+		runGroup(t, func(r *harness) {
 			r.config = func(cfg *Config) { cfg.CanDrain = func() bool { return drains } }
 			r.openAll()
 			n := r.leader()
@@ -110,7 +110,7 @@ func TestSessionsWithManyLocksEnd(t *testing.T) {
 // TestLocksOfASessionAreHandedOn: the entry that ends a session grants its locks to the next
 // waiters. A waiter whose own session has ended gets a reply, wherever it is in the queue.
 func TestLocksOfASessionAreHandedOn(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		dying, going := n.openSession("dying", "5000"), n.openSession("going", "86400000")
 		n.must("LOCK.ACQUIRE", "k", "me", "0", "SESSION", dying)
 		n.must("LOCK.ACQUIRE", "l", "me", "0", "SESSION", dying)
@@ -124,7 +124,7 @@ func TestLocksOfASessionAreHandedOn(t *testing.T) {
 		permit := n.waitFor(5, "SEM.ACQUIRE", "s", "other", "60000", "LIMIT", "1", "WAIT", "0")
 		elected := n.waitFor(6, "REF.WAITLAST", "R", "heir", "SESSION", going, "WAIT", "0")
 		index, _ := n.Digest()
-		all := []*waitingTest{first, both, permit, elected}
+		all := []*blockedCall{first, both, permit, elected}
 		for len(first.got) == 0 {
 			if time.Sleep(10 * time.Millisecond); time.Since(began) > time.Minute {
 				t.Fatal("the lock is not handed on")
@@ -159,7 +159,7 @@ func TestLocksOfASessionAreHandedOn(t *testing.T) {
 func TestOneEntryEndsASessionAndHandsItsLockOn(t *testing.T) {
 	for _, end := range []string{"silence", "SESSION.END"} {
 		t.Run(end, func(t *testing.T) {
-			waitRig(t, func(r *rig, n *replica) {
+			runWaitTest(t, func(r *harness, n *replica) {
 				id := n.openSession("s", "2000")
 				n.must("LOCK.ACQUIRE", "k", "me", "0", "SESSION", id)
 				next := n.waitFor(1, "LOCK.ACQUIRE", "k", "next", "60000", "WAIT", "0")
@@ -183,7 +183,7 @@ func TestOneEntryEndsASessionAndHandsItsLockOn(t *testing.T) {
 // TestSessionsThroughAChangeOfLeaders: a session that was alive under the old leader has its full
 // time to live from the start of the new one.
 func TestSessionsThroughAChangeOfLeaders(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		id := n.openSession("s", "5000")
 		n.must("LOCK.ACQUIRE", "k", "me", "0", "SESSION", id)
@@ -216,7 +216,7 @@ func TestSessionsThroughAChangeOfLeaders(t *testing.T) {
 // TestDeposedLeaderEndsNobody: a leader in a partition receives no keep-alives, and must not end
 // any session.
 func TestDeposedLeaderEndsNobody(t *testing.T) {
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		id := n.openSession("s", "2000")
 		r.net.Isolate(n.name)

@@ -41,11 +41,11 @@ func (s slowSink) Write(b []byte) (int, error) {
 	return s.SnapshotSink.Write(b)
 }
 
-// installing runs a test on three voters while one of them installs a snapshot, which takes at
+// runDuringInstall runs a test on three voters while one of them installs a snapshot, which takes at
 // least half a minute. The leader takes a snapshot every few seconds.
-func installing(t *testing.T, test func(r *rig, leader, installs *replica, s *slowSnapshots)) {
+func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *replica, s *slowSnapshots)) {
 	dir := t.TempDir()
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		slow := map[string]*slowSnapshots{}
 		r.config = func(c *Config) {
 			c.Limits.TrailingBytes, c.Limits.TrailingEntries, c.Limits.SnapshotEntries = 1, 16, 32
@@ -59,7 +59,7 @@ func installing(t *testing.T, test func(r *rig, leader, installs *replica, s *sl
 		}
 		r.openAll()
 		n := r.leader()
-		r.level()
+		r.awaitConvergence()
 		away := r.follower().name
 		r.crash(away)
 		n.must("SET", "large", strings.Repeat("v", 1<<20)) // written in 32 parts
@@ -79,7 +79,7 @@ func installing(t *testing.T, test func(r *rig, leader, installs *replica, s *sl
 // TestOneSnapshotIsEnoughUnderLoad: while a follower installs a snapshot, the leader writes more
 // entries than raft keeps, and takes newer snapshots. The follower must not need another one.
 func TestOneSnapshotIsEnoughUnderLoad(t *testing.T) {
-	installing(t, func(r *rig, n, back *replica, s *slowSnapshots) {
+	runDuringInstall(t, func(r *harness, n, back *replica, s *slowSnapshots) {
 		before := n.Status().Snapshots
 		for range 900 {
 			n.must("INCR", "count")
@@ -88,7 +88,7 @@ func TestOneSnapshotIsEnoughUnderLoad(t *testing.T) {
 		if taken := n.Status().Snapshots - before; taken < 5 {
 			t.Errorf("the leader took %d snapshots meanwhile: that is no load", taken)
 		}
-		r.level()
+		r.awaitConvergence()
 		if sent := s.begun.Load(); sent != 1 {
 			t.Errorf("the follower was sent %d snapshots", sent)
 		}
@@ -103,7 +103,7 @@ func TestOneSnapshotIsEnoughUnderLoad(t *testing.T) {
 // TestLeaderStaysWhileTheOnlyFollowerInstalls: a follower counts for the majority while it installs
 // a snapshot.
 func TestLeaderStaysWhileTheOnlyFollowerInstalls(t *testing.T) {
-	installing(t, func(r *rig, n, back *replica, s *slowSnapshots) {
+	runDuringInstall(t, func(r *harness, n, back *replica, s *slowSnapshots) {
 		term := n.raft.CurrentTerm()
 		for _, server := range r.servers {
 			if name := string(server.ID); name != n.name && name != back.name {
@@ -127,7 +127,7 @@ func TestReplicasTakeTurnsWithSnapshots(t *testing.T) {
 		"time":    func(l *Limits) { l.SnapshotInterval = time.Minute },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			runGroup(t, func(r *harness) {
 				r.config = func(c *Config) {
 					c.Limits.SnapshotInterval = 1000 * time.Hour
 					limit(&c.Limits)
@@ -160,7 +160,7 @@ func TestReplicasTakeTurnsWithSnapshots(t *testing.T) {
 // TestStopDoesNotWaitForASnapshot: a snapshot that is being written is given up, and the one before
 // it stays.
 func TestStopDoesNotWaitForASnapshot(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		s := &slowSnapshots{SnapshotStore: raft.NewInmemSnapshotStore(), part: time.Second}
 		r.config = func(c *Config) { c.Storage.Snapshots = s }
 		n := r.open("v")
@@ -200,7 +200,7 @@ func (s slowReader) Read(b []byte) (int, error) {
 // TestStartThatIsGivenUpDoesNotReadTheSnapshot: when Config.OpenContext is cancelled, Open does not
 // read the rest of the snapshot.
 func TestStartThatIsGivenUpDoesNotReadTheSnapshot(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		n := r.open("v")
 		r.leader()
 		for i := range 100 {

@@ -14,12 +14,12 @@ import (
 // TestReplicaThatWasAwayGetsASnapshot: the leader does not have the entries any more that the
 // replica lacks.
 func TestReplicaThatWasAwayGetsASnapshot(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.CatchUpBytes = 1, 0 }
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "before", "1")
-		r.level()
+		r.awaitConvergence()
 		away := r.follower().name
 		r.crash(away)
 		had, _ := r.disks[away].LastIndex()
@@ -32,23 +32,23 @@ func TestReplicaThatWasAwayGetsASnapshot(t *testing.T) {
 			t.Fatalf("the leader still has entry %d, which the replica lacks", first)
 		}
 		back := r.open(away)
-		r.level()
+		r.awaitConvergence()
 		n.must("INCR", "before")
-		r.level()
+		r.awaitConvergence()
 		if v := back.Read([]command.Call{call("GET", "before"), call("DBSIZE")}); v[0].Str != "2" || v[1].Int != 2*int64(DefaultLimits().TrailingEntries)+1 {
 			t.Errorf("the replica has %+v", v)
 		}
 		// It can also start from the snapshot that it received.
 		r.crash(away)
 		r.open(away)
-		r.level()
+		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
 // TestChangesInASnapshotAreNotKnown: a snapshot contains changes that were not reported one by one.
 // The copier of changes learns that it may have missed some, and sees the state that contains them.
 func TestChangesInASnapshotAreNotKnown(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		var changes *fsm.Changes
 		r.config = func(c *Config) {
 			changes = fsm.NewChanges(func(int, string) bool { return true }, 10)
@@ -97,7 +97,7 @@ func TestSnapshotTriggers(t *testing.T) {
 		{"none", func(*Limits) {}, func(n *replica) { n.must("SET", "k", "v") }, 1000 * time.Hour},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			runGroup(t, func(r *harness) {
 				r.config = func(c *Config) { c.Limits = never; tc.limit(&c.Limits) }
 				n := r.open("v")
 				r.leader()
@@ -131,7 +131,7 @@ func TestSnapshotTriggers(t *testing.T) {
 // TestDivergedReplicaStops adds a command whose effect depends on the node. The replica whose state
 // differs from the others' must not answer from it.
 func TestDivergedReplicaStops(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		odd := ""
 		r.config = func(c *Config) {
 			c.Machine.Table = fsm.NewTable([]fsm.Command{{
@@ -144,7 +144,7 @@ func TestDivergedReplicaStops(t *testing.T) {
 		r.openAll()
 		n := r.leader()
 		n.must("WHOAMI")
-		r.level()
+		r.awaitConvergence()
 		victim := r.follower()
 		odd = victim.name
 		n.must("WHOAMI")

@@ -13,7 +13,7 @@ import (
 )
 
 // lockWait lets an owner wait for the lock k. The answer is the time for which it is granted, ms.
-func (n *replica) lockWait(seq uint64, owner, ttl string, more ...string) *waitingTest {
+func (n *replica) lockWait(seq uint64, owner, ttl string, more ...string) *blockedCall {
 	return n.waitFor(seq, slices.Concat([]string{"LOCK.ACQUIRE", "k", owner, ttl, "WAIT", "0"}, more)...)
 }
 
@@ -33,9 +33,9 @@ func (n *replica) holderToken(i int) string {
 }
 
 func TestLocksAreHandedOnInOrder(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		token := n.take("first", "60000")
-		var all []*waitingTest
+		var all []*blockedCall
 		index, _ := n.Digest()
 		for i := range 100 {
 			all = append(all, n.lockWait(uint64(i+1), fmt.Sprint("w-", i), "60000"))
@@ -69,7 +69,7 @@ func TestLocksAreHandedOnInOrder(t *testing.T) {
 func TestWaitIsAskedForAgainOverAnotherNode(t *testing.T) {
 	for _, before := range []string{"the grant", "the end of the first wait"} {
 		t.Run(before, func(t *testing.T) {
-			waitRig(t, func(r *rig, n *replica) {
+			runWaitTest(t, func(r *harness, n *replica) {
 				token := n.take("holder", "60000")
 				first := n.lockWait(1, "owner", "60000")
 				time.Sleep(time.Second)
@@ -105,7 +105,7 @@ func TestWaitIsAskedForAgainOverAnotherNode(t *testing.T) {
 // TestAClientDoesNotStandBehindItself: a client's second call gets the lock, however short its
 // time-out is, while the entry that grants the lock to its first call is still in flight.
 func TestAClientDoesNotStandBehindItself(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		first, again := n.lockWait(1, "owner", "60000"), n.lockWait(2, "owner", "60000")
 		other := n.lockWait(3, "other", "60000")
 		n.EndWait(again.Wait)
@@ -119,7 +119,7 @@ func TestAClientDoesNotStandBehindItself(t *testing.T) {
 // TestALockIsHeldWhenItIsRefused: a client whose time-out ends while an entry grants the lock to another client must not hear of
 // that before others can see it.
 func TestALockIsHeldWhenItIsRefused(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		first, late := n.lockWait(1, "first", "60000"), newWait(2, "LOCK.ACQUIRE", "k", "late", "60000", "WAIT", "1")
 		answer, holder := late.Reply, ""
 		late.Reply = func(reply resp.Value, err error) {
@@ -143,7 +143,7 @@ func TestWhoAsksAgainSoonKeepsHisPlace(t *testing.T) {
 		away time.Duration
 		next string
 	}{{positionGrace / 2, "owner"}, {2 * positionGrace, "other"}} {
-		waitRig(t, func(r *rig, n *replica) {
+		runWaitTest(t, func(r *harness, n *replica) {
 			token := n.take("holder", "60000")
 			first := n.lockWait(1, "owner", "60000")
 			time.Sleep(time.Second)
@@ -169,8 +169,8 @@ func TestWhoAsksAgainSoonKeepsHisPlace(t *testing.T) {
 func TestTheEntryThatExpiresALockHandsItOn(t *testing.T) {
 	for _, kind := range []string{"lock", "permits"} {
 		t.Run(kind, func(t *testing.T) {
-			waitRig(t, func(r *rig, n *replica) {
-				var next *waitingTest
+			runWaitTest(t, func(r *harness, n *replica) {
+				var next *blockedCall
 				if kind == "lock" {
 					n.take("first", "50")
 					next = n.lockWait(1, "next", "60000")
@@ -197,7 +197,7 @@ func TestAFreeLockGoesToTheNext(t *testing.T) {
 		"MOVE k 1", "EVAL DEL k", "",
 	} {
 		t.Run(how, func(t *testing.T) {
-			waitRig(t, func(r *rig, n *replica) {
+			runWaitTest(t, func(r *harness, n *replica) {
 				ttl := "60000"
 				if how == "" {
 					ttl = "50" // the lock expires
@@ -232,7 +232,7 @@ func TestAFreeLockGoesToTheNext(t *testing.T) {
 
 // No new call overtakes a waiter: a reader does not overtake a writer, and SET NX overtakes nobody.
 func TestNobodyOvertakesWhoWaitsForALock(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		first := n.take("r1", "60000", "SHARED")
 		second := n.take("r2", "60000", "SHARED")
 		writer := n.lockWait(1, "w", "60000")
@@ -247,7 +247,7 @@ func TestNobodyOvertakesWhoWaitsForALock(t *testing.T) {
 		}
 		again := n.lockWait(5, "r2", "60000", "SHARED")
 		again.want(t, "60000")
-		for _, w := range []*waitingTest{writer, r3, r4, last} {
+		for _, w := range []*blockedCall{writer, r3, r4, last} {
 			w.want(t, "")
 		}
 		n.must("LOCK.RELEASE", "k", first)
@@ -274,7 +274,7 @@ func TestNobodyOvertakesWhoWaitsForALock(t *testing.T) {
 }
 
 func TestLockThatIsMadeSharedLetsReadersIn(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		n.take("me", "60000")
 		reader := n.lockWait(1, "reader", "60000", "SHARED")
 		n.take("me", "60000", "SHARED")
@@ -283,7 +283,7 @@ func TestLockThatIsMadeSharedLetsReadersIn(t *testing.T) {
 }
 
 func TestALockIsNotGivenToWhoIsGone(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		token := n.take("me", "60000")
 		gone, over, next := n.lockWait(1, "gone", "60000"), n.lockWait(2, "over", "60000"), n.lockWait(3, "next", "60000")
 		n.CancelWait(gone.Wait)
@@ -299,7 +299,7 @@ func TestALockIsNotGivenToWhoIsGone(t *testing.T) {
 func TestReadersGoOnWhenAWriterGivesUp(t *testing.T) {
 	for _, how := range []string{"cancelled", "over", "over at another connection"} {
 		t.Run(how, func(t *testing.T) {
-			waitRig(t, func(r *rig, n *replica) {
+			runWaitTest(t, func(r *harness, n *replica) {
 				n.take("r1", "60000", "SHARED")
 				writer, reader, last := n.lockWait(1, "w", "60000"), n.lockWait(2, "r2", "60000", "SHARED"), n.lockWait(3, "w2", "60000")
 				switch how {
@@ -322,7 +322,7 @@ func TestReadersGoOnWhenAWriterGivesUp(t *testing.T) {
 }
 
 func TestFreeLockIsTakenAtOnce(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		index, _ := n.Digest()
 		n.lockWait(1, "me", "60000").want(t, "60000")
 		if now, _ := n.Digest(); now != index+1 {

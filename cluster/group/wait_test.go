@@ -31,40 +31,40 @@ func TestSwappedDatabasesAreOfferedToThoseWhoWait(t *testing.T) {
 	}
 }
 
-// waitOrigin is the origin of the blocking calls in these tests.
-const waitOrigin = 1 << 41
+// waitProposer is the origin of the blocking calls in these tests.
+const waitProposer = 1 << 41
 
-// waitingTest is a blocking call of a test, with its answers.
-type waitingTest struct {
+// blockedCall is a blocking call of a test, with its answers.
+type blockedCall struct {
 	*Wait
 	got chan result
 }
 
-// openWaits registers waitOrigin with the group.
-func (n *replica) openWaits() {
-	n.rig.t.Helper()
-	if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: waitOrigin, Node: n.name}); out.err != nil {
-		n.rig.t.Fatal(out.err)
+// registerWaitProposer registers waitProposer with the group.
+func (n *replica) registerWaitProposer() {
+	n.harness.t.Helper()
+	if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: waitProposer, Node: n.name}); out.err != nil {
+		n.harness.t.Fatal(out.err)
 	}
 }
 
 // waitFor sends a blocking call with the number seq to this replica.
-func (n *replica) waitFor(seq uint64, args ...string) *waitingTest {
+func (n *replica) waitFor(seq uint64, args ...string) *blockedCall {
 	w := newWait(seq, args...)
 	n.submitWait(w.Wait)
 	return w
 }
 
-func newWait(seq uint64, args ...string) *waitingTest {
-	w := &waitingTest{got: make(chan result, 2)}
-	w.Wait = &Wait{Origin: waitOrigin, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now(), Reply: func(reply resp.Value, err error) {
+func newWait(seq uint64, args ...string) *blockedCall {
+	w := &blockedCall{got: make(chan result, 2)}
+	w.Wait = &Wait{Origin: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now(), Reply: func(reply resp.Value, err error) {
 		w.got <- result{[]resp.Value{reply}, err}
 	}}
 	return w
 }
 
 // answer returns the call's answer after everything has come to rest, "" for none.
-func (w *waitingTest) answer() string {
+func (w *blockedCall) answer() string {
 	synctest.Wait()
 	select {
 	case out := <-w.got:
@@ -86,32 +86,32 @@ func (w *waitingTest) answer() string {
 }
 
 // eventually is answer after some time.
-func (w *waitingTest) eventually() string {
+func (w *blockedCall) eventually() string {
 	time.Sleep(3 * time.Second)
 	return w.answer()
 }
 
-func (w *waitingTest) want(t *testing.T, want string) {
+func (w *blockedCall) want(t *testing.T, want string) {
 	t.Helper()
 	if got := w.eventually(); got != want {
 		t.Errorf("wait %d got %q, want %q", w.Seq, got, want)
 	}
 }
 
-// waitRig is [bubble] with a leader that knows waitOrigin.
-func waitRig(t *testing.T, test func(r *rig, n *replica)) {
+// runWaitTest is [runGroup] with a leader that knows waitProposer.
+func runWaitTest(t *testing.T, test func(r *harness, n *replica)) {
 	t.Helper()
-	scripted(t, func(r *rig) {
+	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "first", "request")
-		n.openWaits()
+		n.registerWaitProposer()
 		test(r, n)
 	})
 }
 
 func TestThousandWaitersCostNoEntries(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
-		var all []*waitingTest
+	runWaitTest(t, func(r *harness, n *replica) {
+		var all []*blockedCall
 		index, _ := n.Digest()
 		for i := range 1000 {
 			all = append(all, n.waitFor(uint64(i+1), "BLPOP", "k", "0"))
@@ -144,20 +144,20 @@ func TestThousandWaitersCostNoEntries(t *testing.T) {
 		if len(n.waiters.byID)+len(n.waiters.pops) != 0 {
 			t.Errorf("the table has %d waiters and %d keys left", len(n.waiters.byID), len(n.waiters.pops))
 		}
-		r.level()
+		r.awaitConvergence()
 	})
 }
 
 // RENAME brings a whole list. As its arguments do not say how long the list is, all waiters are
 // offered it.
 func TestAllThatComesAtOnceIsOffered(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		var args []string
 		for i := range 300 {
 			args = append(args, fmt.Sprint(i))
 		}
 		n.must(append([]string{"RPUSH", "from"}, args...)...)
-		var all []*waitingTest
+		var all []*blockedCall
 		for i := range 350 {
 			all = append(all, n.waitFor(uint64(i+1), "BLPOP", "k", "0"))
 		}
@@ -195,7 +195,7 @@ func TestWhatWakesThoseWhoWait(t *testing.T) {
 		{"a string", nil, []string{"SET", "k", "a"}, []string{"BLPOP", "k", "0"}, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			waitRig(t, func(r *rig, n *replica) {
+			runWaitTest(t, func(r *harness, n *replica) {
 				wait := newWait(1, tt.wait...)
 				if tt.name == "swapdb" || tt.name == "move" { // the key arrives in database 1
 					wait.Call.DB = 1
@@ -220,7 +220,7 @@ func TestWhatWakesThoseWhoWait(t *testing.T) {
 }
 
 func TestRestoredListIsOffered(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "from", "a")
 		dump := n.Read(oneCall("DUMP", "from"))[0].Str
 		w := n.waitFor(1, "BLPOP", "k", "0")
@@ -231,7 +231,7 @@ func TestRestoredListIsOffered(t *testing.T) {
 
 // A call may find its element already there, or in an entry that is in flight.
 func TestWhatIsThereWhenAWaitComes(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "k", "there")
 		n.waitFor(1, "BLPOP", "k", "0").want(t, "there")
 		onItsWay := n.submit(n.request(call("RPUSH", "k", "late")))
@@ -248,13 +248,13 @@ func TestWhatIsThereWhenAWaitComes(t *testing.T) {
 }
 
 func TestWaitersAreServedByAge(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		young := newWait(1, "BLPOP", "a", "b", "0")
 		old := newWait(2, "BLPOP", "b", "0")
 		old.Since = old.Since.Add(-time.Hour) // the call has waited at an earlier leader
 		oldest := newWait(3, "BLPOP", "b", "0")
 		oldest.Since = old.Since.Add(-time.Hour)
-		for _, w := range []*waitingTest{young, old, oldest} {
+		for _, w := range []*blockedCall{young, old, oldest} {
 			n.submitWait(w.Wait)
 		}
 		// The first command of the request writes a key for which only the youngest call waits.
@@ -269,7 +269,7 @@ func TestWaitersAreServedByAge(t *testing.T) {
 }
 
 func TestWaitersSeeATransactionAsOne(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		w := n.waitFor(1, "BLPOP", "k", "0")
 		v := n.waitFor(2, "BLPOP", "k", "0")
 		req := n.request(call("RPUSH", "k", "a"), call("RPUSH", "k", "b"), call("LPUSH", "k", "c"), call("RPOP", "k"))
@@ -290,13 +290,13 @@ func TestWaitersSeeATransactionAsOne(t *testing.T) {
 
 // A chain: one call moves an element to the list for which another call waits.
 func TestWaitersServeEachOther(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		last := n.waitFor(1, "BLPOP", "c", "0")
 		first := n.waitFor(2, "BLMOVE", "a", "b", "LEFT", "LEFT", "0")
 		middle := n.waitFor(3, "BLMOVE", "b", "c", "LEFT", "LEFT", "0")
 		index, _ := n.Digest()
 		n.must("RPUSH", "a", "x")
-		for _, w := range []*waitingTest{last, first, middle} {
+		for _, w := range []*blockedCall{last, first, middle} {
 			w.want(t, "x")
 		}
 		if now, _ := n.Digest(); now != index+1 {
@@ -306,7 +306,7 @@ func TestWaitersServeEachOther(t *testing.T) {
 }
 
 func TestCancelledWaitTakesNothing(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		w, v := n.waitFor(1, "BLPOP", "k", "0"), n.waitFor(2, "BLPOP", "k", "0")
 		n.CancelWait(w.Wait)
 		w.want(t, ErrCancelled.Error())
@@ -320,7 +320,7 @@ func TestCancelledWaitTakesNothing(t *testing.T) {
 		r.wait("the entry to be on its way", func() bool {
 			n.waiters.mu.Lock()
 			defer n.waiters.mu.Unlock()
-			found := n.waiters.byID[waitID{waitOrigin, 3}]
+			found := n.waiters.byID[waitID{waitProposer, 3}]
 			return found == nil || found.state == stateInFlight
 		})
 		n.CancelWait(served.Wait)
@@ -338,7 +338,7 @@ func TestCancelledWaitTakesNothing(t *testing.T) {
 // A blocking call gets an element that exists, however short the time-out of the call is, and even if
 // the time-out ends while the element is being offered.
 func TestWaitThatIsOverAtOnceGetsWhatIsThere(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "k", "a", "b", "c")
 		ended, cancelled, again := n.waitFor(1, "BLPOP", "k", "0"), n.waitFor(2, "BLPOP", "k", "0"), newWait(3, "BLPOP", "k", "0")
 		n.EndWait(ended.Wait)
@@ -358,7 +358,7 @@ func TestWaitThatIsOverAtOnceGetsWhatIsThere(t *testing.T) {
 // TestWaitThatComesAgainIsAnsweredWhereItComesFrom: a pop call that is sent again gets the element that the
 // first one got. If its time is over before it reaches a leader, it still gets an element that exists.
 func TestWaitThatComesAgainIsAnsweredWhereItComesFrom(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		before := n.waitFor(1, "BLPOP", "k", "0")
 		again := newWait(1, "BLPOP", "k", "0")
 		n.submitWait(again.Wait)
@@ -426,8 +426,8 @@ func TestOutcomeOfALaterEntryIsOfTheSameWait(t *testing.T) {
 }
 
 func TestWhoWaitsIsToldOfALostLead(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
-		var all []*waitingTest
+	runWaitTest(t, func(r *harness, n *replica) {
+		var all []*blockedCall
 		for i := range 10 {
 			all = append(all, n.waitFor(uint64(i+1), "BLPOP", "k", "0"))
 			time.Sleep(time.Millisecond)
@@ -464,7 +464,7 @@ func TestWhoWaitsIsToldOfALostLead(t *testing.T) {
 func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 	for after := range 8 {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
-			waitRig(t, func(r *rig, n *replica) {
+			runWaitTest(t, func(r *harness, n *replica) {
 				first := n.waitFor(1, "BLPOP", "k", "0")
 				const origin = 1 << 42
 				<-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: origin})
@@ -492,7 +492,7 @@ func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 }
 
 func TestWaitsOnAFullDisk(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		var level atomic.Uint32
 		r.config = func(c *Config) {
 			c.Space = func() storage.Space { return storage.Space{Level: storage.Level(level.Load()), Room: 1 << 30} }
@@ -500,7 +500,7 @@ func TestWaitsOnAFullDisk(t *testing.T) {
 		n := r.open("v")
 		r.leader()
 		n.must("SET", "first", "request")
-		n.openWaits()
+		n.registerWaitProposer()
 		n.must("RPUSH", "there", "a")
 		w := n.waitFor(1, "BLPOP", "k", "0")
 		level.Store(uint32(storage.SpaceFull))
@@ -561,7 +561,7 @@ func BenchmarkAttendWhileOthersWait(b *testing.B) {
 func TestWhatComesFromAnotherDatabaseIsTakenAtOnce(t *testing.T) {
 	for _, bring := range [][]string{{"SWAPDB", "0", "1"}, {"MOVE", "k", "1"}, {"COPY", "k", "k", "DB", "1"}} {
 		t.Run(bring[0], func(t *testing.T) {
-			waitRig(t, func(r *rig, n *replica) {
+			runWaitTest(t, func(r *harness, n *replica) {
 				n.must("RPUSH", "k", "a")
 				wait := newWait(1, "BLPOP", "k", "0")
 				wait.Call.DB = 1
@@ -578,22 +578,22 @@ func TestWhatComesFromAnotherDatabaseIsTakenAtOnce(t *testing.T) {
 	}
 }
 
-// coming says that all keys move to the group of these tests.
-type coming struct{}
+// incomingKeys says that all keys move to the group of these tests.
+type incomingKeys struct{}
 
-func (coming) Of([]byte) (from, to string, slot int) { return "us", "eu", 1 }
+func (incomingKeys) Of([]byte) (from, to string, slot int) { return "us", "eu", 1 }
 
 // TestKeysThatMoveHaveNoQueue: the holder of a lock asks again while the lock is on its way to this group, and does not wait
 // for long. The answer has to be that the key is elsewhere, although others had asked before.
 func TestKeysThatMoveHaveNoQueue(t *testing.T) {
-	bubble(t, func(r *rig) {
+	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) {
-			c.Machine.Places = func(string) (fsm.Places, error) { return coming{}, nil }
+			c.Machine.Places = func(string) (fsm.Places, error) { return incomingKeys{}, nil }
 		}
 		r.openAll()
 		n := r.leader()
 		n.must("MOVE.BEGIN", "1", "all")
-		n.openWaits()
+		n.registerWaitProposer()
 		other, holder := n.waitFor(1, "LOCK.ACQUIRE", "k", "you", "1000", "WAIT", "0"), n.waitFor(2, "LOCK.ACQUIRE", "k", "me", "60000", "WAIT", "1")
 		n.EndWait(holder.Wait)
 		other.want(t, "ELSEWHERE 1 eu 0")

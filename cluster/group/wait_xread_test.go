@@ -11,7 +11,7 @@ import (
 
 // entries returns the answer of a call that waits for entries of a stream: the ids of the entries, an
 // error, or "" for none.
-func (w *waitingTest) entries() (text string) {
+func (w *blockedCall) entries() (text string) {
 	synctest.Wait()
 	select {
 	case out := <-w.got:
@@ -33,7 +33,7 @@ func (w *waitingTest) entries() (text string) {
 	}
 }
 
-func (w *waitingTest) wantEntries(t *testing.T, want string) {
+func (w *blockedCall) wantEntries(t *testing.T, want string) {
 	t.Helper()
 	time.Sleep(3 * time.Second)
 	if got := w.entries(); got != want {
@@ -44,11 +44,11 @@ func (w *waitingTest) wantEntries(t *testing.T, want string) {
 // TestOneEntryServesAllReaders checks that calls of XREAD cost no log entry, whether they wait or are
 // answered, and that one XADD answers all of them.
 func TestOneEntryServesAllReaders(t *testing.T) {
-	waitRig(t, func(_ *rig, n *replica) {
+	runWaitTest(t, func(_ *harness, n *replica) {
 		n.must("XADD", "s", "1-1", "a", "b")
 		index, _ := n.Digest()
 		n.waitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "s", "0").wantEntries(t, "s 1-1 ")
-		var all []*waitingTest
+		var all []*blockedCall
 		for i := range 500 {
 			all = append(all, n.waitFor(uint64(i+2), "XREAD", "BLOCK", "0", "STREAMS", "other", "s", "0", "1-1"))
 		}
@@ -68,7 +68,7 @@ func TestOneEntryServesAllReaders(t *testing.T) {
 
 // TestReadersGoOnWaiting checks what does not answer a call of XREAD, and how it ends.
 func TestReadersGoOnWaiting(t *testing.T) {
-	waitRig(t, func(_ *rig, n *replica) {
+	runWaitTest(t, func(_ *harness, n *replica) {
 		w := n.waitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
 		for _, args := range [][]string{{"XADD", "s", "1", "a", "b"}, {"XDEL", "s", "1-0"}, {"DEL", "s"}, {"SET", "s", "v"}, {"DEL", "s"}, {"XADD", "s", "5", "a", "b"}} {
 			n.must(args...)
@@ -106,12 +106,12 @@ func TestReadersGoOnWaiting(t *testing.T) {
 // TestGroupsAreServedInTurn checks that each new entry goes to the consumer of a group that has waited
 // longest, and that another group gets it as well, although many calls of the first group are older.
 func TestGroupsAreServedInTurn(t *testing.T) {
-	waitRig(t, func(_ *rig, n *replica) {
+	runWaitTest(t, func(_ *harness, n *replica) {
 		for _, group := range []string{"", "late"} {
 			n.must("XGROUP", "CREATE", "s", group, "0", "MKSTREAM")
 		}
 		index, _ := n.Digest()
-		var all []*waitingTest
+		var all []*blockedCall
 		for i := range 100 {
 			all = append(all, n.waitFor(uint64(i+1), "XREADGROUP", "GROUP", "", fmt.Sprint(i), "BLOCK", "0", "STREAMS", "s", ">"))
 			time.Sleep(time.Millisecond)
@@ -145,7 +145,7 @@ func TestGroupsAreServedInTurn(t *testing.T) {
 
 // TestReadersAskTheNextLeader sends a reading call again, to the next leader.
 func TestReadersAskTheNextLeader(t *testing.T) {
-	waitRig(t, func(r *rig, n *replica) {
+	runWaitTest(t, func(r *harness, n *replica) {
 		n.waitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "s", "0").wantEntries(t, "")
 		r.crash(n.name)
 		next := r.leader()
