@@ -172,7 +172,7 @@ func slowDisks(groups []health.GroupView) (warnings []string) {
 			so = "no group should depend on it: look for other programs that use this disk, or replace it"
 		}
 		is := "is slow"
-		if slow[id] < storage.Slow {
+		if slow[id] < storage.SlowWrite {
 			is = "was slow in the last minutes"
 		}
 		warnings = append(warnings, fmt.Sprintf("node %s: its disk %s: a write takes %v at the moment; %s", id, is, slow[id].Round(time.Millisecond), so))

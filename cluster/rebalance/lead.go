@@ -26,7 +26,7 @@ type Lead struct {
 	State        *metadata.State
 	Peers        *rpc.Peers
 	Survey       *health.Survey
-	Writes       *storage.Disk // judges how long writes to this node's disk take
+	Writes       *storage.SlowDiskDetector // judges how long writes to this node's disk take
 	Slow         SlowDisk
 
 	Space  func() storage.Space           // of this node's disk

@@ -17,7 +17,7 @@ const (
 	// disk is slow again and again.
 	slowMemory = 10 * time.Minute
 	// slowerThanFar is how long a write takes on a disk that is worse than a leader in another region.
-	slowerThanFar = storage.TooSlow
+	slowerThanFar = storage.VerySlowWrite
 )
 
 // SlowDisk remembers that this node's disk was slow.
@@ -48,7 +48,7 @@ func (l *Lead) LeaveSlowDisk() {
 		}
 		for name, g := range l.Groups() {
 			waited, write := g.DiskWait()
-			if write < storage.Slow || !l.Slow.Lately() && (!g.IsLeader() || waited < patience) {
+			if write < storage.SlowWrite || !l.Slow.Lately() && (!g.IsLeader() || waited < patience) {
 				continue
 			}
 			if l.Slow.note() {
@@ -82,7 +82,7 @@ func (l *Lead) fasterHeir(name string, g *group.Group, write time.Duration) stri
 			}
 		}
 	}
-	faster := storage.Faster(write, others)
+	faster := storage.FasterVoters(write, others)
 	state := l.State.Load()
 	candidates := slices.DeleteFunc(slices.Clone(state.Group(name).Leaders), func(id string) bool {
 		node := state.Node(id)

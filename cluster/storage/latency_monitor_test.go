@@ -22,7 +22,7 @@ func TestDisk(t *testing.T) {
 		"nothing is known after a time": {{30 * time.Second, 600 * ms, 0, true}, {time.Second, 5 * ms, 11 * time.Minute, false}, {time.Second, 600 * ms, 0, false}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var d Disk
+			var d SlowDiskDetector
 			for i, p := range phases {
 				for began := time.Now(); time.Since(began) < p.lasts; time.Sleep(p.pause) {
 					time.Sleep(p.took)

@@ -27,7 +27,7 @@ func TestFaster(t *testing.T) {
 		{"two voters, which always wait for each other", 600 * ms, map[string]time.Duration{"b": 5 * ms}, nil},
 		{"a single voter", 600 * ms, nil, nil},
 	} {
-		if got := slices.Sorted(maps.Keys(Faster(tc.mine, tc.others))); !slices.Equal(got, tc.want) {
+		if got := slices.Sorted(maps.Keys(FasterVoters(tc.mine, tc.others))); !slices.Equal(got, tc.want) {
 			t.Errorf("%s: %v, not %v", tc.name, got, tc.want)
 		}
 	}
@@ -36,7 +36,7 @@ func TestFaster(t *testing.T) {
 // TestWaitsAddUp: many short waits are as bad as a long one, unless there is much time between them.
 func TestWaitsAddUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var w Waits
+		var w WaitTracker
 		wait := func(n int, each, pause time.Duration) {
 			for range n {
 				w.Begin()
@@ -71,7 +71,7 @@ func TestWaitsAddUp(t *testing.T) {
 
 func TestWritesAreAveraged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var w Writes
+		var w WriteLatency
 		write := func(n int, took time.Duration) {
 			for range n {
 				w.Begin()

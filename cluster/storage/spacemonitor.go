@@ -22,7 +22,7 @@ type SpaceMonitor struct {
 	reserve uint64
 	stat    func() (free, total uint64, err error)
 	log     *slog.Logger
-	Writes  Disk // judges how long they take
+	Writes  SlowDiskDetector // judges how long they take
 
 	now  atomic.Pointer[Space]
 	seen atomic.Int64  // the time of the last check, ns since start

@@ -27,7 +27,7 @@ import (
 type asyncLog struct {
 	*guardedStore
 	raft  atomic.Pointer[raft.Raft] // nil until raft runs
-	waits storage.Waits             // of entries that a majority of the voters would have without this replica
+	waits storage.WaitTracker       // of entries that a majority of the voters would have without this replica
 
 	mu             sync.Mutex
 	unwritten      []*raft.Log   // entries whose writing has not begun

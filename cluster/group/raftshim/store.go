@@ -42,7 +42,7 @@ type guardedStore struct {
 
 	essential  func(data []byte) bool // see [Config.Essential]
 	logWritten func(began time.Time)  // may be nil
-	writes     storage.Writes
+	writes     storage.WriteLatency
 
 	raftRunning atomic.Bool // raft has been started
 	// When the end of the log is deleted, truncatedAt is set to the index of the first deleted entry.
