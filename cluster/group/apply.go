@@ -196,7 +196,7 @@ func (u untilStopped) Read(b []byte) (int, error) {
 func (*snapshot) Release() {}
 
 // errChecksum is returned for an entry with a wrong checksum.
-var errChecksum = errors.New("its checksum is wrong, the log is damaged: " + storage.Advice)
+var errChecksum = errors.New("its checksum is wrong, the log is damaged: " + storage.DamageAdvice)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

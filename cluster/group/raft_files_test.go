@@ -134,7 +134,7 @@ func openFiles(t *testing.T, kind, dir string) (s *storage.Storage) {
 	if kind == storage.KindBolt {
 		s, err = storage.OpenBolt(dir, log)
 	} else {
-		s, err = storage.OpenWALAs(dir, storage.WALConfig{Log: log, SegmentBytes: 4096})
+		s, err = storage.OpenWALWith(dir, storage.WALConfig{Log: log, SegmentBytes: 4096})
 	}
 	must(t, err)
 	return s

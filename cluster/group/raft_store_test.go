@@ -209,8 +209,8 @@ func TestDamagedEntryEndsTheReplica(t *testing.T) {
 		cause error
 		text  string
 	}{
-		{"flipped byte", func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil }, errChecksum, storage.Advice},
-		{"cut short", func(l *raft.Log) error { l.Data = l.Data[:3]; return nil }, errChecksum, storage.Advice},
+		{"flipped byte", func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil }, errChecksum, storage.DamageAdvice},
+		{"cut short", func(l *raft.Log) error { l.Data = l.Data[:3]; return nil }, errChecksum, storage.DamageAdvice},
 		{"newer version", func(l *raft.Log) error {
 			sealedBy(l, func(*fsm.Entry) {})
 			entry := l.Data[:len(l.Data)-4]

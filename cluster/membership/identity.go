@@ -121,7 +121,7 @@ func readJSON(path string, v any) error {
 		return err
 	}
 	if err := json.Unmarshal(b, v); err != nil {
-		return fmt.Errorf("%s is damaged (%w): %s", path, err, storage.Advice)
+		return fmt.Errorf("%s is damaged (%w): %s", path, err, storage.DamageAdvice)
 	}
 	return nil
 }

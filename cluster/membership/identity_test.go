@@ -71,7 +71,7 @@ func TestDamagedIdentityIsNotReplaced(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err := startAs(dir, "e1", "east")
-			if err == nil || !strings.Contains(err.Error(), file) || !strings.Contains(err.Error(), storage.Advice) {
+			if err == nil || !strings.Contains(err.Error(), file) || !strings.Contains(err.Error(), storage.DamageAdvice) {
 				t.Errorf("it says %v", err)
 			}
 			if b, _ := os.ReadFile(file); string(b) != content {

@@ -63,7 +63,7 @@ func prepareOnce(path string) error {
 	if err != nil {
 		return boltError(path, err)
 	}
-	return errors.Join(writeAgain(f, boltHead*page), lock.Close())
+	return errors.Join(rewriteAndSync(f, boltHead*page), lock.Close())
 }
 
 // boltSize returns the page size and the number of pages of a bbolt file. Both are 0 if neither
@@ -95,14 +95,14 @@ type blockFile interface {
 	Sync() error
 }
 
-// writeAgain writes the first n bytes of a file again, unchanged, and syncs them.
+// rewriteAndSync writes the first n bytes of a file again, unchanged, and syncs them.
 //
 // After a failed sync Linux regards the written pages as clean. It returns them when the file is
 // read, and never writes them to the disk, so the next sync succeeds without them. A node that
 // stopped because of a failed sync finds its last write when it starts again. Without this function
 // it would confirm entries and votes that the next power failure removes. Both log stores sync the
 // data of a write before its last part, so only that last part can be missing.
-func writeAgain(f blockFile, n int64) error {
+func rewriteAndSync(f blockFile, n int64) error {
 	b := make([]byte, n)
 	read, err := f.ReadAt(b, 0)
 	if err != nil && err != io.EOF {

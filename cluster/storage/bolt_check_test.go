@@ -112,7 +112,7 @@ func TestBoltAfterAFailedSync(t *testing.T) {
 		if bytes.Equal(f.disk, after) {
 			t.Fatal("no meta page was written")
 		}
-		must(t, writeAgain(f, boltHead*page))
+		must(t, rewriteAndSync(f, boltHead*page))
 		if !bytes.Equal(f.disk, after) {
 			t.Fatalf("write %d is not on the disk", i)
 		}

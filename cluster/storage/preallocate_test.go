@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-// TestVotesHaveTheirSpace: after FillHoles a file has disk space for its full length, so that a
+// TestVotesHaveTheirSpace: after Preallocate a file has disk space for its full length, so that a
 // full disk does not keep a vote from being stored.
 func TestVotesHaveTheirSpace(t *testing.T) {
 	for _, kind := range []string{KindBolt, KindWAL} {
 		dir := t.TempDir()
-		file := votesOf(kind, dir)
+		file := voteFile(kind, dir)
 		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -24,7 +24,7 @@ func TestVotesHaveTheirSpace(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 {
-			if err := FillHoles(dir); err != nil {
+			if err := Preallocate(dir); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -20,22 +20,22 @@ type raftLogger struct {
 	hclog.Logger // the methods of this large interface that are not below; they log nothing
 	log          *slog.Logger
 	name         string
-	over         context.Context // after its end all lines are for debugging: connections break because the group stops
-	errors       *repeats
+	ctx          context.Context // after its end all lines are for debugging: connections break because the group stops
+	errors       *errorLimiter
 }
 
-// repeatEvery is how often an error that stays is logged. Raft tries to reach a node that is down several
+// errorLogInterval is how often an error that stays is logged. Raft tries to reach a node that is down several
 // times a second, for each group, and reports each attempt.
-const repeatEvery = time.Minute
+const errorLogInterval = time.Minute
 
-// repeats knows when errors were logged, by their texts and the replicas that they are about.
-type repeats struct {
+// errorLimiter knows when errors were logged, by their texts and the replicas that they are about.
+type errorLimiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
-// due reports whether to log an error now.
-func (r *repeats) due(msg string, args []any) bool {
+// allow reports whether to log an error now.
+func (r *errorLimiter) allow(msg string, args []any) bool {
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i] == "peer" || args[i] == "target" {
 			msg += fmt.Sprint(" ", args[i+1])
@@ -44,16 +44,16 @@ func (r *repeats) due(msg string, args []any) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	if last, known := r.last[msg]; known && now.Sub(last) < repeatEvery {
+	if last, known := r.last[msg]; known && now.Sub(last) < errorLogInterval {
 		return false
 	}
-	maps.DeleteFunc(r.last, func(_ string, last time.Time) bool { return now.Sub(last) >= repeatEvery })
+	maps.DeleteFunc(r.last, func(_ string, last time.Time) bool { return now.Sub(last) >= errorLogInterval })
 	r.last[msg] = now
 	return true
 }
 
-func NewLogger(over context.Context, l *slog.Logger) hclog.Logger {
-	return &raftLogger{Logger: hclog.NewNullLogger(), log: l.With("from", "raft"), over: over, errors: &repeats{last: map[string]time.Time{}}}
+func NewLogger(ctx context.Context, l *slog.Logger) hclog.Logger {
+	return &raftLogger{Logger: hclog.NewNullLogger(), log: l.With("from", "raft"), ctx: ctx, errors: &errorLimiter{last: map[string]time.Time{}}}
 }
 
 func (r *raftLogger) Log(level hclog.Level, msg string, args ...any) {
@@ -62,11 +62,11 @@ func (r *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	case hclog.Warn:
 		to = slog.LevelInfo
 	case hclog.Error:
-		if r.errors.due(msg, args) {
+		if r.errors.allow(msg, args) {
 			to = slog.LevelWarn
 		}
 	}
-	if r.over.Err() != nil {
+	if r.ctx.Err() != nil {
 		to = slog.LevelDebug
 	}
 	r.log.Log(context.Background(), to, msg, args...)
@@ -79,7 +79,7 @@ func (r *raftLogger) Warn(msg string, args ...any)  { r.Log(hclog.Warn, msg, arg
 func (r *raftLogger) Error(msg string, args ...any) { r.Log(hclog.Error, msg, args...) }
 
 func (r *raftLogger) With(args ...any) hclog.Logger {
-	return &raftLogger{Logger: r.Logger, log: r.log.With(args...), name: r.name, over: r.over, errors: r.errors}
+	return &raftLogger{Logger: r.Logger, log: r.log.With(args...), name: r.name, ctx: r.ctx, errors: r.errors}
 }
 func (r *raftLogger) Named(name string) hclog.Logger      { return r.With("part", name) }
 func (r *raftLogger) ResetNamed(name string) hclog.Logger { return r.With("part", name) }

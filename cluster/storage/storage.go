@@ -41,7 +41,7 @@ func (s *Storage) Close() error {
 // snapshot that is being written.
 const (
 	SnapshotDir = "snapshots"
-	Unfinished  = ".tmp"
+	TempSuffix  = ".tmp"
 )
 
 // keptSnapshots is how many snapshots are kept on disk: one more than needed, in case the newest
@@ -54,7 +54,7 @@ const (
 	KindWAL  = "wal"
 )
 
-func votesOf(kind, dir string) string {
+func voteFile(kind, dir string) string {
 	if kind == KindWAL {
 		return filepath.Join(dir, walDir, walMetaFile)
 	}
@@ -66,22 +66,22 @@ func votesOf(kind, dir string) string {
 // acknowledged.
 var ErrOtherStore = errors.New("a log of another kind")
 
-// Made reports whether dir has a log of either kind, however short or damaged. A node whose log is
+// HasLog reports whether dir has a log of either kind, however short or damaged. A node whose log is
 // missing has forgotten its votes.
-func Made(dir string) bool { return KindOf(dir) != "" }
+func HasLog(dir string) bool { return KindOf(dir) != "" }
 
 // KindOf returns the kind of the log in dir, "" if there is none.
 func KindOf(dir string) string {
 	for _, kind := range []string{KindBolt, KindWAL} {
-		if made(kind, dir) {
+		if hasLog(kind, dir) {
 			return kind
 		}
 	}
 	return ""
 }
 
-func made(kind, dir string) bool {
-	info, err := os.Stat(votesOf(kind, dir))
+func hasLog(kind, dir string) bool {
+	info, err := os.Stat(voteFile(kind, dir))
 	return err == nil && info.Size() > 0
 }
 
@@ -95,7 +95,7 @@ type logStore interface {
 // CheckKind returns an error if dir has a log of another kind.
 func CheckKind(kind, dir string) error {
 	for _, other := range []string{KindBolt, KindWAL} {
-		if other != kind && made(other, dir) {
+		if other != kind && hasLog(other, dir) {
 			return fmt.Errorf("%s holds %w: log_store is %s, and this one was made with %s. A node keeps the kind it was made with; set log_store: %s",
 				dir, ErrOtherStore, kind, other, other)
 		}
@@ -118,7 +118,7 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 	}
 	defer func() {
 		if p := recover(); p != nil { // bbolt panics on some damaged pages
-			err = Damaged(votesOf(kind, dir), fmt.Errorf("%v", p))
+			err = Damaged(voteFile(kind, dir), fmt.Errorf("%v", p))
 		}
 	}()
 	store, err := open()
@@ -135,18 +135,18 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 	return &Storage{Path: dir, Logs: store, Stable: store, Snapshots: snapshots, Closer: store}, nil
 }
 
-// Advice tells an operator what to do about damaged files. A node with only a part of its data
+// DamageAdvice tells an operator what to do about damaged files. A node with only a part of its data
 // removed, or with an old copy of it, would forget its votes.
-const Advice = "the groups go on with their other replicas; start the node with an empty data_dir, and keep the old one until phononctl status is well; see \"When a node ends itself\" in docs/troubleshoot.md"
+const DamageAdvice = "the groups go on with their other replicas; start the node with an empty data_dir, and keep the old one until phononctl status is well; see \"When a node ends itself\" in docs/troubleshoot.md"
 
-// FillHoles allocates disk space for the full length of the file with the votes in dir.
-func FillHoles(dir string) error {
-	return errors.Join(fillHoles(votesOf(KindBolt, dir)), fillHoles(votesOf(KindWAL, dir)))
+// Preallocate allocates disk space for the full length of the file with the votes in dir.
+func Preallocate(dir string) error {
+	return errors.Join(fillHoles(voteFile(KindBolt, dir)), fillHoles(voteFile(KindWAL, dir)))
 }
 
 // Damaged returns the error for a damaged file.
 func Damaged(file string, err error) error {
-	return fmt.Errorf("%s is damaged (%w): %s", file, err, Advice)
+	return fmt.Errorf("%s is damaged (%w): %s", file, err, DamageAdvice)
 }
 
 // boltError explains an error that bbolt returned for a file.
@@ -163,7 +163,7 @@ func boltError(file string, err error) error {
 // OpenSnapshots opens the snapshots in a group's directory, and removes those that a crash left
 // unfinished.
 func OpenSnapshots(dir string, log *slog.Logger) (*raft.FileSnapshotStore, error) {
-	if err := sweep(filepath.Join(dir, SnapshotDir)); err != nil {
+	if err := removeTempSnapshots(filepath.Join(dir, SnapshotDir)); err != nil {
 		return nil, err
 	}
 	s, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, NewLogger(context.Background(), log))
@@ -173,8 +173,8 @@ func OpenSnapshots(dir string, log *slog.Logger) (*raft.FileSnapshotStore, error
 	return s, nil
 }
 
-// sweep removes unfinished snapshots.
-func sweep(dir string) error {
+// removeTempSnapshots removes unfinished snapshots.
+func removeTempSnapshots(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -183,7 +183,7 @@ func sweep(dir string) error {
 		return err
 	}
 	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), Unfinished) {
+		if strings.HasSuffix(e.Name(), TempSuffix) {
 			if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
 				return err
 			}

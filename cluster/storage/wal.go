@@ -34,18 +34,18 @@ const segmentBytes = 8 << 20
 // lists them and holds the votes, and a directory of snapshots. An error names the file and what to
 // do. It is [ErrOtherStore] for a directory that [OpenBolt] made.
 func OpenWAL(dir string, log *slog.Logger) (*Storage, error) {
-	return OpenWALAs(dir, WALConfig{Log: log})
+	return OpenWALWith(dir, WALConfig{Log: log})
 }
 
-// OpenWALAs is [OpenWAL] with a configuration, for example for other files or a shorter segment. It
+// OpenWALWith is [OpenWAL] with a configuration, for example for other files or a shorter segment. It
 // sets c.Dir itself.
-func OpenWALAs(dir string, c WALConfig) (*Storage, error) {
+func OpenWALWith(dir string, c WALConfig) (*Storage, error) {
 	return openStorage(KindWAL, dir, c.Log, func() (logStore, error) {
 		c.Dir = filepath.Join(dir, walDir)
 		if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 			return nil, err
 		}
-		if err := prepareMeta(votesOf(KindWAL, dir)); err != nil {
+		if err := prepareMeta(voteFile(KindWAL, dir)); err != nil {
 			return nil, err
 		}
 		return NewWAL(c)

@@ -27,7 +27,7 @@ import (
 //   - removes the remains of an incomplete batch. The library would write new entries over the
 //     beginning of the remains; after another crash it could read the rest as valid entries, or as
 //     the end of a segment.
-//   - writes again what may never have reached the disk (see [writeAgain]).
+//   - writes again what may never have reached the disk (see [rewriteAndSync]).
 //   - refuses a damaged log. The library would regard a missing or shortened segment as empty,
 //     and would ignore everything after a damaged place.
 //
@@ -64,7 +64,7 @@ func (r *walRepair) Create(dir, name string, size uint64) (types.WritableFile, e
 	if err != nil {
 		return nil, r.note(fmt.Errorf("%s: %w", name, err))
 	}
-	if err = synced(dir, f.Sync()); err == nil {
+	if err = ensureDirSynced(dir, f.Sync()); err == nil {
 		err = r.SetStable(keySegment, []byte(name))
 	}
 	if err != nil {
@@ -74,7 +74,9 @@ func (r *walRepair) Create(dir, name string, size uint64) (types.WritableFile, e
 }
 
 // Delete removes a segment.
-func (r *walRepair) Delete(dir, name string) error { return synced(dir, r.VFS.Delete(dir, name)) }
+func (r *walRepair) Delete(dir, name string) error {
+	return ensureDirSynced(dir, r.VFS.Delete(dir, name))
+}
 
 // OpenReader opens a segment.
 func (r *walRepair) OpenReader(dir, name string) (types.ReadableFile, error) {
@@ -86,9 +88,9 @@ func (r *walRepair) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return atomicfile.Open(func() (types.WritableFile, error) { return r.VFS.OpenWriter(dir, name) })
 }
 
-// synced completes the creation or removal of a file. The library syncs the directory last, and
+// ensureDirSynced completes the creation or removal of a file. The library syncs the directory last, and
 // does not try again if there is no file descriptor for that; then synced does it.
-func synced(dir string, err error) error {
+func ensureDirSynced(dir string, err error) error {
 	if atomicfile.NoDescriptor(err) {
 		return atomicfile.SyncDir(dir)
 	}

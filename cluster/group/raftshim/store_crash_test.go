@@ -352,7 +352,7 @@ func flipBits(t *testing.T, batches int) {
 			must(t, os.WriteFile(files[0], b, 0o600))
 			s, err := reopen("wal", dir, nil)
 			if err != nil {
-				if !strings.Contains(err.Error(), storage.Advice) {
+				if !strings.Contains(err.Error(), storage.DamageAdvice) {
 					t.Fatalf("bit %d of byte %d: %v", bit, at, err)
 				}
 				if at >= last {

@@ -44,7 +44,7 @@ func reopen(kind, dir string, c *crashRecorder) (*storage.Storage, error) {
 	if c != nil {
 		conf.Files, conf.Meta = recordingFiles{walfs.New(), c}, recordingMeta{&metadb.BoltMetaDB{}, c}
 	}
-	return storage.OpenWALAs(dir, conf)
+	return storage.OpenWALWith(dir, conf)
 }
 
 // crashRecorder saves the directory of a WAL before, during and after every write. The library writes on

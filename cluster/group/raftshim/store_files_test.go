@@ -117,7 +117,7 @@ func TestStorageSweepsWhatACrashLeft(t *testing.T) {
 			must(t, os.MkdirAll(d, 0o700))
 			must(t, os.WriteFile(filepath.Join(d, "state.bin"), []byte("x"), 0o600))
 		}
-		if storage.Made(dir) {
+		if storage.HasLog(dir) {
 			t.Error("an empty directory counts as one with a log")
 		}
 		s, err := open(dir)
@@ -129,7 +129,7 @@ func TestStorageSweepsWhatACrashLeft(t *testing.T) {
 		if _, err := os.Stat(whole); err != nil {
 			t.Error("a whole snapshot was removed")
 		}
-		if !storage.Made(dir) {
+		if !storage.HasLog(dir) {
 			t.Error("storage.Made does not see the log")
 		}
 	})
@@ -284,7 +284,7 @@ func TestDamagedStorageIsRefused(t *testing.T) {
 			if err == nil {
 				t.Fatalf("the damaged storage is opened, with %+v", contentsOf(t, guarded(t)(s, err)))
 			}
-			if !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), storage.Advice) {
+			if !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), storage.DamageAdvice) {
 				t.Errorf("the error is: %v", err)
 			}
 		})

@@ -119,7 +119,7 @@ func (s *guardedSnapshots) removeFailed() error {
 		}
 		var errs []error
 		for _, e := range list {
-			id, failed := strings.CutSuffix(e.Name(), storage.Unfinished)
+			id, failed := strings.CutSuffix(e.Name(), storage.TempSuffix)
 			if !failed || s.open[id] {
 				continue
 			}
@@ -143,7 +143,7 @@ func (s *guardedSnapshots) sync(id string) error {
 	}
 	return s.write("writing a snapshot", func() error {
 		f, err := atomicfile.Open(func() (*os.File, error) {
-			return os.OpenFile(filepath.Join(s.dir, id+storage.Unfinished, stateFile), os.O_WRONLY, 0)
+			return os.OpenFile(filepath.Join(s.dir, id+storage.TempSuffix, stateFile), os.O_WRONLY, 0)
 		})
 		if err != nil {
 			return err

@@ -47,12 +47,12 @@ func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 		t.Fatalf("a snapshot that takes too much: %v", err)
 	}
 	// The library leaves such a directory when the last write fails for want of space.
-	rest := filepath.Join(dir, storage.SnapshotDir, "1-6-1"+storage.Unfinished)
+	rest := filepath.Join(dir, storage.SnapshotDir, "1-6-1"+storage.TempSuffix)
 	must(t, errors.Join(os.Mkdir(rest, 0o700), os.WriteFile(filepath.Join(rest, stateFile), block, 0o600)))
 	if err := failing.Cancel(); err != nil {
 		t.Error(err)
 	}
-	if names := left(); len(names) != 1 || names[0] != other.ID()+storage.Unfinished {
+	if names := left(); len(names) != 1 || names[0] != other.ID()+storage.TempSuffix {
 		t.Errorf("left are %v, and another is being written: %s", names, other.ID())
 	}
 	now = storage.Space{Level: storage.SpaceFull}
@@ -108,7 +108,7 @@ func TestSnapshotThatIsThereAlreadyIsNotFatal(t *testing.T) {
 	if err := sink.Close(); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("closing the second of a name: %v", err)
 	}
-	if left, err := filepath.Glob(filepath.Join(dir, storage.SnapshotDir, "*"+storage.Unfinished)); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(filepath.Join(dir, storage.SnapshotDir, "*"+storage.TempSuffix)); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 }
