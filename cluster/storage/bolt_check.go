@@ -36,7 +36,7 @@ const (
 // than its meta data say. bbolt does not check that; it would panic later on a goroutine of its
 // own, or read beyond the end and be killed. A missing or empty file is left to bbolt.
 func prepareBolt(path string) error {
-	return atomicfile.Opening(func() error { return prepareOnce(path) })
+	return atomicfile.RetryOpen(func() error { return prepareOnce(path) })
 }
 
 func prepareOnce(path string) error {

@@ -91,7 +91,7 @@ func (r *walRepair) OpenWriter(dir, name string) (types.WritableFile, error) {
 // ensureDirSynced completes the creation or removal of a file. The library syncs the directory last, and
 // does not try again if there is no file descriptor for that; then synced does it.
 func ensureDirSynced(dir string, err error) error {
-	if atomicfile.NoDescriptor(err) {
+	if atomicfile.IsOutOfDescriptors(err) {
 		return atomicfile.SyncDir(dir)
 	}
 	return err

@@ -45,7 +45,7 @@ const stateFile = "state.bin"
 // List returns the snapshots. The library leaves out snapshots that it cannot open. So List first
 // frees spare file descriptors, and no snapshot is left out for want of a descriptor.
 func (s *guardedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
-	err = atomicfile.Lend(func() error {
+	err = atomicfile.WithSpareDescriptors(func() error {
 		list, err = s.SnapshotStore.List()
 		return err
 	})
@@ -55,7 +55,7 @@ func (s *guardedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
 // Open opens a snapshot. If that fails, Open also stores the error in the field unreadable, because
 // raft reports only that no snapshot could be read.
 func (s *guardedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCloser, err error) {
-	err = atomicfile.Opening(func() (err error) {
+	err = atomicfile.RetryOpen(func() (err error) {
 		meta, r, err = s.SnapshotStore.Open(id)
 		return err
 	})
@@ -83,7 +83,7 @@ func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 	defer func() { s.begun = time.Now() }()
 	var sink raft.SnapshotSink
 	err := s.write("creating a snapshot", func() error {
-		return atomicfile.Lend(func() (err error) {
+		return atomicfile.WithSpareDescriptors(func() (err error) {
 			sink, err = s.SnapshotStore.Create(v, index, term, c, ci, t)
 			return err
 		})
@@ -100,7 +100,7 @@ func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 // set back, because the name of a snapshot contains the time.
 func (s *guardedSnapshots) write(what string, f func() error) error {
 	err := s.w.tryWrite(what, f)
-	if err != nil && !isDiskFull(err) && !atomicfile.NoDescriptor(err) && !errors.Is(err, fs.ErrExist) {
+	if err != nil && !isDiskFull(err) && !atomicfile.IsOutOfDescriptors(err) && !errors.Is(err, fs.ErrExist) {
 		s.w.failOp(what, err)
 	}
 	return err
@@ -129,7 +129,7 @@ func (s *guardedSnapshots) removeFailed() error {
 			if err := os.Truncate(filepath.Join(path, stateFile), 0); !errors.Is(err, os.ErrNotExist) {
 				errs = append(errs, err)
 			}
-			errs = append(errs, atomicfile.Opening(func() error { return os.RemoveAll(path) }))
+			errs = append(errs, atomicfile.RetryOpen(func() error { return os.RemoveAll(path) }))
 		}
 		return errors.Join(errs...)
 	})
@@ -205,7 +205,7 @@ func (k *guardedSink) Write(b []byte) (n int, err error) {
 }
 
 func (k *guardedSink) Close() error {
-	err := k.s.write("closing a snapshot", func() error { return atomicfile.Lend(k.SnapshotSink.Close) })
+	err := k.s.write("closing a snapshot", func() error { return atomicfile.WithSpareDescriptors(k.SnapshotSink.Close) })
 	return errors.Join(err, k.s.done(k.ID(), err != nil))
 }
 

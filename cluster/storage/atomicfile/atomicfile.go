@@ -9,13 +9,13 @@ import (
 	"path/filepath"
 )
 
-// unfinished is the suffix of a new file until it replaces the old one. Each file has only one such
+// tempSuffix is the suffix of a new file until it replaces the old one. Each file has only one such
 // name, so crashes leave at most one unfinished file.
-const unfinished = ".tmp"
+const tempSuffix = ".tmp"
 
 // Read returns the content of a file. It deletes the unfinished file that a crash may have left.
 func Read(path string) ([]byte, error) {
-	if err := os.Remove(path + unfinished); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(path + tempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	return Open(func() ([]byte, error) { return os.ReadFile(path) })
@@ -24,7 +24,7 @@ func Read(path string) ([]byte, error) {
 // Replace replaces a file, or creates it. Only its owner may read it. After an error the file is the
 // old or the new one, and no other file is left.
 func Replace(path string, data []byte) error {
-	temp := path + unfinished
+	temp := path + tempSuffix
 	err := write(temp, data)
 	if err == nil {
 		err = os.Rename(temp, path)
@@ -50,7 +50,7 @@ func write(path string, data []byte) error {
 
 // SyncDir makes new and renamed files of a directory survive a loss of power.
 func SyncDir(dir string) error {
-	return Opening(func() error {
+	return RetryOpen(func() error {
 		d, err := os.Open(dir)
 		if err != nil {
 			return err

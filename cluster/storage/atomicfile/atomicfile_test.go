@@ -27,7 +27,7 @@ func TestReplaceIsAllOrNothing(t *testing.T) {
 		t.Errorf("%v, %v: others may read the cluster's secret", info.Mode(), err)
 	}
 	// The process crashed before the new file replaced the old one.
-	if err := os.WriteFile(path+unfinished, []byte("longer than the new one"), 0o600); err != nil {
+	if err := os.WriteFile(path+tempSuffix, []byte("longer than the new one"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := Replace(path, []byte("new")); err != nil {
@@ -35,11 +35,11 @@ func TestReplaceIsAllOrNothing(t *testing.T) {
 	}
 	has("new")
 	// The process crashed while it wrote the new file, and nothing was written after that.
-	if err := os.WriteFile(path+unfinished, []byte("half"), 0o600); err != nil {
+	if err := os.WriteFile(path+tempSuffix, []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	has("new")
-	if _, err := os.Stat(path + unfinished); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(path + tempSuffix); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("something is left: %v", err)
 	}
 }
@@ -54,7 +54,7 @@ func TestReplaceThatFailsLeavesNothing(t *testing.T) {
 	if err := Replace(path, []byte("new")); err == nil {
 		t.Error("a directory was replaced by a file")
 	}
-	if _, err := os.Stat(path + unfinished); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(path + tempSuffix); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("something is left: %v", err)
 	}
 }
@@ -65,7 +65,7 @@ func TestReplaceThatFailsKeepsTheOldFile(t *testing.T) {
 	if err := Replace(path, []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.MkdirAll(filepath.Join(path+unfinished, "in the way"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(path+tempSuffix, "in the way"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := Replace(path, []byte("new")); err == nil {

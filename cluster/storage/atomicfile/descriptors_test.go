@@ -10,14 +10,14 @@ import (
 // TestOpeningUsesWhatIsHeldBack: each attempt without a free descriptor frees a spare one, and
 // afterwards the spare ones are opened again. After other errors there is no further attempt.
 func TestOpeningUsesWhatIsHeldBack(t *testing.T) {
-	holdBack()
+	refillSpares()
 	full := len(spare)
 	if full == 0 {
 		t.Fatal("no descriptor is held back")
 	}
 	for _, test := range []struct{ last, want error }{{nil, nil}, {fs.ErrNotExist, fs.ErrNotExist}} {
 		tries := 0
-		err := Opening(func() error {
+		err := RetryOpen(func() error {
 			if free := full - len(spare); free != tries {
 				t.Errorf("try %d has %d descriptors more", tries, free)
 			}
@@ -30,8 +30,8 @@ func TestOpeningUsesWhatIsHeldBack(t *testing.T) {
 			t.Errorf("%v after %d tries, %d of %d held back", err, tries, len(spare), full)
 		}
 	}
-	if err := Lend(func() error {
-		if len(spare) != full-lent {
+	if err := WithSpareDescriptors(func() error {
+		if len(spare) != full-releasedSpares {
 			t.Errorf("%d of %d are held back meanwhile", len(spare), full)
 		}
 		return nil
