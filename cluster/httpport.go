@@ -57,7 +57,7 @@ func (n *Node) source() metrics.Source {
 		MemoryFull:   n.memory.Full,
 		Certificates: func() map[string]time.Time { return n.certified.Load().Expiry() },
 		Backup:       func() time.Time { return backup.Last(n.state.Load()) },
-		Clocks:       n.clock.Clocks.Findings,
+		Clocks:       n.clock.Clocks.Comparison,
 		NearReads:    n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
 		FencingRejects: n.fencing.Load, MessagesLost: n.bus.lost.Load, EventsDropped: n.bus.dropped.Load,
 	}

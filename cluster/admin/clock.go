@@ -29,7 +29,7 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 		}
 	}
 	c.Clock.Poll()
-	f := c.Clock.Clocks.Findings()
+	f := c.Clock.Clocks.Comparison()
 	if !set {
 		return c.listClocks(f)
 	}
@@ -61,7 +61,7 @@ func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
 		if by, err = c.Clock.SetTime(g.Name); err != nil {
 			return route.Refusal(err)
 		}
-		if (by + g.Ahead).Abs() > clock.Limit {
+		if (by + g.Ahead).Abs() > clock.MaxSkew {
 			return resp.Err(fmt.Sprintf("ERR the leader of group %s has just changed, or the time was set a moment ago: look at it again", g.Name))
 		}
 		c.Log.Info("an operator has set the time of day", "group", g.Name, "by", by)
@@ -70,7 +70,7 @@ func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
 }
 
 // maySetTime returns an error if the time of the groups cannot be set by the clocks of the nodes.
-func (c *Commands) maySetTime(f *clock.Findings) error {
+func (c *Commands) maySetTime(f *clock.Comparison) error {
 	if err := c.Survey.Supported(fsm.SetTime); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (c *Commands) expiring(group string) resp.Value {
 	return resp.Int64(total)
 }
 
-func (c *Commands) listClocks(f *clock.Findings) resp.Value {
+func (c *Commands) listClocks(f *clock.Comparison) resp.Value {
 	var nodes, groups []resp.Value
 	for _, c := range f.Clocks {
 		nodes = append(nodes, resp.Fields("node", c.Node, "known", c.Known, "ahead_ms", c.Ahead.Milliseconds(), "error_ms", c.Error.Milliseconds(), "wrong", c.Wrong))

@@ -49,8 +49,8 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 	for _, s := range list {
 		found = append(found, resp.Fields("node", s.Node, "replica", s.Replica, "term", s.Position.Term, "index", s.Position.Index, "wall", s.Wall))
 	}
-	// The clock of the leader that wrote the last entry may have been ahead by clock.Limit.
-	since := max(0, list[0].Wall-clock.Limit.Milliseconds())
+	// The clock of the leader that wrote the last entry may have been ahead by clock.MaxSkew.
+	since := max(0, list[0].Wall-clock.MaxSkew.Milliseconds())
 	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(silent...), "first", first,
 		"shortage", c.shortage(name, list[0].Replica, silent))
 }

@@ -182,7 +182,7 @@ func slowDisks(groups []health.GroupView) (warnings []string) {
 
 // clockWarnings returns what is wrong with clocks and with the time of day of groups.
 func (c *Commands) clockWarnings() (list []string) {
-	faults := c.Clock.Clocks.Findings().Faults()
+	faults := c.Clock.Clocks.Comparison().Warnings()
 	for _, of := range slices.Sorted(maps.Keys(faults)) {
 		list = append(list, faults[of])
 	}

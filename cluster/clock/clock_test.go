@@ -11,19 +11,19 @@ import (
 // start is the right time when the uptime is 0, in Unix ms.
 const start = 1_700_000_000_000
 
-// world has the clocks of some nodes, as seen from a-1.
-type world struct {
-	*Clocks
+// harness has the clocks of some nodes, as seen from a-1.
+type harness struct {
+	*Monitor
 	up   time.Duration
 	fast map[string]time.Duration // by how much the clock of a node is ahead of the right time
 	away map[string]bool          // nodes that do not answer, or do not report their clocks
 	trip time.Duration            // how long a question and its answer take
 }
 
-// newWorld makes the nodes a-1, a-2, and so on.
-func newWorld(fast ...time.Duration) *world {
-	w := &world{up: time.Hour, fast: map[string]time.Duration{}, away: map[string]bool{}}
-	w.Clocks = New("a-1", func() time.Duration { return w.up })
+// newHarness makes the nodes a-1, a-2, and so on.
+func newHarness(fast ...time.Duration) *harness {
+	w := &harness{up: time.Hour, fast: map[string]time.Duration{}, away: map[string]bool{}}
+	w.Monitor = New("a-1", func() time.Duration { return w.up })
 	var names []string
 	for i, by := range fast {
 		names = append(names, fmt.Sprint("a-", i+1))
@@ -34,10 +34,10 @@ func newWorld(fast ...time.Duration) *world {
 	return w
 }
 
-func (w *world) right() int64 { return start + w.up.Milliseconds() }
+func (w *harness) right() int64 { return start + w.up.Milliseconds() }
 
 // read reads all clocks once.
-func (w *world) read() {
+func (w *harness) read() {
 	for _, node := range w.nodes {
 		if w.away[node] {
 			continue
@@ -46,18 +46,18 @@ func (w *world) read() {
 		if node != w.node {
 			w.up += w.trip / 2
 		}
-		a := Answer{Wall: w.right() + w.fast[node].Milliseconds()}
+		a := Report{Wall: w.right() + w.fast[node].Milliseconds()}
 		if node != w.node {
 			w.up += w.trip / 2
 		}
-		w.Heard(node, a, asked)
+		w.Record(node, a, asked)
 	}
 }
 
 // wrong returns the nodes whose clocks are wrong.
-func (w *world) wrong() string {
+func (w *harness) wrong() string {
 	var names []string
-	for _, c := range w.Findings().Clocks {
+	for _, c := range w.Comparison().Clocks {
 		if c.Wrong {
 			names = append(names, c.Node)
 		}
@@ -84,7 +84,7 @@ func TestTheMajorityIsRight(t *testing.T) {
 		{"all differ", []time.Duration{0, h, 2 * h}, false, "a-1 a-3"},
 		{"all differ a little", []time.Duration{0, s / 10, s / 5, 3 * s / 10}, true, ""},
 	} {
-		w := newWorld(tt.fast...)
+		w := newHarness(tt.fast...)
 		ms, agreed := w.Now()
 		if agreed != tt.agreed || w.wrong() != tt.wrong {
 			t.Errorf("%s: agreed %v, %q are wrong", tt.what, agreed, w.wrong())
@@ -110,13 +110,13 @@ func TestTimeOfAnEntry(t *testing.T) {
 		{"a right clock without a majority", []time.Duration{0, time.Hour}, 100, 0},
 		{"neither is near", []time.Duration{0, time.Hour}, -24 * hour, -24 * hour},
 	} {
-		w := newWorld(tt.fast...)
+		w := newHarness(tt.fast...)
 		if got := w.Time(w.right()+tt.last) - w.right(); got != tt.want {
 			t.Errorf("%s: it is off by %d ms, want %d", tt.what, got, tt.want)
 		}
 	}
 	// The time of a new group begins with the earliest clock: it can be set ahead later.
-	w := newWorld(time.Hour, 0)
+	w := newHarness(time.Hour, 0)
 	if got := w.Time(5000) - w.right(); got != 0 {
 		t.Errorf("the first time is off by %d ms", got)
 	}
@@ -124,15 +124,15 @@ func TestTimeOfAnEntry(t *testing.T) {
 
 // TestNodesThatSayNothing: nodes that are down, and those of an older release, do not report their clocks.
 func TestNodesThatSayNothing(t *testing.T) {
-	w := newWorld(0, 0, time.Hour, 0)
+	w := newHarness(0, 0, time.Hour, 0)
 	w.away["a-2"], w.away["a-4"] = true, true
-	w.up += lately + time.Second
+	w.up += reportMaxAge + time.Second
 	w.read()
 	if _, agreed := w.Now(); agreed {
 		t.Error("one of two clocks is the majority")
 	}
-	if known := slices.IndexFunc(w.Findings().Clocks, func(c Clock) bool { return !c.Known }); known != 1 {
-		t.Errorf("the clock of a-2 is known: %+v", w.Findings().Clocks)
+	if known := slices.IndexFunc(w.Comparison().Clocks, func(c Clock) bool { return !c.Known }); known != 1 {
+		t.Errorf("the clock of a-2 is known: %+v", w.Comparison().Clocks)
 	}
 	w.fast["a-3"] = 0
 	w.read()
@@ -140,7 +140,7 @@ func TestNodesThatSayNothing(t *testing.T) {
 		t.Errorf("two clocks agree on %d ms too much: %v", ms-w.right(), agreed)
 	}
 	w.away["a-3"] = true
-	w.up += lately + time.Second
+	w.up += reportMaxAge + time.Second
 	w.read()
 	if _, agreed := w.Now(); agreed {
 		t.Error("one of four clocks is the majority")
@@ -153,7 +153,7 @@ func TestNodesThatSayNothing(t *testing.T) {
 
 // TestJumps: a clock that somebody sets moves nobody's time, not even before the next reading.
 func TestJumps(t *testing.T) {
-	w := newWorld(0, 0, 0)
+	w := newHarness(0, 0, 0)
 	for _, name := range []string{"a-1", "a-2", "a-3"} {
 		for _, by := range []time.Duration{time.Hour, -24 * time.Hour, 0} {
 			w.fast[name] = by
@@ -174,21 +174,21 @@ func TestJumps(t *testing.T) {
 // TestSlowAnswers: an answer that took long says little, so it does not replace one that came at once. It never makes a
 // right clock wrong.
 func TestSlowAnswers(t *testing.T) {
-	w := newWorld(0, 0, 0)
+	w := newHarness(0, 0, 0)
 	for range 100 {
 		w.up += 5 * time.Second
 		asked := w.up
-		a := Answer{Wall: w.right()} // read at once, and the answer is late
+		a := Report{Wall: w.right()} // read at once, and the answer is late
 		w.up += 2 * time.Second
-		w.Heard("a-2", a, asked)
-		w.Heard("a-3", a, asked)
-		w.Heard("a-1", Answer{Wall: w.right()}, w.up)
+		w.Record("a-2", a, asked)
+		w.Record("a-3", a, asked)
+		w.Record("a-1", Report{Wall: w.right()}, w.up)
 		ms, agreed := w.Now()
 		if off := ms - w.right(); !agreed || off != 0 || w.wrong() != "" {
 			t.Fatalf("the time is off by %d ms, agreed %v, and these are wrong: %q", off, agreed, w.wrong())
 		}
 	}
-	w.Heard("a-2", Answer{Wall: w.right() + 3_600_000}, w.up-2*time.Second)
+	w.Record("a-2", Report{Wall: w.right() + 3_600_000}, w.up-2*time.Second)
 	if w.wrong() != "a-2" {
 		t.Errorf("a clock was set an hour ahead, and %q are wrong", w.wrong())
 	}
@@ -196,11 +196,11 @@ func TestSlowAnswers(t *testing.T) {
 
 // TestAClockAtTheLimit is reported once, not again and again.
 func TestAClockAtTheLimit(t *testing.T) {
-	w := newWorld(0, 0, Limit+10*time.Millisecond)
+	w := newHarness(0, 0, MaxSkew+10*time.Millisecond)
 	for _, tt := range []struct {
 		ahead time.Duration
 		wrong string
-	}{{Limit - 50*time.Millisecond, "a-3"}, {Limit / 3, ""}, {Limit - 50*time.Millisecond, ""}} {
+	}{{MaxSkew - 50*time.Millisecond, "a-3"}, {MaxSkew / 3, ""}, {MaxSkew - 50*time.Millisecond, ""}} {
 		w.fast["a-3"] = tt.ahead
 		w.up += time.Second
 		w.read()
@@ -212,10 +212,10 @@ func TestAClockAtTheLimit(t *testing.T) {
 
 // TestGroups: a leader reports the time of its groups by its own clock, which may be wrong.
 func TestGroups(t *testing.T) {
-	w := newWorld(0, 0, time.Hour)
-	w.Heard("a-3", Answer{Wall: w.right() + 3_600_000, Groups: map[string]int64{"east": w.right(), "west": w.right() + 3_600_000}}, w.up)
+	w := newHarness(0, 0, time.Hour)
+	w.Record("a-3", Report{Wall: w.right() + 3_600_000, Groups: map[string]int64{"east": w.right(), "west": w.right() + 3_600_000}}, w.up)
 	for i, want := range []Group{{"east", "a-3", 0, false}, {"west", "a-3", time.Hour, true}} {
-		if got := w.Findings().Groups[i]; got != want {
+		if got := w.Comparison().Groups[i]; got != want {
 			t.Errorf("%+v, want %+v", got, want)
 		}
 	}
@@ -223,12 +223,12 @@ func TestGroups(t *testing.T) {
 
 // TestSlowAnswersDoNotOutvote: the answers of two nodes come late, so that their clocks seem to be behind. That of a third was read well.
 func TestSlowAnswersDoNotOutvote(t *testing.T) {
-	w := newWorld(0)
+	w := newHarness(0)
 	w.SetNodes([]string{"a-1", "a-2", "a-3"})
 	for node, late := range map[string]time.Duration{"a-2": 7 * time.Second, "a-3": 14 * time.Second} {
-		asked, a := w.up, Answer{Wall: w.right()}
+		asked, a := w.up, Report{Wall: w.right()}
 		w.up += late
-		w.Heard(node, a, asked)
+		w.Record(node, a, asked)
 	}
 	if now, ok := w.Now(); !ok || now-w.right() < -100 || now-w.right() > 100 {
 		t.Errorf("the time is %d ms ahead, agreed: %t", now-w.right(), ok)

@@ -12,17 +12,17 @@ import (
 type reading struct {
 	zero   time.Duration
 	err    time.Duration            // how far zero may be wrong
-	heard  time.Duration            // when the node last answered, in uptime
+	at     time.Duration            // when the node last answered, in uptime
 	groups map[string]time.Duration // by how much the time of the groups that the node leads is ahead of its clock
 }
 
-// drift is how many seconds two clocks take at least to differ by one more second, if nobody sets them.
-const drift = 2000
+// driftDivisor is how many seconds two clocks take at least to differ by one more second, if nobody sets them.
+const driftDivisor = 2000
 
 // newReading makes a reading of an answer. The node has read its clock at some moment between the question and the answer.
-func newReading(a Answer, asked, answered time.Duration) reading {
+func newReading(a Report, asked, answered time.Duration) reading {
 	wall := time.Duration(a.Wall) * time.Millisecond
-	r := reading{zero: wall - (asked+answered)/2, err: (answered-asked)/2 + time.Millisecond, heard: answered, groups: map[string]time.Duration{}}
+	r := reading{zero: wall - (asked+answered)/2, err: (answered-asked)/2 + time.Millisecond, at: answered, groups: map[string]time.Duration{}}
 	for name, ms := range a.Groups {
 		r.groups[name] = time.Duration(ms-a.Wall) * time.Millisecond
 	}
@@ -32,15 +32,15 @@ func newReading(a Answer, asked, answered time.Duration) reading {
 // next returns what is known after another reading r. If this answer took long, and does not contradict what was known,
 // the earlier answers say more.
 func (last reading) next(r reading) reading {
-	err := last.err + (r.heard-last.heard)/drift
+	err := last.err + (r.at-last.at)/driftDivisor
 	if last.err > 0 && err < r.err && (r.zero-last.zero).Abs() <= r.err+err {
 		r.zero, r.err = last.zero, err
 	}
 	return r
 }
 
-// Findings say what time it is, and how far each clock is from that time.
-type Findings struct {
+// Comparison say what time it is, and how far each clock is from that time.
+type Comparison struct {
 	// Agreed is true if more than half of the clocks agree, and at least two. The clock of a cluster with one node is right.
 	Agreed bool
 	Clocks []Clock // one for each node of the cluster, sorted
@@ -66,16 +66,16 @@ type Group struct {
 	Wrong        bool // it differs by more than Limit and the error from the time of the majority; false if there is none
 }
 
-// judge compares the clocks of all nodes. A clock that was wrong in the last findings stays so until the difference is
+// compare compares the clocks of all nodes. A clock that was wrong in the last findings stays so until the difference is
 // half of what makes it wrong, so that a clock at the limit is not reported again and again.
-func judge(self string, nodes []string, heard map[string]reading, last *Findings) *Findings {
+func compare(self string, nodes []string, heard map[string]reading, last *Comparison) *Comparison {
 	var known []reading
 	for _, node := range nodes {
 		if r, ok := heard[node]; ok {
 			known = append(known, r)
 		}
 	}
-	f := &Findings{own: heard[self].zero}
+	f := &Comparison{own: heard[self].zero}
 	if len(known) == 0 {
 		return f
 	}
@@ -84,7 +84,7 @@ func judge(self string, nodes []string, heard map[string]reading, last *Findings
 	f.zero = median(narrowed(known))
 	near := 0
 	for _, r := range known {
-		if (r.zero - f.zero).Abs() <= Limit+r.err {
+		if (r.zero - f.zero).Abs() <= MaxSkew+r.err {
 			near++
 		}
 	}
@@ -93,14 +93,14 @@ func judge(self string, nodes []string, heard map[string]reading, last *Findings
 		c := Clock{Node: node}
 		if r, ok := heard[node]; ok {
 			c.Known, c.Ahead, c.Error = true, r.zero-f.zero, r.err
-			limit := Limit
+			limit := MaxSkew
 			if last.wrong(node) {
 				limit /= 2
 			}
 			c.Wrong = c.Ahead.Abs() > limit+c.Error
 			for name, ahead := range r.groups {
 				ahead += c.Ahead
-				f.Groups = append(f.Groups, Group{name, node, ahead, f.Agreed && ahead.Abs() > Limit+c.Error})
+				f.Groups = append(f.Groups, Group{name, node, ahead, f.Agreed && ahead.Abs() > MaxSkew+c.Error})
 			}
 		}
 		f.Clocks = append(f.Clocks, c)
@@ -122,13 +122,13 @@ func median(known []reading) time.Duration {
 // narrowed returns readings that say more about those clocks whose answers took long: each shows as far as possible the same time as the
 // others. Otherwise two such clocks, each wrong by seconds, could outvote one that was read well.
 func narrowed(known []reading) []reading {
-	exact := slices.DeleteFunc(slices.Clone(known), func(r reading) bool { return r.err > Limit })
+	exact := slices.DeleteFunc(slices.Clone(known), func(r reading) bool { return r.err > MaxSkew })
 	if len(exact) == 0 {
 		return known
 	}
 	at, known := median(exact), slices.Clone(known)
 	for i, r := range known {
-		if r.err > Limit {
+		if r.err > MaxSkew {
 			known[i].zero = min(max(at, r.zero-r.err), r.zero+r.err)
 		}
 	}
@@ -136,23 +136,23 @@ func narrowed(known []reading) []reading {
 	return known
 }
 
-func (f *Findings) wrong(node string) bool {
+func (f *Comparison) wrong(node string) bool {
 	return slices.ContainsFunc(f.Clocks, func(c Clock) bool { return c.Node == node && c.Wrong })
 }
 
-// began is before any time that a clock shows, and after the time of a new group, which begins in 1970.
-const began = 365 * 24 * time.Hour
+// minValidTime is before any time that a clock shows, and after the time of a new group, which begins in 1970.
+const minValidTime = 365 * 24 * time.Hour
 
-// time returns the time of day that an entry carries: see [Clocks.Time]. If no time has a majority, the group's time goes
+// time returns the time of day that an entry carries: see [Monitor.Time]. If no time has a majority, the group's time goes
 // on as before, and this node's clock may correct it only if it differs by no more than Limit.
-func (f *Findings) time(uptime time.Duration, last int64) int64 {
+func (f *Comparison) time(uptime time.Duration, last int64) int64 {
 	own, here := f.own+uptime, time.Duration(last)*time.Millisecond
 	switch {
 	case f.Agreed:
 		return (f.zero + uptime).Milliseconds()
-	case here < began: // the group has no time yet. One that is too early can be set ahead later; the other way, keys would expire early
+	case here < minValidTime: // the group has no time yet. One that is too early can be set ahead later; the other way, keys would expire early
 		return (f.earliest + uptime).Milliseconds()
-	case (own - here).Abs() <= Limit:
+	case (own - here).Abs() <= MaxSkew:
 		return own.Milliseconds()
 	}
 	return last

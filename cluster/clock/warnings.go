@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// Faults describes wrong clocks, and groups whose time is wrong, by what they concern.
-func (f *Findings) Faults() map[string]string {
+// Warnings describes wrong clocks, and groups whose time is wrong, by what they concern.
+func (f *Comparison) Warnings() map[string]string {
 	faults := map[string]string{}
 	for _, c := range f.Clocks {
 		if c.Wrong && f.Agreed {
 			faults["the clock of node "+c.Node] = fmt.Sprintf("node %s: its clock is %s the clocks of most nodes: correct it, with NTP", c.Node, ahead(c.Ahead))
 		} else if c.Wrong {
-			faults["the clocks of the nodes"] = "the clocks of the nodes differ, and it is not known which are right: " + compared(f.Clocks) + ". Correct them, with NTP"
+			faults["the clocks of the nodes"] = "the clocks of the nodes differ, and it is not known which are right: " + describeSkew(f.Clocks) + ". Correct them, with NTP"
 		}
 	}
 	for _, g := range f.Groups {
@@ -30,8 +30,8 @@ func (f *Findings) Faults() map[string]string {
 	return faults
 }
 
-// compared describes clocks of which none is known to be right.
-func compared(list []Clock) string {
+// describeSkew describes clocks of which none is known to be right.
+func describeSkew(list []Clock) string {
 	list = slices.DeleteFunc(slices.Clone(list), func(c Clock) bool { return !c.Known })
 	slices.SortFunc(list, func(a, b Clock) int { return cmp.Compare(a.Ahead, b.Ahead) })
 	var texts []string
@@ -43,7 +43,7 @@ func compared(list []Clock) string {
 
 // ahead describes a difference, such as "1h0m0.2s behind".
 func ahead(d time.Duration) string {
-	size := d.Abs().Round(Limit / 5).String()
+	size := d.Abs().Round(MaxSkew / 5).String()
 	if d < 0 {
 		return size + " behind"
 	}

@@ -36,7 +36,7 @@ type hello struct {
 	// Positions has the last known position of each node, by its seat.
 	Positions map[string]reach `json:"positions,omitempty"`
 	// Clock is set in answers. Older releases do not send it.
-	Clock *clock.Answer `json:"clock,omitempty"`
+	Clock *clock.Report `json:"clock,omitempty"`
 	// Genesis is set in the answer to a node that belongs to the cluster.
 	Genesis *Genesis `json:"genesis,omitempty"`
 	// Refused is set in the answer to a node that does not belong to the cluster. It has the reason.
@@ -98,7 +98,7 @@ func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	h, err := readHello(c)
 	if err == nil {
 		if h.Clock != nil {
-			m.Clocks.Heard(h.Node.ID, *h.Clock, asked)
+			m.Clocks.Record(h.Node.ID, *h.Clock, asked)
 		}
 		m.heard(h)
 	}

@@ -35,7 +35,7 @@ type Membership struct {
 	Tasks     *tasks.Tasks
 	Mux       *transport.Mux
 	Book      *gossip.Book
-	Clocks    *clock.Clocks
+	Clocks    *clock.Monitor
 	Positions *Positions
 	State     *metadata.State
 	Peers     *rpc.Peers
@@ -44,7 +44,7 @@ type Membership struct {
 	Self     func() system.Node             // this node's description of itself
 	Running  func() bool                    // whether this node has opened its groups
 	Groups   func() map[string]*group.Group // its replicas, by the names of their groups
-	Clock    func() clock.Answer            // this node's clock
+	Clock    func() clock.Report            // this node's clock
 	DiskFull func() bool
 
 	// Waits says why other nodes have not given this one a seat yet, and Refusals why nodes that the configuration lists

@@ -189,7 +189,7 @@ func (s sink) health(g health.Group) {
 	}
 }
 
-func (s sink) clocks(node string, f *clock.Findings) {
+func (s sink) clocks(node string, f *clock.Comparison) {
 	for _, c := range f.Clocks {
 		if c.Node == node {
 			s.set(clockAhead, c.Ahead.Seconds())

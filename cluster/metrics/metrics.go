@@ -34,7 +34,7 @@ type Source struct {
 	MemoryFull   func() bool
 	Certificates func() map[string]time.Time // when they end, by what they are for
 	Backup       func() time.Time            // the last one; zero if there was none
-	Clocks       func() *clock.Findings
+	Clocks       func() *clock.Comparison
 
 	// These count since the start.
 	FencingRejects, MessagesLost, EventsDropped, ReadsEverywhere func() int64

@@ -40,8 +40,8 @@ func source() Source {
 			return map[string]time.Time{"clients": time.UnixMilli(1_800_000_000_500)}
 		},
 		Backup: func() time.Time { return time.Time{} },
-		Clocks: func() *clock.Findings {
-			return &clock.Findings{
+		Clocks: func() *clock.Comparison {
+			return &clock.Comparison{
 				Agreed: true,
 				Clocks: []clock.Clock{{Node: "a-1", Ahead: -1500 * time.Millisecond}, {Node: "a-2", Ahead: time.Hour}},
 				Groups: []clock.Group{{Name: "a", Leader: "a-1", Ahead: time.Minute}, {Name: "b", Leader: "a-2"}},
