@@ -29,7 +29,7 @@ func unstarted(t *testing.T, id, region string) *Node {
 		{Name: "west", Hosts: []string{"w1:7379"}},
 	}
 	log := slog.New(slog.DiscardHandler)
-	book, err := gossip.OpenBook("", log)
+	book, err := gossip.OpenAddressBook("", log)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -106,7 +106,7 @@ type Node struct {
 
 	clock *clock.Monitor
 
-	book    *gossip.Book
+	book    *gossip.AddressBook
 	mux     *transport.Mux
 	gossip  *gossip.Gossip
 	resp    *redisproto.Server

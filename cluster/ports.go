@@ -47,8 +47,8 @@ func (n *Node) openData() error {
 		ID: id.Node, Region: id.Region, Seat: id.Seat, Incarnation: id.Incarnation, Version: n.cfg.Version,
 		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
 	}
-	n.book, err = gossip.OpenBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
-	if errors.Is(err, gossip.ErrBook) {
+	n.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
+	if errors.Is(err, gossip.ErrInvalidAddressBook) {
 		return fmt.Errorf("%w: remove it: the node then finds the others by its configuration", err)
 	}
 	if err != nil {

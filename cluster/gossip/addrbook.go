@@ -13,15 +13,15 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// ErrBook is returned when a file is not an address book. Such a file can be deleted: it only helps to
+// ErrInvalidAddressBook is returned when a file is not an address book. Such a file can be deleted: it only helps to
 // find nodes, and without it a node uses the addresses of its configuration.
-var ErrBook = errors.New("gossip: not an address book")
+var ErrInvalidAddressBook = errors.New("gossip: not an address book")
 
-// Book holds the last known addresses of all nodes. It merges those of the configuration, of gossip and
+// AddressBook holds the last known addresses of all nodes. It merges those of the configuration, of gossip and
 // of its own file, so that nodes find each other after all of them have moved. Of two entries for a
 // node, the one with the higher incarnation is kept; if they are equal, the later one. All methods are
 // safe for concurrent use.
-type Book struct {
+type AddressBook struct {
 	path string
 	log  *slog.Logger
 
@@ -37,10 +37,10 @@ type bookFile struct {
 	Members []Member `json:"members"`
 }
 
-// OpenBook reads the book at path. The file need not exist yet. If path is empty, the book is kept in
-// memory only. The error for a malformed file wraps ErrBook.
-func OpenBook(path string, log *slog.Logger) (*Book, error) {
-	b := &Book{path: path, log: log, members: make(map[string]Member)}
+// OpenAddressBook reads the book at path. The file need not exist yet. If path is empty, the book is kept in
+// memory only. The error for a malformed file wraps ErrInvalidAddressBook.
+func OpenAddressBook(path string, log *slog.Logger) (*AddressBook, error) {
+	b := &AddressBook{path: path, log: log, members: make(map[string]Member)}
 	if path == "" {
 		return b, nil
 	}
@@ -53,14 +53,14 @@ func OpenBook(path string, log *slog.Logger) (*Book, error) {
 	}
 	var file bookFile
 	if err := json.Unmarshal(data, &file); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrBook, path, err)
+		return nil, fmt.Errorf("%w: %s: %w", ErrInvalidAddressBook, path, err)
 	}
 	if file.Version != bookVersion {
-		return nil, fmt.Errorf("%w: %s: version %d, not %d", ErrBook, path, file.Version, bookVersion)
+		return nil, fmt.Errorf("%w: %s: version %d, not %d", ErrInvalidAddressBook, path, file.Version, bookVersion)
 	}
 	for _, m := range file.Members {
 		if err := m.check(); err != nil {
-			return nil, fmt.Errorf("%w: %s: %w", ErrBook, path, err)
+			return nil, fmt.Errorf("%w: %s: %w", ErrInvalidAddressBook, path, err)
 		}
 		b.members[m.ID] = m
 	}
@@ -69,7 +69,7 @@ func OpenBook(path string, log *slog.Logger) (*Book, error) {
 
 // Learn stores what is known of a node, and reports whether that changed the book. It then also writes
 // the file. If writing fails, it logs the error, and the next change writes the file again.
-func (b *Book) Learn(m Member) (changed bool) {
+func (b *AddressBook) Learn(m Member) (changed bool) {
 	m.Alive = false
 	if err := m.check(); err != nil {
 		b.log.Warn("gossip: address book: statement ignored", "node", m.ID, "err", err)
@@ -87,7 +87,7 @@ func (b *Book) Learn(m Member) (changed bool) {
 }
 
 // Forget removes a node that has left the cluster.
-func (b *Book) Forget(id string) {
+func (b *AddressBook) Forget(id string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, known := b.members[id]; known {
@@ -97,7 +97,7 @@ func (b *Book) Forget(id string) {
 }
 
 // Addr returns the address of a node for other nodes.
-func (b *Book) Addr(id string) (addr string, ok bool) {
+func (b *AddressBook) Addr(id string) (addr string, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	addr = b.members[id].ClusterAddr
@@ -106,13 +106,13 @@ func (b *Book) Addr(id string) (addr string, ok bool) {
 
 // All returns a copy of the book, sorted by id. No member is marked as Alive, because the book does not
 // know that.
-func (b *Book) All() []Member {
+func (b *AddressBook) All() []Member {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.sorted()
 }
 
-func (b *Book) sorted() []Member {
+func (b *AddressBook) sorted() []Member {
 	all := make([]Member, 0, len(b.members))
 	for _, m := range b.members {
 		all = append(all, m)
@@ -121,7 +121,7 @@ func (b *Book) sorted() []Member {
 	return all
 }
 
-func (b *Book) save() {
+func (b *AddressBook) save() {
 	if b.path == "" {
 		return
 	}

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-func open(t *testing.T, path string) *Book {
+func open(t *testing.T, path string) *AddressBook {
 	t.Helper()
-	b, err := OpenBook(path, slog.New(slog.DiscardHandler))
+	b, err := OpenAddressBook(path, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,18 +89,18 @@ func TestCorruptBookIsNamed(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := OpenBook(path, slog.New(slog.DiscardHandler)); !errors.Is(err, ErrBook) || !strings.Contains(err.Error(), path) {
+		if _, err := OpenAddressBook(path, slog.New(slog.DiscardHandler)); !errors.Is(err, ErrInvalidAddressBook) || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := OpenBook(t.TempDir(), slog.New(slog.DiscardHandler)); err == nil || errors.Is(err, ErrBook) {
+	if _, err := OpenAddressBook(t.TempDir(), slog.New(slog.DiscardHandler)); err == nil || errors.Is(err, ErrInvalidAddressBook) {
 		t.Errorf("a directory: %v", err)
 	}
 }
 
 func TestUnwritableBookStillServes(t *testing.T) {
 	var log strings.Builder
-	b, err := OpenBook(filepath.Join(t.TempDir(), "no such directory", "book.json"), slog.New(slog.NewTextHandler(&log, nil)))
+	b, err := OpenAddressBook(filepath.Join(t.TempDir(), "no such directory", "book.json"), slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

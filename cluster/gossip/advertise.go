@@ -27,7 +27,7 @@ func (c *Config) ownAddr() (netip.Addr, error) {
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	return choose(addrs)
+	return chooseAddr(addrs)
 }
 
 // sourceFor returns the address from which this machine sends to another one. It sends nothing.
@@ -41,8 +41,8 @@ func sourceFor(to netip.AddrPort) (netip.Addr, bool) {
 	return from, from.IsGlobalUnicast()
 }
 
-// choose returns the first private address of the interfaces, or else the first public one.
-func choose(addrs []net.Addr) (netip.Addr, error) {
+// chooseAddr returns the first private address of the interfaces, or else the first public one.
+func chooseAddr(addrs []net.Addr) (netip.Addr, error) {
 	var public netip.Addr
 	for _, a := range addrs {
 		prefix, err := netip.ParsePrefix(a.String())

@@ -21,7 +21,7 @@ func TestChoose(t *testing.T) {
 		for _, a := range strings.Fields(addrs) {
 			list = append(list, named(a))
 		}
-		got, err := choose(list)
+		got, err := chooseAddr(list)
 		if (err == nil) != (want != "") || err == nil && got.String() != want {
 			t.Errorf("%s: %v, %v", addrs, got, err)
 		}
@@ -40,7 +40,7 @@ func TestOwnNameIsLoopback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := choose(addrs)
+	own, err := chooseAddr(addrs)
 	if err != nil {
 		own = netip.Addr{} // only loopback here: then the node has to say what is missing
 	}

@@ -154,8 +154,8 @@ func (c *Config) resolve(ctx context.Context, addr string) ([]netip.AddrPort, er
 // exchanges its whole state with another one. With the library's defaults, 4 and 30 or 60 s, one node
 // of 30 missed a changed address for up to a minute.
 const (
-	retransmit    = 8
-	exchangeEvery = 5 * time.Second
+	retransmit       = 8
+	pushPullInterval = 5 * time.Second
 )
 
 // memberlist returns the library's configuration, with t for its callbacks, and opens the transport.
@@ -170,7 +170,7 @@ func (c *Config) memberlist(t *table, logger *log.Logger) (*memberlist.Config, e
 	// The library sends each change a few times to random nodes. In a small cluster it may miss a node
 	// each time; that node gets the change with the next exchange of whole states, which is cheap
 	// there.
-	conf.RetransmitMult, conf.PushPullInterval = retransmit, exchangeEvery
+	conf.RetransmitMult, conf.PushPullInterval = retransmit, pushPullInterval
 	conf.GossipVerifyIncoming, conf.GossipVerifyOutgoing = true, true
 	conf.Delegate, conf.Events, conf.Alive, conf.Conflict = t, t, t, t
 	conf.Logger = logger

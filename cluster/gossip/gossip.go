@@ -24,19 +24,19 @@ const updateTimeout = 5 * time.Second
 
 // Gossip takes part in the cluster's gossip for this node.
 type Gossip struct {
-	cfg      Config
-	patience time.Duration // how long a conflict must last
-	table    *table
-	list     *memberlist.Memberlist
-	keys     *memberlist.Keyring // nil without encryption
+	cfg           Config
+	conflictDelay time.Duration // how long a conflict must last
+	table         *table
+	list          *memberlist.Memberlist
+	keys          *memberlist.Keyring // nil without encryption
 
 	ctx    context.Context // ends with Stop
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
-	// turn is a lock: whoever has put a token in may use the fields below. It is not a mutex, because Update and Leave wait for
+	// lock is a lock: whoever has put a token in may use the fields below. It is not a mutex, because Update and Leave wait for
 	// other nodes meanwhile, and simulated time stands still while a goroutine waits for a mutex.
-	turn    chan struct{}
+	lock    chan struct{}
 	self    Member
 	left    bool
 	stopped bool
@@ -60,9 +60,9 @@ func start(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip: this node is %w", err)
 	}
-	g := &Gossip{cfg: cfg, patience: conflictLAN, table: newTable(), self: cfg.Self, turn: make(chan struct{}, 1)}
+	g := &Gossip{cfg: cfg, conflictDelay: conflictLAN, table: newTable(), self: cfg.Self, lock: make(chan struct{}, 1)}
 	if cfg.WAN {
-		g.patience = conflictWAN
+		g.conflictDelay = conflictWAN
 	}
 	g.table.setMeta(meta)
 	conf, err := cfg.memberlist(g.table, newLogger(cfg.Log))
@@ -75,8 +75,8 @@ func start(cfg Config) (*Gossip, error) {
 	}
 	g.keys = conf.Keyring
 	g.ctx, g.cancel = context.WithCancel(context.Background())
-	g.work.Go(g.tell)
-	g.work.Go(g.seek)
+	g.work.Go(g.notifyLoop)
+	g.work.Go(g.rejoinLoop)
 	return g, nil
 }
 
@@ -89,15 +89,15 @@ func (g *Gossip) Addr() string { return g.table.addrOf(g.cfg.Self) }
 // Update announces a changed version of this node, or changed addresses other than that for gossip. Id,
 // region and incarnation cannot change. It may take some seconds.
 func (g *Gossip) Update(self Member) error {
-	g.turn <- struct{}{}
-	defer func() { <-g.turn }()
+	g.lock <- struct{}{}
+	defer func() { <-g.lock }()
 	if g.stopped || g.left {
 		return ErrStopped
 	}
 	if self.ID != g.self.ID || self.Region != g.self.Region || self.Incarnation != g.self.Incarnation {
 		return errors.New("gossip: a node cannot become another")
 	}
-	if err := g.say(self, updateTimeout); err != nil {
+	if err := g.announce(self, updateTimeout); err != nil {
 		return err
 	}
 	g.self = self
@@ -127,8 +127,8 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-// say announces this node's data.
-func (g *Gossip) say(self Member, timeout time.Duration) error {
+// announce announces this node's data.
+func (g *Gossip) announce(self Member, timeout time.Duration) error {
 	meta, err := encodeMeta(self)
 	if err != nil {
 		return fmt.Errorf("gossip: this node is %w", err)
@@ -144,8 +144,8 @@ func (g *Gossip) say(self Member, timeout time.Duration) error {
 // Leave announces that this node stops, so that the others need not find out that it is down. They go on looking for it. Leave
 // waits up to timeout until that was sent. Stop has to be called afterwards.
 func (g *Gossip) Leave(timeout time.Duration) error {
-	g.turn <- struct{}{}
-	defer func() { <-g.turn }()
+	g.lock <- struct{}{}
+	defer func() { <-g.lock }()
 	if g.stopped {
 		return ErrStopped // memberlist would panic
 	}
@@ -160,16 +160,16 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 // down, and go on looking for it.
 func (g *Gossip) Stop() error {
 	g.cancel()
-	g.turn <- struct{}{}
+	g.lock <- struct{}{}
 	g.stopped = true
 	err := g.list.Shutdown()
-	<-g.turn
+	<-g.lock
 	g.work.Wait()
 	return err
 }
 
-// tell calls OnChange. It has its own goroutine, because memberlist's callbacks hold locks.
-func (g *Gossip) tell() {
+// notifyLoop calls OnChange. It has its own goroutine, because memberlist's callbacks hold locks.
+func (g *Gossip) notifyLoop() {
 	for {
 		select {
 		case <-g.table.signal:

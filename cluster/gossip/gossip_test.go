@@ -59,8 +59,8 @@ func startSim(t *testing.T, n *simnet.Network, host string, me gossip.Member, ad
 	return node
 }
 
-// rest waits in virtual time until memberlist's own goroutines have ended.
-func rest() { time.Sleep(2 * time.Minute) }
+// awaitShutdown waits in virtual time until memberlist's own goroutines have ended.
+func awaitShutdown() { time.Sleep(2 * time.Minute) }
 
 // alive lists the live members with their incarnations.
 func alive(members []gossip.Member) []string {
@@ -99,8 +99,8 @@ func await(t *testing.T, limit time.Duration, want []string, nodes ...*simNode) 
 	}
 }
 
-// four starts us-1, us-2, eu-1 and eu-2 with 80 ms between the regions.
-func four(t *testing.T, n *simnet.Network) []*simNode {
+// startFour starts us-1, us-2, eu-1 and eu-2 with 80 ms between the regions.
+func startFour(t *testing.T, n *simnet.Network) []*simNode {
 	t.Helper()
 	n.Host("us-1", "us")
 	n.Host("eu-1", "eu")
@@ -116,7 +116,7 @@ var allFour = []string{"eu-1/1", "eu-2/1", "us-1/1", "us-2/1"}
 
 func TestNodesDiscoverEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := four(t, simnet.New())
+		nodes := startFour(t, simnet.New())
 		await(t, 10*time.Second, allFour, nodes...)
 		got := nodes[0].Members()[3]
 		want := self("us-2", "us", 1)
@@ -142,7 +142,7 @@ func TestNodesDiscoverEachOther(t *testing.T) {
 			n.Stop()
 			n.Stop()
 		}
-		rest()
+		awaitShutdown()
 	})
 }
 
@@ -163,14 +163,14 @@ func TestNodeAloneLooksForOthersAtLeisure(t *testing.T) {
 		if looked < 10 || looked > most {
 			t.Errorf("it looked for other nodes %d times in an hour", looked)
 		}
-		rest()
+		awaitShutdown()
 	})
 }
 
 func TestDeathIsNoticedAndTheNodeIsStillKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
-		nodes := four(t, n)
+		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
 		n.Crash("us-2")
 		took := await(t, time.Minute, []string{"eu-1/1", "eu-2/1", "us-1/1"}, nodes[:3]...)
@@ -183,7 +183,7 @@ func TestDeathIsNoticedAndTheNodeIsStillKnown(t *testing.T) {
 		for _, n := range nodes {
 			n.Stop()
 		}
-		rest()
+		awaitShutdown()
 	})
 }
 
@@ -192,7 +192,7 @@ func TestDeathIsNoticedAndTheNodeIsStillKnown(t *testing.T) {
 func TestNodeReturnsWithANewAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
-		nodes := four(t, n)
+		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
 		old := nodes[3].Addr()
 		n.Crash("us-2")
@@ -216,14 +216,14 @@ func TestNodeReturnsWithANewAddress(t *testing.T) {
 			}
 			node.Stop()
 		}
-		rest()
+		awaitShutdown()
 	})
 }
 
 func TestAllNodesReturnWithNewAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
-		nodes := four(t, n)
+		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
 		var want []string
 		for _, id := range []string{"eu-1", "eu-2", "us-1", "us-2"} {
@@ -244,14 +244,14 @@ func TestAllNodesReturnWithNewAddresses(t *testing.T) {
 		for _, node := range nodes {
 			node.Stop()
 		}
-		rest()
+		awaitShutdown()
 	})
 }
 
 func TestLongPartitionHeals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
-		nodes := four(t, n)
+		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
 		n.Cut("us", "eu")
 		await(t, 2*time.Minute, []string{"eu-1/1", "eu-2/1"}, nodes[:2]...)
@@ -264,7 +264,7 @@ func TestLongPartitionHeals(t *testing.T) {
 		for _, n := range nodes {
 			n.Stop()
 		}
-		rest()
+		awaitShutdown()
 	})
 }
 
@@ -293,7 +293,7 @@ func TestHalvesFindEachOtherWithoutSeeds(t *testing.T) {
 		await(t, 2*time.Minute, []string{"eu-1/1", "us-1/1"}, a, b)
 		a.Stop()
 		b.Stop()
-		rest()
+		awaitShutdown()
 	})
 }
 
@@ -301,7 +301,7 @@ func TestHalvesFindEachOtherWithoutSeeds(t *testing.T) {
 // for.
 func TestLeaverIsDownAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := four(t, simnet.New())
+		nodes := startFour(t, simnet.New())
 		await(t, 10*time.Second, allFour, nodes...)
 		if err := nodes[0].Leave(10 * time.Second); err != nil {
 			t.Fatal(err)
@@ -319,7 +319,7 @@ func TestLeaverIsDownAtOnce(t *testing.T) {
 			}
 			node.Stop()
 		}
-		rest()
+		awaitShutdown()
 	})
 }
 
@@ -328,7 +328,7 @@ func TestTwoProcessesWithOneIdentityAreReported(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := simnet.New()
-				nodes := four(t, n)
+				nodes := startFour(t, n)
 				await(t, 10*time.Second, allFour, nodes...)
 				clone := startSim(t, n, "clone", self("us-2", "us", incarnation), nil)
 				time.Sleep(15 * time.Minute)
@@ -346,7 +346,7 @@ func TestTwoProcessesWithOneIdentityAreReported(t *testing.T) {
 					node.mu.Unlock()
 					node.Stop()
 				}
-				rest()
+				awaitShutdown()
 			})
 		})
 	}
@@ -362,14 +362,14 @@ func TestClustersDoNotMingle(t *testing.T) {
 		await(t, 0, []string{"us-2/1"}, b)
 		a.Stop()
 		b.Stop()
-		rest()
+		awaitShutdown()
 	})
 }
 
 func TestStopDoesNotWaitForTheDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
-		nodes := four(t, n)
+		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
 		n.Isolate("us-2")
 		time.Sleep(5*time.Minute + 5*time.Second) // during an attempt to reach the other nodes
@@ -381,6 +381,6 @@ func TestStopDoesNotWaitForTheDead(t *testing.T) {
 		for _, n := range nodes[:3] {
 			n.Stop()
 		}
-		rest()
+		awaitShutdown()
 	})
 }

@@ -14,25 +14,25 @@ type logWriter struct{ log *slog.Logger }
 
 // Write logs one line of the form "[WARN] memberlist: text".
 func (w logWriter) Write(line []byte) (int, error) {
-	level, text := judge(string(line))
+	level, text := parseLogLine(string(line))
 	w.log.Log(context.Background(), level, text)
 	return len(line), nil
 }
 
-// judge returns a line's level and text. memberlist's errors become warnings, because they are about
+// parseLogLine returns a line's level and text. memberlist's errors become warnings, because they are about
 // other nodes. It also warns about pings for another node at this address, which follow every restart, and again and again about
 // a node that is down: these become debug messages.
-func judge(line string) (slog.Level, string) {
+func parseLogLine(line string) (slog.Level, string) {
 	level := slog.LevelInfo
 	line = strings.TrimSpace(line)
-	if tag, rest, ok := strings.Cut(line, "] "); ok && strings.HasPrefix(tag, "[") {
+	if tag, awaitShutdown, ok := strings.Cut(line, "] "); ok && strings.HasPrefix(tag, "[") {
 		switch tag[1:] {
 		case "DEBUG":
 			level = slog.LevelDebug
 		case "WARN", "ERR", "ERROR":
 			level = slog.LevelWarn
 		}
-		line = rest
+		line = awaitShutdown
 	}
 	text := strings.TrimPrefix(line, "memberlist: ")
 	if strings.HasPrefix(text, "Got ping for unexpected node") || strings.HasPrefix(text, "Failed fallback TCP ping") {

@@ -98,7 +98,7 @@ func TestLogLines(t *testing.T) {
 		"[WARN] memberlist: Got ping for unexpected node 'b@1' from=a": {slog.LevelDebug, "gossip: Got ping for unexpected node 'b@1' from=a"},
 		"Err: no level":                                                {slog.LevelInfo, "gossip: Err: no level"},
 	} {
-		if level, text := judge(line); level != want.level || text != want.text {
+		if level, text := parseLogLine(line); level != want.level || text != want.text {
 			t.Errorf("%q: %v %q", line, level, text)
 		}
 	}

@@ -10,17 +10,17 @@ const (
 	// firstRetry is the first pause between attempts while no other node is alive. It doubles up to
 	// RejoinInterval.
 	firstRetry = time.Second
-	// joins is how many nodes are tried at once. An attempt that fails takes as long as memberlist's
+	// maxParallelJoins is how many nodes are tried at once. An attempt that fails takes as long as memberlist's
 	// TCP time-out, 10 s or 30 s.
-	joins = 8
+	maxParallelJoins = 8
 )
 
-// seek looks for missing nodes, and reports conflicts, until Stop.
-func (g *Gossip) seek() {
+// rejoinLoop looks for missing nodes, and reports conflicts, until Stop.
+func (g *Gossip) rejoinLoop() {
 	pause := firstRetry
 	for {
 		g.join()
-		for _, c := range g.table.tidy(time.Now(), g.patience) {
+		for _, c := range g.table.prune(time.Now(), g.conflictDelay) {
 			g.cfg.Log.Warn("gossip: two processes say that they are the same node", "node", c.ID, "addr", c.Addrs[0], "other", c.Addrs[1])
 			if g.cfg.OnConflict != nil {
 				g.cfg.OnConflict(c)
@@ -43,16 +43,16 @@ func (g *Gossip) seek() {
 
 // join tries to reach all seeds and all known members that are not alive.
 func (g *Gossip) join() {
-	g.turn <- struct{}{}
+	g.lock <- struct{}{}
 	left := g.left
-	<-g.turn
+	<-g.lock
 	if left {
 		return
 	}
 	missing := g.missing()
 	next := make(chan string)
 	var workers sync.WaitGroup
-	for range min(joins, len(missing)) {
+	for range min(maxParallelJoins, len(missing)) {
 		workers.Go(func() {
 			for addr := range next {
 				if _, err := g.list.Join([]string{addr}); err != nil {

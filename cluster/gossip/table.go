@@ -16,7 +16,7 @@ const (
 	// maxConflicts is how many conflicts are remembered.
 	maxConflicts = 256
 	// conflictMemory is how long a conflict is remembered after it was last noticed, as a multiple of
-	// Gossip.patience. It has to be long: a conflict is noticed only when one of the two processes
+	// Gossip.conflictDelay. It has to be long: a conflict is noticed only when one of the two processes
 	// happens to exchange its state with this node.
 	conflictMemory = 10
 	// forgetAfter is how long a dead node is listed and looked for. After that, the node has to find
@@ -36,14 +36,14 @@ type table struct {
 	signal chan struct{} // has a value when there is a change to report
 
 	mu        sync.Mutex
-	meta      []byte               // of this node
-	live      map[string]Member    // the members that memberlist considers alive, by their names in memberlist
-	known     map[string]knowledge // by id
+	meta      []byte                 // of this node
+	live      map[string]Member      // the members that memberlist considers alive, by their names in memberlist
+	known     map[string]knownMember // by id
 	conflicts map[Conflict]span
 }
 
-// knowledge is the data of a node's newest known incarnation.
-type knowledge struct {
+// knownMember is the data of a node's newest known incarnation.
+type knownMember struct {
 	Member
 	seen time.Time // when the node was last alive; zero while it is
 }
@@ -55,7 +55,7 @@ func newTable() *table {
 	return &table{
 		signal:    make(chan struct{}, 1),
 		live:      make(map[string]Member),
-		known:     make(map[string]knowledge),
+		known:     make(map[string]knownMember),
 		conflicts: make(map[Conflict]span),
 	}
 }
@@ -92,9 +92,9 @@ func (t *table) addrOf(m Member) string {
 	return t.live[m.name()].GossipAddr
 }
 
-// tidy forgets nodes that have been dead for too long. It returns the conflicts that have lasted for at
+// prune forgets nodes that have been dead for too long. It returns the conflicts that have lasted for at
 // least patience.
-func (t *table) tidy(now time.Time, patience time.Duration) []Conflict {
+func (t *table) prune(now time.Time, conflictDelay time.Duration) []Conflict {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, k := range t.known {
@@ -111,9 +111,9 @@ func (t *table) tidy(now time.Time, patience time.Duration) []Conflict {
 	var lasting []Conflict
 	for c, s := range t.conflicts {
 		switch {
-		case now.Sub(s.last) > conflictMemory*patience:
+		case now.Sub(s.last) > conflictMemory*conflictDelay:
 			delete(t.conflicts, c)
-		case s.last.Sub(s.first) >= patience:
+		case s.last.Sub(s.first) >= conflictDelay:
 			lasting = append(lasting, c)
 		}
 	}
@@ -157,10 +157,10 @@ func (t *table) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-func (t *table) NotifyJoin(n *memberlist.Node)   { t.saw(n) }
-func (t *table) NotifyUpdate(n *memberlist.Node) { t.saw(n) }
+func (t *table) NotifyJoin(n *memberlist.Node)   { t.observe(n) }
+func (t *table) NotifyUpdate(n *memberlist.Node) { t.observe(n) }
 
-func (t *table) saw(n *memberlist.Node) {
+func (t *table) observe(n *memberlist.Node) {
 	m, err := fromNode(n)
 	if err != nil {
 		return // NotifyAlive rejects such nodes
@@ -169,7 +169,7 @@ func (t *table) saw(n *memberlist.Node) {
 	defer t.mu.Unlock()
 	t.live[n.Name] = m
 	if k, ok := t.known[m.ID]; !ok || m.Incarnation >= k.Incarnation {
-		t.known[m.ID] = knowledge{Member: m}
+		t.known[m.ID] = knownMember{Member: m}
 	}
 	t.changed()
 }

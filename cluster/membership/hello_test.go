@@ -31,7 +31,7 @@ func unstarted(t *testing.T, self system.Node) *Membership {
 		{Name: "west", Hosts: []string{"w1:7379"}},
 	}
 	log := slog.New(slog.DiscardHandler)
-	book, err := gossip.OpenBook("", log)
+	book, err := gossip.OpenAddressBook("", log)
 	if err != nil {
 		t.Fatal(err)
 	}

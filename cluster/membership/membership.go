@@ -34,7 +34,7 @@ type Membership struct {
 
 	Tasks     *tasks.Tasks
 	Mux       *transport.Mux
-	Book      *gossip.Book
+	Book      *gossip.AddressBook
 	Clocks    *clock.Monitor
 	Positions *Positions
 	State     *metadata.State
