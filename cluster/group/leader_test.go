@@ -205,7 +205,7 @@ func TestRequestsWaitWhileATransferFails(t *testing.T) {
 		if err := n.TransferLeadership(context.Background(), target.name); !errors.Is(err, ErrTransferring) {
 			t.Errorf("a second transfer: %v", err)
 		}
-		if err := n.ChangeMembership(placement.Step{Do: placement.Add, Name: "n4"}); !errors.Is(err, ErrTransferring) {
+		if err := n.ChangeMembership(placement.Step{Action: placement.Add, Name: "n4"}); !errors.Is(err, ErrTransferring) {
 			t.Errorf("a change of the members during the transfer: %v", err)
 		}
 		n.must("SET", "k", "3")

@@ -83,7 +83,7 @@ func (g *Group) ChangeMembership(s placement.Step) error {
 	defer g.stepping.Store(false)
 	g.dropLease()
 	id, addr := raft.ServerID(s.Name), raft.ServerAddress(s.Name)
-	switch s.Do {
+	switch s.Action {
 	case placement.Add:
 		return g.raft.AddNonvoter(id, addr, 0, changeTimeout).Error()
 	case placement.Promote:
@@ -93,5 +93,5 @@ func (g *Group) ChangeMembership(s placement.Step) error {
 	case placement.Remove:
 		return g.raft.RemoveServer(id, 0, changeTimeout).Error()
 	}
-	return fmt.Errorf("unknown change of members %q", s.Do)
+	return fmt.Errorf("unknown change of members %q", s.Action)
 }

@@ -16,7 +16,7 @@ func TestMembersAreSettled(t *testing.T) {
 		r.net.Isolate(leader.name)
 		changed := make(chan error, 1)
 		go func() {
-			changed <- leader.ChangeMembership(placement.Step{Do: placement.Remove, Name: r.follower().name})
+			changed <- leader.ChangeMembership(placement.Step{Action: placement.Remove, Name: r.follower().name})
 		}()
 		r.wait("the leader has new members", func() bool { return len(leader.Status().Replicas) == 2 })
 		if s := leader.Status(); s.Settled || !s.Serving {

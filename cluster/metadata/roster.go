@@ -281,7 +281,7 @@ func Weaker(before, after *system.State, mirrors Mirrors) (list []string) {
 func Warnings(s *system.State, mirrors Mirrors) []string {
 	recovered, _ := recovering(s)
 	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool { return Vacant(s, g.Name) || slices.Contains(recovered, g.Name) })
-	warnings := placement.Made(Seats(s.Nodes, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal), list).Warnings()
+	warnings := placement.Existing(Seats(s.Nodes, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal), list).Warnings()
 	if len(recovered) > 0 {
 		warnings = append(warnings, "these groups were recovered, and survive fewer failures until all nodes are up: "+strings.Join(recovered, ", "))
 	}

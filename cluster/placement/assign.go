@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// town has the checked input of a plan, and counts the replicas that were placed so far.
-type town struct {
+// topology has the checked input of a plan, and counts the replicas that were placed so far.
+type topology struct {
 	goal     Goal
 	nodes    []Node              // sorted by id
 	regions  []string            // regions with a group, in the given order
@@ -17,12 +17,12 @@ type town struct {
 	at       map[string][]string // by region: the ids of its nodes, sorted
 	regionOf map[string]string   // the region of each id
 	distance Distance
-	seats    map[string]int // by id: replicas placed on the node
+	replicas map[string]int // by id: replicas placed on the node
 	leads    map[string]int // by id: groups for which the node is the preferred leader
 	current  []Group        // the groups of an existing cluster, nil for a new one
 }
 
-func newTown(nodes []Node, regions []string, goal Goal, distance Distance) (*town, error) {
+func newTopology(nodes []Node, regions []string, goal Goal, distance Distance) (*topology, error) {
 	if _, err := ParseGoal(string(goal)); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInput, err)
 	}
@@ -44,10 +44,10 @@ func newTown(nodes []Node, regions []string, goal Goal, distance Distance) (*tow
 			return nil, fmt.Errorf("%w: region %s is listed twice", ErrInput, r)
 		}
 	}
-	t := &town{
+	t := &topology{
 		goal: goal, regions: regions, distance: distance,
 		nodes: byID(nodes), mirror: map[string]bool{}, at: map[string][]string{}, regionOf: map[string]string{},
-		seats: map[string]int{}, leads: map[string]int{},
+		replicas: map[string]int{}, leads: map[string]int{},
 	}
 	for _, n := range t.nodes {
 		_, twice := t.regionOf[n.ID]
@@ -73,27 +73,27 @@ func newTown(nodes []Node, regions []string, goal Goal, distance Distance) (*tow
 
 // canLoseRegion returns an error if the nodes cannot meet GoalRegion. All groups need the same: five
 // voters, at most two in a region.
-func (t *town) canLoseRegion() error {
+func (t *topology) canLoseRegion() error {
 	var have []string
 	for _, r := range slices.Concat(t.regions, t.witness) {
 		have = append(have, fmt.Sprintf("%s %d", r, len(t.at[r])))
 	}
-	populated, seats := t.spread(1), t.spread(2)
+	populated, replicas := t.spread(1), t.spread(2)
 	if populated < 3 {
 		return fmt.Errorf("%w: to survive the loss of any region takes nodes in three regions, and here they are in %d (%s); "+
 			"add nodes in a third region, or in a witness region",
 			ErrImpossible, populated, strings.Join(have, ", "))
 	}
-	if seats < MaxVoters {
+	if replicas < MaxVoters {
 		return fmt.Errorf("%w: to survive the loss of any region takes %d voters, at most two in a region, and the nodes give %d (%s); "+
 			"add %d more, in regions that have fewer than two",
-			ErrImpossible, MaxVoters, seats, strings.Join(have, ", "), MaxVoters-seats)
+			ErrImpossible, MaxVoters, replicas, strings.Join(have, ", "), MaxVoters-replicas)
 	}
 	return nil
 }
 
 // spread returns the highest possible number of voters with at most limit in each region.
-func (t *town) spread(limit int) int {
+func (t *topology) spread(limit int) int {
 	n := 0
 	for _, ids := range t.at {
 		n += min(len(ids), limit)
@@ -103,16 +103,16 @@ func (t *town) spread(limit int) int {
 
 // away returns the regions other than home: the nearest first, witness regions last. Regions at the
 // same distance keep the given order.
-func (t *town) away(home string) []string {
+func (t *topology) away(home string) []string {
 	near := slices.DeleteFunc(slices.Clone(t.regions), func(r string) bool { return r == home })
 	byDistance := func(a, b string) int { return cmp.Compare(t.distance(home, a), t.distance(home, b)) }
 	slices.SortStableFunc(near, byDistance)
 	return append(near, t.witness...)
 }
 
-// odd returns the number of voters for n nodes: the highest odd number up to [MaxVoters]. Two nodes are
+// voterCount returns the number of voters for n nodes: the highest odd number up to [MaxVoters]. Two nodes are
 // an exception, and get two voters: see [Plan].
-func odd(n int) int {
+func voterCount(n int) int {
 	switch {
 	case n >= MaxVoters:
 		return MaxVoters
@@ -123,8 +123,8 @@ func odd(n int) int {
 }
 
 // system places the system group.
-func (t *town) system() Group {
-	want := odd(len(t.nodes))
+func (t *topology) system() Group {
+	want := voterCount(len(t.nodes))
 	for n := want; n >= 3; n -= 2 { // prefer three voters to five with a majority in one region
 		if t.spread(n/2) >= n {
 			want = n
@@ -132,7 +132,7 @@ func (t *town) system() Group {
 		}
 	}
 	// If one region must have a majority, it is the home region.
-	d := t.deal(System, t.regions[0])
+	d := t.newAssignment(System, t.regions[0])
 	for limit := want / 2; len(d.voters) < want; limit++ {
 		d.fromHome(limit, want)
 		d.fromAway(limit, want)
@@ -147,14 +147,14 @@ func (t *town) system() Group {
 }
 
 // region places a group with the name of a region.
-func (t *town) region(name string) Group {
-	d := t.deal(name, name)
+func (t *topology) region(name string) Group {
+	d := t.newAssignment(name, name)
 	if t.goal == GoalRegion {
 		d.fromHome(2, MaxVoters)
 		d.fromAway(2, MaxVoters)
 	} else {
 		if n := len(t.at[d.home]); n > 0 {
-			d.fromHome(odd(n), MaxVoters)
+			d.fromHome(voterCount(n), MaxVoters)
 		}
 		d.fromAway(MaxNodes, 3)
 	}
@@ -163,34 +163,34 @@ func (t *town) region(name string) Group {
 	return g
 }
 
-// deal chooses the replicas of one group.
-type deal struct {
-	*town
-	home   string
-	away   []string
-	voters []string
-	taken  map[string]int // by region: replicas chosen there
-	was    Group          // the group as it is, empty for a new one
+// assignment chooses the replicas of one group.
+type assignment struct {
+	*topology
+	home    string
+	away    []string
+	voters  []string
+	taken   map[string]int // by region: replicas chosen there
+	current Group          // the group as it is, empty for a new one
 }
 
-// deal begins with the placement of a group. home is the home region of a new group.
-func (t *town) deal(name, home string) *deal {
-	d := &deal{town: t, home: home, taken: map[string]int{}}
+// newAssignment begins with the placement of a group. home is the home region of a new group.
+func (t *topology) newAssignment(name, home string) *assignment {
+	d := &assignment{topology: t, home: home, taken: map[string]int{}}
 	for _, g := range t.current {
 		if g.Name == name {
-			d.was, d.home = g, g.Home
+			d.current, d.home = g, g.Home
 		}
 	}
 	d.away = t.away(d.home)
 	return d
 }
 
-// has says what a node has of the group: 2 for a voter, 1 for a learner, 0 for nothing.
-func (d *deal) has(id string) int {
+// currentRole says what a node has of the group: 2 for a voter, 1 for a learner, 0 for nothing.
+func (d *assignment) currentRole(id string) int {
 	switch {
-	case slices.Contains(d.was.Voters, id):
+	case slices.Contains(d.current.Voters, id):
 		return 2
-	case slices.Contains(d.was.Learners, id):
+	case slices.Contains(d.current.Learners, id):
 		return 1
 	}
 	return 0
@@ -198,27 +198,27 @@ func (d *deal) has(id string) int {
 
 // take chooses the node of a region that has a voter of the group already, or a learner; of equal nodes
 // the one with the fewest replicas so far, and then the one whose id sorts first. It returns false if all nodes of the region were chosen already.
-func (d *deal) take(region string, chosen []string) (string, bool) {
+func (d *assignment) take(region string, chosen []string) (string, bool) {
 	best := ""
 	for _, id := range d.at[region] {
 		if slices.Contains(chosen, id) {
 			continue
 		}
-		if best == "" || cmp.Or(cmp.Compare(d.has(best), d.has(id)), cmp.Compare(d.seats[id], d.seats[best])) < 0 {
+		if best == "" || cmp.Or(cmp.Compare(d.currentRole(best), d.currentRole(id)), cmp.Compare(d.replicas[id], d.replicas[best])) < 0 {
 			best = id
 		}
 	}
 	if best == "" {
 		return "", false
 	}
-	d.seats[best]++
+	d.replicas[best]++
 	d.taken[region]++
 	return best, true
 }
 
 // fromHome adds voters of the home region until limit of its nodes are chosen, or the group has want
 // voters.
-func (d *deal) fromHome(limit, want int) {
+func (d *assignment) fromHome(limit, want int) {
 	for d.taken[d.home] < limit && len(d.voters) < want {
 		id, ok := d.take(d.home, d.voters)
 		if !ok {
@@ -230,7 +230,7 @@ func (d *deal) fromHome(limit, want int) {
 
 // fromAway adds voters of the other regions in turn, at most limit from each, until the group has want
 // voters.
-func (d *deal) fromAway(limit, want int) {
+func (d *assignment) fromAway(limit, want int) {
 	for round := 1; round <= limit; round++ {
 		found := false
 		for _, r := range d.away {
@@ -254,7 +254,7 @@ func (d *deal) fromAway(limit, want int) {
 
 // learners chooses the learners. The home region gets up to [MaxVoters] replicas, voters included.
 // Every other region gets at least one replica, or two if it has a mirror.
-func (d *deal) learners() []string {
+func (d *assignment) learners() []string {
 	chosen := slices.Clone(d.voters)
 	add := func(region string) bool {
 		id, ok := d.take(region, chosen)
@@ -280,7 +280,7 @@ func (d *deal) learners() []string {
 
 // group returns the group with its preferred leaders: voters of the nearest region first, and within a
 // region the node that is preferred by the fewest other groups.
-func (d *deal) group(name string) Group {
+func (d *assignment) group(name string) Group {
 	rank := func(id string) int { return slices.Index(d.away, d.regionOf[id]) } // home is -1
 	leaders := slices.DeleteFunc(slices.Clone(d.voters), func(id string) bool {
 		return slices.Contains(d.witness, d.regionOf[id])

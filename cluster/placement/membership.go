@@ -27,11 +27,11 @@ const (
 // Step is the next change of a group's members. Without an action, nothing is left to do, or Waits says
 // why nothing can be done at present.
 type Step struct {
-	Do    Action
-	Name  string
-	Waits string
-	// HandOver says that the leader has to hand over the leadership, because it is to be replaced.
-	HandOver bool
+	Action  Action
+	Name    string
+	Blocker string
+	// TransferLeadership says that the leader has to hand over the leadership, because it is to be replaced.
+	TransferLeadership bool
 }
 
 // NextStep returns the step that brings a group nearer to the wanted members. It takes only steps after
@@ -59,9 +59,9 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 	}
 	var waits []string
 	wait := func(format string, args ...any) { waits = append(waits, fmt.Sprintf(format, args...)) }
-	handOver := false
+	transfer := false
 	leave := func() {
-		handOver = true
+		transfer = true
 		wait("replica %s has to hand over the leadership first", leader)
 	}
 	wanted := slices.Concat(voters, learners)
@@ -71,7 +71,7 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 	// only two of its voters would be up, too few to give a vote to the successor.
 	for _, m := range members {
 		if m.Voter && !m.Up && m.Name != leader && !slices.Contains(voters, m.Name) && slices.Contains(learners, m.Name) && up >= quorum(voting-1) {
-			return Step{Do: Demote, Name: m.Name}
+			return Step{Action: Demote, Name: m.Name}
 		}
 	}
 	// Of the replicas that are not wanted, first remove the lost ones, the learners, and those whose node is
@@ -92,12 +92,12 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		case m.Name == leader:
 			leave()
 		default:
-			return Step{Do: Remove, Name: m.Name}
+			return Step{Action: Remove, Name: m.Name}
 		}
 	}
 	for _, name := range wanted {
 		if find(name) == nil {
-			return Step{Do: Add, Name: name}
+			return Step{Action: Add, Name: name}
 		}
 	}
 	for _, name := range voters {
@@ -108,11 +108,11 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		case voting > 1 && up < quorum(voting+1):
 			wait("replica %s becomes a voter when %d voters are up, and %d are", name, quorum(voting+1), up)
 		default:
-			return Step{Do: Promote, Name: name}
+			return Step{Action: Promote, Name: name}
 		}
 	}
 	if len(waits) > 0 {
-		return Step{Waits: strings.Join(waits, "; "), HandOver: handOver}
+		return Step{Blocker: strings.Join(waits, "; "), TransferLeadership: transfer}
 	}
 	for _, m := range members {
 		if !m.Voter || slices.Contains(voters, m.Name) {
@@ -128,12 +128,12 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		case rest < quorum(voting-1):
 			wait("replica %s can lose its vote when %d other voters are up, and %d are", m.Name, quorum(voting-1), rest)
 		case slices.Contains(learners, m.Name):
-			return Step{Do: Demote, Name: m.Name}
+			return Step{Action: Demote, Name: m.Name}
 		default:
-			return Step{Do: Remove, Name: m.Name}
+			return Step{Action: Remove, Name: m.Name}
 		}
 	}
-	return Step{Waits: strings.Join(waits, "; "), HandOver: handOver}
+	return Step{Blocker: strings.Join(waits, "; "), TransferLeadership: transfer}
 }
 
 // quorum returns how many of n voters are a majority.

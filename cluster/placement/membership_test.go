@@ -63,9 +63,9 @@ func TestSteps(t *testing.T) {
 	} {
 		leader, members := parse(tt.members)
 		s := NextStep(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners))
-		got := strings.TrimSpace(string(s.Do) + " " + s.Name)
-		if s.Waits != "" {
-			got = "waits: " + s.Waits
+		got := strings.TrimSpace(string(s.Action) + " " + s.Name)
+		if s.Blocker != "" {
+			got = "waits: " + s.Blocker
 		}
 		if got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
@@ -101,9 +101,9 @@ func TestStepsKeepAMajority(t *testing.T) {
 			}
 			before := majorityUp(members)
 			s := NextStep(leader, members, voters, learners)
-			if s.Do == "" {
-				if calm && s.Waits != "" {
-					t.Fatalf("seed %d: all are up, and the group waits: %s", seed, s.Waits)
+			if s.Action == "" {
+				if calm && s.Blocker != "" {
+					t.Fatalf("seed %d: all are up, and the group waits: %s", seed, s.Blocker)
 				}
 				if calm {
 					break
@@ -149,12 +149,12 @@ func majorityUp(members []Member) bool {
 
 func take(members []Member, s Step) []Member {
 	i := slices.IndexFunc(members, func(m Member) bool { return m.Name == s.Name })
-	switch s.Do {
+	switch s.Action {
 	case Add:
 		return append(members, Member{Name: s.Name, Up: true})
 	case Remove:
 		return slices.Delete(members, i, i+1)
 	}
-	members[i].Voter = s.Do == Promote
+	members[i].Voter = s.Action == Promote
 	return members
 }

@@ -172,7 +172,7 @@ func PlanFrom(current []Group, nodes []Node, regions []string, goal Goal) (Place
 }
 
 func plan(nodes []Node, regions []string, goal Goal, distance Distance, current []Group) (Placement, error) {
-	m, err := newTown(nodes, regions, goal, distance)
+	m, err := newTopology(nodes, regions, goal, distance)
 	if err != nil {
 		return Placement{}, err
 	}
@@ -195,9 +195,9 @@ func plan(nodes []Node, regions []string, goal Goal, distance Distance, current 
 	return Placement{Goal: goal, Groups: groups, nodes: m.nodes, regions: slices.Clone(regions)}, nil
 }
 
-// Made returns the placement of an existing cluster with the given groups, to find out what that
+// Existing returns the placement of an existing cluster with the given groups, to find out what that
 // cluster survives. The other arguments are those of [Plan].
-func Made(nodes []Node, regions []string, goal Goal, groups []Group) Placement {
+func Existing(nodes []Node, regions []string, goal Goal, groups []Group) Placement {
 	return Placement{Goal: goal, Groups: groups, nodes: byID(nodes), regions: regions}
 }
 

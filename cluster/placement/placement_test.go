@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// parseTown makes nodes from a description such as "a2 b1+ w1!", which has two nodes a1 and a2 in
+// parseTopology makes nodes from a description such as "a2 b1+ w1!", which has two nodes a1 and a2 in
 // region a. A + gives the region a mirror, and a ! makes it a witness region. It returns the other
 // regions in the given order.
-func parseTown(t *testing.T, s string) (nodes []Node, regions []string) {
+func parseTopology(t *testing.T, s string) (nodes []Node, regions []string) {
 	t.Helper()
 	for f := range strings.FieldsSeq(s) {
 		f, witness := strings.CutSuffix(f, "!")
@@ -39,9 +39,9 @@ func describe(g Group) string {
 
 func TestPlan(t *testing.T) {
 	tests := []struct {
-		name, town string
-		goal       Goal
-		want       map[string]string // by group: voters / learners / leaders
+		name, topology string
+		goal           Goal
+		want           map[string]string // by group: voters / learners / leaders
 	}{
 		{"one node", "a1", GoalNode, map[string]string{
 			System: "a1 /  / a1",
@@ -118,7 +118,7 @@ func TestPlan(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			nodes, regions := parseTown(t, tt.town)
+			nodes, regions := parseTopology(t, tt.topology)
 			p, err := Plan(nodes, regions, tt.goal)
 			if err != nil {
 				t.Fatal(err)
@@ -137,7 +137,7 @@ func TestPlan(t *testing.T) {
 }
 
 func TestPlanByDistance(t *testing.T) {
-	nodes, regions := parseTown(t, "a2 b2 c2")
+	nodes, regions := parseTopology(t, "a2 b2 c2")
 	// c is near a, and b is far from both.
 	distance := func(from, to string) int {
 		if from != "b" && to != "b" {
@@ -187,7 +187,7 @@ func TestPlanRefuses(t *testing.T) {
 }
 
 func TestPlanRefusesARegionGoalThatCannotBeMet(t *testing.T) {
-	for town, says := range map[string]string{
+	for topology, says := range map[string]string{
 		"a2 b2":     "add nodes in a third region, or in a witness region",
 		"a9":        "here they are in 1 (a 9)",
 		"a5 b5 c0":  "here they are in 2 (a 5, b 5, c 0)",
@@ -195,16 +195,16 @@ func TestPlanRefusesARegionGoalThatCannotBeMet(t *testing.T) {
 		"a9 b1 c1":  "the nodes give 4 (a 9, b 1, c 1); add 1 more",
 		"a2 b1 w1!": "add 1 more",
 	} {
-		nodes, regions := parseTown(t, town)
+		nodes, regions := parseTopology(t, topology)
 		_, err := Plan(nodes, regions, GoalRegion)
 		if !errors.Is(err, ErrImpossible) || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: got %v, want it to say %q", town, err, says)
+			t.Errorf("%s: got %v, want it to say %q", topology, err, says)
 		}
 	}
 }
 
-// randomTown returns up to five regions with up to seven nodes each, and sometimes a witness region.
-func randomTown(r *rand.Rand) (nodes []Node, regions []string) {
+// randomTopology returns up to five regions with up to seven nodes each, and sometimes a witness region.
+func randomTopology(r *rand.Rand) (nodes []Node, regions []string) {
 	for i := range 1 + r.IntN(5) {
 		region := string(rune('a' + i))
 		regions = append(regions, region)
@@ -226,7 +226,7 @@ func TestPlanKeepsItsPromises(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	planned := map[Goal]int{}
 	for range 4000 {
-		nodes, regions := randomTown(r)
+		nodes, regions := randomTopology(r)
 		for _, goal := range []Goal{GoalNode, GoalRegion} {
 			p, err := Plan(nodes, regions, goal)
 			if errors.Is(err, ErrImpossible) && goal == GoalRegion || len(nodes) == 0 {
@@ -236,7 +236,7 @@ func TestPlanKeepsItsPromises(t *testing.T) {
 				t.Fatalf("%v %v: %v", nodes, regions, err)
 			}
 			planned[goal]++
-			if bad := broken(p, nodes, regions); bad != "" {
+			if bad := violatedRule(p, nodes, regions); bad != "" {
 				t.Fatalf("goal %s, nodes %v, regions %v: %s\n%+v", goal, nodes, regions, bad, p.Groups)
 			}
 		}
@@ -246,8 +246,8 @@ func TestPlanKeepsItsPromises(t *testing.T) {
 	}
 }
 
-// broken returns the rule that a plan breaks, or "".
-func broken(p Placement, nodes []Node, regions []string) string {
+// violatedRule returns the rule that a plan breaks, or "".
+func violatedRule(p Placement, nodes []Node, regions []string) string {
 	regionOf, nodesIn := map[string]Node{}, map[string]int{}
 	for _, n := range nodes {
 		regionOf[n.ID] = n
@@ -306,7 +306,7 @@ func broken(p Placement, nodes []Node, regions []string) string {
 func TestPlanDoesNotDependOnTheOrderOfNodes(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range 200 {
-		nodes, regions := randomTown(r)
+		nodes, regions := randomTopology(r)
 		if len(nodes) == 0 {
 			continue
 		}
@@ -325,29 +325,29 @@ func TestPlanDoesNotDependOnTheOrderOfNodes(t *testing.T) {
 // TestSeatsAreSpread: if the regions are equal, all nodes have about as many replicas, and no node is
 // the preferred leader of two groups.
 func TestSeatsAreSpread(t *testing.T) {
-	nodes, regions := parseTown(t, "a2 b2 c2 d2")
+	nodes, regions := parseTopology(t, "a2 b2 c2 d2")
 	p, err := Plan(nodes, regions, GoalNode)
 	if err != nil {
 		t.Fatal(err)
 	}
-	seats, leads := map[string]int{}, map[string]int{}
+	replicas, leads := map[string]int{}, map[string]int{}
 	for _, g := range p.Groups {
 		leads[g.Leaders[0]]++
 		if g.Name != System {
 			for _, id := range slices.Concat(g.Voters, g.Learners) {
-				seats[id]++
+				replicas[id]++
 			}
 		}
 	}
 	for _, n := range nodes {
-		if s := seats[n.ID]; s < 2 || s > 3 || leads[n.ID] > 1 {
-			t.Errorf("%s holds %d replicas and leads %d groups: %v %v", n.ID, s, leads[n.ID], seats, leads)
+		if s := replicas[n.ID]; s < 2 || s > 3 || leads[n.ID] > 1 {
+			t.Errorf("%s holds %d replicas and leads %d groups: %v %v", n.ID, s, leads[n.ID], replicas, leads)
 		}
 	}
 }
 
 func TestWarnings(t *testing.T) {
-	for town, want := range map[string][]string{
+	for topology, want := range map[string][]string{
 		"a1":       {"one node: everything stops", "one region"},
 		"a2":       {"while a1 or a2 is away, these groups stop: system, a", "one region"},
 		"a3":       {"one region: everything stops while a is away"},
@@ -360,19 +360,19 @@ func TestWarnings(t *testing.T) {
 		"a3 b1":    {"group b stops while region a is away"},
 		"a3 b1+":   {"group b stops while region a is away", "one replica for the mirror of b: while b1 is away, it stands still for these groups: a, b"},
 	} {
-		nodes, regions := parseTown(t, town)
+		nodes, regions := parseTopology(t, topology)
 		p, err := Plan(nodes, regions, GoalNode)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := p.Warnings()
 		if len(got) != len(want) {
-			t.Errorf("%s: got %q, want %q", town, got, want)
+			t.Errorf("%s: got %q, want %q", topology, got, want)
 			continue
 		}
 		for i := range want {
 			if !strings.Contains(got[i], want[i]) {
-				t.Errorf("%s: got %q, want it to say %q", town, got[i], want[i])
+				t.Errorf("%s: got %q, want it to say %q", topology, got[i], want[i])
 			}
 		}
 	}
@@ -380,14 +380,14 @@ func TestWarnings(t *testing.T) {
 
 // TestMirrorAfterTheCluster: a mirror that is configured later does not change the placement.
 func TestMirrorAfterTheCluster(t *testing.T) {
-	nodes, regions := parseTown(t, "a3 b3")
+	nodes, regions := parseTopology(t, "a3 b3")
 	p, err := Plan(nodes, regions, GoalNode)
 	if err != nil {
 		t.Fatal(err)
 	}
-	nodes, _ = parseTown(t, "a3+ b3+")
+	nodes, _ = parseTopology(t, "a3+ b3+")
 	slices.Reverse(nodes)
-	got := Made(nodes, regions, GoalNode, p.Groups).Warnings()
+	got := Existing(nodes, regions, GoalNode, p.Groups).Warnings()
 	if len(got) != 2 || !strings.Contains(got[0], "the mirror of a: while a1 is away, it stands still for these groups: b") ||
 		!strings.Contains(got[1], "the mirror of b: while b3 is away, it stands still for these groups: a") {
 		t.Errorf("%q, with the groups %+v", got, p.Groups)

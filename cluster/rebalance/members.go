@@ -67,14 +67,14 @@ func (c *changer) look(l *Lead, g *group.Group) {
 	switch {
 	case err != nil:
 		l.Log.Warn("could not change the members of the group", "group", g.Name(), "step", step, "error", err)
-	case step.Do != "":
-		l.Log.Info("changed the members of the group", "group", g.Name(), "step", step.Do, "replica", step.Name)
-	case step.Waits != c.waits:
-		l.Log.Info("the members of the group have to be changed, which waits", "group", g.Name(), "until", step.Waits)
+	case step.Action != "":
+		l.Log.Info("changed the members of the group", "group", g.Name(), "step", step.Action, "replica", step.Name)
+	case step.Blocker != c.waits:
+		l.Log.Info("the members of the group have to be changed, which waits", "group", g.Name(), "until", step.Blocker)
 	}
-	c.waits = step.Waits
-	g.SetChangeBlocker(step.Waits)
-	if step.HandOver && time.Now().After(c.later) {
+	c.waits = step.Blocker
+	g.SetChangeBlocker(step.Blocker)
+	if step.TransferLeadership && time.Now().After(c.later) {
 		if err := l.HandOver(l.Tasks.Ctx, g, ""); err != nil {
 			l.Log.Warn("could not hand over the leadership of a group that this node leaves", "group", g.Name(), "error", err)
 			c.later = time.Now().Add(shedEvery) // writes wait during each attempt
@@ -90,7 +90,7 @@ func (l *Lead) changeMember(g *group.Group, since uint64) (step placement.Step, 
 		return step, err
 	}
 	if s.Settings[metadata.MembersPaused] != "" {
-		return placement.Step{Waits: "changes of members are paused: phononctl node resume"}, nil
+		return placement.Step{Blocker: "changes of members are paused: phononctl node resume"}, nil
 	}
 	if metadata.Outdated(s, g.Name(), g.Replica()) {
 		l.State.Follow(resp.Str(s.Encode())) // which ends the use of this replica: what it leads is not the group that the state describes
@@ -98,11 +98,11 @@ func (l *Lead) changeMember(g *group.Group, since uint64) (step placement.Step, 
 	}
 	voters, learners := metadata.Names(s.Group(g.Name()))
 	step = placement.NextStep(g.Replica(), g.ProbeMembers(since), voters, learners)
-	if step.Do == "" {
+	if step.Action == "" {
 		return step, nil
 	}
 	if err = g.ChangeMembership(step); errors.Is(err, group.ErrTransferring) {
-		return placement.Step{Waits: err.Error()}, nil
+		return placement.Step{Blocker: err.Error()}, nil
 	}
 	return step, err
 }
