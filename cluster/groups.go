@@ -63,7 +63,7 @@ func (n *Node) limits(groups int) group.Limits {
 // region of the group.
 func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
-	conf.WallTime, conf.SyncWallTime = n.clock.Clocks.WallTime, n.clock.Learn
+	conf.WallTime, conf.SyncWallTime = n.clock.Clocks.Time, n.clock.Learn
 	conf.Peers = n.peers.ForGroup(name)
 	conf.FailoverOrder = func(leader string) []string { return rebalance.Heirs(n.state.Load(), name, leader) }
 }

@@ -61,7 +61,7 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 	case err != nil:
 		done(failed(err))
 		return
-	case !g.Leads():
+	case !g.IsLeader():
 		done(withLeader(g, group.Result{Err: group.ErrNotLeader}))
 		return
 	}

@@ -45,14 +45,14 @@ func bubble(t *testing.T, test func(r *harness)) {
 		r.east, err = group.Open(group.Config{
 			Name: "east", Node: "e", Storage: storage.Memory(), Stream: soloStream{r.listen("raft")},
 			Servers: []raft.Server{{ID: "e", Address: "e"}}, Machine: fsm.Config{Group: "east", Table: dataTable},
-			Timing: group.DefaultTiming(), Limits: group.DefaultLimits(), Wall: func(int64) int64 { return time.Now().UnixMilli() },
+			Timing: group.DefaultTiming(), Limits: group.DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() },
 			Log: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) },
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer r.east.Close()
-		for !r.east.Leads() {
+		for !r.east.IsLeader() {
 			time.Sleep(10 * time.Millisecond)
 		}
 		r.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: proposer, Node: "x"})

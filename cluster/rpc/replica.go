@@ -62,7 +62,7 @@ func (p *Peers) serveMessage(payload []byte, done func(Reply)) {
 		done(failed(err))
 		return
 	}
-	g.Told(message, func(b []byte, err error) { done(Reply{Result: group.Result{Err: err}, data: b}) })
+	g.HandleLeaseMessage(message, func(b []byte, err error) { done(Reply{Result: group.Result{Err: err}, data: b}) })
 }
 
 // cutReplica returns the local replica that payload addresses, and the rest of payload. Release 0.1.0 omits the
