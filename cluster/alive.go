@@ -66,10 +66,10 @@ func (n *Node) essentialGroups() []string {
 // yet.
 func (n *Node) Time(group string) (at time.Time, ok bool) {
 	g := n.groupsHere()[group]
-	if g == nil || !g.Leads() {
+	if g == nil || !g.IsLeader() {
 		return at, false
 	}
-	ms, ok := g.Time()
+	ms, ok := g.WallTime()
 	return time.UnixMilli(ms), ok
 }
 

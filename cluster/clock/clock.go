@@ -23,8 +23,8 @@ type Report struct {
 	Groups map[string]int64 `json:"groups,omitempty"` // the time of day in the groups that it leads, Unix ms
 }
 
-// Monitor compares the wall clocks of all nodes.
-type Monitor struct {
+// Clocks compares the wall clocks of all nodes.
+type Clocks struct {
 	node   string
 	uptime func() time.Duration
 
@@ -36,14 +36,14 @@ type Monitor struct {
 
 // New returns the clocks as seen from a node. uptime is a clock of this node that nobody sets, and that goes on while the
 // machine sleeps.
-func New(node string, uptime func() time.Duration) *Monitor {
-	c := &Monitor{node: node, uptime: uptime, nodes: []string{node}, readings: map[string]reading{}}
+func New(node string, uptime func() time.Duration) *Clocks {
+	c := &Clocks{node: node, uptime: uptime, nodes: []string{node}, readings: map[string]reading{}}
 	c.latest.Store(&Comparison{})
 	return c
 }
 
 // SetNodes says which nodes the cluster has.
-func (c *Monitor) SetNodes(nodes []string) {
+func (c *Clocks) SetNodes(nodes []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.nodes = slices.Sorted(slices.Values(nodes))
@@ -51,7 +51,7 @@ func (c *Monitor) SetNodes(nodes []string) {
 }
 
 // Record stores the answer of a node, which may be this one. asked is this node's uptime when it sent the question.
-func (c *Monitor) Record(node string, a Report, asked time.Duration) {
+func (c *Clocks) Record(node string, a Report, asked time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.readings[node] = c.readings[node].next(newReading(a, asked, c.uptime()))
@@ -59,21 +59,21 @@ func (c *Monitor) Record(node string, a Report, asked time.Duration) {
 }
 
 // refresh compares the readings. The lock is held.
-func (c *Monitor) refresh() {
+func (c *Clocks) refresh() {
 	now := c.uptime()
 	maps.DeleteFunc(c.readings, func(_ string, r reading) bool { return now-r.at > reportMaxAge })
 	c.latest.Store(compare(c.node, c.nodes, c.readings, c.latest.Load()))
 }
 
 // Comparison returns what the last comparison has found.
-func (c *Monitor) Comparison() *Comparison { return c.latest.Load() }
+func (c *Clocks) Comparison() *Comparison { return c.latest.Load() }
 
 // Now returns the time of day by the majority, in Unix ms. ok is false if no time has a majority.
-func (c *Monitor) Now() (ms int64, ok bool) {
+func (c *Clocks) Now() (ms int64, ok bool) {
 	f := c.latest.Load()
 	return (f.zero + c.uptime()).Milliseconds(), f.Agreed
 }
 
 // Time returns the time of day that a leader's entry carries, in Unix ms. last is what the group's own time is at this
 // moment if nobody corrects it.
-func (c *Monitor) Time(last int64) int64 { return c.latest.Load().time(c.uptime(), last) }
+func (c *Clocks) Time(last int64) int64 { return c.latest.Load().time(c.uptime(), last) }

@@ -13,7 +13,7 @@ const start = 1_700_000_000_000
 
 // harness has the clocks of some nodes, as seen from a-1.
 type harness struct {
-	*Monitor
+	*Clocks
 	up   time.Duration
 	fast map[string]time.Duration // by how much the clock of a node is ahead of the right time
 	away map[string]bool          // nodes that do not answer, or do not report their clocks
@@ -23,7 +23,7 @@ type harness struct {
 // newHarness makes the nodes a-1, a-2, and so on.
 func newHarness(fast ...time.Duration) *harness {
 	w := &harness{up: time.Hour, fast: map[string]time.Duration{}, away: map[string]bool{}}
-	w.Monitor = New("a-1", func() time.Duration { return w.up })
+	w.Clocks = New("a-1", func() time.Duration { return w.up })
 	var names []string
 	for i, by := range fast {
 		names = append(names, fmt.Sprint("a-", i+1))

@@ -143,7 +143,7 @@ func (f *Comparison) wrong(node string) bool {
 // minValidTime is before any time that a clock shows, and after the time of a new group, which begins in 1970.
 const minValidTime = 365 * 24 * time.Hour
 
-// time returns the time of day that an entry carries: see [Monitor.Time]. If no time has a majority, the group's time goes
+// time returns the time of day that an entry carries: see [Clocks.Time]. If no time has a majority, the group's time goes
 // on as before, and this node's clock may correct it only if it differs by no more than Limit.
 func (f *Comparison) time(uptime time.Duration, last int64) int64 {
 	own, here := f.own+uptime, time.Duration(last)*time.Millisecond

@@ -36,12 +36,12 @@ type Monitor struct {
 
 // Handlers returns the RPC handlers of this package by method name.
 func (m *Monitor) Handlers() map[string]rpc.Handler {
-	return map[string]rpc.Handler{"clock": rpc.JSON(func(struct{}) (Answer, error) { return m.Local(), nil })}
+	return map[string]rpc.Handler{"clock": rpc.JSON(func(struct{}) (Report, error) { return m.Local(), nil })}
 }
 
 // Local returns a reading of this node's wall clock and of the groups that it leads.
-func (m *Monitor) Local() Answer {
-	a := Answer{Wall: m.Wall().UnixMilli(), Groups: map[string]int64{}}
+func (m *Monitor) Local() Report {
+	a := Report{Wall: m.Wall().UnixMilli(), Groups: map[string]int64{}}
 	for name, at := range m.GroupTimes {
 		a.Groups[name] = a.Wall + at.UnixMilli() - m.Wall().UnixMilli() // on a busy machine, a.Wall is already stale
 	}
@@ -50,7 +50,7 @@ func (m *Monitor) Local() Answer {
 
 func (m *Monitor) readLocal() {
 	start := m.Uptime() // before the reading, which may take seconds on a busy machine
-	m.Clocks.Heard(m.Peers.Self, m.Local(), start)
+	m.Clocks.Record(m.Peers.Self, m.Local(), start)
 }
 
 // Learn establishes the agreed wall time at the start of a leader's term. A node that has been up for a while already
@@ -88,7 +88,7 @@ func (m *Monitor) Run() {
 	for m.Tasks.Pause(pollInterval, reported == nil) {
 		m.Poll()
 		m.advanceLagging()
-		problems := m.Clocks.Findings().Faults()
+		problems := m.Clocks.Comparison().Warnings()
 		for _, subject := range slices.Sorted(maps.Keys(problems)) {
 			if _, known := reported[subject]; !known {
 				m.Log.Warn(problems[subject])
@@ -106,15 +106,15 @@ func (m *Monitor) Run() {
 // Poll reads the clocks of all nodes.
 func (m *Monitor) Poll() {
 	m.readLocal()
-	rpc.CallAll(m.Peers, func(ctx context.Context, node string) (a Answer, err error) {
+	rpc.CallAll(m.Peers, func(ctx context.Context, node string) (a Report, err error) {
 		if node == m.Peers.Self {
 			return a, nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, rpc.Timeout/2) // a slow reply is too imprecise
 		defer cancel()
 		start := m.Uptime()
-		if a, err = rpc.CallJSON[Answer](ctx, m.Peers, node, "clock", nil); err == nil {
-			m.Clocks.Heard(node, a, start)
+		if a, err = rpc.CallJSON[Report](ctx, m.Peers, node, "clock", nil); err == nil {
+			m.Clocks.Record(node, a, start)
 		}
 		return a, err
 	})
@@ -126,7 +126,7 @@ func (m *Monitor) advanceLagging() {
 	now, known := m.Clocks.Now()
 	for name, at := range m.GroupTimes {
 		lag := time.UnixMilli(now).Sub(at)
-		if !known || lag <= Limit || m.CanSetTime() != nil {
+		if !known || lag <= MaxSkew || m.CanSetTime() != nil {
 			continue
 		}
 		if _, err := m.SetTime(name); err == nil {

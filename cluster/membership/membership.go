@@ -35,7 +35,7 @@ type Membership struct {
 	Tasks     *tasks.Tasks
 	Mux       *transport.Mux
 	Book      *gossip.AddressBook
-	Clocks    *clock.Monitor
+	Clocks    *clock.Clocks
 	Positions *Positions
 	State     *metadata.State
 	Peers     *rpc.Peers

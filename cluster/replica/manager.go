@@ -111,7 +111,7 @@ func (m *Manager) Open(g *membership.Genesis, target *mirror.Target, table *atom
 		current, initial := state.Group(name), g.State.Group(name)
 		switch replica := placement.ReplicaName(m.node, number); {
 		case err != nil || initial == nil && number == 0:
-			return fmt.Errorf("%s lists group %q, which does not exist in this cluster: %s", membership.IdentityFile, dir, storage.Advice)
+			return fmt.Errorf("%s lists group %q, which does not exist in this cluster: %s", membership.IdentityFile, dir, storage.DamageAdvice)
 		case current == nil:
 			continue // Run opens it once this node's metadata includes the group
 		case metadata.Outdated(state, name, replica) && current.From != replica:
@@ -140,9 +140,9 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 	}
 	stream := newStream(m.Membership.Mux, m.Membership.Acquaint, m.node, spec.Name, name)
 	conf := group.Config{
-		Name: spec.Name, Node: m.node, Replica: name, Opening: m.Tasks.Ctx, Storage: store, Stream: stream, Servers: bootstrapServers(spec, name),
-		Admit:  func(found group.Position) error { return m.Membership.Positions.Admit(dir, found) },
-		Timing: m.Timing(spec.Home), Promise: m.leaseGrant(), Promised: m.priorGrant, Uptime: m.Uptime, Fatal: m.Fatal, Log: m.Log,
+		Name: spec.Name, Node: m.node, Replica: name, OpenContext: m.Tasks.Ctx, Storage: store, Stream: stream, Servers: bootstrapServers(spec, name),
+		CheckPosition: func(found group.Position) error { return m.Membership.Positions.Admit(dir, found) },
+		Timing:        m.Timing(spec.Home), LeaseGrant: m.leaseGrant(), PriorLeaseGrant: m.priorGrant, Uptime: m.Uptime, Fatal: m.Fatal, Log: m.Log,
 	}
 	if m.Mirror != nil && spec.Name != placement.System {
 		conf.Machine.Changes = fsm.NewChanges(m.Mirror.Wanted, maxMirrorBacklog)
@@ -179,7 +179,7 @@ func bootstrapServers(spec system.Group, replica string) (servers []raft.Server)
 
 // Timing returns the Raft timeouts for a local replica of a group with the given home region.
 func (m *Manager) Timing(home string) group.Timing {
-	return group.DefaultTiming().At(m.Settings.Raft.ElectionTimeout, m.identity.Region == home)
+	return group.DefaultTiming().ForVoter(m.Settings.Raft.ElectionTimeout, m.identity.Region == home)
 }
 
 // leaseGrant returns how long the local replicas refuse to vote after granting a leader lease. It is shorter than

@@ -123,7 +123,7 @@ func (m *Manager) CheckComplete() error {
 			continue
 		}
 		want := placement.Member{Name: placement.ReplicaName(m.node, number), Voter: slices.Contains(spec.Voters, m.node)}
-		if g := m.Groups()[spec.Name]; g == nil || g.Replica() != want.Name || !slices.Contains(g.Configured(), want) {
+		if g := m.Groups()[spec.Name]; g == nil || g.Replica() != want.Name || !slices.Contains(g.Configuration(), want) {
 			if s.Settings[metadata.MembersPaused] != "" {
 				return fmt.Errorf("the replica of group %s is not copied while membership changes are paused: phononctl node resume", spec.Name)
 			}

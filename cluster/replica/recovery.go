@@ -92,7 +92,7 @@ func (m *Manager) recoverFrom(old *group.Group, plan func(*fsm.Machine) (*system
 	if old.Name() != placement.System {
 		token = m.Survey.LastToken()
 	}
-	err := old.Succeed(func(machine *fsm.Machine) (to group.Successor, err error) {
+	err := old.Recover(func(machine *fsm.Machine) (to group.RecoveryTarget, err error) {
 		if spec, to.Calls, err = plan(machine); err != nil {
 			return to, err
 		}

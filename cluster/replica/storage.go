@@ -40,8 +40,8 @@ func (m *Manager) logStoreKind(dir string) string {
 // every start, regardless of the metadata.
 func (m *Manager) claimStorage(dir string) (*storage.Storage, error) {
 	listed := slices.Contains(m.identity.Groups, dir)
-	if listed && m.OpenStorage == nil && !storage.Made(m.path(dir)) {
-		return nil, fmt.Errorf("%s has lost its log, including this node's votes: %s", m.path(dir), storage.Advice)
+	if listed && m.OpenStorage == nil && !storage.HasLog(m.path(dir)) {
+		return nil, fmt.Errorf("%s has lost its log, including this node's votes: %s", m.path(dir), storage.DamageAdvice)
 	}
 	s, err := m.openStorage(dir)
 	if err != nil || listed {
