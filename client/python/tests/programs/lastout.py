@@ -1,4 +1,4 @@
-"""Takes and drops references on command, and says when it was the last: see scripts/lab/compat/clients/lastout.go.
+"""Takes and drops references on command, and says when it was the last: see scripts/lab/compat/clients/references.go.
 
 Arguments: the resource, and the nodes. For "take" it says "has"; for "drop", "dropped". It says "last GENERATION" for
 each generation that it ends, also for one whose last process has died.

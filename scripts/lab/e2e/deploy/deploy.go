@@ -3,7 +3,7 @@
 // Package deploy follows docs/deploy.md: it types the commands of that page to bring up a cluster on machines that are
 // Linux namespaces, to add a node and to renew the certificates. "make deploy" runs it, as root on Debian.
 //
-// The package, apt, the user phonond and the network between the machines are real. The scripts in standins take the place
+// The package, apt, the user phonond and the network between the machines are real. The scripts in fakes take the place
 // of ssh, scp and systemd.
 package deploy
 

@@ -16,8 +16,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-//go:embed standins
-var standins embed.FS
+//go:embed fakes
+var fakes embed.FS
 
 const (
 	// operator is the machine on which the commands are typed. It has the bridge that joins all machines.
@@ -47,10 +47,10 @@ type machines struct {
 
 func newMachines(ctx context.Context, dir string, nodes []string) (m *machines, err error) {
 	m = &machines{dir: dir, processes: map[string]*proctest.Process{}}
-	if err := os.CopyFS(dir, standins); err != nil {
+	if err := os.CopyFS(dir, fakes); err != nil {
 		return m, err
 	}
-	scripts, _ := filepath.Glob(filepath.Join(dir, "standins", "*")) // the pattern is valid
+	scripts, _ := filepath.Glob(filepath.Join(dir, "fakes", "*")) // the pattern is valid
 	for _, path := range scripts {
 		err = errors.Join(err, os.Chmod(path, 0o755))
 	}
@@ -109,7 +109,7 @@ func (m *machines) run(ctx context.Context, command string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.processes[operator].Pid()), "--net", "--mount", "sh", "-c", "cd && "+command)
-	cmd.Env = []string{"HOME=/root", "MACHINES=" + m.dir, "PATH=" + filepath.Join(m.dir, "standins") + ":/usr/sbin:/usr/bin:/sbin:/bin"}
+	cmd.Env = []string{"HOME=/root", "MACHINES=" + m.dir, "PATH=" + filepath.Join(m.dir, "fakes") + ":/usr/sbin:/usr/bin:/sbin:/bin"}
 	cmd.WaitDelay = stepTimeout
 	out, err := cmd.CombinedOutput()
 	if err != nil {
