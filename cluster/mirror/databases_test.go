@@ -31,7 +31,7 @@ func TestMissingDatabase(t *testing.T) {
 	if s := m.Status()[0]; !strings.Contains(s.Error, "database 5") {
 		t.Errorf("the status says %q", s.Error)
 	}
-	if v, err := proctest.Ask(target.Addr, "DBSIZE"); err != nil || v.Int != 2 { // the copied key and the cursor
+	if v, err := proctest.Call(target.Addr, "DBSIZE"); err != nil || v.Int != 2 { // the copied key and the cursor
 		t.Errorf("there are %v keys: %v", v, err)
 	}
 

@@ -17,7 +17,7 @@ func TestRestartedWriterDoesNotGoBack(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := func(args ...string) resp.Value {
-		v, err := proctest.Ask(addr, args...)
+		v, err := proctest.Call(addr, args...)
 		if err != nil {
 			t.Fatal(err)
 		}

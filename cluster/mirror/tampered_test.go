@@ -30,7 +30,7 @@ func TestValueThatSomebodyChanged(t *testing.T) {
 	await(t, "the end", func() bool { s := m.Status()[0]; return s.State == OK && s.Waiting == 0 })
 
 	for _, tampering := range [][]string{{"SET", "large.1", "somebody's"}, {"DEL", "large.1"}} {
-		if _, err := proctest.Ask(addr, tampering...); err != nil {
+		if _, err := proctest.Call(addr, tampering...); err != nil {
 			t.Fatal(err)
 		}
 		c.do(0, "HINCRBY", "large.1", "field7", "1")
@@ -51,7 +51,7 @@ func TestValueThatSomebodyChangedBeforeACrash(t *testing.T) {
 	await(t, "the end", func() bool { s := a.Status()[0]; return s.State == OK && s.Waiting == 0 })
 	b, rb := c.start("b", Target{Addresses: []string{addr}})
 	await(t, "the other node", func() bool { return b.Status()[0].Writer == "a" })
-	if _, err := proctest.Ask(addr, "DEL", "large.1"); err != nil {
+	if _, err := proctest.Call(addr, "DEL", "large.1"); err != nil {
 		t.Fatal(err)
 	}
 	sent := make(chan struct{})

@@ -43,7 +43,7 @@ func TestManualMirrorSettingsCoverEveryClient(t *testing.T) {
 	}
 	target, password := proctest.RunRedis(t), filepath.Join(t.TempDir(), "password")
 	mustSucceed(t, os.WriteFile(password, []byte("PASSWORD"), 0o600))
-	_, err = proctest.Ask(target, strings.Fields(find(`(?m)^(ACL SETUSER .*)$`))...)
+	_, err = proctest.Call(target, strings.Fields(find(`(?m)^(ACL SETUSER .*)$`))...)
 	mustSucceed(t, err)
 	settings := strings.NewReplacer(find(`addresses: \[(.*)\]`), `"`+target+`"`, find(`password_file: (\S+)`), password).Replace(find("(?s)```yaml\n(.*?)```"))
 

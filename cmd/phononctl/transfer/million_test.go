@@ -103,7 +103,7 @@ func TestManyKeys(t *testing.T) {
 		t.Error("it began anew")
 	}
 	for _, n := range nodes {
-		info, err := proctest.Ask(n.RESP, "info", "memory")
+		info, err := proctest.Call(n.RESP, "info", "memory")
 		must(t, err)
 		t.Logf("%s: %s", n.ID, strings.Join(strings.Fields(info.Str)[3:8], " "))
 	}

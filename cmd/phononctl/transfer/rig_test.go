@@ -289,7 +289,7 @@ func aged(t *testing.T, addr string) string {
 			}()
 		}
 	}()
-	if info, err := proctest.Ask(ln.Addr().String(), "info", "server"); err != nil || !strings.Contains(info.Str, "redis_version:3") {
+	if info, err := proctest.Call(ln.Addr().String(), "info", "server"); err != nil || !strings.Contains(info.Str, "redis_version:3") {
 		t.Fatalf("%v\n%s", err, info.Str)
 	}
 	return ln.Addr().String()

@@ -69,20 +69,20 @@ func TestThereAndBack(t *testing.T) {
 			}
 			compare(t, first, cluster)
 			// The lock of a session is not copied, because nothing would release it in the target.
-			session, err := proctest.Ask(cluster, "session.open", "600000")
+			session, err := proctest.Call(cluster, "session.open", "600000")
 			must(t, err)
-			_, err = proctest.Ask(cluster, "lock.acquire", "held", "me", "0", "session", session.Str)
+			_, err = proctest.Call(cluster, "lock.acquire", "held", "me", "0", "session", session.Str)
 			must(t, err)
 			if code, out, stderr := ctl(t, dir, cluster, "export", "--to", "redis://"+reach(second)); code != 1 || !strings.Contains(out, `a session holds it`) {
 				t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 			}
-			_, err = proctest.Ask(cluster, "session.close", session.Str)
+			_, err = proctest.Call(cluster, "session.close", session.Str)
 			must(t, err)
 			compare(t, first, second)
 			if keys := compare(t, cluster, second); keys < 5000 {
 				t.Errorf("%d keys", keys)
 			}
-			_, err = proctest.Ask(cluster, "flushall")
+			_, err = proctest.Call(cluster, "flushall")
 			must(t, err)
 		})
 	}
@@ -161,7 +161,7 @@ func TestWhatIsNotCopied(t *testing.T) {
 		if code != 1 || r.DryRun != dry || r.Excluded != 1 || !strings.Contains(stderr, "cannot be copied") {
 			t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 		}
-		n, err := proctest.Ask(cluster, "dbsize")
+		n, err := proctest.Call(cluster, "dbsize")
 		if must(t, err); n.Int != map[bool]int64{true: 0, false: 2}[dry] {
 			t.Errorf("dry %v: %d keys", dry, n.Int)
 		}
@@ -175,7 +175,7 @@ func TestKeysThatAreThere(t *testing.T) {
 	pipe(t, dial(t, cluster), [][]string{{"set", "equal", "1"}, {"lpush", "key", "new"}})
 	has := func(want string) {
 		t.Helper()
-		if v, err := proctest.Ask(cluster, "type", "key"); err != nil || v.Str != want {
+		if v, err := proctest.Call(cluster, "type", "key"); err != nil || v.Str != want {
 			t.Errorf("the key is a %s, not a %s: %v", v.Str, want, err)
 		}
 	}
@@ -216,7 +216,7 @@ func TestKeysThatExpireMeanwhile(t *testing.T) {
 		t.Errorf("exit code %d\n%s%s", code, out, stderr)
 	}
 	until(t, func() error {
-		v, err := proctest.Ask(cluster, "dbsize")
+		v, err := proctest.Call(cluster, "dbsize")
 		if err == nil && v.Int != 0 {
 			err = fmt.Errorf("%d keys are left after %v", v.Int, time.Since(began))
 		}
@@ -325,7 +325,7 @@ func TestServersThatFail(t *testing.T) {
 		t.Fatalf("a node was killed: exit code %d, %+v\n%s", code, r, stderr)
 	}
 
-	_, err = proctest.Ask(nodes[3].RESP, "flushall")
+	_, err = proctest.Call(nodes[3].RESP, "flushall")
 	must(t, err)
 	go func() {
 		err := proctest.Until(ctx, half)

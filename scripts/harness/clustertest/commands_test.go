@@ -15,7 +15,7 @@ import (
 // reply that Redis gives to an unknown command.
 func TestEveryCommandOfRedisIsThereOrListed(t *testing.T) {
 	addr := proctest.RunRedis(t)
-	list, err := proctest.Ask(addr, "COMMAND", "LIST")
+	list, err := proctest.Call(addr, "COMMAND", "LIST")
 	if err != nil {
 		t.Fatal(err)
 	}

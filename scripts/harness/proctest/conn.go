@@ -165,8 +165,8 @@ func (c *Conn) Must(args ...string) (resp.Value, error) {
 	return v, err
 }
 
-// Ask sends one command over a new connection. See [Conn.Must].
-func Ask(addr string, args ...string) (resp.Value, error) {
+// Call sends one command over a new connection. See [Conn.Must].
+func Call(addr string, args ...string) (resp.Value, error) {
 	c, err := Dial(addr)
 	if err != nil {
 		return resp.Value{}, err

@@ -24,7 +24,7 @@ type Replica struct {
 
 // Groups returns all groups as this node reports them.
 func (n *Node) Groups() ([]Group, error) {
-	v, err := n.Ask("PHONON.GROUPS")
+	v, err := n.Call("PHONON.GROUPS")
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (n *Node) Groups() ([]Group, error) {
 
 // AddrOf returns the address for nodes of another node, as this node knows it.
 func (n *Node) AddrOf(id string) (string, error) {
-	v, err := n.Ask("PHONON.MEMBERS")
+	v, err := n.Call("PHONON.MEMBERS")
 	if err != nil {
 		return "", err
 	}
@@ -93,7 +93,7 @@ func (n *Node) Leader(ctx context.Context, group string, not *Node) (*Node, erro
 // fail for a good reason, such as an election; then it is requested again.
 func (n *Node) Lead(ctx context.Context, group string) error {
 	return Until(ctx, func() error {
-		if _, err := n.Ask("PHONON.TRANSFER-LEADER", group, n.ID); err != nil {
+		if _, err := n.Call("PHONON.TRANSFER-LEADER", group, n.ID); err != nil {
 			return err
 		}
 		g, err := n.Group(group)
@@ -106,7 +106,7 @@ func (n *Node) Lead(ctx context.Context, group string) error {
 
 // Replicas returns the state of all replicas that this node can reach.
 func (n *Node) Replicas() ([]Replica, error) {
-	v, err := n.Ask("PHONON.DIGEST")
+	v, err := n.Call("PHONON.DIGEST")
 	if err != nil {
 		return nil, err
 	}
@@ -168,7 +168,7 @@ func describe(rs []Replica) string {
 // LocalReads returns how many reads of everywhere keys the replicas have answered, by the region of the clients. It counts only the
 // nodes that this one can reach, and each since its start.
 func (n *Node) LocalReads() (map[string]int64, error) {
-	v, err := n.Ask("PHONON.REGIONS")
+	v, err := n.Call("PHONON.REGIONS")
 	reads := map[string]int64{}
 	for _, region := range v.Elems {
 		reads[region.Field("name").Str] = region.Field("everywhere_reads").Int
@@ -179,7 +179,7 @@ func (n *Node) LocalReads() (map[string]int64, error) {
 // Newest waits until the cluster works at the highest feature level that the node knows. From then on, nodes of older releases cannot be used.
 func (n *Node) Newest(ctx context.Context) error {
 	return Until(ctx, func() error {
-		v, err := n.Ask("PHONON.UPGRADE", "STATUS")
+		v, err := n.Call("PHONON.UPGRADE", "STATUS")
 		if err == nil && v.Field("features").Int < v.Field("newest").Int {
 			err = fmt.Errorf("the cluster works at feature level %d", v.Field("features").Int)
 		}

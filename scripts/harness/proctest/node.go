@@ -177,8 +177,8 @@ func (n *Node) Addr() string {
 // nodes move.
 func (n *Node) Dial() (*Conn, error) { return DialAs(n.Addr(), n.cluster.opts.Password) }
 
-// Ask sends one command over a new connection. See [Conn.Must].
-func (n *Node) Ask(args ...string) (resp.Value, error) {
+// Call sends one command over a new connection. See [Conn.Must].
+func (n *Node) Call(args ...string) (resp.Value, error) {
 	c, err := n.Dial()
 	if err != nil {
 		return resp.Value{}, err

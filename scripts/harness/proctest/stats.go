@@ -44,7 +44,7 @@ func (c *Cluster) Memory() (map[string]Memory, error) {
 		if err != nil {
 			return nil, err
 		}
-		used, err := Info(n.Ask, "memory", "used_memory")
+		used, err := Info(n.Call, "memory", "used_memory")
 		if err != nil {
 			return nil, err
 		}
@@ -60,7 +60,7 @@ func (c *Cluster) Spent() (entries int64, used time.Duration, err error) {
 	}
 	for _, n := range c.Nodes() {
 		for _, field := range []string{"used_cpu_user", "used_cpu_sys"} {
-			seconds, err := Info(n.Ask, "cpu", field)
+			seconds, err := Info(n.Call, "cpu", field)
 			if err != nil {
 				return 0, 0, err
 			}
@@ -84,7 +84,7 @@ func (n *Node) Resident() (int64, error) {
 	return pages * int64(os.Getpagesize()), err
 }
 
-// Info returns a numeric field of INFO. do sends a command to the server, as [Node.Ask] does.
+// Info returns a numeric field of INFO. do sends a command to the server, as [Node.Call] does.
 func Info(do func(...string) (resp.Value, error), section, field string) (float64, error) {
 	v, err := do("INFO", section)
 	if err != nil {
@@ -97,7 +97,7 @@ func Info(do func(...string) (resp.Value, error), section, field string) (float6
 
 // LiveMemory makes the server at addr release its garbage, and returns its used_memory in bytes.
 func LiveMemory(addr string) (float64, error) {
-	do := func(args ...string) (resp.Value, error) { return Ask(addr, args...) }
+	do := func(args ...string) (resp.Value, error) { return Call(addr, args...) }
 	if _, err := do("MEMORY", "PURGE"); err != nil {
 		return 0, err
 	}

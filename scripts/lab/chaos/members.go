@@ -85,7 +85,7 @@ func (s *scene) operator(except *keeper) suite.Operator {
 		err = errNotReady
 		for _, k := range s.others(except) {
 			if s.health.allWell(k.node.ID) {
-				if v, err = k.node.Ask(args...); err == nil || v.IsError() {
+				if v, err = k.node.Call(args...); err == nil || v.IsError() {
 					break
 				}
 			}

@@ -118,7 +118,7 @@ func (s *scene) deleteAndRestore(ctx context.Context) error {
 
 // ask sends a command to a random node.
 func (s *scene) ask(args ...string) error {
-	_, err := s.someone().node.Ask(args...)
+	_, err := s.someone().node.Call(args...)
 	return err
 }
 

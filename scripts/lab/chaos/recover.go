@@ -70,7 +70,7 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 	if !s.changing.CompareAndSwap(false, true) {
 		return errIdle
 	}
-	if err := errors.Join(proctest.Until(ctx, suite.Operator(s.keepers[0].node.Ask).NoMigration), proctest.Until(ctx, s.copied), s.learnGroups()); err != nil {
+	if err := errors.Join(proctest.Until(ctx, suite.Operator(s.keepers[0].node.Call).NoMigration), proctest.Until(ctx, s.copied), s.learnGroups()); err != nil {
 		return err
 	}
 	in, out := s.anyRegion()
@@ -165,7 +165,7 @@ func (s *scene) recoverGroups(ctx context.Context, out []*keeper) (lost time.Tim
 	for {
 		var refusals []error
 		for _, group := range append([]string{"system"}, s.groups...) {
-			since, err := suite.Operator(out[0].node.Ask).Recover(group, func(from string) { s.say("recover group %s from replica %s", group, from) })
+			since, err := suite.Operator(out[0].node.Call).Recover(group, func(from string) { s.say("recover group %s from replica %s", group, from) })
 			if refusals = append(refusals, err); since.IsZero() {
 				continue
 			}
@@ -199,12 +199,12 @@ type heldLocks struct {
 // takeLocks takes the locks of a round through a node.
 func takeLocks(through *proctest.Node, groups []string, round int) (*heldLocks, error) {
 	h := &heldLocks{keys: map[string]string{}, old: map[string]string{}, now: map[string]string{}}
-	v, err := through.Ask("SESSION.OPEN", fmt.Sprint(time.Hour.Milliseconds()))
+	v, err := through.Call("SESSION.OPEN", fmt.Sprint(time.Hour.Milliseconds()))
 	h.session = v.Str
 	for _, g := range groups {
 		key := fmt.Sprint(tagOf(g), "held:", round)
 		if err == nil {
-			v, err = through.Ask("LOCK.ACQUIRE", key, "old", "0", "SESSION", h.session)
+			v, err = through.Call("LOCK.ACQUIRE", key, "old", "0", "SESSION", h.session)
 		}
 		if err != nil {
 			return nil, err
@@ -225,22 +225,22 @@ func tokenIn(v resp.Value) string {
 // first one has lost its locks before.
 func (h *heldLocks) pass(through *proctest.Node, recovered []string) error {
 	for group, key := range h.keys {
-		v, err := through.Ask("LOCK.CHECK", key, h.old[key])
+		v, err := through.Call("LOCK.CHECK", key, h.old[key])
 		if err != nil {
 			return err
 		}
 		if v.Int == 1 && slices.Contains(recovered, group) {
 			return fmt.Errorf("group %s was recovered, and still accepts the fencing token %s of %s", group, h.old[key], key)
 		}
-		if v, err = through.Ask("LOCK.INFO", key); err != nil {
+		if v, err = through.Call("LOCK.INFO", key); err != nil {
 			return err
 		}
 		for _, holder := range v.Field("holders").Elems {
-			if _, err := through.Ask("LOCK.FORCE", key, fmt.Sprint(holder.Field("token").Int)); err != nil {
+			if _, err := through.Call("LOCK.FORCE", key, fmt.Sprint(holder.Field("token").Int)); err != nil {
 				return err
 			}
 		}
-		v, err = through.Ask("LOCK.ACQUIRE", key, "new", fmt.Sprint(time.Hour.Milliseconds()))
+		v, err = through.Call("LOCK.ACQUIRE", key, "new", fmt.Sprint(time.Hour.Milliseconds()))
 		if err != nil {
 			return err
 		}
@@ -256,12 +256,12 @@ func (h *heldLocks) pass(through *proctest.Node, recovered []string) error {
 func (h *heldLocks) passed(n *proctest.Node) error {
 	for _, key := range h.keys {
 		for token, want := range map[string]int64{h.old[key]: 0, h.now[key]: 1} {
-			if v, err := n.Ask("LOCK.CHECK", key, token); err != nil || v.Int != want {
+			if v, err := n.Call("LOCK.CHECK", key, token); err != nil || v.Int != want {
 				return fmt.Errorf("LOCK.CHECK %s %s through %s: %v, %v", key, token, n.ID, v, err)
 			}
 		}
 	}
-	v, err := n.Ask("SESSION.KEEPALIVE", h.session)
+	v, err := n.Call("SESSION.KEEPALIVE", h.session)
 	if lost := err != nil && strings.Contains(err.Error(), "NOSESSION"); !lost && (err != nil || len(v.Elems) != 2 || v.Elems[1].Int == 0) {
 		return fmt.Errorf("the session of the first holder is not told of its loss through %s: %v, %v", n.ID, v, err)
 	}

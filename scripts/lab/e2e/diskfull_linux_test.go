@@ -104,7 +104,7 @@ func eventually(t *testing.T, n *proctest.Node, want string, args ...string) {
 func level(t *testing.T, n *proctest.Node, want string) {
 	t.Helper()
 	must(t, proctest.Until(within(t, patience), func() error {
-		v, err := proctest.Ask(n.RESP, "INFO", "persistence")
+		v, err := proctest.Call(n.RESP, "INFO", "persistence")
 		if err == nil && !strings.Contains(v.Str, "disk_level:"+want+"\r\n") {
 			err = fmt.Errorf("%s: the disk is not %s: %q", n.ID, want, v.Str)
 		}
@@ -332,7 +332,7 @@ func TestEveryReportSaysTheSame(t *testing.T) {
 
 // judged returns whether the cluster is healthy, and what is said of a group.
 func judged(n *proctest.Node, name string) (healthy bool, group string, err error) {
-	v, err := n.Ask("PHONON.STATUS")
+	v, err := n.Call("PHONON.STATUS")
 	if err != nil {
 		return false, "", err
 	}

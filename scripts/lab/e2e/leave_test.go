@@ -33,7 +33,7 @@ func TestNodeThatLeavesAnswers(t *testing.T) {
 		})
 	}
 	must(t, proctest.Until(within(t, patience), func() error {
-		_, err := proctest.Ask(stays.RESP, "PHONON.NODE", "LEAVE", leaves.ID, "FORCE") // until all nodes have confirmed their release
+		_, err := proctest.Call(stays.RESP, "PHONON.NODE", "LEAVE", leaves.ID, "FORCE") // until all nodes have confirmed their release
 		return err
 	}))
 	code, err := leaves.Exit(within(t, patience))

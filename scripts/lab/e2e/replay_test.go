@@ -108,7 +108,7 @@ func (m *mover) moveAll(via *proctest.Node) {
 	}
 	for _, g := range groups {
 		next := g.Voters[(slices.Index(g.Voters, g.Leader)+1)%len(g.Voters)]
-		if _, err := proctest.Ask(via.RESP, "PHONON.TRANSFER-LEADER", g.Name, next); err == nil && g.Leader != "" {
+		if _, err := proctest.Call(via.RESP, "PHONON.TRANSFER-LEADER", g.Name, next); err == nil && g.Leader != "" {
 			m.mu.Lock()
 			m.moves[g.Name]++
 			m.mu.Unlock()

@@ -116,11 +116,11 @@ func (r *run) load(addr string) error {
 // bgsave returns how long the redis-server takes to save its keys.
 func (r *run) bgsave(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
-	if _, err := proctest.Ask(r.redis.Addr, "BGSAVE"); err != nil {
+	if _, err := proctest.Call(r.redis.Addr, "BGSAVE"); err != nil {
 		return 0, err
 	}
 	err := proctest.Until(ctx, func() error {
-		info, err := proctest.Ask(r.redis.Addr, "INFO", "persistence")
+		info, err := proctest.Call(r.redis.Addr, "INFO", "persistence")
 		if err == nil && strings.Contains(info.Str, "rdb_bgsave_in_progress:1") {
 			err = errors.New("BGSAVE has not ended")
 		}
@@ -246,7 +246,7 @@ func (r *run) restore(ctx context.Context, to *proctest.Cluster) error {
 		return err
 	}
 	took := time.Since(began)
-	size, err := proctest.Ask(addr, "DBSIZE")
+	size, err := proctest.Call(addr, "DBSIZE")
 	if err != nil {
 		return err
 	}

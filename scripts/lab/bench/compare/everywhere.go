@@ -77,13 +77,13 @@ func (s *servers) measureEverywhere(ctx context.Context, o options, program stri
 func awaitLocalReads(ctx context.Context, cluster *proctest.Dev) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if _, err := proctest.Ask(cluster.Addr(0), "MSET", everywhereKeys+"read", "v", ordinaryKeys+"read", "v"); err != nil {
+	if _, err := proctest.Call(cluster.Addr(0), "MSET", everywhereKeys+"read", "v", ordinaryKeys+"read", "v"); err != nil {
 		return err
 	}
 	return proctest.Until(ctx, func() error {
 		for node := nodesOfRegion; node < 2*nodesOfRegion; node++ {
 			began := time.Now()
-			if _, err := proctest.Ask(cluster.Addr(node), "GET", everywhereKeys+"read"); err != nil {
+			if _, err := proctest.Call(cluster.Addr(node), "GET", everywhereKeys+"read"); err != nil {
 				return err
 			}
 			if time.Since(began) >= roundTrip {

@@ -71,7 +71,7 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 			return s, fmt.Errorf("%s: %w", addr, err)
 		}
 		if slices.Contains(o.works, streamGroup) {
-			if _, err := proctest.Ask(addr, "XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"); err != nil {
+			if _, err := proctest.Call(addr, "XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"); err != nil {
 				return s, fmt.Errorf("%s: %w", addr, err)
 			}
 		}
@@ -119,7 +119,7 @@ var releaseSHA = fmt.Sprintf("%x", sha1.Sum([]byte(release)))
 
 // load100k stores the script and the keys that the clients use.
 func load100k(ctx context.Context, addr string) error {
-	if v, err := proctest.Ask(addr, "SCRIPT", "LOAD", release); err != nil || v.Str != releaseSHA {
+	if v, err := proctest.Call(addr, "SCRIPT", "LOAD", release); err != nil || v.Str != releaseSHA {
 		return fmt.Errorf("SCRIPT LOAD: %q, %w", v.Str, err)
 	}
 	return fill(ctx, addr, keys, "n%d", "0")

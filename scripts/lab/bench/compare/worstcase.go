@@ -241,7 +241,7 @@ func (s *servers) compareSnapshots(ctx context.Context, _ options) error {
 		if err := t.snapshots(ctx); err != nil {
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
-		if _, err := proctest.Ask(t.leader.RESP, "FLUSHALL"); err != nil { // the next cluster needs the disk
+		if _, err := proctest.Call(t.leader.RESP, "FLUSHALL"); err != nil { // the next cluster needs the disk
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
 	}
@@ -295,7 +295,7 @@ func (t *trio) watchSnapshots(ctx context.Context) (found []moment) {
 	seen := map[string]float64{}
 	for ctx.Err() == nil {
 		for _, n := range t.cluster.Nodes() {
-			v, err := proctest.Ask(n.RESP, "INFO", "phonond")
+			v, err := proctest.Call(n.RESP, "INFO", "phonond")
 			if err != nil {
 				continue
 			}

@@ -150,7 +150,7 @@ func (s suite) against(ctx context.Context, r *report) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if _, err := proctest.Ask(r.node(), "FLUSHALL"); err != nil {
+	if _, err := proctest.Call(r.node(), "FLUSHALL"); err != nil {
 		return fmt.Errorf("FLUSHALL: %w", err)
 	}
 	start := time.Now()

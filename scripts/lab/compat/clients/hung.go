@@ -127,7 +127,7 @@ func (h *hungNode) settle(ctx context.Context) error {
 		}
 		for _, g := range groups {
 			if g.Leader == h.cluster.Nodes()[0].ID {
-				proctest.Ask(h.healthy, "PHONON.TRANSFER-LEADER", g.Name, h.cluster.Nodes()[1].ID)
+				proctest.Call(h.healthy, "PHONON.TRANSFER-LEADER", g.Name, h.cluster.Nodes()[1].ID)
 				return fmt.Errorf("the node leads %s", g.Name)
 			}
 		}

@@ -35,7 +35,7 @@ const pollPause = 100 * time.Millisecond
 
 // inLine reports whether a client is queued for a native lock.
 func inLine(addr, key string) bool {
-	info, err := proctest.Ask(addr, "LOCK.INFO", key)
+	info, err := proctest.Call(addr, "LOCK.INFO", key)
 	return err == nil && len(info.Field("queue").Elems) > 0
 }
 

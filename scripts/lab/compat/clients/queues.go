@@ -116,7 +116,7 @@ func (q queue) start(ctx context.Context, r *report, args ...string) (*proctest.
 // reach waits until a number of jobs is done.
 func (q queue) reach(ctx context.Context, r *report, jobs int) error {
 	return proctest.Until(ctx, func() error {
-		done, err := proctest.Ask(r.other(), "HLEN", q.name+":done")
+		done, err := proctest.Call(r.other(), "HLEN", q.name+":done")
 		if err == nil && done.Int < int64(jobs) {
 			err = fmt.Errorf("%d jobs are done, not %d", done.Int, jobs)
 		}
@@ -152,7 +152,7 @@ func (q queue) judge(r *report) error {
 
 // counts returns one of the hashes in which jobs count.
 func (q queue) counts(r *report, name string) (map[string]int, error) {
-	v, err := proctest.Ask(r.other(), "HGETALL", q.name+":"+name)
+	v, err := proctest.Call(r.other(), "HGETALL", q.name+":"+name)
 	if err != nil {
 		return nil, err
 	}

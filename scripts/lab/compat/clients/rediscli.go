@@ -203,7 +203,7 @@ func (r *report) monitor(ctx context.Context) error {
 		return err
 	}
 	for _, args := range [][]string{{"SET", "cli:monitored", "a \"b\"\n"}, {"EVAL", "return redis.call('GET', KEYS[1])", "1", "cli:monitored"}} {
-		if _, err := proctest.Ask(r.node(), args...); err != nil {
+		if _, err := proctest.Call(r.node(), args...); err != nil {
 			return err
 		}
 	}

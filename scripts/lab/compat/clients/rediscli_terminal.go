@@ -78,7 +78,7 @@ func (r *report) subscriber(ctx context.Context) error {
 	if err := s.sees(ctx, `1\) "subscribe"\r\n2\) "term:news"\r\n3\) \(integer\) 1`); err != nil {
 		return err
 	}
-	if _, err := proctest.Ask(r.other(), "PUBLISH", "term:news", "extra"); err != nil {
+	if _, err := proctest.Call(r.other(), "PUBLISH", "term:news", "extra"); err != nil {
 		return err
 	}
 	if err := s.sees(ctx, `1\) "message"\r\n2\) "term:news"\r\n3\) "extra"`); err != nil {

@@ -80,7 +80,7 @@ func (r *report) programReads(ctx context.Context, interpreter, path, key string
 	go func() {
 		err := proctest.Until(ctx, func() error { return r.someNear(before) })
 		if err == nil {
-			_, err = proctest.Ask(r.node(), "SET", key, "enough")
+			_, err = proctest.Call(r.node(), "SET", key, "enough")
 		}
 		near <- err
 	}()
@@ -102,7 +102,7 @@ func (r *report) someNear(before int64) error {
 
 // nearReads returns how many reads replicas have answered, in all regions.
 func (r *report) nearReads() (total int64, err error) {
-	regions, err := proctest.Ask(r.node(), "PHONON.REGIONS")
+	regions, err := proctest.Call(r.node(), "PHONON.REGIONS")
 	for _, region := range regions.Elems {
 		total += region.Field("near_reads").Int
 	}

@@ -61,7 +61,7 @@ func useValkey(ctx context.Context, r *report) error {
 
 func (r *report) caching(ctx context.Context, c caching) error {
 	set := func(key, value string) error {
-		_, err := proctest.Ask(r.other(), "SET", key, value)
+		_, err := proctest.Call(r.other(), "SET", key, value)
 		return err
 	}
 	return r.all(ctx, []check{
@@ -97,7 +97,7 @@ func (r *report) caching(ctx context.Context, c caching) error {
 			defer enough()
 			go func() {
 				_ = proctest.Until(ctx, func() error { // until somebody has subscribed
-					_, err := proctest.Ask(r.other(), "PUBLISH", "news", "text")
+					_, err := proctest.Call(r.other(), "PUBLISH", "news", "text")
 					return errors.Join(err, errors.New("nobody has got it yet"))
 				})
 			}()

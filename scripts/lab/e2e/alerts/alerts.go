@@ -100,7 +100,7 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 	limitMemory := func(limit string) func() error {
 		return func() (errs error) {
 			for _, n := range nodes {
-				_, err := n.Ask("CONFIG", "SET", "maxmemory", limit)
+				_, err := n.Call("CONFIG", "SET", "maxmemory", limit)
 				errs = errors.Join(errs, err)
 			}
 			return errs

@@ -27,7 +27,7 @@ type cluster struct {
 // AwaitFeatures waits until a new cluster has reached its feature level, so that clients do not change protocols later.
 func AwaitFeatures(ctx context.Context, node string) error {
 	return proctest.Within(ctx, proctest.Patience, func() error {
-		reply, err := proctest.Ask(node, "REF.MERGE", "probe", "probe", "", "")
+		reply, err := proctest.Call(node, "REF.MERGE", "probe", "probe", "", "")
 		if strings.HasPrefix(reply.Str, "ERR unknown command") {
 			return nil
 		}

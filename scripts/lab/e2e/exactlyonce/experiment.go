@@ -117,7 +117,7 @@ func (c *cell) ask(ctx context.Context, args ...string) (reply resp.Value, err e
 	attempt := 0
 	err = proctest.Within(ctx, proctest.Patience, func() error {
 		attempt++
-		reply, err = proctest.Ask(c.nodes[attempt%len(c.nodes)], args...)
+		reply, err = proctest.Call(c.nodes[attempt%len(c.nodes)], args...)
 		if strings.HasPrefix(reply.Str, "NOSESSION") {
 			return nil
 		}

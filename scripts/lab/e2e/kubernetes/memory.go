@@ -83,7 +83,7 @@ func (o options) play(ctx context.Context, c *proctest.Cluster) error {
 	if err := c.Nodes()[1].Lead(ctx, "main"); err != nil {
 		return err
 	}
-	if _, err := c.Nodes()[0].Ask("FLUSHALL"); err != nil {
+	if _, err := c.Nodes()[0].Call("FLUSHALL"); err != nil {
 		return err
 	}
 	if err := proctest.Until(ctx, func() error { return emptied(c) }); err != nil {
@@ -129,7 +129,7 @@ func forget(ctx context.Context, nodes []*proctest.Node) error {
 		}
 	}
 	return proctest.Until(ctx, func() error {
-		if _, err := nodes[0].Ask("DEL", "nothing"); err != nil { // a snapshot is due only after further entries
+		if _, err := nodes[0].Call("DEL", "nothing"); err != nil { // a snapshot is due only after further entries
 			return err
 		}
 		for _, n := range nodes {

@@ -49,7 +49,7 @@ func (w *workers) usual(command string, err error) {
 func healthy(addrs []string) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
 		for _, addr := range addrs {
-			if _, err = proctest.Ask(addr, "PING"); err != nil {
+			if _, err = proctest.Call(addr, "PING"); err != nil {
 				continue
 			}
 			if conn, err = new(net.Dialer).DialContext(ctx, network, addr); err == nil {

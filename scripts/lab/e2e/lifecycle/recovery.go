@@ -82,7 +82,7 @@ func (l *life) placeKeys(ctx context.Context, args ...string) error {
 		return err
 	}
 	return proctest.Until(ctx, func() error {
-		v, err := l.c.Nodes()[0].Ask("PHONON.PLACE", "LIST")
+		v, err := l.c.Nodes()[0].Call("PHONON.PLACE", "LIST")
 		if moved := v.Field("moved_percent").Int; err == nil && moved < 100 {
 			err = fmt.Errorf("%d %% of the keys have moved", moved)
 		}
@@ -142,7 +142,7 @@ func (l *life) flushAndRestore(ctx context.Context) error {
 		return err
 	}
 	for _, command := range [][]string{{"FLUSHALL"}, {"SET", "key:1", "a new value"}, {"SET", "other", "a new key"}} {
-		if _, err := l.c.Nodes()[0].Ask(command...); err != nil {
+		if _, err := l.c.Nodes()[0].Call(command...); err != nil {
 			return err
 		}
 	}

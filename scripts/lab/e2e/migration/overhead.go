@@ -35,7 +35,7 @@ func (w *workers) alternate(c *proctest.Cluster, o options) (stop func() error) 
 					return err
 				}
 				err := w.measure(ctx, c, o.turn, &without)
-				if _, failed := proctest.Ask(c.Nodes()[0].RESP, "PHONON.PLACE", "RESUME"); err != nil || failed != nil {
+				if _, failed := proctest.Call(c.Nodes()[0].RESP, "PHONON.PLACE", "RESUME"); err != nil || failed != nil {
 					return errors.Join(err, failed)
 				}
 			}
@@ -70,11 +70,11 @@ func (w *workers) measure(ctx context.Context, c *proctest.Cluster, turn time.Du
 
 // pause pauses the move, and waits until no key is on its way.
 func pause(ctx context.Context, addr string) error {
-	if _, err := proctest.Ask(addr, "PHONON.PLACE", "PAUSE"); err != nil {
+	if _, err := proctest.Call(addr, "PHONON.PLACE", "PAUSE"); err != nil {
 		return err
 	}
 	return proctest.Until(ctx, func() error {
-		v, err := proctest.Ask(addr, "PHONON.PLACE", "LIST")
+		v, err := proctest.Call(addr, "PHONON.PLACE", "LIST")
 		if err == nil && v.Field("still").Int == 0 {
 			err = errors.New("keys are on their way")
 		}

@@ -77,7 +77,7 @@ func (o chaos) failNodes(ctx, failing context.Context, l *lab) error {
 		for _, g := range regions {
 			// The node may be no voter of the group, or be behind. Then the lead of another group
 			// is transferred.
-			if _, err := proctest.Ask(n.Addr(), "PHONON.TRANSFER-LEADER", g.Name, heir.ID); err == nil {
+			if _, err := proctest.Call(n.Addr(), "PHONON.TRANSFER-LEADER", g.Name, heir.ID); err == nil {
 				l.say("%s leads %s", heir.ID, g.Name)
 			}
 		}
@@ -129,7 +129,7 @@ func (o chaos) stop(_, failing context.Context, t *target) error {
 }
 
 func (o chaos) restore(ctx, failing context.Context, t *target) error {
-	if _, err := proctest.Ask(t.redis.Addr, "SAVE"); err != nil {
+	if _, err := proctest.Call(t.redis.Addr, "SAVE"); err != nil {
 		return err
 	}
 	proctest.Sleep(failing, o.every/2) // so that the saved state is old
@@ -146,10 +146,10 @@ func (o chaos) fill(_, failing context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	if _, err := proctest.Ask(t.redis.Addr, "CONFIG", "SET", "maxmemory", strconv.Itoa(int(used)+room)); err != nil {
+	if _, err := proctest.Call(t.redis.Addr, "CONFIG", "SET", "maxmemory", strconv.Itoa(int(used)+room)); err != nil {
 		return err
 	}
 	proctest.Sleep(failing, o.every/2)
-	_, err = proctest.Ask(t.redis.Addr, "CONFIG", "SET", "maxmemory", "0")
+	_, err = proctest.Call(t.redis.Addr, "CONFIG", "SET", "maxmemory", "0")
 	return err
 }

@@ -100,7 +100,7 @@ func (l *lab) statuses() (list []status, err error) {
 			continue
 		}
 		var v resp.Value
-		if v, err = n.Ask("PHONON.MIRROR", "STATUS"); err != nil {
+		if v, err = n.Call("PHONON.MIRROR", "STATUS"); err != nil {
 			continue
 		}
 		for _, e := range v.Elems {

@@ -108,7 +108,7 @@ func (m *monitor) close() error {
 
 // writeCommands returns the commands of a redis-server that may write.
 func writeCommands(addr string) (map[string]bool, error) {
-	v, err := proctest.Ask(addr, "COMMAND", "LIST", "FILTERBY", "ACLCAT", "write")
+	v, err := proctest.Call(addr, "COMMAND", "LIST", "FILTERBY", "ACLCAT", "write")
 	if err != nil {
 		return nil, err
 	}

@@ -123,7 +123,7 @@ func (o paused) pauseNode(ctx context.Context, l *lab, t *target) (*proctest.Nod
 	proctest.Sleep(ctx, o.stopped)
 	err = proctest.Within(ctx, quietTimeout, func() error {
 		for _, g := range regions {
-			v, err := proctest.Ask(t.redis.Addr, "HGET", cursorPrefix+g.Name, "writer")
+			v, err := proctest.Call(t.redis.Addr, "HGET", cursorPrefix+g.Name, "writer")
 			if err != nil || v.Str == old.ID {
 				return fmt.Errorf("%s is still the writer of %s: %w", old.ID, g.Name, err)
 			}

@@ -152,7 +152,7 @@ func (s *scenario) startClients(ctx context.Context) {
 					if rand.IntN(2) == 0 {
 						command = []string{"DEL", command[1]}
 					}
-					if _, err := n.Ask(command...); err == nil { // errors are expected during faults
+					if _, err := n.Call(command...); err == nil { // errors are expected during faults
 						s.written.Add(1)
 					}
 				}

@@ -47,7 +47,7 @@ func (s *scenario) partition(ctx context.Context) error {
 		s.say("PhonondMirrorLate fires after %v", time.Since(began).Round(time.Second))
 		return until(ctx, convergeTimeout, func(context.Context) error {
 			least := time.Since(began) - time.Second // a heartbeat may have been on its way
-			v, err := s.Node("west-1").Ask("PHONON.MIRROR", "STATUS", "west")
+			v, err := s.Node("west-1").Call("PHONON.MIRROR", "STATUS", "west")
 			for _, e := range v.Elems {
 				lag := time.Duration(e.Field("lag_ms").Int) * time.Millisecond
 				if e.Field("group").Str == "east" && e.Field("role").Str == "writer" && e.Field("state").Str == "stale" && lag >= least {
@@ -63,7 +63,7 @@ func (s *scenario) partition(ctx context.Context) error {
 // moved waits until a move has come so far, and returns how far it is.
 func (s *scenario) moved(ctx context.Context, least int64) (percent int64, err error) {
 	err = proctest.Until(ctx, func() error {
-		v, err := s.Node("east-1").Ask("PHONON.PLACE", "LIST")
+		v, err := s.Node("east-1").Call("PHONON.PLACE", "LIST")
 		if percent = v.Field("moved_percent").Int; err == nil && percent < least {
 			err = fmt.Errorf("%d %% of the keys have moved", percent)
 		}
@@ -85,7 +85,7 @@ func (s *scenario) moveSome(ctx context.Context, prefix, region string) error {
 	if _, err := s.moved(ctx, 1); err != nil {
 		return err
 	}
-	if _, err := s.Node("east-1").Ask("PHONON.PLACE", "PAUSE"); err != nil {
+	if _, err := s.Node("east-1").Call("PHONON.PLACE", "PAUSE"); err != nil {
 		return err
 	}
 	percent, err := s.moved(ctx, 1)
@@ -187,7 +187,7 @@ func (s *scenario) removeRegion(ctx context.Context) error {
 	}
 	s.targets = slices.DeleteFunc(s.targets, func(t *target) bool { return t.region == "north" })
 	if err := proctest.Until(ctx, func() error {
-		v, err := s.Node("east-1").Ask("PHONON.MIRROR", "STATUS", "north")
+		v, err := s.Node("east-1").Call("PHONON.MIRROR", "STATUS", "north")
 		if len(v.Elems) > 0 {
 			err = errors.New("the nodes of north have not left")
 		}

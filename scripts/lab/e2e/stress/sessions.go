@@ -274,7 +274,7 @@ func (x *tenant) keep(ctx context.Context, until time.Time) error {
 // sessions returns how many sessions are open, according to the leaders.
 func sessions(c *proctest.Cluster) (n int, err error) {
 	for _, node := range c.Nodes() {
-		open, err := proctest.Info(node.Ask, "locks", "sessions_open")
+		open, err := proctest.Info(node.Call, "locks", "sessions_open")
 		if err != nil {
 			return 0, err
 		}

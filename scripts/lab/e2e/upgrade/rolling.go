@@ -39,7 +39,7 @@ const stepTime = 2 * time.Minute
 const clients, steady = 6, 100
 
 func (r *rolling) upgrade(ctx context.Context) error {
-	v, err := proctest.Ask(r.cluster.Nodes()[0].RESP, "LOCK.ACQUIRE", "held", "upgrade", "3600000")
+	v, err := proctest.Call(r.cluster.Nodes()[0].RESP, "LOCK.ACQUIRE", "held", "upgrade", "3600000")
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 				return fmt.Errorf("by node %s: %w", n.ID, err)
 			}
 		}
-		v, err := proctest.Ask(n.RESP, "LOCK.CHECK", "held", token)
+		v, err := proctest.Call(n.RESP, "LOCK.CHECK", "held", token)
 		if err != nil || v.Int != 1 {
 			return fmt.Errorf("node %s reports that the lock with token %s was lost (%v)", n.ID, token, err)
 		}
@@ -152,10 +152,10 @@ func (r *rolling) awaitEnd(ctx context.Context) error {
 
 // tooEarly returns an error if an upgraded node accepts a feature of level 4 although the cluster is below that.
 func tooEarly(n *proctest.Node) error {
-	if v, err := proctest.Ask(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureRepair {
+	if v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureRepair {
 		return err
 	}
-	switch _, err := proctest.Ask(n.RESP, "PHONON.PLACE", "PREFIX", "config:", "everywhere"); {
+	switch _, err := proctest.Call(n.RESP, "PHONON.PLACE", "PREFIX", "config:", "everywhere"); {
 	case err == nil:
 		return fmt.Errorf("node %s has keys read in every region, and older nodes do not know that", n.ID)
 	case !strings.Contains(err.Error(), "release"): // it has to say why
@@ -166,7 +166,7 @@ func tooEarly(n *proctest.Node) error {
 
 // order holds the upgrade open, or ends it.
 func (r *rolling) order(n *proctest.Node, verb string) error {
-	v, err := proctest.Ask(n.RESP, "PHONON.UPGRADE", verb)
+	v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", verb)
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (s *serializable) now() time.Duration { return time.Since(s.began) }
 func (s *serializable) place(ctx context.Context) error {
 	n := s.cluster.Nodes()[0]
 	if !s.placed {
-		v, err := n.Ask("PHONON.UPGRADE", "STATUS")
+		v, err := n.Call("PHONON.UPGRADE", "STATUS")
 		if err != nil && !strings.Contains(v.Str, "unknown command") {
 			return err
 		}
@@ -57,7 +57,7 @@ func (s *serializable) place(ctx context.Context) error {
 			fmt.Printf("%d nodes: the release has no everywhere rule, so the prefix gets it after the upgrade\n", len(s.cluster.Nodes()))
 			return nil
 		}
-		if _, err := n.Ask("PHONON.PLACE", "PREFIX", appends.Everywhere, "everywhere"); err != nil {
+		if _, err := n.Call("PHONON.PLACE", "PREFIX", appends.Everywhere, "everywhere"); err != nil {
 			return err
 		}
 		s.placed = true
@@ -76,7 +76,7 @@ func (s *serializable) awaitLocalReads(ctx context.Context) error {
 	}
 	err = proctest.Until(ctx, func() error {
 		for _, n := range nodes {
-			if _, err := n.Ask("GET", appends.Everywhere+"probe"); err != nil {
+			if _, err := n.Call("GET", appends.Everywhere+"probe"); err != nil {
 				return err
 			}
 		}
