@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	cluster, err = proctest.New(proctest.Options{Program: program, Dir: dir, Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}, {Name: "us-west-1", Nodes: 1}}})
 	check(err)
 	defer cluster.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
 	defer cancel()
 	check(cluster.Start(ctx))
 	check(os.Setenv("PHONOND_ADDR", cluster.Nodes()[1].RESP))

@@ -99,7 +99,7 @@ func (c *cluster) random(rnd *rand.Rand) {
 }
 
 // testTimeout is how long a test waits for a condition.
-const testTimeout = proctest.Patience
+const testTimeout = proctest.Timeout
 
 // expectEqual waits until the target has the keys that the replica has to copy, under the prefix,
 // and no others.

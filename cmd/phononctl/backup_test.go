@@ -75,7 +75,7 @@ func (r *backupRig) start() {
 		r.Fatal(err)
 	}
 	r.Cleanup(func() { c.Close() })
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
 	defer cancel()
 	if err := c.Start(ctx); err != nil {
 		r.Fatal(err, c.Logs())

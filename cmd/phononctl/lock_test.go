@@ -71,13 +71,13 @@ func newLockRig(t *testing.T) *lockRig {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
 	defer cancel()
 	if err := c.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	r.addr = c.Nodes()[1].RESP
-	if r.client, err = client.New(client.Config{Addrs: []string{r.addr}, Timeout: proctest.Patience}); err != nil {
+	if r.client, err = client.New(client.Config{Addrs: []string{r.addr}, Timeout: proctest.Timeout}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { r.client.Close() })
@@ -120,7 +120,7 @@ func code(cmd *exec.Cmd) int {
 
 func (r *lockRig) until(what string, ok func() bool) {
 	r.t.Helper()
-	for end := time.Now().Add(proctest.Patience); !ok(); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(proctest.Timeout); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
 			r.t.Fatal("waited in vain for ", what)
 		}

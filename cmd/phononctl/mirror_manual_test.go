@@ -78,7 +78,7 @@ func TestMirrorVerifyFindsUncoveredPayloads(t *testing.T) {
 // startWithPayloads starts a node, has Go caches merge 7 into each of the payloads, and returns the node's address.
 func startWithPayloads(t *testing.T, settings string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), proctest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proctest.Timeout)
 	defer cancel()
 	program, err := server()
 	mustSucceed(t, err)
@@ -90,7 +90,7 @@ func startWithPayloads(t *testing.T, settings string) string {
 	}
 	addr := cluster.Nodes()[0].RESP
 	for _, p := range payloads {
-		c, err := client.New(client.Config{Addrs: []string{addr}, DB: p.db, Timeout: proctest.Patience})
+		c, err := client.New(client.Config{Addrs: []string{addr}, DB: p.db, Timeout: proctest.Timeout})
 		mustSucceed(t, err)
 		t.Cleanup(func() { c.Close() })
 		process, err := c.OpenProcess(ctx, client.ProcessOptions{TTL: time.Hour})
@@ -112,7 +112,7 @@ func startWithPayloads(t *testing.T, settings string) string {
 // waitForCopy waits until a payload is in the mirror.
 func waitForCopy(t *testing.T, target string, db int, key string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), proctest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proctest.Timeout)
 	defer cancel()
 	conn, err := proctest.Dial(target)
 	mustSucceed(t, err)

@@ -57,7 +57,7 @@ func must(t *testing.T, err error) {
 // until waits for a condition.
 func until(t *testing.T, cond func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
 	defer cancel()
 	must(t, proctest.Until(ctx, cond))
 }
@@ -82,7 +82,7 @@ func startWith(t *testing.T, flags []string, regions ...proctest.Region) *procte
 			t.Log(c.Logs())
 		}
 	})
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
 	defer cancel()
 	must(t, c.Start(ctx))
 	return c

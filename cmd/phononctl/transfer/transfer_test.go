@@ -286,7 +286,7 @@ func TestKilledAndResumed(t *testing.T) {
 func TestServersThatFail(t *testing.T) {
 	c := startCluster(t, proctest.Region{Name: "a", Nodes: 2}, proctest.Region{Name: "b", Nodes: 2})
 	nodes, dir := c.Nodes(), t.TempDir()
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
 	defer cancel()
 	redis, err := proctest.StartRedis(ctx, t.TempDir(), "--requirepass", "secret")
 	must(t, err)

@@ -13,9 +13,9 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// Patience is the longest time for which a test waits for a reply or a condition. Nothing that works
+// Timeout is the longest time for which a test waits for a reply or a condition. Nothing that works
 // takes so long, even on a busy machine.
-const Patience = 2 * time.Minute
+const Timeout = 2 * time.Minute
 
 // The time-outs of a connection, and the setting request_timeout of the nodes, "" for its default. A
 // connection waits longer than any node tries a request, so a reply that comes later is lost.
@@ -26,7 +26,7 @@ var dialTimeout, replyTimeout, requestTimeout = timeouts()
 // long as they can.
 func timeouts() (dial, reply time.Duration, request string) {
 	if testing.Testing() {
-		return Patience, Patience, "1m"
+		return Timeout, Timeout, "1m"
 	}
 	return 5 * time.Second, 20 * time.Second, ""
 }

@@ -68,7 +68,7 @@ func (r *Redis) Start(ctx context.Context, flags ...string) error {
 // RunRedis runs a redis-server until the test ends, and returns its address. See [StartRedis].
 func RunRedis(t testing.TB, flags ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
 	r, err := StartRedis(ctx, t.TempDir(), flags...)
 	if err != nil {

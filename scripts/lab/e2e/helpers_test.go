@@ -15,7 +15,7 @@ import (
 )
 
 // patience is the longest time of every wait in a test.
-const patience = proctest.Patience
+const patience = proctest.Timeout
 
 // pauseLimit is how long a client may have to wait because a node has crashed, on a quiet machine: see [proctest.Pace].
 const pauseLimit = 5 * time.Second

@@ -26,7 +26,7 @@ type cluster struct {
 
 // AwaitFeatures waits until a new cluster has reached its feature level, so that clients do not change protocols later.
 func AwaitFeatures(ctx context.Context, node string) error {
-	return proctest.Within(ctx, proctest.Patience, func() error {
+	return proctest.Within(ctx, proctest.Timeout, func() error {
 		reply, err := proctest.Call(node, "REF.MERGE", "probe", "probe", "", "")
 		if strings.HasPrefix(reply.Str, "ERR unknown command") {
 			return nil
@@ -43,7 +43,7 @@ func (c *cluster) killLeader(ctx context.Context) (string, error) {
 	if c.down != "" {
 		return c.down, nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), proctest.Patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), proctest.Timeout)
 	leader, err := c.Nodes()[0].Leader(ctx, region, nil)
 	if err == nil {
 		err = leader.Kill()

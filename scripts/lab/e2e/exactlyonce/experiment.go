@@ -115,7 +115,7 @@ func (c *cell) fail(err error) {
 // ask sends a command past the proxies, and retries it until a node answers. It has to be idempotent.
 func (c *cell) ask(ctx context.Context, args ...string) (reply resp.Value, err error) {
 	attempt := 0
-	err = proctest.Within(ctx, proctest.Patience, func() error {
+	err = proctest.Within(ctx, proctest.Timeout, func() error {
 		attempt++
 		reply, err = proctest.Call(c.nodes[attempt%len(c.nodes)], args...)
 		if strings.HasPrefix(reply.Str, "NOSESSION") {

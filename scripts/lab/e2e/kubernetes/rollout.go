@@ -36,7 +36,7 @@ func Rollout(ctx context.Context, args []string) error {
 		return err
 	}
 	defer s.close()
-	s.timeout = proctest.Patience + time.Duration(*data)*time.Second // on a busy machine, it takes long to fill a disk
+	s.timeout = proctest.Timeout + time.Duration(*data)*time.Second // on a busy machine, it takes long to fill a disk
 	if err := s.play(*short, *data); err != nil {
 		for _, p := range s.pods {
 			err = fmt.Errorf("%w\n%s", err, p.tail())
@@ -109,7 +109,7 @@ func (s *set) play(short bool, mib int) error {
 func (s *set) fill(mib int) error {
 	c := redis.NewClient(s.options())
 	defer c.Close()
-	if err := proctest.Within(s.ctx, proctest.Patience, s.service.open); err != nil {
+	if err := proctest.Within(s.ctx, proctest.Timeout, s.service.open); err != nil {
 		return err
 	}
 	value := strings.Repeat("v", 64<<10)

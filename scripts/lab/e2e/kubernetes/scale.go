@@ -72,7 +72,7 @@ func (s *set) fewer(replicas int) error {
 // leave has a node leave the cluster, and waits until it has ended itself. Kubernetes starts it again until the pod is deleted: then
 // it has to end, too.
 func (s *set) leave(c *redis.Client, p *pod) error {
-	ctx, cancel := context.WithTimeout(s.ctx, proctest.Patience)
+	ctx, cancel := context.WithTimeout(s.ctx, proctest.Timeout)
 	defer cancel()
 	if err := c.Do(ctx, "PHONON.NODE", "LEAVE", p.name).Err(); err != nil {
 		return fmt.Errorf("%s cannot leave: %w", p.name, err)
