@@ -89,9 +89,9 @@ func (n *Node) Leader(ctx context.Context, group string, not *Node) (*Node, erro
 	return leader, err
 }
 
-// Lead transfers the lead of a group to this node, and waits until the node leads. A transfer may
+// TakeLeadership transfers the lead of a group to this node, and waits until the node leads. A transfer may
 // fail for a good reason, such as an election; then it is requested again.
-func (n *Node) Lead(ctx context.Context, group string) error {
+func (n *Node) TakeLeadership(ctx context.Context, group string) error {
 	return Until(ctx, func() error {
 		if _, err := n.Call("PHONON.TRANSFER-LEADER", group, n.ID); err != nil {
 			return err
@@ -120,9 +120,9 @@ func (n *Node) Replicas() ([]Replica, error) {
 // errDiverged is returned if two replicas differ after the same entry.
 var errDiverged = errors.New("replicas differ at the same index")
 
-// Settled waits until all nodes run and all replicas of each group have applied the same entries,
+// AwaitConvergence waits until all nodes run and all replicas of each group have applied the same entries,
 // and returns the replicas. If two of them differ at the same index, it returns an error at once.
-func (c *Cluster) Settled(ctx context.Context) ([]Replica, error) {
+func (c *Cluster) AwaitConvergence(ctx context.Context) ([]Replica, error) {
 	var list []Replica
 	var diverged error
 	err := Until(ctx, func() (err error) {
@@ -176,8 +176,8 @@ func (n *Node) LocalReads() (map[string]int64, error) {
 	return reads, err
 }
 
-// Newest waits until the cluster works at the highest feature level that the node knows. From then on, nodes of older releases cannot be used.
-func (n *Node) Newest(ctx context.Context) error {
+// AwaitLatestFeatures waits until the cluster works at the highest feature level that the node knows. From then on, nodes of older releases cannot be used.
+func (n *Node) AwaitLatestFeatures(ctx context.Context) error {
 	return Until(ctx, func() error {
 		v, err := n.Call("PHONON.UPGRADE", "STATUS")
 		if err == nil && v.Field("features").Int < v.Field("newest").Int {

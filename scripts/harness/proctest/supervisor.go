@@ -58,8 +58,8 @@ func (s *Supervisor) listen() {
 	}
 }
 
-// Hears waits for a line such as READY=1. Each line received counts for one call only.
-func (s *Supervisor) Hears(ctx context.Context, line string) error {
+// AwaitMessage waits for a line such as READY=1. Each line received counts for one call only.
+func (s *Supervisor) AwaitMessage(ctx context.Context, line string) error {
 	for {
 		s.mu.Lock()
 		for i, heard := range s.heard {
@@ -79,8 +79,8 @@ func (s *Supervisor) Hears(ctx context.Context, line string) error {
 	}
 }
 
-// Silent waits until the node has sent nothing for the time that systemd allows.
-func (s *Supervisor) Silent(ctx context.Context) error {
+// AwaitWatchdog waits until the node has sent nothing for the time that systemd allows.
+func (s *Supervisor) AwaitWatchdog(ctx context.Context) error {
 	for {
 		s.mu.Lock()
 		left := time.Until(s.last.Add(s.limit))

@@ -156,7 +156,7 @@ func (s *scene) hangDisk(ctx context.Context) (err error) {
 	k := can[s.rng.IntN(len(can))]
 	group := s.health.groupOf(k.node.ID, k.node.Region)
 	leading, cancel := context.WithTimeout(ctx, recoverWithin)
-	err = k.node.Lead(leading, group)
+	err = k.node.TakeLeadership(leading, group)
 	cancel()
 	if err != nil {
 		if s.alone && ctx.Err() == nil {

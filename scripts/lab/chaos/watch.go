@@ -252,7 +252,7 @@ func (r *rig) peaks() {
 func (r *rig) rest(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, restTimeout)
 	defer cancel()
-	list, err := r.cluster.Settled(ctx)
+	list, err := r.cluster.AwaitConvergence(ctx)
 	if err != nil {
 		r.faults.Add("replicas do not settle: %v", err)
 		return

@@ -164,7 +164,7 @@ func keyOf(t *testing.T, c *proctest.Cluster, group string) string {
 	conn := dial(t, c.Nodes()[0].RESP)
 	index := func() (n int64) {
 		t.Helper()
-		list, err := c.Settled(within(t, patience))
+		list, err := c.AwaitConvergence(within(t, patience))
 		must(t, err)
 		for _, r := range list {
 			if r.Group == group {

@@ -136,7 +136,7 @@ func TestEmptyDataDirectory(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	node := c.Node("us-west-1-2")
-	must(t, node.Newest(within(t, patience)))
+	must(t, node.AwaitLatestFeatures(within(t, patience)))
 	must(t, node.Kill())
 	restore := keep(t, node)
 	must(t, os.RemoveAll(node.DataDir))
@@ -169,8 +169,8 @@ func TestDataDirectoryInUse(t *testing.T) {
 		load := startLoad(t, fmt.Sprint("twin", movedAway), c.Nodes())
 		// The lead moves to another node and back, so every node has to find the first one again.
 		for _, g := range []string{"us-east-1", "us-west-1"} {
-			must(t, c.Node("us-west-1-2").Lead(within(t, patience), g))
-			must(t, first.Lead(within(t, patience), g))
+			must(t, c.Node("us-west-1-2").TakeLeadership(within(t, patience), g))
+			must(t, first.TakeLeadership(within(t, patience), g))
 		}
 		must(t, load.Progress(within(t, patience), steady))
 		must(t, load.Stop())

@@ -89,7 +89,7 @@ func chooseVictim(t *testing.T, c *proctest.Cluster, round int) (victim *proctes
 			t.Fatalf("no node votes in all groups: %v", groups)
 		}
 		for _, g := range groups {
-			must(t, victim.Lead(within(t, patience), g.Name))
+			must(t, victim.TakeLeadership(within(t, patience), g.Name))
 		}
 	}
 	groups, err = victim.Groups()

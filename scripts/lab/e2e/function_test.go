@@ -14,7 +14,7 @@ func TestRunningFunction(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}})
 	leader, other := c.Nodes()[0], c.Nodes()[1]
-	must(t, leader.Lead(within(t, patience), "east"))
+	must(t, leader.TakeLeadership(within(t, patience), "east"))
 	caller, admin := dial(t, leader.RESP), dial(t, other.RESP)
 	must(t, proctest.Until(within(t, patience), func() error { // until all nodes answer the question what they support
 		v, err := admin.Do("FUNCTION", "LOAD", "REPLACE", "#!lua name=l\nredis.register_function('endless', function(keys) redis.call('set', keys[1], 'x') while true do redis.sha1hex('') end end)")

@@ -26,7 +26,7 @@ func TestNodeThatHangs(t *testing.T) {
 		if leads {
 			lead = hung
 		}
-		must(t, lead.Lead(within(t, patience), "east"))
+		must(t, lead.TakeLeadership(within(t, patience), "east"))
 		held, err := holder.Lock(t.Context(), "k", client.LockOptions{})
 		must(t, err)
 		other, err := waiter.Lock(t.Context(), "other", client.LockOptions{})

@@ -97,7 +97,7 @@ func do(t testing.TB, c *proctest.Conn, args ...string) resp.Value {
 // settled waits until all replicas are equal.
 func settled(t testing.TB, c *proctest.Cluster) {
 	t.Helper()
-	if _, err := c.Settled(within(t, patience)); err != nil {
+	if _, err := c.AwaitConvergence(within(t, patience)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -142,7 +142,7 @@ func TestMirrorOfARemovedRegion(t *testing.T) {
 	addr := proctest.RunRedis(t)
 	c := start(t, spreading, "--mirror", fmt.Sprintf("{us-east-1: {addresses: [%q]}, us-west-1: {addresses: [%q]}}", addr, proctest.RunRedis(t)))
 	r := &mirrorRig{T: t, node: dial(t, c.Node("us-east-1-1").RESP), copy: dial(t, addr)}
-	must(t, c.Node("us-east-1-1").Newest(within(t, patience)))
+	must(t, c.Node("us-east-1-1").AwaitLatestFeatures(within(t, patience)))
 	do(t, r.node, "PHONON.REGION", "REMOVE", "us-west-1", "FORCE")
 	r.until("the nodes of the region to leave", func() (any, bool) {
 		v := do(t, r.node, "PHONON.MIRROR", "STATUS", "us-west-1")

@@ -40,7 +40,7 @@ func TestLostRegion(t *testing.T) {
 			c := start(t, "--log-store="+store)
 			lost, left := c.Nodes()[:2], c.Nodes()[2:]
 			conn := dial(t, left[0].RESP)
-			must(t, left[0].Newest(within(t, patience)))
+			must(t, left[0].AwaitLatestFeatures(within(t, patience)))
 			for i := range 100 {
 				do(t, conn, "SET", fmt.Sprint("key:", i), "value")
 			}

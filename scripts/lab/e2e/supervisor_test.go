@@ -26,20 +26,20 @@ func TestSupervisorNoticesAHang(t *testing.T) {
 	n := c.Nodes()[0]
 	for range 2 {
 		must(t, n.Start())
-		must(t, supervisor.Hears(within(t, patience), "READY=1"))
-		must(t, supervisor.Hears(within(t, patience), "STATUS=ready"))
+		must(t, supervisor.AwaitMessage(within(t, patience), "READY=1"))
+		must(t, supervisor.AwaitMessage(within(t, patience), "STATUS=ready"))
 		client := dial(t, n.RESP)
 		for range 3 {
-			must(t, supervisor.Hears(within(t, patience), "WATCHDOG=1"))
+			must(t, supervisor.AwaitMessage(within(t, patience), "WATCHDOG=1"))
 		}
 		client.Close()
 		must(t, n.Signal(syscall.SIGSTOP))
-		must(t, supervisor.Silent(within(t, patience)))
+		must(t, supervisor.AwaitWatchdog(within(t, patience)))
 		must(t, n.Kill())
 	}
 	must(t, n.Start())
-	must(t, supervisor.Hears(within(t, patience), "WATCHDOG=1"))
+	must(t, supervisor.AwaitMessage(within(t, patience), "WATCHDOG=1"))
 	_, _, err = n.Terminate(within(t, patience))
 	must(t, err)
-	must(t, supervisor.Hears(within(t, patience), "STOPPING=1"))
+	must(t, supervisor.AwaitMessage(within(t, patience), "STOPPING=1"))
 }

@@ -51,7 +51,7 @@ func Run(ctx context.Context, args []string) error {
 	defer redis.Kill()
 	return proctest.With(ctx, proctest.Options{Program: o.program, Regions: []proctest.Region{{Name: "a", Nodes: 3}}}, func(c *proctest.Cluster) error {
 		node := c.Nodes()[0]
-		if err := node.Lead(ctx, "a"); err != nil {
+		if err := node.TakeLeadership(ctx, "a"); err != nil {
 			return err
 		}
 		return o.compare(ctx, redis.Addr, node.RESP)

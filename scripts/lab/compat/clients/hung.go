@@ -187,7 +187,7 @@ func (h *hungNode) hang(ctx context.Context, who string, results []handedOver) e
 
 // supervise kills the node when it has been silent for too long, and starts it again.
 func (h *hungNode) supervise(ctx context.Context) error {
-	if err := h.supervisor.Silent(ctx); err != nil {
+	if err := h.supervisor.AwaitWatchdog(ctx); err != nil {
 		return err
 	}
 	node := h.cluster.Nodes()[0]

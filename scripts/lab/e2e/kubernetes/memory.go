@@ -69,7 +69,7 @@ func (o options) play(ctx context.Context, c *proctest.Cluster) error {
 	if err := o.fill(c.Nodes()[0], "old"); err != nil {
 		return err
 	}
-	if _, err := c.Settled(ctx); err != nil {
+	if _, err := c.AwaitConvergence(ctx); err != nil {
 		return err
 	}
 	peaks := map[string]int{}
@@ -80,7 +80,7 @@ func (o options) play(ctx context.Context, c *proctest.Cluster) error {
 		return fmt.Errorf("node %s ended with code %d (%v)", behind.ID, code, err)
 	}
 	// A leader keeps the log for a follower that was there until a moment ago. A new leader knows of none.
-	if err := c.Nodes()[1].Lead(ctx, "main"); err != nil {
+	if err := c.Nodes()[1].TakeLeadership(ctx, "main"); err != nil {
 		return err
 	}
 	if _, err := c.Nodes()[0].Call("FLUSHALL"); err != nil {
@@ -98,7 +98,7 @@ func (o options) play(ctx context.Context, c *proctest.Cluster) error {
 	if err := c.Start(ctx); err != nil {
 		return err
 	}
-	if _, err := c.Settled(ctx); err != nil {
+	if _, err := c.AwaitConvergence(ctx); err != nil {
 		return err
 	}
 	if !strings.Contains(behind.Log(), installed) {

@@ -79,7 +79,7 @@ func (l *life) live(keys int, worst bool) (err error) {
 	if err := first[0].Fill(keys, func(i int) (name, value string) { return fmt.Sprint("key:", i), "some value" }); err != nil {
 		return err
 	}
-	if err := l.take(step{"all nodes support the newest features", first[0].Newest}); err != nil {
+	if err := l.take(step{"all nodes support the newest features", first[0].AwaitLatestFeatures}); err != nil {
 		return err
 	}
 	if !worst {

@@ -61,7 +61,7 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 		return err
 	}
 	defer admin.Close()
-	if err := c.Nodes()[0].Newest(ctx); err != nil {
+	if err := c.Nodes()[0].AwaitLatestFeatures(ctx); err != nil {
 		return err
 	}
 	began := time.Now()

@@ -170,7 +170,7 @@ func (l *lab) judge(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, quietTimeout)
 	defer cancel()
 	began := time.Now()
-	if _, err := l.Settled(ctx); err != nil { // so that no operation of unknown outcome is still executed later
+	if _, err := l.AwaitConvergence(ctx); err != nil { // so that no operation of unknown outcome is still executed later
 		return err
 	}
 	if err := l.caughtUp(ctx); err != nil {

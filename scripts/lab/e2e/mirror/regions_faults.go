@@ -19,7 +19,7 @@ func (s *scenario) fill(ctx context.Context) error {
 			return err
 		}
 	}
-	return n.Newest(ctx)
+	return n.AwaitLatestFeatures(ctx)
 }
 
 // partitioned calls f while a region is partitioned. The clients stop before the partition ends, so that no later write hides a

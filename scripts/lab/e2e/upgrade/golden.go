@@ -74,7 +74,7 @@ func makeGolden(ctx context.Context, program, dir, name string) error {
 	if err := write("new"); err != nil { // entries after the snapshot
 		return err
 	}
-	if _, err := c.Settled(ctx); err != nil {
+	if _, err := c.AwaitConvergence(ctx); err != nil {
 		return err
 	}
 	reads, err := readers(conn)

@@ -143,7 +143,7 @@ func (r *rolling) underLoad(ctx context.Context, f func(switched func()) error) 
 // awaitEnd waits until all nodes work at the new feature level, and every region answers reads locally.
 func (r *rolling) awaitEnd(ctx context.Context) error {
 	for _, n := range r.cluster.Nodes() {
-		if err := n.Newest(ctx); err != nil {
+		if err := n.AwaitLatestFeatures(ctx); err != nil {
 			return err
 		}
 	}
@@ -197,7 +197,7 @@ func (r *rolling) tooLate(ctx context.Context, n *proctest.Node) error {
 	if err := n.StartAndWait(ctx); err != nil {
 		return err
 	}
-	_, err := r.cluster.Settled(ctx)
+	_, err := r.cluster.AwaitConvergence(ctx)
 	fmt.Printf("%d nodes: %s cannot be taken back any more\n", len(r.cluster.Nodes()), n.ID)
 	return err
 }
@@ -272,7 +272,7 @@ func (r *rolling) sides(ctx context.Context) error {
 		if err := r.checkRefusals(); err != nil {
 			return err
 		}
-		if _, err := r.cluster.Settled(ctx); err != nil {
+		if _, err := r.cluster.AwaitConvergence(ctx); err != nil {
 			return err
 		}
 	}
@@ -282,7 +282,7 @@ func (r *rolling) sides(ctx context.Context) error {
 // transferLeadership gives each group its leader.
 func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) error {
 	for group, n := range leaders {
-		if err := n.Lead(ctx, group); err != nil {
+		if err := n.TakeLeadership(ctx, group); err != nil {
 			return err
 		}
 	}
