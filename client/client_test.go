@@ -72,9 +72,9 @@ func speaker(t *testing.T, text string) string {
 const testPatience = time.Minute
 
 // timeLimit starts a clock, and returns a function that fails the test if more than limit has passed. The limit is for an
-// idle machine: see [proctest.Pace.Stretch].
+// idle machine: see [proctest.Slowdown.Stretch].
 func timeLimit(t *testing.T, limit time.Duration) (check func()) {
-	pace, began := proctest.NewPace(), time.Now()
+	pace, began := proctest.NewSlowdown(), time.Now()
 	return func() {
 		t.Helper()
 		if took, limit := time.Since(began), pace.Stretch(limit); took > limit {

@@ -32,7 +32,7 @@ func TestTheOldMasterIsLeftAlone(t *testing.T) {
 		{[]string{now, before}, now},
 		{[]string{silent.Addr().String(), before}, before},
 	} {
-		target, pace, began := Target{Addresses: tt.addresses}, proctest.NewPace(), time.Now()
+		target, pace, began := Target{Addresses: tt.addresses}, proctest.NewSlowdown(), time.Now()
 		conn, err := target.dial(t.Context(), "k")
 		if err != nil {
 			t.Fatal(err)

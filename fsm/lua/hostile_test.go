@@ -87,7 +87,7 @@ func TestHostileScripts(t *testing.T) {
 					runtime.Gosched()
 				}
 			}()
-			pace, start := proctest.NewPace(), time.Now()
+			pace, start := proctest.NewSlowdown(), time.Now()
 			reply := runScript(e, echo{}, script)
 			took, limit := time.Since(start), pace.Stretch(8*time.Second)
 			done.Store(true)

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Pace measures how much longer work takes while other programs use the processors. With it, a test can set a limit for a quiet
+// Slowdown measures how much longer work takes while other programs use the processors. With it, a test can set a limit for a quiet
 // machine, and be right on a busy one as well.
-type Pace struct {
+type Slowdown struct {
 	pids        []int
-	ran, waited time.Duration // by all threads until NewPace
+	ran, waited time.Duration // by all threads until NewSlowdown
 }
 
-// NewPace begins to observe nodes that run on until Stretch is called, or this process if there are none.
-func NewPace(nodes ...*Node) *Pace {
+// NewSlowdown begins to observe nodes that run on until Stretch is called, or this process if there are none.
+func NewSlowdown(nodes ...*Node) *Slowdown {
 	var pids []int
 	for _, n := range nodes {
 		pids = append(pids, n.Pid())
@@ -23,12 +23,12 @@ func NewPace(nodes ...*Node) *Pace {
 	if pids == nil {
 		pids = []int{os.Getpid()}
 	}
-	return PaceOf(pids...)
+	return SlowdownOf(pids...)
 }
 
-// PaceOf does the same for any processes.
-func PaceOf(pids ...int) *Pace {
-	p := &Pace{pids: pids}
+// SlowdownOf does the same for any processes.
+func SlowdownOf(pids ...int) *Slowdown {
+	p := &Slowdown{pids: pids}
 	p.ran, p.waited = p.spent()
 	return p
 }
@@ -37,8 +37,8 @@ func PaceOf(pids ...int) *Pace {
 // run queue would otherwise extend its limit without bound.
 const maxStretch = 5
 
-// Stretch returns a limit for a machine that is as busy as this one has been since NewPace, at most five times the given one.
-func (p *Pace) Stretch(limit time.Duration) time.Duration {
+// Stretch returns a limit for a machine that is as busy as this one has been since NewSlowdown, at most five times the given one.
+func (p *Slowdown) Stretch(limit time.Duration) time.Duration {
 	ran, waited := p.spent()
 	return stretch(limit, ran-p.ran, waited-p.waited)
 }
@@ -52,7 +52,7 @@ func stretch(limit, ran, waited time.Duration) time.Duration {
 
 // spent returns for how long the threads have used a processor, and for how long they could have used one, but had to wait for it.
 // Both are 0 on systems other than Linux.
-func (p *Pace) spent() (ran, waited time.Duration) {
+func (p *Slowdown) spent() (ran, waited time.Duration) {
 	for _, pid := range p.pids {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 		for _, file := range threads {

@@ -283,7 +283,7 @@ func TestEveryReportSaysTheSame(t *testing.T) {
 
 	promptly := func(what string, cond func() error) {
 		t.Helper()
-		pace, began := proctest.NewPace(leader), time.Now()
+		pace, began := proctest.NewSlowdown(leader), time.Now()
 		until(t, what, cond)
 		if took, limit := time.Since(began), pace.Stretch(10*time.Second); took > limit {
 			t.Errorf("%s took %v, more than %v", what, took, limit)

@@ -28,7 +28,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 		load := startLoad(t, fmt.Sprintf("kill%d", round), others)
 		must(t, load.Progress(within(t, patience), steady))
 
-		pace := proctest.NewPace(others...)
+		pace := proctest.NewSlowdown(others...)
 		killed := time.Now()
 		must(t, victim.Kill())
 		for _, group := range led {
@@ -112,7 +112,7 @@ func TestStoppedNodeHandsOver(t *testing.T) {
 		load := startLoad(t, fmt.Sprintf("stop%d", round), c.Others(victim))
 		must(t, load.Progress(within(t, patience), steady))
 
-		pace := proctest.NewPace(c.Others(victim)...)
+		pace := proctest.NewSlowdown(c.Others(victim)...)
 		asked := time.Now()
 		code, took, err := victim.Terminate(within(t, patience))
 		must(t, err)

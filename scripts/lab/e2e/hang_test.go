@@ -48,7 +48,7 @@ func TestNodeThatHangs(t *testing.T) {
 		}))
 
 		must(t, hung.Signal(syscall.SIGSTOP))
-		pace, began := proctest.NewPace(c.Others(hung)...), time.Now()
+		pace, began := proctest.NewSlowdown(c.Others(hung)...), time.Now()
 		must(t, held.Unlock(t.Context()))
 		next := <-got
 		t.Logf("hung node leads: %v: handed on after %v", leads, time.Since(began))
@@ -69,7 +69,7 @@ func TestNodeThatHangs(t *testing.T) {
 		must(t, next.Unlock(t.Context()))
 	}
 	must(t, hung.Signal(syscall.SIGSTOP))
-	pace, began := proctest.NewPace(c.Others(hung)...), time.Now()
+	pace, began := proctest.NewSlowdown(c.Others(hung)...), time.Now()
 	must(t, waiter.Close(t.Context()))
 	if took := time.Since(began); took > pace.Stretch(hangLimit) {
 		t.Errorf("closing a process took %v", took)

@@ -17,7 +17,7 @@ import (
 // patience is the longest time of every wait in a test.
 const patience = proctest.Timeout
 
-// pauseLimit is how long a client may have to wait because a node has crashed, on a quiet machine: see [proctest.Pace].
+// pauseLimit is how long a client may have to wait because a node has crashed, on a quiet machine: see [proctest.Slowdown].
 const pauseLimit = 5 * time.Second
 
 // twoByTwo is the recommended minimum of regions and nodes.

@@ -43,7 +43,7 @@ func TestMessagesBetweenProcesses(t *testing.T) {
 	}
 	round("all are there")
 	must(t, c.Kill(victim))
-	pace, began := proctest.NewPace(c.Others(victim)...), time.Now()
+	pace, began := proctest.NewSlowdown(c.Others(victim)...), time.Now()
 	round("one was killed")
 	if took := time.Since(began); took > pace.Stretch(pauseLimit+2*time.Second) {
 		t.Errorf("publishing without a node took %v", took)

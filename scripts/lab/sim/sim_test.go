@@ -181,7 +181,7 @@ func where(seed uint64, said []byte) string {
 // await waits for the end of a process. It returns false if that takes too long, after the process was made to print its
 // stacks.
 func await(ctx context.Context, cmd *exec.Cmd, p *proctest.Process) (ended bool, err error) {
-	pace, began := proctest.PaceOf(cmd.Process.Pid), time.Now()
+	pace, began := proctest.SlowdownOf(cmd.Process.Pid), time.Now()
 	for ctx.Err() == nil && time.Since(began) < pace.Stretch(seedTimeout) {
 		select {
 		case <-p.Done():
