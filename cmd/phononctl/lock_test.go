@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	case "phononctl", keeperName:
 		main()
 	}
-	proctest.HeedInterrupts()
+	proctest.UnignoreInterrupts()
 	code := m.Run()
 	os.RemoveAll(built) // "" if no test needed it
 	os.Exit(code)

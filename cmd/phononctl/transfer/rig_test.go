@@ -27,7 +27,7 @@ var server, phononctl string
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
-	proctest.HeedInterrupts()
+	proctest.UnignoreInterrupts()
 	dir, err := os.MkdirTemp("", "phonond-transfer-")
 	if err == nil {
 		defer os.RemoveAll(dir)

@@ -150,9 +150,9 @@ func (c *Conn) Bulk(n int, command func(i int) []string) (err error) {
 	return err
 }
 
-// Type sends several lines together, each a command as one types it into redis-cli, and returns the
+// Inline sends several lines together, each a command as one types it into redis-cli, and returns the
 // replies.
-func (c *Conn) Type(lines ...string) (replies []resp.Value, err error) {
+func (c *Conn) Inline(lines ...string) (replies []resp.Value, err error) {
 	return c.exchange([]byte(strings.Join(lines, "\r\n")+"\r\n"), len(lines))
 }
 

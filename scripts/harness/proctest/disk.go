@@ -64,8 +64,8 @@ func ignoreFull(err error) error {
 	return err
 }
 
-// Empty frees that space.
-func (d *Disk) Empty() error {
+// Free frees that space.
+func (d *Disk) Free() error {
 	if err := os.Remove(d.filler()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}

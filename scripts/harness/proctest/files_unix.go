@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// AllowFiles raises the limit of open files for this process and those that it starts.
-func AllowFiles(n uint64) error {
+// RaiseFileLimit raises the limit of open files for this process and those that it starts.
+func RaiseFileLimit(n uint64) error {
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {
 		return err

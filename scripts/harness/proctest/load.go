@@ -26,7 +26,7 @@ type LoadOptions struct {
 // another node: the value must not be older than the last reply.
 type Load struct {
 	opts    LoadOptions
-	clients []*counting
+	clients []*loadClient
 	stop    atomic.Bool
 	running sync.WaitGroup
 }
@@ -37,8 +37,8 @@ type ack struct {
 	value   int64
 }
 
-// counting is one client.
-type counting struct {
+// loadClient is one client.
+type loadClient struct {
 	addr   string
 	own    string
 	conn   *Conn
@@ -66,7 +66,7 @@ var (
 func StartLoad(o LoadOptions) (*Load, error) {
 	l := &Load{opts: o}
 	for i := range o.Clients {
-		c := &counting{addr: o.Addrs[i%len(o.Addrs)], own: fmt.Sprintf("%s:own:%d", o.Name, i)}
+		c := &loadClient{addr: o.Addrs[i%len(o.Addrs)], own: fmt.Sprintf("%s:own:%d", o.Name, i)}
 		var err error
 		if c.conn, err = Dial(c.addr); err == nil {
 			l.clients = append(l.clients, c)
@@ -92,7 +92,7 @@ func StartLoad(o LoadOptions) (*Load, error) {
 func (l *Load) sharedKey(i int) string { return fmt.Sprintf("%s:shared:%d", l.opts.Name, i) }
 
 // count runs one client.
-func (l *Load) count(c *counting, number int) error {
+func (l *Load) count(c *loadClient, number int) error {
 	for n := number; !l.stop.Load(); n++ {
 		c.pending = c.own
 		v, err := c.incr(c.own)
@@ -120,7 +120,7 @@ func (l *Load) count(c *counting, number int) error {
 	return nil
 }
 
-func (c *counting) close() {
+func (c *loadClient) close() {
 	c.conn.Close()
 	if c.reader != nil {
 		c.reader.Close()
@@ -128,7 +128,7 @@ func (c *counting) close() {
 }
 
 // read reads the client's own counter.
-func (c *counting) read() error {
+func (c *loadClient) read() error {
 	v, err := c.reader.Do("GET", c.own)
 	switch {
 	case err != nil:
@@ -143,7 +143,7 @@ func (c *counting) read() error {
 	return nil
 }
 
-func (c *counting) incr(key string) (int64, error) {
+func (c *loadClient) incr(key string) (int64, error) {
 	v, err := c.conn.Do("INCR", key)
 	if err != nil {
 		return 0, fmt.Errorf("client of %s: INCR %s: %w", c.addr, key, err)

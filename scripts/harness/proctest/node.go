@@ -32,8 +32,8 @@ type Node struct {
 	ready   *readyWatch
 }
 
-// settle sets the node's host and its first addresses.
-func (n *Node) settle() (err error) {
+// assignHost sets the node's host and its first addresses.
+func (n *Node) assignHost() (err error) {
 	if host := n.cluster.opts.Host; host != nil {
 		if n.host, err = host(n.ID, n.Region); err != nil {
 			return fmt.Errorf("a host for %s: %w", n.ID, err)
@@ -42,11 +42,11 @@ func (n *Node) settle() (err error) {
 	if n.host.DataDir != "" {
 		n.DataDir = n.host.DataDir
 	}
-	return n.choose()
+	return n.assignAddrs()
 }
 
-// choose sets new addresses.
-func (n *Node) choose() (err error) {
+// assignAddrs sets new addresses.
+func (n *Node) assignAddrs() (err error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	if n.host.Move != nil {
@@ -117,13 +117,13 @@ func (n *Node) Start(flags ...string) error {
 	return err
 }
 
-// Twin prepares a second process that claims to be this node: it has the same data directory, and
+// Duplicate prepares a second process that claims to be this node: it has the same data directory, and
 // the same addresses or others. It does not belong to the cluster, so the caller has to stop it.
-func (n *Node) Twin(moved bool) (*Node, error) {
+func (n *Node) Duplicate(moved bool) (*Node, error) {
 	twin := *n
 	twin.process, twin.name = nil, n.ID+"-twin"
 	if moved {
-		if err := twin.choose(); err != nil {
+		if err := twin.assignAddrs(); err != nil {
 			return nil, err
 		}
 	}
@@ -147,8 +147,8 @@ func (n *Node) Running() bool {
 // Pid returns the id of the last process.
 func (n *Node) Pid() int { return n.process.Pid() }
 
-// errEnded is returned if a process has ended unexpectedly.
-var errEnded = errors.New("the process has ended")
+// errExited is returned if a process has ended unexpectedly.
+var errExited = errors.New("the process has ended")
 
 // Ready waits until the node reports that every group has a leader.
 func (n *Node) Ready(ctx context.Context) error {
@@ -156,7 +156,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	case <-n.ready.seen:
 		return nil
 	case <-n.process.Done():
-		return fmt.Errorf("node %s: %w with code %d", n.ID, errEnded, n.process.Code())
+		return fmt.Errorf("node %s: %w with code %d", n.ID, errExited, n.process.Code())
 	case <-ctx.Done():
 		return fmt.Errorf("node %s is not ready: %w", n.ID, ctx.Err())
 	}

@@ -2,7 +2,7 @@ package proctest
 
 import "syscall"
 
-// endWithParent makes the kernel kill a process when its parent ends.
-func endWithParent() *syscall.SysProcAttr {
+// killWithParent makes the kernel kill a process when its parent ends.
+func killWithParent() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

@@ -6,8 +6,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestAddressesAreGivenOnce: the address of a server that is stopped for a while must not go to another one.
-func TestAddressesAreGivenOnce(t *testing.T) {
+// TestFreeAddrNeverRepeats: the address of a server that is stopped for a while must not go to another one.
+func TestFreeAddrNeverRepeats(t *testing.T) {
 	given := map[string]bool{}
 	for range 500 {
 		addr, err := proctest.FreeAddr()

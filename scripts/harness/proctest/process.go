@@ -19,7 +19,7 @@ type Process struct {
 // StartProcess starts a command.
 func StartProcess(cmd *exec.Cmd) (*Process, error) {
 	p := &Process{cmd: cmd, done: make(chan struct{})}
-	cmd.SysProcAttr = endWithParent()
+	cmd.SysProcAttr = killWithParent()
 	started := make(chan error)
 	go func() {
 		// For the kernel, the parent is the thread that started the process. So this thread has to
@@ -39,9 +39,9 @@ func StartProcess(cmd *exec.Cmd) (*Process, error) {
 	return p, nil
 }
 
-// HeedInterrupts makes programs that this process starts end at a SIGINT. Otherwise they inherit that this
+// UnignoreInterrupts makes programs that this process starts end at a SIGINT. Otherwise they inherit that this
 // process ignores it, as shells have it for programs in the background.
-func HeedInterrupts() {
+func UnignoreInterrupts() {
 	if signal.Ignored(os.Interrupt) {
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	}

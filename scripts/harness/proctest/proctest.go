@@ -118,7 +118,7 @@ func (c *Cluster) Add(id, region string) (*Node, error) {
 func (c *Cluster) add(id, region string) (*Node, error) {
 	n := &Node{ID: id, Region: region, DataDir: filepath.Join(c.opts.Dir, id), Program: c.opts.Program, name: id, cluster: c}
 	c.nodes = append(c.nodes, n)
-	return n, n.settle()
+	return n, n.assignHost()
 }
 
 // Forget removes a node that has left and does not run any more.
@@ -169,7 +169,7 @@ func (c *Cluster) Move(nodes ...*Node) error {
 		if n.Running() {
 			return fmt.Errorf("node %s runs: it cannot be moved", n.ID)
 		}
-		if err := n.choose(); err != nil {
+		if err := n.assignAddrs(); err != nil {
 			return err
 		}
 	}

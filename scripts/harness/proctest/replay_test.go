@@ -7,8 +7,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestComparisonNoticesDifferences checks that the comparison rejects wrong replies.
-func TestComparisonNoticesDifferences(t *testing.T) {
+// TestReplayComparisonRejectsWrongReplies checks that the comparison rejects wrong replies.
+func TestReplayComparisonRejectsWrongReplies(t *testing.T) {
 	same := []struct {
 		cmd  string
 		want string

@@ -29,7 +29,7 @@ func NewSlowdown(nodes ...*Node) *Slowdown {
 // SlowdownOf does the same for any processes.
 func SlowdownOf(pids ...int) *Slowdown {
 	p := &Slowdown{pids: pids}
-	p.ran, p.waited = p.spent()
+	p.ran, p.waited = p.schedStats()
 	return p
 }
 
@@ -39,7 +39,7 @@ const maxStretch = 5
 
 // Stretch returns a limit for a machine that is as busy as this one has been since NewSlowdown, at most five times the given one.
 func (p *Slowdown) Stretch(limit time.Duration) time.Duration {
-	ran, waited := p.spent()
+	ran, waited := p.schedStats()
 	return stretch(limit, ran-p.ran, waited-p.waited)
 }
 
@@ -50,9 +50,9 @@ func stretch(limit, ran, waited time.Duration) time.Duration {
 	return time.Duration(float64(limit) * min(1+float64(waited)/float64(ran), maxStretch))
 }
 
-// spent returns for how long the threads have used a processor, and for how long they could have used one, but had to wait for it.
+// schedStats returns for how long the threads have used a processor, and for how long they could have used one, but had to wait for it.
 // Both are 0 on systems other than Linux.
-func (p *Slowdown) spent() (ran, waited time.Duration) {
+func (p *Slowdown) schedStats() (ran, waited time.Duration) {
 	for _, pid := range p.pids {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 		for _, file := range threads {

@@ -53,8 +53,8 @@ func (c *Cluster) Memory() (map[string]Memory, error) {
 	return by, nil
 }
 
-// Spent returns how many entries the logs have, and how much CPU time all nodes have used.
-func (c *Cluster) Spent() (entries int64, used time.Duration, err error) {
+// Usage returns how many entries the logs have, and how much CPU time all nodes have used.
+func (c *Cluster) Usage() (entries int64, used time.Duration, err error) {
 	if entries, err = c.Entries(); err != nil {
 		return 0, 0, err
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestStretchIsCapped(t *testing.T) {
+func TestSlowdownStretchIsCapped(t *testing.T) {
 	for _, tt := range []struct {
 		name              string
 		ran, waited, want time.Duration

@@ -16,10 +16,10 @@ type Supervisor struct {
 	limit time.Duration
 	conn  *net.UnixConn
 
-	mu      sync.Mutex
-	heard   []string
-	last    time.Time
-	changed chan struct{} // closed and replaced with each message
+	mu       sync.Mutex
+	received []string
+	last     time.Time
+	changed  chan struct{} // closed and replaced with each message
 }
 
 // NewSupervisor returns the supervisor of one node. dir is for its socket.
@@ -50,7 +50,7 @@ func (s *Supervisor) listen() {
 			return
 		}
 		s.mu.Lock()
-		s.heard = append(s.heard, strings.Split(string(b[:n]), "\n")...)
+		s.received = append(s.received, strings.Split(string(b[:n]), "\n")...)
 		s.last = time.Now()
 		close(s.changed)
 		s.changed = make(chan struct{})
@@ -62,9 +62,9 @@ func (s *Supervisor) listen() {
 func (s *Supervisor) AwaitMessage(ctx context.Context, line string) error {
 	for {
 		s.mu.Lock()
-		for i, heard := range s.heard {
-			if heard == line {
-				s.heard = s.heard[i+1:]
+		for i, received := range s.received {
+			if received == line {
+				s.received = s.received[i+1:]
 				s.mu.Unlock()
 				return nil
 			}

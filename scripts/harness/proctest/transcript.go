@@ -15,11 +15,11 @@ import (
 func (c *Conn) Transcript(commands []string) (string, error) {
 	var b strings.Builder
 	for _, command := range commands {
-		replies, err := c.Type(command)
+		replies, err := c.Inline(command)
 		if err != nil {
 			return b.String(), fmt.Errorf("%s: %w", command, err)
 		}
-		fmt.Fprintf(&b, "> %s\n%s\n", command, coarse(replies[0], strings.HasPrefix(command, "PTTL ")))
+		fmt.Fprintf(&b, "> %s\n%s\n", command, normalize(replies[0], strings.HasPrefix(command, "PTTL ")))
 	}
 	return b.String(), nil
 }
@@ -39,8 +39,8 @@ var port = regexp.MustCompile(`(127\.0\.0\.1):\d+`)
 
 const hour = 60 * 60 * 1000 // ms
 
-// coarse returns the text of a reply or a part of it, with times rounded.
-func coarse(v resp.Value, time bool) string {
+// normalize returns the text of a reply or a part of it, with times rounded.
+func normalize(v resp.Value, time bool) string {
 	switch {
 	case v.Kind == resp.Integer && time && v.Int > 0:
 		return fmt.Sprintf("%dh", (v.Int+hour-1)/hour)
@@ -57,7 +57,7 @@ func coarse(v resp.Value, time bool) string {
 	}
 	parts := make([]string, len(v.Elems))
 	for i, e := range v.Elems {
-		parts[i] = coarse(e, i > 0 && strings.HasSuffix(v.Elems[i-1].Str, "-ms"))
+		parts[i] = normalize(e, i > 0 && strings.HasSuffix(v.Elems[i-1].Str, "-ms"))
 	}
 	return "[" + strings.Join(parts, " ") + "]"
 }

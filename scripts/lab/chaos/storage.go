@@ -55,7 +55,7 @@ func (s *scene) fillDisks(ctx context.Context, list []*keeper) (err error) {
 	for _, k := range list {
 		s.health.ail(k.node.ID, full)
 		defer func() {
-			err = errors.Join(err, s.disks[k.node.ID].Empty())
+			err = errors.Join(err, s.disks[k.node.ID].Free())
 			s.health.recover(k.node.ID, full)
 		}()
 	}

@@ -158,7 +158,7 @@ func TestDataDirectoryInUse(t *testing.T) {
 	c := start(t)
 	for _, movedAway := range []bool{false, true} {
 		first := c.Node("us-east-1-1")
-		second, err := first.Twin(movedAway)
+		second, err := first.Duplicate(movedAway)
 		must(t, err)
 		says := refuses(t, second)
 		for _, want := range []string{first.DataDir, "in use by another process"} {

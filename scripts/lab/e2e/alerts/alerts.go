@@ -116,7 +116,7 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		{"it is right again", setClock("0s"), nil, []string{"PhonondClockWrong"}},
 		{"the disk of a node is full", disks[nodes[1].ID].Fill, []string{"PhonondDiskLow", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"}, nil},
 		{"another node is killed", kill(nodes[2]), []string{"PhonondGroupNotWritable", "PhonondNodeDown"}, []string{"PhonondGroupWithoutSpare"}},
-		{"the disk has room again, and the node runs", func() error { return errors.Join(disks[nodes[1].ID].Empty(), nodes[2].Start()) },
+		{"the disk has room again, and the node runs", func() error { return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start()) },
 			nil, []string{"PhonondDiskLow", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"}},
 		{"too many clients", func() error { return crowd(nodes[0].RESP) }, []string{"PhonondClientsRefused"}, nil},
 		{"the disk of a node is slow", func() error { return slowDisk(nodes[2], nodes[0]) },

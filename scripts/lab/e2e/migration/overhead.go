@@ -56,14 +56,14 @@ func (w *workers) alternate(c *proctest.Cluster, o options) (stop func() error) 
 
 // measure adds the next turn to s, which is shorter if the move ends.
 func (w *workers) measure(ctx context.Context, c *proctest.Cluster, turn time.Duration, s *share) error {
-	_, cpu, err := c.Spent()
+	_, cpu, err := c.Usage()
 	if err != nil {
 		return err
 	}
 	writes, began := w.staying.done.Load(), time.Now()
 	proctest.Sleep(ctx, turn)
 	took, written := time.Since(began), w.staying.done.Load()-writes
-	_, now, err := c.Spent()
+	_, now, err := c.Usage()
 	s.took, s.cpu, s.writes = s.took+took, s.cpu+now-cpu, s.writes+written
 	return errors.Join(ctx.Err(), err)
 }

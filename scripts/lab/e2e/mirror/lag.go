@@ -72,14 +72,14 @@ func (o steady) run(ctx context.Context, l *lab) error {
 
 // measure loads a cluster, and returns the CPU time of its nodes in seconds.
 func (o steady) measure(ctx context.Context, c *proctest.Cluster) (f figures, cpu float64, err error) {
-	_, before, err := c.Spent()
+	_, before, err := c.Usage()
 	if err != nil {
 		return f, 0, err
 	}
 	if f, err = o.load.run(ctx, c, o.duration); err != nil {
 		return f, 0, err
 	}
-	_, after, err := c.Spent()
+	_, after, err := c.Usage()
 	return f, (after - before).Seconds(), err
 }
 

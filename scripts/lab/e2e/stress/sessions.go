@@ -148,7 +148,7 @@ func (l Leases) Run(ctx context.Context, c *proctest.Cluster) (t Tenure, err err
 
 // keep keeps all sessions alive for a while.
 func (l Leases) keep(ctx context.Context, c *proctest.Cluster, tenants []*tenant) (said int, entries int64, cpu time.Duration, err error) {
-	before, used, err := c.Spent()
+	before, used, err := c.Usage()
 	if err != nil {
 		return 0, 0, 0, err
 	}
@@ -159,7 +159,7 @@ func (l Leases) keep(ctx context.Context, c *proctest.Cluster, tenants []*tenant
 	for _, x := range tenants {
 		said += x.said
 	}
-	after, now, err := c.Spent()
+	after, now, err := c.Usage()
 	if err != nil {
 		return 0, 0, 0, err
 	}

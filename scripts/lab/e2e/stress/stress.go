@@ -17,7 +17,7 @@ import (
 
 // with starts a cluster whose nodes accept a number of clients, and calls use with a time limit.
 func with(ctx context.Context, o proctest.Options, clients int, patience time.Duration, use func(context.Context, *proctest.Cluster) error) error {
-	if err := proctest.AllowFiles(uint64(clients + 1000)); err != nil {
+	if err := proctest.RaiseFileLimit(uint64(clients + 1000)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)

@@ -85,7 +85,7 @@ func (r *rolling) play(n *proctest.Node) error {
 	lines = append(lines, r.commands...)
 	lines = append(lines, "SESSION.CLOSE "+v.Str)
 	for some := range slices.Chunk(lines, 100) {
-		replies, err := c.Type(some...)
+		replies, err := c.Inline(some...)
 		if err != nil {
 			return fmt.Errorf("node %s, %s: %w", n.ID, some[len(replies)], err)
 		}

@@ -34,7 +34,7 @@ func makeGolden(ctx context.Context, program, dir, name string) error {
 			return err
 		}
 		for _, command := range append(own(v.Str, round), strings.Split(strings.ReplaceAll(keysOfAllTypes, "ROUND", round), "\n")...) {
-			replies, err := conn.Type(command)
+			replies, err := conn.Inline(command)
 			if err != nil {
 				return err
 			}
