@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// farRegion is a bridge for the hosts of a region. Packets between this bridge and that of the hub pass a program that delays them.
-type farRegion struct {
+// delayedRegion is a bridge for the hosts of a region. Packets between this bridge and that of the hub pass a program that delays them.
+type delayedRegion struct {
 	bridge    string
 	processes []*exec.Cmd
 	inputs    []io.Closer // the programs end when these are closed
@@ -27,7 +27,7 @@ func (l *Network) BridgeOf(region, dir string, distance time.Duration) (string, 
 		return "br0", nil
 	}
 	if l.far[region] == nil {
-		far, err := l.newFarRegion(len(l.far)+1, dir, distance/2)
+		far, err := l.newDelayedRegion(len(l.far)+1, dir, distance/2)
 		if err != nil {
 			return "", fmt.Errorf("region %s cannot be put at a distance: %w", region, err)
 		}
@@ -36,9 +36,9 @@ func (l *Network) BridgeOf(region, dir string, distance time.Duration) (string, 
 	return l.far[region].bridge, nil
 }
 
-func (l *Network) newFarRegion(number int, dir string, delay time.Duration) (*farRegion, error) {
+func (l *Network) newDelayedRegion(number int, dir string, delay time.Duration) (*delayedRegion, error) {
 	hub, n := l.namespace("hub"), strconv.Itoa(number)
-	far := &farRegion{bridge: "br" + n}
+	far := &delayedRegion{bridge: "br" + n}
 	l.regions = append(l.regions, far)
 	err := commands(
 		"ip -n "+hub+" link add "+far.bridge+" type bridge",
@@ -60,7 +60,7 @@ func (l *Network) newFarRegion(number int, dir string, delay time.Duration) (*fa
 }
 
 // run starts a program in a namespace.
-func (f *farRegion) run(enter []string, args ...string) error {
+func (f *delayedRegion) run(enter []string, args ...string) error {
 	args = append(enter, args...)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // an interrupt by the terminal is for this process
@@ -74,7 +74,7 @@ func (f *farRegion) run(enter []string, args ...string) error {
 	return err
 }
 
-func (f *farRegion) close() error {
+func (f *delayedRegion) close() error {
 	var errs []error
 	for i, cmd := range f.processes {
 		errs = append(errs, cmd.Process.Kill())

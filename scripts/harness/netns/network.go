@@ -51,16 +51,16 @@ func commands(lines ...string) error {
 // connects it to a bridge in another namespace, the hub. This process is connected to the bridge,
 // too, but stays in its own namespace. The hub drops the packets that have to be lost.
 type Network struct {
-	prefix  string                // the beginning of the namespaces' names
-	subnet  string                // the subnet without the last number
-	home    string                // the first region
-	far     map[string]*farRegion // the others, if they are at a distance
-	regions []*farRegion          // also those that could not be made
+	prefix  string                    // the beginning of the namespaces' names
+	subnet  string                    // the subnet without the last number
+	home    string                    // the first region
+	far     map[string]*delayedRegion // the others, if they are at a distance
+	regions []*delayedRegion          // also those that could not be made
 
 	mu      sync.Mutex
 	hosts   map[string]string // addresses
 	address int               // the last number of the newest address
-	cut     map[Direction]int // how many faults drop the packets of a direction
+	dropped map[Direction]int // how many faults drop the packets of a direction
 }
 
 // Direction is a pair of hosts: the packets from the first to the second.
@@ -68,16 +68,16 @@ type Direction [2]string
 
 // The addresses. This process has the first one of a subnet that nothing else on this machine uses.
 const (
-	labNet    = "10.119.%d."
-	labMine   = 1
-	firstHost = 10
-	lastHost  = 250
+	labNet      = "10.119.%d."
+	gatewayHost = 1
+	firstHost   = 10
+	lastHost    = 250
 )
 
 // New creates the network without hosts.
 func New() (_ *Network, err error) {
 	pid := os.Getpid()
-	l := &Network{prefix: Prefix + strconv.Itoa(pid), hosts: map[string]string{}, far: map[string]*farRegion{}, address: firstHost - 1, cut: map[Direction]int{}}
+	l := &Network{prefix: Prefix + strconv.Itoa(pid), hosts: map[string]string{}, far: map[string]*delayedRegion{}, address: firstHost - 1, dropped: map[Direction]int{}}
 	if l.subnet, err = freeSubnet(); err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func New() (_ *Network, err error) {
 		"ip -n "+hub+" link set br0 up",
 		"ip link add "+mine+" type veth peer name mine netns "+hub,
 		"ip -n "+hub+" link set mine master br0 up",
-		fmt.Sprintf("ip addr add %s%d/24 dev %s", l.subnet, labMine, mine),
+		fmt.Sprintf("ip addr add %s%d/24 dev %s", l.subnet, gatewayHost, mine),
 		"ip link set "+mine+" up",
 	)
 	if err == nil {
@@ -123,7 +123,7 @@ func freeSubnet() (string, error) {
 }
 
 // Gateway returns the address at which the hosts reach this process.
-func (l *Network) Gateway() string { return l.subnet + strconv.Itoa(labMine) }
+func (l *Network) Gateway() string { return l.subnet + strconv.Itoa(gatewayHost) }
 
 func (l *Network) namespace(host string) string { return l.prefix + "-" + host }
 
@@ -201,8 +201,8 @@ func (l *Network) change(list []Direction, by int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, d := range list {
-		if l.cut[d] += by; l.cut[d] == 0 {
-			delete(l.cut, d)
+		if l.dropped[d] += by; l.dropped[d] == 0 {
+			delete(l.dropped, d)
 		}
 	}
 	return l.apply()
@@ -211,7 +211,7 @@ func (l *Network) change(list []Direction, by int) error {
 // apply configures what the hub drops.
 func (l *Network) apply() error {
 	var pairs []string
-	for d := range l.cut {
+	for d := range l.dropped {
 		if from, to := l.hosts[d[0]], l.hosts[d[1]]; from != "" && to != "" {
 			pairs = append(pairs, from+" . "+to)
 		}

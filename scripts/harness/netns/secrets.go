@@ -22,13 +22,13 @@ type Secrets struct {
 // clusterName is the name that proctest gives to the cluster. It is in the certificates.
 const clusterName = "proctest"
 
-// certLife is how long certificates are valid before and after now. It is longer than any run,
+// certValidity is how long certificates are valid before and after now. It is longer than any run,
 // because some faults change the clocks.
-const certLife = 30 * 24 * time.Hour
+const certValidity = 30 * 24 * time.Hour
 
 // NewSecrets creates a certificate authority, keys for gossip and a password.
 func NewSecrets(dir string) (*Secrets, error) {
-	s := &Secrets{dir: dir, valid: pki.Validity{From: time.Now().Add(-certLife), To: time.Now().Add(certLife)}, Password: rand.Text()}
+	s := &Secrets{dir: dir, valid: pki.Validity{From: time.Now().Add(-certValidity), To: time.Now().Add(certValidity)}, Password: rand.Text()}
 	var err error
 	if s.ca, _, err = pki.Open(s.file("ca"), "torture", s.valid); err != nil {
 		return nil, err
