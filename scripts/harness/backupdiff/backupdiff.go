@@ -32,11 +32,11 @@ type name struct {
 type entry struct {
 	value   string
 	holders string // with their tokens
-	left    int64  // ms until the key ends, or the first of its grants
+	ttl     int64  // ms until the key ends, or the first of its grants
 }
 
-// Of reads a backup.
-func Of(file io.Reader) (*Content, error) {
+// Read reads a backup.
+func Read(file io.Reader) (*Content, error) {
 	c := &Content{keys: map[name]entry{}}
 	// With one seed, all machines store the fields of a hash in the same order.
 	m := fsm.New(fsm.Config{Group: "content", Table: table})
@@ -64,30 +64,30 @@ func Of(file io.Reader) (*Content, error) {
 		return err
 	})
 	for n := range c.keys {
-		c.keys[n] = look(m, n)
+		c.keys[n] = inspect(m, n)
 	}
 	return c, err
 }
 
-func look(m *fsm.Machine, n name) (e entry) {
+func inspect(m *fsm.Machine, n name) (e entry) {
 	ask := func(args ...string) resp.Value {
 		call := table.Call(append(args, n.key)...)
 		call.DB = n.db
 		return m.Read(call)
 	}
 	e.value = ask("dump").Str
-	e.left = max(ask("pttl").Int, 0)
+	e.ttl = max(ask("pttl").Int, 0)
 	info := ask("lock.info")
 	if info.IsError() {
 		return e // the key has a type that nobody holds
 	}
 	for _, h := range info.Field("holders").Elems {
 		e.holders += fmt.Sprint(h.Field("owner").Str, " ", h.Field("token").Int, "; ")
-		if ends := h.Field("expires-in-ms").Int; ends > 0 && (e.left == 0 || ends < e.left) {
-			e.left = ends
+		if ends := h.Field("expires-in-ms").Int; ends > 0 && (e.ttl == 0 || ends < e.ttl) {
+			e.ttl = ends
 		}
-		if h.Field("session").Str != "" && e.left == 0 {
-			e.left = 1 // it ends soon after a restore, because its client does not know the new session
+		if h.Field("session").Str != "" && e.ttl == 0 {
+			e.ttl = 1 // it ends soon after a restore, because its client does not know the new session
 		}
 	}
 	return e
@@ -101,7 +101,7 @@ func (c *Content) Differences(restored *Content) (list []string) {
 		got, ok := restored.keys[n]
 		switch {
 		case ok && got.value == e.value && got.holders == e.holders:
-		case e.left > 0 && e.left <= passed:
+		case e.ttl > 0 && e.ttl <= passed:
 		case !ok:
 			list = append(list, fmt.Sprintf("database %d: %q is missing", n.db, n.key))
 		default:

@@ -18,7 +18,7 @@ func (c *Cluster) contentOf(via string) (file []byte, has *backupdiff.Content) {
 	if _, err := c.save(via, &b); err != nil {
 		c.t.Fatal(err)
 	}
-	has, err := backupdiff.Of(bytes.NewReader(b.Bytes()))
+	has, err := backupdiff.Read(bytes.NewReader(b.Bytes()))
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func (l *life) backup(ctx context.Context, file string, addrs ...string) (*backu
 		return nil, err
 	}
 	defer f.Close()
-	return backupdiff.Of(f)
+	return backupdiff.Read(f)
 }
 
 // prove restores a backup of the cluster into a new one, and compares the two.
