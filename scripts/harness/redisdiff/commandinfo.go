@@ -9,9 +9,9 @@ import (
 
 // The elements of a command's entry in COMMAND INFO.
 const (
-	infoName, infoFlags        = 0, 2
-	infoTips, infoKeys, infoOf = 7, 8, 9
-	infoParts                  = 10
+	infoName, infoFlags                 = 0, 2
+	infoTips, infoKeys, infoSubcommands = 7, 8, 9
+	infoParts                           = 10
 )
 
 // needsLeader has the commands that Redis answers while it loads data or has lost its master, but
@@ -19,10 +19,10 @@ const (
 var needsLeader = []string{"time", "eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro", "script|load"}
 
 // sameInfo reports whether two replies to COMMAND INFO are equal except for the listed differences.
-func sameInfo(c Case) bool { return equal(plainInfo(c.Want), plainInfo(c.Got)) }
+func sameInfo(c Case) bool { return equal(normalizeInfo(c.Want), normalizeInfo(c.Got)) }
 
-// plainInfo returns a reply without the listed differences.
-func plainInfo(v resp.Value) resp.Value {
+// normalizeInfo returns a reply without the listed differences.
+func normalizeInfo(v resp.Value) resp.Value {
 	var all []resp.Value
 	for _, e := range v.Elems {
 		if len(e.Elems) != infoParts {
@@ -43,10 +43,10 @@ func plainInfo(v resp.Value) resp.Value {
 			specs = append(specs, spec)
 		}
 		parts[infoKeys] = resp.List(specs...)
-		parts[infoOf] = plainInfo(without(parts[infoOf], func(sub resp.Value) bool {
-			return name == "cluster" || later[sub.Elems[infoName].Str]
+		parts[infoSubcommands] = normalizeInfo(without(parts[infoSubcommands], func(sub resp.Value) bool {
+			return name == "cluster" || newerSubcommands[sub.Elems[infoName].Str]
 		}))
-		parts[infoOf].Elems = slices.SortedFunc(slices.Values(parts[infoOf].Elems), func(a, b resp.Value) int {
+		parts[infoSubcommands].Elems = slices.SortedFunc(slices.Values(parts[infoSubcommands].Elems), func(a, b resp.Value) int {
 			return strings.Compare(a.Elems[infoName].Str, b.Elems[infoName].Str)
 		})
 		all = append(all, resp.List(parts...))
@@ -54,8 +54,8 @@ func plainInfo(v resp.Value) resp.Value {
 	return resp.List(all...)
 }
 
-// later has the subcommands that are newer than Redis 7.0.
-var later = map[string]bool{"client|no-touch": true, "client|setinfo": true}
+// newerSubcommands has the subcommands that are newer than Redis 7.0.
+var newerSubcommands = map[string]bool{"client|no-touch": true, "client|setinfo": true}
 
 func without(v resp.Value, drop func(resp.Value) bool) resp.Value {
 	v.Elems = slices.DeleteFunc(slices.Clone(v.Elems), drop)

@@ -45,7 +45,7 @@ var Table = []Difference{
 		What:     "If the argument for the number of keys is not a number, it counts as 0.",
 		Why:      "Redis uses the digits at its beginning. Both refuse the command itself.",
 		Is: func(c Case) bool {
-			return len(c.Args) > 4 && numbered.MatchString(c.Args[2]) && !wholeNumber.MatchString(c.Args[4])
+			return len(c.Args) > 4 && takesNumKeys.MatchString(c.Args[2]) && !wholeNumber.MatchString(c.Args[4])
 		},
 	},
 	{
@@ -198,14 +198,14 @@ var Table = []Difference{
 		Commands: []string{"zscan"},
 		What:     "In a small sorted set, whole scores of 1e17 and more are shown with all digits.",
 		Why:      "Redis does so while a set is packed; what it was before is not part of the replicated state.",
-		Is:       func(c Case) bool { return equal(numbers(c.Want), numbers(c.Got)) },
+		Is:       func(c Case) bool { return equal(normalizeNumbers(c.Want), normalizeNumbers(c.Got)) },
 	},
 	{
 		Commands: []string{"zadd", "zincrby", "zscore", "zmscore", "zrange", "zrevrange", "zrangebyscore", "zrevrangebyscore", "zscan", "zpopmin", "zpopmax",
 			"zmpop", "bzpopmin", "bzpopmax", "bzmpop", "zunion", "zinter", "zdiff", "zrandmember"},
 		What: "The score -0 becomes 0 in every sorted set.",
 		Why:  "It does so in Redis when the set is small, and equals 0 in the others; here scores do not depend on the encoding.",
-		Is:   func(c Case) bool { return equal(zeros(c.Want), zeros(c.Got)) },
+		Is:   func(c Case) bool { return equal(normalizeZeros(c.Want), normalizeZeros(c.Got)) },
 	},
 	{
 		Commands: []string{"dump", "restore"},
@@ -216,7 +216,7 @@ var Table = []Difference{
 		Commands: []string{"xinfo|stream"},
 		What:     "`radix-tree-keys` is the number of blocks of entries, and `radix-tree-nodes` one more.",
 		Why:      "The blocks are in another kind of tree.",
-		Is:       func(c Case) bool { return equal(treeless(c.Want), treeless(c.Got)) },
+		Is:       func(c Case) bool { return equal(withoutRadixTree(c.Want), withoutRadixTree(c.Got)) },
 	},
 	{
 		Commands: []string{"xadd", "xtrim"},
@@ -369,16 +369,16 @@ var Table = []Difference{
 	},
 }
 
-// numbered has the commands whose second argument is the number of their keys.
-var numbered = regexp.MustCompile(`(?i)^(eval|fcall)`)
+// takesNumKeys has the commands whose second argument is the number of their keys.
+var takesNumKeys = regexp.MustCompile(`(?i)^(eval|fcall)`)
 
 var wholeNumber = regexp.MustCompile(`^[0-9]+$`)
 
 // nodeCommand is a command that only a node can answer.
 var nodeCommand = regexp.MustCompile(`(?i)call\(\s*'(info|command|pubsub|cluster|slowlog|memory|lastsave|lolwut|readonly|readwrite|asking)'`)
 
-// treeless returns the description of a stream without the size of Redis's tree.
-func treeless(v resp.Value) resp.Value {
+// withoutRadixTree returns the description of a stream without the size of Redis's tree.
+func withoutRadixTree(v resp.Value) resp.Value {
 	elems := v.Elems
 	v.Elems = nil
 	for i, e := range elems {
@@ -395,28 +395,28 @@ func has(args []string, option string) bool {
 	return slices.ContainsFunc(args, func(a string) bool { return strings.EqualFold(a, option) })
 }
 
-// zeros returns v with 0 instead of -0.
-func zeros(v resp.Value) resp.Value {
+// normalizeZeros returns v with 0 instead of -0.
+func normalizeZeros(v resp.Value) resp.Value {
 	if v.Str == "-0" {
 		v.Str = "0"
 	}
 	elems := v.Elems
 	v.Elems = nil
 	for _, e := range elems {
-		v.Elems = append(v.Elems, zeros(e))
+		v.Elems = append(v.Elems, normalizeZeros(e))
 	}
 	return v
 }
 
-// numbers returns v with all numbers in one format.
-func numbers(v resp.Value) resp.Value {
+// normalizeNumbers returns v with all numbers in one format.
+func normalizeNumbers(v resp.Value) resp.Value {
 	if f, err := strconv.ParseFloat(v.Str, 64); err == nil {
 		v.Str = strconv.FormatFloat(f, 'g', -1, 64)
 	}
 	elems := v.Elems
 	v.Elems = nil
 	for _, e := range elems {
-		v.Elems = append(v.Elems, numbers(e))
+		v.Elems = append(v.Elems, normalizeNumbers(e))
 	}
 	return v
 }
