@@ -144,7 +144,7 @@ func linger(ctx context.Context, addr string) {
 func TestSiege(t *testing.T) {
 	const limit = 512 << 20
 	c := startRegions(t, []proctest.Region{{Name: "a", Nodes: 1}}, "--resp-max-buffers=32mb")
-	siege := stress.Siege{Idle: 300, Mute: 50, Busy: 100, Garbage: 32 << 20, Scripts: 3}
+	siege := stress.HostileClients{Idle: 300, NonReading: 50, Busy: 100, Garbage: 32 << 20, Scripts: 3}
 	must(t, siege.Run(within(t, patience), c.Nodes()[0], func(p stress.Phase) {
 		t.Log(p)
 		if p.Resident > limit {
@@ -155,9 +155,9 @@ func TestSiege(t *testing.T) {
 
 // TestLineForALock is a short version of "make waiters".
 func TestLineForALock(t *testing.T) {
-	r, err := stress.Line{Waiters: 400, Killed: 100}.Run(within(t, patience), start(t), func(s string) { t.Log(s) })
+	r, err := stress.LockQueue{Waiters: 400, Killed: 100}.Run(within(t, patience), start(t), func(s string) { t.Log(s) })
 	must(t, err)
-	if r.Granted != 300 || r.OutOfOrder != 0 || r.Ghosts != 0 {
+	if r.Granted != 300 || r.OutOfOrder != 0 || r.LeakedHolders != 0 {
 		t.Errorf("%+v", r)
 	}
 	if r.Entries > 2*int64(r.Granted) {
@@ -167,7 +167,7 @@ func TestLineForALock(t *testing.T) {
 
 // TestManySessions is a short version of "make sessions".
 func TestManySessions(t *testing.T) {
-	l := stress.Leases{Sessions: 500, Conns: 16, TTL: 12 * time.Second, Keep: 10 * time.Second, Locks: true}
+	l := stress.ManySessions{Sessions: 500, Conns: 16, TTL: 12 * time.Second, Keep: 10 * time.Second, Locks: true}
 	r, err := l.Run(within(t, patience), startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}}))
 	must(t, err)
 	if r.KeepAlives < 2*l.Sessions {

@@ -27,16 +27,16 @@ import (
 // the node's memory. It fails if that client was not served, or the memory exceeded the limit.
 func Hostile(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("hostile", flag.ContinueOnError)
-	var siege Siege
-	fs.DurationVar(&siege.Slow, "slow", 5*time.Second, "how long each slow client takes; 0 for none")
-	fs.IntVar(&siege.Idle, "idle", 10_000, "`connections` that say nothing")
-	fs.IntVar(&siege.Mute, "mute", 1_000, "`clients` that never read")
-	fs.IntVar(&siege.Busy, "busy", 1_000, "`clients` that work without a pause")
+	var stress HostileClients
+	fs.DurationVar(&stress.Slow, "slow", 5*time.Second, "how long each slow client takes; 0 for none")
+	fs.IntVar(&stress.Idle, "idle", 10_000, "`connections` that say nothing")
+	fs.IntVar(&stress.NonReading, "mute", 1_000, "`clients` that never read")
+	fs.IntVar(&stress.Busy, "busy", 1_000, "`clients` that work without a pause")
 	garbage := fs.Int64("garbage", 1024, "`MiB` of garbage")
-	fs.IntVar(&siege.Scripts, "scripts", 16, "`scripts` that do not end, or take all memory")
+	fs.IntVar(&stress.Scripts, "scripts", 16, "`scripts` that do not end, or take all memory")
 	limit := fs.Int64("limit", 1536, "`MiB` of memory that the node may have")
 	program := fs.String("program", "", "another `phonond`, such as that of a release, instead of this one")
-	patience := fs.Duration("patience", 10*time.Minute, "how long all of it may take")
+	timeout := fs.Duration("patience", 10*time.Minute, "how long all of it may take")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -45,9 +45,9 @@ func Hostile(ctx context.Context, args []string) error {
 		Flags: []string{fmt.Sprintf("--resp-output-buffer=%d", 2*LongReply)},
 	}
 	beyond := false
-	err := with(ctx, o, siege.Idle+siege.Mute+siege.Busy, *patience, func(ctx context.Context, c *proctest.Cluster) error {
-		siege.Garbage = *garbage << 20
-		return siege.Run(ctx, c.Nodes()[0], func(p Phase) {
+	err := withCluster(ctx, o, stress.Idle+stress.NonReading+stress.Busy, *timeout, func(ctx context.Context, c *proctest.Cluster) error {
+		stress.Garbage = *garbage << 20
+		return stress.Run(ctx, c.Nodes()[0], func(p Phase) {
 			fmt.Println(p)
 			beyond = beyond || p.Resident > *limit<<20
 		})
@@ -58,25 +58,25 @@ func Hostile(ctx context.Context, args []string) error {
 	return err
 }
 
-// Siege attacks one node while another client works: first with one slow client of each kind, then with large numbers of
+// HostileClients attacks one node while another client works: first with one slow client of each kind, then with large numbers of
 // hostile clients.
-type Siege struct {
-	Slow    time.Duration // how long each slow client takes; 0: there are none
-	Idle    int           // connections that send nothing
-	Mute    int           // clients that request much data and never read the replies
-	Busy    int           // clients that work without a pause, which is not hostile
-	Garbage int64         // bytes that are no commands, or commands that never end
-	Scripts int           // scripts that loop for ever, or use all memory
+type HostileClients struct {
+	Slow       time.Duration // how long each slow client takes; 0: there are none
+	Idle       int           // connections that send nothing
+	NonReading int           // clients that request much data and never read the replies
+	Busy       int           // clients that work without a pause, which is not hostile
+	Garbage    int64         // bytes that are no commands, or commands that never end
+	Scripts    int           // scripts that loop for ever, or use all memory
 }
 
 const (
-	// leastCommands is how many commands a phase has at least.
-	leastCommands = 1000
-	// A mute client sends muteAsks requests for a value of muteValue bytes.
-	muteAsks  = 400
-	muteValue = 64 << 10
-	// throwers is how many connections send garbage at the same time.
-	throwers = 8
+	// minCommands is how many commands a phase has at least.
+	minCommands = 1000
+	// A mute client sends nonReaderRequests requests for a value of nonReaderValueSize bytes.
+	nonReaderRequests  = 400
+	nonReaderValueSize = 64 << 10
+	// garbageConns is how many connections send garbage at the same time.
+	garbageConns = 8
 	// busyTime is how long busy clients work.
 	busyTime = 5 * time.Second
 	// A slow reader reads a list of longItems values of longItem bytes.
@@ -90,23 +90,23 @@ const LongReply = longItems * (longItem + 32)
 // Run executes the attacks one after the other. The connections of an attack stay open during the
 // next ones. report is called after every phase. The error is that of the working client: hostile
 // clients may fail.
-func (s Siege) Run(ctx context.Context, n *proctest.Node, report func(Phase)) error {
+func (s HostileClients) Run(ctx context.Context, n *proctest.Node, report func(Phase)) error {
 	work, err := n.Dial()
 	if err != nil {
 		return err
 	}
 	defer work.Close()
-	if _, err := work.Must("SET", "siege:value", strings.Repeat("x", muteValue)); err != nil {
+	if _, err := work.Must("SET", "siege:value", strings.Repeat("x", nonReaderValueSize)); err != nil {
 		return err
 	}
-	var held crowd
-	defer held.disperse()
+	var held connSet
+	defer held.closeAll()
 	if s.Slow > 0 {
 		if err := s.slow(ctx, n, work, &held, report); err != nil {
 			return err
 		}
 	}
-	var idle, mute, thrown atomic.Int64
+	var idle, nonReading, garbage atomic.Int64
 	var fewest, most int64
 	for _, p := range []attack{
 		{func() string { return "quiet" }, func(context.Context) {}},
@@ -117,31 +117,31 @@ func (s Siege) Run(ctx context.Context, n *proctest.Node, report func(Phase)) er
 				}
 			}
 		}},
-		{func() string { return fmt.Sprintf("%d clients that never read", mute.Load()) }, func(ctx context.Context) {
-			asks := bytes.Repeat([]byte("*2\r\n$3\r\nGET\r\n$11\r\nsiege:value\r\n"), muteAsks)
+		{func() string { return fmt.Sprintf("%d clients that never read", nonReading.Load()) }, func(ctx context.Context) {
+			asks := bytes.Repeat([]byte("*2\r\n$3\r\nGET\r\n$11\r\nsiege:value\r\n"), nonReaderRequests)
 			var asking sync.WaitGroup
-			for range s.Mute {
+			for range s.NonReading {
 				if c := held.join(ctx, n.Addr()); c != nil {
-					mute.Add(1)
+					nonReading.Add(1)
 					asking.Go(func() { c.Write(asks) }) // as much as the node accepts
 				}
 			}
 			asking.Wait()
 		}},
 		{func() string { return fmt.Sprintf("%d busy clients, %d to %d replies each", s.Busy, fewest, most) }, func(ctx context.Context) {
-			fewest, most = s.toil(ctx, n)
+			fewest, most = s.runBusy(ctx, n)
 		}},
-		{func() string { return fmt.Sprintf("%d MiB of garbage", thrown.Load()>>20) }, func(ctx context.Context) {
-			var throwing sync.WaitGroup
-			for i := range throwers {
-				throwing.Go(func() {
+		{func() string { return fmt.Sprintf("%d MiB of garbage", garbage.Load()>>20) }, func(ctx context.Context) {
+			var sending sync.WaitGroup
+			for i := range garbageConns {
+				sending.Go(func() {
 					r := rand.New(rand.NewPCG(uint64(i), 0))
-					for thrown.Load() < s.Garbage && ctx.Err() == nil {
-						throw(r, n.Addr(), &thrown)
+					for garbage.Load() < s.Garbage && ctx.Err() == nil {
+						sendGarbage(r, n.Addr(), &garbage)
 					}
 				})
 			}
-			throwing.Wait()
+			sending.Wait()
 		}},
 		{func() string { return fmt.Sprintf("%d hostile scripts", s.Scripts) }, func(ctx context.Context) {
 			var running sync.WaitGroup
@@ -160,12 +160,12 @@ func (s Siege) Run(ctx context.Context, n *proctest.Node, report func(Phase)) er
 
 // attack is a part of a siege. Its name is asked for at the end, and may have results.
 type attack struct {
-	name  func() string
-	carry func(ctx context.Context)
+	name func() string
+	load func(ctx context.Context)
 }
 
 func (a attack) run(ctx context.Context, n *proctest.Node, work *proctest.Conn, report func(Phase)) error {
-	seen, err := during(ctx, work, a.carry)
+	seen, err := during(ctx, work, a.load)
 	if err != nil {
 		return fmt.Errorf("%s: %w", a.name(), err)
 	}
@@ -178,7 +178,7 @@ func (a attack) run(ctx context.Context, n *proctest.Node, work *proctest.Conn, 
 }
 
 // slow has one slow client of each kind after the other.
-func (s Siege) slow(ctx context.Context, n *proctest.Node, work *proctest.Conn, held *crowd, report func(Phase)) error {
+func (s HostileClients) slow(ctx context.Context, n *proctest.Node, work *proctest.Conn, held *connSet, report func(Phase)) error {
 	for range longItems {
 		if _, err := work.Must("RPUSH", "siege:long", strings.Repeat("x", longItem)); err != nil {
 			return err
@@ -186,8 +186,8 @@ func (s Siege) slow(ctx context.Context, n *proctest.Node, work *proctest.Conn, 
 	}
 	for _, a := range []attack{
 		{func() string { return "one slow script" }, func(ctx context.Context) { held.eval(ctx, n.Addr(), "while true do end") }},
-		{func() string { return "one client reads 64 MiB slowly" }, func(ctx context.Context) { held.sip(ctx, n.Addr(), s.Slow) }},
-		{func() string { return "one client sends 1 MiB without an end" }, func(ctx context.Context) { held.drip(ctx, n.Addr(), s.Slow) }},
+		{func() string { return "one client reads 64 MiB slowly" }, func(ctx context.Context) { held.readSlowly(ctx, n.Addr(), s.Slow) }},
+		{func() string { return "one client sends 1 MiB without an end" }, func(ctx context.Context) { held.writeSlowly(ctx, n.Addr(), s.Slow) }},
 	} {
 		if err := a.run(ctx, n, work, report); err != nil {
 			return err
@@ -197,10 +197,10 @@ func (s Siege) slow(ctx context.Context, n *proctest.Node, work *proctest.Conn, 
 	return err
 }
 
-// toil has the busy clients work, and returns the smallest and the largest number of replies that one of them got.
-func (s Siege) toil(ctx context.Context, n *proctest.Node) (fewest, most int64) {
-	var all crowd
-	defer all.disperse()
+// runBusy has the busy clients work, and returns the smallest and the largest number of replies that one of them got.
+func (s HostileClients) runBusy(ctx context.Context, n *proctest.Node) (fewest, most int64) {
+	var all connSet
+	defer all.closeAll()
 	replies := make([]int64, s.Busy)
 	ask := respclient.AppendCommand(nil, "INCR", "siege:busy")
 	var working sync.WaitGroup
@@ -240,14 +240,14 @@ var hostileScripts = []string{
 	"local function f() return f() + 1 end return f()",
 }
 
-// crowd is a set of connections that stay open.
-type crowd struct {
+// connSet is a set of connections that stay open.
+type connSet struct {
 	mu    sync.Mutex
 	conns []net.Conn
 }
 
 // join opens a connection and adds it. It returns nil if the node accepts none.
-func (c *crowd) join(ctx context.Context, addr string) net.Conn {
+func (c *connSet) join(ctx context.Context, addr string) net.Conn {
 	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil
@@ -259,7 +259,7 @@ func (c *crowd) join(ctx context.Context, addr string) net.Conn {
 }
 
 // eval runs a script, and waits until the node stops it or closes the connection.
-func (c *crowd) eval(ctx context.Context, addr, script string) {
+func (c *connSet) eval(ctx context.Context, addr, script string) {
 	conn := c.join(ctx, addr)
 	if conn == nil {
 		return
@@ -270,8 +270,8 @@ func (c *crowd) eval(ctx context.Context, addr, script string) {
 	respclient.Read(bufio.NewReader(conn))
 }
 
-// sip reads a long reply in small portions.
-func (c *crowd) sip(ctx context.Context, addr string, slow time.Duration) {
+// readSlowly reads a long reply in small portions.
+func (c *connSet) readSlowly(ctx context.Context, addr string, slow time.Duration) {
 	conn := c.join(ctx, addr)
 	if conn == nil {
 		return
@@ -279,28 +279,28 @@ func (c *crowd) sip(ctx context.Context, addr string, slow time.Duration) {
 	defer conn.Close()
 	conn.Write(respclient.AppendCommand(nil, "LRANGE", "siege:long", "0", "-1"))
 	portion := make([]byte, 64<<10)
-	inPortions(ctx, slow, LongReply/len(portion), func() error {
+	spreadOver(ctx, slow, LongReply/len(portion), func() error {
 		_, err := io.ReadFull(conn, portion)
 		return err
 	})
 }
 
-// drip sends 1 MiB of a command with very many arguments, in small portions, and never the rest.
-func (c *crowd) drip(ctx context.Context, addr string, slow time.Duration) {
+// writeSlowly sends 1 MiB of a command with very many arguments, in small portions, and never the rest.
+func (c *connSet) writeSlowly(ctx context.Context, addr string, slow time.Duration) {
 	conn := c.join(ctx, addr)
 	if conn == nil {
 		return
 	}
 	conn.Write([]byte("*1000000\r\n"))
 	portion := bytes.Repeat([]byte("$1\r\nx\r\n"), 146) // 1 KiB
-	inPortions(ctx, slow, 1<<10, func() error {
+	spreadOver(ctx, slow, 1<<10, func() error {
 		_, err := conn.Write(portion)
 		return err
 	})
 }
 
-// inPortions calls a function a number of times, evenly spread over a time.
-func inPortions(ctx context.Context, during time.Duration, portions int, next func() error) {
+// spreadOver calls a function a number of times, evenly spread over a time.
+func spreadOver(ctx context.Context, during time.Duration, portions int, next func() error) {
 	tick := time.NewTicker(during / time.Duration(portions))
 	defer tick.Stop()
 	for range portions {
@@ -315,7 +315,7 @@ func inPortions(ctx context.Context, during time.Duration, portions int, next fu
 	}
 }
 
-func (c *crowd) disperse() {
+func (c *connSet) closeAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, conn := range c.conns {
@@ -323,8 +323,8 @@ func (c *crowd) disperse() {
 	}
 }
 
-// throw sends garbage over one connection until the node closes it.
-func throw(r *rand.Rand, addr string, thrown *atomic.Int64) {
+// sendGarbage sends garbage over one connection until the node closes it.
+func sendGarbage(r *rand.Rand, addr string, garbage *atomic.Int64) {
 	c, err := net.DialTimeout("tcp", addr, connectTimeout)
 	if err != nil {
 		return
@@ -351,7 +351,7 @@ func throw(r *rand.Rand, addr string, thrown *atomic.Int64) {
 			b = append([]byte(opening), chunk...)
 		}
 		sent, err := c.Write(b)
-		thrown.Add(int64(sent))
+		garbage.Add(int64(sent))
 		if err != nil {
 			return // the node has closed the connection, as it should
 		}

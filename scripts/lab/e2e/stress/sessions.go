@@ -21,27 +21,27 @@ import (
 // over a few connections. Then all of them end at the same time. It prints what that costs, and
 // fails if a session ends too early.
 func Sessions(ctx context.Context, args []string) error {
-	l := Leases{}
+	l := ManySessions{}
 	fs := flag.NewFlagSet("sessions", flag.ContinueOnError)
 	fs.IntVar(&l.Sessions, "sessions", 100_000, "how many")
 	fs.IntVar(&l.Conns, "conns", 64, "`connections` that they share")
 	fs.DurationVar(&l.TTL, "ttl", 30*time.Second, "`time` to live of each")
 	fs.DurationVar(&l.Keep, "keep", 2*time.Minute, "how long they are kept alive")
 	fs.BoolVar(&l.Locks, "locks", true, "each holds a lock")
-	patience := fs.Duration("patience", 30*time.Minute, "how long all of it may take")
+	timeout := fs.Duration("patience", 30*time.Minute, "how long all of it may take")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	return with(ctx, proctest.Options{Regions: []proctest.Region{{Name: "east", Nodes: 3}}}, l.Conns, *patience, func(ctx context.Context, c *proctest.Cluster) error {
+	return withCluster(ctx, proctest.Options{Regions: []proctest.Region{{Name: "east", Nodes: 3}}}, l.Conns, *timeout, func(ctx context.Context, c *proctest.Cluster) error {
 		t, err := l.Run(ctx, c)
 		if err == nil {
-			reportTenure(l, t)
+			reportSessions(l, t)
 		}
 		return err
 	})
 }
 
-func reportTenure(l Leases, t Tenure) {
+func reportSessions(l ManySessions, t SessionsResult) {
 	t.Opening.Name, t.Ending.Name = "while they are opened", "while they end"
 	fmt.Printf("%d sessions opened in %v\n", l.Sessions, t.Opened.Round(time.Millisecond))
 	fmt.Printf("%d keep-alives in %v, %.0f a second, %d log entries, %.2f CPUs of all nodes\n",
@@ -55,9 +55,9 @@ func reportTenure(l Leases, t Tenure) {
 	fmt.Println(t.Ending)
 }
 
-// Leases opens very many sessions in one group and keeps them alive over a few connections. Then
+// ManySessions opens very many sessions in one group and keeps them alive over a few connections. Then
 // all clients stop at the same time, and the sessions end.
-type Leases struct {
+type ManySessions struct {
 	Sessions int
 	Conns    int
 	TTL      time.Duration // the time to live of each session; a keep-alive is sent after a third of it
@@ -65,8 +65,8 @@ type Leases struct {
 	Locks    bool // each session holds a lock
 }
 
-// Tenure has the measurements of [Leases].
-type Tenure struct {
+// SessionsResult has the measurements of [ManySessions].
+type SessionsResult struct {
 	Opened     time.Duration // how long it took to open all sessions
 	KeepAlives int
 	Kept       time.Duration
@@ -79,31 +79,31 @@ type Tenure struct {
 	Memory     map[string]proctest.Memory
 }
 
-// leaseBatch is how many keep-alives a connection sends together.
-const leaseBatch = 64
+// keepAliveBatch is how many keep-alives a connection sends together.
+const keepAliveBatch = 64
 
 // Run does this with a cluster of one region. It returns an error if a session ends before its time
 // to live has passed since the last keep-alive.
-func (l Leases) Run(ctx context.Context, c *proctest.Cluster) (t Tenure, err error) {
+func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsResult, err error) {
 	work, err := c.Nodes()[0].Dial()
 	if err != nil {
 		return t, err
 	}
 	defer work.Close()
-	var tenants []*tenant
+	var conns []*sessionConn
 	for i := range l.Conns {
 		conn, err := c.Nodes()[i%len(c.Nodes())].Dial()
 		if err != nil {
 			return t, err
 		}
 		defer conn.Close()
-		tenants = append(tenants, &tenant{Leases: l, conn: conn, number: i})
+		conns = append(conns, &sessionConn{ManySessions: l, conn: conn, number: i})
 	}
 	// Sessions that are already open are kept alive while the rest are opened.
 	began := time.Now()
 	var openErr error
 	t.Opening, err = during(ctx, work, func(ctx context.Context) {
-		openErr = proctest.Parallel(len(tenants), func(i int) error { return tenants[i].open(ctx) })
+		openErr = proctest.Parallel(len(conns), func(i int) error { return conns[i].open(ctx) })
 	})
 	if err := errors.Join(err, openErr); err != nil {
 		return t, err
@@ -112,12 +112,12 @@ func (l Leases) Run(ctx context.Context, c *proctest.Cluster) (t Tenure, err err
 	if t.Opening.Resident, err = c.Nodes()[0].Resident(); err != nil {
 		return t, err
 	}
-	if t.KeepAlives, t.Entries, t.CPU, err = l.keep(ctx, c, tenants); err != nil {
+	if t.KeepAlives, t.Entries, t.CPU, err = l.keep(ctx, c, conns); err != nil {
 		return t, err
 	}
 	silent, earliest := time.Now(), time.Now().Add(l.TTL)
-	for _, x := range tenants {
-		earliest = slices.MinFunc(append(x.heard, earliest.Add(-l.TTL)), time.Time.Compare).Add(l.TTL)
+	for _, x := range conns {
+		earliest = slices.MinFunc(append(x.renewed, earliest.Add(-l.TTL)), time.Time.Compare).Add(l.TTL)
 	}
 	t.Kept = l.Keep
 	if t.Memory, err = c.Memory(); err != nil {
@@ -125,7 +125,7 @@ func (l Leases) Run(ctx context.Context, c *proctest.Cluster) (t Tenure, err err
 	}
 	t.Ending, err = during(ctx, work, func(ctx context.Context) {
 		for left := l.Sessions; left > 0 && ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
-			now, err := sessions(c)
+			now, err := openSessions(c)
 			if err != nil {
 				continue
 			}
@@ -147,64 +147,64 @@ func (l Leases) Run(ctx context.Context, c *proctest.Cluster) (t Tenure, err err
 }
 
 // keep keeps all sessions alive for a while.
-func (l Leases) keep(ctx context.Context, c *proctest.Cluster, tenants []*tenant) (said int, entries int64, cpu time.Duration, err error) {
+func (l ManySessions) keep(ctx context.Context, c *proctest.Cluster, conns []*sessionConn) (sent int, entries int64, cpu time.Duration, err error) {
 	before, used, err := c.Usage()
 	if err != nil {
 		return 0, 0, 0, err
 	}
 	until := time.Now().Add(l.Keep)
-	if err := proctest.Parallel(len(tenants), func(i int) error { return tenants[i].keep(ctx, until) }); err != nil {
+	if err := proctest.Parallel(len(conns), func(i int) error { return conns[i].keep(ctx, until) }); err != nil {
 		return 0, 0, 0, err
 	}
-	for _, x := range tenants {
-		said += x.said
+	for _, x := range conns {
+		sent += x.sent
 	}
 	after, now, err := c.Usage()
 	if err != nil {
 		return 0, 0, 0, err
 	}
-	if open, err := sessions(c); err != nil || open != l.Sessions {
+	if open, err := openSessions(c); err != nil || open != l.Sessions {
 		return 0, 0, 0, fmt.Errorf("%d sessions are open, not %d: %w", open, l.Sessions, err)
 	}
-	return said, after - before, now - used, nil
+	return sent, after - before, now - used, nil
 }
 
-// tenant is a connection with its share of the sessions.
-type tenant struct {
-	Leases
-	conn   *proctest.Conn
-	number int
-	ids    []string
-	heard  []time.Time // when each session was opened or kept alive last
-	said   int         // how many keep-alives it has sent
+// sessionConn is a connection with its share of the sessions.
+type sessionConn struct {
+	ManySessions
+	conn    *proctest.Conn
+	number  int
+	ids     []string
+	renewed []time.Time // when each session was opened or kept alive last
+	sent    int         // how many keep-alives it has sent
 }
 
-func (x *tenant) open(ctx context.Context) error {
+func (x *sessionConn) open(ctx context.Context) error {
 	ttl := strconv.FormatInt(x.TTL.Milliseconds(), 10)
 	for i := x.number; i < x.Sessions; i += x.Conns {
 		n := strconv.Itoa(i)
-		v, err := x.insist(ctx, "SESSION.OPEN", ttl, "ID", "tenant-"+n)
+		v, err := x.retry(ctx, "SESSION.OPEN", ttl, "ID", "tenant-"+n)
 		if err != nil {
 			return err
 		}
-		x.ids, x.heard = append(x.ids, v.Str), append(x.heard, time.Now())
+		x.ids, x.renewed = append(x.ids, v.Str), append(x.renewed, time.Now())
 		if x.Locks {
-			if _, err := x.insist(ctx, "LOCK.ACQUIRE", "lease:"+n, "me", "0", "SESSION", v.Str); err != nil {
+			if _, err := x.retry(ctx, "LOCK.ACQUIRE", "lease:"+n, "me", "0", "SESSION", v.Str); err != nil {
 				return err
 			}
 		}
-		if err := x.speak(ctx); err != nil {
+		if err := x.sendKeepAlives(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// leasePause is how long a tenant waits after it was told that there is no leader.
-const leasePause = 100 * time.Millisecond
+// retryDelay is how long a tenant waits after it was told that there is no leader.
+const retryDelay = 100 * time.Millisecond
 
-// insist sends a command until it succeeds. All commands here may be repeated.
-func (x *tenant) insist(ctx context.Context, args ...string) (resp.Value, error) {
+// retry sends a command until it succeeds. All commands here may be repeated.
+func (x *sessionConn) retry(ctx context.Context, args ...string) (resp.Value, error) {
 	for {
 		v, err := x.conn.Do(args...)
 		switch {
@@ -217,14 +217,14 @@ func (x *tenant) insist(ctx context.Context, args ...string) (resp.Value, error)
 		case strings.HasPrefix(v.Str, "NOSESSION"):
 			return v, fmt.Errorf("%s: %s", args[0], v.Str)
 		}
-		time.Sleep(leasePause)
+		time.Sleep(retryDelay)
 	}
 }
 
-// speak sends the keep-alives that are due: a batch of those that were sent longest ago.
-func (x *tenant) speak(ctx context.Context) error {
+// sendKeepAlives sends the keep-alives that are due: a batch of those that were sent longest ago.
+func (x *sessionConn) sendKeepAlives(ctx context.Context) error {
 	n := 0
-	for n < len(x.ids) && n < leaseBatch && time.Since(x.heard[n]) > x.TTL/3 {
+	for n < len(x.ids) && n < keepAliveBatch && time.Since(x.renewed[n]) > x.TTL/3 {
 		n++
 	}
 	if n == 0 {
@@ -241,38 +241,38 @@ func (x *tenant) speak(ctx context.Context) error {
 	}
 	for i, v := range replies {
 		if strings.HasPrefix(v.Str, "NOSESSION") {
-			return fmt.Errorf("a session with the last keep-alive %v ago: %s", began.Sub(x.heard[i]), v.Str)
+			return fmt.Errorf("a session with the last keep-alive %v ago: %s", began.Sub(x.renewed[i]), v.Str)
 		}
 		if v.IsError() { // there is no leader: this session and the rest are still due
 			n = i
-			time.Sleep(leasePause)
+			time.Sleep(retryDelay)
 			break
 		}
 	}
-	x.said += n
+	x.sent += n
 	x.ids = append(x.ids[n:], x.ids[:n]...)
-	x.heard = x.heard[n:]
+	x.renewed = x.renewed[n:]
 	for range n {
-		x.heard = append(x.heard, began)
+		x.renewed = append(x.renewed, began)
 	}
 	return ctx.Err()
 }
 
-func (x *tenant) keep(ctx context.Context, until time.Time) error {
-	x.said = 0
+func (x *sessionConn) keep(ctx context.Context, until time.Time) error {
+	x.sent = 0
 	for time.Now().Before(until) {
-		if err := x.speak(ctx); err != nil {
+		if err := x.sendKeepAlives(ctx); err != nil {
 			return err
 		}
-		if len(x.heard) > 0 {
-			time.Sleep(min(time.Until(x.heard[0].Add(x.TTL/3)), time.Until(until)))
+		if len(x.renewed) > 0 {
+			time.Sleep(min(time.Until(x.renewed[0].Add(x.TTL/3)), time.Until(until)))
 		}
 	}
 	return nil
 }
 
-// sessions returns how many sessions are open, according to the leaders.
-func sessions(c *proctest.Cluster) (n int, err error) {
+// openSessions returns how many sessions are open, according to the leaders.
+func openSessions(c *proctest.Cluster) (n int, err error) {
 	for _, node := range c.Nodes() {
 		open, err := proctest.Info(node.Call, "locks", "sessions_open")
 		if err != nil {

@@ -15,12 +15,12 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// with starts a cluster whose nodes accept a number of clients, and calls use with a time limit.
-func with(ctx context.Context, o proctest.Options, clients int, patience time.Duration, use func(context.Context, *proctest.Cluster) error) error {
+// withCluster starts a cluster whose nodes accept a number of clients, and calls use with a time limit.
+func withCluster(ctx context.Context, o proctest.Options, clients int, timeout time.Duration, use func(context.Context, *proctest.Cluster) error) error {
 	if err := proctest.RaiseFileLimit(uint64(clients + 1000)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	o.Flags = append(o.Flags, fmt.Sprintf("--resp-max-clients=%d", clients+100))
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error { return use(ctx, c) })
@@ -37,7 +37,7 @@ func (p Phase) String() string {
 	return fmt.Sprintf("%-45s %6d commands, %v, %d MiB resident", p.Name, len(p.Latencies), p.Latencies, p.Resident>>20)
 }
 
-// during runs the working client during an attack, and at least for leastCommands.
+// during runs the working client during an attack, and at least for minCommands.
 func during(ctx context.Context, work *proctest.Conn, attack func(ctx context.Context)) (Phase, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var attacking sync.WaitGroup
@@ -49,7 +49,7 @@ func during(ctx context.Context, work *proctest.Conn, attack func(ctx context.Co
 	defer attacking.Wait()
 	defer cancel()
 	var took []time.Duration
-	for i := 0; !over.Load() || i < leastCommands; i++ {
+	for i := 0; !over.Load() || i < minCommands; i++ {
 		key, value := fmt.Sprintf("siege:%d", i%100), strconv.Itoa(i)
 		for _, args := range [][]string{{"SET", key, value}, {"GET", key}} {
 			began := time.Now()

@@ -27,87 +27,87 @@ func Waiters(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("waiters", flag.ContinueOnError)
 	waiters := fs.Int("waiters", 10_000, "`clients` that wait")
 	killed := fs.Int("killed", 2_000, "`clients` of them that die while they wait")
-	patience := fs.Duration("patience", 15*time.Minute, "how long all of it may take")
+	timeout := fs.Duration("patience", 15*time.Minute, "how long all of it may take")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
 	regions := []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}
-	return with(ctx, proctest.Options{Regions: regions}, *waiters, *patience, func(ctx context.Context, c *proctest.Cluster) error {
-		r, err := Line{Waiters: *waiters, Killed: *killed, Settle: true}.Run(ctx, c, func(s string) { fmt.Println(s) })
+	return withCluster(ctx, proctest.Options{Regions: regions}, *waiters, *timeout, func(ctx context.Context, c *proctest.Cluster) error {
+		r, err := LockQueue{Waiters: *waiters, Killed: *killed, AwaitMemory: true}.Run(ctx, c, func(s string) { fmt.Println(s) })
 		if err != nil {
 			return err
 		}
-		return reportRound(r, c)
+		return reportQueue(r, c)
 	})
 }
 
-// reportRound prints the measurements. It returns an error with the logs of the nodes if waiters
+// reportQueue prints the measurements. It returns an error with the logs of the nodes if waiters
 // were passed over.
-func reportRound(r Round, c *proctest.Cluster) error {
+func reportQueue(r QueueResult, c *proctest.Cluster) error {
 	fmt.Printf("%d grants in %v, %.0f a second, %.2f log entries each; %d out of order, %d ghosts\n",
-		r.Granted, r.Took.Round(time.Millisecond), float64(r.Granted)/r.Took.Seconds(), float64(r.Entries)/float64(r.Granted), r.OutOfOrder, r.Ghosts)
+		r.Granted, r.Took.Round(time.Millisecond), float64(r.Granted)/r.Took.Seconds(), float64(r.Entries)/float64(r.Granted), r.OutOfOrder, r.LeakedHolders)
 	for _, id := range slices.Sorted(maps.Keys(r.Before)) {
-		b, m, a := r.Before[id], r.Most[id], r.After[id]
+		b, m, a := r.Before[id], r.Peak[id], r.After[id]
 		fmt.Printf("%s: MiB in use (resident): %d (%d) before, %d (%d) with all waiters, %d (%d) after\n",
 			id, b.Used>>20, b.Resident>>20, m.Used>>20, m.Resident>>20, a.Used>>20, a.Resident>>20)
 	}
-	fmt.Printf("memory released after %v\n", r.Settled.Round(time.Second))
-	if r.OutOfOrder+r.Ghosts > 0 {
-		return fmt.Errorf("%d waiters were passed over, %d dead clients got the lock\n%s", r.OutOfOrder, r.Ghosts, c.Logs())
+	fmt.Printf("memory released after %v\n", r.MemoryReleased.Round(time.Second))
+	if r.OutOfOrder+r.LeakedHolders > 0 {
+		return fmt.Errorf("%d waiters were passed over, %d dead clients got the lock\n%s", r.OutOfOrder, r.LeakedHolders, c.Logs())
 	}
 	return nil
 }
 
-// Line has many clients wait for one lock, spread over all nodes of a cluster. Some of them
+// LockQueue has many clients wait for one lock, spread over all nodes of a cluster. Some of them
 // disconnect while they wait. Then each client in the queue gets the lock and releases it.
-type Line struct {
-	Waiters int
-	Killed  int
-	Settle  bool // wait until the nodes have released the memory
+type LockQueue struct {
+	Waiters     int
+	Killed      int
+	AwaitMemory bool // wait until the nodes have released the memory
 }
 
-// Round has the measurements of a [Line].
-type Round struct {
-	Granted    int
-	Took       time.Duration // from the first release to the last
-	Entries    int64         // log entries of all groups between these releases
-	OutOfOrder int           // clients that got the lock before another one that was queued earlier
-	Ghosts     int           // holders of the lock when all clients are served
-	Before     map[string]proctest.Memory
-	Most       map[string]proctest.Memory
-	After      map[string]proctest.Memory // the memory of the nodes, by their ids
-	Settled    time.Duration              // how long it took until the memory was released
+// QueueResult has the measurements of a [LockQueue].
+type QueueResult struct {
+	Granted        int
+	Took           time.Duration // from the first release to the last
+	Entries        int64         // log entries of all groups between these releases
+	OutOfOrder     int           // clients that got the lock before another one that was queued earlier
+	LeakedHolders  int           // holders of the lock when all clients are served
+	Before         map[string]proctest.Memory
+	Peak           map[string]proctest.Memory
+	After          map[string]proctest.Memory // the memory of the nodes, by their ids
+	MemoryReleased time.Duration              // how long it took until the memory was released
 }
 
 const (
-	lineKey   = "line:lock"
-	lineOwner = "first"
-	// lineTTL is so long that a grant to a disconnected client would stop the queue for good.
-	lineTTL = "3600000"
-	// lineSettle is how long the release of the memory may take.
-	lineSettle = 90 * time.Second
-	// lineKept is the memory that a node keeps all the same. It is limited: the last events, the
-	// keys with most waiters, replies that may be requested again. lineResident has room for
+	queueKey   = "line:lock"
+	firstOwner = "first"
+	// queueTTL is so long that a grant to a disconnected client would stop the queue for good.
+	queueTTL = "3600000"
+	// memoryTimeout is how long the release of the memory may take.
+	memoryTimeout = 90 * time.Second
+	// heapSlack is the memory that a node keeps all the same. It is limited: the last events, the
+	// keys with most waiters, replies that may be requested again. residentSlack has room for
 	// short-lived data, too, and for gaps in the heap.
-	lineKept     = 20 << 20
-	lineResident = 40 << 20
+	heapSlack     = 20 << 20
+	residentSlack = 40 << 20
 )
 
-// lineWaiter is one client of the queue.
-type lineWaiter struct {
+// waiter is one client of the queue.
+type waiter struct {
 	conn  *proctest.Conn
 	owner string
 	token int64
 }
 
 // Run does this. The nodes learn of disconnected clients only because the connections are closed.
-func (l Line) Run(ctx context.Context, c *proctest.Cluster, say func(string)) (r Round, err error) {
+func (l LockQueue) Run(ctx context.Context, c *proctest.Cluster, say func(string)) (r QueueResult, err error) {
 	watch, err := c.Nodes()[0].Dial()
 	if err != nil {
 		return r, err
 	}
 	defer watch.Close()
-	first, err := watch.Must("LOCK.ACQUIRE", lineKey, lineOwner, lineTTL)
+	first, err := watch.Must("LOCK.ACQUIRE", queueKey, firstOwner, queueTTL)
 	if err != nil {
 		return r, err
 	}
@@ -123,14 +123,14 @@ func (l Line) Run(ctx context.Context, c *proctest.Cluster, say func(string)) (r
 	if err != nil {
 		return r, err
 	}
-	if err := inLine(ctx, watch, l.Waiters); err != nil {
+	if err := awaitQueueLength(ctx, watch, l.Waiters); err != nil {
 		return r, err
 	}
 	order, err := queueOf(watch)
 	if err != nil {
 		return r, err
 	}
-	if r.Most, err = c.Memory(); err != nil {
+	if r.Peak, err = c.Memory(); err != nil {
 		return r, err
 	}
 	say(fmt.Sprintf("%d wait", len(order)))
@@ -140,7 +140,7 @@ func (l Line) Run(ctx context.Context, c *proctest.Cluster, say func(string)) (r
 		delete(all, w.owner)
 	}
 	order = slices.DeleteFunc(order, func(owner string) bool { return all[owner] == nil })
-	if err := inLine(ctx, watch, len(order)); err != nil {
+	if err := awaitQueueLength(ctx, watch, len(order)); err != nil {
 		return r, fmt.Errorf("disconnected clients stay in the queue: %w", err)
 	}
 	say(fmt.Sprintf("%d of them died", l.Killed))
@@ -149,7 +149,7 @@ func (l Line) Run(ctx context.Context, c *proctest.Cluster, say func(string)) (r
 		return r, err
 	}
 	began := time.Now()
-	if err := goRound(ctx, watch, first.Elems[0].Int, all); err != nil {
+	if err := drainQueue(ctx, watch, first.Elems[0].Int, all); err != nil {
 		return r, err
 	}
 	r.Took, r.Granted = time.Since(began), len(all)
@@ -159,19 +159,19 @@ func (l Line) Run(ctx context.Context, c *proctest.Cluster, say func(string)) (r
 	}
 	r.Entries = after - before
 	r.OutOfOrder = outOfOrder(order, all)
-	if v, err := watch.Must("EXISTS", lineKey); err != nil || v.Int != 0 {
-		r.Ghosts++
+	if v, err := watch.Must("EXISTS", queueKey); err != nil || v.Int != 0 {
+		r.LeakedHolders++
 	}
 	for _, w := range all {
 		w.conn.Close()
 	}
-	err = l.settle(ctx, c, &r)
+	err = l.awaitMemory(ctx, c, &r)
 	return r, err
 }
 
 // join makes all clients wait, each connected to the next node.
-func (l Line) join(ctx context.Context, c *proctest.Cluster) (map[string]*lineWaiter, error) {
-	all := make(map[string]*lineWaiter, l.Waiters)
+func (l LockQueue) join(ctx context.Context, c *proctest.Cluster) (map[string]*waiter, error) {
+	all := make(map[string]*waiter, l.Waiters)
 	for i := range l.Waiters {
 		if ctx.Err() != nil {
 			return all, ctx.Err()
@@ -180,18 +180,18 @@ func (l Line) join(ctx context.Context, c *proctest.Cluster) (map[string]*lineWa
 		if err != nil {
 			return all, err
 		}
-		w := &lineWaiter{conn: conn, owner: "w-" + strconv.Itoa(i)}
+		w := &waiter{conn: conn, owner: "w-" + strconv.Itoa(i)}
 		all[w.owner] = w
-		if err := conn.Send("LOCK.ACQUIRE", lineKey, w.owner, lineTTL, "WAIT", "0"); err != nil {
+		if err := conn.Send("LOCK.ACQUIRE", queueKey, w.owner, queueTTL, "WAIT", "0"); err != nil {
 			return all, err
 		}
 	}
 	return all, nil
 }
 
-// goRound makes each client release the lock as soon as it gets it. It ends with the first error,
+// drainQueue makes each client release the lock as soon as it gets it. It ends with the first error,
 // because the clients behind would wait for ever.
-func goRound(ctx context.Context, watch *proctest.Conn, token int64, all map[string]*lineWaiter) error {
+func drainQueue(ctx context.Context, watch *proctest.Conn, token int64, all map[string]*waiter) error {
 	round, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var waiting sync.WaitGroup
@@ -222,7 +222,7 @@ func goRound(ctx context.Context, watch *proctest.Conn, token int64, all map[str
 func release(ctx context.Context, conn *proctest.Conn, token int64) error {
 	asked, lost := false, false
 	err := proctest.Until(ctx, func() error {
-		v, err := conn.Must("LOCK.RELEASE", lineKey, strconv.FormatInt(token, 10))
+		v, err := conn.Must("LOCK.RELEASE", queueKey, strconv.FormatInt(token, 10))
 		lost = v.Kind != resp.Integer && !asked
 		asked = true
 		return err
@@ -235,8 +235,8 @@ func release(ctx context.Context, conn *proctest.Conn, token int64) error {
 
 // outOfOrder counts the clients that got the lock before another one that was queued earlier, by
 // their tokens.
-func outOfOrder(order []string, all map[string]*lineWaiter) (n int) {
-	granted := slices.SortedFunc(maps.Values(all), func(a, b *lineWaiter) int { return cmp.Compare(a.token, b.token) })
+func outOfOrder(order []string, all map[string]*waiter) (n int) {
+	granted := slices.SortedFunc(maps.Values(all), func(a, b *waiter) int { return cmp.Compare(a.token, b.token) })
 	for i, w := range granted {
 		if i >= len(order) || w.owner != order[i] {
 			n++
@@ -245,8 +245,8 @@ func outOfOrder(order []string, all map[string]*lineWaiter) (n int) {
 	return n
 }
 
-// inLine waits until the queue has a number of clients.
-func inLine(ctx context.Context, watch *proctest.Conn, want int) error {
+// awaitQueueLength waits until the queue has a number of clients.
+func awaitQueueLength(ctx context.Context, watch *proctest.Conn, want int) error {
 	return proctest.Until(ctx, func() error {
 		list, err := queueOf(watch)
 		if err == nil && len(list) != want {
@@ -258,7 +258,7 @@ func inLine(ctx context.Context, watch *proctest.Conn, want int) error {
 
 // queueOf returns the clients in the queue, in order.
 func queueOf(watch *proctest.Conn) ([]string, error) {
-	v, err := watch.Must("LOCK.INFO", lineKey)
+	v, err := watch.Must("LOCK.INFO", queueKey)
 	if err != nil {
 		return nil, err
 	}
@@ -269,16 +269,16 @@ func queueOf(watch *proctest.Conn) ([]string, error) {
 	return list, nil
 }
 
-// settle waits until the nodes use about as much memory as at the beginning.
-func (l Line) settle(ctx context.Context, c *proctest.Cluster, r *Round) error {
+// awaitMemory waits until the nodes use about as much memory as at the beginning.
+func (l LockQueue) awaitMemory(ctx context.Context, c *proctest.Cluster, r *QueueResult) error {
 	began := time.Now()
-	defer func() { r.Settled = time.Since(began) }()
-	return proctest.Within(ctx, lineSettle, func() (err error) {
-		if r.After, err = c.Memory(); err != nil || !l.Settle {
+	defer func() { r.MemoryReleased = time.Since(began) }()
+	return proctest.Within(ctx, memoryTimeout, func() (err error) {
+		if r.After, err = c.Memory(); err != nil || !l.AwaitMemory {
 			return err
 		}
 		for id, m := range r.After {
-			if b := r.Before[id]; m.Used > b.Used+lineKept || m.Resident > b.Resident+lineResident {
+			if b := r.Before[id]; m.Used > b.Used+heapSlack || m.Resident > b.Resident+residentSlack {
 				return fmt.Errorf("%s still uses %d MiB and has %d from the system, %d and %d before", id, m.Used>>20, m.Resident>>20, b.Used>>20, b.Resident>>20)
 			}
 		}
