@@ -72,9 +72,9 @@ func (r *renewed) page(node *proctest.Node, path string) (string, error) {
 	return string(b), err
 }
 
-// TestCertificatesAndPasswordsEnd: on the day on which all certificates end, the cluster says so, and new ones replace them while
+// TestExpiringCertificatesAndPasswordsRotateUnderLoad: on the day on which all certificates end, the cluster says so, and new ones replace them while
 // clients are at work. So does a new password.
-func TestCertificatesAndPasswordsEnd(t *testing.T) {
+func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	r := &renewed{T: t, dir: t.TempDir(), roots: x509.NewCertPool()}
 	var err error
 	r.ca, _, err = pki.Open(filepath.Join(r.dir, "ca"), "renewal", pki.For(time.Hour))
@@ -165,18 +165,18 @@ func TestCertificatesAndPasswordsEnd(t *testing.T) {
 	clients.Wait()
 	for _, node := range r.Nodes() { // so that the nodes connect to each other anew
 		must(t, node.Kill())
-		must(t, node.StartAndWait(within(t, patience)))
+		must(t, node.StartAndWait(within(t, timeout)))
 	}
 	must(t, admin.Get(t.Context(), "count").Err())
 	t.Logf("%d logins", r.commands.Load())
 }
 
-// TestNewAuthorityWithoutRestart replaces the authority of the nodes' certificates while clients are at work: first the nodes trust
+// TestCARotationWithoutRestart replaces the authority of the nodes' certificates while clients are at work: first the nodes trust
 // both, then they get new certificates, and at last they trust only the new one. A node that is then started with new files alone
 // proves that the others, which were never restarted, use them.
-func TestNewAuthorityWithoutRestart(t *testing.T) {
+func TestCARotationWithoutRestart(t *testing.T) {
 	t.Parallel()
-	dir, valid := t.TempDir(), pki.For(patience)
+	dir, valid := t.TempDir(), pki.For(timeout)
 	file := func(name string) string { return filepath.Join(dir, name) }
 	open := func(name string) (*pki.Authority, []byte) {
 		a, made, err := pki.Open(file(name), name, valid)
@@ -232,7 +232,7 @@ func TestNewAuthorityWithoutRestart(t *testing.T) {
 	renewed()
 	last := nodes[2]
 	must(t, c.Kill(last))
-	must(t, last.StartAndWait(within(t, patience)))
+	must(t, last.StartAndWait(within(t, timeout)))
 	do(t, dial(t, last.RESP), "SET", "k", "v")
-	settled(t, c)
+	awaitConvergence(t, c)
 }

@@ -18,63 +18,63 @@ const marker = "an-entry-to-be-damaged"
 // Texts in the messages about damaged files, beside the name of the file. The address book may be
 // lost, all other files may not.
 const (
-	advice     = "start the node with an empty data_dir"
-	bookAdvice = "remove it"
+	advice            = "start the node with an empty data_dir"
+	addressBookAdvice = "remove it"
 )
 
-// damage is a way to damage a file.
-type damage struct {
+// corruption is a way to damage a file.
+type corruption struct {
 	name string
 	file string // a pattern below the data directory; all matching files are damaged
 	do   func([]byte) []byte
 }
 
-// someGroup is the pattern for the directories of groups.
-const someGroup = "groups/us-east-1/"
+// groupDir is the pattern for the directories of groups.
+const groupDir = "groups/us-east-1/"
 
-// TestDamagedFilesStopTheNode damages one file of a node at a time. The node must end with a
+// TestNodeRefusesToStartWithCorruptFiles damages one file of a node at a time. The node must end with a
 // message that names the file and says what to do, and the other nodes must go on. When the file is
 // restored, the node must start again.
-func TestDamagedFilesStopTheNode(t *testing.T) {
+func TestNodeRefusesToStartWithCorruptFiles(t *testing.T) {
 	t.Parallel()
-	stopsTheNode(t, "bolt", []damage{
+	checkCorruptionStopsNode(t, "bolt", []corruption{
 		{"an identity that is not JSON", "node.json", overwrite(0, 16)},
-		{"an identity cut off", "node.json", cut},
+		{"an identity cut off", "node.json", truncate},
 		{"a cluster file that is not JSON", "cluster.json", overwrite(0, 16)},
-		{"a cluster file cut off", "cluster.json", cut},
+		{"a cluster file cut off", "cluster.json", truncate},
 		{"an empty cluster file", "cluster.json", empty},
-		{"an address book cut off", "nodes.json", cut},
-		{"a log without its head", someGroup + "raft.db", overwrite(0, 8192)},
-		{"a log cut off", someGroup + "raft.db", cut},
-		{"an empty log", someGroup + "raft.db", empty},
-		{"a log of zeros", someGroup + "raft.db", zeros},
-		{"a flipped byte in an entry", someGroup + "raft.db", flipMarker},
-		{"a flipped byte in every snapshot", someGroup + "snapshots/*/state.bin", flipMiddle},
-		{"snapshots cut off", someGroup + "snapshots/*/state.bin", cut},
+		{"an address book cut off", "nodes.json", truncate},
+		{"a log without its head", groupDir + "raft.db", overwrite(0, 8192)},
+		{"a log cut off", groupDir + "raft.db", truncate},
+		{"an empty log", groupDir + "raft.db", empty},
+		{"a log of zeros", groupDir + "raft.db", zeros},
+		{"a flipped byte in an entry", groupDir + "raft.db", flipMarker},
+		{"a flipped byte in every snapshot", groupDir + "snapshots/*/state.bin", flipMiddle},
+		{"snapshots cut off", groupDir + "snapshots/*/state.bin", truncate},
 	})
 }
 
-// TestDamagedSegmentsStopTheNode does the same with the files that only log_store: wal has.
-func TestDamagedSegmentsStopTheNode(t *testing.T) {
+// TestNodeRefusesToStartWithCorruptWAL does the same with the files that only log_store: wal has.
+func TestNodeRefusesToStartWithCorruptWAL(t *testing.T) {
 	t.Parallel()
-	stopsTheNode(t, "wal", []damage{
-		{"a list without its head", someGroup + "wal/wal-meta.db", overwrite(0, 8192)},
-		{"a list cut off", someGroup + "wal/wal-meta.db", cut},
-		{"an empty list", someGroup + "wal/wal-meta.db", empty},
-		{"a list of zeros", someGroup + "wal/wal-meta.db", zeros},
-		{"a segment without its head", someGroup + "wal/*.wal", overwrite(0, 4096)},
-		{"a segment cut off", someGroup + "wal/*.wal", func(b []byte) []byte { return b[:8192] }},
-		{"an empty segment", someGroup + "wal/*.wal", empty},
-		{"a flipped byte in an entry", someGroup + "wal/*.wal", flipMarker},
+	checkCorruptionStopsNode(t, "wal", []corruption{
+		{"a list without its head", groupDir + "wal/wal-meta.db", overwrite(0, 8192)},
+		{"a list cut off", groupDir + "wal/wal-meta.db", truncate},
+		{"an empty list", groupDir + "wal/wal-meta.db", empty},
+		{"a list of zeros", groupDir + "wal/wal-meta.db", zeros},
+		{"a segment without its head", groupDir + "wal/*.wal", overwrite(0, 4096)},
+		{"a segment cut off", groupDir + "wal/*.wal", func(b []byte) []byte { return b[:8192] }},
+		{"an empty segment", groupDir + "wal/*.wal", empty},
+		{"a flipped byte in an entry", groupDir + "wal/*.wal", flipMarker},
 	})
 }
 
-func stopsTheNode(t *testing.T, store string, damages []damage) {
+func checkCorruptionStopsNode(t *testing.T, store string, corruptions []corruption) {
 	t.Helper()
-	c := start(t, spreading, "--snapshot-entries=64", "--log-store="+store)
+	c := start(t, spreadKeys, "--snapshot-entries=64", "--log-store="+store)
 	node, others := c.Node("us-east-1-2"), c.Nodes()[:1]
 	fill(t, c, node)
-	for _, d := range damages {
+	for _, d := range corruptions {
 		t.Run(d.name, func(t *testing.T) {
 			must(t, node.Kill())
 			files, err := filepath.Glob(filepath.Join(node.DataDir, d.file))
@@ -82,12 +82,12 @@ func stopsTheNode(t *testing.T, store string, damages []damage) {
 			if len(files) == 0 {
 				t.Fatalf("there is no %s", d.file)
 			}
-			restore := keep(t, node)
+			restore := saveDataDir(t, node)
 			defer func() {
 				must(t, node.Kill())
 				restore()
-				must(t, node.StartAndWait(within(t, patience)))
-				settled(t, c)
+				must(t, node.StartAndWait(within(t, timeout)))
+				awaitConvergence(t, c)
 			}()
 			for _, f := range files {
 				b, err := os.ReadFile(f)
@@ -98,40 +98,40 @@ func stopsTheNode(t *testing.T, store string, damages []damage) {
 				}
 				must(t, os.WriteFile(f, damaged, 0o600))
 			}
-			says := refuses(t, node)
+			output := startFails(t, node)
 			want := advice
 			if d.file == "nodes.json" {
-				want = bookAdvice
+				want = addressBookAdvice
 			}
 			// The message may name the directory of the group's storage or the file in it.
 			named := filepath.Dir(d.file)
-			if strings.HasPrefix(d.file, someGroup) {
-				named = someGroup
+			if strings.HasPrefix(d.file, groupDir) {
+				named = groupDir
 			}
-			if !strings.Contains(says, filepath.Join(node.DataDir, named)) || !strings.Contains(says, want) {
-				t.Errorf("the message does not name %s, or does not say what to do:\n%s", d.file, says)
+			if !strings.Contains(output, filepath.Join(node.DataDir, named)) || !strings.Contains(output, want) {
+				t.Errorf("the message does not name %s, or does not say what to do:\n%s", d.file, output)
 			}
-			serves(t, others)
+			checkWritable(t, others)
 		})
 	}
 }
 
-// TestLogWithOneHeadGoesOn overwrites one of the two pages at the beginning of a log file. They are
+// TestBoltLogSurvivesOneCorruptMetaPage overwrites one of the two pages at the beginning of a log file. They are
 // written in turn, and a crash may damage one of them. The node then uses the other.
-func TestLogWithOneHeadGoesOn(t *testing.T) {
+func TestBoltLogSurvivesOneCorruptMetaPage(t *testing.T) {
 	t.Parallel()
-	c := start(t, spreading, "--log-store=bolt")
+	c := start(t, spreadKeys, "--log-store=bolt")
 	node := c.Node("us-east-1-2")
 	for _, from := range []int{0, os.Getpagesize()} {
-		serves(t, c.Nodes())
+		checkWritable(t, c.Nodes())
 		must(t, node.Kill())
-		file := filepath.Join(node.DataDir, someGroup+"raft.db")
+		file := filepath.Join(node.DataDir, groupDir+"raft.db")
 		b, err := os.ReadFile(file)
 		must(t, err)
 		must(t, os.WriteFile(file, overwrite(from, os.Getpagesize())(b), 0o600))
-		must(t, node.StartAndWait(within(t, patience)))
-		serves(t, c.Nodes())
-		settled(t, c)
+		must(t, node.StartAndWait(within(t, timeout)))
+		checkWritable(t, c.Nodes())
+		awaitConvergence(t, c)
 	}
 }
 
@@ -143,7 +143,7 @@ func fill(t *testing.T, c *proctest.Cluster, node *proctest.Node) {
 	for i := range 200 {
 		do(t, conn, "SET", key, fmt.Sprint(i))
 	}
-	must(t, proctest.Until(within(t, patience), func() error {
+	must(t, proctest.Until(within(t, timeout), func() error {
 		files, err := filepath.Glob(filepath.Join(node.DataDir, "groups/us-east-1/snapshots/*-*/state.bin"))
 		if err == nil && len(files) == 0 {
 			err = fmt.Errorf("node %s has no snapshot", node.ID)
@@ -155,7 +155,7 @@ func fill(t *testing.T, c *proctest.Cluster, node *proctest.Node) {
 	for range 3 {
 		do(t, conn, "INCR", key+":after")
 	}
-	settled(t, c)
+	awaitConvergence(t, c)
 }
 
 // keyOf returns a key of the group: the group's index grows when the key is written.
@@ -164,7 +164,7 @@ func keyOf(t *testing.T, c *proctest.Cluster, group string) string {
 	conn := dial(t, c.Nodes()[0].RESP)
 	index := func() (n int64) {
 		t.Helper()
-		list, err := c.AwaitConvergence(within(t, patience))
+		list, err := c.AwaitConvergence(within(t, timeout))
 		must(t, err)
 		for _, r := range list {
 			if r.Group == group {
@@ -196,9 +196,9 @@ func overwrite(from, n int) func([]byte) []byte {
 	}
 }
 
-func cut(b []byte) []byte   { return b[:len(b)/2] }
-func empty([]byte) []byte   { return nil }
-func zeros(b []byte) []byte { return make([]byte, len(b)) }
+func truncate(b []byte) []byte { return b[:len(b)/2] }
+func empty([]byte) []byte      { return nil }
+func zeros(b []byte) []byte    { return make([]byte, len(b)) }
 
 func flipMarker(b []byte) []byte {
 	return bytes.ReplaceAll(b, []byte(marker), []byte(strings.ToUpper(marker[:1])+marker[1:]))

@@ -10,22 +10,22 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestOldDirectoryIsRefused starts a node with an older copy of its data directory, while the only
+// TestNodeRefusesStaleDataDirectory starts a node with an older copy of its data directory, while the only
 // other node with the latest writes is down. With a third node, which has missed these writes, it
 // would have a majority without them.
-func TestOldDirectoryIsRefused(t *testing.T) {
+func TestNodeRefusesStaleDataDirectory(t *testing.T) {
 	t.Parallel()
 	const writes, before = 50, 16
 	c := startRegions(t, []proctest.Region{{Name: "us-east-1", Nodes: 3}})
 	late, full, old := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 
 	stop(t, old)
-	restore := keep(t, old)
-	must(t, old.StartAndWait(within(t, patience)))
-	serves(t, c.Nodes())
-	settled(t, c)
+	restore := saveDataDir(t, old)
+	must(t, old.StartAndWait(within(t, timeout)))
+	checkWritable(t, c.Nodes())
+	awaitConvergence(t, c)
 	stop(t, old) // the others learn its position before
-	must(t, old.StartAndWait(within(t, patience)))
+	must(t, old.StartAndWait(within(t, timeout)))
 
 	stop(t, late)
 	conn := dial(t, full.RESP)
@@ -33,12 +33,12 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 		do(t, conn, "SET", fmt.Sprint("write:", i), "acknowledged")
 	}
 	must(t, c.Kill(full, old))
-	latest := keep(t, old)
+	latest := saveDataDir(t, old)
 	restore()
 
 	must(t, late.Start())
 	must(t, old.Start())
-	must(t, proctest.Until(within(t, patience), func() error {
+	must(t, proctest.Until(within(t, timeout), func() error {
 		if !old.Running() {
 			return nil
 		}
@@ -58,41 +58,41 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 	}
 
 	latest()
-	must(t, old.StartAndWait(within(t, patience)))
+	must(t, old.StartAndWait(within(t, timeout)))
 	if left := do(t, dial(t, old.RESP), "DBSIZE").Int - before; left != writes {
 		t.Errorf("%d of %d acknowledged writes are there", left, writes)
 	}
 }
 
-// TestAllDirectoriesOfOneMoment restores all nodes from copies of the same moment. No node knows
+// TestClusterRestartsFromConsistentDirectoryCopies restores all nodes from copies of the same moment. No node knows
 // about later writes, and all earlier acknowledged writes must be there.
-func TestAllDirectoriesOfOneMoment(t *testing.T) {
+func TestClusterRestartsFromConsistentDirectoryCopies(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "us-east-1", Nodes: 3}})
-	serves(t, c.Nodes())
+	checkWritable(t, c.Nodes())
 	must(t, c.Kill(c.Nodes()...))
 	var restore []func()
 	for _, n := range c.Nodes() {
-		restore = append(restore, keep(t, n))
+		restore = append(restore, saveDataDir(t, n))
 	}
-	must(t, c.Start(within(t, patience)))
-	serves(t, c.Nodes())
-	settled(t, c)
+	must(t, c.Start(within(t, timeout)))
+	checkWritable(t, c.Nodes())
+	awaitConvergence(t, c)
 	for _, n := range c.Nodes() {
 		stop(t, n)
 	}
 	for _, f := range restore {
 		f()
 	}
-	must(t, c.Start(within(t, patience)))
+	must(t, c.Start(within(t, timeout)))
 	if got := do(t, dial(t, c.Nodes()[0].RESP), "GET", "served:0").Str; got != "3" {
 		t.Errorf("%s of 3 increments from before the copies are there", got)
 	}
 }
 
-// TestNodeKeepsItsIdentity starts a node under another name, and in another region. It must end itself,
+// TestNodeRefusesChangedIDOrRegion starts a node under another name, and in another region. It must end itself,
 // with a message that gives the reason. The others must go on.
-func TestNodeKeepsItsIdentity(t *testing.T) {
+func TestNodeRefusesChangedIDOrRegion(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	node := c.Node("us-west-1-2")
@@ -110,72 +110,72 @@ func TestNodeKeepsItsIdentity(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			must(t, node.Kill())
-			restore := keep(t, node)
+			restore := saveDataDir(t, node)
 			defer func() {
 				must(t, node.Kill())
 				restore()
 				must(t, node.Configure(node.ID, node.Region, ""))
-				must(t, node.StartAndWait(within(t, patience)))
-				settled(t, c)
+				must(t, node.StartAndWait(within(t, timeout)))
+				awaitConvergence(t, c)
 			}()
 			test.spoil()
-			says := refuses(t, node)
+			output := startFails(t, node)
 			for _, want := range test.expect {
-				if !strings.Contains(says, want) {
-					t.Errorf("the message does not say %q:\n%s", want, says)
+				if !strings.Contains(output, want) {
+					t.Errorf("the message does not say %q:\n%s", want, output)
 				}
 			}
-			serves(t, others)
+			checkWritable(t, others)
 		})
 	}
 }
 
-// TestEmptyDataDirectory starts a node that has lost its data. It must get all of them back. After that
+// TestNodeRejoinsWithEmptyDataDirectory starts a node that has lost its data. It must get all of them back. After that
 // the lost directory must be refused.
-func TestEmptyDataDirectory(t *testing.T) {
+func TestNodeRejoinsWithEmptyDataDirectory(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	node := c.Node("us-west-1-2")
-	must(t, node.AwaitLatestFeatures(within(t, patience)))
+	must(t, node.AwaitLatestFeatures(within(t, timeout)))
 	must(t, node.Kill())
-	restore := keep(t, node)
+	restore := saveDataDir(t, node)
 	must(t, os.RemoveAll(node.DataDir))
-	must(t, node.StartAndWait(within(t, patience)))
-	settled(t, c)
+	must(t, node.StartAndWait(within(t, timeout)))
+	awaitConvergence(t, c)
 	must(t, node.Kill())
 	restore()
-	if says := refuses(t, node); !strings.Contains(says, "got a newer data directory") {
-		t.Errorf("the message is:\n%s", says)
+	if output := startFails(t, node); !strings.Contains(output, "got a newer data directory") {
+		t.Errorf("the message is:\n%s", output)
 	}
-	serves(t, c.Others(node))
+	checkWritable(t, c.Others(node))
 }
 
-// TestDataDirectoryInUse starts a second process with the data directory of a running node, once
+// TestSecondProcessRefusesLockedDataDirectory starts a second process with the data directory of a running node, once
 // with the same addresses and once with others. It must refuse to start, and the running node must
 // not be affected.
-func TestDataDirectoryInUse(t *testing.T) {
+func TestSecondProcessRefusesLockedDataDirectory(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	for _, movedAway := range []bool{false, true} {
 		first := c.Node("us-east-1-1")
 		second, err := first.Duplicate(movedAway)
 		must(t, err)
-		says := refuses(t, second)
+		output := startFails(t, second)
 		for _, want := range []string{first.DataDir, "in use by another process"} {
-			if !strings.Contains(says, want) {
-				t.Errorf("the message does not say %q:\n%s", want, says)
+			if !strings.Contains(output, want) {
+				t.Errorf("the message does not say %q:\n%s", want, output)
 			}
 		}
 		load := startLoad(t, fmt.Sprint("twin", movedAway), c.Nodes())
 		// The lead moves to another node and back, so every node has to find the first one again.
 		for _, g := range []string{"us-east-1", "us-west-1"} {
-			must(t, c.Node("us-west-1-2").TakeLeadership(within(t, patience), g))
-			must(t, first.TakeLeadership(within(t, patience), g))
+			must(t, c.Node("us-west-1-2").TakeLeadership(within(t, timeout), g))
+			must(t, first.TakeLeadership(within(t, timeout), g))
 		}
-		must(t, load.Progress(within(t, patience), steady))
+		must(t, load.Progress(within(t, timeout), steady))
 		must(t, load.Stop())
 		must(t, load.Check(first.RESP))
-		settled(t, c)
+		awaitConvergence(t, c)
 		for _, n := range c.Nodes() {
 			if addr, err := n.AddrOf(first.ID); err != nil || addr != first.Cluster {
 				t.Errorf("node %s believes that %s is at %q, not %s: %v", n.ID, first.ID, addr, first.Cluster, err)

@@ -19,9 +19,9 @@ import (
 // than an eighth is free.
 const smallDisk = 64 << 20
 
-// mountable runs the rest of a test where it may mount file systems: in this process for root,
+// runAsRoot runs the rest of a test where it may mount file systems: in this process for root,
 // otherwise as root of a user namespace in another process.
-func mountable(t *testing.T) (here bool) {
+func runAsRoot(t *testing.T) (here bool) {
 	t.Helper()
 	if os.Geteuid() == 0 {
 		return true
@@ -86,7 +86,7 @@ func filler(n *proctest.Node) string { return filepath.Join(filepath.Dir(n.DataD
 // eventually waits until a command has the wanted reply.
 func eventually(t *testing.T, n *proctest.Node, want string, args ...string) {
 	t.Helper()
-	must(t, proctest.Until(within(t, patience), func() error {
+	must(t, proctest.Until(within(t, timeout), func() error {
 		c, err := n.Dial()
 		if err != nil {
 			return err
@@ -100,10 +100,10 @@ func eventually(t *testing.T, n *proctest.Node, want string, args ...string) {
 	}))
 }
 
-// level waits until a node reports a state of its disk.
-func level(t *testing.T, n *proctest.Node, want string) {
+// awaitDiskLevel waits until a node reports a state of its disk.
+func awaitDiskLevel(t *testing.T, n *proctest.Node, want string) {
 	t.Helper()
-	must(t, proctest.Until(within(t, patience), func() error {
+	must(t, proctest.Until(within(t, timeout), func() error {
 		v, err := proctest.Call(n.RESP, "INFO", "persistence")
 		if err == nil && !strings.Contains(v.Str, "disk_level:"+want+"\r\n") {
 			err = fmt.Errorf("%s: the disk is not %s: %q", n.ID, want, v.Str)
@@ -112,11 +112,11 @@ func level(t *testing.T, n *proctest.Node, want string) {
 	}))
 }
 
-// well waits until a node reports that its disk has space, and has set its reserve aside.
-func well(t *testing.T, n *proctest.Node) {
+// awaitDiskOK waits until a node reports that its disk has space, and has set its reserve aside.
+func awaitDiskOK(t *testing.T, n *proctest.Node) {
 	t.Helper()
-	level(t, n, "ok")
-	must(t, proctest.Until(within(t, patience), func() error {
+	awaitDiskLevel(t, n, "ok")
+	must(t, proctest.Until(within(t, timeout), func() error {
 		_, err := os.Stat(filepath.Join(n.DataDir, "reserve"))
 		return err
 	}))
@@ -132,11 +132,11 @@ const pyRelease = `
         return 1
     `
 
-// TestFullDisks: with one full disk the cluster works on. With all disks full it answers reads, and
+// TestClusterDegradesAndRecoversWithFullDisks: with one full disk the cluster works on. With all disks full it answers reads, and
 // accepts commands that free space. When there is space again, it works again by itself, even if
 // the nodes were killed meanwhile.
-func TestFullDisks(t *testing.T) {
-	if !mountable(t) {
+func TestClusterDegradesAndRecoversWithFullDisks(t *testing.T) {
+	if !runAsRoot(t) {
 		return
 	}
 	for _, store := range []string{"bolt", "wal"} {
@@ -155,14 +155,14 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		do(t, first, "SET", fmt.Sprintf("lock-%d", i), "me", "PX", "3600000")
 	}
 	for _, n := range c.Nodes() {
-		well(t, n)
+		awaitDiskOK(t, n)
 	}
 
 	// Only the disk of the leader is full.
-	leader, err := c.Nodes()[0].Leader(within(t, patience), region, nil)
+	leader, err := c.Nodes()[0].Leader(within(t, timeout), region, nil)
 	must(t, err)
 	fillDisk(t, leader)
-	next, err := c.Others(leader)[0].Leader(within(t, patience), region, leader)
+	next, err := c.Others(leader)[0].Leader(within(t, timeout), region, leader)
 	must(t, err)
 	for i, n := range c.Nodes() {
 		conn := dial(t, n.RESP)
@@ -170,10 +170,10 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 			do(t, conn, "SET", fmt.Sprintf("one-%d-%d", i, j), "v")
 		}
 	}
-	level(t, leader, "low") // because it has released its reserve
+	awaitDiskLevel(t, leader, "low") // because it has released its reserve
 	freeDisk(t, leader)
-	well(t, leader)
-	settled(t, c)
+	awaitDiskOK(t, leader)
+	awaitConvergence(t, c)
 	t.Logf("the lead went from %s to %s", leader.ID, next.ID)
 
 	// All disks are full.
@@ -181,7 +181,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		fillDisk(t, n)
 	}
 	for _, n := range c.Nodes() {
-		level(t, n, "low")
+		awaitDiskLevel(t, n, "low")
 		eventually(t, n, "MISCONF", "SET", "refused", "v")
 	}
 	for i, n := range c.Nodes() {
@@ -211,7 +211,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		fillDisk(t, n)
 	}
 	for _, n := range c.Nodes() {
-		level(t, n, "full")
+		awaitDiskLevel(t, n, "full")
 		eventually(t, n, "MISCONF", "DEL", "key-0")
 		conn := dial(t, n.RESP)
 		if v := do(t, conn, "GET", "key-0"); v.Str != "0" {
@@ -230,7 +230,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		freeDisk(t, n)
 	}
 	for _, n := range c.Nodes() {
-		must(t, n.Ready(within(t, patience)))
+		must(t, n.Ready(within(t, timeout)))
 	}
 	for _, n := range c.Nodes() {
 		eventually(t, n, "OK", "SET", "after", "v")
@@ -256,54 +256,54 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 	if v := do(t, conn, "EXISTS", "refused"); v.Int != 0 {
 		t.Error("a refused command was executed")
 	}
-	settled(t, c)
+	awaitConvergence(t, c)
 	for _, n := range c.Nodes() {
-		well(t, n)
+		awaitDiskOK(t, n)
 		if strings.Contains(n.Log(), "fatal") {
 			t.Errorf("%s ended itself", n.ID)
 		}
 	}
 }
 
-// TestEveryReportSaysTheSame: the disk of one of three nodes is full, and another node stops. Before, the status says that no
+// TestStatusProbesAndConsoleAgreeOnUnwritableGroup: the disk of one of three nodes is full, and another node stops. Before, the status says that no
 // other node may stop. Afterwards the status, the probes, the metric and the console say that the group cannot be written.
-func TestEveryReportSaysTheSame(t *testing.T) {
-	if !mountable(t) {
+func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
+	if !runAsRoot(t) {
 		return
 	}
 	const region = "us-east-1"
 	c := smallDisks(t)
 	for _, n := range c.Nodes() {
-		well(t, n)
+		awaitDiskOK(t, n)
 		until(t, n.ID+" to be ready", func() error { return probe(n, "/readyz") })
 	}
-	leader, err := c.Nodes()[0].Leader(within(t, patience), region, nil)
+	leader, err := c.Nodes()[0].Leader(within(t, timeout), region, nil)
 	must(t, err)
 	full, stops := c.Others(leader)[0], c.Others(leader)[1]
 
 	promptly := func(what string, cond func() error) {
 		t.Helper()
-		pace, began := proctest.NewSlowdown(leader), time.Now()
+		slowdown, began := proctest.NewSlowdown(leader), time.Now()
 		until(t, what, cond)
-		if took, limit := time.Since(began), pace.Stretch(10*time.Second); took > limit {
+		if took, limit := time.Since(began), slowdown.Stretch(10*time.Second); took > limit {
 			t.Errorf("%s took %v, more than %v", what, took, limit)
 		}
 	}
 	fillDisk(t, full)
 	promptly("the status to say that two nodes must not stop", func() error {
-		healthy, group, err := judged(leader, region)
+		healthy, group, err := groupHealth(leader, region)
 		if err == nil && (!healthy || !strings.Contains(group, "needed "+leader.ID) || !strings.Contains(group, "needed "+stops.ID) || strings.Contains(group, "needed "+full.ID)) {
 			err = fmt.Errorf("healthy %v, %s", healthy, group)
 		}
 		return err
 	})
-	promptly("the full node to be unready", func() error { return fails(full, "/readyz", "has a disk that is") })
+	promptly("the full node to be unready", func() error { return probeFails(full, "/readyz", "has a disk that is") })
 	must(t, probe(stops, "/readyz"))
 
 	must(t, stops.Kill())
 	for _, n := range []*proctest.Node{leader, full} {
 		promptly("all reports of "+n.ID, func() error {
-			healthy, group, err := judged(n, region)
+			healthy, group, err := groupHealth(n, region)
 			if err == nil && (healthy || !strings.Contains(group, "readable 1 writable 0")) {
 				err = fmt.Errorf("healthy %v, %s", healthy, group)
 			}
@@ -311,7 +311,7 @@ func TestEveryReportSaysTheSame(t *testing.T) {
 			if page != http.StatusOK || !strings.Contains(text, "cannot be written</span>") || strings.Contains(text, "all groups are served") {
 				err = errors.Join(err, fmt.Errorf("the console says: %.2000s", text))
 			}
-			return errors.Join(err, fails(n, "/readyz?group="+region, "cannot be written"))
+			return errors.Join(err, probeFails(n, "/readyz?group="+region, "cannot be written"))
 		})
 	}
 	promptly("the metric", func() error {
@@ -330,8 +330,8 @@ func TestEveryReportSaysTheSame(t *testing.T) {
 	eventually(t, leader, "MISCONF", "SET", "k", "v")
 }
 
-// judged returns whether the cluster is healthy, and what is said of a group.
-func judged(n *proctest.Node, name string) (healthy bool, group string, err error) {
+// groupHealth returns whether the cluster is healthy, and what is said of a group.
+func groupHealth(n *proctest.Node, name string) (healthy bool, group string, err error) {
 	v, err := n.Call("PHONON.STATUS")
 	if err != nil {
 		return false, "", err
@@ -348,8 +348,8 @@ func judged(n *proctest.Node, name string) (healthy bool, group string, err erro
 	return v.Field("healthy").Int == 1, group, nil
 }
 
-// fails returns an error unless a probe fails for a reason with the given words.
-func fails(n *proctest.Node, path, why string) error {
+// probeFails returns an error unless a probe fails for a reason with the given words.
+func probeFails(n *proctest.Node, path, why string) error {
 	if err := probe(n, path); err == nil || !strings.Contains(err.Error(), why) {
 		return fmt.Errorf("%s of %s: %v, not %s", path, n.ID, err, why)
 	}

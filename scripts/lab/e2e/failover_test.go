@@ -16,32 +16,32 @@ const (
 	steady = 50
 )
 
-// TestLeaderKilledUnderLoad kills a leader and starts it again, PHONOND_ROUNDS times. Clients of
+// TestLeaderCrashOnlyPausesClients kills a leader and starts it again, PHONOND_ROUNDS times. Clients of
 // the other nodes must only see a pause.
-func TestLeaderKilledUnderLoad(t *testing.T) {
-	c := start(t, spreading)
+func TestLeaderCrashOnlyPausesClients(t *testing.T) {
+	c := start(t, spreadKeys)
 	var pauses, returns proctest.Latencies
 	var total int64
 	for round := range number(t, "PHONOND_ROUNDS", 3) {
 		victim, led := chooseVictim(t, c, round)
 		others := c.Others(victim)
 		load := startLoad(t, fmt.Sprintf("kill%d", round), others)
-		must(t, load.Progress(within(t, patience), steady))
+		must(t, load.Progress(within(t, timeout), steady))
 
-		pace := proctest.NewSlowdown(others...)
+		slowdown := proctest.NewSlowdown(others...)
 		killed := time.Now()
 		must(t, victim.Kill())
 		for _, group := range led {
-			if _, err := others[0].Leader(within(t, patience), group, victim); err != nil {
+			if _, err := others[0].Leader(within(t, timeout), group, victim); err != nil {
 				t.Error(err)
 			}
 		}
-		limit := pace.Stretch(pauseLimit)
-		progress := load.Progress(within(t, patience), steady)
+		limit := slowdown.Stretch(pauseLimit)
+		progress := load.Progress(within(t, timeout), steady)
 		back := time.Now()
-		must(t, victim.StartAndWait(within(t, patience)))
+		must(t, victim.StartAndWait(within(t, timeout)))
 		if progress == nil {
-			progress = load.Progress(within(t, patience), steady)
+			progress = load.Progress(within(t, timeout), steady)
 		}
 		end := time.Now()
 		if err := load.Stop(); err != nil {
@@ -51,7 +51,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 		if err := load.Check(victim.RESP); err != nil {
 			t.Fatalf("round %d, %s killed: %v", round, victim.ID, err)
 		}
-		settled(t, c)
+		awaitConvergence(t, c)
 
 		pause, onReturn := load.Pause(killed, back), load.Pause(back, end)
 		pauses, returns, total = append(pauses, pause), append(returns, onReturn), total+load.Acked()
@@ -73,7 +73,7 @@ func chooseVictim(t *testing.T, c *proctest.Cluster, round int) (victim *proctes
 	groups, err := c.Nodes()[0].Groups()
 	must(t, err)
 	if round%3 < 2 {
-		victim, err = c.Nodes()[0].Leader(within(t, patience), c.Nodes()[2*(round%3)].Region, nil)
+		victim, err = c.Nodes()[0].Leader(within(t, timeout), c.Nodes()[2*(round%3)].Region, nil)
 		must(t, err)
 	} else {
 		votes := map[string]int{}
@@ -89,7 +89,7 @@ func chooseVictim(t *testing.T, c *proctest.Cluster, round int) (victim *proctes
 			t.Fatalf("no node votes in all groups: %v", groups)
 		}
 		for _, g := range groups {
-			must(t, victim.TakeLeadership(within(t, patience), g.Name))
+			must(t, victim.TakeLeadership(within(t, timeout), g.Name))
 		}
 	}
 	groups, err = victim.Groups()
@@ -102,22 +102,22 @@ func chooseVictim(t *testing.T, c *proctest.Cluster, round int) (victim *proctes
 	return victim, led
 }
 
-// TestStoppedNodeHandsOver stops leaders with SIGTERM, as a supervisor does.
-func TestStoppedNodeHandsOver(t *testing.T) {
+// TestSIGTERMTransfersLeadership stops leaders with SIGTERM, as a supervisor does.
+func TestSIGTERMTransfersLeadership(t *testing.T) {
 	const stopLimit = 10 * time.Second
-	c := start(t, spreading)
+	c := start(t, spreadKeys)
 	var pauses, stops proctest.Latencies
 	for round := range number(t, "PHONOND_ROUNDS", 3) {
 		victim, led := chooseVictim(t, c, round)
 		load := startLoad(t, fmt.Sprintf("stop%d", round), c.Others(victim))
-		must(t, load.Progress(within(t, patience), steady))
+		must(t, load.Progress(within(t, timeout), steady))
 
-		pace := proctest.NewSlowdown(c.Others(victim)...)
+		slowdown := proctest.NewSlowdown(c.Others(victim)...)
 		asked := time.Now()
-		code, took, err := victim.Terminate(within(t, patience))
+		code, took, err := victim.Terminate(within(t, timeout))
 		must(t, err)
-		mostStop, mostPause := pace.Stretch(stopLimit), pace.Stretch(pauseLimit)
-		progress := load.Progress(within(t, patience), steady)
+		mostStop, mostPause := slowdown.Stretch(stopLimit), slowdown.Stretch(pauseLimit)
+		progress := load.Progress(within(t, timeout), steady)
 		end := time.Now()
 		if err := load.Stop(); err != nil {
 			t.Fatalf("round %d, %s stopped: a client of another node got an error: %v", round, victim.ID, err)
@@ -133,8 +133,8 @@ func TestStoppedNodeHandsOver(t *testing.T) {
 		if pause >= mostPause {
 			t.Errorf("round %d: a client waited %v, more than %v", round, pause, mostPause)
 		}
-		must(t, victim.StartAndWait(within(t, patience)))
-		settled(t, c)
+		must(t, victim.StartAndWait(within(t, timeout)))
+		awaitConvergence(t, c)
 	}
 	t.Logf("longest pause of any client when a node is stopped: %v", pauses)
 	t.Logf("time to stop: %v", stops)

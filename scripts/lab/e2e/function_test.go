@@ -9,14 +9,14 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestRunningFunction: each node sees a function that another one runs, and ends it.
-func TestRunningFunction(t *testing.T) {
+// TestFunctionKillWorksFromAnotherNode: each node sees a function that another one runs, and ends it.
+func TestFunctionKillWorksFromAnotherNode(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}})
 	leader, other := c.Nodes()[0], c.Nodes()[1]
-	must(t, leader.TakeLeadership(within(t, patience), "east"))
+	must(t, leader.TakeLeadership(within(t, timeout), "east"))
 	caller, admin := dial(t, leader.RESP), dial(t, other.RESP)
-	must(t, proctest.Until(within(t, patience), func() error { // until all nodes answer the question what they support
+	must(t, proctest.Until(within(t, timeout), func() error { // until all nodes answer the question what they support
 		v, err := admin.Do("FUNCTION", "LOAD", "REPLACE", "#!lua name=l\nredis.register_function('endless', function(keys) redis.call('set', keys[1], 'x') while true do redis.sha1hex('') end end)")
 		if err == nil && v.IsError() {
 			err = errors.New(v.Str)
@@ -35,7 +35,7 @@ func TestRunningFunction(t *testing.T) {
 		return reply
 	}
 	reply := call()
-	must(t, proctest.Until(within(t, patience), func() error {
+	must(t, proctest.Until(within(t, timeout), func() error {
 		select {
 		case v := <-reply:
 			if !strings.HasPrefix(v.Str, "ERR script exceeded its limit of ") {

@@ -13,9 +13,9 @@ import (
 // hangLimit is how long a node that hangs may delay a release, or the grant to the next waiter, on a quiet machine.
 const hangLimit = 5 * time.Second
 
-// TestNodeThatHangs: clients of a node that hangs wait for locks, release locks and close their
+// TestClientsFailOverFromHungNode: clients of a node that hangs wait for locks, release locks and close their
 // processes as quickly as if the node had crashed.
-func TestNodeThatHangs(t *testing.T) {
+func TestClientsFailOverFromHungNode(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}})
 	hung := c.Nodes()[0]
@@ -26,7 +26,7 @@ func TestNodeThatHangs(t *testing.T) {
 		if leads {
 			lead = hung
 		}
-		must(t, lead.TakeLeadership(within(t, patience), "east"))
+		must(t, lead.TakeLeadership(within(t, timeout), "east"))
 		held, err := holder.Lock(t.Context(), "k", client.LockOptions{})
 		must(t, err)
 		other, err := waiter.Lock(t.Context(), "other", client.LockOptions{})
@@ -39,7 +39,7 @@ func TestNodeThatHangs(t *testing.T) {
 			}
 			got <- l
 		}()
-		must(t, proctest.Until(within(t, patience), func() error {
+		must(t, proctest.Until(within(t, timeout), func() error {
 			info, err := admin.Lock(t.Context(), "k")
 			if err == nil && len(info.Queue) != 1 {
 				err = errors.New("nobody stands in line")
@@ -48,30 +48,30 @@ func TestNodeThatHangs(t *testing.T) {
 		}))
 
 		must(t, hung.Signal(syscall.SIGSTOP))
-		pace, began := proctest.NewSlowdown(c.Others(hung)...), time.Now()
+		slowdown, began := proctest.NewSlowdown(c.Others(hung)...), time.Now()
 		must(t, held.Unlock(t.Context()))
 		next := <-got
 		t.Logf("hung node leads: %v: handed on after %v", leads, time.Since(began))
-		if took := time.Since(began); took > pace.Stretch(hangLimit) {
+		if took := time.Since(began); took > slowdown.Stretch(hangLimit) {
 			t.Errorf("hung node leads: %v: the next holder had the lock after %v", leads, took)
 		}
 		began = time.Now()
 		must(t, other.Unlock(t.Context()))
-		if took := time.Since(began); took > pace.Stretch(hangLimit) {
+		if took := time.Since(began); took > slowdown.Stretch(hangLimit) {
 			t.Errorf("hung node leads: %v: a release took %v", leads, took)
 		}
 		must(t, hung.Signal(syscall.SIGCONT))
-		must(t, hung.Ready(within(t, patience)))
-		settled(t, c)
+		must(t, hung.Ready(within(t, timeout)))
+		awaitConvergence(t, c)
 		if next == nil || next.Context().Err() != nil {
 			t.Fatal("the next holder has lost the lock")
 		}
 		must(t, next.Unlock(t.Context()))
 	}
 	must(t, hung.Signal(syscall.SIGSTOP))
-	pace, began := proctest.NewSlowdown(c.Others(hung)...), time.Now()
+	slowdown, began := proctest.NewSlowdown(c.Others(hung)...), time.Now()
 	must(t, waiter.Close(t.Context()))
-	if took := time.Since(began); took > pace.Stretch(hangLimit) {
+	if took := time.Since(began); took > slowdown.Stretch(hangLimit) {
 		t.Errorf("closing a process took %v", took)
 	}
 	must(t, hung.Signal(syscall.SIGCONT))

@@ -14,8 +14,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// patience is the longest time of every wait in a test.
-const patience = proctest.Timeout
+// timeout is the longest time of every wait in a test.
+const timeout = proctest.Timeout
 
 // pauseLimit is how long a client may have to wait because a node has crashed, on a quiet machine: see [proctest.Slowdown].
 const pauseLimit = 5 * time.Second
@@ -23,8 +23,8 @@ const pauseLimit = 5 * time.Second
 // twoByTwo is the recommended minimum of regions and nodes.
 var twoByTwo = []proctest.Region{{Name: "us-east-1", Nodes: 2}, {Name: "us-west-1", Nodes: 2}}
 
-// spreading is a flag that spreads the keys over both regions.
-const spreading = "--default-placement=spread"
+// spreadKeys is a flag that spreads the keys over both regions.
+const spreadKeys = "--default-placement=spread"
 
 // start runs a cluster of two regions with two nodes each until the test ends, and shows the logs
 // if it fails. PHONOND_FLAGS are given to every node, for example to measure the effect of a
@@ -59,7 +59,7 @@ func startCluster(t *testing.T, o proctest.Options) *proctest.Cluster {
 			t.Log(c.Logs())
 		}
 	})
-	must(t, c.Start(within(t, patience)))
+	must(t, c.Start(within(t, timeout)))
 	return c
 }
 
@@ -94,10 +94,10 @@ func do(t testing.TB, c *proctest.Conn, args ...string) resp.Value {
 	return v
 }
 
-// settled waits until all replicas are equal.
-func settled(t testing.TB, c *proctest.Cluster) {
+// awaitConvergence waits until all replicas are equal.
+func awaitConvergence(t testing.TB, c *proctest.Cluster) {
 	t.Helper()
-	if _, err := c.AwaitConvergence(within(t, patience)); err != nil {
+	if _, err := c.AwaitConvergence(within(t, timeout)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -125,7 +125,7 @@ func startLoad(t *testing.T, name string, nodes []*proctest.Node) *proctest.Load
 }
 func until(t *testing.T, what string, cond func() error) {
 	t.Helper()
-	if err := proctest.Until(within(t, patience), cond); err != nil {
+	if err := proctest.Until(within(t, timeout), cond); err != nil {
 		t.Fatalf("waited for %s: %v", what, err)
 	}
 }
@@ -133,13 +133,13 @@ func until(t *testing.T, what string, cond func() error) {
 // stop stops a node as a supervisor does.
 func stop(t *testing.T, node *proctest.Node) {
 	t.Helper()
-	if code, _, err := node.Terminate(within(t, patience)); err != nil || code != 0 {
+	if code, _, err := node.Terminate(within(t, timeout)); err != nil || code != 0 {
 		t.Fatalf("node %s ends with %d: %v", node.ID, code, err)
 	}
 }
 
-// keep copies the node's data directory, and returns a function that restores the copy.
-func keep(t *testing.T, node *proctest.Node) (restore func()) {
+// saveDataDir copies the node's data directory, and returns a function that restores the copy.
+func saveDataDir(t *testing.T, node *proctest.Node) (restore func()) {
 	t.Helper()
 	copied := filepath.Join(t.TempDir(), "data")
 	must(t, os.CopyFS(copied, os.DirFS(node.DataDir)))
@@ -150,25 +150,25 @@ func keep(t *testing.T, node *proctest.Node) (restore func()) {
 	}
 }
 
-// refuses starts a node that must end by itself with an exit code above 0, and returns its
+// startFails starts a node that must end by itself with an exit code above 0, and returns its
 // messages.
-func refuses(t *testing.T, node *proctest.Node) string {
+func startFails(t *testing.T, node *proctest.Node) string {
 	t.Helper()
 	before := len(node.Log())
 	must(t, node.Start())
-	code, err := node.Exit(within(t, patience))
+	code, err := node.Exit(within(t, timeout))
 	if err != nil {
 		t.Fatalf("%v\n%s", err, node.Log()[before:])
 	}
-	says := node.Log()[before:]
-	if code <= 0 || strings.Contains(says, "goroutine ") {
-		t.Errorf("exit code %d:\n%s", code, says)
+	output := node.Log()[before:]
+	if code <= 0 || strings.Contains(output, "goroutine ") {
+		t.Errorf("exit code %d:\n%s", code, output)
 	}
-	return says
+	return output
 }
 
-// serves checks that each node accepts writes.
-func serves(t *testing.T, nodes []*proctest.Node) {
+// checkWritable checks that each node accepts writes.
+func checkWritable(t *testing.T, nodes []*proctest.Node) {
 	t.Helper()
 	for _, n := range nodes {
 		conn := dial(t, n.RESP)

@@ -10,10 +10,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestProbesAndMetrics asks the nodes of a cluster whose second region is then lost: the nodes that are left are well.
-func TestProbesAndMetrics(t *testing.T) {
+// TestProbesAndMetricsAcrossRegionLoss asks the nodes of a cluster whose second region is then lost: the nodes that are left are well.
+func TestProbesAndMetricsAcrossRegionLoss(t *testing.T) {
 	t.Parallel()
-	c := start(t, spreading)
+	c := start(t, spreadKeys)
 	east, west := c.Nodes()[:2], c.Nodes()[2:]
 	conn := dial(t, east[0].RESP)
 	do(t, conn, "SET", "k", "v")

@@ -10,9 +10,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestNodeThatLeavesAnswers has a node leave the cluster. Its clients get replies to all their commands, and go on at
+// TestLeavingNodeAnswersInFlightCommands has a node leave the cluster. Its clients get replies to all their commands, and go on at
 // another node. One may fail, because a machine that stalls can keep a client from sending until its connection ends.
-func TestNodeThatLeavesAnswers(t *testing.T) {
+func TestLeavingNodeAnswersInFlightCommands(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 2}})
 	stays, leaves := c.Nodes()[0], c.Nodes()[1]
@@ -32,11 +32,11 @@ func TestNodeThatLeavesAnswers(t *testing.T) {
 			}
 		})
 	}
-	must(t, proctest.Until(within(t, patience), func() error {
+	must(t, proctest.Until(within(t, timeout), func() error {
 		_, err := proctest.Call(stays.RESP, "PHONON.NODE", "LEAVE", leaves.ID, "FORCE") // until all nodes have confirmed their release
 		return err
 	}))
-	code, err := leaves.Exit(within(t, patience))
+	code, err := leaves.Exit(within(t, timeout))
 	stop()
 	running.Wait()
 	if err != nil || code != 1 {

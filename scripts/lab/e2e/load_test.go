@@ -7,9 +7,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestLoadNoticesMiscounts checks that a Load finds mistakes: an additional increment, a lost one,
+// TestLoadDetectsLostAndDuplicateIncrements checks that a Load finds mistakes: an additional increment, a lost one,
 // and a closed connection.
-func TestLoadNoticesMiscounts(t *testing.T) {
+func TestLoadDetectsLostAndDuplicateIncrements(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "alone", Nodes: 1}})
 	node := c.Nodes()[0]
 	conn := dial(t, node.RESP)
@@ -17,13 +17,13 @@ func TestLoadNoticesMiscounts(t *testing.T) {
 		t.Helper()
 		load, err := proctest.StartLoad(proctest.LoadOptions{Name: name, Addrs: proctest.Addrs(c.Nodes()), Clients: 2, Shared: 1})
 		must(t, err)
-		must(t, load.Progress(within(t, patience), steady))
+		must(t, load.Progress(within(t, timeout), steady))
 		return load
 	}
 
 	load := run("meddled")
 	do(t, conn, "INCR", "meddled:own:1")
-	must(t, load.Progress(within(t, patience), steady))
+	must(t, load.Progress(within(t, timeout), steady))
 	if err := load.Stop(); !errors.Is(err, proctest.ErrMiscount) && !errors.Is(err, proctest.ErrStale) {
 		t.Errorf("a foreign increment of an own counter: %v", err)
 	}
@@ -43,7 +43,7 @@ func TestLoadNoticesMiscounts(t *testing.T) {
 
 	load = run("rewound")
 	do(t, conn, "SET", "rewound:shared:0", "0")
-	must(t, load.Progress(within(t, patience), steady))
+	must(t, load.Progress(within(t, timeout), steady))
 	must(t, load.Stop())
 	if err := load.Check(node.RESP); !errors.Is(err, proctest.ErrMiscount) {
 		t.Errorf("a shared counter that began again: %v", err)

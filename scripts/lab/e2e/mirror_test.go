@@ -11,26 +11,26 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// mirrorRig is a cluster in which one region has a mirror. It has connections to a node of the
+// mirrorHarness is a cluster in which one region has a mirror. It has connections to a node of the
 // other region and to the mirror.
-type mirrorRig struct {
+type mirrorHarness struct {
 	*testing.T
 	cluster    *proctest.Cluster
 	target     *proctest.Redis
 	node, copy *proctest.Conn
 }
 
-func newMirrorRig(t *testing.T) *mirrorRig {
+func newMirrorHarness(t *testing.T) *mirrorHarness {
 	t.Helper()
-	redis, err := proctest.StartRedis(within(t, patience), t.TempDir())
+	redis, err := proctest.StartRedis(within(t, timeout), t.TempDir())
 	must(t, err)
 	t.Cleanup(func() { redis.Kill() })
-	c := start(t, spreading, "--mirror", fmt.Sprintf("{us-east-1: {addresses: [%q]}}", redis.Addr))
-	return &mirrorRig{t, c, redis, dial(t, c.Node("us-west-1-2").RESP), dial(t, redis.Addr)}
+	c := start(t, spreadKeys, "--mirror", fmt.Sprintf("{us-east-1: {addresses: [%q]}}", redis.Addr))
+	return &mirrorHarness{t, c, redis, dial(t, c.Node("us-west-1-2").RESP), dial(t, redis.Addr)}
 }
 
 // until waits for a condition. If it never holds, the test fails and shows the last value.
-func (r *mirrorRig) until(what string, ok func() (now any, done bool)) {
+func (r *mirrorHarness) until(what string, ok func() (now any, done bool)) {
 	r.Helper()
 	until(r.T, what, func() error {
 		if now, done := ok(); !done {
@@ -41,7 +41,7 @@ func (r *mirrorRig) until(what string, ok func() (now any, done bool)) {
 }
 
 // write writes a key, and waits until the mirror has it.
-func (r *mirrorRig) write(key, value string) {
+func (r *mirrorHarness) write(key, value string) {
 	r.Helper()
 	do(r, r.node, "SET", key, value)
 	r.until(key+" in the mirror", func() (any, bool) {
@@ -51,7 +51,7 @@ func (r *mirrorRig) write(key, value string) {
 }
 
 // verify compares the mirror with the cluster, and returns how many keys differ.
-func (r *mirrorRig) verify() (differ int64) {
+func (r *mirrorHarness) verify() (differ int64) {
 	r.Helper()
 	r.until("the comparison to begin", func() (any, bool) {
 		v, err := r.node.Do("PHONON.MIRROR", "VERIFY", "us-east-1")
@@ -74,7 +74,7 @@ func (r *mirrorRig) verify() (differ int64) {
 }
 
 // copies returns the entries of PHONON.MIRROR STATUS about a node, by group.
-func (r *mirrorRig) copies(node string) map[string]resp.Value {
+func (r *mirrorHarness) copies(node string) map[string]resp.Value {
 	r.Helper()
 	all := map[string]resp.Value{}
 	for _, s := range do(r, r.node, "PHONON.MIRROR", "STATUS").Elems {
@@ -85,10 +85,10 @@ func (r *mirrorRig) copies(node string) map[string]resp.Value {
 	return all
 }
 
-// TestMirror: any node can show, verify and resync the mirror of a region. If the writer is killed,
+// TestMirrorVerifyResyncAndWriterFailover: any node can show, verify and resync the mirror of a region. If the writer is killed,
 // the region's other node becomes the writer.
-func TestMirror(t *testing.T) {
-	r := newMirrorRig(t)
+func TestMirrorVerifyResyncAndWriterFailover(t *testing.T) {
+	r := newMirrorHarness(t)
 	for i := range 20 { // so that both groups have some
 		r.write(fmt.Sprint("User.", i), "a")
 	}
@@ -137,12 +137,12 @@ func TestMirror(t *testing.T) {
 	}
 }
 
-// TestMirrorOfARemovedRegion: the configuration still names the mirror. Commands skip it, or say why they cannot.
-func TestMirrorOfARemovedRegion(t *testing.T) {
+// TestMirrorCommandsRejectRemovedRegion: the configuration still names the mirror. Commands skip it, or say why they cannot.
+func TestMirrorCommandsRejectRemovedRegion(t *testing.T) {
 	addr := proctest.RunRedis(t)
-	c := start(t, spreading, "--mirror", fmt.Sprintf("{us-east-1: {addresses: [%q]}, us-west-1: {addresses: [%q]}}", addr, proctest.RunRedis(t)))
-	r := &mirrorRig{T: t, node: dial(t, c.Node("us-east-1-1").RESP), copy: dial(t, addr)}
-	must(t, c.Node("us-east-1-1").AwaitLatestFeatures(within(t, patience)))
+	c := start(t, spreadKeys, "--mirror", fmt.Sprintf("{us-east-1: {addresses: [%q]}, us-west-1: {addresses: [%q]}}", addr, proctest.RunRedis(t)))
+	r := &mirrorHarness{T: t, node: dial(t, c.Node("us-east-1-1").RESP), copy: dial(t, addr)}
+	must(t, c.Node("us-east-1-1").AwaitLatestFeatures(within(t, timeout)))
 	do(t, r.node, "PHONON.REGION", "REMOVE", "us-west-1", "FORCE")
 	r.until("the nodes of the region to leave", func() (any, bool) {
 		v := do(t, r.node, "PHONON.MIRROR", "STATUS", "us-west-1")
@@ -166,22 +166,22 @@ func TestMirrorOfARemovedRegion(t *testing.T) {
 	}
 }
 
-// TestMirrorThatHangsDelaysNoStop stops the writer while the mirror does not answer, and then the
+// TestHungMirrorDoesNotDelayShutdown stops the writer while the mirror does not answer, and then the
 // node that would take over.
-func TestMirrorThatHangsDelaysNoStop(t *testing.T) {
-	r := newMirrorRig(t)
+func TestHungMirrorDoesNotDelayShutdown(t *testing.T) {
+	r := newMirrorHarness(t)
 	r.write("User.1", "a")
 	must(t, syscall.Kill(r.target.Pid(), syscall.SIGSTOP))
 	do(t, r.node, "SET", "User.1", "b")
 	for _, name := range []string{"us-east-1-1", "us-east-1-2"} {
 		node := r.cluster.Node(name)
-		code, took, err := node.Terminate(within(t, patience))
+		code, took, err := node.Terminate(within(t, timeout))
 		t.Logf("%s: code %d after %v", name, code, took)
 		if code != 0 || err != nil || took > 5*time.Second {
 			t.Errorf("%s ended after %v with code %d: %v", name, took, code, err)
 		}
 		if name == "us-east-1-1" {
-			must(t, node.StartAndWait(within(t, patience)))
+			must(t, node.StartAndWait(within(t, timeout)))
 		}
 	}
 }

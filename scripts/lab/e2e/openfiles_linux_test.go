@@ -12,9 +12,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestFewOpenFiles: a node with a low limit of open files accepts fewer clients. When no file
+// TestNodeKeepsWritingAtFileDescriptorLimit: a node with a low limit of open files accepts fewer clients. When no file
 // descriptor is left, it still writes its logs, of either kind, and its snapshots.
-func TestFewOpenFiles(t *testing.T) {
+func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 	o := proctest.GoldenCluster(program, t.TempDir())
 	o.Config += "  interval: 1s\n" // for snapshots
 	host := o.Host
@@ -29,7 +29,7 @@ func TestFewOpenFiles(t *testing.T) {
 		if !strings.Contains(n.Log(), "maxclients has been reduced") {
 			t.Errorf("node %s does not log that it accepts fewer clients", n.ID)
 		}
-		conns = append(conns, fillUp(t, n))
+		conns = append(conns, exhaustClients(t, n))
 	}
 
 	// Other connections use all remaining descriptors.
@@ -47,7 +47,7 @@ func TestFewOpenFiles(t *testing.T) {
 		do(t, conns[0], "SET", fmt.Sprint("{t}", i), value)
 	}
 	for _, n := range c.Nodes() {
-		must(t, proctest.Until(within(t, patience), func() error {
+		must(t, proctest.Until(within(t, timeout), func() error {
 			if snapshotsOf(t, n) == before[n] {
 				return fmt.Errorf("node %s writes no snapshot", n.ID)
 			}
@@ -59,15 +59,15 @@ func TestFewOpenFiles(t *testing.T) {
 	}
 
 	must(t, c.Kill(c.Nodes()...))
-	must(t, c.Start(within(t, patience)))
+	must(t, c.Start(within(t, timeout)))
 	if v := do(t, dial(t, c.Nodes()[1].RESP), "STRLEN", "{t}99"); v.Int != int64(len(value)) {
 		t.Errorf("after a restart the last value has %d bytes", v.Int)
 	}
-	settled(t, c)
+	awaitConvergence(t, c)
 }
 
-// fillUp connects clients to a node until it accepts no more, and returns the first.
-func fillUp(t *testing.T, n *proctest.Node) (first *proctest.Conn) {
+// exhaustClients connects clients to a node until it accepts no more, and returns the first.
+func exhaustClients(t *testing.T, n *proctest.Node) (first *proctest.Conn) {
 	t.Helper()
 	for i := range 256 {
 		c := dial(t, n.RESP)

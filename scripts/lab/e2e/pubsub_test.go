@@ -8,11 +8,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestMessagesBetweenProcesses: a subscriber at one node gets the messages that are published
+// TestPubSubDeliversInOrderAcrossNodeCrash: a subscriber at one node gets the messages that are published
 // through another node, and the events of keys, in order. This holds before and after a third node
 // is killed.
-func TestMessagesBetweenProcesses(t *testing.T) {
-	c := start(t, spreading)
+func TestPubSubDeliversInOrderAcrossNodeCrash(t *testing.T) {
+	c := start(t, spreadKeys)
 	nodes := c.Nodes()
 	victim := nodes[0] // the leader, because it is the first node of its region
 	publisher, listener := dial(t, nodes[1].RESP), dial(t, nodes[3].RESP)
@@ -43,20 +43,20 @@ func TestMessagesBetweenProcesses(t *testing.T) {
 	}
 	round("all are there")
 	must(t, c.Kill(victim))
-	pace, began := proctest.NewSlowdown(c.Others(victim)...), time.Now()
+	slowdown, began := proctest.NewSlowdown(c.Others(victim)...), time.Now()
 	round("one was killed")
-	if took := time.Since(began); took > pace.Stretch(pauseLimit+2*time.Second) {
+	if took := time.Since(began); took > slowdown.Stretch(pauseLimit+2*time.Second) {
 		t.Errorf("publishing without a node took %v", took)
 	}
-	must(t, c.Start(within(t, patience)))
+	must(t, c.Start(within(t, timeout)))
 	back := dial(t, victim.RESP)
 	do(t, back, "SUBSCRIBE", "other")
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for do(t, publisher, "PUBLISH", "other", "x").Int != 1 {
 		if time.Now().After(deadline) {
 			t.Fatal("the restarted node gets no messages")
 		}
 	}
 	round("it is back")
-	settled(t, c)
+	awaitConvergence(t, c)
 }

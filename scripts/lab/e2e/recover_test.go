@@ -14,7 +14,7 @@ import (
 // recoverGroup has a group go on without the majority of its voters.
 func recoverGroup(t *testing.T, c *proctest.Conn, group string) {
 	t.Helper()
-	must(t, proctest.Until(within(t, patience), func() error {
+	must(t, proctest.Until(within(t, timeout), func() error {
 		left, err := c.Do("PHONON.RECOVER", group)
 		if err == nil && left.IsError() {
 			err = errors.New(left.Str)
@@ -30,9 +30,9 @@ func recoverGroup(t *testing.T, c *proctest.Conn, group string) {
 	}))
 }
 
-// TestLostRegion: the first region is lost with half of the nodes. Its group and the system group go on in the other
+// TestRecoveryAfterRegionLoss: the first region is lost with half of the nodes. Its group and the system group go on in the other
 // region, also after a restart of that, and take the first region in again.
-func TestLostRegion(t *testing.T) {
+func TestRecoveryAfterRegionLoss(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"bolt", "wal"} {
 		t.Run(store, func(t *testing.T) {
@@ -40,17 +40,17 @@ func TestLostRegion(t *testing.T) {
 			c := start(t, "--log-store="+store)
 			lost, left := c.Nodes()[:2], c.Nodes()[2:]
 			conn := dial(t, left[0].RESP)
-			must(t, left[0].AwaitLatestFeatures(within(t, patience)))
+			must(t, left[0].AwaitLatestFeatures(within(t, timeout)))
 			for i := range 100 {
 				do(t, conn, "SET", fmt.Sprint("key:", i), "value")
 			}
-			settled(t, c) // so that the other region has them
+			awaitConvergence(t, c) // so that the other region has them
 			must(t, c.Kill(lost...))
 			recoverGroup(t, conn, "system")
 			recoverGroup(t, conn, lost[0].Region)
 			wrote := func(conn *proctest.Conn, want int64) {
 				t.Helper()
-				must(t, proctest.Until(within(t, patience), func() error {
+				must(t, proctest.Until(within(t, timeout), func() error {
 					if v, err := conn.Do("INCR", "n"); err != nil || v.Kind != resp.Integer || v.Int != want {
 						return fmt.Errorf("%+v, %v", v, err)
 					}
@@ -66,18 +66,18 @@ func TestLostRegion(t *testing.T) {
 				must(t, n.Start())
 			}
 			for _, n := range left {
-				must(t, n.Ready(within(t, patience)))
+				must(t, n.Ready(within(t, timeout)))
 			}
 			wrote(dial(t, left[0].RESP), 2)
 			for _, n := range lost {
 				must(t, n.Start())
 			}
 			for _, n := range lost {
-				must(t, n.Ready(within(t, patience)))
+				must(t, n.Ready(within(t, timeout)))
 			}
 			wrote(dial(t, lost[0].RESP), 3)
-			settled(t, c)
-			must(t, proctest.Until(within(t, patience), func() error { // the data from before is deleted in the end
+			awaitConvergence(t, c)
+			must(t, proctest.Until(within(t, timeout), func() error { // the data from before is deleted in the end
 				for _, n := range c.Nodes() {
 					if _, err := os.Stat(filepath.Join(n.DataDir, "groups", "system")); err == nil {
 						return fmt.Errorf("node %s still has the old system group", n.ID)

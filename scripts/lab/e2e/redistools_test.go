@@ -20,7 +20,7 @@ import (
 // tool runs one of Redis's own programs against a node, and returns its output.
 func tool(t *testing.T, node *proctest.Node, stdin, name string, args ...string) string {
 	t.Helper()
-	cmd := command(t, within(t, patience), node, name, args...)
+	cmd := command(t, within(t, timeout), node, name, args...)
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -40,8 +40,8 @@ func command(t *testing.T, ctx context.Context, node *proctest.Node, name string
 	return exec.CommandContext(ctx, path, append([]string{"-h", host, "-p", port}, args...)...)
 }
 
-// TestRedisCLI uses redis-cli interactively, in scripts, and in its special modes.
-func TestRedisCLI(t *testing.T) {
+// TestRedisCLIWorksAgainstCluster uses redis-cli interactively, in scripts, and in its special modes.
+func TestRedisCLIWorksAgainstCluster(t *testing.T) {
 	c := start(t)
 	node := c.Nodes()[3]
 
@@ -90,10 +90,10 @@ func TestRedisCLI(t *testing.T) {
 	}
 }
 
-// TestRedisCLIStat checks the output of redis-cli --stat, which is made from INFO.
-func TestRedisCLIStat(t *testing.T) {
+// TestRedisCLIStatPrintsRows checks the output of redis-cli --stat, which is made from INFO.
+func TestRedisCLIStatPrintsRows(t *testing.T) {
 	c := start(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	cmd := command(t, ctx, c.Nodes()[1], "redis-cli", "--stat", "-i", "0.01")
 	out, err := cmd.StdoutPipe()
@@ -118,8 +118,8 @@ func TestRedisCLIStat(t *testing.T) {
 	}
 }
 
-// TestRedisBenchmark runs redis-benchmark: every test must print a rate.
-func TestRedisBenchmark(t *testing.T) {
+// TestRedisBenchmarkCompletesEveryTest runs redis-benchmark: every test must print a rate.
+func TestRedisBenchmarkCompletesEveryTest(t *testing.T) {
 	c := start(t)
 	for _, node := range []*proctest.Node{c.Nodes()[0], c.Nodes()[3]} {
 		out := tool(t, node, "", "redis-benchmark", "-n", "200", "-q",
@@ -138,12 +138,12 @@ func TestRedisBenchmark(t *testing.T) {
 	}
 }
 
-// TestGoRedis uses go-redis as applications do, in both versions of the protocol.
-func TestGoRedis(t *testing.T) {
+// TestGoRedisWorksInRESP2AndRESP3 uses go-redis as applications do, in both versions of the protocol.
+func TestGoRedisWorksInRESP2AndRESP3(t *testing.T) {
 	c := start(t)
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) {
-			ctx := within(t, patience)
+			ctx := within(t, timeout)
 			rdb := redis.NewClient(&redis.Options{Addr: c.Nodes()[2].RESP, Protocol: protocol, DB: 1, MaxRetries: -1})
 			t.Cleanup(func() { rdb.Close() })
 			must(t, rdb.FlushDB(ctx).Err())

@@ -13,11 +13,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestDataOfTheRelease opens data directories that the released version has written, one with each
+// TestNodeReadsDataDirectoryOfOldRelease opens data directories that the released version has written, one with each
 // log store. Each has a snapshot and later entries. Every key must have the same type, value,
 // fencing token and time to live as in the release, whose replies are stored beside the data. "go
 // run ./scripts/lab upgrade -golden" has written both.
-func TestDataOfTheRelease(t *testing.T) {
+func TestNodeReadsDataDirectoryOfOldRelease(t *testing.T) {
 	released, err := filepath.Abs("testdata/64484a1")
 	must(t, err)
 	dir := t.TempDir()
@@ -42,7 +42,7 @@ func TestDataOfTheRelease(t *testing.T) {
 			}
 		}
 	}
-	settled(t, c)
+	awaitConvergence(t, c)
 
 	// New tokens are greater than those of the release.
 	newest := do(t, dial(t, c.Nodes()[0].RESP), "LOCK.INFO", "new:exclusive").Field("holders").Elems[0].Field("token").Int

@@ -13,27 +13,27 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestRecordedConversations sends recorded commands of phonon clients to a node of the second
+// TestPhononRecordingsGetSameRepliesAsRedis sends recorded commands of phonon clients to a node of the second
 // region, and compares the replies with those of a real Redis. It does so first without
 // disturbance, then while the lead of every group changes once a second, PHONOND_MOVES times. The
 // conversations are in the directory PHONOND_VECTORS; without it, their beginnings in testdata are
 // used.
-func TestRecordedConversations(t *testing.T) {
-	c := start(t, spreading)
+func TestPhononRecordingsGetSameRepliesAsRedis(t *testing.T) {
+	c := start(t, spreadKeys)
 	node := c.Nodes()[2]
-	paths := conversations(t)
+	paths := recordings(t)
 	for _, path := range paths {
 		t.Run(filepath.Base(path), func(t *testing.T) { t.Logf("%d replies are equal", replay(t, node, path)) })
 	}
 	t.Run("while leaders change", func(t *testing.T) {
 		want := number(t, "PHONOND_MOVES", 4)
-		mover := startMover(c)
-		deadline := time.Now().Add(patience + time.Duration(2*want)*moveEvery)
+		leaderRotator := startLeaderRotator(c)
+		deadline := time.Now().Add(timeout + time.Duration(2*want)*moveEvery)
 		replays, replies := 0, 0
-		for ; (mover.least() < want || replays < len(paths)) && time.Now().Before(deadline); replays++ {
+		for ; (leaderRotator.least() < want || replays < len(paths)) && time.Now().Before(deadline); replays++ {
 			replies += replay(t, node, paths[replays%len(paths)])
 		}
-		moves := mover.stop()
+		moves := leaderRotator.stop()
 		t.Logf("%d replays, %d replies are equal, leads moved: %v", replays, replies, moves)
 		if replays < len(paths) {
 			t.Errorf("only %d replays", replays)
@@ -44,11 +44,11 @@ func TestRecordedConversations(t *testing.T) {
 			}
 		}
 	})
-	settled(t, c)
+	awaitConvergence(t, c)
 }
 
-// conversations returns the paths of the recorded conversations.
-func conversations(t *testing.T) []string {
+// recordings returns the paths of the recorded conversations.
+func recordings(t *testing.T) []string {
 	t.Helper()
 	dir := os.Getenv("PHONOND_VECTORS")
 	if dir == "" {
@@ -76,9 +76,9 @@ func replay(t *testing.T, node *proctest.Node, path string) (n int) {
 // moveEvery is the interval at which a mover transfers every lead.
 const moveEvery = time.Second
 
-// mover transfers the lead of every group from voter to voter, by commands to one node after the
+// leaderRotator transfers the lead of every group from voter to voter, by commands to one node after the
 // other.
-type mover struct {
+type leaderRotator struct {
 	cluster *proctest.Cluster
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -87,8 +87,8 @@ type mover struct {
 	moves map[string]int // the number of transfers of each group
 }
 
-func startMover(c *proctest.Cluster) *mover {
-	m := &mover{cluster: c, moves: map[string]int{}}
+func startLeaderRotator(c *proctest.Cluster) *leaderRotator {
+	m := &leaderRotator{cluster: c, moves: map[string]int{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	m.cancel = cancel
 	m.running.Go(func() {
@@ -101,7 +101,7 @@ func startMover(c *proctest.Cluster) *mover {
 
 // moveAll transfers every lead to the next voter. A transfer that is refused, for example during an
 // election, does not count.
-func (m *mover) moveAll(via *proctest.Node) {
+func (m *leaderRotator) moveAll(via *proctest.Node) {
 	groups, err := via.Groups()
 	if err != nil {
 		return
@@ -117,7 +117,7 @@ func (m *mover) moveAll(via *proctest.Node) {
 }
 
 // least returns the smallest number of transfers of any group.
-func (m *mover) least() int {
+func (m *leaderRotator) least() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.moves) == 0 {
@@ -127,7 +127,7 @@ func (m *mover) least() int {
 }
 
 // stop ends the transfers, and returns how many each group had.
-func (m *mover) stop() map[string]int {
+func (m *leaderRotator) stop() map[string]int {
 	m.cancel()
 	m.running.Wait()
 	return m.moves

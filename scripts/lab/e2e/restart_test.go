@@ -9,12 +9,12 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestEveryNodeKilledAtOnce kills all nodes under load and starts them again: with their old
+// TestFullClusterCrashLosesNoAcknowledgedWrite kills all nodes under load and starts them again: with their old
 // addresses, with new ones for all, and with a new one for a single node. No acknowledged write may
 // be lost. PHONOND_ROUNDS is how often this is done.
-func TestEveryNodeKilledAtOnce(t *testing.T) {
+func TestFullClusterCrashLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
-	c := start(t, spreading)
+	c := start(t, spreadKeys)
 	all := c.Nodes()
 	var loads []*proctest.Load
 	for round := range number(t, "PHONOND_ROUNDS", 1) {
@@ -30,14 +30,14 @@ func TestEveryNodeKilledAtOnce(t *testing.T) {
 		} {
 			load := startLoad(t, fmt.Sprintf("all%d %s", round, restart.name), all)
 			loads = append(loads, load)
-			must(t, load.Progress(within(t, patience), steady))
+			must(t, load.Progress(within(t, timeout), steady))
 			must(t, c.Kill(restart.kill...))
 			if err := load.Stop(); err == nil {
 				t.Fatal("no client got an error when its node was killed")
 			}
 			must(t, c.Move(restart.moved...))
 			began := time.Now()
-			must(t, c.Start(within(t, patience)))
+			must(t, c.Start(within(t, timeout)))
 			ready := time.Since(began)
 			for _, n := range all {
 				for _, load := range loads {
@@ -46,14 +46,14 @@ func TestEveryNodeKilledAtOnce(t *testing.T) {
 					}
 				}
 			}
-			settled(t, c)
+			awaitConvergence(t, c)
 			t.Logf("round %d, %s: ready after %v, %d increments kept", round, restart.name, ready.Round(time.Millisecond), load.Acked())
 		}
 	}
 }
 
-// TestNodeFarBehindCatchesUp kills a node, writes values of 1 to 16 MiB, and starts the node again.
-func TestNodeFarBehindCatchesUp(t *testing.T) {
+// TestLaggingNodeCatchesUpOnLargeValues kills a node, writes values of 1 to 16 MiB, and starts the node again.
+func TestLaggingNodeCatchesUpOnLargeValues(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
 	away := c.Nodes()[2]
 	must(t, c.Kill(away))
@@ -61,6 +61,6 @@ func TestNodeFarBehindCatchesUp(t *testing.T) {
 	for size := 1 << 20; size <= len(value); size += 1 << 20 {
 		do(t, client, "SET", "k", value[:size])
 	}
-	must(t, c.Start(within(t, patience)))
-	settled(t, c)
+	must(t, c.Start(within(t, timeout)))
+	awaitConvergence(t, c)
 }

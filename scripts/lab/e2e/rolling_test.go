@@ -27,9 +27,9 @@ func probe(n *proctest.Node, path string) error {
 	return err
 }
 
-// TestReplacementByReadiness replaces each node by one with an empty disk while clients write through the others. As an
+// TestRollingReplacementGatedByReadyzFailsNoWrite replaces each node by one with an empty disk while clients write through the others. As an
 // orchestrator does, it stops the next node as soon as /readyz of the last one says 200. No write may fail.
-func TestReplacementByReadiness(t *testing.T) {
+func TestRollingReplacementGatedByReadyzFailsNoWrite(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
 	writer, value := dial(t, c.Nodes()[0].RESP), strings.Repeat("v", 1<<10)
@@ -44,7 +44,7 @@ func TestReplacementByReadiness(t *testing.T) {
 	for round, n := range c.Nodes() {
 		load := startLoad(t, fmt.Sprint("round-", round), c.Others(n))
 		began := time.Now()
-		_, _, err := n.Terminate(within(t, patience))
+		_, _, err := n.Terminate(within(t, timeout))
 		must(t, err)
 		must(t, os.RemoveAll(n.DataDir))
 		must(t, n.Start())
@@ -63,9 +63,9 @@ func TestReplacementByReadiness(t *testing.T) {
 	}
 }
 
-// TestRestartsByStatus restarts each node twice, while clients write through the one that is next. As "phononctl node may-restart --wait"
+// TestRollingRestartGatedByStatusFailsNoWrite restarts each node twice, while clients write through the one that is next. As "phononctl node may-restart --wait"
 // does, it waits only until no group needs the node. No write may fail.
-func TestRestartsByStatus(t *testing.T) {
+func TestRollingRestartGatedByStatusFailsNoWrite(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
 	cl, err := client.New(client.Config{Addrs: proctest.Addrs(c.Nodes())})
@@ -84,9 +84,9 @@ func TestRestartsByStatus(t *testing.T) {
 				return err
 			})
 			t.Logf("%s may be restarted after %v", n.ID, time.Since(began).Round(time.Millisecond))
-			_, _, err = n.Terminate(within(t, patience))
+			_, _, err = n.Terminate(within(t, timeout))
 			must(t, err)
-			must(t, load.Progress(within(t, patience), steady))
+			must(t, load.Progress(within(t, timeout), steady))
 			must(t, n.Start())
 			if err := load.Stop(); err != nil {
 				t.Fatalf("while %s was restarted: %v", n.ID, err)

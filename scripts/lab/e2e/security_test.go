@@ -35,8 +35,8 @@ func visit(t *testing.T, n *proctest.Node, page, user string) (code int, body st
 	return reply.StatusCode, string(b)
 }
 
-// TestNamesStayText: what clients call their keys, locks and sessions breaks out of no page, metric or line of the log.
-func TestNamesStayText(t *testing.T) {
+// TestClientNamesAreEscapedInPagesMetricsAndLogs: what clients call their keys, locks and sessions breaks out of no page, metric or line of the log.
+func TestClientNamesAreEscapedInPagesMetricsAndLogs(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 1}})
 	node := c.Nodes()[0]
 	conn := dial(t, node.RESP)
@@ -71,8 +71,8 @@ func TestNamesStayText(t *testing.T) {
 	}
 }
 
-// TestPagesNeedRights: a user without rights sees and changes nothing on the HTTP port, the default user everything.
-func TestPagesNeedRights(t *testing.T) {
+// TestHTTPPagesRequireACLPermissions: a user without rights sees and changes nothing on the HTTP port, the default user everything.
+func TestHTTPPagesRequireACLPermissions(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 1}})
 	node := c.Nodes()[0]
 	conn := dial(t, node.RESP)
@@ -88,8 +88,8 @@ func TestPagesNeedRights(t *testing.T) {
 	}
 }
 
-// TestFirstUsers: a new cluster has the users of its file, whose passwords are nowhere stored in plain text.
-func TestFirstUsers(t *testing.T) {
+// TestUsersFileSeedsACLWithoutPlaintextPasswords: a new cluster has the users of its file, whose passwords are nowhere stored in plain text.
+func TestUsersFileSeedsACLWithoutPlaintextPasswords(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users.acl")
 	must(t, os.WriteFile(file, []byte("\ufeff# the first users\r\nuser default on nopass ~* &* +@all\r\nuser app on >open-sesame ~app:* +@all -@admin\r\n"), 0o600))
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 2}}, "--resp-users-file", file)

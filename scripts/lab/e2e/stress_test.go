@@ -24,9 +24,9 @@ const (
 	attackPause = 5 * time.Millisecond // between two pieces of input, so that the machine is not overloaded
 )
 
-// openings are beginnings of hostile input. They pass the first checks of a port, and have
+// malformedPrefixes are beginnings of hostile input. They pass the first checks of a port, and have
 // impossible lengths.
-var openings = [][]byte{
+var malformedPrefixes = [][]byte{
 	nil,
 	// RESP
 	[]byte("*1000000000\r\n"),
@@ -51,9 +51,9 @@ var openings = [][]byte{
 	{12, 0xff, 0xff}, {244, 8, 'p', 'r', 'o', 'c', 't', 'e', 's', 't', 6, 0x83},
 }
 
-// blow returns one piece of hostile input.
-func blow(r *rand.Rand) []byte {
-	b := bytes.Clone(openings[r.IntN(len(openings))])
+// malformedInput returns one piece of hostile input.
+func malformedInput(r *rand.Rand) []byte {
+	b := bytes.Clone(malformedPrefixes[r.IntN(len(malformedPrefixes))])
 	tail := make([]byte, r.IntN(maxGarbage))
 	for i := range tail {
 		tail[i] = byte(r.Uint32())
@@ -64,15 +64,15 @@ func blow(r *rand.Rand) []byte {
 	return append(b, tail...)
 }
 
-// TestHostileInput sends garbage to every port of every node for PHONOND_SECONDS, while clients
+// TestNodesSurviveGarbageOnEveryPort sends garbage to every port of every node for PHONOND_SECONDS, while clients
 // count. No node may crash, and no client may see an error.
-func TestHostileInput(t *testing.T) {
+func TestNodesSurviveGarbageOnEveryPort(t *testing.T) {
 	c := start(t)
 	load := startLoad(t, "hostile", c.Nodes())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(number(t, "PHONOND_SECONDS", 4))*time.Second)
 	defer cancel()
 	var attack sync.WaitGroup
-	var blows atomic.Int64
+	var sent atomic.Int64
 	seed := uint64(0)
 	for _, n := range c.Nodes() {
 		for _, target := range []struct{ network, addr string }{
@@ -81,43 +81,43 @@ func TestHostileInput(t *testing.T) {
 			for range attackers {
 				seed++
 				r := rand.New(rand.NewPCG(seed, 0))
-				attack.Go(func() { strike(ctx, r, target.network, target.addr, &blows) })
+				attack.Go(func() { sendMalformed(ctx, r, target.network, target.addr, &sent) })
 			}
 			if target.network == "tcp" {
-				attack.Go(func() { linger(ctx, target.addr) })
+				attack.Go(func() { holdHalfOpen(ctx, target.addr) })
 			}
 		}
 	}
 	attack.Wait()
-	must(t, load.Progress(within(t, patience), steady))
+	must(t, load.Progress(within(t, timeout), steady))
 	if err := load.Stop(); err != nil {
 		t.Errorf("a client got an error: %v", err)
 	}
 	must(t, load.Check(c.Nodes()[0].RESP))
-	settled(t, c)
+	awaitConvergence(t, c)
 	for _, n := range c.Nodes() {
 		if !n.Running() {
 			t.Errorf("node %s has ended", n.ID)
 		}
 	}
-	if blows.Load() == 0 {
+	if sent.Load() == 0 {
 		t.Error("nothing was sent")
 	}
-	t.Logf("%d blows, %d increments meanwhile", blows.Load(), load.Acked())
+	t.Logf("%d blows, %d increments meanwhile", sent.Load(), load.Acked())
 }
 
-// strike sends one piece of input after the other.
-func strike(ctx context.Context, r *rand.Rand, network, addr string, blows *atomic.Int64) {
+// sendMalformed sends one piece of input after the other.
+func sendMalformed(ctx context.Context, r *rand.Rand, network, addr string, sent *atomic.Int64) {
 	for ctx.Err() == nil {
 		c, err := net.Dial(network, addr)
 		if err == nil {
-			b := blow(r)
+			b := malformedInput(r)
 			if network == "udp" {
 				b = b[:min(len(b), 60<<10)]
 			}
 			c.SetDeadline(time.Now().Add(time.Second))
 			if _, err := c.Write(b); err == nil { // otherwise the node has closed the connection, as it should
-				blows.Add(1)
+				sent.Add(1)
 			}
 			c.Close()
 		}
@@ -125,27 +125,27 @@ func strike(ctx context.Context, r *rand.Rand, network, addr string, blows *atom
 	}
 }
 
-// linger keeps connections open that have sent only a part of a command.
-func linger(ctx context.Context, addr string) {
+// holdHalfOpen keeps connections open that have sent only a part of a command.
+func holdHalfOpen(ctx context.Context, addr string) {
 	for i := range halfOpen {
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
 			continue
 		}
 		defer c.Close()
-		b := openings[i%len(openings)]
+		b := malformedPrefixes[i%len(malformedPrefixes)]
 		fmt.Fprintf(c, "%s", b[:len(b)/2])
 	}
 	<-ctx.Done()
 }
 
-// TestSiege is a short version of "make hostile": hostile clients must not stop the service for
+// TestHostileClientsDoNotStarveOthers is a short version of "make hostile": hostile clients must not stop the service for
 // others, nor use up the memory.
-func TestSiege(t *testing.T) {
+func TestHostileClientsDoNotStarveOthers(t *testing.T) {
 	const limit = 512 << 20
 	c := startRegions(t, []proctest.Region{{Name: "a", Nodes: 1}}, "--resp-max-buffers=32mb")
-	siege := stress.HostileClients{Idle: 300, NonReading: 50, Busy: 100, Garbage: 32 << 20, Scripts: 3}
-	must(t, siege.Run(within(t, patience), c.Nodes()[0], func(p stress.Phase) {
+	hostile := stress.HostileClients{Idle: 300, NonReading: 50, Busy: 100, Garbage: 32 << 20, Scripts: 3}
+	must(t, hostile.Run(within(t, timeout), c.Nodes()[0], func(p stress.Phase) {
 		t.Log(p)
 		if p.Resident > limit {
 			t.Errorf("the node uses more than %d MiB", limit>>20)
@@ -153,9 +153,9 @@ func TestSiege(t *testing.T) {
 	}))
 }
 
-// TestLineForALock is a short version of "make waiters".
-func TestLineForALock(t *testing.T) {
-	r, err := stress.LockQueue{Waiters: 400, Killed: 100}.Run(within(t, patience), start(t), func(s string) { t.Log(s) })
+// TestLockWaitersAreGrantedInFIFOOrder is a short version of "make waiters".
+func TestLockWaitersAreGrantedInFIFOOrder(t *testing.T) {
+	r, err := stress.LockQueue{Waiters: 400, Killed: 100}.Run(within(t, timeout), start(t), func(s string) { t.Log(s) })
 	must(t, err)
 	if r.Granted != 300 || r.OutOfOrder != 0 || r.LeakedHolders != 0 {
 		t.Errorf("%+v", r)
@@ -165,10 +165,10 @@ func TestLineForALock(t *testing.T) {
 	}
 }
 
-// TestManySessions is a short version of "make sessions".
-func TestManySessions(t *testing.T) {
+// TestSessionKeepAlivesWriteNoLogEntries is a short version of "make sessions".
+func TestSessionKeepAlivesWriteNoLogEntries(t *testing.T) {
 	l := stress.ManySessions{Sessions: 500, Conns: 16, TTL: 12 * time.Second, Keep: 10 * time.Second, Locks: true}
-	r, err := l.Run(within(t, patience), startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}}))
+	r, err := l.Run(within(t, timeout), startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}}))
 	must(t, err)
 	if r.KeepAlives < 2*l.Sessions {
 		t.Errorf("%d keep-alives", r.KeepAlives)

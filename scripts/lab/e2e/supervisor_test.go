@@ -8,9 +8,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestSupervisorNoticesAHang: a node notifies its supervisor that it serves requests, that it
+// TestSystemdWatchdogDetectsHungNode: a node notifies its supervisor that it serves requests, that it
 // works, and that it stops. A node that hangs sends nothing until it is killed and started again.
-func TestSupervisorNoticesAHang(t *testing.T) {
+func TestSystemdWatchdogDetectsHungNode(t *testing.T) {
 	t.Parallel()
 	const limit = 2 * time.Second
 	supervisor, err := proctest.NewSupervisor(t.TempDir(), "r-1", limit)
@@ -26,20 +26,20 @@ func TestSupervisorNoticesAHang(t *testing.T) {
 	n := c.Nodes()[0]
 	for range 2 {
 		must(t, n.Start())
-		must(t, supervisor.AwaitMessage(within(t, patience), "READY=1"))
-		must(t, supervisor.AwaitMessage(within(t, patience), "STATUS=ready"))
+		must(t, supervisor.AwaitMessage(within(t, timeout), "READY=1"))
+		must(t, supervisor.AwaitMessage(within(t, timeout), "STATUS=ready"))
 		client := dial(t, n.RESP)
 		for range 3 {
-			must(t, supervisor.AwaitMessage(within(t, patience), "WATCHDOG=1"))
+			must(t, supervisor.AwaitMessage(within(t, timeout), "WATCHDOG=1"))
 		}
 		client.Close()
 		must(t, n.Signal(syscall.SIGSTOP))
-		must(t, supervisor.AwaitWatchdog(within(t, patience)))
+		must(t, supervisor.AwaitWatchdog(within(t, timeout)))
 		must(t, n.Kill())
 	}
 	must(t, n.Start())
-	must(t, supervisor.AwaitMessage(within(t, patience), "WATCHDOG=1"))
-	_, _, err = n.Terminate(within(t, patience))
+	must(t, supervisor.AwaitMessage(within(t, timeout), "WATCHDOG=1"))
+	_, _, err = n.Terminate(within(t, timeout))
 	must(t, err)
-	must(t, supervisor.AwaitMessage(within(t, patience), "STOPPING=1"))
+	must(t, supervisor.AwaitMessage(within(t, timeout), "STOPPING=1"))
 }
