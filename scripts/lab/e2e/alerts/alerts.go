@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// patience is how long an alert may take to fire. Delays of more than 15 s are left out.
-	patience = time.Minute
+	// fireTimeout is how long an alert may take to fire. Delays of more than 15 s are left out.
+	fireTimeout = time.Minute
 	// diskSize is the size of each node's disk.
 	diskSize = 64 << 20
 	// maxClients is the limit of clients, which the program exceeds.
@@ -80,10 +80,10 @@ func wallFile(dir, id string) string { return filepath.Join(dir, id+".wall") }
 
 // step breaks or mends something, and names the alerts that fire from then on, and those that stop.
 type step struct {
-	what string
-	do   func() error
-	want []string
-	ends []string
+	what     string
+	do       func() error
+	want     []string
+	resolves []string
 }
 
 func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[string]*proctest.Disk) error {
@@ -118,7 +118,7 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		{"another node is killed", kill(nodes[2]), []string{"PhonondGroupNotWritable", "PhonondNodeDown"}, []string{"PhonondGroupWithoutSpare"}},
 		{"the disk has room again, and the node runs", func() error { return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start()) },
 			nil, []string{"PhonondDiskLow", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"}},
-		{"too many clients", func() error { return crowd(nodes[0].RESP) }, []string{"PhonondClientsRefused"}, nil},
+		{"too many clients", func() error { return exceedClientLimit(nodes[0].RESP) }, []string{"PhonondClientsRefused"}, nil},
 		{"the disk of a node is slow", func() error { return slowDisk(nodes[2], nodes[0]) },
 			[]string{"PhonondGroupWithoutSpare", "PhonondNodeNotReady", "PhonondSlowDisk"}, nil},
 		{"that node is killed", kill(nodes[2]), []string{"PhonondNodeDown"}, []string{"PhonondNodeNotReady", "PhonondSlowDisk"}},
@@ -128,7 +128,7 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		if err := s.do(); err != nil {
 			return err
 		}
-		fire = slices.DeleteFunc(append(fire, s.want...), func(name string) bool { return slices.Contains(s.ends, name) })
+		fire = slices.DeleteFunc(append(fire, s.want...), func(name string) bool { return slices.Contains(s.resolves, name) })
 		slices.Sort(fire)
 		if err := await(ctx, p, fire); err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
@@ -159,8 +159,8 @@ func slowDisk(n, via *proctest.Node) error {
 	return nil
 }
 
-// crowd connects clients until a node refuses one.
-func crowd(addr string) error {
+// exceedClientLimit connects clients until a node refuses one.
+func exceedClientLimit(addr string) error {
 	for range maxClients + 10 {
 		c, err := proctest.Dial(addr)
 		if err != nil {
@@ -176,7 +176,7 @@ func crowd(addr string) error {
 
 // await waits until exactly these alerts fire.
 func await(ctx context.Context, p *proctest.Prometheus, want []string) error {
-	return proctest.Within(ctx, patience, func() error {
+	return proctest.Within(ctx, fireTimeout, func() error {
 		got, err := p.Firing(ctx)
 		if err == nil && !slices.Equal(got, want) {
 			err = fmt.Errorf("these alerts fire: %v, want %v", got, want)

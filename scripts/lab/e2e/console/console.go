@@ -48,7 +48,7 @@ func Run(ctx context.Context, args []string) error {
 		if err := prepare(ctx, &working, nodes); err != nil {
 			return err
 		}
-		if err := checkRights(nodes[0]); err != nil {
+		if err := checkPermissions(nodes[0]); err != nil {
 			return err
 		}
 		if err := c.Kill(nodes[len(nodes)-1]); err != nil {

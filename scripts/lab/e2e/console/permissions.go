@@ -13,8 +13,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// rights are the commands to which a user needs the right for each page and action, as docs/operate.md says. A form makes it an action.
-var rights = []struct{ path, form, commands string }{
+// permissions are the commands to which a user needs the right for each page and action, as docs/operate.md says. A form makes it an action.
+var permissions = []struct{ path, form, commands string }{
 	{"/", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place|list ref.pending"},
 	{"/node?name=east-1", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place|list ref.pending"},
 	{"/group?name=east", "", "phonon.groups"},
@@ -37,16 +37,16 @@ var rights = []struct{ path, form, commands string }{
 	{"/moves", "of=replicas&do=go+on", "phonon.node|resume"},
 }
 
-// checkRights opens each page and tries each action as two users. The first user has only the rights that the table lists, and must not be
+// checkPermissions opens each page and tries each action as two users. The first user has only the rights that the table lists, and must not be
 // refused. The second user has none of them, and must be refused.
-func checkRights(node *proctest.Node) error {
+func checkPermissions(node *proctest.Node) error {
 	admin, err := node.Dial()
 	if err != nil {
 		return err
 	}
 	defer admin.Close()
 	var errs []error
-	for i, r := range rights {
+	for i, r := range permissions {
 		for _, may := range []bool{true, false} {
 			user := fmt.Sprintf("reader-%d-%t", i, may)
 			rule := []string{"ACL", "SETUSER", user, "on", ">" + guestPassword, "~*", "&*", "+ping"}
@@ -58,7 +58,7 @@ func checkRights(node *proctest.Node) error {
 			if _, err := admin.Must(rule...); err != nil {
 				return err
 			}
-			said, err := answer("http://"+node.HTTP+r.path, r.form, user)
+			said, err := request("http://"+node.HTTP+r.path, r.form, user)
 			if err != nil {
 				return err
 			}
@@ -70,8 +70,8 @@ func checkRights(node *proctest.Node) error {
 	return errors.Join(errs...)
 }
 
-// answer returns what the console says to a user: a page, or where an action leads.
-func answer(address, form, user string) (string, error) {
+// request returns what the console says to a user: a page, or where an action leads.
+func request(address, form, user string) (string, error) {
 	method := http.MethodGet
 	if form != "" {
 		method = http.MethodPost

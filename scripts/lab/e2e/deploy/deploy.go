@@ -33,8 +33,8 @@ const (
 	clientDir = "phonond-cluster/clients/client"
 )
 
-// trial is one run.
-type trial struct {
+// deployment is one run.
+type deployment struct {
 	*machines
 	manual manual
 	nodes  []string // that have been started
@@ -50,7 +50,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	if *deb == "" || os.Geteuid() != 0 {
 		return fmt.Errorf("%w: it needs -package, and root", proctest.ErrUsage)
 	}
-	var t trial
+	var t deployment
 	if t.manual, err = readManual(page); err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	if _, err := t.run(ctx, "apt install -y ./phonond_*.deb"); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{t.bringUp, t.useCluster, t.checkRefusals, t.addNode, t.checkWrongFiles, t.renew} {
+	for _, step := range []func(context.Context) error{t.bringUp, t.useCluster, t.checkSecurity, t.addNode, t.checkWrongFiles, t.renew} {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("%w\n%s", err, t.logs())
 		}
@@ -85,7 +85,7 @@ func Run(ctx context.Context, args []string) (err error) {
 }
 
 // follow types commands of the manual, and returns the output of the last one.
-func (t *trial) follow(ctx context.Context, commands []string) (out string, err error) {
+func (t *deployment) follow(ctx context.Context, commands []string) (out string, err error) {
 	for _, c := range commands {
 		fmt.Println("$", c)
 		if out, err = t.run(ctx, c); err != nil {
@@ -99,7 +99,7 @@ func (t *trial) follow(ctx context.Context, commands []string) (out string, err 
 func on(node, command string) string { return "ssh root@" + node + domain + " '" + command + "'" }
 
 // eventually repeats a command until it succeeds with an output that is accepted.
-func (t *trial) eventually(ctx context.Context, command string, accept func(out string) bool) error {
+func (t *deployment) eventually(ctx context.Context, command string, accept func(out string) bool) error {
 	return proctest.Within(ctx, stepTimeout, func() error {
 		out, err := t.run(ctx, command)
 		if err == nil && !accept(out) {
@@ -110,7 +110,7 @@ func (t *trial) eventually(ctx context.Context, command string, accept func(out 
 }
 
 // start starts nodes, and waits until each is ready and finds the cluster healthy.
-func (t *trial) start(ctx context.Context, nodes []string) error {
+func (t *deployment) start(ctx context.Context, nodes []string) error {
 	for _, node := range nodes {
 		if _, err := t.follow(ctx, forNode(t.manual.start, node)); err != nil {
 			return err
@@ -136,7 +136,7 @@ func (t *trial) start(ctx context.Context, nodes []string) error {
 	return nil
 }
 
-func (t *trial) bringUp(ctx context.Context) error {
+func (t *deployment) bringUp(ctx context.Context) error {
 	began := time.Now()
 	if _, err := t.follow(ctx, t.manual.create); err != nil {
 		return err
@@ -165,7 +165,7 @@ func redisCLI(node string, tls, password bool, command string) string {
 }
 
 // expect runs a command once. Its output must contain want, and it must succeed only if ok is set.
-func (t *trial) expect(ctx context.Context, command string, ok bool, want string) error {
+func (t *deployment) expect(ctx context.Context, command string, ok bool, want string) error {
 	if out, err := t.run(ctx, command); (err == nil) != ok || !strings.Contains(out, want) {
 		return fmt.Errorf("%s: got %q (%v), want %q", command, out, err, want)
 	}
@@ -173,14 +173,14 @@ func (t *trial) expect(ctx context.Context, command string, ok bool, want string
 }
 
 // readsGreeting checks that all nodes have the key that the manual's client writes.
-func (t *trial) readsGreeting(ctx context.Context) (err error) {
+func (t *deployment) readsGreeting(ctx context.Context) (err error) {
 	for _, node := range t.nodes {
 		err = errors.Join(err, t.expect(ctx, redisCLI(node, true, true, "GET greeting"), true, "hello"))
 	}
 	return err
 }
 
-func (t *trial) useCluster(ctx context.Context) error {
+func (t *deployment) useCluster(ctx context.Context) error {
 	out, err := t.follow(ctx, t.manual.status)
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func (t *trial) useCluster(ctx context.Context) error {
 	return passed("every node reads what a client has written with the directory for clients", t.readsGreeting(ctx))
 }
 
-func (t *trial) checkRefusals(ctx context.Context) (err error) {
+func (t *deployment) checkSecurity(ctx context.Context) (err error) {
 	for _, node := range t.nodes {
 		err = errors.Join(err,
 			t.expect(ctx, redisCLI(node, false, true, "-e SET greeting plain"), false, ""),
@@ -204,7 +204,7 @@ func (t *trial) checkRefusals(ctx context.Context) (err error) {
 	return passed("nodes refuse clients without TLS or the password, run as phonond, hide their secrets, and have no key of an authority", errors.Join(err, t.readsGreeting(ctx)))
 }
 
-func (t *trial) addNode(ctx context.Context) error {
+func (t *deployment) addNode(ctx context.Context) error {
 	if _, err := t.follow(ctx, t.manual.add); err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (t *trial) addNode(ctx context.Context) error {
 }
 
 // checkWrongFiles gives a node the files of another one: by install, which refuses, and by cp, which may-restart notices.
-func (t *trial) checkWrongFiles(ctx context.Context) error {
+func (t *deployment) checkWrongFiles(ctx context.Context) error {
 	node, other := t.nodes[0], t.nodes[1]
 	mayRestart := on(other, "phononctl node may-restart "+node)
 	err := errors.Join(
@@ -230,7 +230,7 @@ func (t *trial) checkWrongFiles(ctx context.Context) error {
 }
 
 // renew checks that every node serves its new certificate without a restart, and that the old password is still valid.
-func (t *trial) renew(ctx context.Context) error {
+func (t *deployment) renew(ctx context.Context) error {
 	const process, served = "cat /run/phonond.pid", "openssl s_client -connect localhost:6379 </dev/null 2>/dev/null | openssl x509"
 	pids, old := map[string]string{}, map[string]string{}
 	_, err := t.run(ctx, "cp -r "+clientDir+" old-client")

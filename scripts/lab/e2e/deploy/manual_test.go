@@ -4,8 +4,8 @@ package deploy
 
 import "testing"
 
-// TestManualHasTheCommands: the page keeps the form that "make deploy" needs, and its number of commands.
-func TestManualHasTheCommands(t *testing.T) {
+// TestDeployGuideHasExpectedCommands: the page keeps the form that "make deploy" needs, and its number of commands.
+func TestDeployGuideHasExpectedCommands(t *testing.T) {
 	m, err := readManual("../../../../" + page)
 	if err != nil {
 		t.Fatal(err)

@@ -81,7 +81,7 @@ func Run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	l := &lab{options: o}
+	l := &runner{options: o}
 	began := time.Now()
 	err = proctest.With(ctx, proctest.Options{Program: server, Regions: []proctest.Region{{Name: region, Nodes: 3}}}, func(c *proctest.Cluster) error {
 		l.cluster = &cluster{Cluster: c}

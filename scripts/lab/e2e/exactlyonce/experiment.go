@@ -31,15 +31,15 @@ type settings struct {
 // never is an expiry that no cell reaches.
 const never = time.Hour
 
-// cell is one experiment, with workers, records and a store of its own. Cells share a cluster.
-type cell struct {
+// experiment is one experiment, with workers, records and a store of its own. Cells share a cluster.
+type experiment struct {
 	settings
 	id     string
 	ledger *ledger
 	began  time.Time
 	// reach is called when a worker is at a point, which it passes when the result, if not nil, has returned. The link is
 	// nil at the store.
-	reach func(*worker, point, *link) (pause func())
+	reach func(*worker, point, *connPair) (pause func())
 	// killLeader kills the leader of the records' group, and returns its address.
 	killLeader func(context.Context) (string, error)
 	writes     sync.WaitGroup
@@ -51,14 +51,14 @@ type cell struct {
 	trace   []string
 }
 
-var cells atomic.Int64
+var experiments atomic.Int64
 
-func newCell(s settings) *cell {
-	return &cell{settings: s, id: fmt.Sprint("Cell", cells.Add(1)), ledger: newLedger(), began: time.Now(), records: map[string]struct{}{}}
+func newExperiment(s settings) *experiment {
+	return &experiment{settings: s, id: fmt.Sprint("Cell", experiments.Add(1)), ledger: newLedger(), began: time.Now(), records: map[string]struct{}{}}
 }
 
 // prefix precedes the name of a record in that of its resource.
-func (c *cell) prefix() string {
+func (c *experiment) prefix() string {
 	if c.client == Go {
 		return c.id + "."
 	}
@@ -66,7 +66,7 @@ func (c *cell) prefix() string {
 }
 
 // issue returns each record followed by a new event for it.
-func (c *cell) issue(records []string) (pairs []string) {
+func (c *experiment) issue(records []string) (pairs []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range records {
@@ -84,7 +84,7 @@ const (
 )
 
 // keys returns the keys of these kinds for all records.
-func (c *cell) keys(kinds ...string) (keys []string) {
+func (c *experiment) keys(kinds ...string) (keys []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for r := range c.records {
@@ -96,14 +96,14 @@ func (c *cell) keys(kinds ...string) (keys []string) {
 	return keys
 }
 
-func (c *cell) logf(format string, args ...any) {
+func (c *experiment) logf(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.trace = append(c.trace, fmt.Sprintf("%7.3f ", time.Since(c.began).Seconds())+fmt.Sprintf(format, args...))
 }
 
 // fail adds an error, if it is not nil, to the verdict.
-func (c *cell) fail(err error) {
+func (c *experiment) fail(err error) {
 	if err != nil {
 		c.logf("%v", err)
 		c.mu.Lock()
@@ -112,8 +112,8 @@ func (c *cell) fail(err error) {
 	}
 }
 
-// ask sends a command past the proxies, and retries it until a node answers. It has to be idempotent.
-func (c *cell) ask(ctx context.Context, args ...string) (reply resp.Value, err error) {
+// call sends a command past the proxies, and retries it until a node answers. It has to be idempotent.
+func (c *experiment) call(ctx context.Context, args ...string) (reply resp.Value, err error) {
 	attempt := 0
 	err = proctest.Within(ctx, proctest.Timeout, func() error {
 		attempt++
@@ -140,9 +140,9 @@ func poll(ctx context.Context, timeout time.Duration, done func() (bool, error))
 }
 
 // awaitAbsent waits until none of the keys exists, and reports whether that happened in time.
-func (c *cell) awaitAbsent(ctx context.Context, timeout time.Duration, keys []string) (bool, error) {
+func (c *experiment) awaitAbsent(ctx context.Context, timeout time.Duration, keys []string) (bool, error) {
 	return poll(ctx, timeout, func() (bool, error) {
-		n, err := c.ask(ctx, append([]string{"EXISTS"}, keys...)...)
+		n, err := c.call(ctx, append([]string{"EXISTS"}, keys...)...)
 		return n.Int == 0, err
 	})
 }
@@ -154,14 +154,14 @@ func (e strandedError) Error() string { return "stranded: " + strings.Join(e, " 
 
 // awaitClean waits until no payload, reference or completion is left. The workers have to be flushed and still running:
 // closing their sessions would remove the references that they have leaked.
-func (c *cell) awaitClean(ctx context.Context, timeout time.Duration) error {
+func (c *experiment) awaitClean(ctx context.Context, timeout time.Duration) error {
 	keys := c.keys(payloadKey, nodelistKey, completionsKey)
 	if clean, err := c.awaitAbsent(ctx, timeout, keys); clean || err != nil {
 		return err
 	}
 	var left strandedError
 	for _, key := range keys {
-		if n, err := c.ask(ctx, "EXISTS", key); err != nil {
+		if n, err := c.call(ctx, "EXISTS", key); err != nil {
 			return err
 		} else if n.Int > 0 {
 			left = append(left, key)
@@ -174,7 +174,7 @@ func (c *cell) awaitClean(ctx context.Context, timeout time.Duration) error {
 }
 
 // each calls f for every worker that was started, until it fails.
-func (c *cell) each(ctx context.Context, f func(*worker, context.Context) error) error {
+func (c *experiment) each(ctx context.Context, f func(*worker, context.Context) error) error {
 	c.mu.Lock()
 	workers := slices.Clone(c.workers)
 	c.mu.Unlock()
@@ -188,7 +188,7 @@ func (c *cell) each(ctx context.Context, f func(*worker, context.Context) error)
 
 // run runs a scenario, stops the workers, and returns the verdict. stop is called after the scenario, and has to end the
 // faults that are still being injected.
-func (c *cell) run(ctx context.Context, scenario func(context.Context) error, stop func()) verdict {
+func (c *experiment) run(ctx context.Context, scenario func(context.Context) error, stop func()) verdict {
 	err := scenario(ctx)
 	stop()
 	if err == nil {

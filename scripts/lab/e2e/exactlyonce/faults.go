@@ -22,7 +22,7 @@ type fault struct {
 }
 
 // action is a part of a fault. The link is that of the paused message, nil at the store.
-type action func(context.Context, *worker, *link) error
+type action func(context.Context, *worker, *connPair) error
 
 // The faults that scenarios treat specially.
 const (
@@ -45,7 +45,7 @@ var faults = []fault{
 	{"exit", threaded, nil, []action{interrupt(syscall.SIGTERM)}},    // sys.exit in a handler
 	{"handler", threaded, nil, []action{interrupt(syscall.SIGUSR1)}}, // expire_all in a handler
 	{"cut", both, nil, []action{cut}},
-	{"late", both, func(p point) bool { return !p.after && p.name != stepStore }, []action{overtake}},
+	{"late", both, func(p point) bool { return !p.after && p.name != stepStore }, []action{delayRequest}},
 	{"slow", both, point.takesOver, []action{awaitTakeover}},
 	{"session", both, nil, []action{closeSession}},
 	{"cut+session", both, nil, []action{closeSession, cut}},
@@ -60,26 +60,26 @@ func (f fault) applies(client string, p point) bool {
 }
 
 // inject returns when the worker may pass the point.
-func (f fault) inject(ctx context.Context, w *worker, p point, l *link) {
+func (f fault) inject(ctx context.Context, w *worker, p point, l *connPair) {
 	w.logf("FAULT %s %s", f.name, p)
 	for _, act := range f.actions {
 		if err := act(ctx, w, l); err != nil && ctx.Err() == nil {
-			w.cell.fail(fmt.Errorf("inject %s: %w", f.name, err))
+			w.experiment.fail(fmt.Errorf("inject %s: %w", f.name, err))
 		}
 	}
 	w.logf("resumes")
 }
 
-func kill(_ context.Context, w *worker, _ *link) error { return w.kill() }
+func kill(_ context.Context, w *worker, _ *connPair) error { return w.kill() }
 
 // cut loses the paused message.
-func cut(_ context.Context, w *worker, _ *link) error {
+func cut(_ context.Context, w *worker, _ *connPair) error {
 	w.proxy.cut("")
 	return nil
 }
 
 // suspend stops the worker until its session has expired and others have taken over its completions.
-func suspend(ctx context.Context, w *worker, l *link) error {
+func suspend(ctx context.Context, w *worker, l *connPair) error {
 	if err := w.process.Signal(syscall.SIGSTOP); err != nil {
 		return unlessExited(err)
 	}
@@ -88,15 +88,15 @@ func suspend(ctx context.Context, w *worker, l *link) error {
 }
 
 // partition loses the paused message, and then does the same as suspend to a worker that keeps running.
-func partition(ctx context.Context, w *worker, l *link) error {
+func partition(ctx context.Context, w *worker, l *connPair) error {
 	w.proxy.partition(true)
 	defer w.proxy.partition(false)
 	return awaitExpiry(ctx, w, l)
 }
 
-func awaitExpiry(ctx context.Context, w *worker, l *link) error {
-	expired, err := poll(ctx, w.cell.timeout, func() (bool, error) {
-		info, err := w.cell.ask(ctx, "SESSION.INFO", w.lastSession())
+func awaitExpiry(ctx context.Context, w *worker, l *connPair) error {
+	expired, err := poll(ctx, w.experiment.timeout, func() (bool, error) {
+		info, err := w.experiment.call(ctx, "SESSION.INFO", w.lastSession())
 		return info.Kind != resp.Array || len(info.Elems) == 0, err
 	})
 	if err != nil {
@@ -109,14 +109,14 @@ func awaitExpiry(ctx context.Context, w *worker, l *link) error {
 }
 
 // awaitTakeover gives other workers the time to finish abandoned completions. They look twice per TTL.
-func awaitTakeover(ctx context.Context, w *worker, _ *link) error {
-	_, err := w.cell.awaitAbsent(ctx, w.cell.ttl, w.cell.keys(completionsKey))
+func awaitTakeover(ctx context.Context, w *worker, _ *connPair) error {
+	_, err := w.experiment.awaitAbsent(ctx, w.experiment.ttl, w.experiment.keys(completionsKey))
 	return err
 }
 
 // interrupt sends a signal, unless the worker is quitting already.
 func interrupt(signal os.Signal) action {
-	return func(_ context.Context, w *worker, _ *link) error {
+	return func(_ context.Context, w *worker, _ *connPair) error {
 		if w.quitting.Swap(true) {
 			return nil
 		}
@@ -125,7 +125,7 @@ func interrupt(signal os.Signal) action {
 		}
 		select {
 		case <-w.interrupted:
-		case <-time.After(w.cell.ttl): // Python runs a handler only when its main thread is not blocked
+		case <-time.After(w.experiment.ttl): // Python runs a handler only when its main thread is not blocked
 		}
 		return nil
 	}
@@ -138,28 +138,28 @@ func unlessExited(err error) error {
 	return err
 }
 
-// overtake breaks the connection on the worker's side only, and delivers the request after the worker's next flush.
-func overtake(ctx context.Context, w *worker, l *link) error {
+// delayRequest breaks the connection on the worker's side only, and delivers the request after the worker's next flush.
+func delayRequest(ctx context.Context, w *worker, l *connPair) error {
 	before := w.flushes.Load()
 	l.worker.Close()
-	_, err := poll(ctx, w.cell.timeout, func() (bool, error) { return w.flushes.Load() > before || w.exited(), nil })
+	_, err := poll(ctx, w.experiment.timeout, func() (bool, error) { return w.flushes.Load() > before || w.exited(), nil })
 	return err
 }
 
 // closeSession ends the session at a moment when the worker believes in it.
-func closeSession(ctx context.Context, w *worker, _ *link) error {
-	_, err := w.cell.ask(ctx, "SESSION.CLOSE", w.lastSession())
+func closeSession(ctx context.Context, w *worker, _ *connPair) error {
+	_, err := w.experiment.call(ctx, "SESSION.CLOSE", w.lastSession())
 	return err
 }
 
-func deleteNodelists(ctx context.Context, w *worker, _ *link) error {
-	_, err := w.cell.ask(ctx, append([]string{"DEL"}, w.cell.keys(nodelistKey)...)...)
+func deleteNodelists(ctx context.Context, w *worker, _ *connPair) error {
+	_, err := w.experiment.call(ctx, append([]string{"DEL"}, w.experiment.keys(nodelistKey)...)...)
 	return err
 }
 
 // killLeader kills the leader. The paused message is lost if it was on a connection to that node.
-func killLeader(ctx context.Context, w *worker, _ *link) error {
-	node, err := w.cell.killLeader(ctx)
+func killLeader(ctx context.Context, w *worker, _ *connPair) error {
+	node, err := w.experiment.killLeader(ctx)
 	if err == nil {
 		w.proxy.cut(node)
 	}

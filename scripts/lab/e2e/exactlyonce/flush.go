@@ -35,7 +35,7 @@ const flushTimeout = 10 * time.Minute
 
 // Measure fills the cache, and measures the flush. It fails unless every event is stored once and nothing is left.
 func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
-	c := newCell(settings{nodes: []string{f.Node.Addr()}, version: f.Version, client: f.Client, timeout: flushTimeout,
+	c := newExperiment(settings{nodes: []string{f.Node.Addr()}, version: f.Version, client: f.Client, timeout: flushTimeout,
 		ttl: 30 * time.Second, soft: never, hard: never, size: f.Entries, noWait: true})
 	records := make([]string, f.Entries)
 	for i := range records {
@@ -66,7 +66,7 @@ func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
 }
 
 // seed gives each record a payload with one event, as a released client leaves it.
-func (c *cell) seed(node *proctest.Node, records []string) error {
+func (c *experiment) seed(node *proctest.Node, records []string) error {
 	var payloads [][]byte
 	for pair := range slices.Chunk(c.issue(records), 2) {
 		var record any = pair[1:]

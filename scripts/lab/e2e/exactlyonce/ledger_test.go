@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestVerdict(t *testing.T) {
+func TestLedgerDetectsLostAndDuplicateEvents(t *testing.T) {
 	const e = "#1"
 	one := []string{e}
 	for name, tt := range map[string]struct {
@@ -55,11 +55,11 @@ func TestGenerationsOutOfOrderLoseEvents(t *testing.T) {
 	}
 }
 
-func TestStrandedHungAndCrashedFail(t *testing.T) {
+func TestReportFailsOnStrandedKeysHangsAndCrashes(t *testing.T) {
 	for _, v := range []verdict{{stranded: []string{"key"}}, {hung: []string{"flush"}}, {errors: []string{"exit 1"}}} {
 		var r report
 		r.traces = t.TempDir()
-		if r.add(Go, "kill", "", newCell(settings{}), v, 1); r.print() == nil {
+		if r.add(Go, "kill", "", newExperiment(settings{}), v, 1); r.print() == nil {
 			t.Errorf("%+v passes", v)
 		}
 	}

@@ -25,8 +25,8 @@ const attempts = 4
 // shortStride is the share of the matrix that -short runs. It is odd, so that each fault is injected on both sides of steps.
 const shortStride = 5
 
-// lab runs cells and reports on them.
-type lab struct {
+// runner runs cells and reports on them.
+type runner struct {
 	options
 	settings settings
 	cluster  *cluster
@@ -34,19 +34,19 @@ type lab struct {
 	selected int // cells with faults
 }
 
-func (l *lab) settingsFor(client string) settings {
+func (l *runner) settingsFor(client string) settings {
 	s := l.settings
 	s.client = client
 	return s
 }
 
 // plan runs a cell without a fault, and returns a job for each fault at each point that its victim has reached.
-func (l *lab) plan(ctx context.Context, client string) (jobs []job, err error) {
+func (l *runner) plan(ctx context.Context, client string) (jobs []job, err error) {
 	var points []point
 	for range attempts {
 		s := newScript(l.settingsFor(client), nil, point{})
 		v := s.run(ctx)
-		l.report.add(client, "none", "", s.cell, v, 0)
+		l.report.add(client, "none", "", s.experiment, v, 0)
 		if points, err = pointsOf(s.reached); err == nil || v.err() != nil {
 			break
 		}
@@ -67,7 +67,7 @@ func (l *lab) plan(ctx context.Context, client string) (jobs []job, err error) {
 }
 
 // runMatrix runs every fault at every point for every client.
-func (l *lab) runMatrix(ctx context.Context) error {
+func (l *runner) runMatrix(ctx context.Context) error {
 	var jobs, leaderJobs []job
 	for _, client := range all {
 		planned, err := l.plan(ctx, client)
@@ -101,7 +101,7 @@ func (l *lab) runMatrix(ctx context.Context) error {
 }
 
 // runJobs runs jobs concurrently, and returns those whose fault was not injected. Jobs that kill the leader need a barrier.
-func (l *lab) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []job) {
+func (l *runner) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []job) {
 	var mu sync.Mutex
 	var running sync.WaitGroup
 	slots := make(chan struct{}, l.parallel)
@@ -125,9 +125,9 @@ func (l *lab) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []job
 			switch {
 			case ctx.Err() != nil:
 			case s.fired:
-				l.report.add(j.client, j.fault.name, j.point.String(), s.cell, v, 1)
+				l.report.add(j.client, j.fault.name, j.point.String(), s.experiment, v, 1)
 			case v.err() != nil:
-				l.report.add(j.client, j.fault.name, j.point.String(), s.cell, v, 0)
+				l.report.add(j.client, j.fault.name, j.point.String(), s.experiment, v, 0)
 			default:
 				mu.Lock()
 				defer mu.Unlock()
@@ -148,9 +148,9 @@ type barrier struct {
 	err     error
 }
 
-func newBarrier(cells int, c *cluster) *barrier {
+func newBarrier(experiments int, c *cluster) *barrier {
 	b := &barrier{cluster: c}
-	b.arrived.Add(cells)
+	b.arrived.Add(experiments)
 	return b
 }
 
@@ -161,7 +161,7 @@ func (b *barrier) killLeader(ctx context.Context) (string, error) {
 }
 
 // runRandom runs two random cells for each client at the same time.
-func (l *lab) runRandom(ctx context.Context) error {
+func (l *runner) runRandom(ctx context.Context) error {
 	var running sync.WaitGroup
 	for _, client := range all {
 		for name, nodelists := range map[string]bool{"random": false, "random+" + faultNodelist: true} {
@@ -173,7 +173,7 @@ func (l *lab) runRandom(ctx context.Context) error {
 				r := newRandom(l.settingsFor(client), l.random, nodelists)
 				r.killLeader = l.cluster.killLeader
 				if v := r.run(ctx); ctx.Err() == nil {
-					l.report.add(client, name, "", r.cell, v, r.faults)
+					l.report.add(client, name, "", r.experiment, v, r.faults)
 				}
 			})
 		}

@@ -18,10 +18,10 @@ import (
 
 // message is a request on its way to a node, or the reply to it on its way back.
 type message struct {
-	args  []string    // of the request; the command is in upper case
-	multi [][]string  // for EXEC, the commands of the transaction
-	reply *resp.Value // nil for a request
-	link  *link
+	args     []string    // of the request; the command is in upper case
+	multi    [][]string  // for EXEC, the commands of the transaction
+	reply    *resp.Value // nil for a request
+	connPair *connPair
 }
 
 // proxy relays the connections of one worker to the nodes, one message at a time.
@@ -38,13 +38,13 @@ type proxy struct {
 	roundTrips atomic.Int64
 
 	mu          sync.Mutex
-	links       map[*link]struct{}
+	links       map[*connPair]struct{}
 	partitioned bool
 	running     sync.WaitGroup
 }
 
-// link is a connection of the worker, and that to a node which continues it.
-type link struct {
+// connPair is a connection of the worker, and that to a node which continues it.
+type connPair struct {
 	worker, node net.Conn
 	severed      atomic.Bool  // no further request is relayed
 	unanswered   atomic.Int64 // requests whose reply the worker has not been sent
@@ -63,7 +63,7 @@ func startProxy(nodes []string, inspect func(message) func()) (*proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &proxy{listener: listener, nodes: nodes, inspect: inspect, links: map[*link]struct{}{}}
+	p := &proxy{listener: listener, nodes: nodes, inspect: inspect, links: map[*connPair]struct{}{}}
 	p.running.Go(func() {
 		for {
 			conn, err := listener.Accept()
@@ -110,7 +110,7 @@ func (p *proxy) partition(on bool) {
 // serve relays a connection to a random node that is up.
 func (p *proxy) serve(conn net.Conn) {
 	defer conn.Close()
-	l := &link{worker: conn}
+	l := &connPair{worker: conn}
 	for _, i := range rand.Perm(len(p.nodes)) {
 		if node, err := net.DialTimeout("tcp", p.nodes[i], 5*time.Second); err == nil {
 			l.node = node
@@ -134,7 +134,7 @@ func (p *proxy) serve(conn net.Conn) {
 	p.mu.Unlock()
 }
 
-func (p *proxy) relayRequests(l *link) {
+func (p *proxy) relayRequests(l *connPair) {
 	out := bufio.NewWriterSize(l.node, bufferSize)
 	flush := func() { out.Flush() } // relayReplies notices a broken connection
 	var multi [][]string
@@ -143,7 +143,7 @@ func (p *proxy) relayRequests(l *link) {
 		if err != nil || len(v.Elems) == 0 {
 			break
 		}
-		m := message{link: l}
+		m := message{connPair: l}
 		for _, arg := range v.Elems {
 			m.args = append(m.args, arg.Str)
 		}
@@ -173,18 +173,18 @@ func (p *proxy) relayRequests(l *link) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.drained = true
-	l.closeIfSettled()
+	l.closeIfDrained()
 }
 
-// closeIfSettled closes the connection to the node once the worker has gone and no merge is in flight. l.mu must be held.
-func (l *link) closeIfSettled() {
+// closeIfDrained closes the connection to the node once the worker has gone and no merge is in flight. l.mu must be held.
+func (l *connPair) closeIfDrained() {
 	if l.drained && !slices.ContainsFunc(l.pending, message.merges) {
 		l.node.Close()
 	}
 }
 
 // answered returns the request that a reply belongs to.
-func (l *link) answered(reply resp.Value) (m message, ok bool) {
+func (l *connPair) answered(reply resp.Value) (m message, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.pending) > 0 && l.pending[0].args[0] == "SUBSCRIBE" {
@@ -195,7 +195,7 @@ func (l *link) answered(reply resp.Value) (m message, ok bool) {
 	}
 	m, l.pending = l.pending[0], l.pending[1:]
 	m.reply = &reply
-	l.closeIfSettled()
+	l.closeIfDrained()
 	return m, true
 }
 
@@ -206,7 +206,7 @@ type batch struct {
 	due     time.Time
 }
 
-func (p *proxy) relayReplies(l *link) {
+func (p *proxy) relayReplies(l *connPair) {
 	batches, delivered := make(chan batch, 4096), make(chan struct{})
 	go func() {
 		defer close(delivered)

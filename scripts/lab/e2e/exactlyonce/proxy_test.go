@@ -77,7 +77,7 @@ func TestProxyCountsPipelineAsOneRoundTrip(t *testing.T) {
 	}
 }
 
-func TestProxyCutsBeforeRequestOrReply(t *testing.T) {
+func TestProxyDisconnectsBeforeRequestOrReply(t *testing.T) {
 	for after, want := range map[bool][]string{false: {"A"}, true: {"A", "B"}} {
 		paused, resume := make(chan struct{}), make(chan struct{})
 		p, conn, received := proxied(t, closed(), func(m message) func() {
@@ -101,7 +101,7 @@ func TestProxyCutsBeforeRequestOrReply(t *testing.T) {
 }
 
 // Otherwise an update that the cluster has merged would count as unsent.
-func TestProxySeesOutcomeOfMergeAfterWorkerHasGone(t *testing.T) {
+func TestProxyInspectsMergeReplyAfterWorkerDisconnects(t *testing.T) {
 	release, seen := make(chan struct{}), false
 	p, conn, received := proxied(t, release, func(m message) func() {
 		if m.reply != nil {

@@ -23,7 +23,7 @@ const (
 // random is a cell in which workers add events to few records, evict and expire them, and suffer faults at random points.
 // So faults also hit the recovery from earlier ones.
 type random struct {
-	*cell
+	*experiment
 	duration time.Duration
 	// nodelists is whether node lists are deleted, too. If the holder of a deleted reference then dies, the payload stays
 	// until the record is used again. So such a cell uses every record at its end, and cannot find stranded payloads.
@@ -37,12 +37,12 @@ type random struct {
 
 func newRandom(s settings, duration time.Duration, nodelists bool) *random {
 	s.size, s.soft, s.hard = randomRecords/2, 100*time.Millisecond, 400*time.Millisecond
-	return &random{cell: newCell(s), duration: duration, nodelists: nodelists, armed: true}
+	return &random{experiment: newExperiment(s), duration: duration, nodelists: nodelists, armed: true}
 }
 
 func (r *random) run(ctx context.Context) verdict {
 	injecting, cancel := context.WithCancel(ctx)
-	r.reach = func(w *worker, p point, l *link) func() { return r.pauseAt(injecting, w, p, l) }
+	r.reach = func(w *worker, p point, l *connPair) func() { return r.pauseAt(injecting, w, p, l) }
 	stop := func() {
 		r.state.Lock()
 		r.armed = false
@@ -50,10 +50,10 @@ func (r *random) run(ctx context.Context) verdict {
 		cancel()
 		r.injecting.Wait()
 	}
-	return r.cell.run(ctx, func(ctx context.Context) error { return r.scenario(ctx, stop) }, stop)
+	return r.experiment.run(ctx, func(ctx context.Context) error { return r.scenario(ctx, stop) }, stop)
 }
 
-func (r *random) pauseAt(ctx context.Context, w *worker, p point, l *link) (pause func()) {
+func (r *random) pauseAt(ctx context.Context, w *worker, p point, l *connPair) (pause func()) {
 	f := faults[rand.N(len(faults))]
 	client := r.client
 	if client == asyncio && f.applies(Go, p) { // all but the signals for handlers

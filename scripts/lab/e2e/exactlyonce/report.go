@@ -17,15 +17,15 @@ import (
 type report struct {
 	traces string // the directory for the traces of cells that fail, made for the first one
 
-	mu            sync.Mutex
-	rows          map[string][]int
-	cells, failed int
+	mu                  sync.Mutex
+	rows                map[string][]int
+	experiments, failed int
 }
 
 // traceTail is how many lines of the first trace are printed, because a CI run keeps only its log.
 const traceTail = 100
 
-func (r *report) add(client, fault, point string, c *cell, v verdict, injected int) {
+func (r *report) add(client, fault, point string, c *experiment, v verdict, injected int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	failed := 0
@@ -40,7 +40,7 @@ func (r *report) add(client, fault, point string, c *cell, v verdict, injected i
 			fmt.Println("save the trace:", err)
 		}
 	}
-	r.cells, r.failed = r.cells+1, r.failed+failed
+	r.experiments, r.failed = r.experiments+1, r.failed+failed
 	counts := []int{1, failed, injected, v.events, v.unsent}
 	for _, list := range v.violations() {
 		counts = append(counts, len(list))
@@ -80,7 +80,7 @@ func (r *report) print() error {
 	}
 	table.Flush()
 	if r.failed > 0 {
-		return fmt.Errorf("%d of %d cells have failed; their traces are in %s", r.failed, r.cells, r.traces)
+		return fmt.Errorf("%d of %d cells have failed; their traces are in %s", r.failed, r.experiments, r.traces)
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func pointsOf(reached map[point]bool) (points []point, _ error) {
 
 // script is a cell in which two workers share five records, and one of them, the victim, suffers one fault at one point.
 type script struct {
-	*cell
+	*experiment
 	fault *fault // nil for none
 	point point
 
@@ -67,19 +67,19 @@ const victimName = "victim"
 
 func newScript(s settings, f *fault, p point) *script {
 	s.size, s.soft, s.hard = len(scriptedRecords), never, never
-	return &script{cell: newCell(s), fault: f, point: p, reached: map[point]bool{}, injected: make(chan struct{})}
+	return &script{experiment: newExperiment(s), fault: f, point: p, reached: map[point]bool{}, injected: make(chan struct{})}
 }
 
 func (s *script) run(ctx context.Context) verdict {
 	injecting, cancel := context.WithCancel(ctx)
-	s.reach = func(w *worker, p point, l *link) func() { return s.pauseAt(injecting, w, p, l) }
-	return s.cell.run(ctx, s.scenario, func() {
+	s.reach = func(w *worker, p point, l *connPair) func() { return s.pauseAt(injecting, w, p, l) }
+	return s.experiment.run(ctx, s.scenario, func() {
 		cancel()
 		s.disarm()
 	})
 }
 
-func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *link) (pause func()) {
+func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *connPair) (pause func()) {
 	s.state.Lock()
 	defer s.state.Unlock()
 	if w.name != victimName || s.disarmed {
@@ -150,14 +150,14 @@ func (s *script) scenario(ctx context.Context) error {
 // block makes this process the executor of a completion of the record queued, until unblock is called.
 func (s *script) block(ctx context.Context) error {
 	resource := s.prefix() + queued
-	session, err := s.ask(ctx, "SESSION.OPEN", fmt.Sprint(never.Milliseconds()), "ID", s.id)
+	session, err := s.call(ctx, "SESSION.OPEN", fmt.Sprint(never.Milliseconds()), "ID", s.id)
 	if err != nil {
 		return err
 	}
-	if _, err := s.ask(ctx, "REF.ACQUIRE", resource, s.id, "SESSION", session.Str); err != nil {
+	if _, err := s.call(ctx, "REF.ACQUIRE", resource, s.id, "SESSION", session.Str); err != nil {
 		return err
 	}
-	released, err := s.ask(ctx, "REF.RELEASE", resource, s.id)
+	released, err := s.call(ctx, "REF.RELEASE", resource, s.id)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (s *script) block(ctx context.Context) error {
 		return fmt.Errorf("REF.RELEASE: unexpected reply %v", released)
 	}
 	s.unblock = sync.OnceFunc(func() {
-		_, err := s.ask(ctx, "REF.DONE", resource, fmt.Sprint(released.Elems[4].Int))
+		_, err := s.call(ctx, "REF.DONE", resource, fmt.Sprint(released.Elems[4].Int))
 		s.fail(err)
 	})
 	return nil

@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestMessagesAreClassified(t *testing.T) {
+func TestMessagesMapToMergeProtocolSteps(t *testing.T) {
 	merged, changed := resp.List(resp.Str("merged")), resp.List(resp.Str("changed"), resp.Str(`["#7"]`))
 	committed, aborted := resp.List(resp.Str("OK")), resp.NullArray
 	merge := []string{"REF.MERGE", "c.a", "owner", "", `["#1"]`}
@@ -41,7 +41,7 @@ func TestMessagesAreClassified(t *testing.T) {
 	}
 }
 
-func TestMatrixNeedsEveryStep(t *testing.T) {
+func TestFaultMatrixRequiresEveryProtocolStep(t *testing.T) {
 	for _, protocol := range [][]step{mergeSteps, transactionSteps} {
 		steps, reached := slices.Concat(commonSteps, protocol), map[point]bool{}
 		for _, s := range steps {

@@ -29,11 +29,11 @@ import (
 // "store ID RECORD GENERATION EVENT ...", and waits for "stored ID". At a signal it says "interrupted", abandons its
 // command, and quits.
 type worker struct {
-	cell    *cell
-	name    string
-	proxy   *proxy
-	process *proctest.Process
-	stdin   *os.File
+	experiment *experiment
+	name       string
+	proxy      *proxy
+	process    *proctest.Process
+	stdin      *os.File
 
 	ok          chan struct{}
 	interrupted chan struct{} // closed when the worker has noticed a signal
@@ -52,8 +52,8 @@ type worker struct {
 var errHung = errors.New("no return")
 
 // startWorker starts a worker, and waits until it accepts commands.
-func (c *cell) startWorker(ctx context.Context, name string) (_ *worker, err error) {
-	w := &worker{cell: c, name: name, ok: make(chan struct{}, 1), interrupted: make(chan struct{}), gone: make(chan struct{})}
+func (c *experiment) startWorker(ctx context.Context, name string) (_ *worker, err error) {
+	w := &worker{experiment: c, name: name, ok: make(chan struct{}, 1), interrupted: make(chan struct{}), gone: make(chan struct{})}
 	// The proxy may call inspect at once, and a fault uses all fields.
 	started := make(chan struct{})
 	if w.proxy, err = startProxy(c.nodes, func(m message) func() { <-started; return w.inspect(m) }); err != nil {
@@ -73,7 +73,7 @@ func (c *cell) startWorker(ctx context.Context, name string) (_ *worker, err err
 }
 
 func (w *worker) start() (stdout *os.File, err error) {
-	c := w.cell
+	c := w.experiment
 	args := []string{"-addr", w.proxy.addr(), "-cell", c.id, "-size", strconv.Itoa(c.size),
 		"-ttl", fmt.Sprint(c.ttl.Seconds()), "-soft", fmt.Sprint(c.soft.Seconds()), "-hard", fmt.Sprint(c.hard.Seconds())}
 	if c.noWait {
@@ -105,7 +105,7 @@ func (s stderr) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (w *worker) logf(format string, args ...any) { w.cell.logf(w.name+": "+format, args...) }
+func (w *worker) logf(format string, args ...any) { w.experiment.logf(w.name+": "+format, args...) }
 
 // read handles the output of the worker until it exits.
 func (w *worker) read(stdout io.ReadCloser) {
@@ -122,32 +122,32 @@ func (w *worker) read(stdout io.ReadCloser) {
 		case line == "interrupted\n":
 			close(w.interrupted)
 		case len(words) == 2 && words[0] == "accepted":
-			w.cell.ledger.accept(words[1])
+			w.experiment.ledger.accept(words[1])
 			w.mu.Lock()
 			w.cached = append(w.cached, words[1])
 			w.mu.Unlock()
 		case len(words) >= 4 && words[0] == "store":
 			generation, _ := strconv.ParseUint(words[3], 10, 64) // the store skips 0, so the events would be lost
-			if w.cell.noWait {
-				w.cell.ledger.store(words[2], generation, words[4:]...)
+			if w.experiment.noWait {
+				w.experiment.ledger.store(words[2], generation, words[4:]...)
 			} else {
-				w.cell.writes.Go(func() { w.store(words[1], words[2], generation, words[4:]) })
+				w.experiment.writes.Go(func() { w.store(words[1], words[2], generation, words[4:]) })
 			}
 		default:
-			w.cell.fail(fmt.Errorf("%s said %q", w.name, line))
+			w.experiment.fail(fmt.Errorf("%s said %q", w.name, line))
 		}
 	}
 	switch code := w.process.Code(); {
 	case w.killed.Load():
 	case code != 0 || !w.quitting.Load():
-		w.cell.fail(fmt.Errorf("%s exited with code %d", w.name, code))
+		w.experiment.fail(fmt.Errorf("%s exited with code %d", w.name, code))
 	}
 }
 
 // store applies and acknowledges a write.
 func (w *worker) store(id, record string, generation uint64, events []string) {
 	reach := func(after bool) (paused bool) {
-		pause := w.cell.reach(w, point{step{stepStore, record}, after}, nil)
+		pause := w.experiment.reach(w, point{step{stepStore, record}, after}, nil)
 		if pause != nil {
 			pause()
 		}
@@ -157,7 +157,7 @@ func (w *worker) store(id, record string, generation uint64, events []string) {
 		return
 	}
 	w.logf("stores generation %d of %s: %v", generation, record, events)
-	w.cell.ledger.store(record, generation, events...)
+	w.experiment.ledger.store(record, generation, events...)
 	reach(true)
 	fmt.Fprintln(w.stdin, "stored", id) // the worker may have gone
 }
@@ -169,18 +169,18 @@ func (w *worker) inspect(m message) (pause func()) {
 		w.session = m.reply.Str
 		w.mu.Unlock()
 	}
-	if w.cell.noWait {
+	if w.experiment.noWait {
 		return nil
 	}
-	w.cell.ledger.merge(m.merged()...)
-	p, ok := m.point(w.cell.prefix())
+	w.experiment.ledger.merge(m.merged()...)
+	p, ok := m.point(w.experiment.prefix())
 	if !ok {
 		return nil
 	}
 	if m.reply != nil {
 		w.logf("%s", m)
 	}
-	return w.cell.reach(w, p, m.link)
+	return w.experiment.reach(w, p, m.connPair)
 }
 
 func (w *worker) lastSession() string {
@@ -204,7 +204,7 @@ func (w *worker) await(ctx context.Context, command string) error {
 	select {
 	case <-w.ok:
 	case <-w.gone:
-	case <-time.After(w.cell.timeout):
+	case <-time.After(w.experiment.timeout):
 		return fmt.Errorf("%w from %s in %s", errHung, command, w.name)
 	case <-ctx.Done():
 		return ctx.Err()
@@ -224,7 +224,7 @@ func (w *worker) set(ctx context.Context, records ...string) error {
 	if w.exited() {
 		return nil
 	}
-	return w.do(ctx, "set", w.cell.issue(records)...)
+	return w.do(ctx, "set", w.experiment.issue(records)...)
 }
 
 func (w *worker) flush(ctx context.Context) error {
@@ -243,7 +243,7 @@ func (w *worker) kill() error {
 	err := w.destroy()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cell.ledger.orphan(w.cached...)
+	w.experiment.ledger.orphan(w.cached...)
 	return err
 }
 

@@ -14,7 +14,7 @@ import (
 // reconcile is one pass of the StatefulSet controller, with the policy Parallel. It creates all missing pods at once. With the
 // strategy RollingUpdate it deletes the highest outdated pod as soon as the pods above it are updated and ready: it looks neither
 // at the pods below nor at the disruption budget. With OnDelete it deletes none.
-func (s *set) reconcile() error {
+func (s *statefulSet) reconcile() error {
 	for _, p := range s.pods {
 		if err := s.recreate(p); err != nil {
 			return err
@@ -35,7 +35,7 @@ func (s *set) reconcile() error {
 }
 
 // recreate creates a pod from the current template, if it does not exist or has finished terminating.
-func (s *set) recreate(p *pod) error {
+func (s *statefulSet) recreate(p *pod) error {
 	if p.terminating != nil {
 		select {
 		case err := <-p.terminating:
@@ -61,7 +61,7 @@ func (s *set) recreate(p *pod) error {
 }
 
 // delete begins the graceful termination of a pod.
-func (s *set) delete(p *pod) {
+func (s *statefulSet) delete(p *pod) {
 	done := make(chan error, 1)
 	if p.terminating = done; p.process == nil {
 		done <- nil
@@ -72,7 +72,7 @@ func (s *set) delete(p *pod) {
 }
 
 // deleteForUpdate deletes a pod, and returns an error if that takes down a second node.
-func (s *set) deleteForUpdate(p *pod) error {
+func (s *statefulSet) deleteForUpdate(p *pod) error {
 	for _, other := range s.pods {
 		if other != p && p.process != nil && (other.process == nil || !other.available()) {
 			return fmt.Errorf("the update deletes %s while %s is down", p.name, other.name)
@@ -83,7 +83,7 @@ func (s *set) deleteForUpdate(p *pod) error {
 }
 
 // count returns how many pods satisfy a condition.
-func (s *set) count(is func(*pod) bool) (n int) {
+func (s *statefulSet) count(is func(*pod) bool) (n int) {
 	for _, p := range s.pods {
 		if is(p) {
 			n++
@@ -92,22 +92,22 @@ func (s *set) count(is func(*pod) bool) (n int) {
 	return n
 }
 
-func (s *set) updated(p *pod) bool { return p.revision == s.revision && p.terminating == nil }
+func (s *statefulSet) updated(p *pod) bool { return p.revision == s.revision && p.terminating == nil }
 
 // run runs the controller, and answers kubectl, until a condition returns nil.
-func (s *set) run(condition func() error) error {
-	var fault error
+func (s *statefulSet) run(condition func() error) error {
+	var containerError error
 	err := proctest.Within(s.ctx, s.timeout, func() error {
-		if fault = errors.Join(s.reconcile(), s.kubectl.serve(s), s.fault()); fault != nil {
+		if containerError = errors.Join(s.reconcile(), s.kubectl.serve(s), s.containerError()); containerError != nil {
 			return nil
 		}
 		return condition()
 	})
-	return errors.Join(fault, err, s.failure())
+	return errors.Join(containerError, err, s.failure())
 }
 
 // allReady returns an error if a pod is not ready.
-func (s *set) allReady() error {
+func (s *statefulSet) allReady() error {
 	if n := s.count((*pod).available); n < len(s.pods) {
 		return fmt.Errorf("%d of %d pods are ready", n, len(s.pods))
 	}
@@ -115,7 +115,7 @@ func (s *set) allReady() error {
 }
 
 // update changes the template and runs the update script, as the manual says. meanwhile may be nil.
-func (s *set) update(meanwhile func() error) error {
+func (s *statefulSet) update(meanwhile func() error) error {
 	s.revision++
 	script, err := s.kubectl.startScript()
 	if err != nil {
@@ -155,9 +155,9 @@ func (s *set) update(meanwhile func() error) error {
 
 // updateDuringOutage begins an update just after the machine of the first pod has failed. Kubernetes takes the pod for ready
 // at first. It cannot be started again until the script has tried all pods, before and after Kubernetes has noticed.
-func (s *set) updateDuringOutage() error {
+func (s *statefulSet) updateDuringOutage() error {
 	down := s.pods[0]
-	s.service.set(down, false) // else clients would run out of retries by chance, whatever the update does
+	s.service.statefulSet(down, false) // else clients would run out of retries by chance, whatever the update does
 	down.kill()
 	down.process, down.pending = nil, true
 	twoRounds := func() error {
@@ -181,7 +181,7 @@ func (s *set) updateDuringOutage() error {
 }
 
 // restart deletes pods at the same time, and waits until they are ready again.
-func (s *set) restart(pods ...*pod) error {
+func (s *statefulSet) restart(pods ...*pod) error {
 	for _, p := range pods {
 		s.delete(p)
 	}

@@ -64,7 +64,7 @@ func (k *kubectl) startScript() (*proctest.Process, error) {
 }
 
 // serve answers a call, if one waits.
-func (k *kubectl) serve(s *set) error {
+func (k *kubectl) serve(s *statefulSet) error {
 	select {
 	case call := <-k.requests:
 		code, output, err := k.answer(s, strings.Fields(call))
@@ -84,7 +84,7 @@ func project(format string, fields map[string]any) string {
 	return fieldPath.ReplaceAllStringFunc(format, func(path string) string { return fmt.Sprint(fields[strings.Trim(path, "{}")]) })
 }
 
-func (k *kubectl) answer(s *set, args []string) (code int, output string, err error) {
+func (k *kubectl) answer(s *statefulSet, args []string) (code int, output string, err error) {
 	named := func(is func(name string) bool) *pod {
 		if i := slices.IndexFunc(s.pods, func(p *pod) bool { return is(p.name) }); i >= 0 {
 			return s.pods[i]
@@ -127,7 +127,7 @@ func (k *kubectl) answer(s *set, args []string) (code int, output string, err er
 }
 
 // phononctl runs that program in the container of a pod.
-func (s *set) phononctl(p *pod, args []string) (code int, output string, err error) {
+func (s *statefulSet) phononctl(p *pod, args []string) (code int, output string, err error) {
 	if p.process == nil {
 		return 1, "the container does not run", nil
 	}

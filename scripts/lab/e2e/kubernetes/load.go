@@ -31,7 +31,7 @@ type writer struct {
 	*redis.Client
 	key     string
 	written int64        // only the writer uses it until it has stopped
-	again   atomic.Int64 // writes whose first reply was lost, although they had been applied
+	retried atomic.Int64 // writes whose first reply was lost, although they had been applied
 	longest atomic.Int64 // ns; the longest write since the last report
 }
 
@@ -61,7 +61,7 @@ func (w *writer) write(ctx context.Context) error {
 			return fmt.Errorf("write %d of %s failed after %v: %w", w.written+1, w.key, took.Round(time.Millisecond), err)
 		}
 		w.written++
-		w.again.Add(1 - added)
+		w.retried.Add(1 - added)
 		w.longest.Store(max(w.longest.Load(), int64(took)))
 		time.Sleep(writePause)
 	}
@@ -72,7 +72,7 @@ func (w *writer) write(ctx context.Context) error {
 func (l *load) report() (longest time.Duration, again int64) {
 	for _, w := range l.clients {
 		longest = max(longest, time.Duration(w.longest.Swap(0)))
-		again += w.again.Load()
+		again += w.retried.Load()
 	}
 	return longest, again
 }

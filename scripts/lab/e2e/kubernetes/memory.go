@@ -44,27 +44,27 @@ func Run(ctx context.Context, args []string) error {
 		Regions: []proctest.Region{{Name: "main", Nodes: 3}},
 		Flags:   []string{"--max-memory=" + o.maxMemory, "--log-level=debug"},
 		Host: func(string, string) (proctest.Host, error) {
-			return proctest.Host{Enter: []string{"env", collector(o.limit)}}, nil
+			return proctest.Host{Enter: []string{"env", goMemLimit(o.limit)}}, nil
 		},
-	}, func(c *proctest.Cluster) error { return o.play(ctx, c) })
+	}, func(c *proctest.Cluster) error { return o.run(ctx, c) })
 }
 
 // fromManifest returns the memory that the manifest gives to a node.
 func fromManifest() (o options, err error) {
-	set, err := kubemanifest.Read(kubemanifest.Dir)
+	statefulSet, err := kubemanifest.Read(kubemanifest.Dir)
 	if err != nil {
 		return o, fmt.Errorf("run this in the root of the repository: %w", err)
 	}
-	if o.maxMemory, err = set.Container().Setting("--max-memory"); err == nil {
-		o.limit, err = set.Container().MemoryLimit()
+	if o.maxMemory, err = statefulSet.Container().Setting("--max-memory"); err == nil {
+		o.limit, err = statefulSet.Container().MemoryLimit()
 	}
 	return o, err
 }
 
-// collector returns the variable that a node in a container with a limit in MiB sets by itself: three quarters of it for the heap.
-func collector(limit int) string { return fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*3/4) }
+// goMemLimit returns the variable that a node in a container with a limit in MiB sets by itself: three quarters of it for the heap.
+func goMemLimit(limit int) string { return fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*3/4) }
 
-func (o options) play(ctx context.Context, c *proctest.Cluster) error {
+func (o options) run(ctx context.Context, c *proctest.Cluster) error {
 	behind := c.Nodes()[2]
 	if err := o.fill(c.Nodes()[0], "old"); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (o options) play(ctx context.Context, c *proctest.Cluster) error {
 		return err
 	}
 	peaks := map[string]int{}
-	if err := note(peaks, c); err != nil {
+	if err := recordPeaks(peaks, c); err != nil {
 		return err
 	}
 	if code, _, err := behind.Terminate(ctx); err != nil || code != 0 {
@@ -86,13 +86,13 @@ func (o options) play(ctx context.Context, c *proctest.Cluster) error {
 	if _, err := c.Nodes()[0].Call("FLUSHALL"); err != nil {
 		return err
 	}
-	if err := proctest.Until(ctx, func() error { return emptied(c) }); err != nil {
+	if err := proctest.Until(ctx, func() error { return checkEmpty(c) }); err != nil {
 		return err
 	}
 	if err := o.fill(c.Nodes()[0], "new"); err != nil {
 		return err
 	}
-	if err := forget(ctx, c.Others(behind)); err != nil {
+	if err := awaitSnapshots(ctx, c.Others(behind)); err != nil {
 		return err
 	}
 	if err := c.Start(ctx); err != nil {
@@ -104,7 +104,7 @@ func (o options) play(ctx context.Context, c *proctest.Cluster) error {
 	if !strings.Contains(behind.Log(), installed) {
 		return fmt.Errorf("node %s has installed no snapshot", behind.ID)
 	}
-	if err := note(peaks, c); err != nil {
+	if err := recordPeaks(peaks, c); err != nil {
 		return err
 	}
 	for _, n := range c.Nodes() {
@@ -116,8 +116,8 @@ func (o options) play(ctx context.Context, c *proctest.Cluster) error {
 	return nil
 }
 
-// forget waits until nodes have written a snapshot of all that they store. Then their logs lack most of what a node needs that was down.
-func forget(ctx context.Context, nodes []*proctest.Node) error {
+// awaitSnapshots waits until nodes have written a snapshot of all that they store. Then their logs lack most of what a node needs that was down.
+func awaitSnapshots(ctx context.Context, nodes []*proctest.Node) error {
 	replicas, err := nodes[0].Replicas()
 	if err != nil {
 		return err
@@ -200,8 +200,8 @@ func (o options) store(n *proctest.Node, prefix string) (keys int, err error) {
 	}
 }
 
-// emptied returns an error if a node still has the memory of deleted keys. A snapshot that is being written keeps it.
-func emptied(c *proctest.Cluster) error {
+// checkEmpty returns an error if a node still has the memory of deleted keys. A snapshot that is being written keeps it.
+func checkEmpty(c *proctest.Cluster) error {
 	for _, n := range c.Nodes() {
 		if !n.Running() {
 			continue
@@ -216,16 +216,16 @@ func emptied(c *proctest.Cluster) error {
 // empty is more than a node without keys uses, in bytes.
 const empty = 64 << 20
 
-var highest = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
+var peakRSS = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
 
-// note keeps the most memory that each process has had, in MiB.
-func note(peaks map[string]int, c *proctest.Cluster) error {
+// recordPeaks keeps the most memory that each process has had, in MiB.
+func recordPeaks(peaks map[string]int, c *proctest.Cluster) error {
 	for _, n := range c.Nodes() {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
 		if err != nil {
 			return err
 		}
-		m := highest.FindSubmatch(status)
+		m := peakRSS.FindSubmatch(status)
 		if m == nil {
 			return fmt.Errorf("the system does not tell the memory of %s", n.ID)
 		}

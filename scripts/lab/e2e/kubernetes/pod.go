@@ -21,14 +21,14 @@ import (
 
 // pod is a pod with its disk, as the kubelet runs it: it asks the probes, and gives the node time to stop.
 type pod struct {
-	name    string
-	dir     string            // the disk
-	addrs   map[string]string // by the names of the ports
-	process *proctest.Process // nil while the pod has no container
-	ready   atomic.Bool
-	stuck   atomic.Bool        // the liveness probe has failed too often
-	ended   context.CancelFunc // ends the probes
-	asking  sync.WaitGroup     // the probes
+	name       string
+	dir        string            // the disk
+	addrs      map[string]string // by the names of the ports
+	process    *proctest.Process // nil while the pod has no container
+	ready      atomic.Bool
+	stuck      atomic.Bool        // the liveness probe has failed too often
+	stopProbes context.CancelFunc // ends the probes
+	probing    sync.WaitGroup     // the probes
 
 	revision    int        // of the template from which it was created, 0 if it does not exist
 	terminating chan error // not nil from its deletion until the controller has got the outcome
@@ -66,25 +66,25 @@ func (p *pod) start(program string, c *kubemanifest.Container, in *strings.Repla
 	}
 	args := strings.Split(in.Replace(strings.Join(c.Args, "\n")), "\n")
 	cmd := exec.Command(program, args...)
-	cmd.Stderr, cmd.Env = log, []string{collector(limit)}
+	cmd.Stderr, cmd.Env = log, []string{goMemLimit(limit)}
 	if p.process, err = proctest.StartProcess(cmd); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p.ended = cancel
+	p.stopProbes = cancel
 	p.stuck.Store(false)
-	p.asking.Go(func() { p.ask(ctx, c.Liveness, func(ok bool) { p.stuck.Store(!ok) }) })
-	p.asking.Go(func() {
-		p.ask(ctx, c.Readiness, func(ok bool) {
+	p.probing.Go(func() { p.runProbe(ctx, c.Liveness, func(ok bool) { p.stuck.Store(!ok) }) })
+	p.probing.Go(func() {
+		p.runProbe(ctx, c.Readiness, func(ok bool) {
 			p.ready.Store(ok)
-			service.learn(p, ok)
+			service.setAfterDelay(p, ok)
 		})
 	})
 	return nil
 }
 
-// ask asks a probe until ctx ends, and tells judge when the answer has changed often enough to count.
-func (p *pod) ask(ctx context.Context, probe kubemanifest.Probe, judge func(ok bool)) {
+// runProbe asks a probe until ctx ends, and tells judge when the answer has changed often enough to count.
+func (p *pod) runProbe(ctx context.Context, probe kubemanifest.Probe, onChange func(ok bool)) {
 	client := http.Client{
 		Timeout:   time.Duration(probe.Timeout) * time.Second,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}, // as the kubelet does
@@ -109,13 +109,13 @@ func (p *pod) ask(ctx context.Context, probe kubemanifest.Probe, judge func(ok b
 			passed, failed = 0, failed+1
 		}
 		if passed == probe.Successes || failed == probe.Failures {
-			judge(failed == 0)
+			onChange(failed == 0)
 		}
 	}
 }
 
-// fault returns an error if Kubernetes would restart the container.
-func (p *pod) fault() error {
+// containerError returns an error if Kubernetes would restart the container.
+func (p *pod) containerError() error {
 	select {
 	case <-p.process.Done():
 		return fmt.Errorf("the container of %s ended with code %d", p.name, p.process.Code())
@@ -129,10 +129,10 @@ func (p *pod) fault() error {
 
 // retire ends the probes, and tells the service that the pod is not ready any more.
 func (p *pod) retire(service *service) {
-	p.ended()
-	p.asking.Wait()
+	p.stopProbes()
+	p.probing.Wait()
 	p.ready.Store(false)
-	service.learn(p, false)
+	service.setAfterDelay(p, false)
 }
 
 // stop ends the container as the manifest says. It fails if the node takes longer than it may.
@@ -153,8 +153,8 @@ func (p *pod) stop(spec kubemanifest.Pod) error {
 // kill ends what still runs.
 func (p *pod) kill() {
 	if p.process != nil {
-		p.ended()
-		p.asking.Wait()
+		p.stopProbes()
+		p.probing.Wait()
 		p.process.Kill()
 	}
 }

@@ -31,13 +31,13 @@ func Rollout(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	s, err := newSet(ctx, dir)
+	s, err := newStatefulSet(ctx, dir)
 	if err != nil {
 		return err
 	}
 	defer s.close()
 	s.timeout = proctest.Timeout + time.Duration(*data)*time.Second // on a busy machine, it takes long to fill a disk
-	if err := s.play(*short, *data); err != nil {
+	if err := s.runSteps(*short, *data); err != nil {
 		for _, p := range s.pods {
 			err = fmt.Errorf("%w\n%s", err, p.tail())
 		}
@@ -47,7 +47,7 @@ func Rollout(ctx context.Context, args []string) error {
 }
 
 // options are those of the clients: the defaults of go-redis.
-func (s *set) options() *redis.Options {
+func (s *statefulSet) options() *redis.Options {
 	return &redis.Options{Addr: s.Metadata.Name + ":6379", Password: s.password, Dialer: s.service.dial}
 }
 
@@ -57,8 +57,8 @@ type step struct {
 	do   func() error
 }
 
-// play does one step after the other under load.
-func (s *set) play(short bool, mib int) error {
+// runSteps does one step after the other under load.
+func (s *statefulSet) runSteps(short bool, mib int) error {
 	began := time.Now()
 	if err := s.run(s.allReady); err != nil {
 		return err
@@ -77,8 +77,8 @@ func (s *set) play(short bool, mib int) error {
 		steps = append(steps,
 			step{"an update", func() error { return s.update(nil) }},
 			step{"the end of a pod", func() error { return s.restart(s.pods[0]) }},
-			step{"five nodes instead of three", func() error { return s.more(5) }},
-			step{"three nodes instead of five", func() error { return s.fewer(3) }})
+			step{"five nodes instead of three", func() error { return s.scaleUp(5) }},
+			step{"three nodes instead of five", func() error { return s.scaleDown(3) }})
 	}
 	for _, step := range steps {
 		began := time.Now()
@@ -106,10 +106,10 @@ func (s *set) play(short bool, mib int) error {
 
 // fill stores some data, so that it takes a while to fill an empty disk. It waits for the Service, as programs do that start together
 // with the nodes.
-func (s *set) fill(mib int) error {
+func (s *statefulSet) fill(mib int) error {
 	c := redis.NewClient(s.options())
 	defer c.Close()
-	if err := proctest.Within(s.ctx, proctest.Timeout, s.service.open); err != nil {
+	if err := proctest.Within(s.ctx, proctest.Timeout, s.service.reachable); err != nil {
 		return err
 	}
 	value := strings.Repeat("v", 64<<10)

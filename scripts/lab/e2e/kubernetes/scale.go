@@ -14,9 +14,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// more adds nodes as the manual says: they get certificates, stand in the list of regions, and are started. The list is in the
+// scaleUp adds nodes as the manual says: they get certificates, stand in the list of regions, and are started. The list is in the
 // template of all pods, so the old ones are updated.
-func (s *set) more(replicas int) error {
+func (s *statefulSet) scaleUp(replicas int) error {
 	region, err := s.Container().Setting("--region")
 	if err != nil {
 		return err
@@ -32,12 +32,12 @@ func (s *set) more(replicas int) error {
 	if err := s.certify(names...); err != nil {
 		return err
 	}
-	s.list()
+	s.updateRegions()
 	return s.update(nil)
 }
 
-// list writes the names of all pods into the setting "regions".
-func (s *set) list() {
+// updateRegions writes the names of all pods into the setting "regions".
+func (s *statefulSet) updateRegions() {
 	args := s.Container().Args
 	for i, a := range args {
 		if setting, region, _ := strings.Cut(a, "="); setting == "--regions" {
@@ -51,8 +51,8 @@ func (s *set) list() {
 	}
 }
 
-// fewer has the last nodes leave, one by one, and then deletes their pods and disks.
-func (s *set) fewer(replicas int) error {
+// scaleDown has the last nodes leave, one by one, and then deletes their pods and disks.
+func (s *statefulSet) scaleDown(replicas int) error {
 	c := redis.NewClient(s.options())
 	defer c.Close()
 	for len(s.pods) > replicas {
@@ -65,29 +65,29 @@ func (s *set) fewer(replicas int) error {
 			return err
 		}
 	}
-	s.list()
+	s.updateRegions()
 	return s.update(nil)
 }
 
 // leave has a node leave the cluster, and waits until it has ended itself. Kubernetes starts it again until the pod is deleted: then
 // it has to end, too.
-func (s *set) leave(c *redis.Client, p *pod) error {
+func (s *statefulSet) leave(c *redis.Client, p *pod) error {
 	ctx, cancel := context.WithTimeout(s.ctx, proctest.Timeout)
 	defer cancel()
 	if err := c.Do(ctx, "PHONON.NODE", "LEAVE", p.name).Err(); err != nil {
 		return fmt.Errorf("%s cannot leave: %w", p.name, err)
 	}
-	if err := s.gone(ctx, p); err != nil {
+	if err := s.awaitExit(ctx, p); err != nil {
 		return err
 	}
 	if err := s.start(p); err != nil {
 		return err
 	}
-	return s.gone(ctx, p)
+	return s.awaitExit(ctx, p)
 }
 
-// gone waits until a node has ended itself.
-func (s *set) gone(ctx context.Context, p *pod) error {
+// awaitExit waits until a node has ended itself.
+func (s *statefulSet) awaitExit(ctx context.Context, p *pod) error {
 	select {
 	case <-p.process.Done():
 		p.retire(s.service)

@@ -28,12 +28,12 @@ type service struct {
 
 var errNoPod = errors.New("connection refused: the service has no pod that is ready")
 
-// learn changes later where connections go.
-func (s *service) learn(p *pod, ready bool) {
-	time.AfterFunc(serviceDelay, func() { s.set(p, ready) })
+// setAfterDelay changes later where connections go.
+func (s *service) setAfterDelay(p *pod, ready bool) {
+	time.AfterFunc(serviceDelay, func() { s.statefulSet(p, ready) })
 }
 
-func (s *service) set(p *pod, ready bool) {
+func (s *service) statefulSet(p *pod, ready bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ready = slices.DeleteFunc(s.ready, func(q *pod) bool { return q == p })
@@ -42,8 +42,8 @@ func (s *service) set(p *pod, ready bool) {
 	}
 }
 
-// open returns an error if a connection would be refused.
-func (s *service) open() error {
+// reachable returns an error if a connection would be refused.
+func (s *service) reachable() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.ready) == 0 {

@@ -18,8 +18,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// set is the StatefulSet, as its controller sees it.
-type set struct {
+// statefulSet is the StatefulSet, as its controller sees it.
+type statefulSet struct {
 	*kubemanifest.Set
 	ctx       context.Context // ends with the first write that fails
 	fail      context.CancelCauseFunc
@@ -34,9 +34,9 @@ type set struct {
 	kubectl   kubectl
 }
 
-// newSet prepares all that the manifest names.
-func newSet(ctx context.Context, dir string) (s *set, err error) {
-	s = &set{dir: dir, revision: 1, kubectl: kubectl{dir: dir}}
+// newStatefulSet prepares all that the manifest names.
+func newStatefulSet(ctx context.Context, dir string) (s *statefulSet, err error) {
+	s = &statefulSet{dir: dir, revision: 1, kubectl: kubectl{dir: dir}}
 	s.ctx, s.fail = context.WithCancelCause(ctx)
 	if s.Set, err = kubemanifest.Read(kubemanifest.Dir); err != nil {
 		return nil, fmt.Errorf("run this in the root of the repository: %w", err)
@@ -73,20 +73,20 @@ func newSet(ctx context.Context, dir string) (s *set, err error) {
 }
 
 // secret returns the path of a file that the pods get.
-func (s *set) secret(name string) string { return filepath.Join(s.dir, "secrets", name) }
+func (s *statefulSet) secret(name string) string { return filepath.Join(s.dir, "secrets", name) }
 
 // cert runs "phonond cert".
-func (s *set) cert(args ...string) error {
+func (s *statefulSet) cert(args ...string) error {
 	return proctest.Run(exec.CommandContext(s.ctx, s.program, append([]string{"cert"}, args...)...))
 }
 
 // certify makes the secrets of the pods, also for nodes that the manifest does not name.
-func (s *set) certify(more ...string) error {
+func (s *statefulSet) certify(more ...string) error {
 	return kubemanifest.Secrets(kubemanifest.Dir, filepath.Join(s.dir, "certs"), s.secret(""), s.cert, more...)
 }
 
 // grow prepares further pods.
-func (s *set) grow(replicas int) (more []*pod, err error) {
+func (s *statefulSet) grow(replicas int) (more []*pod, err error) {
 	for i := len(s.pods); i < replicas; i++ {
 		p, err := newPod(fmt.Sprintf("%s-%d", s.Metadata.Name, i), s.dir, s.Container())
 		if err != nil {
@@ -98,14 +98,14 @@ func (s *set) grow(replicas int) (more []*pod, err error) {
 	return more, nil
 }
 
-func (s *set) close() {
+func (s *statefulSet) close() {
 	for _, p := range s.pods {
 		p.kill()
 	}
 }
 
 // start starts a pod. Its paths, and the names and addresses of all pods, are others on this machine.
-func (s *set) start(p *pod) error {
+func (s *statefulSet) start(p *pod) error {
 	replaced := []string{"/secrets", s.secret(""), "/data/", p.dir + "/"}
 	for _, port := range s.Container().Ports {
 		replaced = append(replaced, fmt.Sprint("0.0.0.0:", port.Number), p.addrs[port.Name])
@@ -118,18 +118,18 @@ func (s *set) start(p *pod) error {
 	return p.start(s.program, &c, strings.NewReplacer(replaced...), s.service)
 }
 
-// fault returns an error if Kubernetes would restart a container.
-func (s *set) fault() (err error) {
+// containerError returns an error if Kubernetes would restart a container.
+func (s *statefulSet) containerError() (err error) {
 	for _, p := range s.pods {
 		if p.process != nil && p.terminating == nil {
-			err = errors.Join(err, p.fault())
+			err = errors.Join(err, p.containerError())
 		}
 	}
 	return err
 }
 
 // failure returns the first write that has failed.
-func (s *set) failure() error {
+func (s *statefulSet) failure() error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)
 	}

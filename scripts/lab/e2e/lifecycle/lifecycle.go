@@ -23,8 +23,8 @@ import (
 // stepTime is how long one step may take.
 const stepTime = 3 * time.Minute
 
-// later are the nodes that join in the life of the cluster, in this order.
-var later = []struct{ id, region string }{
+// joiners are the nodes that join in the life of the cluster, in this order.
+var joiners = []struct{ id, region string }{
 	{"a-4", "a"}, {"a-5", "a"}, {"a-6", "a"}, {"a-7", "a"}, {"a-8", "a"}, {"b-1", "b"}, {"b-2", "b"}, {"b-3", "b"},
 }
 
@@ -39,13 +39,13 @@ func Run(ctx context.Context, args []string) error {
 	}
 	o := proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}, Config: "log_store: " + *store + "\n"}
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
-		l := &life{ctx: ctx, c: c, dir: c.Dir()}
-		return l.live(*keys, *worst)
+		l := &scenario{ctx: ctx, c: c, dir: c.Dir()}
+		return l.run(*keys, *worst)
 	})
 }
 
-// life is a cluster with its clients.
-type life struct {
+// scenario is a cluster with its clients.
+type scenario struct {
 	ctx       context.Context
 	c         *proctest.Cluster
 	dir       string
@@ -53,7 +53,7 @@ type life struct {
 	w         *workers
 	spare     []*proctest.Node // that have not joined yet
 	token     uint64           // the highest fencing token in the last backup
-	proofs    int              // backups that were restored and compared
+	restores  int              // backups that were restored and compared
 }
 
 // step is one thing that an operator does.
@@ -62,12 +62,12 @@ type step struct {
 	do   func(context.Context) error
 }
 
-func (l *life) live(keys int, worst bool) (err error) {
+func (l *scenario) run(keys int, worst bool) (err error) {
 	if l.phononctl, err = proctest.BuildPhononctl(l.ctx, l.dir); err != nil {
 		return err
 	}
 	first := slices.Clone(l.c.Nodes())
-	for _, n := range later {
+	for _, n := range joiners {
 		n, err := l.c.Add(n.id, n.region)
 		if err != nil {
 			return err
@@ -79,30 +79,30 @@ func (l *life) live(keys int, worst bool) (err error) {
 	if err := first[0].Fill(keys, func(i int) (name, value string) { return fmt.Sprint("key:", i), "some value" }); err != nil {
 		return err
 	}
-	if err := l.take(step{"all nodes support the newest features", first[0].AwaitLatestFeatures}); err != nil {
+	if err := l.runStep(step{"all nodes support the newest features", first[0].AwaitLatestFeatures}); err != nil {
 		return err
 	}
 	if !worst {
-		if err := l.liveWithClients(append(l.nodeSteps(first), l.regionSteps()...), addrs); err != nil {
+		if err := l.runWithClients(append(l.nodeSteps(first), l.regionSteps()...), addrs); err != nil {
 			return err
 		}
 	}
-	for _, s := range l.worstDays() {
-		if err := l.take(s); err != nil {
+	for _, s := range l.disasterSteps() {
+		if err := l.runStep(s); err != nil {
 			return err
 		}
 	}
-	fmt.Printf("%d backups were restored into new clusters, without a difference; the last fencing token was %d\n", l.proofs, l.token)
+	fmt.Printf("%d backups were restored into new clusters, without a difference; the last fencing token was %d\n", l.restores, l.token)
 	return nil
 }
 
-// liveWithClients takes steps while clients work on all nodes that the cluster may ever have.
-func (l *life) liveWithClients(steps []step, addrs []string) (err error) {
+// runWithClients takes steps while clients work on all nodes that the cluster may ever have.
+func (l *scenario) runWithClients(steps []step, addrs []string) (err error) {
 	if l.w, err = start(l.ctx, addrs); err != nil {
 		return err
 	}
 	for _, s := range steps {
-		if err := l.take(s); err != nil {
+		if err := l.runStep(s); err != nil {
 			return errors.Join(err, l.w.end())
 		}
 	}
@@ -120,7 +120,7 @@ func (l *life) liveWithClients(steps []step, addrs []string) (err error) {
 }
 
 // nodeSteps are the steps that change the nodes of a region.
-func (l *life) nodeSteps(first []*proctest.Node) []step {
+func (l *scenario) nodeSteps(first []*proctest.Node) []step {
 	steps := []step{
 		{"a disk is lost and replaced", func(ctx context.Context) error { return l.loseDisk(ctx, first[1]) }},
 		{"a fourth node joins", l.join}, {"a fifth node joins", l.join},
@@ -139,9 +139,9 @@ func (l *life) nodeSteps(first []*proctest.Node) []step {
 	return steps
 }
 
-// take takes a step, and prints how long it took and how long a client had to wait meanwhile. Then it proves that a backup can
+// runStep takes a step, and prints how long it took and how long a client had to wait meanwhile. Then it proves that a backup can
 // be restored.
-func (l *life) take(s step) error {
+func (l *scenario) runStep(s step) error {
 	ctx, cancel := context.WithTimeout(l.ctx, stepTime)
 	defer cancel()
 	if l.w != nil {
@@ -151,7 +151,7 @@ func (l *life) take(s step) error {
 	err := s.do(ctx)
 	took := time.Since(began)
 	if err == nil && l.w != nil {
-		err = l.w.again(ctx)
+		err = l.w.awaitProgress(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.what, err)
@@ -163,13 +163,13 @@ func (l *life) take(s step) error {
 	fmt.Println(line)
 	proof, done := context.WithTimeout(l.ctx, stepTime)
 	defer done()
-	if err := l.prove(proof); err != nil {
+	if err := l.verifyRestore(proof); err != nil {
 		return fmt.Errorf("after the step %q, a backup was restored: %w", s.what, err)
 	}
 	return nil
 }
 
-func (l *life) loseDisk(ctx context.Context, n *proctest.Node) error {
+func (l *scenario) loseDisk(ctx context.Context, n *proctest.Node) error {
 	l.w.killing.Store(true)
 	defer l.w.killing.Store(false)
 	if err := n.Kill(); err != nil {
@@ -181,7 +181,7 @@ func (l *life) loseDisk(ctx context.Context, n *proctest.Node) error {
 	return n.StartAndWait(ctx)
 }
 
-func (l *life) join(ctx context.Context) error {
+func (l *scenario) join(ctx context.Context) error {
 	n, err := l.c.Add(l.spare[0].ID, l.spare[0].Region)
 	if err != nil {
 		return err
@@ -195,15 +195,15 @@ func (l *life) join(ctx context.Context) error {
 }
 
 // leave has a node leave.
-func (l *life) leave(ctx context.Context, n *proctest.Node) error {
+func (l *scenario) leave(ctx context.Context, n *proctest.Node) error {
 	if err := l.ctl(ctx, "node", "leave", n.ID); err != nil {
 		return err
 	}
-	return l.left(ctx, n)
+	return l.awaitExit(ctx, n)
 }
 
-// left waits until a node that leaves has ended itself.
-func (l *life) left(ctx context.Context, n *proctest.Node) error {
+// awaitExit waits until a node that leaves has ended itself.
+func (l *scenario) awaitExit(ctx context.Context, n *proctest.Node) error {
 	if code, err := n.Exit(ctx); err != nil || code == 0 {
 		return fmt.Errorf("node %s ended with code %d (%v)\n%s", n.ID, code, err, n.Log())
 	}

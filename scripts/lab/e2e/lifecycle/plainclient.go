@@ -13,11 +13,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// use does what a usual program does with a Redis: it has no code for errors, and relies on what go-redis
+// runPlainClient does what a usual program does with a Redis: it has no code for errors, and relies on what go-redis
 // repeats by default. So every error that it gets is a violation. An increment may count more than once,
 // because go-redis repeats it after a lost connection.
-func (w *workers) use(ctx context.Context, addrs []string, p *progress) {
-	rdb := redis.NewClient(&redis.Options{Dialer: healthy(addrs)})
+func (w *workers) runPlainClient(ctx context.Context, addrs []string, p *progress) {
+	rdb := redis.NewClient(&redis.Options{Dialer: dialHealthy(addrs)})
 	defer rdb.Close()
 	whole := context.WithoutCancel(ctx) // the last command is not interrupted
 	for known, i := int64(0), 0; ctx.Err() == nil; i++ {
@@ -26,27 +26,27 @@ func (w *workers) use(ctx context.Context, addrs []string, p *progress) {
 			err = fmt.Errorf("the counter went from %d to %d", known, n)
 		}
 		known = n
-		w.usual("INCR", err)
-		w.usual("SET", rdb.Set(whole, "usual:value", i, 0).Err())
+		w.checkPlain("INCR", err)
+		w.checkPlain("SET", rdb.Set(whole, "usual:value", i, 0).Err())
 		got, err := rdb.Get(whole, "usual:value").Int()
 		if err == nil && got != i {
 			err = fmt.Errorf("%d instead of %d", got, i)
 		}
-		w.usual("GET", err)
+		w.checkPlain("GET", err)
 		p.success()
 	}
 }
 
-// usual notes the outcome of a command of a usual client.
-func (w *workers) usual(command string, err error) {
+// checkPlain notes the outcome of a command of a usual client.
+func (w *workers) checkPlain(command string, err error) {
 	if err != nil {
 		w.violation("%s a usual client got from %s: %w", time.Now().Format(time.TimeOnly), command, err)
 	}
 }
 
-// healthy returns a dialler that connects to the first node that answers, as a proxy with health checks
+// dialHealthy returns a dialler that connects to the first node that answers, as a proxy with health checks
 // does.
-func healthy(addrs []string) func(ctx context.Context, network, addr string) (net.Conn, error) {
+func dialHealthy(addrs []string) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
 		for _, addr := range addrs {
 			if _, err = proctest.Call(addr, "PING"); err != nil {

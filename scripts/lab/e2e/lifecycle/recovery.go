@@ -14,11 +14,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// shapes are the regions of the clusters into which backups are restored, in turn.
-var shapes = [][]proctest.Region{{{Name: "b", Nodes: 1}}, {{Name: "x", Nodes: 1}, {Name: "y", Nodes: 1}}}
+// topologies are the regions of the clusters into which backups are restored, in turn.
+var topologies = [][]proctest.Region{{{Name: "b", Nodes: 1}}, {{Name: "x", Nodes: 1}, {Name: "y", Nodes: 1}}}
 
 // backup makes a backup of the cluster, and reads it.
-func (l *life) backup(ctx context.Context, file string, addrs ...string) (*backupdiff.Content, error) {
+func (l *scenario) backup(ctx context.Context, file string, addrs ...string) (*backupdiff.Content, error) {
 	if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, addrs, "backup", file) }); err != nil { // a node may just have left, or keys move
 		return nil, err
 	}
@@ -30,8 +30,8 @@ func (l *life) backup(ctx context.Context, file string, addrs ...string) (*backu
 	return backupdiff.Read(f)
 }
 
-// prove restores a backup of the cluster into a new one, and compares the two.
-func (l *life) prove(ctx context.Context) error {
+// verifyRestore restores a backup of the cluster into a new one, and compares the two.
+func (l *scenario) verifyRestore(ctx context.Context) error {
 	has, err := l.backup(ctx, filepath.Join(l.dir, "proof"), l.addrs()...)
 	if err != nil {
 		return err
@@ -40,8 +40,8 @@ func (l *life) prove(ctx context.Context) error {
 		return fmt.Errorf("the last fencing token is %d, and was %d", has.Token, l.token)
 	}
 	l.token = has.Token
-	l.proofs++
-	o := proctest.Options{Program: l.c.Nodes()[0].Program, Regions: shapes[l.proofs%len(shapes)]}
+	l.restores++
+	o := proctest.Options{Program: l.c.Nodes()[0].Program, Regions: topologies[l.restores%len(topologies)]}
 	return proctest.With(ctx, o, func(to *proctest.Cluster) error {
 		addr := to.Nodes()[0].RESP
 		if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, []string{addr}, "restore", filepath.Join(l.dir, "proof")) }); err != nil {
@@ -56,7 +56,7 @@ func (l *life) prove(ctx context.Context) error {
 }
 
 // addrs returns where the nodes that run serve clients.
-func (l *life) addrs() (list []string) {
+func (l *scenario) addrs() (list []string) {
 	for _, n := range l.c.Nodes() {
 		if n.Running() {
 			list = append(list, n.RESP)
@@ -66,18 +66,18 @@ func (l *life) addrs() (list []string) {
 }
 
 // ctl runs phononctl on a node that is up.
-func (l *life) ctl(ctx context.Context, args ...string) error {
+func (l *scenario) ctl(ctx context.Context, args ...string) error {
 	return l.ctlTo(ctx, l.addrs(), args...)
 }
 
-func (l *life) ctlTo(ctx context.Context, addrs []string, args ...string) error {
+func (l *scenario) ctlTo(ctx context.Context, addrs []string, args ...string) error {
 	cmd := exec.CommandContext(ctx, l.phononctl, append([]string{"--addr", strings.Join(addrs, ",")}, args...)...)
 	cmd.Dir = l.dir
 	return proctest.Run(cmd)
 }
 
 // placeKeys changes where keys live, and waits until they are there.
-func (l *life) placeKeys(ctx context.Context, args ...string) error {
+func (l *scenario) placeKeys(ctx context.Context, args ...string) error {
 	if err := l.ctl(ctx, append([]string{"place"}, args...)...); err != nil {
 		return err
 	}
@@ -90,17 +90,17 @@ func (l *life) placeKeys(ctx context.Context, args ...string) error {
 	})
 }
 
-// worstDays are the steps after which acknowledged writes may be missing, so that no clients work meanwhile.
-func (l *life) worstDays() []step {
+// disasterSteps are the steps after which acknowledged writes may be missing, so that no clients work meanwhile.
+func (l *scenario) disasterSteps() []step {
 	return []step{
-		{"two of three nodes are lost for good", l.loseMajority}, {"the lost nodes are back", l.c.Start},
-		{"two of three nodes are lost again", l.loseMajority}, {"they are back again", l.c.Start},
+		{"two of three nodes are lost for good", l.loseQuorum}, {"the lost nodes are back", l.c.Start},
+		{"two of three nodes are lost again", l.loseQuorum}, {"they are back again", l.c.Start},
 		{"somebody types FLUSHALL", l.flushAndRestore},
 	}
 }
 
-// loseMajority kills all nodes but one, and recovers all groups from that.
-func (l *life) loseMajority(ctx context.Context) error {
+// loseQuorum kills all nodes but one, and recovers all groups from that.
+func (l *scenario) loseQuorum(ctx context.Context) error {
 	nodes := l.c.Nodes()
 	groups, err := nodes[0].Groups()
 	if err != nil {
@@ -135,7 +135,7 @@ func (l *life) loseMajority(ctx context.Context) error {
 }
 
 // flushAndRestore deletes all keys, and restores them in place.
-func (l *life) flushAndRestore(ctx context.Context) error {
+func (l *scenario) flushAndRestore(ctx context.Context) error {
 	file := filepath.Join(l.dir, "before")
 	has, err := l.backup(ctx, file, l.addrs()...)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // regionSteps are the steps that move the cluster from region a to region b.
-func (l *life) regionSteps() []step {
+func (l *scenario) regionSteps() []step {
 	return []step{
 		{"region b is added", func(ctx context.Context) error { return l.ctl(ctx, "region", "add", "b") }},
 		{"a first node of region b joins", l.join}, {"a second one joins", l.join}, {"a third one joins", l.join},
@@ -23,7 +23,7 @@ func (l *life) regionSteps() []step {
 }
 
 // makePrimary makes region b the primary one, and waits until all keys are served from there.
-func (l *life) makePrimary(ctx context.Context) error {
+func (l *scenario) makePrimary(ctx context.Context) error {
 	if err := l.ctl(ctx, "region", "primary", "b"); err != nil {
 		return err
 	}
@@ -40,13 +40,13 @@ func (l *life) makePrimary(ctx context.Context) error {
 
 // removeFirst removes region a, and waits until all its nodes have ended themselves. Afterwards there is one region, whose
 // loss the cluster does not survive: that takes --force.
-func (l *life) removeFirst(ctx context.Context) error {
+func (l *scenario) removeFirst(ctx context.Context) error {
 	if err := l.ctl(ctx, "region", "remove", "a", "--force"); err != nil {
 		return err
 	}
 	for _, n := range slices.Clone(l.c.Nodes()) {
 		if n.Region == "a" {
-			if err := l.left(ctx, n); err != nil {
+			if err := l.awaitExit(ctx, n); err != nil {
 				return err
 			}
 		}

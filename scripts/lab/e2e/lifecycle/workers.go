@@ -32,8 +32,8 @@ type workers struct {
 
 	progress []*progress // of each client
 
-	mu    sync.Mutex
-	found []error
+	mu         sync.Mutex
+	violations []error
 }
 
 const (
@@ -78,14 +78,14 @@ func start(ctx context.Context, addrs []string) (*workers, error) {
 			w.running.Go(func() { w.count(ctx, c, i-lockers, w.progress[i]) })
 		}
 	}
-	w.running.Go(func() { w.use(ctx, addrs, w.progress[lockers+counters]) })
+	w.running.Go(func() { w.runPlainClient(ctx, addrs, w.progress[lockers+counters]) })
 	return w, nil
 }
 
 func (w *workers) violation(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.found = append(w.found, fmt.Errorf(format, args...))
+	w.violations = append(w.violations, fmt.Errorf(format, args...))
 }
 
 // lock increments a counter under a lock, by a read and a write. So two holders at once would lose
@@ -166,9 +166,9 @@ func (w *workers) pause() time.Duration {
 	return time.Duration(worst).Round(time.Millisecond)
 }
 
-// again waits until every client has succeeded once more, so that [workers.pause] includes a pause that
+// awaitProgress waits until every client has succeeded once more, so that [workers.pause] includes a pause that
 // is not over yet.
-func (w *workers) again(ctx context.Context) error {
+func (w *workers) awaitProgress(ctx context.Context) error {
 	for i, p := range w.progress {
 		before := p.successes.Load()
 		if err := proctest.Until(ctx, func() error {
@@ -195,7 +195,7 @@ func (w *workers) end() error {
 	for _, c := range w.clients {
 		c.Close()
 	}
-	return errors.Join(w.found...)
+	return errors.Join(w.violations...)
 }
 
 // check compares the counters of a cluster with what was acknowledged.

@@ -30,7 +30,7 @@ const batch = 1000
 type options struct {
 	keys, clients int
 	each          time.Duration
-	patience      time.Duration
+	timeout       time.Duration
 	turn          time.Duration
 	store         string
 }
@@ -42,7 +42,7 @@ func Run(ctx context.Context, args []string) error {
 	fs.IntVar(&o.keys, "keys", 1_000_000, "how many `keys` move")
 	fs.IntVar(&o.clients, "clients", 16, "`clients` that write other keys")
 	fs.DurationVar(&o.each, "time", 15*time.Second, "how long they are measured before and after the move")
-	fs.DurationVar(&o.patience, "patience", 30*time.Minute, "how long the move may take")
+	fs.DurationVar(&o.timeout, "patience", 30*time.Minute, "how long the move may take")
 	fs.DurationVar(&o.turn, "turn", time.Minute, "how long keys move, and then how long the move is paused, in turns")
 	fs.StringVar(&o.store, "store", "wal", "the `kind` of log: wal or bolt")
 	if err := fs.Parse(args); err != nil {
@@ -82,7 +82,7 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 		{"before the move", wait},
 		{"during the move", func() error {
 			stop := w.alternate(c, o)
-			return errors.Join(move(ctx, c, admin, o.patience), stop())
+			return errors.Join(migrate(ctx, c, admin, o.timeout), stop())
 		}},
 		{"after the move", wait},
 	} {
@@ -98,13 +98,13 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 	if err := w.end(); err != nil {
 		return err
 	}
-	fmt.Printf("the lock that moved had %d holders; %d increments were refused\n", w.grants.Load(), w.refused.Load())
+	fmt.Printf("the lock that moved had %d holders; %d increments were refused\n", w.grants.Load(), w.rejected.Load())
 	return check(admin, o.keys, w)
 }
 
-// move moves the keys, and prints how long each fifth of the slots took.
-func move(ctx context.Context, c *proctest.Cluster, admin *proctest.Conn, patience time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// migrate moves the keys, and prints how long each fifth of the slots took.
+func migrate(ctx context.Context, c *proctest.Cluster, admin *proctest.Conn, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if _, err := admin.Must("PHONON.PLACE", "PREFIX", moving, "west"); err != nil {
 		return err

@@ -11,20 +11,20 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// share is a part of the time of a move.
-type share struct {
+// sample is a part of the time of a move.
+type sample struct {
 	took, cpu time.Duration // cpu is that of all nodes
 	writes    int64         // of other keys
 }
 
-func (s share) rate() float64 { return float64(s.writes) / s.took.Seconds() }
+func (s sample) rate() float64 { return float64(s.writes) / s.took.Seconds() }
 
 // alternate pauses the move again and again until stop is called, which compares the times with and without a pause. Other
 // work on the machine, and the growing logs, change both alike.
 func (w *workers) alternate(c *proctest.Cluster, o options) (stop func() error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
-	var with, without share
+	var with, without sample
 	go func() {
 		done <- func() error {
 			for {
@@ -55,7 +55,7 @@ func (w *workers) alternate(c *proctest.Cluster, o options) (stop func() error) 
 }
 
 // measure adds the next turn to s, which is shorter if the move ends.
-func (w *workers) measure(ctx context.Context, c *proctest.Cluster, turn time.Duration, s *share) error {
+func (w *workers) measure(ctx context.Context, c *proctest.Cluster, turn time.Duration, s *sample) error {
 	_, cpu, err := c.Usage()
 	if err != nil {
 		return err

@@ -19,46 +19,46 @@ const (
 	movingCounters = 4 // clients that increment counters that move
 	lockers        = 2 // clients that take turns with a lock that moves
 	counters       = 500
-	// think is the time between two commands for moving keys. With it, the other clients have about the same share of the
+	// thinkTime is the time between two commands for moving keys. With it, the other clients have about the same share of the
 	// processors while these wait for their keys.
-	think = 10 * time.Millisecond
+	thinkTime = 10 * time.Millisecond
 )
 
 // workers are clients that count, and clients that hold a lock. They stop when they see anything wrong.
 type workers struct {
-	moving, staying tally
-	counting        []*counting
+	moving, staying stats
+	counterClient   []*counterClient
 	stop            atomic.Bool
 	running         sync.WaitGroup
 
-	mutex   proctest.MutexChecker
-	grants  atomic.Int64
-	refused atomic.Int64 // increments that were not done
+	mutex    proctest.MutexChecker
+	grants   atomic.Int64
+	rejected atomic.Int64 // increments that were not done
 
 	mu    sync.Mutex
 	found []error
 }
 
-// tally says how clients of one kind were served.
-type tally struct{ done, worst atomic.Int64 }
+// stats says how clients of one kind were served.
+type stats struct{ done, worst atomic.Int64 }
 
-func (t *tally) note(took time.Duration) {
+func (t *stats) note(took time.Duration) {
 	t.done.Add(1)
 	for worst := t.worst.Load(); int64(took) > worst && !t.worst.CompareAndSwap(worst, int64(took)); {
 		worst = t.worst.Load()
 	}
 }
 
-func (t *tally) pause() time.Duration { return time.Duration(t.worst.Load()).Round(time.Millisecond) }
+func (t *stats) pause() time.Duration { return time.Duration(t.worst.Load()).Round(time.Millisecond) }
 
-// counting is a client with counters of its own.
-type counting struct {
-	name   string
-	values [counters]int64 // the last reply
-	unsure [counters]int64 // later increments that may have happened
+// counterClient is a client with counters of its own.
+type counterClient struct {
+	name    string
+	values  [counters]int64 // the last reply
+	unknown [counters]int64 // later increments that may have happened
 }
 
-func (c *counting) key(i int) string { return c.name + strconv.Itoa(i) }
+func (c *counterClient) key(i int) string { return c.name + strconv.Itoa(i) }
 
 // start connects the clients, in turn to all nodes.
 func start(c *proctest.Cluster, clients int) (*workers, error) {
@@ -86,7 +86,7 @@ func start(c *proctest.Cluster, clients int) (*workers, error) {
 		err = errors.Join(err, begin(i, w.count(fmt.Sprint(staying, i, ":"), &w.staying, 0)))
 	}
 	for i := range movingCounters {
-		err = errors.Join(err, begin(i, w.count(fmt.Sprint(moving, "counter:", i, ":"), &w.moving, think)))
+		err = errors.Join(err, begin(i, w.count(fmt.Sprint(moving, "counter:", i, ":"), &w.moving, thinkTime)))
 	}
 	for i := range lockers {
 		err = errors.Join(err, begin(i, func(c *proctest.Conn) error { return w.lock(c, i) }))
@@ -99,18 +99,18 @@ func start(c *proctest.Cluster, clients int) (*workers, error) {
 
 // reset begins a measurement.
 func (w *workers) reset() {
-	for _, t := range []*tally{&w.moving, &w.staying} {
+	for _, t := range []*stats{&w.moving, &w.staying} {
 		t.done.Store(0)
 		t.worst.Store(0)
 	}
 }
 
 // count returns a function that increments the next counter.
-func (w *workers) count(name string, t *tally, think time.Duration) func(c *proctest.Conn) error {
-	of, n := &counting{name: name}, 0
-	w.counting = append(w.counting, of)
+func (w *workers) count(name string, t *stats, thinkTime time.Duration) func(c *proctest.Conn) error {
+	of, n := &counterClient{name: name}, 0
+	w.counterClient = append(w.counterClient, of)
 	return func(c *proctest.Conn) error {
-		time.Sleep(think)
+		time.Sleep(thinkTime)
 		i := n % counters
 		n++
 		began := time.Now()
@@ -119,15 +119,15 @@ func (w *workers) count(name string, t *tally, think time.Duration) func(c *proc
 		case err != nil:
 			return err
 		case v.IsError() && strings.HasPrefix(v.Str, "TIMEOUT"):
-			of.unsure[i]++
+			of.unknown[i]++
 		case v.IsError():
-			if w.refused.Add(1) == 1 {
+			if w.rejected.Add(1) == 1 {
 				fmt.Printf("INCR %s: %s\n", of.key(i), v.Str)
 			}
-		case v.Int <= known || v.Int > known+of.unsure[i]+1:
-			return fmt.Errorf("%s went from %d to %d, with %d increments of unknown outcome", of.key(i), known, v.Int, of.unsure[i])
+		case v.Int <= known || v.Int > known+of.unknown[i]+1:
+			return fmt.Errorf("%s went from %d to %d, with %d increments of unknown outcome", of.key(i), known, v.Int, of.unknown[i])
 		default:
-			of.values[i], of.unsure[i] = v.Int, 0
+			of.values[i], of.unknown[i] = v.Int, 0
 			t.note(time.Since(began))
 		}
 		return nil
@@ -148,7 +148,7 @@ func (w *workers) lock(c *proctest.Conn, i int) error {
 	if err := w.mutex.Enter(token); err != nil {
 		return err
 	}
-	time.Sleep(think)
+	time.Sleep(thinkTime)
 	w.mutex.Leave()
 	_, err = c.Must("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
 	return err
@@ -163,7 +163,7 @@ func (w *workers) end() error {
 
 // check compares all counters with the replies, and returns how many there are.
 func (w *workers) check(conn *proctest.Conn) (n int, err error) {
-	for _, c := range w.counting {
+	for _, c := range w.counterClient {
 		var commands [][]string
 		for i := range counters {
 			commands = append(commands, []string{"GET", c.key(i)})
@@ -174,8 +174,8 @@ func (w *workers) check(conn *proctest.Conn) (n int, err error) {
 		}
 		for i, v := range replies {
 			got, _ := strconv.ParseInt(v.Str, 10, 64)
-			if got < c.values[i] || got > c.values[i]+c.unsure[i] {
-				return n, fmt.Errorf("%s is %q, %d was acknowledged and %d increments are unsure", c.key(i), v.Str, c.values[i], c.unsure[i])
+			if got < c.values[i] || got > c.values[i]+c.unknown[i] {
+				return n, fmt.Errorf("%s is %q, %d was acknowledged and %d increments are unsure", c.key(i), v.Str, c.values[i], c.unknown[i])
 			}
 			if v.Kind == resp.Bulk {
 				n++

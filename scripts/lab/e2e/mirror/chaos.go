@@ -23,8 +23,8 @@ type chaos struct {
 	seed     uint64
 }
 
-func (o chaos) run(ctx context.Context, l *lab) error {
-	if err := within(ctx, quietTimeout, l.caughtUp); err != nil {
+func (o chaos) run(ctx context.Context, l *harness) error {
+	if err := within(ctx, catchUpTimeout, l.caughtUp); err != nil {
 		return err
 	}
 	w := &writers{nodes: l.Nodes(), rate: o.rate, seed: o.seed}
@@ -36,11 +36,11 @@ func (o chaos) run(ctx context.Context, l *lab) error {
 	running.Go(func() { nodes = o.failNodes(ctx, failing, l) })
 	running.Go(func() { targets = o.failTargets(ctx, failing, l) })
 	running.Wait()
-	l.say("no more faults; commands: %v", w)
-	if err := errors.Join(ctx.Err(), nodes, targets, w.mistakes()); err != nil {
+	l.logf("no more faults; commands: %v", w)
+	if err := errors.Join(ctx.Err(), nodes, targets, w.invalidCommands()); err != nil {
 		return err
 	}
-	return l.judge(ctx)
+	return l.checkConverged(ctx)
 }
 
 // within calls f with a time limit.
@@ -55,14 +55,14 @@ const startTimeout = time.Minute
 
 // failNodes kills a writer, starts it again, and transfers the leads of groups, until failing ends.
 // All nodes run when it returns.
-func (o chaos) failNodes(ctx, failing context.Context, l *lab) error {
+func (o chaos) failNodes(ctx, failing context.Context, l *harness) error {
 	for i := 0; proctest.Sleep(failing, o.every/2); i++ {
 		region, group := regions[i%2].Name, regions[i/2%2].Name
 		n, err := l.writer(region, group)
 		if err != nil { // the writer or its target is down: kill any node
 			n = l.Nodes()[i%len(l.Nodes())]
 		}
-		l.say("kill %s, the writer of %s for the target of %s", n.ID, group, region)
+		l.logf("kill %s, the writer of %s for the target of %s", n.ID, group, region)
 		if err := n.Kill(); err != nil {
 			return err
 		}
@@ -73,12 +73,12 @@ func (o chaos) failNodes(ctx, failing context.Context, l *lab) error {
 		if !proctest.Sleep(failing, o.every/4) {
 			break
 		}
-		heir := l.Others(n)[i%3]
+		transferee := l.Others(n)[i%3]
 		for _, g := range regions {
 			// The node may be no voter of the group, or be behind. Then the lead of another group
 			// is transferred.
-			if _, err := proctest.Call(n.Addr(), "PHONON.TRANSFER-LEADER", g.Name, heir.ID); err == nil {
-				l.say("%s leads %s", heir.ID, g.Name)
+			if _, err := proctest.Call(n.Addr(), "PHONON.TRANSFER-LEADER", g.Name, transferee.ID); err == nil {
+				l.logf("%s leads %s", transferee.ID, g.Name)
 			}
 		}
 	}
@@ -87,7 +87,7 @@ func (o chaos) failNodes(ctx, failing context.Context, l *lab) error {
 
 // failTargets causes each kind of fault at the targets in turn, until failing ends. All targets
 // work when it returns.
-func (o chaos) failTargets(ctx, failing context.Context, l *lab) error {
+func (o chaos) failTargets(ctx, failing context.Context, l *harness) error {
 	failures := []struct {
 		name string
 		do   func(ctx, failing context.Context, t *target) error
@@ -100,11 +100,11 @@ func (o chaos) failTargets(ctx, failing context.Context, l *lab) error {
 	for i := 0; proctest.Sleep(failing, o.every/4); i++ {
 		// With an odd number of steps each kind of fault affects each target.
 		t, f := l.targets[(i+i/len(failures))%len(l.targets)], failures[i%len(failures)]
-		l.say("the target of %s %s", t.region, f.name)
+		l.logf("the target of %s %s", t.region, f.name)
 		if err := f.do(ctx, failing, t); err != nil {
 			return fmt.Errorf("the target of %s %s: %w", t.region, f.name, err)
 		}
-		l.say("the target of %s works again", t.region)
+		l.logf("the target of %s works again", t.region)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (o chaos) empty(ctx, failing context.Context, t *target) error {
 		return err
 	}
 	proctest.Sleep(failing, o.every/8)
-	return errors.Join(t.start(ctx), t.settle())
+	return errors.Join(t.start(ctx), t.writeForeignKeys())
 }
 
 func (o chaos) stop(_, failing context.Context, t *target) error {

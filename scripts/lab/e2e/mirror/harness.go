@@ -14,8 +14,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// lab is a cluster whose regions have two nodes and a target each.
-type lab struct {
+// harness is a cluster whose regions have two nodes and a target each.
+type harness struct {
 	*proctest.Cluster
 	targets []*target
 	config  string // the value of the nodes' setting mirror
@@ -30,22 +30,22 @@ type lab struct {
 // regions are the regions of every cluster on loopback.
 var regions = []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}
 
-// withLab starts a cluster with mirrors, and calls use. The target of region west has other numbers
+// withHarness starts a cluster with mirrors, and calls use. The target of region west has other numbers
 // for the databases, a prefix, and keys that are not the mirror's. If apart is true, there is a third
 // region, and each node has a network namespace.
-func withLab(ctx context.Context, apart bool, use func(*lab) error) (err error) {
+func withHarness(ctx context.Context, namespaces bool, use func(*harness) error) (err error) {
 	dir, err := os.MkdirTemp("", "phonond-mirror-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	l := &lab{dir: dir, targets: []*target{
+	l := &harness{dir: dir, targets: []*target{
 		{region: "east"},
 		{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 2: 2, 5: 0, 6: 6}},
 	}}
 	o := proctest.Options{Regions: regions}
 	var redisFlags []string
-	if apart {
+	if namespaces {
 		if l.network, err = netns.New(); err != nil {
 			return err
 		}
@@ -66,11 +66,11 @@ func withLab(ctx context.Context, apart bool, use func(*lab) error) (err error) 
 			return err
 		}
 		defer func() { t.redis.Kill() }()
-		if err := t.settle(); err != nil {
+		if err := t.writeForeignKeys(); err != nil {
 			return err
 		}
 		t.addr = t.redis.Addr
-		if apart {
+		if namespaces {
 			t.addr = strings.Replace(t.addr, "127.0.0.1", l.network.Gateway(), 1)
 		}
 		l.config += t.config()
@@ -82,8 +82,8 @@ func withLab(ctx context.Context, apart bool, use func(*lab) error) (err error) 
 	})
 }
 
-// say prints a line of progress with the time.
-func (l *lab) say(format string, args ...any) {
+// logf prints a line of progress with the time.
+func (l *harness) logf(format string, args ...any) {
 	fmt.Printf("%7.1fs  %s\n", time.Since(l.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
@@ -94,7 +94,7 @@ type status struct {
 }
 
 // statuses reads the status of all copies from the first node that answers.
-func (l *lab) statuses() (list []status, err error) {
+func (l *harness) statuses() (list []status, err error) {
 	for _, n := range l.Nodes() {
 		if !n.Running() {
 			continue
@@ -116,7 +116,7 @@ func (l *lab) statuses() (list []status, err error) {
 }
 
 // writer returns the writer of a group for a region's target.
-func (l *lab) writer(region, group string) (*proctest.Node, error) {
+func (l *harness) writer(region, group string) (*proctest.Node, error) {
 	list, err := l.statuses()
 	if err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func (l *lab) writer(region, group string) (*proctest.Node, error) {
 }
 
 // caughtUp waits until every target has all changes, according to the status of the mirrors.
-func (l *lab) caughtUp(ctx context.Context) error {
+func (l *harness) caughtUp(ctx context.Context) error {
 	return proctest.Until(ctx, func() error {
 		list, err := l.statuses()
 		if err != nil {
@@ -153,7 +153,7 @@ func (l *lab) caughtUp(ctx context.Context) error {
 }
 
 // copied returns how many keys were copied since the nodes started.
-func (l *lab) copied() (n int64, err error) {
+func (l *harness) copied() (n int64, err error) {
 	list, err := l.statuses()
 	for _, s := range list {
 		n += s.copied
@@ -161,13 +161,13 @@ func (l *lab) copied() (n int64, err error) {
 	return n, err
 }
 
-// quietTimeout is how long the mirrors may take to catch up, and how long a comparison may take.
-const quietTimeout = 3 * time.Minute
+// catchUpTimeout is how long the mirrors may take to catch up, and how long a comparison may take.
+const catchUpTimeout = 3 * time.Minute
 
-// judge waits until the mirrors have caught up. Then it compares every target with the cluster
+// checkConverged waits until the mirrors have caught up. Then it compares every target with the cluster
 // twice: with the cluster's own comparison, and key by key with plain commands.
-func (l *lab) judge(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, quietTimeout)
+func (l *harness) checkConverged(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	began := time.Now()
 	if _, err := l.AwaitConvergence(ctx); err != nil { // so that no operation of unknown outcome is still executed later
@@ -176,15 +176,15 @@ func (l *lab) judge(ctx context.Context) error {
 	if err := l.caughtUp(ctx); err != nil {
 		return err
 	}
-	l.say("caught up in %v", time.Since(began).Round(time.Millisecond))
+	l.logf("caught up in %v", time.Since(began).Round(time.Millisecond))
 	return errors.Join(l.compare(), l.verify(ctx))
 }
 
-// shown is how many differences are printed.
-const shown = 20
+// maxShown is how many differences are printed.
+const maxShown = 20
 
 // compare compares the keys with plain commands.
-func (l *lab) compare() error {
+func (l *harness) compare() error {
 	cluster, err := readAll(l.Nodes()[0].Addr(), l.password)
 	if err != nil {
 		return err
@@ -195,11 +195,11 @@ func (l *lab) compare() error {
 		if err != nil {
 			return err
 		}
-		list := append(t.differences(cluster, found), t.unsettled(found)...)
-		l.say("the target of %s has %d keys, the cluster %d: %d differences", t.region, len(found), len(cluster), len(list))
+		list := append(t.differences(cluster, found), t.changedForeignKeys(found)...)
+		l.logf("the target of %s has %d keys, the cluster %d: %d differences", t.region, len(found), len(cluster), len(list))
 		wrong = append(wrong, list...)
 	}
-	for _, text := range wrong[:min(len(wrong), shown)] {
+	for _, text := range wrong[:min(len(wrong), maxShown)] {
 		fmt.Println("  " + text)
 	}
 	if len(wrong) > 0 {
@@ -209,7 +209,7 @@ func (l *lab) compare() error {
 }
 
 // verify runs the cluster's own comparison.
-func (l *lab) verify(ctx context.Context) error {
+func (l *harness) verify(ctx context.Context) error {
 	conn, err := l.Nodes()[0].Dial()
 	if err != nil {
 		return err
@@ -243,7 +243,7 @@ func (l *lab) verify(ctx context.Context) error {
 					e.Field("region").Str, e.Field("group").Str, e.Field("examples").Elems, e.Field("error").Str))
 			}
 		}
-		l.say("the cluster has compared %d keys itself: %d groups differ", compared, len(wrong))
+		l.logf("the cluster has compared %d keys itself: %d groups differ", compared, len(wrong))
 		return nil
 	})
 	return errors.Join(err, errors.Join(wrong...))

@@ -16,8 +16,8 @@ type steady struct {
 	duration time.Duration
 }
 
-func (o steady) run(ctx context.Context, l *lab) error {
-	if err := within(ctx, quietTimeout, l.caughtUp); err != nil {
+func (o steady) run(ctx context.Context, l *harness) error {
+	if err := within(ctx, catchUpTimeout, l.caughtUp); err != nil {
 		return err
 	}
 	const warmUp = 3 * time.Second
@@ -27,7 +27,7 @@ func (o steady) run(ctx context.Context, l *lab) error {
 	lags := make([][]time.Duration, len(l.targets))
 	var listening []*monitor
 	for i, t := range l.targets {
-		m, err := listen(t.redis.Addr, func(c call) {
+		m, err := startMonitor(t.redis.Addr, func(c call) {
 			if lag, ok := lagOf(c); ok {
 				lags[i] = append(lags[i], lag)
 			}
@@ -40,7 +40,7 @@ func (o steady) run(ctx context.Context, l *lab) error {
 	}
 	with, cpu, err := o.measure(ctx, l.Cluster)
 	if err == nil {
-		err = within(ctx, quietTimeout, l.caughtUp)
+		err = within(ctx, catchUpTimeout, l.caughtUp)
 	}
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (o steady) run(ctx context.Context, l *lab) error {
 }
 
 // measure loads a cluster, and returns the CPU time of its nodes in seconds.
-func (o steady) measure(ctx context.Context, c *proctest.Cluster) (f figures, cpu float64, err error) {
+func (o steady) measure(ctx context.Context, c *proctest.Cluster) (f measurements, cpu float64, err error) {
 	_, before, err := c.Usage()
 	if err != nil {
 		return f, 0, err
@@ -88,6 +88,6 @@ func lagOf(c call) (time.Duration, bool) {
 	if !strings.EqualFold(c.args[0], "set") || len(c.args) < 3 {
 		return 0, false
 	}
-	written, ok := stampOf(c.args[2])
+	written, ok := timestampOf(c.args[2])
 	return c.at.Sub(written), ok
 }

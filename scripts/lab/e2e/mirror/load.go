@@ -19,8 +19,8 @@ type load struct {
 	keys    int
 }
 
-// figures has the measurements of the clients.
-type figures struct {
+// measurements has the measurements of the clients.
+type measurements struct {
 	took      time.Duration
 	latencies []time.Duration // the latency of every write, from the time at which it was due
 }
@@ -28,14 +28,14 @@ type figures struct {
 // valueSize is the length of the values, about that of phonon's updates.
 const valueSize = 200
 
-// stamped returns a value with the time at which it was due.
-func stamped(due time.Time) string {
+// timestamped returns a value with the time at which it was due.
+func timestamped(due time.Time) string {
 	text := fmt.Sprintf("at=%d;", due.UnixNano())
 	return text + strings.Repeat("x", valueSize-len(text))
 }
 
-// stampOf returns the time in such a value.
-func stampOf(value string) (time.Time, bool) {
+// timestampOf returns the time in such a value.
+func timestampOf(value string) (time.Time, bool) {
 	text, ok := strings.CutPrefix(value, "at=")
 	text, _, ok2 := strings.Cut(text, ";")
 	nanos, err := strconv.ParseInt(text, 10, 64)
@@ -43,13 +43,13 @@ func stampOf(value string) (time.Time, bool) {
 }
 
 // run writes through all nodes of a cluster for a while. Every write must succeed.
-func (o load) run(ctx context.Context, c *proctest.Cluster, d time.Duration) (f figures, err error) {
+func (o load) run(ctx context.Context, c *proctest.Cluster, d time.Duration) (f measurements, err error) {
 	began, all := time.Now(), make([][]time.Duration, o.clients)
 	err = proctest.Parallel(o.clients, func(i int) (err error) {
 		all[i], err = o.write(ctx, c.Nodes()[i%len(c.Nodes())], began.Add(o.gap()*time.Duration(i)/time.Duration(o.clients)), began.Add(d))
 		return err
 	})
-	return figures{time.Since(began), slices.Concat(all...)}, err
+	return measurements{time.Since(began), slices.Concat(all...)}, err
 }
 
 // gap returns the time between two writes of a client.
@@ -71,7 +71,7 @@ func (o load) write(ctx context.Context, n *proctest.Node, due, until time.Time)
 			due = time.Now()
 		}
 		time.Sleep(time.Until(due))
-		if _, err := conn.Must("SET", fmt.Sprintf("Load.%d", rand.IntN(o.keys)), stamped(due)); err != nil {
+		if _, err := conn.Must("SET", fmt.Sprintf("Load.%d", rand.IntN(o.keys)), timestamped(due)); err != nil {
 			return list, err
 		}
 		list = append(list, time.Since(due))
@@ -81,13 +81,13 @@ func (o load) write(ctx context.Context, n *proctest.Node, due, until time.Time)
 }
 
 // add adds the figures of another round.
-func (f *figures) add(more figures) {
+func (f *measurements) add(more measurements) {
 	f.took += more.took
 	f.latencies = append(f.latencies, more.latencies...)
 }
 
 // rate returns the number of writes a second.
-func (f *figures) rate() float64 { return float64(len(f.latencies)) / f.took.Seconds() }
+func (f *measurements) rate() float64 { return float64(len(f.latencies)) / f.took.Seconds() }
 
 // printRow prints a table row with a rate, and the p50, p99 and p99.9 of latencies.
 func printRow(name string, rate float64, latencies []time.Duration) {

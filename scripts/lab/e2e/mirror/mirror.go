@@ -22,11 +22,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// part is a part of the program. Each has a cluster of its own.
-type part struct {
-	name  string
-	apart bool // see withLab
-	run   func(context.Context, *lab) error
+// subcommand is a part of the program. Each has a cluster of its own.
+type subcommand struct {
+	name       string
+	namespaces bool // see withHarness
+	run        func(context.Context, *harness) error
 }
 
 // Run runs the program with the arguments of the command line.
@@ -59,15 +59,15 @@ func Run(ctx context.Context, args []string) error {
 	many := load{clients: *clients, keys: 100_000}
 	even := many
 	even.rate = *steadyRate
-	parts := []part{
+	parts := []subcommand{
 		{"chaos", false, chaos{rate: *rate, duration: *duration, every: *every, stopped: *stopped, seed: *seed}.run},
 		{"paused", false, paused{rate: *rate, stopped: *stopped}.run},
 		{"outage", false, outage{load: many, duration: *out, round: min(*out/2, 15*time.Second)}.run},
 		{"steady", false, steady{load: even, duration: *steadyFor}.run},
-		{"regions", true, func(ctx context.Context, l *lab) error { return runRegions(ctx, l, *short) }},
+		{"regions", true, func(ctx context.Context, l *harness) error { return runRegions(ctx, l, *short) }},
 	}
 	for _, name := range fs.Args() {
-		if !slices.ContainsFunc(parts, func(p part) bool { return p.name == name }) {
+		if !slices.ContainsFunc(parts, func(p subcommand) bool { return p.name == name }) {
 			return fmt.Errorf("%w: there is no part %q", proctest.ErrUsage, name)
 		}
 	}
@@ -75,7 +75,7 @@ func Run(ctx context.Context, args []string) error {
 		if fs.NArg() > 0 && !slices.Contains(fs.Args(), p.name) {
 			continue
 		}
-		if p.apart && os.Geteuid() != 0 {
+		if p.namespaces && os.Geteuid() != 0 {
 			if fs.NArg() > 0 {
 				return fmt.Errorf("%s needs root, for network namespaces", p.name)
 			}
@@ -83,7 +83,7 @@ func Run(ctx context.Context, args []string) error {
 			continue
 		}
 		fmt.Printf("%s (seed %d)\n", p.name, *seed)
-		if err := withLab(ctx, p.apart, func(l *lab) error { return p.run(ctx, l) }); err != nil {
+		if err := withHarness(ctx, p.namespaces, func(l *harness) error { return p.run(ctx, l) }); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}

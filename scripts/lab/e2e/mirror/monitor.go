@@ -65,8 +65,8 @@ type monitor struct {
 	err  error
 }
 
-// listen starts MONITOR, and calls hear for each command, one at a time.
-func listen(addr string, hear func(call)) (*monitor, error) {
+// startMonitor starts MONITOR, and calls hear for each command, one at a time.
+func startMonitor(addr string, handle func(call)) (*monitor, error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func listen(addr string, hear func(call)) (*monitor, error) {
 				m.err = err
 				return
 			}
-			hear(c)
+			handle(c)
 		}
 	})
 	return m, nil

@@ -23,20 +23,20 @@ type outage struct {
 	round    time.Duration
 }
 
-// contender is one of these clusters, with its figures.
-type contender struct {
+// variant is one of these clusters, with its figures.
+type variant struct {
 	name    string
 	cluster *proctest.Cluster
-	figures
+	measurements
 }
 
-func (o outage) run(ctx context.Context, l *lab) error {
+func (o outage) run(ctx context.Context, l *harness) error {
 	return proctest.With(ctx, proctest.Options{Regions: regions}, func(plain *proctest.Cluster) error {
 		return proctest.With(ctx, proctest.Options{Regions: regions, Config: l.config}, func(equal *proctest.Cluster) error {
 			if err := withoutMirror(ctx, equal); err != nil {
 				return err
 			}
-			return o.compare(ctx, l, []*contender{
+			return o.compare(ctx, l, []*variant{
 				{name: "no mirror", cluster: plain},
 				{name: "no mirror, as many replicas", cluster: equal},
 				{name: "targets that do not answer", cluster: l.Cluster},
@@ -58,13 +58,13 @@ func withoutMirror(ctx context.Context, c *proctest.Cluster) error {
 	return c.Start(ctx) // this waits until the nodes are ready
 }
 
-func (o outage) compare(ctx context.Context, l *lab, all []*contender) error {
+func (o outage) compare(ctx context.Context, l *harness, all []*variant) error {
 	for _, c := range all { // a first round, so that all keys exist and the nodes have allocated their memory
 		if _, err := o.load.run(ctx, c.cluster, o.round); err != nil {
 			return err
 		}
 	}
-	if err := within(ctx, quietTimeout, l.caughtUp); err != nil {
+	if err := within(ctx, catchUpTimeout, l.caughtUp); err != nil {
 		return err
 	}
 	before, err := l.Memory()
@@ -111,11 +111,11 @@ func (o outage) compare(ctx context.Context, l *lab, all []*contender) error {
 		fmt.Printf("%-28s %10s %10s %10s\n", id, show(before[id]), show(most[id]), show(after[id]))
 	}
 	fmt.Printf("\nthe targets had caught up %v after they answered again: %d keys copied, %.0f a second\n\n", took.Round(time.Millisecond), copied, float64(copied)/took.Seconds())
-	return l.judge(ctx)
+	return l.checkConverged(ctx)
 }
 
 // catchUp continues the targets, and waits until they have all changes.
-func (o outage) catchUp(ctx context.Context, l *lab) (copied int64, took time.Duration, err error) {
+func (o outage) catchUp(ctx context.Context, l *harness) (copied int64, took time.Duration, err error) {
 	before, err := l.copied()
 	if err != nil {
 		return 0, 0, err
@@ -124,7 +124,7 @@ func (o outage) catchUp(ctx context.Context, l *lab) (copied int64, took time.Du
 	for _, t := range l.targets {
 		err = errors.Join(err, t.redis.Signal(syscall.SIGCONT))
 	}
-	if err = errors.Join(err, within(ctx, quietTimeout, l.caughtUp)); err != nil {
+	if err = errors.Join(err, within(ctx, catchUpTimeout, l.caughtUp)); err != nil {
 		return 0, 0, err
 	}
 	took = time.Since(began)

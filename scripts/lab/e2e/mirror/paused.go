@@ -27,8 +27,8 @@ func counter(n int) string { return fmt.Sprintf("%s%d", counterPrefix, n) }
 // counterPrefix begins the names of counters, which only grow, in the cluster and in every copy.
 const counterPrefix = "Counter."
 
-func (o paused) run(ctx context.Context, l *lab) error {
-	if err := within(ctx, quietTimeout, l.caughtUp); err != nil {
+func (o paused) run(ctx context.Context, l *harness) error {
+	if err := within(ctx, catchUpTimeout, l.caughtUp); err != nil {
 		return err
 	}
 	t := l.targets[0]
@@ -38,7 +38,7 @@ func (o paused) run(ctx context.Context, l *lab) error {
 	}
 	var mu sync.Mutex
 	var calls []call
-	heard, err := listen(t.redis.Addr, func(c call) {
+	heard, err := startMonitor(t.redis.Addr, func(c call) {
 		mu.Lock()
 		defer mu.Unlock()
 		calls = append(calls, c)
@@ -58,21 +58,21 @@ func (o paused) run(ctx context.Context, l *lab) error {
 	stop()
 	running.Wait()
 	if err == nil {
-		err = within(ctx, quietTimeout, l.caughtUp)
+		err = within(ctx, catchUpTimeout, l.caughtUp)
 	}
 	if err = errors.Join(err, heard.close()); err != nil {
 		return err
 	}
-	takeovers, wrong := judgeWrites(calls, writes)
+	takeovers, wrong := checkWrites(calls, writes)
 	taken := false
 	for _, x := range takeovers {
-		l.say("%s: %s is the writer of %s, the previous one was %q", x.at.Format(time.TimeOnly), x.to, x.group, x.from)
+		l.logf("%s: %s is the writer of %s, the previous one was %q", x.at.Format(time.TimeOnly), x.to, x.group, x.from)
 		taken = taken || x.from == old.ID
 	}
-	grown, back := judgeCounters(calls, writes)
-	l.say("%d commands of the target judged: %d writes by nodes that were not the writer; counters were written %d times, and went back %d times", len(calls), len(wrong), grown, len(back))
+	grown, back := checkCounters(calls, writes)
+	l.logf("%d commands of the target judged: %d writes by nodes that were not the writer; counters were written %d times, and went back %d times", len(calls), len(wrong), grown, len(back))
 	wrong = append(wrong, back...)
-	for _, text := range wrong[:min(len(wrong), shown)] {
+	for _, text := range wrong[:min(len(wrong), maxShown)] {
 		fmt.Println("  " + text)
 	}
 	switch {
@@ -81,12 +81,12 @@ func (o paused) run(ctx context.Context, l *lab) error {
 	case len(wrong) > 0:
 		return errors.New("a node that was killed or paused has changed the target")
 	}
-	return l.judge(ctx)
+	return l.checkConverged(ctx)
 }
 
 // restartNode kills a writer and starts it at once. The node then applies entries again whose
 // changes it had already copied.
-func (o paused) restartNode(ctx context.Context, l *lab, t *target) error {
+func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
 	if !proctest.Sleep(ctx, max(2*time.Second, o.stopped/2)) { // so that there are entries to apply
 		return ctx.Err()
 	}
@@ -94,21 +94,21 @@ func (o paused) restartNode(ctx context.Context, l *lab, t *target) error {
 	if err != nil {
 		return err
 	}
-	l.say("kill %s, and start it at once", n.ID)
+	l.logf("kill %s, and start it at once", n.ID)
 	if err := errors.Join(n.Kill(), n.Start()); err != nil {
 		return err
 	}
 	if err := within(ctx, startTimeout, n.Ready); err != nil {
 		return err
 	}
-	return proctest.Within(ctx, quietTimeout, func() error {
+	return proctest.Within(ctx, catchUpTimeout, func() error {
 		_, err := l.writer(t.region, t.region)
 		return err
 	})
 }
 
 // pauseNode pauses a writer until another node has taken over, and continues it.
-func (o paused) pauseNode(ctx context.Context, l *lab, t *target) (*proctest.Node, error) {
+func (o paused) pauseNode(ctx context.Context, l *harness, t *target) (*proctest.Node, error) {
 	if !proctest.Sleep(ctx, time.Second) { // so that it is paused while it copies
 		return nil, ctx.Err()
 	}
@@ -116,12 +116,12 @@ func (o paused) pauseNode(ctx context.Context, l *lab, t *target) (*proctest.Nod
 	if err != nil {
 		return nil, err
 	}
-	l.say("stop %s", old.ID)
+	l.logf("stop %s", old.ID)
 	if err := old.Signal(syscall.SIGSTOP); err != nil {
 		return nil, err
 	}
 	proctest.Sleep(ctx, o.stopped)
-	err = proctest.Within(ctx, quietTimeout, func() error {
+	err = proctest.Within(ctx, catchUpTimeout, func() error {
 		for _, g := range regions {
 			v, err := proctest.Call(t.redis.Addr, "HGET", cursorPrefix+g.Name, "writer")
 			if err != nil || v.Str == old.ID {
@@ -130,14 +130,14 @@ func (o paused) pauseNode(ctx context.Context, l *lab, t *target) (*proctest.Nod
 		}
 		return nil
 	})
-	l.say("continue %s", old.ID)
+	l.logf("continue %s", old.ID)
 	err = errors.Join(err, old.Signal(syscall.SIGCONT))
 	proctest.Sleep(ctx, max(5*time.Second, o.stopped/3))
 	return old, err
 }
 
 // count increments counters until ctx ends, through nodes of the region without faults.
-func (o paused) count(ctx context.Context, l *lab) {
+func (o paused) count(ctx context.Context, l *harness) {
 	var counting sync.WaitGroup
 	for i := range clients {
 		counting.Go(func() {

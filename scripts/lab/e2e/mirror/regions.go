@@ -26,7 +26,7 @@ const (
 
 // scenario causes the faults of the part regions.
 type scenario struct {
-	*lab
+	*harness
 	phononctl  string
 	prometheus *proctest.Prometheus
 
@@ -36,8 +36,8 @@ type scenario struct {
 
 // runRegions causes one fault after the other while clients write. After each, the mirrors must equal the cluster within
 // convergeTimeout. If short is true, the alert has no delay.
-func runRegions(ctx context.Context, l *lab, short bool) (err error) {
-	s := &scenario{lab: l}
+func runRegions(ctx context.Context, l *harness, short bool) (err error) {
+	s := &scenario{harness: l}
 	if s.phononctl, err = proctest.BuildPhononctl(ctx, l.dir); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func runRegions(ctx context.Context, l *lab, short bool) (err error) {
 		{"a backup is restored in place", s.restore},
 		{"north is removed", s.removeRegion},
 	} {
-		l.say("%s", step.what)
+		l.logf("%s", step.what)
 		s.startClients(ctx)
 		err := within(ctx, stepTimeout, step.do)
 		s.stopClients()
@@ -86,8 +86,8 @@ func (s *scenario) converge(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	s.say("after %d writes, mirror verify was clean in %v", s.written.Swap(0), took.Round(100*time.Millisecond))
-	if err := until(ctx, quietTimeout, func(ctx context.Context) error {
+	s.logf("after %d writes, mirror verify was clean in %v", s.written.Swap(0), took.Round(100*time.Millisecond))
+	if err := until(ctx, catchUpTimeout, func(ctx context.Context) error {
 		list, err := s.statuses()
 		if i := slices.IndexFunc(list, func(s status) bool { return s.state != "ok" || s.lagMs > 0 }); i >= 0 {
 			return fmt.Errorf("an idle cluster reports %+v", list[i])

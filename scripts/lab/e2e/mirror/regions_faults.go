@@ -25,8 +25,8 @@ func (s *scenario) fill(ctx context.Context) error {
 // partitioned calls f while a region is partitioned. The clients stop before the partition ends, so that no later write hides a
 // wrong key.
 func (s *scenario) partitioned(ctx context.Context, region string, f func() error) error {
-	border := s.border(region)
-	if err := s.network.Drop(border); err != nil {
+	partitionOf := s.partitionOf(region)
+	if err := s.network.Drop(partitionOf); err != nil {
 		return err
 	}
 	err := f()
@@ -34,7 +34,7 @@ func (s *scenario) partitioned(ctx context.Context, region string, f func() erro
 		err = s.awaitWrites(ctx)
 	}
 	s.stopClients()
-	return errors.Join(err, s.network.Restore(border))
+	return errors.Join(err, s.network.Restore(partitionOf))
 }
 
 // partition checks that a partitioned mirror reports its lag, and that the alert fires.
@@ -44,14 +44,14 @@ func (s *scenario) partition(ctx context.Context) error {
 		if err := until(ctx, stepTimeout, func(ctx context.Context) error { return s.alert(ctx, true) }); err != nil {
 			return err
 		}
-		s.say("PhonondMirrorLate fires after %v", time.Since(began).Round(time.Second))
+		s.logf("PhonondMirrorLate fires after %v", time.Since(began).Round(time.Second))
 		return until(ctx, convergeTimeout, func(context.Context) error {
 			least := time.Since(began) - time.Second // a heartbeat may have been on its way
 			v, err := s.Node("west-1").Call("PHONON.MIRROR", "STATUS", "west")
 			for _, e := range v.Elems {
 				lag := time.Duration(e.Field("lag_ms").Int) * time.Millisecond
 				if e.Field("group").Str == "east" && e.Field("role").Str == "writer" && e.Field("state").Str == "stale" && lag >= least {
-					s.say("the copy of group east in west is stale, with a lag of %v", lag)
+					s.logf("the copy of group east in west is stale, with a lag of %v", lag)
 					return nil
 				}
 			}
@@ -74,7 +74,7 @@ func (s *scenario) moved(ctx context.Context, least int64) (percent int64, err e
 
 // place begins a move. It may have to wait for the end of an earlier change.
 func (s *scenario) place(ctx context.Context, prefix, region string) error {
-	return until(ctx, quietTimeout, func(ctx context.Context) error { return s.ctl(ctx, "east-1", "place", prefix, region) })
+	return until(ctx, catchUpTimeout, func(ctx context.Context) error { return s.ctl(ctx, "east-1", "place", prefix, region) })
 }
 
 // moveSome begins a move, and pauses it when some keys have moved.
@@ -92,7 +92,7 @@ func (s *scenario) moveSome(ctx context.Context, prefix, region string) error {
 	if percent == 100 {
 		return errors.New("the move has ended before it could be paused")
 	}
-	s.say("the move is paused at %d %%", percent)
+	s.logf("the move is paused at %d %%", percent)
 	return err
 }
 
@@ -122,10 +122,10 @@ func (s *scenario) cancelMove(ctx context.Context) error {
 // recover recovers groups through a node, as soon as they have lost their leaders there.
 func (s *scenario) recover(ctx context.Context, node string, groups ...string) error {
 	for _, group := range groups {
-		if err := until(ctx, quietTimeout, func(ctx context.Context) error { return s.ctl(ctx, node, "recover", group, "--yes") }); err != nil {
+		if err := until(ctx, catchUpTimeout, func(ctx context.Context) error { return s.ctl(ctx, node, "recover", group, "--yes") }); err != nil {
 			return err
 		}
-		s.say("%s has recovered group %s", node, group)
+		s.logf("%s has recovered group %s", node, group)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 var homes = map[string]string{"a:": "east", "b:": "west", "c:": "north"}
 
 // inNamespaces returns the options of a cluster of three regions in the lab's network.
-func (l *lab) inNamespaces() (proctest.Options, error) {
+func (l *harness) inNamespaces() (proctest.Options, error) {
 	secrets, err := netns.NewSecrets(l.dir)
 	if err != nil {
 		return proctest.Options{}, err
@@ -44,9 +44,9 @@ func (l *lab) inNamespaces() (proctest.Options, error) {
 	}, nil
 }
 
-// border returns the directions between the nodes of a region and all others. If they are dropped, each node still reaches its
+// partitionOf returns the directions between the nodes of a region and all others. If they are dropped, each node still reaches its
 // target and its clients.
-func (l *lab) border(region string) (list []netns.Direction) {
+func (l *harness) partitionOf(region string) (list []netns.Direction) {
 	for _, a := range l.Nodes() {
 		for _, b := range l.Nodes() {
 			if (a.Region == region) != (b.Region == region) {

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// patience is how long the last write for a group must be ago before another node may take over.
+// minTakeoverDelay is how long the last write for a group must be ago before another node may take over.
 // The mirrors wait for three seconds.
-const patience = 2500 * time.Millisecond
+const minTakeoverDelay = 2500 * time.Millisecond
 
 // takeover is a change of the writer.
 type takeover struct {
@@ -18,14 +18,14 @@ type takeover struct {
 	group, from, to string
 }
 
-// copyist is the node and the group of a connection to a target.
-type copyist struct{ node, group string }
+// mirrorConn is the node and the group of a connection to a target.
+type mirrorConn struct{ node, group string }
 
-// judgeWrites checks all commands that a target has executed. Only the node that the group's cursor
+// checkWrites checks all commands that a target has executed. Only the node that the group's cursor
 // names may write for a group. Another node may take over only if the writer has not written for a
 // while, or has removed itself from the cursor. writes has the names of the commands that write.
-func judgeWrites(calls []call, writes map[string]bool) (list []takeover, wrong []string) {
-	who := copyists(calls)
+func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong []string) {
+	who := mirrorConns(calls)
 	writer, last := map[string]string{}, map[string]time.Time{}
 	client := ""
 	for i, c := range calls {
@@ -40,7 +40,7 @@ func judgeWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 			for _, c := range calls[i:max(end, i)] {
 				if group, to, ok := cursorMove(c); ok {
 					from, me := writer[group], who[client].node
-					if quiet := c.at.Sub(last[group]); from != "" && from != me && quiet < patience {
+					if quiet := c.at.Sub(last[group]); from != "" && from != me && quiet < minTakeoverDelay {
 						wrong = append(wrong, fmt.Sprintf("%s: %s took over %s only %v after a write of %s", c.at.Format(time.StampMicro), me, group, quiet, from))
 					}
 					if from != me && me != "" {
@@ -66,17 +66,17 @@ func judgeWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 	return list, wrong
 }
 
-// copyists finds out to which nodes the connections belong, by the names that they write into
+// mirrorConns finds out to which nodes the connections belong, by the names that they write into
 // cursors.
-func copyists(calls []call) map[string]copyist {
-	who := map[string]copyist{}
+func mirrorConns(calls []call) map[string]mirrorConn {
+	who := map[string]mirrorConn{}
 	client := ""
 	for _, c := range calls {
 		if c.client != "lua" {
 			client = c.client
 		}
 		if group, node, ok := cursorMove(c); ok && node != "" {
-			who[client] = copyist{node, group}
+			who[client] = mirrorConn{node, group}
 		}
 	}
 	return who
@@ -97,9 +97,9 @@ func cursorMove(c call) (group, writer string, ok bool) {
 	return group, "", false
 }
 
-// judgeCounters checks all commands that have set counters in a target. Each value must be greater
+// checkCounters checks all commands that have set counters in a target. Each value must be greater
 // than the last one.
-func judgeCounters(calls []call, writes map[string]bool) (grown int, wrong []string) {
+func checkCounters(calls []call, writes map[string]bool) (grown int, wrong []string) {
 	highest := map[string]int{}
 	for _, c := range calls {
 		if !writes[strings.ToLower(c.args[0])] || !strings.HasPrefix(c.args[1], counterPrefix) {

@@ -18,9 +18,9 @@ func copied(second float64, client, node, key string) (lines []string) {
 	return lines
 }
 
-// TestWritesOfWrongNodesAreFound judges lists of commands with and without a write of a node that
+// TestCheckWritesDetectsStaleWriter judges lists of commands with and without a write of a node that
 // was paused.
-func TestWritesOfWrongNodesAreFound(t *testing.T) {
+func TestCheckWritesDetectsStaleWriter(t *testing.T) {
 	before := slices.Concat(copied(0, "1", "east-1", "User.1"), copied(0.1, "1", "east-1", "User.2"))
 	after := slices.Concat(copied(4, "2", "east-2", "User.1"), copied(4.1, "2", "east-2", "User.2"))
 	for _, c := range []struct {
@@ -46,14 +46,14 @@ func TestWritesOfWrongNodesAreFound(t *testing.T) {
 			}
 			calls = append(calls, x)
 		}
-		takeovers, wrong := judgeWrites(calls, map[string]bool{"set": true, "del": true, "hmset": true})
+		takeovers, wrong := checkWrites(calls, map[string]bool{"set": true, "del": true, "hmset": true})
 		if len(takeovers) != c.takeovers || (len(wrong) > 0) != (c.wrong != "") || !strings.Contains(strings.Join(wrong, "\n"), c.wrong) {
 			t.Errorf("%s: %d takeovers, wrong: %q", c.name, len(takeovers), wrong)
 		}
 	}
 }
 
-func TestLinesOfMonitor(t *testing.T) {
+func TestParseMonitorLine(t *testing.T) {
 	c, err := parseCall(`1797542877.132023 [5 127.0.0.1:53968] "SET" "a\n\"" "\x00\xff\\x" ""`)
 	if err != nil || c.db != 5 || c.client != "127.0.0.1:53968" || !slices.Equal(c.args, []string{"SET", "a\n\"", "\x00\xff\\x", ""}) || c.at.UnixMicro() != 1797542877132023 {
 		t.Errorf("%+v, %v", c, err)
@@ -65,7 +65,7 @@ func TestLinesOfMonitor(t *testing.T) {
 	}
 }
 
-func TestCountersThatGoBackAreFound(t *testing.T) {
+func TestCheckCountersDetectsDecrease(t *testing.T) {
 	writes := map[string]bool{"set": true, "del": true}
 	for _, c := range []struct {
 		calls [][]string
@@ -79,15 +79,15 @@ func TestCountersThatGoBackAreFound(t *testing.T) {
 		for _, args := range c.calls {
 			calls = append(calls, call{args: args})
 		}
-		if grown, wrong := judgeCounters(calls, writes); len(wrong) != c.wrong || grown < 2 {
+		if grown, wrong := checkCounters(calls, writes); len(wrong) != c.wrong || grown < 2 {
 			t.Errorf("%v: %d times written, wrong: %q", c.calls, grown, wrong)
 		}
 	}
 }
 
-func TestLagIsFromTheStampToTheTarget(t *testing.T) {
+func TestMirrorLagIsMeasuredFromValueTimestamp(t *testing.T) {
 	written := time.Unix(1000, 0)
-	if lag, ok := lagOf(call{at: written.Add(time.Second), args: []string{"SET", "Load.1", stamped(written)}}); !ok || lag != time.Second {
+	if lag, ok := lagOf(call{at: written.Add(time.Second), args: []string{"SET", "Load.1", timestamped(written)}}); !ok || lag != time.Second {
 		t.Errorf("%v, %v", lag, ok)
 	}
 	if _, ok := lagOf(call{args: []string{"SET", "Load.1", "1"}}); ok {

@@ -20,9 +20,9 @@ type target struct {
 	prefix    string
 }
 
-// strangers are keys that do not belong to the mirror. A target with a prefix has them beside the
+// foreignKeys are keys that do not belong to the mirror. A target with a prefix has them beside the
 // copied keys.
-var strangers = []string{"User.1", "stranger", "phonon_Update.of.others"}
+var foreignKeys = []string{"User.1", "stranger", "phonon_Update.of.others"}
 
 // config returns the part of a node's configuration about the target.
 func (t *target) config() string {
@@ -74,7 +74,7 @@ func (t *target) differences(cluster, found keyspace) []string {
 	for p, v := range found {
 		switch {
 		case due[p], strings.HasPrefix(p.key, t.prefix+cursorPrefix):
-		case t.prefix != "" && slices.Contains(strangers, p.key):
+		case t.prefix != "" && slices.Contains(foreignKeys, p.key):
 		case !v.expires.IsZero() && time.Until(v.expires) < ttlSlack: // the key has just expired in the cluster
 		default:
 			list = append(list, fmt.Sprintf("%s: %v should not be there: a %s, expires %s", t.region, p, v.kind, when(v.expires)))
@@ -84,8 +84,8 @@ func (t *target) differences(cluster, found keyspace) []string {
 	return list
 }
 
-// settle writes the strangers into a target with a prefix.
-func (t *target) settle() error {
+// writeForeignKeys writes the strangers into a target with a prefix.
+func (t *target) writeForeignKeys() error {
 	if t.prefix == "" {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (t *target) settle() error {
 		return err
 	}
 	defer c.Close()
-	for _, key := range strangers {
+	for _, key := range foreignKeys {
 		if _, err := c.Must("SET", key, "a stranger's"); err != nil {
 			return err
 		}
@@ -102,9 +102,9 @@ func (t *target) settle() error {
 	return nil
 }
 
-// unsettled returns the strangers that were changed.
-func (t *target) unsettled(found keyspace) (list []string) {
-	for _, key := range strangers {
+// changedForeignKeys returns the strangers that were changed.
+func (t *target) changedForeignKeys(found keyspace) (list []string) {
+	for _, key := range foreignKeys {
 		if v := found[place{0, key}]; t.prefix != "" && !slices.Equal(v.elements, []string{"a stranger's"}) {
 			list = append(list, fmt.Sprintf("%s: %q, which is not the mirror's, was changed", t.region, key))
 		}

@@ -11,9 +11,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestPlantedDifferencesAreFound fills a redis-server with the writes of chaos, and copies them as
+// TestMirrorComparisonDetectsPlantedDifferences fills a redis-server with the writes of chaos, and copies them as
 // a mirror would. Then it damages the copy in one way after the other.
-func TestPlantedDifferencesAreFound(t *testing.T) {
+func TestMirrorComparisonDetectsPlantedDifferences(t *testing.T) {
 	source := proctest.RunRedis(t)
 	copies := &target{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 5: 0}, redis: &proctest.Redis{Addr: proctest.RunRedis(t)}}
 	from, to := dial(t, source), dial(t, copies.redis.Addr)
@@ -34,7 +34,7 @@ func TestPlantedDifferencesAreFound(t *testing.T) {
 	must(t, from, "HSET", "Planted.hash", "a", "1", "b", "2")
 	must(t, from, "ZADD", "Planted.zset", "1", "a", "2", "b")
 	must(t, from, "SET", "Planted.fleeting", "abc", "PX", "100000")
-	if err := copies.settle(); err != nil {
+	if err := copies.writeForeignKeys(); err != nil {
 		t.Fatal(err)
 	}
 
@@ -85,18 +85,18 @@ func TestPlantedDifferencesAreFound(t *testing.T) {
 	}
 
 	must(t, to, "SELECT", "0")
-	if list := copies.unsettled(read(t, copies.redis.Addr)); len(list) > 0 {
+	if list := copies.changedForeignKeys(read(t, copies.redis.Addr)); len(list) > 0 {
 		t.Errorf("unchanged strangers are reported: %q", list)
 	}
-	must(t, to, "DEL", strangers[0])
-	if list := copies.unsettled(read(t, copies.redis.Addr)); len(list) != 1 {
+	must(t, to, "DEL", foreignKeys[0])
+	if list := copies.changedForeignKeys(read(t, copies.redis.Addr)); len(list) != 1 {
 		t.Errorf("a deleted stranger: %q", list)
 	}
 }
 
-// TestKeysThatExpireAreNoDifference reads one server just before a key expires, and the other just
+// TestMirrorComparisonIgnoresExpiringKeys reads one server just before a key expires, and the other just
 // after.
-func TestKeysThatExpireAreNoDifference(t *testing.T) {
+func TestMirrorComparisonIgnoresExpiringKeys(t *testing.T) {
 	t.Parallel()
 	soon, later := time.Now().Add(100*time.Millisecond), time.Now().Add(time.Minute)
 	at, to := place{0, "User.1"}, &target{region: "east"}

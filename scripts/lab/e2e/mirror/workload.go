@@ -99,12 +99,12 @@ func (w *writers) count(outcome, example string) {
 	w.examples[outcome] = example
 }
 
-// mistaken are errors of commands that can never succeed.
-var mistaken = []string{"ERR", "CROSSSLOT"}
+// invalidReplies are errors of commands that can never succeed.
+var invalidReplies = []string{"ERR", "CROSSSLOT"}
 
-// mistakes returns an error if the rig sent commands that can never succeed.
-func (w *writers) mistakes() error {
-	for _, word := range mistaken {
+// invalidCommands returns an error if the rig sent commands that can never succeed.
+func (w *writers) invalidCommands() error {
+	for _, word := range invalidReplies {
 		if n := w.outcomes[word]; n > 0 {
 			return fmt.Errorf("%d commands of the rig were refused, such as %s", n, w.examples[word])
 		}
@@ -179,31 +179,31 @@ func alter(r *rand.Rand, kind, key string) []string {
 		return []string{"EXPIRE", key, "3600"}
 	}
 	element, number := blob(r, 1+r.IntN(3)), strconv.Itoa(r.IntN(1000))
-	var draws [][]string
+	var choices [][]string
 	switch kind {
 	case "string":
-		draws = [][]string{
+		choices = [][]string{
 			{"SET", key, blob(r, r.IntN(300))}, {"SET", key, number, "PX", ttl}, {"APPEND", key, element}, {"SETRANGE", key, number, element},
 			{"SETBIT", key, number, "1"}, {"SET", key, element, "KEEPTTL"}, {"GETDEL", key},
 		}
 	case "list":
-		draws = [][]string{
+		choices = [][]string{
 			{"RPUSH", key, element, number, ""}, {"LPUSH", key, element}, {"LPOP", key}, {"RPOP", key, "3"}, {"LTRIM", key, "0", "200"},
 			{"LREM", key, "1", number}, {"LINSERT", key, "BEFORE", number, element},
 		}
 	case "set":
-		draws = [][]string{{"SADD", key, element, number}, {"SADD", key, blob(r, 40)}, {"SREM", key, number}, {"SPOP", key}}
+		choices = [][]string{{"SADD", key, element, number}, {"SADD", key, blob(r, 40)}, {"SREM", key, number}, {"SPOP", key}}
 	case "hash":
-		draws = [][]string{
+		choices = [][]string{
 			{"HSET", key, element, blob(r, 30), number, ""}, {"HDEL", key, number}, {"HINCRBY", key, "n" + number, "7"}, {"HINCRBYFLOAT", key, "f" + number, "0.1"},
 		}
 	case "zset":
-		draws = [][]string{
+		choices = [][]string{
 			{"ZADD", key, strconv.FormatFloat(r.NormFloat64()*1e3, 'g', -1, 64), element, "inf", number}, {"ZINCRBY", key, "0.3", "m" + number}, {"ZREM", key, number},
 			{"ZPOPMIN", key}, {"ZREMRANGEBYRANK", key, "200", "-1"},
 		}
 	}
-	return draws[r.IntN(len(draws))]
+	return choices[r.IntN(len(choices))]
 }
 
 // large returns a random change of a large value: of many elements at once, of one element, or its
@@ -216,9 +216,9 @@ func large(r *rand.Rand) [][]string {
 	for i := range 2000 {
 		add, push = append(add, strconv.Itoa(from+i), blob(r, 10)), append(push, blob(r, 10))
 	}
-	draws := [][]string{
+	choices := [][]string{
 		add, add, {"HINCRBY", hash, "count", "1"}, {"HDEL", hash, strconv.Itoa(from)}, push, push, {"LPOP", list, "10"}, {"LTRIM", list, "-10000", "-1"},
 		{"SETRANGE", text, strconv.Itoa(1_500_000 + from), blob(r, 1000)}, {"APPEND", text, blob(r, 100_000)}, {"DEL", hash}, {"DEL", text}, {"DEL", list},
 	}
-	return [][]string{draws[r.IntN(len(draws))]}
+	return [][]string{choices[r.IntN(len(choices))]}
 }

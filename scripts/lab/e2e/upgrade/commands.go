@@ -38,13 +38,13 @@ func transcripts() (commands []string, err error) {
 	return commands, nil
 }
 
-// own returns commands that Redis does not have. Their keys and names have the id of a session and
+// phonondCommands returns commands that Redis does not have. Their keys and names have the id of a session and
 // the number of a round, so that they can be sent again.
-func own(session, round string) []string {
-	return strings.Split(strings.NewReplacer("SESSION_ID", session, "ROUND", round).Replace(ownCommands), "\n")
+func phonondCommands(session, round string) []string {
+	return strings.Split(strings.NewReplacer("SESSION_ID", session, "ROUND", round).Replace(phonondScript), "\n")
 }
 
-const ownCommands = `LOCK.ACQUIRE ROUND:exclusive worker-1 3600000000 SESSION SESSION_ID META job-7
+const phonondScript = `LOCK.ACQUIRE ROUND:exclusive worker-1 3600000000 SESSION SESSION_ID META job-7
 LOCK.ACQUIRE ROUND:shared reader-1 3600000000 SHARED
 LOCK.ACQUIRE ROUND:shared reader-2 1800000000 SHARED SESSION SESSION_ID
 LOCK.ACQUIRE ROUND:counted worker-1 3600000000 REENTRANT
@@ -67,8 +67,8 @@ SCRIPT LOAD "return redis.call('INCRBY', KEYS[1], ARGV[1])"
 EVAL "redis.call('RPUSH', KEYS[1], ARGV[1], 'b') redis.call('PEXPIRE', KEYS[1], 7200000000) return redis.call('LLEN', KEYS[1])" 1 ROUND:script a
 EVAL "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end" 1 ROUND:plain nobody`
 
-// play sends commands of all kinds to a node.
-func (r *rolling) play(n *proctest.Node) error {
+// sendCommands sends commands of all kinds to a node.
+func (r *rolling) sendCommands(n *proctest.Node) error {
 	c, err := n.Dial()
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (r *rolling) play(n *proctest.Node) error {
 	if err != nil {
 		return err
 	}
-	lines := own(v.Str, round)
+	lines := phonondCommands(v.Str, round)
 	lines = append(lines, "SELECT 5", "FLUSHDB")
 	lines = append(lines, r.commands...)
 	lines = append(lines, "SESSION.CLOSE "+v.Str)

@@ -33,7 +33,7 @@ func makeGolden(ctx context.Context, program, dir, name string) error {
 		if err != nil {
 			return err
 		}
-		for _, command := range append(own(v.Str, round), strings.Split(strings.ReplaceAll(keysOfAllTypes, "ROUND", round), "\n")...) {
+		for _, command := range append(phonondCommands(v.Str, round), strings.Split(strings.ReplaceAll(keysOfAllTypes, "ROUND", round), "\n")...) {
 			replies, err := conn.Inline(command)
 			if err != nil {
 				return err

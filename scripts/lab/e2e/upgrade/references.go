@@ -21,8 +21,8 @@ const (
 
 var oldDigest = fmt.Sprintf("%x", sha256.Sum256([]byte(oldPayload)))
 
-// carried is what a client knows of these resources during the upgrade.
-type carried struct {
+// openResources is what a client knows of these resources during the upgrade.
+type openResources struct {
 	session     string
 	generations map[string]int64
 	token       string // of the executor
@@ -84,7 +84,7 @@ func (s *script) expect(args []string, want ...any) []string {
 func cmd(args ...string) []string { return args }
 
 // begin creates the resources on the old release.
-func (c *carried) begin(s *script) {
+func (c *openResources) begin(s *script) {
 	c.session, c.generations = s.do("SESSION.OPEN", "3600000", "ID", "carried").Str, map[string]int64{}
 	closed := s.do("SESSION.OPEN", "3600000", "ID", "closed").Str
 	for resource, session := range map[string]string{referenced: c.session, executing: c.session, abandoned: closed} {
@@ -97,12 +97,12 @@ func (c *carried) begin(s *script) {
 	s.do("SESSION.CLOSE", closed)
 }
 
-// refused checks that a node refuses the commands of feature level 5, and that they have no effect.
-func (c *carried) refused(s *script) {
+// checkRejected checks that a node refuses the commands of feature level 5, and that they have no effect.
+func (c *openResources) checkRejected(s *script) {
 	for _, args := range [][]string{cmd("REF.MERGE", referenced, "first", oldDigest, "too early"), cmd("REF.RELEASE", referenced, "second", "DEFER")} {
 		for _, commands := range [][][]string{{args}, {cmd("MULTI"), args, cmd("EXEC")}} {
 			replies, err := s.conn.Pipe(commands)
-			if err == nil && !hasRefusal(replies) {
+			if err == nil && !hasRejection(replies) {
 				err = fmt.Errorf("%q is not refused before the upgrade has ended: %+v", commands, replies)
 			}
 			if s.err == nil {
@@ -114,11 +114,11 @@ func (c *carried) refused(s *script) {
 	s.expect(cmd("GET", referenced), oldPayload)
 }
 
-// hasRefusal looks for one of the errors by which clients know that they have to use their fallback.
-func hasRefusal(replies []resp.Value) bool {
+// hasRejection looks for one of the errors by which clients know that they have to use their fallback.
+func hasRejection(replies []resp.Value) bool {
 	for _, v := range replies {
 		for _, prefix := range []string{"ERR unknown command", "ERR syntax error", "ERR this command can be used when"} {
-			if v.IsError() && strings.HasPrefix(v.Str, prefix) || hasRefusal(v.Elems) {
+			if v.IsError() && strings.HasPrefix(v.Str, prefix) || hasRejection(v.Elems) {
 				return true
 			}
 		}
@@ -127,7 +127,7 @@ func hasRefusal(replies []resp.Value) bool {
 }
 
 // finish completes the resources on the new release, with the commands of feature level 5.
-func (c *carried) finish(s *script) {
+func (c *openResources) finish(s *script) {
 	const newPayload = oldPayload + ", and by the new one"
 	generation := c.generations[referenced]
 	s.expect(cmd("REF.MERGE", referenced, "first", "", newPayload), "changed", oldPayload, "")

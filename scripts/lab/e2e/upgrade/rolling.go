@@ -15,16 +15,16 @@ import (
 
 // rolling is one cluster that is upgraded.
 type rolling struct {
-	from, to string // the old and the new program
-	hold     bool   // hold the upgrade open, and take a node back when all are upgraded
-	commands []string
-	rounds   int // how many rounds of commands were sent
-	cluster  *proctest.Cluster
-	loads    []*proctest.Load
-	events   *events
-	serial   *serializable
-	carried  carried
-	ended    bool // the cluster may use the new feature level
+	from, to      string // the old and the new program
+	hold          bool   // hold the upgrade open, and take a node back when all are upgraded
+	commands      []string
+	rounds        int // how many rounds of commands were sent
+	cluster       *proctest.Cluster
+	loads         []*proctest.Load
+	events        *events
+	serial        *serializable
+	openResources openResources
+	ended         bool // the cluster may use the new feature level
 }
 
 // Snapshots are frequent, so that nodes of both versions write and read some.
@@ -44,7 +44,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	token := strconv.FormatInt(v.Elems[0].Int, 10) // a lock that is held during the whole upgrade
-	if err := runScript(r.cluster.Nodes()[0], r.carried.begin); err != nil {
+	if err := runScript(r.cluster.Nodes()[0], r.openResources.begin); err != nil {
 		return err
 	}
 	if r.events, err = openEvents(ctx, r.cluster.Nodes()); err != nil {
@@ -55,7 +55,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	if err := r.serial.place(ctx); err != nil {
 		return err
 	}
-	if err := r.sides(ctx); err != nil {
+	if err := r.rotateLeaders(ctx); err != nil {
 		return fmt.Errorf("before the first node: %w", err)
 	}
 	nodes := r.cluster.Nodes()
@@ -83,12 +83,12 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		}
 		fmt.Printf("%d nodes: %s %s, %v\n", len(nodes), s.node.ID, what, time.Since(began).Round(time.Millisecond))
 		if i == 0 {
-			if err := tooEarly(s.node); err != nil {
+			if err := checkFeatureGated(s.node); err != nil {
 				return err
 			}
 		}
 		if i == 0 && r.hold {
-			if err := r.order(s.node, "HOLD"); err != nil {
+			if err := r.sendUpgrade(s.node, "HOLD"); err != nil {
 				return err
 			}
 		}
@@ -107,7 +107,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	if err := r.finish(ctx); err != nil {
 		return err
 	}
-	return r.tooLate(ctx, nodes[0])
+	return r.checkDowngradeFails(ctx, nodes[0])
 }
 
 // finish ends the upgrade, and completes what clients have begun under the old release.
@@ -117,7 +117,7 @@ func (r *rolling) finish(ctx context.Context) error {
 	nodes := r.cluster.Nodes()
 	err := r.underLoad(ctx, func(func()) error {
 		if r.hold {
-			if err := r.order(nodes[0], "FINISH"); err != nil {
+			if err := r.sendUpgrade(nodes[0], "FINISH"); err != nil {
 				return err
 			}
 		}
@@ -126,7 +126,7 @@ func (r *rolling) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(runScript(nodes[len(nodes)-1], r.carried.finish), r.events.check(ctx)); err != nil {
+	if err := errors.Join(runScript(nodes[len(nodes)-1], r.openResources.finish), r.events.check(ctx)); err != nil {
 		return err
 	}
 	fmt.Printf("%d nodes: %d events stored once, in %d generations\n", len(nodes), r.events.count(), len(r.events.generations))
@@ -150,8 +150,8 @@ func (r *rolling) awaitEnd(ctx context.Context) error {
 	return r.serial.place(ctx)
 }
 
-// tooEarly returns an error if an upgraded node accepts a feature of level 4 although the cluster is below that.
-func tooEarly(n *proctest.Node) error {
+// checkFeatureGated returns an error if an upgraded node accepts a feature of level 4 although the cluster is below that.
+func checkFeatureGated(n *proctest.Node) error {
 	if v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureRepair {
 		return err
 	}
@@ -164,8 +164,8 @@ func tooEarly(n *proctest.Node) error {
 	return nil
 }
 
-// order holds the upgrade open, or ends it.
-func (r *rolling) order(n *proctest.Node, verb string) error {
+// sendUpgrade holds the upgrade open, or ends it.
+func (r *rolling) sendUpgrade(n *proctest.Node, verb string) error {
 	v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", verb)
 	if err != nil {
 		return err
@@ -174,9 +174,9 @@ func (r *rolling) order(n *proctest.Node, verb string) error {
 	return nil
 }
 
-// tooLate takes a node back after the cluster has noticed that all nodes are upgraded. The old program
+// checkDowngradeFails takes a node back after the cluster has noticed that all nodes are upgraded. The old program
 // must end itself with a reason, and the new one must go on with the same data.
-func (r *rolling) tooLate(ctx context.Context, n *proctest.Node) error {
+func (r *rolling) checkDowngradeFails(ctx context.Context, n *proctest.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
 	if _, _, err := n.Terminate(ctx); err != nil {
@@ -215,7 +215,7 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) er
 	if err != nil {
 		return err
 	}
-	return r.sides(ctx)
+	return r.rotateLeaders(ctx)
 }
 
 // restart stops a node and starts it with another program, while clients of the other nodes count. It calls
@@ -244,9 +244,9 @@ func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string,
 	return errors.Join(err, load.Stop())
 }
 
-// sides makes nodes of each version lead each group, and sends commands to all nodes. After each
+// rotateLeaders makes nodes of each version lead each group, and sends commands to all nodes. After each
 // change the replicas must be equal.
-func (r *rolling) sides(ctx context.Context) error {
+func (r *rolling) rotateLeaders(ctx context.Context) error {
 	groups, err := r.cluster.Nodes()[0].Groups()
 	if err != nil {
 		return err
@@ -265,11 +265,11 @@ func (r *rolling) sides(ctx context.Context) error {
 			return err
 		}
 		for _, n := range []*proctest.Node{r.cluster.Nodes()[0], r.cluster.Nodes()[len(r.cluster.Nodes())-1]} {
-			if err := r.play(n); err != nil {
+			if err := r.sendCommands(n); err != nil {
 				return err
 			}
 		}
-		if err := r.checkRefusals(); err != nil {
+		if err := r.checkVersionGate(); err != nil {
 			return err
 		}
 		if _, err := r.cluster.AwaitConvergence(ctx); err != nil {
@@ -289,14 +289,14 @@ func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) 
 	return nil
 }
 
-// checkRefusals sends the new commands for references to every node until the upgrade may have ended. An old node does not
+// checkVersionGate sends the new commands for references to every node until the upgrade may have ended. An old node does not
 // know that it has to refuse DEFER, and passes it on to a leader of either version.
-func (r *rolling) checkRefusals() error {
+func (r *rolling) checkVersionGate() error {
 	if r.ended {
 		return nil
 	}
 	for _, n := range r.cluster.Nodes() {
-		if err := runScript(n, r.carried.refused); err != nil {
+		if err := runScript(n, r.openResources.checkRejected); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ func Run(ctx context.Context, args []string) error {
 	from := fs.String("from", releases, "the `commits` that nodes are upgraded from, separated by commas; -program and -golden use only the first")
 	program := fs.String("program", "", "the `file` built from it; default: it is built")
 	golden := fs.String("golden", "", "make the released version's data for the tests, as `NAME`.tar.gz and NAME.txt, and do nothing else")
-	patience := fs.Duration("patience", 15*time.Minute, "how long the upgrades from one release may take when the programs are built")
+	timeout := fs.Duration("patience", 15*time.Minute, "how long the upgrades from one release may take when the programs are built")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func Run(ctx context.Context, args []string) error {
 	if *program != "" {
 		commits = []string{*program}
 	}
-	present, err := proctest.Build(ctx, dir)
+	current, err := proctest.Build(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func Run(ctx context.Context, args []string) error {
 			return err
 		}
 		began := time.Now()
-		if err := upgradeFrom(ctx, old, present, *patience); err != nil {
+		if err := upgradeFrom(ctx, old, current, *timeout); err != nil {
 			return fmt.Errorf("from %s: %w", commit, err)
 		}
 		fmt.Printf("from %s: passed in %v\n", commit, time.Since(began).Round(time.Second))
@@ -73,7 +73,7 @@ func Run(ctx context.Context, args []string) error {
 }
 
 // upgradeFrom upgrades two clusters. The upgrade of the first is held open, that of the second ends by itself.
-func upgradeFrom(ctx context.Context, old, present string, timeout time.Duration) error {
+func upgradeFrom(ctx context.Context, old, current string, timeout time.Duration) error {
 	commands, err := transcripts()
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func upgradeFrom(ctx context.Context, old, present string, timeout time.Duration
 	// With a single region all keys are in one group, so that commands on several keys can be
 	// executed.
 	for i, regions := range [][]proctest.Region{{{Name: "east", Nodes: 3}}, {{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}} {
-		r := &rolling{from: old, to: present, commands: commands, hold: i == 0}
+		r := &rolling{from: old, to: current, commands: commands, hold: i == 0}
 		o := proctest.Options{Program: old, Regions: regions, Config: settings}
 		if err := proctest.With(ctx, o, func(c *proctest.Cluster) error { r.cluster = c; return r.upgrade(ctx) }); err != nil {
 			return fmt.Errorf("%v: %w", regions, err)
