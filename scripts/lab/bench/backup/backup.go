@@ -93,10 +93,10 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 	}
 	save, backup := proctest.Quantile(saves, 0.5), proctest.Quantile(backups, 0.5)
 	fmt.Printf("median: BGSAVE %v, backup %v: %.2f times as long\n\n", save.Round(time.Millisecond), backup.Round(time.Millisecond), backup.Seconds()/save.Seconds())
-	if err := r.beside(ctx); err != nil {
+	if err := r.measureInterference(ctx); err != nil {
 		return err
 	}
-	if err := r.joining(ctx); err != nil {
+	if err := r.measureJoin(ctx); err != nil {
 		return err
 	}
 	return r.restore(ctx, to)
@@ -171,8 +171,8 @@ func (r *run) backup(ctx context.Context) (u usage, err error) {
 	return u, nil
 }
 
-// beside has clients write without and with backups, in turns.
-func (r *run) beside(ctx context.Context) error {
+// measureInterference has clients write without and with backups, in turns.
+func (r *run) measureInterference(ctx context.Context) error {
 	var alone, busy []float64
 	var pause time.Duration
 	for range r.rounds {
@@ -213,8 +213,8 @@ func (r *run) write(f func() error) (rate float64, longest time.Duration, err er
 // newcomer is the node that joins.
 const newcomer = "a-4"
 
-// joining has clients write while a further node joins and copies all keys.
-func (r *run) joining(ctx context.Context) error {
+// measureJoin has clients write while a further node joins and copies all keys.
+func (r *run) measureJoin(ctx context.Context) error {
 	alone, _, err := r.write(func() error { time.Sleep(r.each); return nil })
 	if err != nil {
 		return err

@@ -25,10 +25,10 @@ type opener func(ctx context.Context, i int, name string) (locker, error)
 
 // result has the measurements.
 type result struct {
-	perSecond  float64
-	p50, p99   time.Duration
-	processors time.Duration // the processor time of all servers for one operation
-	fairness   float64       // the largest number of acquisitions of a client, divided by the smallest
+	perSecond float64
+	p50, p99  time.Duration
+	cpu       time.Duration // the processor time of all servers for one operation
+	fairness  float64       // the largest number of acquisitions of a client, divided by the smallest
 }
 
 // openAll opens the lockers of a number of clients.
@@ -147,10 +147,10 @@ func median(rs []result) result {
 		return proctest.Quantile(list, 0.5)
 	}
 	return result{
-		perSecond:  of(func(r result) float64 { return r.perSecond }),
-		p50:        time.Duration(of(func(r result) float64 { return float64(r.p50) })),
-		p99:        time.Duration(of(func(r result) float64 { return float64(r.p99) })),
-		processors: time.Duration(of(func(r result) float64 { return float64(r.processors) })),
-		fairness:   of(func(r result) float64 { return r.fairness }),
+		perSecond: of(func(r result) float64 { return r.perSecond }),
+		p50:       time.Duration(of(func(r result) float64 { return float64(r.p50) })),
+		p99:       time.Duration(of(func(r result) float64 { return float64(r.p99) })),
+		cpu:       time.Duration(of(func(r result) float64 { return float64(r.cpu) })),
+		fairness:  of(func(r result) float64 { return r.fairness }),
 	}
 }

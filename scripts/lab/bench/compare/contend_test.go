@@ -17,7 +17,7 @@ func (l muLocker) lock(context.Context) error   { l.mu.Lock(); return nil }
 func (l muLocker) unlock(context.Context) error { l.mu.Unlock(); return nil }
 func (l muLocker) close()                       {}
 
-func TestContend(t *testing.T) {
+func TestContendMeasuresSharedLock(t *testing.T) {
 	var mu sync.Mutex
 	open := func(context.Context, int, string) (locker, error) { return muLocker{&mu}, nil }
 	r, err := contend(context.Background(), open, nil, 4, 200*time.Millisecond)
@@ -26,7 +26,7 @@ func TestContend(t *testing.T) {
 	}
 }
 
-func TestSummary(t *testing.T) {
+func TestPercentilesAndMedian(t *testing.T) {
 	var times []time.Duration
 	for i := range 100 {
 		times = append(times, time.Duration(100-i))

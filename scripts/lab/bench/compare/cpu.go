@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// processorTime returns how long processes have used processors, with all their threads.
-func processorTime(pids []int) (sum time.Duration, err error) {
+// cpuTime returns how long processes have used processors, with all their threads.
+func cpuTime(pids []int) (sum time.Duration, err error) {
 	for _, pid := range pids {
 		var t unix.Timespec
 		// The kernel builds the id of a process's clock from the process id, see clock_getcpuclockid(3).
@@ -29,16 +29,16 @@ type meter struct {
 }
 
 func startMeter(pids []int) (meter, error) {
-	used, err := processorTime(pids)
+	used, err := cpuTime(pids)
 	return meter{pids, time.Now(), used}, err
 }
 
 // result summarizes the times of all operations since the start.
 func (m meter) result(operations int, times []time.Duration) (result, error) {
 	took := time.Since(m.began)
-	used, err := processorTime(m.pids)
+	used, err := cpuTime(m.pids)
 	r := summary(times)
 	r.perSecond = float64(operations) / took.Seconds()
-	r.processors = (used - m.used) / time.Duration(max(operations, 1))
+	r.cpu = (used - m.used) / time.Duration(max(operations, 1))
 	return r, err
 }

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-func TestProcessorTime(t *testing.T) {
+func TestCPUTimeGrowsWhileBusy(t *testing.T) {
 	self := []int{os.Getpid()}
-	before, err := processorTime(self)
+	before, err := cpuTime(self)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for began := time.Now(); ; {
-		after, err := processorTime(self)
+		after, err := cpuTime(self)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,7 @@ type connection struct {
 
 // drive has clients do their work on a server for a while.
 func drive(ctx context.Context, addr string, pids []int, w work, clients int, d time.Duration) (result, error) {
-	c, err := assemble(addr, w, clients)
+	c, err := newClientPool(addr, w, clients)
 	if err != nil {
 		return result{}, err
 	}
@@ -48,15 +48,15 @@ func drive(ctx context.Context, addr string, pids []int, w work, clients int, d 
 // operation says when a client has done its work once: the times since all clients began.
 type operation struct{ from, to time.Duration }
 
-// crew is all clients together.
-type crew struct {
+// clientPool is all clients together.
+type clientPool struct {
 	epoll int
 	all   []*connection
 	done  []operation // empty until they work
 }
 
-func assemble(addr string, w work, clients int) (c *crew, err error) {
-	c = &crew{done: make([]operation, 0, 2<<20)} // a slice that grows would hold up the clients
+func newClientPool(addr string, w work, clients int) (c *clientPool, err error) {
+	c = &clientPool{done: make([]operation, 0, 2<<20)} // a slice that grows would hold up the clients
 	if c.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func assemble(addr string, w work, clients int) (c *crew, err error) {
 	return c, nil
 }
 
-func (c *crew) close() {
+func (c *clientPool) close() {
 	for _, one := range c.all {
 		unix.Close(one.fd)
 	}
@@ -83,7 +83,7 @@ func (c *crew) close() {
 }
 
 // work returns all operations, in the order in which they ended.
-func (c *crew) work(ctx context.Context, began time.Time, d time.Duration) ([]operation, error) {
+func (c *clientPool) work(ctx context.Context, began time.Time, d time.Duration) ([]operation, error) {
 	for _, one := range c.all {
 		if err := one.send(); err != nil {
 			return nil, err

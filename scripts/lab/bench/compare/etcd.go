@@ -74,7 +74,7 @@ func startEtcd(ctx context.Context, dir string) (m members, err error) {
 		m = append(m, member{p, clients[i]})
 	}
 	return m, proctest.Until(ctx, func() error {
-		l, err := m.opener(etcdWorks["get"])(ctx, 0, "")
+		l, err := m.opener(etcdWorkloads["get"])(ctx, 0, "")
 		if err != nil {
 			return err
 		}
@@ -98,8 +98,8 @@ func (m members) stop() {
 	}
 }
 
-// etcdWorks are the kinds of work as users of etcd do them.
-var etcdWorks = map[string]func(cli *clientv3.Client, name string) (locker, error){
+// etcdWorkloads are the kinds of work as users of etcd do them.
+var etcdWorkloads = map[string]func(cli *clientv3.Client, name string) (locker, error){
 	"pair": etcdMutex,
 	"incr": func(cli *clientv3.Client, _ string) (locker, error) {
 		return etcdCall{cli, func(ctx context.Context) error { _, err := cli.Put(ctx, someKey("n"), "1"); return err }}, nil

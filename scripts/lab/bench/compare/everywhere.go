@@ -23,8 +23,8 @@ const (
 
 const (
 	writeSamples = 15
-	// lonePause separates lone writes, so that none shares a round trip with the previous one.
-	lonePause = 150 * time.Millisecond
+	// isolatedWriteDelay separates lone writes, so that none shares a round trip with the previous one.
+	isolatedWriteDelay = 150 * time.Millisecond
 	// writeInterval paces the writer beside unrelated clients. It exceeds roundTrip, so both kinds of keys reach this rate.
 	writeInterval = 100 * time.Millisecond
 )
@@ -32,14 +32,14 @@ const (
 // twoRegionNames has the regions of [startTwoRegions], in the order of their nodes.
 var twoRegionNames = []string{"near", "far"}
 
-// unrelatedWorks touch no key that is read everywhere.
-var unrelatedWorks = []struct {
+// unrelatedWorkloads touch no key that is read everywhere.
+var unrelatedWorkloads = []struct {
 	name string
 	work work
 }{
-	{"SET", works["set"]},
+	{"SET", workloads["set"]},
 	{"EVAL", func(int) []request {
-		return []request{ask(":", "EVAL", `return redis.call("incr", KEYS[1])`, "1", someKey("n"))}
+		return []request{newRequest(":", "EVAL", `return redis.call("incr", KEYS[1])`, "1", someKey("n"))}
 	}},
 }
 
@@ -101,7 +101,7 @@ func printReads(ctx context.Context, cluster *proctest.Dev, d time.Duration) (me
 	for i, name := range twoRegionNames {
 		fmt.Printf("| %s |", name)
 		for _, prefix := range []string{everywhereKeys, ordinaryKeys} {
-			get := func(int) []request { return []request{ask("$1\r\nv", "GET", prefix+"read")} }
+			get := func(int) []request { return []request{newRequest("$1\r\nv", "GET", prefix+"read")} }
 			var slowest result
 			for node := range nodesOfRegion {
 				r, err := drive(ctx, cluster.Addr(i*nodesOfRegion+node), nil, get, 1, d)
@@ -155,7 +155,7 @@ func medianWrite(ctx context.Context, addr, prefix string, lone bool) (time.Dura
 		key := prefix
 		if lone {
 			key = fmt.Sprint(prefix, i)
-			time.Sleep(lonePause)
+			time.Sleep(isolatedWriteDelay)
 		}
 		began := time.Now()
 		if _, err := conn.Must("SET", key, fmt.Sprint(i)); err != nil {
@@ -171,13 +171,13 @@ func medianWrite(ctx context.Context, addr, prefix string, lone bool) (time.Dura
 func printUnrelated(ctx context.Context, o options, addr string) error {
 	fmt.Println("| unrelated work | beside a writer of an `everywhere` key, ops/s | its writes/s | of an ordinary key, ops/s | its writes/s | ratio | quartiles |\n|---|--:|--:|--:|--:|--:|--:|")
 	prefixes := [2]string{everywhereKeys, ordinaryKeys}
-	for _, w := range unrelatedWorks {
-		for _, clients := range []int{1, crowd} {
+	for _, w := range unrelatedWorkloads {
+		for _, clients := range []int{1, contenders} {
 			var work, writer [2][]result
 			var ratios []float64
 			for pair := range 2 * o.rounds {
 				for _, kind := range []int{pair % 2, 1 - pair%2} {
-					r, writes, err := driveBesideWriter(ctx, addr, prefixes[kind]+"written", w.work, clients, o.each/5)
+					r, writes, err := driveWithWriter(ctx, addr, prefixes[kind]+"written", w.work, clients, o.each/5)
 					if err != nil {
 						return fmt.Errorf("%s: %w", w.name, err)
 					}
@@ -198,8 +198,8 @@ func printUnrelated(ctx context.Context, o options, addr string) error {
 	return nil
 }
 
-// driveBesideWriter is [drive], while one more client writes a key every writeInterval. It also returns the rate of that client.
-func driveBesideWriter(ctx context.Context, addr, key string, w work, clients int, d time.Duration) (r, writer result, err error) {
+// driveWithWriter is [drive], while one more client writes a key every writeInterval. It also returns the rate of that client.
+func driveWithWriter(ctx context.Context, addr, key string, w work, clients int, d time.Duration) (r, writer result, err error) {
 	conn, err := proctest.Dial(addr)
 	if err != nil {
 		return r, writer, err

@@ -37,7 +37,7 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	}
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	old, err := startTrio(starting, o.release, program, "", filepath.Join(s.dir, "released-cluster"), "")
+	old, err := startCluster(starting, o.release, program, "", filepath.Join(s.dir, "released-cluster"), "")
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 }
 
 // currentLeader returns the leader of the keys' group, which other work may have changed.
-func (t *trio) currentLeader(ctx context.Context) (*proctest.Node, error) {
+func (t *testCluster) currentLeader(ctx context.Context) (*proctest.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	return t.leader.Leader(ctx, region, nil)

@@ -13,11 +13,11 @@ import (
 
 // contended is the work in which clients want one lock, which each keeps for [hold].
 const (
-	contended = "lock"
-	crowd     = 16
-	hold      = time.Millisecond
-	ttl       = 30 * time.Second // of all locks that have one
-	pollEvery = 10 * time.Millisecond
+	contended  = "lock"
+	contenders = 16
+	hold       = time.Millisecond
+	ttl        = 30 * time.Second // of all locks that have one
+	pollEvery  = 10 * time.Millisecond
 )
 
 // compareLocks prints a table of hand-offs: the time from the call of the release until the next holder knows.
@@ -32,14 +32,14 @@ func (s *servers) compareLocks(ctx context.Context, o options) error {
 		all = append(all, by(t.name+", polled", polled(t.leader.RESP), t.pids()...), by(t.name+", LOCK.ACQUIRE WAIT", t.native, t.pids()...))
 	}
 	all = append(all, by("etcd Mutex", s.etcd.opener(etcdMutex), s.etcd.pids()...))
-	results, err := inTurns(ctx, o, all, crowd)
+	results, err := interleave(ctx, o, all, contenders)
 	if err != nil {
 		return err
 	}
-	fmt.Printf("| one lock, %d clients | locks/s | ratio to redis-server | to etcd | hand-off p50/p99 ms | most/fewest per client | processor µs |\n|---|--:|--:|--:|--:|--:|--:|\n", crowd)
+	fmt.Printf("| one lock, %d clients | locks/s | ratio to redis-server | to etcd | hand-off p50/p99 ms | most/fewest per client | processor µs |\n|---|--:|--:|--:|--:|--:|--:|\n", contenders)
 	for i, r := range results {
 		fmt.Printf("| %s | %.0f | %.2f | %.2f | %s/%s | %.2f | %d |\n", all[i].name, r.perSecond, r.perSecond/results[0].perSecond, r.perSecond/results[len(all)-1].perSecond,
-			millis(r.p50), millis(r.p99), r.fairness, r.processors.Microseconds())
+			millis(r.p50), millis(r.p99), r.fairness, r.cpu.Microseconds())
 	}
 	fmt.Println()
 	return nil
@@ -53,7 +53,7 @@ type nativeLocker struct {
 }
 
 // native connects client i to a node of the cluster.
-func (t *trio) native(_ context.Context, i int, name string) (locker, error) {
+func (t *testCluster) native(_ context.Context, i int, name string) (locker, error) {
 	nodes := t.cluster.Nodes()
 	rdb := redis.NewClient(&redis.Options{Addr: nodes[i%len(nodes)].RESP, PoolSize: 1, MaxRetries: -1, ReadTimeout: time.Minute})
 	return &nativeLocker{rdb: rdb, name: name, owner: fmt.Sprint("client-", i)}, nil

@@ -40,7 +40,7 @@ type options struct {
 	rounds                   int
 	each                     time.Duration
 	clients                  []int
-	works                    []string
+	workloads                []string
 }
 
 func parse(args []string) (o options, err error) {
@@ -74,9 +74,9 @@ SET beside snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), an
 		}
 		o.clients = append(o.clients, n)
 	}
-	o.works = strings.Split(*work, ",")
-	for _, name := range o.works {
-		if works[name] == nil && others[name] == nil {
+	o.workloads = strings.Split(*work, ",")
+	for _, name := range o.workloads {
+		if workloads[name] == nil && customWorkloads[name] == nil {
 			return o, fmt.Errorf("-work: %q is unknown", name)
 		}
 	}
@@ -102,8 +102,8 @@ func run(ctx context.Context, args []string) error {
 	}
 	defer s.stop()
 	fmt.Printf("load %s\n\n", load())
-	for _, name := range o.works {
-		compare := others[name]
+	for _, name := range o.workloads {
+		compare := customWorkloads[name]
 		if compare == nil {
 			compare = func(s *servers, ctx context.Context, o options) error { return s.compareWork(ctx, o, name) }
 		}
@@ -111,7 +111,7 @@ func run(ctx context.Context, args []string) error {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	if len(o.works) > 1 && slices.Contains(o.works, baseline) {
+	if len(o.workloads) > 1 && slices.Contains(o.workloads, baseline) {
 		fmt.Print(ratioTable(o.clients, s.lines))
 	}
 	fmt.Printf("\nload %s\n", load())
@@ -131,13 +131,13 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 	}
 	fmt.Printf("\n|---%s\n", strings.Repeat("|--:", 4*len(all)-1)+"|")
 	for _, clients := range o.clients {
-		results, err := inTurns(ctx, o, all, clients)
+		results, err := interleave(ctx, o, all, clients)
 		if err != nil {
 			return err
 		}
 		fmt.Printf("| %d |", clients)
 		for i, r := range results {
-			if fmt.Printf(" %.0f | %s/%s | %d |", r.perSecond, millis(r.p50), millis(r.p99), r.processors.Microseconds()); i > 0 {
+			if fmt.Printf(" %.0f | %s/%s | %d |", r.perSecond, millis(r.p50), millis(r.p99), r.cpu.Microseconds()); i > 0 {
 				ratio := r.perSecond / results[0].perSecond
 				fmt.Printf(" %.2f |", ratio)
 				lines[i].ratios = append(lines[i].ratios, ratio)
@@ -150,8 +150,8 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 	return nil
 }
 
-// inTurns measures all workers in turns, and returns the medians.
-func inTurns(ctx context.Context, o options, all []worker, clients int) ([]result, error) {
+// interleave measures all workers in turns, and returns the medians.
+func interleave(ctx context.Context, o options, all []worker, clients int) ([]result, error) {
 	results := make([][]result, len(all))
 	for range o.rounds {
 		for i, w := range all {

@@ -4,7 +4,7 @@ package main
 
 import "testing"
 
-func TestRatioTable(t *testing.T) {
+func TestRatioTableComparesWithBaseline(t *testing.T) {
 	got := ratioTable([]int{1, 64}, []line{
 		{"phonond", "xadd", []float64{0.25, 0.3}},
 		{"phonond", "incr", []float64{0.2, 0.4}},
@@ -24,7 +24,7 @@ func TestRatioTable(t *testing.T) {
 	}
 }
 
-func TestEntryID(t *testing.T) {
+func TestEntryIDParsesXReadGroupReply(t *testing.T) {
 	reply := "*1\r\n*2\r\n$4\r\njobs\r\n*1\r\n*2\r\n$15\r\n1700000000000-0\r\n*2\r\n$3\r\njob\r\n$1\r\nx\r\n"
 	if id := entryID([]byte(reply)); id != "1700000000000-0" {
 		t.Errorf("%q", id)

@@ -20,8 +20,8 @@ const (
 	nodesOfRegion = 3
 )
 
-// farWorks are what a client in the region "far" sends together. Keys have their home in "near", unless their names begin with "far:".
-var farWorks = []struct {
+// farWorkloads are what a client in the region "far" sends together. Keys have their home in "near", unless their names begin with "far:".
+var farWorkloads = []struct {
 	name     string
 	commands func(client string) [][]string
 }{
@@ -61,7 +61,7 @@ func (s *servers) compareRegions(ctx context.Context, o options) error {
 	}
 	defer stop()
 	fmt.Printf("| sent together by a client that is %s from the keys | 1 client, p50/p99 ms | %d clients, p50/p99 ms |\n|---|--:|--:|\n", roundTrip, manyFar)
-	for _, w := range farWorks {
+	for _, w := range farWorkloads {
 		fmt.Printf("| %s |", w.name)
 		for _, clients := range []int{1, manyFar} {
 			r, err := uncontended(ctx, farOpener(cluster.Addr(nodesOfRegion), w.commands), nil, clients, o.each*time.Duration(o.rounds))

@@ -18,13 +18,13 @@ import (
 type servers struct {
 	dir      string // for logs
 	redis    *proctest.Redis
-	clusters []*trio
+	clusters []*testCluster
 	etcd     members
 	lines    []line // what [servers.compareWork] has found
 }
 
-// trio is a phonond cluster of three nodes in one region.
-type trio struct {
+// testCluster is a phonond cluster of three nodes in one region.
+type testCluster struct {
 	name    string
 	cluster *proctest.Cluster
 	leader  *proctest.Node // of the keys' group
@@ -45,7 +45,7 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 			s.stop()
 		}
 	}()
-	if !slices.ContainsFunc(o.works, func(name string) bool { return name != regions && name != everywhere }) {
+	if !slices.ContainsFunc(o.workloads, func(name string) bool { return name != regions && name != everywhere }) {
 		return s, nil // these start clusters of their own
 	}
 	if s.redis, err = proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always"); err != nil {
@@ -53,14 +53,14 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 	}
 	type cluster struct{ name, program, config string }
 	all := []cluster{{"phonond", o.program, o.config}}
-	if slices.Contains(o.works, "get") {
+	if slices.Contains(o.workloads, "get") {
 		all = append(all, cluster{byLease, o.program, o.config + "\nreads: lease"})
 	}
 	for _, program := range o.beside {
 		all = append(all, cluster{program, program, ""})
 	}
 	for _, t := range all {
-		started, err := startTrio(ctx, t.name, t.program, t.config, filepath.Join(dir, fmt.Sprint("cluster-", len(s.clusters))), o.profile)
+		started, err := startCluster(ctx, t.name, t.program, t.config, filepath.Join(dir, fmt.Sprint("cluster-", len(s.clusters))), o.profile)
 		if err != nil {
 			return s, fmt.Errorf("%s: %w", t.name, err)
 		}
@@ -70,7 +70,7 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 		if err := load100k(ctx, addr); err != nil {
 			return s, fmt.Errorf("%s: %w", addr, err)
 		}
-		if slices.Contains(o.works, streamGroup) {
+		if slices.Contains(o.workloads, streamGroup) {
 			if _, err := proctest.Call(addr, "XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"); err != nil {
 				return s, fmt.Errorf("%s: %w", addr, err)
 			}
@@ -80,7 +80,7 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 	return s, err
 }
 
-func startTrio(ctx context.Context, name, program, config, dir, profiles string) (_ *trio, err error) {
+func startCluster(ctx context.Context, name, program, config, dir, profiles string) (_ *testCluster, err error) {
 	if program, err = absolute(program); err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func startTrio(ctx context.Context, name, program, config, dir, profiles string)
 			return proctest.Host{Flags: []string{"--cpuprofile", filepath.Join(profiles, filepath.Base(dir)+"-"+node+".pprof")}}, nil
 		}
 	}
-	t := &trio{name: name}
+	t := &testCluster{name: name}
 	if t.cluster, err = proctest.Start(ctx, o); err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (s *servers) stop() {
 }
 
 // pids returns the ids of the nodes' processes.
-func (t *trio) pids() (list []int) {
+func (t *testCluster) pids() (list []int) {
 	for _, n := range t.cluster.Nodes() {
 		list = append(list, n.Pid())
 	}
@@ -149,7 +149,7 @@ func (t *trio) pids() (list []int) {
 }
 
 // clustersFor returns the clusters that are measured with a kind of work.
-func (s *servers) clustersFor(work string) (list []*trio) {
+func (s *servers) clustersFor(work string) (list []*testCluster) {
 	for _, t := range s.clusters {
 		if t.name != byLease || work == "get" {
 			list = append(list, t)
@@ -171,14 +171,14 @@ type worker struct {
 func (s *servers) workers(name string) []worker {
 	on := func(title, addr string, pids ...int) worker {
 		return worker{title, func(ctx context.Context, clients int, d time.Duration) (result, error) {
-			return drive(ctx, addr, pids, works[name], clients, d)
+			return drive(ctx, addr, pids, workloads[name], clients, d)
 		}}
 	}
 	list := []worker{on("redis-server", s.redis.Addr, s.redis.Pid())}
 	for _, t := range s.clustersFor(name) {
 		list = append(list, on(t.name, t.leader.RESP, t.pids()...))
 	}
-	if does := etcdWorks[name]; does != nil {
+	if does := etcdWorkloads[name]; does != nil {
 		list = append(list, worker{"etcd", func(ctx context.Context, clients int, d time.Duration) (result, error) {
 			return uncontended(ctx, s.etcd.opener(does), s.etcd.pids(), clients, d)
 		}})

@@ -19,7 +19,7 @@ type request struct {
 	build func(before []byte) []byte
 }
 
-func ask(reply string, args ...string) request {
+func newRequest(reply string, args ...string) request {
 	return request{bytes: respclient.AppendCommand(nil, args...), reply: reply}
 }
 
@@ -29,20 +29,20 @@ const keys = 100_000
 // work is what a client does again and again, one command after the other. It counts as one operation.
 type work func(client int) []request
 
-// works are the kinds of work that use the Redis protocol.
-var works = map[string]work{
+// workloads are the kinds of work that use the Redis protocol.
+var workloads = map[string]work{
 	// A lock of the client's own is taken and released, as libraries for Redis do it.
 	"pair": func(client int) []request {
 		key, token := fmt.Sprint("lock:", client), fmt.Sprint("token-", client)
-		return []request{ask("+OK", "SET", key, token, "NX", "PX", "30000"), ask(":1", "EVALSHA", releaseSHA, "1", key, token)}
+		return []request{newRequest("+OK", "SET", key, token, "NX", "PX", "30000"), newRequest(":1", "EVALSHA", releaseSHA, "1", key, token)}
 	},
-	"incr": func(int) []request { return []request{ask(":", "INCR", someKey("n"))} },
-	"set":  func(int) []request { return []request{ask("+OK", "SET", someKey("s"), "0123456789abcdef")} },
-	"get":  func(int) []request { return []request{ask("$", "GET", someKey("n"))} },
+	"incr": func(int) []request { return []request{newRequest(":", "INCR", someKey("n"))} },
+	"set":  func(int) []request { return []request{newRequest("+OK", "SET", someKey("s"), "0123456789abcdef")} },
+	"get":  func(int) []request { return []request{newRequest("$", "GET", someKey("n"))} },
 	// The commands with which a phonon client takes a reference, lists all references, and drops its own.
 	"cycle": func(client int) []request {
 		key, process := fmt.Sprint("nodelist:", client), fmt.Sprint("process-", client)
-		return []request{ask(":1", "HSET", key, process, "1"), ask("*2", "HGETALL", key), ask(":1", "HDEL", key, process), ask(":0", "HLEN", key)}
+		return []request{newRequest(":1", "HSET", key, process, "1"), newRequest("*2", "HGETALL", key), newRequest(":1", "HDEL", key, process), newRequest(":0", "HLEN", key)}
 	},
 	// Each client has a stream of its own.
 	streamAdd: func(client int) []request { return []request{addEntry(fmt.Sprint("events:", client))} },
@@ -51,7 +51,7 @@ var works = map[string]work{
 	streamGroup: func(client int) []request {
 		return []request{
 			addEntry(jobs),
-			ask("*1", "XREADGROUP", "GROUP", workersGroup, fmt.Sprint("worker-", client), "COUNT", "1", "STREAMS", jobs, ">"),
+			newRequest("*1", "XREADGROUP", "GROUP", workersGroup, fmt.Sprint("worker-", client), "COUNT", "1", "STREAMS", jobs, ">"),
 			{reply: ":1", build: func(entry []byte) []byte {
 				return respclient.AppendCommand(nil, "XACK", jobs, workersGroup, entryID(entry))
 			}},
@@ -81,7 +81,7 @@ const (
 
 // addEntry adds a small entry to a stream, which keeps about the last thousand.
 func addEntry(stream string) request {
-	return ask("$", "XADD", stream, "MAXLEN", "~", "1000", "*", "job", "0123456789abcdef")
+	return newRequest("$", "XADD", stream, "MAXLEN", "~", "1000", "*", "job", "0123456789abcdef")
 }
 
 // entryID returns the id in a reply to XREADGROUP that has one entry of one stream.

@@ -17,16 +17,16 @@ import (
 
 // The kinds of work that show how long clients have to wait at worst, and what keys cost.
 const (
-	crowded   = "crowd"     // as compareWork with many clients, and the ratio of the 99th percentile to the median
-	killing   = "kill"      // the longest wait after kill -9 of the leader
-	memory    = "memory"    // of many small keys, locks and sessions
-	snapshots = "snapshots" // the longest SET while snapshots of five million keys are written
+	highConcurrency = "crowd"     // as compareWork with many clients, and the ratio of the 99th percentile to the median
+	killing         = "kill"      // the longest wait after kill -9 of the leader
+	memory          = "memory"    // of many small keys, locks and sessions
+	snapshots       = "snapshots" // the longest SET while snapshots of five million keys are written
 )
 
-// others are the kinds of work with tables of their own.
-var others = map[string]func(s *servers, ctx context.Context, o options) error{
-	contended: (*servers).compareLocks,
-	crowded:   (*servers).compareCrowds, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
+// customWorkloads are the kinds of work with tables of their own.
+var customWorkloads = map[string]func(s *servers, ctx context.Context, o options) error{
+	contended:       (*servers).compareLocks,
+	highConcurrency: (*servers).compareHighConcurrency, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
 	regions: (*servers).compareRegions, flushing: (*servers).compareFlushes, everywhere: (*servers).compareEverywhere,
 }
 
@@ -41,28 +41,28 @@ const (
 	snapshotTook = 15 * time.Second
 )
 
-func (s *servers) compareCrowds(ctx context.Context, o options) error {
+func (s *servers) compareHighConcurrency(ctx context.Context, o options) error {
 	all := s.workers("set")
-	results, err := inTurns(ctx, o, all, manyClients)
+	results, err := interleave(ctx, o, all, manyClients)
 	if err != nil {
 		return err
 	}
 	fmt.Printf("| `SET`, %d clients | a second | p50 ms | p99 ms | p99 to p50 | processor µs |\n|---|--:|--:|--:|--:|--:|\n", manyClients)
 	for i, r := range results {
-		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n", all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.processors.Microseconds())
+		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n", all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.cpu.Microseconds())
 	}
 	fmt.Println()
 	return nil
 }
 
-// possession is something of which a server may hold many.
-type possession struct {
+// memoryItem is something of which a server may hold many.
+type memoryItem struct {
 	name           string
 	number         int
 	redis, phonond func(i int) []string // the command that makes number i; redis is nil if a redis-server has nothing like it
 }
 
-var possessions = []possession{
+var memoryItems = []memoryItem{
 	{"keys of 16 bytes with values of 16", million, smallKey, smallKey},
 	{"locks", million, func(i int) []string { return []string{"SET", lockName(i), ownerName(i), "NX", "PX", anHour} },
 		func(i int) []string { return []string{"LOCK.ACQUIRE", lockName(i), ownerName(i), anHour} }},
@@ -83,17 +83,17 @@ func (s *servers) compareMemory(ctx context.Context, _ options) error {
 		fmt.Printf(" %s | ratio |", t.name)
 	}
 	fmt.Println("\n|---|--:" + strings.Repeat("|--:|--:", len(clusters)) + "|")
-	for _, p := range possessions {
+	for _, p := range memoryItems {
 		row, redis := []string{p.name, ""}, 0.0
 		if p.redis != nil {
 			var err error
-			if redis, err = needs(ctx, s.redis.Addr, p.number, p.redis); err != nil {
+			if redis, err = bytesPerItem(ctx, s.redis.Addr, p.number, p.redis); err != nil {
 				return err
 			}
 			row[1] = fmt.Sprintf("%.0f", redis)
 		}
 		for _, t := range clusters {
-			each, err := needs(ctx, t.leader.RESP, p.number, p.phonond)
+			each, err := bytesPerItem(ctx, t.leader.RESP, p.number, p.phonond)
 			if err != nil {
 				return err
 			}
@@ -107,8 +107,8 @@ func (s *servers) compareMemory(ctx context.Context, _ options) error {
 	return nil
 }
 
-// needs has a server execute many commands, and returns by how many bytes each has increased the memory in use.
-func needs(ctx context.Context, addr string, number int, command func(i int) []string) (float64, error) {
+// bytesPerItem has a server execute many commands, and returns by how many bytes each has increased the memory in use.
+func bytesPerItem(ctx context.Context, addr string, number int, command func(i int) []string) (float64, error) {
 	before, err := proctest.LiveMemory(addr)
 	if err != nil {
 		return 0, err
@@ -201,14 +201,14 @@ func (s *servers) compareKills(ctx context.Context, o options) error {
 	return nil
 }
 
-func (t *trio) kill(ctx context.Context, round int) (time.Duration, error) {
+func (t *testCluster) kill(ctx context.Context, round int) (time.Duration, error) {
 	const steady = 2000 // replies to each client, before and after
 	victim, err := t.leader.Leader(ctx, region, nil)
 	if err != nil {
 		return 0, err
 	}
 	rest := t.cluster.Others(victim)
-	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprint("kill", round), Addrs: proctest.Addrs(rest), Clients: crowd, Shared: 1})
+	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprint("kill", round), Addrs: proctest.Addrs(rest), Clients: contenders, Shared: 1})
 	if err != nil {
 		return 0, err
 	}
@@ -233,7 +233,7 @@ func (t *trio) kill(ctx context.Context, round int) (time.Duration, error) {
 
 // compareSnapshots has clients write while the nodes write snapshots as always.
 func (s *servers) compareSnapshots(ctx context.Context, _ options) error {
-	fmt.Printf("| `SET` with %d keys, %d clients | p50 ms | p99 ms | longest ms |\n|---|--:|--:|--:|\n", snapshotKeys, crowd)
+	fmt.Printf("| `SET` with %d keys, %d clients | p50 ms | p99 ms | longest ms |\n|---|--:|--:|--:|\n", snapshotKeys, contenders)
 	for _, t := range s.clustersFor(snapshots) {
 		if err := fill(ctx, t.leader.RESP, snapshotKeys, small, "0123456789abcdef"); err != nil {
 			return fmt.Errorf("%s: %w", t.name, err)
@@ -249,15 +249,15 @@ func (s *servers) compareSnapshots(ctx context.Context, _ options) error {
 	return nil
 }
 
-// moment is a time in which any node wrote a snapshot.
-type moment struct{ from, to time.Time }
+// interval is a time in which any node wrote a snapshot.
+type interval struct{ from, to time.Time }
 
-func (t *trio) snapshots(ctx context.Context) error {
+func (t *testCluster) snapshots(ctx context.Context) error {
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
-	found := make(chan []moment, 1)
+	found := make(chan []interval, 1)
 	go func() { found <- t.watchSnapshots(watching) }()
-	c, err := assemble(t.leader.RESP, works["set"], crowd)
+	c, err := newClientPool(t.leader.RESP, workloads["set"], contenders)
 	if err != nil {
 		return err
 	}
@@ -269,10 +269,10 @@ func (t *trio) snapshots(ctx context.Context) error {
 	}
 	proctest.Sleep(ctx, snapshotTook) // a snapshot is only counted once it is complete
 	stop()
-	moments := <-found
+	intervals := <-found
 	var quiet, busy []time.Duration
 	for _, op := range ops {
-		if slices.ContainsFunc(moments, func(m moment) bool { return op.to > m.from.Sub(began) && op.from < m.to.Sub(began) }) {
+		if slices.ContainsFunc(intervals, func(m interval) bool { return op.to > m.from.Sub(began) && op.from < m.to.Sub(began) }) {
 			busy = append(busy, op.to-op.from)
 		} else {
 			quiet = append(quiet, op.to-op.from)
@@ -281,7 +281,7 @@ func (t *trio) snapshots(ctx context.Context) error {
 	for _, row := range []struct {
 		name  string
 		times []time.Duration
-	}{{"without a snapshot", quiet}, {fmt.Sprintf("beside one of %d snapshots", len(moments)), busy}} {
+	}{{"without a snapshot", quiet}, {fmt.Sprintf("beside one of %d snapshots", len(intervals)), busy}} {
 		r := summary(row.times)
 		fmt.Printf("| %s, %s | %s | %s | %s |\n", t.name, row.name, millis(r.p50), millis(r.p99), millis(proctest.Quantile(row.times, 1)))
 	}
@@ -289,7 +289,7 @@ func (t *trio) snapshots(ctx context.Context) error {
 }
 
 // watchSnapshots returns when the nodes wrote snapshots, until ctx ends.
-func (t *trio) watchSnapshots(ctx context.Context) (found []moment) {
+func (t *testCluster) watchSnapshots(ctx context.Context) (found []interval) {
 	const look = 100 * time.Millisecond
 	group := "\ngroup_" + region + ":"
 	seen := map[string]float64{}
@@ -304,7 +304,7 @@ func (t *trio) watchSnapshots(ctx context.Context) (found []moment) {
 			count, took := number(line, ",snapshots="), number(line, ",snapshot_ms=")
 			if before, ok := seen[n.ID]; ok && count > before {
 				now := time.Now()
-				found = append(found, moment{now.Add(-time.Duration(took)*time.Millisecond - 3*look), now})
+				found = append(found, interval{now.Add(-time.Duration(took)*time.Millisecond - 3*look), now})
 			}
 			seen[n.ID] = count
 		}

@@ -67,13 +67,13 @@ func (o options) compare(ctx context.Context, redis, phonond string) error {
 	}
 	fmt.Printf("%d clients beside one that does the work, %d keys\n\n%-44s %21s %21s\n%-44s %10s %10s %10s %10s %10s\n",
 		o.clients, o.keys, "", "redis-server", "phonond", "", "p99", "longest", "p99", "longest", "work")
-	for _, w := range works {
+	for _, w := range workloads {
 		if !strings.Contains(w.name, o.only) {
 			continue
 		}
 		var found [2]waits
 		for i, addr := range []string{redis, phonond} {
-			if i == 0 && w.native {
+			if i == 0 && w.phonondOnly {
 				continue
 			}
 			var err error
@@ -82,7 +82,7 @@ func (o options) compare(ctx context.Context, redis, phonond string) error {
 			}
 		}
 		mark := ""
-		if found[1].longest > found[0].longest && !w.native {
+		if found[1].longest > found[0].longest && !w.phonondOnly {
 			mark = " *"
 		}
 		fmt.Printf("%-44s %10s %10s %10s %10s %10s%s\n", w.name, text(found[0].p99), text(found[0].longest), text(found[1].p99), text(found[1].longest), text(found[1].work), mark)

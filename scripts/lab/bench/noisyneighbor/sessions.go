@@ -10,18 +10,18 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// ending is a way in which a session ends.
-type ending string
+// endKind is a way in which a session ends.
+type endKind string
 
 const (
-	byClose      ending = "SESSION.CLOSE"
-	byConnection ending = "disconnect"
-	byExpiry     ending = "expiry"
+	byClose      endKind = "SESSION.CLOSE"
+	byConnection endKind = "disconnect"
+	byExpiry     endKind = "expiry"
 )
 
 // sessionEnd returns the work of ending some sessions that have n references each, all to different
 // resources. It lasts until all are released.
-func sessionEnd(how ending, sessions, n int) work {
+func sessionEnd(how endKind, sessions, n int) work {
 	name := fmt.Sprintf("%s, %d x %d references", how, sessions, n)
 	resource := func(session, i int) string { return fmt.Sprintf("%s/%d/%07d", name, session, i) }
 	var owner *worker
@@ -52,7 +52,7 @@ func sessionEnd(how ending, sessions, n int) work {
 		}
 		return err
 	}
-	return work{name: name, native: true, prepare: prepare, do: func(w *worker) error {
+	return work{name: name, phonondOnly: true, prepare: prepare, do: func(w *worker) error {
 		for _, id := range ids {
 			if how != byClose {
 				break

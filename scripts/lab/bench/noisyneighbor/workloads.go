@@ -10,10 +10,10 @@ import (
 
 // work is what one client does while the others wait.
 type work struct {
-	name    string
-	native  bool // Redis does not have it
-	prepare func(w *worker) error
-	do      func(w *worker) error
+	name        string
+	phonondOnly bool // Redis does not have it
+	prepare     func(w *worker) error
+	do          func(w *worker) error
 }
 
 // command returns the work of one command.
@@ -21,15 +21,15 @@ func command(args ...string) work {
 	return work{name: strings.Join(args, " "), do: func(w *worker) error { return w.run(args...) }}
 }
 
-// called gives a work a name, and something to do before it.
-func (w work) called(name string, prepare func(w *worker) error) work {
+// named gives a work a name, and something to do before it.
+func (w work) named(name string, prepare func(w *worker) error) work {
 	w.name, w.prepare = name, prepare
 	return w
 }
 
-// ours marks a work that only phonond can do.
-func (w work) ours() work {
-	w.native = true
+// onlyPhonond marks a work that only phonond can do.
+func (w work) onlyPhonond() work {
+	w.phonondOnly = true
 	return w
 }
 
@@ -39,7 +39,7 @@ const (
 	manyCalls  = 100_000
 )
 
-var works = []work{
+var workloads = []work{
 	{name: "nothing", do: func(*worker) error { return nil }},
 	command("KEYS", "*"),
 	command("SCAN", "0", "COUNT", "1000000"),
@@ -49,12 +49,12 @@ var works = []work{
 	command("SORT", "{big}set", "ALPHA", "LIMIT", "0", "10"),
 	command("SUNION", "{big}set", "{big}other"),
 	command("INFO"),
-	command("LOCK.LIST", "0", "COUNT", "100000", "MATCH", "*").ours(),
-	command("PHONON.STATUS").ours(),
-	command("PHONON.REGIONS").ours(),
-	command("SET", "large", strings.Repeat("x", largeValue)).called("SET of 16 MiB", nil),
-	command("DEL", "{big}copy").called("DEL of a large set", copySet),
-	command("RENAME", "{big}copy", "{big}renamed").called("RENAME of a large set", copySet),
+	command("LOCK.LIST", "0", "COUNT", "100000", "MATCH", "*").onlyPhonond(),
+	command("PHONON.STATUS").onlyPhonond(),
+	command("PHONON.REGIONS").onlyPhonond(),
+	command("SET", "large", strings.Repeat("x", largeValue)).named("SET of 16 MiB", nil),
+	command("DEL", "{big}copy").named("DEL of a large set", copySet),
+	command("RENAME", "{big}copy", "{big}renamed").named("RENAME of a large set", copySet),
 	command("SUNIONSTORE", "{big}union", "{big}set", "{big}other"),
 	{name: "ZADD with 100,000 members", do: func(w *worker) error {
 		args := []string{"ZADD", "{big}zset"}
@@ -64,7 +64,7 @@ var works = []work{
 		return w.run(args...)
 	}},
 	{name: "MULTI with 100,000 commands", do: transaction},
-	command("EVAL", "for i = 1, 10000 do redis.call('INCR', KEYS[1] .. i) end", "1", "{big}n").called("a script that changes 10,000 keys", nil),
+	command("EVAL", "for i = 1, 10000 do redis.call('INCR', KEYS[1] .. i) end", "1", "{big}n").named("a script that changes 10,000 keys", nil),
 	{name: "LRANGE for a client that reads late", do: func(w *worker) error {
 		if err := w.Send("LRANGE", "{big}list", "0", "-1"); err != nil {
 			return err

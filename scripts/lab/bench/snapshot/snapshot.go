@@ -144,7 +144,7 @@ func open(dir string) (*group.Group, error) {
 	limits := group.DefaultLimits() // except for snapshots, which this program requests
 	limits.SnapshotInterval, limits.SnapshotEntries, limits.SnapshotBytes = 24*time.Hour, 1<<40, 1<<50
 	return group.Open(group.Config{
-		Name: "bench", Node: "n1", Storage: storage, Stream: alone{ln},
+		Name: "bench", Node: "n1", Storage: storage, Stream: noPeers{ln},
 		Servers: []raft.Server{{ID: "n1", Address: "n1"}},
 		Machine: fsm.Config{Group: "bench", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
 		Timing:  group.DefaultTiming().ForVoter(100*time.Millisecond, true), Limits: limits, WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: log,
@@ -155,10 +155,10 @@ func open(dir string) (*group.Group, error) {
 	})
 }
 
-// alone is the stream layer of a group without other replicas.
-type alone struct{ net.Listener }
+// noPeers is the stream layer of a group without other replicas.
+type noPeers struct{ net.Listener }
 
-func (alone) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) { return nil, net.ErrClosed }
+func (noPeers) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) { return nil, net.ErrClosed }
 
 // leadTimeout is how long the election of the only voter may take.
 const leadTimeout = 5 * time.Minute
