@@ -49,8 +49,8 @@ var suites = []suite{
 	{"redis-cli", redisCLI},
 	{"redis-benchmark", redisBenchmark},
 	{fleetSuite, mixedFleet},
-	{lastSuite, lastOneOut},
-	{hungSuite, nodeThatHangs},
+	{lastSuite, lastReferenceSuite},
+	{hungSuite, hungNodeSuite},
 }
 
 // These suites need commands that a redis-server does not have.

@@ -90,8 +90,8 @@ type phononLocker struct {
 }
 
 func newPhononLocker(_ context.Context, h *hungNode, addrs []string, key string) (locker, error) {
-	s, err := begin(phononProgram(h.phononPython, "locker.py", key, strings.Join(addrs, ",")))
+	s, err := startSubprocess(phononProgram(h.phononPython, "locker.py", key, strings.Join(addrs, ",")))
 	return phononLocker{plainPython{s}, h.healthy, key}, err
 }
 
-func (p phononLocker) waits() bool { return inLine(p.healthy, p.key) }
+func (p phononLocker) waiting() bool { return hasWaiters(p.healthy, p.key) }

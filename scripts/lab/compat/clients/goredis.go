@@ -117,7 +117,7 @@ func (c *goClient) transactions(ctx context.Context) error {
 	if err == nil {
 		return errors.New("an unknown command in a transaction is no error")
 	}
-	return c.holds(ctx, a, "43")
+	return c.checkValue(ctx, a, "43")
 }
 
 func (c *goClient) watch(ctx context.Context) error {
@@ -145,7 +145,7 @@ func (c *goClient) watch(ctx context.Context) error {
 	if err := change(func() { c.other.Set(ctx, key, 10, 0) }); err != redis.TxFailedErr {
 		return fmt.Errorf("after a change by another: %v", err)
 	}
-	return c.holds(ctx, key, "10")
+	return c.checkValue(ctx, key, "10")
 }
 
 // contention counts with WATCH, as the documentation of go-redis shows it. No increment may be
@@ -188,7 +188,7 @@ func (c *goClient) contention(ctx context.Context) error {
 	if failures.Load() == 0 {
 		return errors.New("no transaction was aborted, so there was no contention")
 	}
-	return c.holds(ctx, key, strconv.Itoa(workers*rounds))
+	return c.checkValue(ctx, key, strconv.Itoa(workers*rounds))
 }
 
 func (c *goClient) scripts(ctx context.Context) error {
@@ -347,8 +347,8 @@ func (c *goClient) server(ctx context.Context) error {
 	return nil
 }
 
-// holds checks the value of a key through the other node.
-func (c *goClient) holds(ctx context.Context, key, want string) error {
+// checkValue checks the value of a key through the other node.
+func (c *goClient) checkValue(ctx context.Context, key, want string) error {
 	if got, err := c.other.Get(ctx, key).Result(); err != nil || got != want {
 		return fmt.Errorf("%s is %q (%v), not %q", key, got, err, want)
 	}

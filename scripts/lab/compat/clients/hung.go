@@ -16,10 +16,10 @@ import (
 const hungSuite = "a node that hangs"
 
 const (
-	// silence is how long a node may send no sign of life before the supervisor kills it.
-	silence = 3 * time.Second
-	// handover is how long the next holder of a lock may have to wait after the release.
-	handover = 5 * time.Second
+	// watchdogTimeout is how long a node may send no sign of life before the supervisor kills it.
+	watchdogTimeout = 3 * time.Second
+	// handoffLimit is how long the next holder of a lock may have to wait after the release.
+	handoffLimit = 5 * time.Second
 	// upTime is how long the start of a node may take.
 	upTime = 30 * time.Second
 )
@@ -43,15 +43,15 @@ var lockers = []struct {
 	{"Go client", newGoProcess}, {"phononctl lock", newLockCommand}, {"Python package", newPhononLocker}, {"go-redis", newPlainGo}, {"redis-py", newPlainPython},
 }
 
-// handedOver has the measurements of a client.
-type handedOver struct {
+// handoffResult has the measurements of a client.
+type handoffResult struct {
 	took           time.Duration // the time from the release until the next client has the lock
 	holder, waiter error         // why a program could not go on, nil if it could
 }
 
-// nodeThatHangs runs two programs of each client that share a lock. One of them is connected to a
+// hungNodeSuite runs two programs of each client that share a lock. One of them is connected to a
 // node that is stopped with SIGSTOP at the moment of the release.
-func nodeThatHangs(ctx context.Context, r *report) error {
+func hungNodeSuite(ctx context.Context, r *report) error {
 	dir, err := os.MkdirTemp("", "phonond-hung-")
 	if err != nil {
 		return err
@@ -69,15 +69,15 @@ func nodeThatHangs(ctx context.Context, r *report) error {
 	fmt.Printf("%-15s  %-8s  %-10s  %-12s  %s\n", "CLIENT", "AT HUNG", "NEXT AFTER", "HOLDER", "WAITER")
 	var failed []error
 	for _, hung := range []string{"waiter", "holder"} {
-		results := make([]handedOver, len(lockers))
+		results := make([]handoffResult, len(lockers))
 		if err := h.hang(ctx, hung, results); err != nil {
 			return fmt.Errorf("%s at the node: %w", hung, err)
 		}
 		for i, got := range results {
 			name := lockers[i].name
-			fmt.Printf("%-15s  %-8s  %-10s  %-12s  %s\n", name, hung, fmt.Sprintf("%.1f s", got.took.Seconds()), wentOn(got.holder), wentOn(got.waiter))
+			fmt.Printf("%-15s  %-8s  %-10s  %-12s  %s\n", name, hung, fmt.Sprintf("%.1f s", got.took.Seconds()), outcome(got.holder), outcome(got.waiter))
 			err := errors.Join(got.holder, got.waiter)
-			if err == nil && got.took > handover {
+			if err == nil && got.took > handoffLimit {
 				err = fmt.Errorf("the next holder waited for %v", got.took)
 			}
 			if err != nil {
@@ -88,7 +88,7 @@ func nodeThatHangs(ctx context.Context, r *report) error {
 	return errors.Join(failed...)
 }
 
-func wentOn(err error) string {
+func outcome(err error) string {
 	if err != nil {
 		return "did not"
 	}
@@ -99,7 +99,7 @@ func wentOn(err error) string {
 func (h *hungNode) start(ctx context.Context, program, dir string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if h.supervisor, err = proctest.NewSupervisor(dir, "first", silence); err != nil {
+	if h.supervisor, err = proctest.NewSupervisor(dir, "first", watchdogTimeout); err != nil {
 		return err
 	}
 	h.cluster, err = proctest.Start(ctx, proctest.Options{
@@ -115,11 +115,11 @@ func (h *hungNode) start(ctx context.Context, program, dir string) (err error) {
 		return err
 	}
 	h.healthy = h.cluster.Nodes()[1].RESP
-	return h.settle(ctx)
+	return h.moveLeadership(ctx)
 }
 
-// settle transfers the leads of the first node to others.
-func (h *hungNode) settle(ctx context.Context) error {
+// moveLeadership transfers the leads of the first node to others.
+func (h *hungNode) moveLeadership(ctx context.Context) error {
 	return proctest.Until(ctx, func() error {
 		groups, err := h.cluster.Nodes()[1].Groups()
 		if err != nil {
@@ -137,7 +137,7 @@ func (h *hungNode) settle(ctx context.Context) error {
 
 // hang stops the first node while the holder or the waiter of each client is connected to it. All
 // locks are released at the same moment. It also does the work of the supervisor.
-func (h *hungNode) hang(ctx context.Context, who string, results []handedOver) error {
+func (h *hungNode) hang(ctx context.Context, who string, results []handoffResult) error {
 	node := h.cluster.Nodes()[0]
 	atNode := []string{node.RESP, h.healthy, h.cluster.Nodes()[2].RESP}
 	elsewhere := []string{h.healthy, h.cluster.Nodes()[2].RESP, node.RESP}
@@ -158,13 +158,13 @@ func (h *hungNode) hang(ctx context.Context, who string, results []handedOver) e
 			pairs[i][n] = program
 		}
 		holder, waiter := pairs[i][0], pairs[i][1]
-		if err := holder.take(ctx); err != nil {
+		if err := holder.acquire(ctx); err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}
 		has[i] = make(chan error, 1)
-		go func() { has[i] <- waiter.take(ctx) }()
+		go func() { has[i] <- waiter.acquire(ctx) }()
 		err := proctest.Until(ctx, func() error {
-			if !waiter.waits() {
+			if !waiter.waiting() {
 				return fmt.Errorf("%s does not wait", l.name)
 			}
 			return nil
@@ -179,7 +179,7 @@ func (h *hungNode) hang(ctx context.Context, who string, results []handedOver) e
 	restarted := make(chan error, 1)
 	go func() { restarted <- h.supervise(ctx) }()
 	err := proctest.Parallel(len(lockers), func(i int) error {
-		results[i] = handOver(ctx, pairs[i][0], pairs[i][1], has[i])
+		results[i] = measureHandoff(ctx, pairs[i][0], pairs[i][1], has[i])
 		return nil
 	})
 	return errors.Join(err, <-restarted)
@@ -199,13 +199,13 @@ func (h *hungNode) supervise(ctx context.Context) error {
 	return node.Ready(ctx)
 }
 
-// handOver has the holder release the lock, and measures until the waiter has it. Then each of them
+// measureHandoff has the holder release the lock, and measures until the waiter has it. Then each of them
 // must get the lock once more.
-func handOver(ctx context.Context, holder, waiter locker, has <-chan error) (got handedOver) {
+func measureHandoff(ctx context.Context, holder, waiter locker, has <-chan error) (got handoffResult) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	began, gave := time.Now(), make(chan error, 1)
-	go func() { gave <- holder.give(ctx) }()
+	go func() { gave <- holder.release(ctx) }()
 	select {
 	case got.waiter = <-has:
 	case <-ctx.Done():
@@ -215,11 +215,11 @@ func handOver(ctx context.Context, holder, waiter locker, has <-chan error) (got
 	if got.holder = <-gave; got.holder != nil || got.waiter != nil {
 		return got
 	}
-	if got.waiter = waiter.give(ctx); got.waiter == nil {
-		got.holder = errors.Join(holder.take(ctx), holder.give(ctx))
+	if got.waiter = waiter.release(ctx); got.waiter == nil {
+		got.holder = errors.Join(holder.acquire(ctx), holder.release(ctx))
 	}
 	if got.holder == nil && got.waiter == nil {
-		got.waiter = errors.Join(waiter.take(ctx), waiter.give(ctx))
+		got.waiter = errors.Join(waiter.acquire(ctx), waiter.release(ctx))
 	}
 	return got
 }

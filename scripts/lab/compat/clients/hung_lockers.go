@@ -21,9 +21,9 @@ import (
 // locker is a program that takes and releases a lock again and again. It is written as users of its
 // library would write it, with the default settings of the library.
 type locker interface {
-	take(ctx context.Context) error // returns when it has the lock
-	give(ctx context.Context) error
-	waits() bool // whether it has tried to get the lock and is still waiting
+	acquire(ctx context.Context) error // returns when it has the lock
+	release(ctx context.Context) error
+	waiting() bool // whether it has tried to get the lock and is still waiting
 	end()
 }
 
@@ -33,8 +33,8 @@ const lockTime = 30 * time.Second
 // pollPause is the pause between two attempts of clients that have to poll.
 const pollPause = 100 * time.Millisecond
 
-// inLine reports whether a client is queued for a native lock.
-func inLine(addr, key string) bool {
+// hasWaiters reports whether a client is queued for a native lock.
+func hasWaiters(addr, key string) bool {
 	info, err := proctest.Call(addr, "LOCK.INFO", key)
 	return err == nil && len(info.Field("queue").Elems) > 0
 }
@@ -57,14 +57,14 @@ func newGoProcess(ctx context.Context, h *hungNode, addrs []string, key string) 
 	return &goProcess{client: c, process: p, key: key, healthy: h.healthy}, err
 }
 
-func (g *goProcess) take(ctx context.Context) (err error) {
+func (g *goProcess) acquire(ctx context.Context) (err error) {
 	g.lock, err = g.process.Lock(ctx, g.key, client.LockOptions{})
 	return err
 }
 
-func (g *goProcess) give(ctx context.Context) error { return g.lock.Unlock(ctx) }
-func (g *goProcess) waits() bool                    { return inLine(g.healthy, g.key) }
-func (g *goProcess) end()                           { g.client.Close() }
+func (g *goProcess) release(ctx context.Context) error { return g.lock.Unlock(ctx) }
+func (g *goProcess) waiting() bool                     { return hasWaiters(g.healthy, g.key) }
+func (g *goProcess) end()                              { g.client.Close() }
 
 // plainGo is a program with go-redis.
 type plainGo struct {
@@ -77,9 +77,9 @@ func newPlainGo(_ context.Context, _ *hungNode, addrs []string, key string) (loc
 	return &plainGo{client: redis.NewClient(&redis.Options{Addr: addrs[0]}), key: key, me: fmt.Sprint(addrs[0], time.Now().UnixNano())}, nil
 }
 
-var giveBack = redis.NewScript(releaseScript)
+var releaseLock = redis.NewScript(releaseScript)
 
-func (g *plainGo) take(ctx context.Context) error {
+func (g *plainGo) acquire(ctx context.Context) error {
 	for ctx.Err() == nil {
 		taken, err := g.client.SetNX(ctx, g.key, g.me, lockTime).Result()
 		if err == nil && !taken { // the reply to an earlier successful attempt may have been lost
@@ -96,9 +96,9 @@ func (g *plainGo) take(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (g *plainGo) give(ctx context.Context) error {
+func (g *plainGo) release(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if giveBack.Run(ctx, g.client, []string{g.key}, g.me).Err() == nil {
+		if releaseLock.Run(ctx, g.client, []string{g.key}, g.me).Err() == nil {
 			return nil
 		}
 		time.Sleep(pollPause)
@@ -106,28 +106,28 @@ func (g *plainGo) give(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (g *plainGo) waits() bool { return g.refused.Load() }
-func (g *plainGo) end()        { g.client.Close() }
+func (g *plainGo) waiting() bool { return g.refused.Load() }
+func (g *plainGo) end()          { g.client.Close() }
 
 // plainPython is a program with redis-py.
-type plainPython struct{ *session }
+type plainPython struct{ *subprocess }
 
 func newPlainPython(_ context.Context, h *hungNode, addrs []string, key string) (locker, error) {
-	s, err := begin(exec.Command("/usr/bin/python3", filepath.Join(h.programs, "python/lock.py"), addrs[0], key))
+	s, err := startSubprocess(exec.Command("/usr/bin/python3", filepath.Join(h.programs, "python/lock.py"), addrs[0], key))
 	return plainPython{s}, err
 }
 
-func (p plainPython) take(ctx context.Context) error { return p.does(ctx, "has") }
-func (p plainPython) give(ctx context.Context) error { return p.does(ctx, "gave") }
+func (p plainPython) acquire(ctx context.Context) error { return p.does(ctx, "has") }
+func (p plainPython) release(ctx context.Context) error { return p.does(ctx, "gave") }
 
 func (p plainPython) does(ctx context.Context, what string) error {
 	if _, err := io.WriteString(p.stdin, "\n"); err != nil {
 		return err
 	}
-	return p.sees(ctx, what+"\n")
+	return p.expect(ctx, what+"\n")
 }
 
-func (p plainPython) waits() bool {
+func (p plainPython) waiting() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return strings.Contains(p.out.String()[p.read:], "waits")
@@ -135,7 +135,7 @@ func (p plainPython) waits() bool {
 
 // lockCommand is a shell command under "phononctl lock".
 type lockCommand struct {
-	*session
+	*subprocess
 	h     *hungNode
 	addrs string
 	key   string
@@ -145,20 +145,20 @@ func newLockCommand(_ context.Context, h *hungNode, addrs []string, key string) 
 	return &lockCommand{h: h, addrs: strings.Join(addrs, ","), key: key}, nil
 }
 
-func (l *lockCommand) take(ctx context.Context) (err error) {
+func (l *lockCommand) acquire(ctx context.Context) (err error) {
 	cmd := exec.Command(l.h.phononctl, "lock", l.key, "--", "sh", "-c", "echo has; read line")
 	cmd.Env = append(os.Environ(), "PHONONCTL_ADDR="+l.addrs)
-	if l.session, err = begin(cmd); err != nil {
+	if l.subprocess, err = startSubprocess(cmd); err != nil {
 		return err
 	}
-	return l.sees(ctx, "has\n")
+	return l.expect(ctx, "has\n")
 }
 
-func (l *lockCommand) give(context.Context) error {
+func (l *lockCommand) release(context.Context) error {
 	if _, err := io.WriteString(l.stdin, "\n"); err != nil {
 		return err
 	}
-	if err := l.ends(); err != nil {
+	if err := l.awaitExit(); err != nil {
 		return err
 	}
 	if code := l.process.Code(); code != 0 {
@@ -167,10 +167,10 @@ func (l *lockCommand) give(context.Context) error {
 	return nil
 }
 
-func (l *lockCommand) waits() bool { return inLine(l.h.healthy, l.key) }
+func (l *lockCommand) waiting() bool { return hasWaiters(l.h.healthy, l.key) }
 
 func (l *lockCommand) end() {
-	if l.session != nil {
-		l.session.end()
+	if l.subprocess != nil {
+		l.subprocess.end()
 	}
 }

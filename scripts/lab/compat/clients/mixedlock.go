@@ -32,20 +32,20 @@ const (
 	fleetOfKind = 2
 )
 
-// judge checks that only one client has the lock. Each client reports when it gets the lock and
+// lockChecker checks that only one client has the lock. Each client reports when it gets the lock and
 // before it releases it.
-type judge struct {
+type lockChecker struct {
 	proctest.MutexChecker
-	mu     sync.Mutex
-	grants map[string]int
-	faults []error
+	mu         sync.Mutex
+	grants     map[string]int
+	violations []error
 }
 
-func (j *judge) enter(kind string, token int64) {
+func (j *lockChecker) enter(kind string, token int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := j.Enter(token); err != nil {
-		j.faults = append(j.faults, fmt.Errorf("%s: %w", kind, err))
+		j.violations = append(j.violations, fmt.Errorf("%s: %w", kind, err))
 	}
 	j.grants[kind]++
 }
@@ -54,7 +54,7 @@ func (j *judge) enter(kind string, token int64) {
 // SET NX with a script, and phonond's own client.
 type fleet struct {
 	*report
-	judge
+	lockChecker
 	until time.Time
 	lasts time.Duration
 }
@@ -75,7 +75,7 @@ func mixedFleet(ctx context.Context, r *report) error {
 		}
 		return nil
 	})
-	if err = errors.Join(append(f.faults, err)...); err != nil {
+	if err = errors.Join(append(f.violations, err)...); err != nil {
 		return err
 	}
 	for _, k := range kinds {
@@ -107,17 +107,17 @@ func (f *fleet) hold(ctx context.Context, kind string, rdb *redis.Client, token 
 		token, _ = holders[0].(map[any]any)["token"].(int64)
 	}
 	f.enter(kind, token)
-	pauseAbout(ctx, time.Millisecond)
+	sleepJittered(ctx, time.Millisecond)
 	f.Leave()
 	return nil
 }
 
-// pauseAbout waits for a random time up to twice the given one.
-func pauseAbout(ctx context.Context, d time.Duration) { proctest.Sleep(ctx, rand.N(2*d)) }
+// sleepJittered waits for a random time up to twice the given one.
+func sleepJittered(ctx context.Context, d time.Duration) { proctest.Sleep(ctx, rand.N(2*d)) }
 
 func (f *fleet) redSync(ctx context.Context, rdb *redis.Client, _ string) error {
 	m := redsync.New(goredis.NewPool(rdb)).NewMutex(fleetKey, redsync.WithExpiry(fleetTTL), redsync.WithTries(1))
-	for ; !f.over(ctx); pauseAbout(ctx, 5*time.Millisecond) {
+	for ; !f.over(ctx); sleepJittered(ctx, 5*time.Millisecond) {
 		var taken *redsync.ErrTaken
 		switch err := m.LockContext(ctx); {
 		case errors.As(err, &taken):
@@ -140,7 +140,7 @@ const releaseScript = `if redis.call("get", KEYS[1]) == ARGV[1] then return redi
 
 func (f *fleet) setNX(ctx context.Context, rdb *redis.Client, _ string) error {
 	owner := fmt.Sprint("plain-", rand.Uint64())
-	for ; !f.over(ctx); pauseAbout(ctx, 5*time.Millisecond) {
+	for ; !f.over(ctx); sleepJittered(ctx, 5*time.Millisecond) {
 		ok, err := rdb.SetNX(ctx, fleetKey, owner, fleetTTL).Result()
 		switch {
 		case err != nil:
@@ -160,7 +160,7 @@ func (f *fleet) setNX(ctx context.Context, rdb *redis.Client, _ string) error {
 
 func (f *fleet) native(ctx context.Context, rdb *redis.Client, _ string) error {
 	owner := fmt.Sprint("native-", rand.Uint64())
-	for ; !f.over(ctx); pauseAbout(ctx, 20*time.Millisecond) { // during the pause other clients get the lock
+	for ; !f.over(ctx); sleepJittered(ctx, 20*time.Millisecond) { // during the pause other clients get the lock
 		v, err := rdb.Do(ctx, "LOCK.ACQUIRE", fleetKey, owner, fleetTTL.Milliseconds(), "WAIT", 1000).Int64Slice()
 		switch {
 		case errors.Is(err, redis.Nil):

@@ -72,7 +72,7 @@ func (q queue) run(ctx context.Context, r *report) error {
 		return err
 	}
 	defer doomed.Kill()
-	if err := q.reach(ctx, r, 1); err != nil { // otherwise the second worker might do all jobs
+	if err := q.awaitDone(ctx, r, 1); err != nil { // otherwise the second worker might do all jobs
 		return err
 	}
 	survivor, err := q.start(ctx, r, "work", r.other())
@@ -80,13 +80,13 @@ func (q queue) run(ctx context.Context, r *report) error {
 		return err
 	}
 	defer survivor.Kill()
-	if err := q.reach(ctx, r, queueJobs/3); err != nil {
+	if err := q.awaitDone(ctx, r, queueJobs/3); err != nil {
 		return err
 	}
 	if err := doomed.Kill(); err != nil {
 		return err
 	}
-	if err := q.reach(ctx, r, queueJobs-q.lost); err != nil {
+	if err := q.awaitDone(ctx, r, queueJobs-q.lost); err != nil {
 		return err
 	}
 	select {
@@ -97,7 +97,7 @@ func (q queue) run(ctx context.Context, r *report) error {
 	if code := enqueue.Code(); code != 0 {
 		return fmt.Errorf("the program that enqueues ended with %d", code)
 	}
-	if err := q.judge(r); err != nil {
+	if err := q.check(r); err != nil {
 		return err
 	}
 	r.ok(fmt.Sprintf("%s: %d jobs in three queues, one of two workers is killed", q.name, queueJobs))
@@ -113,8 +113,8 @@ func (q queue) start(ctx context.Context, r *report, args ...string) (*proctest.
 	return proctest.StartProcess(cmd)
 }
 
-// reach waits until a number of jobs is done.
-func (q queue) reach(ctx context.Context, r *report, jobs int) error {
+// awaitDone waits until a number of jobs is done.
+func (q queue) awaitDone(ctx context.Context, r *report, jobs int) error {
 	return proctest.Until(ctx, func() error {
 		done, err := proctest.Call(r.other(), "HLEN", q.name+":done")
 		if err == nil && done.Int < int64(jobs) {
@@ -124,8 +124,8 @@ func (q queue) reach(ctx context.Context, r *report, jobs int) error {
 	})
 }
 
-// judge checks that every job was done, except those that the killed worker may have lost.
-func (q queue) judge(r *report) error {
+// check checks that every job was done, except those that the killed worker may have lost.
+func (q queue) check(r *report) error {
 	started, err := q.counts(r, "started")
 	if err != nil {
 		return err

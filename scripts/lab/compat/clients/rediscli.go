@@ -163,14 +163,14 @@ func (r *report) bigKeys(ctx context.Context) error {
 
 // stat reads three rows of the output of redis-cli --stat, which is made from INFO.
 func (r *report) stat(ctx context.Context) error {
-	s, err := begin(r.tool(ctx, "redis-cli", "--stat", "-i", "0.05"))
+	s, err := startSubprocess(r.tool(ctx, "redis-cli", "--stat", "-i", "0.05"))
 	if err != nil {
 		return err
 	}
 	defer s.end()
 	for range 3 {
 		// keys, memory, clients, blocked, requests (and how many more), connections
-		if err := s.sees(ctx, `(?m)^[1-9]\d* +[\d.]+[KMG] +[1-9]\d* +\d+ +[1-9]\d* \(\+\d+\) +[1-9]\d* *$`); err != nil {
+		if err := s.expect(ctx, `(?m)^[1-9]\d* +[\d.]+[KMG] +[1-9]\d* +\d+ +[1-9]\d* \(\+\d+\) +[1-9]\d* *$`); err != nil {
 			return err
 		}
 	}
@@ -194,12 +194,12 @@ func (r *report) latency(ctx context.Context) error {
 
 // monitor checks that MONITOR shows the commands of another client at the same node.
 func (r *report) monitor(ctx context.Context) error {
-	s, err := begin(r.tool(ctx, "redis-cli", "MONITOR"))
+	s, err := startSubprocess(r.tool(ctx, "redis-cli", "MONITOR"))
 	if err != nil {
 		return err
 	}
 	defer s.end()
-	if err := s.sees(ctx, `(?m)^OK$`); err != nil {
+	if err := s.expect(ctx, `(?m)^OK$`); err != nil {
 		return err
 	}
 	for _, args := range [][]string{{"SET", "cli:monitored", "a \"b\"\n"}, {"EVAL", "return redis.call('GET', KEYS[1])", "1", "cli:monitored"}} {
@@ -211,7 +211,7 @@ func (r *report) monitor(ctx context.Context) error {
 		`(?m)^\d+\.\d{6} \[0 127\.0\.0\.1:\d+\] "SET" "cli:monitored" "a \\"b\\"\\n"$`,
 		`(?m)^\d+\.\d{6} \[0 127\.0\.0\.1:\d+\] "EVAL" "return redis\.call\('GET', KEYS\[1\]\)" "1" "cli:monitored"$`,
 	} {
-		if err := s.sees(ctx, pattern); err != nil {
+		if err := s.expect(ctx, pattern); err != nil {
 			return err
 		}
 	}

@@ -12,16 +12,16 @@ import (
 )
 
 // inTerminal starts redis-cli in a pseudo-terminal and waits for its prompt.
-func (r *report) inTerminal(ctx context.Context) (s *session, err error) {
+func (r *report) inTerminal(ctx context.Context) (s *subprocess, err error) {
 	host, port, _ := strings.Cut(r.node(), ":")
 	// The program script creates the terminal. It sets a size, because redis-cli would ask a
 	// terminal without one.
 	cmd := exec.CommandContext(ctx, "script", "-qefc", fmt.Sprintf("stty cols 200 rows 50; exec redis-cli -h %s -p %s", host, port), "/dev/null")
 	cmd.Env = append(os.Environ(), "TERM=xterm", "REDISCLI_HISTFILE=/dev/null")
-	if s, err = begin(cmd); err != nil {
+	if s, err = startSubprocess(cmd); err != nil {
 		return nil, err
 	}
-	if err := s.sees(ctx, r.prompt()+"> "); err != nil {
+	if err := s.expect(ctx, r.prompt()+"> "); err != nil {
 		s.end()
 		return nil, err
 	}
@@ -39,7 +39,7 @@ func (r *report) terminal(ctx context.Context) error {
 		return err
 	}
 	defer s.end()
-	for _, turn := range []struct{ types, sees string }{
+	for _, turn := range []struct{ types, expect string }{
 		{"SET term:a helo\x7flo", `\nOK`}, // a letter is deleted with backspace
 		{"GET term:a", `\n"hello"`},
 		{"GET term:none", `\n\(nil\)`},
@@ -55,14 +55,14 @@ func (r *report) terminal(ctx context.Context) error {
 		{"WATCH term:a", `\nOK`},
 		{"quit", ""},
 	} {
-		if err := s.types(turn.types); err != nil {
+		if err := s.typeLine(turn.types); err != nil {
 			return err
 		}
-		if err := s.sees(ctx, turn.sees); err != nil {
+		if err := s.expect(ctx, turn.expect); err != nil {
 			return fmt.Errorf("after %q: %w", turn.types, err)
 		}
 	}
-	return s.ends()
+	return s.awaitExit()
 }
 
 // subscriber subscribes in a terminal, until ctrl-C.
@@ -72,26 +72,26 @@ func (r *report) subscriber(ctx context.Context) error {
 		return err
 	}
 	defer s.end()
-	if err := s.types("SUBSCRIBE term:news"); err != nil {
+	if err := s.typeLine("SUBSCRIBE term:news"); err != nil {
 		return err
 	}
-	if err := s.sees(ctx, `1\) "subscribe"\r\n2\) "term:news"\r\n3\) \(integer\) 1`); err != nil {
+	if err := s.expect(ctx, `1\) "subscribe"\r\n2\) "term:news"\r\n3\) \(integer\) 1`); err != nil {
 		return err
 	}
 	if _, err := proctest.Call(r.other(), "PUBLISH", "term:news", "extra"); err != nil {
 		return err
 	}
-	if err := s.sees(ctx, `1\) "message"\r\n2\) "term:news"\r\n3\) "extra"`); err != nil {
+	if err := s.expect(ctx, `1\) "message"\r\n2\) "term:news"\r\n3\) "extra"`); err != nil {
 		return err
 	}
 	if _, err := s.stdin.Write([]byte{3}); err != nil { // ctrl-C
 		return err
 	}
-	if err := s.sees(ctx, r.prompt()+"> "); err != nil {
+	if err := s.expect(ctx, r.prompt()+"> "); err != nil {
 		return err
 	}
-	if err := s.types("quit"); err != nil {
+	if err := s.typeLine("quit"); err != nil {
 		return err
 	}
-	return s.ends()
+	return s.awaitExit()
 }

@@ -37,23 +37,23 @@ type worker interface {
 	drop(ctx context.Context) error // calls the function last if it was the last
 }
 
-// lastOut has clients of all kinds use one resource: phonon's old clients, the Go client, and the
+// lastReference has clients of all kinds use one resource: phonon's old clients, the Go client, and the
 // package for Python. In each round all take a reference, some are killed, and the others drop
 // theirs. One process has to be told that it was the last, or that it works in place of the last.
-type lastOut struct {
+type lastReference struct {
 	*report
 	mu    sync.Mutex
 	lasts []string // who was told, in this round
 }
 
-func (l *lastOut) last(who string) {
+func (l *lastReference) last(who string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lasts = append(l.lasts, who)
 }
 
-func lastOneOut(ctx context.Context, r *report) error {
-	l := &lastOut{report: r}
+func lastReferenceSuite(ctx context.Context, r *report) error {
+	l := &lastReference{report: r}
 	c, err := client.New(client.Config{Addrs: r.nodes, DB: phononDB})
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func lastOneOut(ctx context.Context, r *report) error {
 }
 
 // round plays one generation of references.
-func (l *lastOut) round(ctx context.Context, all []worker, kill []*pythonWorker) error {
+func (l *lastReference) round(ctx context.Context, all []worker, kill []*pythonWorker) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	l.lasts = nil
@@ -152,7 +152,7 @@ func countReferences(addr string) (int, error) {
 
 // goWorker uses the Go client.
 type goWorker struct {
-	l   *lastOut
+	l   *lastReference
 	p   *client.Process
 	ref *client.Reference
 }
@@ -180,7 +180,7 @@ func (g *goWorker) drop(ctx context.Context) error {
 // oldWorker says what phonon's clients say, in the order of their recorded conversations: those of
 // 0.12, or with counts those of 2.0.
 type oldWorker struct {
-	l      *lastOut
+	l      *lastReference
 	rdb    *redis.Client
 	id     string
 	counts bool
@@ -212,7 +212,7 @@ func (o *oldWorker) drop(ctx context.Context) error {
 		if free {
 			break
 		}
-		pauseAbout(ctx, 5*time.Millisecond)
+		sleepJittered(ctx, 5*time.Millisecond)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -243,7 +243,7 @@ type pythonWorker struct {
 	lines chan string
 }
 
-func (l *lastOut) startPython() (*pythonWorker, error) {
+func (l *lastReference) startPython() (*pythonWorker, error) {
 	p := &pythonWorker{cmd: phononProgram(l.phononPython(), "lastout.py", append([]string{lastResource}, l.nodes...)...), lines: make(chan string, 16)}
 	p.cmd.Stderr = os.Stderr
 	in, err := p.cmd.StdinPipe()
@@ -269,20 +269,20 @@ func (l *lastOut) startPython() (*pythonWorker, error) {
 			p.lines <- lines.Text()
 		}
 	}()
-	return p, p.sees(context.Background(), "ready")
+	return p, p.expect(context.Background(), "ready")
 }
 
 func (p *pythonWorker) take(ctx context.Context) error {
 	_, err := io.WriteString(p.in, "take\n")
-	return errors.Join(err, p.sees(ctx, "has"))
+	return errors.Join(err, p.expect(ctx, "has"))
 }
 
 func (p *pythonWorker) drop(ctx context.Context) error {
 	_, err := io.WriteString(p.in, "drop\n")
-	return errors.Join(err, p.sees(ctx, "dropped"))
+	return errors.Join(err, p.expect(ctx, "dropped"))
 }
 
-func (p *pythonWorker) sees(ctx context.Context, want string) error {
+func (p *pythonWorker) expect(ctx context.Context, want string) error {
 	select {
 	case got := <-p.lines:
 		if got != want {

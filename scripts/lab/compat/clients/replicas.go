@@ -50,7 +50,7 @@ func (r *report) goRedisReads(ctx context.Context, change func(o *redis.ClusterO
 	change(o)
 	c := redis.NewClusterClient(o)
 	defer c.Close()
-	before, err := r.nearReads()
+	before, err := r.localReads()
 	if err != nil {
 		return err
 	}
@@ -63,14 +63,14 @@ func (r *report) goRedisReads(ctx context.Context, change func(o *redis.ClusterO
 				return fmt.Errorf("GET: %q, %w", v, err)
 			}
 		}
-		return r.someNear(before)
+		return r.checkLocalReads(before)
 	})
 }
 
 // programReads runs a program that sets a key and reads it until its value is "enough". It gets that value when replicas have
 // answered some of the reads: they cannot answer the first ones, because they hear of a write a moment after the leader.
 func (r *report) programReads(ctx context.Context, interpreter, path, key string) error {
-	before, err := r.nearReads()
+	before, err := r.localReads()
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (r *report) programReads(ctx context.Context, interpreter, path, key string
 	defer cancel()
 	near := make(chan error, 1)
 	go func() {
-		err := proctest.Until(ctx, func() error { return r.someNear(before) })
+		err := proctest.Until(ctx, func() error { return r.checkLocalReads(before) })
 		if err == nil {
 			_, err = proctest.Call(r.node(), "SET", key, "enough")
 		}
@@ -91,17 +91,17 @@ func (r *report) programReads(ctx context.Context, interpreter, path, key string
 	return <-near
 }
 
-// someNear returns an error unless replicas have answered some reads since there were so many.
-func (r *report) someNear(before int64) error {
-	now, err := r.nearReads()
+// checkLocalReads returns an error unless replicas have answered some reads since there were so many.
+func (r *report) checkLocalReads(before int64) error {
+	now, err := r.localReads()
 	if err == nil && now < before+10 {
 		err = fmt.Errorf("replicas have answered %d reads", now-before)
 	}
 	return err
 }
 
-// nearReads returns how many reads replicas have answered, in all regions.
-func (r *report) nearReads() (total int64, err error) {
+// localReads returns how many reads replicas have answered, in all regions.
+func (r *report) localReads() (total int64, err error) {
 	regions, err := proctest.Call(r.node(), "PHONON.REGIONS")
 	for _, region := range regions.Elems {
 		total += region.Field("near_reads").Int

@@ -14,8 +14,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// patience is how long a tool may take to print something.
-const patience = 20 * time.Second
+// outputTimeout is how long a tool may take to print something.
+const outputTimeout = 20 * time.Second
 
 // tool is one of Redis's own programs, connected to a node.
 func (r *report) tool(ctx context.Context, name string, args ...string) *exec.Cmd {
@@ -25,7 +25,7 @@ func (r *report) tool(ctx context.Context, name string, args ...string) *exec.Cm
 
 // cli runs redis-cli and returns its output.
 func (r *report) cli(ctx context.Context, stdin string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, outputTimeout)
 	defer cancel()
 	cmd := r.tool(ctx, "redis-cli", args...)
 	cmd.Stdin = strings.NewReader(stdin)
@@ -45,8 +45,8 @@ func (r *report) prints(ctx context.Context, want, stdin string, args ...string)
 	return err
 }
 
-// session is a program that runs until it is stopped.
-type session struct {
+// subprocess is a program that runs until it is stopped.
+type subprocess struct {
 	process *proctest.Process
 	stdin   io.WriteCloser
 
@@ -55,9 +55,9 @@ type session struct {
 	out  strings.Builder
 }
 
-// begin starts a program. The caller has to stop it with end.
-func begin(cmd *exec.Cmd) (s *session, err error) {
-	s = &session{}
+// startSubprocess starts a program. The caller has to stop it with end.
+func startSubprocess(cmd *exec.Cmd) (s *subprocess, err error) {
+	s = &subprocess{}
 	if s.stdin, err = cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -66,22 +66,22 @@ func begin(cmd *exec.Cmd) (s *session, err error) {
 	return s, err
 }
 
-func (s *session) Write(b []byte) (int, error) {
+func (s *subprocess) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.out.Write(b)
 }
 
-// types writes a line to the program's input.
-func (s *session) types(line string) error {
+// typeLine writes a line to the program's input.
+func (s *subprocess) typeLine(line string) error {
 	_, err := io.WriteString(s.stdin, line+"\r")
 	return err
 }
 
-// sees waits until the output since the last match fits a pattern.
-func (s *session) sees(ctx context.Context, pattern string) error {
+// expect waits until the output since the last match fits a pattern.
+func (s *subprocess) expect(ctx context.Context, pattern string) error {
 	re := regexp.MustCompile(pattern)
-	return proctest.Within(ctx, patience, func() error {
+	return proctest.Within(ctx, outputTimeout, func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if at := re.FindStringIndex(s.out.String()[s.read:]); at != nil {
@@ -92,15 +92,15 @@ func (s *session) sees(ctx context.Context, pattern string) error {
 	})
 }
 
-// ends waits until the program has ended by itself.
-func (s *session) ends() error {
+// awaitExit waits until the program has ended by itself.
+func (s *subprocess) awaitExit() error {
 	select {
 	case <-s.process.Done():
 		return nil
-	case <-time.After(patience):
+	case <-time.After(outputTimeout):
 		return errors.New("the program does not end")
 	}
 }
 
 // end kills the program if it still runs.
-func (s *session) end() { s.process.Kill() }
+func (s *subprocess) end() { s.process.Kill() }

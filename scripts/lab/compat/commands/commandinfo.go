@@ -9,9 +9,9 @@ import (
 	"phonond/scripts/harness/redisdiff"
 )
 
-// playCommands compares the replies to COMMAND INFO for each command and subcommand that both
+// runCommandInfo compares the replies to COMMAND INFO for each command and subcommand that both
 // servers have.
-func playCommands(ctx context.Context, l *lab, _ options, r *report) error {
+func runCommandInfo(ctx context.Context, l *harness, _ options, r *report) error {
 	for _, srv := range l.others {
 		list, err := srv.ctl.must("COMMAND", "LIST")
 		if err != nil {
@@ -40,7 +40,7 @@ func playCommands(ctx context.Context, l *lab, _ options, r *report) error {
 			switch d.allowed = redisdiff.Find(d.name, redisdiff.Case{Args: args, Want: want, Got: got}); {
 			case same(want, got):
 			case d.allowed != nil:
-				r.excuse(d)
+				r.allow(d)
 			default:
 				r.fail(fmt.Sprintf("commands, %s: %q:\nwant %s\ngot  %s", srv.name, args, shown(want), shown(got)))
 			}

@@ -96,12 +96,12 @@ func Run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	r := &report{most: o.most, seen: map[string]int{}, excused: map[string]int{}}
+	r := &report{most: o.most, seen: map[string]int{}, allowed: map[string]int{}}
 	for _, part := range []struct {
 		name string
-		run  func(ctx context.Context, l *lab, o options, r *report) error
+		run  func(ctx context.Context, l *harness, o options, r *report) error
 	}{
-		{"cts", playCases}, {"recorded", playRecorded}, {"transcripts", playTranscripts}, {"crossslot", playCrossSlot}, {"commands", playCommands}, {"", playRandom},
+		{"cts", runCases}, {"recorded", runRecorded}, {"transcripts", runTranscripts}, {"crossslot", runCrossSlot}, {"commands", runCommandInfo}, {"", runRandom},
 	} {
 		if o.session >= 0 && part.name != "" || o.only != "" && o.only != part.name && (part.name != "" || !isKind(o.only)) {
 			continue

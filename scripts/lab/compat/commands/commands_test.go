@@ -10,7 +10,7 @@ import (
 )
 
 // A server must be equal to itself, otherwise the program reports differences that do not exist.
-func TestRedisIsLikeItself(t *testing.T) {
+func TestRedisComparedWithItselfHasNoDifferences(t *testing.T) {
 	for _, k := range kinds {
 		t.Run(k.name, func(t *testing.T) {
 			if err := Run(t.Context(), []string{"-self", "-n", "800", "-only", k.name, "-seed", "7"}); err != nil {
@@ -20,7 +20,7 @@ func TestRedisIsLikeItself(t *testing.T) {
 	}
 }
 
-func TestComparison(t *testing.T) {
+func TestReplyComparisonRules(t *testing.T) {
 	set := func(list ...string) resp.Value { v := resp.Strs(list...); v.Kind = resp.Set; return v }
 	for _, c := range []struct {
 		name      string
@@ -59,13 +59,13 @@ func TestComparison(t *testing.T) {
 }
 
 // The replies in EXEC are compared by the rules of the queued commands.
-func TestQueuedCommandsAreComparedByTheirNames(t *testing.T) {
+func TestExecRepliesUseRulesOfQueuedCommands(t *testing.T) {
 	steps := []step{{args: []string{"MULTI"}}, {args: []string{"KEYS", "*"}}, {args: []string{"LRANGE", "l", "0", "-1"}}, {args: []string{"EXEC"}}}
 	outs := func(exec ...resp.Value) []outcome {
 		return []outcome{{v: resp.OK}, {v: resp.Status("QUEUED")}, {v: resp.Status("QUEUED")}, {v: resp.List(exec...)}}
 	}
 	var names []string
-	judge(steps, outs(resp.Strs("a", "b"), resp.Strs("a", "b")), outs(resp.Strs("b", "a"), resp.Strs("b", "a")), func(d difference) bool {
+	compareOutcomes(steps, outs(resp.Strs("a", "b"), resp.Strs("a", "b")), outs(resp.Strs("b", "a"), resp.Strs("b", "a")), func(d difference) bool {
 		names = append(names, d.name)
 		return true
 	})
@@ -74,8 +74,8 @@ func TestQueuedCommandsAreComparedByTheirNames(t *testing.T) {
 	}
 }
 
-func TestShapes(t *testing.T) {
-	d := newDrawer(1)
+func TestGeneratorExpandsTemplatesDeterministically(t *testing.T) {
+	d := newGenerator(1)
 	d.plain = true
 	for range 200 {
 		args := d.expand(nil, parse("ZADD zkey < NX , GT|LT > ( CH ) #Lkey"))
@@ -92,28 +92,28 @@ func TestShapes(t *testing.T) {
 			t.Fatalf("%q: the count is not %d", args, keys)
 		}
 	}
-	if got := (session{}); drawSession(options{seed: 3}, 5).kind == got.kind {
+	if got := (session{}); generateSession(options{seed: 3}, 5).kind == got.kind {
 		t.Error("a session is of no kind")
 	}
-	a, b := drawSession(options{seed: 3}, 5), drawSession(options{seed: 3}, 5)
+	a, b := generateSession(options{seed: 3}, 5), generateSession(options{seed: 3}, 5)
 	if !slices.EqualFunc(a.steps, b.steps, func(a, b step) bool { return a.op == b.op && slices.Equal(a.args, b.args) }) {
 		t.Error("a seed does not decide a session")
 	}
 }
 
 // A random command must not wait for ever if no other command serves it.
-func TestCommandsWaitALittleAtMost(t *testing.T) {
-	d := newDrawer(0)
+func TestGeneratedBlockingCommandsHaveShortTimeouts(t *testing.T) {
+	d := newGenerator(0)
 	for seed := range uint64(2000) {
 		d.Rand = rand.New(rand.NewPCG(seed, 1))
-		args := draw(d, waiting).args
+		args := pick(d, waiting).args
 		if at := timeoutAt(args); at > 0 && at < len(args) && (args[at] == "0" || args[at] == "1000000") {
 			t.Fatalf("%q", args)
 		}
 	}
 }
 
-func TestLinesAreSplitAsRedisCLIDoes(t *testing.T) {
+func TestSplitLineFollowsRedisCLIQuoting(t *testing.T) {
 	for line, want := range map[string][]string{
 		`SET k v`:            {"SET", "k", "v"},
 		`SET  k ""`:          {"SET", "k", ""},
@@ -132,7 +132,7 @@ func TestLinesAreSplitAsRedisCLIDoes(t *testing.T) {
 }
 
 // A small part of what "make compat" sends to one node and to two regions.
-func TestPhonondIsLikeRedis(t *testing.T) {
+func TestPhonondRepliesMatchRedis(t *testing.T) {
 	for _, only := range []string{"data", "untagged", "crossslot", "commands"} {
 		t.Run(only, func(t *testing.T) {
 			if err := Run(t.Context(), []string{"-n", "3000", "-only", only, "-seed", "7"}); err != nil {

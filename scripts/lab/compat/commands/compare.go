@@ -12,15 +12,15 @@ import (
 
 // rule says in which way replies must be equal. The zero rule means byte for byte.
 type rule struct {
-	unordered int   // the elements are in any order, in groups of this size
-	within    int64 // integers may differ by this much
-	counted   bool  // only the type and the number of elements are compared
-	drawn     bool  // the elements were chosen at random from the reply of the next step
-	kind      bool  // only the type is compared
-	deep      bool  // all lists in the reply are in any order
-	scan      int   // a cursor, and elements in any order, in groups of this size
-	timeless  bool  // the times in the description of a stream differ
-	messages  bool  // a message that matches several patterns arrives in any order of them
+	unordered   int   // the elements are in any order, in groups of this size
+	within      int64 // integers may differ by this much
+	counted     bool  // only the type and the number of elements are compared
+	sampled     bool  // the elements were chosen at random from the reply of the next step
+	kind        bool  // only the type is compared
+	deep        bool  // all lists in the reply are in any order
+	scan        int   // a cursor, and elements in any order, in groups of this size
+	ignoreTimes bool  // the times in the description of a stream differ
+	messages    bool  // a message that matches several patterns arrives in any order of them
 }
 
 // The rules for commands whose step has none.
@@ -31,7 +31,7 @@ var rules = map[string]*rule{
 	"ttl": {within: 3}, "expiretime": {within: 3}, "pttl": {within: 3000}, "pexpiretime": {within: 3000},
 	"config|get": {unordered: 2}, "command|list": {unordered: 1}, "pubsub|channels": {unordered: 1}, "pubsub|shardchannels": {unordered: 1},
 	"memory|usage": {kind: true}, "object|idletime": {within: 3}, "object|freq": {}, "time": {kind: true}, "client|id": {kind: true},
-	"lastsave": {kind: true}, "command|docs": {kind: true}, "latency|histogram": {kind: true}, "slowlog|len": {kind: true}, "slowlog|get": {kind: true}, "hello": {kind: true}, "xpending": {timeless: true}, "xinfo|stream": {timeless: true}, "xinfo|consumers": {timeless: true},
+	"lastsave": {kind: true}, "command|docs": {kind: true}, "latency|histogram": {kind: true}, "slowlog|len": {kind: true}, "slowlog|get": {kind: true}, "hello": {kind: true}, "xpending": {ignoreTimes: true}, "xinfo|stream": {ignoreTimes: true}, "xinfo|consumers": {ignoreTimes: true},
 	"scan": {scan: 1}, "sscan": {scan: 1}, "hscan": {scan: 2}, "zscan": {scan: 2},
 }
 
@@ -72,9 +72,9 @@ func gist(v resp.Value) string {
 	return strconv.Itoa(int(v.Kind))
 }
 
-// judge compares the outcomes of the steps. It calls report for each difference, and goes on while
+// compareOutcomes compares the outcomes of the steps. It calls report for each difference, and goes on while
 // report returns true.
-func judge(steps []step, want, got []outcome, report func(difference) bool) {
+func compareOutcomes(steps []step, want, got []outcome, report func(difference) bool) {
 	queued := map[int][]step{} // the commands since MULTI, by connection
 	absent := map[int]bool{}   // whether a key was missing at WATCH, by connection
 	for i := range got {
@@ -87,7 +87,7 @@ func judge(steps []step, want, got []outcome, report func(difference) bool) {
 			}
 			return report(d)
 		}
-		if !judgeStep(steps, i, w.v, g.v, queued[s.conn], nextOf(want, got, i), told) {
+		if !compareStep(steps, i, w.v, g.v, queued[s.conn], nextOf(want, got, i), told) {
 			return
 		}
 		for k := range max(len(w.served), len(g.served)) {
@@ -133,28 +133,28 @@ func nextOf(want, got []outcome, i int) (p pair) {
 	return p
 }
 
-func judgeStep(steps []step, i int, want, got resp.Value, queued []step, next pair, report func(difference) bool) bool {
+func compareStep(steps []step, i int, want, got resp.Value, queued []step, next pair, report func(difference) bool) bool {
 	s := steps[i]
 	name := nameOf(s.args)
 	if name == "exec" && len(queued) > 0 && len(want.Elems) == len(queued) && len(got.Elems) == len(queued) && got.Kind == want.Kind {
 		for k, q := range queued {
-			if !judgeOne(i, q, want.Elems[k], got.Elems[k], report) {
+			if !compareReply(i, q, want.Elems[k], got.Elems[k], report) {
 				return false
 			}
 		}
 		return true
 	}
-	if s.rule != nil && s.rule.drawn && !want.IsError() && equal(&rule{counted: true}, want, got) {
+	if s.rule != nil && s.rule.sampled && !want.IsError() && equal(&rule{counted: true}, want, got) {
 		for _, p := range []pair{{want, next.want}, {got, next.got}} {
 			if next.want.Kind != resp.None && !among(p.want, p.got) {
 				return report(difference{at: i, name: name, want: want, got: got, note: "not all of them are there"})
 			}
 		}
 	}
-	return judgeOne(i, s, want, got, report)
+	return compareReply(i, s, want, got, report)
 }
 
-func judgeOne(i int, s step, want, got resp.Value, report func(difference) bool) bool {
+func compareReply(i int, s step, want, got resp.Value, report func(difference) bool) bool {
 	name := nameOf(s.args)
 	r := s.rule
 	if r == nil {
@@ -186,8 +186,8 @@ func equal(r *rule, want, got resp.Value) bool {
 		switch {
 		case r.kind:
 			return true
-		case r.timeless:
-			return same(timeless(want), timeless(got))
+		case r.ignoreTimes:
+			return same(ignoreTimes(want), ignoreTimes(got))
 		case r.counted:
 			return len(want.Elems) == len(got.Elems)
 		case r.within > 0 && want.Int >= 0 && got.Int >= 0:
@@ -216,15 +216,15 @@ func (r *rule) normal(v resp.Value) resp.Value {
 		return sorted(v, r.unordered, false)
 	case r.deep:
 		return sorted(v, 1, true)
-	case r.timeless:
-		return timeless(v)
+	case r.ignoreTimes:
+		return ignoreTimes(v)
 	}
 	return v
 }
 
-// timeless returns the description of a stream without times: when consumers were seen, and when pending
+// ignoreTimes returns the description of a stream without times: when consumers were seen, and when pending
 // entries were delivered. These are lists that end with the time and the number of deliveries.
-func timeless(v resp.Value) resp.Value {
+func ignoreTimes(v resp.Value) resp.Value {
 	v.Elems = slices.Clone(v.Elems)
 	last := len(v.Elems) - 1
 	for i, e := range v.Elems {
@@ -232,7 +232,7 @@ func timeless(v resp.Value) resp.Value {
 		if e.Kind == resp.Integer && (delivered || i > 0 && slices.Contains([]string{"idle", "seen-time"}, v.Elems[i-1].Str)) {
 			e.Int = 0
 		}
-		v.Elems[i] = timeless(e)
+		v.Elems[i] = ignoreTimes(e)
 	}
 	return v
 }

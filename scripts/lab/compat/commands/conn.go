@@ -11,8 +11,8 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// patience is how long the program waits for a reply or a condition.
-const patience = 10 * time.Second
+// replyTimeout is how long the program waits for a reply or a condition.
+const replyTimeout = 10 * time.Second
 
 // conn is a connection whose replies are read when they arrive. So a command may be left waiting,
 // and messages may arrive at any time.
@@ -28,7 +28,7 @@ type conn struct {
 const maxUnread = 1 << 14
 
 func dial(addr string, proto int) (*conn, error) {
-	nc, err := net.DialTimeout("tcp", addr, patience)
+	nc, err := net.DialTimeout("tcp", addr, replyTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -62,12 +62,12 @@ func (c *conn) send(commands ...[]string) error {
 	for _, args := range commands {
 		c.buf = respclient.AppendCommand(c.buf, args...)
 	}
-	c.SetWriteDeadline(time.Now().Add(patience))
+	c.SetWriteDeadline(time.Now().Add(replyTimeout))
 	_, err := c.Write(c.buf)
 	return err
 }
 
-var errLate = fmt.Errorf("no reply within %v", patience)
+var errLate = fmt.Errorf("no reply within %v", replyTimeout)
 
 // receive returns the next reply.
 func (c *conn) receive() (resp.Value, error) {
@@ -79,7 +79,7 @@ func (c *conn) receive() (resp.Value, error) {
 		return v, nil
 	default:
 	}
-	late := time.NewTimer(patience)
+	late := time.NewTimer(replyTimeout)
 	defer late.Stop()
 	select {
 	case v, ok := <-c.in:
@@ -151,14 +151,14 @@ func (c *conn) stream(n int, nonce int) (list []resp.Value, err error) {
 
 // waitUntil calls cond until it returns true.
 func waitUntil(what string, cond func() (bool, error)) error {
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(replyTimeout)
 	for {
 		ok, err := cond()
 		if err != nil || ok {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%s: not within %v", what, patience)
+			return fmt.Errorf("%s: not within %v", what, replyTimeout)
 		}
 		time.Sleep(time.Millisecond)
 	}

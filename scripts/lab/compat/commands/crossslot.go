@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// playCrossSlot checks that commands with keys of several groups are refused and change nothing,
+// runCrossSlot checks that commands with keys of several groups are refused and change nothing,
 // except for those that may use several groups.
-func playCrossSlot(ctx context.Context, l *lab, o options, r *report) error {
+func runCrossSlot(ctx context.Context, l *harness, o options, r *report) error {
 	for _, srv := range l.others {
 		if err := srv.clean(); err != nil {
 			return err
@@ -27,19 +27,19 @@ func playCrossSlot(ctx context.Context, l *lab, o options, r *report) error {
 		if apart == "" {
 			continue // there is only one group
 		}
-		d := newDrawer(o.seed)
+		d := newGenerator(o.seed)
 		d.plain = true
 		refused := 0
 		for range 2000 {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			args := draw(d, multiple).args
+			args := pick(d, multiple).args
 			keys, err := l.redis.ctl.do(append([]string{"COMMAND", "GETKEYS"}, args...)...)
 			if err != nil {
 				return err
 			}
-			if len(keys.Elems) < 2 || anywhere[nameOf(args)] {
+			if len(keys.Elems) < 2 || crossGroupAllowed[nameOf(args)] {
 				continue
 			}
 			last := keys.Elems[len(keys.Elems)-1].Str
@@ -95,5 +95,5 @@ func inTransactions(srv *server, apart string, r *report) error {
 	return err
 }
 
-// anywhere has the commands whose keys may be in several groups.
-var anywhere = map[string]bool{"del": true, "unlink": true, "exists": true, "touch": true, "mget": true, "mset": true}
+// crossGroupAllowed has the commands whose keys may be in several groups.
+var crossGroupAllowed = map[string]bool{"del": true, "unlink": true, "exists": true, "touch": true, "mget": true, "mset": true}

@@ -40,8 +40,8 @@ func (c testCase) applies(groups bool) bool {
 	return !c.Skipped && c.Tags != other && (major < 7 || major == 7 && minor == 0 && patch == 0)
 }
 
-// playCases runs the cases with all servers.
-func playCases(ctx context.Context, l *lab, o options, r *report) error {
+// runCases runs the cases with all servers.
+func runCases(ctx context.Context, l *harness, o options, r *report) error {
 	if o.cts == "" {
 		fmt.Println("cts: no file; see -cts")
 		return nil
@@ -67,7 +67,7 @@ func playCases(ctx context.Context, l *lab, o options, r *report) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if err := c.play(srv); err != nil {
+			if err := c.runSteps(srv); err != nil {
 				failed++
 				r.fail(fmt.Sprintf("cts, %s: %s: %v", srv.name, c.Name, err))
 				continue
@@ -79,8 +79,8 @@ func playCases(ctx context.Context, l *lab, o options, r *report) error {
 	return nil
 }
 
-// play empties a server and runs a case with it.
-func (c testCase) play(srv *server) error {
+// runSteps empties a server and runs a case with it.
+func (c testCase) runSteps(srv *server) error {
 	if _, err := srv.ctl.must("FLUSHALL"); err != nil {
 		return err
 	}

@@ -25,10 +25,10 @@ type node struct {
 }
 
 // parse parses a shape.
-func parse(shape string) node {
-	n, rest := parseSeq(strings.Fields(shape))
+func parse(template string) node {
+	n, rest := parseSeq(strings.Fields(template))
 	if len(rest) > 0 {
-		panic("compat: unbalanced " + shape)
+		panic("compat: unbalanced " + template)
 	}
 	return n
 }
@@ -60,27 +60,27 @@ func parseSeq(tokens []string) (n node, rest []string) {
 	return n, nil
 }
 
-// drawer creates random commands from shapes.
-type drawer struct {
+// generator creates random commands from shapes.
+type generator struct {
 	*rand.Rand
 	tag    string // the beginning of all keys
 	plain  bool   // create no commands with a wrong number of arguments or wrong values
 	unique int64
 }
 
-func newDrawer(seed uint64) *drawer {
-	return &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), tag: "{t}"}
+func newGenerator(seed uint64) *generator {
+	return &generator{Rand: rand.New(rand.NewPCG(seed, 0)), tag: "{t}"}
 }
 
 // one returns a random element of a list.
-func (d *drawer) one(list ...string) string { return list[d.IntN(len(list))] }
+func (d *generator) one(list ...string) string { return list[d.IntN(len(list))] }
 
 // chance returns true once in n times.
-func (d *drawer) chance(n int) bool { return d.IntN(n) == 0 }
+func (d *generator) chance(n int) bool { return d.IntN(n) == 0 }
 
 // command creates a random command from a shape, and now and then an invalid one.
-func (d *drawer) command(shape node) []string {
-	args := d.expand(nil, shape)
+func (d *generator) command(template node) []string {
+	args := d.expand(nil, template)
 	if d.plain {
 		return args
 	}
@@ -100,7 +100,7 @@ func (d *drawer) command(shape node) []string {
 	return args
 }
 
-func (d *drawer) expand(args []string, n node) []string {
+func (d *generator) expand(args []string, n node) []string {
 	switch n.kind {
 	case 's':
 		for _, p := range n.parts {
@@ -137,7 +137,7 @@ func (d *drawer) expand(args []string, n node) []string {
 }
 
 // word returns a random value for a word of a shape.
-func (d *drawer) word(word string) string {
+func (d *generator) word(word string) string {
 	if choices := strings.Split(word, "|"); len(choices) > 1 {
 		word = d.one(choices...)
 	}
@@ -168,7 +168,7 @@ const pools = "shlezbigx"
 
 // key returns a random key, mostly from the pool. If the name of the pool is in upper case, it is
 // always from the pool.
-func (d *drawer) key(pool string) string {
+func (d *generator) key(pool string) string {
 	if pool == "" || pool != strings.ToUpper(pool) && d.chance(8) {
 		pool = string(pools[d.IntN(len(pools))])
 	}
@@ -177,7 +177,7 @@ func (d *drawer) key(pool string) string {
 
 // deadline returns a random time to live or absolute time. No two are equal, because then the order
 // of two deadlines could depend on a millisecond.
-func (d *drawer) deadline(word string) string {
+func (d *generator) deadline(word string) string {
 	if !d.plain && d.chance(4) {
 		return d.one(words["bad"+word]...)
 	}

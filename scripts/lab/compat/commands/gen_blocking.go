@@ -10,7 +10,7 @@ import (
 // and everything after that would differ. So a session has one of three forms. Either each client
 // waits for one key. Or clients wait for several keys, but no transaction fills more than one. Or
 // clients move elements to other keys, and each command adds one element at most.
-func blockSession(d *drawer) (steps []step) {
+func blockSession(d *generator) (steps []step) {
 	const waiters = 4
 	d.plain = true
 	waits, serves, atOnce := waitsForOne, servesAll, 3
@@ -48,7 +48,7 @@ func blockSession(d *drawer) (steps []step) {
 
 // serve returns a random command that may serve waiters. If it stores a result, the old value of
 // that key is deleted first; package differ says why.
-func (d *drawer) serve(serves []node) []step {
+func (d *generator) serve(serves []node) []step {
 	args := d.command(serves[d.IntN(len(serves))])
 	var to string
 	var from []string
@@ -69,7 +69,7 @@ func (d *drawer) serve(serves []node) []step {
 	return []step{{args: []string{"DEL", to}}, {args: args}}
 }
 
-var waitsForOne = shapes(`
+var waitsForOne = templates(`
 BLPOP|BRPOP lkey 0
 BLMPOP 0 1 lkey LEFT|RIGHT ( COUNT 1|2|10 )
 BZPOPMIN|BZPOPMAX zkey 0
@@ -78,20 +78,20 @@ XREAD BLOCK 0 ( COUNT 1 ) STREAMS Xkey $
 XREADGROUP GROUP g consumer BLOCK 0 ( COUNT 1 ) STREAMS Xkey unread
 `)
 
-var waitsForAny = shapes(`
+var waitsForAny = templates(`
 BLPOP|BRPOP lkey... 0
 BLMPOP 0 #lkey LEFT|RIGHT ( COUNT 1|2|10 )
 BZPOPMIN|BZPOPMAX zkey... 0
 BZMPOP 0 #zkey MIN|MAX ( COUNT 1|2|10 )
 `)
 
-var waitsToMove = slices.Concat(waitsForAny, shapes(`
+var waitsToMove = slices.Concat(waitsForAny, templates(`
 BLMOVE lkey lkey LEFT|RIGHT LEFT|RIGHT 0
 BRPOPLPUSH lkey lkey 0
 `))
 
 // servesOne returns a command that adds at most one element.
-var servesOne = shapes(`
+var servesOne = templates(`
 LPUSH|RPUSH lkey value
 LPUSH|RPUSH lkey value
 LPUSHX lkey value
@@ -107,7 +107,7 @@ LRANGE lkey 0 -1
 ZRANGE zkey 0 -1 WITHSCORES
 `)
 
-var servesAll = shapes(`
+var servesAll = templates(`
 LPUSH|RPUSH lkey value...
 LPUSH|RPUSH lkey value...
 LPUSHX lkey value

@@ -6,7 +6,7 @@ import (
 )
 
 // Commands about the functions that functionSession loads.
-var functionForms = shapes(`
+var functionTemplates = templates(`
 FUNCTION LIST < LIBRARYNAME one|t*|ONE|x| , WITHCODE , x >
 FUNCTION DELETE one|two|x
 FUNCTION FLUSH ( ASYNC|SYNC|x )
@@ -17,13 +17,13 @@ FCALL|FCALL_RO a|b|A|x 0|2|x|-1 value value
 `)
 
 // functionSession loads small libraries, and calls their functions. Their texts are those of random scripts.
-func functionSession(d *drawer) (steps []step) {
+func functionSession(d *generator) (steps []step) {
 	for len(steps) < length/4 {
 		if d.chance(4) {
-			steps = append(steps, draw(d, functionForms))
+			steps = append(steps, pick(d, functionTemplates))
 			continue
 		}
-		w := &scripter{drawer: d}
+		w := &scriptGenerator{generator: d}
 		body := strings.NewReplacer("KEYS", "keys", "ARGV", "args").Replace(w.script())
 		if strings.Contains(body, "coroutine") {
 			continue // scripts show that difference

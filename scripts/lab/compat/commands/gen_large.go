@@ -4,7 +4,7 @@ import "strconv"
 
 // largeSession has commands on lists, sets, hashes, sorted sets and HyperLogLogs that are too large for
 // the compact encodings of Redis, by the number of their elements or by their length.
-func largeSession(d *drawer) (steps []step) {
+func largeSession(d *generator) (steps []step) {
 	for len(steps) < length {
 		if len(steps)%100 == 0 {
 			steps = append(steps, d.grown(d.one("l", "e", "h", "z", "P"))...)
@@ -15,7 +15,7 @@ func largeSession(d *drawer) (steps []step) {
 		case n == 1:
 			steps = append(steps, d.grown(d.one("l", "e", "h", "z", "P"))...)
 		default:
-			if s := draw(d, single, multiple); !pops(s) {
+			if s := pick(d, single, multiple); !pops(s) {
 				steps = append(steps, s)
 			}
 		}
@@ -25,7 +25,7 @@ func largeSession(d *drawer) (steps []step) {
 
 // grown returns commands that store many elements under a key. Few of them are also used by other
 // commands. They are not so many or so long that an iteration needs more than one step.
-func (d *drawer) grown(pool string) []step {
+func (d *generator) grown(pool string) []step {
 	key := d.key(pool)
 	args := []string{map[string]string{"l": "RPUSH", "e": "SADD", "h": "HSET", "z": "ZADD", "P": "PFADD"}[pool], key}
 	count, text := 100+d.IntN(500), d.one("", "", long)

@@ -7,13 +7,13 @@ import (
 )
 
 // scriptSession runs small scripts.
-func scriptSession(d *drawer) (steps []step) {
+func scriptSession(d *generator) (steps []step) {
 	for len(steps) < length/2 {
 		if d.chance(4) {
-			steps = append(steps, draw(d, single, multiple))
+			steps = append(steps, pick(d, single, multiple))
 			continue
 		}
-		w := &scripter{drawer: d}
+		w := &scriptGenerator{generator: d}
 		text := w.script()
 		name := d.one("EVAL", "EVAL", "EVAL", "EVAL", "EVAL_RO")
 		args := append([]string{name, text, strconv.Itoa(len(w.keys))}, w.keys...)
@@ -26,14 +26,14 @@ func scriptSession(d *drawer) (steps []step) {
 	return steps
 }
 
-// scripter creates random scripts.
-type scripter struct {
-	*drawer
+// scriptGenerator creates random scripts.
+type scriptGenerator struct {
+	*generator
 	keys      []string
 	unordered bool // a reply in the script has no defined order
 }
 
-func (w *scripter) argv() []string {
+func (w *scriptGenerator) argv() []string {
 	var list []string
 	for range 3 {
 		list = append(list, w.one("1", "2.5", "abc", "", "-3", "1e3", "0x10", "x\x00y"))
@@ -42,7 +42,7 @@ func (w *scripter) argv() []string {
 }
 
 // script returns a random script.
-func (w *scripter) script() string {
+func (w *scriptGenerator) script() string {
 	switch w.IntN(10) {
 	case 0:
 		return "local a = " + w.value(2) + "; return {a, type(a), " + w.value(1) + "}"
@@ -79,7 +79,7 @@ func (w *scripter) script() string {
 }
 
 // value returns a random expression.
-func (w *scripter) value(depth int) string {
+func (w *scriptGenerator) value(depth int) string {
 	n := 24
 	if depth == 0 {
 		n = 9
@@ -132,13 +132,13 @@ func (w *scripter) value(depth int) string {
 }
 
 // call returns a random call of a command.
-func (w *scripter) call(how string) string {
+func (w *scriptGenerator) call(how string) string {
 	for {
-		plain := *w.drawer
+		plain := *w.generator
 		plain.plain = true
-		s := draw(&plain, multiple)
+		s := pick(&plain, multiple)
 		if w.chance(2) {
-			s = draw(w.drawer, single)
+			s = pick(w.generator, single)
 		}
 		w.unique = max(w.unique, plain.unique)
 		name := nameOf(s.args)

@@ -8,9 +8,9 @@ import (
 
 // kind is a kind of session.
 type kind struct {
-	name   string
-	weight int // how often it is used, relative to the others
-	draw   func(d *drawer) []step
+	name     string
+	weight   int // how often it is used, relative to the others
+	generate func(d *generator) []step
 }
 
 var kinds = []kind{
@@ -29,11 +29,11 @@ var kinds = []kind{
 // length is about how many commands a session has.
 const length = 400
 
-// draw returns a random command from one of the lists.
-func draw(d *drawer, lists ...[]node) step {
+// pick returns a random command from one of the lists.
+func pick(d *generator, lists ...[]node) step {
 	for {
 		list := lists[d.IntN(len(lists))]
-		s := step{args: soon(d.command(list[d.IntN(len(list))]))}
+		s := step{args: capTimeout(d.command(list[d.IntN(len(list))]))}
 		if !pops(s) || len(s.args) == 3 && slices.Contains([]string{"0", "100", "-1", "x", ""}, s.args[2]) {
 			return s
 		}
@@ -44,8 +44,8 @@ func draw(d *drawer, lists ...[]node) step {
 // unless all or none are left.
 func pops(s step) bool { return strings.EqualFold(s.args[0], "SPOP") }
 
-// soon shortens the time-out of a command, because it is possible that nothing serves it.
-func soon(args []string) []string {
+// capTimeout shortens the time-out of a command, because it is possible that nothing serves it.
+func capTimeout(args []string) []string {
 	short, most := "0.02", 1.0 // seconds
 	if strings.HasPrefix(nameOf(args), "xread") {
 		short, most = "20", 1000
@@ -74,21 +74,21 @@ func timeoutAt(args []string) int {
 }
 
 // dataSession has commands on keys of one group.
-func dataSession(d *drawer) (steps []step) {
+func dataSession(d *generator) (steps []step) {
 	for len(steps) < length {
 		switch n := d.IntN(100); {
 		case n < 55:
-			s := draw(d, single)
+			s := pick(d, single)
 			if d.chance(150) && len(s.args) > 1 && strings.HasPrefix(s.args[1], d.tag) {
 				s.args[1] = d.one("", "\x00\xff", "{}", "{t", long) // in whatever group they are
 			}
 			steps = append(steps, s)
 		case n < 86:
-			steps = append(steps, draw(d, multiple))
+			steps = append(steps, pick(d, multiple))
 		case n < 94:
-			steps = append(steps, draw(d, whole))
+			steps = append(steps, pick(d, whole))
 		case n < 95:
-			steps = append(steps, draw(d, waiting))
+			steps = append(steps, pick(d, waiting))
 		default:
 			steps = append(steps, d.composite()...)
 		}
@@ -97,7 +97,7 @@ func dataSession(d *drawer) (steps []step) {
 }
 
 // composite returns random commands that belong together.
-func (d *drawer) composite() []step {
+func (d *generator) composite() []step {
 	switch d.IntN(10) {
 	case 0:
 		return []step{{op: opPop, args: []string{"SPOP", d.key("e")}}}
@@ -107,11 +107,11 @@ func (d *drawer) composite() []step {
 	case 1:
 		return []step{{op: opPop, args: []string{"SPOP", d.key("e"), d.one("1", "2", "3")}}}
 	case 2:
-		return d.drawn("SRANDMEMBER", d.key("e"), "SMEMBERS", "")
+		return d.sample("SRANDMEMBER", d.key("e"), "SMEMBERS", "")
 	case 3:
-		return d.drawn("HRANDFIELD", d.key("h"), "HGETALL", "WITHVALUES")
+		return d.sample("HRANDFIELD", d.key("h"), "HGETALL", "WITHVALUES")
 	case 4:
-		return d.drawn("ZRANDMEMBER", d.key("z"), "ZRANGE", "WITHSCORES", "0", "-1", "WITHSCORES")
+		return d.sample("ZRANDMEMBER", d.key("z"), "ZRANGE", "WITHSCORES", "0", "-1", "WITHSCORES")
 	case 5:
 		return []step{{op: opScan, args: d.expand(nil, iterations[d.IntN(len(iterations))])}}
 	case 6, 7:
@@ -126,15 +126,15 @@ func (d *drawer) composite() []step {
 	return d.expiry()
 }
 
-var iterations = shapes(`
+var iterations = templates(`
 SCAN 0 < COUNT 1|3|100 , MATCH pattern , TYPE type >
 SSCAN ekey 0 < COUNT 1|3|100 , MATCH pattern >
 HSCAN hkey 0 < COUNT 1|3|100 , MATCH pattern >
 ZSCAN zkey 0 < COUNT 1|3|100 , MATCH pattern >
 `)
 
-// drawn returns a command that chooses elements at random, and one that returns all elements.
-func (d *drawer) drawn(name, key, whole, with string, more ...string) []step {
+// sample returns a command that chooses elements at random, and one that returns all elements.
+func (d *generator) sample(name, key, whole, with string, more ...string) []step {
 	args := []string{name, key}
 	if !d.chance(4) {
 		args = append(args, d.one("1", "2", "-1", "-3", "5"))
@@ -142,11 +142,11 @@ func (d *drawer) drawn(name, key, whole, with string, more ...string) []step {
 			args = append(args, with)
 		}
 	}
-	return []step{{args: args, rule: &rule{counted: true, drawn: true}}, {args: append([]string{whole, key}, more...)}}
+	return []step{{args: args, rule: &rule{counted: true, sampled: true}}, {args: append([]string{whole, key}, more...)}}
 }
 
 // expiry lets a key expire, and then reads it.
-func (d *drawer) expiry() (steps []step) {
+func (d *generator) expiry() (steps []step) {
 	key := d.key("")
 	add := func(args ...string) { steps = append(steps, step{args: args}) }
 	switch d.IntN(6) {
@@ -167,10 +167,10 @@ func (d *drawer) expiry() (steps []step) {
 	if args := steps[len(steps)-1].args; args[0] == "PEXPIRE" { // the deadline must be near
 		steps = slices.Insert(steps, 0, step{args: []string{"DEL", key}}, step{args: []string{"RPUSH", key, "a", "b"}})
 	}
-	steps = append(steps, step{op: opGone, args: []string{key}, rule: &rule{kind: true}})
+	steps = append(steps, step{op: opAwaitExpiry, args: []string{key}, rule: &rule{kind: true}})
 	for range 2 {
-		shape := single[d.IntN(len(single))]
-		args := d.command(shape)
+		template := single[d.IntN(len(single))]
+		args := d.command(template)
 		if len(args) > 1 && strings.HasPrefix(args[1], d.tag) {
 			args[1] = key
 		}
@@ -180,7 +180,7 @@ func (d *drawer) expiry() (steps []step) {
 }
 
 // scattered has the commands whose keys may be in any groups.
-var scattered = shapes(`
+var scattered = templates(`
 DEL|UNLINK key...
 DEL|UNLINK|EXISTS|TOUCH|MGET key key key key key key
 EXISTS|TOUCH key...
@@ -195,7 +195,7 @@ SCAN cursor COUNT 1000 ( MATCH pattern )
 `)
 
 // untaggedSession has commands on keys of all groups.
-func untaggedSession(d *drawer) (steps []step) {
+func untaggedSession(d *generator) (steps []step) {
 	d.tag = ""
 	for len(steps) < length {
 		switch d.IntN(20) {
@@ -204,11 +204,11 @@ func untaggedSession(d *drawer) (steps []step) {
 		case 1:
 			steps = append(steps, step{args: []string{"DBSIZE"}})
 		case 2, 3, 4, 5, 6, 7:
-			if s := draw(d, scattered); !strings.HasPrefix(s.args[0], "FLUSH") || d.chance(10) {
+			if s := pick(d, scattered); !strings.HasPrefix(s.args[0], "FLUSH") || d.chance(10) {
 				steps = append(steps, s)
 			}
 		default:
-			if s := draw(d, single); strings.ToUpper(s.args[0]) != "SORT" { // its patterns may use only one group
+			if s := pick(d, single); strings.ToUpper(s.args[0]) != "SORT" { // its patterns may use only one group
 				steps = append(steps, s)
 			}
 		}
@@ -217,7 +217,7 @@ func untaggedSession(d *drawer) (steps []step) {
 }
 
 // multiSession has transactions of several connections.
-func multiSession(d *drawer) (steps []step) {
+func multiSession(d *generator) (steps []step) {
 	control := func(conn int, args ...string) { steps = append(steps, step{conn: conn, args: args}) }
 	in := [3]bool{} // true after a valid MULTI
 	control(0, "MSET", "{t}W1", "v", "{t}W2", "v", "{t}W3", "v")
@@ -241,12 +241,12 @@ func multiSession(d *drawer) (steps []step) {
 		case n < 49:
 			control(conn, d.one("MULTI", "EXEC", "DISCARD", "nosuch", "PING", "SELECT"), d.one("x", "0"))
 		case n < 50:
-			steps = append(steps, step{conn: conn, args: draw(d, waiting).args})
+			steps = append(steps, step{conn: conn, args: pick(d, waiting).args})
 		case n < 51 && !in[conn]: // in a transaction they would need all groups
-			steps = append(steps, step{conn: conn, args: draw(d, reading).args})
+			steps = append(steps, step{conn: conn, args: pick(d, reading).args})
 		default:
 			for range 1 + d.IntN(4) {
-				s := draw(d, single, multiple)
+				s := pick(d, single, multiple)
 				s.conn = conn
 				steps = append(steps, s)
 			}
@@ -259,22 +259,22 @@ func multiSession(d *drawer) (steps []step) {
 var watched = parse("Wkey...")
 
 // serverSession has commands about the connection and the server.
-func serverSession(d *drawer) (steps []step) {
+func serverSession(d *generator) (steps []step) {
 	for len(steps) < length {
 		d.plain = false
-		s := draw(d, serverForms)
+		s := pick(d, serverTemplates)
 		if strings.HasSuffix(strings.ToLower(s.args[0]), "unsubscribe") {
 			s.args = s.args[:min(len(s.args), 2)] // there is one reply for each argument
 		}
 		switch d.IntN(10) {
 		case 0:
 			d.plain = true // Redis parses a wrong number of keys with atoi
-			s.args = append([]string{"COMMAND", "GETKEYS"}, draw(d, single, multiple, keyed).args...)
+			s.args = append([]string{"COMMAND", "GETKEYS"}, pick(d, single, multiple, keyed).args...)
 		case 1:
 			d.plain = true
-			s.args = append([]string{"COMMAND", "GETKEYSANDFLAGS"}, draw(d, single, multiple, keyed).args...)
+			s.args = append([]string{"COMMAND", "GETKEYSANDFLAGS"}, pick(d, single, multiple, keyed).args...)
 		case 2:
-			s = draw(d, single, multiple)
+			s = pick(d, single, multiple)
 		}
 		if name := nameOf(s.args); name == "command|info" && len(s.args) == 2 || name == "command" {
 			s.rule = &rule{kind: true} // the reply has all commands
@@ -289,7 +289,7 @@ func serverSession(d *drawer) (steps []step) {
 }
 
 // keyed has commands whose keys are harder to find.
-var keyed = shapes(`
+var keyed = templates(`
 EVAL|EVALSHA|EVAL_RO value #key value...
 OBJECT ENCODING|x key
 MEMORY USAGE key
@@ -304,17 +304,17 @@ GET
 `)
 
 // notifySession compares events.
-func notifySession(d *drawer) []step {
+func notifySession(d *generator) []step {
 	const watcher = 1
 	classes := d.one("KEA", "KEA", "KA", "EA", "KEAn", "Kg$l", "Eshz", "KEg", "")
 	steps := []step{
 		{args: []string{"CONFIG", "SET", "notify-keyspace-events", classes}},
 		{args: []string{"CONFIG", "GET", "notify-keyspace-events"}},
-		{conn: watcher, op: opSay, args: []string{"PSUBSCRIBE", "__key*__:*"}},
+		{conn: watcher, op: opSubscriberSend, args: []string{"PSUBSCRIBE", "__key*__:*"}},
 	}
-	hear := step{conn: watcher, op: opHear, args: []string{"events"}}
+	hear := step{conn: watcher, op: opReceive, args: []string{"events"}}
 	for len(steps) < length {
-		s := draw(d, single, single, multiple)
+		s := pick(d, single, single, multiple)
 		if pops(s) {
 			continue
 		}
@@ -326,7 +326,7 @@ func notifySession(d *drawer) []step {
 }
 
 // pubsubSession compares the messages of subscribers.
-func pubsubSession(d *drawer) (steps []step) {
+func pubsubSession(d *generator) (steps []step) {
 	const subscribers = 3
 	messages := &rule{messages: true}
 	for len(steps) < length/2 {
@@ -337,23 +337,23 @@ func pubsubSession(d *drawer) (steps []step) {
 			if len(args) == 1 && strings.HasSuffix(strings.ToUpper(args[0]), "UNSUBSCRIBE") {
 				continue // unsubscribes from all channels, in any order
 			}
-			steps = append(steps, step{conn: conn, op: opSay, args: args})
+			steps = append(steps, step{conn: conn, op: opSubscriberSend, args: args})
 		case n < 6:
-			args := d.command(questions[d.IntN(len(questions))])
+			args := d.command(introspection[d.IntN(len(introspection))])
 			steps = append(steps, step{args: args})
 		case n < 8:
-			steps = append(steps, step{conn: conn, op: opHear, args: []string{"messages"}, rule: messages})
+			steps = append(steps, step{conn: conn, op: opReceive, args: []string{"messages"}, rule: messages})
 		default:
 			steps = append(steps, step{args: d.command(publications[d.IntN(len(publications))])})
 		}
 	}
 	for conn := range subscribers {
-		steps = append(steps, step{conn: conn + 1, op: opHear, args: []string{"messages"}, rule: messages})
+		steps = append(steps, step{conn: conn + 1, op: opReceive, args: []string{"messages"}, rule: messages})
 	}
 	return steps
 }
 
-var subscriptions = shapes(`
+var subscriptions = templates(`
 SUBSCRIBE channel...
 SSUBSCRIBE channel
 PSUBSCRIBE chpattern...
@@ -366,12 +366,12 @@ GET skey
 PUBLISH channel message
 `)
 
-var publications = shapes(`
+var publications = templates(`
 PUBLISH channel message
 SPUBLISH channel message
 `)
 
-var questions = shapes(`
+var introspection = templates(`
 PUBSUB CHANNELS ( chpattern )
 PUBSUB SHARDCHANNELS ( chpattern )
 PUBSUB NUMPAT

@@ -4,8 +4,8 @@ import (
 	"strings"
 )
 
-// shapes parses a list of shapes, one on each line.
-func shapes(text string) (list []node) {
+// templates parses a list of shapes, one on each line.
+func templates(text string) (list []node) {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		list = append(list, parse(strings.TrimSpace(line)))
 	}
@@ -13,7 +13,7 @@ func shapes(text string) (list []node) {
 }
 
 // Commands with at most one key.
-var single = shapes(`
+var single = templates(`
 SET skey value < NX , XX , GET , KEEPTTL , EX ttl , PX ttlms , EXAT later , PXAT laterms >
 SET skey value
 SET ikey int
@@ -161,7 +161,7 @@ SORT_RO Lkey < LIMIT int int , ASC|DESC , ALPHA , BY value >
 `)
 
 // Commands with several keys, which must be in one group.
-var multiple = shapes(`
+var multiple = templates(`
 MGET skey...
 MSET skey value ( key value )
 MSETNX skey value ( key value )
@@ -205,7 +205,7 @@ SORT Lkey ALPHA < LIMIT int int , ASC|DESC , BY sortby , GET sortget , GET sortg
 `)
 
 // Commands that wait for a short time.
-var waiting = shapes(`
+var waiting = templates(`
 BLPOP|BRPOP lkey... 0.001|0.02|x|-1|nan|inf|
 BLMOVE lkey lkey direction direction 0.001|0.02|x|-1
 BRPOPLPUSH lkey lkey 0.001|0.02|x|-1
@@ -217,7 +217,7 @@ XREADGROUP GROUP cg consumer BLOCK 1|20|x|-1 STREAMS xkey groupid
 `)
 
 // Commands on all keys.
-var whole = shapes(`
+var whole = templates(`
 KEYS pattern
 SCAN cursor COUNT 1000 < MATCH pattern , TYPE type , x >
 DBSIZE
@@ -228,7 +228,7 @@ SELECT 0|0|0|1|x|16|-1|
 `)
 
 // Commands on all keys that change nothing, and do not change the connection.
-var reading = shapes(`
+var reading = templates(`
 KEYS pattern
 SCAN cursor COUNT 1000 ( MATCH pattern )
 DBSIZE
@@ -236,7 +236,7 @@ RANDOMKEY
 `)
 
 // Commands without keys whose replies do not depend on the server.
-var serverForms = shapes(`
+var serverTemplates = templates(`
 PING ( message ) ( message )
 ECHO message
 SELECT db

@@ -8,8 +8,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// lab has the servers that are compared.
-type lab struct {
+// harness has the servers that are compared.
+type harness struct {
 	redis     *server
 	others    []*server
 	processes []*proctest.Process
@@ -19,7 +19,7 @@ type lab struct {
 const startTimeout = 60 * time.Second
 
 // open starts the servers. The caller has to close the result, even after an error.
-func open(ctx context.Context, o options, dir string) (l *lab, err error) {
+func open(ctx context.Context, o options, dir string) (l *harness, err error) {
 	var program string
 	if !o.self && len(o.addrs) == 0 {
 		if program, err = proctest.Build(ctx, dir); err != nil {
@@ -28,7 +28,7 @@ func open(ctx context.Context, o options, dir string) (l *lab, err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	l = &lab{}
+	l = &harness{}
 	if l.redis, err = l.startRedis(ctx, "redis", dir); err != nil {
 		return l, err
 	}
@@ -57,14 +57,14 @@ func open(ctx context.Context, o options, dir string) (l *lab, err error) {
 	return l, l.add(spread, nil)
 }
 
-func (l *lab) add(s *server, err error) error {
+func (l *harness) add(s *server, err error) error {
 	if err == nil {
 		l.others = append(l.others, s)
 	}
 	return err
 }
 
-func (l *lab) startRedis(ctx context.Context, name, dir string) (*server, error) {
+func (l *harness) startRedis(ctx context.Context, name, dir string) (*server, error) {
 	r, err := proctest.StartRedis(ctx, dir)
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (l *lab) startRedis(ctx context.Context, name, dir string) (*server, error)
 }
 
 // startDev starts a cluster in one process, and connects to its node with the number at.
-func (l *lab) startDev(ctx context.Context, name, program, dir, topology string, at int, flags ...string) (*server, error) {
+func (l *harness) startDev(ctx context.Context, name, program, dir, topology string, at int, flags ...string) (*server, error) {
 	d, err := proctest.StartDev(ctx, program, dir, append([]string{"--topology", topology}, flags...)...)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -88,7 +88,7 @@ func (l *lab) startDev(ctx context.Context, name, program, dir, topology string,
 }
 
 // close stops all servers.
-func (l *lab) close() {
+func (l *harness) close() {
 	for _, p := range l.processes {
 		p.Kill()
 	}

@@ -20,9 +20,9 @@ type session struct {
 	steps  []step
 }
 
-// drawSession returns session i of a seed.
-func drawSession(o options, i int) session {
-	d := newDrawer(0)
+// generateSession returns session i of a seed.
+func generateSession(o options, i int) session {
+	d := newGenerator(0)
 	d.Rand = rand.New(rand.NewPCG(o.seed, uint64(i)))
 	s := session{number: i, proto: 2 + d.IntN(2)}
 	list := kinds
@@ -36,7 +36,7 @@ func drawSession(o options, i int) session {
 	n := d.IntN(total)
 	for _, k := range list {
 		if n -= k.weight; n < 0 {
-			s.kind, s.steps = k.name, k.draw(d)
+			s.kind, s.steps = k.name, k.generate(d)
 			s.steps = slices.DeleteFunc(s.steps, func(s step) bool {
 				return o.without != nil && (o.without.MatchString(nameOf(s.args)) || s.op == opCopy && o.without.MatchString("dump"))
 			})
@@ -46,18 +46,18 @@ func drawSession(o options, i int) session {
 	panic("unreachable")
 }
 
-// playRandom runs sessions until they had as many commands as requested.
-func playRandom(ctx context.Context, l *lab, o options, r *report) error {
+// runRandom runs sessions until they had as many commands as requested.
+func runRandom(ctx context.Context, l *harness, o options, r *report) error {
 	if o.session >= 0 {
-		return l.playSession(drawSession(o, o.session), o, r)
+		return l.runSession(generateSession(o, o.session), o, r)
 	}
 	start, played, sessions := time.Now(), map[string]int{}, 0
 	for n := 0; n < o.n && !r.full(); sessions++ {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		s := drawSession(o, sessions)
-		if err := l.playSession(s, o, r); err != nil {
+		s := generateSession(o, sessions)
+		if err := l.runSession(s, o, r); err != nil {
 			return fmt.Errorf("session %d of %s: %w", s.number, s.kind, err)
 		}
 		n += len(s.steps)
@@ -73,9 +73,9 @@ func playRandom(ctx context.Context, l *lab, o options, r *report) error {
 	return nil
 }
 
-// tidy removes commands whose keys are not in one group. That happens with invalid commands, which
+// dropCrossGroup removes commands whose keys are not in one group. That happens with invalid commands, which
 // phonond refuses for this reason.
-func (l *lab) tidy(s *session) error {
+func (l *harness) dropCrossGroup(s *session) error {
 	var asked [][]string
 	for _, st := range s.steps {
 		asked = append(asked, append([]string{"COMMAND", "GETKEYS"}, st.args...))
@@ -87,7 +87,7 @@ func (l *lab) tidy(s *session) error {
 			return err
 		}
 		for k, v := range replies {
-			if st := s.steps[i+k]; st.op != opDo && st.op != opSend || s.livesTogether(st, v) {
+			if st := s.steps[i+k]; st.op != opDo && st.op != opSend || s.keysInOneGroup(st, v) {
 				kept = append(kept, st)
 			}
 		}
@@ -96,13 +96,13 @@ func (l *lab) tidy(s *session) error {
 	return nil
 }
 
-// livesTogether reports whether the keys of a command are in the group of the session.
-func (s *session) livesTogether(st step, keys resp.Value) bool {
+// keysInOneGroup reports whether the keys of a command are in the group of the session.
+func (s *session) keysInOneGroup(st step, keys resp.Value) bool {
 	if keys.Kind != resp.Array {
 		return true // the command has no keys, or is invalid
 	}
 	if s.kind == "untagged" {
-		return len(keys.Elems) < 2 || anywhere[nameOf(st.args)]
+		return len(keys.Elems) < 2 || crossGroupAllowed[nameOf(st.args)]
 	}
 	apart := slices.ContainsFunc(keys.Elems, func(k resp.Value) bool { return !strings.HasPrefix(k.Str, "{t}") })
 	if apart && strings.HasPrefix(strings.ToLower(st.args[0]), "sort") {
@@ -111,26 +111,26 @@ func (s *session) livesTogether(st step, keys resp.Value) bool {
 	return !apart || (s.kind == "data" || s.kind == "server") && len(keys.Elems) == 1
 }
 
-// playSession runs a session with all servers and reports the differences.
-func (l *lab) playSession(s session, o options, r *report) error {
-	if err := l.tidy(&s); err != nil {
+// runSession runs a session with all servers and reports the differences.
+func (l *harness) runSession(s session, o options, r *report) error {
+	if err := l.dropCrossGroup(&s); err != nil {
 		return err
 	}
-	want, err := play(l.redis, s.proto, s.steps, nil)
+	want, err := runSteps(l.redis, s.proto, s.steps, nil)
 	if err != nil {
 		return fmt.Errorf("redis-server, step %d %q: %w", len(want), s.steps[min(len(want), len(s.steps)-1)].args, err)
 	}
 	outs, errs := make([][]outcome, len(l.others)), make([]error, len(l.others))
 	var wg sync.WaitGroup
 	for i, srv := range l.others {
-		wg.Go(func() { outs[i], errs[i] = play(srv, s.proto, s.steps, want) })
+		wg.Go(func() { outs[i], errs[i] = runSteps(srv, s.proto, s.steps, want) })
 	}
 	wg.Wait()
 	for i, srv := range l.others {
 		var news []difference
-		judge(s.steps, want, outs[i], func(d difference) bool {
+		compareOutcomes(s.steps, want, outs[i], func(d difference) bool {
 			if d.allowed != nil {
-				r.excuse(d)
+				r.allow(d)
 			} else if r.note(srv.name, d) {
 				news = append(news, d)
 			}

@@ -13,8 +13,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// playRecorded replays the recorded conversations of phonon's clients with every server.
-func playRecorded(ctx context.Context, l *lab, o options, r *report) error {
+// runRecorded replays the recorded conversations of phonon's clients with every server.
+func runRecorded(ctx context.Context, l *harness, o options, r *report) error {
 	if o.vectors == "" {
 		fmt.Println("recorded: no directory; see -vectors")
 		return nil
@@ -42,9 +42,9 @@ func playRecorded(ctx context.Context, l *lab, o options, r *report) error {
 	return nil
 }
 
-// playTranscripts sends the commands of the state machine's transcripts to all servers, with keys
+// runTranscripts sends the commands of the state machine's transcripts to all servers, with keys
 // of one group.
-func playTranscripts(ctx context.Context, l *lab, o options, r *report) error {
+func runTranscripts(ctx context.Context, l *harness, o options, r *report) error {
 	paths, err := filepath.Glob(filepath.Join(o.script, "*.txt"))
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func playTranscripts(ctx context.Context, l *lab, o options, r *report) error {
 		}
 		n += len(steps)
 		for proto := 2; proto <= 3; proto++ {
-			if err := l.playSession(session{kind: filepath.Base(path), proto: proto, steps: steps}, o, r); err != nil {
+			if err := l.runSession(session{kind: filepath.Base(path), proto: proto, steps: steps}, o, r); err != nil {
 				return fmt.Errorf("%s: %w", path, err)
 			}
 		}
@@ -71,7 +71,7 @@ func playTranscripts(ctx context.Context, l *lab, o options, r *report) error {
 
 // transcript returns the commands of a transcript. The tests of fsm explain its marks. Commands
 // that a real server does not have, or answers with other words, are left out.
-func (l *lab) transcript(path string) (steps []step, err error) {
+func (l *harness) transcript(path string) (steps []step, err error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (l *lab) transcript(path string) (steps []step, err error) {
 			return nil, fmt.Errorf("%s: %q: %w", path, command, err)
 		}
 		s := step{}
-		if s.args, err = l.together(soon(args)); err != nil {
+		if s.args, err = l.addHashTag(capTimeout(args)); err != nil {
 			return nil, err
 		}
 		switch mark := strings.Trim(mark, "3"); {
@@ -101,8 +101,8 @@ func (l *lab) transcript(path string) (steps []step, err error) {
 	return steps, nil
 }
 
-// together adds a tag to the keys among args.
-func (l *lab) together(args []string) ([]string, error) {
+// addHashTag adds a tag to the keys among args.
+func (l *harness) addHashTag(args []string) ([]string, error) {
 	v, err := l.redis.ctl.do(append([]string{"COMMAND", "GETKEYS"}, args...)...)
 	if err != nil || v.Kind != resp.Array {
 		return args, err

@@ -13,7 +13,7 @@ import (
 type report struct {
 	most    int
 	seen    map[string]int // the number of differences, by signature
-	excused map[string]int // the number of allowed differences, by their description
+	allowed map[string]int // the number of allowed differences, by their description
 	total   int
 }
 
@@ -24,7 +24,7 @@ func (r *report) note(server string, d difference) bool {
 	return r.seen[d.signature()] == 1 && !(len(r.seen) > r.most)
 }
 
-func (r *report) excuse(d difference) { r.excused[d.name+": "+d.allowed.What]++ }
+func (r *report) allow(d difference) { r.allowed[d.name+": "+d.allowed.What]++ }
 
 // full reports whether enough differences were found.
 func (r *report) full() bool { return len(r.seen) >= r.most }
@@ -47,8 +47,8 @@ func (r *report) show(server, where string, steps []step, d difference) {
 
 // finish prints the totals.
 func (r *report) finish() error {
-	for _, what := range slices.Sorted(maps.Keys(r.excused)) {
-		fmt.Printf("listed difference, %d times: %s\n", r.excused[what], what)
+	for _, what := range slices.Sorted(maps.Keys(r.allowed)) {
+		fmt.Printf("listed difference, %d times: %s\n", r.allowed[what], what)
 	}
 	if r.total > 0 {
 		return fmt.Errorf("%w: %d times, of %d kinds", errDiffers, r.total, len(r.seen))

@@ -15,14 +15,14 @@ import (
 type op int
 
 const (
-	opDo   op = iota // send a command and wait for its reply
-	opSend           // send a command that may block, and wait until it blocks or has a reply
-	opSay            // send a command over a connection that receives messages
-	opHear           // collect the messages of such a connection
-	opScan           // iterate to the end with a SCAN command; args has "0" as its cursor
-	opCopy           // DUMP args[1], then RESTORE args[2] with the payload and the other args
-	opPop            // SPOP, after which all servers get the remaining set of Redis
-	opGone           // wait until a key has expired
+	opDo             op = iota // send a command and wait for its reply
+	opSend                     // send a command that may block, and wait until it blocks or has a reply
+	opSubscriberSend           // send a command over a connection that receives messages
+	opReceive                  // collect the messages of such a connection
+	opScan                     // iterate to the end with a SCAN command; args has "0" as its cursor
+	opCopy                     // DUMP args[1], then RESTORE args[2] with the payload and the other args
+	opPop                      // SPOP, after which all servers get the remaining set of Redis
+	opAwaitExpiry              // wait until a key has expired
 )
 
 // step is one action of a client.
@@ -59,23 +59,23 @@ type served struct {
 	v    resp.Value
 }
 
-// player sends steps to a server.
-type player struct {
-	srv     *server
-	proto   int
-	guide   []outcome // the outcomes of Redis; nil for Redis itself
-	conns   map[int]*conn
-	waiting []int                // connections whose command has no reply yet
-	heard   map[int][]resp.Value // the messages received by each connection
-	nonce   int
+// runner sends steps to a server.
+type runner struct {
+	srv       *server
+	proto     int
+	reference []outcome // the outcomes of Redis; nil for Redis itself
+	conns     map[int]*conn
+	waiting   []int                // connections whose command has no reply yet
+	received  map[int][]resp.Value // the messages received by each connection
+	nonce     int
 }
 
-// play sends the steps to the server and returns their outcomes, with an error those before it.
-func play(srv *server, proto int, steps []step, guide []outcome) (outs []outcome, err error) {
+// runSteps sends the steps to the server and returns their outcomes, with an error those before it.
+func runSteps(srv *server, proto int, steps []step, reference []outcome) (outs []outcome, err error) {
 	if err := srv.clean(); err != nil {
 		return nil, fmt.Errorf("before the first step: %w", err)
 	}
-	p := &player{srv: srv, proto: proto, guide: guide, conns: map[int]*conn{}, heard: map[int][]resp.Value{}}
+	p := &runner{srv: srv, proto: proto, reference: reference, conns: map[int]*conn{}, received: map[int][]resp.Value{}}
 	defer func() {
 		for _, c := range p.conns {
 			c.Close()
@@ -105,7 +105,7 @@ func (s step) follows(first step) bool {
 const maxPipeline = 256
 
 // conn returns the connection with a number, and opens it if necessary.
-func (p *player) conn(n int) (*conn, error) {
+func (p *runner) conn(n int) (*conn, error) {
 	if c := p.conns[n]; c != nil {
 		return c, nil
 	}
@@ -117,7 +117,7 @@ func (p *player) conn(n int) (*conn, error) {
 }
 
 // steps executes one step, or several for one connection. at is the number of the first.
-func (p *player) steps(at int, steps []step) ([]outcome, error) {
+func (p *runner) steps(at int, steps []step) ([]outcome, error) {
 	s := steps[0]
 	c, err := p.conn(s.conn)
 	if err != nil {
@@ -137,19 +137,19 @@ func (p *player) steps(at int, steps []step) ([]outcome, error) {
 			outs[i].v = v
 		}
 		if err == nil && len(p.waiting) > 0 {
-			outs[len(outs)-1].served, err = p.settle(at)
+			outs[len(outs)-1].served, err = p.collectServed(at)
 		}
 		return outs, err
 	}
 	out, err := p.special(at, s, c)
 	if err == nil && len(p.waiting) > 0 {
-		out.served, err = p.settle(at)
+		out.served, err = p.collectServed(at)
 	}
 	return []outcome{out}, err
 }
 
 // named replaces "@n" by the id of connection n.
-func (p *player) named(args []string) []string {
+func (p *runner) named(args []string) []string {
 	for i, a := range args {
 		if n, err := strconv.Atoi(strings.TrimPrefix(a, "@")); err == nil && strings.HasPrefix(a, "@") {
 			args = slices.Clone(args)
@@ -162,34 +162,34 @@ func (p *player) named(args []string) []string {
 	return args
 }
 
-func (p *player) special(at int, s step, c *conn) (out outcome, err error) {
+func (p *runner) special(at int, s step, c *conn) (out outcome, err error) {
 	switch s.op {
 	case opSend:
 		p.waiting = append(p.waiting, s.conn)
 		return outcome{}, c.send(s.args)
-	case opSay:
+	case opSubscriberSend:
 		if err := c.send(s.args); err != nil {
 			return outcome{}, err
 		}
-		return outcome{}, p.hear(c, s.conn, 0)
-	case opHear:
+		return outcome{}, p.receive(c, s.conn, 0)
+	case opReceive:
 		n := 0
-		if p.guide != nil {
-			n = len(p.guide[at].v.Elems)
+		if p.reference != nil {
+			n = len(p.reference[at].v.Elems)
 		}
-		err := p.hear(c, s.conn, n)
-		out.v = resp.List(p.heard[s.conn]...)
-		delete(p.heard, s.conn)
+		err := p.receive(c, s.conn, n)
+		out.v = resp.List(p.received[s.conn]...)
+		delete(p.received, s.conn)
 		return out, err
 	case opScan:
 		out.v, err = scan(c, s.args)
 	case opCopy:
 		out.v, err = restore(c, s.args)
 	case opPop:
-		if out.v, err = c.do(s.args...); err == nil && p.guide != nil {
-			err = follow(c, s.args[1], out.v, p.guide[at].v)
+		if out.v, err = c.do(s.args...); err == nil && p.reference != nil {
+			err = follow(c, s.args[1], out.v, p.reference[at].v)
 		}
-	case opGone:
+	case opAwaitExpiry:
 		err = waitUntil("a key expires", func() (bool, error) {
 			v, err := c.do("EXISTS", s.args[0])
 			return v.Int == 0, err
@@ -198,22 +198,22 @@ func (p *player) special(at int, s step, c *conn) (out outcome, err error) {
 	return out, err
 }
 
-// hear returns the messages that a connection has received since the last opHear, and waits until
+// receive returns the messages that a connection has received since the last opReceive, and waits until
 // there are n.
-func (p *player) hear(c *conn, number, n int) error {
+func (p *runner) receive(c *conn, number, n int) error {
 	p.nonce++
-	list, err := c.stream(n-len(p.heard[number]), p.nonce)
-	p.heard[number] = append(p.heard[number], list...)
+	list, err := c.stream(n-len(p.received[number]), p.nonce)
+	p.received[number] = append(p.received[number], list...)
 	return err
 }
 
-// settle waits until all clients that this step serves have their replies, and returns these. Redis
+// collectServed waits until all clients that this step serves have their replies, and returns these. Redis
 // reports how many clients are blocked; the other servers must do the same as Redis. The number may
 // have been counted before the last command was executed. So it is valid only if no reply has
 // arrived since the previous request for it.
-func (p *player) settle(at int) (list []served, err error) {
-	if p.guide != nil {
-		for _, s := range p.guide[at].served {
+func (p *runner) collectServed(at int) (list []served, err error) {
+	if p.reference != nil {
+		for _, s := range p.reference[at].served {
 			v, err := p.conns[s.conn].receive()
 			if err != nil {
 				return list, fmt.Errorf("connection %d still waits, but Redis has answered: %w", s.conn, err)
@@ -245,7 +245,7 @@ func (p *player) settle(at int) (list []served, err error) {
 	return list, err
 }
 
-func (p *player) answered(conn int) {
+func (p *runner) answered(conn int) {
 	p.waiting = slices.DeleteFunc(p.waiting, func(w int) bool { return w == conn })
 }
 

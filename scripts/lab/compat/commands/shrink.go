@@ -10,17 +10,17 @@ const shrinkFor = 8 * time.Second
 
 // shrink looks for fewer steps that end with a difference of the same signature. It returns them
 // and that difference.
-func (l *lab) shrink(srv *server, s session, d difference) ([]step, difference) {
+func (l *harness) shrink(srv *server, s session, d difference) ([]step, difference) {
 	steps := slices.Clone(s.steps[:min(len(s.steps), d.at+2)]) // the next step may have the reply for the comparison
 	deadline := time.Now().Add(shrinkFor)
-	if _, ok := l.again(srv, s.proto, steps, d); !ok {
+	if _, ok := l.reproduce(srv, s.proto, steps, d); !ok {
 		d.note += " (not seen again)"
 		return steps[max(0, len(steps)-20):], d
 	}
 	for size := len(steps) / 2; size > 0; size /= 2 {
 		for at := len(steps) - size; at >= 0 && time.Now().Before(deadline); at -= size {
 			fewer := slices.Delete(slices.Clone(steps), at, at+size)
-			if found, ok := l.again(srv, s.proto, fewer, d); ok {
+			if found, ok := l.reproduce(srv, s.proto, fewer, d); ok {
 				steps, d = fewer[:min(len(fewer), found.at+2)], found
 				at = min(at, len(steps))
 			}
@@ -29,17 +29,17 @@ func (l *lab) shrink(srv *server, s session, d difference) ([]step, difference) 
 	return steps, d
 }
 
-// again reports whether steps lead to a difference with the same signature.
-func (l *lab) again(srv *server, proto int, steps []step, d difference) (found difference, ok bool) {
+// reproduce reports whether steps lead to a difference with the same signature.
+func (l *harness) reproduce(srv *server, proto int, steps []step, d difference) (found difference, ok bool) {
 	if len(steps) == 0 {
 		return found, false
 	}
-	want, err := play(l.redis, proto, steps, nil)
+	want, err := runSteps(l.redis, proto, steps, nil)
 	if err != nil {
 		return found, false
 	}
-	got, err := play(srv, proto, steps, want)
-	judge(steps, want, got, func(f difference) bool {
+	got, err := runSteps(srv, proto, steps, want)
+	compareOutcomes(steps, want, got, func(f difference) bool {
 		if f.allowed == nil && f.signature() == d.signature() {
 			found, ok = f, true
 		}
