@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestNames(t *testing.T) {
+func TestModuleNameIsNormalizedAndValidated(t *testing.T) {
 	for name, want := range map[string]string{
 		"git.example.org/team/phonond":          "git.example.org/team/phonond",
 		"https://git.example.org/team/phonond/": "git.example.org/team/phonond",
@@ -59,7 +59,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestNamesOfRequiredModules(t *testing.T) {
+func TestModuleNameMustNotMatchDependency(t *testing.T) {
 	u := newUser(t)
 	for _, name := range []string{"github.com/a/b", "github.com/A/b", "github.com/c/d"} {
 		if err := run(u.ctx, u.dir, name, io.Discard); err == nil || !strings.Contains(err.Error(), "it requires another module github.com/") {
@@ -72,7 +72,7 @@ func TestNamesOfRequiredModules(t *testing.T) {
 }
 
 // go install refuses a module with such lines. "make published" tries it, which takes too long for each change.
-func TestNoLineKeepsTheModuleFromBeingInstalled(t *testing.T) {
+func TestMainModuleHasNoReplaceOrExclude(t *testing.T) {
 	out, err := exec.Command("go", "mod", "edit", "-json", "../../go.mod").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func TestNoLineKeepsTheModuleFromBeingInstalled(t *testing.T) {
 	}
 }
 
-func TestBranchesAreValid(t *testing.T) {
+func TestPublishBranchNameIsValidGitRef(t *testing.T) {
 	for _, name := range []string{"git.example.org/x.lock", "git.example.org/x.lock/y", "git.example.org/a..b", "git.example.org/a.~.b", "git.example.org/-x~", "git.example.org/~me/_"} {
 		if _, err := check(name); err != nil {
 			t.Error(err)
@@ -158,12 +158,12 @@ const (
 	branch = "published/git.example.net-me-hub"
 )
 
-func TestBranchHasTheName(t *testing.T) {
+func TestPublishBranchHasRenamedModule(t *testing.T) {
 	u := newUser(t)
 	head := u.do("rev-parse", "HEAD")
 	u.write("client/client.go", "package client // half done\n")
-	if said := u.module(""); !strings.Contains(said, "\n M client/client.go\n") {
-		t.Errorf("the uncommitted change is not mentioned:\n%s", said)
+	if output := u.module(""); !strings.Contains(output, "\n M client/client.go\n") {
+		t.Errorf("the uncommitted change is not mentioned:\n%s", output)
 	}
 	for file, want := range after {
 		if got := u.do("show", branch+":"+file); got != strings.TrimRight(want, "\n") {
@@ -178,12 +178,12 @@ func TestBranchHasTheName(t *testing.T) {
 	}
 }
 
-func TestBranchIsRenewed(t *testing.T) {
+func TestPublishBranchFollowsNewCommits(t *testing.T) {
 	u := newUser(t)
 	u.module("")
 	first := u.do("rev-parse", branch)
-	if said := u.module(""); !strings.Contains(said, "is up to date") || u.do("rev-parse", branch) != first {
-		t.Errorf("without a new commit:\n%s", said)
+	if output := u.module(""); !strings.Contains(output, "is up to date") || u.do("rev-parse", branch) != first {
+		t.Errorf("without a new commit:\n%s", output)
 	}
 	u.commit("client/client.go", "package client // 2\n")
 	u.module("")
@@ -204,11 +204,11 @@ func TestBranchIsRenewed(t *testing.T) {
 	// A commit that does not fit stops it, until somebody has merged.
 	theirs := u.do("rev-parse", branch)
 	u.commit("client/fake/fake.go", "package fake // ours\n")
-	said := u.module("has commits by others that do not fit")
+	output := u.module("has commits by others that do not fit")
 	if now := u.do("rev-parse", branch); now != theirs {
 		t.Errorf("the branch was changed to %s", now)
 	}
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		if command, ok := strings.CutPrefix(line, "  git "); ok {
 			u.git(strings.Fields(command)...) // the merge fails
 		}
@@ -221,7 +221,7 @@ func TestBranchIsRenewed(t *testing.T) {
 	}
 }
 
-func TestForeignBranchesStay(t *testing.T) {
+func TestPublishLeavesForeignBranchUntouched(t *testing.T) {
 	u := newUser(t)
 	u.do("branch", branch)
 	u.module("is not from make module")
@@ -239,7 +239,7 @@ func TestForeignBranchesStay(t *testing.T) {
 	}
 }
 
-func TestFailuresLeaveNothing(t *testing.T) {
+func TestFailedPublishLeavesNoWorktree(t *testing.T) {
 	u := newUser(t)
 	u.module("")
 	other := filepath.Join(t.TempDir(), "other")
@@ -255,7 +255,7 @@ func TestFailuresLeaveNothing(t *testing.T) {
 	u.module("cmd/phonond/main.go: ")
 }
 
-func TestShallowClone(t *testing.T) {
+func TestPublishRejectsShallowClone(t *testing.T) {
 	u := newUser(t)
 	u.commit("client/client.go", "package client // 2\n")
 	clone := user{repository{u.ctx, t.TempDir()}, t}
@@ -265,8 +265,8 @@ func TestShallowClone(t *testing.T) {
 	clone.module("")
 }
 
-// TestKilledRuns: whatever a run has left when it was killed, the next one succeeds.
-func TestKilledRuns(t *testing.T) {
+// TestPublishSucceedsAfterKilledRun: whatever a run has left when it was killed, the next one succeeds.
+func TestPublishSucceedsAfterKilledRun(t *testing.T) {
 	u := newUser(t)
 	u.module("")
 	u.commit("client/client.go", "package client // 2\n")
@@ -293,7 +293,7 @@ func (w writer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestMain runs the program itself for TestClosedPipe.
+// TestMain runs the program itself for TestPublishCleansUpAfterBrokenPipe.
 func TestMain(m *testing.M) {
 	if os.Getenv("TEST_MODULE_PROGRAM") != "" {
 		main()
@@ -302,7 +302,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestClosedPipe(t *testing.T) {
+func TestPublishCleansUpAfterBrokenPipe(t *testing.T) {
 	u := newUser(t)
 	reader, output, err := os.Pipe()
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"phonond/cmd/release"
 )
 
-// TestVersionsRise makes commits, and compares their versions with each other, as apt does.
-func TestVersionsRise(t *testing.T) {
+// TestVersionsIncreaseAcrossCommits makes commits, and compares their versions with each other, as apt does.
+func TestVersionsIncreaseAcrossCommits(t *testing.T) {
 	r := newRepo(t)
 	r.commit("2026-12-20T10:00:00Z", "0.2.0")
 	r.want("0.2.1-dev.20261220.1+HASH") // no release: the number was not raised
@@ -71,7 +71,7 @@ func TestVersionsRise(t *testing.T) {
 	})
 }
 
-func TestShallowClone(t *testing.T) {
+func TestPackageVersionNeedsFullClone(t *testing.T) {
 	r := newRepo(t)
 	origin := "file://" + r.dir
 	clone := func(depth string) {
@@ -103,7 +103,7 @@ func TestShallowClone(t *testing.T) {
 	r.want("0.3.0")
 }
 
-func TestWithoutGit(t *testing.T) {
+func TestVersionFallsBackWithoutGit(t *testing.T) {
 	newRepo(t)
 	// Git finds the repository around this directory, which knows nothing of it.
 	must(t, os.Mkdir("unpacked", 0o700))
@@ -123,7 +123,7 @@ func TestWithoutGit(t *testing.T) {
 	}
 }
 
-func TestChosenVersions(t *testing.T) {
+func TestExplicitVersionIsValidatedAndConvertedForDebian(t *testing.T) {
 	for _, tt := range []struct{ version, debian string }{
 		{"1.0.0-rc1", "1.0.0~rc1"},
 		{"v1.0.0-rc-1+build-5", "1.0.0~rc+1+build+5"},

@@ -50,9 +50,9 @@ func main() {
 }
 `
 
-// TestPublished does what the manual tells those who publish the module, and those who then use it on a machine that has
+// TestPublishedModuleCanBeInstalledAndImported does what the manual tells those who publish the module, and those who then use it on a machine that has
 // only Go and git. The last commit is published.
-func TestPublished(t *testing.T) {
+func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 	m := newMachine(t)
 	const branch = "published/" + host + "-team-phonond.git"
 	source, checkout := filepath.Join(m.dir, "host/team/source.git"), filepath.Join(m.dir, "checkout")
@@ -61,11 +61,11 @@ func TestPublished(t *testing.T) {
 	m.run("", "git", "clone", "-q", source, checkout)
 
 	// As its output says, line by line.
-	said := m.run(checkout, "make", "module", "MODULE="+host+"/team/phonond.git")
+	output := m.run(checkout, "make", "module", "MODULE="+host+"/team/phonond.git")
 	home := m.mkdir("home")
 	m.run(home, "go", "mod", "init", "home.invalid")
 	commands := 0
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		if !strings.HasPrefix(line, "  ") {
 			continue
 		}
@@ -80,7 +80,7 @@ func TestPublished(t *testing.T) {
 		commands++
 	}
 	if commands != 3 {
-		t.Fatalf("these are not three commands:\n%s", said)
+		t.Fatalf("these are not three commands:\n%s", output)
 	}
 	commit := m.run(checkout, "git", "rev-parse", branch)
 	if version := m.run(home, m.installed("phonond"), "version"); !strings.HasSuffix(version, "+"+commit[:7]+"\n") {
@@ -200,12 +200,12 @@ func (m *machine) installed(program string) string { return filepath.Join(m.dir,
 // dev runs the installed phonond until the test ends, and returns its address.
 func (m *machine) dev() string {
 	m.t.Helper()
-	var said strings.Builder
+	var output strings.Builder
 	for port := 24000; port < 24200; port += 10 { // other programs may have some
 		cmd := exec.CommandContext(m.ctx, m.installed("phonond"), "dev", "--topology", "a=1", "--port", fmt.Sprint(port))
 		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 		cmd.WaitDelay = 10 * time.Second
-		cmd.Stderr = &said
+		cmd.Stderr = &output
 		out, err := cmd.StdoutPipe()
 		if err == nil {
 			err = cmd.Start()
@@ -224,6 +224,6 @@ func (m *machine) dev() string {
 		}
 		cmd.Wait()
 	}
-	m.t.Fatalf("phonond dev does not start:\n%s", said.String())
+	m.t.Fatalf("phonond dev does not start:\n%s", output.String())
 	return ""
 }
