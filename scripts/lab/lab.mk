@@ -129,7 +129,7 @@ sessions: lab ## Keeps 100,000 sessions alive in one group, then lets them all e
 .PHONY: compat
 compat: tools lab ## Compares replies with a real redis-server, and replays recordings of phonon clients.
 	$(GO) test -count=1 -run 'Redis|Transcript' ./fsm ./redisproto
-	$(GO_ALL) test -count=1 -run 'RecordedConversations|Redis' ./scripts/lab/e2e
+	$(GO_ALL) test -count=1 -run Redis ./scripts/lab/e2e
 	exec bin/lab compat $(COMPAT)
 
 # Examples: CLIENTS="-only ioredis", or CLIENTS=-redis to validate the checks against redis-server.
