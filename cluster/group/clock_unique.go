@@ -45,14 +45,7 @@ func (i *uniqueTimes) next(now int64) int64 {
 
 // waitOutUniqueTimes waits until the cluster clock has passed all times that an earlier leader may have given.
 func (g *Group) waitOutUniqueTimes(lead *leadership) {
-	ahead := g.Clock() + maxTimeLead.Milliseconds() - lead.now()
-	if ahead <= 0 {
-		return
-	}
-	select {
-	case <-time.After(time.Duration(ahead) * time.Millisecond):
-	case <-g.stopped.Done():
-	}
+	g.pause(time.Duration(g.Clock()+maxTimeLead.Milliseconds()-lead.now()) * time.Millisecond)
 }
 
 // uniqueTime returns a new time for a reply in which the state machine has given whole ms.

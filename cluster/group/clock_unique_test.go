@@ -15,22 +15,17 @@ import (
 // rates do.
 type timeScripts struct{ lineScripts }
 
-func (timeScripts) run(_ context.Context, _ string, call func([][]byte) resp.Value, _, _ string, keys, _ [][]byte) resp.Value {
+func (timeScripts) Run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, _ string, keys, _ [][]byte) (resp.Value, bool) {
 	ask := [][]byte{[]byte("TIME")}
 	first, second := call(ask), call(ask)
 	if microsOf(first) != microsOf(second) {
-		return resp.Err("ERR time went on during the script")
+		return resp.Err("ERR time went on during the script"), ctx.Err() == nil
 	}
 	member := first.Elems[0].Str + "." + first.Elems[1].Str
 	if reply := call([][]byte{[]byte("ZADD"), keys[0], []byte(first.Elems[0].Str), []byte(member)}); reply.IsError() {
-		return reply
+		return reply, ctx.Err() == nil
 	}
-	return first
-}
-
-func (t timeScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
-	reply = t.run(ctx, user, call, sha, text, keys, argv)
-	return reply, ctx.Err() == nil
+	return first, ctx.Err() == nil
 }
 
 // microsOf returns the time in a reply of TIME, in Unix µs.

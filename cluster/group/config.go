@@ -183,3 +183,19 @@ func DefaultLimits() Limits {
 		TrailingBytes: 128 << 20, CatchUpBytes: 1 << 30, TrailingEntries: 256, QueueBytes: 64 << 20,
 	}
 }
+
+// Observer gets durations in seconds. A histogram of Prometheus is one.
+type Observer interface{ Observe(seconds float64) }
+
+// Timers get how long the steps of a write take. Each may be nil.
+type Timers struct {
+	LogWrite Observer // writing entries to the disk
+	Apply    Observer // executing an entry
+	Commit   Observer // on the leader: from the proposal of an entry until its requests are answered
+}
+
+func observe(o Observer, began time.Time) {
+	if o != nil {
+		o.Observe(time.Since(began).Seconds())
+	}
+}

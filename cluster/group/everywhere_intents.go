@@ -36,27 +36,33 @@ type intent struct {
 // such as the end of a session, cannot starve.
 const maxWidened = 3
 
-// widen adds buckets to an intent. It calls done when entries declare them all, or with [ErrNotLeader].
-func (i *intent) widen(lead *leadership, more fsm.Buckets, done func(error)) {
-	if i.buckets, i.widened = i.buckets.Union(more), i.widened+1; i.widened > maxWidened {
-		i.buckets = fsm.Buckets{fsm.AllKeys}
-	}
-	lead.ledger.Open(i.buckets, func(wider *everywhere.Intent, ready bool) {
-		i.close()
-		if i.open = wider; ready {
-			done(nil)
-		} else {
-			done(ErrNotLeader)
-		}
-	})
-}
-
 // missesAny reports whether the intent lacks any of buckets.
 func (i *intent) missesAny(buckets fsm.Buckets) bool {
 	return slices.ContainsFunc(buckets, func(b fsm.Bucket) bool { return !i.buckets.Covers(b) })
 }
 
-func (i *intent) close() { i.open.Close() }
+// widen adds buckets to a request's intent, and calls next once log entries can declare them all. If the
+// leadership ends first, the request completes with [ErrNotLeader]. On first use, widen wraps *done, the
+// request's completion callback, so that it closes the intent.
+func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func([]resp.Value, error), next func()) {
+	if inner := *done; i.widened == 0 {
+		*done = func(replies []resp.Value, err error) {
+			i.open.Close()
+			inner(replies, err)
+		}
+	}
+	if i.buckets, i.widened = i.buckets.Union(more), i.widened+1; i.widened > maxWidened {
+		i.buckets = fsm.Buckets{fsm.AllKeys}
+	}
+	lead.ledger.Open(i.buckets, func(wider *everywhere.Intent, ready bool) {
+		i.open.Close()
+		if i.open = wider; ready {
+			next()
+		} else {
+			(*done)(nil, ErrNotLeader)
+		}
+	})
+}
 
 // predict returns the buckets that calls will probably change.
 //
@@ -85,22 +91,12 @@ func (g *Group) submit(lead *leadership, c *proposal) {
 	}
 }
 
-// submitAfter queues a proposal when its intent has more buckets.
+// submitAfter queues a proposal once its intent also covers more.
 func (g *Group) submitAfter(lead *leadership, c *proposal, more fsm.Buckets) {
 	if c.intent == nil {
-		i, done := new(intent), c.Done
-		c.intent, c.Done = i, func(replies []resp.Value, err error) {
-			i.close()
-			done(replies, err)
-		}
+		c.intent = new(intent)
 	}
-	c.intent.widen(lead, more, func(err error) {
-		if err != nil {
-			c.Done(nil, err)
-			return
-		}
-		g.enqueue(lead, c)
-	})
+	c.intent.widen(lead, more, &c.Done, func() { g.enqueue(lead, c) })
 }
 
 func (g *Group) enqueue(lead *leadership, c *proposal) {

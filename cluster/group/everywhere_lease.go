@@ -33,10 +33,7 @@ func (h *leaseholder) follow(m *fsm.Machine) {
 		}
 	case old == nil || !c.Equal(old):
 		h.coverage.Store(new(c))
-		select {
-		case h.renew <- struct{}{}:
-		default:
-		}
+		signal(h.renew)
 	}
 }
 

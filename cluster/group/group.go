@@ -434,3 +434,24 @@ func (g *Group) Digest() (index, digest uint64) {
 	defer g.mu.RUnlock()
 	return g.machine.Index(), g.machine.Digest()
 }
+
+// signal wakes the receiver of ch, which has capacity 1, without blocking.
+func signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// pause waits, and returns false if the group stops.
+func (g *Group) pause(d time.Duration) bool {
+	if d > 0 {
+		t := time.NewTimer(d)
+		defer t.Stop()
+		select {
+		case <-t.C:
+		case <-g.stopped.Done():
+		}
+	}
+	return g.stopped.Err() == nil
+}

@@ -82,7 +82,7 @@ func (g *Group) beginTerm() {
 		}
 		g.log.Info("leading", "term", term)
 		g.queue.wakeProposer() // so that the proposer checks the deadlines
-		g.keeper.signal()      // the last leader may have left sessions to drain
+		signal(g.keeper.wake)  // the last leader may have left sessions to drain
 		g.leader.changed()
 	})
 }

@@ -85,11 +85,7 @@ func (g *Group) refusesConnections(addr raft.ServerAddress) bool {
 
 // leaderless waits for d. It returns false if the group has another leader by then, or stops.
 func (g *Group) leaderless(dead raft.ServerID, d time.Duration) bool {
-	wait := time.NewTimer(d)
-	defer wait.Stop()
-	select {
-	case <-wait.C:
-	case <-g.stopped.Done():
+	if !g.pause(d) {
 		return false
 	}
 	_, leader := g.raft.LeaderWithID()

@@ -32,10 +32,7 @@ const censusMaxAge = 5 * time.Minute
 // Census returns the last census of the group, nil if there is none yet, or this replica does not lead. A census is taken
 // only after somebody has asked for it, because it looks at every lock.
 func (g *Group) Census() *fsm.Census {
-	select {
-	case g.census.wanted <- struct{}{}:
-	default:
-	}
+	signal(g.census.wanted)
 	last := g.census.last.Load()
 	if !g.IsLeader() || last == nil || time.Since(last.at) > censusMaxAge {
 		return nil
@@ -73,17 +70,4 @@ func (g *Group) count() *censusResult {
 	}
 	c.at = time.Now()
 	return c
-}
-
-// pause waits, and returns false if the group stops.
-func (g *Group) pause(d time.Duration) bool {
-	if d > 0 {
-		t := time.NewTimer(d)
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-g.stopped.Done():
-		}
-	}
-	return g.stopped.Err() == nil
 }

@@ -40,10 +40,7 @@ func (ls *eventListeners) leave(l *eventListener) {
 func (ls *eventListeners) wake(e *fsm.LockEvent) {
 	for l := range ls.all {
 		if e.About(l.db, l.pattern) {
-			select {
-			case l.signal <- struct{}{}:
-			default:
-			}
+			signal(l.signal)
 		}
 	}
 }

@@ -135,7 +135,7 @@ func (q *queue) returnScripts(batch []*evaluation) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.scripts = append(batch, q.scripts...)
-	q.signal()
+	signal(q.wake)
 }
 
 // nothingInFlight reports whether no entry is in flight.
@@ -167,7 +167,7 @@ func (q *queue) addRead(done func(error)) error {
 // caller holds the lock.
 func (q *queue) signalIfWorthwhile() {
 	if q.inFlight == 0 || q.bytes >= overlapBytes {
-		q.signal()
+		signal(q.wake)
 	}
 }
 
@@ -187,19 +187,11 @@ func (q *queue) entryDone() {
 	}
 }
 
-// signal wakes the proposer, by a token in the channel q.wake. The caller holds the lock.
-func (q *queue) signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
-
 // wakeProposer wakes the proposer although nothing was added to the queue.
 func (q *queue) wakeProposer() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.signal()
+	signal(q.wake)
 }
 
 // take removes and returns all reads, all offers, and as many requests as fit into one entry, with a piece of a large one. The
@@ -226,7 +218,7 @@ func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 		q.calls = nil
 	}
 	if len(q.calls)+len(q.large) > 0 {
-		q.signal()
+		signal(q.wake)
 	}
 	readyKeys := slices.Collect(maps.Keys(q.readyKeys))
 	q.readyKeys = nil

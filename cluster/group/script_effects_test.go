@@ -17,13 +17,8 @@ import (
 // calls.
 type echoScripts struct{ lineScripts }
 
-func (echoScripts) run(_ context.Context, _ string, call func([][]byte) resp.Value, _, _ string, _, argv [][]byte) resp.Value {
-	return call(argv)
-}
-
-func (i echoScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
-	reply = i.run(ctx, user, call, sha, text, keys, argv)
-	return reply, ctx.Err() == nil
+func (echoScripts) Run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, _ string, _, argv [][]byte) (resp.Value, bool) {
+	return call(argv), ctx.Err() == nil
 }
 
 // writes has, for every command that writes and that scripts may call, calls that change something.

@@ -315,19 +315,7 @@ func (g *Group) effects(t *evaluated) *proposal {
 func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
 	e := t.evaluation
 	e.tries-- // this was no conflict
-	if done := e.Done; e.intent.widened == 0 {
-		e.Done = func(replies []resp.Value, err error) {
-			e.intent.close()
-			done(replies, err)
-		}
-	}
-	e.intent.widen(t.lead, more, func(err error) {
-		if err != nil {
-			e.Done(nil, err)
-			return
-		}
-		g.submitScript(e)
-	})
+	e.intent.widen(t.lead, more, &e.Done, func() { g.submitScript(e) })
 }
 
 // finishRead answers an evaluation that needs no entry of its own. The parameter err is the result of a

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"time"
 
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -96,13 +95,10 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 // drainEverywhere proposes one entry that releases covered keys of ended sessions, and then wakes the keeper.
 func (g *Group) drainEverywhere(lead *leadership, ids []string) {
 	if g.proposeForSessions(lead, fsm.SessionDrain, ids, drainLimit) != nil {
-		select {
-		case <-time.After(expirerMaxSleep):
-		case <-g.stopped.Done():
-		}
+		g.pause(expirerMaxSleep)
 	}
 	g.keeper.drainingEverywhere.Store(false)
-	g.keeper.signal()
+	signal(g.keeper.wake)
 }
 
 // proposeForSessions proposes one request with a call for each session, and waits for the outcome. If

@@ -65,7 +65,7 @@ func (k *sessionExpirer) begin(lead *leadership, m *fsm.Machine) {
 		k.add(s)
 		return true
 	})
-	k.signal()
+	signal(k.wake)
 }
 
 // end stops the tracking of sessions, if the tracking began with the given leadership. If the
@@ -87,13 +87,13 @@ func (k *sessionExpirer) changed(s fsm.Session, ended bool) {
 	case k.lead == nil:
 	case !ended && known == nil:
 		k.add(s)
-		k.signal()
+		signal(k.wake)
 	case ended && known != nil:
 		delete(k.byID, s.ID)
 		if known.heapIndex >= 0 {
 			heap.Remove(&k.due, known.heapIndex)
 		}
-		k.signal() // the session may have to be drained
+		signal(k.wake) // the session may have to be drained
 	}
 }
 
@@ -162,13 +162,6 @@ func (k *sessionExpirer) noteSuspension(d time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.slack += d
-}
-
-func (k *sessionExpirer) signal() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
 }
 
 // expireSessions ends expired sessions and drains ended ones, in turns, until the group stops.

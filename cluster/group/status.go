@@ -2,7 +2,7 @@ package group
 
 import (
 	"slices"
-	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -95,7 +95,7 @@ type Status struct {
 // Status returns the present state of the replica.
 func (g *Group) Status() Status {
 	s := Status{
-		Group: g.cfg.Name, Node: g.cfg.Node, Replica: g.cfg.Replica, State: stateName(g.raft.State()),
+		Group: g.cfg.Name, Node: g.cfg.Node, Replica: g.cfg.Replica, State: strings.ToLower(g.raft.State().String()),
 		Term: g.raft.CurrentTerm(), Leader: g.Leader(), LastLog: g.raft.LastIndex(), Commit: g.raft.CommitIndex(),
 		Elected: g.stats.elected.Load(), Entries: g.stats.entries.Load(), Requests: g.stats.requests.Load(), Snapshots: g.stats.snapshots.Load(),
 		Scripts: g.stats.scripts.Load(), ScriptRetries: g.stats.scriptRetries.Load(), Waiting: g.Waiters(),
@@ -176,20 +176,6 @@ func (g *Group) Servers() []raft.Server {
 }
 
 func micros(n *atomic.Int64) time.Duration { return time.Duration(n.Load()) * time.Microsecond }
-
-func stateName(s raft.RaftState) string {
-	switch s {
-	case raft.Leader:
-		return "leader"
-	case raft.Follower:
-		return "follower"
-	case raft.Candidate:
-		return "candidate"
-	case raft.Shutdown:
-		return "shutdown"
-	}
-	return strconv.Itoa(int(s))
-}
 
 // Members returns the members of the group that a leader reports.
 func (s *Status) Members() (members []placement.Member) {

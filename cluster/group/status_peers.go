@@ -1,6 +1,7 @@
 package group
 
 import (
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -8,22 +9,6 @@ import (
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
 )
-
-// Observer gets durations in seconds. A histogram of Prometheus is one.
-type Observer interface{ Observe(seconds float64) }
-
-// Timers get how long the steps of a write take. Each may be nil.
-type Timers struct {
-	LogWrite Observer // writing entries to the disk
-	Apply    Observer // executing an entry
-	Commit   Observer // on the leader: from the proposal of an entry until its requests are answered
-}
-
-func observe(o Observer, began time.Time) {
-	if o != nil {
-		o.Observe(time.Since(began).Seconds())
-	}
-}
 
 // Peer is what a leader knows of another replica.
 type Peer struct {
@@ -52,4 +37,36 @@ func (g *Group) Peers() []Peer {
 		}
 	}
 	return list
+}
+
+// recentEnds is how many looks [Status.Recent] is old.
+const recentEnds = 3
+
+// logEnds remembers where the log ended at the last looks, one a second. Under load every replica lacks the entries that are on
+// their way. So a replica counts as up to date if it has what the leader's log had a moment ago.
+type logEnds struct {
+	mu   sync.Mutex
+	ends [recentEnds]uint64 // the oldest one first
+}
+
+// begin is called when the replica is opened, so that its log never seems empty.
+func (l *logEnds) begin(end uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range l.ends {
+		l.ends[i] = end
+	}
+}
+
+func (l *logEnds) note(end uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	copy(l.ends[:], l.ends[1:])
+	l.ends[recentEnds-1] = end
+}
+
+func (l *logEnds) oldest() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.ends[0]
 }

@@ -22,7 +22,7 @@ type topology struct {
 	current  []Group        // the groups of an existing cluster, nil for a new one
 }
 
-func newTopology(nodes []Node, regions []string, goal Goal, distance Distance) (*topology, error) {
+func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 	if _, err := ParseGoal(string(goal)); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInput, err)
 	}
@@ -45,7 +45,7 @@ func newTopology(nodes []Node, regions []string, goal Goal, distance Distance) (
 		}
 	}
 	t := &topology{
-		goal: goal, regions: regions, distance: distance,
+		goal: goal, regions: regions, distance: ByOrder(regions),
 		nodes: byID(nodes), mirror: map[string]bool{}, at: map[string][]string{}, regionOf: map[string]string{},
 		replicas: map[string]int{}, leads: map[string]int{},
 	}

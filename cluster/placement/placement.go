@@ -156,23 +156,14 @@ func ByOrder(regions []string) Distance {
 //
 // If only some nodes of a region are needed, those with the fewest replicas so far are chosen.
 func Plan(nodes []Node, regions []string, goal Goal) (Placement, error) {
-	return PlanBy(nodes, regions, goal, ByOrder(regions))
-}
-
-// PlanBy is [Plan] with another function for the distance of regions.
-func PlanBy(nodes []Node, regions []string, goal Goal, distance Distance) (Placement, error) {
-	return plan(nodes, regions, goal, distance, nil)
+	return PlanFrom(nil, nodes, regions, goal)
 }
 
 // PlanFrom is [Plan] for an existing cluster with the given groups, which keep their homes. A group may have the
 // name of a region that is not listed any more. Each region gets as many replicas as with Plan, but where there is
 // a choice, a node keeps the replica that it has. So one more node moves at most one voter of a group.
 func PlanFrom(current []Group, nodes []Node, regions []string, goal Goal) (Placement, error) {
-	return plan(nodes, regions, goal, ByOrder(regions), current)
-}
-
-func plan(nodes []Node, regions []string, goal Goal, distance Distance, current []Group) (Placement, error) {
-	m, err := newTopology(nodes, regions, goal, distance)
+	m, err := newTopology(nodes, regions, goal)
 	if err != nil {
 		return Placement{}, err
 	}

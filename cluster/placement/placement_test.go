@@ -136,25 +136,6 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-func TestPlanByDistance(t *testing.T) {
-	nodes, regions := parseTopology(t, "a2 b2 c2")
-	// c is near a, and b is far from both.
-	distance := func(from, to string) int {
-		if from != "b" && to != "b" {
-			return 1
-		}
-		return 10
-	}
-	p, err := PlanBy(nodes, regions, GoalNode, distance)
-	if err != nil {
-		t.Fatal(err)
-	}
-	g, _ := p.Group("a")
-	if !strings.HasPrefix(g.Voters[2], "c") {
-		t.Errorf("the third voter of a is %s, want one in c", g.Voters[2])
-	}
-}
-
 func TestPlanRefuses(t *testing.T) {
 	tests := []struct {
 		name    string

@@ -17,7 +17,7 @@ func (p Placement) StopsWithout(away ...string) []string {
 				left++
 			}
 		}
-		if left < len(g.Voters)/2+1 {
+		if left < quorum(len(g.Voters)) {
 			stopped = append(stopped, g.Name)
 		}
 	}

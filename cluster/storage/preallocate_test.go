@@ -14,19 +14,11 @@ func TestVotesHaveTheirSpace(t *testing.T) {
 	for _, kind := range []string{KindBolt, KindWAL} {
 		dir := t.TempDir()
 		file := voteFile(kind, dir)
-		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, []byte("votes"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Truncate(file, 1<<20); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.MkdirAll(filepath.Dir(file), 0o700))
+		must(t, os.WriteFile(file, []byte("votes"), 0o600))
+		must(t, os.Truncate(file, 1<<20))
 		for range 2 {
-			if err := Preallocate(dir); err != nil {
-				t.Fatal(err)
-			}
+			must(t, Preallocate(dir))
 		}
 		info, err := os.Stat(file)
 		if err != nil || info.Size() != 1<<20 || info.Sys().(*syscall.Stat_t).Blocks*512 < info.Size() {
