@@ -125,7 +125,7 @@ type Group struct {
 
 	queue          queue
 	roundTrips     roundTrips
-	rounds         rounds
+	readRounds     readRounds
 	progress       progress
 	waiters        waiterTable
 	keeper         sessionExpirer
@@ -176,7 +176,7 @@ func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
 		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), inFlight: make(chan struct{}, maxInFlight), leader: newLeaderWatch(), members: make(chan struct{}, 1),
-		keeper: newExpirer(), tally: newLockTracker(), rounds: rounds{quick: map[string]uint64{}},
+		keeper: newExpirer(), tally: newLockTracker(), readRounds: readRounds{lastConfirmed: map[string]uint64{}},
 		census: census{wanted: make(chan struct{}, 1)},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)

@@ -36,18 +36,18 @@ func (g *Group) readIndex(clock bool, done func(error)) {
 	}
 	next := g.nextDeadline.Load()
 	if clock || g.cfg.Peers == nil || next != 0 && lead.now() > next && g.spaceFull() == nil {
-		g.logBarrier(done)
+		g.readThroughLog(done)
 		return
 	}
-	g.rounds.mu.Lock()
-	g.rounds.waiting = append(g.rounds.waiting, done)
+	g.readRounds.mu.Lock()
+	g.readRounds.waiting = append(g.readRounds.waiting, done)
 	r := g.beginRound(lead)
-	g.rounds.mu.Unlock()
-	g.ask(r)
+	g.readRounds.mu.Unlock()
+	g.sendRound(r)
 }
 
-// logBarrier calls the function done when the next log entry has been applied, or with an error.
-func (g *Group) logBarrier(done func(error)) {
+// readThroughLog calls the function done when the next log entry has been applied, or with an error.
+func (g *Group) readThroughLog(done func(error)) {
 	err := g.spaceFull()
 	if err == nil {
 		err = g.queue.addRead(done)
@@ -57,60 +57,62 @@ func (g *Group) logBarrier(done func(error)) {
 	}
 }
 
-// rounds holds the current round, and the reads that wait for the next round. Only one round runs
+// readRounds holds the current round, and the reads that wait for the next round. Only one round runs
 // at a time. A read that arrives during a round waits for the next round, because a voter may have
 // answered the current one before the read began.
-type rounds struct {
-	mu      sync.Mutex
-	waiting []func(error)
-	current *round
-	number  uint64            // of the current round
-	quick   map[string]uint64 // the last round in which each voter has helped
+type readRounds struct {
+	mu            sync.Mutex
+	waiting       []func(error)
+	current       *readRound
+	number        uint64            // of the current round
+	lastConfirmed map[string]uint64 // the last round in which each voter has helped
 }
 
-// round is one question to the voters for their term. At first, only as many are asked as are needed: those that have helped
+// readRound is one question to the voters for their term. At first, only as many are asked as are needed: those that have helped
 // last. The others are asked if one of these does not answer within patience.
-type round struct {
-	number uint64
-	lead   *leadership
-	index  uint64 // the commit index when the round began
-	voters []string
-	first  int // how many voters are asked at first
-	asked  int // how many have been asked
-	need   int // how many more voters have to confirm the term, so that they and this replica are a majority
-	may    int // voters that have not answered yet
-	reads  []func(error)
-	end    time.Time // when the round fails
-	timer  *time.Timer
+type readRound struct {
+	number      uint64
+	lead        *leadership
+	index       uint64 // the commit index when the round began
+	voters      []string
+	initial     int // how many voters are asked at first
+	asked       int // how many have been asked
+	need        int // how many more voters have to confirm the term, so that they and this replica are a majority
+	outstanding int // voters that have not answered yet
+	reads       []func(error)
+	end         time.Time // when the round fails
+	timer       *time.Timer
 }
 
-// patience is how long a round waits for the voters that are asked first.
-const patience = 5 * time.Millisecond
+// hedgeDelay is how long a round waits for the voters that are asked first.
+const hedgeDelay = 5 * time.Millisecond
 
-// comparison is in how many rounds all voters are asked once, to find out which are the quickest.
-const comparison = 100
+// fullRoundInterval is in how many rounds all voters are asked once, to find out which are the quickest.
+const fullRoundInterval = 100
 
 // beginRound makes the next round if reads wait and no round is under way. Otherwise it returns
-// nil. The caller holds the lock, releases it, and then passes the result to [Group.ask].
-func (g *Group) beginRound(lead *leadership) *round {
-	if g.rounds.current != nil || len(g.rounds.waiting) == 0 {
+// nil. The caller holds the lock, releases it, and then passes the result to [Group.sendRound].
+func (g *Group) beginRound(lead *leadership) *readRound {
+	if g.readRounds.current != nil || len(g.readRounds.waiting) == 0 {
 		return nil
 	}
-	g.rounds.number++
-	r := &round{number: g.rounds.number, lead: lead, index: g.raft.CommitIndex(), voters: g.otherVoters(), reads: g.rounds.waiting}
-	r.need, r.may = (len(r.voters)+1)/2, len(r.voters)
-	if r.first = r.need; r.number%comparison == 0 {
-		r.first = len(r.voters)
+	g.readRounds.number++
+	r := &readRound{number: g.readRounds.number, lead: lead, index: g.raft.CommitIndex(), voters: g.otherVoters(), reads: g.readRounds.waiting}
+	r.need, r.outstanding = (len(r.voters)+1)/2, len(r.voters)
+	if r.initial = r.need; r.number%fullRoundInterval == 0 {
+		r.initial = len(r.voters)
 	}
-	slices.SortStableFunc(r.voters, func(a, b string) int { return cmp.Compare(g.rounds.quick[b], g.rounds.quick[a]) })
+	slices.SortStableFunc(r.voters, func(a, b string) int {
+		return cmp.Compare(g.readRounds.lastConfirmed[b], g.readRounds.lastConfirmed[a])
+	})
 	r.end = time.Now().Add(g.roundTimeout())
-	r.timer = time.AfterFunc(patience, func() { g.late(r) })
-	g.rounds.current, g.rounds.waiting = r, nil
+	r.timer = time.AfterFunc(hedgeDelay, func() { g.handleRoundTimer(r) })
+	g.readRounds.current, g.readRounds.waiting = r, nil
 	return r
 }
 
-// ask asks the voters of a round for their terms. If the round is nil, ask does nothing.
-func (g *Group) ask(r *round) {
+// sendRound asks the voters of a round for their terms. If the round is nil, ask does nothing.
+func (g *Group) sendRound(r *readRound) {
 	if r == nil {
 		return
 	}
@@ -118,30 +120,30 @@ func (g *Group) ask(r *round) {
 		g.endRound(r, true)
 		return
 	}
-	g.askVoters(r, r.first)
+	g.askVoters(r, r.initial)
 }
 
 // askVoters asks the first n voters of a round, unless they have been asked.
-func (g *Group) askVoters(r *round, n int) {
-	g.rounds.mu.Lock()
+func (g *Group) askVoters(r *readRound, n int) {
+	g.readRounds.mu.Lock()
 	var voters []string
-	if g.rounds.current == r && n > r.asked {
+	if g.readRounds.current == r && n > r.asked {
 		voters, r.asked = r.voters[r.asked:n], n
 	}
-	g.rounds.mu.Unlock()
+	g.readRounds.mu.Unlock()
 	for _, v := range voters {
-		g.cfg.Peers.Heartbeat(v, false, func(p HeartbeatResponse, err error) { g.answer(r, v, err == nil && p.Term == r.lead.term) })
+		g.cfg.Peers.Heartbeat(v, false, func(p HeartbeatResponse, err error) { g.countResponse(r, v, err == nil && p.Term == r.lead.term) })
 	}
 }
 
-// late asks the other voters of a round, or ends the round if its time is over.
-func (g *Group) late(r *round) {
-	g.rounds.mu.Lock()
+// handleRoundTimer asks the other voters of a round, or ends the round if its time is over.
+func (g *Group) handleRoundTimer(r *readRound) {
+	g.readRounds.mu.Lock()
 	left := time.Until(r.end)
-	if g.rounds.current == r && left > 0 {
+	if g.readRounds.current == r && left > 0 {
 		r.timer.Reset(left)
 	}
-	g.rounds.mu.Unlock()
+	g.readRounds.mu.Unlock()
 	if left > 0 {
 		g.askVoters(r, len(r.voters))
 	} else {
@@ -149,24 +151,24 @@ func (g *Group) late(r *round) {
 	}
 }
 
-// answer counts a voter's answer. The parameter same is true if the voter still has the leader's
+// countResponse counts a voter's answer. The parameter same is true if the voter still has the leader's
 // term.
-func (g *Group) answer(r *round, voter string, same bool) {
-	g.rounds.mu.Lock()
-	if g.rounds.current != r {
-		g.rounds.mu.Unlock()
+func (g *Group) countResponse(r *readRound, voter string, same bool) {
+	g.readRounds.mu.Lock()
+	if g.readRounds.current != r {
+		g.readRounds.mu.Unlock()
 		return
 	}
-	r.may--
+	r.outstanding--
 	if same {
 		r.need--
-		g.rounds.quick[voter] = r.number
+		g.readRounds.lastConfirmed[voter] = r.number
 	}
-	won, lost := r.need == 0, r.need > r.may
-	g.rounds.mu.Unlock()
+	confirmed, lost := r.need == 0, r.need > r.outstanding
+	g.readRounds.mu.Unlock()
 	switch {
-	case won || lost:
-		g.endRound(r, won)
+	case confirmed || lost:
+		g.endRound(r, confirmed)
 	case !same:
 		g.askVoters(r, len(r.voters))
 	}
@@ -175,29 +177,29 @@ func (g *Group) answer(r *round, voter string, same bool) {
 // endRound ends a round. The parameter won is true if a majority still has the leader's term. Then
 // the round's reads continue as soon as the round's commit index is applied. Otherwise the reads go
 // through the log.
-func (g *Group) endRound(r *round, won bool) {
-	g.rounds.mu.Lock()
-	if g.rounds.current != r {
-		g.rounds.mu.Unlock()
+func (g *Group) endRound(r *readRound, confirmed bool) {
+	g.readRounds.mu.Lock()
+	if g.readRounds.current != r {
+		g.readRounds.mu.Unlock()
 		return
 	}
-	g.rounds.current = nil
-	var next *round
+	g.readRounds.current = nil
+	var next *readRound
 	if lead := g.lead.Load(); lead != nil {
 		next = g.beginRound(lead)
 	}
-	orphans := g.rounds.orphans(next == nil)
-	g.rounds.mu.Unlock()
+	orphans := g.readRounds.orphans(next == nil)
+	g.readRounds.mu.Unlock()
 	r.timer.Stop()
-	g.ask(next)
+	g.sendRound(next)
 	finish(nil, orphans, ErrNotLeader)
-	if !won || g.raft.CurrentTerm() != r.lead.term {
+	if !confirmed || g.raft.CurrentTerm() != r.lead.term {
 		if g.spaceFull() != nil {
 			finish(nil, r.reads, ErrNotLeader) // the router will try again
 			return
 		}
 		for _, done := range r.reads {
-			g.logBarrier(done)
+			g.readThroughLog(done)
 		}
 		return
 	}
@@ -206,7 +208,7 @@ func (g *Group) endRound(r *round, won bool) {
 
 // orphans removes and returns the waiting reads if the leadership is lost, because no further round
 // will answer these reads. The caller holds the lock.
-func (rs *rounds) orphans(lost bool) []func(error) {
+func (rs *readRounds) orphans(lost bool) []func(error) {
 	if !lost {
 		return nil
 	}

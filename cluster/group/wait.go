@@ -188,7 +188,7 @@ func (g *Group) followUp(next followUp) {
 	switch {
 	case next.cancelled == nil:
 	case next.overtaken:
-		g.logBarrier(func(err error) {
+		g.readThroughLog(func(err error) {
 			if !errors.Is(err, ErrNotLeader) {
 				err = ErrCancelled
 			}
