@@ -42,12 +42,12 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 
 // decode returns the entry of a command, and the size of its data in the log.
 func (g *Group) decode(l *raft.Log) (e *fsm.Entry, size int, err error) {
-	whole, err := g.raft.Expand(l)
+	complete, err := g.raft.Expand(l)
 	if err != nil {
 		return nil, 0, err
 	}
-	e, err = decodeChecked(whole.Data)
-	return e, len(whole.Data), err
+	e, err = decodeChecked(complete.Data)
+	return e, len(complete.Data), err
 }
 
 func (g *Group) apply(l *raft.Log) any {
@@ -77,7 +77,7 @@ func (g *Group) apply(l *raft.Log) any {
 	g.flushFeed()
 	g.holder.follow(g.machine)
 	g.reportEvents(l.Term)
-	g.tally.follow(g.machine, g.ledTerm.Load() == l.Term)
+	g.locks.follow(g.machine, g.ledTerm.Load() == l.Term)
 	g.nextDeadline.Store(g.machine.NextDeadline())
 	g.stats.bytes.Add(int64(size))
 	g.stats.entries.Add(1)
@@ -129,7 +129,7 @@ func (m *raftFSM) Restore(r io.ReadCloser) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.tally.counted = restored.LastLockEvent()
+	g.locks.counted = restored.LastLockEvent()
 	g.machine, g.clockRef = restored, clockRef{arrived: time.Now(), index: restored.Index()}
 	g.nextDeadline.Store(restored.NextDeadline())
 	g.holder.follow(restored)

@@ -15,7 +15,7 @@ import (
 func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
-		told := map[string][]string{}
+		outcomes := map[string][]string{}
 		r.config = func(c *Config) {
 			name := c.Node
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventNew | fsm.EventExpired }
@@ -23,7 +23,7 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				for _, e := range events {
-					told[name] = append(told[name], e.Name+" "+e.Key)
+					outcomes[name] = append(outcomes[name], e.Name+" "+e.Key)
 				}
 			}
 		}
@@ -37,10 +37,10 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 		r.awaitConvergence()
 		want := []string{"new key-0", "new key-1", "new key-2", "new short", "expired short"}
 		mu.Lock()
-		if got := told[first.name]; !slices.Equal(got, want) || len(told) != 1 {
-			t.Errorf("%s reported %q; all reports: %v", first.name, got, told)
+		if got := outcomes[first.name]; !slices.Equal(got, want) || len(outcomes) != 1 {
+			t.Errorf("%s reported %q; all reports: %v", first.name, got, outcomes)
 		}
-		clear(told)
+		clear(outcomes)
 		mu.Unlock()
 		r.crash(first.name)
 		second := r.leader()
@@ -49,8 +49,8 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 		r.awaitConvergence()
 		mu.Lock()
 		defer mu.Unlock()
-		if got := told[second.name]; !slices.Equal(got, []string{"new key-3"}) || len(told) != 1 {
-			t.Errorf("after %s had crashed, %s reported %q; all reports: %v", first.name, second.name, got, told)
+		if got := outcomes[second.name]; !slices.Equal(got, []string{"new key-3"}) || len(outcomes) != 1 {
+			t.Errorf("after %s had crashed, %s reported %q; all reports: %v", first.name, second.name, got, outcomes)
 		}
 	}, "n1", "n2", "n3")
 }
@@ -60,14 +60,14 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 func TestADeposedLeaderTellsNoOldNews(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
-		var told []string
+		var outcomes []string
 		r.config = func(c *Config) {
 			name := c.Node
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventNew }
 			c.Events = func(events []fsm.Event) {
 				mu.Lock()
 				defer mu.Unlock()
-				told = append(told, name+" "+events[0].Key)
+				outcomes = append(outcomes, name+" "+events[0].Key)
 			}
 		}
 		r.openAll()
@@ -92,8 +92,8 @@ func TestADeposedLeaderTellsNoOldNews(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if want := []string{old.name + " a", next.name + " c"}; !slices.Equal(told, want) {
-			t.Errorf("reported were %q, want %q", told, want)
+		if want := []string{old.name + " a", next.name + " c"}; !slices.Equal(outcomes, want) {
+			t.Errorf("reported were %q, want %q", outcomes, want)
 		}
 	}, "n1", "n2", "n3")
 }

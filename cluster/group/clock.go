@@ -51,18 +51,18 @@ type HeartbeatResponse struct {
 	Index uint64
 	// Space says how much room the replica's disk has.
 	Space storage.Space
-	// LeaseGrant is for how long the replica will not help to elect another leader, see [promise]. It is 0
+	// LeaseGrant is for how long the replica will not help to elect another leader, see [lease]. It is 0
 	// if it was not asked for that, or does not promise it.
 	LeaseGrant time.Duration
 }
 
 // Heartbeat returns the pulse of this replica. If promise is true, it comes with a promise if possible.
-func (g *Group) Heartbeat(promise bool) HeartbeatResponse {
-	var promised time.Duration
-	if promise && g.cfg.LeaseGrant > 0 {
-		promised = g.raft.GrantLease(g.cfg.LeaseGrant) // before the term is read
+func (g *Group) Heartbeat(lease bool) HeartbeatResponse {
+	var granted time.Duration
+	if lease && g.cfg.LeaseGrant > 0 {
+		granted = g.raft.GrantLease(g.cfg.LeaseGrant) // before the term is read
 	}
-	p := HeartbeatResponse{LeaseGrant: promised, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
+	p := HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	p.Clock, p.Index = g.estimateClock(), g.machine.Index()
@@ -95,7 +95,7 @@ func (g *Group) WallTime() (ms int64, ok bool) {
 }
 
 // wallAt returns the time of day for an entry with this stamp. The group's lock is held.
-func (g *Group) wallAt(stamp int64) int64 { return g.cfg.WallTime(stamp + g.machine.Offset()) }
+func (g *Group) wallAt(timestamp int64) int64 { return g.cfg.WallTime(timestamp + g.machine.Offset()) }
 
 // syncWallTime has the node find out the time of day. It takes no longer than recoverClock may.
 func (g *Group) syncWallTime() {
@@ -124,10 +124,10 @@ func (g *Group) recoverClock() (clock int64, at time.Time) {
 		return clock, at
 	}
 	servers := g.Servers()
-	heard := make(chan HeartbeatResponse, len(servers))
+	responses := make(chan HeartbeatResponse, len(servers))
 	for _, s := range servers {
 		if string(s.ID) == g.cfg.Replica {
-			heard <- HeartbeatResponse{}
+			responses <- HeartbeatResponse{}
 			continue
 		}
 		g.cfg.Peers.Heartbeat(string(s.ID), false, func(p HeartbeatResponse, err error) {
@@ -137,18 +137,18 @@ func (g *Group) recoverClock() (clock int64, at time.Time) {
 				// Note the replica's disk space: the last report may be from an earlier leadership.
 				g.noteSpace(string(s.ID), p.Space)
 			}
-			heard <- p
+			responses <- p
 		})
 	}
-	enough := time.NewTimer(g.roundTimeout())
-	defer enough.Stop()
+	timeout := time.NewTimer(g.roundTimeout())
+	defer timeout.Stop()
 	for range servers {
 		select {
-		case p := <-heard:
+		case p := <-responses:
 			if now := time.Now(); p.Index >= mine.index && p.Clock > clock+now.Sub(at).Milliseconds() {
 				clock, at = p.Clock, now
 			}
-		case <-enough.C:
+		case <-timeout.C:
 			return clock, at
 		case <-g.stopped.Done():
 			return clock, at

@@ -35,7 +35,7 @@ func TestClockNeverRunsAhead(t *testing.T) {
 
 // changeLeaders writes and reads while the group changes its leader.
 func (r *harness) changeLeaders(rnd *rand.Rand) {
-	origin := int64(0)
+	proposerID := int64(0)
 	for range 60 {
 		for _, s := range r.servers {
 			name := string(s.ID)
@@ -67,8 +67,8 @@ func (r *harness) changeLeaders(rnd *rand.Rand) {
 			time.Sleep(time.Duration(1+rnd.IntN(300_000)) * time.Microsecond)
 			for _, n := range r.running {
 				if n.IsLeader() {
-					origin++
-					id := uint64(1e6 + origin)
+					proposerID++
+					id := uint64(1e6 + proposerID)
 					n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: id, Node: n.name})
 					n.submit(fsm.Request{Kind: fsm.Run, Origin: id, Seq: 1, Calls: oneCall("SET", "k", "v", "PX", "1000")})
 				}

@@ -107,9 +107,9 @@ type proposal struct {
 
 	intent *intent // nil unless the request changes covered keys
 	// once is true if the request must not be proposed again as it is. Then Done gets a noIntentError.
-	once   bool
-	whole  *proposal // for the last piece of a large request
-	waiter *waiter   // whose call has waited for intents: see [Group.proposeWaiterAfter]
+	once     bool
+	complete *proposal // for the last piece of a large request
+	waiter   *waiter   // whose call has waited for intents: see [Group.proposeWaiterAfter]
 }
 
 // Group is one replica of a Raft group.
@@ -123,38 +123,38 @@ type Group struct {
 	clockRef clockRef
 	failed   atomic.Bool // the process is about to end: nothing is applied or answered any more
 
-	queue          queue
-	roundTrips     roundTrips
-	readRounds     readRounds
-	progress       progress
-	waiters        waiterTable
-	keeper         sessionExpirer
-	tally          lockTracker
-	watch          atomic.Pointer[watcher] // see [Group.Watch]
-	slowScripts    atomic.Int64            // scripts that still run after the proposer stopped waiting for them
-	runningScripts runningScripts
-	lead           atomic.Pointer[leadership] // nil unless this replica is leader and serves requests
-	ledTerm        atomic.Uint64              // the last term in which this replica was leader
-	leader         *leaderWatch
-	changeBatch    changeBatch
-	reportedSpaces reportedSpaces
-	logEnds        logEnds
-	inFlight       chan struct{} // one token for each entry in flight
-	beginningTerm  atomic.Bool   // the first entry of a term is in flight
-	changing       atomic.Pointer[string]
-	stepping       atomic.Bool // a change of the members is in flight
-	// members has a token during a change of the members and during a transfer of the leadership.
-	members chan struct{}
+	queue           queue
+	roundTrips      roundTrips
+	readRounds      readRounds
+	progress        progress
+	waiters         waiterTable
+	expirer         sessionExpirer
+	locks           lockTracker
+	watch           atomic.Pointer[watcher] // see [Group.Watch]
+	slowScripts     atomic.Int64            // scripts that still run after the proposer stopped waiting for them
+	runningScripts  runningScripts
+	lead            atomic.Pointer[leadership] // nil unless this replica is leader and serves requests
+	ledTerm         atomic.Uint64              // the last term in which this replica was leader
+	leader          *leaderWatch
+	changeBatch     changeBatch
+	reportedSpaces  reportedSpaces
+	logEnds         logEnds
+	inFlight        chan struct{} // one token for each entry in flight
+	beginningTerm   atomic.Bool   // the first entry of a term is in flight
+	changeBlocker   atomic.Pointer[string]
+	changingMembers atomic.Bool // a change of the members is in flight
+	// membershipLock has a token during a change of the members and during a transfer of the leadership.
+	membershipLock chan struct{}
 	// transferring is true while the leadership is being handed over.
 	transferring atomic.Bool
-	// followed is true if another node has been leader since this replica started.
-	followed atomic.Bool
-	lease    lease
-	holder   leaseholder
-	// heard is true if this replica has seen a leader since it started. Until then the election timeout is that of
+	// sawOtherLeader is true if another node has been leader since this replica started.
+	sawOtherLeader atomic.Bool
+	lease          lease
+	holder         leaseholder
+	// sawLeader is true if this replica has seen a leader since it started. Until then the election timeout is that of
 	// [Timing.InitialElection], then that in election, in ns.
-	heard    atomic.Bool
-	election atomic.Int64
+	sawLeader atomic.Bool
+	election  atomic.Int64
 
 	nextDeadline atomic.Int64 // the earliest deadline of a key on the cluster clock, 0 for none
 	armedFor     atomic.Int64 // the deadline for which the proposer's timer is set
@@ -175,8 +175,8 @@ type Group struct {
 func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
-		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), inFlight: make(chan struct{}, maxInFlight), leader: newLeaderWatch(), members: make(chan struct{}, 1),
-		keeper: newExpirer(), tally: newLockTracker(), readRounds: readRounds{lastConfirmed: map[string]uint64{}},
+		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), inFlight: make(chan struct{}, maxInFlight), leader: newLeaderWatch(), membershipLock: make(chan struct{}, 1),
+		expirer: newExpirer(), locks: newLockTracker(), readRounds: readRounds{lastConfirmed: map[string]uint64{}},
 		census: census{wanted: make(chan struct{}, 1)},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)
@@ -278,7 +278,7 @@ func (g *Group) fail() bool {
 	first := !g.failed.Swap(true)
 	// If beginTerm sets g.lead after this line, it finds g.failed set and clears g.lead itself.
 	g.lead.Store(nil)
-	g.keeper.end(nil)
+	g.expirer.end(nil)
 	g.failWaiters()
 	g.progress.end(ErrStopped)
 	return first

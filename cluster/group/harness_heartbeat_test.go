@@ -30,9 +30,9 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 			}
 			go func() {
 				defer c.Close()
-				question := make([]byte, 1)
-				if _, err := io.ReadFull(c, question); err == nil && n.opened.Load() {
-					p := n.Heartbeat(question[0] == 1)
+				request := make([]byte, 1)
+				if _, err := io.ReadFull(c, request); err == nil && n.opened.Load() {
+					p := n.Heartbeat(request[0] == 1)
 					b := binary.BigEndian.AppendUint64(nil, p.Term)
 					b = binary.BigEndian.AppendUint64(b, p.Index)
 					b = append(binary.BigEndian.AppendUint64(b, uint64(p.Clock)), byte(p.Space.Level))
@@ -43,7 +43,7 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 			}()
 		}
 	}()
-	ask := func(node string, promise bool) (HeartbeatResponse, error) {
+	ask := func(node string, lease bool) (HeartbeatResponse, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		c, err := host.Dial(ctx, fmt.Sprintf("%s:%d", node, heartbeatPort))
@@ -53,11 +53,11 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 		defer c.Close()
 		// This is longer than any delay in the tests, because late answers must do no harm.
 		c.SetDeadline(time.Now().Add(20 * time.Second))
-		question := byte(0)
-		if promise {
-			question = 1
+		request := byte(0)
+		if lease {
+			request = 1
 		}
-		if _, err := c.Write([]byte{question}); err != nil {
+		if _, err := c.Write([]byte{request}); err != nil {
 			return HeartbeatResponse{}, err
 		}
 		b := make([]byte, 49)

@@ -27,7 +27,7 @@ type harness struct {
 	servers    []raft.Server
 	disks      map[string]*disk
 	running    map[string]*replica
-	origins    uint64
+	proposers  uint64
 	heartbeats bool // replicas can ask each other for their pulses
 	// config, if not nil, may change a replica's configuration before it is opened.
 	config func(*Config)
@@ -36,10 +36,10 @@ type harness struct {
 // replica is a running replica of the group.
 type replica struct {
 	*Group
-	harness *harness
-	name    string
-	client  client
-	opened  atomic.Bool // true once Group is set
+	harness       *harness
+	name          string
+	proposerState proposerState
+	opened        atomic.Bool // true once Group is set
 
 	mu    sync.Mutex
 	fatal []error
@@ -100,8 +100,8 @@ func (r *harness) tryOpen(name string) (*replica, error) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.origins++
-	n := &replica{harness: r, name: name, client: client{origin: r.origins}}
+	r.proposers++
+	n := &replica{harness: r, name: name, proposerState: proposerState{proposerID: r.proposers}}
 	cfg := Config{
 		Name: "eu", Node: name, Servers: r.servers, Stream: simStream{ln, host, name}, Storage: r.disks[name].storage(),
 		Machine: fsm.Config{Group: "eu", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
@@ -215,11 +215,11 @@ type nameAddr string
 func (nameAddr) Network() string  { return "test" }
 func (a nameAddr) String() string { return string(a) }
 
-// client numbers the requests of one origin.
-type client struct {
-	origin uint64
-	seq    uint64
-	opened bool
+// proposerState numbers the requests of one origin.
+type proposerState struct {
+	proposerID uint64
+	seq        uint64
+	opened     bool
 }
 
 // result holds the arguments of Done.
@@ -253,18 +253,18 @@ func (n *replica) submit(req fsm.Request) <-chan result {
 
 // request returns the next request of the replica's client.
 func (n *replica) request(calls ...command.Call) fsm.Request {
-	n.client.seq++
-	return fsm.Request{Kind: fsm.Run, Origin: n.client.origin, Seq: n.client.seq, Acked: n.client.seq, Calls: calls}
+	n.proposerState.seq++
+	return fsm.Request{Kind: fsm.Run, Origin: n.proposerState.proposerID, Seq: n.proposerState.seq, Acked: n.proposerState.seq, Calls: calls}
 }
 
 // do executes one command through the log.
 func (n *replica) do(args ...string) (resp.Value, error) {
 	n.harness.t.Helper()
-	if !n.client.opened {
-		if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: n.client.origin, Node: n.name}); out.err != nil {
+	if !n.proposerState.opened {
+		if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: n.proposerState.proposerID, Node: n.name}); out.err != nil {
 			return resp.Value{}, out.err
 		}
-		n.client.opened = true
+		n.proposerState.opened = true
 	}
 	out := <-n.submit(n.request(call(args...)))
 	if out.err != nil {

@@ -31,7 +31,7 @@ func (l *leadership) now() int64 {
 // lost the leadership.
 func (g *Group) handleLeaderChange(leads bool) {
 	g.lead.Store(nil)
-	g.keeper.end(nil)
+	g.expirer.end(nil)
 	g.queue.fail(ErrNotLeader)
 	g.failWaiters()
 	g.leader.changed()
@@ -66,7 +66,7 @@ func (g *Group) beginTerm() {
 		lead := &leadership{term: term, clock: clock, start: start, ledger: everywhere.NewLedger(g.cfg.Uptime, term, f.Index())}
 		g.waitOutUniqueTimes(lead)
 		g.mu.RLock()
-		g.keeper.begin(lead, g.machine)
+		g.expirer.begin(lead, g.machine)
 		g.mu.RUnlock()
 		g.lead.Store(lead)
 		g.proposals.Go(func() { g.announce(lead) })
@@ -75,14 +75,14 @@ func (g *Group) beginTerm() {
 		}
 		if g.failed.Load() || g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term {
 			g.lead.Store(nil)
-			g.keeper.end(lead)
+			g.expirer.end(lead)
 			g.failWaiters()
 			g.leader.changed()
 			return
 		}
 		g.log.Info("leading", "term", term)
 		g.queue.wakeProposer() // so that the proposer checks the deadlines
-		signal(g.keeper.wake)  // the last leader may have left sessions to drain
+		signal(g.expirer.wake) // the last leader may have left sessions to drain
 		g.leader.changed()
 	})
 }
@@ -101,7 +101,7 @@ func (g *Group) firstEntry(term uint64) []byte {
 // endLeadership wakes the proposer, because refused requests do not wake it.
 func (g *Group) endLeadership(l *leadership) {
 	if g.lead.CompareAndSwap(l, nil) {
-		g.keeper.end(l)
+		g.expirer.end(l)
 		g.queue.fail(ErrNotLeader)
 		g.failWaiters()
 		g.queue.wakeProposer()
@@ -142,9 +142,9 @@ func (g *Group) watchLeader() {
 	for {
 		leader := g.Leader()
 		if leader != "" && leader != g.cfg.Node {
-			g.followed.Store(true)
+			g.sawOtherLeader.Store(true)
 		}
-		if leader != "" && !g.heard.Swap(true) {
+		if leader != "" && !g.sawLeader.Swap(true) {
 			g.reloadElection()
 		}
 		select {
@@ -158,7 +158,7 @@ func (g *Group) watchLeader() {
 
 // SetElectionTimeout changes the election timeout, because the group has another home: see [Timing.ForVoter].
 func (g *Group) SetElectionTimeout(d time.Duration) {
-	if g.election.Swap(int64(d)) != int64(d) && g.heard.Load() {
+	if g.election.Swap(int64(d)) != int64(d) && g.sawLeader.Load() {
 		g.reloadElection()
 	}
 }
@@ -175,7 +175,7 @@ func (g *Group) IsLeader() bool { return g.lead.Load() != nil }
 
 // IsFirstLeader reports whether this replica is leader and has seen no other leader since its start.
 // This is so after a start of the whole group, but not after the failure of another leader.
-func (g *Group) IsFirstLeader() bool { return g.IsLeader() && !g.followed.Load() }
+func (g *Group) IsFirstLeader() bool { return g.IsLeader() && !g.sawOtherLeader.Load() }
 
 // Leader returns the id of the node that this replica regards as leader, "" for none.
 func (g *Group) Leader() string {

@@ -121,8 +121,8 @@ func (r *harness) checkLinearizable(rnd *rand.Rand) {
 }
 
 // once executes one command with a new origin.
-func (n *replica) once(origin int64, args ...string) (resp.Value, error) {
-	id := uint64(1e6 + origin)
+func (n *replica) once(proposerID int64, args ...string) (resp.Value, error) {
+	id := uint64(1e6 + proposerID)
 	open := n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: id, Node: n.name})
 	run := n.submit(fsm.Request{Kind: fsm.Run, Origin: id, Seq: 1, Calls: oneCall(args...)})
 	<-open

@@ -50,8 +50,8 @@ func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 	}
 	defer g.transferring.Store(false)
 	select {
-	case g.members <- struct{}{}: // an entry that changes the members would make the heir's log too short
-		defer func() { <-g.members }()
+	case g.membershipLock <- struct{}{}: // an entry that changes the members would make the heir's log too short
+		defer func() { <-g.membershipLock }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

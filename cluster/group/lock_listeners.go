@@ -56,8 +56,8 @@ func (g *Group) awaitEvents(c command.Call) {
 		return
 	}
 	waiting := &eventListener{db: c.DB, pattern: string(c.Args[1]), signal: make(chan struct{}, 1)}
-	g.tally.listeners.join(waiting)
-	defer g.tally.listeners.leave(waiting)
+	g.locks.listeners.join(waiting)
+	defer g.locks.listeners.leave(waiting)
 	g.mu.RLock()
 	has := g.machine.HasLockEvents(c)
 	g.mu.RUnlock()

@@ -20,9 +20,9 @@ func TestListenersHearWhatTheyAskFor(t *testing.T) {
 		}
 		waiting := func() (patterns []string) {
 			synctest.Wait()
-			n.tally.listeners.mu.Lock()
-			defer n.tally.listeners.mu.Unlock()
-			for l := range n.tally.listeners.all {
+			n.locks.listeners.mu.Lock()
+			defer n.locks.listeners.mu.Unlock()
+			for l := range n.locks.listeners.all {
 				if patterns = append(patterns, l.pattern); len(l.signal) != 0 {
 					t.Errorf("%s is woken for nothing", l.pattern)
 				}

@@ -177,21 +177,21 @@ func (t *lockTracker) sorted() []*keyStats {
 
 // LockStats returns the counts since the start.
 func (g *Group) LockStats() LockStats {
-	g.tally.mu.Lock()
-	defer g.tally.mu.Unlock()
-	return g.tally.all
+	g.locks.mu.Lock()
+	defer g.locks.mu.Unlock()
+	return g.locks.all
 }
 
 // hottest describes up to n keys, beginning with the key that has the longest waits.
 func (g *Group) hottest(n int) []resp.Value {
-	g.tally.mu.Lock()
-	list := g.tally.sorted()
+	g.locks.mu.Lock()
+	list := g.locks.sorted()
 	list = list[:min(n, len(list))]
 	for i, h := range list {
 		one := *h
 		list[i] = &one
 	}
-	g.tally.mu.Unlock()
+	g.locks.mu.Unlock()
 	replies := make([]resp.Value, len(list))
 	for i, h := range list {
 		replies[i] = resp.Pairs(

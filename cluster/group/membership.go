@@ -34,23 +34,23 @@ func (g *Group) ProbeMembers(index uint64) []placement.Member {
 		of int
 		up bool
 	}
-	answers := make(chan answer, len(members))
+	readOnly := make(chan answer, len(members))
 	for i, m := range members {
 		if m.Name == g.cfg.Replica || g.cfg.Peers == nil {
-			answers <- answer{i, m.Name == g.cfg.Replica}
+			readOnly <- answer{i, m.Name == g.cfg.Replica}
 			continue
 		}
 		g.cfg.Peers.Heartbeat(m.Name, false, func(p HeartbeatResponse, err error) {
-			answers <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != storage.SpaceFull}
+			readOnly <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != storage.SpaceFull}
 		})
 	}
-	enough := time.NewTimer(g.cfg.Timing.Election)
-	defer enough.Stop()
+	timeout := time.NewTimer(g.cfg.Timing.Election)
+	defer timeout.Stop()
 	for range members {
 		select {
-		case a := <-answers:
+		case a := <-readOnly:
 			members[a.of].Up = a.up
-		case <-enough.C:
+		case <-timeout.C:
 			return members
 		}
 	}
@@ -64,23 +64,23 @@ func (g *Group) ProbeMembers(index uint64) []placement.Member {
 // During a change, raft uses the new members before a majority has stored them. If the leader fails
 // then, the next leader may go on with the old members.
 func (g *Group) membershipCommitted(lead *leadership) bool {
-	return lead != nil && !g.stepping.Load() && g.lead.Load() == lead && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == lead.term
+	return lead != nil && !g.changingMembers.Load() && g.lead.Load() == lead && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == lead.term
 }
 
 // SetChangeBlocker sets what [Status.Changing] shows.
-func (g *Group) SetChangeBlocker(waits string) { g.changing.Store(&waits) }
+func (g *Group) SetChangeBlocker(waits string) { g.changeBlocker.Store(&waits) }
 
 // ChangeMembership makes one change of the members, and returns when the group has committed it. Only one
 // goroutine may call Change. The error is [ErrTransferring] while the leadership is being handed over.
 func (g *Group) ChangeMembership(s placement.Step) error {
 	select {
-	case g.members <- struct{}{}:
-		defer func() { <-g.members }()
+	case g.membershipLock <- struct{}{}:
+		defer func() { <-g.membershipLock }()
 	default:
 		return ErrTransferring
 	}
-	g.stepping.Store(true) // set this before raft uses the new members: see settled
-	defer g.stepping.Store(false)
+	g.changingMembers.Store(true) // set this before raft uses the new members: see settled
+	defer g.changingMembers.Store(false)
 	g.dropLease()
 	id, addr := raft.ServerID(s.Name), raft.ServerAddress(s.Name)
 	switch s.Action {

@@ -127,22 +127,22 @@ func (p *proposer) send(due bool) bool {
 	calls, reads, readyKeys := p.queue.take()
 	// Read the time after taking the requests: a time to live must not begin before its request has
 	// arrived.
-	stamp := lead.now()
+	timestamp := lead.now()
 	p.mu.RLock()
-	wall := p.wallAt(stamp)
+	wall := p.wallAt(timestamp)
 	p.mu.RUnlock()
-	first, answers := p.scripts(lead, batch, stamp, wall)
+	first, readOnly := p.scripts(lead, batch, timestamp, wall)
 	if len(first) > 0 {
-		p.writeLeadingChunks(lead, stamp, wall, first)
+		p.writeLeadingChunks(lead, timestamp, wall, first)
 	}
 	// The effects of scripts come first in the entry, because they were computed on the state before
 	// it. The calls of waiters come before new requests, because the waiters are older.
 	asked := len(first)+len(calls)+len(reads) > 0 // false if no client has asked for this entry
 	calls, announced := splitAnnounced(calls)
-	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(stamp)...))
+	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(timestamp)...))
 	calls = slices.Concat(first, waiting, calls)
 	if len(calls)+len(reads) == 0 && !due {
-		for _, t := range answers {
+		for _, t := range readOnly {
 			p.readIndex(t.clock, t.finishRead)
 		}
 		return false
@@ -150,7 +150,7 @@ func (p *proposer) send(due bool) bool {
 	if due && !asked {
 		p.ticked = time.Now()
 	}
-	for _, t := range answers {
+	for _, t := range readOnly {
 		reads = append(reads, t.finishRead)
 	}
 	var intents fsm.Buckets
@@ -163,7 +163,7 @@ func (p *proposer) send(due bool) bool {
 	sent := time.Now()
 	p.sent = sent
 	p.queue.entryProposed()
-	f := p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, stamp, wall, calls)}, 0)
+	f := p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, timestamp, wall, calls)}, 0)
 	p.proposals.Go(func() {
 		p.await(f, lead, intents, calls, reads)
 		if f.Error() == nil {
@@ -195,13 +195,13 @@ func (p *proposer) sleep() time.Duration {
 }
 
 // entry encodes a log entry that contains the given requests.
-func (g *Group) entry(term uint64, stamp, wall int64, calls []*proposal) []byte {
+func (g *Group) entry(term uint64, timestamp, wall int64, calls []*proposal) []byte {
 	requests, bytes := make([][]byte, len(calls)), entryOverhead
 	for i, c := range calls {
 		requests[i] = c.Request
 		bytes += len(c.Request)
 	}
-	e := fsm.Entry{Term: term, Stamp: stamp, Wall: wall}
+	e := fsm.Entry{Term: term, Stamp: timestamp, Wall: wall}
 	g.mu.RLock()
 	e.Epoch, e.CheckIndex, e.CheckDigest = g.machine.Epoch(), g.machine.Index(), g.machine.Digest()
 	g.mu.RUnlock()
@@ -228,8 +228,8 @@ func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets,
 			lead.ledger.Applied(intents, f.Index())
 		}
 		for i, c := range calls {
-			if c.whole != nil {
-				c = c.whole
+			if c.complete != nil {
+				c = c.complete
 			}
 			switch out := &done.outcomes[i]; {
 			case out.Status != fsm.NoIntent:

@@ -85,7 +85,7 @@ func (q *queue) nextChunk() *proposal {
 	chunk := &proposal{Request: fsm.AppendPiece(nil, l.Request, from, to)}
 	if to == len(l.Request) {
 		q.large = q.large[1:]
-		chunk.Calls, chunk.Done, chunk.whole = l.Calls, l.Done, l.proposal
+		chunk.Calls, chunk.Done, chunk.complete = l.Calls, l.Done, l.proposal
 		return chunk
 	}
 	chunk.Done = func(_ []resp.Value, err error) {
@@ -111,19 +111,19 @@ func (q *queue) dropLarge(l *largeRequest) bool {
 
 // writeLeadingChunks writes the changes of scripts that are too large for one entry, except their last pieces, which it leaves in the
 // proposals. The changes hold for the present state, so no other request may come between the pieces.
-func (p *proposer) writeLeadingChunks(lead *leadership, stamp, wall int64, changes []*proposal) {
+func (p *proposer) writeLeadingChunks(lead *leadership, timestamp, wall int64, changes []*proposal) {
 	for _, c := range changes {
 		if len(c.Request) <= chunkBytes || !p.queue.mayChunk() {
 			continue
 		}
-		whole, from, size := c.Request, 0, p.queue.chunkSize()
-		for ; len(whole)-from > size; from += size {
-			chunk := &proposal{Request: fsm.AppendPiece(nil, whole, from, from+size)}
+		complete, from, size := c.Request, 0, p.queue.chunkSize()
+		for ; len(complete)-from > size; from += size {
+			chunk := &proposal{Request: fsm.AppendPiece(nil, complete, from, from+size)}
 			// Raft writes what it gets at once in one go, so it gets one piece after the other. After a failure the last piece is void.
-			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, stamp, wall, []*proposal{chunk})}, 0).Error() != nil {
+			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, timestamp, wall, []*proposal{chunk})}, 0).Error() != nil {
 				break
 			}
 		}
-		c.Request = fsm.AppendPiece(nil, whole, from, len(whole))
+		c.Request = fsm.AppendPiece(nil, complete, from, len(complete))
 	}
 }

@@ -9,12 +9,12 @@ import (
 )
 
 // sized returns a call whose request has n bytes. told counts how often Done was called.
-func sized(n int, told *[]error) *proposal {
-	return &proposal{Request: make([]byte, n), Done: func(_ []resp.Value, err error) { *told = append(*told, err) }}
+func sized(n int, outcomes *[]error) *proposal {
+	return &proposal{Request: make([]byte, n), Done: func(_ []resp.Value, err error) { *outcomes = append(*outcomes, err) }}
 }
 
 func TestQueueRefusesAboveItsLimit(t *testing.T) {
-	var told []error
+	var outcomes []error
 	q := newQueue(1000)
 	for i, step := range []struct {
 		size int
@@ -23,32 +23,32 @@ func TestQueueRefusesAboveItsLimit(t *testing.T) {
 		{5000, nil}, // accepted alone, however large: otherwise it never could be
 		{1, ErrBusy},
 	} {
-		if err := q.addProposal(sized(step.size, &told)); !errors.Is(err, step.want) {
+		if err := q.addProposal(sized(step.size, &outcomes)); !errors.Is(err, step.want) {
 			t.Errorf("step %d: %v", i, err)
 		}
 	}
 	q.take()
 	for i, want := range []error{nil, nil, ErrBusy} {
-		if err := q.addProposal(sized(500, &told)); !errors.Is(err, want) {
+		if err := q.addProposal(sized(500, &outcomes)); !errors.Is(err, want) {
 			t.Errorf("request %d: %v", i, err)
 		}
 	}
-	if err := q.addRead(func(err error) { told = append(told, err) }); err != nil {
+	if err := q.addRead(func(err error) { outcomes = append(outcomes, err) }); err != nil {
 		t.Errorf("a read: %v", err)
 	}
 	q.fail(ErrNotLeader)
-	if len(told) != 3 {
-		t.Errorf("%d of 3 requests got the error", len(told))
+	if len(outcomes) != 3 {
+		t.Errorf("%d of 3 requests got the error", len(outcomes))
 	}
-	if err := q.addProposal(sized(1000, &told)); err != nil {
+	if err := q.addProposal(sized(1000, &outcomes)); err != nil {
 		t.Errorf("failed requests still count as queued: %v", err)
 	}
 	q.close(ErrStopped)
-	if err := q.addProposal(sized(1, &told)); !errors.Is(err, ErrStopped) {
+	if err := q.addProposal(sized(1, &outcomes)); !errors.Is(err, ErrStopped) {
 		t.Errorf("a closed queue says %v", err)
 	}
-	if len(told) != 4 {
-		t.Errorf("%d requests got the error, want 4", len(told))
+	if len(outcomes) != 4 {
+		t.Errorf("%d requests got the error, want 4", len(outcomes))
 	}
 }
 

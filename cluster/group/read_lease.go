@@ -13,7 +13,7 @@ import (
 )
 
 // lease is how long a leader may answer reads without asking the other voters. A majority has promised not to help to
-// elect another leader until then: see [promise].
+// elect another leader until then: see [lease].
 //
 // The leader counts the time from before it has asked, and a little less than was promised, because clocks run at
 // different speeds. It looks at the lease after it has read: so it does not matter how long the process was paused.
@@ -77,8 +77,8 @@ func (g *Group) requestGrants(lead *leadership) {
 }
 
 // noteGrant notes that a voter may have promised something at a time.
-func (l *lease) noteGrant(at, promise time.Duration) {
-	l.grantsEnd = max(l.grantsEnd, at+promise+promise/driftDivisor)
+func (l *lease) noteGrant(at, lease time.Duration) {
+	l.grantsEnd = max(l.grantsEnd, at+lease+lease/driftDivisor)
 }
 
 // handleGrant notes a promise, and finds out until when a majority has promised.

@@ -8,27 +8,27 @@ import (
 // TestVotersKeepTheirPromise: no other leader is elected before the promises to the last one have ended, also if the voters
 // have been started again since. The promises are longer here than in a cluster, so that the election waits for them.
 func TestVotersKeepTheirPromise(t *testing.T) {
-	const promise = 10 * time.Second
+	const lease = 10 * time.Second
 	for name, restart := range map[string]bool{"running voters": false, "restarted voters": true} {
 		t.Run(name, func(t *testing.T) {
 			runGroup(t, func(r *harness) {
 				r.heartbeats = true
-				r.config = func(c *Config) { c.LeaseGrant = promise }
+				r.config = func(c *Config) { c.LeaseGrant = lease }
 				r.openAll()
 				lead := r.leader()
-				time.Sleep(promise) // the leader asks for promises again and again
+				time.Sleep(lease) // the leader asks for promises again and again
 				died := time.Now()
 				r.crash(lead.name)
 				if restart {
-					r.config = func(c *Config) { c.LeaseGrant, c.PriorLeaseGrant = promise, promise }
+					r.config = func(c *Config) { c.LeaseGrant, c.PriorLeaseGrant = lease, lease }
 					for name := range r.running {
 						r.crash(name)
 						r.open(name)
 					}
 				}
 				r.leader(lead.name)
-				if took := time.Since(died); took < promise*2/3 {
-					t.Errorf("another leader after %v, although the voters had promised not to elect one for %v", took, promise)
+				if took := time.Since(died); took < lease*2/3 {
+					t.Errorf("another leader after %v, although the voters had promised not to elect one for %v", took, lease)
 				}
 			}, "a", "b", "c")
 		})

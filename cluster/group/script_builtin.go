@@ -24,7 +24,7 @@ type builtinScript struct {
 // nil.
 func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 	calls := e.Request.Calls
-	if e.Again || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != fsm.Run || len(e.Request.Reads) > 0 {
+	if e.Retry || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != fsm.Run || len(e.Request.Reads) > 0 {
 		return nil
 	}
 	c := calls[0]

@@ -64,16 +64,16 @@ func forbidden(args [][]byte) resp.Value {
 	name := strings.ToLower(string(args[0]))
 	arity, ok := forbiddenCommands[name]
 	if !ok {
-		whole := slices.Contains([]string{"acl", "client", "config", "function", "latency", "module"}, name)
+		complete := slices.Contains([]string{"acl", "client", "config", "function", "latency", "module"}, name)
 		switch {
-		case !whole && name != "cluster" && name != "script":
+		case !complete && name != "cluster" && name != "script":
 			return resp.Value{}
 		case len(args) > 1:
 			arity, ok = forbiddenCommands[name+"|"+strings.ToLower(string(args[1]))]
 		}
 		switch {
 		case ok:
-		case !whole: // the state machine knows some of its subcommands, or none
+		case !complete: // the state machine knows some of its subcommands, or none
 			return resp.Value{}
 		case len(args) == 1:
 			return errScriptArity

@@ -158,7 +158,7 @@ FLUSHALL
 func TestScriptsTellTheEventsOfTheirCalls(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
-		var told []string
+		var outcomes []string
 		r.config = func(c *Config) {
 			c.Scripts = echoScripts{}
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventAll | fsm.EventNew }
@@ -166,7 +166,7 @@ func TestScriptsTellTheEventsOfTheirCalls(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				for _, e := range events {
-					told = append(told, e.Name+" "+e.Key)
+					outcomes = append(outcomes, e.Name+" "+e.Key)
 				}
 			}
 		}
@@ -178,8 +178,8 @@ func TestScriptsTellTheEventsOfTheirCalls(t *testing.T) {
 		take := func() []string {
 			mu.Lock()
 			defer mu.Unlock()
-			defer func() { told = nil }()
-			return told
+			defer func() { outcomes = nil }()
+			return outcomes
 		}
 		take()
 		played := map[string]bool{}

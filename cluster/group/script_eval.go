@@ -47,11 +47,11 @@ var maxSlowScripts = max(1, int64(runtime.GOMAXPROCS(0)/2))
 // which the script ran has ended.
 type evaluation struct {
 	Request fsm.Request
-	// Again is true if an earlier attempt may have been applied. Then the request goes through the
+	// Retry is true if an earlier attempt may have been applied. Then the request goes through the
 	// log even if its scripts have no effects, because only the log shows whether the earlier attempt
 	// was applied, and with which replies. If this replica already has these replies, no entry is
 	// needed.
-	Again bool
+	Retry bool
 	// Done is called once, like the function Done of a [proposal].
 	Done func(replies []resp.Value, err error)
 
@@ -124,7 +124,7 @@ func (g *Group) try(t *evaluated) {
 		}
 	}
 	if t.redirect = t.fork.Lacks(t.Request.Calls); t.redirect != nil {
-		if !t.Again {
+		if !t.Retry {
 			t.err = t.redirect
 		}
 		t.replies = make([]resp.Value, len(t.Request.Calls)) // only the log shows whether an earlier attempt was applied
@@ -191,14 +191,14 @@ func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
 
 // fork prepares a batch for evaluation. The scripts will run on a copy of the state that an entry
 // with the given stamp will find.
-func (g *Group) fork(lead *leadership, batch []*evaluation, stamp, wall int64) *scriptBatch {
+func (g *Group) fork(lead *leadership, batch []*evaluation, timestamp, wall int64) *scriptBatch {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	fork := g.machine.Fork(stamp, wall)
+	fork := g.machine.Fork(timestamp, wall)
 	b := &scriptBatch{finished: make(chan struct{})}
 	for _, e := range batch {
 		t := &evaluated{evaluation: e, lead: lead, speculation: speculation{g: g, fork: fork}}
-		if e.Again {
+		if e.Retry {
 			t.replies, t.replayed = g.machine.Replied(e.Request.Origin, e.Request.Seq)
 		}
 		b.waiting = append(b.waiting, t)
@@ -229,8 +229,8 @@ func (g *Group) run(b *scriptBatch) {
 
 // evaluate evaluates a batch and returns the results that are ready in time. It puts the
 // evaluations that were not begun back into the queue.
-func (p *proposer) evaluate(lead *leadership, batch []*evaluation, stamp, wall int64) []*evaluated {
-	b := p.fork(lead, batch, stamp, wall)
+func (p *proposer) evaluate(lead *leadership, batch []*evaluation, timestamp, wall int64) []*evaluated {
+	b := p.fork(lead, batch, timestamp, wall)
 	unlimited := batch[0].tries >= maxConflicts // takeScripts returns such a script as a batch of its own
 	p.loops.Go(func() { p.run(b) })
 	var over <-chan time.Time
@@ -285,7 +285,7 @@ func (g *Group) effects(t *evaluated) *proposal {
 	case t.err != nil:
 		t.Done(nil, t.err)
 		return nil
-	case t.replayed, len(t.speculation.effects) == 0 && !t.Again && t.pristine:
+	case t.replayed, len(t.speculation.effects) == 0 && !t.Retry && t.pristine:
 		return nil
 	}
 	return &proposal{Request: t.request(&t.Request, t.replies), Calls: t.speculation.effects, once: true, Done: func(replies []resp.Value, err error) {
@@ -342,11 +342,11 @@ func (g *Group) publish(messages []Message) {
 
 // scripts evaluates a batch. It returns the proposals with the effects, which go first in the next
 // entry, and the evaluations that are answered like reads.
-func (p *proposer) scripts(lead *leadership, batch []*evaluation, stamp, wall int64) (calls []*proposal, reads []*evaluated) {
+func (p *proposer) scripts(lead *leadership, batch []*evaluation, timestamp, wall int64) (calls []*proposal, reads []*evaluated) {
 	if len(batch) == 0 {
 		return nil, nil
 	}
-	for _, t := range p.evaluate(lead, batch, stamp, wall) {
+	for _, t := range p.evaluate(lead, batch, timestamp, wall) {
 		switch c := p.effects(t); {
 		case c != nil:
 			calls = append(calls, c)

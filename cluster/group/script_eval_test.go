@@ -84,7 +84,7 @@ func (lineScripts) run(ctx context.Context, _ string, call func([][]byte) resp.V
 	return reply
 }
 
-func (l lineScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+func (l lineScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, complete bool) {
 	reply = l.run(ctx, user, call, sha, text, keys, argv)
 	return reply, ctx.Err() == nil
 }
@@ -111,11 +111,11 @@ func (n *replica) evaluate(req fsm.Request) <-chan result {
 // acknowledge this one before its end.
 func (n *replica) evaluateAsOtherProposer(calls ...command.Call) <-chan result {
 	n.harness.t.Helper()
-	const origin = 1 << 40
-	if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: origin, Node: n.name}); out.err != nil {
+	const proposerID = 1 << 40
+	if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: proposerID, Node: n.name}); out.err != nil {
 		n.harness.t.Fatal(out.err)
 	}
-	return n.evaluate(fsm.Request{Kind: fsm.Run, Origin: origin, Seq: 1, Acked: 1, Calls: calls})
+	return n.evaluate(fsm.Request{Kind: fsm.Run, Origin: proposerID, Seq: 1, Acked: 1, Calls: calls})
 }
 
 // eval runs a script with one key.
@@ -351,7 +351,7 @@ func TestScriptIsAskedForAgainAtTheNextLeader(t *testing.T) {
 		r.crash(first.name)
 		next := r.leader()
 		done := make(chan result, 1)
-		next.submitScript(&evaluation{Request: req, Again: true, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
+		next.submitScript(&evaluation{Request: req, Retry: true, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
 		if out := <-done; out.err != nil || out.replies[0].Int != 1 {
 			t.Fatalf("the second answer is %+v", out)
 		}

@@ -15,7 +15,7 @@ type Function struct {
 	Name  string // as its library has registered it
 	Flags ScriptFlags
 	// Run calls the function. Its parameters and results are those of [Scripts].Run.
-	Run func(ctx context.Context, user string, call func(args [][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, whole bool)
+	Run func(ctx context.Context, user string, call func(args [][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, complete bool)
 }
 
 var (

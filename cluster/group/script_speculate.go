@@ -25,7 +25,7 @@ type Scripts interface {
 	// ends, Run returns an error reply with the cause. The user is the one whose rights the script has, "" if it may do everything.
 	//
 	// The result whole is false if the context or a limit has ended the script before it was done. Then its changes are undone.
-	Run(ctx context.Context, user string, call func(args [][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool)
+	Run(ctx context.Context, user string, call func(args [][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, complete bool)
 	// Function returns the function that FCALL calls by a name. ok is false if this node knows none.
 	Function(name string) (f Function, ok bool)
 	// Refresh calls done when this node knows all functions that were loaded before Refresh was called, or cannot find out. It
@@ -255,7 +255,7 @@ func (t *speculation) script(c command.Call) resp.Value {
 }
 
 // execute runs the script or function of a call, if its flags allow that.
-func (t *speculation) execute(c command.Call, flags ScriptFlags, run func(context.Context, *scriptCalls) (reply resp.Value, whole bool)) resp.Value {
+func (t *speculation) execute(c command.Call, flags ScriptFlags, run func(context.Context, *scriptCalls) (reply resp.Value, complete bool)) resp.Value {
 	only := c.Spec.Has(command.ReadOnlyScript)
 	if only && flags.Declared && !flags.NoWrites {
 		return errScriptWrites
@@ -271,7 +271,7 @@ func (t *speculation) execute(c command.Call, flags ScriptFlags, run func(contex
 }
 
 // attempt runs a script, and undoes its changes if it was not executed to its end.
-func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) (reply resp.Value, whole bool)) resp.Value {
+func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) (reply resp.Value, complete bool)) resp.Value {
 	ctx, stop := context.WithCancelCause(t.ctx)
 	defer stop(nil)
 	s.stop = stop
@@ -281,11 +281,11 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	if t.inTx { // the calls after the script need a fork without its changes
 		before = t.fork.Copy()
 	}
-	reply, whole := run(ctx, s)
+	reply, complete := run(ctx, s)
 	switch {
 	case context.Cause(ctx) == errScriptMoving, context.Cause(ctx) == errScriptFenced:
 		reply = resp.Err(context.Cause(ctx).Error())
-	case !whole || ctx.Err() != nil:
+	case !complete || ctx.Err() != nil:
 	case reply.Size() > t.replyBudget:
 		if reply = errLongReply; !t.inTx && t.replyBudget < maxScriptReply {
 			reply = resp.Value{} // it has more room when the router sends the call again

@@ -14,28 +14,28 @@ var drainLimit = strconv.Itoa(fsm.DrainLimit)
 // endSessions ends expired sessions. It does not wait for those that hold covered keys, because the
 // end of other sessions must not wait for intents.
 func (g *Group) endSessions(lead *leadership, ids []string) {
-	ids, covered := g.splitEverywhere(ids)
-	if len(covered) > 0 {
-		g.loops.Go(func() { g.stopSessions(lead, covered) })
+	ids, everywhereIDs := g.splitEverywhere(ids)
+	if len(everywhereIDs) > 0 {
+		g.loops.Go(func() { g.stopSessions(lead, everywhereIDs) })
 	}
 	g.stopSessions(lead, ids)
 }
 
 // splitEverywhere separates the sessions whose end or next drain releases covered keys.
-func (g *Group) splitEverywhere(ids []string) (plain, covered []string) {
+func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string) {
 	if g.holder.coverage.Load() == nil {
 		return ids, nil
 	}
 	for _, id := range ids {
 		g.View(func(m *fsm.Machine) {
 			if len(m.SessionBuckets(id)) > 0 {
-				covered = append(covered, id)
+				everywhereIDs = append(everywhereIDs, id)
 			} else {
 				plain = append(plain, id)
 			}
 		})
 	}
-	return plain, covered
+	return plain, everywhereIDs
 }
 
 // stopSessions proposes the end of sessions, and waits for the outcome. Below feature level 5 an entry
@@ -51,7 +51,7 @@ func (g *Group) stopSessions(lead *leadership, ids []string) {
 			err = g.proposeForSessions(lead, "session.end", ids[:n], "expired")
 		}
 		if err != nil {
-			g.keeper.failed(ids[:n])
+			g.expirer.failed(ids[:n])
 		}
 		ids = ids[n:]
 	}
@@ -81,9 +81,9 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	g.mu.RLock()
 	ids, *cursor = g.machine.Draining(*cursor, maxSessionsPerEntry)
 	g.mu.RUnlock()
-	ids, covered := g.splitEverywhere(ids)
-	if len(covered) > 0 && !g.keeper.drainingEverywhere.Swap(true) {
-		g.loops.Go(func() { g.drainEverywhere(lead, covered) })
+	ids, everywhereIDs := g.splitEverywhere(ids)
+	if len(everywhereIDs) > 0 && !g.expirer.drainingEverywhere.Swap(true) {
+		g.loops.Go(func() { g.drainEverywhere(lead, everywhereIDs) })
 	}
 	if len(ids) == 0 {
 		return false, nil
@@ -97,8 +97,8 @@ func (g *Group) drainEverywhere(lead *leadership, ids []string) {
 	if g.proposeForSessions(lead, fsm.SessionDrain, ids, drainLimit) != nil {
 		g.pause(expirerMaxSleep)
 	}
-	g.keeper.drainingEverywhere.Store(false)
-	signal(g.keeper.wake)
+	g.expirer.drainingEverywhere.Store(false)
+	signal(g.expirer.wake)
 }
 
 // proposeForSessions proposes one request with a call for each session, and waits for the outcome. If

@@ -170,7 +170,7 @@ func (g *Group) expireSessions() {
 	defer t.Stop()
 	var cursor uint64
 	for {
-		lead, ended, sleep := g.keeper.next()
+		lead, ended, sleep := g.expirer.next()
 		if len(ended) > 0 {
 			g.endSessions(lead, ended)
 		}
@@ -190,10 +190,10 @@ func (g *Group) expireSessions() {
 		select {
 		case <-g.stopped.Done():
 			return
-		case <-g.keeper.wake:
+		case <-g.expirer.wake:
 		case <-t.C:
 			if late := time.Since(began) - sleep; sleeping && late > suspendThreshold {
-				g.keeper.noteSuspension(late)
+				g.expirer.noteSuspension(late)
 			}
 		}
 	}
@@ -202,14 +202,14 @@ func (g *Group) expireSessions() {
 // KeepAlive records a client's keep-alive for a session. If the session is being ended, KeepAlive
 // returns false, and the caller must not confirm the keep-alive. KeepAlive does not check whether
 // the session exists. The caller reads that from the state after a [Group.readIndex].
-func (g *Group) KeepAlive(session string) bool { return g.keeper.touch(session) }
+func (g *Group) KeepAlive(session string) bool { return g.expirer.touch(session) }
 
 // Sessions returns how many sessions this replica tracks as leader. If the home of a session is
 // another group, this group may have a part of the session. Such parts count too.
 func (g *Group) Sessions() int {
-	g.keeper.mu.Lock()
-	defer g.keeper.mu.Unlock()
-	return len(g.keeper.byID)
+	g.expirer.mu.Lock()
+	defer g.expirer.mu.Unlock()
+	return len(g.expirer.byID)
 }
 
 // sessionHeap is a heap of sessions, the next one to check first.

@@ -169,7 +169,7 @@ func TestOneEntryEndsASessionAndHandsItsLockOn(t *testing.T) {
 				} else {
 					n.must("SESSION.END", id, "")
 				}
-				if got := next.answer(); got != "60000" {
+				if got := next.poll(); got != "60000" {
 					t.Errorf("got %q", got)
 				}
 				if now, _ := n.Digest(); now != index+1 {
@@ -193,7 +193,7 @@ func TestSessionsThroughAChangeOfLeaders(t *testing.T) {
 				t.Fatalf("%+v, %v", v, err)
 			}
 		}
-		heard := time.Now()
+		responses := time.Now()
 		time.Sleep(3 * time.Second)
 		r.crash(n.name)
 		next := r.leader(n.name)
@@ -201,7 +201,7 @@ func TestSessionsThroughAChangeOfLeaders(t *testing.T) {
 		for next.sessions() > 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
-		if since := time.Since(heard); since < 5*time.Second {
+		if since := time.Since(responses); since < 5*time.Second {
 			t.Errorf("the session ended %v after the last keep-alive", since)
 		}
 		if since := time.Since(led); since > 5*time.Second+500*time.Millisecond {

@@ -104,7 +104,7 @@ func (g *Group) Status() Status {
 		LogWrite: g.raft.WriteLatency(),
 	}
 	_, s.DiskWait = g.raft.DiskWait()
-	if waits := g.changing.Load(); waits != nil {
+	if waits := g.changeBlocker.Load(); waits != nil {
 		s.Changing = *waits
 	}
 	lead := g.lead.Load()

@@ -51,7 +51,7 @@ func (g *Group) Submit(r Request, done func(Result)) {
 	case r.Encoded == nil:
 		g.submitRead(r.Calls, clock, done)
 	case fsm.NeedsEvaluation(r.Calls):
-		g.submitScript(&evaluation{Request: r.Request, Again: r.Retry, Done: func(replies []resp.Value, err error) {
+		g.submitScript(&evaluation{Request: r.Request, Retry: r.Retry, Done: func(replies []resp.Value, err error) {
 			done(Result{Replies: replies, Err: err, Scripted: true})
 		}})
 	default:

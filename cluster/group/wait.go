@@ -70,7 +70,7 @@ func (g *Group) submitWait(wait *Wait) {
 	case unknown:
 		wait.Reply(noReply, ErrUnknownProposer)
 	case wait.Ended:
-		g.readIndex(false, func(err error) { g.answerEnded(w, err) })
+		g.readIndex(false, func(err error) { g.replyToEnded(w, err) })
 	case errReply.IsError():
 		g.readIndex(false, func(err error) { wait.Reply(errReply, err) })
 	case full != nil:
@@ -83,17 +83,17 @@ func (g *Group) submitWait(wait *Wait) {
 	}
 }
 
-// answerEnded answers a call whose client had stopped waiting before this leader received the call.
+// replyToEnded answers a call whose client had stopped waiting before this leader received the call.
 // It is called after a barrier, with the barrier's error. If an earlier leader has served the call,
 // the client gets that reply. Otherwise the call is tried now, because every call is tried once,
 // however short its time-out is.
-func (g *Group) answerEnded(w *waiter, err error) {
+func (g *Group) replyToEnded(w *waiter, err error) {
 	if err != nil {
 		w.wait.Reply(noReply, err)
 		return
 	}
 	g.mu.RLock()
-	replies, replied := g.machine.Replied(w.id.origin, w.id.seq)
+	replies, replied := g.machine.Replied(w.id.proposerID, w.id.seq)
 	errReply := g.machine.Fault(w.call)
 	ready := g.ready(w)
 	var next followUp
@@ -160,7 +160,7 @@ func (g *Group) Waiters() int { return int(g.waiters.count.Load()) }
 func (g *Group) EndWait(wait *Wait) {
 	if wait.Call.Reads {
 		if w := g.waiters.endReader(wait); w != nil {
-			g.answerReaders(w.ready, w)
+			g.replyToReaders(w.ready, w)
 		}
 		return
 	}
@@ -262,7 +262,7 @@ func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
 		receiver.Reply(noReply, err)
 	default:
 		if w.call.Queued && !replies[0].IsError() {
-			g.tally.waited(w.keys, time.Since(receiver.Since))
+			g.locks.waited(w.keys, time.Since(receiver.Since))
 		}
 		receiver.Reply(replies[0], nil)
 	}
@@ -293,12 +293,12 @@ func (g *Group) serveReadyKeys() {
 	}
 	g.mu.RUnlock()
 	g.queue.addReadyKeys(left...)
-	g.answerReaders(false, readers...)
+	g.replyToReaders(false, readers...)
 }
 
 // sessionChanged is called when an entry has changed or ended a session.
 func (g *Group) sessionChanged(s fsm.Session, ended bool) {
-	g.keeper.changed(s, ended)
+	g.expirer.changed(s, ended)
 	if ended {
 		g.waiters.sessionEnded(s.ID)
 	}

@@ -204,7 +204,7 @@ func TestAFreeLockGoesToTheNext(t *testing.T) {
 				}
 				token := n.take("first", ttl)
 				w := n.lockWait(1, "next", "60000")
-				if got := w.answer(); got != "" {
+				if got := w.poll(); got != "" {
 					t.Fatalf("it got %q while another has it", got)
 				}
 				switch how {

@@ -122,13 +122,13 @@ func splitAnnounced(queued []*proposal) (calls, announced []*proposal) {
 
 // expiredBy returns the keys that an entry with the given stamp would delete because they have
 // expired, and the keys with a lock that would expire. If there are no waiters, it returns no keys.
-func (g *Group) expiredBy(stamp int64) (expired []dbKey) {
-	if next := g.nextDeadline.Load(); next == 0 || next >= stamp || g.Waiters() == 0 {
+func (g *Group) expiredBy(timestamp int64) (expired []dbKey) {
+	if next := g.nextDeadline.Load(); next == 0 || next >= timestamp || g.Waiters() == 0 {
 		return nil
 	}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	g.machine.Due(stamp, func(db int, key string) { expired = append(expired, dbKey{db, key}) })
+	g.machine.Due(timestamp, func(db int, key string) { expired = append(expired, dbKey{db, key}) })
 	return expired
 }
 

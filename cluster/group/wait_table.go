@@ -11,7 +11,7 @@ import (
 )
 
 // waitID is the id of a blocking call: the origin and number of its request.
-type waitID struct{ origin, seq uint64 }
+type waitID struct{ proposerID, seq uint64 }
 
 // dbKey is a key of one of the databases.
 type dbKey struct {
@@ -166,7 +166,7 @@ func (t *waiterTable) end(w *waiter, ready bool, next *followUp) {
 		next.propose = w
 	default:
 		t.leavePosition(w, true)
-		next.cancelled = t.answer(w)
+		next.cancelled = t.remove(w)
 	}
 }
 
@@ -234,13 +234,13 @@ func (t *waiterTable) entryDone(w *waiter, nothing bool) (receiver *Wait, offer 
 			}
 		}
 	}
-	return t.answer(w), offer || nothing
+	return t.remove(w), offer || nothing
 }
 
-// answer takes a waiter out of its queues. It also takes the waiter out of the table, unless an
+// remove takes a waiter out of its queues. It also takes the waiter out of the table, unless an
 // entry in flight contains the waiter's call. It returns the receiver of the reply, nil if the
 // waiter was answered before. The caller holds the lock.
-func (t *waiterTable) answer(w *waiter) (receiver *Wait) {
+func (t *waiterTable) remove(w *waiter) (receiver *Wait) {
 	if w.state != stateAnswered {
 		t.dequeue(w)
 		w.intent.Close()

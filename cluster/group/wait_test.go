@@ -63,8 +63,8 @@ func newWait(seq uint64, args ...string) *blockedCall {
 	return w
 }
 
-// answer returns the call's answer after everything has come to rest, "" for none.
-func (w *blockedCall) answer() string {
+// poll returns the call's answer after everything has come to rest, "" for none.
+func (w *blockedCall) poll() string {
 	synctest.Wait()
 	select {
 	case out := <-w.got:
@@ -88,7 +88,7 @@ func (w *blockedCall) answer() string {
 // eventually is answer after some time.
 func (w *blockedCall) eventually() string {
 	time.Sleep(3 * time.Second)
-	return w.answer()
+	return w.poll()
 }
 
 func (w *blockedCall) want(t *testing.T, want string) {
@@ -466,9 +466,9 @@ func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
 				first := n.waitFor(1, "BLPOP", "k", "0")
-				const origin = 1 << 42
-				<-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: origin})
-				push := fsm.Request{Kind: fsm.Run, Origin: origin, Seq: 1, Calls: oneCall("RPUSH", "k", "x")}
+				const proposerID = 1 << 42
+				<-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: proposerID})
+				push := fsm.Request{Kind: fsm.Run, Origin: proposerID, Seq: 1, Calls: oneCall("RPUSH", "k", "x")}
 				n.submit(push)
 				time.Sleep(time.Duration(after) * time.Millisecond / 2)
 				r.crash(n.name)
@@ -476,7 +476,7 @@ func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 				if out := <-next.submit(push); out.err != nil {
 					t.Fatal(out.err)
 				}
-				got := first.answer()
+				got := first.poll()
 				again := newWait(1, "BLPOP", "k", "0")
 				next.submitWait(again.Wait)
 				again.want(t, "x") // the same element, whether or not the first answer has arrived

@@ -19,7 +19,7 @@ func (g *Group) waitToRead(wait *Wait) {
 	g.mu.RUnlock()
 	g.followUp(next)
 	if w := g.waiters.find(wait); added.ready && w != nil {
-		g.answerReaders(true, w)
+		g.replyToReaders(true, w)
 	}
 	if g.lead.Load() == nil {
 		g.failWaiters() // the lead was lost meanwhile, perhaps before the waiter was in the table
@@ -42,10 +42,10 @@ func (g *Group) readOnce(wait *Wait, err error) {
 	wait.Reply(reply, err)
 }
 
-// answerReaders answers waiters whose calls need no log entry, if they can be answered after a barrier.
+// replyToReaders answers waiters whose calls need no log entry, if they can be answered after a barrier.
 // Others go on waiting, unless their clients have stopped. The parameter arrive says whether the calls
 // have just arrived.
-func (g *Group) answerReaders(arrive bool, list ...*waiter) {
+func (g *Group) replyToReaders(arrive bool, list ...*waiter) {
 	if len(list) == 0 {
 		return
 	}
@@ -57,7 +57,7 @@ func (g *Group) answerReaders(arrive bool, list ...*waiter) {
 				reply, ready = g.machine.ReadNow(w.call, arrive)
 				g.mu.RUnlock()
 			}
-			receiver := g.waiters.answerReader(w, ready)
+			receiver := g.waiters.removeReader(w, ready)
 			if receiver == nil {
 				continue
 			}
@@ -94,16 +94,16 @@ func (t *waiterTable) ofStream(k dbKey) (list []*waiter) {
 	return list
 }
 
-// answerReader takes a waiter out of the table and returns the receiver of its reply. If ready is false,
+// removeReader takes a waiter out of the table and returns the receiver of its reply. If ready is false,
 // it does so only if the client has stopped waiting. It returns nil if the waiter stays, if it was
 // answered before, and if an entry in flight may serve it.
-func (t *waiterTable) answerReader(w *waiter, ready bool) *Wait {
+func (t *waiterTable) removeReader(w *waiter, ready bool) *Wait {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byID[w.id] != w || w.state != stateWaiting || !ready && !w.wait.Ended {
 		return nil
 	}
-	return t.answer(w)
+	return t.remove(w)
 }
 
 // endReader notes that the client of a reading call has stopped waiting, and returns its waiter. It
@@ -123,7 +123,7 @@ func (t *waiterTable) dropReader(id waitID) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w := t.byID[id]; w != nil {
-		next.replaced = t.answer(w)
+		next.replaced = t.remove(w)
 	}
 	return next
 }
