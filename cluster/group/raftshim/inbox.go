@@ -130,28 +130,28 @@ func (b *inbox) handle(rpc raft.RPC) {
 		b.skipSnapshot(snapshot, rpc)
 		return
 	}
-	var refusal any // the answer to a candidate that may get no vote yet
+	var rejection any // the answer to a candidate that may get no vote yet
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		trimApplied(req, b.raft.AppliedIndex())
 	case *raft.RequestVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
-		refusal = &raft.RequestVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
+		rejection = &raft.RequestVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
 	case *raft.RequestPreVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
-		refusal = &raft.RequestPreVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
+		rejection = &raft.RequestPreVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
 	}
-	var answer raft.RPCResponse
-	pass := func() { answer = b.deliver(rpc.Command, rpc.Reader) }
-	if refusal == nil {
+	var response raft.RPCResponse
+	pass := func() { response = b.deliver(rpc.Command, rpc.Reader) }
+	if rejection == nil {
 		pass()
 	} else if !b.grants.tryVote(pass) {
-		answer.Response = refusal
+		response.Response = rejection
 	}
 	if snapshot != nil {
 		b.installed(snapshot)
 	}
-	rpc.Respond(answer.Response, answer.Error)
+	rpc.Respond(response.Response, response.Error)
 }
 
 // disguiseAsVoter makes raft judge a candidate by its term and its log only. Raft would also refuse every
@@ -190,8 +190,8 @@ func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 	}
 	for {
 		select {
-		case answer := <-b.response:
-			return answer
+		case response := <-b.response:
+			return response
 		case rpc := <-meanwhile:
 			if !b.handleHeartbeat(rpc) {
 				b.waiting = append(b.waiting, rpc)
@@ -252,15 +252,15 @@ func lastIndexOf(req *raft.AppendEntriesRequest) uint64 {
 // the sender without installing the snapshot. Instead of the snapshot, raft gets a heartbeat, from
 // which it learns the leader and the term.
 func (b *inbox) skipSnapshot(req *raft.InstallSnapshotRequest, rpc raft.RPC) {
-	answer := b.deliver(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, nil)
-	if beat, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
-		answer.Response = &raft.InstallSnapshotResponse{RPCHeader: beat.RPCHeader, Term: beat.Term, Success: beat.Success}
+	response := b.deliver(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, nil)
+	if beat, ok := response.Response.(*raft.AppendEntriesResponse); ok {
+		response.Response = &raft.InstallSnapshotResponse{RPCHeader: beat.RPCHeader, Term: beat.Term, Success: beat.Success}
 	}
 	// Read the snapshot's data on another goroutine, so that other messages do not wait for it. The
 	// goroutine ends when the connection is closed, if not before.
 	go func() {
 		_, _ = io.Copy(io.Discard, rpc.Reader)
-		rpc.Respond(answer.Response, answer.Error)
+		rpc.Respond(response.Response, response.Error)
 	}()
 }
 

@@ -50,9 +50,9 @@ func TestVotesOverConnectionsThatAreReset(t *testing.T) {
 		grants:           &leaseGrants{uptime: func() time.Duration { return time.Hour }},
 	}
 	defer candidate.Close()
-	var answer raft.RequestPreVoteResponse
-	if err := candidate.RequestPreVote("v", voter.LocalAddr(), &raft.RequestPreVoteRequest{}, &answer); err != nil || !answer.Granted {
-		t.Errorf("%+v, %v", answer, err)
+	var response raft.RequestPreVoteResponse
+	if err := candidate.RequestPreVote("v", voter.LocalAddr(), &raft.RequestPreVoteRequest{}, &response); err != nil || !response.Granted {
+		t.Errorf("%+v, %v", response, err)
 	}
 }
 

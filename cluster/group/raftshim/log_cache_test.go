@@ -53,8 +53,8 @@ func TestCacheReadsAsTheLogDoes(t *testing.T) {
 			if len(got.Data) >= StubThreshold {
 				t.Fatalf("raft gets the data of entry %d, %d bytes", i, len(got.Data))
 			}
-			if whole, err := cache.expand(&got); err == nil {
-				got = *whole
+			if full, err := cache.expand(&got); err == nil {
+				got = *full
 			} else {
 				gotErr = err
 			}

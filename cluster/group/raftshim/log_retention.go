@@ -29,19 +29,19 @@ type retentionLog struct {
 	mu          sync.Mutex
 	end         uint64        // the index of the entry that was added last
 	grown       chan struct{} // closed when entries are added, nil if nobody waits for that
-	followers   map[raft.ServerID]need
+	followers   map[raft.ServerID]followerState
 	lastContact map[raft.ServerID]time.Time // when the other replicas have last answered
 }
 
 func newRetentionLog(logs raft.LogStore, space func() storage.Space) *retentionLog {
 	return &retentionLog{
 		stubLog: newStubLog(&logCache{LogStore: logs}), space: space,
-		followers: map[raft.ServerID]need{}, lastContact: map[raft.ServerID]time.Time{},
+		followers: map[raft.ServerID]followerState{}, lastContact: map[raft.ServerID]time.Time{},
 	}
 }
 
-// need says which part of the log a follower needs.
-type need struct {
+// followerState says which part of the log a follower needs.
+type followerState struct {
 	last  uint64    // the index of the last entry that the follower has: the next message refers to that entry
 	until time.Time // the end of the time for which the log is kept; zero (no end) while the follower gets a snapshot
 	// installing is true while the follower needs a snapshot that ends with last. Until it has installed that, it has only the
@@ -54,22 +54,22 @@ type need struct {
 // is the index of the last entry that the follower has. That entry and all later ones are kept for
 // the follower until RetentionTime has passed.
 func (r *retentionLog) noteMatch(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, until: time.Now().Add(RetentionTime), match: last})
+	r.note(follower, followerState{last: last, until: time.Now().Add(RetentionTime), match: last})
 }
 
 // The method installs is called before a snapshot is sent to a follower. The parameter last is the
 // index of the last entry in the snapshot. That entry and all later ones are kept for the follower
 // until [retentionLog.noteMatch] or [retentionLog.noteSnapshotFailure] is called.
 func (r *retentionLog) noteSnapshotStart(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, installing: true, match: r.progress(follower).Match})
+	r.note(follower, followerState{last: last, installing: true, match: r.progress(follower).Match})
 }
 
 // The method lacks is called when a follower has not installed a snapshot, which raft sends again.
 func (r *retentionLog) noteSnapshotFailure(follower raft.ServerID, last uint64) {
-	r.note(follower, need{last: last, until: time.Now().Add(RetentionTime), installing: true, match: r.progress(follower).Match})
+	r.note(follower, followerState{last: last, until: time.Now().Add(RetentionTime), installing: true, match: r.progress(follower).Match})
 }
 
-func (r *retentionLog) note(follower raft.ServerID, n need) {
+func (r *retentionLog) note(follower raft.ServerID, n followerState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.followers[follower] = n
@@ -136,8 +136,8 @@ func (r *retentionLog) compactionLimit(to uint64) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, n := range r.followers {
-		inTouch := n.until.IsZero() || time.Now().Before(n.until)
-		if inTouch && n.last <= free && to-n.last <= r.maxRetained.Load() {
+		reachable := n.until.IsZero() || time.Now().Before(n.until)
+		if reachable && n.last <= free && to-n.last <= r.maxRetained.Load() {
 			free = n.last - 1
 		}
 	}
@@ -154,8 +154,8 @@ type Progress struct {
 func (r *retentionLog) progress(id raft.ServerID) Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	need := r.followers[id]
-	p := Progress{Match: need.match, Installing: need.installing, Contact: -1}
+	followerState := r.followers[id]
+	p := Progress{Match: followerState.match, Installing: followerState.installing, Contact: -1}
 	if at, ok := r.lastContact[id]; ok {
 		p.Contact = time.Since(at)
 	}

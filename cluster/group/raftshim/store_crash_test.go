@@ -325,7 +325,7 @@ func flipBits(t *testing.T, batches int) {
 	if err != nil || len(files) != 1 {
 		t.Fatalf("the segments are %q (%v)", files, err)
 	}
-	var sound []byte
+	var intact []byte
 	var after []contents // after each batch
 	var ends []int
 	for i := range batches {
@@ -334,12 +334,12 @@ func flipBits(t *testing.T, batches int) {
 			ls[0].Extensions = fakeFrames()
 		}
 		must(t, w.StoreLogs(ls))
-		sound = read(t, files[0])
-		written := len(bytes.TrimRight(sound, "\x00")) // the rest of the segment was allocated in advance
+		intact = read(t, files[0])
+		written := len(bytes.TrimRight(intact, "\x00")) // the rest of the segment was allocated in advance
 		after, ends = append(after, contentsOf(t, w)), append(ends, (written+frameHeader-1)/frameHeader*frameHeader)
 	}
 	must(t, w.close())
-	whole, before := after[batches-1], after[batches-2]
+	full, before := after[batches-1], after[batches-2]
 	last, end := ends[batches-2], ends[batches-1]
 	refused, taken := 0, 0
 	for at := range end {
@@ -347,7 +347,7 @@ func flipBits(t *testing.T, batches int) {
 			if last <= at && at < end-frameHeader && bit != at%8 {
 				continue // skip these, because opening the storage takes long
 			}
-			b := slices.Clone(sound)
+			b := slices.Clone(intact)
 			b[at] ^= 1 << bit
 			must(t, os.WriteFile(files[0], b, 0o600))
 			s, err := reopen("wal", dir, nil)
@@ -366,7 +366,7 @@ func flipBits(t *testing.T, batches int) {
 			switch {
 			case at >= last && reflect.DeepEqual(got, before):
 				taken++
-			case !reflect.DeepEqual(got, whole):
+			case !reflect.DeepEqual(got, full):
 				t.Errorf("bit %d of byte %d, with batches up to %v: the log has the entries %d to %d", bit, at, ends, got.First, got.Last)
 			}
 		}

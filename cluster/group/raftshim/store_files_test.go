@@ -112,8 +112,8 @@ func must(t *testing.T, err error) {
 func TestStorageSweepsWhatACrashLeft(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, open func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
-		half, whole := filepath.Join(dir, "snapshots", "2-7-1.tmp"), filepath.Join(dir, "snapshots", "2-6-1")
-		for _, d := range []string{half, whole} {
+		half, full := filepath.Join(dir, "snapshots", "2-7-1.tmp"), filepath.Join(dir, "snapshots", "2-6-1")
+		for _, d := range []string{half, full} {
 			must(t, os.MkdirAll(d, 0o700))
 			must(t, os.WriteFile(filepath.Join(d, "state.bin"), []byte("x"), 0o600))
 		}
@@ -126,7 +126,7 @@ func TestStorageSweepsWhatACrashLeft(t *testing.T) {
 		if _, err := os.Stat(half); !os.IsNotExist(err) {
 			t.Errorf("the half-written snapshot is still there (%v)", err)
 		}
-		if _, err := os.Stat(whole); err != nil {
+		if _, err := os.Stat(full); err != nil {
 			t.Error("a whole snapshot was removed")
 		}
 		if !storage.HasLog(dir) {

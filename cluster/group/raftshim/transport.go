@@ -115,11 +115,11 @@ func (t transport) sendCommitIndex(id raft.ServerID, to raft.ServerAddress, args
 		return fmt.Errorf("nothing is sent after a failure of the disk: %w", err)
 	}
 	more := t.log.appendedAfter(args.PrevLogEntry)
-	message, answer, answered := *args, new(raft.AppendEntriesResponse), make(chan error, 1)
-	go func() { answered <- t.NetworkTransport.AppendEntries(id, to, &message, answer) }()
+	message, response, done := *args, new(raft.AppendEntriesResponse), make(chan error, 1)
+	go func() { done <- t.NetworkTransport.AppendEntries(id, to, &message, response) }()
 	select {
-	case err := <-answered:
-		if *resp = *answer; err == nil {
+	case err := <-done:
+		if *resp = *response; err == nil {
 			t.noteResponse(id, args, resp)
 		}
 		return err
@@ -139,12 +139,12 @@ func (t transport) expandEntries(args *raft.AppendEntriesRequest) error {
 			args.Entries = args.Entries[:i]
 			break
 		}
-		whole, err := t.log.expand(l)
+		full, err := t.log.expand(l)
 		if err != nil {
 			return err
 		}
-		args.Entries[i] = whole
-		bytes += len(whole.Data)
+		args.Entries[i] = full
+		bytes += len(full.Data)
 	}
 	return nil
 }
