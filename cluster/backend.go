@@ -44,8 +44,8 @@ func (b backend) serving() (r *running, refusal resp.Value) {
 	return r, refusal
 }
 
-// Lane keeps calls apart that this node cannot send as one request, or that would make the others wait.
-func (b backend) Lane(calls []command.Call) (lane redisproto.Lane) {
+// BatchKey keeps calls apart that this node cannot send as one request, or that would make the others wait.
+func (b backend) BatchKey(calls []command.Call) (lane redisproto.BatchKey) {
 	r, _ := b.serving()
 	if r == nil || slices.ContainsFunc(calls, b.n.waitsForIntent) {
 		return lane
@@ -53,7 +53,7 @@ func (b backend) Lane(calls []command.Call) (lane redisproto.Lane) {
 	group, kind := r.router.Together(calls)
 	s := b.n.state.Load()
 	near := kind == route.Reads && s != nil && len(s.Everywhere) > 0 && b.n.near.Covers(calls)
-	return redisproto.Lane{Group: group, Kind: byte(kind), Near: near}
+	return redisproto.BatchKey{Group: group, Kind: byte(kind), Local: near}
 }
 
 func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {

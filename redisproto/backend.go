@@ -24,10 +24,10 @@ type Backend interface {
 	Loading() (refusal resp.Value, loading bool)
 	// Specs returns the specs of all data commands. It is called once, by [New].
 	Specs() []*command.Spec
-	// Lane returns the lane of one client's calls. Calls of several clients with the same lane may be
+	// BatchKey returns the lane of one client's calls. Calls of several clients with the same lane may be
 	// executed together. Calls of different lanes may take very different times. Those without a lane,
 	// which is the zero value, are executed alone.
-	Lane(calls []command.Call) Lane
+	BatchKey(calls []command.Call) BatchKey
 	// Do executes calls in order and returns one reply for each.
 	Do(ctx context.Context, calls []command.Call) []resp.Value
 	// Watch returns the current versions of keys, for a later Exec. If that fails, fault
@@ -66,12 +66,12 @@ type Backend interface {
 	Ask(ctx context.Context, question [][]byte) []resp.Value
 }
 
-// Lane is a kind of calls: see [Backend].
-type Lane struct {
+// BatchKey is a kind of calls: see [Backend].
+type BatchKey struct {
 	Group string
 	Kind  byte
-	// Near is true if the calls may be answered near the client: see Config.ReadLatest.
-	Near bool
+	// Local is true if the calls may be answered near the client: see Config.ReadLatest.
+	Local bool
 }
 
 // Message is what PUBLISH sends to a channel, or SPUBLISH to a shard channel.

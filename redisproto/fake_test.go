@@ -72,7 +72,7 @@ func setAccess(args [][]byte) string {
 	return "OW update"
 }
 
-func (m *memory) Lane([]command.Call) Lane { return Lane{Group: "all"} }
+func (m *memory) BatchKey([]command.Call) BatchKey { return BatchKey{Group: "all"} }
 
 func (m *memory) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	if m.block != nil {

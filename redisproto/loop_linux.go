@@ -31,13 +31,13 @@ type loop struct {
 	wait  syscall.RawConn // of bell
 
 	// The runner, which is the goroutine that runs the loop, uses these fields.
-	events []unix.EpollEvent
-	input  []byte                 // where the next commands are read to; never written twice
-	turn   int64                  // the number of the last round
-	served int                    // clients that the last round has served
-	again  int                    // those of them that the round before it had served, too
-	crowd  int                    // clients that were served by the last two rounds
-	lanes  map[Lane]*atomic.Int64 // how long the last round of each took, in nanoseconds
+	events     []unix.EpollEvent
+	input      []byte                     // where the next commands are read to; never written twice
+	turn       int64                      // the number of the last round
+	served     int                        // clients that the last round has served
+	again      int                        // those of them that the round before it had served, too
+	crowd      int                        // clients that were served by the last two rounds
+	batchTimes map[BatchKey]*atomic.Int64 // how long the last round of each took, in nanoseconds
 
 	// While the runner waits for the backend, away is the number of its round, else 0. If the backend takes too
 	// long, watch sets away to 0 and starts another runner.
@@ -62,8 +62,8 @@ const (
 	gatherLooks = 20
 	// relief is how often watch looks whether the runner still waits for the same round.
 	relief = 5 * time.Millisecond
-	// slowLane: if the last round of a lane took this long, the runner leaves the next one to another goroutine.
-	slowLane = 4 * time.Millisecond
+	// slowBatch: if the last round of a lane took this long, the runner leaves the next one to another goroutine.
+	slowBatch = 4 * time.Millisecond
 	// adoptAfter is after how many pipelines of simple commands the loop takes a client over.
 	adoptAfter = 4
 )
@@ -88,7 +88,7 @@ func (l *loop) start() {
 		l.srv.cfg.Logger.Warn("every client has a goroutine of its own, which is slower", "error", os.NewSyscallError("epoll", err))
 		return
 	}
-	l.events, l.lanes, l.alarm, l.over = make([]unix.EpollEvent, maxEvents), map[Lane]*atomic.Int64{}, make(chan struct{}, 1), make(chan struct{})
+	l.events, l.batchTimes, l.alarm, l.over = make([]unix.EpollEvent, maxEvents), map[BatchKey]*atomic.Int64{}, make(chan struct{}, 1), make(chan struct{})
 	l.ends.Go(l.run)
 	l.ends.Go(l.watch)
 }
@@ -245,7 +245,7 @@ func (l *loop) run() {
 // clients, and will not take long. share returns nil if there is none. Each other round gets a goroutine.
 func (l *loop) share(rounds []*round) (mine *round) {
 	for _, r := range rounds {
-		if time.Duration(r.took.Load()) < slowLane && 2*len(r.clients) > l.crowd {
+		if time.Duration(r.took.Load()) < slowBatch && 2*len(r.clients) > l.crowd {
 			mine = r
 		}
 	}
@@ -342,11 +342,11 @@ func (l *loop) sleep() bool {
 
 // round has commands that the backend executes together.
 type round struct {
-	lane    Lane
-	clients []*Client
-	calls   []command.Call
-	bytes   int
-	took    *atomic.Int64 // see loop.lanes
+	batchKey BatchKey
+	clients  []*Client
+	calls    []command.Call
+	bytes    int
+	took     *atomic.Int64 // see loop.batchTimes
 }
 
 // take reads from the clients that are ready, and answers the commands that need no backend. It adds the others to rounds.
@@ -372,7 +372,7 @@ func (l *loop) take(rounds []*round, ready []unix.EpollEvent) []*round {
 			l.dismiss(c)
 			continue
 		}
-		lane, received := l.receive(c)
+		batchKey, received := l.receive(c)
 		if !received {
 			continue
 		}
@@ -383,13 +383,13 @@ func (l *loop) take(rounds []*round, ready []unix.EpollEvent) []*round {
 			l.again++
 		}
 		m.turn = l.turn
-		if lane == (Lane{}) {
+		if batchKey == (BatchKey{}) {
 			continue
 		}
-		i := slices.IndexFunc(rounds, func(r *round) bool { return r.lane == lane && r.bytes < maxRound })
+		i := slices.IndexFunc(rounds, func(r *round) bool { return r.batchKey == batchKey && r.bytes < maxRound })
 		if i < 0 {
 			i = len(rounds)
-			rounds = append(rounds, &round{lane: lane, took: l.tookOf(lane)})
+			rounds = append(rounds, &round{batchKey: batchKey, took: l.tookOf(batchKey)})
 		}
 		r := rounds[i]
 		r.clients, r.calls, r.bytes = append(r.clients, c), append(r.calls, c.batch.calls...), r.bytes+c.batch.bytes
@@ -397,11 +397,11 @@ func (l *loop) take(rounds []*round, ready []unix.EpollEvent) []*round {
 	return rounds
 }
 
-func (l *loop) tookOf(lane Lane) *atomic.Int64 {
-	took := l.lanes[lane]
+func (l *loop) tookOf(batchKey BatchKey) *atomic.Int64 {
+	took := l.batchTimes[batchKey]
 	if took == nil {
 		took = new(atomic.Int64)
-		l.lanes[lane] = took
+		l.batchTimes[batchKey] = took
 	}
 	return took
 }
@@ -409,12 +409,12 @@ func (l *loop) tookOf(lane Lane) *atomic.Int64 {
 // receive reads the commands of a client, and runs those that need no backend. It returns the lane of the others. If there
 // are none, it has sent the replies. If the loop cannot serve the commands, the client gets a goroutine, which finds them in
 // its reader or among the pending calls.
-func (l *loop) receive(c *Client) (lane Lane, received bool) {
+func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
 	defer func() {
 		if why := recover(); why != nil {
 			c.panicked(why)
 			l.dismiss(c)
-			lane, received = Lane{}, false
+			batchKey, received = BatchKey{}, false
 		}
 	}()
 	if len(l.input) < inputRoom {
@@ -423,11 +423,11 @@ func (l *loop) receive(c *Client) (lane Lane, received bool) {
 	n, err := c.inLoop.socket.readNow(l.input[:inputRoom])
 	if err == unix.EAGAIN {
 		l.release(c)
-		return lane, false
+		return batchKey, false
 	}
 	if n == 0 {
 		l.dismiss(c)
-		return lane, false
+		return batchKey, false
 	}
 	c.srv.stats.InputBytes.Add(int64(n))
 	c.wire.in.Use(l.input[:n:n])
@@ -437,7 +437,7 @@ func (l *loop) receive(c *Client) (lane Lane, received bool) {
 	if !simple || n == inputRoom {
 		c.wire.in.Rewind()
 		l.dismiss(c)
-		return lane, false
+		return batchKey, false
 	}
 	c.wire.in.Use(nil)
 	c.inLoop.executes = true
@@ -447,13 +447,13 @@ func (l *loop) receive(c *Client) (lane Lane, received bool) {
 	c.inLoop.executes = false
 	if c.pending() == 0 {
 		l.finish(c, time.Now())
-		return lane, true
+		return batchKey, true
 	}
-	if lane = c.srv.backend.Lane(c.batch.calls); lane == (Lane{}) || c.near.from != nil || lane.Near && c.tracked != nil {
+	if batchKey = c.srv.backend.BatchKey(c.batch.calls); batchKey == (BatchKey{}) || c.near.from != nil || batchKey.Local && c.tracked != nil {
 		l.dismiss(c)
-		return Lane{}, false
+		return BatchKey{}, false
 	}
-	return lane, true
+	return batchKey, true
 }
 
 // simple returns the commands that have arrived. It returns false if there is a part of another command, or if any of them may
@@ -487,7 +487,7 @@ func (c *Client) hurries(e *entry, args [][]byte) bool {
 
 // do executes the calls of a round.
 func (r *round) do(s *Server) (replies []resp.Value) {
-	if !r.lane.Near {
+	if !r.batchKey.Local {
 		return s.do(s.ctx, r.calls)
 	}
 	if replies, ok := s.cfg.ReadLatest(s.ctx, r.calls, false); ok {

@@ -39,21 +39,21 @@ func clientOf(srv *Server, p peer) *Client {
 	return nil
 }
 
-// lanes is a backend with two lanes. That of the key "slow" waits for the channel.
-type lanes struct {
+// slowKeyBackend is a backend with two lanes. That of the key "slow" waits for the channel.
+type slowKeyBackend struct {
 	*memory
 	free chan struct{}
 }
 
-func (l lanes) Lane(calls []command.Call) Lane {
+func (l slowKeyBackend) BatchKey(calls []command.Call) BatchKey {
 	if string(calls[0].Args[1]) == "slow" {
-		return Lane{Group: "slow"}
+		return BatchKey{Group: "slow"}
 	}
-	return Lane{Group: "fast"}
+	return BatchKey{Group: "fast"}
 }
 
-func (l lanes) Do(ctx context.Context, calls []command.Call) []resp.Value {
-	if l.Lane(calls).Group == "slow" {
+func (l slowKeyBackend) Do(ctx context.Context, calls []command.Call) []resp.Value {
+	if l.BatchKey(calls).Group == "slow" {
 		select {
 		case <-l.free:
 		case <-ctx.Done():
@@ -64,7 +64,7 @@ func (l lanes) Do(ctx context.Context, calls []command.Call) []resp.Value {
 
 // TestLoopDoesNotWaitForSlowCommands has clients whose commands take long, beside others.
 func TestLoopDoesNotWaitForSlowCommands(t *testing.T) {
-	b := lanes{newMemory(), make(chan struct{})}
+	b := slowKeyBackend{newMemory(), make(chan struct{})}
 	srv, addr := start(t, DefaultConfig(), b)
 	var slow []peer
 	for range 5 {
