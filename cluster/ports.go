@@ -138,7 +138,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.refusesGrowth
 	rc.RefuseRecent = n.refuseRecent
-	rc.Near, rc.ReadLatest = func() redisproto.Near { return n.near.Begin() }, n.near.ReadLatest
+	rc.NewLocalReader, rc.ReadLatest = func() redisproto.LocalReader { return n.near.Begin() }, n.near.ReadLatest
 	return rc
 }
 
@@ -158,7 +158,7 @@ func (n *Node) openResp() error {
 		if err != nil {
 			return errors.Join(fmt.Errorf("resp.replica_listen: %w", err), ln.Close())
 		}
-		listeners = append(listeners, redisproto.NearListener(near))
+		listeners = append(listeners, redisproto.ReadOnlyListener(near))
 	}
 	server.SetNode(membership.ClientIDPrefix(nil, n.self.ID), n.started)
 	server.SetPasswords(n.cfg.Config.RESP.Passwords())

@@ -33,12 +33,12 @@ type Client struct {
 	evicted atomic.Bool // it is being disconnected, so that others have memory
 	quit    bool        // close the connection after the replies
 
-	account account
-	batch   batch
-	out     output
-	drop    dropped
-	inLoop  loopMember
-	near    nearReads
+	account    account
+	batch      batch
+	out        output
+	drop       dropped
+	inLoop     loopMember
+	localReads localReads
 
 	multi     *transaction // since MULTI, otherwise nil; see transaction.go
 	watched   watches

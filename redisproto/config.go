@@ -101,9 +101,9 @@ type Config struct {
 	// After MULTI, such a command is refused instead of queued. It is called only for
 	// commands that may need more memory. Default: always false.
 	MemoryFull func(command.Call) bool
-	// Near returns what answers the reads of a client near it, from READONLY on. If Near is nil, READONLY changes nothing.
-	Near func() Near
-	// ReadLatest, which may be nil, answers calls near their clients if no reply is old. The results are those of [Near].Read.
+	// NewLocalReader returns what answers the reads of a client near it, from READONLY on. If Near is nil, READONLY changes nothing.
+	NewLocalReader func() LocalReader
+	// ReadLatest, which may be nil, answers calls near their clients if no reply is old. The results are those of [LocalReader].Read.
 	ReadLatest func(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool)
 	// RefuseRecent returns the reply to a call with a [command.Spec.Level] while some nodes may not know it, and
 	// else the zero value. Default: always the zero value.

@@ -20,7 +20,7 @@ const (
 // connCommands returns the rows of the commands about connections, transactions, messages,
 // commands and settings.
 func connCommands() []Command {
-	return slices.Concat(multiCommands(), pubsubCommands(), nearCommands(), []Command{aclCommands()}, []Command{
+	return slices.Concat(multiCommands(), pubsubCommands(), localReadCommands(), []Command{aclCommands()}, []Command{
 		row("auth", -2, preAuth|command.AllowBusy, auth, "1.0.0", "O(1)", "[username] password", "Authenticates the connection."),
 		row("hello", -1, preAuth|command.AllowBusy, hello, "6.0.0", "O(1)", "[protover [AUTH username password] [SETNAME clientname]]",
 			"Chooses the protocol version and tells about the server."),
@@ -169,8 +169,8 @@ func reset(c *Client, _ [][]byte) resp.Value {
 	c.leaveAll()
 	c.setMonitoring(false)
 	c.endTracking()
-	if c.near.from, c.near.old = nil, false; c.near.always {
-		c.readNear()
+	if c.localReads.reader, c.localReads.allowStale = nil, false; c.localReads.always {
+		c.enableLocalReads()
 	}
 	c.srv.mu.Lock()
 	c.forgetUser()

@@ -42,8 +42,8 @@ func (s *Server) accept(ln net.Listener, config *tls.Config) error {
 		conn, err := ln.Accept()
 		if err == nil {
 			if c := s.admit(conn, config); c != nil {
-				if _, c.near.always = ln.(nearListener); c.near.always {
-					c.readNear()
+				if _, c.localReads.always = ln.(readOnlyListener); c.localReads.always {
+					c.enableLocalReads()
 				}
 				go s.serve(c)
 			}

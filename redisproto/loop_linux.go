@@ -449,7 +449,7 @@ func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
 		l.finish(c, time.Now())
 		return batchKey, true
 	}
-	if batchKey = c.srv.backend.BatchKey(c.batch.calls); batchKey == (BatchKey{}) || c.near.from != nil || batchKey.Local && c.tracked != nil {
+	if batchKey = c.srv.backend.BatchKey(c.batch.calls); batchKey == (BatchKey{}) || c.localReads.reader != nil || batchKey.Local && c.tracked != nil {
 		l.dismiss(c)
 		return BatchKey{}, false
 	}

@@ -39,7 +39,7 @@ func (c *Client) sendReplies(now time.Time) {
 		c.quit = true
 		c.wire.cork()
 	}
-	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || len(c.out.buf) > longReply || c.near.from != nil
+	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || len(c.out.buf) > longReply || c.localReads.reader != nil
 	c.flush()
 	c.lastActive.Store(now.UnixMilli())
 	c.srv.stats.Commands.Add(c.out.commands)

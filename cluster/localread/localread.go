@@ -124,8 +124,8 @@ func (r *Reads) Begin() *Client {
 	return &Client{r, r.Uptime(), map[string]point{}}
 }
 
-// Saw is called when the client gets a reply that did not come from Read: later replies must not be older.
-func (c *Client) Saw() {
+// SawLatest is called when the client gets a reply that did not come from Read: later replies must not be older.
+func (c *Client) SawLatest() {
 	c.since = c.reads.Uptime()
 	for name, p := range c.seen {
 		c.seen[name] = point{epoch: p.epoch, index: p.index}

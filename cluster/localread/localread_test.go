@@ -88,7 +88,7 @@ func newWorld() *world {
 func (w *world) write(c *Client) {
 	w.leader.index++
 	w.now += trip
-	c.Saw()
+	c.SawLatest()
 }
 
 // read returns the state that the client sees, and whether that came without a question to the leader.
