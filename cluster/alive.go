@@ -38,7 +38,7 @@ func (n *Node) Alive() error {
 // dialInside connects to this node as a user, who needs no password. The user "" may do everything.
 func (n *Node) dialInside(user, addr string) (net.Conn, error) {
 	client, server := net.Pipe()
-	if !n.inside.Offer(redisproto.Inside(server, user, addr)) {
+	if !n.inside.Offer(redisproto.InProcess(server, user, addr)) {
 		client.Close()
 		return nil, errors.New("the node stops")
 	}

@@ -159,7 +159,7 @@ func (b backend) Publish(ctx context.Context, messages []redisproto.Message) []i
 	return b.n.bus.publish(ctx, messages)
 }
 
-func (b backend) Ask(ctx context.Context, question [][]byte) []resp.Value {
+func (b backend) QueryNodes(ctx context.Context, question [][]byte) []resp.Value {
 	return b.n.bus.ask(ctx, question)
 }
 

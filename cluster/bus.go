@@ -164,7 +164,7 @@ func (b *bus) ask(ctx context.Context, question [][]byte) []resp.Value {
 			}
 		})
 	}
-	answers := []resp.Value{b.node.resp.Answer(question)}
+	answers := []resp.Value{b.node.resp.HandleQuery(question)}
 	all.Wait()
 	for _, v := range values {
 		if v != nil {
@@ -180,5 +180,5 @@ func (b *bus) answer(in []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return b.node.resp.Answer(question).AppendBinary(nil), nil
+	return b.node.resp.HandleQuery(question).AppendBinary(nil), nil
 }

@@ -71,7 +71,7 @@ func (n *Node) setElections(conf *group.Config) {
 // setScripts configures how a leader runs scripts, and what they may do.
 func (n *Node) setScripts(conf *group.Config) {
 	conf.Scripts, conf.WrongGroup, conf.Publish = n.scripts, n.elsewhere(conf.Name), n.publishScripts
-	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.Denies(user, args) }
+	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.CheckScriptCall(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
 	conf.CanDrain = n.drains
 	conf.CheckFeatureLevel, conf.CanChunk = n.refuseRecent, func() bool { return n.supports(system.FeatureRepair) }

@@ -27,7 +27,7 @@ func (n *Node) openHTTP() {
 	n.console = console.New(n.dialInside)
 	n.web = httpserver.New(httpserver.Config{TLS: n.clientTLS(), Alive: n.Alive, Serves: n.probes.Serving, Ready: n.ReadyNow, Metrics: n.metrics.Handler(n.log), Console: n.console, Log: n.log,
 		NeedsCertificate: func() bool { c := n.certified.Load().Clients; return c != nil && c.ClientCAs != nil },
-		HasPassword:      n.resp.HasPassword, Login: n.resp.Accepts, Allowed: n.resp.MayRun,
+		HasPassword:      n.resp.HasPassword, Login: n.resp.Authenticate, Allowed: n.resp.MayRun,
 	})
 	n.tasks.Go(func() {
 		if err := n.web.Serve(ln); err != nil {

@@ -137,7 +137,7 @@ func (n *Node) respConfig() redisproto.Config {
 	}.Settings()
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.refusesGrowth
-	rc.RefuseRecent = n.refuseRecent
+	rc.CheckFeatureLevel = n.refuseRecent
 	rc.NewLocalReader, rc.ReadLatest = func() redisproto.LocalReader { return n.near.Begin() }, n.near.ReadLatest
 	return rc
 }

@@ -54,7 +54,7 @@ func checkUsers(conf *config.Config) error {
 
 // firstUsers returns the users with which this node would begin a cluster, in the form that is stored.
 func firstUsers(server *redisproto.Server, conf *config.Config) (map[string]string, error) {
-	rules, err := server.ReadUsers(conf.RESP.Users())
+	rules, err := server.ParseUsers(conf.RESP.Users())
 	if err != nil {
 		return nil, fmt.Errorf("resp.users_file: %w", err)
 	}

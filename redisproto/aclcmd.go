@@ -20,15 +20,15 @@ func aclCommands() Command {
 		Subs: []Command{
 			row("acl|setuser", -3, own|command.Admin, aclSetUser, "6.0.0", "O(N)", "username [rule [rule ...]]", "Creates or changes a user, on all nodes.").showing(showRule),
 			row("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and ends their connections.").showing(showUser),
-			row("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the rights of a user.").Query(),
-			row("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users.").Query(),
-			row("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "", "Lists the names of the users.").Query(),
+			row("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the rights of a user.").Unaudited(),
+			row("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users.").Unaudited(),
+			row("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "", "Lists the names of the users.").Unaudited(),
 			row("acl|log", -2, own|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]", "Shows which logins and commands this node has refused.").
-				ChangesIf(resetsLog).ShowArgs(),
+				AuditIf(resetsLog).ShowArgs(),
 			row("acl|dryrun", -4, own|command.Admin, aclDryRun, "7.0.0", "O(1)", "username command [arg [arg ...]]",
-				"Says whether a user may execute a command, without executing it.").Query(),
+				"Says whether a user may execute a command, without executing it.").Unaudited(),
 			row("acl|load", 2, own|command.Admin, aclLoad, "6.0.0", "O(1)", "", "Always refused: the cluster keeps the users."),
-			row("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: the cluster keeps the users.").Query(),
+			row("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: the cluster keeps the users.").Unaudited(),
 			categories(row("acl|whoami", 2, own, aclWhoAmI, "6.0.0", "O(1)", "", "Returns the user of this connection.")),
 			categories(row("acl|cat", -2, own, aclCat, "6.0.0", "O(1)", "[category]", "Lists the access categories, or the commands in one.")),
 			categories(row("acl|genpass", -2, own, aclGenPass, "6.0.0", "O(1)", "[bits]", "Makes a random password.")),
@@ -116,9 +116,9 @@ func (s *Server) administered(rules map[string]string) bool {
 	return false
 }
 
-// ReadUsers returns the rules of users as they are stored: without passwords in plain text. It returns an error if a rule is
+// ParseUsers returns the rules of users as they are stored: without passwords in plain text. It returns an error if a rule is
 // invalid, or if no user could change users.
-func (s *Server) ReadUsers(lines []acl.Line) (map[string]string, error) {
+func (s *Server) ParseUsers(lines []acl.Line) (map[string]string, error) {
 	users := map[string]string{}
 	for _, line := range lines {
 		u, err := s.catalog.UserOf(line)

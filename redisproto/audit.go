@@ -28,17 +28,17 @@ const (
 	AuditDenied = "denied"
 )
 
-// Query marks an administrative command that changes nothing, so that the audit log leaves it out.
-func (c Command) Query() Command { c.Audit.Policy = command.AuditNever; return c }
+// Unaudited marks an administrative command that changes nothing, so that the audit log leaves it out.
+func (c Command) Unaudited() Command { c.Audit.Policy = command.AuditNever; return c }
 
-// Bulk marks a step that an operation repeats many times. The audit log records it only if it is denied.
-func (c Command) Bulk() Command { c.Audit.Policy = command.AuditDenied; return c }
+// AuditIfDenied marks a step that an operation repeats many times. The audit log records it only if it is denied.
+func (c Command) AuditIfDenied() Command { c.Audit.Policy = command.AuditDenied; return c }
 
 // ShowArgs declares that no argument contains a secret or a value, so that the audit log shows them.
 func (c Command) ShowArgs() Command { c.Audit.Show = command.ShowAll; return c }
 
-// ChangesIf declares that only some calls change something. The audit log leaves out the others.
-func (c Command) ChangesIf(when func(args [][]byte) bool) Command { c.Audit.When = when; return c }
+// AuditIf declares that only some calls change something. The audit log leaves out the others.
+func (c Command) AuditIf(when func(args [][]byte) bool) Command { c.Audit.When = when; return c }
 
 // Audited has the audit log record a command whose flags do not ask for that.
 func (c Command) Audited() Command { c.Audit.Policy = command.AuditAlways; return c }

@@ -61,9 +61,9 @@ type Backend interface {
 	// each node calls [Server.Deliver], this one with these messages, before Publish returns. It returns the number of
 	// deliveries of each message.
 	Publish(ctx context.Context, messages []Message) []int
-	// Ask returns what [Server.Answer] answers to question on every node, this one
+	// QueryNodes returns what [Server.HandleQuery] answers to question on every node, this one
 	// included. Nodes that cannot be reached are left out.
-	Ask(ctx context.Context, question [][]byte) []resp.Value
+	QueryNodes(ctx context.Context, question [][]byte) []resp.Value
 }
 
 // BatchKey is a kind of calls: see [Backend].

@@ -41,4 +41,4 @@ func (c *Client) signature(spec *command.Spec, mark string) string {
 }
 
 // supports reports whether the cluster works at a feature level, or above it.
-func (s *Server) supports(level int) bool { return s.cfg.RefuseRecent(level).Kind == resp.None }
+func (s *Server) supports(level int) bool { return s.cfg.CheckFeatureLevel(level).Kind == resp.None }

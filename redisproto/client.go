@@ -67,7 +67,7 @@ type Client struct {
 	monitoring bool
 	noEvict    bool
 	noTouch    bool
-	silence    time.Duration // how long the peer may be silent, see EndSilent; 0 if that was not called
+	silence    time.Duration // how long the peer may be silent, see SetPeerTimeout; 0 if that was not called
 }
 
 // account says who the client is, and what it may do.

@@ -78,10 +78,10 @@ type Config struct {
 	// Default 32 MiB.
 	MaxPubSubOutput int
 	// A client that has subscriptions is disconnected, too, if more than SoftPubSubOutput
-	// bytes wait for it for longer than PubSubPatience. Default 8 MiB and 1 minute; 0 bytes:
+	// bytes wait for it for longer than SoftPubSubTimeout. Default 8 MiB and 1 minute; 0 bytes:
 	// no such limit.
-	SoftPubSubOutput int
-	PubSubPatience   time.Duration
+	SoftPubSubOutput  int
+	SoftPubSubTimeout time.Duration
 	// MaxTracked is how many keys the server remembers for clients that track them. A key counts
 	// once for each client that has read it. Default 1000000; 0: no limit.
 	MaxTracked int
@@ -105,9 +105,9 @@ type Config struct {
 	NewLocalReader func() LocalReader
 	// ReadLatest, which may be nil, answers calls near their clients if no reply is old. The results are those of [LocalReader].Read.
 	ReadLatest func(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool)
-	// RefuseRecent returns the reply to a call with a [command.Spec.Level] while some nodes may not know it, and
+	// CheckFeatureLevel returns the reply to a call with a [command.Spec.Level] while some nodes may not know it, and
 	// else the zero value. Default: always the zero value.
-	RefuseRecent func(level int) resp.Value
+	CheckFeatureLevel func(level int) resp.Value
 	// ResetStats, which may be nil, is called by CONFIG RESETSTAT after the server has
 	// reset its own counters. Default nil.
 	ResetStats func()
@@ -126,32 +126,32 @@ type Config struct {
 // DefaultConfig returns a configuration in which every field has its default.
 func DefaultConfig() Config {
 	return Config{
-		Protected:        true,
-		Databases:        16,
-		Debug:            "no",
-		Version:          "7.0.15",
-		Mode:             "standalone",
-		MaxClients:       10000,
-		WriteTimeout:     time.Minute,
-		KeepAlive:        5 * time.Minute,
-		HandshakeTimeout: 5 * time.Second,
-		MaxBulk:          16 << 20,
-		MaxKey:           64 << 10,
-		MaxArgs:          1 << 20,
-		MaxQuery:         64 << 20,
-		MaxInline:        64 << 10,
-		MaxOutput:        32 << 20,
-		MaxBuffers:       128 << 20,
-		MaxPubSubOutput:  32 << 20,
-		SoftPubSubOutput: 8 << 20,
-		PubSubPatience:   time.Minute,
-		MaxTracked:       1e6,
-		MaxMulti:         64 << 20,
-		MaxMultiCommands: 1 << 20,
-		MaxWatched:       10000,
-		MemoryFull:       func(command.Call) bool { return false },
-		RefuseRecent:     func(int) (known resp.Value) { return known },
-		Logger:           slog.New(slog.DiscardHandler),
+		Protected:         true,
+		Databases:         16,
+		Debug:             "no",
+		Version:           "7.0.15",
+		Mode:              "standalone",
+		MaxClients:        10000,
+		WriteTimeout:      time.Minute,
+		KeepAlive:         5 * time.Minute,
+		HandshakeTimeout:  5 * time.Second,
+		MaxBulk:           16 << 20,
+		MaxKey:            64 << 10,
+		MaxArgs:           1 << 20,
+		MaxQuery:          64 << 20,
+		MaxInline:         64 << 10,
+		MaxOutput:         32 << 20,
+		MaxBuffers:        128 << 20,
+		MaxPubSubOutput:   32 << 20,
+		SoftPubSubOutput:  8 << 20,
+		SoftPubSubTimeout: time.Minute,
+		MaxTracked:        1e6,
+		MaxMulti:          64 << 20,
+		MaxMultiCommands:  1 << 20,
+		MaxWatched:        10000,
+		MemoryFull:        func(command.Call) bool { return false },
+		CheckFeatureLevel: func(int) (known resp.Value) { return known },
+		Logger:            slog.New(slog.DiscardHandler),
 	}
 }
 

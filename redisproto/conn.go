@@ -42,7 +42,7 @@ func connCommands() []Command {
 					"Tells which library the client uses."),
 				row("client|info", 2, own, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
 				row("client|list", -2, own|command.Admin, clientList, "2.4.0",
-					"O(N)", "[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]", "Describes the connections.").Query(),
+					"O(N)", "[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]", "Describes the connections.").Unaudited(),
 				row("client|kill", -3, own|command.Admin, clientKill, "2.4.0",
 					"O(log(N))", "address | [ID id] [ADDR address] [LADDR address] [USER name] [TYPE type] [SKIPME YES|NO] ...",
 					"Ends connections.").ShowArgs(),
@@ -59,7 +59,7 @@ func connCommands() []Command {
 				row("client|unblock", -3, own|command.Admin, clientUnblock, "5.0.0", "O(1)", "id [TIMEOUT|ERROR]",
 					"Ends the wait of another connection.").ShowArgs(),
 				early("client|no-evict", 3, own|command.Admin, clientNoEvict, "7.0.0", "O(1)", "ON|OFF",
-					"Accepted, without effect: the client may still be disconnected at resp.max_buffers.").Query(),
+					"Accepted, without effect: the client may still be disconnected at resp.max_buffers.").Unaudited(),
 				early("client|no-touch", 3, own, clientNoTouch, "7.2.0", "O(1)", "ON|OFF",
 					"Accepted for compatibility: reading does not change when keys go."),
 			},
@@ -84,7 +84,7 @@ func connCommands() []Command {
 		{
 			Spec: container("config", -2, "server", "2.0.0", "Commands about settings."),
 			Subs: []Command{
-				row("config|get", -3, own|command.Admin, configGet, "2.0.0", "O(M)", "pattern [pattern ...]", "Shows settings.").Query(),
+				row("config|get", -3, own|command.Admin, configGet, "2.0.0", "O(M)", "pattern [pattern ...]", "Shows settings.").Unaudited(),
 				row("config|set", -4, own|command.Admin, configSet, "2.0.0", "O(M)", "name value [name value ...]",
 					"Changes settings of this node, until it ends."),
 				row("config|rewrite", 2, own|command.Admin, configRewrite, "2.8.0", "O(1)", "", "Always refused: there is no file to write."),

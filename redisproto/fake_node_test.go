@@ -147,12 +147,12 @@ func (m *memory) Publish(_ context.Context, messages []Message) []int {
 	return counts
 }
 
-func (m *memory) Ask(_ context.Context, question [][]byte) []resp.Value {
+func (m *memory) QueryNodes(_ context.Context, question [][]byte) []resp.Value {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var answers []resp.Value
 	for _, s := range m.servers {
-		answers = append(answers, s.Answer(question))
+		answers = append(answers, s.HandleQuery(question))
 	}
 	return answers
 }

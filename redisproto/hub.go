@@ -99,11 +99,11 @@ func (h *hub) deliver(m Message) (count int) {
 	return count
 }
 
-// Answer answers a question about the clients on this node. CHANNELS [pattern],
+// HandleQuery answers a question about the clients on this node. CHANNELS [pattern],
 // NUMSUB [channel ...], SHARDCHANNELS [pattern] and SHARDNUMSUB [channel ...] are the
 // subcommands of PUBSUB in Redis. PATTERNS lists the patterns that have subscribers. CLIENT is
 // the command for a client that is named by its id.
-func (s *Server) Answer(question [][]byte) resp.Value {
+func (s *Server) HandleQuery(question [][]byte) resp.Value {
 	switch {
 	case len(question) == 0:
 		return resp.ErrSyntax

@@ -225,9 +225,9 @@ func CommandBounds() []time.Duration {
 	return list
 }
 
-// Durations returns how many calls there were, by how long they took. [DurationTop] returns the longest time of a count. Commands that ask
+// LatencyHistogram returns how many calls there were, by how long they took. [LatencyBucketBound] returns the longest time of a count. Commands that ask
 // all nodes or groups do not count: they take as long as the way to the farthest region, and operators send them.
-func (s *Server) Durations() []int64 {
+func (s *Server) LatencyHistogram() []int64 {
 	counts := make([]int64, latencyBuckets)
 	for spec, c := range s.meter.commands {
 		if spec.Group == "cluster" || spec.Scatter == command.AllGroups || spec.Has(command.NeedsEveryKey) {
@@ -240,8 +240,8 @@ func (s *Server) Durations() []int64 {
 	return counts
 }
 
-// DurationTop returns the longest time of the calls that a number in [Server.Durations] counts.
-func DurationTop(i int) time.Duration { return bucketTop(i) }
+// LatencyBucketBound returns the longest time of the calls that a number in [Server.LatencyHistogram] counts.
+func LatencyBucketBound(i int) time.Duration { return bucketTop(i) }
 
 // CommandCounts returns the counters of all commands that this node's clients have sent, sorted by name.
 func (s *Server) CommandCounts() []CommandCounts {
@@ -266,8 +266,10 @@ func (s *Server) ErrorCounts() map[string]int64 {
 	return maps.Clone(s.meter.errors)
 }
 
-// KeyReads returns how many keys reading commands have found, and how many they have not.
-func (s *Server) KeyReads() (hits, misses int64) { return s.meter.hits.Load(), s.meter.misses.Load() }
+// KeyspaceLookups returns how many keys reading commands have found, and how many they have not.
+func (s *Server) KeyspaceLookups() (hits, misses int64) {
+	return s.meter.hits.Load(), s.meter.misses.Load()
+}
 
 // InfoCommandStats returns the fields of the section "commandstats" of INFO.
 func (s *Server) InfoCommandStats() []Field {

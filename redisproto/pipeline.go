@@ -121,7 +121,7 @@ func (c *Client) tooRecent(e *entry, args [][]byte) bool {
 	if level == 0 {
 		return false
 	}
-	refusal := c.srv.cfg.RefuseRecent(level)
+	refusal := c.srv.cfg.CheckFeatureLevel(level)
 	if refusal.Kind == resp.None {
 		return false
 	}

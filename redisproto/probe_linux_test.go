@@ -32,7 +32,7 @@ func TestSilentPeersAreGivenUp(t *testing.T) {
 		idle int // seconds
 		give int // milliseconds
 	}{{30 * time.Second, 15, 30_000}, {time.Minute, 15, 30_000}, {12 * time.Second, 6, 12_000}, {0, 1, 2000}} {
-		client.EndSilent(tt.d)
+		client.SetPeerTimeout(tt.d)
 		if idle, give := option(unix.TCP_KEEPIDLE), option(unix.TCP_USER_TIMEOUT); idle != tt.idle || give != tt.give {
 			t.Errorf("%v: asked after %d s, given up after %d ms; want %d and %d", tt.d, idle, give, tt.idle, tt.give)
 		}

@@ -190,7 +190,7 @@ func publish(shard bool) runFunc {
 }
 
 // ask sends a question to all nodes and returns their answers.
-func (c *Client) ask(words ...[]byte) []resp.Value { return c.srv.backend.Ask(c.ctx, words) }
+func (c *Client) ask(words ...[]byte) []resp.Value { return c.srv.backend.QueryNodes(c.ctx, words) }
 
 // PUBSUB CHANNELS [pattern], PUBSUB SHARDCHANNELS [pattern]
 func pubsubChannels(c *Client, args [][]byte) resp.Value {

@@ -170,7 +170,7 @@ func TestMessagesComeWholeAndInOrder(t *testing.T) {
 func TestSlowSubscribersAreClosed(t *testing.T) {
 	for name, limit := range map[string]func(*Config){
 		"hard": func(c *Config) { c.MaxPubSubOutput, c.SoftPubSubOutput = 1<<20, 0 },
-		"soft": func(c *Config) { c.SoftPubSubOutput, c.PubSubPatience = 1<<18, time.Millisecond },
+		"soft": func(c *Config) { c.SoftPubSubOutput, c.SoftPubSubTimeout = 1<<18, time.Millisecond },
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := DefaultConfig()

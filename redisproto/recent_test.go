@@ -27,7 +27,7 @@ func (b upgraded) Specs() []*command.Spec {
 func TestRecentCommandsNeedAllNodes(t *testing.T) {
 	var all atomic.Bool
 	cfg := DefaultConfig()
-	cfg.RefuseRecent = func(int) (refusal resp.Value) {
+	cfg.CheckFeatureLevel = func(int) (refusal resp.Value) {
 		if !all.Load() {
 			refusal = resp.ErrRecent
 		}

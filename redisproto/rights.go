@@ -175,9 +175,9 @@ func (s *Server) MayCall(user string, args [][]byte) (allowed, known bool) {
 	return why == acl.Allowed, true
 }
 
-// Denies returns the error for a command that a script may not execute, because the user who runs it has no right to it.
+// CheckScriptCall returns the error for a command that a script may not execute, because the user who runs it has no right to it.
 // Otherwise, and for a user "", it returns an empty value.
-func (s *Server) Denies(user string, args [][]byte) (refusal resp.Value) {
+func (s *Server) CheckScriptCall(user string, args [][]byte) (refusal resp.Value) {
 	e, ok := s.table.find(args)
 	if user == "" || !ok || !e.spec.ArityOK(len(args)) {
 		return refusal

@@ -18,9 +18,9 @@ func savingCommands() []Command {
 	return []Command{
 		categories(row("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "", "The present time: every acknowledged write is on disk."),
 			"admin", "dangerous"),
-		row("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "", "Does nothing: every acknowledged write is on disk.").Query(),
-		row("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]", "Does nothing: every acknowledged write is on disk.").Query(),
-		row("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "", "Does nothing: nodes shorten their logs by themselves.").Query(),
+		row("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "", "Does nothing: every acknowledged write is on disk.").Unaudited(),
+		row("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]", "Does nothing: every acknowledged write is on disk.").Unaudited(),
+		row("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "", "Does nothing: nodes shorten their logs by themselves.").Unaudited(),
 		row("shutdown", -1, own|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0", "O(1)", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]",
 			"Always refused: a node ends by a signal."),
 		row("replicaof", 3, admin|command.Stale, replicaOf, "5.0.0", "O(1)", aboutMaster, "Accepts NO ONE: any node takes writes."),

@@ -31,7 +31,7 @@ func serverCommands() []Command {
 		Command{
 			Spec: container("module", -2, "server", "4.0.0", "The modules of this server, which has none."),
 			Subs: []Command{
-				row("module|list", 2, command.Local|command.NoScript|command.Admin, moduleList, "4.0.0", "O(1)", "", "Always an empty list.").Query(),
+				row("module|list", 2, command.Local|command.NoScript|command.Admin, moduleList, "4.0.0", "O(1)", "", "Always an empty list.").Unaudited(),
 				row("module|load", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)", "path [arg [arg ...]]", "Always refused."),
 				row("module|loadex", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "7.0.0",
 					"O(1)", "path [CONFIG name value [CONFIG name value ...]] [ARGS arg [arg ...]]", "Always refused."),
@@ -41,19 +41,19 @@ func serverCommands() []Command {
 		Command{
 			Spec: container("slowlog", -2, "server", "2.2.12", "Commands that took long on this node."),
 			Subs: []Command{
-				row("slowlog|get", -2, looks, slowlogGet, "2.2.12", "O(M)", "[count]", "Shows the last slow commands.").Query(),
-				row("slowlog|len", 2, looks, slowlogLen, "2.2.12", "O(1)", "", "Counts the entries of the slow log.").Query(),
+				row("slowlog|get", -2, looks, slowlogGet, "2.2.12", "O(M)", "[count]", "Shows the last slow commands.").Unaudited(),
+				row("slowlog|len", 2, looks, slowlogLen, "2.2.12", "O(1)", "", "Counts the entries of the slow log.").Unaudited(),
 				row("slowlog|reset", 2, looks, slowlogReset, "2.2.12", "O(M)", "", "Empties the slow log."),
 			},
 		},
 		Command{
 			Spec: container("latency", -2, "server", "2.8.13", "How long commands take on this node."),
 			Subs: []Command{
-				row("latency|doctor", 2, admin, latencyDoctor, "2.8.13", "O(1)", "", "Says what took long, for people.").Query(),
-				row("latency|graph", 3, admin, latencyGraph, "2.8.13", "O(1)", "event", "Draws the samples of an event.").Query(),
-				row("latency|histogram", -2, admin, latencyHistogram, "7.0.0", "O(M)", "[command [command ...]]", "Counts how long commands took.").Query(),
-				row("latency|history", 3, admin, latencyHistory, "2.8.13", "O(1)", "event", "Shows the samples of an event.").Query(),
-				row("latency|latest", 2, admin, latencyLatest, "2.8.13", "O(M)", "", "Shows the last sample of every event.").Query(),
+				row("latency|doctor", 2, admin, latencyDoctor, "2.8.13", "O(1)", "", "Says what took long, for people.").Unaudited(),
+				row("latency|graph", 3, admin, latencyGraph, "2.8.13", "O(1)", "event", "Draws the samples of an event.").Unaudited(),
+				row("latency|histogram", -2, admin, latencyHistogram, "7.0.0", "O(M)", "[command [command ...]]", "Counts how long commands took.").Unaudited(),
+				row("latency|history", 3, admin, latencyHistory, "2.8.13", "O(1)", "event", "Shows the samples of an event.").Unaudited(),
+				row("latency|latest", 2, admin, latencyLatest, "2.8.13", "O(M)", "", "Shows the last sample of every event.").Unaudited(),
 				row("latency|reset", -2, admin, latencyReset, "2.8.13", "O(M)", "[event [event ...]]", "Forgets the samples of events."),
 			},
 		},

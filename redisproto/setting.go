@@ -34,9 +34,9 @@ func Fixed(name, value string) Setting {
 	return Setting{Name: name, Get: func() string { return value }}
 }
 
-// Only returns a setting that supports a single value. CONFIG SET accepts this value, because
+// SingleValue returns a setting that supports a single value. CONFIG SET accepts this value, because
 // some programs set it to make sure of it.
-func Only(name, value string) Setting {
+func SingleValue(name, value string) Setting {
 	s := Fixed(name, value)
 	s.Set = func(v string) (func(context.Context) error, error) {
 		if !strings.EqualFold(v, value) {
@@ -147,7 +147,7 @@ func (t *tunables) init(c *Config) {
 	t.busy.Store(5000)
 	t.idle.Store(int64(c.IdleTimeout))
 	t.keepAlive.Store(int64(c.KeepAlive))
-	t.pubsubPatience.Store(int64(c.PubSubPatience))
+	t.pubsubPatience.Store(int64(c.SoftPubSubTimeout))
 }
 
 // The lowest values that Redis accepts for these limits, in bytes.

@@ -12,7 +12,7 @@ import (
 
 func TestSettingsAreCheckedLikeThoseOfRedis(t *testing.T) {
 	cfg := DefaultConfig()
-	cfg.Settings = []Setting{Only("save", ""), Only("maxmemory-policy", "noeviction")}
+	cfg.Settings = []Setting{SingleValue("save", ""), SingleValue("maxmemory-policy", "noeviction")}
 	_, mine := start(t, cfg, newMemory())
 	compare(t, mine, realRedis(t), []string{
 		lines("CONFIG SET maxclients 0", "CONFIG SET maxclients x", "CONFIG SET maxclients 4294967296", "CONFIG SET timeout -1", "CONFIG SET timeout 5x",

@@ -20,10 +20,10 @@ type insider struct {
 	addr string // of the browser for which the console acts, "" for none
 }
 
-// Inside marks the server's end of a connection from within the process. Its client has the rights of a user and needs no
+// InProcess marks the server's end of a connection from within the process. Its client has the rights of a user and needs no
 // password. With the user "" it may do everything. If addr is not "", the console acts for a browser with that address,
 // which records then show as the client's.
-func Inside(conn net.Conn, user, addr string) net.Conn { return &insider{conn, user, addr} }
+func InProcess(conn net.Conn, user, addr string) net.Conn { return &insider{conn, user, addr} }
 
 // users are all users with their rights. They are replaced as a whole.
 type users struct {
@@ -144,8 +144,8 @@ func (s *Server) HasPassword() bool {
 	return !u.On || !u.NoPassword
 }
 
-// Accepts reports whether a client of another port may log in with this user and password.
-func (s *Server) Accepts(user, password string) bool {
+// Authenticate reports whether a client of another port may log in with this user and password.
+func (s *Server) Authenticate(user, password string) bool {
 	if u := s.users.Load().byName[user]; u != nil && u.Accepts(password) {
 		return true
 	}

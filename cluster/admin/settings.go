@@ -116,10 +116,10 @@ func (p ConfigParams) Settings() []redisproto.Setting {
 	}
 	return append(p.encoding(),
 		// An acknowledged write is on disk on a quorum. The closest Redis equivalent is an AOF with appendfsync always.
-		redisproto.Only("save", ""),
+		redisproto.SingleValue("save", ""),
 		alwaysOn("appendonly"),
-		redisproto.Only("appendfsync", "always"),
-		redisproto.Only("maxmemory-policy", "noeviction"),
+		redisproto.SingleValue("appendfsync", "always"),
+		redisproto.SingleValue("maxmemory-policy", "noeviction"),
 		p.maxMemory(),
 		redisproto.Fixed("cluster-enabled", clusterEnabled),
 		redisproto.Fixed("port", port),
@@ -135,7 +135,7 @@ func (p ConfigParams) Settings() []redisproto.Setting {
 // encoding returns the encoding limits under their current and their Redis 6 names. Setting one affects all nodes.
 func (p ConfigParams) encoding() (list []redisproto.Setting) {
 	for _, size := range fsm.FixedSizes {
-		list = append(list, redisproto.Only(size.Name, strconv.Itoa(size.Value)))
+		list = append(list, redisproto.SingleValue(size.Name, strconv.Itoa(size.Value)))
 	}
 	for i, param := range p.Shared.encoding.params() {
 		shared := param.Setting
@@ -218,7 +218,7 @@ func (p ConfigParams) logLevel() redisproto.Setting {
 
 // alwaysOn returns a boolean parameter that cannot be turned off.
 func alwaysOn(name string) redisproto.Setting {
-	param := redisproto.Only(name, "yes")
+	param := redisproto.SingleValue(name, "yes")
 	set := param.Set
 	param.Set = func(value string) (func(context.Context) error, error) { return set(config.YesNo(value)) }
 	return param

@@ -119,7 +119,7 @@ func (s sink) server(server *redisproto.Server) {
 	for kind, n := range server.ErrorCounts() {
 		s.set(errorReplies, float64(n), kind)
 	}
-	hits, misses := server.KeyReads()
+	hits, misses := server.KeyspaceLookups()
 	s.set(keyReads, float64(hits), "hit")
 	s.set(keyReads, float64(misses), "miss")
 	s.set(clients, float64(server.ClientCount()))

@@ -86,7 +86,7 @@ func (s *Sampler) values() map[Name]int64 {
 	seconds := int64(Every / time.Second)
 	v := map[Name]int64{{What: "memory"}: s.Memory()}
 	if server := s.Server(); server != nil {
-		calls := server.Durations()
+		calls := server.LatencyHistogram()
 		since := make([]int64, len(calls))
 		total := int64(0)
 		for i, n := range calls {
@@ -96,7 +96,7 @@ func (s *Sampler) values() map[Name]int64 {
 			total += since[i]
 		}
 		s.calls = calls
-		top := func(i int) int64 { return redisproto.DurationTop(i).Microseconds() }
+		top := func(i int) int64 { return redisproto.LatencyBucketBound(i).Microseconds() }
 		v[Name{What: "commands"}] = total / seconds
 		v[Name{What: "command-p50"}], v[Name{What: "command-p99"}] = percentile(since, top, 50), percentile(since, top, 99)
 		v[Name{What: "clients"}] = int64(server.ClientCount())

@@ -16,8 +16,8 @@ type Conn interface {
 	Name() string
 	// Context ends with the connection.
 	Context() context.Context
-	// EndSilent closes the connection when the client's machine has not answered for this long.
-	EndSilent(time.Duration)
+	// SetPeerTimeout closes the connection when the client's machine has not answered for this long.
+	SetPeerTimeout(time.Duration)
 }
 
 // Describe returns a client's address, and its name if it has one.
@@ -48,7 +48,7 @@ type bond struct {
 // keep keeps a session alive until the connection is closed and the grace period is over. It then ends
 // the session, unless that is bound to another connection by then.
 func (s *Sessions) keep(c Conn, id, bound string, ttl, grace int64) {
-	c.EndSilent(time.Duration(ttl) * time.Millisecond)
+	c.SetPeerTimeout(time.Duration(ttl) * time.Millisecond)
 	ctx, cancel := context.WithCancel(s.cfg.Lingering)
 	b := &bond{bound, cancel}
 	s.mu.Lock()

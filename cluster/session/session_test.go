@@ -16,11 +16,11 @@ import (
 
 type testConn struct{ ctx context.Context }
 
-func (testConn) ID() int64                  { return 1 }
-func (testConn) Addr() string               { return "test" }
-func (testConn) Name() string               { return "" }
-func (c testConn) Context() context.Context { return c.ctx }
-func (testConn) EndSilent(time.Duration)    {}
+func (testConn) ID() int64                    { return 1 }
+func (testConn) Addr() string                 { return "test" }
+func (testConn) Name() string                 { return "" }
+func (c testConn) Context() context.Context   { return c.ctx }
+func (testConn) SetPeerTimeout(time.Duration) {}
 
 // TestPartThatIsBeingOpenedIsKeptAlive: a client may soon hold something with that part. It must not
 // end before the time that this keepalive promises to the client.
