@@ -194,7 +194,7 @@ func (n *Node) refuseRecent(level int) (refusal resp.Value) {
 	case metadata.UpgradeHeld(n.state.Load()):
 		return errHeldCommand
 	}
-	return resp.ErrRecent
+	return resp.ErrVersionGated
 }
 
 // errHeldCommand is the reply to such a command while an operator holds the upgrade open.

@@ -147,7 +147,7 @@ func drawElements[V any](v *View, d *dict[V], want draw, value func(V) resp.Valu
 		}
 	}
 	if want.values {
-		return resp.Twos(elems...)
+		return resp.TupleList(elems...)
 	}
 	return resp.List(elems...)
 }

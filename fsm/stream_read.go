@@ -176,7 +176,7 @@ func streamsReply(found []resp.Value) resp.Value {
 	if len(found) == 0 {
 		return resp.NullArray
 	}
-	return resp.PairsOf(found...)
+	return resp.EntryList(found...)
 }
 
 // groupRead is what XREADGROUP reads from one stream.

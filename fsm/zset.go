@@ -244,7 +244,7 @@ func zmembersReply(list []zmember, withScores bool) resp.Value {
 		}
 		return resp.List(elems...)
 	}
-	return resp.Twos(zflat(list)...)
+	return resp.TupleList(zflat(list)...)
 }
 
 // zflat lists members, each followed by its score.

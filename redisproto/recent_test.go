@@ -29,13 +29,13 @@ func TestRecentCommandsNeedAllNodes(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.CheckFeatureLevel = func(int) (refusal resp.Value) {
 		if !all.Load() {
-			refusal = resp.ErrRecent
+			refusal = resp.ErrVersionGated
 		}
 		return refusal
 	}
 	_, addr := start(t, cfg, upgraded{newMemory()})
 	p := dial(t, addr)
-	refused := "-" + resp.ErrRecent.Str + "\r\n"
+	refused := "-" + resp.ErrVersionGated.Str + "\r\n"
 	p.ask(lines("SET a 1", "GET a", "MULTI", "GET a", "EXEC"),
 		"+OK\r\n"+refused+"+OK\r\n"+refused+"-EXECABORT Transaction discarded because of previous errors.\r\n")
 	all.Store(true)

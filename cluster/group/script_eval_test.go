@@ -512,7 +512,7 @@ func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
 		r.config = func(cfg *Config) {
 			cfg.Scripts, cfg.CheckFeatureLevel = lineScripts{}, func(int) (refusal resp.Value) {
 				if !all.Load() {
-					refusal = resp.ErrRecent
+					refusal = resp.ErrVersionGated
 				}
 				return refusal
 			}
@@ -520,7 +520,7 @@ func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
 		n := r.open("v")
 		r.leader()
 		n.must("SET", "other", "v") // a script needs an origin that the group knows
-		if out := n.eval("PFADD KEYS[1] a", "k"); out.err != nil || out.replies[0].Str != resp.ErrRecent.Str {
+		if out := n.eval("PFADD KEYS[1] a", "k"); out.err != nil || out.replies[0].Str != resp.ErrVersionGated.Str {
 			t.Errorf("before, PFADD answers %+v", out)
 		}
 		all.Store(true)

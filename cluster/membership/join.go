@@ -188,6 +188,6 @@ func (m *Membership) decide(answers []hello, missing []string) (*Genesis, error)
 		m.Log.Warn(w)
 	}
 	m.Log.Info("cluster made", "name", g.State.Name, "id", g.State.ID, "nodes", len(list), "goal", g.State.Goal)
-	g.State.Features = max(g.State.Features, features) // else clients would get [resp.ErrRecent] for the first seconds
+	g.State.Features = max(g.State.Features, features) // else clients would get [resp.ErrVersionGated] for the first seconds
 	return g, nil
 }

@@ -33,8 +33,8 @@ var every = []struct {
 	{resp.Value{Kind: resp.Bool}, ":0\r\n", "#f\r\n"},
 	{resp.Value{Kind: resp.BigNumber, Str: "99"}, "$2\r\n99\r\n", "(99\r\n"},
 	{resp.Value{Kind: resp.Verbatim, Str: "hi"}, "$2\r\nhi\r\n", "=6\r\ntxt:hi\r\n"},
-	{resp.Twos(resp.Str("m"), resp.Int(1)), "*2\r\n$1\r\nm\r\n:1\r\n", "*1\r\n*2\r\n$1\r\nm\r\n:1\r\n"},
-	{resp.PairsOf(resp.Str("k"), resp.Int(1)), "*1\r\n*2\r\n$1\r\nk\r\n:1\r\n", "%1\r\n$1\r\nk\r\n:1\r\n"},
+	{resp.TupleList(resp.Str("m"), resp.Int(1)), "*2\r\n$1\r\nm\r\n:1\r\n", "*1\r\n*2\r\n$1\r\nm\r\n:1\r\n"},
+	{resp.EntryList(resp.Str("k"), resp.Int(1)), "*1\r\n*2\r\n$1\r\nk\r\n:1\r\n", "%1\r\n$1\r\nk\r\n:1\r\n"},
 	{resp.Err("ERR two\r\nlines"), "-ERR two  lines\r\n", "-ERR two  lines\r\n"},
 	{resp.Status("two\nlines"), "+two lines\r\n", "+two lines\r\n"},
 }
@@ -63,7 +63,7 @@ func TestLongRepliesComeInParts(t *testing.T) {
 	short := resp.Strs(strings.Split(strings.Repeat("x ", resp.PartSize), " ")...)
 	for _, v := range []resp.Value{
 		resp.Str(long), {Kind: resp.Verbatim, Str: long}, resp.List(resp.Int(1), resp.Str(long), short, resp.Pairs(resp.Str(long), resp.Int(2))),
-		resp.Twos(resp.Str(long), resp.Str(long), resp.Int(3), resp.Str("x")), resp.PairsOf(resp.Str("k"), short),
+		resp.TupleList(resp.Str(long), resp.Str(long), resp.Int(3), resp.Str("x")), resp.EntryList(resp.Str("k"), short),
 	} {
 		for proto := 2; proto <= 3; proto++ {
 			var got parts
@@ -173,7 +173,7 @@ func FuzzReply(f *testing.F) {
 	for _, tt := range every {
 		f.Add(tt.v.AppendBinary(nil), 0)
 	}
-	f.Add(resp.List(resp.Twos(resp.Str("k"), resp.Pairs(resp.Str("a"), resp.Null)), resp.Str("x")).AppendBinary(nil), 40<<10)
+	f.Add(resp.List(resp.TupleList(resp.Str("k"), resp.Pairs(resp.Str("a"), resp.Null)), resp.Str("x")).AppendBinary(nil), 40<<10)
 	f.Fuzz(func(t *testing.T, b []byte, longer int) {
 		v, _, err := resp.DecodeBinary(b)
 		if err != nil {

@@ -33,8 +33,8 @@ var (
 	ErrNoAuth        = Err("NOAUTH Authentication required.")
 	ErrCrossSlot     = Err("CROSSSLOT Keys in request don't hash to the same slot")
 	ErrNoMemory      = Err("OOM command not allowed when used memory > 'maxmemory'.")
-	// ErrRecent is the reply to a command that some nodes may not know. They would stop at an entry of the log with it.
-	ErrRecent = Err("ERR this command can be used when all nodes run a release that has it: phononctl status names the others")
+	// ErrVersionGated is the reply to a command that some nodes may not know. They would stop at an entry of the log with it.
+	ErrVersionGated = Err("ERR this command can be used when all nodes run a release that has it: phononctl status names the others")
 	// ErrInternal is the reply if a defect of the server, such as a panic, prevents the
 	// execution of a command.
 	ErrInternal = Err("ERR internal error, the command was not applied")

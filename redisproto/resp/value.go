@@ -123,12 +123,12 @@ func (v Value) Field(name string) Value {
 	return Null
 }
 
-// Twos returns a list of pairs, such as members with their scores. RESP2 clients get a flat
+// TupleList returns a list of pairs, such as members with their scores. RESP2 clients get a flat
 // array.
-func Twos(elems ...Value) Value { return Value{Kind: Tuples, Elems: elems} }
+func TupleList(elems ...Value) Value { return Value{Kind: Tuples, Elems: elems} }
 
-// PairsOf returns a map of alternating keys and values. RESP2 clients get a list of pairs.
-func PairsOf(elems ...Value) Value { return Value{Kind: Entries, Elems: elems} }
+// EntryList returns a map of alternating keys and values. RESP2 clients get a list of pairs.
+func EntryList(elems ...Value) Value { return Value{Kind: Entries, Elems: elems} }
 
 // IsError reports whether v is an error reply.
 func (v Value) IsError() bool { return v.Kind == Error }

@@ -26,8 +26,8 @@ var every = []Value{
 	Value{Kind: Bool},
 	Value{Kind: BigNumber, Str: "99"},
 	Value{Kind: Verbatim, Str: "hi"},
-	Twos(Str("m"), Int(1)),
-	PairsOf(Str("k"), Int(1)),
+	TupleList(Str("m"), Int(1)),
+	EntryList(Str("k"), Int(1)),
 }
 
 func TestBinaryKeepsEveryKind(t *testing.T) {

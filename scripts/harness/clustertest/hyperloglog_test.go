@@ -17,7 +17,7 @@ func TestHyperLogLogsAfterAnUpgrade(t *testing.T) {
 			defer client.Close()
 			for _, args := range [][]string{{"PFADD", "k", "a"}, {"PFCOUNT", "k"}, {"EVAL", script, "1", "s"}} {
 				v := client.Do(args...)
-				if refused := strings.HasPrefix(v.Str, resp.ErrRecent.Str); refused != (level == 1) || !refused && v.Int != 1 {
+				if refused := strings.HasPrefix(v.Str, resp.ErrVersionGated.Str); refused != (level == 1) || !refused && v.Int != 1 {
 					t.Errorf("a cluster of level %d: %q: %+v", level, args, v)
 				}
 			}

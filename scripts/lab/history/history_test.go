@@ -79,7 +79,7 @@ func TestRepliesOfGoRedis(t *testing.T) {
 		{"HGETALL", map[any]any{"f": "v", "g": "w"}, nil, []resp.Value{
 			resp.Pairs(resp.Str("g"), resp.Str("w"), resp.Str("f"), resp.Str("v")), resp.Strs("f", "v", "g", "w"),
 		}},
-		{"ZRANGE", []any{[]any{"m", 3.0}}, nil, []resp.Value{resp.Twos(resp.Str("m"), score), resp.Strs("m", "3")}},
+		{"ZRANGE", []any{[]any{"m", 3.0}}, nil, []resp.Value{resp.TupleList(resp.Str("m"), score), resp.Strs("m", "3")}},
 		{"SMEMBERS", []any{"b", "a"}, nil, []resp.Value{{Kind: resp.Set, Elems: []resp.Value{resp.Str("a"), resp.Str("b")}}}},
 	} {
 		v, err := FromRedis(tt.result, tt.err)
