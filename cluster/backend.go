@@ -177,7 +177,7 @@ func (n *Node) refusesGrowth(c command.Call) bool {
 	return ok && n.Leads(group)
 }
 
-// recent reports whether all nodes know the commands with the flag [command.Recent], and always will.
+// recent reports whether all nodes know the commands with the flag [command.VersionGated], and always will.
 func (n *Node) recent() bool { return n.supports(system.FeatureMembers) }
 
 // supports reports whether the cluster works at a feature level, or above it.

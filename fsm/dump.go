@@ -142,7 +142,7 @@ func (d *snapshotReader) elements(n uint64, o object, load func() bool) object {
 // restoreLevel returns the feature level of a call of RESTORE: the first release knows no streams.
 func restoreLevel(args [][]byte) int {
 	if restoresStream(args) {
-		return command.LevelRecent
+		return command.LevelVersionGated
 	}
 	return 0
 }

@@ -15,10 +15,10 @@ import (
 var lockCommands = group("lock",
 	write(lockAcquire, -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
 		"Takes a lock for an owner, or waits for it: the fencing token, the time for which the owner holds the lock, and how often it has to release it; nil if another owner holds it.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
 	write(lockMulti, -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
 		"Takes all of several locks, or none. The reply is that of LOCK.ACQUIRE, with one fencing token for all of them.").
-		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(M*log(N))"),
+		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(M*log(N))"),
 	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps a lock from now on: 1, or 0 if the lock was lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).strict(strictRenew).complexity("O(log(N))"),
 	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases a lock, and others with the same token: how often the first one still has to be released, nil if it was lost.").
@@ -50,7 +50,7 @@ const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [MET
 var semCommands = group("lock",
 	write(semAcquire, -4, 1, claimCmd, "key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
 		"Takes permits of a semaphore, or waits for them: the fencing token, the time for which the owner holds them, and how many it holds; nil if there are not enough.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.Native).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
 	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps permits from now on: 1, or 0 if they were lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).strict(strictRenew).complexity("O(log(N))"),
 	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token: 0, or nil if they were lost.").

@@ -31,7 +31,7 @@ type Config struct {
 	// once for each entry.
 	Events func() EventClass
 	// Changed is called for each key that was stored or deleted, when the command commits. by is the
-	// [command.Call.Mark] of the client that has sent the command.
+	// [command.Call.TrackingID] of the client that has sent the command.
 	Changed func(db int, key string, by string)
 	// Swapped is called after SWAPDB with the two databases. It is also called after a database was
 	// emptied: then a and b are both that database.

@@ -16,7 +16,7 @@ const refAcquire = "ref.acquire"
 var refCommands = group("reference",
 	write(refAcquire, -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Takes a reference to a resource: how many there are, and the number of their generation.").
-		flags(command.DenyOOM|command.NoScript|command.Native).moreKeys(refKeys).refuse(refAcquireRefuse).signed(alwaysSigned).tooLong(processTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.SessionAware).moreKeys(refKeys).refuse(refAcquireRefuse).signed(alwaysSigned).tooLong(processTooLong).complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Says that a process still has its reference, and that it has modified the resource: the count, how often it was modified, and the generation; nil if it has none.").
 		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).refuse(refTouchRefuse).complexity("O(log(N))"),
@@ -30,7 +30,7 @@ var refCommands = group("reference",
 		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).refuse(refMergeRefuse).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
 	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Gets the oldest completion that no process executes, or waits for one: how often the resource was modified, the generation, the token and the payload.").
-		flags(command.DenyOOM|command.NoScript|command.Blocking|command.Native).moreKeys(refKeys).refuse(refWaitLastRefuse).signed(alwaysSigned).tooLong(processTooLong).complexity("O(C)"),
+		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).refuse(refWaitLastRefuse).signed(alwaysSigned).tooLong(processTooLong).complexity("O(C)"),
 	write("ref.done", 3, 1, refDoneCmd, "resource token", "Ends a completion: 1, or 0 if another process has it by now.").
 		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).refuse(refDoneRefuse).complexity("O(C)"),
 	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Leaves a completion to another process.").

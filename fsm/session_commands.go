@@ -18,11 +18,11 @@ var sessionCommands = group("session",
 	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
 		flags(command.Internal).refuse(sessionBindRefuse),
 	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]", "Ends a session, uncleanly if the reason is not empty. With bound, only if the session is still bound to that connection. Replies with the groups of its parts, or 0 if it has not ended the session.").
-		flags(command.Internal).refuse(sessionEndRefuse).wakes(command.OfSession),
+		flags(command.Internal).refuse(sessionEndRefuse).wakes(command.SessionWaiters),
 	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]", "Ends a session like SESSION.END, but releases grants only until the entry has released limit. Replies whether it has ended the session, whether grants are left, and with the groups of its parts.").
-		flags(command.Internal).refuse(sessionStopRefuse).wakes(command.OfSession),
+		flags(command.Internal).refuse(sessionStopRefuse).wakes(command.SessionWaiters),
 	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit", "Releases further grants of an ended session, until the entry has released limit. Replies whether grants are left.").
-		flags(command.Internal).wakes(command.OfSession),
+		flags(command.Internal).wakes(command.SessionWaiters),
 	read("session.draining", 2, 0, sessionDrainingCmd, "id", "Whether an ended session has grants left.").
 		flags(command.Internal),
 	read("session.alive", 2, 0, sessionAliveCmd, "id", "Keeps a session alive. Replies with its time to live, how many grants it has lost, the groups of its parts, and whether each part is known to be open.").

@@ -71,7 +71,7 @@ func TestOldReleasesGetNoStreams(t *testing.T) {
 		{[]string{"XLEN", "s"}, true}, {[]string{"XGROUP", "CREATE", "s", "g", "0"}, true}, {[]string{"GET", "s"}, false},
 		{[]string{"RESTORE", "k", "0", text}, false}, {[]string{"RESTORE", "k", "0", r.do("DUMP", "s").Str}, true}, {[]string{"RESTORE", "k", "0", ""}, false},
 	} {
-		if c := r.m.cfg.Table.Call(tt.args...); (c.Spec.Level(c.Args) == command.LevelRecent) != tt.needs {
+		if c := r.m.cfg.Table.Call(tt.args...); (c.Spec.Level(c.Args) == command.LevelVersionGated) != tt.needs {
 			t.Errorf("%.40q needs streams: %v", tt.args, !tt.needs)
 		}
 	}

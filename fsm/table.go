@@ -246,10 +246,10 @@ func group(name string, rows ...Command) []Command {
 	return rows
 }
 
-// recent marks commands that the first release does not know: see [command.Recent].
+// recent marks commands that the first release does not know: see [command.VersionGated].
 func recent(rows []Command) []Command {
 	for i := range rows {
-		rows[i].Flags |= command.Recent
+		rows[i].Flags |= command.VersionGated
 		recent(rows[i].Subs)
 	}
 	return rows

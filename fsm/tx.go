@@ -118,7 +118,7 @@ func dropNamed[T interface {
 type Tx struct {
 	View
 	client  string // address and name of the client, "" if the call does not carry them
-	mark    string // the [command.Call.Mark] of the call
+	mark    string // the [command.Call.TrackingID] of the call
 	keys    []stagedKey
 	index   map[dbKey]int // index in keys; nil while there are few
 	flushed [Databases]bool
@@ -506,7 +506,7 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	}
 	t := &m.tx
 	t.reset(m, c.DB)
-	t.client, t.mark = c.Sender(), c.Mark()
+	t.client, t.mark = c.Sender(), c.TrackingID()
 	defer func() {
 		if p := recover(); p != nil {
 			t.settle(false)

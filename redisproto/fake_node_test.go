@@ -123,7 +123,7 @@ func (m *memory) Track(context.Context) resp.Value { return m.trackless }
 // changed reports a key that a call has changed to all nodes.
 func (m *memory) changed(call command.Call, key []byte) {
 	for _, s := range m.servers {
-		s.Invalidate([]command.KeyChange{{Key: string(key), By: call.Mark()}})
+		s.Invalidate([]command.KeyChange{{Key: string(key), By: call.TrackingID()}})
 	}
 }
 

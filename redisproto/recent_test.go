@@ -17,7 +17,7 @@ func (b upgraded) Specs() []*command.Spec {
 	for i, s := range specs {
 		if s.Name == "get" {
 			recent := *s
-			recent.Flags |= command.Recent
+			recent.Flags |= command.VersionGated
 			specs[i] = &recent
 		}
 	}

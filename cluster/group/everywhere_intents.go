@@ -74,7 +74,7 @@ func (g *Group) predict(calls []command.Call) fsm.Buckets {
 	}
 	buckets := c.Predict(calls)
 	for i := range calls {
-		if calls[i].Spec.Wakes == command.OfSession && len(calls[i].Args) > 1 {
+		if calls[i].Spec.Wakes == command.SessionWaiters && len(calls[i].Args) > 1 {
 			g.View(func(m *fsm.Machine) { buckets = buckets.Union(m.SessionBuckets(string(calls[i].Args[1]))) })
 		}
 	}

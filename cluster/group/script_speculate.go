@@ -262,7 +262,7 @@ func (t *speculation) execute(c command.Call, flags ScriptFlags, run func(contex
 	}
 	s := &scriptCalls{
 		speculation: t, db: c.DB, client: c.Client, user: c.User(), readOnly: only || flags.NoWrites,
-		noMemory: !flags.AllowOOM && t.g.cfg.MemoryFull(), marked: c.Mark() != "",
+		noMemory: !flags.AllowOOM && t.g.cfg.MemoryFull(), marked: c.TrackingID() != "",
 	}
 	if s.noMemory && flags.Declared && !s.readOnly {
 		return resp.ErrNoMemory

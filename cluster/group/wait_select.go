@@ -140,7 +140,7 @@ func (g *Group) releasedBy(calls []*proposal) (released []dbKey) {
 	for _, c := range calls {
 		for i := range c.Calls {
 			call := &c.Calls[i]
-			if call.Spec.Wakes != command.OfSession {
+			if call.Spec.Wakes != command.SessionWaiters {
 				continue
 			}
 			g.mu.RLock()

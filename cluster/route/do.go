@@ -129,7 +129,7 @@ func (p *pipeline) place(table *Table, i int) bool {
 	name, whole := p.owner(table, c)
 	switch {
 	case whole:
-		if c.Spec.Has(command.Native) {
+		if c.Spec.Has(command.SessionAware) {
 			if refusal := p.Sessions.Prepare(p.ctx, p.calls[i:i+1]); refusal.IsError() {
 				p.replies[i] = refusal
 				return true

@@ -23,7 +23,7 @@ const partPoll = 20 * time.Millisecond
 // If not, the caller has to call Prepare before it executes the calls.
 func (s *Sessions) Ready(calls []command.Call) bool {
 	for _, c := range calls {
-		if !c.Spec.Has(command.Native) { // no other call names a session
+		if !c.Spec.Has(command.SessionAware) { // no other call names a session
 			continue
 		}
 		if id := fsm.SessionOf(c); id != "" {

@@ -26,7 +26,7 @@ const (
 	FeatureSpread = 2 // rules may spread keys over the regions, see [State.Spread]
 	// FeatureMembers: replicas may have numbers, and the commands that only newer releases know may be
 	// in the logs of all groups.
-	FeatureMembers = command.LevelRecent
+	FeatureMembers = command.LevelVersionGated
 	// FeatureRepair: the logs and the states of all groups may have what release 0.2.0 does not know.
 	FeatureRepair = 4
 	// FeatureMerge: the logs and the states of all groups may have what release b77a793 does not know, such as

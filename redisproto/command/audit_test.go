@@ -30,8 +30,8 @@ func TestAccountLeavesOtherFieldsOfSignature(t *testing.T) {
 	for _, mark := range []string{"", "run-7"} {
 		plain := Call{Client: new(Signature("host:1", "name", "", mark))}
 		c := Call{Client: new(WithAccount(*plain.Client, "root"))}
-		if c.Sender() != "host:1 name" || c.User() != "" || c.Mark() != mark || c.Account() != "root" || plain.Account() != "" {
-			t.Errorf("%q: sender %q, user %q, mark %q, account %q", *c.Client, c.Sender(), c.User(), c.Mark(), c.Account())
+		if c.Sender() != "host:1 name" || c.User() != "" || c.TrackingID() != mark || c.Account() != "root" || plain.Account() != "" {
+			t.Errorf("%q: sender %q, user %q, mark %q, account %q", *c.Client, c.Sender(), c.User(), c.TrackingID(), c.Account())
 		}
 	}
 }

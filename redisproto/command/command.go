@@ -23,7 +23,7 @@ const (
 	Internal                         // sent by nodes only; no client may send it
 	Clock                            // its reply depends on the time
 	Blocking                         // may block until it can be served
-	Native                           // an argument may name the session that gets the grant
+	SessionAware                     // an argument may name the session that gets the grant
 	KeepAlive                        // extends the lease of the session in its first argument
 	Tail                             // may wait for new events before it reads
 	EveryKey                         // reads or changes keys that it does not name
@@ -34,7 +34,7 @@ const (
 	PubSub                           // about channels
 	LostIsZero                       // replies 0 to a client whose grant has ended
 	LostIsNil                        // replies nil to a client whose grant has ended
-	Recent                           // the first release does not know it: refused until no node runs that release
+	VersionGated                     // the first release does not know it: refused until no node runs that release
 	NoMulti                          // not allowed in a transaction
 	NeedsEveryKey                    // only for users who may use every key, because it shows or changes keys that it does not name
 	Random                           // chooses elements at random
@@ -81,9 +81,9 @@ const (
 	QueuedCalls
 	// AllWaiters adds all pop calls and all queued calls.
 	AllWaiters
-	// OfSession adds the queued calls of every key of which the session in the first argument
+	// SessionWaiters adds the queued calls of every key of which the session in the first argument
 	// holds something.
-	OfSession
+	SessionWaiters
 )
 
 // Scripting says what a command does with scripts.
@@ -183,8 +183,8 @@ func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
 
 // The feature levels that clients' commands need. Package fsm/system describes them.
 const (
-	LevelRecent = 3 // commands with the flag Recent
-	LevelMerge  = 5
+	LevelVersionGated = 3 // commands with the flag Recent
+	LevelMerge        = 5
 )
 
 // Level returns the feature level from which on all nodes know a call, 0 if every release does.
@@ -193,8 +193,8 @@ func (s *Spec) Level(args [][]byte) int {
 	switch {
 	case s.CallLevel != nil:
 		return s.CallLevel(args)
-	case s.Has(Recent):
-		return LevelRecent
+	case s.Has(VersionGated):
+		return LevelVersionGated
 	}
 	return 0
 }
@@ -283,7 +283,7 @@ type Call struct {
 const maxSender = 512
 
 // Signature identifies the client of a call by its address and its name. If the call runs a script and the client's user may not
-// do everything, the user is added. Otherwise user is "". The mark is that of [Call.Mark].
+// do everything, the user is added. Otherwise user is "". The mark is that of [Call.TrackingID].
 func Signature(addr, name, user, mark string) string {
 	if name != "" {
 		addr += " " + name
@@ -318,9 +318,9 @@ func (c *Call) User() string {
 	return user
 }
 
-// Mark returns what tells the client of the call from all others, or "" if the client does not need
+// TrackingID returns what tells the client of the call from all others, or "" if the client does not need
 // to be recognized: see [KeyChange].
-func (c *Call) Mark() string {
+func (c *Call) TrackingID() string {
 	if c.Client == nil {
 		return ""
 	}
@@ -347,7 +347,7 @@ func (c *Call) Account() string {
 // KeyChange is a key that was stored or deleted, in any database.
 type KeyChange struct {
 	Key string
-	By  string // the [Call.Mark] of the client that made the change, "" if it has none
+	By  string // the [Call.TrackingID] of the client that made the change, "" if it has none
 }
 
 // KeyVersion is a key with its version at the time when it was read. The version changes with

@@ -52,11 +52,11 @@ func TestSignatureHasItsParts(t *testing.T) {
 		{"joe", "ann", "m1", "1.2.3.4:5 joe"},
 	} {
 		c := Call{Client: new(Signature("1.2.3.4:5", tt.name, tt.user, tt.mark))}
-		if c.Sender() != tt.sender || c.User() != tt.user || c.Mark() != tt.mark {
-			t.Errorf("%+v: sender %q, user %q, mark %q", tt, c.Sender(), c.User(), c.Mark())
+		if c.Sender() != tt.sender || c.User() != tt.user || c.TrackingID() != tt.mark {
+			t.Errorf("%+v: sender %q, user %q, mark %q", tt, c.Sender(), c.User(), c.TrackingID())
 		}
 	}
-	if c := (Call{}); c.Sender()+c.User()+c.Mark() != "" {
+	if c := (Call{}); c.Sender()+c.User()+c.TrackingID() != "" {
 		t.Error("a call without a signature has one")
 	}
 }

@@ -1,8 +1,8 @@
 package command
 
-// Absence is a set of commands of Redis 7.0 that phonond does not have, all for the same
+// MissingSet is a set of commands of Redis 7.0 that phonond does not have, all for the same
 // reason. phonond answers them as unknown commands.
-type Absence struct {
+type MissingSet struct {
 	Kind     string   // the kind of the commands: a few words for the docs
 	Commands []string // names, as in COMMAND LIST; a container stands for its subcommands
 	Why      string   // the reason: a sentence for the docs
@@ -10,7 +10,7 @@ type Absence struct {
 
 // Missing contains all commands of Redis 7.0 that phonond does not have. docs/commands.md lists
 // them.
-var Missing = []Absence{
+var Missing = []MissingSet{
 	{
 		Kind:     "replication, and keys that move",
 		Commands: []string{"asking", "failover", "migrate", "psync", "replconf", "restore-asking", "sync"},
