@@ -176,10 +176,10 @@ func aclGetUser(c *Client, args [][]byte) resp.Value {
 	if u.NoPassword {
 		flags = append(flags, resp.Str("nopass"))
 	}
-	describe := func(r acl.Rights) []resp.Value {
+	describe := func(r acl.Permissions) []resp.Value {
 		return []resp.Value{resp.Str("commands"), resp.Str(r.Commands), resp.Str("keys"), resp.Str(r.Keys), resp.Str("channels"), resp.Str(r.Channels)}
 	}
-	rights := u.Rights()
+	rights := u.Permissions()
 	var selectors []resp.Value
 	for _, r := range rights[1:] {
 		selectors = append(selectors, resp.Pairs(describe(r)...))

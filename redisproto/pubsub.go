@@ -110,7 +110,7 @@ func subscribe(kind topic, verb string) runFunc {
 				c.heard.counts[kind].Add(1)
 				c.listen()
 				c.srv.hub.join(kind, name, c)
-				if !c.account.rights.Load().MayHear(name, kind == patterns) {
+				if !c.account.rights.Load().MaySubscribe(name, kind == patterns) {
 					c.quit = true // its rights have changed since the command was checked
 				}
 			}
@@ -198,7 +198,7 @@ func pubsubChannels(c *Client, args [][]byte) resp.Value {
 		return errSubcommand(args)
 	}
 	names := union(c.ask(args[1:]...))
-	return resp.Strs(slices.DeleteFunc(names, func(name string) bool { return !c.account.rights.Load().MayHear(name, false) })...)
+	return resp.Strs(slices.DeleteFunc(names, func(name string) bool { return !c.account.rights.Load().MaySubscribe(name, false) })...)
 }
 
 // union returns the names that occur in any of the lists, sorted.

@@ -74,7 +74,7 @@ func (s *Server) replaceUsers(change func(*users)) {
 	if d := next.byName[defaultUser]; len(next.passwords) > 0 {
 		d.NoPassword = false
 		for _, password := range next.passwords {
-			d.Passwords = append(d.Passwords, acl.Sum(password))
+			d.Passwords = append(d.Passwords, acl.HashPassword(password))
 		}
 	}
 	s.users.Store(&next)
@@ -129,7 +129,7 @@ func (h *hub) unentitled() (list []*Client) {
 	for kind, byName := range h.members {
 		for name, members := range byName {
 			for c := range members {
-				if u := c.account.rights.Load(); u != nil && !u.MayHear(name, topic(kind) == patterns) {
+				if u := c.account.rights.Load(); u != nil && !u.MaySubscribe(name, topic(kind) == patterns) {
 					list = append(list, c)
 				}
 			}
@@ -162,7 +162,7 @@ func (c *Client) login(command string, user, password []byte) (refusal resp.Valu
 	if u := s.users.Load().byName[string(user)]; u != nil && u.Accepts(string(password)) {
 		defer s.mu.Unlock()
 		c.setRights(u)
-		c.account.proof = acl.Sum(string(password))
+		c.account.proof = acl.HashPassword(string(password))
 		return refusal
 	}
 	s.mu.Unlock()

@@ -71,8 +71,8 @@ func (c *Catalog) named(name string) (set, bool) {
 			known = true
 		}
 	}
-	whole, _, _ := strings.Cut(name, "|")
-	return members, known || c.absent(whole)
+	isLeaf, _, _ := strings.Cut(name, "|")
+	return members, known || c.absent(isLeaf)
 }
 
 func (c *Catalog) none() set { return make(set, (len(c.commands)+63)/64) }

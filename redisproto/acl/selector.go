@@ -146,7 +146,7 @@ func (s *selector) allow(c *Catalog, rule string) error {
 	}
 	members, ok := c.named(rule[1:])
 	if !ok {
-		if whole, _, part := strings.Cut(rule[1:], "|"); part && rule[0] == '+' && c.whole(whole) {
+		if isLeaf, _, part := strings.Cut(rule[1:], "|"); part && rule[0] == '+' && c.isLeaf(isLeaf) {
 			return errFirstArg
 		}
 		return errUnknown
@@ -159,8 +159,8 @@ func (s *selector) allow(c *Catalog, rule string) error {
 	return nil
 }
 
-// whole reports whether there is a command with this name, and it has no subcommands.
-func (c *Catalog) whole(name string) bool {
+// isLeaf reports whether there is a command with this name, and it has no subcommands.
+func (c *Catalog) isLeaf(name string) bool {
 	members, ok := c.named(name)
 	return ok && members.count() == 1
 }
@@ -206,7 +206,7 @@ func (s *selector) check(call *Call) (reason Reason, object string) {
 		}
 	}
 	for _, name := range call.Channels {
-		if !s.mayHear(name, call.Patterns) {
+		if !s.maySubscribe(name, call.Patterns) {
 			return DeniedChannel, name
 		}
 	}
@@ -225,14 +225,14 @@ func (k keyPattern) covers(key Key) bool {
 	return open && !strings.ContainsAny(prefix, `*?[\`) && strings.HasPrefix(key.Name, prefix)
 }
 
-func (s *selector) mayHear(name string, pattern bool) bool {
+func (s *selector) maySubscribe(name string, pattern bool) bool {
 	return slices.ContainsFunc(s.channels, func(p string) bool { return p == every || pattern && p == name || !pattern && glob.Match(p, name) })
 }
 
-// Rights describes a selector as ACL GETUSER does.
-type Rights struct{ Commands, Keys, Channels string }
+// Permissions describes a selector as ACL GETUSER does.
+type Permissions struct{ Commands, Keys, Channels string }
 
-func (s *selector) rights() Rights {
+func (s *selector) permissions() Permissions {
 	var keys, channels []string
 	for _, k := range s.keys {
 		keys = append(keys, map[Access]string{Read: "%R~", Write: "%W~", Read | Write: "~"}[k.access]+k.pattern)
@@ -244,12 +244,12 @@ func (s *selector) rights() Rights {
 	if len(commands) == 0 || commands[0][1:] != "@all" {
 		commands = append([]string{"-@all"}, commands...)
 	}
-	return Rights{strings.Join(commands, " "), strings.Join(keys, " "), strings.Join(channels, " ")}
+	return Permissions{strings.Join(commands, " "), strings.Join(keys, " "), strings.Join(channels, " ")}
 }
 
 // String returns the rules that make this selector out of an empty one.
 func (s *selector) String() string {
-	r := s.rights()
+	r := s.permissions()
 	if !slices.Contains(s.channels, every) {
 		r.Channels = strings.TrimSpace("resetchannels " + r.Channels)
 	}

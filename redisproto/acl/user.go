@@ -74,7 +74,7 @@ func (u *User) Apply(rule string) error {
 		return &Error{rule, err}
 	}
 	u.unlimited = slices.ContainsFunc(u.selectors, func(s selector) bool {
-		return s.mayUse(Key{Access: Read | Write, Prefix: true}) && s.mayHear(every, true) && s.allowed.count() == len(u.catalog.commands)
+		return s.mayUse(Key{Access: Read | Write, Prefix: true}) && s.maySubscribe(every, true) && s.allowed.count() == len(u.catalog.commands)
 	})
 	return nil
 }
@@ -137,7 +137,7 @@ func (u *User) addSelector(rules string) error {
 func (u *User) applyPassword(how byte, text string) error {
 	sum := text
 	if how == '>' || how == '<' {
-		sum = Sum(text)
+		sum = HashPassword(text)
 	} else if b, err := hex.DecodeString(text); err != nil || len(b) != sha256.Size || strings.ToLower(text) != text {
 		return errHash
 	}
@@ -158,15 +158,15 @@ func (u *User) applyPassword(how byte, text string) error {
 	return nil
 }
 
-// Sum returns the form in which a password is stored.
-func Sum(password string) string {
+// HashPassword returns the form in which a password is stored.
+func HashPassword(password string) string {
 	sum := sha256.Sum256([]byte(password))
 	return hex.EncodeToString(sum[:])
 }
 
 // Accepts reports whether the user may log in with a password. It takes the same time for every password.
 func (u *User) Accepts(password string) bool {
-	sum, accepted := Sum(password), 0
+	sum, accepted := HashPassword(password), 0
 	for _, want := range u.Passwords {
 		accepted |= subtle.ConstantTimeCompare([]byte(sum), []byte(want))
 	}
@@ -195,15 +195,15 @@ func (u *User) MayUse(key Key) bool {
 	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.mayUse(key) })
 }
 
-// MayHear reports whether any rule lets the user subscribe to a channel, or to a pattern of channels.
-func (u *User) MayHear(name string, pattern bool) bool {
-	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.mayHear(name, pattern) })
+// MaySubscribe reports whether any rule lets the user subscribe to a channel, or to a pattern of channels.
+func (u *User) MaySubscribe(name string, pattern bool) bool {
+	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.maySubscribe(name, pattern) })
 }
 
-// Rights returns what the user may do: first its own rights, then those in parentheses.
-func (u *User) Rights() (list []Rights) {
+// Permissions returns what the user may do: first its own rights, then those in parentheses.
+func (u *User) Permissions() (list []Permissions) {
 	for i := range u.selectors {
-		list = append(list, u.selectors[i].rights())
+		list = append(list, u.selectors[i].permissions())
 	}
 	return list
 }
