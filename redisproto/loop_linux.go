@@ -148,7 +148,7 @@ func (l *loop) adopt(c *Client) bool {
 		return false
 	}
 	w.timed = false
-	w.in.Use(nil)
+	w.in.Reset(nil)
 	w.hold(0)
 	l.release(c)
 	return true
@@ -430,7 +430,7 @@ func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
 		return batchKey, false
 	}
 	c.srv.stats.InputBytes.Add(int64(n))
-	c.wire.in.Use(l.input[:n:n])
+	c.wire.in.Reset(l.input[:n:n])
 	l.input = l.input[n:]
 	var buf [8][][]byte
 	commands, simple := c.simple(buf[:0])
@@ -439,7 +439,7 @@ func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
 		l.dismiss(c)
 		return batchKey, false
 	}
-	c.wire.in.Use(nil)
+	c.wire.in.Reset(nil)
 	c.inLoop.executes = true
 	for _, args := range commands {
 		c.run(args)

@@ -207,7 +207,7 @@ func deliberate(in []byte) bool {
 // commandsIn returns the commands in a stream, up to the first error.
 func commandsIn(stream []byte) (list [][][]byte, err error) {
 	in := codec.Reader{Limits: testLimits, Authenticated: true}
-	in.Use(bytes.Clone(stream))
+	in.Reset(bytes.Clone(stream))
 	for {
 		args, err := in.Next()
 		if args == nil {

@@ -58,8 +58,8 @@ func (w *wire) fill() error {
 	}
 	w.limitIdle()
 	if len(w.ahead) > 0 {
-		n := copy(w.in.Room(), w.ahead) // the room is never empty
-		w.in.Grew(n)
+		n := copy(w.in.ReadBuffer(), w.ahead) // the room is never empty
+		w.in.Advance(n)
 		if w.ahead = w.ahead[n:]; len(w.ahead) == 0 {
 			w.ahead = nil
 		}
@@ -69,9 +69,9 @@ func (w *wire) fill() error {
 		w.client.awaitBytes()
 	}
 	w.in.Bulk, w.in.Query = int(w.tune.bulk.Load()), int(w.tune.query.Load())
-	room := w.in.Room()
+	room := w.in.ReadBuffer()
 	if err := w.hold(int64(w.in.Size())); err != nil {
-		w.in.Drop()
+		w.in.Discard()
 		return err
 	}
 	n, err := w.Conn.Read(room)
@@ -86,7 +86,7 @@ func (w *wire) fill() error {
 		return err
 	}
 	w.stats.InputBytes.Add(int64(n))
-	w.in.Grew(n)
+	w.in.Advance(n)
 	return nil // an error that came with bytes is returned again by the next Read
 }
 
@@ -206,7 +206,7 @@ func (w *wire) linger() {
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
-	w.in.Drop()
+	w.in.Discard()
 	w.hold(0)
 	end := time.Now().Add(longLinger)
 	for range maxLinger / lingerStep {

@@ -40,11 +40,11 @@ type Limits struct {
 	Inline int // bytes of a command that is sent as a line
 }
 
-// gate is how far the bytes of a connection were checked. redcon has no limits: it allocates what a client announces, and
+// validator is how far the bytes of a connection were checked. redcon has no limits: it allocates what a client announces, and
 // ends the process at a length near 2^63. So it gets only whole commands that have passed the gate, and reads them once.
 //
 // However the input is split into reads, the gate looks once at each line with a number, and never at an argument.
-type gate struct {
+type validator struct {
 	pos     int // the bytes from here on have not passed
 	count   int // arguments of the command at Reader.start
 	missing int // how many of them have not passed
@@ -52,19 +52,19 @@ type gate struct {
 	seen    int // bytes of the line at pos that contain no line end
 }
 
-// pass lets the command at start pass. whole is false if its end has not arrived.
-func (r *Reader) pass() (whole bool, err error) {
+// validate lets the command at start pass. whole is false if its end has not arrived.
+func (r *Reader) validate() (whole bool, err error) {
 	if r.missing == 0 {
 		if r.buf[r.pos] != '*' {
-			return r.passLine()
+			return r.validateInline()
 		}
-		if passed, err := r.passCount(); !passed {
+		if valid, err := r.validateCount(); !valid {
 			return false, err
 		}
 	}
 	for ; r.missing > 0; r.missing-- {
 		if r.size < 0 {
-			if passed, err := r.passLength(); !passed {
+			if valid, err := r.validateLength(); !valid {
 				return false, err
 			}
 		}
@@ -80,8 +80,8 @@ func (r *Reader) pass() (whole bool, err error) {
 	return true, nil
 }
 
-// passCount reads the line with the number of arguments, which starts a command.
-func (r *Reader) passCount() (passed bool, err error) {
+// validateCount reads the line with the number of arguments, which starts a command.
+func (r *Reader) validateCount() (valid bool, err error) {
 	n, after, err := r.number("too big mbulk count string", "invalid multibulk length")
 	switch {
 	case err != nil || after == 0:
@@ -96,8 +96,8 @@ func (r *Reader) passCount() (passed bool, err error) {
 	return true, nil
 }
 
-// passLength reads the line with the length of the next argument.
-func (r *Reader) passLength() (passed bool, err error) {
+// validateLength reads the line with the length of the next argument.
+func (r *Reader) validateLength() (valid bool, err error) {
 	if r.pos == len(r.buf) {
 		return false, nil
 	}
@@ -134,8 +134,8 @@ func tooLong(n int64, limit int) error {
 	return ProtocolError("invalid bulk length: proto-max-bulk-len is " + strconv.Itoa(limit))
 }
 
-// passLine finds the end of a command that is sent as a line.
-func (r *Reader) passLine() (whole bool, err error) {
+// validateInline finds the end of a command that is sent as a line.
+func (r *Reader) validateInline() (whole bool, err error) {
 	if r.buf[r.pos] == tlsHandshake {
 		return false, ErrForeign
 	}

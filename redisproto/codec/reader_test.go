@@ -33,8 +33,8 @@ func parse(lim Limits, auth bool, pieces ...[]byte) (list [][][]byte, err error)
 	p := &Reader{Limits: lim, Authenticated: auth}
 	for _, piece := range pieces {
 		for len(piece) > 0 {
-			n := copy(p.Room(), piece)
-			p.Grew(n)
+			n := copy(p.ReadBuffer(), piece)
+			p.Advance(n)
 			piece = piece[n:]
 			for {
 				args, err := p.Next()
@@ -246,15 +246,15 @@ func TestParserGivesMemoryBack(t *testing.T) {
 	for _, in := range []string{cmd("SET", "k", strings.Repeat("x", 5<<20)), strings.Repeat("\r\n*0\r\n  \n", 100000)} {
 		p := &Reader{Limits: testLimits, Authenticated: true}
 		for len(in) > 0 {
-			n := copy(p.Room(), in)
-			p.Grew(n)
+			n := copy(p.ReadBuffer(), in)
+			p.Advance(n)
 			in = in[n:]
 			if _, err := p.Next(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		p.Room()
-		if p.Size() > 2*maxRoom {
+		p.ReadBuffer()
+		if p.Size() > 2*maxRead {
 			t.Fatalf("%d bytes kept", p.Size())
 		}
 	}
@@ -307,7 +307,7 @@ func BenchmarkReader(b *testing.B) {
 	b.SetBytes(int64(len(benchCommand)))
 	b.ReportAllocs()
 	for sent := 0; sent < b.N; sent += 32 {
-		r.Grew(copy(r.Room(), request))
+		r.Advance(copy(r.ReadBuffer(), request))
 		for range 32 {
 			if args, err := r.Next(); args == nil || err != nil {
 				b.Fatal(args, err)

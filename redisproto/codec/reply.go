@@ -42,7 +42,7 @@ func appendRESP2(b []byte, v resp.Value, sink resp.Sink) []byte {
 	case resp.Array, resp.Set, resp.Push, resp.Map, resp.Tuples:
 		return appendElems(redcon.AppendArray(b, len(v.Elems)), v.Elems, 2, sink)
 	case resp.Entries:
-		return appendTwos(b, v.Elems, 2, sink)
+		return appendPairs(b, v.Elems, 2, sink)
 	}
 	panic(fmt.Sprint("codec: unknown kind ", v.Kind))
 }
@@ -61,7 +61,7 @@ func appendRESP3(b []byte, v resp.Value, sink resp.Sink) []byte {
 	case resp.Push:
 		return appendElems(appendCount(b, '>', len(v.Elems)), v.Elems, 3, sink)
 	case resp.Tuples:
-		return appendTwos(b, v.Elems, 3, sink)
+		return appendPairs(b, v.Elems, 3, sink)
 	case resp.Double:
 		return appendLine(b, ',', v.Str)
 	case resp.BigNumber:
@@ -88,8 +88,8 @@ func appendElems(b []byte, elems []resp.Value, proto int, sink resp.Sink) []byte
 	return b
 }
 
-// appendTwos appends a list of pairs.
-func appendTwos(b []byte, elems []resp.Value, proto int, sink resp.Sink) []byte {
+// appendPairs appends a list of pairs.
+func appendPairs(b []byte, elems []resp.Value, proto int, sink resp.Sink) []byte {
 	b = redcon.AppendArray(b, len(elems)/2)
 	for i := 0; i+1 < len(elems); i += 2 {
 		b = appendElems(redcon.AppendArray(b, 2), elems[i:i+2], proto, sink)
@@ -97,14 +97,14 @@ func appendTwos(b []byte, elems []resp.Value, proto int, sink resp.Sink) []byte 
 	return b
 }
 
-// headRoom is more than the bytes around a text: its length, and the line ends.
-const headRoom = 32
+// bulkOverhead is more than the bytes around a text: its length, and the line ends.
+const bulkOverhead = 32
 
 func appendBulk(b []byte, s string, sink resp.Sink) []byte {
 	if sink != nil && len(s) > resp.PartSize {
 		return append(resp.AppendText(appendCount(b, '$', len(s)), s, sink), "\r\n"...)
 	}
-	return redcon.AppendBulkString(slices.Grow(b, len(s)+headRoom), s) // at once: a long text would else be copied twice
+	return redcon.AppendBulkString(slices.Grow(b, len(s)+bulkOverhead), s) // at once: a long text would else be copied twice
 }
 
 // appendCount appends a line with a count. All of them have the form that redcon writes for an array.
