@@ -103,8 +103,8 @@ func (r *run) tableReply(t *vm.Table, depth int) resp.Value {
 	}
 }
 
-// twos converts elements to a list of pairs.
-func (r *run) twos(elems []resp.Value) vm.Value {
+// pairList converts elements to a list of pairs.
+func (r *run) pairList(elems []resp.Value) vm.Value {
 	pairs := r.state.NewTable(0, 0)
 	r.state.Hold(vm.TableValue(pairs))
 	for i := 0; i+1 < len(elems); i += 2 {
@@ -136,7 +136,7 @@ func (r *run) value(v resp.Value) vm.Value {
 		case resp.Map, resp.Set, resp.Tuples:
 			return r.array(v.Elems)
 		case resp.Entries:
-			return r.twos(v.Elems)
+			return r.pairList(v.Elems)
 		case resp.Double, resp.BigNumber, resp.Verbatim:
 			return st.NewString(v.Str)
 		case resp.Bool:
@@ -146,7 +146,7 @@ func (r *run) value(v resp.Value) vm.Value {
 	}
 	switch v.Kind {
 	case resp.Tuples:
-		return r.twos(v.Elems)
+		return r.pairList(v.Elems)
 	case resp.Map, resp.Entries:
 		m := st.NewTable(0, 0)
 		st.Hold(vm.TableValue(m))

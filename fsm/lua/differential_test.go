@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestScriptsAgainstRedis runs each line of the files in testdata as a script, here and on a real
+// TestScriptRepliesMatchRedis runs each line of the files in testdata as a script, here and on a real
 // server.
-func TestScriptsAgainstRedis(t *testing.T) {
+func TestScriptRepliesMatchRedis(t *testing.T) {
 	server, host := redisAndHost(t, "2")
 	e := New(Limits{})
 	files, err := filepath.Glob("testdata/*.lua")
@@ -27,9 +27,9 @@ func TestScriptsAgainstRedis(t *testing.T) {
 	}
 }
 
-// TestScriptsOfManyLinesAgainstRedis checks scripts that need several lines: positions of errors,
+// TestMultilineScriptsMatchRedis checks scripts that need several lines: positions of errors,
 // and first lines with flags.
-func TestScriptsOfManyLinesAgainstRedis(t *testing.T) {
+func TestMultilineScriptsMatchRedis(t *testing.T) {
 	server, host := redisAndHost(t, "2")
 	compare(t, New(Limits{}), server, host, []string{
 		"local a\nreturn a.b",

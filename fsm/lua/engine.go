@@ -120,10 +120,10 @@ var (
 //
 // The result whole is false if the context or one of the [Limits] has ended the script. Then the host has
 // to undo what the script has done.
-func (e *Engine) Run(ctx context.Context, host Host, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+func (e *Engine) Run(ctx context.Context, host Host, sha, text string, keys, argv [][]byte) (reply resp.Value, completed bool) {
 	s := e.script(sha, text)
-	if s.fault.IsError() {
-		return s.fault, true
+	if s.errReply.IsError() {
+		return s.errReply, true
 	}
 	r := e.begin(ctx, host, e.limits.Steps)
 	st := r.state

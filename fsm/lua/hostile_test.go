@@ -23,9 +23,9 @@ func (echo) Call(args [][]byte) resp.Value               { return resp.Str(strin
 func (echo) Allowed(args [][]byte) (allowed, known bool) { return true, true }
 func (echo) Log(int, string)                             {}
 
-// TestHostileScripts runs scripts that would use all memory or time. Each has to end with an error,
+// TestRunawayScriptsHitLimits runs scripts that would use all memory or time. Each has to end with an error,
 // soon, and without using much memory.
-func TestHostileScripts(t *testing.T) {
+func TestRunawayScriptsHitLimits(t *testing.T) {
 	e := New(Limits{Steps: 10_000_000})
 	for name, script := range map[string]string{
 		"loop":               `while true do end`,
@@ -109,9 +109,9 @@ func TestHostileScripts(t *testing.T) {
 	}
 }
 
-// TestStepsAreExact runs a script that exceeds its steps. It has to stop at the same place every
+// TestStepLimitIsDeterministic runs a script that exceeds its steps. It has to stop at the same place every
 // time.
-func TestStepsAreExact(t *testing.T) {
+func TestStepLimitIsDeterministic(t *testing.T) {
 	e := New(Limits{Steps: 100_000})
 	script := `local n = 0 while true do n = n + 1 if n % 100 == 0 then redis.call('echo', n) end end`
 	var counts [3]int
@@ -136,15 +136,15 @@ func (c counter) Call(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// TestKill checks that a script can be ended from outside, even if it catches all errors.
-func TestKill(t *testing.T) {
+// TestKillCannotBeCaught checks that a script can be ended from outside, even if it catches all errors.
+func TestKillCannotBeCaught(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	killed := errors.New("Script killed by user with SCRIPT KILL...")
 	host := hook{call: func() { cancel(killed) }}
 	script := `redis.call('x') while true do pcall(function() while true do end end) end`
-	got, whole := New(Limits{}).Run(ctx, host, shaOf(script), script, nil, nil)
-	if want := "ERR " + killed.Error() + " script: " + shaOf(script) + ", on @user_script:1."; got.Str != want || whole {
-		t.Errorf("got %q, %v, want %q", got.Str, whole, want)
+	got, completed := New(Limits{}).Run(ctx, host, shaOf(script), script, nil, nil)
+	if want := "ERR " + killed.Error() + " script: " + shaOf(script) + ", on @user_script:1."; got.Str != want || completed {
+		t.Errorf("got %q, %v, want %q", got.Str, completed, want)
 	}
 }
 
@@ -158,8 +158,8 @@ func (h hook) Call(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// TestNothingLeaks runs scripts that try to affect later scripts, followed by such a later script.
-func TestNothingLeaks(t *testing.T) {
+// TestScriptsCannotAffectLaterScripts runs scripts that try to affect later scripts, followed by such a later script.
+func TestScriptsCannotAffectLaterScripts(t *testing.T) {
 	e := New(Limits{})
 	probe := `local n = 0
 for k, v in pairs(_G) do n = n + 1 end
@@ -261,8 +261,8 @@ func FuzzCmsgpack(f *testing.F) {
 	})
 }
 
-// TestLimitsAreReported: the host has to undo what a script has done that has met a limit, and only that.
-func TestLimitsAreReported(t *testing.T) {
+// TestRunReportsAbortByLimit: the host has to undo what a script has done that has met a limit, and only that.
+func TestRunReportsAbortByLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // on a busy machine, 50 ms can pass before a script has begun
 		e := New(Limits{Steps: 100_000, Memory: 1 << 20, Time: 50 * time.Millisecond})
 		for script, want := range map[string]bool{
@@ -272,12 +272,12 @@ func TestLimitsAreReported(t *testing.T) {
 			`redis.call('x') return string.rep('x', 1e7)`: false,
 			`redis.call('x') return pcall(function() while true do redis.call('x') end end)`: false,
 		} {
-			if reply, whole := e.Run(context.Background(), echo{}, shaOf(script), script, nil, nil); whole != want {
-				t.Errorf("%s: whole %v, %q", script, whole, reply.Str)
+			if reply, completed := e.Run(context.Background(), echo{}, shaOf(script), script, nil, nil); completed != want {
+				t.Errorf("%s: whole %v, %q", script, completed, reply.Str)
 			}
 		}
 		slow := hook{call: func() { time.Sleep(60 * time.Millisecond) }}
-		if reply, whole := e.Run(context.Background(), slow, "slow", `return redis.call('x')`, nil, nil); whole {
+		if reply, completed := e.Run(context.Background(), slow, "slow", `return redis.call('x')`, nil, nil); completed {
 			t.Errorf("a script that takes too long: %q", reply.Str)
 		}
 	})
@@ -301,7 +301,7 @@ func (m manyKeys) Call(args [][]byte) resp.Value {
 	return resp.Strs(names...)
 }
 
-func TestScriptDeletesManyKeys(t *testing.T) {
+func TestDefaultLimitsAllowDeletingManyKeys(t *testing.T) {
 	deleted := 0
 	script := `for _, k in ipairs(redis.call('keys', ARGV[1])) do redis.call('del', k) end`
 	if reply := runScript(New(Limits{}), manyKeys{deleted: &deleted}, script); reply.IsError() || deleted != 400_000 {
@@ -309,7 +309,7 @@ func TestScriptDeletesManyKeys(t *testing.T) {
 	}
 }
 
-func TestScriptPacksSomeMegabytes(t *testing.T) {
+func TestDefaultLimitsAllowEncodingMegabytes(t *testing.T) {
 	e := New(Limits{})
 	for _, script := range []string{
 		`local t = {} for i = 1, 12 do t[i] = string.rep('x', 1e6) end return #cmsgpack.pack(t) > 12e6`,

@@ -50,21 +50,21 @@ func sharedGlobals() *vm.Table {
 	for name, t := range libraries {
 		g.Define(name, vm.TableValue(t))
 	}
-	g.Define("redis", vm.TableValue(withTargets(redisLibrary(forCalls))))
+	g.Define("redis", vm.TableValue(withReplFlags(redisLibrary(forCalls))))
 	g.Define("_G", vm.TableValue(g))
 	g.SetMeta(globalsMeta)
 	g.Share()
 	return g
 }
 
-var nameForm = regexp.MustCompile(`^[a-zA-Z0-9_]+$`)
+var validName = regexp.MustCompile(`^[a-zA-Z0-9_]+$`)
 
 // errLibraryName is Redis's text for the invalid name of a library or of a function.
 const errLibraryName = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long"
 
 // LibraryName returns the name in the first line of a library, "#!lua name=...". fault is an error reply if Redis would not
 // accept the line.
-func LibraryName(code string) (name string, fault resp.Value) {
+func LibraryName(code string) (name string, errReply resp.Value) {
 	if !strings.HasPrefix(code, "#!") {
 		return "", resp.Err("ERR Missing library metadata")
 	}
@@ -88,16 +88,16 @@ func LibraryName(code string) (name string, fault resp.Value) {
 	switch {
 	case !named:
 		return "", resp.Err("ERR Library name was not given")
-	case !nameForm.MatchString(name):
+	case !validName.MatchString(name):
 		return "", resp.Err("ERR " + errLibraryName)
 	case !strings.EqualFold(engine, "lua"):
 		return "", resp.Err(oneLine("ERR Engine '" + engine + "' not found"))
 	}
-	return name, fault
+	return name, errReply
 }
 
 // CompileLibrary compiles a library whose first line [LibraryName] accepts.
-func (e *Engine) CompileLibrary(code string) (l *Library, fault resp.Value) {
+func (e *Engine) CompileLibrary(code string) (l *Library, errReply resp.Value) {
 	if len(code) > e.limits.Source {
 		return nil, resp.Err("ERR Error compiling function: the library is too long")
 	}
@@ -105,27 +105,27 @@ func (e *Engine) CompileLibrary(code string) (l *Library, fault resp.Value) {
 	if err != nil {
 		return nil, resp.Err(oneLine("ERR Error compiling function: " + err.Error()))
 	}
-	return &Library{program}, fault
+	return &Library{program}, errReply
 }
 
 // Functions loads a library, and returns the functions that it registers, in the order of their names.
-func (e *Engine) Functions(ctx context.Context, host Host, l *Library) (list []Function, fault resp.Value) {
+func (e *Engine) Functions(ctx context.Context, host Host, l *Library) (list []Function, errReply resp.Value) {
 	r := e.begin(ctx, host, maxLoadSteps)
 	err := r.state.Protect(func() { list = r.load(l, true).functions })
 	if err != nil {
 		text, _ := r.describe(err)
-		fault = resp.Err(oneLine("ERR Error registering functions: " + text))
+		errReply = resp.Err(oneLine("ERR Error registering functions: " + text))
 	} else if len(list) == 0 {
-		fault = resp.Err("ERR No functions registered")
+		errReply = resp.Err("ERR No functions registered")
 	}
 	e.end(r)
 	slices.SortFunc(list, func(a, b Function) int { return strings.Compare(a.Name, b.Name) })
-	return list, fault
+	return list, errReply
 }
 
 // Call calls a function of a library. It loads the library before, so that nothing of an earlier call is left in its variables:
 // the calls of a function have different nodes, and several of them may run at once. The result whole is that of [Engine.Run].
-func (e *Engine) Call(ctx context.Context, host Host, l *Library, name string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+func (e *Engine) Call(ctx context.Context, host Host, l *Library, name string, keys, argv [][]byte) (reply resp.Value, completed bool) {
 	r := e.begin(ctx, host, e.limits.Steps)
 	st := r.state
 	err := st.Protect(func() {
@@ -186,7 +186,7 @@ func (r *run) registerFunction(args []vm.Value) []vm.Value {
 	}
 	same := func(other Function) bool { return strings.EqualFold(other.Name, f.Name) } // FCALL ignores the case
 	switch {
-	case !nameForm.MatchString(f.Name):
+	case !validName.MatchString(f.Name):
 		r.raise(errLibraryName)
 	case slices.ContainsFunc(r.loading.functions, same):
 		r.raise("Function already exists in the library")

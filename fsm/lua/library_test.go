@@ -31,22 +31,22 @@ func listed(functions []Function) resp.Value {
 
 // load does what FUNCTION LOAD does with a library. It returns the list of its functions, or an error reply.
 func load(e *Engine, host Host, code string) (l *Library, reply resp.Value) {
-	if _, fault := LibraryName(code); fault.IsError() {
-		return nil, fault
+	if _, errReply := LibraryName(code); errReply.IsError() {
+		return nil, errReply
 	}
-	l, fault := e.CompileLibrary(code)
-	if fault.IsError() {
-		return nil, fault
+	l, errReply := e.CompileLibrary(code)
+	if errReply.IsError() {
+		return nil, errReply
 	}
-	functions, fault := e.Functions(context.Background(), host, l)
-	if fault.IsError() {
-		return nil, fault
+	functions, errReply := e.Functions(context.Background(), host, l)
+	if errReply.IsError() {
+		return nil, errReply
 	}
 	return l, listed(functions)
 }
 
-// loadThere loads a library on a real server, and returns the same.
-func loadThere(server realRedis, code string) resp.Value {
+// loadOnRedis loads a library on a real server, and returns the same.
+func loadOnRedis(server realRedis, code string) resp.Value {
 	server.do("FUNCTION", "FLUSH")
 	if v := server.do("FUNCTION", "LOAD", code); v.IsError() {
 		return v
@@ -66,8 +66,8 @@ func wire(t *testing.T, v resp.Value) string {
 	return string(codec.AppendReply(nil, got, 3))
 }
 
-// TestLibrariesAgainstRedis loads libraries here and on a real server, and compares the functions or the errors.
-func TestLibrariesAgainstRedis(t *testing.T) {
+// TestFunctionLoadMatchesRedis loads libraries here and on a real server, and compares the functions or the errors.
+func TestFunctionLoadMatchesRedis(t *testing.T) {
 	server, host := redisAndHost(t, "2")
 	e := New(Limits{})
 	codes := []string{
@@ -101,16 +101,16 @@ func TestLibrariesAgainstRedis(t *testing.T) {
 		codes = append(codes, "#!lua name=lib\n"+body)
 	}
 	for _, code := range codes {
-		want := wire(t, loadThere(server, code))
+		want := wire(t, loadOnRedis(server, code))
 		if _, v := load(e, host, code); wire(t, v) != want {
 			t.Errorf("%s\n  here:  %q\n  Redis: %q", code, wire(t, v), want)
 		}
 	}
 }
 
-// TestFunctionsAgainstRedis calls functions here and on a real server. Each is called twice: what it does to its variables
+// TestFunctionCallsMatchRedis calls functions here and on a real server. Each is called twice: what it does to its variables
 // must not matter.
-func TestFunctionsAgainstRedis(t *testing.T) {
+func TestFunctionCallsMatchRedis(t *testing.T) {
 	server, host := redisAndHost(t, "2")
 	e := New(Limits{})
 	for _, test := range []struct{ before, body string }{
@@ -129,7 +129,7 @@ func TestFunctionsAgainstRedis(t *testing.T) {
 		{"redis.register_function('g', function() return 5 end)", "return g"},
 	} {
 		code := "#!lua name=lib\n" + test.before + "\nredis.register_function('f', function(keys, args, ...)\n" + test.body + " end)"
-		if v := loadThere(server, code); v.IsError() {
+		if v := loadOnRedis(server, code); v.IsError() {
 			t.Fatal(code, v)
 		}
 		l, v := load(e, host, code)
@@ -146,9 +146,9 @@ func TestFunctionsAgainstRedis(t *testing.T) {
 	}
 }
 
-// TestFunctionsKeepNothing: the variables of a library are new in each call, and a script that runs in the same state gets its
+// TestFunctionCallsShareNoState: the variables of a library are new in each call, and a script that runs in the same state gets its
 // own global variables.
-func TestFunctionsKeepNothing(t *testing.T) {
+func TestFunctionCallsShareNoState(t *testing.T) {
 	e, host := New(Limits{}), realRedis{}
 	l, v := load(e, host, "#!lua name=lib\nlocal n = 0\nredis.register_function('f', function() n = n + 1; return n end)")
 	if v.IsError() {
@@ -164,8 +164,8 @@ func TestFunctionsKeepNothing(t *testing.T) {
 	}
 }
 
-// TestHostileLibraries: a library cannot take more time or memory than a script, neither while it is loaded nor later.
-func TestHostileLibraries(t *testing.T) {
+// TestRunawayLibrariesHitLimits: a library cannot take more time or memory than a script, neither while it is loaded nor later.
+func TestRunawayLibrariesHitLimits(t *testing.T) {
 	e, host := New(Limits{Steps: 200_000, Memory: 1 << 20}), realRedis{}
 	for _, body := range []string{
 		"while true do end",

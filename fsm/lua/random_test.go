@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestRandomScriptsAgainstRedis compares the results of random scripts.
-func TestRandomScriptsAgainstRedis(t *testing.T) {
+// TestRandomScriptsMatchRedis compares the results of random scripts.
+func TestRandomScriptsMatchRedis(t *testing.T) {
 	server, host := redisAndHost(t, "2")
 	e := New(Limits{})
 	g := generator{rand.New(rand.NewPCG(1, 2))}
@@ -58,9 +58,9 @@ func (g generator) expr(depth int) string {
 	return fmt.Sprintf("bit.%s(%s, %s)", g.pick("band", "bor", "bxor", "lshift"), x, y)
 }
 
-// TestReplies3AgainstRedis checks the replies of commands to scripts in RESP3, and booleans that
+// TestRESP3RepliesInScriptsMatchRedis checks the replies of commands to scripts in RESP3, and booleans that
 // such scripts return.
-func TestReplies3AgainstRedis(t *testing.T) {
+func TestRESP3RepliesInScriptsMatchRedis(t *testing.T) {
 	server, host := redisAndHost(t, "3")
 	compare(t, New(Limits{}), server, host, []string{
 		"redis.call('hset', 'h', 'f', 'v') redis.call('sadd', 's', 'm') redis.call('zadd', 'z', 1.5, 'm') return 1",

@@ -29,7 +29,7 @@ func sharedLibraries() map[string]*vm.Table {
 		"cjson":    lib.CJSON(),
 		"cmsgpack": lib.CMsgpack(),
 		"math":     lib.Math(),
-		"redis":    withTargets(redisLibrary(forCalls, forScripts)),
+		"redis":    withReplFlags(redisLibrary(forCalls, forScripts)),
 		"string":   lib.String(),
 		"struct":   lib.Struct(),
 		"table":    lib.Table(),
@@ -118,8 +118,8 @@ func redisLibrary(all ...functions) *vm.Table {
 	return t
 }
 
-// withTargets adds the numbers for redis.set_repl.
-func withTargets(t *vm.Table) *vm.Table {
+// withReplFlags adds the numbers for redis.set_repl.
+func withReplFlags(t *vm.Table) *vm.Table {
 	for name, n := range map[string]int{
 		"REPL_NONE": 0, "REPL_AOF": replAOF, "REPL_SLAVE": replReplica, "REPL_REPLICA": replReplica, "REPL_ALL": replAOF | replReplica,
 	} {
@@ -138,7 +138,7 @@ func (r *run) raise(text string) { r.state.Throw(vm.TableValue(r.errorTable(text
 
 // arguments converts the arguments of redis.call to those of a command. fault is the error text if
 // they are invalid.
-func arguments(args []vm.Value) (command [][]byte, fault string) {
+func arguments(args []vm.Value) (command [][]byte, errText string) {
 	if len(args) == 0 {
 		return nil, "Please specify at least one argument for this redis lib call"
 	}
@@ -168,9 +168,9 @@ func (r *run) call(args []vm.Value, raise bool) []vm.Value {
 		}
 	}
 	st.Charge(size)
-	command, fault := arguments(args)
-	if fault != "" {
-		t := r.errorTable(fault)
+	command, errText := arguments(args)
+	if errText != "" {
+		t := r.errorTable(errText)
 		if raise {
 			st.Throw(vm.TableValue(t))
 		}
@@ -187,9 +187,9 @@ func (r *run) call(args []vm.Value, raise bool) []vm.Value {
 }
 
 func (r *run) aclCheckCmd(args []vm.Value) []vm.Value {
-	command, fault := arguments(args)
-	if fault != "" {
-		r.raise(fault)
+	command, errText := arguments(args)
+	if errText != "" {
+		r.raise(errText)
 	}
 	allowed, known := r.host.Allowed(command)
 	if !known {

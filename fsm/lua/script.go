@@ -22,12 +22,12 @@ type Flags struct {
 
 // script is a compiled script, or the error that it has caused.
 type script struct {
-	sha     string
-	size    int
-	flags   Flags
-	program *vm.Proto
-	form    string // see [vm.Form]
-	fault   resp.Value
+	sha      string
+	size     int
+	flags    Flags
+	program  *vm.Proto
+	form     string // see [vm.Form]
+	errReply resp.Value
 }
 
 // The names of Redis for scripts and libraries in error texts.
@@ -38,13 +38,13 @@ const (
 
 // Compile compiles a script and keeps it under its SHA1. fault is an error reply if the script
 // cannot run.
-func (e *Engine) Compile(sha, text string) (fault resp.Value) { return e.script(sha, text).fault }
+func (e *Engine) Compile(sha, text string) (errReply resp.Value) { return e.script(sha, text).errReply }
 
 // Flags returns the flags in a script's first line. fault is an error reply if Redis would not
 // accept the line.
-func (e *Engine) Flags(text string) (flags Flags, fault resp.Value) {
-	flags, _, fault = shebang(text)
-	return flags, fault
+func (e *Engine) Flags(text string) (flags Flags, errReply resp.Value) {
+	flags, _, errReply = shebang(text)
+	return flags, errReply
 }
 
 func (e *Engine) script(sha, text string) *script {
@@ -52,7 +52,7 @@ func (e *Engine) script(sha, text string) *script {
 		return s
 	}
 	s := e.compile(sha, text)
-	if !s.fault.IsError() {
+	if !s.errReply.IsError() {
 		e.scripts.put(s)
 	}
 	return s
@@ -61,16 +61,16 @@ func (e *Engine) script(sha, text string) *script {
 func (e *Engine) compile(sha, text string) *script {
 	s := &script{sha: sha, size: len(text)}
 	var body string
-	if s.flags, body, s.fault = shebang(text); s.fault.IsError() {
+	if s.flags, body, s.errReply = shebang(text); s.errReply.IsError() {
 		return s
 	}
 	if len(text) > e.limits.Source {
-		s.fault = resp.Err("ERR Error compiling script (new function): the script is too long")
+		s.errReply = resp.Err("ERR Error compiling script (new function): the script is too long")
 		return s
 	}
 	program, err := vm.Compile(sourceName, body)
 	if err != nil {
-		s.fault = resp.Err(oneLine("ERR Error compiling script (new function): " + err.Error()))
+		s.errReply = resp.Err(oneLine("ERR Error compiling script (new function): " + err.Error()))
 	}
 	s.program = program
 	if !s.flags.Shebang {
@@ -85,9 +85,9 @@ func (e *Engine) Form(sha, text string) string { return e.script(sha, text).form
 
 // shebang reads the flags in the first line. body is the text without that line, but with its line
 // break, so that line numbers stay correct.
-func shebang(text string) (flags Flags, body string, fault resp.Value) {
+func shebang(text string) (flags Flags, body string, errReply resp.Value) {
 	if !strings.HasPrefix(text, "#!") {
-		return flags, text, fault
+		return flags, text, errReply
 	}
 	flags.Shebang = true
 	end := strings.IndexByte(text, '\n')
@@ -126,7 +126,7 @@ func shebang(text string) (flags Flags, body string, fault resp.Value) {
 			}
 		}
 	}
-	return flags, text[end:], fault
+	return flags, text[end:], errReply
 }
 
 // cache keeps the compiled scripts that were used last.
