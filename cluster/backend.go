@@ -47,7 +47,7 @@ func (b backend) serving() (r *running, refusal resp.Value) {
 // BatchKey keeps calls apart that this node cannot send as one request, or that would make the others wait.
 func (b backend) BatchKey(calls []command.Call) (lane redisproto.BatchKey) {
 	r, _ := b.serving()
-	if r == nil || slices.ContainsFunc(calls, b.n.waitsForIntent) {
+	if r == nil || slices.ContainsFunc(calls, b.n.near.WaitsForIntent) {
 		return lane
 	}
 	group, kind := r.router.Together(calls)
@@ -118,8 +118,19 @@ func (b backend) Track(ctx context.Context) resp.Value {
 	if r == nil {
 		return refusal
 	}
-	return r.hearing.begin(ctx, r)
+	switch {
+	case r.recent():
+	case metadata.UpgradeHeld(r.state.Load()):
+		return errHeldCommand
+	default:
+		return errNoFeed
+	}
+	r.broker.Track(ctx)
+	return refusal
 }
+
+var errNoFeed = resp.Err("ERR CLIENT TRACKING needs the present release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
+	"releases, so try again; phononctl status lists the nodes that run an older release or are unreachable")
 
 // Replicas relies on Raft: a write is acknowledged when a majority of its group has it.
 func (b backend) Replicas() int {
@@ -156,11 +167,11 @@ func (b backend) Undo(call command.Call, reply resp.Value) {
 }
 
 func (b backend) Publish(ctx context.Context, messages []redisproto.Message) []int {
-	return b.n.bus.publish(ctx, messages)
+	return b.n.broker.Publish(ctx, messages)
 }
 
 func (b backend) QueryNodes(ctx context.Context, question [][]byte) []resp.Value {
-	return b.n.bus.ask(ctx, question)
+	return b.n.broker.Query(ctx, question)
 }
 
 // refusesGrowth reports whether a call must be rejected because this node leads the group of its keys

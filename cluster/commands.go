@@ -1,10 +1,8 @@
 package cluster
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"net"
 	"slices"
 
 	"phonond/cluster/admin"
@@ -15,10 +13,8 @@ import (
 	"phonond/cluster/mirror"
 	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
-	"phonond/cluster/route"
-	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
-	"phonond/cluster/transport"
+	"phonond/cluster/session"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
@@ -27,7 +23,8 @@ import (
 
 // commands returns the commands that this node answers by itself.
 func (n *Node) commands() []redisproto.Command {
-	return n.afterStart(slices.Concat(n.sessionCommands(), n.operate.Rows(), n.backup.Rows(), n.inform.Rows(), []redisproto.Command{n.libraries.Row()}))
+	sessions := session.Commands(func() *session.Sessions { return n.currentRouter().Sessions })
+	return n.afterStart(slices.Concat(sessions, n.operate.Rows(), n.backup.Rows(), n.inform.Rows(), []redisproto.Command{n.libraries.Row()}))
 }
 
 // afterStart makes commands reply with an error until the node runs, unless they have the flag Loading.
@@ -49,14 +46,6 @@ func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
 
 // openCommands gives the packages whose commands this node answers what they need of it.
 func (n *Node) openCommands() {
-	n.peers = rpc.New(rpc.Config{
-		Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() },
-		Groups: n.groupsHere, Commands: dataCommands, System: systemCommands, Log: n.log,
-		Dial: func(ctx context.Context, node string) (net.Conn, error) {
-			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
-		},
-	})
-	n.peers.OnNotify = n.bus.receive
 	n.survey = health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.restoring.Err, Paused: func() error { return n.resp.Paused() }}
 	n.membership.Peers, n.membership.Survey = n.peers, &n.survey
 	n.clock.Peers, n.state.Peers, n.state.Log, n.state.Follow = n.peers, n.peers, n.log, n.follow
@@ -74,36 +63,30 @@ func (n *Node) openCommands() {
 		Node: n.self.ID, Region: n.self.Region, Settle: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,
 		Survey: &n.survey, Writes: &n.disk.Writes, Space: n.disk.Space, Groups: n.groupsHere,
 	}
-	router := func() *route.Router {
-		if r := n.running.Load(); r != nil {
-			return r.router
-		}
-		return nil
-	}
 	heard := func() []gossip.Member { return n.gossip.Members() }
 	run := make([]byte, 20)
 	rand.Read(run) // never fails
 	n.inform = admin.InfoCommands{
 		Source: n.source(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: router, Nodes: n.membership.Nodes, Heard: heard,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.currentRouter, Nodes: n.membership.Nodes, Heard: heard,
 		Process: func() (now redisproto.Memory, peak, limit int64) {
 			return n.memory.Used(), n.memory.Peak.Load(), n.memory.Limit.Load()
 		},
 	}
-	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: router, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
+	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.currentRouter, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
 	n.backup.Readers.Served = n.served
 	n.moves = rebalance.Moves{
-		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: router, Groups: n.groupsHere,
+		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.currentRouter, Groups: n.groupsHere,
 		Ended: n.operate.AnnounceMove,
 	}
 	n.libraries = scripting.Commands{
-		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: router, Groups: n.groupsHere,
+		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: n.currentRouter, Groups: n.groupsHere,
 		Supported: func() int { return n.membership.Supported("") }, MemoryFull: n.memory.Full,
 	}
 	n.operate = admin.Commands{
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Moves: &n.moves, Hour: &n.hour.Recorder, Lead: n.lead,
-		Member: n.membership, Router: router, NearReads: n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
+		Member: n.membership, Router: n.currentRouter, NearReads: n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
 		Mirror:  func() *mirror.Mirror { return n.replicas.Mirror },
 		Mirrors: n.cfg.Config.Mirror.Has, Heard: heard,
 		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,

@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"context"
 	"time"
 
+	"phonond/cluster/admin/backup"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/fsm/system"
@@ -52,5 +54,27 @@ func (n *Node) follow(text resp.Value) {
 	}
 	if err == nil && membership.Gone(s, n.self) {
 		n.cfg.Fatal(membership.ErrLeft)
+	}
+}
+
+// refreshState gets the present state of the system group. It gives up soon if that has no leader.
+func (n *Node) refreshState() {
+	r := n.running.Load()
+	if r == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, metadata.FollowTimeout)
+	defer cancel()
+	if text, err := r.state.Read(ctx); err == nil {
+		n.follow(text)
+	}
+}
+
+// invalidateReplicas keeps READONLY connections from reading the present states of the replicas if a restore or a move begins or ends with
+// the given state.
+func (n *Node) invalidateReplicas(s *system.State) {
+	old := n.state.Load()
+	if old != nil && (backup.Active(s.Settings) != backup.Active(old.Settings) || s.LastMove != old.LastMove || (s.Move == nil) != (old.Move == nil)) {
+		n.near.Invalidate()
 	}
 }

@@ -15,18 +15,18 @@ import (
 
 // openGroup completes the configuration that package replica has begun, and opens the group.
 func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
-	events := newNotifier(n.settings.EventClasses, n.bus.spread, &n.bus.dropped)
+	events := n.broker.Notifier(n.settings.EventClasses)
 	n.setMachine(&conf.Machine, conf.Name, g.Seed)
-	conf.Events, conf.Limits, conf.Timers = events.add, n.limits(len(g.State.Groups)), n.timers(conf.Name)
+	conf.Events, conf.Limits, conf.Timers = events.Add, n.limits(len(g.State.Groups)), n.timers(conf.Name)
 	conf.Space, conf.MemoryFull = n.disk.Space, n.memory.Full
 	if conf.Name != placement.System {
-		conf.Feed = n.feed
+		conf.Feed = n.broker.Feed
 	}
 	n.setElections(conf)
 	n.setScripts(conf)
 	opened, err := group.Open(*conf)
 	if err == nil {
-		n.tasks.Go(func() { events.run(n.ctx) })
+		n.tasks.Go(func() { events.Run(n.ctx) })
 	}
 	return opened, err
 }
@@ -70,7 +70,8 @@ func (n *Node) setElections(conf *group.Config) {
 
 // setScripts configures how a leader runs scripts, and what they may do.
 func (n *Node) setScripts(conf *group.Config) {
-	conf.Scripts, conf.WrongGroup, conf.Publish = n.scripts, n.elsewhere(conf.Name), n.publishScripts
+	conf.Scripts, conf.Publish = n.scripts, n.broker.PublishFromScript
+	conf.WrongGroup = func(c *command.Call) string { return n.table.Load().Elsewhere(conf.Name, c) }
 	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.CheckScriptCall(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
 	conf.CanDrain = n.drains

@@ -59,6 +59,6 @@ func (n *Node) source() metrics.Source {
 		Backup:       func() time.Time { return backup.Last(n.state.Load()) },
 		Clocks:       n.clock.Clocks.Comparison,
 		NearReads:    n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
-		FencingRejects: n.fencing.Load, MessagesLost: n.bus.lost.Load, EventsDropped: n.bus.dropped.Load,
+		FencingRejects: n.fencing.Load, MessagesLost: n.broker.Lost.Load, EventsDropped: n.broker.Dropped.Load,
 	}
 }

@@ -33,6 +33,7 @@ import (
 	"phonond/cluster/metrics"
 	"phonond/cluster/mirror"
 	"phonond/cluster/placement"
+	"phonond/cluster/pubsub"
 	"phonond/cluster/rebalance"
 	"phonond/cluster/replica"
 	"phonond/cluster/route"
@@ -130,9 +131,7 @@ type Node struct {
 	near       *localread.Reads
 	ports      atomic.Bool    // set when mux and gossip are open
 	target     *mirror.Target // this region's Redis; nil without a mirror
-	bus        *bus
-	feed       *feed
-	hearing    hearing
+	broker     *pubsub.Broker
 	scripts    scripting.Scripts
 	libraries  scripting.Commands
 	settings   admin.SharedSettings
@@ -174,11 +173,9 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.Settle = 30 * time.Second
 	}
 	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), failed: make(chan error, 1)}
-	n.feed, n.hearing.node, n.restoring = newFeed(), n, backup.NewGate()
-	n.near = n.nearReads()
+	n.restoring = backup.NewGate()
 	n.memory.Measure = cfg.Memory
 	n.memory.Limit.Store(int64(cfg.Config.MaxMemory))
-	n.bus = newBus(n)
 	n.scripts = scripting.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.tasks.Ctx = n.ctx
@@ -197,6 +194,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.openData(); err != nil {
 		return nil, err
 	}
+	n.openPeers()
 	n.metrics = metrics.New(n.source())
 	n.hour = metrics.NewSampler(metrics.SampleSource{
 		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.Used().Heap }, Silent: n.silent,

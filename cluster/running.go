@@ -6,7 +6,9 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
+	"phonond/cluster/session"
 	"phonond/cluster/transport"
+	"phonond/fsm/system"
 )
 
 // running is a node that has found its cluster and opened its replicas.
@@ -27,7 +29,7 @@ func (n *running) open(g *membership.Genesis) error {
 }
 
 func (n *running) openRouter() {
-	for _, answers := range []map[string]rpc.Handler{n.answers(), n.state.Handlers(), n.replicas.Handlers(), n.clock.Handlers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Answers()} {
+	for _, answers := range []map[string]rpc.Handler{n.state.Handlers(), n.replicas.Handlers(), n.clock.Handlers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Answers()} {
 		n.peers.Register(answers)
 	}
 	n.router = route.New(route.Config{
@@ -37,10 +39,22 @@ func (n *running) openRouter() {
 		Voters:   n.votersOf,
 		Life:     n.lifeOf,
 		Commands: dataCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
-		MayWait: n.waitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
+		MayWait: n.near.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
 	})
 	n.state.Run = n.router.Run
 }
+
+func (n *running) openSessions() {
+	r := n.router
+	r.Sessions = session.New(session.Config{
+		Home: n.homeGroup(), Groups: n.regionNames, Run: r.Run, Owner: r.Owner, Commands: dataCommands,
+		Refusal: route.Refusal, Timeout: n.cfg.Config.RequestTimeout,
+		Lingering: r.Lingering(), Log: n.log, Drains: n.drains,
+	})
+}
+
+// drains reports whether the end of a session may be spread over several entries.
+func (n *Node) drains() bool { return n.supports(system.FeatureMerge) }
 
 // run opens the node for commands and for the links of other nodes, and starts the node's own tasks.
 func (n *Node) run(r *running) {
@@ -48,7 +62,7 @@ func (n *Node) run(r *running) {
 	n.replicas.RetireOutdated(n.state.Load()) // before anybody uses a replica from the time before its group was recovered
 	links := n.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
-	for _, task := range []func(){n.membership.TellPositions, n.clock.Run, n.followSystem, n.membership.FindAgain, n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.membership.CompleteChanges, n.lead.ChangeMembers, n.replicas.Run, n.moves.Run, n.backup.Run, n.setEverywhere, n.keepRegistered, n.probes.Run} {
+	for _, task := range []func(){n.membership.TellPositions, n.clock.Run, n.followSystem, n.membership.FindAgain, n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.membership.CompleteChanges, n.lead.ChangeMembers, n.replicas.Run, n.moves.Run, n.backup.Run, n.near.SyncPrefixes, n.near.KeepRegistered, n.probes.Run} {
 		n.tasks.Go(task)
 	}
 }

@@ -18,8 +18,7 @@ import (
 
 // Reads answers reads for all clients of a node. The fields are what it needs of the node.
 type Reads struct {
-	MaxAge time.Duration
-	Uptime func() time.Duration // goes on while the machine sleeps
+	Node
 	// Replica returns the replica of a group on this node, nil if there is none.
 	Replica func(group string) Replica
 	// AsReads replaces calls that store nothing, although their commands can, by those that only read.

@@ -1,4 +1,4 @@
-package cluster
+package pubsub
 
 import (
 	"context"
@@ -6,24 +6,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/rpc"
+	"phonond/cluster/group"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
 
 // publishTimeout is how long a publisher waits for other nodes to report their numbers of subscribers.
 const publishTimeout = time.Second
-
-// bus delivers messages to the subscribers on all nodes: each message at most once, and the messages of
-// one publisher in order.
-type bus struct {
-	node  *Node
-	mu    sync.Mutex
-	peers map[string]*peer
-	// lost counts the messages that a node has not confirmed, once for each such node. dropped counts
-	// the key events that came too fast to be published.
-	lost, dropped atomic.Int64
-}
 
 // peer is another node that messages are sent to.
 type peer struct {
@@ -33,21 +22,18 @@ type peer struct {
 	away atomic.Bool
 }
 
-func newBus(n *Node) *bus { return &bus{node: n, peers: map[string]*peer{}} }
-
 // others returns the nodes to send to, and the router that sends. There are none until this node runs.
-func (b *bus) others() (*rpc.Peers, []*peer) {
-	r := b.node.running.Load()
-	if r == nil {
-		return nil, nil
+func (b *Broker) others() []*peer {
+	if !b.cfg.Peers.Started() {
+		return nil
 	}
-	state := r.state.Load()
+	state := b.cfg.State.Load()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	list := make([]*peer, 0, len(state.Nodes))
 	for i := range state.Nodes {
 		id := state.Nodes[i].ID
-		if id == b.node.self.ID {
+		if id == b.cfg.Peers.Self {
 			continue
 		}
 		p := b.peers[id]
@@ -57,7 +43,7 @@ func (b *bus) others() (*rpc.Peers, []*peer) {
 		}
 		list = append(list, p)
 	}
-	return r.peers, list
+	return list
 }
 
 // confirmation is a node's answer to messages.
@@ -68,14 +54,14 @@ type confirmation struct {
 
 // send sends messages to a node without blocking. It calls done once, unless done is nil; done must not
 // block.
-func (b *bus) send(r *rpc.Peers, p *peer, body []byte, messages int, done func(confirmation)) {
-	r.Notify(p.id, body, func(out []byte, err error) {
+func (b *Broker) send(p *peer, body []byte, messages int, done func(confirmation)) {
+	b.cfg.Peers.Notify(p.id, body, func(out []byte, err error) {
 		var counts []int
 		if err == nil {
 			counts, err = decodeCounts(out, messages)
 		}
 		if err != nil {
-			b.lost.Add(int64(messages))
+			b.Lost.Add(int64(messages))
 		}
 		p.away.Store(err != nil)
 		if done != nil {
@@ -86,8 +72,8 @@ func (b *bus) send(r *rpc.Peers, p *peer, body []byte, messages int, done func(c
 
 // publish sends messages to all nodes. It returns how many subscribers got each message, counting only
 // the nodes that answer in time.
-func (b *bus) publish(ctx context.Context, messages []redisproto.Message) []int {
-	r, others := b.others()
+func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []int {
+	others := b.others()
 	confirmed := make(chan confirmation, len(others))
 	awaited := map[*peer]bool{}
 	if len(others) > 0 {
@@ -98,10 +84,10 @@ func (b *bus) publish(ctx context.Context, messages []redisproto.Message) []int 
 				awaited[p] = true
 				done = func(c confirmation) { confirmed <- c }
 			}
-			b.send(r, p, body, len(messages), done)
+			b.send(p, body, len(messages), done)
 		}
 	}
-	total := b.node.resp.Deliver(messages)
+	total := b.cfg.Server().Deliver(messages)
 	if len(awaited) == 0 {
 		return total
 	}
@@ -127,35 +113,44 @@ func (b *bus) publish(ctx context.Context, messages []redisproto.Message) []int 
 }
 
 // spread sends messages to all nodes without waiting for any of them.
-func (b *bus) spread(messages []redisproto.Message) {
-	if r, others := b.others(); len(others) > 0 {
+func (b *Broker) spread(messages []redisproto.Message) {
+	if others := b.others(); len(others) > 0 {
 		body := appendMessages(nil, messages)
 		for _, p := range others {
-			b.send(r, p, body, len(messages), nil)
+			b.send(p, body, len(messages), nil)
 		}
 	}
-	b.node.resp.Deliver(messages)
+	b.cfg.Server().Deliver(messages)
+}
+
+// PublishFromScript broadcasts the messages that a script has published. It does not block.
+func (b *Broker) PublishFromScript(messages []group.Message) {
+	sent := make([]redisproto.Message, len(messages))
+	for i, m := range messages {
+		sent[i] = redisproto.Message{Shard: m.Shard, Channel: m.Channel, Payload: m.Payload}
+	}
+	b.spread(sent)
 }
 
 // receive delivers messages from another node to the subscribers here.
-func (b *bus) receive(in []byte) ([]byte, error) {
+func (b *Broker) receive(in []byte) ([]byte, error) {
 	messages, err := decodeMessages(in)
 	if err != nil {
 		return nil, err
 	}
-	return appendCounts(nil, b.node.resp.Deliver(messages)), nil
+	return appendCounts(nil, b.cfg.Server().Deliver(messages)), nil
 }
 
 // ask asks all nodes about their clients.
-func (b *bus) ask(ctx context.Context, question [][]byte) []resp.Value {
+func (b *Broker) Query(ctx context.Context, question [][]byte) []resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
-	r, others := b.others()
+	others := b.others()
 	values := make([]*resp.Value, len(others))
 	var all sync.WaitGroup
 	for i, p := range others {
 		all.Go(func() {
-			out, err := r.Call(ctx, p.id, "pubsub", appendQuestion(nil, question))
+			out, err := b.cfg.Peers.Call(ctx, p.id, "pubsub", appendQuestion(nil, question))
 			if err != nil {
 				return
 			}
@@ -164,7 +159,7 @@ func (b *bus) ask(ctx context.Context, question [][]byte) []resp.Value {
 			}
 		})
 	}
-	answers := []resp.Value{b.node.resp.HandleQuery(question)}
+	answers := []resp.Value{b.cfg.Server().HandleQuery(question)}
 	all.Wait()
 	for _, v := range values {
 		if v != nil {
@@ -175,10 +170,10 @@ func (b *bus) ask(ctx context.Context, question [][]byte) []resp.Value {
 }
 
 // answer answers such a question of another node.
-func (b *bus) answer(in []byte) ([]byte, error) {
+func (b *Broker) serveQuery(in []byte) ([]byte, error) {
 	question, err := decodeQuestion(in)
 	if err != nil {
 		return nil, err
 	}
-	return b.node.resp.HandleQuery(question).AppendBinary(nil), nil
+	return b.cfg.Server().HandleQuery(question).AppendBinary(nil), nil
 }

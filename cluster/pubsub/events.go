@@ -1,4 +1,4 @@
-package cluster
+package pubsub
 
 import (
 	"context"
@@ -20,7 +20,7 @@ const (
 
 // notifier publishes the events of one group's keys and sessions, in the order of the log. It drops
 // events that arrive faster than it can publish them.
-type notifier struct {
+type Notifier struct {
 	// channels returns the kinds of channels on which key events are published.
 	channels func() fsm.EventClass
 	publish  func([]redisproto.Message)
@@ -32,12 +32,17 @@ type notifier struct {
 	wake   chan struct{}
 }
 
-func newNotifier(channels func() fsm.EventClass, publish func([]redisproto.Message), dropped *atomic.Int64) *notifier {
-	return &notifier{channels: channels, publish: publish, dropped: dropped, wake: make(chan struct{}, 1)}
+// Notifier returns the notifier for one group. channels returns the current notify-keyspace-events setting.
+func (b *Broker) Notifier(channels func() fsm.EventClass) *Notifier {
+	return newNotifier(channels, b.spread, &b.Dropped)
+}
+
+func newNotifier(channels func() fsm.EventClass, publish func([]redisproto.Message), dropped *atomic.Int64) *Notifier {
+	return &Notifier{channels: channels, publish: publish, dropped: dropped, wake: make(chan struct{}, 1)}
 }
 
 // add queues the events of an entry. It does not block.
-func (q *notifier) add(events []fsm.Event) {
+func (q *Notifier) Add(events []fsm.Event) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for i, e := range events {
@@ -56,7 +61,7 @@ func (q *notifier) add(events []fsm.Event) {
 }
 
 // run publishes until ctx ends.
-func (q *notifier) run(ctx context.Context) {
+func (q *Notifier) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -71,7 +76,7 @@ func (q *notifier) run(ctx context.Context) {
 	}
 }
 
-func (q *notifier) publishAll(events []fsm.Event) {
+func (q *Notifier) publishAll(events []fsm.Event) {
 	channels := q.channels()
 	var batch []redisproto.Message
 	size := 0

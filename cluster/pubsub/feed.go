@@ -1,4 +1,4 @@
-package cluster
+package pubsub
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 //
 // A feed has a number. It gets another one, and becomes empty, whenever a change may be missing, and when
 // any key may have changed. So who knows a position in the feed with this number gets all changes since.
-type feed struct {
+type Feed struct {
 	wanted atomic.Bool // can be read without mu
 
 	mu     sync.Mutex
@@ -41,13 +41,13 @@ const (
 	changeCost = 64 // of a change, besides the name
 )
 
-func newFeed() *feed { return &feed{number: rand.Uint64(), news: make(chan struct{})} }
+func newFeed() *Feed { return &Feed{number: rand.Uint64(), news: make(chan struct{})} }
 
 // HasSubscribers implements [group.Feed].
-func (f *feed) HasSubscribers() bool { return f.wanted.Load() }
+func (f *Feed) HasSubscribers() bool { return f.wanted.Load() }
 
 // Changed implements [group.Feed].
-func (f *feed) Changed(keys []command.KeyChange, all bool) {
+func (f *Feed) Changed(keys []command.KeyChange, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if time.Since(f.asked) > feedIdle {
@@ -76,18 +76,18 @@ func sizeOf(keys []command.KeyChange) (size int) {
 }
 
 // BecameLeader implements [group.Feed]. What has changed in the group before is not in the feed.
-func (f *feed) BecameLeader() {
+func (f *Feed) BecameLeader() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.renumber()
 	f.signal()
 }
 
-func (f *feed) renumber() {
+func (f *Feed) renumber() {
 	f.number, f.first, f.list, f.size = rand.Uint64(), 0, nil, 0
 }
 
-func (f *feed) signal() {
+func (f *Feed) signal() {
 	close(f.news)
 	f.news = make(chan struct{})
 }
@@ -107,7 +107,7 @@ type changesAnswer struct {
 
 // answer waits until there is a change after the position, for feedHold at most. led returns the groups
 // that this node leads.
-func (f *feed) answer(ctx context.Context, q changesQuery, led func() []string) (a changesAnswer) {
+func (f *Feed) answer(ctx context.Context, q changesQuery, led func() []string) (a changesAnswer) {
 	over := time.NewTimer(feedHold)
 	defer over.Stop()
 	for waiting := true; ; {
@@ -129,7 +129,7 @@ func (f *feed) answer(ctx context.Context, q changesQuery, led func() []string) 
 
 // since returns the changes after a position, as many as fit into an answer, and a channel that is closed
 // when there are more.
-func (f *feed) since(q changesQuery) (a changesAnswer, news <-chan struct{}) {
+func (f *Feed) since(q changesQuery) (a changesAnswer, news <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.asked = time.Now()

@@ -1,4 +1,4 @@
-package cluster
+package pubsub
 
 import (
 	"context"
@@ -6,9 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/redisproto/resp"
 )
 
 // hearing finds out which keys change in all groups, and passes them on to the clients of this node that
@@ -18,8 +16,9 @@ import (
 // All clients are told that any key may have changed if a feed has begun anew, which it does when its node
 // begins to lead a group, and whenever a group was not heard of for maxUnheard. So no client keeps an old
 // value for much longer than that.
-type hearing struct {
-	node *Node
+type invalidator struct {
+	Config
+	feed *Feed
 
 	mu     sync.Mutex
 	active bool
@@ -40,40 +39,30 @@ const (
 	hearIdle = 10 * time.Second
 )
 
-var errNoFeed = resp.Err("ERR CLIENT TRACKING needs the present release on all nodes. For some seconds after the first start, no node knows yet " +
-	"what the others run: try again then; phononctl status names the nodes that run an older release or do not answer")
-
 // begin makes sure that this node hears of changes. If a group has no leader, it waits for a while: when the
 // group is led again, the clients are told that any key may have changed.
-func (h *hearing) begin(ctx context.Context, r *running) (refusal resp.Value) {
-	switch {
-	case r.recent():
-	case metadata.UpgradeHeld(r.state.Load()):
-		return errHeldCommand
-	default:
-		return errNoFeed
-	}
+func (b *Broker) Track(ctx context.Context) {
+	h := &b.invalidator
 	h.mu.Lock()
 	h.begun = time.Now()
 	if !h.active {
 		h.active, h.heard, h.warned = true, map[string]time.Time{}, map[string]time.Time{}
-		h.node.tasks.Go(h.run)
+		h.Tasks.Go(h.run)
 	}
 	h.mu.Unlock()
 	for end := time.Now().Add(maxUnheard); time.Now().Before(end) && !h.hearsAll(); {
 		select {
 		case <-time.After(hearPause / 10):
 		case <-ctx.Done():
-			return refusal
+			return
 		}
 	}
-	return refusal
 }
 
-func (h *hearing) hearsAll() bool {
+func (h *invalidator) hearsAll() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, name := range h.node.running.Load().regionNames() {
+	for _, name := range h.State.Load().RegionNames() {
 		if time.Since(h.heard[name]) > maxUnheard {
 			return false
 		}
@@ -82,17 +71,17 @@ func (h *hearing) hearsAll() bool {
 }
 
 // run hears until no client tracks keys any more.
-func (h *hearing) run() {
-	ctx, cancel := context.WithCancel(h.node.ctx)
+func (h *invalidator) run() {
+	ctx, cancel := context.WithCancel(h.Tasks.Ctx)
 	defer cancel()
 	asked := map[string]context.CancelFunc{} // by node
 	for h.goesOn() {
-		state := h.node.state.Load()
+		state := h.State.Load()
 		for _, node := range state.Nodes {
 			if asked[node.ID] == nil {
 				asking, stop := context.WithCancel(ctx)
 				asked[node.ID] = stop
-				h.node.tasks.Go(func() { h.ask(asking, node.ID) })
+				h.Tasks.Go(func() { h.ask(asking, node.ID) })
 			}
 		}
 		for id, stop := range asked {
@@ -102,27 +91,27 @@ func (h *hearing) run() {
 			}
 		}
 		if h.missesAny() {
-			h.node.resp.InvalidateAll()
+			h.Server().InvalidateAll()
 		}
-		if !h.node.tasks.Pause(hearPause, false) {
+		if !h.Tasks.Pause(hearPause, false) {
 			return
 		}
 	}
 }
 
-func (h *hearing) goesOn() bool {
+func (h *invalidator) goesOn() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.active = h.node.resp.Tracking() > 0 || time.Since(h.begun) < hearIdle
+	h.active = h.Server().Tracking() > 0 || time.Since(h.begun) < hearIdle
 	return h.active
 }
 
 // missesAny reports whether a group was not heard of for too long. Clients may go on reading its keys, so they
 // are told again and again.
-func (h *hearing) missesAny() (missed bool) {
+func (h *invalidator) missesAny() (missed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, name := range h.node.running.Load().regionNames() {
+	for _, name := range h.State.Load().RegionNames() {
 		if time.Since(h.heard[name]) > maxUnheard && time.Since(h.warned[name]) > maxUnheard {
 			h.warned[name], missed = time.Now(), true
 		}
@@ -131,21 +120,21 @@ func (h *hearing) missesAny() (missed bool) {
 }
 
 // ask asks one node for changes, again and again.
-func (h *hearing) ask(ctx context.Context, node string) {
+func (h *invalidator) ask(ctx context.Context, node string) {
 	var q changesQuery
 	for ctx.Err() == nil {
 		began := time.Now()
-		a, err := h.node.running.Load().askChanges(ctx, node, q)
+		a, err := h.askChanges(ctx, node, q)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			h.node.tasks.Pause(hearPause, false)
+			h.Tasks.Pause(hearPause, false)
 			continue
 		case a.Missed && len(a.Groups) > 0: // else the node that leads the groups next has a new feed
-			h.node.resp.InvalidateAll()
+			h.Server().InvalidateAll()
 		case len(a.Keys) > 0:
-			h.node.resp.Invalidate(a.Keys)
+			h.Server().Invalidate(a.Keys)
 		}
 		q = a.changesQuery
 		h.note(a.Groups, began)
@@ -153,7 +142,7 @@ func (h *hearing) ask(ctx context.Context, node string) {
 }
 
 // note notes that everything which had changed in these groups at a time was passed on.
-func (h *hearing) note(groups []string, at time.Time) {
+func (h *invalidator) note(groups []string, at time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, name := range groups {
@@ -163,9 +152,9 @@ func (h *hearing) note(groups []string, at time.Time) {
 	}
 }
 
-func (n *running) askChanges(ctx context.Context, node string, q changesQuery) (a changesAnswer, err error) {
-	if node == n.self.ID {
-		return n.feed.answer(ctx, q, n.ledHere), nil
+func (h *invalidator) askChanges(ctx context.Context, node string, q changesQuery) (a changesAnswer, err error) {
+	if node == h.Peers.Self {
+		return h.feed.answer(ctx, q, h.ledHere), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxUnheard)
 	defer cancel()
@@ -173,25 +162,25 @@ func (n *running) askChanges(ctx context.Context, node string, q changesQuery) (
 	if err != nil {
 		return a, err
 	}
-	out, err := n.peers.Call(ctx, node, "changes", in)
+	out, err := h.Peers.Call(ctx, node, "changes", in)
 	if err != nil {
 		return a, err
 	}
 	return decodeChanges(out)
 }
 
-// answerChanges waits until a key has changed in a group that this node leads.
-func (n *Node) answerChanges(in []byte) ([]byte, error) {
+// serveChanges waits until a key has changed in a group that this node leads.
+func (h *invalidator) serveChanges(in []byte) ([]byte, error) {
 	var q changesQuery
 	if err := json.Unmarshal(in, &q); err != nil {
 		return nil, err
 	}
-	return n.feed.answer(n.ctx, q, n.ledHere).encode(), nil
+	return h.feed.answer(h.Tasks.Ctx, q, h.ledHere).encode(), nil
 }
 
 // ledHere returns the groups with keys of clients that this node leads.
-func (n *Node) ledHere() (names []string) {
-	for name, g := range n.groupsHere() { // the present ones, because an answer may have waited for long
+func (h *invalidator) ledHere() (names []string) {
+	for name, g := range h.Peers.Groups() { // the present ones, because an answer may have waited for long
 		if name != placement.System && g.IsLeader() {
 			names = append(names, name)
 		}

@@ -1,4 +1,4 @@
-package cluster
+package pubsub
 
 import (
 	"context"
@@ -51,9 +51,9 @@ func TestEventsArePublishedInOrder(t *testing.T) {
 			for j := range 4 {
 				events = append(events, fsm.Event{Name: "set", Key: fmt.Sprintf("%09d%s", 4*i+j, long)})
 			}
-			q.add(events)
+			q.Add(events)
 		}
-		go q.run(ctx)
+		go q.Run(ctx)
 		synctest.Wait()
 		for i, key := range got {
 			if key != fmt.Sprintf("%09d", i) {
@@ -63,7 +63,7 @@ func TestEventsArePublishedInOrder(t *testing.T) {
 		if len(got) < n/2 || len(got) > n/2+n/20 || int(dropped.Load()) != n-len(got) || batches < 8<<20/eventBatch {
 			t.Errorf("%d events of %d came in %d batches, %d were dropped", len(got), n, batches, dropped.Load())
 		}
-		q.add([]fsm.Event{{Name: "set", Key: "and after"}})
+		q.Add([]fsm.Event{{Name: "set", Key: "and after"}})
 		synctest.Wait()
 		if got[len(got)-1] != "and after" {
 			t.Errorf("the last is %q", got[len(got)-1])

@@ -1,4 +1,4 @@
-package cluster
+package pubsub
 
 import (
 	"encoding/binary"

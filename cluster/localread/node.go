@@ -1,0 +1,160 @@
+package localread
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/metadata"
+	"phonond/cluster/placement"
+	"phonond/cluster/route"
+	"phonond/cluster/rpc"
+	"phonond/cluster/tasks"
+	"phonond/fsm/system"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Node holds the parts of the node that [New] connects [Reads] to.
+type Node struct {
+	Region    string
+	MaxAge    time.Duration        // the staleness bound
+	Uptime    func() time.Duration // a monotonic clock that keeps running while the machine is suspended
+	Peers     *rpc.Peers
+	State     *metadata.State
+	Tasks     *tasks.Tasks
+	Router    func() *route.Router // returns nil during startup
+	Restoring func() bool          // reports whether a backup is being restored
+}
+
+// pollInterval is the period of the background tasks.
+const pollInterval = time.Second
+
+// New returns the local reads of a node and registers their RPC handler.
+func New(n Node) *Reads {
+	r := &Reads{
+		Node: n, Position: n.Peers.Commands.Call("position"),
+		Able: func() bool { return n.Peers.Started() && !n.Restoring() && n.supports(system.FeatureRepair) },
+		Replica: func(group string) Replica {
+			if g := n.Peers.Groups()[group]; g != nil {
+				return g
+			}
+			return nil
+		},
+		AsReads: func(calls []command.Call) []command.Call { return n.Router().AsReads(calls) },
+		Owner:   func(c command.Call) (string, bool) { return n.Router().Owner(c) },
+		Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
+			r := n.Router()
+			if r == nil {
+				return nil, metadata.ErrNotUp
+			}
+			return r.Run(ctx, group, calls)
+		},
+		Everywhere: n.readEverywhere,
+		Move: func() (uint64, bool) {
+			s := n.State.Load()
+			if s.Move == nil {
+				return s.LastMove, false
+			}
+			return s.Move.Number, true
+		},
+		Spec: func(args [][]byte) *command.Spec {
+			if c := n.Peers.Commands.Lookup(args); c != nil {
+				return &c.Spec
+			}
+			return nil
+		},
+		Neighbours: n.neighbours,
+		Ask: func(ctx context.Context, node string, question []byte) ([]byte, error) {
+			return n.Peers.Call(ctx, node, "near", question)
+		},
+		Later: func(f func(ctx context.Context)) { n.Tasks.Go(func() { f(n.Tasks.Ctx) }) },
+	}
+	n.Peers.Register(map[string]rpc.Handler{"near": r.Answer})
+	return r
+}
+
+func (n *Node) supports(level int) bool {
+	s := n.State.Load()
+	return s != nil && s.Features >= level
+}
+
+// readEverywhere reports whether all keys of a call are read in every region. Below feature level 5 none is: a
+// released node of this region would answer by rules that are not safe across keys.
+func (n *Node) readEverywhere(c *command.Call) bool {
+	covered, all := n.coveredKeys(c)
+	return covered > 0 && covered == all && n.supports(system.FeatureMerge)
+}
+
+// WaitsForIntent reports whether a call may change a key that is read in every region: it names one, or names no key at all.
+func (n *Node) WaitsForIntent(c command.Call) bool {
+	if s := n.State.Load(); s == nil || len(s.Everywhere) == 0 || !c.Spec.Has(command.Write) {
+		return false
+	}
+	covered, all := n.coveredKeys(&c)
+	return covered > 0 || all == 0
+}
+
+// KeepRegistered prepares all groups for such calls of this node.
+func (n *Node) KeepRegistered() {
+	for n.Tasks.Pause(pollInterval, false) {
+		if len(n.State.Load().Everywhere) == 0 {
+			continue
+		}
+		for _, name := range n.State.Load().RegionNames() {
+			n.Router().KeepRegistered(n.Tasks.Ctx, name)
+		}
+	}
+}
+
+// coveredKeys returns how many keys of a call are read in every region, and how many it has. Both are 0 if no key of the cluster is.
+func (n *Node) coveredKeys(c *command.Call) (covered, all int) {
+	s := n.State.Load()
+	if s == nil || len(s.Everywhere) == 0 {
+		return 0, 0
+	}
+	var buf [8][]byte
+	keys, _ := c.Spec.Keys(buf[:0], c.Args)
+	for _, key := range keys {
+		tag := string(route.Tag(key))
+		if slices.ContainsFunc(s.Everywhere, func(prefix string) bool { return strings.HasPrefix(tag, prefix) }) {
+			covered++
+		}
+	}
+	return covered, len(keys)
+}
+
+// SyncPrefixes tells the groups that this node leads which keys are read in every region.
+func (n *Node) SyncPrefixes() {
+	for n.Tasks.Pause(pollInterval, false) {
+		for name, g := range n.Peers.Groups() {
+			if name == placement.System || !g.IsLeader() || !n.supports(system.FeatureMerge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
+				continue
+			}
+			s, err := n.State.Latest(n.Tasks.Ctx) // the state here may be old
+			if err != nil {
+				continue
+			}
+			if args := g.SetEverywhere(s.Everywhere); args != nil {
+				if reply := n.Router().RunOne(n.Tasks.Ctx, 0, name, args...); reply.IsError() {
+					n.Peers.Log.Warn("a group does not know yet which keys are read in every region", "group", name, "error", reply.Str)
+				}
+			}
+		}
+	}
+}
+
+// neighbours returns the other nodes of this region that have a replica of a group.
+func (n *Node) neighbours(group string) (nodes []string) {
+	s := n.State.Load()
+	if s == nil || s.Group(group) == nil {
+		return nil
+	}
+	for _, id := range s.Group(group).Replicas() {
+		if node := s.Node(id); id != n.Peers.Self && node != nil && node.Region == n.Region {
+			nodes = append(nodes, id)
+		}
+	}
+	return nodes
+}

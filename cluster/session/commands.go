@@ -1,0 +1,46 @@
+package session
+
+import (
+	"phonond/redisproto"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Commands returns the SESSION commands. sessions is called only after the node has started.
+func Commands(sessions func() *Sessions) []redisproto.Command {
+	row := func(name string, arity int, complexity, syntax, summary string, run func(s *Sessions, c Conn, args [][]byte) resp.Value) redisproto.Command {
+		return redisproto.Command{
+			Spec: command.Spec{Name: "session." + name, Arity: arity, Flags: command.Local | command.NoScript, Group: "session", Complexity: complexity, Syntax: syntax, Summary: summary},
+			Run: func(c *redisproto.Client, args [][]byte) resp.Value {
+				return run(sessions(), c, args)
+			},
+		}
+	}
+	list := row("list", 1, "O(M)", "", "What is known of all sessions.", (*Sessions).List)
+	list.Flags |= command.NeedsEveryKey
+	end := row("close", 2, "O(M)", "id", "Ends a session and releases all that it holds: 1, or 0 if there was none.", (*Sessions).CloseSession)
+	info := row("info", 2, "O(M)", "id", "What is known of a session, and what it holds.", (*Sessions).Info)
+	end.Run, info.Run = ownSession(sessions, end.Run), ownSession(sessions, info.Run)
+	return []redisproto.Command{
+		row("open", -2, "O(1)", "milliseconds [ID text] [NAME text] [META text] [CONN [GRACE milliseconds]]",
+			"Opens a session: its id.", (*Sessions).Open),
+		row("keepalive", -2, "O(1)", "id [CONN]", "Keeps a session alive: its time to live, and how many grants it has lost.", (*Sessions).KeepAlive),
+		end, info, list,
+	}
+}
+
+// ownSession makes a command refuse sessions that hold keys which the client may not use: other clients see the id of a session beside
+// each lock that it holds.
+func ownSession(sessions func() *Sessions, run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
+	return func(c *redisproto.Client, args [][]byte) resp.Value {
+		if c.MayUseAll() {
+			return run(c, args)
+		}
+		for _, held := range sessions().Info(c, args).Field("owns").Elems {
+			if !c.MayUse(held.Field("key").Str) {
+				return resp.Err("NOPERM this session holds keys that this user may not use")
+			}
+		}
+		return run(c, args)
+	}
+}
