@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/acl"
 )
 
-// TestACLAnswersLikeRedis sends what administrators and users send, and what they may get wrong.
+// TestACLRepliesMatchRedis compares valid and invalid ACL commands with a real redis-server.
 func TestACLAnswersLikeRedis(t *testing.T) {
 	m := newMemory()
 	srv, mine := start(t, DefaultConfig(), m)
@@ -37,7 +37,8 @@ func TestACLAnswersLikeRedis(t *testing.T) {
 	})
 }
 
-// TestRightsAreThoseOfRedis makes users of random rules on both servers, and asks for the rights to random commands.
+// TestRandomACLRulesMatchRedis creates users with random rules on both servers and compares ACL DRYRUN for
+// random commands.
 func TestRightsAreThoseOfRedis(t *testing.T) {
 	m := newMemory()
 	srv, mine := start(t, DefaultConfig(), m)
@@ -62,7 +63,7 @@ func TestRightsAreThoseOfRedis(t *testing.T) {
 	}
 }
 
-// TestUsersSeeOnlyTheirKeys: KEYS and SCAN leave out other keys, and commands for the keys of everybody are refused.
+// KEYS and SCAN omit keys that the user may not read, and commands that affect all keys are rejected.
 func TestUsersSeeOnlyTheirKeys(t *testing.T) {
 	m := newMemory()
 	srv, addr := start(t, DefaultConfig(), m)
@@ -83,7 +84,7 @@ func TestUsersSeeOnlyTheirKeys(t *testing.T) {
 	}
 }
 
-// TestChangedRights: a change takes effect on open connections.
+// Permission changes affect queued transactions, subscriptions and authenticated connections.
 func TestChangedRights(t *testing.T) {
 	m := newMemory()
 	srv, addr := start(t, DefaultConfig(), m)
@@ -94,24 +95,24 @@ func TestChangedRights(t *testing.T) {
 	listener.ask(lines("AUTH bob pw", "PSUBSCRIBE news:*"), "+OK\r\n*3\r\n$10\r\npsubscribe\r\n$6\r\nnews:*\r\n:1\r\n")
 	converse(t, addr, lines("ACL SETUSER bob -get resetchannels"))
 	listener.wantEnd()
-	user.ask(lines("EXEC"), "-NOPERM the rights of this user have changed since MULTI: it may not execute 'get' with these arguments\r\n")
+	user.ask(lines("EXEC"), "-NOPERM this user's permissions have changed since MULTI: it may not execute 'get' with these arguments\r\n")
 	user.ask(lines("GET a"), "-NOPERM this user has no permissions to run the 'get' command\r\n")
 	if got := converse(t, addr, lines("ACL LOG")); !strings.Contains(got, "\r\nbob\r\n") || !strings.Contains(got, "\r\nget\r\n") {
 		t.Errorf("ACL LOG: %q", got)
 	}
-	user.ask(lines("ACL DELUSER bob"), ":1\r\n") // of itself: it gets the reply first
+	user.ask(lines("ACL DELUSER bob"), ":1\r\n") // a user that deletes itself still gets the reply
 	user.wantEnd()
 	if got := converse(t, addr, lines("AUTH bob pw")); !strings.HasPrefix(got, "-WRONGPASS ") {
-		t.Errorf("a deleted user logs in: %q", got)
+		t.Errorf("AUTH as a deleted user = %q, want WRONGPASS", got)
 	}
 }
 
-// TestSomebodyCanAlwaysChangeUsers: the server refuses a command after which no user could execute ACL SETUSER.
+// The server rejects any change after which no user could run ACL SETUSER.
 func TestSomebodyCanAlwaysChangeUsers(t *testing.T) {
 	m := newMemory()
 	srv, addr := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
-	const refused = "-ERR after this, no user could change users any more"
+	const refused = "-ERR this change would leave no user able to run ACL SETUSER"
 	for _, step := range []struct{ command, want string }{
 		{"ACL SETUSER default off", refused}, {"ACL SETUSER default -@admin", refused}, {"ACL SETUSER default resetpass", refused},
 		{"ACL SETUSER root on >pw ~* &* +@all", "+OK"}, {"ACL SETUSER default off", "+OK"},
@@ -127,7 +128,7 @@ func TestSomebodyCanAlwaysChangeUsers(t *testing.T) {
 	}
 }
 
-// TestPatternsOfPrefixes: a command for all keys with a prefix needs a rule that covers all of them.
+// A command on all keys with a prefix needs a single rule that covers all of them.
 func TestPatternsOfPrefixes(t *testing.T) {
 	catalog := acl.NewCatalog([]acl.Command{{Name: "get"}}, nil, func(string) bool { return false })
 	for rules, wants := range map[string]map[string]bool{
@@ -144,14 +145,14 @@ func TestPatternsOfPrefixes(t *testing.T) {
 		}
 		for prefix, want := range wants {
 			if got := u.MayUse(acl.Key{Name: prefix, Access: acl.Read, Prefix: true}); got != want {
-				t.Errorf("%s covers %s*: %v", rules, prefix, got)
+				t.Errorf("rules %s allow prefix %q = %v, want %v", rules, prefix, got, want)
 			}
 		}
 	}
 }
 
-// TestLoginsBeforeTheUsersAreKnown: a node that starts knows the users of yesterday. Connections that the present users do not
-// allow end when these are known.
+// A starting node has only the users from before its restart. Once it has the current ones, it closes
+// connections that they would not allow.
 func TestLoginsBeforeTheUsersAreKnown(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	srv.SetUsers(map[string]string{"default": acl.Default, "root": "on >old ~* &* +@all", "app": "on >same ~* &* +@all"})
@@ -165,5 +166,5 @@ func TestLoginsBeforeTheUsersAreKnown(t *testing.T) {
 	root.wantEnd()
 	app.ask(lines("ACL WHOAMI"), "$3\r\napp\r\n")
 	srv.SetUsers(map[string]string{"default": "off", "root": "on >new ~* &* +@all", "app": "on >other ~* &* +@all"})
-	app.ask(lines("ACL WHOAMI"), "$3\r\napp\r\n") // from then on, a changed password ends no connection, as in Redis
+	app.ask(lines("ACL WHOAMI"), "$3\r\napp\r\n") // after ConfirmUsers, a password change closes no connection, as in Redis
 }

@@ -16,22 +16,22 @@ import (
 
 func aclCommands() Command {
 	return Command{
-		Spec: container("acl", -2, "server", "6.0.0", "Commands about users and their rights."),
+		Spec: container("acl", -2, "server", "6.0.0", "Manages users and their permissions."),
 		Subs: []Command{
 			row("acl|setuser", -3, own|command.Admin, aclSetUser, "6.0.0", "O(N)", "username [rule [rule ...]]", "Creates or changes a user, on all nodes.").showing(showRule),
-			row("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and ends their connections.").showing(showUser),
-			row("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the rights of a user.").Unaudited(),
+			row("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and closes their connections.").showing(showUser),
+			row("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the permissions of a user.").Unaudited(),
 			row("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users.").Unaudited(),
 			row("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "", "Lists the names of the users.").Unaudited(),
-			row("acl|log", -2, own|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]", "Shows which logins and commands this node has refused.").
+			row("acl|log", -2, own|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]", "Lists the logins and commands that this node has denied.").
 				AuditIf(resetsLog).ShowArgs(),
 			row("acl|dryrun", -4, own|command.Admin, aclDryRun, "7.0.0", "O(1)", "username command [arg [arg ...]]",
-				"Says whether a user may execute a command, without executing it.").Unaudited(),
-			row("acl|load", 2, own|command.Admin, aclLoad, "6.0.0", "O(1)", "", "Always refused: the cluster keeps the users."),
-			row("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: the cluster keeps the users.").Unaudited(),
+				"Checks whether a user may execute a command, without executing it.").Unaudited(),
+			row("acl|load", 2, own|command.Admin, aclLoad, "6.0.0", "O(1)", "", "Always fails: users are stored in the cluster, not in a file."),
+			row("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: users are stored in the cluster, not in a file.").Unaudited(),
 			categories(row("acl|whoami", 2, own, aclWhoAmI, "6.0.0", "O(1)", "", "Returns the user of this connection.")),
-			categories(row("acl|cat", -2, own, aclCat, "6.0.0", "O(1)", "[category]", "Lists the access categories, or the commands in one.")),
-			categories(row("acl|genpass", -2, own, aclGenPass, "6.0.0", "O(1)", "[bits]", "Makes a random password.")),
+			categories(row("acl|cat", -2, own, aclCat, "6.0.0", "O(1)", "[category]", "Lists the ACL categories, or the commands in one.")),
+			categories(row("acl|genpass", -2, own, aclGenPass, "6.0.0", "O(1)", "[bits]", "Generates a random password.")),
 		},
 	}
 }
@@ -51,7 +51,7 @@ func aclSetUser(c *Client, args [][]byte) resp.Value {
 		return resp.Err("ERR " + oneLine.Replace(err.Error()))
 	}
 	if name == defaultUser && len(c.srv.users.Load().passwords) > 0 && slices.ContainsFunc(rules, func(r string) bool { return strings.EqualFold(r, "nopass") }) {
-		return resp.Err("ERR the user default needs the password of this node's configuration, so it cannot have nopass: remove resp.password first")
+		return resp.Err("ERR cannot set nopass on the default user while resp.password is configured: remove resp.password first")
 	}
 	return c.changeUsers(func(users map[string]string) error {
 		u := c.srv.catalog.New(name)
@@ -71,7 +71,8 @@ func aclSetUser(c *Client, args [][]byte) resp.Value {
 	})
 }
 
-// changeUsers changes the rules of users. It refuses a change after which nobody could change users any more.
+// changeUsers applies change to the cluster's ACL rules. It rejects a change that would leave no user able to
+// run ACL SETUSER.
 func (c *Client) changeUsers(change func(users map[string]string) error) resp.Value {
 	err := c.srv.backend.ChangeUsers(c.ctx, func(users map[string]string) error {
 		before := maps.Clone(users)
@@ -95,9 +96,9 @@ func (c *Client) changeUsers(change func(users map[string]string) error) resp.Va
 	return resp.OK
 }
 
-var errNobody = errors.New("after this, no user could change users any more: first give another one that is on the right to ACL SETUSER")
+var errNobody = errors.New("this change would leave no user able to run ACL SETUSER: grant it to another enabled user first")
 
-// administered reports whether there is a user who may log in and change users.
+// hasAdmin reports whether some user can log in and run ACL SETUSER.
 func (s *Server) administered(rules map[string]string) bool {
 	setUser, _ := s.table.find([][]byte{[]byte("acl"), []byte("setuser")})
 	may := func(name, rules string) bool {
@@ -116,8 +117,8 @@ func (s *Server) administered(rules map[string]string) bool {
 	return false
 }
 
-// ParseUsers returns the rules of users as they are stored: without passwords in plain text. It returns an error if a rule is
-// invalid, or if no user could change users.
+// ParseUsers converts the lines of an ACL file to stored rules, with passwords hashed. It fails if a rule is
+// invalid or no user could run ACL SETUSER.
 func (s *Server) ParseUsers(lines []acl.Line) (map[string]string, error) {
 	users := map[string]string{}
 	for _, line := range lines {
@@ -156,7 +157,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 	})
 	if reply.IsError() {
 		c.account.resigns.Store(false)
-		c.quit = c.srv.users.Load().byName[c.User()] == nil // it was deleted all the same
+		c.quit = c.srv.users.Load().byName[c.User()] == nil // the deletion may have been applied despite the error
 		return reply
 	}
 	c.quit = c.quit || own
@@ -240,7 +241,7 @@ func aclDryRun(c *Client, args [][]byte) resp.Value {
 
 // ACL LOAD
 func aclLoad(*Client, [][]byte) resp.Value {
-	return resp.Err("ERR there is no ACL file to load: the cluster keeps the users, and ACL SETUSER changes them on all nodes")
+	return resp.Err("ERR there is no ACL file to load: users are stored in the cluster; change them with ACL SETUSER")
 }
 
 // ACL SAVE

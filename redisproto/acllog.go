@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// maxDenials is how many entries ACL LOG has, unless a client has changed that.
+	// maxDenials is the default of acllog-max-len.
 	maxDenials = 128
-	// maxDenied is how many bytes an entry has of what was denied, and of the user.
+	// maxDenied truncates the object and the user name in an ACL LOG entry, in bytes.
 	maxDenied = 256
-	// sameDenial is the time within which equal denials share an entry.
+	// sameDenial is the window within which identical denials share an entry.
 	sameDenial = time.Minute
 )
 
-// denials are the latest refusals of logins and commands, for ACL LOG.
+// denials holds the latest denied logins and commands for ACL LOG.
 type denials struct {
 	max    atomic.Int64
 	mu     sync.Mutex
@@ -30,12 +30,12 @@ type denials struct {
 // denial is an entry of ACL LOG.
 type denial struct {
 	reason, context, object, user string
-	client                        string // as in CLIENT LIST, "" for a script of a client of another node
+	client                        string // as in CLIENT LIST; "" for a script, whose client may be on another node
 	count                         int
 	last                          time.Time
 }
 
-// note adds a denial. c is nil if the client may be one of another node.
+// note records a denial. c is nil if the client may be on another node.
 func (d *denials) note(c *Client, n denial) {
 	n.count, n.last = 1, time.Now()
 	n.object, n.user = n.object[:min(len(n.object), maxDenied)], n.user[:min(len(n.user), maxDenied)]

@@ -9,41 +9,41 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// AuditEntry describes a call of an administrative or destructive command. It contains neither secrets nor values.
+// AuditEntry describes a call of an administrative or destructive command. It contains no secrets or values.
 type AuditEntry struct {
-	User    string // "" if the client has not logged in, or the user is not known
-	Client  string // the address
-	Name    string // of the command, as in its spec
+	User    string // "" if the client is unauthenticated or the user is unknown
+	Client  string // remote address
+	Name    string // the name in the command's spec
 	Command string // see [command.Spec.AuditText]
 	DB      int
 	Within  string // "multi", "script" or ""
-	// Outcome is [AuditOK], [AuditDenied], "reply 0", or "error" with the first word of the error. The rest of an error may repeat
-	// an argument.
+	// Outcome is [AuditOK], [AuditDenied], "reply 0", or "error" followed by the error prefix. The rest of the
+	// error is omitted because it may echo an argument.
 	Outcome string
 }
 
-// The outcomes that have no details.
+// Values of [AuditEntry.Outcome].
 const (
 	AuditOK     = "ok"
 	AuditDenied = "denied"
 )
 
-// Unaudited marks an administrative command that changes nothing, so that the audit log leaves it out.
+// Unaudited excludes a read-only administrative command from the audit log.
 func (c Command) Unaudited() Command { c.Audit.Policy = command.AuditNever; return c }
 
-// AuditIfDenied marks a step that an operation repeats many times. The audit log records it only if it is denied.
+// AuditIfDenied marks a step that an operation repeats many times, so that it is audited only if denied.
 func (c Command) AuditIfDenied() Command { c.Audit.Policy = command.AuditDenied; return c }
 
-// ShowArgs declares that no argument contains a secret or a value, so that the audit log shows them.
+// ShowArgs includes the arguments in the audit log. None may contain a secret or a value.
 func (c Command) ShowArgs() Command { c.Audit.Show = command.ShowAll; return c }
 
-// AuditIf declares that only some calls change something. The audit log leaves out the others.
+// AuditIf audits only the calls for which when returns true.
 func (c Command) AuditIf(when func(args [][]byte) bool) Command { c.Audit.When = when; return c }
 
-// Audited has the audit log record a command whose flags do not ask for that.
+// Audited audits a command regardless of its flags.
 func (c Command) Audited() Command { c.Audit.Policy = command.AuditAlways; return c }
 
-// showing sets what the audit log shows of each argument.
+// showing sets the function that redacts each argument for the audit log.
 func (c Command) showing(show func(args [][]byte, i int) string) Command {
 	c.Audit.Show = show
 	return c
@@ -57,7 +57,7 @@ func showRule(args [][]byte, i int) string {
 	return redactRule(command.ShowAll(args, i))
 }
 
-// showUser shows the name of a user, unless that may be a misplaced password.
+// showUser shows a user name, unless it may be a misplaced password.
 func showUser(args [][]byte, i int) string {
 	arg := command.ShowAll(args, i)
 	if acl.CheckName(arg) == nil && !acl.IsPassword(arg) && !strings.Contains(arg, ">") {
@@ -66,7 +66,7 @@ func showUser(args [][]byte, i int) string {
 	return redactRule(arg)
 }
 
-// redactRule also cuts off a password that follows a rule without a space.
+// redactRule is [acl.Redact], but also hides a password appended to a rule without a space.
 func redactRule(rule string) string {
 	rule = acl.Redact(rule)
 	if i := strings.IndexByte(rule, '>'); i > 0 {
@@ -83,15 +83,15 @@ func (s *Server) showSetting(args [][]byte, i int) string {
 	return s.settings[strings.ToLower(command.ShowAll(args, i))].Name
 }
 
-// audit records a call of the client, unless its row leaves it out.
+// audit records a call in the audit log if its spec requires that.
 func (c *Client) audit(spec *command.Spec, db int, args [][]byte, reply resp.Value) {
 	if spec.Auditable() {
 		c.srv.audit(spec, args, c.auditEntry(db), outcomeOf(reply))
 	}
 }
 
-// auditExec records the data commands of a transaction. An error of the whole transaction may leave its outcome unknown, so it
-// counts for each of them.
+// auditExec audits the data commands of a transaction. If EXEC itself failed, its outcome may be unknown, so
+// that error is recorded for each command.
 func (c *Client) auditExec(calls []command.Call, outcome resp.Value) {
 	for i := range calls {
 		switch call := &calls[i]; {
@@ -104,7 +104,7 @@ func (c *Client) auditExec(calls []command.Call, outcome resp.Value) {
 	}
 }
 
-// auditDenied records a call that the client has no right to make.
+// auditDenied audits a call that the client is not permitted to make.
 func (c *Client) auditDenied(spec *command.Spec, args [][]byte) {
 	c.srv.audit(spec, args, c.auditEntry(c.db), AuditDenied)
 }
@@ -112,12 +112,12 @@ func (c *Client) auditDenied(spec *command.Spec, args [][]byte) {
 func (c *Client) auditEntry(db int) AuditEntry {
 	e := AuditEntry{User: c.User(), Client: c.addr, DB: db}
 	if c.multi != nil {
-		e.User, e.Within = c.multi.rights.Name, "multi" // a queued AUTH does not change whose rights were checked
+		e.User, e.Within = c.multi.rights.Name, "multi" // a queued AUTH does not change whose permissions were checked
 	}
 	return e
 }
 
-// AuditScript records a command of a script, which this node has run for a client of any node.
+// AuditScript audits a command called by a script that ran on this node. The client may be on any node.
 func (s *Server) AuditScript(call command.Call, reply resp.Value, denied bool) {
 	e, ok := s.table.find(call.Args)
 	if !ok || !e.spec.ArityOK(len(call.Args)) {
@@ -125,7 +125,7 @@ func (s *Server) AuditScript(call command.Call, reply resp.Value, denied bool) {
 	}
 	entry := AuditEntry{User: call.Account(), DB: call.DB, Within: "script"}
 	entry.Client, _, _ = strings.Cut(call.Sender(), " ")
-	if entry.User == "" && s.supports(command.LevelMerge) { // from then on, calls name every other user
+	if entry.User == "" && s.supports(command.LevelMerge) { // at this level, calls name every user except the default one
 		entry.User = defaultUser
 	}
 	outcome := AuditDenied
@@ -147,7 +147,7 @@ func outcomeOf(reply resp.Value) string {
 	case reply.IsError():
 		code, _, _ := strings.Cut(reply.Str, " ")
 		return fmt.Sprintf("error %.20s", code)
-	case reply.Kind == resp.Integer && reply.Int == 0: // such as LOCK.FORCE with an old token
+	case reply.Kind == resp.Integer && reply.Int == 0: // for example LOCK.FORCE with a stale token
 		return "reply 0"
 	}
 	return AuditOK

@@ -39,8 +39,8 @@ func auth(c *Client, args [][]byte) resp.Value {
 
 // HELLO [protover [AUTH username password] [SETNAME clientname]]
 //
-// AUTH and SETNAME take effect one after the other, as in Redis: if one of them fails,
-// what was done before it stays. The protocol version changes last.
+// As in Redis, AUTH and SETNAME take effect in order and are not undone if a later option fails. The protocol
+// version changes last.
 func hello(c *Client, args [][]byte) resp.Value {
 	proto := c.proto
 	if len(args) > 1 {
@@ -90,8 +90,7 @@ func hello(c *Client, args [][]byte) resp.Value {
 	)
 }
 
-// plain reports whether text is printable ASCII without blanks, so that it fits into a
-// line of CLIENT LIST.
+// plain reports whether text is printable ASCII without spaces, as CLIENT LIST requires.
 func plain(text []byte) bool {
 	for _, ch := range text {
 		if ch < '!' || ch > '~' {
@@ -106,7 +105,7 @@ func clientSetName(c *Client, args [][]byte) resp.Value {
 	return c.setName(args[2])
 }
 
-// maxLabel is the limit for the name of a client, and for the name and version of its library, in bytes.
+// maxLabel limits the client name, library name and library version, in bytes.
 const maxLabel = 4096
 
 func errLongLabel(label string) resp.Value {

@@ -12,27 +12,27 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The causes that end the waiting of a command before it is served.
+// Reasons why a blocked command returns without being served.
 var (
-	errWaitedEnough = errors.New("redisproto: the time of a blocking command is over")
+	errWaitedEnough = errors.New("redisproto: blocking command timed out")
 	errUnblocked    = errors.New("redisproto: unblocked by another client")
-	errGone         = errors.New("redisproto: the client is gone")
+	errGone         = errors.New("redisproto: client disconnected")
 )
 
-// endsEarly is how long after the beginning of a blocking command the end of the connection may be noticed that was sent with it.
+// halfCloseWindow: an EOF seen this soon after a command blocks is taken to have been sent along with the
+// command.
 const endsEarly = time.Second
 
 var replyUnblocked = resp.Err("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
-// block runs f, which may wait for a long time but has to return when ctx ends. ctx ends
-// after timeout (0 for none), on CLIENT UNBLOCK, when the client disconnects, and when the
-// server closes. block returns the cause, or nil if f returned first. If the client has
-// disconnected, block returns errGone in any case.
+// block runs f, which may block until ctx is cancelled. That happens after timeout (0 for none), on CLIENT
+// UNBLOCK, on disconnect, and on shutdown. block returns the cause, or nil if f returned first. A disconnect
+// always yields errDisconnected.
 func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (cause error) {
 	c.ended = false
 	c.setBlocked(true)
 	defer c.setBlocked(false)
-	if c.flush(); c.quit { // sends the replies to the commands before this one
+	if c.flush(); c.quit { // send the replies to earlier commands
 		return errGone
 	}
 	ctx, cancel := context.WithCancelCause(c.ctx)
@@ -61,11 +61,11 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 	return context.Cause(ctx)
 }
 
-// Block runs f for a command of [Config.Commands] that has to wait. f has to return when ctx
-// ends: after timeout (0 for none), on CLIENT UNBLOCK, or when the connection ends.
+// Block runs f on behalf of a blocking command in [Config.Commands]. f must return when ctx is cancelled: after
+// timeout (0 for none), on CLIENT UNBLOCK, or on disconnect.
 //
-// If ok is true, the command makes its own reply. If ok is false, the command has to reply with
-// the value of instead. In a transaction, commands do not wait: ok is true, and f is not called.
+// If ok is false, the command must reply with instead. Commands never block inside a transaction: there f is
+// not called and ok is true.
 func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (instead resp.Value, ok bool) {
 	if c.executing {
 		return resp.Value{}, true
@@ -80,8 +80,8 @@ func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (inst
 	return resp.Value{}, false
 }
 
-// await executes a call of a blocking command. It returns false, and does nothing, if the
-// call does not wait or has wrong arguments: then it is executed like any other command.
+// executeBlocking executes a call of a blocking command. It does nothing and returns false if the call would
+// not block or has invalid arguments; the caller then batches it like any other.
 func (c *Client) await(call command.Call) bool {
 	timeout, fault := c.srv.backend.Timeout(call)
 	if fault.IsError() || timeout < 0 {
@@ -95,7 +95,7 @@ func (c *Client) await(call command.Call) bool {
 	cause := c.block(timeout, func(ctx context.Context) { reply, ok = c.srv.backend.Wait(ctx, call) })
 	c.waited = 0
 	if cause == errGone && ok && c.ended && c.ctx.Err() == nil && !(c.wire.in.Empty() && len(c.wire.ahead) == 0) {
-		cause = nil // the client has sent all its commands at once and ended its side: it does not wait for this reply, and may still read
+		cause = nil // the client pipelined its commands and half-closed the connection, so it may still read the reply
 	}
 	switch {
 	case ok && reply.Kind != resp.None:
@@ -131,7 +131,7 @@ func clientUnblock(c *Client, args [][]byte) resp.Value {
 	return reply
 }
 
-// unblock ends the wait of a client. here is false if it is not on this node.
+// unblock executes CLIENT UNBLOCK locally. here is false if the client is not on this node.
 func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 	cause := errWaitedEnough
 	switch {
@@ -163,9 +163,9 @@ func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 
 // WAIT numreplicas timeout
 //
-// An acknowledged write is already on a majority of the group's nodes. If the client wants
-// more replicas than that, waiting does not help, and the command lasts for its whole timeout. The reply
-// is at most what was asked for, so that a client that asks for none gets 0, as from a Redis without replicas.
+// An acknowledged write is already on a quorum. Waiting for more replicas never succeeds, so such a call blocks
+// for its whole timeout. The reply is capped at numreplicas, so WAIT 0 returns 0, as on a Redis without
+// replicas.
 func waitReplicas(c *Client, args [][]byte) resp.Value {
 	enough, ok := codec.Integer(args[1])
 	if !ok {

@@ -37,9 +37,8 @@ func TestBlockedClientIsServedAndGoesOn(t *testing.T) {
 	cfg.IdleTimeout = 200 * time.Millisecond
 	srv, addr := start(t, cfg, m)
 	p, q := dial(t, addr), dial(t, addr)
-	// The command ahead of BLPOP is answered at once, and the commands behind it when BLPOP
-	// was served. One of them arrives in two pieces. The second round shows that nothing is
-	// left over from the first.
+	// The command before BLPOP is answered immediately, those after it once BLPOP is served. One of them is
+	// split across two writes. The second iteration checks that no state is left over.
 	for range 2 {
 		p.send(lines("SET a 1", "BLPOP q 0", "GET a") + "*1\r\n$4\r\nPI")
 		p.want("+OK\r\n")
@@ -52,8 +51,7 @@ func TestBlockedClientIsServedAndGoesOn(t *testing.T) {
 		q.ask(cmd("RPUSH", "q", "x"), ":1\r\n")
 		p.want(popped + "$1\r\n1\r\n+PONG\r\n$4\r\nlate\r\n")
 	}
-	// The idle time-out does not apply while the client is blocked, and applies again after
-	// that.
+	// The idle timeout is suspended only while the client is blocked.
 	p.send(cmd("BLPOP", "nosuch", "0.5") + cmd("PING"))
 	p.want("*-1\r\n+PONG\r\n")
 	p.wantEnd()
@@ -78,17 +76,17 @@ func TestDeadClientsGetNothing(t *testing.T) {
 			p.send(cmd("BLPOP", "q", "0") + cmd("SET", "b", "1"))
 			eventually(t, "the client to wait", func() bool { return m.waits() == 1 })
 			tt.end(p, q)
-			eventually(t, "the client to go", func() bool { return m.waits() == 0 && srv.ClientCount() == 1 })
+			eventually(t, "the client to disconnect", func() bool { return m.waits() == 0 && srv.ClientCount() == 1 })
 			q.ask(cmd("RPUSH", "q", "x")+cmd("BLPOP", "q", "0")+cmd("GET", "b"), ":1\r\n"+popped+"$-1\r\n")
 			if n := srv.blocked.Load(); n != 0 {
-				t.Errorf("%d clients blocked", n)
+				t.Errorf("%d clients still blocked, want 0", n)
 			}
 		})
 	}
 }
 
-// TestHalfClosedClientGetsAllReplies: a client sends all its commands at once, and ends its side. A blocking command among them that
-// need not wait does not stop the others.
+// A client pipelines its commands and half-closes the connection. A blocking command that can be served
+// immediately must not abort the rest.
 func TestHalfClosedClientGetsAllReplies(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemory())
 	p := dial(t, addr)
@@ -174,7 +172,7 @@ func TestShutdownEndsWaiting(t *testing.T) {
 	}
 }
 
-// A blocked client may send more than the server reads ahead. All of it is executed in the end.
+// A blocked client may send more than the server reads ahead. All of it is eventually executed.
 func TestLongPipelineBehindABlockingCommand(t *testing.T) {
 	m := newMemory()
 	_, addr := start(t, DefaultConfig(), m)
@@ -192,8 +190,8 @@ func TestLongPipelineBehindABlockingCommand(t *testing.T) {
 	<-sent
 }
 
-// The server stops reading ahead by a read deadline. If a part of a TLS record has arrived by
-// then, it must not be lost.
+// The server stops reading ahead by setting a read deadline, which must not lose a partially received TLS
+// record.
 func TestBlockingOverTLS(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
@@ -205,7 +203,7 @@ func TestBlockingOverTLS(t *testing.T) {
 	for i := range 20 {
 		p.send(cmd("WAIT", "1", "0"))
 		eventually(t, "the client to wait", func() bool { return srv.blocked.Load() == 1 })
-		slow.hold = 3 + 5*i // so many bytes of the record are sent while the client is blocked, the rest later
+		slow.hold = 3 + 5*i // bytes of the record sent while the client is blocked
 		p.send(cmd("ECHO", fmt.Sprint(i)))
 		q, _ := net.Dial("tcp", addr)
 		other := tls.Client(q, withName(client))
@@ -223,8 +221,7 @@ func withName(config *tls.Config) *tls.Config {
 	return config
 }
 
-// halting sends only the first hold bytes of the next write, unless hold is 0. release sends the
-// rest.
+// splitWriter sends only the first hold bytes of the next write, if hold is nonzero. release sends the rest.
 type halting struct {
 	net.Conn
 	hold int

@@ -5,30 +5,27 @@ import (
 	"sync/atomic"
 )
 
-// errCrowded is returned when a client needs more memory for its commands or replies, but
-// all clients together have reached their limit.
-var errCrowded = errors.New("redisproto: too much is kept for all clients together")
+// errBuffersFull is returned when a client needs more buffer memory but [Config.MaxBuffers] is reached.
+var errCrowded = errors.New("redisproto: total client buffer limit reached")
 
-// bufferShare is how many bytes a client may always hold for its commands, and as many for
-// its replies, even if all clients together have reached their limit. So a client that reads
-// slowly, but does read, is not disconnected because of others.
+// bufferShare is how many bytes each client may always use for input, and again for output, even at the global
+// limit. It keeps a slow but live reader from being disconnected because of other clients.
 const bufferShare = 128 << 10
 
-// buffers bounds the memory that all clients together use for incomplete commands and for
-// replies that wait to be sent. The limits of each client are not enough: there is not memory
-// for all clients to reach them at the same time.
+// buffers limits the total memory for incomplete commands and unsent replies. Per-client limits are not enough,
+// because memory would run out if all clients reached them.
 type buffers struct {
 	limit atomic.Int64 // bytes; 0 for no limit
 	held  atomic.Int64 // bytes in use
-	// relieve makes room for a client that needs more bytes, and would then hold own. If that is more than will be free when
-	// those have gone that are being disconnected, it disconnects the client that holds most, unless that is no more than own.
-	// It returns how many bytes will be free soon, and whether that may be enough.
+	// evictLargest frees memory for a client that needs more bytes and would then hold own. Unless pending
+	// disconnects free enough, it disconnects the client with the largest buffers, provided that they exceed
+	// own. It returns how many bytes will be freed soon, and whether that may suffice.
 	relieve func(own, more int64) (soon int64, enough bool)
 }
 
-// take counts more bytes as held. It returns false, and counts nothing, if all clients would then hold more than the limit
-// and the bytes beyond, or twice the limit. A negative number can always be taken. own is how many bytes the client would
-// hold for its commands, or for its replies.
+// take reserves more bytes, or releases them if more is negative. own is the client's resulting input or output
+// total. take fails if own exceeds bufferShare and the global total would exceed the limit by more than beyond,
+// which is capped at the limit.
 func (b *buffers) take(own, more, beyond int64) bool {
 	for {
 		limit, held := b.limit.Load(), b.held.Load()
@@ -41,11 +38,11 @@ func (b *buffers) take(own, more, beyond int64) bool {
 	}
 }
 
-// maxRelieved is how many clients are disconnected for the replies of one.
+// maxEvictions limits how many clients are evicted to queue one client's reply.
 const maxRelieved = 16
 
-// takeSoon is take for a client that cannot wait until there is memory. Clients that hold more are disconnected for it, and
-// their memory counts as free at once. It returns false if the client itself has to be disconnected.
+// takeOrEvict is take for a client that cannot wait. It evicts clients with larger buffers and treats their
+// memory as already free. It returns false if the calling client must be disconnected instead.
 func (b *buffers) takeSoon(own, more int64) bool {
 	soon, enough := int64(0), true
 	for range maxRelieved {
@@ -59,12 +56,12 @@ func (b *buffers) takeSoon(own, more int64) bool {
 	return false
 }
 
-// relieve is described at [buffers].
+// evictLargest implements the field of the same name in [buffers].
 func (s *Server) relieve(own, more int64) (soon int64, enough bool) {
 	var most *Client
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	soon = s.buffers.held.Load() // of clients that are not in the list any more, too
+	soon = s.buffers.held.Load() // includes clients already removed from s.clients
 	missing := soon + more - s.buffers.limit.Load()
 	for _, c := range s.clients {
 		if c.evicted.Load() || c.ctx.Err() != nil {
@@ -80,6 +77,6 @@ func (s *Server) relieve(own, more int64) (soon int64, enough bool) {
 	}
 	most.evicted.Store(true)
 	s.stats.Evicted.Add(1)
-	go most.Kill() // the caller may hold the lock of another client's queue
+	go most.Kill() // the caller may hold the lock of another client's reply queue
 	return soon + own, true
 }

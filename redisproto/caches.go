@@ -11,24 +11,24 @@ import (
 	"phonond/redisproto/command"
 )
 
-// caches knows which keys the clients of this node may have cached: see CLIENT TRACKING. When such a
-// key changes, the client gets an invalidation, and the table forgets the key until the client reads
-// it again. Keys of the same name in several databases are one, as in Redis.
+// trackingTable records which keys this node's clients may have cached (CLIENT TRACKING). When such a key
+// changes, its readers get an invalidation and the entry is dropped until the next read. As in Redis, keys are
+// tracked by name, regardless of database.
 type caches struct {
 	srv   *Server
-	run   string       // tells this run of the server from those of all other nodes
-	limit atomic.Int64 // for items and long together; 0 for no limit
-	count atomic.Int64 // the length of trackers; can be read without mu
+	run   string       // random id of this server instance
+	limit atomic.Int64 // on items + long; 0 for no limit
+	count atomic.Int64 // len(trackers), readable without mu
 
 	mu       sync.Mutex
-	trackers map[int64]*tracker // by the number of the connection
-	// readers has the clients that may have cached a key, by their numbers, sorted. Some may have left.
+	trackers map[int64]*tracker // by client id
+	// readers maps a key to the sorted ids of the clients that may have cached it. Some may have disconnected.
 	readers map[string][]int64
-	items   int64 // how many clients readers has beside all keys together
-	long    int64 // what the lengths of the keys in readers count, see longName
-	// listeners has the clients with BCAST, by the prefixes of the keys that they want to hear of.
+	items   int64 // total number of ids in readers
+	long    int64 // extra weight of long key names; see keyBytesPerItem
+	// listeners maps a prefix to the BCAST clients registered for it.
 	listeners map[string]map[*tracker]struct{}
-	longest   int // no prefix in listeners is longer
+	longest   int // upper bound on the prefix lengths in listeners
 }
 
 func (t *caches) init(s *Server, limit int) {
@@ -37,14 +37,13 @@ func (t *caches) init(s *Server, limit int) {
 	t.trackers, t.readers, t.listeners = map[int64]*tracker{}, map[string][]int64{}, map[string]map[*tracker]struct{}{}
 }
 
-// longName is how many bytes of a key's name count as much as one more client: names may be long.
+// keyBytesPerItem is how many bytes of key name count as one extra item toward the limit.
 const longName = 256
 
 // Tracking returns how many clients track keys.
 func (s *Server) Tracking() int64 { return s.caches.count.Load() }
 
-// Invalidate reports keys that have changed to the clients that may have cached them. It does not wait
-// for the clients.
+// Invalidate sends invalidations for changed keys to the clients that may have cached them. It does not block.
 func (s *Server) Invalidate(changes []command.KeyChange) {
 	t := &s.caches
 	told := map[*tracker][]string{}
@@ -59,7 +58,7 @@ func (s *Server) Invalidate(changes []command.KeyChange) {
 	}
 }
 
-// InvalidateAll tells all clients that track keys that any key may have changed.
+// InvalidateAll tells all tracking clients to flush their caches.
 func (s *Server) InvalidateAll() {
 	t := &s.caches
 	t.mu.Lock()
@@ -74,8 +73,8 @@ func (s *Server) InvalidateAll() {
 	}
 }
 
-// takeReaders adds a changed key to what its readers are told, and forgets them. A client with NOLOOP
-// that has made the change stays: it may have read the key again since. mu is held.
+// takeReaders adds a changed key to told for each of its readers, and drops them from the table. A NOLOOP
+// client that made the change is kept, since it may have reread the key. mu must be held.
 func (t *caches) takeReaders(c command.KeyChange, told map[*tracker][]string) {
 	ids := t.readers[c.Key]
 	if ids == nil {
@@ -96,7 +95,7 @@ func (t *caches) takeReaders(c command.KeyChange, told map[*tracker][]string) {
 	}
 }
 
-// findListeners adds a changed key to what clients with BCAST are told. mu is held.
+// findListeners adds a changed key to told for each matching BCAST client. mu must be held.
 func (t *caches) findListeners(c command.KeyChange, told map[*tracker][]string) {
 	if len(t.listeners) == 0 {
 		return
@@ -110,14 +109,14 @@ func (t *caches) findListeners(c command.KeyChange, told map[*tracker][]string) 
 	}
 }
 
-// mayRead reports whether the client may know a key. Any goroutine may call it.
+// mayRead reports whether the client's user may read key. Any goroutine may call it.
 func (c *Client) mayRead(key string) bool {
 	u := c.account.rights.Load()
 	return u != nil && (u.Unlimited() || u.MayUse(acl.Key{Name: key, Access: acl.Read}))
 }
 
-// remember notes that a client is about to read keys. If the table is full, it forgets others, whose
-// readers are told that these keys have changed.
+// remember records that a client is about to read keys. If the table is full, it evicts and invalidates other
+// keys.
 func (t *caches) remember(id int64, keys [][]byte) {
 	told := map[*tracker][]string{}
 	t.mu.Lock()
@@ -133,7 +132,7 @@ func (t *caches) remember(id int64, keys [][]byte) {
 	}
 }
 
-// addReader adds a client that is not there yet. mu is held.
+// addReader adds id, which must not be present, to the readers of key. mu must be held.
 func (t *caches) addReader(key string, id int64) {
 	ids := t.readers[key]
 	if t.items++; len(ids) == 0 {
@@ -145,13 +144,13 @@ func (t *caches) addReader(key string, id int64) {
 
 func (t *caches) forgetReaders() { t.readers, t.items, t.long = map[string][]int64{}, 0, 0 }
 
-// evict forgets any keys until the table is within its limit. mu is held.
+// evict drops random keys until the table is within its limit. mu must be held.
 func (t *caches) evict(told map[*tracker][]string) {
 	limit := t.limit.Load()
 	if limit == 0 || t.items+t.long <= limit {
 		return
 	}
-	for key := range t.readers { // the order is random
+	for key := range t.readers { // map order is random
 		t.takeReaders(command.KeyChange{Key: key}, told)
 		if t.items+t.long <= limit {
 			return
@@ -159,7 +158,7 @@ func (t *caches) evict(told map[*tracker][]string) {
 	}
 }
 
-// add adds a client, or the prefixes that it has got since.
+// add registers a tracking client, or the new prefixes of a registered one.
 func (t *caches) add(tr *tracker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -174,7 +173,7 @@ func (t *caches) add(tr *tracker) {
 	}
 }
 
-// remove removes a client. Its number stays beside the keys that it has read, until these change.
+// remove unregisters a client. Its id stays in readers until those keys change.
 func (t *caches) remove(tr *tracker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -193,8 +192,7 @@ func (t *caches) remove(tr *tracker) {
 	}
 }
 
-// counts returns how many keys the table has, how many clients beside all of them together, and how
-// many prefixes.
+// counts returns the numbers of tracked keys, (key, client) pairs and prefixes.
 func (t *caches) counts() (keys, items, prefixes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

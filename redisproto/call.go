@@ -5,8 +5,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// call returns the call of a data command. It contains the client's signature if the command's
-// spec asks for it.
+// call builds the Call for a data command, with the client's signature if the spec or NOLOOP tracking needs it.
 func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 	call := command.Call{Spec: e.spec, DB: db, Args: args}
 	if e.spec.Rewrite != nil {
@@ -27,7 +26,8 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 	return call
 }
 
-// signature returns the signature of a call. That of a script names the user: for its rights, or else for the audit log.
+// signature returns the client's signature for a call. For scripts it includes the user, for permission checks
+// or the audit log.
 func (c *Client) signature(spec *command.Spec, mark string) string {
 	u := c.account.rights.Load()
 	if spec.RunsScript() && !u.Unlimited() {
@@ -40,5 +40,5 @@ func (c *Client) signature(spec *command.Spec, mark string) string {
 	return signature
 }
 
-// supports reports whether the cluster works at a feature level, or above it.
+// supports reports whether the cluster has reached a feature level.
 func (s *Server) supports(level int) bool { return s.cfg.CheckFeatureLevel(level).Kind == resp.None }

@@ -17,20 +17,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Client is one connection with its state, such as the database, the protocol version and
-// the name. Only one goroutine uses it at a time, its own or one of the loop, and
-// calls [Command.Run]. Other goroutines may call only the methods that say so.
+// Client is a connection and its state: database, protocol version, name and so on. One goroutine at a time,
+// the client's own or the event loop's, uses it and calls [Command.Run]. Other goroutines may call only methods
+// documented as safe for that.
 type Client struct {
 	srv     *Server
 	wire    *wire
-	loop    *loop // that may serve the client
+	loop    *loop // the event loop that may adopt the client
 	id      int64
 	addr    string
 	laddr   string
 	created time.Time
 	ctx     context.Context
 	cancel  context.CancelFunc
-	evicted atomic.Bool // it is being disconnected, so that others have memory
+	evicted atomic.Bool // being disconnected to free buffer memory
 	quit    bool        // close the connection after the replies
 
 	account    account
@@ -40,25 +40,25 @@ type Client struct {
 	inLoop     loopMember
 	localReads localReads
 
-	multi     *transaction // since MULTI, otherwise nil; see transaction.go
+	multi     *transaction // non-nil between MULTI and EXEC
 	watched   watches
-	executing bool          // EXEC is making its reply: no message is sent before it is complete
+	executing bool          // EXEC is writing its reply, which no message may interrupt
 	queued    atomic.Int64  // commands queued since MULTI; -1 outside a transaction
-	waited    time.Duration // time that the current command spent in block: it was not executing
-	ended     bool          // when the last blocking command began, the client had ended its side of the connection
+	waited    time.Duration // time the current command spent blocked, excluded from its latency
+	ended     bool          // the client had already half-closed when its last command blocked
 
 	heard     subscriptions
 	box       mailbox
-	tracked   *tracker    // since CLIENT TRACKING ON, otherwise nil; mu guards it, too
-	redirects atomic.Bool // another client has, or had, its invalidations sent here
+	tracked   *tracker    // non-nil while CLIENT TRACKING is on; also guarded by mu
+	redirects atomic.Bool // is or was the REDIRECT target of another client
 
 	lastCmd    atomic.Pointer[command.Spec]
 	lastActive atomic.Int64 // unix milliseconds
 
-	// mu guards the fields below. The connection's goroutine may read them without it,
-	// except unblock and silence, which other goroutines change as well.
+	// mu guards the fields below. The connection's goroutine may read them without it, except unblock and
+	// peerTimeout, which other goroutines also write.
 	mu         sync.Mutex
-	unblock    context.CancelCauseFunc // ends the wait of the blocked command, nil if there is none; see blocking.go
+	unblock    context.CancelCauseFunc // cancels the blocked command; nil if there is none
 	db         int
 	proto      int
 	name       string
@@ -67,59 +67,59 @@ type Client struct {
 	monitoring bool
 	noEvict    bool
 	noTouch    bool
-	silence    time.Duration // how long the peer may be silent, see SetPeerTimeout; 0 if that was not called
+	silence    time.Duration // see SetPeerTimeout; 0 if unset
 }
 
-// account says who the client is, and what it may do.
+// account is a client's identity and permissions.
 type account struct {
-	inside  *insider                 // set for a connection from within the process, which needs no password
-	proof   string                   // the SHA256 sum of the password with which the client has logged in, "" without; guarded by Server.mu
-	resigns atomic.Bool              // the client deletes its own user, and stays until it has the reply
-	rights  atomic.Pointer[acl.User] // nil before AUTH; replaced by the server when they change
+	inside  *insider                 // set for in-process connections, which need no password
+	proof   string                   // SHA-256 of the login password, if any; guarded by Server.mu
+	resigns atomic.Bool              // the client is deleting its own user, and must still get the reply
+	rights  atomic.Pointer[acl.User] // nil before AUTH; replaced when the user's rules change
 }
 
-// batch has the commands of a pipeline that the backend has not executed yet: calls, or messages, but not both.
+// batch holds pipelined commands not yet passed to the backend: either calls or messages, never both.
 type batch struct {
 	calls    []command.Call
-	messages []Message // of PUBLISH
+	messages []Message // from PUBLISH
 	bytes    int       // size of the arguments
 	locals   []localReply
 }
 
-// localReply is the reply to a command that ran before the backend executed the calls or
-// messages ahead of it in the pipeline.
+// localReply is the reply to a locally executed command, held until the batched commands before it have
+// replied.
 type localReply struct {
-	after int // how many calls or messages are ahead of it
+	after int // number of batched calls or messages before it
 	value resp.Value
 }
 
-// output has the replies that are not sent yet.
+// output holds unsent replies.
 type output struct {
-	buf      []byte  // nil if there are none
-	pooled   *[]byte // from outputs: buf uses its memory
-	commands int64   // how many were run since replies were sent last; [Stats] does not count them yet
-	unsent   int64   // about the size of the replies that are not in buf yet
-	parted   bool    // a part of the present reply was sent
-	overlong bool    // the present reply is longer than the unread replies of the client may be
+	buf      []byte  // nil if empty
+	pooled   *[]byte // backing array of buf, from the outputs pool
+	commands int64   // run since the last flush; not yet added to [Stats]
+	unsent   int64   // approximate size of the replies not yet encoded into buf
+	parted   bool    // part of the current reply has been sent
+	overlong bool    // the current reply exceeds the client's output limit
 }
 
-// dropped says which replies the client does not want: see CLIENT REPLY.
+// dropped records which replies CLIENT REPLY suppresses.
 type dropped struct {
-	all  bool // until the client wants them again
-	this bool // that to the present command
-	next bool // that to the next command
+	all  bool // CLIENT REPLY OFF
+	this bool // the current command's
+	next bool // the next command's
 }
 
-// loopMember says how the loop serves the client, and whether it could.
+// loopMember is the client's state with respect to the event loop.
 type loopMember struct {
-	loopState                    // see loop_linux.go
-	executes        bool         // the loop runs commands of the client, which must not wait
-	needsGoroutine  bool         // since the last replies the client has done something that the loop does not serve
-	simplePipelines int          // how many in a row the loop could have served
-	longReplies     []resp.Value // that the loop leaves to the client's goroutine
+	loopState                    // platform-specific
+	executes        bool         // the event loop is running the client's commands, which must not block
+	needsGoroutine  bool         // since its last flush, the client did something that the event loop cannot serve
+	simplePipelines int          // consecutive pipelines that the event loop could have served
+	longReplies     []resp.Value // handed off for the client's goroutine to write
 }
 
-// subscriptions are the channels and patterns to which the client listens.
+// subscriptions holds the client's channels, patterns and shard channels.
 type subscriptions struct {
 	names  [topics]map[string]struct{}
 	counts [topics]atomic.Int32 // the lengths of names; any goroutine may read them
@@ -153,14 +153,13 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	return c
 }
 
-// ID returns the number of the connection. No other connection of the server gets the same
-// number. Any goroutine may call it.
+// ID returns the client id, which is unique on this server. Any goroutine may call it.
 func (c *Client) ID() int64 { return c.id }
 
 // Addr returns the peer's address. Any goroutine may call it.
 func (c *Client) Addr() string { return c.addr }
 
-// Context is cancelled when the connection ends. Any goroutine may call it.
+// Context is cancelled when the connection closes. Any goroutine may call it.
 func (c *Client) Context() context.Context { return c.ctx }
 
 // DB returns the selected database.
@@ -180,18 +179,17 @@ func (c *Client) User() string {
 // Name returns the name that CLIENT SETNAME or HELLO has set, or "".
 func (c *Client) Name() string { return c.name }
 
-// Library returns the name that the client's library has given itself by CLIENT SETINFO, or "".
+// Library returns the library name set by CLIENT SETINFO, or "".
 func (c *Client) Library() string { return c.libName }
 
-// Kill ends the connection at once. Replies that are not yet sent are lost. Any goroutine
-// may call it.
+// Kill closes the connection immediately, dropping unsent replies. Any goroutine may call it.
 func (c *Client) Kill() {
 	c.wire.out.abort() // first, so that cancelled commands cannot send replies
 	c.cancel()
 	c.loop.wake(c)
 }
 
-// change runs f, which changes fields that mu guards.
+// update runs f with mu held.
 func (c *Client) change(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -206,7 +204,7 @@ func (c *Client) setRights(u *acl.User) {
 	c.limitOutput()
 }
 
-// limitOutput sets how many bytes may wait to be sent to the client. Any goroutine may call it.
+// limitOutput applies the output buffer limits for the client's current state. Any goroutine may call it.
 func (c *Client) limitOutput() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -242,8 +240,7 @@ func (c *Client) mute(off bool) {
 	c.wire.muted = off
 }
 
-// line returns the connection's line in CLIENT LIST. Fields about features that this server
-// does not have contain what Redis shows while a feature is not used.
+// infoLine returns the client's line in CLIENT LIST. Fields for unsupported features have Redis's idle values.
 func (c *Client) line(now time.Time) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,7 +24,7 @@ func (s *Server) all() []*Client {
 	s.mu.Lock()
 	list := make([]*Client, 0, len(s.clients))
 	for _, c := range s.clients {
-		if c.ctx.Err() == nil { // not killed
+		if c.ctx.Err() == nil { // skip killed clients
 			list = append(list, c)
 		}
 	}
@@ -35,7 +35,7 @@ func (s *Server) all() []*Client {
 
 // CLIENT LIST [TYPE type] [ID id [id ...]]
 //
-// Clients that are named by their ids may be on other nodes.
+// Clients selected by id may be on other nodes.
 func clientList(c *Client, args [][]byte) resp.Value {
 	chosen, refusal := parseListed(args)
 	if refusal.IsError() {
@@ -128,15 +128,15 @@ func (f *killFilter) fits(c *Client) bool {
 		(f.user == "" || f.user == c.User()) && (f.addr == "" || f.addr == c.addr) && (f.laddr == "" || f.laddr == c.laddr)
 }
 
-// named reports whether the filter selects one client, which may be on any node.
+// named reports whether the filter selects a single client, by id or address. It may be on any node.
 func (f *killFilter) named() bool { return f.id != 0 || f.addr != "" }
 
-// has reports whether a filter selects a connection of this node.
+// has reports whether f matches a client of this node.
 func (s *Server) has(f *killFilter) bool { return slices.ContainsFunc(s.all(), f.fits) }
 
 // CLIENT KILL address, or CLIENT KILL filter value [filter value ...]
 //
-// A client that is named by its id or address may be on another node.
+// A client selected by id or address may be on another node.
 func clientKill(c *Client, args [][]byte) resp.Value {
 	f := killFilter{skipMe: true}
 	if len(args) == 3 {
@@ -161,14 +161,15 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// kill ends connections of this node, and returns how many. by is the client that has sent the command, nil for one of another node.
+// kill closes the matching connections of this node and returns their number. by is the caller, or nil if it is
+// on another node.
 func (s *Server) kill(f *killFilter, by *Client) (killed int) {
 	for _, c := range s.all() {
 		switch {
 		case !f.fits(c) || c == by && f.skipMe:
 			continue
 		case c == by:
-			c.quit = true // ends the connection after the reply
+			c.quit = true // close after the reply
 		default:
 			c.Kill()
 		}
@@ -217,7 +218,7 @@ func (f *killFilter) parse(s *Server, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// yesNo parses one of two words, in upper or lower case.
+// yesNo parses arg as the word yes or the word no, ignoring case.
 func yesNo(arg []byte, yes, no string) (value, ok bool) {
 	switch strings.ToLower(string(arg)) {
 	case yes:

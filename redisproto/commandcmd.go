@@ -42,20 +42,19 @@ func with(f command.Flags) func(*command.Spec) bool {
 func readsKeys(s *command.Spec) bool   { return s.Has(command.ReadOnly) && !s.Has(command.HideAccess) }
 func changesKeys(s *command.Spec) bool { return s.Has(command.Write) && !s.Has(command.HideAccess) }
 
-// categoryNames are the access categories: those of Redis, in its order, then those of the commands that no Redis has.
+// categoryNames lists the ACL categories: Redis's in its order, then phonond's own.
 var categoryNames = []string{
 	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream", "pubsub", "admin", "fast", "slow",
 	"blocking", "dangerous", "connection", "transaction", "scripting", "lock", "session", "reference",
 }
 
-// groupCategory maps groups of commands to access categories. A group that is missing here has the
-// category of the same name. "" means that the group gives its commands no category: theirs follow
-// from their flags.
+// groupCategory maps command groups to ACL categories. An unlisted group has the category of the same name; ""
+// means that only the command's flags determine its categories.
 var groupCategory = map[string]string{
 	"generic": "keyspace", "server": "", "cluster": "", "pubsub": "", "sorted-set": "sortedset", "transactions": "transaction",
 }
 
-// categories returns the access categories of e, in Redis's order.
+// categories returns the ACL categories of e, in Redis's order.
 func (e *entry) categories() []string {
 	if e.subs != nil && !e.spec.ArityOK(1) {
 		return []string{"slow"} // a container does nothing itself
@@ -118,8 +117,8 @@ func (e *entry) info() resp.Value {
 	)
 }
 
-// docs returns the name of e and its description, as COMMAND DOCS does. The description has no
-// arguments: Redis lists them in a form for programs, and a spec has only the syntax for people.
+// docs returns e's name and description for COMMAND DOCS. It omits the machine-readable argument list, because
+// a spec has only a syntax string.
 func (e *entry) docs() []resp.Value {
 	s := e.spec
 	about := []resp.Value{resp.Str("summary"), resp.Str(s.Summary)}

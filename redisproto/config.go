@@ -16,111 +16,92 @@ var ErrBadConfig = errors.New("redisproto: bad configuration")
 
 // Config is the configuration of a [Server]. Start from [DefaultConfig].
 type Config struct {
-	// Commands are further commands that this node answers by itself, without the
-	// backend. Default none.
+	// Commands are additional commands that the node answers without the backend. Default none.
 	Commands []Command
 	// Password is the password of the user "default". Default "": clients need not
 	// authenticate.
 	Password string
-	// Protected refuses clients from other machines if there is no password.
-	// Default true.
+	// Protected rejects non-local clients if no password is set. Default true.
 	Protected bool
-	// Debug says which clients may use DEBUG: "no" (none, the default), "local" (those on
-	// this machine) or "yes" (all).
+	// Debug selects the clients that may use DEBUG: "no" (the default), "local" or "yes".
 	Debug string
 	// Databases is the number of databases. Default 16.
 	Databases int
-	// Version is the version of Redis that HELLO reports. Clients derive from it which
-	// features the server has. Default "7.0.15".
+	// Version is the Redis version that HELLO reports, from which clients infer features. Default "7.0.15".
 	Version string
 
-	// Mode is what HELLO says about the server: "standalone" (the default) or "cluster".
+	// Mode is the mode that HELLO reports: "standalone" (the default) or "cluster".
 	Mode string
 
-	// MaxClients is the largest number of connections. Default 10000.
+	// MaxClients limits the number of connections. Default 10000.
 	MaxClients int
-	// ClientsLimit is the highest value to which CONFIG SET may change MaxClients: the
-	// number of connections that the operating system allows. Default 0: no limit.
+	// ClientsLimit is the operating system's connection limit, which caps CONFIG SET maxclients. Default 0: no
+	// limit.
 	ClientsLimit int
-	// IdleTimeout is the time after which a connection that sends nothing is closed.
-	// Blocked clients, subscribers and monitors are exempt. Default 0: never.
+	// IdleTimeout closes idle connections, except blocked clients, subscribers and monitors. Default 0: never.
 	IdleTimeout time.Duration
-	// WriteTimeout is how long a client may take to receive 64 KiB of waiting replies.
-	// After that, the connection is closed. Default 1 minute.
+	// WriteTimeout closes a connection that takes longer to accept 64 KiB of queued replies. Default 1 minute.
 	WriteTimeout time.Duration
-	// KeepAlive is how long a TCP connection is silent before the operating system probes
-	// whether the peer still exists. Default 5 minutes; 0: no probes.
+	// KeepAlive is the idle time before TCP keepalive probes. Default 5 minutes; 0 disables them.
 	KeepAlive time.Duration
 	// HandshakeTimeout is how long a TLS handshake may take. Default 5 seconds.
 	HandshakeTimeout time.Duration
 
-	// MaxBulk is the largest size of an argument, in bytes. Default 16 MiB.
+	// MaxBulk limits an argument, in bytes. Default 16 MiB.
 	MaxBulk int
-	// MaxKey is the largest size of a key, in bytes. Commands with a longer key are
-	// refused. Default 64 KiB.
+	// MaxKey limits a key, in bytes. Default 64 KiB.
 	MaxKey int
-	// MaxArgs is the largest number of arguments of a command, its name included.
-	// Default 1048576.
+	// MaxArgs limits the arguments of a command, including its name. Default 1048576.
 	MaxArgs int
-	// MaxQuery is the largest size of a whole command, in bytes. Default 64 MiB; nodes set less.
+	// MaxQuery limits a whole command, in bytes. Default 64 MiB; nodes set less.
 	MaxQuery int
-	// MaxInline is the largest size of a command that is sent as a line of text, in bytes.
-	// Default 64 KiB.
+	// MaxInline limits an inline command, in bytes. Default 64 KiB.
 	MaxInline int
-	// MaxOutput is how many bytes of replies may wait for a client that does not read
-	// them. If there are more, the connection is closed. Default 32 MiB.
+	// MaxOutput is how many bytes of replies may be queued for a client before it is disconnected. Default 32
+	// MiB.
 	MaxOutput int
-	// MaxBuffers is how many bytes all clients together may use for incomplete commands and
-	// for waiting replies. At this limit, a connection is closed when it needs more memory
-	// and would then hold more than 128 KiB. Default 128 MiB; 0: no limit.
+	// MaxBuffers limits the bytes of incomplete commands and queued replies across all clients. At the limit, a
+	// connection that needs to grow beyond 128 KiB is closed. Default 128 MiB; 0: no limit.
 	MaxBuffers int
-	// MaxPubSubOutput is the same as MaxOutput, but for clients that have subscriptions.
-	// Default 32 MiB.
+	// MaxPubSubOutput is MaxOutput for subscribers. Default 32 MiB.
 	MaxPubSubOutput int
-	// A client that has subscriptions is disconnected, too, if more than SoftPubSubOutput
-	// bytes wait for it for longer than SoftPubSubTimeout. Default 8 MiB and 1 minute; 0 bytes:
-	// no such limit.
+	// A subscriber is also disconnected if more than SoftPubSubOutput bytes stay queued for longer than
+	// SoftPubSubTimeout. Default 8 MiB and 1 minute; 0 bytes: no soft limit.
 	SoftPubSubOutput  int
 	SoftPubSubTimeout time.Duration
-	// MaxTracked is how many keys the server remembers for clients that track them. A key counts
-	// once for each client that has read it. Default 1000000; 0: no limit.
+	// MaxTracked limits the (key, client) pairs in the CLIENT TRACKING table. Default 1000000; 0: no limit.
 	MaxTracked int
-	// MaxMulti is how many bytes the commands that are queued after MULTI may take in
-	// memory. The watched keys may take as many. Default 64 MiB.
+	// MaxMulti limits the bytes of commands queued by MULTI and, separately, of watched keys. Default 64 MiB.
 	MaxMulti int
-	// MaxMultiCommands is the largest number of commands that are queued after MULTI.
-	// Default 1048576.
+	// MaxMultiCommands limits the commands queued by MULTI. Default 1048576.
 	MaxMultiCommands int
-	// MaxWatched is the largest number of keys that a client may watch. Default 10000.
+	// MaxWatched limits the keys that a client may watch. Default 10000.
 	MaxWatched int
 
-	// Settings are further settings for CONFIG. They replace the server's own settings of
-	// the same names. Default none.
+	// Settings are additional CONFIG settings, which override built-in ones of the same name. Default none.
 	Settings []Setting
-	// MemoryFull reports whether this node would refuse a call because its memory is full.
-	// After MULTI, such a command is refused instead of queued. It is called only for
-	// commands that may need more memory. Default: always false.
+	// MemoryFull reports whether a [command.DenyOOM] call would be rejected for lack of memory. Inside MULTI,
+	// such a call is rejected instead of queued. Default: always false.
 	MemoryFull func(command.Call) bool
-	// NewLocalReader returns what answers the reads of a client near it, from READONLY on. If Near is nil, READONLY changes nothing.
+	// NewLocalReader is called when a client sends READONLY. If it is nil, READONLY has no effect.
 	NewLocalReader func() LocalReader
-	// ReadLatest, which may be nil, answers calls near their clients if no reply is old. The results are those of [LocalReader].Read.
+	// ReadLatest, if not nil, serves calls from a local replica when that is linearizable. Its results are
+	// those of [LocalReader.Read].
 	ReadLatest func(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool)
-	// CheckFeatureLevel returns the reply to a call with a [command.Spec.Level] while some nodes may not know it, and
-	// else the zero value. Default: always the zero value.
+	// CheckFeatureLevel returns an error reply if the cluster has not reached a feature level (see
+	// [command.Spec.Level]), and otherwise the zero value. Default: every level is reached.
 	CheckFeatureLevel func(level int) resp.Value
-	// ResetStats, which may be nil, is called by CONFIG RESETSTAT after the server has
-	// reset its own counters. Default nil.
+	// ResetStats, if not nil, is called by CONFIG RESETSTAT after the server has reset its own counters.
 	ResetStats func()
-	// FilterLocks returns what a client may see of the reply to a command with [command.Spec.ShowsOwners]. It is
-	// required if there is such a command.
+	// FilterLocks removes what the client may not read from the reply to a [command.Spec.ShowsOwners] command.
+	// It is required if such a command exists.
 	FilterLocks func(name string, args [][]byte, reply resp.Value, mayRead func(key string) bool) resp.Value
-	// Audit, which may be nil, records a call of an administrative or destructive command, before the
-	// client gets the reply. Default nil.
+	// Audit, if not nil, records an administrative or destructive call before the client gets the reply.
 	Audit func(AuditEntry)
 	// Logger receives the warnings and errors for operators. Default: nothing is logged.
 	Logger *slog.Logger
 
-	loops int // for tests: how many loops serve clients, 0 for the usual number
+	loops int // number of event loops, for tests; 0 for the default
 }
 
 // DefaultConfig returns a configuration in which every field has its default.
@@ -182,7 +163,7 @@ func (c *Config) Validate() error {
 		{"MaxWatched", c.MaxWatched, 1, maxInt},
 	} {
 		if n.value < n.low || n.value > n.high {
-			return fmt.Errorf("%w: %s is %d, not within %d and %d", ErrBadConfig, n.name, n.value, n.low, n.high)
+			return fmt.Errorf("%w: %s is %d, must be %d-%d", ErrBadConfig, n.name, n.value, n.low, n.high)
 		}
 	}
 	switch {

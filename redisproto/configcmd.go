@@ -12,7 +12,7 @@ import (
 
 // CONFIG GET pattern [pattern ...]
 func configGet(c *Client, args [][]byte) resp.Value {
-	found := map[string]Setting{} // by name: spelled as in the command, unless a pattern matched it
+	found := map[string]Setting{} // keyed by the name as the client spelled it, unless a pattern matched
 	for _, arg := range args[2:] {
 		asked, lower := string(arg), strings.ToLower(string(arg))
 		if !strings.ContainsAny(asked, "[*?") {
@@ -36,8 +36,7 @@ func configGet(c *Client, args [][]byte) resp.Value {
 
 // CONFIG SET name value [name value ...]
 //
-// If a value is invalid, nothing is changed. If a valid value cannot be applied, the settings
-// before it stay changed.
+// If any value is invalid, nothing changes. If applying a valid value fails, earlier ones stay applied.
 func configSet(c *Client, args [][]byte) resp.Value {
 	if len(args)%2 != 0 {
 		return resp.ErrSyntax
@@ -46,7 +45,7 @@ func configSet(c *Client, args [][]byte) resp.Value {
 	failed := func(name, why string) resp.Value {
 		return resp.Err("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + oneLine.Replace(why))
 	}
-	// The order of the checks is that of Redis: all names first, then the values.
+	// As in Redis, check all names first, then the values.
 	for i := 2; i < len(args); i += 2 {
 		name := strings.ToLower(string(args[i]))
 		s, ok := c.srv.settings[name]

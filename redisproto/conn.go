@@ -8,86 +8,83 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Flags that most connection commands have in common. With anyTime, the node answers a command in
-// every state that it may be in. With own, scripts cannot call it. With preAuth, it also works
-// before AUTH.
+// Common flag sets. An anyTime command works in every node state. An own command also cannot be called by
+// scripts. A preAuth command also works before AUTH.
 const (
 	anyTime = command.Local | command.Loading | command.Stale
 	preAuth = anyTime | command.NoScript | command.Fast | command.NoAuth
 	own     = anyTime | command.NoScript
 )
 
-// connCommands returns the rows of the commands about connections, transactions, messages,
-// commands and settings.
+// connCommands returns the connection, transaction, Pub/Sub, ACL, COMMAND and CONFIG commands.
 func connCommands() []Command {
 	return slices.Concat(multiCommands(), pubsubCommands(), localReadCommands(), []Command{aclCommands()}, []Command{
 		row("auth", -2, preAuth|command.AllowBusy, auth, "1.0.0", "O(1)", "[username] password", "Authenticates the connection."),
 		row("hello", -1, preAuth|command.AllowBusy, hello, "6.0.0", "O(1)", "[protover [AUTH username password] [SETNAME clientname]]",
-			"Chooses the protocol version and tells about the server."),
+			"Selects the protocol version and returns server information."),
 		unqueued(row("quit", -1, preAuth|command.AllowBusy, quit, "1.0.0", "O(1)", "", "Closes the connection.")),
-		unqueued(row("reset", 1, preAuth|command.AllowBusy, reset, "6.2.0", "O(1)", "", "Returns the connection to the state in which it began.")),
-		early("ping", -1, command.Local|command.Fast, ping, "1.0.0", "O(1)", "[message]", "Replies PONG, or the message."),
-		early("echo", 2, anyTime|command.Fast, echoArg, "1.0.0", "O(1)", "message", "Replies the message."),
+		unqueued(row("reset", 1, preAuth|command.AllowBusy, reset, "6.2.0", "O(1)", "", "Resets the connection to its initial state.")),
+		early("ping", -1, command.Local|command.Fast, ping, "1.0.0", "O(1)", "[message]", "Returns PONG, or the message."),
+		early("echo", 2, anyTime|command.Fast, echoArg, "1.0.0", "O(1)", "message", "Returns the message."),
 		categories(row("monitor", 1, own|command.Admin, monitor, "1.0.0", "O(1)", "", "Shows the commands that this node executes.")),
 		row("wait", 3, command.Local|command.NoScript, waitReplicas, "3.0.0", "O(1)", "numreplicas timeout",
-			"Waits until replicas have what was written."),
-		early("select", 2, anyTime|command.Fast, selectDB, "1.0.0", "O(1)", "index", "Chooses the database."),
+			"Waits until earlier writes have reached a number of replicas."),
+		early("select", 2, anyTime|command.Fast, selectDB, "1.0.0", "O(1)", "index", "Selects the database."),
 		{
-			Spec: container("client", -2, "connection", "2.4.0", "Commands about connections."),
+			Spec: container("client", -2, "connection", "2.4.0", "Manages client connections."),
 			Subs: []Command{
-				early("client|id", 2, own, clientID, "5.0.0", "O(1)", "", "Returns the number of this connection."),
+				early("client|id", 2, own, clientID, "5.0.0", "O(1)", "", "Returns the id of this connection."),
 				early("client|getname", 2, own, clientGetName, "2.6.9", "O(1)", "", "Returns the name of this connection."),
 				early("client|setname", 3, own, clientSetName, "2.6.9", "O(1)", "name", "Names this connection."),
 				early("client|setinfo", 4, own, clientSetInfo, "7.2.0", "O(1)", "LIB-NAME name | LIB-VER version",
-					"Tells which library the client uses."),
+					"Sets the name or version of the client's library."),
 				row("client|info", 2, own, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
 				row("client|list", -2, own|command.Admin, clientList, "2.4.0",
 					"O(N)", "[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]", "Describes the connections.").Unaudited(),
 				row("client|kill", -3, own|command.Admin, clientKill, "2.4.0",
 					"O(log(N))", "address | [ID id] [ADDR address] [LADDR address] [USER name] [TYPE type] [SKIPME YES|NO] ...",
-					"Ends connections.").ShowArgs(),
+					"Closes connections.").ShowArgs(),
 				row("client|pause", -3, own|command.Admin, clientPause, "2.9.50", "O(1)", "timeout [WRITE|ALL]", "Pauses the clients of this node.").ShowArgs(),
-				row("client|unpause", 2, own|command.Admin, clientUnpause, "6.2.0", "O(1)", "", "Lets them go on."),
+				row("client|unpause", 2, own|command.Admin, clientUnpause, "6.2.0", "O(1)", "", "Resumes the paused clients of this node."),
 				row("client|tracking", -3, own, clientTracking, "6.0.0",
 					"O(1)", "ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-					"Tells the client when keys change that it may have cached."),
+					"Turns invalidation messages for client-side caching on or off."),
 				early("client|trackinginfo", 2, own, clientTrackingInfo, "6.2.0", "O(1)", "", "Shows what CLIENT TRACKING has set."),
-				early("client|getredir", 2, own, clientGetRedir, "6.0.0", "O(1)", "", "Returns which connection is told instead of this one."),
+				early("client|getredir", 2, own, clientGetRedir, "6.0.0", "O(1)", "", "Returns the id of the connection that receives this one's invalidations."),
 				early("client|caching", 3, own, clientCaching, "6.0.0", "O(1)", "YES|NO",
-					"Says whether the client caches the keys of the next command, with OPTIN or OPTOUT."),
+					"Sets whether the keys of the next command are tracked, in OPTIN or OPTOUT mode."),
 				row("client|reply", 3, own, clientReply, "3.2.0", "O(1)", "ON|OFF|SKIP", "Turns replies on or off."),
 				row("client|unblock", -3, own|command.Admin, clientUnblock, "5.0.0", "O(1)", "id [TIMEOUT|ERROR]",
-					"Ends the wait of another connection.").ShowArgs(),
+					"Unblocks a connection that is blocked in a command.").ShowArgs(),
 				early("client|no-evict", 3, own|command.Admin, clientNoEvict, "7.0.0", "O(1)", "ON|OFF",
 					"Accepted, without effect: the client may still be disconnected at resp.max_buffers.").Unaudited(),
 				early("client|no-touch", 3, own, clientNoTouch, "7.2.0", "O(1)", "ON|OFF",
-					"Accepted for compatibility: reading does not change when keys go."),
+					"Accepted, without effect: reads never affect when keys are removed."),
 			},
 		},
 		{
-			// Redis has COMMAND in the group "server" and in the access category
-			// "connection". Here, the category follows from the group. The group differs
-			// from Redis because the category matters more.
-			Spec:  container("command", -1, "connection", "2.8.13", "Commands about commands."),
+			// Redis puts COMMAND in the group "server" but the ACL category "connection". Here the category
+			// follows from the group, and matching the category matters more.
+			Spec:  container("command", -1, "connection", "2.8.13", "Describes the supported commands."),
 			Run:   commandAll,
 			Early: true,
 			Subs: []Command{
 				early("command|count", 2, anyTime, commandCount, "2.8.13", "O(1)", "", "Counts the commands."),
-				early("command|info", -2, anyTime, commandInfo, "2.8.13", "O(M)", "[name [name ...]]", "Describes commands for programs."),
-				early("command|docs", -2, anyTime, commandDocs, "7.0.0", "O(M)", "[name [name ...]]", "Describes commands for people."),
+				early("command|info", -2, anyTime, commandInfo, "2.8.13", "O(M)", "[name [name ...]]", "Returns the arity, flags and key positions of commands."),
+				early("command|docs", -2, anyTime, commandDocs, "7.0.0", "O(M)", "[name [name ...]]", "Returns the documentation of commands."),
 				early("command|list", -2, anyTime, commandList, "7.0.0",
 					"O(N)", "[FILTERBY MODULE name | ACLCAT category | PATTERN pattern]", "Lists the names of commands."),
-				early("command|getkeysandflags", -4, anyTime, commandGetKeysAndFlags, "7.0.0", "O(M)", "command [arg ...]", "Finds the keys in a command, and what happens to them."),
-				early("command|getkeys", -4, anyTime, commandGetKeys, "2.8.13", "O(M)", "command [arg ...]", "Finds the keys in a command."),
+				early("command|getkeysandflags", -4, anyTime, commandGetKeysAndFlags, "7.0.0", "O(M)", "command [arg ...]", "Extracts the keys of a command, with their access flags."),
+				early("command|getkeys", -4, anyTime, commandGetKeys, "2.8.13", "O(M)", "command [arg ...]", "Extracts the keys of a command."),
 			},
 		},
 		{
-			Spec: container("config", -2, "server", "2.0.0", "Commands about settings."),
+			Spec: container("config", -2, "server", "2.0.0", "Reads and changes settings."),
 			Subs: []Command{
 				row("config|get", -3, own|command.Admin, configGet, "2.0.0", "O(M)", "pattern [pattern ...]", "Shows settings.").Unaudited(),
 				row("config|set", -4, own|command.Admin, configSet, "2.0.0", "O(M)", "name value [name value ...]",
-					"Changes settings of this node, until it ends."),
-				row("config|rewrite", 2, own|command.Admin, configRewrite, "2.8.0", "O(1)", "", "Always refused: there is no file to write."),
+					"Changes settings of this node until it restarts."),
+				row("config|rewrite", 2, own|command.Admin, configRewrite, "2.8.0", "O(1)", "", "Always fails: the node never writes its configuration file."),
 				row("config|resetstat", 2, own|command.Admin, configResetStat, "2.0.0", "O(1)", "", "Resets the counters of INFO."),
 			},
 		},
@@ -96,8 +93,8 @@ func connCommands() []Command {
 
 type runFunc = func(c *Client, args [][]byte) resp.Value
 
-// row declares a command that runs after all commands ahead of it in the pipeline. A
-// subcommand gets the group of its container.
+// newCommand declares a command that runs after all earlier commands of the pipeline. A subcommand inherits its
+// container's group.
 func row(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
 	return Command{
 		Spec: command.Spec{
@@ -107,21 +104,20 @@ func row(name string, arity int, flags command.Flags, run runFunc, since, comple
 	}
 }
 
-// early declares a command that may run before the data commands ahead of it in the pipeline:
-// see [Command.Early].
+// early declares a command that may run before earlier data commands of the pipeline. See [Command.Early].
 func early(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
 	c := row(name, arity, flags, run, since, complexity, syntax, summary)
 	c.Early = true
 	return c
 }
 
-// unqueued makes a command run at once after MULTI, instead of being queued.
+// unqueued makes a command run immediately inside MULTI.
 func unqueued(c Command) Command {
 	c.Unqueued = true
 	return c
 }
 
-// categories sets the access categories that do not follow from a command's flags.
+// categories sets the ACL categories that do not follow from a command's flags.
 func categories(c Command, names ...string) Command {
 	c.Categories = append([]string{}, names...)
 	return c
@@ -159,7 +155,7 @@ func echoArg(_ *Client, args [][]byte) resp.Value { return resp.Str(string(args[
 func quit(c *Client, _ [][]byte) resp.Value {
 	c.quit = true
 	c.endTracking()
-	c.leaveAll() // before the connection is closed, or a client that has seen that may still count as a subscriber
+	c.leaveAll() // unsubscribe first, so that a client that has seen the close no longer counts as a subscriber
 	return resp.OK
 }
 
@@ -195,7 +191,7 @@ func selectDB(c *Client, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// database parses the number of a database.
+// database parses a database index.
 func (s *Server) database(arg []byte) (db int, refusal resp.Value) {
 	n, ok := codec.Integer(arg)
 	switch {

@@ -14,16 +14,14 @@ import (
 )
 
 const (
-	// acceptPause is how long the server waits after it could not accept a connection, for
-	// example because no file descriptor was free. The pause doubles with each further
-	// failure, up to maxAcceptPause.
+	// acceptPause is the initial backoff after a failed accept, such as EMFILE. It doubles up to
+	// maxAcceptPause.
 	acceptPause    = 5 * time.Millisecond
 	maxAcceptPause = time.Second
-	// maxRejecting is to how many refused connections the server sends the reason at the
-	// same time. Further connections are closed without a reason.
+	// maxRejecting limits how many rejected connections are sent an error concurrently. Any others are just
+	// closed.
 	maxRejecting = 64
-	// foreignPause is the least time between two warnings about peers that do not speak the
-	// Redis protocol.
+	// foreignWarnInterval rate-limits warnings about peers that do not speak RESP.
 	foreignPause = time.Minute
 )
 
@@ -34,8 +32,7 @@ var (
 		"and restart the server.")
 )
 
-// accept serves the clients of a listener until it is closed, and then returns its error. After any other error it
-// pauses and tries again.
+// accept serves ln until it is closed, and returns that error. It retries other errors with backoff.
 func (s *Server) accept(ln net.Listener, config *tls.Config) error {
 	pause := acceptPause
 	for {
@@ -69,7 +66,7 @@ func (s *Server) isClosing() bool {
 	return s.closing
 }
 
-// admit creates the client for conn, or refuses the connection and returns nil.
+// admit creates a client for conn, or rejects conn and returns nil.
 func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,18 +93,16 @@ func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
 	return c
 }
 
-// keepAlive makes the operating system probe silent peers, and end the connections of those
-// that do not answer.
+// keepAlive enables TCP keepalive on conn.
 func (s *Server) keepAlive(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		idle := time.Duration(s.tune.keepAlive.Load())
-		// As in Redis, the connection ends after three unanswered probes, when the peer has
-		// been silent for twice as long as idle.
+		// As in Redis, three unanswered probes close the connection, after twice the idle time in total.
 		tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: idle > 0, Idle: idle, Interval: max(idle/3, time.Second), Count: 3})
 	}
 }
 
-// turnAway closes a refused connection. It sends the reason first, unless the peer expects TLS.
+// rejectConn closes conn, first sending the error unless the peer expects TLS.
 func (s *Server) turnAway(conn net.Conn, refusal resp.Value, secret bool) {
 	if secret {
 		conn.Close()
@@ -134,12 +129,11 @@ func (s *Server) turnAway(conn net.Conn, refusal resp.Value, secret bool) {
 	})
 }
 
-// foreign logs a warning about a client that does not speak the Redis protocol, at most one in
-// each foreignPause.
+// warnForeignProtocol logs a rate-limited warning about a client that does not speak RESP.
 func (s *Server) foreign(c *Client) {
 	now := time.Now().Unix()
 	if last := s.warned.Load(); now-last >= int64(foreignPause/time.Second) && s.warned.CompareAndSwap(last, now) {
-		s.cfg.Logger.Warn("closed a connection that does not speak the Redis protocol: HTTP, or TLS on the plain port",
+		s.cfg.Logger.Warn("closed a connection that does not speak the Redis protocol (HTTP, or TLS on the plaintext port)",
 			"client", c.addr)
 	}
 }

@@ -120,14 +120,14 @@ func (m *memory) Replicas() int { return m.replicas }
 
 func (m *memory) Track(context.Context) resp.Value { return m.trackless }
 
-// changed reports a key that a call has changed to all nodes.
+// changed reports a key change to all servers.
 func (m *memory) changed(call command.Call, key []byte) {
 	for _, s := range m.servers {
 		s.Invalidate([]command.KeyChange{{Key: string(key), By: call.TrackingID()}})
 	}
 }
 
-// host adds the server of a node, for Publish, Ask and ChangeUsers.
+// host registers a server for Publish, QueryNodes and ChangeUsers.
 func (m *memory) host(s *Server) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

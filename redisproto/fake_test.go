@@ -25,7 +25,7 @@ type memory struct {
 	calls  []int         // the number of calls in each Do
 	execs  []int         // the number of calls in each Exec
 	block  chan struct{} // if not nil, Do waits until it is closed or ctx ends
-	inside chan struct{} // Do sends a token to it before it waits for block
+	inside chan struct{} // Do signals on it before waiting for block
 
 	versions  map[string]uint64
 	lists     map[string][]string
@@ -34,7 +34,7 @@ type memory struct {
 	undone    int               // the number of calls of Undo
 	replicas  int               // what Replicas returns
 	trackless resp.Value        // what Track returns
-	servers   []*Server         // of all nodes
+	servers   []*Server         // one per simulated node
 	users     map[string]string // rules, by name
 	posts     []int             // the number of messages in each Publish
 }
@@ -162,8 +162,7 @@ func (m *memory) one(call command.Call) resp.Value {
 	return resp.Status(call.Spec.Name)
 }
 
-// start runs a server on a loopback port until the test ends. Then it checks that no goroutine
-// is left.
+// start runs a server on a loopback port until the test ends, and then checks for leaked goroutines.
 func start(t testing.TB, cfg Config, backend Backend) (*Server, string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -204,7 +203,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			buf := make([]byte, 1<<16)
-			t.Fatalf("waited in vain for %s\n%s", what, buf[:runtime.Stack(buf, true)])
+			t.Fatalf("timed out waiting for %s\n%s", what, buf[:runtime.Stack(buf, true)])
 		}
 	}
 }
@@ -255,7 +254,7 @@ func (p peer) wantEnd() {
 	p.t.Helper()
 	rest, err := io.ReadAll(p.Reader)
 	if err != nil || len(rest) > 0 {
-		p.t.Fatalf("got %q (%v), want the end", rest, err)
+		p.t.Fatalf("got %q (%v), want EOF", rest, err)
 	}
 }
 
@@ -270,7 +269,7 @@ func cmd(args ...string) string {
 	return string(respclient.AppendCommand(nil, args...))
 }
 
-// logBuffer keeps what is logged.
+// logBuffer is a goroutine-safe buffer for log output.
 type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer

@@ -22,7 +22,7 @@ const (
 	topics // the number of kinds
 )
 
-// hub holds the subscribers and the monitors among the clients of this node.
+// hub indexes this node's subscribers and monitors.
 type hub struct {
 	mu       sync.RWMutex
 	members  [topics]map[string]map[*Client]struct{} // the subscribers by channel, pattern or shard channel
@@ -42,7 +42,7 @@ func (h *hub) join(kind topic, name string, c *Client) {
 	h.members[kind][name][c] = struct{}{}
 }
 
-// leave ends a subscription. After it has returned, the client gets no more messages for it.
+// leave removes a subscription. No message is delivered for it after leave returns.
 func (h *hub) leave(kind topic, name string, c *Client) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -59,8 +59,8 @@ func (h *hub) size(kind topic) int64 {
 	return int64(len(h.members[kind]))
 }
 
-// Deliver sends messages, in order, to the subscribers on this node, and returns the number of
-// deliveries of each message. It does not wait for the clients.
+// Deliver sends messages in order to this node's subscribers without blocking, and returns the number of
+// receivers of each.
 func (s *Server) Deliver(messages []Message) []int {
 	counts := make([]int, len(messages))
 	for i, m := range messages {
@@ -99,10 +99,9 @@ func (h *hub) deliver(m Message) (count int) {
 	return count
 }
 
-// HandleQuery answers a question about the clients on this node. CHANNELS [pattern],
-// NUMSUB [channel ...], SHARDCHANNELS [pattern] and SHARDNUMSUB [channel ...] are the
-// subcommands of PUBSUB in Redis. PATTERNS lists the patterns that have subscribers. CLIENT is
-// the command for a client that is named by its id.
+// HandleQuery answers a [Backend.QueryNodes] query about this node's clients. A query is a PUBSUB subcommand
+// (CHANNELS, NUMSUB, SHARDCHANNELS, SHARDNUMSUB), PATTERNS to list the subscribed patterns, or a CLIENT command
+// that selects a single client.
 func (s *Server) HandleQuery(question [][]byte) resp.Value {
 	switch {
 	case len(question) == 0:

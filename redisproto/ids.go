@@ -10,22 +10,22 @@ import (
 )
 
 const (
-	// countBits is how many bits of a client's id count the clients of its node. The others, 53 in all, have the number of the
-	// node: Lua and JavaScript cannot tell larger numbers from their neighbours.
+	// countBits is the width of the per-node counter in a client id. The node number fills the rest of 53 bits,
+	// the most that Lua and JavaScript numbers represent exactly.
 	countBits = 36
-	// NodeNumbers is how many numbers [Server.SetNode] accepts.
+	// NodeNumbers is the exclusive upper bound of the node number in [Server.SetNode].
 	NodeNumbers = 1 << (53 - countBits)
-	// clientsPerSecond: if a node had fewer new clients than that since it began, its ids go on rising after a restart.
+	// clientsPerSecond is the average connection rate below which ids keep increasing across a restart.
 	clientsPerSecond = 32
 )
 
-// firstRun is where the ids of a node begin that would have started then.
+// idEpoch is the start time at which the counter would start from 0.
 var firstRun = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// ids gives each client a number that no other client of the cluster has.
+// ids allocates client ids that are unique across the cluster.
 type ids struct{ node, last int64 }
 
-// next returns the id of the next client. clients has those that are in use.
+// next returns the next id that is not in clients.
 func (i *ids) next(clients map[int64]*Client) int64 {
 	for {
 		i.last = (i.last + 1) % (1 << countBits)
@@ -35,8 +35,8 @@ func (i *ids) next(clients map[int64]*Client) int64 {
 	}
 }
 
-// SetNode sets the number of this node, from 0 to NodeNumbers-1, which the ids of new clients contain. started is when the node
-// started. Without a call of SetNode, the ids are 1, 2, 3, as in Redis.
+// SetNode sets the node number (0 to NodeNumbers-1) that is embedded in new client ids, and seeds their counter
+// from the node's start time. Without it, ids are 1, 2, 3, as in Redis.
 func (s *Server) SetNode(number int64, started time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,15 +46,15 @@ func (s *Server) SetNode(number int64, started time.Time) {
 	s.ids.node = number
 }
 
-// askForClient has all nodes execute a command that names a client which is not here. It returns the sum of the replies.
+// sumOverNodes runs a CLIENT command on all nodes and returns the sum of their replies.
 func (c *Client) askForClient(args [][]byte) (sum int) {
 	for _, answer := range c.ask(args...) {
-		sum += int(answer.Int) // 0 for a node of release 0.2.0, which answers with an error
+		sum += int(answer.Int) // 0 from release 0.2.0, which replies with an error
 	}
 	return sum
 }
 
-// listElsewhere returns the lines of the clients in CLIENT LIST ID that are not here.
+// listRemote returns the CLIENT LIST ID lines of the clients that are on other nodes.
 func (c *Client) listElsewhere(args [][]byte) string {
 	question := slices.Clone(args[:3])
 	for _, arg := range args[3:] {
@@ -71,7 +71,7 @@ func (c *Client) listElsewhere(args [][]byte) string {
 	return b.String()
 }
 
-// answerClient executes a command for a client of another node: CLIENT LIST, KILL or UNBLOCK with an id, or KILL with an address.
+// handleClientQuery runs CLIENT LIST, KILL or UNBLOCK by id, or KILL by address, on behalf of another node.
 func (s *Server) answerClient(args [][]byte) resp.Value {
 	switch strings.ToUpper(string(args[1])) {
 	case "LIST":

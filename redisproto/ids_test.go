@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestClientsAreFoundOnTheirNodes names clients of another node by their ids and addresses.
+// CLIENT LIST, KILL and UNBLOCK find a client on another node by id or address.
 func TestClientsAreFoundOnTheirNodes(t *testing.T) {
 	m := newMemory()
 	srv, here := start(t, DefaultConfig(), m)
@@ -54,7 +54,7 @@ func TestIDsGrowAndAreExactInEveryLanguage(t *testing.T) {
 		for range clientsPerSecond {
 			id := s.ids.next(nil)
 			if id <= last || id >= 1<<53 {
-				t.Fatalf("%d after %d", id, last)
+				t.Fatalf("id %d follows %d, want increasing ids below 2^53", id, last)
 			}
 			last = id
 		}
@@ -67,7 +67,7 @@ func TestIDsInUseAreNotGivenAgain(t *testing.T) {
 	for range 3 {
 		id := i.next(used)
 		if used[id] != nil || id>>countBits != 1 {
-			t.Fatalf("%x", id)
+			t.Fatalf("id %x is in use or has the wrong node number", id)
 		}
 		used[id] = new(Client)
 		i.last -= 1

@@ -8,8 +8,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// access returns what a command does to its first key and to its other keys, as the flags that
-// COMMAND INFO shows, such as "RO access".
+// access returns the COMMAND INFO key flags, such as "RO access", of a command's first key and of its other
+// keys.
 func access(s *command.Spec) (first, others string) {
 	first = s.Access
 	switch {
@@ -25,7 +25,7 @@ func access(s *command.Spec) (first, others string) {
 	return first, cmp.Or(s.OtherAccess, first)
 }
 
-// accessOf returns what a call does to its first key and to its other keys.
+// accessOf is access for a specific call.
 func accessOf(s *command.Spec, args [][]byte) (first, others string) {
 	first, others = access(s)
 	if s.FirstKey == 0 {
@@ -45,9 +45,8 @@ func flagSet(flags string) resp.Value {
 	return set
 }
 
-// keySpecs returns the key specifications of COMMAND INFO: where the keys of a command are,
-// and what the command does to them. The first key has a specification of its own if the
-// command treats it differently.
+// keySpecs returns the key specifications for COMMAND INFO. The first key gets its own if its flags differ from
+// the others'.
 func keySpecs(s *command.Spec) []resp.Value {
 	if s.LastChannel != 0 {
 		return []resp.Value{keyRange("not_key", 1, min(s.LastChannel, 0), 1)}
@@ -84,8 +83,7 @@ func keySpecs(s *command.Spec) []resp.Value {
 	return specs
 }
 
-// keysUnknown returns the specification of keys that cannot be found by their position, such as
-// the keys that match a pattern.
+// keysUnknown returns the specification of keys that have no fixed position, such as those matching a pattern.
 func keysUnknown(flags string) resp.Value {
 	unknown := resp.Pairs(resp.Str("type"), resp.Str("unknown"), resp.Str("spec"), resp.Pairs())
 	return resp.Pairs(resp.Str("flags"), flagSet(flags), resp.Str("begin_search"), unknown, resp.Str("find_keys"), unknown)
@@ -99,8 +97,8 @@ func lastKey(last, step int) resp.Value {
 	return resp.Pairs(resp.Str("lastkey"), resp.Int(last), resp.Str("keystep"), resp.Int(step), resp.Str("limit"), resp.Int(0))
 }
 
-// keysAfterWord returns the specification of keys that follow a word and have as many other arguments
-// behind them.
+// keysAfterWord returns the specification of keys that fill the first half of the arguments after a keyword, as
+// in XREAD.
 func keysAfterWord(flags, word string, from int) resp.Value {
 	return resp.Pairs(
 		resp.Str("flags"), flagSet(flags),
@@ -115,7 +113,7 @@ func keySpec(flags string, begin int, kind string, find resp.Value) resp.Value {
 	return keysFrom(flags, "index", resp.Pairs(resp.Str("index"), resp.Int(begin)), kind, find)
 }
 
-// keyBehind returns the specification of a key that follows an option. The option is not among the first arguments.
+// keyBehind returns the specification of a key that follows an option, searched from position first.
 func keyBehind(flags, option string, first int) resp.Value {
 	begin := resp.Pairs(resp.Str("keyword"), resp.Str(option), resp.Str("startfrom"), resp.Int(first))
 	return keysFrom(flags, "keyword", begin, "range", lastKey(0, 1))

@@ -27,7 +27,7 @@ type latencies struct {
 // event holds the samples of one kind of command: "fast-command" for those with the flag Fast,
 // which should never be slow, and "command" for all others.
 type event struct {
-	spikes []spike // the oldest first; of each second only the longest
+	spikes []spike // oldest first; only the longest of each second
 	max    int64   // the longest since LATENCY RESET, in milliseconds
 }
 
@@ -183,10 +183,10 @@ func latencyDoctor(c *Client, _ [][]byte) resp.Value {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.events) == 0 {
-		return verbatim("No command took remarkably long on this node.\n")
+		return verbatim("No latency spikes were recorded on this node.\n")
 	}
 	var b strings.Builder
-	b.WriteString("Commands took long on this node:\n\n")
+	b.WriteString("Latency spikes on this node:\n\n")
 	for i, name := range slices.Sorted(maps.Keys(l.events)) {
 		e, sum := l.events[name], int64(0)
 		for _, s := range e.spikes {
@@ -194,8 +194,8 @@ func latencyDoctor(c *Client, _ [][]byte) resp.Value {
 		}
 		fmt.Fprintf(&b, "%d. %s: %d latency spikes, %d ms on average, %d ms at worst.\n", i+1, name, len(e.spikes), sum/int64(len(e.spikes)), e.max)
 	}
-	b.WriteString("\nSLOWLOG GET shows the commands. The time is what a client waits: a write waits for the disks and the network of " +
-		"a majority. PHONON.STATUS and PHONON.GROUPS show how those are.\n")
+	b.WriteString("\nSLOWLOG GET shows the commands. Times are as seen by clients: a write waits for the disks and the network of " +
+		"a quorum. PHONON.STATUS and PHONON.GROUPS show the health of the replicas.\n")
 	return verbatim(b.String())
 }
 
@@ -210,14 +210,13 @@ func latencyHistogram(c *Client, args [][]byte) resp.Value {
 	return resp.Pairs(list...)
 }
 
-// names reports whether asked is the name of a command or of its container.
+// names reports whether asked names a command or its container.
 func names(asked, name string) bool {
 	asked = strings.ToLower(asked)
 	return asked == name || strings.HasPrefix(name, asked+"|")
 }
 
-// histogram returns the number of calls, and for each of several durations in microseconds how
-// many calls took no longer than that.
+// histogram returns the call count and the cumulative latency distribution, in microseconds.
 func (s *commandStats) histogram() resp.Value {
 	var pairs []resp.Value
 	seen := int64(0)

@@ -17,8 +17,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// failing is a listener whose next accepts fail, as many as left says, as if no file descriptor
-// was free.
+// failing is a listener whose next left calls of Accept fail with EMFILE.
 type failing struct {
 	net.Listener
 	left atomic.Int64
@@ -43,10 +42,10 @@ func TestFailedAcceptsPauseAndPass(t *testing.T) {
 	p := dial(t, ln.Addr().String())
 	p.ask(cmd("PING"), "+PONG\r\n")
 	if d := time.Since(began); d < (1+2+4+8)*acceptPause {
-		t.Errorf("four failures passed in %v", d)
+		t.Errorf("four failed accepts took only %v, want exponential backoff", d)
 	}
 	if n := srv.Stats().AcceptErrors.Load(); n != 4 {
-		t.Errorf("%d failures counted", n)
+		t.Errorf("AcceptErrors = %d, want 4", n)
 	}
 }
 
@@ -58,7 +57,7 @@ func TestKill(t *testing.T) {
 	a.ask(cmd("CLIENT", "ID"), ":1\r\n")
 	b.ask(cmd("CLIENT", "ID"), ":2\r\n")
 	c.ask(cmd("CLIENT", "ID"), ":3\r\n")
-	b.send(cmd("GET", "k")) // waits in the backend, which never answers
+	b.send(cmd("GET", "k")) // blocks in the backend forever
 	<-m.inside
 	a.ask(cmd("CLIENT", "KILL", "ID", "2"), ":1\r\n")
 	b.wantEnd()
@@ -82,7 +81,7 @@ func TestShutdownAnswersWhatHasArrived(t *testing.T) {
 	go func() { done <- srv.Shutdown(context.Background()) }()
 	idle.wantEnd()
 	if _, err := net.Dial("tcp", addr); err == nil {
-		t.Error("still accepts clients")
+		t.Error("dial succeeded after Shutdown")
 	}
 	close(m.block)
 	busy.want("+OK\r\n")
@@ -118,7 +117,7 @@ func TestShutdownCancelsWhatDoesNotEnd(t *testing.T) {
 		t.Errorf("Shutdown: %v", err)
 	}
 	if n := srv.ClientCount(); n != 0 {
-		t.Errorf("%d clients left", n)
+		t.Errorf("%d clients remain after Shutdown, want 0", n)
 	}
 }
 
@@ -185,8 +184,7 @@ func TestNamesInTwoTablesPanic(t *testing.T) {
 	}
 }
 
-// Many clients connect, list and kill each other, and disconnect, while the server is asked for
-// its statistics.
+// Many clients connect, list and kill each other, and disconnect while statistics are read.
 func TestConcurrentClients(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	var wg sync.WaitGroup
@@ -215,7 +213,7 @@ func TestConcurrentClients(t *testing.T) {
 	}
 	wg.Wait()
 	if n := srv.Stats().Connections.Load(); n != 200 {
-		t.Errorf("%d connections counted", n)
+		t.Errorf("connection counter = %d", n)
 	}
-	eventually(t, "all clients to go", func() bool { return srv.ClientCount() == 0 })
+	eventually(t, "all clients to disconnect", func() bool { return srv.ClientCount() == 0 })
 }

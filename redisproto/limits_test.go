@@ -44,14 +44,14 @@ func TestLimits(t *testing.T) {
 		})
 	}
 	if n := srv.Stats().QueryLimit.Load(); n != 1 {
-		t.Errorf("%d too long commands counted", n)
+		t.Errorf("QueryLimit = %d, want 1", n)
 	}
 	if n := srv.Stats().ProtocolErrors.Load(); n != 5 {
-		t.Errorf("%d protocol errors counted", n)
+		t.Errorf("ProtocolErrors = %d, want 5", n)
 	}
 }
 
-// TestErrorsArriveAfterLongValues has a client send a value that is too long, and read only then, as most do.
+// Like most clients, this one writes the whole oversized value before it reads.
 func TestErrorsArriveAfterLongValues(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemory())
 	p := dial(t, addr)
@@ -81,12 +81,12 @@ func TestForeignProtocolsAreClosedAtOnce(t *testing.T) {
 		}
 	}
 	if len(m.data) > 0 {
-		t.Errorf("a foreign peer wrote %v", m.data)
+		t.Errorf("commands in an HTTP or TLS request were executed: %v", m.data)
 	}
 	if n := strings.Count(log.String(), "does not speak"); n != 1 {
 		t.Errorf("%d warnings, want one a minute:\n%s", n, log.String())
 	}
-	p := dial(t, addr) // the command ahead of the HTTP header is answered
+	p := dial(t, addr) // the command before the HTTP header is answered
 	p.ask(cmd("PING")+"host: x\r\n", "+PONG\r\n")
 }
 
@@ -101,17 +101,17 @@ func TestClientsOverTheLimitAreTurnedAway(t *testing.T) {
 	c.want("-ERR max number of clients reached\r\n")
 	c.wantEnd()
 	if n := srv.Stats().Rejected.Load(); n != 1 {
-		t.Errorf("%d rejections counted", n)
+		t.Errorf("Rejected = %d, want 1", n)
 	}
 	a.ask(cmd("QUIT"), "+OK\r\n")
 	a.wantEnd()
 	a.Conn.Close()
-	eventually(t, "a place", func() bool { return srv.ClientCount() == 1 })
+	eventually(t, "a free client slot", func() bool { return srv.ClientCount() == 1 })
 	d := dial(t, addr)
 	d.ask(cmd("PING"), "+PONG\r\n")
 }
 
-// abroad is a listener whose peers seem to be on another machine.
+// remote is a listener whose peers appear to be on another machine.
 type abroad struct{ net.Listener }
 
 type foreigner struct{ *net.TCPConn }
@@ -170,7 +170,7 @@ func TestIdleClientsAreClosed(t *testing.T) {
 	p.ask(cmd("PING"), "+PONG\r\n")
 	p.wantEnd()
 	if n := srv.Stats().IdleTimeouts.Load(); n != 1 {
-		t.Errorf("%d connections counted", n)
+		t.Errorf("connection counter = %d", n)
 	}
 }
 
@@ -186,7 +186,7 @@ func TestLongKeysAreRefused(t *testing.T) {
 		cmd("EVAL", long, "1", ok)+cmd("EVAL", "x", "1", long),
 		"+OK\r\n$65\r\n"+long+"\r\n"+refused+refused+"+OK\r\n:2\r\n+eval\r\n"+refused)
 	if n := srv.Stats().KeyLimit.Load(); n != 3 {
-		t.Errorf("%d refusals counted", n)
+		t.Errorf("rejection counter = %d", n)
 	}
 }
 
@@ -197,7 +197,7 @@ func TestStringsThatWouldBeTooLongAreCounted(t *testing.T) {
 	p.ask(cmd("FILL", "1000000000")+cmd("FILL", "1")+cmd("MULTI")+cmd("FILL", "1000000000")+cmd("EXEC"),
 		refused+"$1\r\nx\r\n+OK\r\n+QUEUED\r\n*1\r\n"+refused)
 	if n := srv.Stats().ValueLimit.Load(); n != 2 {
-		t.Errorf("%d refusals counted", n)
+		t.Errorf("rejection counter = %d", n)
 	}
 }
 
@@ -205,7 +205,7 @@ func TestStringsThatWouldBeTooLongAreCounted(t *testing.T) {
 func TestSlowReaderDoesNotStopItsPipeline(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	p := dial(t, addr)
-	const n, size = 200, 100_000 // 20 MB of replies, more than sockets hold
+	const n, size = 200, 100_000 // 20 MB of replies, more than socket buffers hold
 	p.send(strings.Repeat(cmd("FILL", fmt.Sprint(size)), n) + cmd("SET", "done", "1"))
 	q := dial(t, addr)
 	eventually(t, "the last command", func() bool {
@@ -232,13 +232,13 @@ func TestSlowReaderDoesNotStopItsPipeline(t *testing.T) {
 	}
 }
 
-// TestSlowReadersGetTheEndOfLongReplies has a client read a part of a long reply only when the node has queued as much as it may.
+// The client reads each chunk of a long reply only once the reply queue is full.
 func TestSlowReadersGetTheEndOfLongReplies(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20
 	ln := &oneConn{conn: make(chan net.Conn, 1), closed: make(chan struct{})}
 	srv := startOn(t, cfg, newMemory(), ln)
-	here, there := net.Pipe() // without a buffer of its own
+	here, there := net.Pipe() // unbuffered
 	defer here.Close()
 	ln.conn <- there
 	const size = 3<<20 + 1000
@@ -264,7 +264,7 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	p.send(strings.Repeat(cmd("FILL", "1000000"), 20))
 	eventually(t, "the connection to be closed", func() bool { return srv.ClientCount() == 0 })
 	if n := srv.Stats().OutputLimit.Load(); n != 1 {
-		t.Errorf("%d connections counted", n)
+		t.Errorf("connection counter = %d", n)
 	}
 }
 
@@ -277,15 +277,14 @@ func TestWaitingRepliesTimeOut(t *testing.T) {
 	p.send(strings.Repeat(cmd("FILL", "1000000"), 20))
 	eventually(t, "the connection to be closed", func() bool { return srv.ClientCount() == 0 })
 	if n := srv.Stats().OutputLimit.Load(); n != 0 {
-		t.Errorf("closed for the size of the output, not for the time")
+		t.Errorf("connection closed by the output limit, want the write timeout")
 	}
 	if n := srv.Stats().WriteTimeouts.Load(); n != 1 {
-		t.Errorf("%d connections counted", n)
+		t.Errorf("connection counter = %d", n)
 	}
 }
 
-// A client that is not authenticated and does not read the refusals of its commands is
-// disconnected early: only a few refusals may wait for it.
+// An unauthenticated client that does not read its error replies has a much lower output limit.
 func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Password = "sesame"
@@ -300,11 +299,11 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	}
 	eventually(t, "the connection to be closed", func() bool { return srv.ClientCount() == 0 })
 	if n := srv.Stats().OutputLimit.Load(); n != 1 {
-		t.Errorf("%d connections counted", n)
+		t.Errorf("connection counter = %d", n)
 	}
 }
 
-// TestWhoHoldsMostGoesFirst has a client that does not read hold nearly all that clients may hold together.
+// A client that never reads holds nearly all of MaxBuffers, and is evicted when another needs memory.
 func TestWhoHoldsMostGoesFirst(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
@@ -322,13 +321,13 @@ func TestWhoHoldsMostGoesFirst(t *testing.T) {
 	}
 }
 
-// TestLeavingClientSavesNobody: a client that has said QUIT still reads its last replies. Others do not wait until it has, while one
-// that does not read holds most.
+// A client that sent QUIT frees its buffers only as it reads its last replies. Others must not wait for that
+// while a larger client could be evicted.
 func TestLeavingClientSavesNobody(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
 	srv, addr := start(t, cfg, newMemory())
-	hold := func(bytes int64) peer { // has a client hold more unread replies
+	hold := func(bytes int64) peer { // connects a client with this many bytes of unread replies
 		p := dial(t, addr)
 		for before, asked := srv.ClientBuffers(), srv.Stats().OutputBytes.Load()+srv.ClientBuffers(); srv.ClientBuffers() < before+bytes; {
 			p.send(strings.Repeat(cmd("FILL", "60000"), 10))
@@ -340,13 +339,12 @@ func TestLeavingClientSavesNobody(t *testing.T) {
 	hold(10 << 20)
 	leaving := hold(3 << 20)
 	leaving.send(cmd("QUIT"))
-	eventually(t, "the second client to leave", func() bool { return srv.ClientCount() == 1 })
+	eventually(t, "the second client to disconnect", func() bool { return srv.ClientCount() == 1 })
 	p := dial(t, addr)
 	p.ask(cmd("SET", "k", strings.Repeat("x", 5_000_000)), "+OK\r\n")
 }
 
-// Many clients, each within its own limits, must not use up the memory: neither by replies that
-// they do not read nor by incomplete commands.
+// Many clients, each within its own limits, must not exhaust memory with unread replies or incomplete commands.
 func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 8 << 20
@@ -358,8 +356,8 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 		q := dial(t, addr)
 		go io.WriteString(q.Conn, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$16000000\r\n"+strings.Repeat("x", 15_000_000))
 	}
-	eventually(t, "most to be cut off", func() bool {
-		// What a client holds that is being disconnected may be given to others before it is free.
+	eventually(t, "most clients to be evicted", func() bool {
+		// The memory of a client being evicted may be handed to others before it is freed.
 		if held := srv.ClientBuffers(); held > 2*8<<20+20*2*bufferShare {
 			t.Fatalf("%d bytes are held", held)
 		}
@@ -371,10 +369,10 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 			c.Kill()
 		}
 	}
-	eventually(t, "the rest to go", func() bool { return srv.ClientCount() == 1 && srv.ClientBuffers() < 128<<10 })
+	eventually(t, "the other clients to disconnect", func() bool { return srv.ClientCount() == 1 && srv.ClientBuffers() < 128<<10 })
 }
 
-// TestMemoryOfBigCommands checks that the buffer of a big command is released before the next command arrives.
+// The buffer of a large command is released without waiting for the next command.
 func TestMemoryOfBigCommands(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	p := dial(t, addr)
@@ -387,7 +385,7 @@ func TestMemoryOfBigCommands(t *testing.T) {
 	}
 	before := used()
 	p.ask(cmd("COUNT", strings.Repeat("x", 15<<20)), ":2\r\n")
-	eventually(t, "the memory", func() bool { return used() < before+2<<20 })
+	eventually(t, "the buffer to be freed", func() bool { return used() < before+2<<20 })
 	p.ask(cmd("COUNT", "a")+"count\r\n", ":2\r\n:1\r\n")
 	p.ask(cmd("COUNT", strings.Repeat("x", 1<<20))+cmd("COUNT", strings.Repeat("x", 1<<20)), ":2\r\n:2\r\n")
 	p.ask("count\r\n", ":1\r\n")

@@ -14,67 +14,67 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// loop serves clients together that send one simple command after the other. In each round, one goroutine reads
-// the commands of all clients that have sent some, has the backend execute them together, and sends all replies.
-// That takes far fewer wake-ups than a goroutine for each client, and makes larger log entries.
+// eventLoop serves request-response clients that send only simple commands. In each iteration, one goroutine
+// reads from all ready clients, passes their commands to the backend in batches, and writes the replies. That
+// needs far fewer wake-ups than a goroutine per client, and yields larger log entries.
 //
-// Every other client is served by a goroutine of its own: one with TLS, one that subscribes, waits or is in a
-// transaction, one that sends long pipelines or does not read its replies. The loop never waits for a client.
+// A client gets its own goroutine if it uses TLS, subscribes, blocks, is in a transaction, sends long pipelines
+// or does not read its replies. The event loop never blocks on a client.
 //
-// A client belongs to the loop while its loopState is idle. Whoever changes idle to false owns the client.
+// The event loop owns a client while loopState.idle is true. Whoever swaps idle to false takes ownership.
 type loop struct {
 	srv   *Server
-	begin sync.Once // with the first client: a server in a simulation must not wait for the real network
+	begin sync.Once // start lazily: a simulated server must not block on the real network
 	ends  sync.WaitGroup
-	epoll int             // watches the clients
-	bell  *os.File        // watches epoll while the loop sleeps; nil if there is no loop
-	wait  syscall.RawConn // of bell
+	epoll int             // has the clients' sockets
+	bell  *os.File        // watches epoll while the event loop sleeps; nil if it is not running
+	wait  syscall.RawConn // of wakeFD
 
-	// The runner, which is the goroutine that runs the loop, uses these fields.
+	// Only the runner, the goroutine currently running the event loop, uses these fields.
 	events     []unix.EpollEvent
-	input      []byte                     // where the next commands are read to; never written twice
-	turn       int64                      // the number of the last round
-	served     int                        // clients that the last round has served
-	again      int                        // those of them that the round before it had served, too
-	crowd      int                        // clients that were served by the last two rounds
-	batchTimes map[BatchKey]*atomic.Int64 // how long the last round of each took, in nanoseconds
+	input      []byte                     // unused part of the read buffer; bytes are never overwritten
+	turn       int64                      // number of the latest iteration
+	served     int                        // clients served in the latest iteration
+	again      int                        // how many of those the previous iteration also served
+	crowd      int                        // distinct clients served in the last two iterations
+	batchTimes map[BatchKey]*atomic.Int64 // duration of the latest batch per key, in nanoseconds
 
-	// While the runner waits for the backend, away is the number of its round, else 0. If the backend takes too
-	// long, watch sets away to 0 and starts another runner.
+	// busyIteration is the iteration in which the runner is waiting for the backend, or 0. If that takes too
+	// long, the watchdog resets it and starts a new runner.
 	away   atomic.Int64
-	drowsy atomic.Bool // watch waits for alarm
+	drowsy atomic.Bool // the watchdog is waiting for watchdogWake
 	alarm  chan struct{}
 	over   chan struct{}
 }
 
 const (
 	maxEvents = 1024
-	// inputRoom is how many bytes of one client the loop reads at a time. A client that sends more gets a goroutine.
+	// maxLoopRead is the size of one read. A client that sends this much gets its own goroutine.
 	inputRoom = 4 << 10
 	inputSize = 64 << 10
-	// maxRound is about how many bytes of commands a round executes together: less than an entry of the log has.
+	// maxBatchBytes is the approximate size limit of a batch. It is below that of a log entry.
 	maxRound = 128 << 10
-	// Clients that were answered together soon ask again. While a round reads from those that have done so, others follow. If
-	// there are fewer than three quarters of them, the round pauses for the others, but not for long.
+	// Clients answered together tend to send again together. If fewer than three quarters of the active clients
+	// are ready, gather briefly waits for the rest.
 	gatherPause  = 60 * time.Microsecond
 	gatherPauses = 3
-	// gatherLooks ends a round even if clients go on to send commands that need no backend.
+	// gatherPolls bounds an iteration even if clients keep sending commands that need no backend.
 	gatherLooks = 20
-	// relief is how often watch looks whether the runner still waits for the same round.
+	// watchdogInterval is how often the watchdog checks whether the runner is stuck in one batch.
 	relief = 5 * time.Millisecond
-	// slowBatch: if the last round of a lane took this long, the runner leaves the next one to another goroutine.
+	// slowBatch is the duration from which the next batch with the same key runs in its own goroutine.
 	slowBatch = 4 * time.Millisecond
-	// adoptAfter is after how many pipelines of simple commands the loop takes a client over.
+	// adoptAfter is the number of consecutive simple pipelines after which the event loop adopts a client.
 	adoptAfter = 4
 )
 
-// loopState is what the loop knows about a client.
+// loopState is the event loop's per-client state.
 type loopState struct {
 	idle    atomic.Bool
 	knocked atomic.Bool // bytes arrived while the client was not idle
 	socket  *socket
-	timer   *time.Timer // of the idle time-out
-	turn    int64       // the last round that served the client
+	timer   *time.Timer // idle timeout
+	turn    int64       // the last iteration that served the client
 }
 
 func (l *loop) start() {
@@ -85,7 +85,7 @@ func (l *loop) start() {
 		}
 	}
 	if err != nil {
-		l.srv.cfg.Logger.Warn("every client has a goroutine of its own, which is slower", "error", os.NewSyscallError("epoll", err))
+		l.srv.cfg.Logger.Warn("cannot start the event loop; falling back to one goroutine per client, which is slower", "error", os.NewSyscallError("epoll", err))
 		return
 	}
 	l.events, l.batchTimes, l.alarm, l.over = make([]unix.EpollEvent, maxEvents), map[BatchKey]*atomic.Int64{}, make(chan struct{}, 1), make(chan struct{})
@@ -93,8 +93,8 @@ func (l *loop) start() {
 	l.ends.Go(l.watch)
 }
 
-// makeBell makes the epoll instance for which Go's poller waits while the loop sleeps. While the loop is busy, the bell does
-// not ring: each command that arrives would wake a thread for nothing.
+// openWakeFD creates the outer epoll instance on which Go's poller waits while the event loop sleeps. It is
+// disarmed while the event loop is busy; otherwise each arriving command would wake a thread needlessly.
 func (l *loop) makeBell() error {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
@@ -112,7 +112,7 @@ func (l *loop) makeBell() error {
 	return err
 }
 
-// close ends the loop. It has no clients any more.
+// close stops the event loop, which must have no clients left.
 func (l *loop) close() {
 	l.begin.Do(func() {})
 	if l.bell != nil {
@@ -123,7 +123,8 @@ func (l *loop) close() {
 	}
 }
 
-// adopt takes over a client that has only sent simple commands for a while. Its goroutine must not use it then.
+// adopt moves c into the event loop if it has recently sent only simple commands. If it returns true, c's
+// goroutine must stop using c.
 func (l *loop) adopt(c *Client) bool {
 	w, m := c.wire, &c.inLoop
 	if m.needsGoroutine || !w.in.Empty() || len(w.ahead) > 0 || w.tls != nil || c.multi != nil || c.hears() || c.drop.all || c.drop.this || c.box.held {
@@ -154,16 +155,16 @@ func (l *loop) adopt(c *Client) bool {
 	return true
 }
 
-// eventFor returns the event that epoll reports when a client has sent something. The kernel returns Fd and Pad as they are:
-// together they have the client's id.
+// eventFor returns the epoll registration for a client. Its id is stored in Fd and Pad, which the kernel
+// returns unchanged.
 func eventFor(id int64) unix.EpollEvent {
 	return unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(id), Pad: int32(id >> 32)}
 }
 
-// idIn returns the id of the client for which epoll reports an event.
+// idIn returns the client id stored by eventFor.
 func idIn(e unix.EpollEvent) int64 { return int64(uint32(e.Fd)) | int64(e.Pad)<<32 }
 
-// release makes a client idle, or gives it to a goroutine if it can no longer stay.
+// release marks a client idle, or hands it off if the event loop cannot keep serving it.
 func (l *loop) release(c *Client) {
 	m := &c.inLoop
 	if c.quit || m.needsGoroutine || !c.wire.out.detached() {
@@ -185,18 +186,18 @@ func (l *loop) release(c *Client) {
 	}
 }
 
-// dismiss gives a client that is not idle to a goroutine of its own.
+// handOff starts a goroutine for a client that the caller owns.
 func (l *loop) dismiss(c *Client) {
 	c.inLoop.simplePipelines = 0
 	if c.inLoop.timer != nil {
 		c.inLoop.timer.Stop()
 	}
 	c.wire.out.patient()
-	c.wire.readBy(time.Time{}) // sets the deadline of drain, which a detached socket does not have
+	c.wire.readBy(time.Time{}) // reapply the drain deadline, which a detached socket ignores
 	go l.srv.serve(c)
 }
 
-// wake gives an idle client to a goroutine, which notices that the connection has to end. Any goroutine may call it.
+// wake hands off an idle client, so that its goroutine notices a kill or shutdown. Any goroutine may call it.
 func (l *loop) wake(c *Client) {
 	if c.inLoop.idle.CompareAndSwap(true, false) {
 		l.dismiss(c)
@@ -218,7 +219,7 @@ func (l *loop) expire(c *Client) {
 	l.srv.farewell(c)
 }
 
-// run serves rounds until the loop ends, or until another goroutine runs it.
+// run is the runner. It returns when the event loop is closed or the watchdog has replaced it.
 func (l *loop) run() {
 	for {
 		rounds, ok := l.gather()
@@ -229,7 +230,7 @@ func (l *loop) run() {
 		if mine == nil {
 			continue
 		}
-		number := l.turn // another runner may change l.turn meanwhile
+		number := l.turn // a replacement runner may change l.iteration meanwhile
 		l.away.Store(number)
 		if l.drowsy.CompareAndSwap(true, false) {
 			l.alarm <- struct{}{}
@@ -241,8 +242,8 @@ func (l *loop) run() {
 	}
 }
 
-// share chooses the round that the runner executes itself, while it serves nobody else: one that has more than half of the
-// clients, and will not take long. share returns nil if there is none. Each other round gets a goroutine.
+// pickInline returns the batch, if any, that the runner should execute itself: one that is expected to be fast
+// and has more than half of the active clients. It starts a goroutine for every other batch.
 func (l *loop) share(rounds []*round) (mine *round) {
 	for _, r := range rounds {
 		if time.Duration(r.took.Load()) < slowBatch && 2*len(r.clients) > l.crowd {
@@ -257,8 +258,8 @@ func (l *loop) share(rounds []*round) (mine *round) {
 	return mine
 }
 
-// watch starts another runner whenever the runner waits too long for the backend. So clients never wait for the
-// commands of others for much longer than relief.
+// watchdog starts a new runner whenever the current one is stuck in the backend, so that no client waits much
+// longer than watchdogInterval for the commands of others.
 func (l *loop) watch() {
 	tick := time.NewTicker(relief)
 	defer tick.Stop()
@@ -278,7 +279,7 @@ func (l *loop) watch() {
 		} else if quiet++; quiet > 50 {
 			tick.Stop()
 			l.drowsy.Store(true)
-			if l.away.Load() == 0 || !l.drowsy.CompareAndSwap(true, false) { // else a round has begun that did not see it
+			if l.away.Load() == 0 || !l.drowsy.CompareAndSwap(true, false) { // otherwise a batch started without seeing the flag
 				select {
 				case <-l.alarm:
 				case <-l.over:
@@ -291,7 +292,7 @@ func (l *loop) watch() {
 	}
 }
 
-// gather waits until clients have sent something, and reads from them. It returns false when the loop ends.
+// gather waits for input and reads it into batches. It returns false once the event loop is closed.
 func (l *loop) gather() (rounds []*round, ok bool) {
 	n := l.look()
 	for ; n == 0; n = l.look() {
@@ -318,7 +319,7 @@ func (l *loop) gather() (rounds []*round, ok bool) {
 	return rounds, true
 }
 
-// look returns how many clients have sent something. They are in l.events.
+// poll stores the ready clients in l.events, without blocking, and returns their number.
 func (l *loop) look() int {
 	n, err := unix.EpollWait(l.epoll, l.events, 0)
 	if err != nil {
@@ -327,7 +328,7 @@ func (l *loop) look() int {
 	return n
 }
 
-// sleep waits until any client sends something. It returns false when the loop ends.
+// sleep blocks until a client is ready. It returns false once the event loop is closed.
 func (l *loop) sleep() bool {
 	set := false
 	return l.wait.Read(func(bell uintptr) bool {
@@ -340,7 +341,7 @@ func (l *loop) sleep() bool {
 	}) == nil
 }
 
-// round has commands that the backend executes together.
+// loopBatch holds calls of several clients for a single call of the backend.
 type round struct {
 	batchKey BatchKey
 	clients  []*Client
@@ -349,7 +350,7 @@ type round struct {
 	took     *atomic.Int64 // see loop.batchTimes
 }
 
-// take reads from the clients that are ready, and answers the commands that need no backend. It adds the others to rounds.
+// take reads from the ready clients, answers the commands that need no backend, and adds the others to batches.
 func (l *loop) take(rounds []*round, ready []unix.EpollEvent) []*round {
 	clients := make([]*Client, len(ready))
 	l.srv.mu.Lock()
@@ -368,7 +369,7 @@ func (l *loop) take(rounds []*round, ready []unix.EpollEvent) []*round {
 				continue
 			}
 		}
-		if ready[i].Events&^unix.EPOLLIN != 0 { // the connection ends
+		if ready[i].Events&^unix.EPOLLIN != 0 { // hangup or error
 			l.dismiss(c)
 			continue
 		}
@@ -406,9 +407,9 @@ func (l *loop) tookOf(batchKey BatchKey) *atomic.Int64 {
 	return took
 }
 
-// receive reads the commands of a client, and runs those that need no backend. It returns the lane of the others. If there
-// are none, it has sent the replies. If the loop cannot serve the commands, the client gets a goroutine, which finds them in
-// its reader or among the pending calls.
+// receive reads a client's commands and runs those that need no backend. It returns the batch key of the rest;
+// if none remain, it sends the replies. If the event loop cannot serve the commands, it hands the client off
+// with them still in its reader or batch.
 func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
 	defer func() {
 		if why := recover(); why != nil {
@@ -456,8 +457,7 @@ func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
 	return batchKey, true
 }
 
-// simple returns the commands that have arrived. It returns false if there is a part of another command, or if any of them may
-// have to wait.
+// simple parses the buffered commands. It returns false if the last one is incomplete or any of them may block.
 func (c *Client) simple(commands [][][]byte) ([][][]byte, bool) {
 	in, tune := &c.wire.in, &c.srv.tune
 	in.Bulk, in.Query = int(tune.bulk.Load()), int(tune.query.Load())
@@ -476,7 +476,8 @@ func (c *Client) simple(commands [][][]byte) ([][][]byte, bool) {
 	}
 }
 
-// hurries reports whether a call of a blocking command does not wait, so that await would return false.
+// returnsImmediately reports whether a call of a blocking command will not block, so that executeBlocking would
+// return false.
 func (c *Client) hurries(e *entry, args [][]byte) bool {
 	if !e.blocks || !e.spec.ArityOK(len(args)) {
 		return false
@@ -485,7 +486,7 @@ func (c *Client) hurries(e *entry, args [][]byte) bool {
 	return fault.IsError() || timeout < 0
 }
 
-// do executes the calls of a round.
+// do executes the batch, using local reads where possible.
 func (r *round) do(s *Server) (replies []resp.Value) {
 	if !r.batchKey.Local {
 		return s.do(s.ctx, r.calls)
@@ -493,7 +494,7 @@ func (r *round) do(s *Server) (replies []resp.Value) {
 	if replies, ok := s.cfg.ReadLatest(s.ctx, r.calls, false); ok {
 		return replies
 	}
-	near := make([][]resp.Value, len(r.clients)) // nil for clients whose calls the leader has to answer
+	near := make([][]resp.Value, len(r.clients)) // nil for clients whose calls must go to the leader
 	var left []command.Call
 	for i, c := range r.clients {
 		var ok bool
@@ -512,7 +513,7 @@ func (r *round) do(s *Server) (replies []resp.Value) {
 	return replies
 }
 
-// execute lets the backend execute a round, and answers its clients.
+// execute runs a batch and sends the replies.
 func (l *loop) execute(r *round) {
 	defer func() {
 		if why := recover(); why != nil {
@@ -534,8 +535,8 @@ func (l *loop) execute(r *round) {
 		mine := replies[:n:n]
 		replies = replies[n:]
 		if c.out.unsent = resp.Size(mine); c.out.unsent > longReply {
-			// The loop cannot wait while the client reads. All that the socket does not accept at once would be queued, up to
-			// the limit for clients that do not read.
+			// The event loop cannot wait for the client to read. It would have to queue whatever the socket
+			// does not accept, and could hit the output limit.
 			c.inLoop.longReplies = mine
 			r.clients = r.clients[1:]
 			l.dismiss(c)

@@ -16,14 +16,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// looped connects a client that the loop serves.
+// looped connects a client and waits until the event loop has adopted it.
 func looped(t testing.TB, srv *Server, addr string) peer {
 	t.Helper()
 	p := dial(t, addr)
 	for range adoptAfter {
 		p.ask(cmd("PING"), "+PONG\r\n")
 	}
-	eventually(t, "the loop to take the client over", func() bool {
+	eventually(t, "the event loop to adopt the client", func() bool {
 		c := clientOf(srv, p)
 		return c != nil && c.inLoop.idle.Load()
 	})
@@ -39,7 +39,7 @@ func clientOf(srv *Server, p peer) *Client {
 	return nil
 }
 
-// slowKeyBackend is a backend with two lanes. That of the key "slow" waits for the channel.
+// slowKeyBackend has two batch keys. Calls on the key "slow" block until free is closed.
 type slowKeyBackend struct {
 	*memory
 	free chan struct{}
@@ -62,7 +62,7 @@ func (l slowKeyBackend) Do(ctx context.Context, calls []command.Call) []resp.Val
 	return l.memory.Do(ctx, calls)
 }
 
-// TestLoopDoesNotWaitForSlowCommands has clients whose commands take long, beside others.
+// Clients whose commands are stuck in the backend must not delay the others.
 func TestLoopDoesNotWaitForSlowCommands(t *testing.T) {
 	b := slowKeyBackend{newMemory(), make(chan struct{})}
 	srv, addr := start(t, DefaultConfig(), b)
@@ -82,7 +82,7 @@ func TestLoopDoesNotWaitForSlowCommands(t *testing.T) {
 	}
 }
 
-// TestLoopExecutesCommandsTogether has clients that ask while the backend is busy.
+// Commands that arrive while the backend is busy share a batch.
 func TestLoopExecutesCommandsTogether(t *testing.T) {
 	m := newMemory()
 	srv, addr := start(t, DefaultConfig(), m)
@@ -90,7 +90,7 @@ func TestLoopExecutesCommandsTogether(t *testing.T) {
 	for range 20 {
 		peers = append(peers, looped(t, srv, addr))
 	}
-	eventually(t, "a round with several clients", func() bool {
+	eventually(t, "a batch with several clients", func() bool {
 		for _, p := range peers {
 			p.send(cmd("COUNT", "a"))
 		}
@@ -108,30 +108,30 @@ func TestLoopExecutesCommandsTogether(t *testing.T) {
 	})
 }
 
-// TestLoopServesBlockingCommandsThatDoNotWait checks that only calls that wait need a goroutine.
+// Only calls that actually block need a goroutine.
 func TestLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	inLoop := func(p peer) func() bool { return func() bool { return clientOf(srv, p).inLoop.idle.Load() } }
 	p := looped(t, srv, addr)
 	p.ask(cmd("RPUSH", "k", "v")+cmd("BLPOP", "k", "now"), ":1\r\n*2\r\n$1\r\nk\r\n$1\r\nv\r\n")
-	eventually(t, "the loop to be ready for the client", inLoop(p)) // which has sent too few commands to be taken over again
+	eventually(t, "the client to be idle in the event loop", inLoop(p)) // too few commands to be re-adopted, so it was never handed off
 	p.ask(cmd("BLPOP", "k", "now"), "*-1\r\n")
-	eventually(t, "the loop to be ready for the client", inLoop(p))
+	eventually(t, "the client to be idle in the event loop", inLoop(p))
 
 	fresh := dial(t, addr)
 	for range adoptAfter {
 		fresh.ask(cmd("BLPOP", "k", "now"), "*-1\r\n")
 	}
-	eventually(t, "the loop to take the client over", inLoop(fresh))
+	eventually(t, "the event loop to adopt the client", inLoop(fresh))
 	fresh.send(cmd("BLPOP", "k", "0"))
 	p.ask(cmd("RPUSH", "k", "w"), ":1\r\n")
 	fresh.want("*2\r\n$1\r\nk\r\n$1\r\nw\r\n")
 	if inLoop(fresh)() {
-		t.Error("the loop has a client whose command has waited")
+		t.Error("client is still in the event loop after blocking")
 	}
 }
 
-// TestLoopGivesClientsBack has clients that do what the loop does not serve, and then go on with simple commands.
+// Each client does something that the event loop cannot serve, and then returns to simple commands.
 func TestLoopGivesClientsBack(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	big := strings.Repeat("x", 200_000)
@@ -168,14 +168,13 @@ func TestLoopGivesClientsBack(t *testing.T) {
 			for i := range 20 {
 				p.ask(cmd("SET", "k", fmt.Sprint(i%10))+cmd("GET", "k"), fmt.Sprintf("+OK\r\n$1\r\n%d\r\n", i%10))
 			}
-			eventually(t, "the loop to have the client again", func() bool { return clientOf(srv, p).inLoop.idle.Load() })
+			eventually(t, "the event loop to re-adopt the client", func() bool { return clientOf(srv, p).inLoop.idle.Load() })
 		})
 	}
 }
 
-// TestLoopEndsConnections closes connections in all ways while the loop has them.
-// TestLongRepliesArriveWhole has clients of both kinds ask for a reply that is longer than their unread replies may be, and
-// read it only when the node waits for them.
+// With a goroutine and with the event loop, a client requests a reply above its output limit and starts reading
+// only once the server is waiting.
 func TestLongRepliesArriveWhole(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20
@@ -221,7 +220,7 @@ func TestLoopEndsConnections(t *testing.T) {
 	}
 }
 
-// TestManyKindsOfClients has clients that change between the loop and goroutines of their own all the time.
+// Clients mix simple commands with ones that need a goroutine, and must always get the right replies.
 func TestManyKindsOfClients(t *testing.T) {
 	m, cfg := newMemory(), DefaultConfig()
 	cfg.loops = 3

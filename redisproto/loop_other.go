@@ -4,7 +4,7 @@ package redisproto
 
 import "net"
 
-// loop serves many clients together on Linux. On other systems, each client has a goroutine.
+// eventLoop is a stub: outside Linux, every client has its own goroutine.
 type loop struct{ srv *Server }
 
 type loopState struct{}
@@ -15,7 +15,7 @@ func (*loop) wake(*Client) {}
 
 func (*loop) close() {}
 
-// socket is a connection that the loop has taken over. There is none.
+// socket is a stub: outside Linux, no connection is ever detached.
 type socket struct{ net.Conn }
 
 func (*socket) attach() {}

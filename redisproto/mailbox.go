@@ -7,8 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// frame is a message, encoded for both versions of the protocol. All receivers of the message
-// share the frame.
+// frame is a message encoded in both RESP2 and RESP3, shared by all its receivers.
 type frame struct{ resp2, resp3 []byte }
 
 func newFrame(elems ...resp.Value) frame {
@@ -23,26 +22,25 @@ func (f frame) in(proto int) []byte {
 	return f.resp3
 }
 
-// mailbox passes messages from other goroutines to a client: what is published, and what a
-// monitor or a client that tracks keys is told. A message is sent at once, unless the connection holds messages back: as in
-// Redis, those that come after a command follow its reply. While a command blocks, no message is held back.
+// mailbox passes out-of-band messages (Pub/Sub, MONITOR output, invalidations) from other goroutines to a
+// client. As in Redis, a message that arrives after a command is held until the command's reply is sent, unless
+// a command is blocked.
 type mailbox struct {
 	mu      sync.Mutex
-	held    bool    // the connection's goroutine reads it without mu, as no other changes it
-	blocked bool    // a command of the client blocks
+	held    bool    // written only by the connection's goroutine, which reads it without mu
+	blocked bool    // a command of the client is blocked
 	queue   []frame // the messages held back
 	bytes   int64   // size of queue in RESP2
 }
 
-// post sends a message to the client, and does not wait until the client reads it. If too many
-// messages are unread, the connection is closed. Any goroutine may call it while [Client.hears] is
-// true.
+// sendMessage sends or queues a message without blocking, and closes the connection if the output limit is
+// exceeded. Any goroutine may call it while [Client.receivesMessages] is true.
 func (c *Client) post(f frame) {
 	c.box.mu.Lock()
 	defer c.box.mu.Unlock()
 	proto := c.protocol()
 	if !c.box.held && len(c.box.queue) == 0 && (c.box.blocked || proto == 2 || c.subscriptions() == 0 || !c.wire.plain().unread()) {
-		c.wire.Write(f.in(proto)) // an error needs no handling: the connection ends by itself
+		c.wire.Write(f.in(proto)) // a write error closes the connection by itself
 		return
 	}
 	c.box.bytes += int64(len(f.resp2))
@@ -53,8 +51,8 @@ func (c *Client) post(f frame) {
 	c.box.queue = append(c.box.queue, f)
 }
 
-// hear posts a message that from has published, or nil for a client of another node. In Redis, a client gets what it publishes to
-// itself before the reply to PUBLISH, but after the reply to EXEC.
+// deliverPublished sends a message published by from, which is nil on other nodes. As in Redis, a client's own
+// message precedes the reply to PUBLISH but follows the reply to EXEC.
 func (c *Client) hear(f frame, from *Client) {
 	if from == c && !c.executing { // Publish has called Deliver, so this is the client's goroutine
 		c.wire.Write(f.in(c.proto))
@@ -80,8 +78,9 @@ func (c *Client) holdMessages() {
 	c.box.mu.Unlock()
 }
 
-// awaitBytes waits until a subscriber has sent something, and holds messages back before that is read. All commands that were read
-// have their replies. If only a part of a command arrives, the next call lets messages through.
+// awaitBytes blocks until a subscriber's socket is readable, and then holds messages so that they follow the
+// replies to that input. All earlier commands must have been answered. If only a partial command arrives, the
+// next call releases the messages.
 func (c *Client) awaitBytes() {
 	if c.subscriptions() == 0 {
 		return
@@ -97,16 +96,15 @@ func (c *Client) awaitBytes() {
 	}
 }
 
-// setBlocked says whether a command of the client blocks. Commands that the client has sent behind it hold no messages back.
+// setBlocked records whether a command is blocked. Commands pipelined after it do not hold messages back.
 func (c *Client) setBlocked(on bool) {
 	c.box.mu.Lock()
 	defer c.box.mu.Unlock()
 	c.box.blocked = on
 }
 
-// release sends the messages that were held back. box.mu has to be held. The messages are dropped
-// if the client uses RESP2 and has ended its subscriptions inside EXEC: it would take them for
-// replies.
+// release sends the held messages. It drops them if a RESP2 client unsubscribed inside EXEC, since the client
+// would mistake them for replies. box.mu must be held.
 func (c *Client) release() {
 	wanted := c.proto > 2 || c.listening()
 	for _, f := range c.box.queue {
@@ -120,17 +118,16 @@ func (c *Client) release() {
 // listening reports whether the client is a subscriber or a monitor.
 func (c *Client) listening() bool { return c.monitoring || c.subscriptions() > 0 }
 
-// hears reports whether the client may get messages, which includes invalidations.
+// receivesMessages reports whether the client may get out-of-band messages, including invalidations.
 func (c *Client) hears() bool {
 	return c.listening() || c.tracked != nil || c.redirects.Load()
 }
 
-// listen has to be called after each change of the subscriptions, of monitoring or of tracking. While
-// the client may get messages, writes to it do not wait: a slow subscriber must not delay the clients
-// that publish.
+// listen must be called after every change to subscriptions, monitoring or tracking. It makes writes
+// non-blocking while the client may get messages, so that a slow subscriber cannot delay publishers.
 func (c *Client) listen() {
 	c.wire.out.setQueued(c.listening() || c.tracked != nil)
-	if c.redirects.Load() { // looked at last: another client may have set it meanwhile
+	if c.redirects.Load() { // checked last: another client may have set it meanwhile
 		c.wire.out.setQueued(true)
 	}
 	c.limitOutput()

@@ -15,12 +15,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// maxErrorKinds is how many prefixes of errors are counted separately. Scripts can return errors
-// with any prefix.
+// maxErrorKinds limits the error prefixes that are counted separately, since scripts can return any prefix.
 const maxErrorKinds = 128
 
-// meter counts and times the commands of this node's clients. The times include the forwarding
-// to other nodes.
+// meter counts and times the commands of this node's clients. Times include forwarding to other nodes.
 type meter struct {
 	commands map[*command.Spec]*commandStats // all commands; the map does not change after init
 	hits     atomic.Int64                    // keys that reads found
@@ -41,9 +39,8 @@ type commandStats struct {
 	buckets [latencyBuckets]atomic.Int64 // calls by duration
 }
 
-// latencyBuckets is the number of buckets of a histogram. The first bucket is for calls of up to
-// 1,024 ns. The limit of each further bucket is twice that of the bucket before, and the last one
-// also counts all longer calls.
+// latencyBuckets is the number of histogram buckets. The first bound is 1024 ns, each further one doubles, and
+// the last bucket is unbounded.
 const latencyBuckets = 36
 
 func bucketOf(took time.Duration) int {
@@ -53,7 +50,7 @@ func bucketOf(took time.Duration) int {
 	return min(bits.Len64(uint64(took-1)>>10), latencyBuckets-1)
 }
 
-// bucketTop returns the limit of a bucket.
+// LatencyBucketBound returns the upper bound of bucket i of [Server.LatencyHistogram].
 func bucketTop(i int) time.Duration { return 1024 << i }
 
 func (m *meter) init(t *table) {
@@ -67,8 +64,7 @@ func (m *meter) init(t *table) {
 	m.latency.init()
 }
 
-// record counts a command that was executed. took is its duration; commands that the backend
-// executed together have equal shares of the time.
+// record counts an executed command. For a batched command, took is an equal share of the batch's duration.
 func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, took time.Duration) {
 	m := &c.srv.meter
 	s := m.commands[spec]
@@ -82,7 +78,7 @@ func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, too
 	case reply.IsError():
 		s.failed.Add(1)
 		m.fault(reply)
-		if strings.HasPrefix(reply.Str, resp.ErrStringTooLong.Str) { // a script's error has more text behind it
+		if strings.HasPrefix(reply.Str, resp.ErrStringTooLong.Str) { // script errors append a position
 			c.srv.stats.ValueLimit.Add(1)
 		}
 	case spec.Has(command.ReadOnly) && spec.HasKeys():
@@ -95,8 +91,7 @@ func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, too
 	m.latency.note(spec, took)
 }
 
-// reject counts a command that was refused before it was executed. e is nil for an unknown
-// command.
+// reject counts a command that was rejected before execution. e is nil for an unknown command.
 func (m *meter) reject(e *entry, why resp.Value) {
 	if e != nil {
 		m.commands[e.spec].rejected.Add(1)
@@ -104,7 +99,7 @@ func (m *meter) reject(e *entry, why resp.Value) {
 	m.fault(why)
 }
 
-// refusals are the prefixes of errors that mean that the command was not executed.
+// rejectionPrefixes are the error prefixes that mean that a command was not executed.
 var refusals = []string{"NOAUTH ", "OOM ", "MISCONF ", "LOADING ", "CLUSTERDOWN ", "CROSSSLOT "}
 
 func refused(reply resp.Value) bool {
@@ -112,14 +107,14 @@ func refused(reply resp.Value) bool {
 		slices.ContainsFunc(refusals, func(prefix string) bool { return strings.HasPrefix(reply.Str, prefix) })
 }
 
-// separators replaces what separates the fields of INFO, as Redis does.
+// separators escapes INFO's field separators, as Redis does.
 var separators = strings.NewReplacer("#", "_", ":", "_", "\r", "_", "\n", "_")
 
-// fault counts an error under its first word.
+// countError counts an error reply by its prefix.
 func (m *meter) fault(reply resp.Value) {
 	m.errorCount.Add(1)
 	kind, _, _ := strings.Cut(reply.Str, " ")
-	kind = separators.Replace(strings.ToValidUTF8(kind, "?")) // it is the label of a metric, and a part of a name in INFO
+	kind = separators.Replace(strings.ToValidUTF8(kind, "?")) // used as a metric label and in an INFO field name
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, known := m.errors[kind]; known || len(m.errors) < maxErrorKinds {
@@ -127,8 +122,8 @@ func (m *meter) fault(reply resp.Value) {
 	}
 }
 
-// lookup counts the hits and misses of a read. It derives them from the reply: unlike in Redis, a
-// field that does not exist in a hash is a miss, too.
+// lookup counts keyspace hits and misses. It infers them from the reply, so unlike in Redis a missing hash
+// field is a miss, too.
 func (m *meter) lookup(spec *command.Spec, args [][]byte, reply resp.Value) {
 	found, asked := int64(1), int64(1)
 	switch {
@@ -187,7 +182,7 @@ type measured struct {
 	*commandStats
 }
 
-// used returns the commands that were executed or refused, sorted by name.
+// used returns the commands that were executed or rejected, sorted by name.
 func (m *meter) used() []measured {
 	var list []measured
 	for spec, s := range m.commands {
@@ -209,8 +204,7 @@ type CommandCounts struct {
 	Counts []int64
 }
 
-// The first and the last of the buckets that are bounds in [CommandBounds], which has every second one of them: from 33 µs to
-// 34 s.
+// [CommandBounds] has every second bucket bound from firstBound to lastBound: 33 µs to 34 s.
 const (
 	firstBound = 5
 	lastBound  = 25
@@ -225,8 +219,8 @@ func CommandBounds() []time.Duration {
 	return list
 }
 
-// LatencyHistogram returns how many calls there were, by how long they took. [LatencyBucketBound] returns the longest time of a count. Commands that ask
-// all nodes or groups do not count: they take as long as the way to the farthest region, and operators send them.
+// LatencyHistogram returns the number of calls in each latency bucket; see [LatencyBucketBound]. It excludes
+// operator commands that fan out to all nodes or groups, whose latency is that of the farthest region.
 func (s *Server) LatencyHistogram() []int64 {
 	counts := make([]int64, latencyBuckets)
 	for spec, c := range s.meter.commands {
@@ -259,14 +253,14 @@ func (s *Server) CommandCounts() []CommandCounts {
 	return list
 }
 
-// ErrorCounts returns how many error replies there were, by their first word.
+// ErrorCounts returns the number of error replies by prefix.
 func (s *Server) ErrorCounts() map[string]int64 {
 	s.meter.mu.Lock()
 	defer s.meter.mu.Unlock()
 	return maps.Clone(s.meter.errors)
 }
 
-// KeyspaceLookups returns how many keys reading commands have found, and how many they have not.
+// KeyspaceLookups returns the keyspace hits and misses of read commands.
 func (s *Server) KeyspaceLookups() (hits, misses int64) {
 	return s.meter.hits.Load(), s.meter.misses.Load()
 }
@@ -294,8 +288,8 @@ func (s *Server) InfoErrorStats() []Field {
 	return list
 }
 
-// InfoLatencyStats returns the fields of the section "latencystats" of INFO. The percentiles are
-// rounded up to the limits of their buckets, and so may be nearly twice too long.
+// InfoLatencyStats returns the fields of INFO latencystats. Percentiles are rounded up to bucket bounds, so
+// they may be nearly twice too high.
 func (s *Server) InfoLatencyStats() []Field {
 	var list []Field
 	for _, c := range s.meter.used() {
@@ -307,8 +301,7 @@ func (s *Server) InfoLatencyStats() []Field {
 	return list
 }
 
-// percentile returns the duration in microseconds that the given part of the calls, such as 0.99,
-// did not exceed.
+// percentile returns the latency in microseconds at a quantile such as 0.99.
 func (s *commandStats) percentile(part float64) float64 {
 	total := int64(0)
 	for i := range s.buckets {

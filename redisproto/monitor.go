@@ -46,7 +46,7 @@ func (c *Client) setMonitoring(on bool) {
 	h.watched.Store(len(h.monitors) > 0)
 }
 
-// show sends a command to the monitors. If there are none, it costs next to nothing.
+// feedMonitors sends a command to the MONITOR clients. It is nearly free if there are none.
 func (c *Client) show(spec *command.Spec, db int, args [][]byte) {
 	if !c.srv.hub.watched.Load() || spec.Has(command.Admin) {
 		return

@@ -8,32 +8,33 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// LocalReader answers the reads of one client from a replica near it. The replies may be old, but none is older than one before it, or than
-// the client's own writes.
+// LocalReader serves one client's reads from a local replica with bounded staleness. Reads are monotonic and
+// see the client's own writes.
 type LocalReader interface {
-	// Read answers calls, from one state if together is true. Unless old is true, no reply is old. ok is false if it cannot: then
-	// [Backend] has to answer them.
+	// Read serves calls, all from the same state if together is set. Replies may be stale only if old is set.
+	// If ok is false, the [Backend] must serve the calls instead.
 	Read(ctx context.Context, calls []command.Call, together, old bool) (replies []resp.Value, ok bool)
-	// SawLatest is called after commands that Read did not answer, unless they have nothing to do with data.
+	// SawLatest is called after a data command that Read did not serve. Later reads must be at least that
+	// recent.
 	SawLatest()
 }
 
-// ReadOnlyListener returns a listener whose connections begin as if their clients had sent READONLY.
+// ReadOnlyListener wraps ln so that its connections start in READONLY mode.
 func ReadOnlyListener(ln net.Listener) net.Listener { return readOnlyListener{ln} }
 
 type readOnlyListener struct{ net.Listener }
 
-// localReads are the state of a client since READONLY.
+// localReads is a client's READONLY state.
 type localReads struct {
 	reader     LocalReader // nil before READONLY
-	allowStale bool        // replies may be old: false after READWRITE
-	always     bool        // the client's port is that of a [ReadOnlyListener]
+	allowStale bool        // false after READWRITE
+	always     bool        // the client was accepted by a [ReadOnlyListener]
 }
 
 func localReadCommands() []Command {
 	list := []Command{
-		row("readonly", 1, anyTime|command.Fast, readOnly, "3.0.0", "O(1)", "", "Lets the nearest replica answer the reads of this connection. Replies may be some seconds old."),
-		row("readwrite", 1, anyTime|command.Fast, readWrite, "3.0.0", "O(1)", "", "Ends READONLY."),
+		row("readonly", 1, anyTime|command.Fast, readOnly, "3.0.0", "O(1)", "", "Lets the nearest replica serve this connection's reads, which may be a few seconds stale."),
+		row("readwrite", 1, anyTime|command.Fast, readWrite, "3.0.0", "O(1)", "", "Turns READONLY off."),
 	}
 	for i := range list {
 		list[i].Group = "cluster"
@@ -63,7 +64,7 @@ func (c *Client) enableLocalReads() {
 	}
 }
 
-// do lets a replica near the client answer calls if the client wants that, else the backend.
+// do executes calls as local reads if possible, and otherwise in the backend.
 func (c *Client) do(calls []command.Call) []resp.Value {
 	replies, ok := c.tryLocalRead(calls, false)
 	if !ok {
@@ -73,7 +74,7 @@ func (c *Client) do(calls []command.Call) []resp.Value {
 	return replies
 }
 
-// exec does the same for a transaction.
+// exec is like do for a transaction.
 func (c *Client) exec(calls []command.Call) resp.Value {
 	if len(c.watched.versions) == 0 {
 		if replies, ok := c.tryLocalRead(calls, true); ok {
@@ -84,15 +85,16 @@ func (c *Client) exec(calls []command.Call) resp.Value {
 	return c.srv.backend.Exec(c.ctx, c.watched.versions, calls)
 }
 
-// sawLatest is called when the client may have seen the latest state: replicas near it must not show it an older one.
+// sawLatest records that the client may have seen the latest state, so that local reads do not go back in time.
 func (c *Client) sawLatest() {
 	if c.localReads.reader != nil {
 		c.localReads.reader.SawLatest()
 	}
 }
 
-// tryLocalRead has calls answered near the client. Of a client with CLIENT TRACKING, the leader answers all: the client may already have
-// been told of a change that a replica does not have yet, and would keep the old value.
+// tryLocalRead serves calls from a local replica if it can. Tracking clients always read from the leader: one
+// might already have received the invalidation for a change that the replica lags behind, and would cache the
+// old value.
 func (c *Client) tryLocalRead(calls []command.Call, together bool) (replies []resp.Value, ok bool) {
 	switch {
 	case c.tracked != nil:

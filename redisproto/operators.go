@@ -7,8 +7,9 @@ import (
 
 const forOperators = command.Admin | command.Local | command.Stale | command.NoScript
 
-// AdminCommand returns a command about the cluster that each node answers by itself. The commands themselves are in cluster/admin.
-// The audit log records it without its arguments, unless the row says otherwise: see [Command.Unaudited] and [Command.ShowArgs].
+// AdminCommand declares a cluster administration command that each node answers itself; package cluster/admin
+// implements them. By default it is audited without its arguments; see [Command.Unaudited] and
+// [Command.ShowArgs].
 func AdminCommand(name string, arity int, complexity, syntax, summary string, run func(args [][]byte) resp.Value) Command {
 	return Command{
 		Spec: command.Spec{Name: name, Arity: arity, Flags: forOperators, Group: "cluster", Complexity: complexity, Syntax: syntax, Summary: summary},
@@ -16,7 +17,7 @@ func AdminCommand(name string, arity int, complexity, syntax, summary string, ru
 	}
 }
 
-// AdminContainer returns a command for operators that has only subcommands.
+// AdminContainer declares an administration command that has only subcommands.
 func AdminContainer(name, summary string, subs ...Command) Command {
 	return Command{
 		Spec: command.Spec{Name: name, Arity: -2, Flags: forOperators, Group: "cluster", Syntax: "subcommand [arg ...]", Summary: summary},

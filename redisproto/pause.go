@@ -9,12 +9,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// pause is a CLIENT PAUSE in force: it holds up the commands of this node's clients. It is
-// immutable. A new CLIENT PAUSE replaces it.
+// pause is an active CLIENT PAUSE on this node. It is immutable; a new CLIENT PAUSE replaces it.
 type pause struct {
 	until time.Time
-	all   bool          // holds up every command, not only those that may write
-	ended chan struct{} // closed when the pause is replaced or called off
+	all   bool          // pause all commands, not only writes
+	ended chan struct{} // closed when the pause is replaced or lifted
 }
 
 // CLIENT PAUSE timeout [WRITE|ALL]
@@ -37,10 +36,10 @@ func clientPause(c *Client, args [][]byte) resp.Value {
 	case ms < 0:
 		return resp.Err("ERR timeout is negative")
 	}
-	// The bound, about three centuries, keeps the time within a Duration.
+	// The cap, about three centuries, keeps the Duration from overflowing.
 	next := &pause{until: time.Now().Add(time.Duration(min(ms, 1e13)) * time.Millisecond), all: all, ended: make(chan struct{})}
 	old := c.srv.pause.Load()
-	if old != nil && time.Now().Before(old.until) { // the later end and the stricter mode of the two pauses hold
+	if old != nil && time.Now().Before(old.until) { // keep the later deadline and the stricter mode
 		next.all = next.all || old.all
 		if old.until.After(next.until) {
 			next.until = old.until
@@ -62,12 +61,12 @@ func (s *Server) setPause(next *pause) {
 	}
 }
 
-// hold blocks while a pause holds up the command. It reports false if the client disconnects or
-// the server shuts down meanwhile: the command is then dropped.
+// waitWhilePaused blocks while CLIENT PAUSE applies to the command. It returns false, and the command is
+// dropped, if the client disconnects or the server shuts down meanwhile.
 func (c *Client) hold(spec *command.Spec) bool {
 	for {
 		p := c.srv.pause.Load()
-		// The watchdog and the console have to work during a pause.
+		// In-process clients (the watchdog and the console) must be able to read during a pause.
 		if p == nil || (!p.all || c.account.inside != nil) && !mayWrite(spec) {
 			return true
 		}
@@ -91,7 +90,7 @@ func (c *Client) hold(spec *command.Spec) bool {
 	}
 }
 
-// mayWrite reports whether a pause of writes holds up a command.
+// mayWrite reports whether CLIENT PAUSE WRITE applies to a command.
 func mayWrite(spec *command.Spec) bool {
 	return spec.Has(command.Write) || spec.Name == "publish" || spec.Name == "spublish"
 }

@@ -29,10 +29,10 @@ func TestPauseHoldsUpClients(t *testing.T) {
 	reader.ask(cmd("GET", "k"), "$-1\r\n")
 	gone.Conn.Close()
 	eventually(t, "one to be gone", func() bool { return srv.ClientCount() == 3 })
-	admin.ask(cmd("CLIENT", "PAUSE", "1"), "+OK\r\n") // the pause keeps its later end and becomes stricter
+	admin.ask(cmd("CLIENT", "PAUSE", "1"), "+OK\r\n") // the pause keeps its later deadline and becomes stricter
 	reader.send(cmd("GET", "k"))
 	eventually(t, "readers to wait, too", func() bool { return srv.blocked.Load() == 2 })
-	srv.setPause(nil) // as CLIENT UNPAUSE does; the command itself would be held up too
+	srv.setPause(nil) // like CLIENT UNPAUSE, which would itself be paused
 	writer.want("+OK\r\n$1\r\n1\r\n")
 	reader.ask("", "$")
 	admin.ask(cmd("CLIENT", "PAUSE", "50", "ALL"), "+OK\r\n")

@@ -18,19 +18,18 @@ const (
 	// executed in several parts.
 	maxCalls     = 4096
 	maxCallBytes = 4 << 20
-	// maxEcho bounds the name, and the arguments, that the error for an unknown command
-	// repeats, in bytes.
+	// maxEcho limits the bytes of the name and of the arguments that an "unknown command" error echoes.
 	maxEcho = 128
 )
 
-// answer executes the pending calls and sends the replies to all commands so far.
+// replyToPending executes the pending calls and sends all outstanding replies.
 func (c *Client) answer() {
 	c.settle()
 	c.sendReplies(time.Now())
 }
 
-// longReply: a client whose replies have more bytes than this is served by a goroutine of its own. In the loop it would
-// delay the other clients.
+// longReply is the reply size above which a client gets its own goroutine, so that it does not delay the event
+// loop.
 const longReply = 16 << 10
 
 // sendReplies sends the replies to a pipeline.
@@ -62,7 +61,7 @@ func (c *Client) run(args [][]byte) {
 	}
 }
 
-// answerFirst holds messages back until the replies to all commands that have arrived are sent.
+// deferMessages holds messages until all received commands have been answered.
 func (c *Client) answerFirst() {
 	if c.listening() || c.redirects.Load() {
 		c.holdMessages()
@@ -71,14 +70,14 @@ func (c *Client) answerFirst() {
 
 func (c *Client) dispatch(args [][]byte) {
 	e, ok := c.srv.table.find(args)
-	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || !ok || !e.simple && !e.blocks // await decides about the others
+	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || !ok || !e.simple && !e.blocks // executeBlocking decides for blocking commands
 	switch {
 	case !ok:
 		c.srv.stats.UnknownCommands.Add(1)
 		c.reject(nil, unknown(e, args))
 	case !e.spec.ArityOK(len(args)):
 		if e.spec.Name == "exec" {
-			c.show(e.spec, c.db, args) // monitors see it, because it ends the transaction even with wrong arguments
+			c.show(e.spec, c.db, args) // monitors see it, because even an invalid EXEC discards the transaction
 		}
 		c.reject(e, resp.ErrArity(e.spec.Name))
 	case c.multi != nil && e.spec.Has(command.NoMulti):
@@ -106,7 +105,7 @@ func (c *Client) dispatch(args [][]byte) {
 	}
 }
 
-// tooLong refuses a call with a name or note above its limit, and returns whether it has done so.
+// rejectIfTooLong rejects a call that fails [command.Spec.TooLong], and reports whether it did.
 func (c *Client) tooLong(e *entry, args [][]byte) bool {
 	refusal := e.spec.TooLong(args)
 	if refusal != "" {
@@ -115,7 +114,7 @@ func (c *Client) tooLong(e *entry, args [][]byte) bool {
 	return refusal != ""
 }
 
-// tooRecent refuses a command that some nodes may not know, and returns whether it has done so.
+// rejectIfGated rejects a call whose feature level the cluster has not reached, and reports whether it did.
 func (c *Client) tooRecent(e *entry, args [][]byte) bool {
 	level := e.spec.Level(args)
 	if level == 0 {
@@ -129,8 +128,8 @@ func (c *Client) tooRecent(e *entry, args [][]byte) bool {
 	return true
 }
 
-// reject answers a command with an error instead of executing it. Inside MULTI, EXEC will then
-// refuse the transaction; a rejected EXEC ends it.
+// reject answers a command with an error instead of executing it. Inside MULTI that makes EXEC fail; a rejected
+// EXEC discards the transaction.
 func (c *Client) reject(e *entry, refusal resp.Value) {
 	if c.multi != nil {
 		c.multi.aborted = true
@@ -143,8 +142,8 @@ func (c *Client) reject(e *entry, refusal resp.Value) {
 	c.reply(refusal)
 }
 
-// execute runs a command that this node answers itself or that blocks, and adds any other to the
-// pending calls. Every command of a client takes effect here, in [Client.do] or in [Client.exec].
+// execute runs a local or blocking command, and batches any other. Every client command takes effect here, in
+// [Client.do] or in [Client.exec].
 func (c *Client) execute(e *entry, args [][]byte) {
 	if e.run != nil {
 		c.runLocal(e, args)
@@ -208,8 +207,7 @@ func (c *Client) longKey(spec *command.Spec, args [][]byte) bool {
 	return slices.ContainsFunc(keys, long)
 }
 
-// reply writes a reply at once, or keeps it until the replies of the pending calls before it
-// are written.
+// reply writes v, or holds it until the pending calls before it have been answered.
 func (c *Client) reply(v resp.Value) {
 	switch {
 	case v.Kind == resp.None || c.drop.all || c.drop.this:
@@ -237,8 +235,8 @@ func (c *Client) settle() {
 	c.deliver(replies)
 }
 
-// deliver writes the replies to the pending calls or messages, and in the right places the replies that were
-// kept until then. c.out.unsent is the size of the replies.
+// deliver writes the replies to the pending calls or messages, interleaved in order with the held local
+// replies. c.out.unsent must be the size of replies.
 func (c *Client) deliver(replies []resp.Value) {
 	locals := c.batch.locals
 	for i, reply := range replies {
@@ -262,7 +260,7 @@ func (c *Client) deliver(replies []resp.Value) {
 	c.batch.calls, c.batch.messages, c.batch.locals, c.batch.bytes = c.batch.calls[:0], c.batch.messages[:0], c.batch.locals[:0], 0
 }
 
-// carryOut lets the backend execute the pending calls or messages, and returns the replies.
+// callBackend passes the pending calls or messages to the backend and returns the replies.
 func (c *Client) carryOut() []resp.Value {
 	if len(c.batch.messages) > 0 {
 		replies := make([]resp.Value, len(c.batch.messages))
@@ -282,7 +280,7 @@ func (c *Client) carryOut() []resp.Value {
 	return replies
 }
 
-// do lets the backend execute calls, and returns a reply for each.
+// do calls Backend.Do and guarantees exactly one reply per call.
 func (s *Server) do(ctx context.Context, calls []command.Call) []resp.Value {
 	replies := s.backend.Do(ctx, calls)
 	for i := range calls {
@@ -326,11 +324,12 @@ func (c *Client) write(v resp.Value) {
 	c.out.unsent = behind
 }
 
-// maxUnsent is the most that the rest of long replies counts as held for a client. What the state has takes no more memory.
+// maxUnsent caps how much of the unencoded rest of a long reply is charged to a client. Values shared with the
+// state machine take no extra memory.
 const maxUnsent = 32 << 20
 
-// Take sends a part of a long reply. Messages wait until the whole reply is sent. If the reply alone is longer than the unread
-// replies may be, Take waits until the client has read enough of it.
+// Take implements [resp.Sink] by sending one chunk of a long reply. Messages are held until the reply is
+// complete. If the reply exceeds the output limit, Take blocks until the client has read enough.
 func (c *Client) Take(b []byte) []byte {
 	c.holdMessages()
 	if c.out.unsent = max(c.out.unsent-int64(len(b)), 0); c.out.overlong {
@@ -380,11 +379,11 @@ func (c *Client) send() {
 	c.out.pooled, c.out.buf = nil, nil
 }
 
-// maxOutput is the size of the largest buffer in outputs. It is that of a reply with a part of a backup: with new
-// buffers for these, the heap would grow while a backup is made.
+// maxOutput is the largest buffer that is returned to the pool. It fits a backup chunk, so that the heap does
+// not grow during a backup.
 const maxOutput = 2 << 20
 
-// outputs are output buffers. A connection has one only while it has replies to write.
+// outputs pools output buffers. A connection holds one only while it has replies to write.
 var outputs = sync.Pool{New: func() any { return new([]byte) }}
 
 // output returns the buffer to which replies are appended.
@@ -426,8 +425,7 @@ func errSubcommand(args [][]byte) resp.Value {
 	return resp.Err("ERR unknown subcommand or wrong number of arguments for " + quoted(args[1]) + ". Try " + strings.ToUpper(string(args[0])) + " HELP.")
 }
 
-// echo returns the part of arg that Redis repeats in an error: at most limit bytes, and nothing
-// from the first NUL on.
+// echo truncates arg as Redis does in errors: at limit bytes or the first NUL.
 func echo(arg []byte, limit int) []byte {
 	for i, ch := range arg[:min(len(arg), limit)] {
 		if ch == 0 {

@@ -29,7 +29,7 @@ func TestPipelineIsOneCallToTheBackendAndKeepsItsOrder(t *testing.T) {
 		"+OK\r\n+PONG\r\n$1\r\n0\r\n-ERR unknown command 'nosuch', with args beginning with: \r\n+OK\r\n$-1\r\n+OK\r\n"+
 			"-ERR wrong number of arguments for 'get' command\r\n+OK\r\n$1\r\n1\r\n:0\r\n$1\r\n1\r\n$3\r\nend\r\n")
 	if fmt.Sprint(m.calls, seen) != "[5 1] [joe]" {
-		t.Errorf("stretches %v, seen %v", m.calls, seen)
+		t.Errorf("batch sizes %v and names %v, want [5 1] and [joe]", m.calls, seen)
 	}
 	// HELLO changes the protocol for the replies after it.
 	p.send(cmd("GET", "nosuch") + cmd("HELLO", "3") + cmd("GET", "nosuch") + cmd("QUIT"))
@@ -39,8 +39,7 @@ func TestPipelineIsOneCallToTheBackendAndKeepsItsOrder(t *testing.T) {
 	}
 }
 
-// TestLongPipelinesAreNotCutByBuffers checks that commands that have arrived together go to the
-// backend together. The read buffer, of 4 KiB at first, must not limit them.
+// Commands that arrive together form one batch, however small the read buffer (initially 4 KiB) is.
 func TestLongPipelinesAreNotCutByBuffers(t *testing.T) {
 	m := newMemory()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 100)
@@ -65,12 +64,11 @@ func TestLongPipelinesAreNotCutByBuffers(t *testing.T) {
 		most, sum = max(most, calls), sum+calls
 	}
 	if sum != n+1 || most < 200 || most > maxCalls {
-		t.Errorf("%d calls, at most %d in one stretch", sum, most)
+		t.Errorf("%d calls, largest batch %d", sum, most)
 	}
 }
 
-// TestPipelinesMeetTheEndOfABuffer checks that a pipeline is one call to the backend, wherever
-// it lies in the read buffers. If it were split into two calls, it could take twice as long.
+// A pipeline is one backend call wherever it falls in the read buffer. Splitting it could double its latency.
 func TestPipelinesMeetTheEndOfABuffer(t *testing.T) {
 	m := newMemory()
 	_, addr := start(t, DefaultConfig(), m)

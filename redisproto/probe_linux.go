@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// endSilent also bounds how long sent bytes may stay unacknowledged. The system sends no keepalive probes while it waits for
-// an acknowledgement, and by default it retransmits for about 15 minutes.
+// endSilent sets TCP keepalive and TCP_USER_TIMEOUT. The latter is needed because the kernel sends no probes
+// while data is unacknowledged, and by default retransmits for about 15 minutes.
 func endSilent(conn net.Conn, d, idle, interval time.Duration, count int) {
 	s, ok := conn.(*socket)
 	if !ok {

@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestSilentPeersAreGivenUp checks the options that are set on the socket.
+// The shortest timeout determines TCP_KEEPIDLE and TCP_USER_TIMEOUT.
 func TestSilentPeersAreGivenUp(t *testing.T) {
 	cfg := DefaultConfig()
 	var client *Client
@@ -34,7 +34,7 @@ func TestSilentPeersAreGivenUp(t *testing.T) {
 	}{{30 * time.Second, 15, 30_000}, {time.Minute, 15, 30_000}, {12 * time.Second, 6, 12_000}, {0, 1, 2000}} {
 		client.SetPeerTimeout(tt.d)
 		if idle, give := option(unix.TCP_KEEPIDLE), option(unix.TCP_USER_TIMEOUT); idle != tt.idle || give != tt.give {
-			t.Errorf("%v: asked after %d s, given up after %d ms; want %d and %d", tt.d, idle, give, tt.idle, tt.give)
+			t.Errorf("timeout %v: TCP_KEEPIDLE = %d s, TCP_USER_TIMEOUT = %d ms; want %d and %d", tt.d, idle, give, tt.idle, tt.give)
 		}
 	}
 }

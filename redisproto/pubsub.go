@@ -13,23 +13,23 @@ const maxSubscriptions = 100_000
 
 func pubsubCommands() []Command {
 	rows := []Command{
-		row("subscribe", -2, own|command.PubSub, subscribe(channels, "subscribe"), "2.0.0", "O(1)", "channel [channel ...]", "Listens to channels."),
+		row("subscribe", -2, own|command.PubSub, subscribe(channels, "subscribe"), "2.0.0", "O(1)", "channel [channel ...]", "Subscribes to channels."),
 		row("unsubscribe", -1, own|command.PubSub, unsubscribe(channels, "unsubscribe"), "2.0.0", "O(1)", "[channel [channel ...]]",
-			"Stops listening to channels, or to all."),
+			"Unsubscribes from the given channels, or from all."),
 		row("psubscribe", -2, own|command.PubSub, subscribe(patterns, "psubscribe"), "2.0.0", "O(1)", "pattern [pattern ...]",
-			"Listens to the channels that match patterns."),
+			"Subscribes to the channels that match patterns."),
 		row("punsubscribe", -1, own|command.PubSub, unsubscribe(patterns, "punsubscribe"), "2.0.0", "O(1)", "[pattern [pattern ...]]",
-			"Stops listening to patterns, or to all."),
+			"Unsubscribes from the given patterns, or from all."),
 		shardChannels(-1, row("ssubscribe", -2, own|command.PubSub, subscribe(shards, "ssubscribe"), "7.0.0", "O(1)", "shardchannel [shardchannel ...]",
-			"Listens to shard channels.")),
+			"Subscribes to shard channels.")),
 		shardChannels(-1, row("sunsubscribe", -1, own|command.PubSub, unsubscribe(shards, "sunsubscribe"), "7.0.0", "O(1)", "[shardchannel [shardchannel ...]]",
-			"Stops listening to shard channels, or to all.")),
+			"Unsubscribes from the given shard channels, or from all.")),
 		early("publish", 3, anyTime|command.PubSub|command.Fast, publish(false), "2.0.0", "O(N)", "channel message",
 			"Sends a message to the subscribers of a channel, on all nodes."),
 		shardChannels(1, early("spublish", 3, anyTime|command.PubSub|command.Fast, publish(true), "7.0.0", "O(N)", "shardchannel message",
 			"Sends a message to the subscribers of a shard channel, on all nodes.")),
 		{
-			Spec: container("pubsub", -2, "pubsub", "2.8.0", "Commands about channels."),
+			Spec: container("pubsub", -2, "pubsub", "2.8.0", "Inspects Pub/Sub subscriptions."),
 			Subs: []Command{
 				row("pubsub|channels", -2, anyTime|command.PubSub, pubsubChannels, "2.8.0", "O(N)", "[pattern]", "Lists the channels that have subscribers."),
 				row("pubsub|numsub", -2, anyTime|command.PubSub, pubsubNumSub, "2.8.0", "O(M)", "[channel [channel ...]]", "Counts the subscribers of channels."),
@@ -63,8 +63,7 @@ func (c *Client) subscriptions() int {
 	return n
 }
 
-// subscribed returns the count that a confirmation contains. Shard channels are counted apart
-// from channels and patterns.
+// subscribed returns the count for a (un)subscribe confirmation. Shard channels are counted separately.
 func (c *Client) subscribed(kind topic) int {
 	if kind == shards {
 		return int(c.heard.counts[shards].Load())
@@ -72,8 +71,8 @@ func (c *Client) subscribed(kind topic) int {
 	return int(c.heard.counts[channels].Load() + c.heard.counts[patterns].Load())
 }
 
-// confined reports whether the client may not send this command because it has subscriptions.
-// In RESP2 a subscriber could not tell the reply from a message.
+// blockedBySubscription reports whether a RESP2 subscriber is barred from this command, whose reply it could
+// not tell from a message.
 func (c *Client) confined(e *entry) bool {
 	if c.proto > 2 || c.subscriptions() == 0 {
 		return false
@@ -111,7 +110,7 @@ func subscribe(kind topic, verb string) runFunc {
 				c.listen()
 				c.srv.hub.join(kind, name, c)
 				if !c.account.rights.Load().MaySubscribe(name, kind == patterns) {
-					c.quit = true // its rights have changed since the command was checked
+					c.quit = true // its permissions changed after the command was checked
 				}
 			}
 			c.push(resp.Str(verb), resp.Str(name), resp.Int(c.subscribed(kind)))
@@ -140,7 +139,7 @@ func unsubscribe(kind topic, verb string) runFunc {
 	}
 }
 
-// leave ends a subscription, after the messages that were held back for the client are sent.
+// leave removes a subscription after flushing the held messages.
 func (c *Client) leave(kind topic, name string) {
 	if _, ok := c.heard.names[kind][name]; !ok {
 		return
@@ -151,7 +150,7 @@ func (c *Client) leave(kind topic, name string) {
 		c.holdMessages()
 	}
 	if c.redirects.Load() {
-		c.holdMessages() // a client of RESP2 gets no invalidation after its last subscription has ended
+		c.holdMessages() // a RESP2 client must get no invalidation after its last unsubscribe
 	}
 	delete(c.heard.names[kind], name)
 	c.heard.counts[kind].Add(-1)
@@ -167,8 +166,7 @@ func (c *Client) leaveAll() {
 	}
 }
 
-// push sends something that is not the reply of a command. The client gets it even if it has
-// turned replies off.
+// push writes a push message, which CLIENT REPLY OFF does not suppress.
 func (c *Client) push(elems ...resp.Value) { c.write(resp.Value{Kind: resp.Push, Elems: elems}) }
 
 // PUBLISH channel message, SPUBLISH shardchannel message
@@ -189,7 +187,7 @@ func publish(shard bool) runFunc {
 	}
 }
 
-// ask sends a question to all nodes and returns their answers.
+// queryNodes sends a query to all nodes and returns their replies.
 func (c *Client) ask(words ...[]byte) []resp.Value { return c.srv.backend.QueryNodes(c.ctx, words) }
 
 // PUBSUB CHANNELS [pattern], PUBSUB SHARDCHANNELS [pattern]

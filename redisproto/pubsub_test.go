@@ -49,8 +49,7 @@ func confirm(channel string, n int) string {
 	return fmt.Sprintf("*3\r\n$9\r\nsubscribe\r\n$%d\r\n%s\r\n:%d\r\n", len(channel), channel, n)
 }
 
-// TestMessagesReachTheClientsOfAllNodes has two servers with one backend, as the nodes of a
-// cluster have.
+// Two servers share one backend, like the nodes of a cluster.
 func TestMessagesReachTheClientsOfAllNodes(t *testing.T) {
 	m := newMemory()
 	_, here := start(t, DefaultConfig(), m)
@@ -67,7 +66,7 @@ func TestMessagesReachTheClientsOfAllNodes(t *testing.T) {
 	near.want(message("a", "1"))
 	far.want(message("a", "1"))
 	far.Conn.Close()
-	eventually(t, "the far client to go", func() bool {
+	eventually(t, "the far client to disconnect", func() bool {
 		p.send(cmd("PUBLISH", "a", "2"))
 		line, _ := p.ReadString('\n')
 		return line == ":1\r\n"
@@ -78,9 +77,8 @@ func TestMessagesReachTheClientsOfAllNodes(t *testing.T) {
 	p.ask(cmd("CLIENT", "KILL", "TYPE", "pubsub"), ":1\r\n")
 }
 
-// TestMessagesComeWholeAndInOrder publishes messages while the client sends commands. Each
-// message has to arrive whole, outside of replies, and after the confirmation of the
-// subscription.
+// Messages are published while the client sends commands. Each must arrive intact, outside any reply, and after
+// the subscription's confirmation.
 func TestMessagesComeWholeAndInOrder(t *testing.T) {
 	m := newMemory()
 	srv, addr := start(t, DefaultConfig(), m)
@@ -186,7 +184,7 @@ func TestSlowSubscribersAreClosed(t *testing.T) {
 				return srv.ClientCount() == 0
 			})
 			if n := srv.Stats().OutputLimit.Load(); n != 1 {
-				t.Errorf("%d clients counted", n)
+				t.Errorf("OutputLimit = %d, want 1", n)
 			}
 		})
 	}
@@ -234,7 +232,7 @@ func TestSubscribersGoWithTheServer(t *testing.T) {
 	}
 }
 
-// TestMessagesFollowTheRepliesToEarlierCommands publishes while the backend still executes a command of the subscriber.
+// A message is published while the backend is executing a command of the subscriber.
 func TestMessagesFollowTheRepliesToEarlierCommands(t *testing.T) {
 	m := newMemory()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 1)
@@ -247,7 +245,7 @@ func TestMessagesFollowTheRepliesToEarlierCommands(t *testing.T) {
 	p.want("+PONG\r\n+OK\r\n+PONG\r\n" + pushed("a", "x"))
 }
 
-// subscriber returns a client of RESP3 that listens to the channel a.
+// subscriber returns a RESP3 client subscribed to the channel "a".
 func subscriber(t *testing.T, addr string) peer {
 	t.Helper()
 	p := dial(t, addr)
@@ -259,10 +257,10 @@ func subscriber(t *testing.T, addr string) peer {
 	return p
 }
 
-// pushed is a message in RESP3.
+// pushed encodes a message in RESP3.
 func pushed(channel, text string) string { return strings.Replace(message(channel, text), "*", ">", 1) }
 
-// talkative is a backend where another client publishes whenever one does.
+// echoingPublisher is a backend in which another client publishes just before each PUBLISH.
 type talkative struct{ *memory }
 
 func (b talkative) Publish(ctx context.Context, messages []Message) []int {
@@ -275,7 +273,7 @@ func TestOnlyTheClientsOwnMessagePrecedesTheReplyToPublish(t *testing.T) {
 	subscriber(t, addr).ask(cmd("PUBLISH", "a", "own"), pushed("a", "own")+":1\r\n"+pushed("a", "other"))
 }
 
-// TestMessagesFollowTheRepliesToUnreadCommands publishes so soon that the server may not have read the subscriber's command.
+// A message is published before the server may have read the subscriber's command.
 func TestMessagesFollowTheRepliesToUnreadCommands(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	p := subscriber(t, addr)

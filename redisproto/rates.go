@@ -6,14 +6,13 @@ import (
 )
 
 const (
-	// rateEvery is the least time between two samples, and rateSamples the number of samples
-	// that are kept. Both are those of Redis.
+	// The minimum sampling interval and the number of samples kept, both as in Redis.
 	rateEvery   = 100 * time.Millisecond
 	rateSamples = 16
 )
 
-// rates measures how much the server does in a second. The goroutines of the connections take
-// the samples, so an idle server needs no timer.
+// rates computes the instantaneous_* fields of INFO. Connections take the samples, so an idle server needs no
+// timer.
 type rates struct {
 	stats *Stats
 
@@ -31,8 +30,7 @@ func (r *rates) sample(now time.Time) rateSample {
 	return rateSample{now, r.stats.Commands.Load(), r.stats.InputBytes.Load(), r.stats.OutputBytes.Load()}
 }
 
-// note takes a sample if the last one is old enough. It never blocks: if another goroutine
-// takes a sample, it returns at once.
+// note takes a sample if one is due. It never blocks.
 func (r *rates) note(now time.Time) {
 	if !r.mu.TryLock() {
 		return

@@ -8,16 +8,14 @@ import (
 
 const (
 	minAhead = 512
-	// maxAhead bounds the bytes that are read from a client while its command is blocked. If a
-	// client has sent more, the end of its connection is noticed only after the command.
+	// maxAhead limits the bytes read from a client while its command is blocked. Beyond that, a disconnect is
+	// noticed only after the command returns.
 	maxAhead = 64 << 10
 )
 
-// readAhead reads from the client while its command is blocked, to notice the end of the
-// connection. It keeps the bytes in w.ahead. It calls gone, from another goroutine, when the
-// connection has ended. The caller has to call stop, which returns when that goroutine has
-// ended. The idle time-out does not apply meanwhile, because the client is waiting for the
-// server.
+// readAhead reads into w.ahead in the background while a command is blocked, and calls gone if the client
+// disconnects. The caller must call stop, which waits for the goroutine. The idle timeout is suspended
+// meanwhile.
 func (w *wire) readAhead(gone func()) (stop func()) {
 	w.readBy(time.Time{})
 	done := make(chan struct{})

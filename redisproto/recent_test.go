@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// upgraded is a backend whose GET is a command that older releases do not know.
+// upgraded is a backend whose GET is version-gated.
 type upgraded struct{ *memory }
 
 func (b upgraded) Specs() []*command.Spec {

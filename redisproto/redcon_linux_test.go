@@ -8,10 +8,11 @@ import (
 	"testing"
 )
 
-// brokenRedcon is set where these tests run with a redcon that does not read the word "unreadable", nor write "unwritable".
+// brokenRedcon is set when the tests run against a patched redcon that fails to read "unreadable" and to write
+// "unwritable".
 const brokenRedcon = "PHONOND_BROKEN_REDCON"
 
-// TestWaysOfServing has a client on each way in which a client can be served.
+// TestAllConnectionTypesServeCommands covers goroutine, event loop, TLS and RESP3 connections.
 func TestWaysOfServing(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	server, client := certificate(t)
@@ -55,7 +56,7 @@ func TestWaysOfServing(t *testing.T) {
 	}
 }
 
-// copyRedcon copies redcon to $DIR, and makes a go.mod there with which the copy takes its place.
+// copyRedcon copies redcon to $DIR and writes a go.mod that substitutes the copy.
 const copyRedcon = `
 cp "$(go list -m -f '{{.Dir}}' github.com/tidwall/redcon)"/*.* "$DIR"
 chmod u+w "$DIR"/*
@@ -63,8 +64,8 @@ mkdir "$DIR/module"
 cp ../go.mod ../go.sum "$DIR/module"
 go mod edit -replace github.com/tidwall/redcon="$DIR" "$DIR/module/go.mod"`
 
-// TestRedconServesEveryClient runs TestWaysOfServing with a redcon that is broken on purpose. A client that gets the usual
-// replies is served by other code.
+// TestAllConnectionTypesUseRedcon reruns TestAllConnectionTypesServeCommands with a deliberately broken redcon.
+// A client that still gets normal replies has bypassed redcon.
 func TestRedconServesEveryClient(t *testing.T) {
 	dir := t.TempDir()
 	run(t, dir, "sh", "-ec", copyRedcon)

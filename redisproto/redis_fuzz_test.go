@@ -34,9 +34,8 @@ func (t *tape) below(n int) int {
 
 func (t *tape) pick(of []string) string { return of[t.below(len(of))] }
 
-// clientWords are commands as clients send them, in words. A "?" stands for one of clientArgs.
-// Commands whose replies depend on the memory, the clients or the settings of the server are
-// left out.
+// clientWords are command templates, in which "?" stands for one of clientArgs. Commands whose replies depend
+// on the server's memory, clients or settings are omitted.
 var clientWords = strings.Split(strings.TrimSpace(`
 PING
 PING ?
@@ -107,7 +106,7 @@ var clientArgs = []string{
 	"'", `"`, `a"b`, `\x41`, strings.Repeat("x", 70), strings.Repeat("y", 200), "*1", "$3",
 }
 
-// counts are the numbers after a star or a dollar, valid and invalid ones.
+// counts are valid and invalid RESP array and bulk lengths.
 var counts = []string{
 	"0", "1", "2", "3", "4", "5", "7", "10", "-1", "-2", "-10", "01", "+1", " 1", "1 ", "", "a", "1a", "-", "-0", "00",
 	"2147483648", "9223372036854775807", "9223372036854775808", "-9223372036854775808", "99999999999999999999999", "0x1",
@@ -132,7 +131,7 @@ func conversation(choose *tape) []byte {
 		switch choose.below(32) {
 		default:
 			b = append(b, cmd(args...)...)
-		case 22, 23, 24, 25, 26, 27: // a line of words, as a person types it
+		case 22, 23, 24, 25, 26, 27: // an inline command
 			b = append(b, strings.Join(args, choose.pick([]string{" ", "  ", "\t"}))...)
 			b = append(b, choose.pick([]string{"\r\n", "\n", " \r\n"})...)
 		case 28: // with both numbers replaced, perhaps by invalid ones
@@ -160,18 +159,15 @@ func conversation(choose *tape) []byte {
 	return b
 }
 
-// deliberate reports whether a stream reaches a point from which on this server intentionally
-// answers in a different way than Redis 7.0. The two differ in how they read commands only in
-// this:
+// differsByDesign reports whether a stream reaches a point where this server deliberately parses differently
+// from Redis 7.0:
 //
-//   - A line with a count has to end with \r\n. Redis accepts any byte after the \r.
-//   - An argument has to be followed by \r\n. Redis skips any two bytes. Because of
-//     these two rules the server rejects at once a stream that has lost its place.
-//     Redis may execute other commands than the client meant.
-//   - A NUL is an ordinary byte. In Redis it hides the end of its line, so that Redis
-//     waits for the end for ever.
-//   - The limits for the number and the length of arguments are settings, and lower.
-//   - The start of an HTTP request, with any method, and TLS end the connection.
+//   - A length line must end with \r\n. Redis accepts any byte after the \r.
+//   - An argument must be followed by \r\n. Redis skips any two bytes, and so may execute
+//     unintended commands from a desynchronized stream.
+//   - NUL is an ordinary byte. In Redis it hides the line end, so Redis blocks forever.
+//   - The limits on argument count and length are configurable, and lower.
+//   - A TLS handshake, or an HTTP request with any method, closes the connection.
 func deliberate(in []byte) bool {
 	for len(in) > 0 {
 		if in[0] != '*' {
@@ -233,9 +229,8 @@ func looseCount(in []byte) (n int, rest []byte, differs bool) {
 	return int(count), rest[1:], false
 }
 
-// stranger finds commands for which this server and Redis cannot have equal replies: commands
-// that only one of them has, and commands about the server itself, its clients, its settings or
-// its list of commands.
+// incomparable detects commands whose replies cannot match Redis's: those that only one server has, and those
+// that describe the server, its clients, settings or commands.
 type stranger struct{ ours, theirs map[string]bool }
 
 func newStranger(t testing.TB, sock string) *stranger {

@@ -13,8 +13,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// realRedis starts a redis-server and returns the path of its Unix socket. It does not use TCP,
-// because a fuzzer would run out of ports.
+// realRedis starts a redis-server and returns its Unix socket. With TCP, a fuzzer would run out of ports.
 func realRedis(t testing.TB, args ...string) string {
 	t.Helper()
 	sock := filepath.Join(t.TempDir(), "r.sock")
@@ -27,11 +26,10 @@ const (
 	ending   = "$27\r\n" + sentinel + "\r\n+OK\r\n"
 )
 
-// converse sends a script and returns all replies. An ECHO and a QUIT follow the script, so that
-// the replies have an end. If theirs are not the last replies, the result ends with "<closed>".
+// converse sends script followed by a sentinel ECHO and QUIT, and returns the replies to script. If the
+// sentinel's reply does not come last, the result ends with "<closed>".
 //
-// It reads until the server closes the connection, because monitors get a message after the reply
-// to the ECHO.
+// It reads until EOF, because monitors get a message after the reply to ECHO.
 func converse(t *testing.T, addr, script string) string {
 	t.Helper()
 	p := dial(t, addr)
@@ -75,11 +73,11 @@ func difference(got, want string) string {
 	return fmt.Sprintf("after %d equal bytes\n got %.300q\nwant %.300q", same, got[same:], want[same:])
 }
 
-// lines encodes commands as lines of words, as a person types them.
+// lines encodes inline commands.
 func lines(commands ...string) string { return strings.Join(commands, "\r\n") + "\r\n" }
 
-// TestProbesAnswerLikeRedis sends the commands by which client libraries and object mappers
-// find out what a server supports. They look at the start of the error.
+// Client libraries and object mappers send these commands to detect features, and inspect the start of the
+// error.
 func TestProbesAnswerLikeRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemory())
 	compare(t, mine, realRedis(t), []string{
@@ -146,7 +144,7 @@ func TestConnectionCommandsAnswerLikeRedis(t *testing.T) {
 			"CLIENT "+strings.Repeat("x", 200), `"no\r\nsuch" "a\nb"`, `"no\x00such" "a\x00b" c`, `""`, `"\xff\xfe"`),
 		lines("get", "get a b", "GET", "OBJECT", "OBJECT FOO", "OBJECT ENCODING", "object encoding a b"),
 	})
-	eventually(t, "earlier clients to go", func() bool { return srv.ClientCount() == 0 })
+	eventually(t, "earlier clients to disconnect", func() bool { return srv.ClientCount() == 0 })
 	compare(t, mine, theirs, []string{lines("CLIENT KILL TYPE normal SKIPME no", "PING")})
 }
 
@@ -187,8 +185,7 @@ func TestUnauthenticatedClientsAreAnsweredLikeRedis(t *testing.T) {
 	})
 }
 
-// TestClientListHasTheFieldsOfRedis checks that the line of a client begins with the fields of
-// Redis, in the same order.
+// A CLIENT LIST line starts with Redis's fields, in the same order.
 func TestClientListHasTheFieldsOfRedis(t *testing.T) {
 	srv, mine := start(t, DefaultConfig(), newMemory())
 	names := func(addr, script string) []string {
@@ -201,7 +198,7 @@ func TestClientListHasTheFieldsOfRedis(t *testing.T) {
 		}
 		return names
 	}
-	eventually(t, "earlier clients to go", func() bool { return srv.ClientCount() == 0 })
+	eventually(t, "earlier clients to disconnect", func() bool { return srv.ClientCount() == 0 })
 	theirs := realRedis(t)
 	for _, script := range []string{lines("CLIENT LIST"), lines("CLIENT INFO"), lines("HELLO 3", "CLIENT LIST TYPE normal")} {
 		want, got := names(theirs, script), names(mine, script)

@@ -11,60 +11,56 @@ import (
 )
 
 const (
-	// writeGrace is how long a write may block before the rest of its bytes is queued. The
-	// connection executes no commands meanwhile. The actual time is between writeGrace and
-	// twice that.
+	// writeGrace is how long a write may block, up to twice this, before its remaining bytes are queued. The
+	// connection executes no commands meanwhile.
 	writeGrace = 20 * time.Millisecond
-	// closeGrace is how long the client may take to accept writeChunk bytes after Close, and closeTime for all queued replies.
-	// When the server shuts down, closeGrace is for all of them.
+	// After Close, the client has closeGrace to accept each chunk, and closeTime to accept all queued replies.
+	// During shutdown, closeGrace covers all of them.
 	closeGrace = 5 * time.Second
 	closeTime  = time.Minute
 	// writeChunk is the number of bytes that the client has to accept within the write
 	// time-out.
 	writeChunk = 64 << 10
-	// maxUnauthOutput bounds the queue of a client before AUTH. Every refused command has a
-	// reply, and the client need not read them.
+	// maxUnauthOutput is the output limit before AUTH, where a client could otherwise pile up unread error
+	// replies.
 	maxUnauthOutput = 16 << 10
 )
 
-// errOutputFull is returned when the queue has reached its limit because the client does not
-// read its replies. The connection is then closed.
-var errOutputFull = errors.New("redisproto: the client does not read its replies")
+// errOutputFull is returned, and the connection closed, when the queue reaches its limit.
+var errOutputFull = errors.New("redisproto: client output buffer limit reached")
 
-// replyQueue is a connection whose writes do not wait for a slow reader. A client may send a
-// long pipeline before it reads the first reply, so the server has to go on reading while
-// replies wait. They wait in a queue with a limit. A goroutine sends them, and ends when the
-// queue is empty.
+// replyQueue is a connection whose writes do not block on a slow reader. A client may send a long pipeline
+// before reading any reply, so the server must keep reading. Unsent replies go into a bounded queue, drained by
+// a goroutine that exits when the queue is empty.
 type replyQueue struct {
 	net.Conn
 	timeout  time.Duration   // for the client to accept writeChunk bytes
-	wg       *sync.WaitGroup // of the server; it waits for the sending goroutine
-	ctx      context.Context // of the server; its end closes the connection
-	open     context.Context // ends when the server begins to shut down
+	wg       *sync.WaitGroup // the server's; tracks the sending goroutine
+	ctx      context.Context // the server's; cancellation closes the connection
+	open     context.Context // cancelled when shutdown starts
 	stats    *Stats
 	buffers  *buffers     // shared by all clients
 	limit    atomic.Int64 // bytes that may be queued
 	waiting  atomic.Int64 // bytes that are queued
-	rest     atomic.Int64 // bytes for which waitForRoom waits
-	soft     atomic.Int64 // the part of limit that may be queued for longer than patience; 0 for no such limit
+	rest     atomic.Int64 // unencoded reply bytes, while waitForSpace blocks
+	soft     atomic.Int64 // soft limit, which may be exceeded for softTimeout; 0 for none
 	patience atomic.Int64 // nanoseconds
 
 	mu      sync.Mutex
 	queue   backlog
 	sending bool       // the goroutine runs; nothing else may write to Conn
-	room    *sync.Cond // signalled when the goroutine has sent something; nil if nobody has waited
+	room    *sync.Cond // signalled after each send; created by the first waiter
 	queued  bool       // Write queues everything and never blocks
-	late    time.Time  // since when more than soft bytes are queued
+	late    time.Time  // when the queue exceeded the soft limit
 	closeBy time.Time  // set by Close if replies are queued
-	hurry   bool       // the server shuts down, which closeBy takes into account
+	hurry   bool       // closeBy has been shortened for shutdown
 	goodbye bool       // CloseWrite was called: shut down the sending side when the queue is empty
 	until   time.Time  // the write deadline that Write has set
 	err     error
-	now     *socket // detached while Write must not wait, else nil
+	now     *socket // non-nil while the event loop owns the connection and Write must not block
 }
 
-// Write sends or queues all of b. After an error every later call fails too. It does not keep
-// b.
+// Write sends or queues a copy of b. Errors are sticky.
 func (o *replyQueue) Write(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
@@ -108,8 +104,8 @@ func (o *replyQueue) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// waitForRoom waits until the queue has room for more bytes, or the connection has failed. The rest of the replies, which is
-// not in the queue yet, counts as held for the client meanwhile.
+// waitForSpace blocks until more bytes fit into the queue or the connection fails. Meanwhile rest, the unqueued
+// remainder of the replies, is charged to the client.
 func (o *replyQueue) waitForRoom(more, rest int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -135,24 +131,25 @@ func (o *replyQueue) waitForRoom(more, rest int64) {
 	}
 }
 
-// evict closes the connection because too much is kept for all clients together. The lock is held.
+// evict closes the connection because [Config.MaxBuffers] is reached. o.mu must be held.
 func (o *replyQueue) evict() {
 	o.err = errCrowded
 	o.stats.Evicted.Add(1)
 	o.Conn.Close()
 }
 
-// held returns how many bytes the node keeps because the client has not read them.
+// held returns the bytes retained because the client has not read them.
 func (o *replyQueue) held() int64 { return o.waiting.Load() + o.rest.Load() }
 
-// signalRoom wakes a waitForRoom. The lock is held.
+// signalSpace wakes waitForSpace. o.mu must be held.
 func (o *replyQueue) signalRoom() {
 	if o.room != nil {
 		o.room.Broadcast()
 	}
 }
 
-// writeSoon writes what the client accepts within writeGrace, or at once if the loop writes. The lock is held.
+// writeSoon writes what the client accepts within writeGrace, or without blocking in the event loop. o.mu must
+// be held.
 func (o *replyQueue) writeSoon(b []byte) (int, error) {
 	if o.now != nil {
 		return o.now.writeNow(b)
@@ -164,8 +161,8 @@ func (o *replyQueue) writeSoon(b []byte) (int, error) {
 	return o.Conn.Write(b)
 }
 
-// detach makes Write queue at once what the client does not accept, until something is queued or patient is called. It
-// returns false, and changes nothing, if bytes are queued or the connection has failed.
+// detach makes Write non-blocking until something is queued or reattach is called. It returns false, changing
+// nothing, if bytes are queued or the connection has failed.
 func (o *replyQueue) detach(socket *socket, detach func() bool) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -176,21 +173,21 @@ func (o *replyQueue) detach(socket *socket, detach func() bool) bool {
 	return true
 }
 
-// detached reports whether Write still returns at once.
+// detached reports whether the socket is still detached and usable by the event loop.
 func (o *replyQueue) detached() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.now != nil && !o.queued && o.err == nil
 }
 
-// looped reports whether the loop serves the client.
+// looped reports whether the event loop serves the client.
 func (o *replyQueue) looped() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.now != nil
 }
 
-// patient ends what detach has begun.
+// reattach undoes detach.
 func (o *replyQueue) patient() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -231,8 +228,8 @@ func (o *replyQueue) fail() {
 	}
 }
 
-// overflow closes the connection because the client does not read its messages, which wait in
-// the mailbox. Any goroutine may call it.
+// overflow closes the connection because the client's mailbox is over the output limit. Any goroutine may call
+// it.
 func (o *replyQueue) overflow() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -273,7 +270,7 @@ func (o *replyQueue) send() {
 		o.mu.Unlock()
 		for i, part := range batch {
 			n, err := o.writeSome(part.b[:part.n])
-			batch[i : i+1].free() // release each piece when it is sent: the next ones may take long
+			batch[i : i+1].free() // free each chunk now: the next may take long
 			o.waiting.Add(-int64(n))
 			o.buffers.held.Add(-int64(n))
 			o.stats.OutputBytes.Add(int64(n))
@@ -319,9 +316,8 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// Close closes the connection at once if the queue is empty. Otherwise the sending goroutine
-// closes it, as soon as the queue is sent or the client takes longer than [closeGrace]. Close does not
-// wait for that.
+// Close closes the connection immediately if the queue is empty. Otherwise it returns, and the sending
+// goroutine closes it once the queue is drained or the client stalls for [closeGrace].
 func (o *replyQueue) Close() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -338,8 +334,8 @@ func (o *replyQueue) Close() error {
 	return o.Conn.Close()
 }
 
-// SetWriteDeadline does nothing, as the queue limits the time itself. The end of a TLS connection would set a deadline that is
-// over, although replies are queued.
+// SetWriteDeadline is a no-op, because the queue manages deadlines itself. Closing a TLS connection would
+// otherwise set an expired deadline while replies are queued.
 func (o *replyQueue) SetWriteDeadline(time.Time) error { return nil }
 
 // CloseWrite shuts down the sending side of the connection, after the queued replies. It does
@@ -361,13 +357,13 @@ func (o *replyQueue) closeWrite() error {
 	return nil
 }
 
-// abort closes the connection at once. Queued replies are lost. Any goroutine may call it.
+// abort closes the connection immediately, dropping queued replies. Any goroutine may call it.
 func (o *replyQueue) abort() { o.Conn.Close() }
 
-// backlog is a queue of bytes. It consists of pieces, so that nothing is copied when it grows.
+// backlog is a byte queue made of chunks, so that growing it copies nothing.
 type backlog []*piece
 
-// piece is a part of a backlog; n bytes of b are used.
+// chunk is a part of a backlog; b[:n] is in use.
 type piece struct {
 	n int
 	b [writeChunk]byte
@@ -389,7 +385,7 @@ func (q backlog) add(b []byte) backlog {
 	return q
 }
 
-// free returns the pieces to the pool.
+// free returns the chunks to the pool.
 func (q backlog) free() {
 	for _, p := range q {
 		p.n = 0

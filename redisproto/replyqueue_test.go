@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// TestReplyQueueSaysGoodbyeBehindWhatWaits checks that CloseWrite shuts down the connection
-// only after the queued replies are sent.
+// The write side is shut down only after the queue is drained.
 func TestReplyQueueSaysGoodbyeBehindWhatWaits(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

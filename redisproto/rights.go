@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// denies refuses a command that the client's user may not send, and returns whether it has done so.
+// rejectIfDenied rejects a command that the client's user may not run, and reports whether it did.
 func (c *Client) denies(e *entry, args [][]byte) bool {
 	u := c.account.rights.Load()
 	if u == nil || u.Unlimited() {
@@ -30,7 +30,7 @@ func (c *Client) denies(e *entry, args [][]byte) bool {
 	return true
 }
 
-// reasons are the words for ACL LOG.
+// reasons are the reason strings of ACL LOG.
 var reasons = map[acl.Reason]string{acl.DeniedCommand: "command", acl.DeniedKey: "key", acl.DeniedChannel: "channel"}
 
 // objectOf returns what was denied: a key or channel, or else the command.
@@ -74,8 +74,8 @@ func (s *Server) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, ob
 	return acl.Allowed, ""
 }
 
-// keysToCheck returns the keys that a call names, with what the call does to them. REF commands name a resource, and use keys that are
-// derived from its name. These are left out: a user who may use the resource may use them, too.
+// keysToCheck returns the keys that a call names, with their access. It omits the keys that REF commands derive
+// from a resource name: permission for the resource covers them.
 func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 	switch {
 	case spec.Has(command.NeedsEveryKey):
@@ -86,12 +86,12 @@ func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 	case len(spec.Patterns(args)) == 0:
 	case spec.Name == "events":
 		return []acl.Key{{Name: strings.TrimSuffix(string(args[1]), "*"), Access: acl.Read, Prefix: true}}
-	default: // the keys that the options BY and GET of SORT make up
+	default: // SORT's BY and GET can generate any key
 		return []acl.Key{{Access: acl.Read, Prefix: true}}
 	}
 	named, ok := spec.Keys(nil, args)
 	switch {
-	case !ok: // the command will refuse the arguments; should it not, it may use any key
+	case !ok: // the command should reject these arguments; to be safe, require all keys
 		return []acl.Key{{Access: acl.Read | acl.Write, Prefix: true}}
 	case len(named) == 0:
 		return nil
@@ -109,7 +109,7 @@ func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 	return keys
 }
 
-// showsNames reports whether a command lists names of keys. Its reply leaves out those that the user may not read.
+// showsNames reports whether a command lists key names. Its reply is filtered instead of being denied.
 func showsNames(spec *command.Spec) bool { return spec.Name == "keys" || spec.Name == "scan" }
 
 func accessTo(spec *command.Spec) acl.Access {
@@ -117,7 +117,7 @@ func accessTo(spec *command.Spec) acl.Access {
 	return parseAccess(first)
 }
 
-// parseAccess translates the flags of COMMAND INFO. A command that tells only whether a key exists needs no access.
+// parseAccess converts COMMAND INFO key flags. A command that reveals only a key's existence needs no access.
 func parseAccess(flags string) (a acl.Access) {
 	for flag := range strings.FieldsSeq(flags) {
 		switch flag {
@@ -153,7 +153,7 @@ func (s *Server) MayRun(user, name string) bool {
 	return why == acl.Allowed
 }
 
-// checkInScript does the same as check for a command of a script, whose reply is not cut to what the user may see.
+// checkInScript is check for a command called by a script, whose reply is not filtered.
 func (s *Server) checkInScript(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
 	if showsNames(e.spec) && !u.MayUse(acl.Key{Access: acl.Read, Prefix: true}) {
 		return acl.DeniedKey, "*"
@@ -175,8 +175,8 @@ func (s *Server) MayCall(user string, args [][]byte) (allowed, known bool) {
 	return why == acl.Allowed, true
 }
 
-// CheckScriptCall returns the error for a command that a script may not execute, because the user who runs it has no right to it.
-// Otherwise, and for a user "", it returns an empty value.
+// CheckScriptCall returns an error reply, and logs the denial, if a script running as user may not execute a
+// command. The user "" may execute anything.
 func (s *Server) CheckScriptCall(user string, args [][]byte) (refusal resp.Value) {
 	e, ok := s.table.find(args)
 	if user == "" || !ok || !e.spec.ArityOK(len(args)) {
@@ -200,7 +200,7 @@ func (s *Server) CheckScriptCall(user string, args [][]byte) (refusal resp.Value
 	return resp.Err("ERR The user executing the script can't run this command or subcommand")
 }
 
-// visible returns the reply to a call without the names and values of keys that the client's user may not read.
+// filterReply removes the names and values of keys that the client's user may not read.
 func (c *Client) visible(spec *command.Spec, args [][]byte, reply resp.Value) resp.Value {
 	if spec.ShowsOwners {
 		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.mayGet)

@@ -10,20 +10,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// savingCommands returns the commands by which operators and tools of Redis have data saved, and choose a master. Every acknowledged
-// write is on the disks of a majority, so there is nothing to save, and no node follows a master.
+// persistenceCommands returns Redis's persistence and replication commands. They are stubs: every acknowledged
+// write is already on a quorum's disks, and no node follows a Redis master.
 func savingCommands() []Command {
 	const admin = command.Local | command.NoScript | command.Admin
 	const aboutMaster = "NO ONE"
 	return []Command{
-		categories(row("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "", "The present time: every acknowledged write is on disk."),
+		categories(row("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "", "Returns the current time: every acknowledged write is on disk."),
 			"admin", "dangerous"),
 		row("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "", "Does nothing: every acknowledged write is on disk.").Unaudited(),
 		row("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]", "Does nothing: every acknowledged write is on disk.").Unaudited(),
-		row("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "", "Does nothing: nodes shorten their logs by themselves.").Unaudited(),
+		row("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "", "Does nothing: nodes compact their logs automatically.").Unaudited(),
 		row("shutdown", -1, own|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0", "O(1)", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]",
-			"Always refused: a node ends by a signal."),
-		row("replicaof", 3, admin|command.Stale, replicaOf, "5.0.0", "O(1)", aboutMaster, "Accepts NO ONE: any node takes writes."),
+			"Always fails: stop a node with a signal."),
+		row("replicaof", 3, admin|command.Stale, replicaOf, "5.0.0", "O(1)", aboutMaster, "Accepts only NO ONE: every node accepts writes."),
 		row("slaveof", 3, admin|command.Stale, replicaOf, "1.0.0", "O(1)", aboutMaster, "The old name of REPLICAOF."),
 	}
 }
@@ -47,7 +47,7 @@ func bgrewriteaof(c *Client, _ [][]byte) resp.Value {
 	return c.background("Background append only file rewriting")
 }
 
-// background returns Redis's reply to a command that begins some work.
+// background returns Redis's reply to a command that starts background work.
 func (c *Client) background(work string) resp.Value {
 	if c.executing {
 		return resp.Status(work + " scheduled")
@@ -65,7 +65,7 @@ func shutdown(_ *Client, args [][]byte) resp.Value {
 	if len(args) == 2 && bytes.EqualFold(args[1], []byte("ABORT")) {
 		return resp.Err("ERR No shutdown in progress.")
 	}
-	return resp.Err("ERR Errors trying to SHUTDOWN. A node ends by a signal, such as SIGTERM.")
+	return resp.Err("ERR Errors trying to SHUTDOWN. Stop the node with a signal, such as SIGTERM.")
 }
 
 // REPLICAOF NO ONE, SLAVEOF NO ONE
@@ -73,5 +73,5 @@ func replicaOf(_ *Client, args [][]byte) resp.Value {
 	if bytes.EqualFold(args[1], []byte("NO")) && bytes.EqualFold(args[2], []byte("ONE")) {
 		return resp.OK
 	}
-	return resp.Err("ERR REPLICAOF not allowed. The nodes of a cluster have the same data, and follow no Redis.")
+	return resp.Err("ERR REPLICAOF not allowed. Nodes replicate with Raft and cannot follow a Redis master.")
 }

@@ -42,7 +42,7 @@ func TestPasswordsAreNotShown(t *testing.T) {
 	p := dial(t, addr)
 	p.ask(lines("AUTH sesame", "CONFIG GET requirepass"), "+OK\r\n*2\r\n$11\r\nrequirepass\r\n$10\r\n(redacted)\r\n")
 	p.ask(lines("CONFIG SET requirepass ''"), "-ERR CONFIG SET failed (possibly related to argument 'requirepass') - "+
-		"ACL SETUSER changes passwords, and resp.password has the first one\r\n")
+		"change passwords with ACL SETUSER, or set the initial one in resp.password\r\n")
 }
 
 func TestErrorNamesDoNotSeparateFields(t *testing.T) {

@@ -2,8 +2,8 @@ package redisproto
 
 import "runtime/debug"
 
-// serve executes the commands of a client until its connection ends, or until the loop takes the client over. It runs
-// in a goroutine of its own.
+// serve is a client's goroutine. It executes commands until the connection closes or the event loop adopts the
+// client.
 func (s *Server) serve(c *Client) {
 	if !c.converse() {
 		c.wire.Close()
@@ -11,7 +11,7 @@ func (s *Server) serve(c *Client) {
 	}
 }
 
-// converse reports whether the loop has taken the client over.
+// readLoop reads and executes commands. It returns true if the event loop has adopted the client.
 func (c *Client) converse() (looped bool) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -49,10 +49,10 @@ func (c *Client) converse() (looped bool) {
 	return false
 }
 
-// panicked ends the connection after a panic, which is a defect.
+// panicked logs a recovered panic and closes the connection.
 func (c *Client) panicked(why any) {
 	c.srv.stats.Panics.Add(1)
-	c.srv.cfg.Logger.Error("a command panicked, its connection is closed", "client", c.addr, "panic", why, "stack", string(debug.Stack()))
+	c.srv.cfg.Logger.Error("command panicked; closing its connection", "client", c.addr, "panic", why, "stack", string(debug.Stack()))
 	c.quit = true
 	c.Kill()
 }

@@ -1,7 +1,9 @@
-// Package redisproto is the Redis server of a node. It accepts connections and reads commands.
-// It answers the commands that concern the connection or the node itself, and passes all others
-// to a [Backend] in batches. It knows no keys and no cluster, and never changes data by itself.
-// The caller opens the listeners.
+// Package redisproto is a node's Redis protocol server; package cluster starts it and supplies the listeners.
+// It reads commands, answers those about the connection or the node, and passes the rest to a [Backend] in
+// batches. It never stores keys and knows nothing of the cluster.
+//
+// The conn_* files serve a connection, cmd_* implement the commands that the node answers itself, and epoll_*
+// are the Linux event loop.
 package redisproto
 
 import (
@@ -21,15 +23,16 @@ import (
 // ErrServerClosed is returned by Serve after Shutdown or Close.
 var ErrServerClosed = errors.New("redisproto: server closed")
 
-// Shutdown goes on reading for drainWindow: clients may have sent commands before they could notice
-// the shutdown. In the last part of it, lastReplies, a connection ends with its next replies. That is
-// longer than a round trip between regions, so that it finds every client that is busy.
+// Shutdown keeps reading for drainWindow, since commands may already be in flight. During its final
+// lastReplies, each connection closes right after its next replies. lastReplies exceeds a cross-region round
+// trip, so every busy client is covered.
 const (
 	drainWindow = 300 * time.Millisecond
 	lastReplies = 200 * time.Millisecond
 )
 
-// coresPerLoop is how many processors one more [loop] needs: half of them are busy with the entries that come from it.
+// coresPerLoop is the number of CPUs per additional [eventLoop]. Half of them are kept busy by the log entries
+// that it produces.
 const coresPerLoop = 4
 
 // Server serves Redis clients on any number of listeners.
@@ -43,26 +46,26 @@ type Server struct {
 	tune    tunables
 	meter   meter
 	buffers buffers
-	pause   atomic.Pointer[pause] // the last CLIENT PAUSE, which may be over; nil after CLIENT UNPAUSE
+	pause   atomic.Pointer[pause] // the last CLIENT PAUSE, possibly expired; nil after CLIENT UNPAUSE
 	rates   rates
-	loops   []*loop // each has a part of the clients
+	loops   []*loop // clients are sharded over them by id
 
 	peakMemory atomic.Int64 // bytes; the largest value that MEMORY STATS has seen
 
 	settings map[string]Setting // by name
 
-	ctx       context.Context // cancelled when the server ends; the parent of all clients' contexts
+	ctx       context.Context // cancelled when the server stops; parent of all client contexts
 	cancel    context.CancelFunc
-	open      context.Context // cancelled when Shutdown begins; ends the blocked commands
+	open      context.Context // cancelled when Shutdown starts; aborts blocked commands
 	shut      context.CancelFunc
 	gone      chan struct{} // closed when the last goroutine has ended
 	wg        sync.WaitGroup
-	reject    chan struct{} // has one token for each goroutine that turns a client away
+	reject    chan struct{} // semaphore for rejectConn's goroutines
 	blocked   atomic.Int64  // clients whose command is blocked
 	catalog   *acl.Catalog
 	users     atomic.Pointer[users]
 	confirmed bool      // see ConfirmUsers; guarded by mu
-	insider   *acl.User // the user of connections from within the process, who may do everything
+	insider   *acl.User // the unrestricted user of in-process connections
 	denials   denials
 	warned    atomic.Int64 // unix seconds of the last warning about another protocol
 
@@ -139,10 +142,9 @@ func (s *Server) ServeTLS(ln net.Listener, config *tls.Config) error {
 	return err
 }
 
-// Shutdown stops accepting clients. The pipelines that have arrived are still answered, but
-// blocked commands end without a reply. Then it closes the connections and waits for all
-// goroutines. If ctx ends first, it cancels the running commands, closes all connections at
-// once, waits for the goroutines, and returns the error of ctx.
+// Shutdown stops accepting clients, answers the pipelines already received, and aborts blocked commands without
+// a reply. It then closes the connections and waits for all goroutines. If ctx is done first, it cancels
+// running commands, closes all connections immediately, waits for the goroutines and returns ctx's error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	first := !s.closing
@@ -158,7 +160,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Unlock()
 	s.shut()
 	if first {
-		go func() { // ends after all others; every caller of Shutdown waits for it
+		go func() { // exits last; every caller of Shutdown waits for it
 			s.wg.Wait()
 			s.cancel()
 			for _, l := range s.loops {
@@ -192,7 +194,7 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// farewell forgets a client whose connection has ended.
+// removeClient releases the resources of a closed connection.
 func (s *Server) farewell(c *Client) {
 	c.cancel()
 	s.buffers.held.Add(-c.wire.held.Swap(0))

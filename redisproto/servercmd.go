@@ -25,21 +25,21 @@ func serverCommands() []Command {
 		return rows
 	}
 	return group(append(savingCommands(),
-		categories(row("role", 1, own|command.Fast, role, "2.8.12", "O(1)", "", "Always a master: any node takes writes."), "admin", "dangerous"),
-		early("lolwut", -1, command.Local|command.ReadOnly|command.Fast, lolwut, "5.0.0", "O(1)", "[VERSION version]", "Shows the version of Redis that this server is like."),
-		row("debug", -2, admin, debugCmd, "1.0.0", "O(1)", "SLEEP seconds", "Waits. Refused unless the node is configured to allow it."),
+		categories(row("role", 1, own|command.Fast, role, "2.8.12", "O(1)", "", "Always reports master: every node accepts writes."), "admin", "dangerous"),
+		early("lolwut", -1, command.Local|command.ReadOnly|command.Fast, lolwut, "5.0.0", "O(1)", "[VERSION version]", "Shows the Redis version that this server is compatible with."),
+		row("debug", -2, admin, debugCmd, "1.0.0", "O(1)", "SLEEP seconds", "Sleeps. Rejected unless enabled in the node's configuration."),
 		Command{
-			Spec: container("module", -2, "server", "4.0.0", "The modules of this server, which has none."),
+			Spec: container("module", -2, "server", "4.0.0", "Accepted for compatibility: modules are not supported."),
 			Subs: []Command{
 				row("module|list", 2, command.Local|command.NoScript|command.Admin, moduleList, "4.0.0", "O(1)", "", "Always an empty list.").Unaudited(),
-				row("module|load", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)", "path [arg [arg ...]]", "Always refused."),
+				row("module|load", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)", "path [arg [arg ...]]", "Always fails: modules are not supported."),
 				row("module|loadex", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "7.0.0",
-					"O(1)", "path [CONFIG name value [CONFIG name value ...]] [ARGS arg [arg ...]]", "Always refused."),
-				row("module|unload", 3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)", "name", "Always refused."),
+					"O(1)", "path [CONFIG name value [CONFIG name value ...]] [ARGS arg [arg ...]]", "Always fails: modules are not supported."),
+				row("module|unload", 3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)", "name", "Always fails: modules are not supported."),
 			},
 		},
 		Command{
-			Spec: container("slowlog", -2, "server", "2.2.12", "Commands that took long on this node."),
+			Spec: container("slowlog", -2, "server", "2.2.12", "Inspects this node's slow log."),
 			Subs: []Command{
 				row("slowlog|get", -2, looks, slowlogGet, "2.2.12", "O(M)", "[count]", "Shows the last slow commands.").Unaudited(),
 				row("slowlog|len", 2, looks, slowlogLen, "2.2.12", "O(1)", "", "Counts the entries of the slow log.").Unaudited(),
@@ -47,28 +47,28 @@ func serverCommands() []Command {
 			},
 		},
 		Command{
-			Spec: container("latency", -2, "server", "2.8.13", "How long commands take on this node."),
+			Spec: container("latency", -2, "server", "2.8.13", "Inspects command latency on this node."),
 			Subs: []Command{
-				row("latency|doctor", 2, admin, latencyDoctor, "2.8.13", "O(1)", "", "Says what took long, for people.").Unaudited(),
+				row("latency|doctor", 2, admin, latencyDoctor, "2.8.13", "O(1)", "", "Returns a human-readable latency report.").Unaudited(),
 				row("latency|graph", 3, admin, latencyGraph, "2.8.13", "O(1)", "event", "Draws the samples of an event.").Unaudited(),
-				row("latency|histogram", -2, admin, latencyHistogram, "7.0.0", "O(M)", "[command [command ...]]", "Counts how long commands took.").Unaudited(),
+				row("latency|histogram", -2, admin, latencyHistogram, "7.0.0", "O(M)", "[command [command ...]]", "Returns the latency distribution of commands.").Unaudited(),
 				row("latency|history", 3, admin, latencyHistory, "2.8.13", "O(1)", "event", "Shows the samples of an event.").Unaudited(),
 				row("latency|latest", 2, admin, latencyLatest, "2.8.13", "O(M)", "", "Shows the last sample of every event.").Unaudited(),
-				row("latency|reset", -2, admin, latencyReset, "2.8.13", "O(M)", "[event [event ...]]", "Forgets the samples of events."),
+				row("latency|reset", -2, admin, latencyReset, "2.8.13", "O(M)", "[event [event ...]]", "Deletes the samples of events."),
 			},
 		},
 		Command{
-			Spec: container("script", -2, "scripting", "2.6.0", "Commands about scripts."),
+			Spec: container("script", -2, "scripting", "2.6.0", "Manages Lua scripts."),
 			Subs: []Command{
-				row("script|debug", 3, command.Local|command.NoScript, scriptDebug, "3.2.0", "O(1)", "YES|SYNC|NO", "Accepts NO. Scripts cannot be debugged here."),
+				row("script|debug", 3, command.Local|command.NoScript, scriptDebug, "3.2.0", "O(1)", "YES|SYNC|NO", "Accepts only NO: script debugging is not supported."),
 			},
 		},
 		Command{
-			Spec: container("memory", -2, "server", "4.0.0", "Commands about memory."),
+			Spec: container("memory", -2, "server", "4.0.0", "Inspects memory usage."),
 			Subs: []Command{
-				row("memory|doctor", 2, command.Local, memoryDoctor, "4.0.0", "O(1)", "", "Judges the memory of this node, for people."),
-				row("memory|malloc-stats", 2, command.Local, memoryMallocStats, "4.0.0", "O(1)", "", "Shows the figures of the allocator."),
-				row("memory|purge", 2, command.Local, memoryPurge, "4.0.0", "O(1)", "", "Gives free memory back to the system."),
+				row("memory|doctor", 2, command.Local, memoryDoctor, "4.0.0", "O(1)", "", "Returns a human-readable memory report for this node."),
+				row("memory|malloc-stats", 2, command.Local, memoryMallocStats, "4.0.0", "O(1)", "", "Shows allocator statistics."),
+				row("memory|purge", 2, command.Local, memoryPurge, "4.0.0", "O(1)", "", "Returns free memory to the operating system."),
 				row("memory|stats", 2, command.Local, memoryStats, "4.0.0", "O(1)", "", "Shows what this node's memory is used for."),
 			},
 		},
@@ -80,7 +80,7 @@ func moduleList(*Client, [][]byte) resp.Value { return resp.EmptyArray }
 
 // MODULE LOAD, MODULE LOADEX, MODULE UNLOAD
 //
-// They are refused: foreign code could make the replicas of a group differ.
+// These are rejected, because foreign code could make replicas diverge.
 func moduleLoad(*Client, [][]byte) resp.Value {
 	return resp.Err("ERR MODULE command not allowed. This server runs no modules.")
 }
@@ -93,7 +93,7 @@ func scriptDebug(c *Client, args [][]byte) resp.Value {
 	case mode == "NO":
 		return resp.OK
 	case mode == "YES" || mode == "SYNC":
-		return resp.Err("ERR scripts cannot be debugged: they are run by the leader of their keys' group")
+		return resp.Err("ERR scripts cannot be debugged: they run on the leader of their keys' group")
 	}
 	return resp.Err("ERR Use SCRIPT DEBUG YES/SYNC/NO")
 }
@@ -147,14 +147,14 @@ func (c *Client) local() bool {
 
 // Memory is the memory that the process uses, in bytes.
 type Memory struct {
-	Heap     int64 // objects, including dead ones that are not collected yet
-	Live     int64 // objects that the last garbage collection has left
+	Heap     int64 // objects, including uncollected garbage
+	Live     int64 // objects that survived the last garbage collection
 	Idle     int64 // free parts of the heap
 	Overhead int64 // stacks, and the data of the Go runtime
-	Mapped   int64 // all memory that the process has from the operating system
+	Mapped   int64 // all memory obtained from the operating system
 }
 
-// ReadMemory returns the present use of memory. It does not stop other goroutines.
+// ReadMemory returns the current memory use without stopping the world.
 func ReadMemory() Memory {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/heap/objects:bytes"},
@@ -174,8 +174,8 @@ func ReadMemory() Memory {
 // MEMORY DOCTOR
 func memoryDoctor(*Client, [][]byte) resp.Value {
 	m := ReadMemory()
-	return verbatim(fmt.Sprintf("This node uses %d MiB: %d MiB for data and what comes and goes, %d MiB that are free for the next, "+
-		"%d MiB for itself. Memory that was let go is collected by and by; MEMORY PURGE does it at once. MEMORY USAGE tells what a key takes.\n",
+	return verbatim(fmt.Sprintf("This node uses %d MiB: %d MiB for data and uncollected garbage, %d MiB of free heap, "+
+		"%d MiB of runtime overhead. Freed memory is released gradually; MEMORY PURGE releases it now. MEMORY USAGE shows the size of a key.\n",
 		m.Mapped>>20, m.Heap>>20, m.Idle>>20, m.Overhead>>20))
 }
 
@@ -200,8 +200,7 @@ func memoryPurge(*Client, [][]byte) resp.Value {
 
 // MEMORY STATS
 //
-// The figures are those of the Go runtime. Redis also counts the memory of each purpose, which
-// this process cannot.
+// The figures come from the Go runtime, which cannot attribute memory by purpose as Redis does.
 func memoryStats(c *Client, _ [][]byte) resp.Value {
 	m := ReadMemory()
 	peak := max(c.srv.peakMemory.Load(), m.Heap)

@@ -34,7 +34,7 @@ func TestDebugIsForThoseWhoMay(t *testing.T) {
 	})
 	cfg.Debug = "maybe"
 	if _, err := New(cfg, newMemory()); err == nil {
-		t.Error("any word will do")
+		t.Error("New accepted an invalid value of Debug")
 	}
 }
 
@@ -96,8 +96,7 @@ func TestCommandsAreMeasured(t *testing.T) {
 	}
 }
 
-// TestContainersAreJoined has a container with subcommands of the backend and subcommands of
-// the node.
+// OBJECT has one subcommand in the backend and one in the node.
 func TestContainersAreJoined(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Commands = []Command{{

@@ -24,7 +24,7 @@ type Setting struct {
 	Set func(value string) (apply func(ctx context.Context) error, err error)
 }
 
-// settingError is the error for a refused value, in the words of Redis.
+// settingError is an error with Redis's exact text for a rejected value.
 type settingError string
 
 func (e settingError) Error() string { return string(e) }
@@ -34,8 +34,8 @@ func Fixed(name, value string) Setting {
 	return Setting{Name: name, Get: func() string { return value }}
 }
 
-// SingleValue returns a setting that supports a single value. CONFIG SET accepts this value, because
-// some programs set it to make sure of it.
+// SingleValue returns a setting that supports only one value. CONFIG SET accepts that value, because some
+// clients set it defensively.
 func SingleValue(name, value string) Setting {
 	s := Fixed(name, value)
 	s.Set = func(v string) (func(context.Context) error, error) {
@@ -128,8 +128,8 @@ func parseBytes(s string) (int64, bool) {
 	return int64(n) * unit, true
 }
 
-// tunables are settings that CONFIG SET changes, on this node and until it stops. Any goroutine
-// may read them.
+// tunables are the settings that CONFIG SET changes on this node until it restarts. Any goroutine may read
+// them.
 type tunables struct {
 	maxClients, bulk, query, output atomic.Int64
 	pubsub, pubsubSoft              atomic.Int64
@@ -176,8 +176,7 @@ func (s *Server) newSettings() map[string]Setting {
 		s.maxClients(),
 		seconds("timeout", &t.idle),
 		seconds("tcp-keepalive", &t.keepAlive),
-		// MaxQuery of the configuration is the upper bound of both settings: an entry of the
-		// log cannot hold a longer command.
+		// Config.MaxQuery caps both settings, because a log entry cannot hold a longer command.
 		Bytes("proto-max-bulk-len", &t.bulk, min(minBulk, int64(c.MaxBulk)), int64(c.MaxQuery)),
 		Bytes("client-query-buffer-limit", &t.query, min(minQuery, int64(c.MaxQuery)), int64(c.MaxQuery)),
 		s.outputLimits(),
@@ -207,8 +206,8 @@ func (s *Server) maxClients() Setting {
 	return row
 }
 
-// requirePass returns the setting for the password of the default user. It accepts only what is so already: the cluster keeps the
-// passwords, and ACL SETUSER changes them on all nodes.
+// requirePass returns the requirepass setting. It accepts only a no-op change: the cluster stores the
+// passwords, and ACL SETUSER changes them.
 func (s *Server) requirePass() Setting {
 	return Setting{
 		Name: "requirepass",
@@ -220,15 +219,14 @@ func (s *Server) requirePass() Setting {
 		},
 		Set: func(value string) (func(context.Context) error, error) {
 			if value != "" || s.HasPassword() {
-				return nil, errors.New("ACL SETUSER changes passwords, and resp.password has the first one")
+				return nil, errors.New("change passwords with ACL SETUSER, or set the initial one in resp.password")
 			}
 			return nothing, nil
 		},
 	}
 }
 
-// outputLimits returns the setting for the replies and messages that may be queued for a client
-// that does not read.
+// outputLimits returns the client-output-buffer-limit setting.
 func (s *Server) outputLimits() Setting {
 	t := &s.tune
 	const name = "client-output-buffer-limit"
@@ -278,5 +276,5 @@ func (s *Server) outputLimits() Setting {
 	}
 }
 
-// minOutput is the lowest limit for the replies that wait for a client, in bytes.
+// minOutput is the lowest output buffer limit, in bytes.
 const minOutput = 4 << 10

@@ -29,8 +29,7 @@ func TestSettingsAreCheckedLikeThoseOfRedis(t *testing.T) {
 	})
 }
 
-// TestSettingsTakeEffectAtOnce checks that CONFIG SET also applies to clients that are already
-// connected.
+// CONFIG SET also applies to clients that are already connected.
 func TestSettingsTakeEffectAtOnce(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	old, admin := dial(t, addr), dial(t, addr)
@@ -43,10 +42,10 @@ func TestSettingsTakeEffectAtOnce(t *testing.T) {
 	old.ask("*2\r\n$4\r\nPING\r\n$1048577\r\n", "-ERR Protocol error: invalid bulk length: proto-max-bulk-len is 1048576\r\n")
 	old.wantEnd()
 	old.Conn.Close()
-	eventually(t, "a place", func() bool { return srv.ClientCount() == 1 })
+	eventually(t, "a free client slot", func() bool { return srv.ClientCount() == 1 })
 	slow := dial(t, addr)
 	slow.send(strings.Repeat(cmd("FILL", "4000"), 5000))
-	eventually(t, "the slow reader to be cut off", func() bool { return srv.Stats().OutputLimit.Load() == 1 })
+	eventually(t, "the slow reader to be disconnected", func() bool { return srv.Stats().OutputLimit.Load() == 1 })
 	admin.ask(cmd("CONFIG", "SET", "timeout", "1"), "+OK\r\n")
 	began := time.Now()
 	admin.wantEnd()
@@ -55,8 +54,7 @@ func TestSettingsTakeEffectAtOnce(t *testing.T) {
 	}
 }
 
-// TestNoMoreClientsThanTheSystemAllows checks that CONFIG SET refuses more clients than the
-// operating system allows, and names the limit, as Redis does.
+// As in Redis, the error names the operating system's limit.
 func TestNoMoreClientsThanTheSystemAllows(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.ClientsLimit = 50
@@ -67,8 +65,7 @@ func TestNoMoreClientsThanTheSystemAllows(t *testing.T) {
 	c.ask(cmd("CONFIG", "SET", "maxclients", "50"), "+OK\r\n")
 }
 
-// TestSettingsOfTheNode checks that CONFIG SET changes nothing if one of its values is invalid,
-// and that it reports the error if a setting of the node cannot be applied.
+// CONFIG SET changes nothing if any value is invalid, and reports the error if applying a value fails.
 func TestSettingsOfTheNode(t *testing.T) {
 	value, broken := "a", false
 	cfg := DefaultConfig()

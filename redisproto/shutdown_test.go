@@ -12,9 +12,8 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 )
 
-// TestShutdownLosesNoCommand: clients that send one command after the other, and never repeat any, get a reply to each
-// that they send before their connection ends. A few may fail, because a machine that stalls can keep a client from
-// sending for as long as Shutdown reads.
+// Request-response clients that never retry get a reply to every command sent before their connection closes. A
+// few failures are tolerated, because a stalled machine can delay a client beyond the drain window.
 func TestShutdownLosesNoCommand(t *testing.T) {
 	const clients = 32
 	logging.Disable() // go-redis would log the refused connections
@@ -29,7 +28,7 @@ func TestShutdownLosesNoCommand(t *testing.T) {
 			var err error
 			for sent := 0; err == nil; sent++ {
 				if err = rdb.Set(t.Context(), "k", "v", 0).Err(); sent == 10 {
-					busy.Done() // each client is served as one that has sent commands for a while
+					busy.Done() // the event loop has had time to adopt the client
 				}
 			}
 			if refused := new(net.OpError); !errors.As(err, &refused) || refused.Op != "dial" {

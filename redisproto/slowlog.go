@@ -12,8 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The most arguments of a command that the slow log keeps, and the most bytes of each. Both are
-// those of Redis.
+// The slow log keeps this many arguments of a command, and bytes of each, as in Redis.
 const (
 	slowlogArgs  = 32
 	slowlogBytes = 128

@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socket is a connection that can leave Go's network poller, and be watched by an epoll instance instead. Go's poller
-// wakes a thread for whatever arrives, although no goroutine waits for it while the loop serves the client.
+// socket is a connection that can move between Go's network poller and the event loop's epoll instance. Left in
+// Go's poller, it would wake a thread on every arrival even though no goroutine is waiting.
 type socket struct {
-	net.Conn // as it was accepted; after the first call of detach, only its addresses are used
+	net.Conn // as accepted; only its addresses are used after the first detach
 
 	mu     sync.Mutex
-	stream stream // what Go's poller serves; nil while the socket is detached
+	stream stream // registered with Go's poller; nil while detached
 	fd     int    // while the socket is detached, else -1
 	epoll  int    // the epoll instance that watches the detached socket
 	event  unix.EpollEvent
@@ -81,7 +81,7 @@ func (s *socket) SetDeadline(t time.Time) error {
 	return errors.Join(s.SetReadDeadline(t), s.SetWriteDeadline(t))
 }
 
-// Close keeps the lock until the end: otherwise detach or attach could miss it.
+// Close holds the lock throughout, so that it cannot race with detach or attach.
 func (s *socket) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,7 +114,7 @@ func (s *socket) control(f func(fd uintptr)) {
 	}
 }
 
-// await waits until bytes have arrived, or the connection has ended. It returns false if it cannot tell.
+// await blocks until the socket is readable or closed. It returns false if it cannot wait.
 func (s *socket) await() bool {
 	if s == nil {
 		return false
@@ -130,7 +130,7 @@ func (s *socket) await() bool {
 	}) == nil
 }
 
-// unread reports whether bytes have arrived that were not read. A nil socket has none. Any goroutine may call it.
+// unread reports whether the socket has unread bytes. s may be nil. Any goroutine may call it.
 func (s *socket) unread() bool {
 	if s == nil {
 		return false
@@ -140,7 +140,7 @@ func (s *socket) unread() bool {
 	return n > 0
 }
 
-// detach takes the socket out of Go's poller, and has an epoll instance watch it. Nothing may read or write meanwhile.
+// detach moves the socket from Go's poller to an epoll instance. No read or write may be in progress.
 func (s *socket) detach(epoll int, event unix.EpollEvent) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,7 +160,7 @@ func (s *socket) detach(epoll int, event unix.EpollEvent) bool {
 		unix.Close(fd)
 		return false
 	}
-	s.stream.Close() // the connection stays open, because fd belongs to it, too
+	s.stream.Close() // the duplicate fd keeps the connection open
 	s.stream, s.fd, s.epoll, s.event = nil, fd, epoll, event
 	return true
 }
@@ -175,7 +175,7 @@ func (s *socket) attach() {
 	}
 }
 
-// remind makes epoll report the bytes again that have arrived at a detached socket.
+// rearm makes the edge-triggered epoll report a detached socket's unread bytes again.
 func (s *socket) remind() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,11 +184,10 @@ func (s *socket) remind() {
 	}
 }
 
-// readNow reads from a detached socket what has arrived.
+// readNow reads from a detached socket without blocking.
 func (s *socket) readNow(b []byte) (int, error) { return s.call(unix.SYS_READ, b) }
 
-// writeNow writes to a detached socket what the client accepts at once. It returns [os.ErrDeadlineExceeded] if that is
-// not all of b.
+// writeNow writes to a detached socket without blocking. A short write returns [os.ErrDeadlineExceeded].
 func (s *socket) writeNow(b []byte) (int, error) {
 	n, err := s.call(unix.SYS_WRITE, b)
 	if err == unix.EAGAIN || err == nil && n < len(b) {
@@ -197,7 +196,7 @@ func (s *socket) writeNow(b []byte) (int, error) {
 	return n, err
 }
 
-// call reads or writes. Neither waits. Go's scheduler need not know of the system call, unless it copies many bytes.
+// call makes a non-blocking read or write system call. It bypasses Go's scheduler unless b is large.
 func (s *socket) call(trap uintptr, b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,17 +10,17 @@ import (
 // fields may be read at any time.
 type Stats struct {
 	Connections     atomic.Int64 // connections accepted
-	Rejected        atomic.Int64 // connections refused: too many clients, or protected mode
+	Rejected        atomic.Int64 // connections rejected by maxclients or protected mode
 	Commands        atomic.Int64 // commands received, including those answered with an error
 	InputBytes      atomic.Int64 // bytes received, after decryption
 	OutputBytes     atomic.Int64 // bytes sent, after encryption
 	ProtocolErrors  atomic.Int64 // connections closed for invalid bytes or a command over a limit
-	Evicted         atomic.Int64 // connections closed because all clients together had reached Config.MaxBuffers
-	QueryLimit      atomic.Int64 // the part of ProtocolErrors that is due to a too long command
+	Evicted         atomic.Int64 // connections closed because Config.MaxBuffers was reached
+	QueryLimit      atomic.Int64 // ProtocolErrors caused by an oversized command
 	IdleTimeouts    atomic.Int64 // connections closed because the client was idle
 	WriteTimeouts   atomic.Int64 // connections closed because the client read its replies too slowly
-	KeyLimit        atomic.Int64 // commands refused because of a too long key
-	ValueLimit      atomic.Int64 // commands refused because the resulting string would be too long
+	KeyLimit        atomic.Int64 // commands rejected for an oversized key
+	ValueLimit      atomic.Int64 // commands rejected because the resulting string would be too long
 	OutputLimit     atomic.Int64 // connections closed because too many replies or messages were queued
 	AuthFailures    atomic.Int64 // wrong passwords
 	Panics          atomic.Int64 // connections closed because a command panicked, which is a defect

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// recorded is a connection whose client has sent everything in advance. Each Read returns at
-// most one piece, and io.EOF after the last. Write stores what the server sends.
+// recorded is a connection with prerecorded input. Each Read returns at most one piece, then io.EOF. Write
+// records the server's output.
 type recorded struct {
 	pieces [][]byte
 	mu     sync.Mutex
@@ -80,12 +80,11 @@ func (l *oneConn) Close() error {
 
 func (l *oneConn) Addr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "here"} }
 
-// firstID is the highest connection id that counts as used when a test server starts. It is so
-// high that no fuzzed command names an open connection by chance.
+// firstID is the id after which a test server starts numbering clients, high enough that no fuzzed command hits
+// an open connection by chance.
 const firstID = 1000
 
-// answers starts a server with one connection, on which the pieces arrive, and returns all
-// bytes that the server sends.
+// answers feeds pieces to a new server over one connection and returns all its output.
 func answers(t *testing.T, cfg Config, pieces ...[]byte) string {
 	t.Helper()
 	m := newMemory()
@@ -116,12 +115,11 @@ func answers(t *testing.T, cfg Config, pieces ...[]byte) string {
 	return conn.out.String()
 }
 
-// pending matches the fields of CLIENT LIST that depend on the moment: ages, and queued
-// replies.
+// pending matches the timing-dependent fields of CLIENT LIST.
 var pending = regexp.MustCompile(`age=\d+ idle=\d+|oll=\d+ omem=\d+`)
 
-// FuzzStream checks that the replies do not depend on the pieces in which the commands arrive,
-// with and without a password.
+// FuzzStream checks that replies do not depend on how the input is split into reads, with and without a
+// password.
 func FuzzStream(f *testing.F) {
 	files, err := filepath.Glob("codec/testdata/commands/*.resp")
 	if err != nil || len(files) == 0 {

@@ -9,18 +9,17 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Command is a command that this node answers itself, without the backend. If it has
-// subcommands, Run answers the name without a subcommand; a nil Run refuses that.
+// Command is a command that the node answers itself, without the backend. For a container, Run handles a call
+// without a subcommand; if Run is nil, such a call is rejected.
 type Command struct {
 	command.Spec
-	// Run answers the command. args[0] is its name, and the number of args fits the spec. Run
-	// may keep the arguments, but must not write to them. Only one
-	// goroutine uses the client meanwhile. If it returns a value of kind None, no reply is sent.
+	// Run returns the reply, or the zero value to send none. args[0] is the command name, and the arity is
+	// valid. Run may retain args but must not modify them. It has exclusive use of c.
 	Run func(c *Client, args [][]byte) resp.Value
-	// Early says that Run does not depend on the commands before it in a pipeline, so that it
-	// may run before they do. The replies keep their order.
+	// Early lets Run execute before earlier commands of the pipeline, on which it must not depend. Replies stay
+	// in order.
 	Early bool
-	// Unqueued says that the command runs at once inside MULTI, instead of being queued.
+	// Unqueued makes the command run immediately inside MULTI.
 	Unqueued bool
 	// Subs are the subcommands, named "container|sub". The server adds a HELP made from their
 	// specs if there is none.
@@ -35,12 +34,13 @@ type entry struct {
 	early bool
 	// unqueued: see Command.Unqueued.
 	unqueued bool
-	// dataless: run neither reads nor changes data, except through [Client.exec]. After any other
-	// command, a READONLY connection reads only states that are at least as recent as that command.
+	// dataless is set if run touches data only through [Client.exec]. After any other command, a READONLY
+	// connection must read a state at least as recent as that command.
 	dataless bool
-	// simple: the command never waits, and changes neither the kind of the connection nor what it may do.
+	// simple is set if the command never blocks and changes neither the connection's mode nor its permissions,
+	// so that the event loop can run it.
 	simple bool
-	// blocks: the backend may let a call of the command wait. Many calls do not, such as those of XREADGROUP without BLOCK.
+	// blocks is set if a call may block in the backend. Many do not, such as XREADGROUP without BLOCK.
 	blocks bool
 	subs   map[string]*entry // by name in lower case
 }
@@ -54,8 +54,8 @@ type table struct {
 // maxName is longer than the name of any command.
 const maxName = 64
 
-// newTable creates the table of the backend's specs and the commands of this node. It panics if
-// a name occurs twice, which is a defect of the program.
+// newTable builds the table from the backend's specs and the node's own commands. It panics on a duplicate
+// name.
 func newTable(specs []*command.Spec, rows ...[]Command) *table {
 	t := &table{byName: map[string]*entry{}}
 	for _, spec := range specs {
@@ -199,7 +199,7 @@ func lower(buf *[maxName]byte, name []byte) []byte {
 	return buf[:len(name)]
 }
 
-// helpRow returns the HELP of a container, made from the specs of its subcommands.
+// helpCommand generates a container's HELP subcommand from the specs of the others.
 func helpRow(e *entry) Command {
 	container := e.spec
 	return Command{

@@ -94,7 +94,7 @@ func TestTLS(t *testing.T) {
 	p.wantEnd()
 }
 
-// TestQUITBehindALongReply: the end of a TLS connection does not cut off the replies that the client has not read yet.
+// Closing a TLS connection must not drop replies that the client has not read yet.
 func TestQUITBehindALongReply(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
@@ -117,5 +117,5 @@ func TestTLSHandshakeHasADeadline(t *testing.T) {
 		t.Errorf("a plain client got %q, %v", line, err)
 	}
 	silent.wantEnd()
-	eventually(t, "both to go", func() bool { return srv.ClientCount() == 0 })
+	eventually(t, "both clients to disconnect", func() bool { return srv.ClientCount() == 0 })
 }

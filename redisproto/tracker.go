@@ -10,37 +10,36 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// tracker is a client that tracks keys. It gets invalidations, each with the names of changed keys, or
-// with null if any key may have changed.
+// tracker is a client's CLIENT TRACKING state. An invalidation lists changed keys, or is null to invalidate all
+// keys.
 //
-// While the backend executes commands of the client, invalidations wait until the client has the
-// replies. Otherwise it could get the news of a change before the old value, and would cache that.
+// Invalidations are held while the backend executes the client's commands. Otherwise one could overtake the
+// reply with the old value, which the client would then cache.
 type tracker struct {
 	client  *Client
 	options atomic.Pointer[trackOptions]
-	broken  atomic.Bool // the connection to redirect to is gone
+	broken  atomic.Bool // the REDIRECT target has disconnected
 	// caching is set by CLIENT CACHING for the next command or transaction.
 	caching atomic.Bool
 
 	mu     sync.Mutex
 	busy   bool     // only the client's goroutine changes it
-	missed []string // the keys that have changed while busy is set
+	missed []string // keys invalidated while busy
 	bytes  int      // size of missed
-	all    bool     // any key may have changed while busy is set
+	all    bool     // all keys were invalidated while busy
 }
 
 // trackOptions are the options of CLIENT TRACKING ON. They are immutable.
 type trackOptions struct {
-	redirect      int64 // the number of the connection that gets the invalidations, 0 for the client's own
-	bcast         bool  // the client hears of all keys with the prefixes, and not of those that it has read
+	redirect      int64 // id of the client that receives the invalidations; 0 for this one
+	bcast         bool  // invalidate by prefix instead of by keys read
 	optIn, optOut bool
 	noLoop        bool
-	mark          string   // by which the client's own changes are recognized, "" without noLoop
+	mark          string   // identifies the client's own changes; "" without noLoop
 	prefixes      []string // sorted
 }
 
-// maxMissed is how many bytes of names are kept for a client. After more changes it is told that any
-// key may have changed.
+// maxMissed limits the bytes of held invalidations per client. Beyond it, all keys are invalidated.
 const maxMissed = 64 << 10
 
 // hold makes invalidations wait until release is called.
@@ -52,8 +51,8 @@ func (t *tracker) hold() {
 	}
 }
 
-// note is called before the backend executes a command of the client. caching says whether the command is in a
-// transaction with CLIENT CACHING.
+// note records the keys of a command before the backend executes it. caching is set if its transaction contains
+// CLIENT CACHING.
 func (t *tracker) note(spec *command.Spec, args [][]byte, caching bool) {
 	t.hold()
 	o := t.options.Load()
@@ -65,20 +64,20 @@ func (t *tracker) note(spec *command.Spec, args [][]byte, caching bool) {
 	}
 }
 
-// endCaching is called after each command. CLIENT CACHING holds for one command or transaction, and
-// other subcommands of CLIENT may come in between.
+// endCaching is called after each command. CLIENT CACHING applies to the next command or transaction, not
+// counting other CLIENT subcommands.
 func (t *tracker) endCaching(args [][]byte) {
 	if t.caching.Load() && t.client.multi == nil && !bytes.EqualFold(args[0], []byte("client")) {
 		t.caching.Store(false)
 	}
 }
 
-// made reports whether a change is the client's own, and the client does not want to hear of these.
+// isOwnChange reports whether c was made by this client under NOLOOP.
 func (t *tracker) made(c command.KeyChange) bool {
 	return c.By != "" && c.By == t.options.Load().mark
 }
 
-// tell sends an invalidation of keys, now or after the replies.
+// invalidate sends an invalidation for keys, or holds it until the pending replies are sent.
 func (t *tracker) tell(keys []string) {
 	t.mu.Lock()
 	if !t.busy {
@@ -97,7 +96,7 @@ func (t *tracker) tell(keys []string) {
 	}
 }
 
-// tellAll does the same for all keys.
+// invalidateAll is invalidate for all keys.
 func (t *tracker) tellAll() {
 	t.mu.Lock()
 	busy := t.busy
@@ -108,7 +107,7 @@ func (t *tracker) tellAll() {
 	}
 }
 
-// release sends the invalidations that have waited. The client has the replies to all its commands.
+// release sends the held invalidations. All replies must have been sent.
 func (t *tracker) release() {
 	if !t.busy {
 		return
@@ -131,12 +130,11 @@ func (t *tracker) send(keys []string) {
 
 func (t *tracker) sendAll() { t.push(resp.Null) }
 
-// invalidateChannel is where clients of RESP2 get invalidations. They need not subscribe to it: any
-// subscription shows that they expect messages.
+// invalidateChannel is the channel of RESP2 invalidations. Any subscription suffices to receive them.
 const invalidateChannel = "__redis__:invalidate"
 
-// push sends an invalidation to the client, or to the connection that gets it instead. It drops the
-// invalidation if that connection could take it for a reply.
+// push sends an invalidation to the client or its REDIRECT target. It drops the invalidation if the receiver
+// could mistake it for a reply.
 func (t *tracker) push(what resp.Value) {
 	to, redirect := t.client, t.options.Load().redirect
 	if redirect != 0 {
@@ -163,7 +161,7 @@ func (s *Server) byID(id int64) *Client {
 	return s.clients[id]
 }
 
-// flags returns the letters in CLIENT LIST.
+// flags returns the tracking flags for CLIENT LIST.
 func (t *tracker) flags() string {
 	flags := "t"
 	if t.broken.Load() {

@@ -16,7 +16,7 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// party has several clients of one server, by their names.
+// clientSet holds named clients of one server.
 type party struct {
 	t       *testing.T
 	addr    string
@@ -38,9 +38,8 @@ func (p *party) client(name string) peer {
 	return c
 }
 
-// play has a client send a command, and returns what all clients have got afterwards: replies, and the keys
-// that they were told of, sorted. A step is "client: command", or several
-// commands with semicolons in between. {x} stands for the number of client x.
+// runStep sends a step, "client: command; command ...", and returns the replies and sorted invalidations that
+// each client then received. {x} stands for the id of client x.
 func (p *party) play(step string) string {
 	name, text, _ := strings.Cut(step, ": ")
 	from := p.client(name)
@@ -106,7 +105,7 @@ func newParty(t *testing.T, addr string) *party {
 	return &party{t, addr, map[string]peer{}, map[string]string{}}
 }
 
-// TestTrackingLikeRedis plays scenes with several clients beside a real server.
+// Each multi-client scenario runs against this server and a real redis-server.
 func TestTrackingLikeRedis(t *testing.T) {
 	theirs := realRedis(t)
 	for name, scene := range map[string][]string{
@@ -151,7 +150,7 @@ func TestTrackingLikeRedis(t *testing.T) {
 	}
 }
 
-// TestTrackingBegunInTransaction: the keys were read before the client tracked them, so it must not keep them.
+// The transaction's keys are read before tracking starts, so the client must not cache them.
 func TestTrackingBegunInTransaction(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemory())
 	p := newParty(t, addr)
@@ -167,7 +166,7 @@ func TestTrackingBegunInTransaction(t *testing.T) {
 	}
 }
 
-// TestRedirectToLostConnection: a client of RESP3 learns that nobody gets its invalidations any more.
+// A RESP3 client is notified when its REDIRECT target has disconnected.
 func TestRedirectToLostConnection(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	p := newParty(t, addr)
@@ -178,7 +177,7 @@ func TestRedirectToLostConnection(t *testing.T) {
 	delete(p.clients, "s")
 	eventually(t, "the connection to be gone", func() bool { return srv.ClientCount() == 1 })
 	if got := p.play("b: SET k 1"); !strings.Contains(got, "tracking-redir-broken") {
-		t.Errorf("told %s", got)
+		t.Errorf("missing invalidation or notice in %s", got)
 	}
 	if got := p.play("a: CLIENT TRACKINGINFO"); !strings.Contains(got, "broken_redirect") {
 		t.Errorf("the state is %s", got)
@@ -188,7 +187,7 @@ func TestRedirectToLostConnection(t *testing.T) {
 	}
 }
 
-// TestInvalidationsWaitForReplies: if a key changes while it is read, the news comes after the old value.
+// If a key changes while it is being read, the invalidation follows the reply with the old value.
 func TestInvalidationsWaitForReplies(t *testing.T) {
 	m := newMemory()
 	srv, addr := start(t, DefaultConfig(), m)
@@ -210,7 +209,7 @@ func TestInvalidationsWaitForReplies(t *testing.T) {
 		m.block = make(chan struct{})
 		a.send(cmd("GET", "k"))
 		<-m.inside
-		for i := range 2 * maxMissed / 100 { // too many names to be kept
+		for i := range 2 * maxMissed / 100 { // exceed maxMissed
 			srv.Invalidate([]command.KeyChange{{Key: "k"}, {Key: fmt.Sprintf("%0100d", i)}})
 		}
 		srv.InvalidateAll()
@@ -220,7 +219,7 @@ func TestInvalidationsWaitForReplies(t *testing.T) {
 	}
 }
 
-// TestFullTableForgetsKeys: the clients hear of the keys that the table had no room for.
+// Keys evicted from a full tracking table are invalidated.
 func TestFullTableForgetsKeys(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxTracked = 10
@@ -250,14 +249,14 @@ func TestFullTableForgetsKeys(t *testing.T) {
 		}
 	}
 	if keys, items, _ := srv.caches.counts(); keys > 10 || items != keys || items+srv.caches.long > 10 {
-		t.Errorf("the table of 10 has %d keys", keys)
+		t.Errorf("tracking table has %d keys, want at most 10", keys)
 	}
 	a.Conn.Close()
 	eventually(t, "an empty table", func() bool { keys, items, _ := srv.caches.counts(); return keys+items+srv.Tracking() == 0 })
 }
 
-// TestTrackingKeepsUsersApart: a client hears only of keys that its user may read, and sends no invalidations to
-// the clients of other users.
+// A client gets invalidations only for keys that its user may read, and cannot redirect them to another user's
+// client.
 func TestTrackingKeepsUsersApart(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	srv.SetUsers(map[string]string{"default": acl.Default, "ann": "on nopass ~mine* +@all"})
@@ -277,7 +276,7 @@ func TestTrackingKeepsUsersApart(t *testing.T) {
 	a.want(">2\r\n$10\r\ninvalidate\r\n*1\r\n$6\r\nmine-1\r\n")
 }
 
-// TestTrackingNeedsBackend: if the backend cannot report changes, tracking stays off.
+// CLIENT TRACKING fails if the backend cannot report changes.
 func TestTrackingNeedsBackend(t *testing.T) {
 	m := newMemory()
 	m.trackless = resp.Err("ERR not yet")
@@ -286,12 +285,11 @@ func TestTrackingNeedsBackend(t *testing.T) {
 	a.ask(cmd("CLIENT", "TRACKING", "ON"), "-ERR not yet\r\n")
 	a.ask(cmd("CLIENT", "GETREDIR"), ":-1\r\n")
 	if srv.Tracking() != 0 {
-		t.Error("the client is tracking")
+		t.Error("tracking is on although the backend failed")
 	}
 }
 
-// TestRedirectTakesClientFromLoop: a client that the loop serves goes on after another has redirected
-// invalidations to it.
+// The REDIRECT target moves to its own goroutine and keeps working.
 func TestRedirectTakesClientFromLoop(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemory())
 	p := newParty(t, addr)
@@ -309,7 +307,7 @@ func TestRedirectTakesClientFromLoop(t *testing.T) {
 	for i := range 20 {
 		p.play("a: GET k")
 		if got := p.play(fmt.Sprint("b: SET k ", i)); !strings.Contains(got, `told ["key k"]`) {
-			t.Fatalf("told %s", got)
+			t.Fatalf("missing invalidation or notice in %s", got)
 		}
 		p.play("s: GET k")
 	}

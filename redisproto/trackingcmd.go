@@ -87,13 +87,13 @@ func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string
 	return o, prefixes, refusal
 }
 
-// mayRedirect reports whether invalidations may go to another connection, which may be nil. Whoever may not do
-// everything must not send messages to the clients of other users.
+// mayRedirect reports whether c may redirect invalidations to the client to, which may be nil. Only an
+// unrestricted user may target another user's client.
 func (c *Client) mayRedirect(to *Client) bool {
 	return to != nil && (c.MayUseAll() || c.User() == to.User())
 }
 
-// fits returns an error if the options contradict each other, or the old ones of the client.
+// fits returns an error reply if the options conflict with each other or with the client's current ones.
 func (o *trackOptions) fits(old *trackOptions, prefixes []string) (refusal resp.Value) {
 	switch {
 	case !o.bcast && len(prefixes) > 0:
@@ -137,7 +137,7 @@ func (c *Client) track(o trackOptions) {
 	}
 	t.options.Store(&o)
 	t.broken.Store(false)
-	if c.executing { // the transaction has read its keys already, and nobody has noted them
+	if c.executing { // the transaction has already read its keys, untracked
 		t.hold()
 		t.tellAll()
 	}
@@ -156,14 +156,14 @@ func (c *Client) endTracking() {
 	c.listen()
 }
 
-// takeRedirects prepares the connection for the invalidations of another client. From then on it has a
-// goroutine of its own, because the loop does not expect others to write to its clients.
+// acceptRedirects makes c a REDIRECT target. It moves c to its own goroutine for good, because the event loop
+// assumes that nobody else writes to its clients.
 func (c *Client) takeRedirects(from *Client) {
 	c.redirects.Store(true)
 	c.wire.out.setQueued(true)
 	for c.wire.out.looped() && c.ctx.Err() == nil && from.ctx.Err() == nil {
 		c.loop.wake(c)
-		time.Sleep(time.Millisecond) // until the loop has answered its present command
+		time.Sleep(time.Millisecond) // until the event loop has answered c's current command
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// argOverhead is about the memory that an argument takes besides its bytes.
+// argOverhead approximates the per-argument memory overhead, in bytes.
 const argOverhead = 24
 
 var (
@@ -23,8 +23,8 @@ var (
 type transaction struct {
 	queue   []queuedCommand
 	bytes   int
-	aborted bool      // a command was refused, so EXEC will be refused too
-	rights  *acl.User // of the client when the transaction began
+	aborted bool      // a command was rejected, so EXEC will fail
+	rights  *acl.User // the client's user at MULTI
 }
 
 type queuedCommand struct {
@@ -46,11 +46,11 @@ type watchedKey struct {
 
 func multiCommands() []Command {
 	rows := []Command{
-		early("multi", 1, own|command.AllowBusy|command.Fast, multi, "1.2.0", "O(1)", "", "Begins a transaction."),
+		early("multi", 1, own|command.AllowBusy|command.Fast, multi, "1.2.0", "O(1)", "", "Starts a transaction."),
 		row("exec", 1, own|command.NoSlowlog, multiExec, "1.2.0", "O(M)", "", "Executes all commands of a transaction."),
-		early("discard", 1, own|command.AllowBusy|command.Fast, discard, "2.0.0", "O(M)", "", "Forgets the commands of a transaction."),
+		early("discard", 1, own|command.AllowBusy|command.Fast, discard, "2.0.0", "O(M)", "", "Discards a transaction."),
 		row("watch", -2, own|command.AllowBusy|command.Fast, watch, "2.2.0", "O(M)", "key [key ...]",
-			"Makes the next transaction depend on keys that do not change."),
+			"Aborts the next transaction if any of the keys changes."),
 	}
 	for i := range rows {
 		rows[i].Unqueued = true
@@ -58,7 +58,7 @@ func multiCommands() []Command {
 	}
 	watched := &rows[3]
 	watched.FirstKey, watched.LastKey, watched.KeyStep, watched.Access = 1, -1, 1, "RO"
-	forget := early("unwatch", 1, own|command.AllowBusy|command.Fast, unwatch, "2.2.0", "O(M)", "", "Forgets the watched keys.")
+	forget := early("unwatch", 1, own|command.AllowBusy|command.Fast, unwatch, "2.2.0", "O(M)", "", "Unwatches all keys.")
 	forget.Group = "transactions"
 	return append(rows, forget)
 }
@@ -142,13 +142,13 @@ func (c *Client) enqueue(e *entry, args [][]byte) {
 		size += len(a) + argOverhead
 	}
 	if m.bytes+size > c.srv.cfg.MaxMulti || len(m.queue) >= c.srv.cfg.MaxMultiCommands {
-		m.queue, m.bytes = nil, c.srv.cfg.MaxMulti // all later commands are refused too
+		m.queue, m.bytes = nil, c.srv.cfg.MaxMulti // reject all later commands, too
 		c.reject(e, resp.Err("ERR the transaction is too big"))
 		return
 	}
 	m.bytes += size
 	if !m.aborted {
-		own := make([][]byte, len(args)) // the arguments would keep the whole input of the client in memory
+		own := make([][]byte, len(args)) // copy, so that the arguments do not pin the read buffer
 		for i, a := range args {
 			own[i] = bytes.Clone(a)
 		}
@@ -160,10 +160,8 @@ func (c *Client) enqueue(e *entry, args [][]byte) {
 
 // EXEC
 //
-// The data commands go to the backend in one call, before any other command of the transaction
-// runs. After that the commands that this node answers itself run in their places. All replies
-// are written one by one, in order, because a command may change the format of the replies
-// after it, as in Redis.
+// The data commands run first, in one backend call. Local commands then run in their original positions.
+// Replies are written one by one because, as in Redis, a command may change the format of later replies.
 func multiExec(c *Client, _ [][]byte) resp.Value {
 	if c.multi == nil {
 		return resp.Err("ERR EXEC without MULTI")
@@ -177,7 +175,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		for _, cmd := range queue {
 			if why, _ := c.srv.check(u, cmd.entry, cmd.args); why != acl.Allowed {
 				c.auditDenied(cmd.spec, cmd.args)
-				return resp.Err("NOPERM the rights of this user have changed since MULTI: it may not execute '" + cmd.spec.Name + "' with these arguments")
+				return resp.Err("NOPERM this user's permissions have changed since MULTI: it may not execute '" + cmd.spec.Name + "' with these arguments")
 			}
 		}
 	}
@@ -186,7 +184,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	var took time.Duration // per data command
 	if len(calls) > 0 || len(c.watched.versions) > 0 {
 		if c.tracked != nil {
-			// CLIENT CACHING runs after all reads, so those before it count as well.
+			// CLIENT CACHING runs after all reads, so it also covers those queued before it.
 			caching := slices.ContainsFunc(queue, func(cmd queuedCommand) bool { return cmd.spec.Name == "client|caching" })
 			for _, call := range calls {
 				c.tracked.note(call.Spec, call.Args, caching)

@@ -41,8 +41,7 @@ func TestTransactionsAnswerLikeRedis(t *testing.T) {
 	})
 }
 
-// TestTransactionsWithoutMemory checks that a command is refused when it is queued, if EXEC
-// would have to refuse it for lack of memory.
+// A command that EXEC would reject for lack of memory is already rejected when queued.
 func TestTransactionsWithoutMemory(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MemoryFull = func(command.Call) bool { return true }
@@ -97,8 +96,7 @@ func TestTransactionIsOneExec(t *testing.T) {
 		"+OK\r\n"+strings.Repeat("+QUEUED\r\n", 100)+"-ERR the transaction is too big\r\n"+aborted)
 }
 
-// TestLongTransaction checks that the reply of EXEC arrives whole when it is longer than
-// resp.PartSize.
+// The reply of EXEC is longer than resp.PartSize.
 func TestLongTransaction(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemory())
 	p := dial(t, addr)
@@ -143,8 +141,7 @@ func clientLine(t *testing.T, p peer, id int) string {
 	return v.Str
 }
 
-// TestExecOfABrokenBackend checks that later replies stay in step if the backend returns too
-// few replies for a transaction.
+// Later replies stay aligned if the backend returns too few replies for a transaction.
 func TestExecOfABrokenBackend(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), fewer{newMemory()})
 	p := dial(t, addr)

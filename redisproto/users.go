@@ -13,26 +13,26 @@ import (
 // defaultUser is the user of clients that have not named one.
 const defaultUser = "default"
 
-// insider is a connection from within the process.
+// inProcessConn is a connection from within the process.
 type insider struct {
 	net.Conn
 	user string
-	addr string // of the browser for which the console acts, "" for none
+	addr string // address of the console user's browser, if any
 }
 
-// InProcess marks the server's end of a connection from within the process. Its client has the rights of a user and needs no
-// password. With the user "" it may do everything. If addr is not "", the console acts for a browser with that address,
-// which records then show as the client's.
+// InProcess wraps the server's end of an in-process connection. The client acts as user without a password; the
+// user "" is unrestricted. If addr is not empty, it is reported as the client's address: the console passes the
+// browser's.
 func InProcess(conn net.Conn, user, addr string) net.Conn { return &insider{conn, user, addr} }
 
-// users are all users with their rights. They are replaced as a whole.
+// users is an immutable snapshot of all ACL users.
 type users struct {
 	byName    map[string]*acl.User
 	rules     map[string]string // by name, as they were given to [Server.SetUsers]
 	passwords []string          // of the user "default", besides those in its rules
 }
 
-// newCatalog returns what the rules of users may name.
+// newCatalog returns the commands and categories that ACL rules may name.
 func newCatalog(t *table) *acl.Catalog {
 	var commands []acl.Command
 	all := t.all()
@@ -46,14 +46,15 @@ func newCatalog(t *table) *acl.Catalog {
 	return catalog
 }
 
-// SetPasswords replaces the passwords that the user "default" has besides those in its rules. Clients may use any of them.
-// Clients that have logged in stay connected.
+// SetPasswords replaces the passwords that the default user has in addition to those in its rules.
+// Authenticated clients stay connected.
 func (s *Server) SetPasswords(passwords []string) {
 	s.replaceUsers(func(u *users) { u.passwords = slices.Clone(passwords) })
 }
 
-// SetUsers replaces the rules of all users, by name. Without rules for the user "default", it may do everything. Connections of
-// users that are gone are closed, and those with subscriptions that their user may not have any more.
+// SetUsers replaces the ACL rules, keyed by user name. The default user is unrestricted unless it has rules.
+// SetUsers closes the connections of deleted users, and those with subscriptions that are not permitted any
+// more.
 func (s *Server) SetUsers(rules map[string]string) {
 	if !maps.Equal(rules, s.users.Load().rules) {
 		s.replaceUsers(func(u *users) { u.rules = maps.Clone(rules) })
@@ -98,31 +99,32 @@ func (s *Server) replaceUsers(change func(*users)) {
 	}
 }
 
-// mayStay reports whether the client could have logged in as it has, if the user had been this one.
+// mayStay reports whether the client's credentials would also be valid for u.
 func (c *Client) mayStay(u *acl.User) bool {
 	return c.account.inside != nil || u.On && (u.NoPassword || slices.Contains(u.Passwords, c.account.proof))
 }
 
-// ConfirmUsers says that [Server.SetUsers] has got the present users. Before that, a node knows only those from before its start:
-// the connections of clients that could not log in with the present ones are closed.
+// ConfirmUsers declares that [Server.SetUsers] has received the cluster's current users. Until then the node
+// has only those from before its restart, so SetUsers also closes connections whose credentials have become
+// invalid.
 func (s *Server) ConfirmUsers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.confirmed = true
 }
 
-// parseUser returns the user with these rules. They were checked when they were made; a user whose rules this release cannot
-// read may do nothing.
+// parseUser parses stored rules, which were validated when set. If this release cannot parse them, the user
+// gets no permissions.
 func (s *Server) parseUser(name, rules string) *acl.User {
 	u, err := s.catalog.Parse(name, rules)
 	if err != nil {
-		s.cfg.Logger.Error("the rules of a user cannot be read, so it has no rights on this node", "user", name, "error", err)
+		s.cfg.Logger.Error("cannot parse a user's ACL rules; the user has no permissions on this node", "user", name, "error", err)
 		return s.catalog.New(name)
 	}
 	return u
 }
 
-// unentitled returns the clients with subscriptions that their users may not have.
+// unauthorizedSubscribers returns the clients with a subscription that their user is not permitted.
 func (h *hub) unentitled() (list []*Client) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -144,7 +146,7 @@ func (s *Server) HasPassword() bool {
 	return !u.On || !u.NoPassword
 }
 
-// Authenticate reports whether a client of another port may log in with this user and password.
+// Authenticate reports whether the credentials of an HTTP client are valid, and records a failure in ACL LOG.
 func (s *Server) Authenticate(user, password string) bool {
 	if u := s.users.Load().byName[user]; u != nil && u.Accepts(password) {
 		return true
@@ -154,11 +156,11 @@ func (s *Server) Authenticate(user, password string) bool {
 	return false
 }
 
-// login authenticates the connection as user. If it cannot, it returns the reply. The command is the one that the client has
-// sent.
+// login authenticates the connection as user, or returns an error reply. command names the client's command for
+// ACL LOG.
 func (c *Client) login(command string, user, password []byte) (refusal resp.Value) {
 	s := c.srv
-	s.mu.Lock() // or the user may be replaced meanwhile, and the client keep its old rights
+	s.mu.Lock() // otherwise a concurrent SetUsers could leave the client with stale permissions
 	if u := s.users.Load().byName[string(user)]; u != nil && u.Accepts(string(password)) {
 		defer s.mu.Unlock()
 		c.setRights(u)
@@ -167,7 +169,7 @@ func (c *Client) login(command string, user, password []byte) (refusal resp.Valu
 	}
 	s.mu.Unlock()
 	if refusal, loading := s.backend.Loading(); loading {
-		return refusal // the cluster may have this user
+		return refusal // the user may exist but not be loaded yet
 	}
 	s.stats.AuthFailures.Add(1)
 	s.denials.note(c, denial{reason: "auth", object: command, user: string(user)})

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// A connection that is about to be closed goes on reading: closing it with unread bytes would reset it, and the client might
-	// lose the last reply. It ends when the client has sent fewer than lingerStep bytes in lingerTime, or after longLinger or
-	// maxLinger bytes, as many as the largest value of a Redis has. A connection that was refused reads no more than lingerBytes.
+	// A closing connection keeps reading, because closing with unread input sends a reset that may destroy the
+	// last reply. It stops when the client sends under lingerStep bytes in lingerTime, after longLinger, or
+	// after maxLinger bytes (Redis's largest value). A rejected connection reads at most lingerBytes.
 	lingerTime  = 500 * time.Millisecond
 	lingerStep  = 64 << 10
 	longLinger  = 30 * time.Second
@@ -26,7 +26,7 @@ const (
 	lingerBytes = 1 << 20
 )
 
-// wire is the connection to a client: commands come from it, and replies go to it.
+// wire is a client's transport: it reads commands and writes replies.
 type wire struct {
 	net.Conn // the replyQueue, or TLS over it
 	out      *replyQueue
@@ -41,7 +41,7 @@ type wire struct {
 	muted   bool         // the client has turned replies off
 	shaken  bool
 	timed   bool         // the read deadline is that of the idle time-out
-	ahead   []byte       // bytes received while a command was blocked, see readahead.go
+	ahead   []byte       // bytes received while a command was blocked; see readAhead
 	drainBy atomic.Int64 // unix nanoseconds of the deadline that drain has set, or 0
 }
 
@@ -58,14 +58,14 @@ func (w *wire) fill() error {
 	}
 	w.limitIdle()
 	if len(w.ahead) > 0 {
-		n := copy(w.in.ReadBuffer(), w.ahead) // the room is never empty
+		n := copy(w.in.ReadBuffer(), w.ahead) // the read buffer is never empty
 		w.in.Advance(n)
 		if w.ahead = w.ahead[n:]; len(w.ahead) == 0 {
 			w.ahead = nil
 		}
 		return nil
 	}
-	if w.client.proto > 2 { // in RESP2, a subscriber can send hardly anything, and need not pay for this
+	if w.client.proto > 2 { // a RESP2 subscriber can send hardly any command, so skip the cost
 		w.client.awaitBytes()
 	}
 	w.in.Bulk, w.in.Query = int(w.tune.bulk.Load()), int(w.tune.query.Load())
@@ -90,7 +90,7 @@ func (w *wire) fill() error {
 	return nil // an error that came with bytes is returned again by the next Read
 }
 
-// plain returns the socket on which commands arrive as they are, or nil: with TLS, bytes on the socket may be no command.
+// plain returns the underlying socket, or nil with TLS, where readable bytes need not be a command.
 func (w *wire) plain() *socket {
 	if s, ok := w.out.Conn.(*socket); ok && w.tls == nil {
 		return s
@@ -114,29 +114,29 @@ func (w *wire) expired(err error) bool {
 	return w.timed && w.drainBy.Load() == 0 && errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// A client whose commands need memory waits up to relieveTries times relieveTime for that of clients that hold more.
+// A client that needs buffer memory retries up to evictTries times, evictWait apart, while larger clients are
+// evicted.
 const (
 	relieveTime  = time.Millisecond
 	relieveTries = 1000
-	// relievePatience is after how many tries another client is disconnected.
+	// evictEvery is the number of tries after which one more client is evicted.
 	relievePatience = 100
 )
 
-// hold counts a read buffer of this size in the buffers of all clients. It returns an error if
-// they are full.
+// reserveBuffer charges a read buffer of this size to the global limit, or returns errBuffersFull.
 func (w *wire) hold(size int64) error {
 	all, more := &w.client.srv.buffers, size-w.held.Load()
 	if more == 0 {
 		return nil
 	}
-	late := int64(0) // what was to be free soon, and is not: a client that has said QUIT may read its last replies slowly
+	late := int64(0) // expected to be freed but still held: a client that sent QUIT may read its last replies slowly
 	for tries := 0; !all.take(size, more, 0); tries++ {
 		soon, enough := all.relieve(size, more+late)
 		if late = 0; tries%relievePatience == relievePatience-1 {
 			late = soon
 		}
 		switch {
-		case w.client.evicted.Load(), w.client.ctx.Err() != nil: // another client needs the memory of this one
+		case w.client.evicted.Load(), w.client.ctx.Err() != nil: // this client is being evicted or killed
 			return errCrowded
 		case tries == relieveTries, !enough && soon <= 0:
 			w.stats.Evicted.Add(1)
@@ -163,23 +163,22 @@ func (w *wire) drain(t time.Time) {
 	w.Conn.SetReadDeadline(t)
 }
 
-// leaving reports whether the connection ends with the replies to the commands that have arrived. A client that waits for
-// them has sent no other command, which would be lost. If a part of a command has arrived, the rest is waited for.
+// leaving reports whether shutdown should close the connection after the pending replies. A client waiting for
+// them has no command in flight that could be lost. A partially received command is completed first.
 func (w *wire) leaving() bool {
 	by := w.drainBy.Load()
 	return by != 0 && time.Until(time.Unix(0, by)) < lastReplies && w.in.Empty() && len(w.ahead) == 0
 }
 
-// cork has the next replies sent together with the end of the connection. Otherwise the client could send another
-// command in between.
+// cork sends the next replies together with the FIN, so that the client cannot send another command in between.
 func (w *wire) cork() {
 	if w.tls == nil {
 		cork(w.out.Conn)
 	}
 }
 
-// refuse sends the client the error about its bytes. Another protocol gets no reply, and its connection is
-// closed at once: then it returns false.
+// sendProtocolError replies with a protocol error. It sends nothing and returns false if the peer speaks
+// another protocol, whose connection must close immediately.
 func (w *wire) refuse(err error) (linger bool) {
 	w.stats.ProtocolErrors.Add(1)
 	if errors.Is(err, codec.ErrTooBigQuery) {
@@ -199,8 +198,8 @@ func (w *wire) refuse(err error) (linger bool) {
 	return true
 }
 
-// linger shuts down the sending side, and then reads and drops what the client still sends: it may read the last reply only after
-// it has sent all of a long command.
+// linger half-closes the connection and discards further input, since the client may finish writing a long
+// command before it reads the last reply.
 func (w *wire) linger() {
 	half, ok := w.Conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {

@@ -1,5 +1,5 @@
-// Package acl has the rights of users: which commands they may run, on which keys and channels. It reads and writes the
-// rules of Redis's ACL, and knows neither clients nor where users are stored.
+// Package acl parses, prints and evaluates Redis ACL rules: which commands a user may run, on which keys and
+// channels. Package redisproto enforces them; acl knows nothing of clients or of where users are stored.
 package acl
 
 import (
@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// Command is what the rules need to know of a command.
+// Command is a command as ACL rules see it.
 type Command struct {
 	Name       string // lower case; a subcommand is "client|list"
 	Categories []string
 }
 
-// Catalog has the commands of a server.
+// Catalog indexes the commands and categories of a server.
 type Catalog struct {
 	ids        map[string]int // by name
 	commands   []Command      // by id
@@ -22,8 +22,8 @@ type Catalog struct {
 	absent     func(name string) bool
 }
 
-// NewCatalog returns a catalog. Rules may also name the categories in a list to which no command belongs, and the commands
-// for which absent returns true. Such rules are kept, and change no rights.
+// NewCatalog returns a catalog of commands. Rules may also name empty categories, and commands for which absent
+// returns true; such rules are kept but have no effect.
 func NewCatalog(commands []Command, categories []string, absent func(name string) bool) *Catalog {
 	c := &Catalog{ids: map[string]int{}, commands: slices.Clone(commands), categories: map[string]set{}, absent: absent}
 	slices.SortFunc(c.commands, func(a, b Command) int { return cmp.Compare(a.Name, b.Name) })

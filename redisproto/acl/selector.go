@@ -12,11 +12,11 @@ import (
 type Access byte
 
 const (
-	Read  Access = 1 << iota // looks at the content
+	Read  Access = 1 << iota // reads the value
 	Write                    // changes or deletes the key
 )
 
-// selector is a set of rights. A user may do what one of its selectors allows.
+// selector is a set of permissions. A call is allowed if any one of the user's selectors allows it.
 type selector struct {
 	commands []string // the rules about commands, in order
 	allowed  set      // what they allow
@@ -35,12 +35,12 @@ const every = "*"
 var (
 	errSyntax       = redisError("Syntax error")
 	errUnknown      = redisError("Unknown command or category name in ACL")
-	errFirstArg     = redisError("only commands with subcommands can be allowed in part")
+	errFirstArg     = redisError("allowing a command by its first argument is supported only for subcommands")
 	errKeysClosed   = redisError("Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns")
 	errTopicsClosed = redisError("Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels")
 )
 
-// apply changes the rights by a rule, such as "+get" or "~app:*".
+// apply applies a rule such as "+get" or "~app:*".
 func (s *selector) apply(c *Catalog, rule string) error {
 	switch strings.ToLower(rule) {
 	case "allcommands":
@@ -120,8 +120,8 @@ func (s *selector) addKeys(k keyPattern) error {
 	return nil
 }
 
-// applyCommand applies a rule for a command, a subcommand or a category. Earlier rules that it outdates are dropped, so that
-// the rules do not grow when an operator changes his mind.
+// applyCommand applies a command, subcommand or category rule. It drops the earlier rules that it supersedes,
+// so that the list does not grow without bound.
 func (s *selector) applyCommand(c *Catalog, rule string) error {
 	if err := s.allow(c, rule); err != nil {
 		return err
@@ -159,7 +159,7 @@ func (s *selector) allow(c *Catalog, rule string) error {
 	return nil
 }
 
-// isLeaf reports whether there is a command with this name, and it has no subcommands.
+// isLeaf reports whether name is a command without subcommands.
 func (c *Catalog) isLeaf(name string) bool {
 	members, ok := c.named(name)
 	return ok && members.count() == 1
@@ -170,7 +170,7 @@ type Call struct {
 	ID       int // see [Catalog.ID]
 	Keys     []Key
 	Channels []string
-	// Patterns says that Channels are patterns to subscribe to. The user needs exactly the same patterns.
+	// Patterns is set if Channels are PSUBSCRIBE patterns, which must equal an allowed pattern literally.
 	Patterns bool
 }
 
@@ -182,7 +182,7 @@ type Key struct {
 	Prefix bool
 }
 
-// Reason is why a call is denied. A higher one means that more of the call is allowed.
+// Reason is why a call is denied. A higher value means that the call passed more checks.
 type Reason byte
 
 const (
@@ -247,7 +247,7 @@ func (s *selector) permissions() Permissions {
 	return Permissions{strings.Join(commands, " "), strings.Join(keys, " "), strings.Join(channels, " ")}
 }
 
-// String returns the rules that make this selector out of an empty one.
+// String returns the rules that recreate the selector.
 func (s *selector) String() string {
 	r := s.permissions()
 	if !slices.Contains(s.channels, every) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Default is what the user "default" may do while nobody has changed it.
+// Default holds the initial rules of the default user.
 const Default = "on nopass ~* &* +@all"
 
 // MaxName is the highest length of a user's name, in bytes.
@@ -17,16 +17,16 @@ const MaxName = 128
 func CheckName(name string) error {
 	switch {
 	case name == "":
-		return errors.New("a user needs a name")
+		return errors.New("user name is empty")
 	case len(name) > MaxName:
-		return fmt.Errorf("the name of a user has at most %d bytes", MaxName)
+		return fmt.Errorf("user name is longer than %d bytes", MaxName)
 	case strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r == 0x7f || r == 0xfffd }):
 		return redisError("Usernames can't contain spaces or null characters")
 	}
 	return nil
 }
 
-// Join puts the words of each selector together that clients have sent as several arguments: "(+get", "~a)" is "(+get ~a)".
+// Join reassembles selectors that were split across arguments: "(+get", "~a)" becomes "(+get ~a)".
 func Join(words []string) ([]string, error) {
 	var rules []string
 	open := ""
@@ -71,14 +71,14 @@ func ParseFile(text string) ([]Line, error) {
 			continue
 		}
 		if !strings.EqualFold(words[0], "user") || len(words) < 2 {
-			return nil, fmt.Errorf("line %d: a line is \"user NAME RULE ...\"", i+1)
+			return nil, fmt.Errorf("line %d: expected \"user NAME RULE ...\"", i+1)
 		}
 		name := words[1]
 		if err := CheckName(name); err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
 		if users[name] {
-			return nil, fmt.Errorf("line %d: user %s has a line already", i+1, name)
+			return nil, fmt.Errorf("line %d: duplicate user %s", i+1, name)
 		}
 		rules, err := Join(words[2:])
 		if err != nil {
@@ -106,7 +106,8 @@ func (c *Catalog) UserOf(l Line) (*User, error) {
 	return u, nil
 }
 
-// mayBePassword reports whether a rule may be a password that lacks its ">", or the part of one after a space.
+// mayBePassword reports whether rule i may be a password without its ">", or the rest of a password that
+// contains a space.
 func (l Line) mayBePassword(i int) bool {
 	needsNone := slices.ContainsFunc(l.Rules, func(r string) bool { return IsPassword(r) || strings.EqualFold(r, "nopass") })
 	return Redact(l.Rules[i]) == "" && (!needsNone || i > 0 && IsPassword(l.Rules[i-1]))
@@ -132,8 +133,8 @@ func IsPassword(rule string) bool { return rule != "" && strings.ContainsRune(">
 var keywords = strings.Fields(`on off nopass resetpass reset clearselectors sanitize-payload skip-sanitize-payload
 	allcommands nocommands allkeys resetkeys allchannels resetchannels`)
 
-// Redact returns what a log may show of a rule, or of a part of a selector. Of a password or its hash, that is the first character. For
-// a word that is no rule it returns "": it may be a password without its ">".
+// Redact returns what may be logged of a rule or a part of a selector. A password or hash is hidden except for
+// its operator. An unrecognized word yields "", since it may be a password without its ">".
 func Redact(rule string) string {
 	if IsPassword(rule) {
 		return hidePasswords(rule)

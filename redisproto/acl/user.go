@@ -10,18 +10,18 @@ import (
 	"strings"
 )
 
-// User is a user with passwords and rights. Only [User.Apply] changes it.
+// User is an ACL user. Only [User.Apply] modifies it.
 type User struct {
 	Name       string
 	On         bool     // may log in
 	NoPassword bool     // needs no password
 	Passwords  []string // hexadecimal SHA256 sums, in the order in which they were added
 	catalog    *Catalog
-	selectors  []selector // the first is the user's own, the others stand in parentheses
+	selectors  []selector // the root selector, then those in parentheses
 	unlimited  bool
 }
 
-// New returns a user who may do nothing and not log in.
+// New returns a disabled user without permissions.
 func (c *Catalog) New(name string) *User {
 	return &User{Name: name, catalog: c, selectors: []selector{{allowed: c.none()}}}
 }
@@ -42,7 +42,7 @@ func (c *Catalog) Parse(name, rules string) (*User, error) {
 	return u, nil
 }
 
-// redisError is an error in the words of Redis.
+// redisError is an error with Redis's exact text.
 type redisError string
 
 func (e redisError) Error() string { return string(e) }
@@ -62,7 +62,7 @@ func (e *Error) Unwrap() error { return e.Err }
 var (
 	errHash       = redisError("The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters")
 	errNoPassword = redisError("The password you are trying to remove from the user does not exist")
-	errTooMany    = errors.New("a user has at most 16 passwords and 16 selectors")
+	errTooMany    = errors.New("a user may have at most 16 passwords and 16 selectors")
 )
 
 const maxPasswords, maxSelectors = 16, 16
@@ -105,7 +105,7 @@ func (u *User) apply(rule string) error {
 	case "clearselectors":
 		u.selectors = u.selectors[:1]
 		return nil
-	case "sanitize-payload", "skip-sanitize-payload": // RESTORE always checks what it gets
+	case "sanitize-payload", "skip-sanitize-payload": // RESTORE always validates its payload
 		return nil
 	}
 	if inner, ok := strings.CutPrefix(rule, "("); ok {
@@ -123,7 +123,7 @@ func (u *User) addSelector(rules string) error {
 	}
 	s := selector{allowed: u.catalog.none()}
 	for _, rule := range strings.Fields(rules) {
-		if strings.HasSuffix(rule, ")") { // it could not be told from the end of the selector when it is read again
+		if strings.HasSuffix(rule, ")") { // would be parsed as the end of the selector when read back
 			return errSyntax
 		}
 		if err := s.apply(u.catalog, rule); err != nil {
@@ -158,13 +158,13 @@ func (u *User) applyPassword(how byte, text string) error {
 	return nil
 }
 
-// HashPassword returns the form in which a password is stored.
+// HashPassword returns the stored form of a password: its SHA-256 in hexadecimal.
 func HashPassword(password string) string {
 	sum := sha256.Sum256([]byte(password))
 	return hex.EncodeToString(sum[:])
 }
 
-// Accepts reports whether the user may log in with a password. It takes the same time for every password.
+// Accepts reports whether the user may log in with password. The comparison takes constant time.
 func (u *User) Accepts(password string) bool {
 	sum, accepted := HashPassword(password), 0
 	for _, want := range u.Passwords {
@@ -200,7 +200,7 @@ func (u *User) MaySubscribe(name string, pattern bool) bool {
 	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.maySubscribe(name, pattern) })
 }
 
-// Permissions returns what the user may do: first its own rights, then those in parentheses.
+// Permissions describes the root selector, then the others.
 func (u *User) Permissions() (list []Permissions) {
 	for i := range u.selectors {
 		list = append(list, u.selectors[i].permissions())
@@ -208,7 +208,7 @@ func (u *User) Permissions() (list []Permissions) {
 	return list
 }
 
-// String returns the rules that make this user out of a new one, as ACL LIST shows them.
+// String returns the rules that recreate the user, as in ACL LIST.
 func (u *User) String() string {
 	words := []string{"off"}
 	if u.On {

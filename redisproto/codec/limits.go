@@ -7,8 +7,7 @@ import (
 )
 
 const (
-	// maxCountLine bounds a line with a count or a length, also while its end has not arrived.
-	// No valid number is longer than maxDigits.
+	// maxCountLine limits a count or length line, even an incomplete one. A valid number has at most maxDigits.
 	maxCountLine = 64 << 10
 	// maxDigits is the length of the longest 64-bit number, with its sign.
 	maxDigits = 20
@@ -18,13 +17,12 @@ const (
 	maxUnauthBulk = 16 << 10
 )
 
-// ErrForeign is returned for bytes of another protocol: a browser that was made to post to this
-// port, or TLS on the plain port. The connection is closed without a reply, because such a peer
-// would not understand it.
+// ErrForeign is returned for HTTP, or TLS on the plain port. The connection is closed without a reply, which
+// the peer would not understand.
 var ErrForeign = errors.New("codec: the peer speaks another protocol")
 
-// ProtocolError is returned for bytes after which the next command cannot be found. Its value
-// is the text after "-ERR Protocol error: ".
+// ProtocolError is returned for input that cannot be parsed further. Its value is the text after "-ERR Protocol
+// error: ".
 type ProtocolError string
 
 func (e ProtocolError) Error() string { return "Protocol error: " + string(e) }
@@ -32,27 +30,28 @@ func (e ProtocolError) Error() string { return "Protocol error: " + string(e) }
 // ErrTooBigQuery is returned for a command that is longer than Limits.Query.
 const ErrTooBigQuery = ProtocolError("too big query")
 
-// Limits bound one command. redisproto.Config has their values, which a node takes from its settings (resp.max_bulk and others).
+// Limits bound one command. They come from redisproto.Config (resp.max_bulk and related settings).
 type Limits struct {
 	Bulk   int // bytes of an argument
 	Args   int // arguments of a command
 	Query  int // bytes of a command, protocol included
-	Inline int // bytes of a command that is sent as a line
+	Inline int // bytes of an inline command
 }
 
-// validator is how far the bytes of a connection were checked. redcon has no limits: it allocates what a client announces, and
-// ends the process at a length near 2^63. So it gets only whole commands that have passed the gate, and reads them once.
+// validator checks framing and limits before redcon sees the input. redcon has no limits: it allocates whatever
+// a client announces, and crashes on a length near 2^63. So it gets only complete, validated commands, each
+// once.
 //
-// However the input is split into reads, the gate looks once at each line with a number, and never at an argument.
+// However the input is split into reads, the validator scans each length line once and never scans an argument.
 type validator struct {
-	pos     int // the bytes from here on have not passed
+	pos     int // start of the unvalidated bytes
 	count   int // arguments of the command at Reader.start
-	missing int // how many of them have not passed
+	missing int // how many of them are not validated yet
 	size    int // length of the argument at pos, -1 before its length line
 	seen    int // bytes of the line at pos that contain no line end
 }
 
-// validate lets the command at start pass. whole is false if its end has not arrived.
+// validate checks the command at r.start. whole is false if it is incomplete.
 func (r *Reader) validate() (whole bool, err error) {
 	if r.missing == 0 {
 		if r.buf[r.pos] != '*' {
@@ -125,7 +124,7 @@ func (r *Reader) validateLength() (valid bool, err error) {
 // redisBulk is how long an argument may be for a Redis, by default.
 const redisBulk = 512 << 20
 
-// tooLong is the error for an argument of n bytes, which is longer than the limit. It names the limit if a Redis would accept the
+// tooLong returns the error for an oversized argument of n bytes. It names the limit if Redis would accept the
 // argument.
 func tooLong(n int64, limit int) error {
 	if n > redisBulk {
@@ -134,7 +133,7 @@ func tooLong(n int64, limit int) error {
 	return ProtocolError("invalid bulk length: proto-max-bulk-len is " + strconv.Itoa(limit))
 }
 
-// validateInline finds the end of a command that is sent as a line.
+// validateInline finds the end of an inline command.
 func (r *Reader) validateInline() (whole bool, err error) {
 	if r.buf[r.pos] == tlsHandshake {
 		return false, ErrForeign
@@ -178,8 +177,7 @@ func (r *Reader) number(tooBig, invalid string) (n int64, after int, err error) 
 	if r.seen = i; i+1 == len(line) {
 		return 0, 0, nil
 	}
-	// Redis ignores the byte after the carriage return. Here it has to be a line feed: a stream
-	// that has lost its place then ends sooner.
+	// Redis ignores the byte after the CR. Requiring an LF detects a desynchronized stream sooner.
 	if i == 0 || line[i+1] != '\n' {
 		return 0, 0, ProtocolError(invalid)
 	}
@@ -191,7 +189,7 @@ func (r *Reader) number(tooBig, invalid string) (n int64, after int, err error) 
 	return n, r.pos + i + 2, nil
 }
 
-// shortNumber reads a number of up to eight digits, as nearly every line has it. The length of any other line is 0.
+// shortNumber is the fast path for a line with up to eight digits. It returns length 0 for any other line.
 func shortNumber(line []byte) (n int64, length int) {
 	i := 1
 	for ; i < len(line) && i <= 8 && line[i]-'0' <= 9; i++ {

@@ -1,10 +1,11 @@
-// Package codec turns the bytes of clients into commands, and replies into bytes. redcon does both:
+// Package codec parses client commands and encodes replies for package redisproto; it does no I/O. It wraps
+// redcon:
 //
-//   - redcon.ReadNextCommand finds the arguments of a command: see reader.go.
-//   - redcon.Append… writes the replies of RESP2: see reply.go.
+//   - redcon.ReadNextCommand splits a command into arguments: see reader.go.
+//   - redcon.Append… encodes RESP2 replies: see reply.go.
 //
-// Around it stands what redcon lacks: limits, which are checked before it sees a byte (gate.go), the quotes of
-// Redis, and the replies that only RESP3 has.
+// It adds what redcon lacks: limits, checked before redcon sees any input (limits.go), Redis's inline quoting,
+// and RESP3.
 package codec
 
 import (
@@ -16,14 +17,14 @@ import (
 )
 
 const (
-	// A read has room for minRead to MaxRoom bytes, as much as clients send at a time. So a pipeline is not cut by the
-	// end of a buffer. The buffer of a connection with short commands has twice as much.
+	// The read size adapts between minRead and maxRead to how much the client sends at a time, so that a
+	// pipeline is not split at the end of a buffer. For short commands the buffer is twice the read size.
 	minRead = 4 << 10
 	maxRead = 32 << 10
 )
 
-// Reader finds the commands in the bytes of one connection. The arguments of a command are parts of the buffer, which is
-// never written again: whoever gets them may keep them.
+// Reader parses the commands of one connection. Arguments alias its buffer, which is never overwritten, so
+// callers may retain them.
 type Reader struct {
 	Limits
 	Authenticated bool
@@ -31,10 +32,10 @@ type Reader struct {
 	buf   []byte // bytes that have arrived
 	start int    // where the command at pos starts; the commands before it were returned
 	validator
-	want int // how many bytes the next read should have room for
+	want int // size of the next read
 }
 
-// ReadBuffer returns where the next bytes have to be read to. The caller then reports their number to Grew.
+// ReadBuffer returns the slice to read into. The caller then reports the byte count to Advance.
 func (r *Reader) ReadBuffer() []byte {
 	r.want = max(r.want, minRead)
 	begun := r.buf[r.start:]
@@ -50,7 +51,7 @@ func (r *Reader) ReadBuffer() []byte {
 	return r.buf[len(r.buf):cap(r.buf)]
 }
 
-// Advance tells how many bytes were read to the room.
+// Advance records that n bytes were read into ReadBuffer.
 func (r *Reader) Advance(n int) {
 	if len(r.buf)+n == cap(r.buf) { // more bytes may have arrived
 		r.want = min(2*r.want, maxRead)
@@ -63,7 +64,7 @@ func (r *Reader) Advance(n int) {
 // Size returns how many bytes the buffer takes.
 func (r *Reader) Size() int { return cap(r.buf) }
 
-// Reset makes Next look for commands in these bytes, which nobody may write again. There must be no part of a command.
+// Reset makes Next parse bytes, which must never be modified again. No partial command may be buffered.
 func (r *Reader) Reset(bytes []byte) {
 	r.buf = bytes
 	r.Rewind()
@@ -72,13 +73,13 @@ func (r *Reader) Reset(bytes []byte) {
 // Rewind makes Next return the commands in the buffer again.
 func (r *Reader) Rewind() { r.start, r.validator = 0, validator{} }
 
-// Empty reports whether no part of a command has arrived that was not returned.
+// Empty reports whether all buffered input has been returned by Next.
 func (r *Reader) Empty() bool { return r.start == len(r.buf) }
 
-// Discard forgets the bytes that have arrived.
+// Discard drops the buffered input.
 func (r *Reader) Discard() { *r = Reader{Limits: r.Limits, Authenticated: r.Authenticated} }
 
-// Next returns the next command, or nil if its end has not arrived.
+// Next returns the next command, or nil if it is incomplete.
 func (r *Reader) Next() (args [][]byte, err error) {
 	for len(args) == 0 && r.pos < len(r.buf) {
 		whole, err := r.validate()
@@ -99,21 +100,20 @@ func (r *Reader) Next() (args [][]byte, err error) {
 	return args, nil
 }
 
-// arguments returns the arguments of a whole command, which has passed the gate.
+// arguments splits a complete, validated command.
 func arguments(command []byte, count int) ([][]byte, error) {
 	whole, args, _, _, err := redcon.ReadNextCommand(command, make([][]byte, 0, count))
 	if err != nil || !whole {
 		return nil, ProtocolError("invalid command")
 	}
 	for i, arg := range args {
-		args[i] = arg[:len(arg):len(arg)] // what is appended to an argument must not write into the next one
+		args[i] = arg[:len(arg):len(arg)] // appending to an argument must not overwrite the next one
 	}
 	return args, nil
 }
 
-// parseInline returns the arguments of a command that is sent as a line, as a person types it. The line is split as Redis does it, and
-// written anew in the form in which programs send commands. redcon has a reader for lines, too, but other quotes and blanks,
-// and the memory that it takes grows with the square of the length.
+// parseInline splits an inline command as Redis does, and re-encodes it as a RESP array for redcon. redcon's
+// own inline parser has different quoting and whitespace rules, and needs quadratic memory.
 func parseInline(command []byte) ([][]byte, error) {
 	split, ok := splitargs.Split(bytes.TrimSuffix(command[:len(command)-1], []byte("\r")))
 	switch {

@@ -225,8 +225,7 @@ func TestParserLongLines(t *testing.T) {
 	}
 }
 
-// TestParserLooksAtEachByteOnce has commands that arrive in many small pieces. A parser that
-// started again with each piece would make it time out.
+// Commands arrive in many small reads. A parser that restarted on each read would time out.
 func TestParserLooksAtEachByteOnce(t *testing.T) {
 	in := []byte(cmd("SET", "k", strings.Repeat("x", 8<<20)) + cmd(strings.Fields(strings.Repeat("MSET key value ", 70000))...))
 	var pieces [][]byte
@@ -241,7 +240,7 @@ func TestParserLooksAtEachByteOnce(t *testing.T) {
 	}
 }
 
-// TestParserGivesMemoryBack: neither a large command nor many blank lines make a connection keep a large buffer.
+// Neither a large command nor many blank lines leave a connection with a large buffer.
 func TestParserGivesMemoryBack(t *testing.T) {
 	for _, in := range []string{cmd("SET", "k", strings.Repeat("x", 5<<20)), strings.Repeat("\r\n*0\r\n  \n", 100000)} {
 		p := &Reader{Limits: testLimits, Authenticated: true}
@@ -260,7 +259,7 @@ func TestParserGivesMemoryBack(t *testing.T) {
 	}
 }
 
-// TestManyWordsTakeLittleMemory: a client needs no password to send a long line.
+// An unauthenticated client can send such a line.
 func TestManyWordsTakeLittleMemory(t *testing.T) {
 	in := []byte(strings.Repeat("a ", 32<<10-1) + "\n")
 	var before, after runtime.MemStats
@@ -275,7 +274,7 @@ func TestManyWordsTakeLittleMemory(t *testing.T) {
 	}
 }
 
-// TestSeedCorpus checks the inputs in testdata/commands, which are readable as files.
+// The corpus in testdata/commands is kept as readable files.
 func TestSeedCorpus(t *testing.T) {
 	files, err := filepath.Glob("testdata/commands/*.resp")
 	if err != nil || len(files) == 0 {

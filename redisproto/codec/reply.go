@@ -12,8 +12,8 @@ import (
 // AppendReply appends the encoding of v in the given protocol version, 2 or 3.
 func AppendReply(b []byte, v resp.Value, proto int) []byte { return AppendReplyParts(b, v, proto, nil) }
 
-// AppendReplyParts does the same, but gives the sink the buffer whenever it has [resp.PartSize] bytes. One buffer for a very
-// long reply would take so long to allocate and copy that the garbage collector stops all goroutines meanwhile.
+// AppendReplyParts is like AppendReply, but passes the buffer to sink whenever it reaches [resp.PartSize].
+// Allocating and copying one huge buffer would stall all goroutines during garbage collection.
 func AppendReplyParts(b []byte, v resp.Value, proto int, sink resp.Sink) []byte {
 	if proto >= 3 {
 		return appendRESP3(b, v, sink)
@@ -24,7 +24,7 @@ func AppendReplyParts(b []byte, v resp.Value, proto int, sink resp.Sink) []byte 
 // AppendArray appends the beginning of an array with n elements, which the caller appends after it.
 func AppendArray(b []byte, n int) []byte { return redcon.AppendArray(b, n) }
 
-// appendRESP2 has redcon write each kind of reply that RESP2 knows. The others are written as the nearest of these.
+// appendRESP2 encodes v with redcon, mapping RESP3-only kinds to the nearest RESP2 kind.
 func appendRESP2(b []byte, v resp.Value, sink resp.Sink) []byte {
 	switch v.Kind {
 	case resp.Simple:
@@ -97,17 +97,17 @@ func appendPairs(b []byte, elems []resp.Value, proto int, sink resp.Sink) []byte
 	return b
 }
 
-// bulkOverhead is more than the bytes around a text: its length, and the line ends.
+// bulkOverhead is an upper bound on the framing of a bulk string.
 const bulkOverhead = 32
 
 func appendBulk(b []byte, s string, sink resp.Sink) []byte {
 	if sink != nil && len(s) > resp.PartSize {
 		return append(resp.AppendText(appendCount(b, '$', len(s)), s, sink), "\r\n"...)
 	}
-	return redcon.AppendBulkString(slices.Grow(b, len(s)+bulkOverhead), s) // at once: a long text would else be copied twice
+	return redcon.AppendBulkString(slices.Grow(b, len(s)+bulkOverhead), s) // grow once, or a long string is copied twice
 }
 
-// appendCount appends a line with a count. All of them have the form that redcon writes for an array.
+// appendCount appends a length line by writing an array header and replacing its type byte.
 func appendCount(b []byte, lead byte, n int) []byte {
 	at := len(b)
 	b = redcon.AppendArray(b, n)

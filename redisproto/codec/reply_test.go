@@ -179,7 +179,7 @@ func FuzzReply(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if longer %= 100 << 10; longer > 0 && len(v.Elems) > 0 { // as long as what is sent in parts
+		if longer %= 100 << 10; longer > 0 && len(v.Elems) > 0 { // long enough to be sent in chunks
 			v.Elems[0].Str += strings.Repeat("x", longer)
 		}
 		for proto := 2; proto <= 3; proto++ {
@@ -193,7 +193,7 @@ func FuzzReply(f *testing.F) {
 				t.Fatalf("%+v is different in parts, in RESP%d", v, proto)
 			}
 			if strings.ContainsAny(numbers(v), "\r\n") {
-				continue // a double with a line end, which nothing in phonond makes
+				continue // a double containing a line end, which phonond never produces
 			}
 			r := bufio.NewReader(strings.NewReader(want))
 			if _, err := respclient.Read(r); err != nil || r.Buffered() > 0 {

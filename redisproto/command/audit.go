@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// AuditPolicy says which calls of a command the audit log records.
+// AuditPolicy selects the calls of a command that the audit log records.
 type AuditPolicy byte
 
 const (
-	// AuditByFlags records the calls of a command that is administrative, or that writes and needs every key.
+	// AuditByFlags audits a command that has the flag Admin, or both Write and NeedsEveryKey.
 	AuditByFlags AuditPolicy = iota
 	// AuditAlways is for a destructive command whose flags do not say so.
 	AuditAlways
@@ -22,13 +22,13 @@ const (
 	AuditNever
 )
 
-// Audit says how the audit log treats a command. With the zero value, an administrative command is recorded, and its arguments
-// are hidden.
+// Audit configures the auditing of a command. The zero value records administrative commands with their
+// arguments hidden.
 type Audit struct {
 	Policy AuditPolicy
-	// When reports whether a call may change something. If it is nil, every call may, except a dry run.
+	// When reports whether a call may change anything. If nil, all calls except dry runs are assumed to.
 	When func(args [][]byte) bool
-	// Show returns what the log may have of args[i], or "" to hide it. If it is nil, all arguments are hidden.
+	// Show returns the text to log for args[i], or "" to hide it. If nil, all arguments are hidden.
 	Show func(args [][]byte, i int) string
 }
 
@@ -43,7 +43,7 @@ func (s *Spec) Auditable() bool {
 	return s.Audit.Policy != AuditNever
 }
 
-// Audits reports whether the audit log records a call, whose number of arguments fits the spec.
+// Audits reports whether the audit log records a call, whose arity must be valid.
 func (s *Spec) Audits(args [][]byte, denied bool) bool {
 	switch {
 	case !s.Auditable() || s.dryRun(args):
@@ -54,7 +54,8 @@ func (s *Spec) Audits(args [][]byte, denied bool) bool {
 	return s.Audit.When == nil || s.Audit.When(args)
 }
 
-// dryRun reports whether a call has the option DRYRUN. Required arguments are not options: a prefix may have that name.
+// dryRun reports whether a call has the option DRYRUN. It skips required arguments, since a key prefix could be
+// named DRYRUN.
 func (s *Spec) dryRun(args [][]byte) bool {
 	return s.Arity < 0 && strings.Contains(s.Syntax, "[DRYRUN]") &&
 		slices.ContainsFunc(args[-s.Arity:], func(arg []byte) bool { return bytes.EqualFold(arg, []byte("DRYRUN")) })

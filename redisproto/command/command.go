@@ -1,6 +1,5 @@
-// Package command describes Redis commands: the name, the number of arguments, the positions of
-// the keys, what the command may do. A [Spec] is the only place where this is written down.
-// Arity errors, routing, COMMAND and the documentation follow from it. The package imports no
+// Package command describes Redis commands: name, arity, key positions and flags. A [Spec] is the single source
+// for arity errors, routing, COMMAND and the generated reference. The package executes nothing and imports no
 // other package of this module.
 package command
 
@@ -23,20 +22,20 @@ const (
 	Internal                         // sent by nodes only; no client may send it
 	Clock                            // its reply depends on the time
 	Blocking                         // may block until it can be served
-	SessionAware                     // an argument may name the session that gets the grant
+	SessionAware                     // an argument may name the session that will own the grant
 	KeepAlive                        // extends the lease of the session in its first argument
 	Tail                             // may wait for new events before it reads
 	EveryKey                         // reads or changes keys that it does not name
-	HideAccess                       // COMMAND INFO shows neither Write nor ReadOnly, which then only say how a group executes the command
+	HideAccess                       // COMMAND INFO omits Write and ReadOnly, which then only control execution
 	ReadOnlyScript                   // runs a script that changes nothing
 	AllowBusy                        // allowed while a slow script runs
 	NoSlowlog                        // not in the slow log, because the commands that it runs have entries of their own
 	PubSub                           // about channels
-	LostIsZero                       // replies 0 to a client whose grant has ended
-	LostIsNil                        // replies nil to a client whose grant has ended
-	VersionGated                     // the first release does not know it: refused until no node runs that release
+	LostIsZero                       // replies 0 if the client's grant is lost
+	LostIsNil                        // replies nil if the client's grant is lost
+	VersionGated                     // unsupported by the first release: rejected below LevelVersionGated
 	NoMulti                          // not allowed in a transaction
-	NeedsEveryKey                    // only for users who may use every key, because it shows or changes keys that it does not name
+	NeedsEveryKey                    // requires permission for all keys, since it shows or changes keys that it does not name
 	Random                           // chooses elements at random
 )
 
@@ -44,7 +43,7 @@ const (
 type Scatter byte
 
 const (
-	// OneGroup refuses the command with the error CROSSSLOT.
+	// OneGroup rejects the command with CROSSSLOT.
 	OneGroup Scatter = iota
 	// SplitKeys sends each group its own keys and joins the replies.
 	SplitKeys
@@ -52,7 +51,7 @@ const (
 	AllGroups
 )
 
-// Join says how the replies of several groups become one.
+// Join says how the replies of several groups are merged.
 type Join byte
 
 const (
@@ -63,7 +62,7 @@ const (
 	Pages
 	// AnyOne returns one of the replies that are not nil, chosen at random.
 	AnyOne
-	// InAll returns a list that has 1 where the lists of all groups have 1, and 0 elsewhere.
+	// InAll returns the element-wise AND of the groups' lists of 0 and 1.
 	InAll
 )
 
@@ -81,8 +80,7 @@ const (
 	QueuedCalls
 	// AllWaiters adds all pop calls and all queued calls.
 	AllWaiters
-	// SessionWaiters adds the queued calls of every key of which the session in the first argument
-	// holds something.
+	// SessionWaiters adds the queued calls of every key held by the session in the first argument.
 	SessionWaiters
 )
 
@@ -107,37 +105,37 @@ type Spec struct {
 	FirstKey int // position of the first key, 0 for none
 	LastKey  int // position of the last key; -1 is the last argument
 	KeyStep  int // distance between keys
-	// NumKeys is the position of the argument that contains the number of the keys after it, as
-	// in EVAL, or 0. A FirstKey before it is a key too.
+	// NumKeys is the position of the numkeys argument, as in EVAL, or 0. A FirstKey before it is also a key.
 	NumKeys int
-	// Keyword is the argument after which the keys are, followed by as many other arguments, as in
-	// XREAD. KeywordFrom is the first position that it can have, and KeywordKeys returns the keys.
+	// Keyword precedes the keys, which fill half of the remaining arguments, as in XREAD. KeywordFrom is its
+	// earliest position, and KeywordKeys extracts the keys.
 	Keyword     string
 	KeywordFrom int
 	KeywordKeys func(args [][]byte) [][]byte
 	// MoreKeys returns the keys that options name, such as the destination of SORT. It may be
 	// nil.
 	MoreKeys func(args [][]byte) [][]byte
-	// KeyOptions are options that a key follows, behind the arguments that every call has. Only COMMAND INFO shows them:
-	// MoreKeys finds the keys.
+	// KeyOptions are options that are followed by a key, such as STORE. They serve only COMMAND INFO; MoreKeys
+	// extracts the keys.
 	KeyOptions []string
-	// ReadingForm is the command that only reads, and replies the same to calls that name no more than the first key. It is "" for
-	// most commands.
+	// ReadOnlyVariant names the read-only command, such as SORT_RO, that is equivalent for calls with a single
+	// key. Most commands have none.
 	ReadingForm string
 	// CallLevel returns the feature level that a call needs, 0 for none. It may be nil: see [Spec.Level].
 	CallLevel func(args [][]byte) int
-	// Rewrite returns the call that is executed and logged in place of a client's call. It has the same keys. It may be nil.
+	// Rewrite, if not nil, returns the call to execute and log in place of the client's. It must have the same
+	// keys.
 	//
-	// A new option of a released command has to become an internal command this way. An older node does not check
-	// CallLevel, and forwards the option to a leader of any release, so in the log it must stay a syntax error.
+	// A new option of a released command must be rewritten to an internal command. Older nodes do not check
+	// CallLevel and forward the option to a leader of any release, so in the log it must remain a syntax error.
 	Rewrite func(args [][]byte) [][]byte
-	// Strict returns the internal command that takes the place of a client's call from [LevelMerge] on, "" for none. It has the
-	// same arguments. mayRead says whether the client may read the first key with GET. Strict may be nil.
+	// Strict, if not nil, names the internal command that replaces a client's call from [LevelMerge] on, or
+	// returns "". The arguments stay the same. mayRead is whether the client may GET the first key.
 	Strict func(mayRead bool) string
-	// TooLong returns the error for a call with a name or note above its limit, else "". It may be nil. The client's node checks
-	// that, because the state machine has to apply the longer ones that are in old logs.
+	// TooLong, if not nil, returns the error text for a call with an oversized name or metadata, or "". The
+	// client's node checks this, because the state machine must still apply longer ones from old logs.
 	TooLong func(args [][]byte) string
-	// ShowsOwners says that the reply has owners of locks, which are the values of their keys.
+	// ShowsOwners is set if the reply contains lock owners, which are key values and so subject to ACLs.
 	ShowsOwners bool
 	// LastChannel is the position of the last shard channel, -1 for the last argument, 0 for
 	// none. The first shard channel is the first argument. COMMAND INFO needs the positions,
@@ -145,8 +143,8 @@ type Spec struct {
 	LastChannel int
 	// Signed reports whether [Call.Client] has to be set in a call. It may be nil.
 	Signed func(args [][]byte) bool
-	// Calls returns the commands that a call is known to execute on its keys, such as those of a well-known script. It may be
-	// nil.
+	// Calls, if not nil, returns the commands that a call is known to execute on its keys, such as those of a
+	// built-in script.
 	Calls func(args [][]byte) []string
 	// Patterns returns the patterns by which a call finds keys that it does not name. It may be
 	// nil.
@@ -157,8 +155,8 @@ type Spec struct {
 	Scripting Scripting
 	Audit     Audit
 
-	// Access is what the command does to its keys, in the words of COMMAND INFO. "" stands for
-	// "RO access" if the command reads, and for "RW access update" if it writes.
+	// Access holds the COMMAND INFO key flags. "" means "RO access" for a read and "RW access update" for a
+	// write.
 	Access string
 	// OtherAccess is the access to all keys but the first, "" if it is the same.
 	OtherAccess string
@@ -166,8 +164,7 @@ type Spec struct {
 	AccessBy func(args [][]byte) string
 	// UnknownKeys is the access to keys whose positions COMMAND INFO cannot describe.
 	UnknownKeys []string
-	// Categories are the access categories that do not follow from the flags. nil stands for
-	// the category of the group.
+	// Categories are the ACL categories that do not follow from the flags. nil means the group's category.
 	Categories []string
 
 	Complexity  string // how the duration grows with the data: see docs/commands.md
@@ -187,8 +184,8 @@ const (
 	LevelMerge        = 5
 )
 
-// Level returns the feature level from which on all nodes know a call, 0 if every release does.
-// Below that level the call is refused, because an older node would stop at its log entry.
+// Level returns the feature level that a call requires, or 0 if every release supports it. Below that level the
+// call is rejected, because an older node would halt on its log entry.
 func (s *Spec) Level(args [][]byte) int {
 	switch {
 	case s.CallLevel != nil:
@@ -199,8 +196,7 @@ func (s *Spec) Level(args [][]byte) int {
 	return 0
 }
 
-// RunsScript reports whether the command runs a script or a function. What such a call does is
-// known only after that has run.
+// RunsScript reports whether the command runs a script or function, whose effects are unknown until it has run.
 func (s *Spec) RunsScript() bool {
 	return s.Scripting == RunText || s.Scripting == RunSHA || s.Scripting == RunFunction
 }
@@ -282,8 +278,8 @@ type Call struct {
 // maxSender bounds the address and the name in a signature, in bytes.
 const maxSender = 512
 
-// Signature identifies the client of a call by its address and its name. If the call runs a script and the client's user may not
-// do everything, the user is added. Otherwise user is "". The mark is that of [Call.TrackingID].
+// Signature encodes the client of a call: its address and name, its user if it runs a script with restricted
+// permissions (otherwise ""), and its [Call.TrackingID].
 func Signature(addr, name, user, mark string) string {
 	if name != "" {
 		addr += " " + name
@@ -308,7 +304,7 @@ func (c *Call) Sender() string {
 	return sender
 }
 
-// User returns the user whose rights the script of the call has, or "" if it may do everything.
+// User returns the user whose permissions restrict the call's script, or "" if it is unrestricted.
 func (c *Call) User() string {
 	if c.Client == nil {
 		return ""
@@ -318,8 +314,7 @@ func (c *Call) User() string {
 	return user
 }
 
-// TrackingID returns what tells the client of the call from all others, or "" if the client does not need
-// to be recognized: see [KeyChange].
+// TrackingID returns the cluster-wide id of a client that tracks keys with NOLOOP, or "". See [KeyChange].
 func (c *Call) TrackingID() string {
 	if c.Client == nil {
 		return ""
@@ -330,13 +325,13 @@ func (c *Call) TrackingID() string {
 	return mark
 }
 
-// WithAccount adds the name of a user who may do everything to a [Signature]. It needs [LevelMerge]: older nodes would take the
-// name for a part of the mark.
+// WithAccount adds the name of an unrestricted user to a [Signature], for auditing. It requires [LevelMerge]:
+// older nodes would parse the name as part of the tracking id.
 func WithAccount(signature, user string) string {
 	return signature + "\x00\x00\x00"[strings.Count(signature, "\x00"):] + user
 }
 
-// Account returns the user who has sent a script, whatever its rights, or "" if the call does not name it.
+// Account returns the user who sent a script, restricted or not, or "" if the call does not name one.
 func (c *Call) Account() string {
 	if user := c.User(); user != "" || c.Client == nil || strings.Count(*c.Client, "\x00") < 3 {
 		return user
@@ -356,7 +351,7 @@ type KeyVersion struct {
 	DB      int
 	Key     []byte
 	Version uint64
-	// Group is the group that has reported the version, with its life, "" if it is not known. Versions of different groups
-	// have nothing to do with each other, nor have those of two lives of a group.
+	// Group identifies the group and recovery generation that reported the version, or is "" if unknown.
+	// Versions are comparable only if Group is equal.
 	Group string
 }

@@ -42,7 +42,7 @@ func TestKeysAreWhereTheSpecSays(t *testing.T) {
 	}
 }
 
-// TestSignatureHasItsParts: each part of a signature is found again, whichever others there are.
+// Each field of a signature is recovered, whichever others are present.
 func TestSignatureHasItsParts(t *testing.T) {
 	for _, tt := range []struct{ name, user, mark, sender string }{
 		{"", "", "", "1.2.3.4:5"},
@@ -57,6 +57,6 @@ func TestSignatureHasItsParts(t *testing.T) {
 		}
 	}
 	if c := (Call{}); c.Sender()+c.User()+c.TrackingID() != "" {
-		t.Error("a call without a signature has one")
+		t.Error("unsigned call has a sender, user or tracking id")
 	}
 }

@@ -1,7 +1,7 @@
 package command
 
-// MissingSet is a set of commands of Redis 7.0 that phonond does not have, all for the same
-// reason. phonond answers them as unknown commands.
+// MissingSet lists Redis 7.0 commands that phonond omits for the same reason. They are answered as unknown
+// commands.
 type MissingSet struct {
 	Kind     string   // the kind of the commands: a few words for the docs
 	Commands []string // names, as in COMMAND LIST; a container stands for its subcommands
@@ -12,12 +12,12 @@ type MissingSet struct {
 // them.
 var Missing = []MissingSet{
 	{
-		Kind:     "replication, and keys that move",
+		Kind:     "replication and key migration",
 		Commands: []string{"asking", "failover", "migrate", "psync", "replconf", "restore-asking", "sync"},
-		Why:      "Raft replicates. Any node takes any command, so that no client is sent elsewhere; the lead is given away with PHONON.TRANSFER-LEADER.",
+		Why:      "Raft handles replication. Every node accepts every command, so clients are never redirected. PHONON.TRANSFER-LEADER transfers leadership.",
 	},
 	{
-		Kind: "changes and inner state of a Redis Cluster",
+		Kind: "Redis Cluster administration and internals",
 		Commands: []string{"cluster|addslots", "cluster|addslotsrange", "cluster|bumpepoch", "cluster|count-failure-reports",
 			"cluster|countkeysinslot", "cluster|delslots", "cluster|delslotsrange", "cluster|failover", "cluster|flushslots", "cluster|forget",
 			"cluster|getkeysinslot", "cluster|links", "cluster|meet", "cluster|replicas", "cluster|replicate", "cluster|reset",

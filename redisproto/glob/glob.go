@@ -1,5 +1,5 @@
-// Package glob matches names against the patterns of Redis, as KEYS, SCAN, CONFIG GET and
-// pattern subscriptions need it. The package imports no other package of this module.
+// Package glob implements Redis's glob patterns, for KEYS, SCAN, CONFIG GET, ACLs and pattern subscriptions. It
+// imports no other package of this module.
 package glob
 
 import (
@@ -28,11 +28,10 @@ func Match(pattern, s string) bool {
 // "*" so.
 func All(pattern string) bool { return pattern == "*" }
 
-// Check returns an error if the end of a pattern is missing, such as that of a bracket. It is
-// meant for patterns that are stored. Match accepts such a pattern, as Redis does.
+// Check returns an error if pattern ends inside a bracket or escape. Use it for stored patterns; Match, like
+// Redis, accepts them.
 func Check(pattern string) error {
-	// The added bracket completes an unfinished last element, which then ends after the end of
-	// pattern.
+	// An unterminated last element consumes the added bracket, and so extends past the end of pattern.
 	more := pattern + "]"
 	for p := 0; p < len(pattern); {
 		if pattern[p] == '*' {
@@ -48,8 +47,7 @@ func Check(pattern string) error {
 	return nil
 }
 
-// match does the work of Match. looks is the number of bytes of the pattern that it looked at,
-// repeated looks included. The time that it takes is proportional to looks.
+// match implements Match. steps counts the pattern bytes examined, to which the running time is proportional.
 func match(pattern, s string) (matches bool, looks int) {
 	// Every element except a star matches exactly one byte. So after a mismatch it is enough to
 	// let the last star match one more byte. A longer match of an earlier star cannot help: it

@@ -74,7 +74,7 @@ func TestMatchTakesNoExponentialTime(t *testing.T) {
 	} {
 		ok, looks := match(tt.pattern, tt.s)
 		if most := len(tt.pattern) * (len(tt.s) + 1); ok || looks > most {
-			t.Errorf("%.20q: matches %v after %d looks, at most %d are allowed", tt.pattern, ok, looks, most)
+			t.Errorf("%.20q: match = %v after %d steps, want false within %d", tt.pattern, ok, looks, most)
 		}
 	}
 }
@@ -136,8 +136,7 @@ func (e *element) bracket(pattern string) string {
 	return strings.TrimPrefix(pattern, "]")
 }
 
-// reference gives the same results as [Match]. For each element it computes which beginnings of
-// s the pattern matches up to that element.
+// reference computes [Match] by dynamic programming over the prefixes of s.
 func reference(pattern, s string) bool {
 	if s == "" {
 		return pattern == ""
@@ -158,8 +157,7 @@ func reference(pattern, s string) bool {
 	return can[len(s)]
 }
 
-// FuzzMatch checks that Match agrees with reference, and looks at no more bytes than its
-// documentation says.
+// FuzzMatch checks that Match agrees with reference and stays within its documented complexity.
 func FuzzMatch(f *testing.F) {
 	for _, seed := range [][2]string{
 		{"*", ""}, {"a*b*c", "aXbXc"}, {"[^a-z]?", "A1"}, {`\[x`, "[x"}, {"[a-", "a"}, {"**a?*", "bba1"}, {"[", "["},

@@ -10,20 +10,18 @@ import (
 // ErrBadValue is returned for bytes that [Value.AppendBinary] has not written.
 var ErrBadValue = errors.New("resp: malformed binary value")
 
-// MaxDepth bounds the nesting of a decoded value. The replies of commands are nested at most
-// five deep, but scripts may return any nesting.
+// MaxDepth limits the nesting of a decoded value. Command replies nest at most five deep, but scripts may
+// return any depth.
 const MaxDepth = 8000
 
-// maxAhead bounds the elements for which memory is allocated before they are decoded, because
-// the count may be wrong.
+// maxPrealloc limits the elements allocated before decoding, since the count is untrusted.
 const maxAhead = 1024
 
-// AppendBinary appends v in the form in which nodes send replies and snapshots store them: a
-// byte for the kind, and then a varint, or a length and bytes, or a count and elements. It
-// preserves every kind, which neither RESP2 nor RESP3 does.
+// AppendBinary appends v in the format used between nodes and in snapshots: a kind byte, then a varint, a
+// length and bytes, or a count and elements. Unlike RESP2 and RESP3, it preserves every kind.
 func (v Value) AppendBinary(b []byte) []byte { return v.AppendBinaryParts(b, nil) }
 
-// AppendBinaryParts does the same, but gives the sink the buffer whenever it has [PartSize] bytes: see [Value.AppendParts].
+// AppendBinaryParts is like AppendBinary, but passes the buffer to sink whenever it reaches [PartSize].
 func (v Value) AppendBinaryParts(b []byte, sink Sink) []byte {
 	b = append(b, byte(v.Kind))
 	switch v.Kind {
@@ -51,7 +49,7 @@ func DecodeBinary(b []byte) (Value, []byte, error) {
 	return decode(b, MaxDepth, func(b []byte) string { return string(b) })
 }
 
-// DecodeShared does the same without copying the texts: b must not be changed afterwards.
+// DecodeShared is like DecodeBinary, but strings alias b, which must not be modified afterwards.
 func DecodeShared(b []byte) (Value, []byte, error) {
 	return decode(b, MaxDepth, func(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) })
 }
@@ -96,7 +94,7 @@ func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error
 			if err != nil {
 				return Value{}, nil, err
 			}
-			if len(v.Elems) == maxAhead { // the others are probably as long: growing a list of millions step by step would stop the world
+			if len(v.Elems) == maxAhead { // extrapolate the size: repeatedly growing a huge slice would stall the garbage collector
 				like := uint64(len(b)) * maxAhead / uint64(whole-len(b))
 				v.Elems = slices.Grow(v.Elems, int(min(n-maxAhead, like+like/16+1)))
 			}
@@ -108,6 +106,5 @@ func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error
 	return Value{}, nil, ErrBadValue
 }
 
-// shortest reports whether a varint of this many bytes was read and has the shortest form. Each
-// value has only one encoding.
+// shortest reports whether a varint of used bytes is valid and canonical, so that each value has one encoding.
 func shortest(b []byte, used int) bool { return used == 1 || used > 1 && b[used-1] != 0 }

@@ -10,7 +10,7 @@ var lineEnds = strings.NewReplacer("\r", " ", "\n", " ")
 // OneLine replaces line ends by spaces: an error reply is a single line.
 func OneLine(text string) string { return lineEnds.Replace(text) }
 
-// The errors of Redis. Clients compare their prefixes, and people search for their whole texts.
+// Redis's error replies, verbatim: clients match their prefixes, and people search for their texts.
 var (
 	ErrWrongType     = Err("WRONGTYPE Operation against a key holding the wrong kind of value")
 	ErrSyntax        = Err("ERR syntax error")
@@ -33,7 +33,8 @@ var (
 	ErrNoAuth        = Err("NOAUTH Authentication required.")
 	ErrCrossSlot     = Err("CROSSSLOT Keys in request don't hash to the same slot")
 	ErrNoMemory      = Err("OOM command not allowed when used memory > 'maxmemory'.")
-	// ErrVersionGated is the reply to a command that some nodes may not know. They would stop at an entry of the log with it.
+	// ErrVersionGated is the reply to a command that some nodes do not support yet. They would halt on its log
+	// entry.
 	ErrVersionGated = Err("ERR this command can be used when all nodes run a release that has it: phononctl status names the others")
 	// ErrInternal is the reply if a defect of the server, such as a panic, prevents the
 	// execution of a command.

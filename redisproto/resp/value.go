@@ -1,6 +1,5 @@
-// Package resp contains the replies of the Redis protocol as values, and the errors of Redis. The
-// state machine creates the values, package codec writes them for clients, and the packages
-// between pass them on unchanged. The package imports no other package of this module.
+// Package resp defines Redis replies as values, and Redis's error texts. The state machine creates the values
+// and package codec encodes them for clients. It imports no other package of this module.
 package resp
 
 import (
@@ -33,8 +32,8 @@ const (
 	Entries        // Elems is key, value, key, value, ...: a list of pairs in RESP2, a map in RESP3
 )
 
-// Value is one reply. It must not be changed after it is created: replicas store replies to
-// answer repeated requests, and the strings are shared with the state.
+// Value is an immutable reply. Replicas store replies to deduplicate retries, and strings are shared with the
+// state machine.
 type Value struct {
 	Kind  Kind
 	Int   int64
@@ -107,7 +106,7 @@ func Fields(pairs ...any) Value {
 		case Value:
 			elems[i] = v
 		default:
-			panic(fmt.Sprintf("no reply for a %T", p))
+			panic(fmt.Sprintf("resp: unsupported field type %T", p))
 		}
 	}
 	return Pairs(elems...)
@@ -123,8 +122,7 @@ func (v Value) Field(name string) Value {
 	return Null
 }
 
-// TupleList returns a list of pairs, such as members with their scores. RESP2 clients get a flat
-// array.
+// TupleList returns a list of pairs, such as members with scores. RESP2 clients get a flat array.
 func TupleList(elems ...Value) Value { return Value{Kind: Tuples, Elems: elems} }
 
 // EntryList returns a map of alternating keys and values. RESP2 clients get a list of pairs.
@@ -144,16 +142,16 @@ func Size(values []Value) (n int64) {
 	return n
 }
 
-// Sink takes a long encoding in parts.
+// Sink consumes a long encoding in chunks.
 type Sink interface {
-	// Take returns the buffer for what follows. It may be b itself.
+	// Take consumes b and returns the buffer to continue with, which may be b.
 	Take(b []byte) []byte
 }
 
-// PartSize is from how many bytes on a [Sink] gets what was appended.
+// PartSize is the buffer size at which a [Sink] is called.
 const PartSize = 64 << 10
 
-// AppendText appends a text, and gives the sink the buffer whenever it has [PartSize] bytes. The sink may be nil.
+// AppendText appends s, passing the buffer to sink, if not nil, after every [PartSize] bytes.
 func AppendText[T string | []byte](b []byte, s T, sink Sink) []byte {
 	if sink != nil {
 		for len(s) > PartSize {
@@ -161,6 +159,6 @@ func AppendText[T string | []byte](b []byte, s T, sink Sink) []byte {
 			s = s[PartSize:]
 		}
 	}
-	b = slices.Grow(b, len(s)+2) // at once: a long text would else be copied twice
+	b = slices.Grow(b, len(s)+2) // reserve the CRLF too, or a long string is copied twice
 	return append(b, s...)
 }

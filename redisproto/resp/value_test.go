@@ -54,11 +54,11 @@ func TestBinaryBoundsNesting(t *testing.T) {
 		v = Value{Kind: Array, Elems: []Value{v}}
 	}
 	if got, rest, err := DecodeBinary(v.AppendBinary(nil)); err != nil || len(rest) > 0 || !reflect.DeepEqual(got, v) {
-		t.Errorf("what is nested %d deep: %v", MaxDepth, err)
+		t.Errorf("round trip at depth %d: %v", MaxDepth, err)
 	}
 	v = Value{Kind: Array, Elems: []Value{v}}
 	if _, _, err := DecodeBinary(v.AppendBinary(nil)); err != ErrBadValue {
-		t.Errorf("what is nested deeper: %v", err)
+		t.Errorf("decode beyond MaxDepth: %v, want ErrBadValue", err)
 	}
 }
 

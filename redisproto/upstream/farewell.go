@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// Error is the error of a connection that the server closed after it had sent the reason.
+// Error is a connection error together with the error reply that the server sent before closing.
 type Error struct {
 	Said string // the reason that the server sent, without the dash
 	Err  error  // the error of the connection
@@ -24,8 +24,8 @@ type Error struct {
 
 func (e *Error) Error() string { return "the server has closed the connection: " + e.Said }
 
-// Is reports whether the connection failed with target. Error has no method Unwrap, because
-// go-redis unwraps errors and would drop the reason.
+// Is reports whether the connection failed with target. There is no Unwrap, because go-redis would unwrap the
+// error and lose the reason.
 func (e *Error) Is(target error) bool { return errors.Is(e.Err, target) }
 
 // Dialer opens connections.
@@ -60,7 +60,7 @@ const lastRead = time.Second
 type conn struct {
 	net.Conn
 	mu    sync.Mutex
-	heard []byte // all bytes received, while they may be the reason for closing
+	heard []byte // all bytes received, while they could still be a single error reply
 	more  bool   // something else was received, so there is no reason to report
 }
 

@@ -13,27 +13,27 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Type has the commands that read values of one type.
+// Type holds the commands that read values of one Redis type.
 type Type struct {
 	whole  []any  // without the key, which follows the command's name
-	Length string // the number of elements, or the bytes of a string
-	Scan   string // reads parts; empty: parts are read by their positions
+	Length string // returns the number of elements, or a string's length
+	Scan   string // reads incrementally; empty if ranges are read by position
 }
 
-// Types has the types of values that can be copied, by their names in the reply to TYPE.
+// Types holds the value types that can be copied, keyed by the reply to TYPE.
 var Types = map[string]Type{
 	"string": {[]any{"get"}, "strlen", ""},
 	"list":   {[]any{"lrange", 0, -1}, "llen", ""},
 	"set":    {[]any{"smembers"}, "scard", "sscan"},
 	"hash":   {[]any{"hgetall"}, "hlen", "hscan"},
 	"zset":   {[]any{"zrange", 0, -1, "withscores"}, "zcard", "zscan"},
-	"stream": {[]any{"xrange", "-", "+"}, "xlen", ""}, // without its groups
+	"stream": {[]any{"xrange", "-", "+"}, "xlen", ""}, // without consumer groups
 }
 
-// Read returns the command that reads a whole value. [Texts] has the elements in its reply.
+// Read returns the command that reads a whole value. [Texts] extracts the elements from its reply.
 func (t Type) Read(key string) []any { return slices.Insert(slices.Clone(t.whole), 1, any(key)) }
 
-// Texts appends the texts in a reply, also those in nested lists.
+// Texts appends the strings in a reply, flattening nested arrays.
 func Texts(dst []string, reply any) []string {
 	switch r := reply.(type) {
 	case string:
@@ -47,7 +47,7 @@ func Texts(dst []string, reply any) []string {
 	return dst
 }
 
-// TidyScores formats the scores of a sorted set in the same way, because versions of Redis format them differently.
+// TidyScores normalizes the scores of a sorted set, which Redis versions format differently.
 func TidyScores(elems []string) {
 	for i := 1; i < len(elems); i += 2 {
 		if f, err := strconv.ParseFloat(elems[i], 64); err == nil {
@@ -56,8 +56,8 @@ func TidyScores(elems []string) {
 	}
 }
 
-// Equal reports whether two values of a type have the same elements. The order in which a server returns those of a set,
-// hash or sorted set does not matter. The scores have to be tidy.
+// Equal reports whether two values of a type have the same elements, ignoring order for sets, hashes and sorted
+// sets. Scores must be normalized by [TidyScores].
 func Equal(kind string, a, b []string) bool {
 	width := 1 // of an element
 	switch kind {
