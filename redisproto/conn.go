@@ -1,206 +1,302 @@
 package redisproto
 
 import (
-	"slices"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
 
+	"phonond/redisproto/acl"
 	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-// Common flag sets. An anyTime command works in every node state. An own command also cannot be called by
-// scripts. A preAuth command also works before AUTH.
-const (
-	anyTime = command.Local | command.Loading | command.Stale
-	preAuth = anyTime | command.NoScript | command.Fast | command.NoAuth
-	own     = anyTime | command.NoScript
-)
+// Client is a connection and its state: database, protocol version, name and so on. One goroutine at a time,
+// the client's own or the event loop's, uses it and calls [Command.Run]. Other goroutines may call only methods
+// documented as safe for that.
+type Client struct {
+	srv     *Server
+	wire    *wire
+	loop    *loop // the event loop that may adopt the client
+	id      int64
+	addr    string
+	laddr   string
+	created time.Time
+	ctx     context.Context
+	cancel  context.CancelFunc
+	evicted atomic.Bool // being disconnected to free buffer memory
+	quit    bool        // close the connection after the replies
 
-// connCommands returns the connection, transaction, Pub/Sub, ACL, COMMAND and CONFIG commands.
-func connCommands() []Command {
-	return slices.Concat(multiCommands(), pubsubCommands(), localReadCommands(), []Command{aclCommands()}, []Command{
-		row("auth", -2, preAuth|command.AllowBusy, auth, "1.0.0", "O(1)", "[username] password", "Authenticates the connection."),
-		row("hello", -1, preAuth|command.AllowBusy, hello, "6.0.0", "O(1)", "[protover [AUTH username password] [SETNAME clientname]]",
-			"Selects the protocol version and returns server information."),
-		unqueued(row("quit", -1, preAuth|command.AllowBusy, quit, "1.0.0", "O(1)", "", "Closes the connection.")),
-		unqueued(row("reset", 1, preAuth|command.AllowBusy, reset, "6.2.0", "O(1)", "", "Resets the connection to its initial state.")),
-		early("ping", -1, command.Local|command.Fast, ping, "1.0.0", "O(1)", "[message]", "Returns PONG, or the message."),
-		early("echo", 2, anyTime|command.Fast, echoArg, "1.0.0", "O(1)", "message", "Returns the message."),
-		categories(row("monitor", 1, own|command.Admin, monitor, "1.0.0", "O(1)", "", "Shows the commands that this node executes.")),
-		row("wait", 3, command.Local|command.NoScript, waitReplicas, "3.0.0", "O(1)", "numreplicas timeout",
-			"Waits until earlier writes have reached a number of replicas."),
-		early("select", 2, anyTime|command.Fast, selectDB, "1.0.0", "O(1)", "index", "Selects the database."),
-		{
-			Spec: container("client", -2, "connection", "2.4.0", "Manages client connections."),
-			Subs: []Command{
-				early("client|id", 2, own, clientID, "5.0.0", "O(1)", "", "Returns the id of this connection."),
-				early("client|getname", 2, own, clientGetName, "2.6.9", "O(1)", "", "Returns the name of this connection."),
-				early("client|setname", 3, own, clientSetName, "2.6.9", "O(1)", "name", "Names this connection."),
-				early("client|setinfo", 4, own, clientSetInfo, "7.2.0", "O(1)", "LIB-NAME name | LIB-VER version",
-					"Sets the name or version of the client's library."),
-				row("client|info", 2, own, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
-				row("client|list", -2, own|command.Admin, clientList, "2.4.0",
-					"O(N)", "[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]", "Describes the connections.").Unaudited(),
-				row("client|kill", -3, own|command.Admin, clientKill, "2.4.0",
-					"O(log(N))", "address | [ID id] [ADDR address] [LADDR address] [USER name] [TYPE type] [SKIPME YES|NO] ...",
-					"Closes connections.").ShowArgs(),
-				row("client|pause", -3, own|command.Admin, clientPause, "2.9.50", "O(1)", "timeout [WRITE|ALL]", "Pauses the clients of this node.").ShowArgs(),
-				row("client|unpause", 2, own|command.Admin, clientUnpause, "6.2.0", "O(1)", "", "Resumes the paused clients of this node."),
-				row("client|tracking", -3, own, clientTracking, "6.0.0",
-					"O(1)", "ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-					"Turns invalidation messages for client-side caching on or off."),
-				early("client|trackinginfo", 2, own, clientTrackingInfo, "6.2.0", "O(1)", "", "Shows what CLIENT TRACKING has set."),
-				early("client|getredir", 2, own, clientGetRedir, "6.0.0", "O(1)", "", "Returns the id of the connection that receives this one's invalidations."),
-				early("client|caching", 3, own, clientCaching, "6.0.0", "O(1)", "YES|NO",
-					"Sets whether the keys of the next command are tracked, in OPTIN or OPTOUT mode."),
-				row("client|reply", 3, own, clientReply, "3.2.0", "O(1)", "ON|OFF|SKIP", "Turns replies on or off."),
-				row("client|unblock", -3, own|command.Admin, clientUnblock, "5.0.0", "O(1)", "id [TIMEOUT|ERROR]",
-					"Unblocks a connection that is blocked in a command.").ShowArgs(),
-				early("client|no-evict", 3, own|command.Admin, clientNoEvict, "7.0.0", "O(1)", "ON|OFF",
-					"Accepted, without effect: the client may still be disconnected at resp.max_buffers.").Unaudited(),
-				early("client|no-touch", 3, own, clientNoTouch, "7.2.0", "O(1)", "ON|OFF",
-					"Accepted, without effect: reads never affect when keys are removed."),
-			},
-		},
-		{
-			// Redis puts COMMAND in the group "server" but the ACL category "connection". Here the category
-			// follows from the group, and matching the category matters more.
-			Spec:  container("command", -1, "connection", "2.8.13", "Describes the supported commands."),
-			Run:   commandAll,
-			Early: true,
-			Subs: []Command{
-				early("command|count", 2, anyTime, commandCount, "2.8.13", "O(1)", "", "Counts the commands."),
-				early("command|info", -2, anyTime, commandInfo, "2.8.13", "O(M)", "[name [name ...]]", "Returns the arity, flags and key positions of commands."),
-				early("command|docs", -2, anyTime, commandDocs, "7.0.0", "O(M)", "[name [name ...]]", "Returns the documentation of commands."),
-				early("command|list", -2, anyTime, commandList, "7.0.0",
-					"O(N)", "[FILTERBY MODULE name | ACLCAT category | PATTERN pattern]", "Lists the names of commands."),
-				early("command|getkeysandflags", -4, anyTime, commandGetKeysAndFlags, "7.0.0", "O(M)", "command [arg ...]", "Extracts the keys of a command, with their access flags."),
-				early("command|getkeys", -4, anyTime, commandGetKeys, "2.8.13", "O(M)", "command [arg ...]", "Extracts the keys of a command."),
-			},
-		},
-		{
-			Spec: container("config", -2, "server", "2.0.0", "Reads and changes settings."),
-			Subs: []Command{
-				row("config|get", -3, own|command.Admin, configGet, "2.0.0", "O(M)", "pattern [pattern ...]", "Shows settings.").Unaudited(),
-				row("config|set", -4, own|command.Admin, configSet, "2.0.0", "O(M)", "name value [name value ...]",
-					"Changes settings of this node until it restarts."),
-				row("config|rewrite", 2, own|command.Admin, configRewrite, "2.8.0", "O(1)", "", "Always fails: the node never writes its configuration file."),
-				row("config|resetstat", 2, own|command.Admin, configResetStat, "2.0.0", "O(1)", "", "Resets the counters of INFO."),
-			},
-		},
-	})
+	account    account
+	batch      batch
+	out        output
+	drop       dropped
+	inLoop     loopMember
+	localReads localReads
+
+	multi     *transaction // non-nil between MULTI and EXEC
+	watched   watches
+	executing bool          // EXEC is writing its reply, which no message may interrupt
+	queued    atomic.Int64  // commands queued since MULTI; -1 outside a transaction
+	waited    time.Duration // time the current command spent blocked, excluded from its latency
+	ended     bool          // the client had already half-closed when its last command blocked
+
+	heard     subscriptions
+	box       mailbox
+	tracked   *tracker    // non-nil while CLIENT TRACKING is on; also guarded by mu
+	redirects atomic.Bool // is or was the REDIRECT target of another client
+
+	lastCmd    atomic.Pointer[command.Spec]
+	lastActive atomic.Int64 // unix milliseconds
+
+	// mu guards the fields below. The connection's goroutine may read them without it, except unblock and
+	// peerTimeout, which other goroutines also write.
+	mu         sync.Mutex
+	unblock    context.CancelCauseFunc // cancels the blocked command; nil if there is none
+	db         int
+	proto      int
+	name       string
+	libName    string
+	libVer     string
+	monitoring bool
+	noEvict    bool
+	noTouch    bool
+	silence    time.Duration // see SetPeerTimeout; 0 if unset
 }
 
-type runFunc = func(c *Client, args [][]byte) resp.Value
+// account is a client's identity and permissions.
+type account struct {
+	inside  *insider                 // set for in-process connections, which need no password
+	proof   string                   // SHA-256 of the login password, if any; guarded by Server.mu
+	resigns atomic.Bool              // the client is deleting its own user, and must still get the reply
+	rights  atomic.Pointer[acl.User] // nil before AUTH; replaced when the user's rules change
+}
 
-// newCommand declares a command that runs after all earlier commands of the pipeline. A subcommand inherits its
-// container's group.
-func row(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
-	return Command{
-		Spec: command.Spec{
-			Name: name, Arity: arity, Flags: flags, Group: "connection", Since: since, Complexity: complexity, Syntax: syntax, Summary: summary,
-		},
-		Run: run,
+// batch holds pipelined commands not yet passed to the backend: either calls or messages, never both.
+type batch struct {
+	calls    []command.Call
+	messages []Message // from PUBLISH
+	bytes    int       // size of the arguments
+	locals   []localReply
+}
+
+// localReply is the reply to a locally executed command, held until the batched commands before it have
+// replied.
+type localReply struct {
+	after int // number of batched calls or messages before it
+	value resp.Value
+}
+
+// output holds unsent replies.
+type output struct {
+	buf      []byte  // nil if empty
+	pooled   *[]byte // backing array of buf, from the outputs pool
+	commands int64   // run since the last flush; not yet added to [Stats]
+	unsent   int64   // approximate size of the replies not yet encoded into buf
+	parted   bool    // part of the current reply has been sent
+	overlong bool    // the current reply exceeds the client's output limit
+}
+
+// dropped records which replies CLIENT REPLY suppresses.
+type dropped struct {
+	all  bool // CLIENT REPLY OFF
+	this bool // the current command's
+	next bool // the next command's
+}
+
+// loopMember is the client's state with respect to the event loop.
+type loopMember struct {
+	loopState                    // platform-specific
+	executes        bool         // the event loop is running the client's commands, which must not block
+	needsGoroutine  bool         // since its last flush, the client did something that the event loop cannot serve
+	simplePipelines int          // consecutive pipelines that the event loop could have served
+	longReplies     []resp.Value // handed off for the client's goroutine to write
+}
+
+// subscriptions holds the client's channels, patterns and shard channels.
+type subscriptions struct {
+	names  [topics]map[string]struct{}
+	counts [topics]atomic.Int32 // the lengths of names; any goroutine may read them
+}
+
+func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
+	c := &Client{
+		srv: s, loop: s.loops[id%int64(len(s.loops))], id: id, created: time.Now(), proto: 2,
+		addr: conn.RemoteAddr().String(), laddr: conn.LocalAddr().String(),
 	}
-}
-
-// early declares a command that may run before earlier data commands of the pipeline. See [Command.Early].
-func early(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
-	c := row(name, arity, flags, run, since, complexity, syntax, summary)
-	c.Early = true
-	return c
-}
-
-// unqueued makes a command run immediately inside MULTI.
-func unqueued(c Command) Command {
-	c.Unqueued = true
-	return c
-}
-
-// categories sets the ACL categories that do not follow from a command's flags.
-func categories(c Command, names ...string) Command {
-	c.Categories = append([]string{}, names...)
-	return c
-}
-
-func container(name string, arity int, group, since, summary string) command.Spec {
-	return command.Spec{
-		Name: name, Arity: arity, Flags: anyTime, Group: group, Since: since, Syntax: "subcommand [arg ...]", Summary: summary,
+	if in, ok := conn.(*insider); ok {
+		c.account.inside = in
+		if in.addr != "" {
+			c.addr, c.name = in.addr, "console:"+cmp.Or(in.user, defaultUser)
+		}
 	}
-}
-
-// PING [message]
-func ping(c *Client, args [][]byte) resp.Value {
-	if len(args) < 3 && c.proto == 2 && c.subscriptions() > 0 {
-		return pingReply(args)
+	c.ctx, c.cancel = context.WithCancel(s.ctx)
+	out := &replyQueue{Conn: detachable(conn), timeout: s.cfg.WriteTimeout, wg: &s.wg, ctx: s.ctx, open: s.open, stats: &s.stats, buffers: &s.buffers}
+	c.wire = &wire{
+		Conn: out, out: out, client: c, stats: &s.stats,
+		tune: &s.tune, shake: s.cfg.HandshakeTimeout,
+		in: codec.Reader{Limits: codec.Limits{Args: s.cfg.MaxArgs, Inline: s.cfg.MaxInline}},
 	}
-	if len(args) > 2 {
-		return resp.ErrArity("ping")
+	if config != nil {
+		c.wire.tls = tls.Server(out, config)
+		c.wire.Conn = c.wire.tls
 	}
-	if refusal, loading := c.srv.backend.Loading(); loading {
-		return refusal
-	}
-	if len(args) == 2 {
-		return resp.Str(string(args[1]))
-	}
-	return pong
-}
-
-var pong = resp.Status("PONG")
-
-// ECHO message
-func echoArg(_ *Client, args [][]byte) resp.Value { return resp.Str(string(args[1])) }
-
-// QUIT
-func quit(c *Client, _ [][]byte) resp.Value {
-	c.quit = true
-	c.endTracking()
-	c.leaveAll() // unsubscribe first, so that a client that has seen the close no longer counts as a subscriber
-	return resp.OK
-}
-
-// RESET
-func reset(c *Client, _ [][]byte) resp.Value {
-	c.leaveMulti()
-	c.leaveAll()
-	c.setMonitoring(false)
-	c.endTracking()
-	if c.localReads.reader, c.localReads.allowStale = nil, false; c.localReads.always {
-		c.enableLocalReads()
-	}
-	c.srv.mu.Lock()
+	c.lastActive.Store(c.created.UnixMilli())
+	c.queued.Store(-1)
 	c.forgetUser()
-	c.srv.mu.Unlock()
-	c.change(func() {
-		c.db, c.proto, c.name = 0, 2, ""
-		c.noTouch = false
-	})
-	c.mute(false)
-	return resp.Status("RESET")
+	return c
 }
 
-// SELECT index
-func selectDB(c *Client, args [][]byte) resp.Value {
-	n, refusal := c.srv.database(args[1])
-	if refusal.IsError() {
-		return refusal
+// ID returns the client id, which is unique on this server. Any goroutine may call it.
+func (c *Client) ID() int64 { return c.id }
+
+// Addr returns the peer's address. Any goroutine may call it.
+func (c *Client) Addr() string { return c.addr }
+
+// Context is cancelled when the connection closes. Any goroutine may call it.
+func (c *Client) Context() context.Context { return c.ctx }
+
+// DB returns the selected database.
+func (c *Client) DB() int { return c.db }
+
+// Proto returns the protocol version of the replies, 2 or 3.
+func (c *Client) Proto() int { return c.proto }
+
+// User returns the authenticated user, or "" before AUTH.
+func (c *Client) User() string {
+	if u := c.account.rights.Load(); u != nil {
+		return u.Name
 	}
-	if n != c.db {
-		c.change(func() { c.db = n })
-	}
-	return resp.OK
+	return ""
 }
 
-// database parses a database index.
-func (s *Server) database(arg []byte) (db int, refusal resp.Value) {
-	n, ok := codec.Integer(arg)
+// Name returns the name that CLIENT SETNAME or HELLO has set, or "".
+func (c *Client) Name() string { return c.name }
+
+// Library returns the library name set by CLIENT SETINFO, or "".
+func (c *Client) Library() string { return c.libName }
+
+// Kill closes the connection immediately, dropping unsent replies. Any goroutine may call it.
+func (c *Client) Kill() {
+	c.wire.out.abort() // first, so that cancelled commands cannot send replies
+	c.cancel()
+	c.loop.wake(c)
+}
+
+// update runs f with mu held.
+func (c *Client) change(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
+}
+
+// setRights sets the authenticated user, nil for none. The caller holds Server.mu.
+func (c *Client) setRights(u *acl.User) {
+	c.account.proof = ""
+	c.account.rights.Store(u)
+	c.wire.in.Authenticated = u != nil
+	c.limitOutput()
+}
+
+// limitOutput applies the output buffer limits for the client's current state. Any goroutine may call it.
+func (c *Client) limitOutput() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	limit, soft := c.srv.tune.output.Load(), int64(0)
+	if c.subscriptions() > 0 {
+		limit, soft = c.srv.tune.pubsub.Load(), c.srv.tune.pubsubSoft.Load()
+		c.wire.out.patience.Store(c.srv.tune.pubsubPatience.Load())
+	}
+	if c.account.rights.Load() == nil {
+		limit = min(limit, maxUnauthOutput)
+	}
+	c.wire.out.limit.Store(limit)
+	c.wire.out.soft.Store(soft)
+}
+
+// forgetUser returns the connection to its state before AUTH. The caller holds Server.mu.
+func (c *Client) forgetUser() {
 	switch {
-	case !ok:
-		return 0, resp.ErrNotInteger
-	case int64(int32(n)) != n:
-		return 0, resp.Err("ERR value is out of range, value must between -2147483648 and 2147483647")
-	case n < 0 || n >= int64(s.cfg.Databases):
-		return 0, resp.ErrDBIndex
+	case c.account.inside != nil && c.account.inside.user == "":
+		c.setRights(c.srv.insider)
+	case c.account.inside != nil:
+		c.setRights(c.srv.users.Load().byName[c.account.inside.user])
+	case !c.srv.HasPassword():
+		c.setRights(c.srv.users.Load().byName[defaultUser])
+	default:
+		c.setRights(nil)
 	}
-	return int(n), resp.Value{}
+}
+
+// mute turns replies off or on.
+func (c *Client) mute(off bool) {
+	c.drop.all = off
+	c.wire.muted = off
+}
+
+// infoLine returns the client's line in CLIENT LIST. Fields for unsupported features have Redis's idle values.
+func (c *Client) line(now time.Time) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	cmd := "NULL"
+	if spec := c.lastCmd.Load(); spec != nil {
+		cmd = spec.Name
+	}
+	user := cmp.Or(c.User(), defaultUser) // Redis shows this name before AUTH, too
+	flags := ""
+	if c.monitoring {
+		flags += "O"
+	}
+	if c.subscriptions() > 0 {
+		flags += "P"
+	}
+	queued := c.queued.Load()
+	if queued >= 0 {
+		flags += "x"
+	}
+	if c.unblock != nil {
+		flags += "b"
+	}
+	redirect := int64(-1)
+	if c.tracked != nil {
+		flags += c.tracked.flags()
+		redirect = c.tracked.options.Load().redirect
+	}
+	if c.noEvict {
+		flags += "e"
+	}
+	if c.noTouch {
+		flags += "T"
+	}
+	if flags == "" {
+		flags = "N"
+	}
+	idle := max(now.UnixMilli()-c.lastActive.Load(), 0) / 1000
+	waiting := c.wire.out.waiting.Load()
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
+		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=r cmd=%s user=%s "+
+		"redir=%d resp=%d lib-name=%s lib-ver=%s",
+		c.id, c.addr, c.laddr, descriptor(c.wire.out.Conn), c.name, int64(now.Sub(c.created)/time.Second), idle, flags, c.db,
+		c.heard.counts[channels].Load(), c.heard.counts[patterns].Load(), c.heard.counts[shards].Load(), queued,
+		min(waiting, 1), waiting, waiting, cmd, user, redirect, c.proto, c.libName, c.libVer)
+}
+
+// descriptor returns the file descriptor of conn, or -1 if it has none.
+func descriptor(conn net.Conn) int {
+	fd := -1
+	note := func(n uintptr) { fd = int(n) }
+	if s, ok := conn.(interface{ control(func(uintptr)) }); ok {
+		s.control(note)
+	} else if sc, ok := conn.(syscall.Conn); ok {
+		if raw, err := sc.SyscallConn(); err == nil {
+			raw.Control(note)
+		}
+	}
+	return fd
 }

@@ -1,0 +1,206 @@
+package redisproto
+
+import (
+	"slices"
+
+	"phonond/redisproto/codec"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Common flag sets. An anyTime command works in every node state. An own command also cannot be called by
+// scripts. A preAuth command also works before AUTH.
+const (
+	anyTime = command.Local | command.Loading | command.Stale
+	preAuth = anyTime | command.NoScript | command.Fast | command.NoAuth
+	own     = anyTime | command.NoScript
+)
+
+// connCommands returns the connection, transaction, Pub/Sub, ACL, COMMAND and CONFIG commands.
+func connCommands() []Command {
+	return slices.Concat(multiCommands(), pubsubCommands(), localReadCommands(), []Command{aclCommands()}, []Command{
+		row("auth", -2, preAuth|command.AllowBusy, auth, "1.0.0", "O(1)", "[username] password", "Authenticates the connection."),
+		row("hello", -1, preAuth|command.AllowBusy, hello, "6.0.0", "O(1)", "[protover [AUTH username password] [SETNAME clientname]]",
+			"Selects the protocol version and returns server information."),
+		unqueued(row("quit", -1, preAuth|command.AllowBusy, quit, "1.0.0", "O(1)", "", "Closes the connection.")),
+		unqueued(row("reset", 1, preAuth|command.AllowBusy, reset, "6.2.0", "O(1)", "", "Resets the connection to its initial state.")),
+		early("ping", -1, command.Local|command.Fast, ping, "1.0.0", "O(1)", "[message]", "Returns PONG, or the message."),
+		early("echo", 2, anyTime|command.Fast, echoArg, "1.0.0", "O(1)", "message", "Returns the message."),
+		categories(row("monitor", 1, own|command.Admin, monitor, "1.0.0", "O(1)", "", "Shows the commands that this node executes.")),
+		row("wait", 3, command.Local|command.NoScript, waitReplicas, "3.0.0", "O(1)", "numreplicas timeout",
+			"Waits until earlier writes have reached a number of replicas."),
+		early("select", 2, anyTime|command.Fast, selectDB, "1.0.0", "O(1)", "index", "Selects the database."),
+		{
+			Spec: container("client", -2, "connection", "2.4.0", "Manages client connections."),
+			Subs: []Command{
+				early("client|id", 2, own, clientID, "5.0.0", "O(1)", "", "Returns the id of this connection."),
+				early("client|getname", 2, own, clientGetName, "2.6.9", "O(1)", "", "Returns the name of this connection."),
+				early("client|setname", 3, own, clientSetName, "2.6.9", "O(1)", "name", "Names this connection."),
+				early("client|setinfo", 4, own, clientSetInfo, "7.2.0", "O(1)", "LIB-NAME name | LIB-VER version",
+					"Sets the name or version of the client's library."),
+				row("client|info", 2, own, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
+				row("client|list", -2, own|command.Admin, clientList, "2.4.0",
+					"O(N)", "[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]", "Describes the connections.").Unaudited(),
+				row("client|kill", -3, own|command.Admin, clientKill, "2.4.0",
+					"O(log(N))", "address | [ID id] [ADDR address] [LADDR address] [USER name] [TYPE type] [SKIPME YES|NO] ...",
+					"Closes connections.").ShowArgs(),
+				row("client|pause", -3, own|command.Admin, clientPause, "2.9.50", "O(1)", "timeout [WRITE|ALL]", "Pauses the clients of this node.").ShowArgs(),
+				row("client|unpause", 2, own|command.Admin, clientUnpause, "6.2.0", "O(1)", "", "Resumes the paused clients of this node."),
+				row("client|tracking", -3, own, clientTracking, "6.0.0",
+					"O(1)", "ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
+					"Turns invalidation messages for client-side caching on or off."),
+				early("client|trackinginfo", 2, own, clientTrackingInfo, "6.2.0", "O(1)", "", "Shows what CLIENT TRACKING has set."),
+				early("client|getredir", 2, own, clientGetRedir, "6.0.0", "O(1)", "", "Returns the id of the connection that receives this one's invalidations."),
+				early("client|caching", 3, own, clientCaching, "6.0.0", "O(1)", "YES|NO",
+					"Sets whether the keys of the next command are tracked, in OPTIN or OPTOUT mode."),
+				row("client|reply", 3, own, clientReply, "3.2.0", "O(1)", "ON|OFF|SKIP", "Turns replies on or off."),
+				row("client|unblock", -3, own|command.Admin, clientUnblock, "5.0.0", "O(1)", "id [TIMEOUT|ERROR]",
+					"Unblocks a connection that is blocked in a command.").ShowArgs(),
+				early("client|no-evict", 3, own|command.Admin, clientNoEvict, "7.0.0", "O(1)", "ON|OFF",
+					"Accepted, without effect: the client may still be disconnected at resp.max_buffers.").Unaudited(),
+				early("client|no-touch", 3, own, clientNoTouch, "7.2.0", "O(1)", "ON|OFF",
+					"Accepted, without effect: reads never affect when keys are removed."),
+			},
+		},
+		{
+			// Redis puts COMMAND in the group "server" but the ACL category "connection". Here the category
+			// follows from the group, and matching the category matters more.
+			Spec:  container("command", -1, "connection", "2.8.13", "Describes the supported commands."),
+			Run:   commandAll,
+			Early: true,
+			Subs: []Command{
+				early("command|count", 2, anyTime, commandCount, "2.8.13", "O(1)", "", "Counts the commands."),
+				early("command|info", -2, anyTime, commandInfo, "2.8.13", "O(M)", "[name [name ...]]", "Returns the arity, flags and key positions of commands."),
+				early("command|docs", -2, anyTime, commandDocs, "7.0.0", "O(M)", "[name [name ...]]", "Returns the documentation of commands."),
+				early("command|list", -2, anyTime, commandList, "7.0.0",
+					"O(N)", "[FILTERBY MODULE name | ACLCAT category | PATTERN pattern]", "Lists the names of commands."),
+				early("command|getkeysandflags", -4, anyTime, commandGetKeysAndFlags, "7.0.0", "O(M)", "command [arg ...]", "Extracts the keys of a command, with their access flags."),
+				early("command|getkeys", -4, anyTime, commandGetKeys, "2.8.13", "O(M)", "command [arg ...]", "Extracts the keys of a command."),
+			},
+		},
+		{
+			Spec: container("config", -2, "server", "2.0.0", "Reads and changes settings."),
+			Subs: []Command{
+				row("config|get", -3, own|command.Admin, configGet, "2.0.0", "O(M)", "pattern [pattern ...]", "Shows settings.").Unaudited(),
+				row("config|set", -4, own|command.Admin, configSet, "2.0.0", "O(M)", "name value [name value ...]",
+					"Changes settings of this node until it restarts."),
+				row("config|rewrite", 2, own|command.Admin, configRewrite, "2.8.0", "O(1)", "", "Always fails: the node never writes its configuration file."),
+				row("config|resetstat", 2, own|command.Admin, configResetStat, "2.0.0", "O(1)", "", "Resets the counters of INFO."),
+			},
+		},
+	})
+}
+
+type runFunc = func(c *Client, args [][]byte) resp.Value
+
+// newCommand declares a command that runs after all earlier commands of the pipeline. A subcommand inherits its
+// container's group.
+func row(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
+	return Command{
+		Spec: command.Spec{
+			Name: name, Arity: arity, Flags: flags, Group: "connection", Since: since, Complexity: complexity, Syntax: syntax, Summary: summary,
+		},
+		Run: run,
+	}
+}
+
+// early declares a command that may run before earlier data commands of the pipeline. See [Command.Early].
+func early(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
+	c := row(name, arity, flags, run, since, complexity, syntax, summary)
+	c.Early = true
+	return c
+}
+
+// unqueued makes a command run immediately inside MULTI.
+func unqueued(c Command) Command {
+	c.Unqueued = true
+	return c
+}
+
+// categories sets the ACL categories that do not follow from a command's flags.
+func categories(c Command, names ...string) Command {
+	c.Categories = append([]string{}, names...)
+	return c
+}
+
+func container(name string, arity int, group, since, summary string) command.Spec {
+	return command.Spec{
+		Name: name, Arity: arity, Flags: anyTime, Group: group, Since: since, Syntax: "subcommand [arg ...]", Summary: summary,
+	}
+}
+
+// PING [message]
+func ping(c *Client, args [][]byte) resp.Value {
+	if len(args) < 3 && c.proto == 2 && c.subscriptions() > 0 {
+		return pingReply(args)
+	}
+	if len(args) > 2 {
+		return resp.ErrArity("ping")
+	}
+	if refusal, loading := c.srv.backend.Loading(); loading {
+		return refusal
+	}
+	if len(args) == 2 {
+		return resp.Str(string(args[1]))
+	}
+	return pong
+}
+
+var pong = resp.Status("PONG")
+
+// ECHO message
+func echoArg(_ *Client, args [][]byte) resp.Value { return resp.Str(string(args[1])) }
+
+// QUIT
+func quit(c *Client, _ [][]byte) resp.Value {
+	c.quit = true
+	c.endTracking()
+	c.leaveAll() // unsubscribe first, so that a client that has seen the close no longer counts as a subscriber
+	return resp.OK
+}
+
+// RESET
+func reset(c *Client, _ [][]byte) resp.Value {
+	c.leaveMulti()
+	c.leaveAll()
+	c.setMonitoring(false)
+	c.endTracking()
+	if c.localReads.reader, c.localReads.allowStale = nil, false; c.localReads.always {
+		c.enableLocalReads()
+	}
+	c.srv.mu.Lock()
+	c.forgetUser()
+	c.srv.mu.Unlock()
+	c.change(func() {
+		c.db, c.proto, c.name = 0, 2, ""
+		c.noTouch = false
+	})
+	c.mute(false)
+	return resp.Status("RESET")
+}
+
+// SELECT index
+func selectDB(c *Client, args [][]byte) resp.Value {
+	n, refusal := c.srv.database(args[1])
+	if refusal.IsError() {
+		return refusal
+	}
+	if n != c.db {
+		c.change(func() { c.db = n })
+	}
+	return resp.OK
+}
+
+// database parses a database index.
+func (s *Server) database(arg []byte) (db int, refusal resp.Value) {
+	n, ok := codec.Integer(arg)
+	switch {
+	case !ok:
+		return 0, resp.ErrNotInteger
+	case int64(int32(n)) != n:
+		return 0, resp.Err("ERR value is out of range, value must between -2147483648 and 2147483647")
+	case n < 0 || n >= int64(s.cfg.Databases):
+		return 0, resp.ErrDBIndex
+	}
+	return int(n), resp.Value{}
+}
