@@ -177,10 +177,10 @@ func (s *Server) MayCall(user string, args [][]byte) (allowed, known bool) {
 
 // CheckScriptCall returns an error reply, and logs the denial, if a script running as user may not execute a
 // command. The user "" may execute anything.
-func (s *Server) CheckScriptCall(user string, args [][]byte) (refusal resp.Value) {
+func (s *Server) CheckScriptCall(user string, args [][]byte) (errReply resp.Value) {
 	e, ok := s.table.find(args)
 	if user == "" || !ok || !e.spec.ArityOK(len(args)) {
-		return refusal
+		return errReply
 	}
 	u := s.users.Load().byName[user]
 	if u == nil {
@@ -188,7 +188,7 @@ func (s *Server) CheckScriptCall(user string, args [][]byte) (refusal resp.Value
 	}
 	why, what := s.checkInScript(u, e, args)
 	if why == acl.Allowed {
-		return refusal
+		return errReply
 	}
 	s.denials.note(nil, denial{reason: reasons[why], context: "lua", object: objectOf(e, what), user: user})
 	switch why {

@@ -158,18 +158,18 @@ func (s *Server) Authenticate(user, password string) bool {
 
 // login authenticates the connection as user, or returns an error reply. command names the client's command for
 // ACL LOG.
-func (c *Client) login(command string, user, password []byte) (refusal resp.Value) {
+func (c *Client) login(command string, user, password []byte) (errReply resp.Value) {
 	s := c.srv
 	s.mu.Lock() // otherwise a concurrent SetUsers could leave the client with stale permissions
 	if u := s.users.Load().byName[string(user)]; u != nil && u.Accepts(string(password)) {
 		defer s.mu.Unlock()
 		c.setRights(u)
 		c.account.proof = acl.HashPassword(string(password))
-		return refusal
+		return errReply
 	}
 	s.mu.Unlock()
-	if refusal, loading := s.backend.Loading(); loading {
-		return refusal // the user may exist but not be loaded yet
+	if errReply, loading := s.backend.Loading(); loading {
+		return errReply // the user may exist but not be loaded yet
 	}
 	s.stats.AuthFailures.Add(1)
 	s.denials.note(c, denial{reason: "auth", object: command, user: string(user)})

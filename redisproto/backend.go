@@ -20,7 +20,7 @@ import (
 type Backend interface {
 	// Loading reports whether the node is still starting and, if so, returns the error reply to PING, which
 	// makes clients and proxies use another node.
-	Loading() (refusal resp.Value, loading bool)
+	Loading() (errReply resp.Value, loading bool)
 	// Specs returns the specs of all data commands. It is called once, by [New].
 	Specs() []*command.Spec
 	// BatchKey returns the batch key of one client's calls. Calls of different clients with equal keys may be
@@ -30,7 +30,7 @@ type Backend interface {
 	// Do executes calls in order and returns one reply for each.
 	Do(ctx context.Context, calls []command.Call) []resp.Value
 	// Watch returns the current versions of keys for a later Exec, or an error reply.
-	Watch(ctx context.Context, db int, keys [][]byte) (versions []command.KeyVersion, fault resp.Value)
+	Watch(ctx context.Context, db int, keys [][]byte) (versions []command.KeyVersion, errReply resp.Value)
 	// Exec executes calls atomically and returns an array of their replies. It executes nothing and returns a
 	// [resp.NilArray] if a watched key has changed, or an error if the transaction is rejected, for example
 	// because its keys span groups.
@@ -38,7 +38,7 @@ type Backend interface {
 	// Timeout returns how long a call of a blocking command may block: 0 means forever, negative not at all. It
 	// returns an error reply for invalid arguments. If the timeout is negative or the arguments are invalid,
 	// the server calls Do instead of Wait.
-	Timeout(call command.Call) (timeout time.Duration, fault resp.Value)
+	Timeout(call command.Call) (timeout time.Duration, errReply resp.Value)
 	// Wait executes a blocking command, blocking until it can be served. The waiters of a key are served in
 	// FIFO order. ok is false if ctx was cancelled first, in which case the call has consumed nothing and never
 	// will.
@@ -51,7 +51,7 @@ type Backend interface {
 	ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error
 	// Track makes the backend report every key change to [Server.Invalidate] for as long as [Server.Tracking]
 	// is nonzero, or returns an error reply.
-	Track(ctx context.Context) (refusal resp.Value)
+	Track(ctx context.Context) (errReply resp.Value)
 	// Replicas returns the minimum number of other nodes that have stored an acknowledged write.
 	Replicas() int
 	// Publish delivers messages in order by calling [Server.Deliver] on all nodes, and returns the number of

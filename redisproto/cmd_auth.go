@@ -31,8 +31,8 @@ func auth(c *Client, args [][]byte) resp.Value {
 	} else if !c.srv.HasPassword() {
 		return errNoPassword
 	}
-	if refusal := c.login("AUTH", user, password); refusal.IsError() {
-		return refusal
+	if errReply := c.login("AUTH", user, password); errReply.IsError() {
+		return errReply
 	}
 	return resp.OK
 }
@@ -59,13 +59,13 @@ func hello(c *Client, args [][]byte) resp.Value {
 	for len(args) > 0 {
 		switch {
 		case bytes.EqualFold(args[0], []byte("AUTH")) && len(args) > 2:
-			if refusal := c.login("HELLO", args[1], args[2]); refusal.IsError() {
-				return refusal
+			if errReply := c.login("HELLO", args[1], args[2]); errReply.IsError() {
+				return errReply
 			}
 			args = args[3:]
 		case bytes.EqualFold(args[0], []byte("SETNAME")) && len(args) > 1:
-			if refusal := c.setName(args[1]); refusal.IsError() {
-				return refusal
+			if errReply := c.setName(args[1]); errReply.IsError() {
+				return errReply
 			}
 			args = args[2:]
 		default:

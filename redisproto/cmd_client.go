@@ -37,9 +37,9 @@ func (s *Server) all() []*Client {
 //
 // Clients selected by id may be on other nodes.
 func clientList(c *Client, args [][]byte) resp.Value {
-	chosen, refusal := parseListed(args)
-	if refusal.IsError() {
-		return refusal
+	chosen, errReply := parseListed(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	text := c.srv.list(chosen)
 	if chosen.ids != nil {
@@ -54,7 +54,7 @@ type listed struct {
 	kind string         // "" for any
 }
 
-func parseListed(args [][]byte) (chosen listed, refusal resp.Value) {
+func parseListed(args [][]byte) (chosen listed, errReply resp.Value) {
 	switch {
 	case len(args) == 2:
 	case len(args) == 4 && bytes.EqualFold(args[2], []byte("TYPE")):
@@ -74,7 +74,7 @@ func parseListed(args [][]byte) (chosen listed, refusal resp.Value) {
 	default:
 		return chosen, resp.ErrSyntax
 	}
-	return chosen, refusal
+	return chosen, errReply
 }
 
 // list returns a line for each chosen client of this node.
@@ -141,8 +141,8 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 	f := killFilter{skipMe: true}
 	if len(args) == 3 {
 		f = killFilter{addr: string(args[2]), never: len(args[2]) == 0}
-	} else if refusal := f.parse(c.srv, args[2:]); refusal.IsError() {
-		return refusal
+	} else if errReply := f.parse(c.srv, args[2:]); errReply.IsError() {
+		return errReply
 	}
 	killed := c.srv.kill(&f, c)
 	if f.named() && !c.srv.has(&killFilter{id: f.id, addr: f.addr}) {

@@ -128,7 +128,7 @@ func keysFrom(flags, beginBy string, begin resp.Value, findBy string, find resp.
 }
 
 // keysOf returns the keys in a command for COMMAND GETKEYS and COMMAND GETKEYSANDFLAGS.
-func (s *Server) keysOf(args [][]byte) (spec *command.Spec, keys [][]byte, refusal resp.Value) {
+func (s *Server) keysOf(args [][]byte) (spec *command.Spec, keys [][]byte, errReply resp.Value) {
 	e, ok := s.table.find(args)
 	switch {
 	case !ok:
@@ -147,9 +147,9 @@ func (s *Server) keysOf(args [][]byte) (spec *command.Spec, keys [][]byte, refus
 
 // COMMAND GETKEYS command [arg ...]
 func commandGetKeys(c *Client, args [][]byte) resp.Value {
-	_, keys, refusal := c.srv.keysOf(args[2:])
-	if refusal.IsError() {
-		return refusal
+	_, keys, errReply := c.srv.keysOf(args[2:])
+	if errReply.IsError() {
+		return errReply
 	}
 	list := make([]resp.Value, 0, len(keys))
 	for _, key := range keys {
@@ -160,9 +160,9 @@ func commandGetKeys(c *Client, args [][]byte) resp.Value {
 
 // COMMAND GETKEYSANDFLAGS command [arg ...]
 func commandGetKeysAndFlags(c *Client, args [][]byte) resp.Value {
-	spec, keys, refusal := c.srv.keysOf(args[2:])
-	if refusal.IsError() {
-		return refusal
+	spec, keys, errReply := c.srv.keysOf(args[2:])
+	if errReply.IsError() {
+		return errReply
 	}
 	first, others := accessOf(spec, args[2:])
 	list := make([]resp.Value, 0, len(keys))

@@ -137,8 +137,8 @@ func ping(c *Client, args [][]byte) resp.Value {
 	if len(args) > 2 {
 		return resp.ErrArity("ping")
 	}
-	if refusal, loading := c.srv.backend.Loading(); loading {
-		return refusal
+	if errReply, loading := c.srv.backend.Loading(); loading {
+		return errReply
 	}
 	if len(args) == 2 {
 		return resp.Str(string(args[1]))
@@ -181,9 +181,9 @@ func reset(c *Client, _ [][]byte) resp.Value {
 
 // SELECT index
 func selectDB(c *Client, args [][]byte) resp.Value {
-	n, refusal := c.srv.database(args[1])
-	if refusal.IsError() {
-		return refusal
+	n, errReply := c.srv.database(args[1])
+	if errReply.IsError() {
+		return errReply
 	}
 	if n != c.db {
 		c.change(func() { c.db = n })
@@ -192,7 +192,7 @@ func selectDB(c *Client, args [][]byte) resp.Value {
 }
 
 // database parses a database index.
-func (s *Server) database(arg []byte) (db int, refusal resp.Value) {
+func (s *Server) database(arg []byte) (db int, errReply resp.Value) {
 	n, ok := codec.Integer(arg)
 	switch {
 	case !ok:

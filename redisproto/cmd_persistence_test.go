@@ -51,7 +51,7 @@ func TestErrorNamesDoNotSeparateFields(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer srv.Close()
-	srv.meter.fault(resp.Err("my:own#error happened"))
+	srv.meter.countError(resp.Err("my:own#error happened"))
 	if list := srv.InfoErrorStats(); len(list) != 1 || list[0].Name != "errorstat_my_own_error" {
 		t.Errorf("%v", list)
 	}

@@ -15,9 +15,9 @@ const maxPrefixes = 1024
 
 // CLIENT TRACKING ON|OFF [option ...]
 func clientTracking(c *Client, args [][]byte) resp.Value {
-	o, prefixes, refusal := c.parseTracking(args[3:])
-	if refusal.IsError() {
-		return refusal
+	o, prefixes, errReply := c.parseTracking(args[3:])
+	if errReply.IsError() {
+		return errReply
 	}
 	on, ok := yesNo(args[2], "on", "off")
 	switch {
@@ -31,8 +31,8 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 	if c.tracked != nil {
 		old = c.tracked.options.Load()
 	}
-	if refusal = o.fits(old, prefixes); refusal.IsError() {
-		return refusal
+	if errReply = o.fits(old, prefixes); errReply.IsError() {
+		return errReply
 	}
 	if o.bcast {
 		if len(prefixes) == 0 {
@@ -43,8 +43,8 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 	if o.noLoop {
 		o.mark = fmt.Sprint(c.srv.caches.run, "-", c.id)
 	}
-	if refusal = c.srv.backend.Track(c.ctx); refusal.IsError() {
-		return refusal
+	if errReply = c.srv.backend.Track(c.ctx); errReply.IsError() {
+		return errReply
 	}
 	if to := c.srv.byID(o.redirect); to != nil {
 		to.takeRedirects(c)
@@ -54,7 +54,7 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 }
 
 // parseTracking reads the options of CLIENT TRACKING.
-func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string, refusal resp.Value) {
+func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string, errReply resp.Value) {
 	for ; len(args) > 0; args = args[1:] {
 		switch name := strings.ToLower(string(args[0])); {
 		case name == "bcast":
@@ -84,7 +84,7 @@ func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string
 			return o, nil, resp.ErrSyntax
 		}
 	}
-	return o, prefixes, refusal
+	return o, prefixes, errReply
 }
 
 // mayRedirect reports whether c may redirect invalidations to the client to, which may be nil. Only an
@@ -94,7 +94,7 @@ func (c *Client) mayRedirect(to *Client) bool {
 }
 
 // fits returns an error reply if the options conflict with each other or with the client's current ones.
-func (o *trackOptions) fits(old *trackOptions, prefixes []string) (refusal resp.Value) {
+func (o *trackOptions) fits(old *trackOptions, prefixes []string) (errReply resp.Value) {
 	switch {
 	case !o.bcast && len(prefixes) > 0:
 		return resp.Err("ERR PREFIX option requires BCAST mode to be enabled")
@@ -122,7 +122,7 @@ func (o *trackOptions) fits(old *trackOptions, prefixes []string) (refusal resp.
 			}
 		}
 	}
-	return refusal
+	return errReply
 }
 
 func errOverlap(prefix, which, other string) resp.Value {

@@ -106,9 +106,9 @@ func watch(c *Client, args [][]byte) resp.Value {
 	case len(c.watched.seen)+len(fresh) > c.srv.cfg.MaxWatched || size > c.srv.cfg.MaxMulti:
 		return resp.Err("ERR too many watched keys")
 	}
-	versions, fault := c.srv.backend.Watch(c.ctx, c.db, keys)
-	if fault.IsError() {
-		return fault
+	versions, errReply := c.srv.backend.Watch(c.ctx, c.db, keys)
+	if errReply.IsError() {
+		return errReply
 	}
 	c.watched.versions = append(c.watched.versions, versions...)
 	c.watched.bytes = size
@@ -240,7 +240,7 @@ func (c *Client) plan(queue []queuedCommand) []command.Call {
 		case cmd.run == nil:
 			calls = append(calls, c.call(cmd.entry, db, cmd.args))
 		case cmd.spec.Name == "select":
-			if n, refusal := c.srv.database(cmd.args[1]); !refusal.IsError() {
+			if n, errReply := c.srv.database(cmd.args[1]); !errReply.IsError() {
 				db = n
 			}
 		}

@@ -83,8 +83,8 @@ func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (inst
 // executeBlocking executes a call of a blocking command. It does nothing and returns false if the call would
 // not block or has invalid arguments; the caller then batches it like any other.
 func (c *Client) await(call command.Call) bool {
-	timeout, fault := c.srv.backend.Timeout(call)
-	if fault.IsError() || timeout < 0 {
+	timeout, errReply := c.srv.backend.Timeout(call)
+	if errReply.IsError() || timeout < 0 {
 		return false
 	}
 	c.inLoop.needsGoroutine = true

@@ -75,12 +75,12 @@ func (c *Client) listElsewhere(args [][]byte) string {
 func (s *Server) answerClient(args [][]byte) resp.Value {
 	switch strings.ToUpper(string(args[1])) {
 	case "LIST":
-		if chosen, refusal := parseListed(args); !refusal.IsError() {
+		if chosen, errReply := parseListed(args); !errReply.IsError() {
 			return resp.Str(s.list(chosen))
 		}
 	case "KILL":
 		f := killFilter{}
-		if refusal := f.parse(s, args[2:]); !refusal.IsError() && f.named() {
+		if errReply := f.parse(s, args[2:]); !errReply.IsError() && f.named() {
 			return resp.Int(s.kill(&f, nil))
 		}
 	case "UNBLOCK":

@@ -107,11 +107,11 @@ func (c *Client) dispatch(args [][]byte) {
 
 // rejectIfTooLong rejects a call that fails [command.Spec.TooLong], and reports whether it did.
 func (c *Client) tooLong(e *entry, args [][]byte) bool {
-	refusal := e.spec.TooLong(args)
-	if refusal != "" {
-		c.reject(e, resp.Err(refusal))
+	errReply := e.spec.TooLong(args)
+	if errReply != "" {
+		c.reject(e, resp.Err(errReply))
 	}
-	return refusal != ""
+	return errReply != ""
 }
 
 // rejectIfGated rejects a call whose feature level the cluster has not reached, and reports whether it did.
@@ -120,26 +120,26 @@ func (c *Client) tooRecent(e *entry, args [][]byte) bool {
 	if level == 0 {
 		return false
 	}
-	refusal := c.srv.cfg.CheckFeatureLevel(level)
-	if refusal.Kind == resp.None {
+	errReply := c.srv.cfg.CheckFeatureLevel(level)
+	if errReply.Kind == resp.None {
 		return false
 	}
-	c.reject(e, refusal)
+	c.reject(e, errReply)
 	return true
 }
 
 // reject answers a command with an error instead of executing it. Inside MULTI that makes EXEC fail; a rejected
 // EXEC discards the transaction.
-func (c *Client) reject(e *entry, refusal resp.Value) {
+func (c *Client) reject(e *entry, errReply resp.Value) {
 	if c.multi != nil {
 		c.multi.aborted = true
 	}
 	if e != nil && e.spec.Name == "exec" {
 		c.leaveMulti()
-		refusal = resp.Err("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(refusal.Str, "ERR "))
+		errReply = resp.Err("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(errReply.Str, "ERR "))
 	}
-	c.srv.meter.reject(e, refusal)
-	c.reply(refusal)
+	c.srv.meter.reject(e, errReply)
+	c.reply(errReply)
 }
 
 // execute runs a local or blocking command, and batches any other. Every client command takes effect here, in

@@ -35,7 +35,7 @@ func (c *Client) converse() (looped bool) {
 		switch {
 		case c.quit:
 		case err != nil:
-			if !c.wire.refuse(err) {
+			if !c.wire.sendProtocolError(err) {
 				return false
 			}
 			c.quit = true

@@ -179,7 +179,7 @@ func (w *wire) cork() {
 
 // sendProtocolError replies with a protocol error. It sends nothing and returns false if the peer speaks
 // another protocol, whose connection must close immediately.
-func (w *wire) refuse(err error) (linger bool) {
+func (w *wire) sendProtocolError(err error) (linger bool) {
 	w.stats.ProtocolErrors.Add(1)
 	if errors.Is(err, codec.ErrTooBigQuery) {
 		w.stats.QueryLimit.Add(1)

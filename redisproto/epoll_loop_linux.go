@@ -482,8 +482,8 @@ func (c *Client) hurries(e *entry, args [][]byte) bool {
 	if !e.blocks || !e.spec.ArityOK(len(args)) {
 		return false
 	}
-	timeout, fault := c.srv.backend.Timeout(command.Call{Spec: e.spec, DB: c.db, Args: args})
-	return fault.IsError() || timeout < 0
+	timeout, errReply := c.srv.backend.Timeout(command.Call{Spec: e.spec, DB: c.db, Args: args})
+	return errReply.IsError() || timeout < 0
 }
 
 // do executes the batch, using local reads where possible.

@@ -27,11 +27,11 @@ func (b upgraded) Specs() []*command.Spec {
 func TestRecentCommandsNeedAllNodes(t *testing.T) {
 	var all atomic.Bool
 	cfg := DefaultConfig()
-	cfg.CheckFeatureLevel = func(int) (refusal resp.Value) {
+	cfg.CheckFeatureLevel = func(int) (errReply resp.Value) {
 		if !all.Load() {
-			refusal = resp.ErrVersionGated
+			errReply = resp.ErrVersionGated
 		}
-		return refusal
+		return errReply
 	}
 	_, addr := start(t, cfg, upgraded{newMemory()})
 	p := dial(t, addr)

@@ -136,8 +136,8 @@ func (m *memory) one(call command.Call) resp.Value {
 		m.pushed = make(chan struct{})
 		return resp.Int(len(m.lists[list]))
 	case "blpop":
-		if _, fault := m.Timeout(call); fault.IsError() {
-			return fault
+		if _, errReply := m.Timeout(call); errReply.IsError() {
+			return errReply
 		}
 		for _, key := range call.Args[1 : len(call.Args)-1] {
 			if list := slot(call.DB, key); len(m.lists[list]) > 0 {

@@ -70,19 +70,19 @@ func (s *Server) isClosing() bool {
 func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var refusal resp.Value
+	var errReply resp.Value
 	switch {
 	case s.closing:
 		conn.Close()
 		return nil
 	case s.cfg.Protected && !s.HasPassword() && !local(conn.RemoteAddr()):
-		refusal = errProtected
+		errReply = errProtected
 	case int64(len(s.clients)) >= s.tune.maxClients.Load():
-		refusal = errMaxClients
+		errReply = errMaxClients
 	}
-	if refusal.IsError() {
+	if errReply.IsError() {
 		s.stats.Rejected.Add(1)
-		s.turnAway(conn, refusal, config != nil)
+		s.rejectConn(conn, errReply, config != nil)
 		return nil
 	}
 	s.keepAlive(conn)
@@ -103,7 +103,7 @@ func (s *Server) keepAlive(conn net.Conn) {
 }
 
 // rejectConn closes conn, first sending the error unless the peer expects TLS.
-func (s *Server) turnAway(conn net.Conn, refusal resp.Value, secret bool) {
+func (s *Server) rejectConn(conn net.Conn, errReply resp.Value, secret bool) {
 	if secret {
 		conn.Close()
 		return
@@ -120,7 +120,7 @@ func (s *Server) turnAway(conn net.Conn, refusal resp.Value, secret bool) {
 		stop := context.AfterFunc(s.ctx, func() { conn.Close() })
 		defer stop()
 		conn.SetDeadline(time.Now().Add(lingerTime))
-		if _, err := conn.Write(codec.AppendReply(nil, refusal, 2)); err != nil {
+		if _, err := conn.Write(codec.AppendReply(nil, errReply, 2)); err != nil {
 			return
 		}
 		if half, ok := conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {

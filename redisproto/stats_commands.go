@@ -71,13 +71,13 @@ func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, too
 	switch {
 	case s == nil: // the command is not in the table
 		return
-	case refused(reply):
+	case isRejection(reply):
 		s.rejected.Add(1)
-		m.fault(reply)
+		m.countError(reply)
 		return
 	case reply.IsError():
 		s.failed.Add(1)
-		m.fault(reply)
+		m.countError(reply)
 		if strings.HasPrefix(reply.Str, resp.ErrStringTooLong.Str) { // script errors append a position
 			c.srv.stats.ValueLimit.Add(1)
 		}
@@ -96,22 +96,22 @@ func (m *meter) reject(e *entry, why resp.Value) {
 	if e != nil {
 		m.commands[e.spec].rejected.Add(1)
 	}
-	m.fault(why)
+	m.countError(why)
 }
 
 // rejectionPrefixes are the error prefixes that mean that a command was not executed.
-var refusals = []string{"NOAUTH ", "OOM ", "MISCONF ", "LOADING ", "CLUSTERDOWN ", "CROSSSLOT "}
+var rejectionPrefixes = []string{"NOAUTH ", "OOM ", "MISCONF ", "LOADING ", "CLUSTERDOWN ", "CROSSSLOT "}
 
-func refused(reply resp.Value) bool {
+func isRejection(reply resp.Value) bool {
 	return reply.IsError() &&
-		slices.ContainsFunc(refusals, func(prefix string) bool { return strings.HasPrefix(reply.Str, prefix) })
+		slices.ContainsFunc(rejectionPrefixes, func(prefix string) bool { return strings.HasPrefix(reply.Str, prefix) })
 }
 
 // separators escapes INFO's field separators, as Redis does.
 var separators = strings.NewReplacer("#", "_", ":", "_", "\r", "_", "\n", "_")
 
 // countError counts an error reply by its prefix.
-func (m *meter) fault(reply resp.Value) {
+func (m *meter) countError(reply resp.Value) {
 	m.errorCount.Add(1)
 	kind, _, _ := strings.Cut(reply.Str, " ")
 	kind = separators.Replace(strings.ToValidUTF8(kind, "?")) // used as a metric label and in an INFO field name
