@@ -17,7 +17,7 @@ import (
 // serverCommands returns the commands about this node.
 func serverCommands() []Command {
 	const admin = own | command.Admin
-	const looks = anyTime | command.Admin
+	const polls = anyTime | command.Admin
 	group := func(rows ...Command) []Command {
 		for i := range rows {
 			rows[i].Group = "server"
@@ -41,9 +41,9 @@ func serverCommands() []Command {
 		Command{
 			Spec: container("slowlog", -2, "server", "2.2.12", "Inspects this node's slow log."),
 			Subs: []Command{
-				row("slowlog|get", -2, looks, slowlogGet, "2.2.12", "O(M)", "[count]", "Shows the last slow commands.").Unaudited(),
-				row("slowlog|len", 2, looks, slowlogLen, "2.2.12", "O(1)", "", "Counts the entries of the slow log.").Unaudited(),
-				row("slowlog|reset", 2, looks, slowlogReset, "2.2.12", "O(M)", "", "Empties the slow log."),
+				row("slowlog|get", -2, polls, slowlogGet, "2.2.12", "O(M)", "[count]", "Shows the last slow commands.").Unaudited(),
+				row("slowlog|len", 2, polls, slowlogLen, "2.2.12", "O(1)", "", "Counts the entries of the slow log.").Unaudited(),
+				row("slowlog|reset", 2, polls, slowlogReset, "2.2.12", "O(M)", "", "Empties the slow log."),
 			},
 		},
 		Command{

@@ -23,7 +23,7 @@ import (
 type Client struct {
 	srv     *Server
 	wire    *wire
-	loop    *loop // the event loop that may adopt the client
+	loop    *eventLoop // the event loop that may adopt the client
 	id      int64
 	addr    string
 	laddr   string

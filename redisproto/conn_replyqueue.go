@@ -188,7 +188,7 @@ func (o *replyQueue) looped() bool {
 }
 
 // reattach undoes detach.
-func (o *replyQueue) patient() {
+func (o *replyQueue) reattach() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.attach()

@@ -22,46 +22,46 @@ import (
 // or does not read its replies. The event loop never blocks on a client.
 //
 // The event loop owns a client while loopState.idle is true. Whoever swaps idle to false takes ownership.
-type loop struct {
-	srv   *Server
-	begin sync.Once // start lazily: a simulated server must not block on the real network
-	ends  sync.WaitGroup
-	epoll int             // has the clients' sockets
-	bell  *os.File        // watches epoll while the event loop sleeps; nil if it is not running
-	wait  syscall.RawConn // of wakeFD
+type eventLoop struct {
+	srv    *Server
+	begin  sync.Once // start lazily: a simulated server must not block on the real network
+	ends   sync.WaitGroup
+	epoll  int             // has the clients' sockets
+	wakeFD *os.File        // watches epoll while the event loop sleeps; nil if it is not running
+	wait   syscall.RawConn // of wakeFD
 
 	// Only the runner, the goroutine currently running the event loop, uses these fields.
-	events     []unix.EpollEvent
-	input      []byte                     // unused part of the read buffer; bytes are never overwritten
-	turn       int64                      // number of the latest iteration
-	served     int                        // clients served in the latest iteration
-	again      int                        // how many of those the previous iteration also served
-	crowd      int                        // distinct clients served in the last two iterations
-	batchTimes map[BatchKey]*atomic.Int64 // duration of the latest batch per key, in nanoseconds
+	events        []unix.EpollEvent
+	input         []byte                     // unused part of the read buffer; bytes are never overwritten
+	iteration     int64                      // number of the latest iteration
+	served        int                        // clients served in the latest iteration
+	again         int                        // how many of those the previous iteration also served
+	activeClients int                        // distinct clients served in the last two iterations
+	batchTimes    map[BatchKey]*atomic.Int64 // duration of the latest batch per key, in nanoseconds
 
 	// busyIteration is the iteration in which the runner is waiting for the backend, or 0. If that takes too
 	// long, the watchdog resets it and starts a new runner.
-	away   atomic.Int64
-	drowsy atomic.Bool // the watchdog is waiting for watchdogWake
-	alarm  chan struct{}
-	over   chan struct{}
+	busyIteration  atomic.Int64
+	watchdogParked atomic.Bool // the watchdog is waiting for watchdogWake
+	watchdogWake   chan struct{}
+	closed         chan struct{}
 }
 
 const (
 	maxEvents = 1024
 	// maxLoopRead is the size of one read. A client that sends this much gets its own goroutine.
-	inputRoom = 4 << 10
-	inputSize = 64 << 10
+	maxLoopRead = 4 << 10
+	inputSize   = 64 << 10
 	// maxBatchBytes is the approximate size limit of a batch. It is below that of a log entry.
-	maxRound = 128 << 10
+	maxBatchBytes = 128 << 10
 	// Clients answered together tend to send again together. If fewer than three quarters of the active clients
 	// are ready, gather briefly waits for the rest.
 	gatherPause  = 60 * time.Microsecond
 	gatherPauses = 3
 	// gatherPolls bounds an iteration even if clients keep sending commands that need no backend.
-	gatherLooks = 20
+	gatherPolls = 20
 	// watchdogInterval is how often the watchdog checks whether the runner is stuck in one batch.
-	relief = 5 * time.Millisecond
+	watchdogInterval = 5 * time.Millisecond
 	// slowBatch is the duration from which the next batch with the same key runs in its own goroutine.
 	slowBatch = 4 * time.Millisecond
 	// adoptAfter is the number of consecutive simple pipelines after which the event loop adopts a client.
@@ -70,17 +70,17 @@ const (
 
 // loopState is the event loop's per-client state.
 type loopState struct {
-	idle    atomic.Bool
-	knocked atomic.Bool // bytes arrived while the client was not idle
-	socket  *socket
-	timer   *time.Timer // idle timeout
-	turn    int64       // the last iteration that served the client
+	idle        atomic.Bool
+	readPending atomic.Bool // bytes arrived while the client was not idle
+	socket      *socket
+	timer       *time.Timer // idle timeout
+	iteration   int64       // the last iteration that served the client
 }
 
-func (l *loop) start() {
+func (l *eventLoop) start() {
 	epoll, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if l.epoll = epoll; err == nil {
-		if err = l.makeBell(); err != nil {
+		if err = l.openWakeFD(); err != nil {
 			unix.Close(epoll)
 		}
 	}
@@ -88,14 +88,14 @@ func (l *loop) start() {
 		l.srv.cfg.Logger.Warn("cannot start the event loop; falling back to one goroutine per client, which is slower", "error", os.NewSyscallError("epoll", err))
 		return
 	}
-	l.events, l.batchTimes, l.alarm, l.over = make([]unix.EpollEvent, maxEvents), map[BatchKey]*atomic.Int64{}, make(chan struct{}, 1), make(chan struct{})
+	l.events, l.batchTimes, l.watchdogWake, l.closed = make([]unix.EpollEvent, maxEvents), map[BatchKey]*atomic.Int64{}, make(chan struct{}, 1), make(chan struct{})
 	l.ends.Go(l.run)
-	l.ends.Go(l.watch)
+	l.ends.Go(l.watchdog)
 }
 
 // openWakeFD creates the outer epoll instance on which Go's poller waits while the event loop sleeps. It is
 // disarmed while the event loop is busy; otherwise each arriving command would wake a thread needlessly.
-func (l *loop) makeBell() error {
+func (l *eventLoop) openWakeFD() error {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return err
@@ -107,17 +107,17 @@ func (l *loop) makeBell() error {
 		unix.Close(fd)
 		return err
 	}
-	l.bell = os.NewFile(uintptr(fd), "bell")
-	l.wait, err = l.bell.SyscallConn()
+	l.wakeFD = os.NewFile(uintptr(fd), "bell")
+	l.wait, err = l.wakeFD.SyscallConn()
 	return err
 }
 
 // close stops the event loop, which must have no clients left.
-func (l *loop) close() {
+func (l *eventLoop) close() {
 	l.begin.Do(func() {})
-	if l.bell != nil {
-		close(l.over)
-		l.bell.Close()
+	if l.wakeFD != nil {
+		close(l.closed)
+		l.wakeFD.Close()
 		l.ends.Wait()
 		unix.Close(l.epoll)
 	}
@@ -125,7 +125,7 @@ func (l *loop) close() {
 
 // adopt moves c into the event loop if it has recently sent only simple commands. If it returns true, c's
 // goroutine must stop using c.
-func (l *loop) adopt(c *Client) bool {
+func (l *eventLoop) adopt(c *Client) bool {
 	w, m := c.wire, &c.inLoop
 	if m.needsGoroutine || !w.in.Empty() || len(w.ahead) > 0 || w.tls != nil || c.multi != nil || c.hears() || c.drop.all || c.drop.this || c.box.held {
 		m.needsGoroutine, m.simplePipelines = false, 0
@@ -138,13 +138,13 @@ func (l *loop) adopt(c *Client) bool {
 	if !ok {
 		return false
 	}
-	if l.begin.Do(l.start); l.bell == nil {
+	if l.begin.Do(l.start); l.wakeFD == nil {
 		return false
 	}
 	if m.socket == nil {
 		m.socket = socket
 	}
-	m.knocked.Store(false) // set again if bytes arrive before the client is idle
+	m.readPending.Store(false) // set again if bytes arrive before the client is idle
 	if !w.out.detach(socket, func() bool { return socket.detach(l.epoll, eventFor(c.id)) }) {
 		return false
 	}
@@ -165,10 +165,10 @@ func eventFor(id int64) unix.EpollEvent {
 func idIn(e unix.EpollEvent) int64 { return int64(uint32(e.Fd)) | int64(e.Pad)<<32 }
 
 // release marks a client idle, or hands it off if the event loop cannot keep serving it.
-func (l *loop) release(c *Client) {
+func (l *eventLoop) release(c *Client) {
 	m := &c.inLoop
 	if c.quit || m.needsGoroutine || !c.wire.out.detached() {
-		l.dismiss(c)
+		l.handOff(c)
 		return
 	}
 	if idle := time.Duration(l.srv.tune.idle.Load()); idle > 0 {
@@ -181,31 +181,31 @@ func (l *loop) release(c *Client) {
 	m.idle.Store(true)
 	if c.ctx.Err() != nil || c.wire.drainBy.Load() != 0 {
 		l.wake(c)
-	} else if m.knocked.Swap(false) {
-		m.socket.remind()
+	} else if m.readPending.Swap(false) {
+		m.socket.rearm()
 	}
 }
 
 // handOff starts a goroutine for a client that the caller owns.
-func (l *loop) dismiss(c *Client) {
+func (l *eventLoop) handOff(c *Client) {
 	c.inLoop.simplePipelines = 0
 	if c.inLoop.timer != nil {
 		c.inLoop.timer.Stop()
 	}
-	c.wire.out.patient()
+	c.wire.out.reattach()
 	c.wire.readBy(time.Time{}) // reapply the drain deadline, which a detached socket ignores
 	go l.srv.serve(c)
 }
 
 // wake hands off an idle client, so that its goroutine notices a kill or shutdown. Any goroutine may call it.
-func (l *loop) wake(c *Client) {
+func (l *eventLoop) wake(c *Client) {
 	if c.inLoop.idle.CompareAndSwap(true, false) {
-		l.dismiss(c)
+		l.handOff(c)
 	}
 }
 
 // expire closes the connection of a client that has been idle for too long.
-func (l *loop) expire(c *Client) {
+func (l *eventLoop) expire(c *Client) {
 	if !c.inLoop.idle.CompareAndSwap(true, false) {
 		return
 	}
@@ -220,23 +220,23 @@ func (l *loop) expire(c *Client) {
 }
 
 // run is the runner. It returns when the event loop is closed or the watchdog has replaced it.
-func (l *loop) run() {
+func (l *eventLoop) run() {
 	for {
-		rounds, ok := l.gather()
+		batches, ok := l.gather()
 		if !ok {
 			return
 		}
-		mine := l.share(rounds)
+		mine := l.pickInline(batches)
 		if mine == nil {
 			continue
 		}
-		number := l.turn // a replacement runner may change l.iteration meanwhile
-		l.away.Store(number)
-		if l.drowsy.CompareAndSwap(true, false) {
-			l.alarm <- struct{}{}
+		number := l.iteration // a replacement runner may change l.iteration meanwhile
+		l.busyIteration.Store(number)
+		if l.watchdogParked.CompareAndSwap(true, false) {
+			l.watchdogWake <- struct{}{}
 		}
 		l.execute(mine)
-		if !l.away.CompareAndSwap(number, 0) {
+		if !l.busyIteration.CompareAndSwap(number, 0) {
 			return
 		}
 	}
@@ -244,13 +244,13 @@ func (l *loop) run() {
 
 // pickInline returns the batch, if any, that the runner should execute itself: one that is expected to be fast
 // and has more than half of the active clients. It starts a goroutine for every other batch.
-func (l *loop) share(rounds []*round) (mine *round) {
-	for _, r := range rounds {
-		if time.Duration(r.took.Load()) < slowBatch && 2*len(r.clients) > l.crowd {
+func (l *eventLoop) pickInline(batches []*loopBatch) (mine *loopBatch) {
+	for _, r := range batches {
+		if time.Duration(r.took.Load()) < slowBatch && 2*len(r.clients) > l.activeClients {
 			mine = r
 		}
 	}
-	for _, r := range rounds {
+	for _, r := range batches {
 		if r != mine {
 			go l.execute(r)
 		}
@@ -260,67 +260,67 @@ func (l *loop) share(rounds []*round) (mine *round) {
 
 // watchdog starts a new runner whenever the current one is stuck in the backend, so that no client waits much
 // longer than watchdogInterval for the commands of others.
-func (l *loop) watch() {
-	tick := time.NewTicker(relief)
+func (l *eventLoop) watchdog() {
+	tick := time.NewTicker(watchdogInterval)
 	defer tick.Stop()
 	last, quiet := int64(0), 0
 	for {
 		select {
 		case <-tick.C:
-		case <-l.over:
+		case <-l.closed:
 			return
 		}
-		now := l.away.Load()
-		if now != 0 && now == last && l.away.CompareAndSwap(now, 0) {
+		now := l.busyIteration.Load()
+		if now != 0 && now == last && l.busyIteration.CompareAndSwap(now, 0) {
 			l.ends.Go(l.run)
 		}
 		if last = now; now != 0 {
 			quiet = 0
 		} else if quiet++; quiet > 50 {
 			tick.Stop()
-			l.drowsy.Store(true)
-			if l.away.Load() == 0 || !l.drowsy.CompareAndSwap(true, false) { // otherwise a batch started without seeing the flag
+			l.watchdogParked.Store(true)
+			if l.busyIteration.Load() == 0 || !l.watchdogParked.CompareAndSwap(true, false) { // otherwise a batch started without seeing the flag
 				select {
-				case <-l.alarm:
-				case <-l.over:
+				case <-l.watchdogWake:
+				case <-l.closed:
 					return
 				}
 			}
-			tick.Reset(relief)
+			tick.Reset(watchdogInterval)
 			quiet = 0
 		}
 	}
 }
 
 // gather waits for input and reads it into batches. It returns false once the event loop is closed.
-func (l *loop) gather() (rounds []*round, ok bool) {
-	n := l.look()
-	for ; n == 0; n = l.look() {
+func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
+	n := l.poll()
+	for ; n == 0; n = l.poll() {
 		if !l.sleep() {
 			return nil, false
 		}
 	}
 	before := l.served
-	l.turn, l.served, l.again = l.turn+1, 0, 0
-	rounds = l.take(rounds, l.events[:n])
-	for looks, pauses := 1, 0; l.served < l.crowd && looks < gatherLooks; looks++ {
-		if n = l.look(); n > 0 {
-			rounds = l.take(rounds, l.events[:n])
+	l.iteration, l.served, l.again = l.iteration+1, 0, 0
+	batches = l.take(batches, l.events[:n])
+	for polls, pauses := 1, 0; l.served < l.activeClients && polls < gatherPolls; polls++ {
+		if n = l.poll(); n > 0 {
+			batches = l.take(batches, l.events[:n])
 			continue
 		}
-		if l.served >= l.crowd*3/4 || pauses == gatherPauses {
+		if l.served >= l.activeClients*3/4 || pauses == gatherPauses {
 			break
 		}
 		pauses++
 		pause := unix.NsecToTimespec(int64(gatherPause))
 		unix.Nanosleep(&pause, nil)
 	}
-	l.crowd = l.served + before - l.again
-	return rounds, true
+	l.activeClients = l.served + before - l.again
+	return batches, true
 }
 
 // poll stores the ready clients in l.events, without blocking, and returns their number.
-func (l *loop) look() int {
+func (l *eventLoop) poll() int {
 	n, err := unix.EpollWait(l.epoll, l.events, 0)
 	if err != nil {
 		return 0
@@ -329,20 +329,20 @@ func (l *loop) look() int {
 }
 
 // sleep blocks until a client is ready. It returns false once the event loop is closed.
-func (l *loop) sleep() bool {
+func (l *eventLoop) sleep() bool {
 	set := false
-	return l.wait.Read(func(bell uintptr) bool {
+	return l.wait.Read(func(wakeFD uintptr) bool {
 		if !set {
 			set = true
-			unix.EpollCtl(int(bell), unix.EPOLL_CTL_MOD, l.epoll, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLONESHOT})
+			unix.EpollCtl(int(wakeFD), unix.EPOLL_CTL_MOD, l.epoll, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLONESHOT})
 		}
-		n, err := unix.EpollWait(int(bell), l.events[:1], 0)
+		n, err := unix.EpollWait(int(wakeFD), l.events[:1], 0)
 		return err == nil && n > 0
 	}) == nil
 }
 
 // loopBatch holds calls of several clients for a single call of the backend.
-type round struct {
+type loopBatch struct {
 	batchKey BatchKey
 	clients  []*Client
 	calls    []command.Call
@@ -351,7 +351,7 @@ type round struct {
 }
 
 // take reads from the ready clients, answers the commands that need no backend, and adds the others to batches.
-func (l *loop) take(rounds []*round, ready []unix.EpollEvent) []*round {
+func (l *eventLoop) take(batches []*loopBatch, ready []unix.EpollEvent) []*loopBatch {
 	clients := make([]*Client, len(ready))
 	l.srv.mu.Lock()
 	for i, e := range ready {
@@ -364,41 +364,41 @@ func (l *loop) take(rounds []*round, ready []unix.EpollEvent) []*round {
 		}
 		m := &c.inLoop
 		if !m.idle.CompareAndSwap(true, false) {
-			m.knocked.Store(true)
+			m.readPending.Store(true)
 			if !m.idle.CompareAndSwap(true, false) {
 				continue
 			}
 		}
 		if ready[i].Events&^unix.EPOLLIN != 0 { // hangup or error
-			l.dismiss(c)
+			l.handOff(c)
 			continue
 		}
 		batchKey, received := l.receive(c)
 		if !received {
 			continue
 		}
-		if m.turn != l.turn {
+		if m.iteration != l.iteration {
 			l.served++
 		}
-		if m.turn == l.turn-1 {
+		if m.iteration == l.iteration-1 {
 			l.again++
 		}
-		m.turn = l.turn
+		m.iteration = l.iteration
 		if batchKey == (BatchKey{}) {
 			continue
 		}
-		i := slices.IndexFunc(rounds, func(r *round) bool { return r.batchKey == batchKey && r.bytes < maxRound })
+		i := slices.IndexFunc(batches, func(r *loopBatch) bool { return r.batchKey == batchKey && r.bytes < maxBatchBytes })
 		if i < 0 {
-			i = len(rounds)
-			rounds = append(rounds, &round{batchKey: batchKey, took: l.tookOf(batchKey)})
+			i = len(batches)
+			batches = append(batches, &loopBatch{batchKey: batchKey, took: l.batchTime(batchKey)})
 		}
-		r := rounds[i]
+		r := batches[i]
 		r.clients, r.calls, r.bytes = append(r.clients, c), append(r.calls, c.batch.calls...), r.bytes+c.batch.bytes
 	}
-	return rounds
+	return batches
 }
 
-func (l *loop) tookOf(batchKey BatchKey) *atomic.Int64 {
+func (l *eventLoop) batchTime(batchKey BatchKey) *atomic.Int64 {
 	took := l.batchTimes[batchKey]
 	if took == nil {
 		took = new(atomic.Int64)
@@ -410,24 +410,24 @@ func (l *loop) tookOf(batchKey BatchKey) *atomic.Int64 {
 // receive reads a client's commands and runs those that need no backend. It returns the batch key of the rest;
 // if none remain, it sends the replies. If the event loop cannot serve the commands, it hands the client off
 // with them still in its reader or batch.
-func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
+func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	defer func() {
 		if why := recover(); why != nil {
 			c.panicked(why)
-			l.dismiss(c)
+			l.handOff(c)
 			batchKey, received = BatchKey{}, false
 		}
 	}()
-	if len(l.input) < inputRoom {
+	if len(l.input) < maxLoopRead {
 		l.input = make([]byte, inputSize)
 	}
-	n, err := c.inLoop.socket.readNow(l.input[:inputRoom])
+	n, err := c.inLoop.socket.readNow(l.input[:maxLoopRead])
 	if err == unix.EAGAIN {
 		l.release(c)
 		return batchKey, false
 	}
 	if n == 0 {
-		l.dismiss(c)
+		l.handOff(c)
 		return batchKey, false
 	}
 	c.srv.stats.InputBytes.Add(int64(n))
@@ -435,9 +435,9 @@ func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
 	l.input = l.input[n:]
 	var buf [8][][]byte
 	commands, simple := c.simple(buf[:0])
-	if !simple || n == inputRoom {
+	if !simple || n == maxLoopRead {
 		c.wire.in.Rewind()
-		l.dismiss(c)
+		l.handOff(c)
 		return batchKey, false
 	}
 	c.wire.in.Reset(nil)
@@ -451,7 +451,7 @@ func (l *loop) receive(c *Client) (batchKey BatchKey, received bool) {
 		return batchKey, true
 	}
 	if batchKey = c.srv.backend.BatchKey(c.batch.calls); batchKey == (BatchKey{}) || c.localReads.reader != nil || batchKey.Local && c.tracked != nil {
-		l.dismiss(c)
+		l.handOff(c)
 		return BatchKey{}, false
 	}
 	return batchKey, true
@@ -469,7 +469,7 @@ func (c *Client) simple(commands [][][]byte) ([][][]byte, bool) {
 		if err != nil || args == nil {
 			return commands, err == nil && in.Empty()
 		}
-		if e, ok := c.srv.table.find(args); !ok || !e.simple && !c.hurries(e, args) {
+		if e, ok := c.srv.table.find(args); !ok || !e.simple && !c.returnsImmediately(e, args) {
 			return nil, false
 		}
 		commands = append(commands, args)
@@ -478,7 +478,7 @@ func (c *Client) simple(commands [][][]byte) ([][][]byte, bool) {
 
 // returnsImmediately reports whether a call of a blocking command will not block, so that executeBlocking would
 // return false.
-func (c *Client) hurries(e *entry, args [][]byte) bool {
+func (c *Client) returnsImmediately(e *entry, args [][]byte) bool {
 	if !e.blocks || !e.spec.ArityOK(len(args)) {
 		return false
 	}
@@ -487,7 +487,7 @@ func (c *Client) hurries(e *entry, args [][]byte) bool {
 }
 
 // do executes the batch, using local reads where possible.
-func (r *round) do(s *Server) (replies []resp.Value) {
+func (r *loopBatch) do(s *Server) (replies []resp.Value) {
 	if !r.batchKey.Local {
 		return s.do(s.ctx, r.calls)
 	}
@@ -514,12 +514,12 @@ func (r *round) do(s *Server) (replies []resp.Value) {
 }
 
 // execute runs a batch and sends the replies.
-func (l *loop) execute(r *round) {
+func (l *eventLoop) execute(r *loopBatch) {
 	defer func() {
 		if why := recover(); why != nil {
 			for _, c := range r.clients {
 				c.panicked(why)
-				l.dismiss(c)
+				l.handOff(c)
 			}
 		}
 	}()
@@ -539,7 +539,7 @@ func (l *loop) execute(r *round) {
 			// does not accept, and could hit the output limit.
 			c.inLoop.longReplies = mine
 			r.clients = r.clients[1:]
-			l.dismiss(c)
+			l.handOff(c)
 			continue
 		}
 		c.deliver(mine)
@@ -549,7 +549,7 @@ func (l *loop) execute(r *round) {
 }
 
 // finish sends the replies to a client.
-func (l *loop) finish(c *Client, now time.Time) {
+func (l *eventLoop) finish(c *Client, now time.Time) {
 	c.sendReplies(now)
 	l.release(c)
 }

@@ -176,7 +176,7 @@ func (s *socket) attach() {
 }
 
 // rearm makes the edge-triggered epoll report a detached socket's unread bytes again.
-func (s *socket) remind() {
+func (s *socket) rearm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.fd >= 0 {

@@ -48,7 +48,7 @@ type Server struct {
 	buffers buffers
 	pause   atomic.Pointer[pause] // the last CLIENT PAUSE, possibly expired; nil after CLIENT UNPAUSE
 	rates   rates
-	loops   []*loop // clients are sharded over them by id
+	loops   []*eventLoop // clients are sharded over them by id
 
 	peakMemory atomic.Int64 // bytes; the largest value that MEMORY STATS has seen
 
@@ -111,7 +111,7 @@ func New(cfg Config, backend Backend) (*Server, error) {
 	s.settings = s.newSettings()
 	s.table.named([]byte("config|set")).spec.Audit.Show = s.showSetting
 	for range cmp.Or(cfg.loops, 1+runtime.GOMAXPROCS(0)/coresPerLoop) {
-		s.loops = append(s.loops, &loop{srv: s})
+		s.loops = append(s.loops, &eventLoop{srv: s})
 	}
 	return s, nil
 }
