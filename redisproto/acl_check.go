@@ -11,8 +11,8 @@ import (
 )
 
 // rejectIfDenied rejects a command that the client's user may not run, and reports whether it did.
-func (c *Client) denies(e *entry, args [][]byte) bool {
-	u := c.account.rights.Load()
+func (c *Client) rejectIfDenied(e *entry, args [][]byte) bool {
+	u := c.account.perms.Load()
 	if u == nil || u.Unlimited() {
 		return false
 	}
@@ -201,11 +201,11 @@ func (s *Server) CheckScriptCall(user string, args [][]byte) (errReply resp.Valu
 }
 
 // filterReply removes the names and values of keys that the client's user may not read.
-func (c *Client) visible(spec *command.Spec, args [][]byte, reply resp.Value) resp.Value {
+func (c *Client) filterReply(spec *command.Spec, args [][]byte, reply resp.Value) resp.Value {
 	if spec.ShowsOwners {
 		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.mayGet)
 	}
-	u := c.account.rights.Load()
+	u := c.account.perms.Load()
 	if u == nil || u.Unlimited() || !showsNames(spec) {
 		return reply
 	}
@@ -224,7 +224,7 @@ func (c *Client) visible(spec *command.Spec, args [][]byte, reply resp.Value) re
 
 // mayGet reports whether the client may read a string with GET.
 func (c *Client) mayGet(key string) bool {
-	u := c.account.rights.Load()
+	u := c.account.perms.Load()
 	if u == nil || u.Unlimited() {
 		return u != nil
 	}
@@ -234,12 +234,12 @@ func (c *Client) mayGet(key string) bool {
 
 // MayUseAll reports whether the client's user may do everything.
 func (c *Client) MayUseAll() bool {
-	u := c.account.rights.Load()
+	u := c.account.perms.Load()
 	return u != nil && u.Unlimited()
 }
 
 // MayUse reports whether the client may read and write a key.
 func (c *Client) MayUse(key string) bool {
-	u := c.account.rights.Load()
+	u := c.account.perms.Load()
 	return u != nil && u.MayUse(acl.Key{Name: key, Access: acl.Read | acl.Write})
 }

@@ -43,7 +43,7 @@ func (d *denials) note(c *Client, n denial) {
 		n.context = "toplevel"
 	}
 	if c != nil {
-		n.client = c.line(n.last)
+		n.client = c.infoLine(n.last)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 
 // TestACLRepliesMatchRedis compares valid and invalid ACL commands with a real redis-server.
 func TestACLAnswersLikeRedis(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, mine := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
 	compare(t, mine, realRedis(t), []string{
@@ -40,7 +40,7 @@ func TestACLAnswersLikeRedis(t *testing.T) {
 // TestRandomACLRulesMatchRedis creates users with random rules on both servers and compares ACL DRYRUN for
 // random commands.
 func TestRightsAreThoseOfRedis(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, mine := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
 	theirs := realRedis(t)
@@ -49,11 +49,11 @@ func TestRightsAreThoseOfRedis(t *testing.T) {
 	rule := func() string {
 		return pick("+", "-") + pick("@all", "@string", "@connection", "@pubsub", "@transaction", "get", "set", "mset", "echo", "client", "client|id", "client|getname", "config|get", "publish")
 	}
-	rights := func() string {
+	perms := func() string {
 		return pick("~", "~", "%R~", "%W~", "%RW~") + pick("a*", "b", "[a-c]x", "*z", "?") + " " + pick("&", "&") + pick("a", "b*") + " " + rule() + " " + rule()
 	}
 	for range 60 {
-		script := "ACL SETUSER u reset " + rights() + " " + rights() + " " + rule() + " (" + rights() + ")\r\n"
+		script := "ACL SETUSER u reset " + perms() + " " + perms() + " " + rule() + " (" + perms() + ")\r\n"
 		for range 40 {
 			key := func() string { return pick("a", "ab", "b", "bx", "cz", "zz") }
 			script += "ACL DRYRUN u " + pick("get "+key(), "set "+key()+" 1", "set "+key()+" 1 get", fmt.Sprintf("mset %s 1 %s 2", key(), key()), "echo x",
@@ -65,7 +65,7 @@ func TestRightsAreThoseOfRedis(t *testing.T) {
 
 // KEYS and SCAN omit keys that the user may not read, and commands that affect all keys are rejected.
 func TestUsersSeeOnlyTheirKeys(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
 	converse(t, addr, lines("ACL SETUSER bob on >pw ~a* +@all"))
@@ -86,21 +86,21 @@ func TestUsersSeeOnlyTheirKeys(t *testing.T) {
 
 // Permission changes affect queued transactions, subscriptions and authenticated connections.
 func TestChangedRights(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
 	converse(t, addr, lines("ACL SETUSER bob on >pw ~a* &news:* +@all"))
 	user, listener := dial(t, addr), dial(t, addr)
-	user.ask(lines("AUTH bob pw", "SET a 1", "MULTI", "GET a"), "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n")
-	listener.ask(lines("AUTH bob pw", "PSUBSCRIBE news:*"), "+OK\r\n*3\r\n$10\r\npsubscribe\r\n$6\r\nnews:*\r\n:1\r\n")
+	user.exchange(lines("AUTH bob pw", "SET a 1", "MULTI", "GET a"), "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n")
+	listener.exchange(lines("AUTH bob pw", "PSUBSCRIBE news:*"), "+OK\r\n*3\r\n$10\r\npsubscribe\r\n$6\r\nnews:*\r\n:1\r\n")
 	converse(t, addr, lines("ACL SETUSER bob -get resetchannels"))
 	listener.wantEnd()
-	user.ask(lines("EXEC"), "-NOPERM this user's permissions have changed since MULTI: it may not execute 'get' with these arguments\r\n")
-	user.ask(lines("GET a"), "-NOPERM this user has no permissions to run the 'get' command\r\n")
+	user.exchange(lines("EXEC"), "-NOPERM this user's permissions have changed since MULTI: it may not execute 'get' with these arguments\r\n")
+	user.exchange(lines("GET a"), "-NOPERM this user has no permissions to run the 'get' command\r\n")
 	if got := converse(t, addr, lines("ACL LOG")); !strings.Contains(got, "\r\nbob\r\n") || !strings.Contains(got, "\r\nget\r\n") {
 		t.Errorf("ACL LOG: %q", got)
 	}
-	user.ask(lines("ACL DELUSER bob"), ":1\r\n") // a user that deletes itself still gets the reply
+	user.exchange(lines("ACL DELUSER bob"), ":1\r\n") // a user that deletes itself still gets the reply
 	user.wantEnd()
 	if got := converse(t, addr, lines("AUTH bob pw")); !strings.HasPrefix(got, "-WRONGPASS ") {
 		t.Errorf("AUTH as a deleted user = %q, want WRONGPASS", got)
@@ -109,7 +109,7 @@ func TestChangedRights(t *testing.T) {
 
 // The server rejects any change after which no user could run ACL SETUSER.
 func TestSomebodyCanAlwaysChangeUsers(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
 	const refused = "-ERR this change would leave no user able to run ACL SETUSER"
@@ -154,17 +154,17 @@ func TestPatternsOfPrefixes(t *testing.T) {
 // A starting node has only the users from before its restart. Once it has the current ones, it closes
 // connections that they would not allow.
 func TestLoginsBeforeTheUsersAreKnown(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	srv.SetUsers(map[string]string{"default": acl.Default, "root": "on >old ~* &* +@all", "app": "on >same ~* &* +@all"})
 	guest, root, app := dial(t, addr), dial(t, addr), dial(t, addr)
-	guest.ask(lines("ECHO x"), "$1\r\nx\r\n")
-	root.ask(lines("AUTH root old"), "+OK\r\n")
-	app.ask(lines("AUTH app same"), "+OK\r\n")
+	guest.exchange(lines("ECHO x"), "$1\r\nx\r\n")
+	root.exchange(lines("AUTH root old"), "+OK\r\n")
+	app.exchange(lines("AUTH app same"), "+OK\r\n")
 	srv.SetUsers(map[string]string{"default": "off", "root": "on >new ~* &* +@all", "app": "on >same ~* &* +@all"})
 	srv.ConfirmUsers()
 	guest.wantEnd()
 	root.wantEnd()
-	app.ask(lines("ACL WHOAMI"), "$3\r\napp\r\n")
+	app.exchange(lines("ACL WHOAMI"), "$3\r\napp\r\n")
 	srv.SetUsers(map[string]string{"default": "off", "root": "on >new ~* &* +@all", "app": "on >other ~* &* +@all"})
-	app.ask(lines("ACL WHOAMI"), "$3\r\napp\r\n") // after ConfirmUsers, a password change closes no connection, as in Redis
+	app.exchange(lines("ACL WHOAMI"), "$3\r\napp\r\n") // after ConfirmUsers, a password change closes no connection, as in Redis
 }

@@ -14,7 +14,7 @@ import (
 const defaultUser = "default"
 
 // inProcessConn is a connection from within the process.
-type insider struct {
+type inProcessConn struct {
 	net.Conn
 	user string
 	addr string // address of the console user's browser, if any
@@ -23,7 +23,7 @@ type insider struct {
 // InProcess wraps the server's end of an in-process connection. The client acts as user without a password; the
 // user "" is unrestricted. If addr is not empty, it is reported as the client's address: the console passes the
 // browser's.
-func InProcess(conn net.Conn, user, addr string) net.Conn { return &insider{conn, user, addr} }
+func InProcess(conn net.Conn, user, addr string) net.Conn { return &inProcessConn{conn, user, addr} }
 
 // users is an immutable snapshot of all ACL users.
 type users struct {
@@ -81,27 +81,27 @@ func (s *Server) replaceUsers(change func(*users)) {
 	s.users.Store(&next)
 	var gone []*Client
 	for _, c := range s.clients {
-		before := c.account.rights.Load()
-		if before == nil || before == s.insider {
+		before := c.account.perms.Load()
+		if before == nil || before == s.inProcessUser {
 			continue
 		}
 		now := next.byName[before.Name]
 		switch {
 		case now != nil && (s.confirmed || c.mayStay(now)):
-			c.account.rights.Store(now)
-		case !c.account.resigns.Load():
+			c.account.perms.Store(now)
+		case !c.account.deletingSelf.Load():
 			gone = append(gone, c)
 		}
 	}
 	s.mu.Unlock()
-	for _, c := range append(gone, s.hub.unentitled()...) {
+	for _, c := range append(gone, s.hub.unauthorizedSubscribers()...) {
 		c.Kill()
 	}
 }
 
 // mayStay reports whether the client's credentials would also be valid for u.
 func (c *Client) mayStay(u *acl.User) bool {
-	return c.account.inside != nil || u.On && (u.NoPassword || slices.Contains(u.Passwords, c.account.proof))
+	return c.account.inProcess != nil || u.On && (u.NoPassword || slices.Contains(u.Passwords, c.account.passwordHash))
 }
 
 // ConfirmUsers declares that [Server.SetUsers] has received the cluster's current users. Until then the node
@@ -125,13 +125,13 @@ func (s *Server) parseUser(name, rules string) *acl.User {
 }
 
 // unauthorizedSubscribers returns the clients with a subscription that their user is not permitted.
-func (h *hub) unentitled() (list []*Client) {
+func (h *hub) unauthorizedSubscribers() (list []*Client) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	for kind, byName := range h.members {
 		for name, members := range byName {
 			for c := range members {
-				if u := c.account.rights.Load(); u != nil && !u.MaySubscribe(name, topic(kind) == patterns) {
+				if u := c.account.perms.Load(); u != nil && !u.MaySubscribe(name, topic(kind) == patterns) {
 					list = append(list, c)
 				}
 			}
@@ -163,8 +163,8 @@ func (c *Client) login(command string, user, password []byte) (errReply resp.Val
 	s.mu.Lock() // otherwise a concurrent SetUsers could leave the client with stale permissions
 	if u := s.users.Load().byName[string(user)]; u != nil && u.Accepts(string(password)) {
 		defer s.mu.Unlock()
-		c.setRights(u)
-		c.account.proof = acl.HashPassword(string(password))
+		c.setUser(u)
+		c.account.passwordHash = acl.HashPassword(string(password))
 		return errReply
 	}
 	s.mu.Unlock()

@@ -112,7 +112,7 @@ func (c *Client) auditDenied(spec *command.Spec, args [][]byte) {
 func (c *Client) auditEntry(db int) AuditEntry {
 	e := AuditEntry{User: c.User(), Client: c.addr, DB: db}
 	if c.multi != nil {
-		e.User, e.Within = c.multi.rights.Name, "multi" // a queued AUTH does not change whose permissions were checked
+		e.User, e.Within = c.multi.perms.Name, "multi" // a queued AUTH does not change whose permissions were checked
 	}
 	return e
 }

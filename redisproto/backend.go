@@ -59,7 +59,7 @@ type Backend interface {
 	Publish(ctx context.Context, messages []Message) []int
 	// QueryNodes calls [Server.HandleQuery] on every reachable node, including this one, and returns the
 	// replies.
-	QueryNodes(ctx context.Context, question [][]byte) []resp.Value
+	QueryNodes(ctx context.Context, query [][]byte) []resp.Value
 }
 
 // BatchKey identifies calls that may be executed as one batch. See [Backend].

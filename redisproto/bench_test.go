@@ -13,7 +13,7 @@ import (
 
 // fixed is a backend that only replies OK.
 type fixed struct {
-	*memory
+	*memBackend
 	replies []resp.Value
 }
 
@@ -37,7 +37,7 @@ func BenchmarkPipeline(b *testing.B) { benchmark(b, 32) }
 func BenchmarkSingle(b *testing.B) { benchmark(b, 1) }
 
 func benchmark(b *testing.B, depth int) {
-	_, addr := start(b, DefaultConfig(), &fixed{memory: newMemory()})
+	_, addr := start(b, DefaultConfig(), &fixed{memBackend: newMemBackend()})
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		b.Fatal(err)

@@ -18,20 +18,20 @@ func aclCommands() Command {
 	return Command{
 		Spec: container("acl", -2, "server", "6.0.0", "Manages users and their permissions."),
 		Subs: []Command{
-			row("acl|setuser", -3, own|command.Admin, aclSetUser, "6.0.0", "O(N)", "username [rule [rule ...]]", "Creates or changes a user, on all nodes.").showing(showRule),
-			row("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and closes their connections.").showing(showUser),
-			row("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the permissions of a user.").Unaudited(),
-			row("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users.").Unaudited(),
-			row("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "", "Lists the names of the users.").Unaudited(),
-			row("acl|log", -2, own|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]", "Lists the logins and commands that this node has denied.").
+			newCommand("acl|setuser", -3, own|command.Admin, aclSetUser, "6.0.0", "O(N)", "username [rule [rule ...]]", "Creates or changes a user, on all nodes.").showing(showRule),
+			newCommand("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]", "Deletes users on all nodes, and closes their connections.").showing(showUser),
+			newCommand("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username", "Shows the permissions of a user.").Unaudited(),
+			newCommand("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users.").Unaudited(),
+			newCommand("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "", "Lists the names of the users.").Unaudited(),
+			newCommand("acl|log", -2, own|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]", "Lists the logins and commands that this node has denied.").
 				AuditIf(resetsLog).ShowArgs(),
-			row("acl|dryrun", -4, own|command.Admin, aclDryRun, "7.0.0", "O(1)", "username command [arg [arg ...]]",
+			newCommand("acl|dryrun", -4, own|command.Admin, aclDryRun, "7.0.0", "O(1)", "username command [arg [arg ...]]",
 				"Checks whether a user may execute a command, without executing it.").Unaudited(),
-			row("acl|load", 2, own|command.Admin, aclLoad, "6.0.0", "O(1)", "", "Always fails: users are stored in the cluster, not in a file."),
-			row("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: users are stored in the cluster, not in a file.").Unaudited(),
-			categories(row("acl|whoami", 2, own, aclWhoAmI, "6.0.0", "O(1)", "", "Returns the user of this connection.")),
-			categories(row("acl|cat", -2, own, aclCat, "6.0.0", "O(1)", "[category]", "Lists the ACL categories, or the commands in one.")),
-			categories(row("acl|genpass", -2, own, aclGenPass, "6.0.0", "O(1)", "[bits]", "Generates a random password.")),
+			newCommand("acl|load", 2, own|command.Admin, aclLoad, "6.0.0", "O(1)", "", "Always fails: users are stored in the cluster, not in a file."),
+			newCommand("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: users are stored in the cluster, not in a file.").Unaudited(),
+			categories(newCommand("acl|whoami", 2, own, aclWhoAmI, "6.0.0", "O(1)", "", "Returns the user of this connection.")),
+			categories(newCommand("acl|cat", -2, own, aclCat, "6.0.0", "O(1)", "[category]", "Lists the ACL categories, or the commands in one.")),
+			categories(newCommand("acl|genpass", -2, own, aclGenPass, "6.0.0", "O(1)", "[bits]", "Generates a random password.")),
 		},
 	}
 }
@@ -79,8 +79,8 @@ func (c *Client) changeUsers(change func(users map[string]string) error) resp.Va
 		if err := change(users); err != nil {
 			return err
 		}
-		if c.srv.administered(before) && !c.srv.administered(users) {
-			return errNobody
+		if c.srv.hasAdmin(before) && !c.srv.hasAdmin(users) {
+			return errNoAdmin
 		}
 		return nil
 	})
@@ -96,10 +96,10 @@ func (c *Client) changeUsers(change func(users map[string]string) error) resp.Va
 	return resp.OK
 }
 
-var errNobody = errors.New("this change would leave no user able to run ACL SETUSER: grant it to another enabled user first")
+var errNoAdmin = errors.New("this change would leave no user able to run ACL SETUSER: grant it to another enabled user first")
 
 // hasAdmin reports whether some user can log in and run ACL SETUSER.
-func (s *Server) administered(rules map[string]string) bool {
+func (s *Server) hasAdmin(rules map[string]string) bool {
 	setUser, _ := s.table.find([][]byte{[]byte("acl"), []byte("setuser")})
 	may := func(name, rules string) bool {
 		u := s.parseUser(name, rules)
@@ -128,7 +128,7 @@ func (s *Server) ParseUsers(lines []acl.Line) (map[string]string, error) {
 		}
 		users[line.User] = u.String()
 	}
-	if !s.administered(users) {
+	if !s.hasAdmin(users) {
 		return nil, errors.New("none of these users can log in and execute ACL SETUSER: add one that can, or nobody could change the users later")
 	}
 	return users, nil
@@ -144,7 +144,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 		}
 		own = own || string(name) == c.User()
 	}
-	c.account.resigns.Store(own)
+	c.account.deletingSelf.Store(own)
 	reply := c.changeUsers(func(users map[string]string) error {
 		deleted = 0
 		for _, name := range args[2:] {
@@ -156,7 +156,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 		return nil
 	})
 	if reply.IsError() {
-		c.account.resigns.Store(false)
+		c.account.deletingSelf.Store(false)
 		c.quit = c.srv.users.Load().byName[c.User()] == nil // the deletion may have been applied despite the error
 		return reply
 	}
@@ -180,13 +180,13 @@ func aclGetUser(c *Client, args [][]byte) resp.Value {
 	describe := func(r acl.Permissions) []resp.Value {
 		return []resp.Value{resp.Str("commands"), resp.Str(r.Commands), resp.Str("keys"), resp.Str(r.Keys), resp.Str("channels"), resp.Str(r.Channels)}
 	}
-	rights := u.Permissions()
+	perms := u.Permissions()
 	var selectors []resp.Value
-	for _, r := range rights[1:] {
+	for _, r := range perms[1:] {
 		selectors = append(selectors, resp.Pairs(describe(r)...))
 	}
 	fields := []resp.Value{resp.Str("flags"), {Kind: resp.Set, Elems: flags}, resp.Str("passwords"), resp.Strs(u.Passwords...)}
-	fields = append(fields, describe(rights[0])...)
+	fields = append(fields, describe(perms[0])...)
 	return resp.Pairs(append(fields, resp.Str("selectors"), resp.List(selectors...))...)
 }
 

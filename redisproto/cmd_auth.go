@@ -72,13 +72,13 @@ func hello(c *Client, args [][]byte) resp.Value {
 			return resp.Err("ERR Syntax error in HELLO option " + quoted(args[0]))
 		}
 	}
-	if c.account.rights.Load() == nil {
+	if c.account.perms.Load() == nil {
 		return errHelloNoAuth
 	}
-	if c.hears() {
+	if c.receivesMessages() {
 		c.holdMessages() // no message in the new protocol may precede the reply
 	}
-	c.change(func() { c.proto = proto })
+	c.update(func() { c.proto = proto })
 	return resp.Pairs(
 		resp.Str("server"), resp.Str("redis"),
 		resp.Str("version"), resp.Str(c.srv.cfg.Version),
@@ -119,7 +119,7 @@ func (c *Client) setName(name []byte) resp.Value {
 	case !plain(name):
 		return errBadName
 	}
-	c.change(func() { c.name = string(name) })
+	c.update(func() { c.name = string(name) })
 	return resp.OK
 }
 
@@ -147,6 +147,6 @@ func clientSetInfo(c *Client, args [][]byte) resp.Value {
 	if !plain(args[3]) {
 		return resp.Err("ERR " + label + " cannot contain spaces, newlines or special characters.")
 	}
-	c.change(func() { *field = string(args[3]) })
+	c.update(func() { *field = string(args[3]) })
 	return resp.OK
 }

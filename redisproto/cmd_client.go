@@ -15,7 +15,7 @@ import (
 func clientID(c *Client, _ [][]byte) resp.Value { return resp.Int64(c.id) }
 
 // CLIENT INFO
-func clientInfo(c *Client, _ [][]byte) resp.Value { return verbatim(c.line(time.Now()) + "\n") }
+func clientInfo(c *Client, _ [][]byte) resp.Value { return verbatim(c.infoLine(time.Now()) + "\n") }
 
 func verbatim(text string) resp.Value { return resp.Value{Kind: resp.Verbatim, Str: text} }
 
@@ -43,7 +43,7 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	}
 	text := c.srv.list(chosen)
 	if chosen.ids != nil {
-		text += c.listElsewhere(args)
+		text += c.listRemote(args)
 	}
 	return verbatim(text)
 }
@@ -83,7 +83,7 @@ func (s *Server) list(chosen listed) string {
 	now := time.Now()
 	for _, c := range s.all() {
 		if (chosen.ids == nil || chosen.ids[c.id]) && (chosen.kind == "" || chosen.kind == c.kind()) {
-			b.WriteString(c.line(now))
+			b.WriteString(c.infoLine(now))
 			b.WriteByte('\n')
 		}
 	}
@@ -146,11 +146,11 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 	}
 	killed := c.srv.kill(&f, c)
 	if f.named() && !c.srv.has(&killFilter{id: f.id, addr: f.addr}) {
-		question := args
+		query := args
 		if len(args) == 3 {
-			question = [][]byte{args[0], args[1], []byte("ADDR"), args[2]}
+			query = [][]byte{args[0], args[1], []byte("ADDR"), args[2]}
 		}
-		killed += c.askForClient(question)
+		killed += c.sumOverNodes(query)
 	}
 	if len(args) > 3 {
 		return resp.Int(killed)
@@ -257,6 +257,6 @@ func (c *Client) toggle(flag *bool, arg []byte) resp.Value {
 	if !ok {
 		return resp.ErrSyntax
 	}
-	c.change(func() { *flag = on })
+	c.update(func() { *flag = on })
 	return resp.OK
 }

@@ -19,15 +19,15 @@ const (
 // connCommands returns the connection, transaction, Pub/Sub, ACL, COMMAND and CONFIG commands.
 func connCommands() []Command {
 	return slices.Concat(multiCommands(), pubsubCommands(), localReadCommands(), []Command{aclCommands()}, []Command{
-		row("auth", -2, preAuth|command.AllowBusy, auth, "1.0.0", "O(1)", "[username] password", "Authenticates the connection."),
-		row("hello", -1, preAuth|command.AllowBusy, hello, "6.0.0", "O(1)", "[protover [AUTH username password] [SETNAME clientname]]",
+		newCommand("auth", -2, preAuth|command.AllowBusy, auth, "1.0.0", "O(1)", "[username] password", "Authenticates the connection."),
+		newCommand("hello", -1, preAuth|command.AllowBusy, hello, "6.0.0", "O(1)", "[protover [AUTH username password] [SETNAME clientname]]",
 			"Selects the protocol version and returns server information."),
-		unqueued(row("quit", -1, preAuth|command.AllowBusy, quit, "1.0.0", "O(1)", "", "Closes the connection.")),
-		unqueued(row("reset", 1, preAuth|command.AllowBusy, reset, "6.2.0", "O(1)", "", "Resets the connection to its initial state.")),
+		unqueued(newCommand("quit", -1, preAuth|command.AllowBusy, quit, "1.0.0", "O(1)", "", "Closes the connection.")),
+		unqueued(newCommand("reset", 1, preAuth|command.AllowBusy, reset, "6.2.0", "O(1)", "", "Resets the connection to its initial state.")),
 		early("ping", -1, command.Local|command.Fast, ping, "1.0.0", "O(1)", "[message]", "Returns PONG, or the message."),
 		early("echo", 2, anyTime|command.Fast, echoArg, "1.0.0", "O(1)", "message", "Returns the message."),
-		categories(row("monitor", 1, own|command.Admin, monitor, "1.0.0", "O(1)", "", "Shows the commands that this node executes.")),
-		row("wait", 3, command.Local|command.NoScript, waitReplicas, "3.0.0", "O(1)", "numreplicas timeout",
+		categories(newCommand("monitor", 1, own|command.Admin, monitor, "1.0.0", "O(1)", "", "Shows the commands that this node executes.")),
+		newCommand("wait", 3, command.Local|command.NoScript, waitReplicas, "3.0.0", "O(1)", "numreplicas timeout",
 			"Waits until earlier writes have reached a number of replicas."),
 		early("select", 2, anyTime|command.Fast, selectDB, "1.0.0", "O(1)", "index", "Selects the database."),
 		{
@@ -38,23 +38,23 @@ func connCommands() []Command {
 				early("client|setname", 3, own, clientSetName, "2.6.9", "O(1)", "name", "Names this connection."),
 				early("client|setinfo", 4, own, clientSetInfo, "7.2.0", "O(1)", "LIB-NAME name | LIB-VER version",
 					"Sets the name or version of the client's library."),
-				row("client|info", 2, own, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
-				row("client|list", -2, own|command.Admin, clientList, "2.4.0",
+				newCommand("client|info", 2, own, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
+				newCommand("client|list", -2, own|command.Admin, clientList, "2.4.0",
 					"O(N)", "[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]", "Describes the connections.").Unaudited(),
-				row("client|kill", -3, own|command.Admin, clientKill, "2.4.0",
+				newCommand("client|kill", -3, own|command.Admin, clientKill, "2.4.0",
 					"O(log(N))", "address | [ID id] [ADDR address] [LADDR address] [USER name] [TYPE type] [SKIPME YES|NO] ...",
 					"Closes connections.").ShowArgs(),
-				row("client|pause", -3, own|command.Admin, clientPause, "2.9.50", "O(1)", "timeout [WRITE|ALL]", "Pauses the clients of this node.").ShowArgs(),
-				row("client|unpause", 2, own|command.Admin, clientUnpause, "6.2.0", "O(1)", "", "Resumes the paused clients of this node."),
-				row("client|tracking", -3, own, clientTracking, "6.0.0",
+				newCommand("client|pause", -3, own|command.Admin, clientPause, "2.9.50", "O(1)", "timeout [WRITE|ALL]", "Pauses the clients of this node.").ShowArgs(),
+				newCommand("client|unpause", 2, own|command.Admin, clientUnpause, "6.2.0", "O(1)", "", "Resumes the paused clients of this node."),
+				newCommand("client|tracking", -3, own, clientTracking, "6.0.0",
 					"O(1)", "ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
 					"Turns invalidation messages for client-side caching on or off."),
 				early("client|trackinginfo", 2, own, clientTrackingInfo, "6.2.0", "O(1)", "", "Shows what CLIENT TRACKING has set."),
 				early("client|getredir", 2, own, clientGetRedir, "6.0.0", "O(1)", "", "Returns the id of the connection that receives this one's invalidations."),
 				early("client|caching", 3, own, clientCaching, "6.0.0", "O(1)", "YES|NO",
 					"Sets whether the keys of the next command are tracked, in OPTIN or OPTOUT mode."),
-				row("client|reply", 3, own, clientReply, "3.2.0", "O(1)", "ON|OFF|SKIP", "Turns replies on or off."),
-				row("client|unblock", -3, own|command.Admin, clientUnblock, "5.0.0", "O(1)", "id [TIMEOUT|ERROR]",
+				newCommand("client|reply", 3, own, clientReply, "3.2.0", "O(1)", "ON|OFF|SKIP", "Turns replies on or off."),
+				newCommand("client|unblock", -3, own|command.Admin, clientUnblock, "5.0.0", "O(1)", "id [TIMEOUT|ERROR]",
 					"Unblocks a connection that is blocked in a command.").ShowArgs(),
 				early("client|no-evict", 3, own|command.Admin, clientNoEvict, "7.0.0", "O(1)", "ON|OFF",
 					"Accepted, without effect: the client may still be disconnected at resp.max_buffers.").Unaudited(),
@@ -81,11 +81,11 @@ func connCommands() []Command {
 		{
 			Spec: container("config", -2, "server", "2.0.0", "Reads and changes settings."),
 			Subs: []Command{
-				row("config|get", -3, own|command.Admin, configGet, "2.0.0", "O(M)", "pattern [pattern ...]", "Shows settings.").Unaudited(),
-				row("config|set", -4, own|command.Admin, configSet, "2.0.0", "O(M)", "name value [name value ...]",
+				newCommand("config|get", -3, own|command.Admin, configGet, "2.0.0", "O(M)", "pattern [pattern ...]", "Shows settings.").Unaudited(),
+				newCommand("config|set", -4, own|command.Admin, configSet, "2.0.0", "O(M)", "name value [name value ...]",
 					"Changes settings of this node until it restarts."),
-				row("config|rewrite", 2, own|command.Admin, configRewrite, "2.8.0", "O(1)", "", "Always fails: the node never writes its configuration file."),
-				row("config|resetstat", 2, own|command.Admin, configResetStat, "2.0.0", "O(1)", "", "Resets the counters of INFO."),
+				newCommand("config|rewrite", 2, own|command.Admin, configRewrite, "2.8.0", "O(1)", "", "Always fails: the node never writes its configuration file."),
+				newCommand("config|resetstat", 2, own|command.Admin, configResetStat, "2.0.0", "O(1)", "", "Resets the counters of INFO."),
 			},
 		},
 	})
@@ -95,7 +95,7 @@ type runFunc = func(c *Client, args [][]byte) resp.Value
 
 // newCommand declares a command that runs after all earlier commands of the pipeline. A subcommand inherits its
 // container's group.
-func row(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
+func newCommand(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
 	return Command{
 		Spec: command.Spec{
 			Name: name, Arity: arity, Flags: flags, Group: "connection", Since: since, Complexity: complexity, Syntax: syntax, Summary: summary,
@@ -106,7 +106,7 @@ func row(name string, arity int, flags command.Flags, run runFunc, since, comple
 
 // early declares a command that may run before earlier data commands of the pipeline. See [Command.Early].
 func early(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
-	c := row(name, arity, flags, run, since, complexity, syntax, summary)
+	c := newCommand(name, arity, flags, run, since, complexity, syntax, summary)
 	c.Early = true
 	return c
 }
@@ -171,7 +171,7 @@ func reset(c *Client, _ [][]byte) resp.Value {
 	c.srv.mu.Lock()
 	c.forgetUser()
 	c.srv.mu.Unlock()
-	c.change(func() {
+	c.update(func() {
 		c.db, c.proto, c.name = 0, 2, ""
 		c.noTouch = false
 	})
@@ -186,7 +186,7 @@ func selectDB(c *Client, args [][]byte) resp.Value {
 		return errReply
 	}
 	if n != c.db {
-		c.change(func() { c.db = n })
+		c.update(func() { c.db = n })
 	}
 	return resp.OK
 }

@@ -30,7 +30,7 @@ func (c *Client) setMonitoring(on bool) {
 	if c.monitoring == on {
 		return
 	}
-	c.change(func() { c.monitoring = on })
+	c.update(func() { c.monitoring = on })
 	c.listen()
 	h := &c.srv.hub
 	h.mu.Lock()
@@ -47,7 +47,7 @@ func (c *Client) setMonitoring(on bool) {
 }
 
 // feedMonitors sends a command to the MONITOR clients. It is nearly free if there are none.
-func (c *Client) show(spec *command.Spec, db int, args [][]byte) {
+func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 	if !c.srv.hub.watched.Load() || spec.Has(command.Admin) {
 		return
 	}
@@ -68,7 +68,7 @@ func (c *Client) show(spec *command.Spec, db int, args [][]byte) {
 		if m == c && spec.Name == "quit" {
 			continue // m gets nothing after the reply to QUIT
 		}
-		m.post(frame{line, line})
+		m.sendMessage(frame{line, line})
 	}
 }
 

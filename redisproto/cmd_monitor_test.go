@@ -12,7 +12,7 @@ import (
 func monitored(t *testing.T, addr, script string) string {
 	t.Helper()
 	m := dial(t, addr)
-	m.ask(cmd("MONITOR"), "+OK\r\n")
+	m.exchange(cmd("MONITOR"), "+OK\r\n")
 	converse(t, addr, script)
 	var text strings.Builder
 	for !strings.Contains(text.String(), sentinel) {
@@ -27,7 +27,7 @@ func monitored(t *testing.T, addr, script string) string {
 }
 
 func TestMonitorShowsWhatRedisShows(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	for _, script := range []string{
 		lines("PING", "set a 1", `SET b "x\x01\r\n\t\a\b\"y\\\xff"`, "GET a", "nosuch", "get", "SELECT 2", "GET a", "CONFIG GET x", "CLIENT ID", "CLIENT LIST"),
@@ -45,7 +45,7 @@ func TestMonitorShowsWhatRedisShows(t *testing.T) {
 
 // A monitor also sees its own commands, each after the reply to the command.
 func TestMonitorsAnswerLikeRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	at := regexp.MustCompile(`\+\d+\.\d{6} \[(\d+) [^\]]+\]`)
 	for _, commands := range [][]string{
@@ -61,8 +61,8 @@ func TestMonitorsAnswerLikeRedis(t *testing.T) {
 		}
 	}
 	p := dial(t, mine)
-	p.ask(cmd("MONITOR"), "+OK\r\n")
-	p.ask(cmd("PING"), "+PONG\r\n+")
+	p.exchange(cmd("MONITOR"), "+OK\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n+")
 	if line, err := p.ReadString('\n'); err != nil || !strings.HasSuffix(line, `] "PING"`+"\r\n") {
 		t.Errorf("%q, %v", line, err)
 	}

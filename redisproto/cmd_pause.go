@@ -63,18 +63,18 @@ func (s *Server) setPause(next *pause) {
 
 // waitWhilePaused blocks while CLIENT PAUSE applies to the command. It returns false, and the command is
 // dropped, if the client disconnects or the server shuts down meanwhile.
-func (c *Client) hold(spec *command.Spec) bool {
+func (c *Client) waitWhilePaused(spec *command.Spec) bool {
 	for {
 		p := c.srv.pause.Load()
 		// In-process clients (the watchdog and the console) must be able to read during a pause.
-		if p == nil || (!p.all || c.account.inside != nil) && !mayWrite(spec) {
+		if p == nil || (!p.all || c.account.inProcess != nil) && !mayWrite(spec) {
 			return true
 		}
 		left := time.Until(p.until)
 		if left <= 0 {
 			return true
 		}
-		c.settle()
+		c.executePending()
 		cause := c.block(left, func(ctx context.Context) {
 			select {
 			case <-ctx.Done():
@@ -82,8 +82,8 @@ func (c *Client) hold(spec *command.Spec) bool {
 			}
 		})
 		c.waited = 0
-		c.answerFirst()
-		if cause == errGone || cause == ErrServerClosed {
+		c.deferMessages()
+		if cause == errDisconnected || cause == ErrServerClosed {
 			c.quit = true
 			return false
 		}

@@ -6,7 +6,7 @@ import (
 )
 
 func TestClientCommandsAnswerLikeRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("CLIENT PAUSE", "CLIENT PAUSE x", "CLIENT PAUSE -1", "CLIENT PAUSE 1 foo", "CLIENT PAUSE 1 write x", "CLIENT PAUSE 0", "CLIENT PAUSE 1", "PING", "CLIENT UNPAUSE",
 			"CLIENT UNPAUSE x", "CLIENT PAUSE 100000 write", "GET nosuch", "CLIENT UNPAUSE", "SET k v"),
@@ -19,25 +19,25 @@ func TestClientCommandsAnswerLikeRedis(t *testing.T) {
 }
 
 func TestPauseHoldsUpClients(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	admin, reader, writer, gone := dial(t, addr), dial(t, addr), dial(t, addr), dial(t, addr)
-	admin.ask(cmd("CLIENT", "PAUSE", "1000000", "WRITE"), "+OK\r\n")
+	admin.exchange(cmd("CLIENT", "PAUSE", "1000000", "WRITE"), "+OK\r\n")
 	writer.send(cmd("GET", "k") + cmd("SET", "k", "1") + cmd("GET", "k"))
 	gone.send(cmd("SET", "k", "2"))
 	writer.want("$-1\r\n") // the command before the SET is answered
 	eventually(t, "two clients to wait", func() bool { return srv.blocked.Load() == 2 })
-	reader.ask(cmd("GET", "k"), "$-1\r\n")
+	reader.exchange(cmd("GET", "k"), "$-1\r\n")
 	gone.Conn.Close()
 	eventually(t, "one to be gone", func() bool { return srv.ClientCount() == 3 })
-	admin.ask(cmd("CLIENT", "PAUSE", "1"), "+OK\r\n") // the pause keeps its later deadline and becomes stricter
+	admin.exchange(cmd("CLIENT", "PAUSE", "1"), "+OK\r\n") // the pause keeps its later deadline and becomes stricter
 	reader.send(cmd("GET", "k"))
 	eventually(t, "readers to wait, too", func() bool { return srv.blocked.Load() == 2 })
 	srv.setPause(nil) // like CLIENT UNPAUSE, which would itself be paused
 	writer.want("+OK\r\n$1\r\n1\r\n")
-	reader.ask("", "$")
-	admin.ask(cmd("CLIENT", "PAUSE", "50", "ALL"), "+OK\r\n")
+	reader.exchange("", "$")
+	admin.exchange(cmd("CLIENT", "PAUSE", "50", "ALL"), "+OK\r\n")
 	began := time.Now()
-	admin.ask(cmd("PING"), "+PONG\r\n")
+	admin.exchange(cmd("PING"), "+PONG\r\n")
 	if d := time.Since(began); d < 30*time.Millisecond {
 		t.Errorf("a pause of 50 ms lasted %v", d)
 	}

@@ -12,19 +12,19 @@ import (
 
 // persistenceCommands returns Redis's persistence and replication commands. They are stubs: every acknowledged
 // write is already on a quorum's disks, and no node follows a Redis master.
-func savingCommands() []Command {
+func persistenceCommands() []Command {
 	const admin = command.Local | command.NoScript | command.Admin
 	const aboutMaster = "NO ONE"
 	return []Command{
-		categories(row("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "", "Returns the current time: every acknowledged write is on disk."),
+		categories(newCommand("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "", "Returns the current time: every acknowledged write is on disk."),
 			"admin", "dangerous"),
-		row("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "", "Does nothing: every acknowledged write is on disk.").Unaudited(),
-		row("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]", "Does nothing: every acknowledged write is on disk.").Unaudited(),
-		row("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "", "Does nothing: nodes compact their logs automatically.").Unaudited(),
-		row("shutdown", -1, own|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0", "O(1)", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]",
+		newCommand("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "", "Does nothing: every acknowledged write is on disk.").Unaudited(),
+		newCommand("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]", "Does nothing: every acknowledged write is on disk.").Unaudited(),
+		newCommand("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "", "Does nothing: nodes compact their logs automatically.").Unaudited(),
+		newCommand("shutdown", -1, own|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0", "O(1)", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]",
 			"Always fails: stop a node with a signal."),
-		row("replicaof", 3, admin|command.Stale, replicaOf, "5.0.0", "O(1)", aboutMaster, "Accepts only NO ONE: every node accepts writes."),
-		row("slaveof", 3, admin|command.Stale, replicaOf, "1.0.0", "O(1)", aboutMaster, "The old name of REPLICAOF."),
+		newCommand("replicaof", 3, admin|command.Stale, replicaOf, "5.0.0", "O(1)", aboutMaster, "Accepts only NO ONE: every node accepts writes."),
+		newCommand("slaveof", 3, admin|command.Stale, replicaOf, "1.0.0", "O(1)", aboutMaster, "The old name of REPLICAOF."),
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 func TestSavingAnswersLikeRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("SAVE", "LASTSAVE", "SAVE x", "LASTSAVE x", "BGSAVE x", "BGSAVE SCHEDULE x", "BGREWRITEAOF x"),
 		lines("REPLICAOF NO ONE", "SLAVEOF no one", "REPLICAOF x", "SHUTDOWN ABORT", "SHUTDOWN x", "WAIT 0 0"),
@@ -19,7 +19,7 @@ func TestSavingAnswersLikeRedis(t *testing.T) {
 			"CONFIG SET lua-time-limit -1", "CONFIG SET lua-time-limit 5000"),
 	})
 	p := dial(t, mine)
-	p.ask(lines("BGSAVE", "BGREWRITEAOF"), "+Background saving started\r\n+Background append only file rewriting started\r\n")
+	p.exchange(lines("BGSAVE", "BGREWRITEAOF"), "+Background saving started\r\n+Background append only file rewriting started\r\n")
 	before := time.Now().Unix()
 	if last := lastSave(nil, nil).Int; last < before || last > time.Now().Unix() {
 		t.Errorf("the last save was at %d, now it is %d", last, before)
@@ -27,7 +27,7 @@ func TestSavingAnswersLikeRedis(t *testing.T) {
 }
 
 func TestNoNodeFollowsOrEndsByACommand(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), newMemory())
+	_, addr := start(t, DefaultConfig(), newMemBackend())
 	for _, command := range []string{"SHUTDOWN", "SHUTDOWN NOSAVE", "REPLICAOF 127.0.0.1 6379"} {
 		if text := converse(t, addr, lines(command, "PING")); !strings.HasPrefix(text, "-ERR ") || !strings.HasSuffix(text, "+PONG\r\n") {
 			t.Errorf("%s: %q", command, text)
@@ -38,15 +38,15 @@ func TestNoNodeFollowsOrEndsByACommand(t *testing.T) {
 func TestPasswordsAreNotShown(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Password = "sesame"
-	_, addr := start(t, cfg, newMemory())
+	_, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
-	p.ask(lines("AUTH sesame", "CONFIG GET requirepass"), "+OK\r\n*2\r\n$11\r\nrequirepass\r\n$10\r\n(redacted)\r\n")
-	p.ask(lines("CONFIG SET requirepass ''"), "-ERR CONFIG SET failed (possibly related to argument 'requirepass') - "+
+	p.exchange(lines("AUTH sesame", "CONFIG GET requirepass"), "+OK\r\n*2\r\n$11\r\nrequirepass\r\n$10\r\n(redacted)\r\n")
+	p.exchange(lines("CONFIG SET requirepass ''"), "-ERR CONFIG SET failed (possibly related to argument 'requirepass') - "+
 		"change passwords with ACL SETUSER, or set the initial one in resp.password\r\n")
 }
 
 func TestErrorNamesDoNotSeparateFields(t *testing.T) {
-	srv, err := New(DefaultConfig(), newMemory())
+	srv, err := New(DefaultConfig(), newMemBackend())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,16 +13,16 @@ const maxSubscriptions = 100_000
 
 func pubsubCommands() []Command {
 	rows := []Command{
-		row("subscribe", -2, own|command.PubSub, subscribe(channels, "subscribe"), "2.0.0", "O(1)", "channel [channel ...]", "Subscribes to channels."),
-		row("unsubscribe", -1, own|command.PubSub, unsubscribe(channels, "unsubscribe"), "2.0.0", "O(1)", "[channel [channel ...]]",
+		newCommand("subscribe", -2, own|command.PubSub, subscribe(channels, "subscribe"), "2.0.0", "O(1)", "channel [channel ...]", "Subscribes to channels."),
+		newCommand("unsubscribe", -1, own|command.PubSub, unsubscribe(channels, "unsubscribe"), "2.0.0", "O(1)", "[channel [channel ...]]",
 			"Unsubscribes from the given channels, or from all."),
-		row("psubscribe", -2, own|command.PubSub, subscribe(patterns, "psubscribe"), "2.0.0", "O(1)", "pattern [pattern ...]",
+		newCommand("psubscribe", -2, own|command.PubSub, subscribe(patterns, "psubscribe"), "2.0.0", "O(1)", "pattern [pattern ...]",
 			"Subscribes to the channels that match patterns."),
-		row("punsubscribe", -1, own|command.PubSub, unsubscribe(patterns, "punsubscribe"), "2.0.0", "O(1)", "[pattern [pattern ...]]",
+		newCommand("punsubscribe", -1, own|command.PubSub, unsubscribe(patterns, "punsubscribe"), "2.0.0", "O(1)", "[pattern [pattern ...]]",
 			"Unsubscribes from the given patterns, or from all."),
-		shardChannels(-1, row("ssubscribe", -2, own|command.PubSub, subscribe(shards, "ssubscribe"), "7.0.0", "O(1)", "shardchannel [shardchannel ...]",
+		shardChannels(-1, newCommand("ssubscribe", -2, own|command.PubSub, subscribe(shards, "ssubscribe"), "7.0.0", "O(1)", "shardchannel [shardchannel ...]",
 			"Subscribes to shard channels.")),
-		shardChannels(-1, row("sunsubscribe", -1, own|command.PubSub, unsubscribe(shards, "sunsubscribe"), "7.0.0", "O(1)", "[shardchannel [shardchannel ...]]",
+		shardChannels(-1, newCommand("sunsubscribe", -1, own|command.PubSub, unsubscribe(shards, "sunsubscribe"), "7.0.0", "O(1)", "[shardchannel [shardchannel ...]]",
 			"Unsubscribes from the given shard channels, or from all.")),
 		early("publish", 3, anyTime|command.PubSub|command.Fast, publish(false), "2.0.0", "O(N)", "channel message",
 			"Sends a message to the subscribers of a channel, on all nodes."),
@@ -31,12 +31,12 @@ func pubsubCommands() []Command {
 		{
 			Spec: container("pubsub", -2, "pubsub", "2.8.0", "Inspects Pub/Sub subscriptions."),
 			Subs: []Command{
-				row("pubsub|channels", -2, anyTime|command.PubSub, pubsubChannels, "2.8.0", "O(N)", "[pattern]", "Lists the channels that have subscribers."),
-				row("pubsub|numsub", -2, anyTime|command.PubSub, pubsubNumSub, "2.8.0", "O(M)", "[channel [channel ...]]", "Counts the subscribers of channels."),
-				row("pubsub|numpat", 2, anyTime|command.PubSub, pubsubNumPat, "2.8.0", "O(1)", "", "Counts the patterns that have subscribers."),
-				row("pubsub|shardchannels", -2, anyTime|command.PubSub, pubsubChannels, "7.0.0", "O(N)", "[pattern]",
+				newCommand("pubsub|channels", -2, anyTime|command.PubSub, pubsubChannels, "2.8.0", "O(N)", "[pattern]", "Lists the channels that have subscribers."),
+				newCommand("pubsub|numsub", -2, anyTime|command.PubSub, pubsubNumSub, "2.8.0", "O(M)", "[channel [channel ...]]", "Counts the subscribers of channels."),
+				newCommand("pubsub|numpat", 2, anyTime|command.PubSub, pubsubNumPat, "2.8.0", "O(1)", "", "Counts the patterns that have subscribers."),
+				newCommand("pubsub|shardchannels", -2, anyTime|command.PubSub, pubsubChannels, "7.0.0", "O(N)", "[pattern]",
 					"Lists the shard channels that have subscribers."),
-				row("pubsub|shardnumsub", -2, anyTime|command.PubSub, pubsubNumSub, "7.0.0", "O(M)", "[shardchannel [shardchannel ...]]",
+				newCommand("pubsub|shardnumsub", -2, anyTime|command.PubSub, pubsubNumSub, "7.0.0", "O(M)", "[shardchannel [shardchannel ...]]",
 					"Counts the subscribers of shard channels."),
 			},
 		},
@@ -57,8 +57,8 @@ func shardChannels(last int, c Command) Command {
 // may call it.
 func (c *Client) subscriptions() int {
 	n := 0
-	for kind := range c.heard.counts {
-		n += int(c.heard.counts[kind].Load())
+	for kind := range c.subs.counts {
+		n += int(c.subs.counts[kind].Load())
 	}
 	return n
 }
@@ -66,14 +66,14 @@ func (c *Client) subscriptions() int {
 // subscribed returns the count for a (un)subscribe confirmation. Shard channels are counted separately.
 func (c *Client) subscribed(kind topic) int {
 	if kind == shards {
-		return int(c.heard.counts[shards].Load())
+		return int(c.subs.counts[shards].Load())
 	}
-	return int(c.heard.counts[channels].Load() + c.heard.counts[patterns].Load())
+	return int(c.subs.counts[channels].Load() + c.subs.counts[patterns].Load())
 }
 
 // blockedBySubscription reports whether a RESP2 subscriber is barred from this command, whose reply it could
 // not tell from a message.
-func (c *Client) confined(e *entry) bool {
+func (c *Client) blockedBySubscription(e *entry) bool {
 	if c.proto > 2 || c.subscriptions() == 0 {
 		return false
 	}
@@ -84,7 +84,7 @@ func (c *Client) confined(e *entry) bool {
 	return true
 }
 
-func errConfined(e *entry) resp.Value {
+func errSubscriberMode(e *entry) resp.Value {
 	return resp.Err("ERR Can't execute '" + e.spec.Name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET " +
 		"are allowed in this context")
 }
@@ -101,15 +101,15 @@ func subscribe(kind topic, verb string) runFunc {
 		for _, arg := range args[1:] {
 			name := string(arg)
 			c.holdMessages() // until the confirmation is written
-			if _, ok := c.heard.names[kind][name]; !ok {
-				if c.heard.names[kind] == nil {
-					c.heard.names[kind] = map[string]struct{}{}
+			if _, ok := c.subs.names[kind][name]; !ok {
+				if c.subs.names[kind] == nil {
+					c.subs.names[kind] = map[string]struct{}{}
 				}
-				c.heard.names[kind][name] = struct{}{}
-				c.heard.counts[kind].Add(1)
+				c.subs.names[kind][name] = struct{}{}
+				c.subs.counts[kind].Add(1)
 				c.listen()
 				c.srv.hub.join(kind, name, c)
-				if !c.account.rights.Load().MaySubscribe(name, kind == patterns) {
+				if !c.account.perms.Load().MaySubscribe(name, kind == patterns) {
 					c.quit = true // its permissions changed after the command was checked
 				}
 			}
@@ -122,7 +122,7 @@ func subscribe(kind topic, verb string) runFunc {
 // UNSUBSCRIBE [channel [channel ...]], PUNSUBSCRIBE, SUNSUBSCRIBE
 func unsubscribe(kind topic, verb string) runFunc {
 	return func(c *Client, args [][]byte) resp.Value {
-		names := slices.Sorted(maps.Keys(c.heard.names[kind]))
+		names := slices.Sorted(maps.Keys(c.subs.names[kind]))
 		if len(args) > 1 {
 			names = names[:0]
 			for _, arg := range args[1:] {
@@ -141,7 +141,7 @@ func unsubscribe(kind topic, verb string) runFunc {
 
 // leave removes a subscription after flushing the held messages.
 func (c *Client) leave(kind topic, name string) {
-	if _, ok := c.heard.names[kind][name]; !ok {
+	if _, ok := c.subs.names[kind][name]; !ok {
 		return
 	}
 	c.srv.hub.leave(kind, name, c)
@@ -152,14 +152,14 @@ func (c *Client) leave(kind topic, name string) {
 	if c.redirects.Load() {
 		c.holdMessages() // a RESP2 client must get no invalidation after its last unsubscribe
 	}
-	delete(c.heard.names[kind], name)
-	c.heard.counts[kind].Add(-1)
+	delete(c.subs.names[kind], name)
+	c.subs.counts[kind].Add(-1)
 	c.listen()
 }
 
 // leaveAll ends all subscriptions.
 func (c *Client) leaveAll() {
-	for kind, names := range c.heard.names {
+	for kind, names := range c.subs.names {
 		for name := range names {
 			c.leave(topic(kind), name)
 		}
@@ -176,27 +176,29 @@ func (c *Client) push(elems ...resp.Value) { c.write(resp.Value{Kind: resp.Push,
 func publish(shard bool) runFunc {
 	return func(c *Client, args [][]byte) resp.Value {
 		if len(c.batch.calls) > 0 {
-			c.settle()
+			c.executePending()
 		}
 		c.batch.messages = append(c.batch.messages, Message{shard, string(args[1]), string(args[2]), c})
 		c.batch.bytes += len(args[1]) + len(args[2])
 		if c.listening() || len(c.batch.messages) >= maxCalls || c.batch.bytes >= maxCallBytes {
-			c.settle()
+			c.executePending()
 		}
 		return resp.Value{}
 	}
 }
 
 // queryNodes sends a query to all nodes and returns their replies.
-func (c *Client) ask(words ...[]byte) []resp.Value { return c.srv.backend.QueryNodes(c.ctx, words) }
+func (c *Client) queryNodes(words ...[]byte) []resp.Value {
+	return c.srv.backend.QueryNodes(c.ctx, words)
+}
 
 // PUBSUB CHANNELS [pattern], PUBSUB SHARDCHANNELS [pattern]
 func pubsubChannels(c *Client, args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return errSubcommand(args)
 	}
-	names := union(c.ask(args[1:]...))
-	return resp.Strs(slices.DeleteFunc(names, func(name string) bool { return !c.account.rights.Load().MaySubscribe(name, false) })...)
+	names := union(c.queryNodes(args[1:]...))
+	return resp.Strs(slices.DeleteFunc(names, func(name string) bool { return !c.account.perms.Load().MaySubscribe(name, false) })...)
 }
 
 // union returns the names that occur in any of the lists, sorted.
@@ -216,7 +218,7 @@ func pubsubNumSub(c *Client, args [][]byte) resp.Value {
 		return resp.EmptyArray
 	}
 	sums := make([]int64, len(args)-2)
-	for _, answer := range c.ask(args[1:]...) {
+	for _, answer := range c.queryNodes(args[1:]...) {
 		if len(answer.Elems) != 2*len(sums) {
 			continue
 		}
@@ -233,7 +235,7 @@ func pubsubNumSub(c *Client, args [][]byte) resp.Value {
 
 // PUBSUB NUMPAT
 func pubsubNumPat(c *Client, _ [][]byte) resp.Value {
-	return resp.Int(len(union(c.ask([]byte("PATTERNS")))))
+	return resp.Int(len(union(c.queryNodes([]byte("PATTERNS")))))
 }
 
 // pingReply returns the reply of PING to a subscriber that uses RESP2.

@@ -11,7 +11,7 @@ import (
 )
 
 func TestServerCommandsAnswerLikeRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("ROLE", "ROLE x", "LOLWUT", "LOLWUT 5", "HELLO 3", "ROLE", "LOLWUT"),
 		lines("SLOWLOG", "SLOWLOG FOO", "SLOWLOG GET x", "SLOWLOG GET -2", "SLOWLOG GET 1 2", "SLOWLOG LEN x", "SLOWLOG RESET", "SLOWLOG LEN", "SLOWLOG GET",
@@ -28,12 +28,12 @@ func TestServerCommandsAnswerLikeRedis(t *testing.T) {
 func TestDebugIsForThoseWhoMay(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Debug = "local"
-	_, mine := start(t, cfg, newMemory())
+	_, mine := start(t, cfg, newMemBackend())
 	compare(t, mine, realRedis(t, "--enable-debug-command", "local"), []string{
 		lines("DEBUG SLEEP 0", "DEBUG SLEEP 0.001", "DEBUG SLEEP x", "DEBUG SLEEP -1", "DEBUG SLEEP", "DEBUG FOO", "DEBUG SLEEP 1 2", "CONFIG GET enable-debug-command"),
 	})
 	cfg.Debug = "maybe"
-	if _, err := New(cfg, newMemory()); err == nil {
+	if _, err := New(cfg, newMemBackend()); err == nil {
 		t.Error("New accepted an invalid value of Debug")
 	}
 }
@@ -43,7 +43,7 @@ func TestDebugIsForThoseWhoMay(t *testing.T) {
 var stamps = regexp.MustCompile(`\*6\r\n(:\d+\r\n):\d+\r\n:\d+\r\n|\$2\r\nid\r\n:\d+|\$\d+\r\n[^\r\n]*:\d+\r\n`)
 
 func TestSlowLogKeepsWhatThatOfRedisDoes(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	x := strings.Repeat("x", 129)
 	for _, script := range []string{
@@ -64,12 +64,12 @@ func TestSlowLogKeepsWhatThatOfRedisDoes(t *testing.T) {
 func TestCommandsAreMeasured(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Debug = "yes"
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
-	p.ask(cmd("SET", "k", "v")+cmd("GET", "k")+cmd("GET", "nosuch")+cmd("SET", "k", "v", "x")+cmd("GET")+cmd("nosuch")+cmd("OBJECT", "ENCODING", "k"),
+	p.exchange(cmd("SET", "k", "v")+cmd("GET", "k")+cmd("GET", "nosuch")+cmd("SET", "k", "v", "x")+cmd("GET")+cmd("nosuch")+cmd("OBJECT", "ENCODING", "k"),
 		"+OK\r\n$1\r\nv\r\n$-1\r\n-ERR syntax error\r\n-ERR wrong number of arguments for 'get' command\r\n-ERR unknown command 'nosuch', with args beginning with: \r\n+object|encoding\r\n")
-	p.ask(cmd("CONFIG", "SET", "latency-monitor-threshold", "1"), "+OK\r\n")
-	p.ask(cmd("DEBUG", "SLEEP", "0.002"), "+OK\r\n")
+	p.exchange(cmd("CONFIG", "SET", "latency-monitor-threshold", "1"), "+OK\r\n")
+	p.exchange(cmd("DEBUG", "SLEEP", "0.002"), "+OK\r\n")
 	all := fmt.Sprint(srv.InfoCommandStats(), srv.InfoErrorStats(), srv.InfoLatencyStats(), srv.InfoStats())
 	for _, want := range []string{
 		`{cmdstat_get calls=2,usec=\d+,usec_per_call=\d+\.\d\d,rejected_calls=1,failed_calls=0}`, `{cmdstat_set calls=2,.*rejected_calls=0,failed_calls=1}`,
@@ -90,7 +90,7 @@ func TestCommandsAreMeasured(t *testing.T) {
 			t.Errorf("no %s in %q", want, got)
 		}
 	}
-	p.ask(cmd("CONFIG", "RESETSTAT"), "+OK\r\n")
+	p.exchange(cmd("CONFIG", "RESETSTAT"), "+OK\r\n")
 	if left := srv.InfoCommandStats(); len(left) != 1 || left[0].Name != "cmdstat_config|resetstat" || len(srv.InfoErrorStats()) > 0 {
 		t.Errorf("after CONFIG RESETSTAT: %v, %v", left, srv.InfoErrorStats())
 	}
@@ -103,8 +103,8 @@ func TestContainersAreJoined(t *testing.T) {
 		Spec: container("object", -2, "generic", "2.2.3", ""),
 		Subs: []Command{early("object|here", 2, command.Local, func(*Client, [][]byte) resp.Value { return resp.Status("here") }, "", "", "", "Here.")},
 	}}
-	_, addr := start(t, cfg, newMemory())
-	dial(t, addr).ask(cmd("OBJECT", "ENCODING", "k")+cmd("OBJECT", "HERE"), "+object|encoding\r\n+here\r\n")
+	_, addr := start(t, cfg, newMemBackend())
+	dial(t, addr).exchange(cmd("OBJECT", "ENCODING", "k")+cmd("OBJECT", "HERE"), "+object|encoding\r\n+here\r\n")
 	if help := converse(t, addr, cmd("OBJECT", "HELP")); !strings.Contains(help, "+HERE\r\n") || !strings.Contains(help, "+ENCODING\r\n") {
 		t.Errorf("HELP is %q", help)
 	}

@@ -77,7 +77,7 @@ func newTable(specs []*command.Spec, rows ...[]Command) *table {
 	}
 	for _, e := range t.entries {
 		if e.subs != nil && e.subs["help"] == nil {
-			e.add(newEntry(helpRow(e)))
+			e.add(newEntry(helpCommand(e)))
 		}
 	}
 	slices.SortFunc(t.entries, func(a, b *entry) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
@@ -200,7 +200,7 @@ func lower(buf *[maxName]byte, name []byte) []byte {
 }
 
 // helpCommand generates a container's HELP subcommand from the specs of the others.
-func helpRow(e *entry) Command {
+func helpCommand(e *entry) Command {
 	container := e.spec
 	return Command{
 		Spec: command.Spec{

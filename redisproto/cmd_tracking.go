@@ -41,13 +41,13 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 		o.prefixes = slices.Compact(slices.Sorted(slices.Values(append(prefixes, old.prefixes...))))
 	}
 	if o.noLoop {
-		o.mark = fmt.Sprint(c.srv.caches.run, "-", c.id)
+		o.trackingID = fmt.Sprint(c.srv.trackingTable.run, "-", c.id)
 	}
 	if errReply = c.srv.backend.Track(c.ctx); errReply.IsError() {
 		return errReply
 	}
 	if to := c.srv.byID(o.redirect); to != nil {
-		to.takeRedirects(c)
+		to.acceptRedirects(c)
 	}
 	c.track(o)
 	return resp.OK
@@ -139,11 +139,11 @@ func (c *Client) track(o trackOptions) {
 	t.broken.Store(false)
 	if c.executing { // the transaction has already read its keys, untracked
 		t.hold()
-		t.tellAll()
+		t.invalidateAll()
 	}
-	c.change(func() { c.tracked = t })
+	c.update(func() { c.tracked = t })
 	c.listen()
-	c.srv.caches.add(t)
+	c.srv.trackingTable.add(t)
 }
 
 // endTracking turns tracking off.
@@ -151,14 +151,14 @@ func (c *Client) endTracking() {
 	if c.tracked == nil {
 		return
 	}
-	c.srv.caches.remove(c.tracked)
-	c.change(func() { c.tracked = nil })
+	c.srv.trackingTable.remove(c.tracked)
+	c.update(func() { c.tracked = nil })
 	c.listen()
 }
 
 // acceptRedirects makes c a REDIRECT target. It moves c to its own goroutine for good, because the event loop
 // assumes that nobody else writes to its clients.
-func (c *Client) takeRedirects(from *Client) {
+func (c *Client) acceptRedirects(from *Client) {
 	c.redirects.Store(true)
 	c.wire.out.setQueued(true)
 	for c.wire.out.looped() && c.ctx.Err() == nil && from.ctx.Err() == nil {

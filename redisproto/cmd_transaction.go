@@ -24,7 +24,7 @@ type transaction struct {
 	queue   []queuedCommand
 	bytes   int
 	aborted bool      // a command was rejected, so EXEC will fail
-	rights  *acl.User // the client's user at MULTI
+	perms   *acl.User // the client's user at MULTI
 }
 
 type queuedCommand struct {
@@ -47,9 +47,9 @@ type watchedKey struct {
 func multiCommands() []Command {
 	rows := []Command{
 		early("multi", 1, own|command.AllowBusy|command.Fast, multi, "1.2.0", "O(1)", "", "Starts a transaction."),
-		row("exec", 1, own|command.NoSlowlog, multiExec, "1.2.0", "O(M)", "", "Executes all commands of a transaction."),
+		newCommand("exec", 1, own|command.NoSlowlog, multiExec, "1.2.0", "O(M)", "", "Executes all commands of a transaction."),
 		early("discard", 1, own|command.AllowBusy|command.Fast, discard, "2.0.0", "O(M)", "", "Discards a transaction."),
-		row("watch", -2, own|command.AllowBusy|command.Fast, watch, "2.2.0", "O(M)", "key [key ...]",
+		newCommand("watch", -2, own|command.AllowBusy|command.Fast, watch, "2.2.0", "O(M)", "key [key ...]",
 			"Aborts the next transaction if any of the keys changes."),
 	}
 	for i := range rows {
@@ -68,7 +68,7 @@ func multi(c *Client, _ [][]byte) resp.Value {
 	if c.multi != nil {
 		return resp.Err("ERR MULTI calls can not be nested")
 	}
-	c.multi = &transaction{rights: c.account.rights.Load()}
+	c.multi = &transaction{perms: c.account.perms.Load()}
 	c.queued.Store(0)
 	return resp.OK
 }
@@ -171,7 +171,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		return errAborted
 	}
 	queue := c.multi.queue
-	if u := c.account.rights.Load(); u != c.multi.rights {
+	if u := c.account.perms.Load(); u != c.multi.perms {
 		for _, cmd := range queue {
 			if why, _ := c.srv.check(u, cmd.entry, cmd.args); why != acl.Allowed {
 				c.auditDenied(cmd.spec, cmd.args)
@@ -205,7 +205,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		replies = outcome.Elems
 	}
 	c.executing = true
-	if c.hears() {
+	if c.receivesMessages() {
 		c.holdMessages() // a message must not arrive in the middle of the reply
 	}
 	if !c.drop.all && !c.drop.this {
@@ -216,16 +216,16 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 			c.execute(cmd.entry, cmd.args)
 			continue
 		}
-		c.settle()
-		c.show(cmd.spec, c.db, cmd.args)
+		c.executePending()
+		c.feedMonitors(cmd.spec, c.db, cmd.args)
 		if replies[0].Kind == resp.None {
 			replies[0] = resp.ErrInternal // the backend broke its contract
 		}
 		c.record(cmd.spec, cmd.args, replies[0], took)
-		c.reply(c.visible(cmd.spec, cmd.args, replies[0]))
+		c.reply(c.filterReply(cmd.spec, cmd.args, replies[0]))
 		replies = replies[1:]
 	}
-	c.settle()
+	c.executePending()
 	c.executing = false
 	return resp.Value{}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestTransactionsAnswerLikeRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("MULTI", "MULTI", "WATCH a", "PING", "EXEC"),
 		lines("EXEC", "DISCARD", "EXEC foo", "DISCARD foo", "MULTI foo", "MULTI", "MULTI foo", "EXEC", "MULTI", "EXEC foo", "EXEC", "MULTI", "DISCARD foo", "EXEC"),
@@ -45,7 +45,7 @@ func TestTransactionsAnswerLikeRedis(t *testing.T) {
 func TestTransactionsWithoutMemory(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MemoryFull = func(command.Call) bool { return true }
-	_, mine := start(t, cfg, newMemory())
+	_, mine := start(t, cfg, newMemBackend())
 	compare(t, mine, realRedis(t, "--maxmemory", "1"), []string{
 		lines("MULTI", "SET a 1", "SET a 2", "EXEC", "EXEC"),
 		lines("MULTI", "SET a", "SET a 1", "DISCARD", "MULTI", "EXEC"),
@@ -55,7 +55,7 @@ func TestTransactionsWithoutMemory(t *testing.T) {
 func TestTransactionsBeforeAUTHAnswerLikeRedis(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Password = "sesame"
-	_, mine := start(t, cfg, newMemory())
+	_, mine := start(t, cfg, newMemBackend())
 	compare(t, mine, realRedis(t, "--requirepass", "sesame"), []string{
 		lines("MULTI", "EXEC", "AUTH sesame", "MULTI", "RESET", "MULTI", "EXEC", "EXEC x", "WATCH a", "DISCARD"),
 		lines("AUTH sesame", "MULTI", "AUTH wrong", "AUTH sesame", "PING", "EXEC"),
@@ -63,52 +63,52 @@ func TestTransactionsBeforeAUTHAnswerLikeRedis(t *testing.T) {
 }
 
 func TestTransactionIsOneExec(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	cfg := DefaultConfig()
 	cfg.MaxMulti = 1 << 10
 	cfg.MaxMultiCommands = 100
 	cfg.MaxWatched = 3
 	_, addr := start(t, cfg, m)
 	p := dial(t, addr)
-	p.ask(lines("MULTI", "SET a 1", "PING", "GET a", "SELECT 1", "GET a", "EXEC"),
+	p.exchange(lines("MULTI", "SET a 1", "PING", "GET a", "SELECT 1", "GET a", "EXEC"),
 		"+OK\r\n"+strings.Repeat("+QUEUED\r\n", 5)+"*5\r\n+OK\r\n+PONG\r\n$1\r\n1\r\n+OK\r\n$-1\r\n")
-	p.ask(lines("SELECT 0", "MULTI", "PING", "EXEC"), "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n")
-	p.ask(lines("WATCH a", "MULTI", "PING", "EXEC"), "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n")
+	p.exchange(lines("SELECT 0", "MULTI", "PING", "EXEC"), "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n")
+	p.exchange(lines("WATCH a", "MULTI", "PING", "EXEC"), "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n")
 	// WATCH sees the version after the SET before it in the pipeline.
-	p.ask(lines("SET a 2", "WATCH a", "MULTI", "GET a", "EXEC"), "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n2\r\n")
+	p.exchange(lines("SET a 2", "WATCH a", "MULTI", "GET a", "EXEC"), "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n2\r\n")
 	if got := fmt.Sprint(m.execs); got != "[3 0 1]" {
 		t.Errorf("calls of Exec: %v", got)
 	}
 	crossed := "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
-	p.ask(lines("WATCH elsewhere"), crossed)
-	p.ask(lines("MULTI", "SET elsewhere 1", "PING", "EXEC", "EXEC"), "+OK\r\n+QUEUED\r\n+QUEUED\r\n"+crossed+"-ERR EXEC without MULTI\r\n")
+	p.exchange(lines("WATCH elsewhere"), crossed)
+	p.exchange(lines("MULTI", "SET elsewhere 1", "PING", "EXEC", "EXEC"), "+OK\r\n+QUEUED\r\n+QUEUED\r\n"+crossed+"-ERR EXEC without MULTI\r\n")
 
 	aborted := "-EXECABORT Transaction discarded because of previous errors.\r\n"
-	p.ask(lines("WATCH a b c", "WATCH a b", "WATCH d", "UNWATCH", "WATCH d"), "+OK\r\n+OK\r\n-ERR too many watched keys\r\n+OK\r\n+OK\r\n")
-	p.ask(lines("MULTI", "SET b "+strings.Repeat("x", 1000), "PING", "EXEC", "GET b"),
+	p.exchange(lines("WATCH a b c", "WATCH a b", "WATCH d", "UNWATCH", "WATCH d"), "+OK\r\n+OK\r\n-ERR too many watched keys\r\n+OK\r\n+OK\r\n")
+	p.exchange(lines("MULTI", "SET b "+strings.Repeat("x", 1000), "PING", "EXEC", "GET b"),
 		"+OK\r\n-ERR the transaction is too big\r\n-ERR the transaction is too big\r\n"+aborted+"$-1\r\n")
-	p.ask(cmd("MULTI")+strings.Repeat(cmd("GET", "a"), 15)+cmd("EXEC"), "+OK\r\n"+strings.Repeat("+QUEUED\r\n", 15)+"*15\r\n"+strings.Repeat("$1\r\n2\r\n", 15))
-	p.ask(cmd("WATCH", strings.Repeat("k", 1025)), "-ERR too many watched keys\r\n")
+	p.exchange(cmd("MULTI")+strings.Repeat(cmd("GET", "a"), 15)+cmd("EXEC"), "+OK\r\n"+strings.Repeat("+QUEUED\r\n", 15)+"*15\r\n"+strings.Repeat("$1\r\n2\r\n", 15))
+	p.exchange(cmd("WATCH", strings.Repeat("k", 1025)), "-ERR too many watched keys\r\n")
 	cfg.MaxMulti = 1 << 20
 	_, addr = start(t, cfg, m)
 	p = dial(t, addr)
-	p.ask(cmd("MULTI")+strings.Repeat(cmd("PING"), 101)+cmd("EXEC"),
+	p.exchange(cmd("MULTI")+strings.Repeat(cmd("PING"), 101)+cmd("EXEC"),
 		"+OK\r\n"+strings.Repeat("+QUEUED\r\n", 100)+"-ERR the transaction is too big\r\n"+aborted)
 }
 
 // The reply of EXEC is longer than resp.PartSize.
 func TestLongTransaction(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), newMemory())
+	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	const n = 50
 	p.send(cmd("MULTI") + strings.Repeat(cmd("FILL", "10000")+cmd("ECHO", "x"), n) + cmd("EXEC"))
 	p.want("+OK\r\n" + strings.Repeat("+QUEUED\r\n", 2*n) + fmt.Sprintf("*%d\r\n", 2*n))
 	p.want(strings.Repeat("$10000\r\n"+strings.Repeat("x", 10000)+"\r\n$1\r\nx\r\n", n))
-	p.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n")
 }
 
 func TestClientListShowsTransactions(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), newMemory())
+	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	q := dial(t, addr)
 	for _, tt := range []struct{ send, reply, want string }{
@@ -117,7 +117,7 @@ func TestClientListShowsTransactions(t *testing.T) {
 		{lines("PING", "GET a"), "+QUEUED\r\n+QUEUED\r\n", " flags=x db=0 sub=0 psub=0 ssub=0 multi=2 "},
 		{lines("DISCARD"), "+OK\r\n", " flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 "},
 	} {
-		p.ask(tt.send, tt.reply)
+		p.exchange(tt.send, tt.reply)
 		line := clientLine(t, q, 1)
 		if !strings.Contains(line, tt.want) {
 			t.Errorf("after %q: %s", tt.send, line)
@@ -143,12 +143,12 @@ func clientLine(t *testing.T, p peer, id int) string {
 
 // Later replies stay aligned if the backend returns too few replies for a transaction.
 func TestExecOfABrokenBackend(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), fewer{newMemory()})
+	_, addr := start(t, DefaultConfig(), fewer{newMemBackend()})
 	p := dial(t, addr)
-	p.ask(lines("MULTI", "GET a", "EXEC", "PING"), "+OK\r\n+QUEUED\r\n-ERR internal error, the command was not applied\r\n+PONG\r\n")
+	p.exchange(lines("MULTI", "GET a", "EXEC", "PING"), "+OK\r\n+QUEUED\r\n-ERR internal error, the command was not applied\r\n+PONG\r\n")
 }
 
-type fewer struct{ *memory }
+type fewer struct{ *memBackend }
 
 func (fewer) Exec(context.Context, []command.KeyVersion, []command.Call) resp.Value {
 	return resp.EmptyArray

@@ -131,10 +131,10 @@ func parseBytes(s string) (int64, bool) {
 // tunables are the settings that CONFIG SET changes on this node until it restarts. Any goroutine may read
 // them.
 type tunables struct {
-	maxClients, bulk, query, output atomic.Int64
-	pubsub, pubsubSoft              atomic.Int64
-	idle, keepAlive, pubsubPatience atomic.Int64 // nanoseconds
-	busy                            atomic.Int64 // milliseconds; has no effect: a slow script does not stop other commands
+	maxClients, bulk, query, output    atomic.Int64
+	pubsub, pubsubSoft                 atomic.Int64
+	idle, keepAlive, pubsubSoftTimeout atomic.Int64 // nanoseconds
+	busy                               atomic.Int64 // milliseconds; has no effect: a slow script does not stop other commands
 }
 
 func (t *tunables) init(c *Config) {
@@ -147,7 +147,7 @@ func (t *tunables) init(c *Config) {
 	t.busy.Store(5000)
 	t.idle.Store(int64(c.IdleTimeout))
 	t.keepAlive.Store(int64(c.KeepAlive))
-	t.pubsubPatience.Store(int64(c.SoftPubSubTimeout))
+	t.pubsubSoftTimeout.Store(int64(c.SoftPubSubTimeout))
 }
 
 // The lowest values that Redis accepts for these limits, in bytes.
@@ -181,7 +181,7 @@ func (s *Server) newSettings() map[string]Setting {
 		Bytes("client-query-buffer-limit", &t.query, min(minQuery, int64(c.MaxQuery)), int64(c.MaxQuery)),
 		s.outputLimits(),
 		Bytes("maxmemory-clients", &s.buffers.limit, 0, 1<<44),
-		Number("tracking-table-max-keys", &s.caches.limit, 0, 1<<62),
+		Number("tracking-table-max-keys", &s.trackingTable.limit, 0, 1<<62),
 		Number("busy-reply-threshold", &t.busy, 0, math.MaxInt64), Number("lua-time-limit", &t.busy, 0, math.MaxInt64),
 		s.requirePass(),
 	)
@@ -234,7 +234,7 @@ func (s *Server) outputLimits() Setting {
 		Name: name,
 		Get: func() string {
 			return fmt.Sprintf("normal %d 0 0 pubsub %d %d %d", t.output.Load(),
-				t.pubsub.Load(), t.pubsubSoft.Load(), time.Duration(t.pubsubPatience.Load())/time.Second)
+				t.pubsub.Load(), t.pubsubSoft.Load(), time.Duration(t.pubsubSoftTimeout.Load())/time.Second)
 		},
 		Set: func(value string) (func(context.Context) error, error) {
 			words := strings.Fields(value)
@@ -242,7 +242,7 @@ func (s *Server) outputLimits() Setting {
 				return nil, settingError("Wrong number of arguments in buffer limit configuration.")
 			}
 			normal := t.output.Load()
-			pubsub, pubsubSoft, patience := t.pubsub.Load(), t.pubsubSoft.Load(), t.pubsubPatience.Load()
+			pubsub, pubsubSoft, softTimeout := t.pubsub.Load(), t.pubsubSoft.Load(), t.pubsubSoftTimeout.Load()
 			for ; len(words) > 0; words = words[4:] {
 				n, ok := parseBytes(words[1])
 				soft, ok2 := parseBytes(words[2])
@@ -255,7 +255,7 @@ func (s *Server) outputLimits() Setting {
 				case n < minOutput:
 					return nil, fmt.Errorf("the hard limit must be at least %d", minOutput)
 				case strings.EqualFold(words[0], "pubsub"):
-					pubsub, pubsubSoft, patience = n, soft, int64(time.Duration(seconds)*time.Second)
+					pubsub, pubsubSoft, softTimeout = n, soft, int64(time.Duration(seconds)*time.Second)
 				case soft != 0:
 					return nil, errors.New("this server supports no soft limit for normal clients")
 				default:
@@ -266,7 +266,7 @@ func (s *Server) outputLimits() Setting {
 				t.output.Store(normal)
 				t.pubsub.Store(pubsub)
 				t.pubsubSoft.Store(pubsubSoft)
-				t.pubsubPatience.Store(patience)
+				t.pubsubSoftTimeout.Store(softTimeout)
 				for _, c := range s.all() {
 					c.limitOutput()
 				}

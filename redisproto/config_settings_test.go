@@ -13,7 +13,7 @@ import (
 func TestSettingsAreCheckedLikeThoseOfRedis(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Settings = []Setting{SingleValue("save", ""), SingleValue("maxmemory-policy", "noeviction")}
-	_, mine := start(t, cfg, newMemory())
+	_, mine := start(t, cfg, newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("CONFIG SET maxclients 0", "CONFIG SET maxclients x", "CONFIG SET maxclients 4294967296", "CONFIG SET timeout -1", "CONFIG SET timeout 5x",
 			"CONFIG SET timeout ''", "CONFIG SET timeout 0x10", "CONFIG SET tcp-keepalive -1", "CONFIG SET proto-max-bulk-len 10zz", "CONFIG SET client-query-buffer-limit -1"),
@@ -31,22 +31,22 @@ func TestSettingsAreCheckedLikeThoseOfRedis(t *testing.T) {
 
 // CONFIG SET also applies to clients that are already connected.
 func TestSettingsTakeEffectAtOnce(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	old, admin := dial(t, addr), dial(t, addr)
-	old.ask(cmd("PING"), "+PONG\r\n")
-	admin.ask(cmd("CONFIG", "SET", "proto-max-bulk-len", "1mb", "maxclients", "2", "client-output-buffer-limit", "normal 5kb 0 0"), "+OK\r\n")
+	old.exchange(cmd("PING"), "+PONG\r\n")
+	admin.exchange(cmd("CONFIG", "SET", "proto-max-bulk-len", "1mb", "maxclients", "2", "client-output-buffer-limit", "normal 5kb 0 0"), "+OK\r\n")
 	third := dial(t, addr)
 	third.want(string(codec.AppendReply(nil, errMaxClients, 2)))
 	third.wantEnd()
-	old.ask(cmd("PING"), "+PONG\r\n") // the new limit applies from the next read on
-	old.ask("*2\r\n$4\r\nPING\r\n$1048577\r\n", "-ERR Protocol error: invalid bulk length: proto-max-bulk-len is 1048576\r\n")
+	old.exchange(cmd("PING"), "+PONG\r\n") // the new limit applies from the next read on
+	old.exchange("*2\r\n$4\r\nPING\r\n$1048577\r\n", "-ERR Protocol error: invalid bulk length: proto-max-bulk-len is 1048576\r\n")
 	old.wantEnd()
 	old.Conn.Close()
 	eventually(t, "a free client slot", func() bool { return srv.ClientCount() == 1 })
 	slow := dial(t, addr)
 	slow.send(strings.Repeat(cmd("FILL", "4000"), 5000))
 	eventually(t, "the slow reader to be disconnected", func() bool { return srv.Stats().OutputLimit.Load() == 1 })
-	admin.ask(cmd("CONFIG", "SET", "timeout", "1"), "+OK\r\n")
+	admin.exchange(cmd("CONFIG", "SET", "timeout", "1"), "+OK\r\n")
 	began := time.Now()
 	admin.wantEnd()
 	if d := time.Since(began); d < 500*time.Millisecond {
@@ -58,11 +58,11 @@ func TestSettingsTakeEffectAtOnce(t *testing.T) {
 func TestNoMoreClientsThanTheSystemAllows(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.ClientsLimit = 50
-	_, addr := start(t, cfg, newMemory())
+	_, addr := start(t, cfg, newMemBackend())
 	c := dial(t, addr)
-	c.ask(cmd("CONFIG", "SET", "maxclients", "51"), "-ERR CONFIG SET failed (possibly related to argument 'maxclients') - "+
+	c.exchange(cmd("CONFIG", "SET", "maxclients", "51"), "-ERR CONFIG SET failed (possibly related to argument 'maxclients') - "+
 		"The operating system is not able to handle the specified number of clients, try with 50\r\n")
-	c.ask(cmd("CONFIG", "SET", "maxclients", "50"), "+OK\r\n")
+	c.exchange(cmd("CONFIG", "SET", "maxclients", "50"), "+OK\r\n")
 }
 
 // CONFIG SET changes nothing if any value is invalid, and reports the error if applying a value fails.
@@ -85,14 +85,14 @@ func TestSettingsOfTheNode(t *testing.T) {
 			}, nil
 		},
 	}}
-	_, addr := start(t, cfg, newMemory())
+	_, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
 	const failed = "-ERR CONFIG SET failed (possibly related to argument 'letter') - "
-	p.ask(cmd("CONFIG", "SET", "letter", "b", "timeout", "x"), "-ERR CONFIG SET failed (possibly related to argument 'timeout') - argument couldn't be parsed into an integer\r\n")
-	p.ask(cmd("CONFIG", "SET", "timeout", "60", "letter", "bb"), failed+"not a letter\r\n")
-	p.ask(cmd("CONFIG", "GET", "letter", "timeout"), "*4\r\n$6\r\nletter\r\n$1\r\na\r\n$7\r\ntimeout\r\n$1\r\n0\r\n")
-	p.ask(cmd("CONFIG", "SET", "LETTER", "c"), "+OK\r\n")
+	p.exchange(cmd("CONFIG", "SET", "letter", "b", "timeout", "x"), "-ERR CONFIG SET failed (possibly related to argument 'timeout') - argument couldn't be parsed into an integer\r\n")
+	p.exchange(cmd("CONFIG", "SET", "timeout", "60", "letter", "bb"), failed+"not a letter\r\n")
+	p.exchange(cmd("CONFIG", "GET", "letter", "timeout"), "*4\r\n$6\r\nletter\r\n$1\r\na\r\n$7\r\ntimeout\r\n$1\r\n0\r\n")
+	p.exchange(cmd("CONFIG", "SET", "LETTER", "c"), "+OK\r\n")
 	broken = true
-	p.ask(cmd("CONFIG", "SET", "letter", "d"), failed+"no leader\r\n")
-	p.ask(cmd("CONFIG", "GET", "letter"), "*2\r\n$6\r\nletter\r\n$1\r\nc\r\n")
+	p.exchange(cmd("CONFIG", "SET", "letter", "d"), failed+"no leader\r\n")
+	p.exchange(cmd("CONFIG", "GET", "letter"), "*2\r\n$6\r\nletter\r\n$1\r\nc\r\n")
 }

@@ -40,14 +40,14 @@ type Client struct {
 	inLoop     loopMember
 	localReads localReads
 
-	multi     *transaction // non-nil between MULTI and EXEC
-	watched   watches
-	executing bool          // EXEC is writing its reply, which no message may interrupt
-	queued    atomic.Int64  // commands queued since MULTI; -1 outside a transaction
-	waited    time.Duration // time the current command spent blocked, excluded from its latency
-	ended     bool          // the client had already half-closed when its last command blocked
+	multi      *transaction // non-nil between MULTI and EXEC
+	watched    watches
+	executing  bool          // EXEC is writing its reply, which no message may interrupt
+	queued     atomic.Int64  // commands queued since MULTI; -1 outside a transaction
+	waited     time.Duration // time the current command spent blocked, excluded from its latency
+	halfClosed bool          // the client had already half-closed when its last command blocked
 
-	heard     subscriptions
+	subs      subscriptions
 	box       mailbox
 	tracked   *tracker    // non-nil while CLIENT TRACKING is on; also guarded by mu
 	redirects atomic.Bool // is or was the REDIRECT target of another client
@@ -57,25 +57,25 @@ type Client struct {
 
 	// mu guards the fields below. The connection's goroutine may read them without it, except unblock and
 	// peerTimeout, which other goroutines also write.
-	mu         sync.Mutex
-	unblock    context.CancelCauseFunc // cancels the blocked command; nil if there is none
-	db         int
-	proto      int
-	name       string
-	libName    string
-	libVer     string
-	monitoring bool
-	noEvict    bool
-	noTouch    bool
-	silence    time.Duration // see SetPeerTimeout; 0 if unset
+	mu          sync.Mutex
+	unblock     context.CancelCauseFunc // cancels the blocked command; nil if there is none
+	db          int
+	proto       int
+	name        string
+	libName     string
+	libVer      string
+	monitoring  bool
+	noEvict     bool
+	noTouch     bool
+	peerTimeout time.Duration // see SetPeerTimeout; 0 if unset
 }
 
 // account is a client's identity and permissions.
 type account struct {
-	inside  *insider                 // set for in-process connections, which need no password
-	proof   string                   // SHA-256 of the login password, if any; guarded by Server.mu
-	resigns atomic.Bool              // the client is deleting its own user, and must still get the reply
-	rights  atomic.Pointer[acl.User] // nil before AUTH; replaced when the user's rules change
+	inProcess    *inProcessConn           // set for in-process connections, which need no password
+	passwordHash string                   // SHA-256 of the login password, if any; guarded by Server.mu
+	deletingSelf atomic.Bool              // the client is deleting its own user, and must still get the reply
+	perms        atomic.Pointer[acl.User] // nil before AUTH; replaced when the user's rules change
 }
 
 // batch holds pipelined commands not yet passed to the backend: either calls or messages, never both.
@@ -99,7 +99,7 @@ type output struct {
 	pooled   *[]byte // backing array of buf, from the outputs pool
 	commands int64   // run since the last flush; not yet added to [Stats]
 	unsent   int64   // approximate size of the replies not yet encoded into buf
-	parted   bool    // part of the current reply has been sent
+	partial  bool    // part of the current reply has been sent
 	overlong bool    // the current reply exceeds the client's output limit
 }
 
@@ -130,8 +130,8 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 		srv: s, loop: s.loops[id%int64(len(s.loops))], id: id, created: time.Now(), proto: 2,
 		addr: conn.RemoteAddr().String(), laddr: conn.LocalAddr().String(),
 	}
-	if in, ok := conn.(*insider); ok {
-		c.account.inside = in
+	if in, ok := conn.(*inProcessConn); ok {
+		c.account.inProcess = in
 		if in.addr != "" {
 			c.addr, c.name = in.addr, "console:"+cmp.Or(in.user, defaultUser)
 		}
@@ -140,7 +140,7 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	out := &replyQueue{Conn: detachable(conn), timeout: s.cfg.WriteTimeout, wg: &s.wg, ctx: s.ctx, open: s.open, stats: &s.stats, buffers: &s.buffers}
 	c.wire = &wire{
 		Conn: out, out: out, client: c, stats: &s.stats,
-		tune: &s.tune, shake: s.cfg.HandshakeTimeout,
+		tune: &s.tune, handshakeTimeout: s.cfg.HandshakeTimeout,
 		in: codec.Reader{Limits: codec.Limits{Args: s.cfg.MaxArgs, Inline: s.cfg.MaxInline}},
 	}
 	if config != nil {
@@ -170,7 +170,7 @@ func (c *Client) Proto() int { return c.proto }
 
 // User returns the authenticated user, or "" before AUTH.
 func (c *Client) User() string {
-	if u := c.account.rights.Load(); u != nil {
+	if u := c.account.perms.Load(); u != nil {
 		return u.Name
 	}
 	return ""
@@ -190,16 +190,16 @@ func (c *Client) Kill() {
 }
 
 // update runs f with mu held.
-func (c *Client) change(f func()) {
+func (c *Client) update(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f()
 }
 
-// setRights sets the authenticated user, nil for none. The caller holds Server.mu.
-func (c *Client) setRights(u *acl.User) {
-	c.account.proof = ""
-	c.account.rights.Store(u)
+// setUser sets the authenticated user, nil for none. The caller holds Server.mu.
+func (c *Client) setUser(u *acl.User) {
+	c.account.passwordHash = ""
+	c.account.perms.Store(u)
 	c.wire.in.Authenticated = u != nil
 	c.limitOutput()
 }
@@ -211,9 +211,9 @@ func (c *Client) limitOutput() {
 	limit, soft := c.srv.tune.output.Load(), int64(0)
 	if c.subscriptions() > 0 {
 		limit, soft = c.srv.tune.pubsub.Load(), c.srv.tune.pubsubSoft.Load()
-		c.wire.out.patience.Store(c.srv.tune.pubsubPatience.Load())
+		c.wire.out.softTimeout.Store(c.srv.tune.pubsubSoftTimeout.Load())
 	}
-	if c.account.rights.Load() == nil {
+	if c.account.perms.Load() == nil {
 		limit = min(limit, maxUnauthOutput)
 	}
 	c.wire.out.limit.Store(limit)
@@ -223,14 +223,14 @@ func (c *Client) limitOutput() {
 // forgetUser returns the connection to its state before AUTH. The caller holds Server.mu.
 func (c *Client) forgetUser() {
 	switch {
-	case c.account.inside != nil && c.account.inside.user == "":
-		c.setRights(c.srv.insider)
-	case c.account.inside != nil:
-		c.setRights(c.srv.users.Load().byName[c.account.inside.user])
+	case c.account.inProcess != nil && c.account.inProcess.user == "":
+		c.setUser(c.srv.inProcessUser)
+	case c.account.inProcess != nil:
+		c.setUser(c.srv.users.Load().byName[c.account.inProcess.user])
 	case !c.srv.HasPassword():
-		c.setRights(c.srv.users.Load().byName[defaultUser])
+		c.setUser(c.srv.users.Load().byName[defaultUser])
 	default:
-		c.setRights(nil)
+		c.setUser(nil)
 	}
 }
 
@@ -241,7 +241,7 @@ func (c *Client) mute(off bool) {
 }
 
 // infoLine returns the client's line in CLIENT LIST. Fields for unsupported features have Redis's idle values.
-func (c *Client) line(now time.Time) string {
+func (c *Client) infoLine(now time.Time) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cmd := "NULL"
@@ -283,7 +283,7 @@ func (c *Client) line(now time.Time) string {
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=r cmd=%s user=%s "+
 		"redir=%d resp=%d lib-name=%s lib-ver=%s",
 		c.id, c.addr, c.laddr, descriptor(c.wire.out.Conn), c.name, int64(now.Sub(c.created)/time.Second), idle, flags, c.db,
-		c.heard.counts[channels].Load(), c.heard.counts[patterns].Load(), c.heard.counts[shards].Load(), queued,
+		c.subs.counts[channels].Load(), c.subs.counts[patterns].Load(), c.subs.counts[shards].Load(), queued,
 		min(waiting, 1), waiting, waiting, cmd, user, redirect, c.proto, c.libName, c.libVer)
 }
 

@@ -14,14 +14,14 @@ import (
 
 // Reasons why a blocked command returns without being served.
 var (
-	errWaitedEnough = errors.New("redisproto: blocking command timed out")
+	errBlockTimeout = errors.New("redisproto: blocking command timed out")
 	errUnblocked    = errors.New("redisproto: unblocked by another client")
-	errGone         = errors.New("redisproto: client disconnected")
+	errDisconnected = errors.New("redisproto: client disconnected")
 )
 
 // halfCloseWindow: an EOF seen this soon after a command blocks is taken to have been sent along with the
 // command.
-const endsEarly = time.Second
+const halfCloseWindow = time.Second
 
 var replyUnblocked = resp.Err("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
@@ -29,32 +29,32 @@ var replyUnblocked = resp.Err("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 // UNBLOCK, on disconnect, and on shutdown. block returns the cause, or nil if f returned first. A disconnect
 // always yields errDisconnected.
 func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (cause error) {
-	c.ended = false
+	c.halfClosed = false
 	c.setBlocked(true)
 	defer c.setBlocked(false)
 	if c.flush(); c.quit { // send the replies to earlier commands
-		return errGone
+		return errDisconnected
 	}
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
 	if timeout > 0 {
-		defer time.AfterFunc(timeout, func() { cancel(errWaitedEnough) }).Stop()
+		defer time.AfterFunc(timeout, func() { cancel(errBlockTimeout) }).Stop()
 	}
 	defer context.AfterFunc(c.srv.open, func() { cancel(ErrServerClosed) })()
-	c.change(func() { c.unblock = cancel })
+	c.update(func() { c.unblock = cancel })
 	c.srv.blocked.Add(1)
 	began, gone := time.Now(), false
 	stop := c.wire.readAhead(func() {
-		gone, c.ended = true, time.Since(began) < endsEarly
-		cancel(errGone)
+		gone, c.halfClosed = true, time.Since(began) < halfCloseWindow
+		cancel(errDisconnected)
 	})
 	defer func() {
 		stop()
 		c.waited += time.Since(began)
 		c.srv.blocked.Add(-1)
-		c.change(func() { c.unblock = nil })
+		c.update(func() { c.unblock = nil })
 		if gone || c.ctx.Err() != nil {
-			cause = errGone
+			cause = errDisconnected
 		}
 	}()
 	f(ctx)
@@ -71,7 +71,7 @@ func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (inst
 		return resp.Value{}, true
 	}
 	switch c.block(timeout, f) {
-	case nil, errWaitedEnough:
+	case nil, errBlockTimeout:
 		return resp.Value{}, true
 	case errUnblocked:
 		return replyUnblocked, false
@@ -82,24 +82,24 @@ func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (inst
 
 // executeBlocking executes a call of a blocking command. It does nothing and returns false if the call would
 // not block or has invalid arguments; the caller then batches it like any other.
-func (c *Client) await(call command.Call) bool {
+func (c *Client) executeBlocking(call command.Call) bool {
 	timeout, errReply := c.srv.backend.Timeout(call)
 	if errReply.IsError() || timeout < 0 {
 		return false
 	}
 	c.inLoop.needsGoroutine = true
-	c.settle()
+	c.executePending()
 	c.lastCmd.Store(call.Spec)
 	var reply resp.Value
 	ok := false
 	cause := c.block(timeout, func(ctx context.Context) { reply, ok = c.srv.backend.Wait(ctx, call) })
 	c.waited = 0
-	if cause == errGone && ok && c.ended && c.ctx.Err() == nil && !(c.wire.in.Empty() && len(c.wire.ahead) == 0) {
+	if cause == errDisconnected && ok && c.halfClosed && c.ctx.Err() == nil && !(c.wire.in.Empty() && len(c.wire.ahead) == 0) {
 		cause = nil // the client pipelined its commands and half-closed the connection, so it may still read the reply
 	}
 	switch {
 	case ok && reply.Kind != resp.None:
-	case cause == errWaitedEnough:
+	case cause == errBlockTimeout:
 		reply = resp.NullArray
 	case cause == errUnblocked:
 		reply = replyUnblocked
@@ -109,7 +109,7 @@ func (c *Client) await(call command.Call) bool {
 		c.quit = true
 		return true
 	}
-	if c.quit = cause == errGone; !c.quit {
+	if c.quit = cause == errDisconnected; !c.quit {
 		c.record(call.Spec, call.Args, reply, 0)
 		c.reply(reply)
 		c.flush()
@@ -126,14 +126,14 @@ func (c *Client) await(call command.Call) bool {
 func clientUnblock(c *Client, args [][]byte) resp.Value {
 	reply, here := c.srv.unblock(args)
 	if !here && !reply.IsError() {
-		return resp.Int(c.askForClient(args))
+		return resp.Int(c.sumOverNodes(args))
 	}
 	return reply
 }
 
 // unblock executes CLIENT UNBLOCK locally. here is false if the client is not on this node.
 func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
-	cause := errWaitedEnough
+	cause := errBlockTimeout
 	switch {
 	case len(args) > 4:
 		return errSubcommand(args), false
@@ -152,7 +152,7 @@ func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 		return resp.Int(0), false
 	}
 	unblocked := false
-	c.change(func() {
+	c.update(func() {
 		if unblocked = c.unblock != nil; unblocked {
 			c.unblock(cause)
 			c.unblock = nil
@@ -184,7 +184,7 @@ func waitReplicas(c *Client, args [][]byte) resp.Value {
 	}
 	timeout := time.Duration(min(ms, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 	switch c.block(timeout, func(ctx context.Context) { <-ctx.Done() }) {
-	case errWaitedEnough:
+	case errBlockTimeout:
 		return have()
 	case errUnblocked:
 		return replyUnblocked

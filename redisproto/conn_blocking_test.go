@@ -18,7 +18,7 @@ import (
 const popped = "*2\r\n$1\r\nq\r\n$1\r\nx\r\n"
 
 func TestBlockingCommandsAnswerLikeRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("BLPOP", "BLPOP a", "BLPOP a -1", "BLPOP a x", "BLPOP a 0.01", "PING", "HELLO 3", "BLPOP a b 0.01"),
 		lines("RPUSH a 1 2 3", "BLPOP a 0", "BLPOP b a 0", "MULTI", "BLPOP a 0", "BLPOP a 0", "BLPOP a x", "PING", "EXEC"),
@@ -32,7 +32,7 @@ func TestBlockingCommandsAnswerLikeRedis(t *testing.T) {
 }
 
 func TestBlockedClientIsServedAndGoesOn(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	cfg := DefaultConfig()
 	cfg.IdleTimeout = 200 * time.Millisecond
 	srv, addr := start(t, cfg, m)
@@ -44,11 +44,11 @@ func TestBlockedClientIsServedAndGoesOn(t *testing.T) {
 		p.want("+OK\r\n")
 		eventually(t, "the client to wait", func() bool { return m.waits() == 1 && srv.blocked.Load() == 1 })
 		p.send("NG\r\n" + cmd("ECHO", "late"))
-		q.ask(cmd("PING"), "+PONG\r\n")
+		q.exchange(cmd("PING"), "+PONG\r\n")
 		if line := clientLine(t, q, 1); !strings.Contains(line, " flags=b ") || !strings.Contains(line, " cmd=blpop ") {
 			t.Errorf("CLIENT LIST: %s", line)
 		}
-		q.ask(cmd("RPUSH", "q", "x"), ":1\r\n")
+		q.exchange(cmd("RPUSH", "q", "x"), ":1\r\n")
 		p.want(popped + "$1\r\n1\r\n+PONG\r\n$4\r\nlate\r\n")
 	}
 	// The idle timeout is suspended only while the client is blocked.
@@ -65,19 +65,19 @@ func TestDeadClientsGetNothing(t *testing.T) {
 		{"closes", func(p, _ peer) { p.Conn.Close() }},
 		{"resets", func(p, _ peer) { p.Conn.(*net.TCPConn).SetLinger(0); p.Conn.Close() }},
 		{"closes with commands behind", func(p, _ peer) { p.send(cmd("SET", "a", "1")); p.Conn.Close() }},
-		{"is killed", func(p, q peer) { q.ask(cmd("CLIENT", "KILL", "ID", "1"), ":1\r\n"); p.wantEnd() }},
+		{"is killed", func(p, q peer) { q.exchange(cmd("CLIENT", "KILL", "ID", "1"), ":1\r\n"); p.wantEnd() }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			m := newMemory()
+			m := newMemBackend()
 			srv, addr := start(t, DefaultConfig(), m)
 			p := dial(t, addr)
-			p.ask(cmd("PING"), "+PONG\r\n")
+			p.exchange(cmd("PING"), "+PONG\r\n")
 			q := dial(t, addr)
 			p.send(cmd("BLPOP", "q", "0") + cmd("SET", "b", "1"))
 			eventually(t, "the client to wait", func() bool { return m.waits() == 1 })
 			tt.end(p, q)
 			eventually(t, "the client to disconnect", func() bool { return m.waits() == 0 && srv.ClientCount() == 1 })
-			q.ask(cmd("RPUSH", "q", "x")+cmd("BLPOP", "q", "0")+cmd("GET", "b"), ":1\r\n"+popped+"$-1\r\n")
+			q.exchange(cmd("RPUSH", "q", "x")+cmd("BLPOP", "q", "0")+cmd("GET", "b"), ":1\r\n"+popped+"$-1\r\n")
 			if n := srv.blocked.Load(); n != 0 {
 				t.Errorf("%d clients still blocked, want 0", n)
 			}
@@ -88,7 +88,7 @@ func TestDeadClientsGetNothing(t *testing.T) {
 // A client pipelines its commands and half-closes the connection. A blocking command that can be served
 // immediately must not abort the rest.
 func TestHalfClosedClientGetsAllReplies(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), newMemory())
+	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	p.send(cmd("RPUSH", "q", "x") + cmd("BLPOP", "q", "0") + cmd("SET", "done", "1"))
 	p.Conn.(*net.TCPConn).CloseWrite()
@@ -98,21 +98,21 @@ func TestHalfClosedClientGetsAllReplies(t *testing.T) {
 
 // late is a backend that serves a blocked client only after the client has disconnected.
 type late struct {
-	*memory
+	*memBackend
 	gone chan struct{}
 }
 
 func (l late) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
 	<-ctx.Done()
 	close(l.gone)
-	return l.memory.Wait(context.Background(), call)
+	return l.memBackend.Wait(context.Background(), call)
 }
 
 func TestWhatADeadClientGotIsPutBack(t *testing.T) {
-	l := late{newMemory(), make(chan struct{})}
+	l := late{newMemBackend(), make(chan struct{})}
 	_, addr := start(t, DefaultConfig(), l)
 	p, q := dial(t, addr), dial(t, addr)
-	q.ask(cmd("RPUSH", "q", "x", "y"), ":2\r\n")
+	q.exchange(cmd("RPUSH", "q", "x", "y"), ":2\r\n")
 	p.send(cmd("BLPOP", "q", "0"))
 	p.Conn.Close()
 	<-l.gone
@@ -124,10 +124,10 @@ func TestWhatADeadClientGotIsPutBack(t *testing.T) {
 }
 
 func TestUnblock(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	_, addr := start(t, DefaultConfig(), m)
 	p := dial(t, addr)
-	p.ask(cmd("CLIENT", "ID"), ":1\r\n")
+	p.exchange(cmd("CLIENT", "ID"), ":1\r\n")
 	q := dial(t, addr)
 	for _, tt := range []struct{ send, how, want string }{
 		{"BLPOP q 0", "", "*-1\r\n"}, {"BLPOP q 100", " TIMEOUT", "*-1\r\n"}, {"WAIT 1 0", " timeout", ":0\r\n"},
@@ -145,19 +145,19 @@ func TestUnblock(t *testing.T) {
 		})
 		p.want(tt.want + "+PONG\r\n")
 	}
-	q.ask(lines("CLIENT UNBLOCK 1"), ":0\r\n")
+	q.exchange(lines("CLIENT UNBLOCK 1"), ":0\r\n")
 }
 
 func TestWAITCountsReplicas(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	m.replicas = 2
 	_, addr := start(t, DefaultConfig(), m)
 	p := dial(t, addr)
-	p.ask(lines("WAIT 2 0", "WAIT 1 0", "WAIT 0 0", "WAIT 3 1", "MULTI", "WAIT 3 0", "EXEC"), ":2\r\n:1\r\n:0\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n")
+	p.exchange(lines("WAIT 2 0", "WAIT 1 0", "WAIT 0 0", "WAIT 3 1", "MULTI", "WAIT 3 0", "EXEC"), ":2\r\n:1\r\n:0\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n")
 }
 
 func TestShutdownEndsWaiting(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	p, q := dial(t, addr), dial(t, addr)
 	p.send(cmd("PING") + cmd("BLPOP", "q", "0") + cmd("PING"))
@@ -174,7 +174,7 @@ func TestShutdownEndsWaiting(t *testing.T) {
 
 // A blocked client may send more than the server reads ahead. All of it is eventually executed.
 func TestLongPipelineBehindABlockingCommand(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	_, addr := start(t, DefaultConfig(), m)
 	p, q := dial(t, addr), dial(t, addr)
 	const n = 3 * maxAhead / 20
@@ -185,7 +185,7 @@ func TestLongPipelineBehindABlockingCommand(t *testing.T) {
 		defer close(sent)
 		io.WriteString(p.Conn, strings.Repeat(cmd("COUNT", "a"), n))
 	}()
-	q.ask(cmd("RPUSH", "q", "x"), ":1\r\n")
+	q.exchange(cmd("RPUSH", "q", "x"), ":1\r\n")
 	p.want(popped + strings.Repeat(":2\r\n", n))
 	<-sent
 }
@@ -195,11 +195,11 @@ func TestLongPipelineBehindABlockingCommand(t *testing.T) {
 func TestBlockingOverTLS(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
-	slow := &halting{Conn: dial(t, addr).Conn}
+	slow := &splitWriter{Conn: dial(t, addr).Conn}
 	conn := tls.Client(slow, withName(client))
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	p := peer{conn, bufio.NewReader(conn), t}
-	p.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n")
 	for i := range 20 {
 		p.send(cmd("WAIT", "1", "0"))
 		eventually(t, "the client to wait", func() bool { return srv.blocked.Load() == 1 })
@@ -222,13 +222,13 @@ func withName(config *tls.Config) *tls.Config {
 }
 
 // splitWriter sends only the first hold bytes of the next write, if hold is nonzero. release sends the rest.
-type halting struct {
+type splitWriter struct {
 	net.Conn
 	hold int
 	rest []byte
 }
 
-func (h *halting) Write(b []byte) (int, error) {
+func (h *splitWriter) Write(b []byte) (int, error) {
 	n := len(b)
 	if h.hold > 0 {
 		cut := min(h.hold, n-1)
@@ -240,4 +240,4 @@ func (h *halting) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-func (h *halting) release() { h.Conn.Write(h.rest) }
+func (h *splitWriter) release() { h.Conn.Write(h.rest) }

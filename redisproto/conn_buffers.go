@@ -6,7 +6,7 @@ import (
 )
 
 // errBuffersFull is returned when a client needs more buffer memory but [Config.MaxBuffers] is reached.
-var errCrowded = errors.New("redisproto: total client buffer limit reached")
+var errBuffersFull = errors.New("redisproto: total client buffer limit reached")
 
 // bufferShare is how many bytes each client may always use for input, and again for output, even at the global
 // limit. It keeps a slow but live reader from being disconnected because of other clients.
@@ -20,7 +20,7 @@ type buffers struct {
 	// evictLargest frees memory for a client that needs more bytes and would then hold own. Unless pending
 	// disconnects free enough, it disconnects the client with the largest buffers, provided that they exceed
 	// own. It returns how many bytes will be freed soon, and whether that may suffice.
-	relieve func(own, more int64) (soon int64, enough bool)
+	evictLargest func(own, more int64) (soon int64, enough bool)
 }
 
 // take reserves more bytes, or releases them if more is negative. own is the client's resulting input or output
@@ -39,17 +39,17 @@ func (b *buffers) take(own, more, beyond int64) bool {
 }
 
 // maxEvictions limits how many clients are evicted to queue one client's reply.
-const maxRelieved = 16
+const maxEvictions = 16
 
 // takeOrEvict is take for a client that cannot wait. It evicts clients with larger buffers and treats their
 // memory as already free. It returns false if the calling client must be disconnected instead.
-func (b *buffers) takeSoon(own, more int64) bool {
+func (b *buffers) takeOrEvict(own, more int64) bool {
 	soon, enough := int64(0), true
-	for range maxRelieved {
+	for range maxEvictions {
 		if b.take(own, more, soon) {
 			return true
 		}
-		if soon, enough = b.relieve(own, more); !enough {
+		if soon, enough = b.evictLargest(own, more); !enough {
 			return false
 		}
 	}
@@ -57,7 +57,7 @@ func (b *buffers) takeSoon(own, more int64) bool {
 }
 
 // evictLargest implements the field of the same name in [buffers].
-func (s *Server) relieve(own, more int64) (soon int64, enough bool) {
+func (s *Server) evictLargest(own, more int64) (soon int64, enough bool) {
 	var most *Client
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,7 +18,7 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 	}
 	mark := ""
 	if c.tracked != nil {
-		mark = c.tracked.options.Load().mark
+		mark = c.tracked.options.Load().trackingID
 	}
 	if mark != "" || e.spec.Signed != nil && e.spec.Signed(args) {
 		call.Client = new(c.signature(e.spec, mark))
@@ -29,7 +29,7 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 // signature returns the client's signature for a call. For scripts it includes the user, for permission checks
 // or the audit log.
 func (c *Client) signature(spec *command.Spec, mark string) string {
-	u := c.account.rights.Load()
+	u := c.account.perms.Load()
 	if spec.RunsScript() && !u.Unlimited() {
 		return command.Signature(c.addr, c.name, u.Name, mark)
 	}

@@ -20,7 +20,7 @@ const (
 )
 
 // idEpoch is the start time at which the counter would start from 0.
-var firstRun = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+var idEpoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // ids allocates client ids that are unique across the cluster.
 type ids struct{ node, last int64 }
@@ -41,30 +41,30 @@ func (s *Server) SetNode(number int64, started time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ids.last == 0 {
-		s.ids.last = max(int64(started.Sub(firstRun)/time.Second), 0) * clientsPerSecond
+		s.ids.last = max(int64(started.Sub(idEpoch)/time.Second), 0) * clientsPerSecond
 	}
 	s.ids.node = number
 }
 
 // sumOverNodes runs a CLIENT command on all nodes and returns the sum of their replies.
-func (c *Client) askForClient(args [][]byte) (sum int) {
-	for _, answer := range c.ask(args...) {
+func (c *Client) sumOverNodes(args [][]byte) (sum int) {
+	for _, answer := range c.queryNodes(args...) {
 		sum += int(answer.Int) // 0 from release 0.2.0, which replies with an error
 	}
 	return sum
 }
 
 // listRemote returns the CLIENT LIST ID lines of the clients that are on other nodes.
-func (c *Client) listElsewhere(args [][]byte) string {
-	question := slices.Clone(args[:3])
+func (c *Client) listRemote(args [][]byte) string {
+	query := slices.Clone(args[:3])
 	for _, arg := range args[3:] {
 		if id, _ := codec.Integer(arg); c.srv.byID(id) == nil {
-			question = append(question, arg)
+			query = append(query, arg)
 		}
 	}
 	var b strings.Builder
-	if len(question) > 3 {
-		for _, answer := range c.ask(question...) {
+	if len(query) > 3 {
+		for _, answer := range c.queryNodes(query...) {
 			b.WriteString(answer.Str)
 		}
 	}
@@ -72,7 +72,7 @@ func (c *Client) listElsewhere(args [][]byte) string {
 }
 
 // handleClientQuery runs CLIENT LIST, KILL or UNBLOCK by id, or KILL by address, on behalf of another node.
-func (s *Server) answerClient(args [][]byte) resp.Value {
+func (s *Server) handleClientQuery(args [][]byte) resp.Value {
 	switch strings.ToUpper(string(args[1])) {
 	case "LIST":
 		if chosen, errReply := parseListed(args); !errReply.IsError() {

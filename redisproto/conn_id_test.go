@@ -9,7 +9,7 @@ import (
 
 // CLIENT LIST, KILL and UNBLOCK find a client on another node by id or address.
 func TestClientsAreFoundOnTheirNodes(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, here := start(t, DefaultConfig(), m)
 	other, there := start(t, DefaultConfig(), m)
 	srv.SetNode(1, time.Now())
@@ -18,34 +18,34 @@ func TestClientsAreFoundOnTheirNodes(t *testing.T) {
 	own, id := fmt.Sprint(lastID(t, p)), fmt.Sprint(lastID(t, q))
 	q.send(cmd("BLPOP", "l", "0"))
 	eventually(t, "the client to wait", func() bool { return m.waits() == 1 })
-	p.ask(cmd("CLIENT", "UNBLOCK", id, "ERROR"), ":1\r\n")
+	p.exchange(cmd("CLIENT", "UNBLOCK", id, "ERROR"), ":1\r\n")
 	q.want("-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n")
-	p.ask(cmd("CLIENT", "UNBLOCK", id), ":0\r\n")
+	p.exchange(cmd("CLIENT", "UNBLOCK", id), ":0\r\n")
 	if text := converse(t, here, lines("CLIENT LIST ID "+own+" "+id+" 7")); strings.Count(text, " addr=") != 2 || !strings.Contains(text, "id="+id+" addr="+q.LocalAddr().String()) {
 		t.Errorf("CLIENT LIST: %s", text)
 	}
-	p.ask(cmd("CLIENT", "KILL", "ID", id, "TYPE", "pubsub"), ":0\r\n")
-	p.ask(cmd("CLIENT", "KILL", "ID", id), ":1\r\n")
+	p.exchange(cmd("CLIENT", "KILL", "ID", id, "TYPE", "pubsub"), ":0\r\n")
+	p.exchange(cmd("CLIENT", "KILL", "ID", id), ":1\r\n")
 	q.wantEnd()
-	p.ask(cmd("CLIENT", "KILL", "ID", own), ":0\r\n") // the client itself is spared
-	p.ask(cmd("CLIENT", "KILL", "ID", id), ":0\r\n")
+	p.exchange(cmd("CLIENT", "KILL", "ID", own), ":0\r\n") // the client itself is spared
+	p.exchange(cmd("CLIENT", "KILL", "ID", id), ":0\r\n")
 
 	q = dial(t, there)
-	q.ask(cmd("PING"), "+PONG\r\n")
+	q.exchange(cmd("PING"), "+PONG\r\n")
 	address := q.LocalAddr().String()
-	p.ask(cmd("CLIENT", "KILL", "ADDR", address, "TYPE", "pubsub"), ":0\r\n")
-	p.ask(cmd("CLIENT", "KILL", "ADDR", address), ":1\r\n")
+	p.exchange(cmd("CLIENT", "KILL", "ADDR", address, "TYPE", "pubsub"), ":0\r\n")
+	p.exchange(cmd("CLIENT", "KILL", "ADDR", address), ":1\r\n")
 	q.wantEnd()
-	p.ask(cmd("CLIENT", "KILL", address), "-ERR No such client\r\n")
+	p.exchange(cmd("CLIENT", "KILL", address), "-ERR No such client\r\n")
 	q = dial(t, there)
-	q.ask(cmd("PING"), "+PONG\r\n")
-	p.ask(cmd("CLIENT", "KILL", q.LocalAddr().String()), "+OK\r\n")
+	q.exchange(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("CLIENT", "KILL", q.LocalAddr().String()), "+OK\r\n")
 	q.wantEnd()
-	p.ask(cmd("CLIENT", "KILL", "ADDR", p.LocalAddr().String()), ":0\r\n") // the client itself is spared
+	p.exchange(cmd("CLIENT", "KILL", "ADDR", p.LocalAddr().String()), ":0\r\n") // the client itself is spared
 }
 
 func TestIDsGrowAndAreExactInEveryLanguage(t *testing.T) {
-	started := firstRun.Add(10 * 365 * 24 * time.Hour)
+	started := idEpoch.Add(10 * 365 * 24 * time.Hour)
 	first, second := new(Server), new(Server)
 	first.SetNode(NodeNumbers-1, started)
 	second.SetNode(NodeNumbers-1, started.Add(time.Second)) // after a restart

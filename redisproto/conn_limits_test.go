@@ -17,7 +17,7 @@ import (
 func TestLimits(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBulk, cfg.MaxArgs, cfg.MaxQuery, cfg.MaxInline = 2000, 100, 8000, 500
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	x := func(n int) string { return strings.Repeat("x", n) }
 	words := strings.Fields(strings.Repeat("count ", 100))
 	tests := []struct{ name, send, want string }{
@@ -35,11 +35,11 @@ func TestLimits(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			p := dial(t, addr)
-			p.ask(tt.send, tt.want)
+			p.exchange(tt.send, tt.want)
 			if strings.Contains(tt.want, "-ERR") {
 				p.wantEnd()
 			} else {
-				p.ask(cmd("PING"), "+PONG\r\n")
+				p.exchange(cmd("PING"), "+PONG\r\n")
 			}
 		})
 	}
@@ -53,7 +53,7 @@ func TestLimits(t *testing.T) {
 
 // Like most clients, this one writes the whole oversized value before it reads.
 func TestErrorsArriveAfterLongValues(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), newMemory())
+	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	p.send(cmd("SET", "k", strings.Repeat("x", 40<<20)))
 	p.want("-ERR Protocol error: invalid bulk length: proto-max-bulk-len is 16777216\r\n")
@@ -64,7 +64,7 @@ func TestForeignProtocolsAreClosedAtOnce(t *testing.T) {
 	var log logBuffer
 	cfg := DefaultConfig()
 	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, cfg, m)
 	for i, in := range []string{
 		"POST /x HTTP/1.1\r\nHost: a\r\n\r\nSET evil 1\r\n", "GET / HTTP/1.1\r\nX: y\r\nSET evil 1\r\n", "Host: a\r\nSET evil 1\r\n",
@@ -87,43 +87,43 @@ func TestForeignProtocolsAreClosedAtOnce(t *testing.T) {
 		t.Errorf("%d warnings, want one a minute:\n%s", n, log.String())
 	}
 	p := dial(t, addr) // the command before the HTTP header is answered
-	p.ask(cmd("PING")+"host: x\r\n", "+PONG\r\n")
+	p.exchange(cmd("PING")+"host: x\r\n", "+PONG\r\n")
 }
 
 func TestClientsOverTheLimitAreTurnedAway(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxClients = 2
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	a, b := dial(t, addr), dial(t, addr)
-	a.ask(cmd("PING"), "+PONG\r\n")
-	b.ask(cmd("PING"), "+PONG\r\n")
+	a.exchange(cmd("PING"), "+PONG\r\n")
+	b.exchange(cmd("PING"), "+PONG\r\n")
 	c := dial(t, addr)
 	c.want("-ERR max number of clients reached\r\n")
 	c.wantEnd()
 	if n := srv.Stats().Rejected.Load(); n != 1 {
 		t.Errorf("Rejected = %d, want 1", n)
 	}
-	a.ask(cmd("QUIT"), "+OK\r\n")
+	a.exchange(cmd("QUIT"), "+OK\r\n")
 	a.wantEnd()
 	a.Conn.Close()
 	eventually(t, "a free client slot", func() bool { return srv.ClientCount() == 1 })
 	d := dial(t, addr)
-	d.ask(cmd("PING"), "+PONG\r\n")
+	d.exchange(cmd("PING"), "+PONG\r\n")
 }
 
 // remote is a listener whose peers appear to be on another machine.
-type abroad struct{ net.Listener }
+type remote struct{ net.Listener }
 
-type foreigner struct{ *net.TCPConn }
+type remoteConn struct{ *net.TCPConn }
 
-func (foreigner) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 4711} }
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 4711} }
 
-func (a abroad) Accept() (net.Conn, error) {
+func (a remote) Accept() (net.Conn, error) {
 	conn, err := a.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return foreigner{conn.(*net.TCPConn)}, nil
+	return remoteConn{conn.(*net.TCPConn)}, nil
 }
 
 func TestProtectedMode(t *testing.T) {
@@ -131,7 +131,7 @@ func TestProtectedMode(t *testing.T) {
 		name      string
 		protected bool
 		password  string
-		abroad    bool
+		remote    bool
 		want      string
 	}{
 		{"without a password", true, "", true, "-DENIED "},
@@ -147,12 +147,12 @@ func TestProtectedMode(t *testing.T) {
 				t.Fatal(err)
 			}
 			addr := ln.Addr().String()
-			if tt.abroad {
-				ln = abroad{ln}
+			if tt.remote {
+				ln = remote{ln}
 			}
-			startOn(t, cfg, newMemory(), ln)
+			startOn(t, cfg, newMemBackend(), ln)
 			p := dial(t, addr)
-			p.ask(cmd("PING"), tt.want)
+			p.exchange(cmd("PING"), tt.want)
 			if strings.HasPrefix(tt.want, "-DENIED") {
 				if _, err := io.ReadAll(p); err != nil {
 					t.Errorf("the connection is not closed: %v", err)
@@ -165,9 +165,9 @@ func TestProtectedMode(t *testing.T) {
 func TestIdleClientsAreClosed(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.IdleTimeout = 300 * time.Millisecond
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
-	p.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n")
 	p.wantEnd()
 	if n := srv.Stats().IdleTimeouts.Load(); n != 1 {
 		t.Errorf("connection counter = %d", n)
@@ -177,12 +177,12 @@ func TestIdleClientsAreClosed(t *testing.T) {
 func TestLongKeysAreRefused(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxKey = 64
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, cfg, m)
 	p := dial(t, addr)
 	ok, long := strings.Repeat("k", 64), strings.Repeat("k", 65)
 	const refused = "-ERR key is too long, the limit is 64 bytes\r\n"
-	p.ask(cmd("SET", ok, long)+cmd("GET", ok)+cmd("SET", long, "v")+cmd("MSET", "a", "b", long, "c")+cmd("MSET", "a", long)+cmd("COUNT", long)+
+	p.exchange(cmd("SET", ok, long)+cmd("GET", ok)+cmd("SET", long, "v")+cmd("MSET", "a", "b", long, "c")+cmd("MSET", "a", long)+cmd("COUNT", long)+
 		cmd("EVAL", long, "1", ok)+cmd("EVAL", "x", "1", long),
 		"+OK\r\n$65\r\n"+long+"\r\n"+refused+refused+"+OK\r\n:2\r\n+eval\r\n"+refused)
 	if n := srv.Stats().KeyLimit.Load(); n != 3 {
@@ -191,10 +191,10 @@ func TestLongKeysAreRefused(t *testing.T) {
 }
 
 func TestStringsThatWouldBeTooLongAreCounted(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	const refused = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n"
-	p.ask(cmd("FILL", "1000000000")+cmd("FILL", "1")+cmd("MULTI")+cmd("FILL", "1000000000")+cmd("EXEC"),
+	p.exchange(cmd("FILL", "1000000000")+cmd("FILL", "1")+cmd("MULTI")+cmd("FILL", "1000000000")+cmd("EXEC"),
 		refused+"$1\r\nx\r\n+OK\r\n+QUEUED\r\n*1\r\n"+refused)
 	if n := srv.Stats().ValueLimit.Load(); n != 2 {
 		t.Errorf("rejection counter = %d", n)
@@ -203,7 +203,7 @@ func TestStringsThatWouldBeTooLongAreCounted(t *testing.T) {
 
 // A client may send all of a long pipeline before it reads the first reply.
 func TestSlowReaderDoesNotStopItsPipeline(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	const n, size = 200, 100_000 // 20 MB of replies, more than socket buffers hold
 	p.send(strings.Repeat(cmd("FILL", fmt.Sprint(size)), n) + cmd("SET", "done", "1"))
@@ -225,7 +225,7 @@ func TestSlowReaderDoesNotStopItsPipeline(t *testing.T) {
 		p.want(reply)
 	}
 	p.want("+OK\r\n")
-	p.ask(cmd("QUIT"), "+OK\r\n")
+	p.exchange(cmd("QUIT"), "+OK\r\n")
 	p.wantEnd()
 	if n := srv.Stats().OutputLimit.Load(); n != 0 {
 		t.Errorf("%d connections closed", n)
@@ -237,7 +237,7 @@ func TestSlowReadersGetTheEndOfLongReplies(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20
 	ln := &oneConn{conn: make(chan net.Conn, 1), closed: make(chan struct{})}
-	srv := startOn(t, cfg, newMemory(), ln)
+	srv := startOn(t, cfg, newMemBackend(), ln)
 	here, there := net.Pipe() // unbuffered
 	defer here.Close()
 	ln.conn <- there
@@ -258,9 +258,9 @@ func TestSlowReadersGetTheEndOfLongReplies(t *testing.T) {
 func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
-	p.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n")
 	p.send(strings.Repeat(cmd("FILL", "1000000"), 20))
 	eventually(t, "the connection to be closed", func() bool { return srv.ClientCount() == 0 })
 	if n := srv.Stats().OutputLimit.Load(); n != 1 {
@@ -271,9 +271,9 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 func TestWaitingRepliesTimeOut(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.WriteTimeout = 100 * time.Millisecond
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
-	p.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n")
 	p.send(strings.Repeat(cmd("FILL", "1000000"), 20))
 	eventually(t, "the connection to be closed", func() bool { return srv.ClientCount() == 0 })
 	if n := srv.Stats().OutputLimit.Load(); n != 0 {
@@ -288,9 +288,9 @@ func TestWaitingRepliesTimeOut(t *testing.T) {
 func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Password = "sesame"
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
-	p.ask(cmd("PING"), "-NOAUTH Authentication required.\r\n")
+	p.exchange(cmd("PING"), "-NOAUTH Authentication required.\r\n")
 	flood := []byte(strings.Repeat(cmd("PING"), 4000))
 	for {
 		if _, err := p.Conn.Write(flood); err != nil {
@@ -307,7 +307,7 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 func TestWhoHoldsMostGoesFirst(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	mute := dial(t, addr)
 	for asked := int64(0); srv.ClientBuffers() < 14<<20; {
 		mute.send(strings.Repeat(cmd("FILL", "60000"), 10))
@@ -315,7 +315,7 @@ func TestWhoHoldsMostGoesFirst(t *testing.T) {
 		eventually(t, "the replies", func() bool { return srv.Stats().OutputBytes.Load()+srv.ClientBuffers() >= asked })
 	}
 	p := dial(t, addr)
-	p.ask(cmd("SET", "k", strings.Repeat("x", 3_000_000)), "+OK\r\n")
+	p.exchange(cmd("SET", "k", strings.Repeat("x", 3_000_000)), "+OK\r\n")
 	if n := srv.Stats().Evicted.Load(); n != 1 {
 		t.Errorf("%d clients were disconnected", n)
 	}
@@ -326,7 +326,7 @@ func TestWhoHoldsMostGoesFirst(t *testing.T) {
 func TestLeavingClientSavesNobody(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	hold := func(bytes int64) peer { // connects a client with this many bytes of unread replies
 		p := dial(t, addr)
 		for before, asked := srv.ClientBuffers(), srv.Stats().OutputBytes.Load()+srv.ClientBuffers(); srv.ClientBuffers() < before+bytes; {
@@ -341,14 +341,14 @@ func TestLeavingClientSavesNobody(t *testing.T) {
 	leaving.send(cmd("QUIT"))
 	eventually(t, "the second client to disconnect", func() bool { return srv.ClientCount() == 1 })
 	p := dial(t, addr)
-	p.ask(cmd("SET", "k", strings.Repeat("x", 5_000_000)), "+OK\r\n")
+	p.exchange(cmd("SET", "k", strings.Repeat("x", 5_000_000)), "+OK\r\n")
 }
 
 // Many clients, each within its own limits, must not exhaust memory with unread replies or incomplete commands.
 func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 8 << 20
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	well := dial(t, addr)
 	for range 10 {
 		p := dial(t, addr)
@@ -361,7 +361,7 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 		if held := srv.ClientBuffers(); held > 2*8<<20+20*2*bufferShare {
 			t.Fatalf("%d bytes are held", held)
 		}
-		well.ask(cmd("SET", "k", "v")+cmd("GET", "k"), "+OK\r\n$1\r\nv\r\n")
+		well.exchange(cmd("SET", "k", "v")+cmd("GET", "k"), "+OK\r\n$1\r\nv\r\n")
 		return srv.Stats().Evicted.Load() >= 10
 	})
 	for _, c := range srv.all() {
@@ -374,9 +374,9 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 
 // The buffer of a large command is released without waiting for the next command.
 func TestMemoryOfBigCommands(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
-	p.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n")
 	used := func() uint64 {
 		runtime.GC()
 		var m runtime.MemStats
@@ -384,11 +384,11 @@ func TestMemoryOfBigCommands(t *testing.T) {
 		return m.HeapAlloc
 	}
 	before := used()
-	p.ask(cmd("COUNT", strings.Repeat("x", 15<<20)), ":2\r\n")
+	p.exchange(cmd("COUNT", strings.Repeat("x", 15<<20)), ":2\r\n")
 	eventually(t, "the buffer to be freed", func() bool { return used() < before+2<<20 })
-	p.ask(cmd("COUNT", "a")+"count\r\n", ":2\r\n:1\r\n")
-	p.ask(cmd("COUNT", strings.Repeat("x", 1<<20))+cmd("COUNT", strings.Repeat("x", 1<<20)), ":2\r\n:2\r\n")
-	p.ask("count\r\n", ":1\r\n")
+	p.exchange(cmd("COUNT", "a")+"count\r\n", ":2\r\n:1\r\n")
+	p.exchange(cmd("COUNT", strings.Repeat("x", 1<<20))+cmd("COUNT", strings.Repeat("x", 1<<20)), ":2\r\n:2\r\n")
+	p.exchange("count\r\n", ":1\r\n")
 	if n := srv.Stats().ProtocolErrors.Load(); n != 0 {
 		t.Fatalf("%d protocol errors", n)
 	}

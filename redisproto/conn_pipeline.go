@@ -23,8 +23,8 @@ const (
 )
 
 // replyToPending executes the pending calls and sends all outstanding replies.
-func (c *Client) answer() {
-	c.settle()
+func (c *Client) replyToPending() {
+	c.executePending()
 	c.sendReplies(time.Now())
 }
 
@@ -49,10 +49,10 @@ func (c *Client) sendReplies(now time.Time) {
 // run answers one command, or adds it to the pending calls.
 func (c *Client) run(args [][]byte) {
 	c.out.commands++
-	c.answerFirst()
+	c.deferMessages()
 	c.dispatch(args)
 	if c.drop.this {
-		c.settle() // drops the reply
+		c.executePending() // drops the reply
 		c.drop.this = false
 	}
 	c.drop.this, c.drop.next = c.drop.next, false
@@ -62,7 +62,7 @@ func (c *Client) run(args [][]byte) {
 }
 
 // deferMessages holds messages until all received commands have been answered.
-func (c *Client) answerFirst() {
+func (c *Client) deferMessages() {
 	if c.listening() || c.redirects.Load() {
 		c.holdMessages()
 	}
@@ -77,27 +77,27 @@ func (c *Client) dispatch(args [][]byte) {
 		c.reject(nil, unknown(e, args))
 	case !e.spec.ArityOK(len(args)):
 		if e.spec.Name == "exec" {
-			c.show(e.spec, c.db, args) // monitors see it, because even an invalid EXEC discards the transaction
+			c.feedMonitors(e.spec, c.db, args) // monitors see it, because even an invalid EXEC discards the transaction
 		}
 		c.reject(e, resp.ErrArity(e.spec.Name))
 	case c.multi != nil && e.spec.Has(command.NoMulti):
 		c.reject(e, resp.Err("ERR Command not allowed inside a transaction"))
-	case c.account.rights.Load() == nil && !e.spec.Has(command.NoAuth):
+	case c.account.perms.Load() == nil && !e.spec.Has(command.NoAuth):
 		c.auditDenied(e.spec, args)
 		c.reject(e, resp.ErrNoAuth)
-	case c.confined(e):
-		c.reject(e, errConfined(e))
+	case c.blockedBySubscription(e):
+		c.reject(e, errSubscriberMode(e))
 	case c.monitoring && e.run == nil:
 		c.reject(e, resp.Err("ERR Replica can't interact with the keyspace"))
 	case c.longKey(e.spec, args):
 		c.srv.stats.KeyLimit.Add(1)
 		c.reject(e, resp.Err(fmt.Sprintf("ERR key is too long, the limit is %d bytes", c.srv.cfg.MaxKey)))
-	case c.denies(e, args):
-	case e.spec.TooLong != nil && c.tooLong(e, args):
-	case c.tooRecent(e, args):
+	case c.rejectIfDenied(e, args):
+	case e.spec.TooLong != nil && c.rejectIfTooLong(e, args):
+	case c.rejectIfGated(e, args):
 	case c.multi != nil && !e.unqueued && e.spec.Has(command.DenyOOM) && c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.db, Args: args}):
 		c.reject(e, resp.ErrNoMemory)
-	case !c.inLoop.executes && c.srv.pause.Load() != nil && !c.hold(e.spec):
+	case !c.inLoop.executes && c.srv.pause.Load() != nil && !c.waitWhilePaused(e.spec):
 	case c.multi != nil && !e.unqueued:
 		c.enqueue(e, args)
 	default:
@@ -106,7 +106,7 @@ func (c *Client) dispatch(args [][]byte) {
 }
 
 // rejectIfTooLong rejects a call that fails [command.Spec.TooLong], and reports whether it did.
-func (c *Client) tooLong(e *entry, args [][]byte) bool {
+func (c *Client) rejectIfTooLong(e *entry, args [][]byte) bool {
 	errReply := e.spec.TooLong(args)
 	if errReply != "" {
 		c.reject(e, resp.Err(errReply))
@@ -115,7 +115,7 @@ func (c *Client) tooLong(e *entry, args [][]byte) bool {
 }
 
 // rejectIfGated rejects a call whose feature level the cluster has not reached, and reports whether it did.
-func (c *Client) tooRecent(e *entry, args [][]byte) bool {
+func (c *Client) rejectIfGated(e *entry, args [][]byte) bool {
 	level := e.spec.Level(args)
 	if level == 0 {
 		return false
@@ -158,7 +158,7 @@ func (c *Client) execute(e *entry, args [][]byte) {
 // runLocal runs a command that this node answers itself.
 func (c *Client) runLocal(e *entry, args [][]byte) {
 	if !e.early {
-		c.settle()
+		c.executePending()
 	}
 	c.lastCmd.Store(e.spec)
 	began := time.Now()
@@ -166,8 +166,8 @@ func (c *Client) runLocal(e *entry, args [][]byte) {
 	c.record(e.spec, args, v, time.Since(began)-c.waited)
 	c.audit(e.spec, c.db, args, v)
 	c.waited = 0
-	c.show(e.spec, c.db, args)
-	c.reply(c.visible(e.spec, args, v))
+	c.feedMonitors(e.spec, c.db, args)
+	c.reply(c.filterReply(e.spec, args, v))
 	if c.monitoring {
 		c.flush() // a monitor sees each of its own commands right after the reply
 	}
@@ -181,10 +181,10 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 		c.tracked.note(e.spec, args, false)
 	}
 	if len(c.batch.messages) > 0 {
-		c.settle()
+		c.executePending()
 	}
-	c.show(e.spec, c.db, args)
-	if e.blocks && !c.inLoop.executes && c.await(call) {
+	c.feedMonitors(e.spec, c.db, args)
+	if e.blocks && !c.inLoop.executes && c.executeBlocking(call) {
 		return false
 	}
 	c.batch.calls = append(c.batch.calls, call)
@@ -192,7 +192,7 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 		c.batch.bytes += len(a)
 	}
 	if len(c.batch.calls) >= maxCalls || c.batch.bytes >= maxCallBytes {
-		c.settle()
+		c.executePending()
 	}
 	return true
 }
@@ -222,15 +222,15 @@ func (c *Client) reply(v resp.Value) {
 // executed yet.
 func (c *Client) pending() int { return len(c.batch.calls) + len(c.batch.messages) }
 
-// settle executes the pending calls or messages, and writes their replies.
-func (c *Client) settle() {
+// executePending executes the pending calls or messages, and writes their replies.
+func (c *Client) executePending() {
 	if c.pending() == 0 {
 		return
 	}
 	if len(c.batch.messages) > 0 && c.listening() && !c.executing {
 		c.send() // a message that the client publishes to itself must not arrive before the replies to earlier commands
 	}
-	replies := c.carryOut()
+	replies := c.callBackend()
 	c.out.unsent = resp.Size(replies)
 	c.deliver(replies)
 }
@@ -246,7 +246,7 @@ func (c *Client) deliver(replies []resp.Value) {
 		}
 		if !c.drop.all && !c.drop.this {
 			if i < len(c.batch.calls) {
-				reply = c.visible(c.batch.calls[i].Spec, c.batch.calls[i].Args, reply)
+				reply = c.filterReply(c.batch.calls[i].Spec, c.batch.calls[i].Args, reply)
 			}
 			c.write(reply)
 		}
@@ -261,7 +261,7 @@ func (c *Client) deliver(replies []resp.Value) {
 }
 
 // callBackend passes the pending calls or messages to the backend and returns the replies.
-func (c *Client) carryOut() []resp.Value {
+func (c *Client) callBackend() []resp.Value {
 	if len(c.batch.messages) > 0 {
 		replies := make([]resp.Value, len(c.batch.messages))
 		counts := c.srv.backend.Publish(c.ctx, c.batch.messages)
@@ -309,10 +309,10 @@ func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
 func (c *Client) write(v resp.Value) {
 	size := v.Size()
 	behind := max(c.out.unsent-size, 0)
-	c.out.unsent, c.out.parted, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.out.limit.Load()
+	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.out.limit.Load()
 	c.out.buf = codec.AppendReplyParts(c.output(), v, c.proto, c)
 	switch {
-	case c.out.parted:
+	case c.out.partial:
 		c.out.buf = c.Take(c.out.buf)
 	case len(c.out.buf) < resp.PartSize:
 	case c.executing:
@@ -333,9 +333,9 @@ const maxUnsent = 32 << 20
 func (c *Client) Take(b []byte) []byte {
 	c.holdMessages()
 	if c.out.unsent = max(c.out.unsent-int64(len(b)), 0); c.out.overlong {
-		c.wire.out.waitForRoom(int64(len(b)), min(c.out.unsent, maxUnsent))
+		c.wire.out.waitForSpace(int64(len(b)), min(c.out.unsent, maxUnsent))
 	}
-	c.out.buf, c.inLoop.needsGoroutine, c.out.parted = b, true, true
+	c.out.buf, c.inLoop.needsGoroutine, c.out.partial = b, true, true
 	c.send()
 	return c.output()
 }

@@ -21,10 +21,10 @@ func TestPipelineIsOneCallToTheBackendAndKeepsItsOrder(t *testing.T) {
 			return resp.Int(len(c.batch.calls))
 		},
 	}}
-	m := newMemory()
+	m := newMemBackend()
 	_, addr := start(t, cfg, m)
 	p := dial(t, addr)
-	p.ask(cmd("SET", "k", "0")+cmd("PING")+cmd("GET", "k")+cmd("nosuch")+cmd("SELECT", "1")+cmd("GET", "k")+cmd("SET", "k", "1")+
+	p.exchange(cmd("SET", "k", "0")+cmd("PING")+cmd("GET", "k")+cmd("nosuch")+cmd("SELECT", "1")+cmd("GET", "k")+cmd("SET", "k", "1")+
 		cmd("GET")+cmd("CLIENT", "SETNAME", "joe")+cmd("GET", "k")+cmd("STATE")+cmd("GET", "k")+cmd("ECHO", "end"),
 		"+OK\r\n+PONG\r\n$1\r\n0\r\n-ERR unknown command 'nosuch', with args beginning with: \r\n+OK\r\n$-1\r\n+OK\r\n"+
 			"-ERR wrong number of arguments for 'get' command\r\n+OK\r\n$1\r\n1\r\n:0\r\n$1\r\n1\r\n$3\r\nend\r\n")
@@ -41,7 +41,7 @@ func TestPipelineIsOneCallToTheBackendAndKeepsItsOrder(t *testing.T) {
 
 // Commands that arrive together form one batch, however small the read buffer (initially 4 KiB) is.
 func TestLongPipelinesAreNotCutByBuffers(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 100)
 	_, addr := start(t, DefaultConfig(), m)
 	p := dial(t, addr)
@@ -70,13 +70,13 @@ func TestLongPipelinesAreNotCutByBuffers(t *testing.T) {
 
 // A pipeline is one backend call wherever it falls in the read buffer. Splitting it could double its latency.
 func TestPipelinesMeetTheEndOfABuffer(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	_, addr := start(t, DefaultConfig(), m)
 	p := dial(t, addr)
 	const pipelines = 3000
 	for i := range pipelines {
 		set := cmd("SET", "key", strings.Repeat("v", i%61))
-		p.ask(set+"\r\n"+set, "+OK\r\n+OK\r\n")
+		p.exchange(set+"\r\n"+set, "+OK\r\n+OK\r\n")
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -86,33 +86,33 @@ func TestPipelinesMeetTheEndOfABuffer(t *testing.T) {
 }
 
 func TestReplyForEveryCallEvenFromABrokenBackend(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), short{newMemory()})
+	_, addr := start(t, DefaultConfig(), short{newMemBackend()})
 	p := dial(t, addr)
-	p.ask(cmd("GET", "a")+cmd("GET", "b"), "$-1\r\n-ERR internal error, the command was not applied\r\n")
+	p.exchange(cmd("GET", "a")+cmd("GET", "b"), "$-1\r\n-ERR internal error, the command was not applied\r\n")
 }
 
 // short is a backend that leaves out the last reply.
-type short struct{ *memory }
+type short struct{ *memBackend }
 
 func (s short) Do(ctx context.Context, calls []command.Call) []resp.Value {
-	return s.memory.Do(ctx, calls)[:len(calls)-1]
+	return s.memBackend.Do(ctx, calls)[:len(calls)-1]
 }
 
 func TestPanicEndsOnlyItsConnection(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	other, p := dial(t, addr), dial(t, addr)
-	other.ask(cmd("PING"), "+PONG\r\n")
+	other.exchange(cmd("PING"), "+PONG\r\n")
 	p.send(cmd("BOOM"))
 	p.wantEnd()
-	other.ask(cmd("PING"), "+PONG\r\n")
+	other.exchange(cmd("PING"), "+PONG\r\n")
 	if n := srv.Stats().Panics.Load(); n != 1 {
 		t.Errorf("%d panics counted", n)
 	}
 }
 
 func TestInternalCommandsAreUnknown(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), newMemory())
+	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
-	p.ask(cmd("expire-internally"), "-ERR unknown command 'expire-internally', with args beginning with: \r\n")
-	p.ask(cmd("COMMAND", "INFO", "expire-internally"), "*1\r\n$-1\r\n")
+	p.exchange(cmd("expire-internally"), "-ERR unknown command 'expire-internally', with args beginning with: \r\n")
+	p.exchange(cmd("COMMAND", "INFO", "expire-internally"), "*1\r\n$-1\r\n")
 }

@@ -34,30 +34,30 @@ var errOutputFull = errors.New("redisproto: client output buffer limit reached")
 // a goroutine that exits when the queue is empty.
 type replyQueue struct {
 	net.Conn
-	timeout  time.Duration   // for the client to accept writeChunk bytes
-	wg       *sync.WaitGroup // the server's; tracks the sending goroutine
-	ctx      context.Context // the server's; cancellation closes the connection
-	open     context.Context // cancelled when shutdown starts
-	stats    *Stats
-	buffers  *buffers     // shared by all clients
-	limit    atomic.Int64 // bytes that may be queued
-	waiting  atomic.Int64 // bytes that are queued
-	rest     atomic.Int64 // unencoded reply bytes, while waitForSpace blocks
-	soft     atomic.Int64 // soft limit, which may be exceeded for softTimeout; 0 for none
-	patience atomic.Int64 // nanoseconds
+	timeout     time.Duration   // for the client to accept writeChunk bytes
+	wg          *sync.WaitGroup // the server's; tracks the sending goroutine
+	ctx         context.Context // the server's; cancellation closes the connection
+	open        context.Context // cancelled when shutdown starts
+	stats       *Stats
+	buffers     *buffers     // shared by all clients
+	limit       atomic.Int64 // bytes that may be queued
+	waiting     atomic.Int64 // bytes that are queued
+	rest        atomic.Int64 // unencoded reply bytes, while waitForSpace blocks
+	soft        atomic.Int64 // soft limit, which may be exceeded for softTimeout; 0 for none
+	softTimeout atomic.Int64 // nanoseconds
 
-	mu      sync.Mutex
-	queue   backlog
-	sending bool       // the goroutine runs; nothing else may write to Conn
-	room    *sync.Cond // signalled after each send; created by the first waiter
-	queued  bool       // Write queues everything and never blocks
-	late    time.Time  // when the queue exceeded the soft limit
-	closeBy time.Time  // set by Close if replies are queued
-	hurry   bool       // closeBy has been shortened for shutdown
-	goodbye bool       // CloseWrite was called: shut down the sending side when the queue is empty
-	until   time.Time  // the write deadline that Write has set
-	err     error
-	now     *socket // non-nil while the event loop owns the connection and Write must not block
+	mu            sync.Mutex
+	queue         backlog
+	sending       bool       // the goroutine runs; nothing else may write to Conn
+	space         *sync.Cond // signalled after each send; created by the first waiter
+	queued        bool       // Write queues everything and never blocks
+	overSoftSince time.Time  // when the queue exceeded the soft limit
+	closeBy       time.Time  // set by Close if replies are queued
+	draining      bool       // closeBy has been shortened for shutdown
+	halfClose     bool       // CloseWrite was called: shut down the sending side when the queue is empty
+	until         time.Time  // the write deadline that Write has set
+	err           error
+	loopSocket    *socket // non-nil while the event loop owns the connection and Write must not block
 }
 
 // Write sends or queues a copy of b. Errors are sticky.
@@ -90,7 +90,7 @@ func (o *replyQueue) Write(b []byte) (int, error) {
 		o.fail()
 		return len(b) - len(rest), o.err
 	}
-	if !o.buffers.takeSoon(o.waiting.Load()+more, more) {
+	if !o.buffers.takeOrEvict(o.waiting.Load()+more, more) {
 		o.evict()
 		return len(b) - len(rest), o.err
 	}
@@ -106,15 +106,15 @@ func (o *replyQueue) Write(b []byte) (int, error) {
 
 // waitForSpace blocks until more bytes fit into the queue or the connection fails. Meanwhile rest, the unqueued
 // remainder of the replies, is charged to the client.
-func (o *replyQueue) waitForRoom(more, rest int64) {
+func (o *replyQueue) waitForSpace(more, rest int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	full := func() bool { return o.sending && o.err == nil && o.waiting.Load()+more > o.limit.Load() }
 	if !full() {
 		return
 	}
-	if o.room == nil {
-		o.room = sync.NewCond(&o.mu)
+	if o.space == nil {
+		o.space = sync.NewCond(&o.mu)
 	}
 	o.rest.Store(rest)
 	o.buffers.held.Add(rest)
@@ -123,17 +123,17 @@ func (o *replyQueue) waitForRoom(more, rest int64) {
 		o.buffers.held.Add(-rest)
 	}()
 	for full() {
-		if !o.buffers.takeSoon(o.held(), 0) {
+		if !o.buffers.takeOrEvict(o.held(), 0) {
 			o.evict()
 			return
 		}
-		o.room.Wait()
+		o.space.Wait()
 	}
 }
 
 // evict closes the connection because [Config.MaxBuffers] is reached. o.mu must be held.
 func (o *replyQueue) evict() {
-	o.err = errCrowded
+	o.err = errBuffersFull
 	o.stats.Evicted.Add(1)
 	o.Conn.Close()
 }
@@ -142,17 +142,17 @@ func (o *replyQueue) evict() {
 func (o *replyQueue) held() int64 { return o.waiting.Load() + o.rest.Load() }
 
 // signalSpace wakes waitForSpace. o.mu must be held.
-func (o *replyQueue) signalRoom() {
-	if o.room != nil {
-		o.room.Broadcast()
+func (o *replyQueue) signalSpace() {
+	if o.space != nil {
+		o.space.Broadcast()
 	}
 }
 
 // writeSoon writes what the client accepts within writeGrace, or without blocking in the event loop. o.mu must
 // be held.
 func (o *replyQueue) writeSoon(b []byte) (int, error) {
-	if o.now != nil {
-		return o.now.writeNow(b)
+	if o.loopSocket != nil {
+		return o.loopSocket.writeNow(b)
 	}
 	if now := time.Now(); o.until.Sub(now) < writeGrace {
 		o.until = now.Add(2 * writeGrace)
@@ -169,7 +169,7 @@ func (o *replyQueue) detach(socket *socket, detach func() bool) bool {
 	if o.sending || o.queued || o.err != nil || !detach() {
 		return false
 	}
-	o.now, o.until = socket, time.Time{}
+	o.loopSocket, o.until = socket, time.Time{}
 	return true
 }
 
@@ -177,14 +177,14 @@ func (o *replyQueue) detach(socket *socket, detach func() bool) bool {
 func (o *replyQueue) detached() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.now != nil && !o.queued && o.err == nil
+	return o.loopSocket != nil && !o.queued && o.err == nil
 }
 
 // looped reports whether the event loop serves the client.
 func (o *replyQueue) looped() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.now != nil
+	return o.loopSocket != nil
 }
 
 // reattach undoes detach.
@@ -196,9 +196,9 @@ func (o *replyQueue) reattach() {
 
 // attach returns the connection to Go's poller. The lock is held.
 func (o *replyQueue) attach() {
-	if o.now != nil {
-		o.now.attach()
-		o.now = nil
+	if o.loopSocket != nil {
+		o.loopSocket.attach()
+		o.loopSocket = nil
 	}
 }
 
@@ -210,11 +210,11 @@ func (o *replyQueue) full(more int64) bool {
 	case n > o.limit.Load():
 		return true
 	case soft == 0 || n <= soft:
-		o.late = time.Time{}
-	case o.late.IsZero():
-		o.late = time.Now()
+		o.overSoftSince = time.Time{}
+	case o.overSoftSince.IsZero():
+		o.overSoftSince = time.Now()
 	default:
-		return time.Since(o.late) > time.Duration(o.patience.Load())
+		return time.Since(o.overSoftSince) > time.Duration(o.softTimeout.Load())
 	}
 	return false
 }
@@ -254,11 +254,11 @@ func (o *replyQueue) send() {
 		if len(batch) == 0 || o.err != nil {
 			batch.free()
 			o.sending = false
-			o.signalRoom()
+			o.signalSpace()
 			o.buffers.held.Add(-o.waiting.Swap(0))
 			o.until = time.Time{}
 			last := o.err != nil || !o.closeBy.IsZero()
-			if o.goodbye && !last {
+			if o.halfClose && !last {
 				o.closeWrite()
 			}
 			o.mu.Unlock()
@@ -292,15 +292,15 @@ func (o *replyQueue) send() {
 
 func (o *replyQueue) writeSome(b []byte) (int, error) {
 	o.mu.Lock()
-	o.signalRoom()
+	o.signalSpace()
 	by := time.Now().Add(o.timeout)
 	if o.waiting.Load() <= o.soft.Load() {
-		o.late = time.Time{}
+		o.overSoftSince = time.Time{}
 	}
 	if !o.closeBy.IsZero() {
 		grace := time.Now().Add(closeGrace)
-		if o.open.Err() != nil && !o.hurry {
-			o.hurry, o.closeBy = true, earlier(o.closeBy, grace)
+		if o.open.Err() != nil && !o.draining {
+			o.draining, o.closeBy = true, earlier(o.closeBy, grace)
 		}
 		by = earlier(by, earlier(grace, o.closeBy))
 	}
@@ -344,7 +344,7 @@ func (o *replyQueue) CloseWrite() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.sending {
-		o.goodbye = true
+		o.halfClose = true
 		return nil
 	}
 	return o.closeWrite()
@@ -361,21 +361,21 @@ func (o *replyQueue) closeWrite() error {
 func (o *replyQueue) abort() { o.Conn.Close() }
 
 // backlog is a byte queue made of chunks, so that growing it copies nothing.
-type backlog []*piece
+type backlog []*chunk
 
 // chunk is a part of a backlog; b[:n] is in use.
-type piece struct {
+type chunk struct {
 	n int
 	b [writeChunk]byte
 }
 
-var pieceRoom = sync.Pool{New: func() any { return new(piece) }}
+var chunkPool = sync.Pool{New: func() any { return new(chunk) }}
 
 // add appends a copy of b and returns the longer backlog.
 func (q backlog) add(b []byte) backlog {
 	for len(b) > 0 {
 		if len(q) == 0 || q[len(q)-1].n == writeChunk {
-			q = append(q, pieceRoom.Get().(*piece))
+			q = append(q, chunkPool.Get().(*chunk))
 		}
 		last := q[len(q)-1]
 		n := copy(last.b[last.n:], b)
@@ -389,6 +389,6 @@ func (q backlog) add(b []byte) backlog {
 func (q backlog) free() {
 	for _, p := range q {
 		p.n = 0
-		pieceRoom.Put(p)
+		chunkPool.Put(p)
 	}
 }

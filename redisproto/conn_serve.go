@@ -5,14 +5,14 @@ import "runtime/debug"
 // serve is a client's goroutine. It executes commands until the connection closes or the event loop adopts the
 // client.
 func (s *Server) serve(c *Client) {
-	if !c.converse() {
+	if !c.readLoop() {
 		c.wire.Close()
-		s.farewell(c)
+		s.removeClient(c)
 	}
 }
 
 // readLoop reads and executes commands. It returns true if the event loop has adopted the client.
-func (c *Client) converse() (looped bool) {
+func (c *Client) readLoop() (looped bool) {
 	defer func() {
 		if r := recover(); r != nil {
 			c.panicked(r)
@@ -30,7 +30,7 @@ func (c *Client) converse() (looped bool) {
 			}
 		}
 		if c.out.commands > 0 {
-			c.answer()
+			c.replyToPending()
 		}
 		switch {
 		case c.quit:

@@ -3,7 +3,7 @@ package redisproto
 import "time"
 
 // minPeerTimeout is the lower bound for [Client.SetPeerTimeout], because keepalive times are whole seconds.
-const minSilence = 2 * time.Second
+const minPeerTimeout = 2 * time.Second
 
 // SetPeerTimeout makes the operating system close the connection once the peer has been unresponsive for d, at
 // least [minPeerTimeout]. This detects power loss and partitions; an idle peer still answers keepalive probes.
@@ -11,9 +11,9 @@ const minSilence = 2 * time.Second
 func (c *Client) SetPeerTimeout(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if d = max(d, minSilence); c.silence != 0 && c.silence <= d {
+	if d = max(d, minPeerTimeout); c.peerTimeout != 0 && c.peerTimeout <= d {
 		return
 	}
-	c.silence = d
+	c.peerTimeout = d
 	endSilent(c.wire.out.Conn, d, d/2, max(d/6, time.Second), 3)
 }

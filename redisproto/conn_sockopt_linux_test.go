@@ -18,8 +18,8 @@ func TestSilentPeersAreGivenUp(t *testing.T) {
 		client = c
 		return resp.OK
 	}}}
-	_, addr := start(t, cfg, newMemory())
-	dial(t, addr).ask(cmd("MEET"), "+OK\r\n")
+	_, addr := start(t, cfg, newMemBackend())
+	dial(t, addr).exchange(cmd("MEET"), "+OK\r\n")
 	option := func(name int) int {
 		n, err := unix.GetsockoptInt(descriptor(client.wire.out.Conn), unix.IPPROTO_TCP, name)
 		if err != nil {

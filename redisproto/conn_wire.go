@@ -28,33 +28,33 @@ const (
 
 // wire is a client's transport: it reads commands and writes replies.
 type wire struct {
-	net.Conn // the replyQueue, or TLS over it
-	out      *replyQueue
-	client   *Client
-	tls      *tls.Conn // nil on a plain connection
-	in       codec.Reader
-	stats    *Stats
-	tune     *tunables
-	shake    time.Duration // time-out of the TLS handshake
+	net.Conn         // the replyQueue, or TLS over it
+	out              *replyQueue
+	client           *Client
+	tls              *tls.Conn // nil on a plain connection
+	in               codec.Reader
+	stats            *Stats
+	tune             *tunables
+	handshakeTimeout time.Duration // time-out of the TLS handshake
 
-	held    atomic.Int64 // size of the read buffer, as counted in Server.buffers
-	muted   bool         // the client has turned replies off
-	shaken  bool
-	timed   bool         // the read deadline is that of the idle time-out
-	ahead   []byte       // bytes received while a command was blocked; see readAhead
-	drainBy atomic.Int64 // unix nanoseconds of the deadline that drain has set, or 0
+	held          atomic.Int64 // size of the read buffer, as counted in Server.buffers
+	muted         bool         // the client has turned replies off
+	handshakeDone bool
+	timed         bool         // the read deadline is that of the idle time-out
+	ahead         []byte       // bytes received while a command was blocked; see readAhead
+	drainBy       atomic.Int64 // unix nanoseconds of the deadline that drain has set, or 0
 }
 
 // fill waits for bytes from the client and reads them.
 func (w *wire) fill() error {
-	if w.tls != nil && !w.shaken {
-		ctx, cancel := context.WithTimeout(context.Background(), w.shake)
+	if w.tls != nil && !w.handshakeDone {
+		ctx, cancel := context.WithTimeout(context.Background(), w.handshakeTimeout)
 		err := w.tls.HandshakeContext(ctx)
 		cancel()
 		if err != nil {
 			return err
 		}
-		w.shaken = true
+		w.handshakeDone = true
 	}
 	w.limitIdle()
 	if len(w.ahead) > 0 {
@@ -70,7 +70,7 @@ func (w *wire) fill() error {
 	}
 	w.in.Bulk, w.in.Query = int(w.tune.bulk.Load()), int(w.tune.query.Load())
 	room := w.in.ReadBuffer()
-	if err := w.hold(int64(w.in.Size())); err != nil {
+	if err := w.reserveBuffer(int64(w.in.Size())); err != nil {
 		w.in.Discard()
 		return err
 	}
@@ -117,32 +117,32 @@ func (w *wire) expired(err error) bool {
 // A client that needs buffer memory retries up to evictTries times, evictWait apart, while larger clients are
 // evicted.
 const (
-	relieveTime  = time.Millisecond
-	relieveTries = 1000
+	evictWait  = time.Millisecond
+	evictTries = 1000
 	// evictEvery is the number of tries after which one more client is evicted.
-	relievePatience = 100
+	evictEvery = 100
 )
 
 // reserveBuffer charges a read buffer of this size to the global limit, or returns errBuffersFull.
-func (w *wire) hold(size int64) error {
+func (w *wire) reserveBuffer(size int64) error {
 	all, more := &w.client.srv.buffers, size-w.held.Load()
 	if more == 0 {
 		return nil
 	}
 	late := int64(0) // expected to be freed but still held: a client that sent QUIT may read its last replies slowly
 	for tries := 0; !all.take(size, more, 0); tries++ {
-		soon, enough := all.relieve(size, more+late)
-		if late = 0; tries%relievePatience == relievePatience-1 {
+		soon, enough := all.evictLargest(size, more+late)
+		if late = 0; tries%evictEvery == evictEvery-1 {
 			late = soon
 		}
 		switch {
 		case w.client.evicted.Load(), w.client.ctx.Err() != nil: // this client is being evicted or killed
-			return errCrowded
-		case tries == relieveTries, !enough && soon <= 0:
+			return errBuffersFull
+		case tries == evictTries, !enough && soon <= 0:
 			w.stats.Evicted.Add(1)
-			return errCrowded
+			return errBuffersFull
 		}
-		time.Sleep(relieveTime) // until the other client's memory is free
+		time.Sleep(evictWait) // until the other client's memory is free
 	}
 	w.held.Store(size)
 	return nil
@@ -185,7 +185,7 @@ func (w *wire) sendProtocolError(err error) (linger bool) {
 		w.stats.QueryLimit.Add(1)
 	}
 	if errors.Is(err, codec.ErrForeign) {
-		w.client.srv.foreign(w.client)
+		w.client.srv.warnForeignProtocol(w.client)
 		return false
 	}
 	if !w.muted && !w.client.drop.this {
@@ -206,7 +206,7 @@ func (w *wire) linger() {
 		return
 	}
 	w.in.Discard()
-	w.hold(0)
+	w.reserveBuffer(0)
 	end := time.Now().Add(longLinger)
 	for range maxLinger / lingerStep {
 		w.readBy(earlier(end, time.Now().Add(lingerTime)))

@@ -127,7 +127,7 @@ func (l *eventLoop) close() {
 // goroutine must stop using c.
 func (l *eventLoop) adopt(c *Client) bool {
 	w, m := c.wire, &c.inLoop
-	if m.needsGoroutine || !w.in.Empty() || len(w.ahead) > 0 || w.tls != nil || c.multi != nil || c.hears() || c.drop.all || c.drop.this || c.box.held {
+	if m.needsGoroutine || !w.in.Empty() || len(w.ahead) > 0 || w.tls != nil || c.multi != nil || c.receivesMessages() || c.drop.all || c.drop.this || c.box.held {
 		m.needsGoroutine, m.simplePipelines = false, 0
 		return false
 	}
@@ -150,7 +150,7 @@ func (l *eventLoop) adopt(c *Client) bool {
 	}
 	w.timed = false
 	w.in.Reset(nil)
-	w.hold(0)
+	w.reserveBuffer(0)
 	l.release(c)
 	return true
 }
@@ -216,7 +216,7 @@ func (l *eventLoop) expire(c *Client) {
 	}
 	l.srv.stats.IdleTimeouts.Add(1)
 	c.wire.Close()
-	l.srv.farewell(c)
+	l.srv.removeClient(c)
 }
 
 // run is the runner. It returns when the event loop is closed or the watchdog has replaced it.

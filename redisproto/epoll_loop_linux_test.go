@@ -21,7 +21,7 @@ func looped(t testing.TB, srv *Server, addr string) peer {
 	t.Helper()
 	p := dial(t, addr)
 	for range adoptAfter {
-		p.ask(cmd("PING"), "+PONG\r\n")
+		p.exchange(cmd("PING"), "+PONG\r\n")
 	}
 	eventually(t, "the event loop to adopt the client", func() bool {
 		c := clientOf(srv, p)
@@ -41,7 +41,7 @@ func clientOf(srv *Server, p peer) *Client {
 
 // slowKeyBackend has two batch keys. Calls on the key "slow" block until free is closed.
 type slowKeyBackend struct {
-	*memory
+	*memBackend
 	free chan struct{}
 }
 
@@ -59,12 +59,12 @@ func (l slowKeyBackend) Do(ctx context.Context, calls []command.Call) []resp.Val
 		case <-ctx.Done():
 		}
 	}
-	return l.memory.Do(ctx, calls)
+	return l.memBackend.Do(ctx, calls)
 }
 
 // Clients whose commands are stuck in the backend must not delay the others.
 func TestLoopDoesNotWaitForSlowCommands(t *testing.T) {
-	b := slowKeyBackend{newMemory(), make(chan struct{})}
+	b := slowKeyBackend{newMemBackend(), make(chan struct{})}
 	srv, addr := start(t, DefaultConfig(), b)
 	var slow []peer
 	for range 5 {
@@ -74,7 +74,7 @@ func TestLoopDoesNotWaitForSlowCommands(t *testing.T) {
 	}
 	fast := looped(t, srv, addr)
 	for range 100 {
-		fast.ask(cmd("SET", "k", "v")+cmd("GET", "k"), "+OK\r\n$1\r\nv\r\n")
+		fast.exchange(cmd("SET", "k", "v")+cmd("GET", "k"), "+OK\r\n$1\r\nv\r\n")
 	}
 	close(b.free)
 	for _, p := range slow {
@@ -84,7 +84,7 @@ func TestLoopDoesNotWaitForSlowCommands(t *testing.T) {
 
 // Commands that arrive while the backend is busy share a batch.
 func TestLoopExecutesCommandsTogether(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	var peers []peer
 	for range 20 {
@@ -110,21 +110,21 @@ func TestLoopExecutesCommandsTogether(t *testing.T) {
 
 // Only calls that actually block need a goroutine.
 func TestLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	inLoop := func(p peer) func() bool { return func() bool { return clientOf(srv, p).inLoop.idle.Load() } }
 	p := looped(t, srv, addr)
-	p.ask(cmd("RPUSH", "k", "v")+cmd("BLPOP", "k", "now"), ":1\r\n*2\r\n$1\r\nk\r\n$1\r\nv\r\n")
+	p.exchange(cmd("RPUSH", "k", "v")+cmd("BLPOP", "k", "now"), ":1\r\n*2\r\n$1\r\nk\r\n$1\r\nv\r\n")
 	eventually(t, "the client to be idle in the event loop", inLoop(p)) // too few commands to be re-adopted, so it was never handed off
-	p.ask(cmd("BLPOP", "k", "now"), "*-1\r\n")
+	p.exchange(cmd("BLPOP", "k", "now"), "*-1\r\n")
 	eventually(t, "the client to be idle in the event loop", inLoop(p))
 
 	fresh := dial(t, addr)
 	for range adoptAfter {
-		fresh.ask(cmd("BLPOP", "k", "now"), "*-1\r\n")
+		fresh.exchange(cmd("BLPOP", "k", "now"), "*-1\r\n")
 	}
 	eventually(t, "the event loop to adopt the client", inLoop(fresh))
 	fresh.send(cmd("BLPOP", "k", "0"))
-	p.ask(cmd("RPUSH", "k", "w"), ":1\r\n")
+	p.exchange(cmd("RPUSH", "k", "w"), ":1\r\n")
 	fresh.want("*2\r\n$1\r\nk\r\n$1\r\nw\r\n")
 	if inLoop(fresh)() {
 		t.Error("client is still in the event loop after blocking")
@@ -133,7 +133,7 @@ func TestLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 
 // Each client does something that the event loop cannot serve, and then returns to simple commands.
 func TestLoopGivesClientsBack(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	big := strings.Repeat("x", 200_000)
 	for what, ask := range map[string][2]string{
 		"a transaction":       {cmd("MULTI") + cmd("SET", "k", "v") + cmd("EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n"},
@@ -160,13 +160,13 @@ func TestLoopGivesClientsBack(t *testing.T) {
 				}
 				p.want(ask[1])
 			} else {
-				p.ask(ask[0], ask[1])
+				p.exchange(ask[0], ask[1])
 			}
 			if what == "part of one" {
-				p.ask(cmd("SET", "k", "v")+cmd("DISCARD"), "+QUEUED\r\n+OK\r\n")
+				p.exchange(cmd("SET", "k", "v")+cmd("DISCARD"), "+QUEUED\r\n+OK\r\n")
 			}
 			for i := range 20 {
-				p.ask(cmd("SET", "k", fmt.Sprint(i%10))+cmd("GET", "k"), fmt.Sprintf("+OK\r\n$1\r\n%d\r\n", i%10))
+				p.exchange(cmd("SET", "k", fmt.Sprint(i%10))+cmd("GET", "k"), fmt.Sprintf("+OK\r\n$1\r\n%d\r\n", i%10))
 			}
 			eventually(t, "the event loop to re-adopt the client", func() bool { return clientOf(srv, p).inLoop.idle.Load() })
 		})
@@ -178,7 +178,7 @@ func TestLoopGivesClientsBack(t *testing.T) {
 func TestLongRepliesArriveWhole(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	const size = 15 << 20
 	for served, p := range map[string]peer{"a goroutine": dial(t, addr), "the loop": looped(t, srv, addr)} {
 		p.send(cmd("FILL", strconv.Itoa(size)))
@@ -193,7 +193,7 @@ func TestLongRepliesArriveWhole(t *testing.T) {
 
 func TestLoopEndsConnections(t *testing.T) {
 	cfg := DefaultConfig()
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	for what, end := range map[string]func(p peer){
 		"by the client": func(p peer) { p.Conn.Close() },
 		"by half":       func(p peer) { p.Conn.(*net.TCPConn).CloseWrite() },
@@ -203,10 +203,10 @@ func TestLoopEndsConnections(t *testing.T) {
 			p.want("+PONG\r\n")
 		},
 		"by the server":    func(p peer) { clientOf(srv, p).Kill() },
-		"with a command":   func(p peer) { p.ask(cmd("QUIT"), "+OK\r\n") },
+		"with a command":   func(p peer) { p.exchange(cmd("QUIT"), "+OK\r\n") },
 		"by a reset":       func(p peer) { p.Conn.(*net.TCPConn).SetLinger(0); p.Conn.Close() },
-		"by wrong bytes":   func(p peer) { p.ask("*x\r\n", "-ERR Protocol error: invalid multibulk length\r\n") },
-		"by a time-out":    func(p peer) { srv.tune.idle.Store(int64(30 * time.Millisecond)); p.ask(cmd("PING"), "+PONG\r\n") },
+		"by wrong bytes":   func(p peer) { p.exchange("*x\r\n", "-ERR Protocol error: invalid multibulk length\r\n") },
+		"by a time-out":    func(p peer) { srv.tune.idle.Store(int64(30 * time.Millisecond)); p.exchange(cmd("PING"), "+PONG\r\n") },
 		"by a defect":      func(p peer) { p.send(cmd("BOOM")); p.wantEnd() },
 		"while it is busy": func(p peer) { p.send(strings.Repeat(cmd("COUNT"), 50)); p.Conn.Close() },
 	} {
@@ -222,7 +222,7 @@ func TestLoopEndsConnections(t *testing.T) {
 
 // Clients mix simple commands with ones that need a goroutine, and must always get the right replies.
 func TestManyKindsOfClients(t *testing.T) {
-	m, cfg := newMemory(), DefaultConfig()
+	m, cfg := newMemBackend(), DefaultConfig()
 	cfg.loops = 3
 	srv, addr := start(t, cfg, m)
 	var clients sync.WaitGroup
@@ -233,17 +233,17 @@ func TestManyKindsOfClients(t *testing.T) {
 			for range 1500 {
 				switch rng.IntN(40) {
 				case 0:
-					p.ask(cmd("MULTI")+cmd("GET", key)+cmd("EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n"+bulk(last))
+					p.exchange(cmd("MULTI")+cmd("GET", key)+cmd("EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n"+bulk(last))
 				case 1:
-					p.ask(cmd("BLPOP", "none", "0.001"), "*-1\r\n")
+					p.exchange(cmd("BLPOP", "none", "0.001"), "*-1\r\n")
 				case 2:
 					last = strings.Repeat("v", 1+rng.IntN(10_000))
-					p.ask(cmd("SET", key, last), "+OK\r\n")
+					p.exchange(cmd("SET", key, last), "+OK\r\n")
 				case 3:
-					p.ask(strings.Repeat(cmd("GET", key), 30), strings.Repeat(bulk(last), 30))
+					p.exchange(strings.Repeat(cmd("GET", key), 30), strings.Repeat(bulk(last), 30))
 				default:
 					last = fmt.Sprint(rng.IntN(1000))
-					p.ask(cmd("SET", key, last)+cmd("GET", key), "+OK\r\n"+bulk(last))
+					p.exchange(cmd("SET", key, last)+cmd("GET", key), "+OK\r\n"+bulk(last))
 				}
 			}
 		})

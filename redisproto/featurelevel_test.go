@@ -10,10 +10,10 @@ import (
 )
 
 // upgraded is a backend whose GET is version-gated.
-type upgraded struct{ *memory }
+type upgraded struct{ *memBackend }
 
 func (b upgraded) Specs() []*command.Spec {
-	specs := slices.Clone(b.memory.Specs())
+	specs := slices.Clone(b.memBackend.Specs())
 	for i, s := range specs {
 		if s.Name == "get" {
 			recent := *s
@@ -33,11 +33,11 @@ func TestRecentCommandsNeedAllNodes(t *testing.T) {
 		}
 		return errReply
 	}
-	_, addr := start(t, cfg, upgraded{newMemory()})
+	_, addr := start(t, cfg, upgraded{newMemBackend()})
 	p := dial(t, addr)
 	refused := "-" + resp.ErrVersionGated.Str + "\r\n"
-	p.ask(lines("SET a 1", "GET a", "MULTI", "GET a", "EXEC"),
+	p.exchange(lines("SET a 1", "GET a", "MULTI", "GET a", "EXEC"),
 		"+OK\r\n"+refused+"+OK\r\n"+refused+"-EXECABORT Transaction discarded because of previous errors.\r\n")
 	all.Store(true)
-	p.ask(lines("GET a", "MULTI", "GET a", "EXEC"), "$1\r\n1\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n1\r\n")
+	p.exchange(lines("GET a", "MULTI", "GET a", "EXEC"), "$1\r\n1\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n1\r\n")
 }

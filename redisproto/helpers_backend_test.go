@@ -13,7 +13,7 @@ import (
 
 func slot(db int, key []byte) string { return fmt.Sprint(db, " ", string(key)) }
 
-func (m *memory) ChangeUsers(_ context.Context, change func(map[string]string) error) error {
+func (m *memBackend) ChangeUsers(_ context.Context, change func(map[string]string) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	rules := maps.Clone(m.users)
@@ -30,9 +30,9 @@ func (m *memory) ChangeUsers(_ context.Context, change func(map[string]string) e
 	return nil
 }
 
-func (m *memory) Loading() (resp.Value, bool) { return resp.Value{}, false }
+func (m *memBackend) Loading() (resp.Value, bool) { return resp.Value{}, false }
 
-func (m *memory) Watch(_ context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
+func (m *memBackend) Watch(_ context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var versions []command.KeyVersion
@@ -45,7 +45,7 @@ func (m *memory) Watch(_ context.Context, db int, keys [][]byte) ([]command.KeyV
 	return versions, resp.Value{}
 }
 
-func (m *memory) Exec(_ context.Context, watched []command.KeyVersion, calls []command.Call) resp.Value {
+func (m *memBackend) Exec(_ context.Context, watched []command.KeyVersion, calls []command.Call) resp.Value {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.execs = append(m.execs, len(calls))
@@ -65,7 +65,7 @@ func (m *memory) Exec(_ context.Context, watched []command.KeyVersion, calls []c
 }
 
 // Timeout returns -1 for a BLPOP with the word "now" as its timeout.
-func (m *memory) Timeout(call command.Call) (time.Duration, resp.Value) {
+func (m *memBackend) Timeout(call command.Call) (time.Duration, resp.Value) {
 	if string(call.Args[len(call.Args)-1]) == "now" {
 		return -1, resp.Value{}
 	}
@@ -79,7 +79,7 @@ func (m *memory) Timeout(call command.Call) (time.Duration, resp.Value) {
 	return time.Duration(seconds * float64(time.Second)), resp.Value{}
 }
 
-func (m *memory) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
+func (m *memBackend) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.waiting++
@@ -102,13 +102,13 @@ func (m *memory) Wait(ctx context.Context, call command.Call) (resp.Value, bool)
 }
 
 // waits returns the number of blocked clients.
-func (m *memory) waits() int {
+func (m *memBackend) waits() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.waiting
 }
 
-func (m *memory) Undo(call command.Call, reply resp.Value) {
+func (m *memBackend) Undo(call command.Call, reply resp.Value) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.undone++
@@ -116,28 +116,28 @@ func (m *memory) Undo(call command.Call, reply resp.Value) {
 	m.lists[list] = append([]string{reply.Elems[1].Str}, m.lists[list]...)
 }
 
-func (m *memory) Replicas() int { return m.replicas }
+func (m *memBackend) Replicas() int { return m.replicas }
 
-func (m *memory) Track(context.Context) resp.Value { return m.trackless }
+func (m *memBackend) Track(context.Context) resp.Value { return m.trackErr }
 
 // changed reports a key change to all servers.
-func (m *memory) changed(call command.Call, key []byte) {
+func (m *memBackend) changed(call command.Call, key []byte) {
 	for _, s := range m.servers {
 		s.Invalidate([]command.KeyChange{{Key: string(key), By: call.TrackingID()}})
 	}
 }
 
 // host registers a server for Publish, QueryNodes and ChangeUsers.
-func (m *memory) host(s *Server) {
+func (m *memBackend) host(s *Server) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.servers = append(m.servers, s)
 }
 
-func (m *memory) Publish(_ context.Context, messages []Message) []int {
+func (m *memBackend) Publish(_ context.Context, messages []Message) []int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.posts = append(m.posts, len(messages))
+	m.publishes = append(m.publishes, len(messages))
 	counts := make([]int, len(messages))
 	for _, s := range m.servers {
 		for i, n := range s.Deliver(messages) {
@@ -147,12 +147,12 @@ func (m *memory) Publish(_ context.Context, messages []Message) []int {
 	return counts
 }
 
-func (m *memory) QueryNodes(_ context.Context, question [][]byte) []resp.Value {
+func (m *memBackend) QueryNodes(_ context.Context, query [][]byte) []resp.Value {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var answers []resp.Value
 	for _, s := range m.servers {
-		answers = append(answers, s.HandleQuery(question))
+		answers = append(answers, s.HandleQuery(query))
 	}
 	return answers
 }

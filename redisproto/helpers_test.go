@@ -18,8 +18,8 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// memory is a backend that keeps strings and lists in maps.
-type memory struct {
+// memBackend is a backend that keeps strings and lists in maps.
+type memBackend struct {
 	mu     sync.Mutex
 	data   map[string]string
 	calls  []int         // the number of calls in each Do
@@ -33,17 +33,17 @@ type memory struct {
 	waiting   int               // the number of clients in Wait
 	undone    int               // the number of calls of Undo
 	replicas  int               // what Replicas returns
-	trackless resp.Value        // what Track returns
+	trackErr  resp.Value        // what Track returns
 	servers   []*Server         // one per simulated node
 	users     map[string]string // rules, by name
-	posts     []int             // the number of messages in each Publish
+	publishes []int             // the number of messages in each Publish
 }
 
-func newMemory() *memory {
-	return &memory{data: map[string]string{}, versions: map[string]uint64{}, lists: map[string][]string{}, pushed: make(chan struct{})}
+func newMemBackend() *memBackend {
+	return &memBackend{data: map[string]string{}, versions: map[string]uint64{}, lists: map[string][]string{}, pushed: make(chan struct{})}
 }
 
-func (m *memory) Specs() []*command.Spec {
+func (m *memBackend) Specs() []*command.Spec {
 	return []*command.Spec{
 		{Name: "get", Arity: 2, Flags: command.ReadOnly | command.Fast, FirstKey: 1, LastKey: 1, KeyStep: 1,
 			Group: "string", Since: "1.0.0", Syntax: "key", Summary: "Returns a string."},
@@ -72,9 +72,9 @@ func setAccess(args [][]byte) string {
 	return "OW update"
 }
 
-func (m *memory) BatchKey([]command.Call) BatchKey { return BatchKey{Group: "all"} }
+func (m *memBackend) BatchKey([]command.Call) BatchKey { return BatchKey{Group: "all"} }
 
-func (m *memory) Do(ctx context.Context, calls []command.Call) []resp.Value {
+func (m *memBackend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	if m.block != nil {
 		select {
 		case m.inside <- struct{}{}:
@@ -95,7 +95,7 @@ func (m *memory) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	return replies
 }
 
-func (m *memory) one(call command.Call) resp.Value {
+func (m *memBackend) one(call command.Call) resp.Value {
 	switch call.Spec.Name {
 	case "keys":
 		return resp.Strs("a1", "b", "a2")
@@ -258,7 +258,7 @@ func (p peer) wantEnd() {
 	}
 }
 
-func (p peer) ask(text, reply string) {
+func (p peer) exchange(text, reply string) {
 	p.t.Helper()
 	p.send(text)
 	p.want(reply)

@@ -79,7 +79,7 @@ func (h *hub) deliver(m Message) (count int) {
 	if members := h.members[kind][m.Channel]; len(members) > 0 {
 		f := newFrame(resp.Str(verb), resp.Str(m.Channel), resp.Str(m.Payload))
 		for c := range members {
-			c.hear(f, m.from)
+			c.deliverPublished(f, m.from)
 		}
 		count += len(members)
 	}
@@ -92,7 +92,7 @@ func (h *hub) deliver(m Message) (count int) {
 		}
 		f := newFrame(resp.Str("pmessage"), resp.Str(pattern), resp.Str(m.Channel), resp.Str(m.Payload))
 		for c := range members {
-			c.hear(f, m.from)
+			c.deliverPublished(f, m.from)
 		}
 		count += len(members)
 	}
@@ -102,18 +102,18 @@ func (h *hub) deliver(m Message) (count int) {
 // HandleQuery answers a [Backend.QueryNodes] query about this node's clients. A query is a PUBSUB subcommand
 // (CHANNELS, NUMSUB, SHARDCHANNELS, SHARDNUMSUB), PATTERNS to list the subscribed patterns, or a CLIENT command
 // that selects a single client.
-func (s *Server) HandleQuery(question [][]byte) resp.Value {
+func (s *Server) HandleQuery(query [][]byte) resp.Value {
 	switch {
-	case len(question) == 0:
+	case len(query) == 0:
 		return resp.ErrSyntax
-	case len(question) > 2 && bytes.EqualFold(question[0], []byte("CLIENT")):
-		return s.answerClient(question)
+	case len(query) > 2 && bytes.EqualFold(query[0], []byte("CLIENT")):
+		return s.handleClientQuery(query)
 	}
 	h := &s.hub
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	kind := channels
-	what := question[0]
+	what := query[0]
 	if len(what) > 5 && bytes.EqualFold(what[:5], []byte("SHARD")) {
 		kind, what = shards, what[5:]
 	}
@@ -123,14 +123,14 @@ func (s *Server) HandleQuery(question [][]byte) resp.Value {
 	case "CHANNELS":
 		var names []string
 		for name := range h.members[kind] {
-			if len(question) == 1 || glob.Match(string(question[1]), name) {
+			if len(query) == 1 || glob.Match(string(query[1]), name) {
 				names = append(names, name)
 			}
 		}
 		return resp.Strs(names...)
 	case "NUMSUB":
 		var pairs []resp.Value
-		for _, name := range question[1:] {
+		for _, name := range query[1:] {
 			pairs = append(pairs, resp.Str(string(name)), resp.Int(len(h.members[kind][string(name)])))
 		}
 		return resp.List(pairs...)

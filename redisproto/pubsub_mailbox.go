@@ -35,7 +35,7 @@ type mailbox struct {
 
 // sendMessage sends or queues a message without blocking, and closes the connection if the output limit is
 // exceeded. Any goroutine may call it while [Client.receivesMessages] is true.
-func (c *Client) post(f frame) {
+func (c *Client) sendMessage(f frame) {
 	c.box.mu.Lock()
 	defer c.box.mu.Unlock()
 	proto := c.protocol()
@@ -53,12 +53,12 @@ func (c *Client) post(f frame) {
 
 // deliverPublished sends a message published by from, which is nil on other nodes. As in Redis, a client's own
 // message precedes the reply to PUBLISH but follows the reply to EXEC.
-func (c *Client) hear(f frame, from *Client) {
+func (c *Client) deliverPublished(f frame, from *Client) {
 	if from == c && !c.executing { // Publish has called Deliver, so this is the client's goroutine
 		c.wire.Write(f.in(c.proto))
 		return
 	}
-	c.post(f)
+	c.sendMessage(f)
 }
 
 // protocol returns the version of the protocol. Any goroutine may call it.
@@ -119,7 +119,7 @@ func (c *Client) release() {
 func (c *Client) listening() bool { return c.monitoring || c.subscriptions() > 0 }
 
 // receivesMessages reports whether the client may get out-of-band messages, including invalidations.
-func (c *Client) hears() bool {
+func (c *Client) receivesMessages() bool {
 	return c.listening() || c.tracked != nil || c.redirects.Load()
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 func TestPubSubAnswersLikeRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	// Every script ends with RESET: a subscriber may not send the ECHO by which converse finds
 	// the end.
 	end := func(commands ...string) string { return lines(append(commands, "RESET")...) }
@@ -51,16 +51,16 @@ func confirm(channel string, n int) string {
 
 // Two servers share one backend, like the nodes of a cluster.
 func TestMessagesReachTheClientsOfAllNodes(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	_, here := start(t, DefaultConfig(), m)
 	_, there := start(t, DefaultConfig(), m)
 	near, far, p := dial(t, here), dial(t, there), dial(t, here)
-	near.ask(cmd("SUBSCRIBE", "a"), confirm("a", 1))
-	far.ask(cmd("SUBSCRIBE", "b", "a"), confirm("b", 1)+confirm("a", 2))
-	far.ask(cmd("PSUBSCRIBE", "[ab]", "a*"), "*3\r\n$10\r\npsubscribe\r\n$4\r\n[ab]\r\n:3\r\n*3\r\n$10\r\npsubscribe\r\n$2\r\na*\r\n:4\r\n")
-	p.ask(lines("PUBLISH a 1", "PING", "PUBLISH b 2", "SET k v", "PUBLISH c 3", "PUBSUB CHANNELS", "PUBSUB NUMSUB a c b", "PUBSUB NUMPAT"),
+	near.exchange(cmd("SUBSCRIBE", "a"), confirm("a", 1))
+	far.exchange(cmd("SUBSCRIBE", "b", "a"), confirm("b", 1)+confirm("a", 2))
+	far.exchange(cmd("PSUBSCRIBE", "[ab]", "a*"), "*3\r\n$10\r\npsubscribe\r\n$4\r\n[ab]\r\n:3\r\n*3\r\n$10\r\npsubscribe\r\n$2\r\na*\r\n:4\r\n")
+	p.exchange(lines("PUBLISH a 1", "PING", "PUBLISH b 2", "SET k v", "PUBLISH c 3", "PUBSUB CHANNELS", "PUBSUB NUMSUB a c b", "PUBSUB NUMPAT"),
 		":4\r\n+PONG\r\n:2\r\n+OK\r\n:0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n*6\r\n$1\r\na\r\n:2\r\n$1\r\nc\r\n:0\r\n$1\r\nb\r\n:1\r\n:2\r\n")
-	if got := fmt.Sprint(m.posts); got != "[2 1]" {
+	if got := fmt.Sprint(m.publishes); got != "[2 1]" {
 		t.Errorf("calls of Publish: %v", got)
 	}
 	near.want(message("a", "1"))
@@ -74,13 +74,13 @@ func TestMessagesReachTheClientsOfAllNodes(t *testing.T) {
 	if line := clientLine(t, p, 1); !strings.Contains(line, " flags=P db=0 sub=1 psub=0 ssub=0 ") {
 		t.Errorf("CLIENT LIST: %s", line)
 	}
-	p.ask(cmd("CLIENT", "KILL", "TYPE", "pubsub"), ":1\r\n")
+	p.exchange(cmd("CLIENT", "KILL", "TYPE", "pubsub"), ":1\r\n")
 }
 
 // Messages are published while the client sends commands. Each must arrive intact, outside any reply, and after
 // the subscription's confirmation.
 func TestMessagesComeWholeAndInOrder(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	server, config := certificate(t)
 	tlsSrv, tlsAddr := startTLS(t, DefaultConfig(), server)
@@ -173,9 +173,9 @@ func TestSlowSubscribersAreClosed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg := DefaultConfig()
 			limit(&cfg)
-			srv, addr := start(t, cfg, newMemory())
+			srv, addr := start(t, cfg, newMemBackend())
 			p := dial(t, addr)
-			p.ask(cmd("SUBSCRIBE", "a"), confirm("a", 1))
+			p.exchange(cmd("SUBSCRIBE", "a"), confirm("a", 1))
 			text := strings.Repeat("x", 100_000)
 			eventually(t, "the client to be closed", func() bool {
 				for range 10 {
@@ -193,21 +193,21 @@ func TestSlowSubscribersAreClosed(t *testing.T) {
 func TestSubscribersMayBeSilent(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.IdleTimeout = 100 * time.Millisecond
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	p, q := dial(t, addr), dial(t, addr)
-	p.ask(cmd("PING")+cmd("SUBSCRIBE", "a"), "+PONG\r\n"+confirm("a", 1))
-	q.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING")+cmd("SUBSCRIBE", "a"), "+PONG\r\n"+confirm("a", 1))
+	q.exchange(cmd("PING"), "+PONG\r\n")
 	q.wantEnd()
 	srv.Deliver([]Message{{Channel: "a", Payload: "x"}})
 	p.want(message("a", "x"))
-	p.ask(cmd("UNSUBSCRIBE"), "*3\r\n$11\r\nunsubscribe\r\n$1\r\na\r\n:0\r\n")
+	p.exchange(cmd("UNSUBSCRIBE"), "*3\r\n$11\r\nunsubscribe\r\n$1\r\na\r\n:0\r\n")
 	p.wantEnd()
 }
 
 // TestMessagesReachBlockedClients checks that a blocked client receives the messages of its
 // subscriptions.
 func TestMessagesReachBlockedClients(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	p := subscriber(t, addr)
 	p.send(cmd("BLPOP", "q", "0"))
@@ -220,9 +220,9 @@ func TestMessagesReachBlockedClients(t *testing.T) {
 }
 
 func TestSubscribersGoWithTheServer(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
-	p.ask(cmd("SUBSCRIBE", "a"), confirm("a", 1))
+	p.exchange(cmd("SUBSCRIBE", "a"), confirm("a", 1))
 	if err := srv.Shutdown(context.Background()); err != nil {
 		t.Error(err)
 	}
@@ -234,7 +234,7 @@ func TestSubscribersGoWithTheServer(t *testing.T) {
 
 // A message is published while the backend is executing a command of the subscriber.
 func TestMessagesFollowTheRepliesToEarlierCommands(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 1)
 	srv, addr := start(t, DefaultConfig(), m)
 	p := subscriber(t, addr)
@@ -253,7 +253,7 @@ func subscriber(t *testing.T, addr string) peer {
 	if _, err := respclient.Read(p.Reader); err != nil {
 		t.Fatal(err)
 	}
-	p.ask(cmd("SUBSCRIBE", "a"), strings.Replace(confirm("a", 1), "*", ">", 1))
+	p.exchange(cmd("SUBSCRIBE", "a"), strings.Replace(confirm("a", 1), "*", ">", 1))
 	return p
 }
 
@@ -261,21 +261,21 @@ func subscriber(t *testing.T, addr string) peer {
 func pushed(channel, text string) string { return strings.Replace(message(channel, text), "*", ">", 1) }
 
 // echoingPublisher is a backend in which another client publishes just before each PUBLISH.
-type talkative struct{ *memory }
+type echoingPublisher struct{ *memBackend }
 
-func (b talkative) Publish(ctx context.Context, messages []Message) []int {
+func (b echoingPublisher) Publish(ctx context.Context, messages []Message) []int {
 	b.servers[0].Deliver([]Message{{Channel: "a", Payload: "other"}})
-	return b.memory.Publish(ctx, messages)
+	return b.memBackend.Publish(ctx, messages)
 }
 
 func TestOnlyTheClientsOwnMessagePrecedesTheReplyToPublish(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), talkative{newMemory()})
-	subscriber(t, addr).ask(cmd("PUBLISH", "a", "own"), pushed("a", "own")+":1\r\n"+pushed("a", "other"))
+	_, addr := start(t, DefaultConfig(), echoingPublisher{newMemBackend()})
+	subscriber(t, addr).exchange(cmd("PUBLISH", "a", "own"), pushed("a", "own")+":1\r\n"+pushed("a", "other"))
 }
 
 // A message is published before the server may have read the subscriber's command.
 func TestMessagesFollowTheRepliesToUnreadCommands(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := subscriber(t, addr)
 	for range 1000 {
 		p.send(cmd("SET", "k", "v"))
@@ -285,12 +285,12 @@ func TestMessagesFollowTheRepliesToUnreadCommands(t *testing.T) {
 }
 
 func TestMessagesDoNotWaitForTheRestOfACommand(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := subscriber(t, addr)
 	for range 100 {
 		p.send("*1\r\n$4\r\n")
 		srv.Deliver([]Message{{Channel: "a", Payload: "x"}})
 		p.want(pushed("a", "x"))
-		p.ask("PING\r\n", "+PONG\r\n")
+		p.exchange("PING\r\n", "+PONG\r\n")
 	}
 }

@@ -14,7 +14,7 @@ const brokenRedcon = "PHONOND_BROKEN_REDCON"
 
 // TestAllConnectionTypesServeCommands covers goroutine, event loop, TLS and RESP3 connections.
 func TestWaysOfServing(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	server, client := certificate(t)
 	_, secure := startTLS(t, DefaultConfig(), server)
 	ways := []struct {
@@ -49,8 +49,8 @@ func TestWaysOfServing(t *testing.T) {
 	for _, way := range ways {
 		for word, reply := range replies {
 			t.Run(way.name+"/"+word, func(t *testing.T) {
-				way.connect(t).ask(cmd("SET", "k", word)+cmd("GET", "k")+cmd("ECHO", "end"), reply)
-				way.connect(t).ask("SET k '"+word+"'\r\nGET k\r\nECHO end\r\n", reply)
+				way.connect(t).exchange(cmd("SET", "k", word)+cmd("GET", "k")+cmd("ECHO", "end"), reply)
+				way.connect(t).exchange("SET k '"+word+"'\r\nGET k\r\nECHO end\r\n", reply)
 			})
 		}
 	}

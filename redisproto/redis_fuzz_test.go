@@ -168,7 +168,7 @@ func conversation(choose *tape) []byte {
 //   - NUL is an ordinary byte. In Redis it hides the line end, so Redis blocks forever.
 //   - The limits on argument count and length are configurable, and lower.
 //   - A TLS handshake, or an HTTP request with any method, closes the connection.
-func deliberate(in []byte) bool {
+func differsByDesign(in []byte) bool {
 	for len(in) > 0 {
 		if in[0] != '*' {
 			line, rest, _ := bytes.Cut(in, []byte("\n"))
@@ -231,15 +231,15 @@ func looseCount(in []byte) (n int, rest []byte, differs bool) {
 
 // incomparable detects commands whose replies cannot match Redis's: those that only one server has, and those
 // that describe the server, its clients, settings or commands.
-type stranger struct{ ours, theirs map[string]bool }
+type incomparable struct{ ours, theirs map[string]bool }
 
-func newStranger(t testing.TB, sock string) *stranger {
+func newIncomparable(t testing.TB, sock string) *incomparable {
 	t.Helper()
-	s := &stranger{ours: map[string]bool{}, theirs: map[string]bool{}}
+	s := &incomparable{ours: map[string]bool{}, theirs: map[string]bool{}}
 	for name := range strings.FieldsSeq(redisAnswers(t, sock, []byte(cmd("COMMAND", "LIST")))) {
 		s.theirs[name] = true // also the lengths in the reply, which do no harm
 	}
-	srv, err := New(DefaultConfig(), newMemory())
+	srv, err := New(DefaultConfig(), newMemBackend())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,7 +259,7 @@ func newStranger(t testing.TB, sock string) *stranger {
 }
 
 // in reports whether a stream contains such a command.
-func (s *stranger) in(stream []byte) bool {
+func (s *incomparable) in(stream []byte) bool {
 	list, _ := commandsIn(stream)
 	return slices.ContainsFunc(list, func(command [][]byte) bool {
 		var args []string
@@ -282,7 +282,7 @@ func (s *stranger) in(stream []byte) bool {
 	})
 }
 
-func (s *stranger) is(name string) bool { return s.ours[name] != s.theirs[name] }
+func (s *incomparable) is(name string) bool { return s.ours[name] != s.theirs[name] }
 
 // skipsNothing matches CLIENT REPLY SKIP before an empty command. Redis applies SKIP to the
 // empty command, although that has no reply. This server applies it to the next command that
@@ -304,10 +304,10 @@ func FuzzRedis(f *testing.F) {
 	for range firstID / 10 { // use up the low ids, so that no command names an open connection by chance
 		dial(f, theirs).Conn.Close()
 	}
-	strangers := newStranger(f, theirs)
+	skipped := newIncomparable(f, theirs)
 	f.Fuzz(func(t *testing.T, program []byte, seed uint64) {
 		script := conversation(&tape{program})
-		if strangers.in(script) || skipsNothing.Match(script) {
+		if skipped.in(script) || skipsNothing.Match(script) {
 			return
 		}
 		whole := slices.Concat(script, []byte(cmd("ECHO", sentinel)))
@@ -317,7 +317,7 @@ func FuzzRedis(f *testing.F) {
 		if got == want {
 			return
 		}
-		if deliberate(whole) {
+		if differsByDesign(whole) {
 			if i := strings.LastIndex(got, "-ERR Protocol error: "); i >= 0 {
 				got = got[:i]
 			}

@@ -79,7 +79,7 @@ func lines(commands ...string) string { return strings.Join(commands, "\r\n") + 
 // Client libraries and object mappers send these commands to detect features, and inspect the start of the
 // error.
 func TestProbesAnswerLikeRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("MODULE LIST", "MODULE", "MODULE NOSUCH", "MODULE LIST x", "MODULE LOAD", "MULTI", "MODULE LIST", "EXEC"),
 		lines("CLIENT MAINT_NOTIFICATIONS ON", "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip", "CLIENT CAPA redirect",
@@ -90,7 +90,7 @@ func TestProbesAnswerLikeRedis(t *testing.T) {
 }
 
 func TestConnectionCommandsAnswerLikeRedis(t *testing.T) {
-	srv, mine := start(t, DefaultConfig(), newMemory())
+	srv, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	compare(t, mine, theirs, []string{
 		lines("PING", "PING hello", "PING a b", "ping", "ECHO", "ECHO x", "ECHO x y", `ECHO ""`),
@@ -149,7 +149,7 @@ func TestConnectionCommandsAnswerLikeRedis(t *testing.T) {
 }
 
 func TestProtocolErrorsAreThoseOfRedis(t *testing.T) {
-	_, mine := start(t, DefaultConfig(), newMemory())
+	_, mine := start(t, DefaultConfig(), newMemBackend())
 	long := strings.Repeat("1", 1<<20)
 	scripts := []string{
 		"*1\r\nPING\r\n", "*1\r\n\rPING\r\n", "*a\r\n", "*01\r\n", "*+1\r\n", "*\r\n", "*3000000000\r\n", "*9223372036854775807\r\n$",
@@ -170,7 +170,7 @@ func TestProtocolErrorsAreThoseOfRedis(t *testing.T) {
 func TestUnauthenticatedClientsAreAnsweredLikeRedis(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Password = "sesame"
-	_, mine := start(t, cfg, newMemory())
+	_, mine := start(t, cfg, newMemBackend())
 	compare(t, mine, realRedis(t, "--requirepass", "sesame"), []string{
 		"*11\r\n", "*2\r\n$16385\r\n", lines("PING") + "*11\r\n", lines("HELLO 3 AUTH default x") + "*11\r\n",
 		lines("PING", "nosuch", "GET", "CLIENT FOO", "QUIT"),
@@ -187,7 +187,7 @@ func TestUnauthenticatedClientsAreAnsweredLikeRedis(t *testing.T) {
 
 // A CLIENT LIST line starts with Redis's fields, in the same order.
 func TestClientListHasTheFieldsOfRedis(t *testing.T) {
-	srv, mine := start(t, DefaultConfig(), newMemory())
+	srv, mine := start(t, DefaultConfig(), newMemBackend())
 	names := func(addr, script string) []string {
 		_, text, _ := strings.Cut(converse(t, addr, script), "id=")
 		line, _, _ := strings.Cut("id="+text, "\n")
@@ -207,7 +207,7 @@ func TestClientListHasTheFieldsOfRedis(t *testing.T) {
 		}
 	}
 	p := dial(t, mine)
-	p.ask(lines("CLIENT SETINFO LIB-NAME go-redis", "CLIENT SETINFO lib-ver 9.0", "CLIENT SETINFO x y", "CLIENT SETINFO LIB-NAME 'a b'", "CLIENT NO-TOUCH on"),
+	p.exchange(lines("CLIENT SETINFO LIB-NAME go-redis", "CLIENT SETINFO lib-ver 9.0", "CLIENT SETINFO x y", "CLIENT SETINFO LIB-NAME 'a b'", "CLIENT NO-TOUCH on"),
 		"+OK\r\n+OK\r\n-ERR Unrecognized option 'x'\r\n-ERR lib-name cannot contain spaces, newlines or special characters.\r\n+OK\r\n")
 	p.send(lines("SELECT 3", "CLIENT SETNAME joe", "HELLO 3", "CLIENT INFO", "QUIT"))
 	all, err := io.ReadAll(p)
@@ -225,7 +225,7 @@ func TestClientListHasTheFieldsOfRedis(t *testing.T) {
 func TestHelloTellsTheMode(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Mode = "cluster"
-	_, addr := start(t, cfg, newMemory())
+	_, addr := start(t, cfg, newMemBackend())
 	if text := converse(t, addr, lines("HELLO 2")); !strings.Contains(text, "$4\r\nmode\r\n$7\r\ncluster\r\n") {
 		t.Errorf("%q", text)
 	}

@@ -37,37 +37,37 @@ const coresPerLoop = 4
 
 // Server serves Redis clients on any number of listeners.
 type Server struct {
-	cfg     Config
-	backend Backend
-	table   *table
-	stats   Stats
-	hub     hub
-	caches  caches
-	tune    tunables
-	meter   meter
-	buffers buffers
-	pause   atomic.Pointer[pause] // the last CLIENT PAUSE, possibly expired; nil after CLIENT UNPAUSE
-	rates   rates
-	loops   []*eventLoop // clients are sharded over them by id
+	cfg           Config
+	backend       Backend
+	table         *table
+	stats         Stats
+	hub           hub
+	trackingTable trackingTable
+	tune          tunables
+	meter         meter
+	buffers       buffers
+	pause         atomic.Pointer[pause] // the last CLIENT PAUSE, possibly expired; nil after CLIENT UNPAUSE
+	rates         rates
+	loops         []*eventLoop // clients are sharded over them by id
 
 	peakMemory atomic.Int64 // bytes; the largest value that MEMORY STATS has seen
 
 	settings map[string]Setting // by name
 
-	ctx       context.Context // cancelled when the server stops; parent of all client contexts
-	cancel    context.CancelFunc
-	open      context.Context // cancelled when Shutdown starts; aborts blocked commands
-	shut      context.CancelFunc
-	gone      chan struct{} // closed when the last goroutine has ended
-	wg        sync.WaitGroup
-	reject    chan struct{} // semaphore for rejectConn's goroutines
-	blocked   atomic.Int64  // clients whose command is blocked
-	catalog   *acl.Catalog
-	users     atomic.Pointer[users]
-	confirmed bool      // see ConfirmUsers; guarded by mu
-	insider   *acl.User // the unrestricted user of in-process connections
-	denials   denials
-	warned    atomic.Int64 // unix seconds of the last warning about another protocol
+	ctx           context.Context // cancelled when the server stops; parent of all client contexts
+	cancel        context.CancelFunc
+	open          context.Context // cancelled when Shutdown starts; aborts blocked commands
+	shut          context.CancelFunc
+	gone          chan struct{} // closed when the last goroutine has ended
+	wg            sync.WaitGroup
+	reject        chan struct{} // semaphore for rejectConn's goroutines
+	blocked       atomic.Int64  // clients whose command is blocked
+	catalog       *acl.Catalog
+	users         atomic.Pointer[users]
+	confirmed     bool      // see ConfirmUsers; guarded by mu
+	inProcessUser *acl.User // the unrestricted user of in-process connections
+	denials       denials
+	warned        atomic.Int64 // unix seconds of the last warning about another protocol
 
 	mu        sync.Mutex
 	closing   bool
@@ -95,7 +95,7 @@ func New(cfg Config, backend Backend) (*Server, error) {
 	s.open, s.shut = context.WithCancel(s.ctx)
 	s.tune.init(&s.cfg)
 	s.catalog = newCatalog(s.table)
-	s.insider = s.parseUser(defaultUser, acl.Default)
+	s.inProcessUser = s.parseUser(defaultUser, acl.Default)
 	s.denials.max.Store(maxDenials)
 	s.users.Store(&users{})
 	s.replaceUsers(func(u *users) {
@@ -104,8 +104,8 @@ func New(cfg Config, backend Backend) (*Server, error) {
 		}
 	})
 	s.buffers.limit.Store(int64(cfg.MaxBuffers))
-	s.buffers.relieve = s.relieve
-	s.caches.init(s, cfg.MaxTracked)
+	s.buffers.evictLargest = s.evictLargest
+	s.trackingTable.init(s, cfg.MaxTracked)
 	s.meter.init(s.table)
 	s.rates.stats = &s.stats
 	s.settings = s.newSettings()
@@ -195,7 +195,7 @@ func (s *Server) Close() error {
 }
 
 // removeClient releases the resources of a closed connection.
-func (s *Server) farewell(c *Client) {
+func (s *Server) removeClient(c *Client) {
 	c.cancel()
 	s.buffers.held.Add(-c.wire.held.Swap(0))
 	c.leaveAll()

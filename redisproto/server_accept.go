@@ -22,7 +22,7 @@ const (
 	// closed.
 	maxRejecting = 64
 	// foreignWarnInterval rate-limits warnings about peers that do not speak RESP.
-	foreignPause = time.Minute
+	foreignWarnInterval = time.Minute
 )
 
 var (
@@ -130,9 +130,9 @@ func (s *Server) rejectConn(conn net.Conn, errReply resp.Value, secret bool) {
 }
 
 // warnForeignProtocol logs a rate-limited warning about a client that does not speak RESP.
-func (s *Server) foreign(c *Client) {
+func (s *Server) warnForeignProtocol(c *Client) {
 	now := time.Now().Unix()
-	if last := s.warned.Load(); now-last >= int64(foreignPause/time.Second) && s.warned.CompareAndSwap(last, now) {
+	if last := s.warned.Load(); now-last >= int64(foreignWarnInterval/time.Second) && s.warned.CompareAndSwap(last, now) {
 		s.cfg.Logger.Warn("closed a connection that does not speak the Redis protocol (HTTP, or TLS on the plaintext port)",
 			"client", c.addr)
 	}

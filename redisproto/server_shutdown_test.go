@@ -17,7 +17,7 @@ import (
 func TestShutdownLosesNoCommand(t *testing.T) {
 	const clients = 32
 	logging.Disable() // go-redis would log the refused connections
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	var running, busy sync.WaitGroup
 	var lost atomic.Int64
 	busy.Add(clients)

@@ -38,9 +38,9 @@ func TestFailedAcceptsPauseAndPass(t *testing.T) {
 	f := &failing{Listener: ln}
 	f.left.Store(4)
 	began := time.Now()
-	srv := startOn(t, DefaultConfig(), newMemory(), f)
+	srv := startOn(t, DefaultConfig(), newMemBackend(), f)
 	p := dial(t, ln.Addr().String())
-	p.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n")
 	if d := time.Since(began); d < (1+2+4+8)*acceptPause {
 		t.Errorf("four failed accepts took only %v, want exponential backoff", d)
 	}
@@ -50,30 +50,30 @@ func TestFailedAcceptsPauseAndPass(t *testing.T) {
 }
 
 func TestKill(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 1)
 	_, addr := start(t, DefaultConfig(), m)
 	a, b, c := dial(t, addr), dial(t, addr), dial(t, addr)
-	a.ask(cmd("CLIENT", "ID"), ":1\r\n")
-	b.ask(cmd("CLIENT", "ID"), ":2\r\n")
-	c.ask(cmd("CLIENT", "ID"), ":3\r\n")
+	a.exchange(cmd("CLIENT", "ID"), ":1\r\n")
+	b.exchange(cmd("CLIENT", "ID"), ":2\r\n")
+	c.exchange(cmd("CLIENT", "ID"), ":3\r\n")
 	b.send(cmd("GET", "k")) // blocks in the backend forever
 	<-m.inside
-	a.ask(cmd("CLIENT", "KILL", "ID", "2"), ":1\r\n")
+	a.exchange(cmd("CLIENT", "KILL", "ID", "2"), ":1\r\n")
 	b.wantEnd()
-	a.ask(cmd("CLIENT", "KILL", c.LocalAddr().String()), "+OK\r\n")
+	a.exchange(cmd("CLIENT", "KILL", c.LocalAddr().String()), "+OK\r\n")
 	c.wantEnd()
-	a.ask(cmd("CLIENT", "KILL", "TYPE", "normal"), ":0\r\n") // the client itself is spared
-	a.ask(cmd("CLIENT", "KILL", "ADDR", a.LocalAddr().String(), "LADDR", addr, "SKIPME", "no")+cmd("PING"), ":1\r\n")
+	a.exchange(cmd("CLIENT", "KILL", "TYPE", "normal"), ":0\r\n") // the client itself is spared
+	a.exchange(cmd("CLIENT", "KILL", "ADDR", a.LocalAddr().String(), "LADDR", addr, "SKIPME", "no")+cmd("PING"), ":1\r\n")
 	a.wantEnd()
 }
 
 func TestShutdownAnswersWhatHasArrived(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 10)
 	srv, addr := start(t, DefaultConfig(), m)
 	busy, idle := dial(t, addr), dial(t, addr)
-	idle.ask(cmd("PING"), "+PONG\r\n")
+	idle.exchange(cmd("PING"), "+PONG\r\n")
 	busy.send(cmd("SET", "a", "1"))
 	<-m.inside
 	busy.send(cmd("GET", "a") + cmd("PING")) // sent before the shutdown, not yet read
@@ -105,7 +105,7 @@ func TestShutdownAnswersWhatHasArrived(t *testing.T) {
 }
 
 func TestShutdownCancelsWhatDoesNotEnd(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 1)
 	srv, addr := start(t, DefaultConfig(), m)
 	p := dial(t, addr)
@@ -126,14 +126,14 @@ func TestServeReturnsTheErrorOfAListenerClosedByOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv, err := New(DefaultConfig(), newMemory())
+	srv, err := New(DefaultConfig(), newMemBackend())
 	if err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(ln) }()
 	p := dial(t, ln.Addr().String())
-	p.ask(cmd("PING"), "+PONG\r\n")
+	p.exchange(cmd("PING"), "+PONG\r\n")
 	ln.Close()
 	if err := <-done; !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Serve: %v", err)
@@ -156,7 +156,7 @@ func TestBadConfigIsRefused(t *testing.T) {
 	} {
 		cfg := DefaultConfig()
 		spoil(&cfg)
-		if _, err := New(cfg, newMemory()); !errors.Is(err, ErrBadConfig) {
+		if _, err := New(cfg, newMemBackend()); !errors.Is(err, ErrBadConfig) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -179,14 +179,14 @@ func TestNamesInTwoTablesPanic(t *testing.T) {
 			}()
 			cfg := DefaultConfig()
 			cfg.Commands = rows
-			New(cfg, newMemory())
+			New(cfg, newMemBackend())
 		}()
 	}
 }
 
 // Many clients connect, list and kill each other, and disconnect while statistics are read.
 func TestConcurrentClients(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	var wg sync.WaitGroup
 	for i := range 20 {
 		wg.Go(func() {

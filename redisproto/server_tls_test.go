@@ -45,7 +45,7 @@ func startTLS(t *testing.T, cfg Config, config *tls.Config) (*Server, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := newMemory()
+	m := newMemBackend()
 	srv, err := New(cfg, m)
 	if err != nil {
 		t.Fatal(err)
@@ -79,7 +79,7 @@ func TestTLS(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
 	p := dialTLS(t, addr, client)
-	p.ask(cmd("SET", "k", "v")+"GET k\r\n", "+OK\r\n$1\r\nv\r\n")
+	p.exchange(cmd("SET", "k", "v")+"GET k\r\n", "+OK\r\n$1\r\nv\r\n")
 
 	// Unread replies wait in the queue beneath TLS: a TLS connection cannot be used after a
 	// write that timed out.
@@ -90,7 +90,7 @@ func TestTLS(t *testing.T) {
 		p.want("$100000\r\n" + strings.Repeat("x", size) + "\r\n")
 	}
 	p.want("+OK\r\n")
-	p.ask("*a\r\n", "-ERR Protocol error: invalid multibulk length\r\n")
+	p.exchange("*a\r\n", "-ERR Protocol error: invalid multibulk length\r\n")
 	p.wantEnd()
 }
 

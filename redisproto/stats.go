@@ -74,7 +74,7 @@ func (s *Server) ClientBuffers() int64 { return s.buffers.held.Load() }
 
 // InfoStats returns those fields of the section "stats" of INFO that the server knows.
 func (s *Server) InfoStats() []Field {
-	keys, items, prefixes := s.caches.counts()
+	keys, items, prefixes := s.trackingTable.counts()
 	return []Field{
 		field("total_connections_received", s.stats.Connections.Load()),
 		field("total_commands_processed", s.stats.Commands.Load()),

@@ -87,7 +87,7 @@ const firstID = 1000
 // answers feeds pieces to a new server over one connection and returns all its output.
 func answers(t *testing.T, cfg Config, pieces ...[]byte) string {
 	t.Helper()
-	m := newMemory()
+	m := newMemBackend()
 	srv, err := New(cfg, m)
 	if err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ type trackOptions struct {
 	bcast         bool  // invalidate by prefix instead of by keys read
 	optIn, optOut bool
 	noLoop        bool
-	mark          string   // identifies the client's own changes; "" without noLoop
+	trackingID    string   // identifies the client's own changes; "" without noLoop
 	prefixes      []string // sorted
 }
 
@@ -60,7 +60,7 @@ func (t *tracker) note(spec *command.Spec, args [][]byte, caching bool) {
 		return
 	}
 	if keys, _ := spec.Keys(nil, args); len(keys) > 0 {
-		t.client.srv.caches.remember(t.client.id, keys)
+		t.client.srv.trackingTable.remember(t.client.id, keys)
 	}
 }
 
@@ -73,12 +73,12 @@ func (t *tracker) endCaching(args [][]byte) {
 }
 
 // isOwnChange reports whether c was made by this client under NOLOOP.
-func (t *tracker) made(c command.KeyChange) bool {
-	return c.By != "" && c.By == t.options.Load().mark
+func (t *tracker) isOwnChange(c command.KeyChange) bool {
+	return c.By != "" && c.By == t.options.Load().trackingID
 }
 
 // invalidate sends an invalidation for keys, or holds it until the pending replies are sent.
-func (t *tracker) tell(keys []string) {
+func (t *tracker) invalidate(keys []string) {
 	t.mu.Lock()
 	if !t.busy {
 		t.mu.Unlock()
@@ -97,7 +97,7 @@ func (t *tracker) tell(keys []string) {
 }
 
 // invalidateAll is invalidate for all keys.
-func (t *tracker) tellAll() {
+func (t *tracker) invalidateAll() {
 	t.mu.Lock()
 	busy := t.busy
 	t.all = t.all || busy
@@ -141,7 +141,7 @@ func (t *tracker) push(what resp.Value) {
 		if to = t.client.srv.byID(redirect); to == nil {
 			t.broken.Store(true)
 			if t.client.protocol() > 2 {
-				t.client.post(newFrame(resp.Str("tracking-redir-broken"), resp.Int64(redirect)))
+				t.client.sendMessage(newFrame(resp.Str("tracking-redir-broken"), resp.Int64(redirect)))
 			}
 			return
 		}
@@ -151,7 +151,7 @@ func (t *tracker) push(what resp.Value) {
 	}
 	f := newFrame(resp.Str("message"), resp.Str(invalidateChannel), what)
 	f.resp3 = newFrame(resp.Str("invalidate"), what).resp3
-	to.post(f)
+	to.sendMessage(f)
 }
 
 // byID returns a connection, or nil.

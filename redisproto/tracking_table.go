@@ -14,7 +14,7 @@ import (
 // trackingTable records which keys this node's clients may have cached (CLIENT TRACKING). When such a key
 // changes, its readers get an invalidation and the entry is dropped until the next read. As in Redis, keys are
 // tracked by name, regardless of database.
-type caches struct {
+type trackingTable struct {
 	srv   *Server
 	run   string       // random id of this server instance
 	limit atomic.Int64 // on items + long; 0 for no limit
@@ -31,21 +31,21 @@ type caches struct {
 	longest   int // upper bound on the prefix lengths in listeners
 }
 
-func (t *caches) init(s *Server, limit int) {
+func (t *trackingTable) init(s *Server, limit int) {
 	t.srv, t.run = s, strconv.FormatUint(rand.Uint64(), 36)
 	t.limit.Store(int64(limit))
 	t.trackers, t.readers, t.listeners = map[int64]*tracker{}, map[string][]int64{}, map[string]map[*tracker]struct{}{}
 }
 
 // keyBytesPerItem is how many bytes of key name count as one extra item toward the limit.
-const longName = 256
+const keyBytesPerItem = 256
 
 // Tracking returns how many clients track keys.
-func (s *Server) Tracking() int64 { return s.caches.count.Load() }
+func (s *Server) Tracking() int64 { return s.trackingTable.count.Load() }
 
 // Invalidate sends invalidations for changed keys to the clients that may have cached them. It does not block.
 func (s *Server) Invalidate(changes []command.KeyChange) {
-	t := &s.caches
+	t := &s.trackingTable
 	told := map[*tracker][]string{}
 	t.mu.Lock()
 	for _, c := range changes {
@@ -54,13 +54,13 @@ func (s *Server) Invalidate(changes []command.KeyChange) {
 	}
 	t.mu.Unlock()
 	for tr, keys := range told {
-		tr.tell(keys)
+		tr.invalidate(keys)
 	}
 }
 
 // InvalidateAll tells all tracking clients to flush their caches.
 func (s *Server) InvalidateAll() {
-	t := &s.caches
+	t := &s.trackingTable
 	t.mu.Lock()
 	t.forgetReaders()
 	var all []*tracker
@@ -69,25 +69,25 @@ func (s *Server) InvalidateAll() {
 	}
 	t.mu.Unlock()
 	for _, tr := range all {
-		tr.tellAll()
+		tr.invalidateAll()
 	}
 }
 
 // takeReaders adds a changed key to told for each of its readers, and drops them from the table. A NOLOOP
 // client that made the change is kept, since it may have reread the key. mu must be held.
-func (t *caches) takeReaders(c command.KeyChange, told map[*tracker][]string) {
+func (t *trackingTable) takeReaders(c command.KeyChange, told map[*tracker][]string) {
 	ids := t.readers[c.Key]
 	if ids == nil {
 		return
 	}
 	t.items -= int64(len(ids))
-	t.long -= int64(len(c.Key) / longName)
+	t.long -= int64(len(c.Key) / keyBytesPerItem)
 	delete(t.readers, c.Key)
 	for _, id := range ids {
 		tr := t.trackers[id]
 		switch {
 		case tr == nil || tr.options.Load().bcast:
-		case tr.made(c):
+		case tr.isOwnChange(c):
 			t.addReader(c.Key, id)
 		default:
 			told[tr] = append(told[tr], c.Key)
@@ -96,13 +96,13 @@ func (t *caches) takeReaders(c command.KeyChange, told map[*tracker][]string) {
 }
 
 // findListeners adds a changed key to told for each matching BCAST client. mu must be held.
-func (t *caches) findListeners(c command.KeyChange, told map[*tracker][]string) {
+func (t *trackingTable) findListeners(c command.KeyChange, told map[*tracker][]string) {
 	if len(t.listeners) == 0 {
 		return
 	}
 	for n := range min(len(c.Key), t.longest) + 1 {
 		for tr := range t.listeners[c.Key[:n]] {
-			if !tr.made(c) && tr.client.mayRead(c.Key) {
+			if !tr.isOwnChange(c) && tr.client.mayRead(c.Key) {
 				told[tr] = append(told[tr], c.Key)
 			}
 		}
@@ -111,13 +111,13 @@ func (t *caches) findListeners(c command.KeyChange, told map[*tracker][]string) 
 
 // mayRead reports whether the client's user may read key. Any goroutine may call it.
 func (c *Client) mayRead(key string) bool {
-	u := c.account.rights.Load()
+	u := c.account.perms.Load()
 	return u != nil && (u.Unlimited() || u.MayUse(acl.Key{Name: key, Access: acl.Read}))
 }
 
 // remember records that a client is about to read keys. If the table is full, it evicts and invalidates other
 // keys.
-func (t *caches) remember(id int64, keys [][]byte) {
+func (t *trackingTable) remember(id int64, keys [][]byte) {
 	told := map[*tracker][]string{}
 	t.mu.Lock()
 	for _, key := range keys {
@@ -128,24 +128,24 @@ func (t *caches) remember(id int64, keys [][]byte) {
 	t.evict(told)
 	t.mu.Unlock()
 	for tr, keys := range told {
-		tr.tell(keys)
+		tr.invalidate(keys)
 	}
 }
 
 // addReader adds id, which must not be present, to the readers of key. mu must be held.
-func (t *caches) addReader(key string, id int64) {
+func (t *trackingTable) addReader(key string, id int64) {
 	ids := t.readers[key]
 	if t.items++; len(ids) == 0 {
-		t.long += int64(len(key) / longName)
+		t.long += int64(len(key) / keyBytesPerItem)
 	}
 	at, _ := slices.BinarySearch(ids, id)
 	t.readers[key] = slices.Insert(ids, at, id)
 }
 
-func (t *caches) forgetReaders() { t.readers, t.items, t.long = map[string][]int64{}, 0, 0 }
+func (t *trackingTable) forgetReaders() { t.readers, t.items, t.long = map[string][]int64{}, 0, 0 }
 
 // evict drops random keys until the table is within its limit. mu must be held.
-func (t *caches) evict(told map[*tracker][]string) {
+func (t *trackingTable) evict(told map[*tracker][]string) {
 	limit := t.limit.Load()
 	if limit == 0 || t.items+t.long <= limit {
 		return
@@ -159,7 +159,7 @@ func (t *caches) evict(told map[*tracker][]string) {
 }
 
 // add registers a tracking client, or the new prefixes of a registered one.
-func (t *caches) add(tr *tracker) {
+func (t *trackingTable) add(tr *tracker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.trackers[tr.client.id] = tr
@@ -174,7 +174,7 @@ func (t *caches) add(tr *tracker) {
 }
 
 // remove unregisters a client. Its id stays in readers until those keys change.
-func (t *caches) remove(tr *tracker) {
+func (t *trackingTable) remove(tr *tracker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.trackers, tr.client.id)
@@ -193,7 +193,7 @@ func (t *caches) remove(tr *tracker) {
 }
 
 // counts returns the numbers of tracked keys, (key, client) pairs and prefixes.
-func (t *caches) counts() (keys, items, prefixes int64) {
+func (t *trackingTable) counts() (keys, items, prefixes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return int64(len(t.readers)), t.items, int64(len(t.listeners))

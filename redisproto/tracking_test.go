@@ -17,14 +17,14 @@ import (
 )
 
 // clientSet holds named clients of one server.
-type party struct {
+type clientSet struct {
 	t       *testing.T
 	addr    string
 	clients map[string]peer
 	ids     map[string]string
 }
 
-func (p *party) client(name string) peer {
+func (p *clientSet) client(name string) peer {
 	if c, ok := p.clients[name]; ok {
 		return c
 	}
@@ -40,7 +40,7 @@ func (p *party) client(name string) peer {
 
 // runStep sends a step, "client: command; command ...", and returns the replies and sorted invalidations that
 // each client then received. {x} stands for the id of client x.
-func (p *party) play(step string) string {
+func (p *clientSet) runStep(step string) string {
 	name, text, _ := strings.Cut(step, ": ")
 	from := p.client(name)
 	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return r == ' ' }) {
@@ -101,8 +101,8 @@ func (p *party) play(step string) string {
 // connectionID matches the number of the connection in the reply to HELLO.
 var connectionID = regexp.MustCompile(`id\\r\\n:\d+`)
 
-func newParty(t *testing.T, addr string) *party {
-	return &party{t, addr, map[string]peer{}, map[string]string{}}
+func newClientSet(t *testing.T, addr string) *clientSet {
+	return &clientSet{t, addr, map[string]peer{}, map[string]string{}}
 }
 
 // Each multi-client scenario runs against this server and a real redis-server.
@@ -137,12 +137,12 @@ func TestTrackingLikeRedis(t *testing.T) {
 			"a: CLIENT TRACKING on", "a: CLIENT CACHING yes", "a: CLIENT CACHING no"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, mine := start(t, DefaultConfig(), newMemory())
-			want, got := newParty(t, theirs), newParty(t, mine)
-			want.play("b: FLUSHALL")
-			got.play("b: FLUSHALL")
+			_, mine := start(t, DefaultConfig(), newMemBackend())
+			want, got := newClientSet(t, theirs), newClientSet(t, mine)
+			want.runStep("b: FLUSHALL")
+			got.runStep("b: FLUSHALL")
 			for _, step := range scene {
-				if w, g := want.play(step), got.play(step); w != g {
+				if w, g := want.runStep(step), got.runStep(step); w != g {
 					t.Errorf("%s\n got %s\nwant %s", step, g, w)
 				}
 			}
@@ -152,44 +152,44 @@ func TestTrackingLikeRedis(t *testing.T) {
 
 // The transaction's keys are read before tracking starts, so the client must not cache them.
 func TestTrackingBegunInTransaction(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), newMemory())
-	p := newParty(t, addr)
-	p.play("a: HELLO 3")
+	_, addr := start(t, DefaultConfig(), newMemBackend())
+	p := newClientSet(t, addr)
+	p.runStep("a: HELLO 3")
 	for _, options := range []string{"", " optin", ""} { // the last one changes the options of a client that tracks keys
-		if got := p.play("a: MULTI; CLIENT TRACKING on" + options + "; GET k; EXEC"); !strings.Contains(got, "everything") {
+		if got := p.runStep("a: MULTI; CLIENT TRACKING on" + options + "; GET k; EXEC"); !strings.Contains(got, "everything") {
 			t.Errorf("with the options%q the client got %s", options, got)
 		}
 	}
-	p.play("a: GET k")
-	if got := p.play("b: SET k 1"); !strings.Contains(got, "key k") {
+	p.runStep("a: GET k")
+	if got := p.runStep("b: SET k 1"); !strings.Contains(got, "key k") {
 		t.Errorf("after a change the client got %s", got)
 	}
 }
 
 // A RESP3 client is notified when its REDIRECT target has disconnected.
 func TestRedirectToLostConnection(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
-	p := newParty(t, addr)
-	p.play("a: HELLO 3")
-	p.play("a: CLIENT TRACKING on redirect {s}")
-	p.play("a: GET k")
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	p := newClientSet(t, addr)
+	p.runStep("a: HELLO 3")
+	p.runStep("a: CLIENT TRACKING on redirect {s}")
+	p.runStep("a: GET k")
 	p.clients["s"].Conn.Close()
 	delete(p.clients, "s")
 	eventually(t, "the connection to be gone", func() bool { return srv.ClientCount() == 1 })
-	if got := p.play("b: SET k 1"); !strings.Contains(got, "tracking-redir-broken") {
+	if got := p.runStep("b: SET k 1"); !strings.Contains(got, "tracking-redir-broken") {
 		t.Errorf("missing invalidation or notice in %s", got)
 	}
-	if got := p.play("a: CLIENT TRACKINGINFO"); !strings.Contains(got, "broken_redirect") {
+	if got := p.runStep("a: CLIENT TRACKINGINFO"); !strings.Contains(got, "broken_redirect") {
 		t.Errorf("the state is %s", got)
 	}
-	if got := p.play("b: CLIENT LIST"); !strings.Contains(got, "flags=tR") || !strings.Contains(got, "redir="+p.ids["s"]) {
+	if got := p.runStep("b: CLIENT LIST"); !strings.Contains(got, "flags=tR") || !strings.Contains(got, "redir="+p.ids["s"]) {
 		t.Errorf("the connections are %s", got)
 	}
 }
 
 // If a key changes while it is being read, the invalidation follows the reply with the old value.
 func TestInvalidationsWaitForReplies(t *testing.T) {
-	m := newMemory()
+	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	for _, options := range []string{"", " bcast"} {
 		a := dial(t, addr)
@@ -215,7 +215,7 @@ func TestInvalidationsWaitForReplies(t *testing.T) {
 		srv.InvalidateAll()
 		close(m.block)
 		a.want("_\r\n>2\r\n$10\r\ninvalidate\r\n_\r\n")
-		a.ask(cmd("CLIENT", "TRACKING", "OFF"), "+OK\r\n")
+		a.exchange(cmd("CLIENT", "TRACKING", "OFF"), "+OK\r\n")
 	}
 }
 
@@ -223,13 +223,13 @@ func TestInvalidationsWaitForReplies(t *testing.T) {
 func TestFullTableForgetsKeys(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxTracked = 10
-	srv, addr := start(t, cfg, newMemory())
+	srv, addr := start(t, cfg, newMemBackend())
 	a := dial(t, addr)
 	a.send("HELLO 3\r\nCLIENT TRACKING on\r\nECHO " + sentinel + "\r\n")
 	for i := range 100 {
 		a.send(cmd("GET", fmt.Sprint("key-", i)))
 	}
-	a.send(cmd("GET", strings.Repeat("x", 5*longName)))
+	a.send(cmd("GET", strings.Repeat("x", 5*keyBytesPerItem)))
 	told := map[string]bool{}
 	for replies, first := 0, true; replies < 101+1 || len(told) < 101-10; {
 		v, err := respclient.Read(a.Reader)
@@ -248,20 +248,20 @@ func TestFullTableForgetsKeys(t *testing.T) {
 			}
 		}
 	}
-	if keys, items, _ := srv.caches.counts(); keys > 10 || items != keys || items+srv.caches.long > 10 {
+	if keys, items, _ := srv.trackingTable.counts(); keys > 10 || items != keys || items+srv.trackingTable.long > 10 {
 		t.Errorf("tracking table has %d keys, want at most 10", keys)
 	}
 	a.Conn.Close()
-	eventually(t, "an empty table", func() bool { keys, items, _ := srv.caches.counts(); return keys+items+srv.Tracking() == 0 })
+	eventually(t, "an empty table", func() bool { keys, items, _ := srv.trackingTable.counts(); return keys+items+srv.Tracking() == 0 })
 }
 
 // A client gets invalidations only for keys that its user may read, and cannot redirect them to another user's
 // client.
 func TestTrackingKeepsUsersApart(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	srv.SetUsers(map[string]string{"default": acl.Default, "ann": "on nopass ~mine* +@all"})
 	a := dial(t, addr)
-	a.ask(cmd("AUTH", "ann", "x"), "+OK\r\n")
+	a.exchange(cmd("AUTH", "ann", "x"), "+OK\r\n")
 	a.send("HELLO 3\r\nECHO " + sentinel + "\r\n")
 	for v, err := respclient.Read(a.Reader); v.Str != sentinel; v, err = respclient.Read(a.Reader) {
 		if err != nil {
@@ -269,21 +269,21 @@ func TestTrackingKeepsUsersApart(t *testing.T) {
 		}
 	}
 	b := dial(t, addr)
-	b.ask(cmd("CLIENT", "ID"), ":2\r\n")
-	a.ask(cmd("CLIENT", "TRACKING", "ON", "REDIRECT", "2"), "-ERR The client ID you want redirect to does not exist\r\n")
-	a.ask(cmd("CLIENT", "TRACKING", "ON", "BCAST"), "+OK\r\n")
+	b.exchange(cmd("CLIENT", "ID"), ":2\r\n")
+	a.exchange(cmd("CLIENT", "TRACKING", "ON", "REDIRECT", "2"), "-ERR The client ID you want redirect to does not exist\r\n")
+	a.exchange(cmd("CLIENT", "TRACKING", "ON", "BCAST"), "+OK\r\n")
 	srv.Invalidate([]command.KeyChange{{Key: "mine-1"}, {Key: "yours"}})
 	a.want(">2\r\n$10\r\ninvalidate\r\n*1\r\n$6\r\nmine-1\r\n")
 }
 
 // CLIENT TRACKING fails if the backend cannot report changes.
 func TestTrackingNeedsBackend(t *testing.T) {
-	m := newMemory()
-	m.trackless = resp.Err("ERR not yet")
+	m := newMemBackend()
+	m.trackErr = resp.Err("ERR not yet")
 	srv, addr := start(t, DefaultConfig(), m)
 	a := dial(t, addr)
-	a.ask(cmd("CLIENT", "TRACKING", "ON"), "-ERR not yet\r\n")
-	a.ask(cmd("CLIENT", "GETREDIR"), ":-1\r\n")
+	a.exchange(cmd("CLIENT", "TRACKING", "ON"), "-ERR not yet\r\n")
+	a.exchange(cmd("CLIENT", "GETREDIR"), ":-1\r\n")
 	if srv.Tracking() != 0 {
 		t.Error("tracking is on although the backend failed")
 	}
@@ -291,24 +291,24 @@ func TestTrackingNeedsBackend(t *testing.T) {
 
 // The REDIRECT target moves to its own goroutine and keeps working.
 func TestRedirectTakesClientFromLoop(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemory())
-	p := newParty(t, addr)
-	p.play("s: HELLO 3")
-	p.play("a: PING")
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	p := newClientSet(t, addr)
+	p.runStep("s: HELLO 3")
+	p.runStep("a: PING")
 	to := srv.byID(1)
 	eventually(t, "the loop to serve the client", func() bool {
-		p.play("s: GET k")
+		p.runStep("s: GET k")
 		return to.wire.out.looped() || runtime.GOOS != "linux"
 	})
-	p.play("a: CLIENT TRACKING on redirect {s}")
+	p.runStep("a: CLIENT TRACKING on redirect {s}")
 	if to.wire.out.looped() {
 		t.Error("the loop still serves the client")
 	}
 	for i := range 20 {
-		p.play("a: GET k")
-		if got := p.play(fmt.Sprint("b: SET k ", i)); !strings.Contains(got, `told ["key k"]`) {
+		p.runStep("a: GET k")
+		if got := p.runStep(fmt.Sprint("b: SET k ", i)); !strings.Contains(got, `told ["key k"]`) {
 			t.Fatalf("missing invalidation or notice in %s", got)
 		}
-		p.play("s: GET k")
+		p.runStep("s: GET k")
 	}
 }
