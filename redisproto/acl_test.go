@@ -10,7 +10,7 @@ import (
 )
 
 // TestACLRepliesMatchRedis compares valid and invalid ACL commands with a real redis-server.
-func TestACLAnswersLikeRedis(t *testing.T) {
+func TestACLRepliesMatchRedis(t *testing.T) {
 	m := newMemBackend()
 	srv, mine := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
@@ -39,7 +39,7 @@ func TestACLAnswersLikeRedis(t *testing.T) {
 
 // TestRandomACLRulesMatchRedis creates users with random rules on both servers and compares ACL DRYRUN for
 // random commands.
-func TestRightsAreThoseOfRedis(t *testing.T) {
+func TestRandomACLRulesMatchRedis(t *testing.T) {
 	m := newMemBackend()
 	srv, mine := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
@@ -64,7 +64,7 @@ func TestRightsAreThoseOfRedis(t *testing.T) {
 }
 
 // KEYS and SCAN omit keys that the user may not read, and commands that affect all keys are rejected.
-func TestUsersSeeOnlyTheirKeys(t *testing.T) {
+func TestKeysAndScanHideUnreadableKeys(t *testing.T) {
 	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
@@ -85,7 +85,7 @@ func TestUsersSeeOnlyTheirKeys(t *testing.T) {
 }
 
 // Permission changes affect queued transactions, subscriptions and authenticated connections.
-func TestChangedRights(t *testing.T) {
+func TestACLChangesApplyToOpenConnections(t *testing.T) {
 	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
@@ -108,7 +108,7 @@ func TestChangedRights(t *testing.T) {
 }
 
 // The server rejects any change after which no user could run ACL SETUSER.
-func TestSomebodyCanAlwaysChangeUsers(t *testing.T) {
+func TestACLRejectsRemovingLastAdmin(t *testing.T) {
 	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	srv.ConfirmUsers()
@@ -129,7 +129,7 @@ func TestSomebodyCanAlwaysChangeUsers(t *testing.T) {
 }
 
 // A command on all keys with a prefix needs a single rule that covers all of them.
-func TestPatternsOfPrefixes(t *testing.T) {
+func TestPrefixAccessNeedsCoveringKeyPattern(t *testing.T) {
 	catalog := acl.NewCatalog([]acl.Command{{Name: "get"}}, nil, func(string) bool { return false })
 	for rules, wants := range map[string]map[string]bool{
 		"~*":        {"": true, "jobs:": true},
@@ -153,7 +153,7 @@ func TestPatternsOfPrefixes(t *testing.T) {
 
 // A starting node has only the users from before its restart. Once it has the current ones, it closes
 // connections that they would not allow.
-func TestLoginsBeforeTheUsersAreKnown(t *testing.T) {
+func TestStaleLoginsAreClosedOnceUsersAreCurrent(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	srv.SetUsers(map[string]string{"default": acl.Default, "root": "on >old ~* &* +@all", "app": "on >same ~* &* +@all"})
 	guest, root, app := dial(t, addr), dial(t, addr), dial(t, addr)

@@ -26,7 +26,7 @@ func monitored(t *testing.T, addr, script string) string {
 	return regexp.MustCompile(`\+\d+\.\d{6} \[(\d+) [^\]]+\]`).ReplaceAllString(text.String(), "[$1]")
 }
 
-func TestMonitorShowsWhatRedisShows(t *testing.T) {
+func TestMonitorOutputMatchesRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	for _, script := range []string{
@@ -44,7 +44,7 @@ func TestMonitorShowsWhatRedisShows(t *testing.T) {
 }
 
 // A monitor also sees its own commands, each after the reply to the command.
-func TestMonitorsAnswerLikeRedis(t *testing.T) {
+func TestRepliesToMonitorClientMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	at := regexp.MustCompile(`\+\d+\.\d{6} \[(\d+) [^\]]+\]`)

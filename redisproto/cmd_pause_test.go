@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestClientCommandsAnswerLikeRedis(t *testing.T) {
+func TestClientCommandRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("CLIENT PAUSE", "CLIENT PAUSE x", "CLIENT PAUSE -1", "CLIENT PAUSE 1 foo", "CLIENT PAUSE 1 write x", "CLIENT PAUSE 0", "CLIENT PAUSE 1", "PING", "CLIENT UNPAUSE",
@@ -18,7 +18,7 @@ func TestClientCommandsAnswerLikeRedis(t *testing.T) {
 	})
 }
 
-func TestPauseHoldsUpClients(t *testing.T) {
+func TestClientPauseDelaysCommands(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	admin, reader, writer, gone := dial(t, addr), dial(t, addr), dial(t, addr), dial(t, addr)
 	admin.exchange(cmd("CLIENT", "PAUSE", "1000000", "WRITE"), "+OK\r\n")

@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestSavingAnswersLikeRedis(t *testing.T) {
+func TestPersistenceCommandRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("SAVE", "LASTSAVE", "SAVE x", "LASTSAVE x", "BGSAVE x", "BGSAVE SCHEDULE x", "BGREWRITEAOF x"),
@@ -26,7 +26,7 @@ func TestSavingAnswersLikeRedis(t *testing.T) {
 	}
 }
 
-func TestNoNodeFollowsOrEndsByACommand(t *testing.T) {
+func TestShutdownAndReplicaOfCommandsAreRejected(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
 	for _, command := range []string{"SHUTDOWN", "SHUTDOWN NOSAVE", "REPLICAOF 127.0.0.1 6379"} {
 		if text := converse(t, addr, lines(command, "PING")); !strings.HasPrefix(text, "-ERR ") || !strings.HasSuffix(text, "+PONG\r\n") {
@@ -35,7 +35,7 @@ func TestNoNodeFollowsOrEndsByACommand(t *testing.T) {
 	}
 }
 
-func TestPasswordsAreNotShown(t *testing.T) {
+func TestConfigGetRedactsPassword(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Password = "sesame"
 	_, addr := start(t, cfg, newMemBackend())
@@ -45,7 +45,7 @@ func TestPasswordsAreNotShown(t *testing.T) {
 		"change passwords with ACL SETUSER, or set the initial one in resp.password\r\n")
 }
 
-func TestErrorNamesDoNotSeparateFields(t *testing.T) {
+func TestErrorStatsEscapeInfoSeparators(t *testing.T) {
 	srv, err := New(DefaultConfig(), newMemBackend())
 	if err != nil {
 		t.Fatal(err)

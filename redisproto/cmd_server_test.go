@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestServerCommandsAnswerLikeRedis(t *testing.T) {
+func TestServerCommandRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("ROLE", "ROLE x", "LOLWUT", "LOLWUT 5", "HELLO 3", "ROLE", "LOLWUT"),
@@ -25,7 +25,7 @@ func TestServerCommandsAnswerLikeRedis(t *testing.T) {
 	})
 }
 
-func TestDebugIsForThoseWhoMay(t *testing.T) {
+func TestDebugIsAllowedForLocalClientsIfConfigured(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Debug = "local"
 	_, mine := start(t, cfg, newMemBackend())
@@ -42,7 +42,7 @@ func TestDebugIsForThoseWhoMay(t *testing.T) {
 // and the client's address.
 var stamps = regexp.MustCompile(`\*6\r\n(:\d+\r\n):\d+\r\n:\d+\r\n|\$2\r\nid\r\n:\d+|\$\d+\r\n[^\r\n]*:\d+\r\n`)
 
-func TestSlowLogKeepsWhatThatOfRedisDoes(t *testing.T) {
+func TestSlowLogMatchesRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	x := strings.Repeat("x", 129)
@@ -61,7 +61,7 @@ func TestSlowLogKeepsWhatThatOfRedisDoes(t *testing.T) {
 	}
 }
 
-func TestCommandsAreMeasured(t *testing.T) {
+func TestInfoAndLatencyReportCommandStats(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Debug = "yes"
 	srv, addr := start(t, cfg, newMemBackend())
@@ -97,7 +97,7 @@ func TestCommandsAreMeasured(t *testing.T) {
 }
 
 // OBJECT has one subcommand in the backend and one in the node.
-func TestContainersAreJoined(t *testing.T) {
+func TestContainerMergesBackendAndLocalSubcommands(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Commands = []Command{{
 		Spec: container("object", -2, "generic", "2.2.3", ""),

@@ -12,7 +12,7 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-func TestTransactionsAnswerLikeRedis(t *testing.T) {
+func TestTransactionRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("MULTI", "MULTI", "WATCH a", "PING", "EXEC"),
@@ -42,7 +42,7 @@ func TestTransactionsAnswerLikeRedis(t *testing.T) {
 }
 
 // A command that EXEC would reject for lack of memory is already rejected when queued.
-func TestTransactionsWithoutMemory(t *testing.T) {
+func TestMultiRejectsWritesWhenMemoryIsFull(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MemoryFull = func(command.Call) bool { return true }
 	_, mine := start(t, cfg, newMemBackend())
@@ -52,7 +52,7 @@ func TestTransactionsWithoutMemory(t *testing.T) {
 	})
 }
 
-func TestTransactionsBeforeAUTHAnswerLikeRedis(t *testing.T) {
+func TestTransactionsBeforeAuthMatchRedis(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Password = "sesame"
 	_, mine := start(t, cfg, newMemBackend())
@@ -62,7 +62,7 @@ func TestTransactionsBeforeAUTHAnswerLikeRedis(t *testing.T) {
 	})
 }
 
-func TestTransactionIsOneExec(t *testing.T) {
+func TestTransactionIsOneBackendCallWithinLimits(t *testing.T) {
 	m := newMemBackend()
 	cfg := DefaultConfig()
 	cfg.MaxMulti = 1 << 10
@@ -97,7 +97,7 @@ func TestTransactionIsOneExec(t *testing.T) {
 }
 
 // The reply of EXEC is longer than resp.PartSize.
-func TestLongTransaction(t *testing.T) {
+func TestLongExecReplyArrivesIntact(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	const n = 50
@@ -142,7 +142,7 @@ func clientLine(t *testing.T, p peer, id int) string {
 }
 
 // Later replies stay aligned if the backend returns too few replies for a transaction.
-func TestExecOfABrokenBackend(t *testing.T) {
+func TestExecWithMissingBackendRepliesFailsCleanly(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), fewer{newMemBackend()})
 	p := dial(t, addr)
 	p.exchange(lines("MULTI", "GET a", "EXEC", "PING"), "+OK\r\n+QUEUED\r\n-ERR internal error, the command was not applied\r\n+PONG\r\n")

@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/codec"
 )
 
-func TestSettingsAreCheckedLikeThoseOfRedis(t *testing.T) {
+func TestConfigSetValidationMatchesRedis(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Settings = []Setting{SingleValue("save", ""), SingleValue("maxmemory-policy", "noeviction")}
 	_, mine := start(t, cfg, newMemBackend())
@@ -30,7 +30,7 @@ func TestSettingsAreCheckedLikeThoseOfRedis(t *testing.T) {
 }
 
 // CONFIG SET also applies to clients that are already connected.
-func TestSettingsTakeEffectAtOnce(t *testing.T) {
+func TestConfigSetAppliesToOpenConnections(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	old, admin := dial(t, addr), dial(t, addr)
 	old.exchange(cmd("PING"), "+PONG\r\n")
@@ -55,7 +55,7 @@ func TestSettingsTakeEffectAtOnce(t *testing.T) {
 }
 
 // As in Redis, the error names the operating system's limit.
-func TestNoMoreClientsThanTheSystemAllows(t *testing.T) {
+func TestConfigSetRejectsMaxClientsAboveOSLimit(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.ClientsLimit = 50
 	_, addr := start(t, cfg, newMemBackend())
@@ -66,7 +66,7 @@ func TestNoMoreClientsThanTheSystemAllows(t *testing.T) {
 }
 
 // CONFIG SET changes nothing if any value is invalid, and reports the error if applying a value fails.
-func TestSettingsOfTheNode(t *testing.T) {
+func TestConfigSetValidatesAllValuesBeforeApplying(t *testing.T) {
 	value, broken := "a", false
 	cfg := DefaultConfig()
 	cfg.Settings = []Setting{{

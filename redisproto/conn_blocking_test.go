@@ -17,7 +17,7 @@ import (
 
 const popped = "*2\r\n$1\r\nq\r\n$1\r\nx\r\n"
 
-func TestBlockingCommandsAnswerLikeRedis(t *testing.T) {
+func TestBlockingRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("BLPOP", "BLPOP a", "BLPOP a -1", "BLPOP a x", "BLPOP a 0.01", "PING", "HELLO 3", "BLPOP a b 0.01"),
@@ -31,7 +31,7 @@ func TestBlockingCommandsAnswerLikeRedis(t *testing.T) {
 	})
 }
 
-func TestBlockedClientIsServedAndGoesOn(t *testing.T) {
+func TestPipelineResumesAfterBlockingCommand(t *testing.T) {
 	m := newMemBackend()
 	cfg := DefaultConfig()
 	cfg.IdleTimeout = 200 * time.Millisecond
@@ -57,7 +57,7 @@ func TestBlockedClientIsServedAndGoesOn(t *testing.T) {
 	p.wantEnd()
 }
 
-func TestDeadClientsGetNothing(t *testing.T) {
+func TestDisconnectedBlockedClientPopsNothing(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		end  func(p, q peer)
@@ -108,7 +108,7 @@ func (l late) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
 	return l.memBackend.Wait(context.Background(), call)
 }
 
-func TestWhatADeadClientGotIsPutBack(t *testing.T) {
+func TestPopIsUndoneAfterDisconnect(t *testing.T) {
 	l := late{newMemBackend(), make(chan struct{})}
 	_, addr := start(t, DefaultConfig(), l)
 	p, q := dial(t, addr), dial(t, addr)
@@ -123,7 +123,7 @@ func TestWhatADeadClientGotIsPutBack(t *testing.T) {
 	})
 }
 
-func TestUnblock(t *testing.T) {
+func TestClientUnblockEndsBlockingCommand(t *testing.T) {
 	m := newMemBackend()
 	_, addr := start(t, DefaultConfig(), m)
 	p := dial(t, addr)
@@ -156,7 +156,7 @@ func TestWAITCountsReplicas(t *testing.T) {
 	p.exchange(lines("WAIT 2 0", "WAIT 1 0", "WAIT 0 0", "WAIT 3 1", "MULTI", "WAIT 3 0", "EXEC"), ":2\r\n:1\r\n:0\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n")
 }
 
-func TestShutdownEndsWaiting(t *testing.T) {
+func TestShutdownClosesBlockedClients(t *testing.T) {
 	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	p, q := dial(t, addr), dial(t, addr)
@@ -173,7 +173,7 @@ func TestShutdownEndsWaiting(t *testing.T) {
 }
 
 // A blocked client may send more than the server reads ahead. All of it is eventually executed.
-func TestLongPipelineBehindABlockingCommand(t *testing.T) {
+func TestLongPipelineRunsAfterBlockingCommand(t *testing.T) {
 	m := newMemBackend()
 	_, addr := start(t, DefaultConfig(), m)
 	p, q := dial(t, addr), dial(t, addr)
@@ -192,7 +192,7 @@ func TestLongPipelineBehindABlockingCommand(t *testing.T) {
 
 // The server stops reading ahead by setting a read deadline, which must not lose a partially received TLS
 // record.
-func TestBlockingOverTLS(t *testing.T) {
+func TestUnblockKeepsPartialTLSRecord(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
 	slow := &splitWriter{Conn: dial(t, addr).Conn}

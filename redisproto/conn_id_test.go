@@ -8,7 +8,7 @@ import (
 )
 
 // CLIENT LIST, KILL and UNBLOCK find a client on another node by id or address.
-func TestClientsAreFoundOnTheirNodes(t *testing.T) {
+func TestClientCommandsReachClientsOnOtherNodes(t *testing.T) {
 	m := newMemBackend()
 	srv, here := start(t, DefaultConfig(), m)
 	other, there := start(t, DefaultConfig(), m)
@@ -44,7 +44,7 @@ func TestClientsAreFoundOnTheirNodes(t *testing.T) {
 	p.exchange(cmd("CLIENT", "KILL", "ADDR", p.LocalAddr().String()), ":0\r\n") // the client itself is spared
 }
 
-func TestIDsGrowAndAreExactInEveryLanguage(t *testing.T) {
+func TestClientIDsIncreaseAndFitIn53Bits(t *testing.T) {
 	started := idEpoch.Add(10 * 365 * 24 * time.Hour)
 	first, second := new(Server), new(Server)
 	first.SetNode(NodeNumbers-1, started)
@@ -61,7 +61,7 @@ func TestIDsGrowAndAreExactInEveryLanguage(t *testing.T) {
 	}
 }
 
-func TestIDsInUseAreNotGivenAgain(t *testing.T) {
+func TestClientIDsInUseAreSkipped(t *testing.T) {
 	i := ids{node: 1, last: 1<<countBits - 2}
 	used := map[int64]*Client{}
 	for range 3 {

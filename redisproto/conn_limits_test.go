@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-func TestLimits(t *testing.T) {
+func TestOversizedCommandsAreProtocolErrors(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBulk, cfg.MaxArgs, cfg.MaxQuery, cfg.MaxInline = 2000, 100, 8000, 500
 	srv, addr := start(t, cfg, newMemBackend())
@@ -52,7 +52,7 @@ func TestLimits(t *testing.T) {
 }
 
 // Like most clients, this one writes the whole oversized value before it reads.
-func TestErrorsArriveAfterLongValues(t *testing.T) {
+func TestClientReadsErrorAfterSendingOversizedValue(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	p.send(cmd("SET", "k", strings.Repeat("x", 40<<20)))
@@ -60,7 +60,7 @@ func TestErrorsArriveAfterLongValues(t *testing.T) {
 	p.wantEnd()
 }
 
-func TestForeignProtocolsAreClosedAtOnce(t *testing.T) {
+func TestHTTPAndTLSOnPlainPortAreClosed(t *testing.T) {
 	var log logBuffer
 	cfg := DefaultConfig()
 	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -90,7 +90,7 @@ func TestForeignProtocolsAreClosedAtOnce(t *testing.T) {
 	p.exchange(cmd("PING")+"host: x\r\n", "+PONG\r\n")
 }
 
-func TestClientsOverTheLimitAreTurnedAway(t *testing.T) {
+func TestMaxClientsRejectsNewConnections(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxClients = 2
 	srv, addr := start(t, cfg, newMemBackend())
@@ -126,7 +126,7 @@ func (a remote) Accept() (net.Conn, error) {
 	return remoteConn{conn.(*net.TCPConn)}, nil
 }
 
-func TestProtectedMode(t *testing.T) {
+func TestProtectedModeRejectsRemoteClients(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
 		protected bool
@@ -174,7 +174,7 @@ func TestIdleClientsAreClosed(t *testing.T) {
 	}
 }
 
-func TestLongKeysAreRefused(t *testing.T) {
+func TestLongKeysAreRejected(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxKey = 64
 	m := newMemBackend()
@@ -190,7 +190,7 @@ func TestLongKeysAreRefused(t *testing.T) {
 	}
 }
 
-func TestStringsThatWouldBeTooLongAreCounted(t *testing.T) {
+func TestValueLimitRejectionsAreCounted(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	const refused = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n"
@@ -233,7 +233,7 @@ func TestSlowReaderDoesNotStopItsPipeline(t *testing.T) {
 }
 
 // The client reads each chunk of a long reply only once the reply queue is full.
-func TestSlowReadersGetTheEndOfLongReplies(t *testing.T) {
+func TestSlowReaderReceivesWholeLongReply(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20
 	ln := &oneConn{conn: make(chan net.Conn, 1), closed: make(chan struct{})}
@@ -268,7 +268,7 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	}
 }
 
-func TestWaitingRepliesTimeOut(t *testing.T) {
+func TestWriteTimeoutClosesStalledReader(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.WriteTimeout = 100 * time.Millisecond
 	srv, addr := start(t, cfg, newMemBackend())
@@ -304,7 +304,7 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 }
 
 // A client that never reads holds nearly all of MaxBuffers, and is evicted when another needs memory.
-func TestWhoHoldsMostGoesFirst(t *testing.T) {
+func TestClientWithLargestBuffersIsEvictedFirst(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
 	srv, addr := start(t, cfg, newMemBackend())
@@ -323,7 +323,7 @@ func TestWhoHoldsMostGoesFirst(t *testing.T) {
 
 // A client that sent QUIT frees its buffers only as it reads its last replies. Others must not wait for that
 // while a larger client could be evicted.
-func TestLeavingClientSavesNobody(t *testing.T) {
+func TestEvictionDoesNotWaitForQuittingClient(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
 	srv, addr := start(t, cfg, newMemBackend())
@@ -373,7 +373,7 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 }
 
 // The buffer of a large command is released without waiting for the next command.
-func TestMemoryOfBigCommands(t *testing.T) {
+func TestLargeCommandBufferIsReleased(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	p.exchange(cmd("PING"), "+PONG\r\n")

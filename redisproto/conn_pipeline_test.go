@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestPipelineIsOneCallToTheBackendAndKeepsItsOrder(t *testing.T) {
+func TestPipelineIsBatchedAndRepliesInOrder(t *testing.T) {
 	cfg := DefaultConfig()
 	var seen []string
 	cfg.Commands = []Command{{
@@ -40,7 +40,7 @@ func TestPipelineIsOneCallToTheBackendAndKeepsItsOrder(t *testing.T) {
 }
 
 // Commands that arrive together form one batch, however small the read buffer (initially 4 KiB) is.
-func TestLongPipelinesAreNotCutByBuffers(t *testing.T) {
+func TestReadBufferDoesNotLimitBatchSize(t *testing.T) {
 	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 100)
 	_, addr := start(t, DefaultConfig(), m)
@@ -69,7 +69,7 @@ func TestLongPipelinesAreNotCutByBuffers(t *testing.T) {
 }
 
 // A pipeline is one backend call wherever it falls in the read buffer. Splitting it could double its latency.
-func TestPipelinesMeetTheEndOfABuffer(t *testing.T) {
+func TestPipelineIsNotSplitAtBufferBoundary(t *testing.T) {
 	m := newMemBackend()
 	_, addr := start(t, DefaultConfig(), m)
 	p := dial(t, addr)
@@ -85,7 +85,7 @@ func TestPipelinesMeetTheEndOfABuffer(t *testing.T) {
 	}
 }
 
-func TestReplyForEveryCallEvenFromABrokenBackend(t *testing.T) {
+func TestMissingBackendReplyBecomesInternalError(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), short{newMemBackend()})
 	p := dial(t, addr)
 	p.exchange(cmd("GET", "a")+cmd("GET", "b"), "$-1\r\n-ERR internal error, the command was not applied\r\n")
@@ -98,7 +98,7 @@ func (s short) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	return s.memBackend.Do(ctx, calls)[:len(calls)-1]
 }
 
-func TestPanicEndsOnlyItsConnection(t *testing.T) {
+func TestPanicClosesOnlyItsConnection(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	other, p := dial(t, addr), dial(t, addr)
 	other.exchange(cmd("PING"), "+PONG\r\n")
@@ -110,7 +110,7 @@ func TestPanicEndsOnlyItsConnection(t *testing.T) {
 	}
 }
 
-func TestInternalCommandsAreUnknown(t *testing.T) {
+func TestInternalCommandsAreHiddenFromClients(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	p.exchange(cmd("expire-internally"), "-ERR unknown command 'expire-internally', with args beginning with: \r\n")

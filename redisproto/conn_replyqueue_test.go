@@ -9,7 +9,7 @@ import (
 )
 
 // The write side is shut down only after the queue is drained.
-func TestReplyQueueSaysGoodbyeBehindWhatWaits(t *testing.T) {
+func TestCloseWriteSendsQueuedRepliesFirst(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 )
 
 // The shortest timeout determines TCP_KEEPIDLE and TCP_USER_TIMEOUT.
-func TestSilentPeersAreGivenUp(t *testing.T) {
+func TestSetPeerTimeoutSetsSocketOptions(t *testing.T) {
 	cfg := DefaultConfig()
 	var client *Client
 	cfg.Commands = []Command{{Spec: command.Spec{Name: "meet", Arity: 1}, Run: func(c *Client, _ [][]byte) resp.Value {

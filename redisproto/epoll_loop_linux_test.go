@@ -63,7 +63,7 @@ func (l slowKeyBackend) Do(ctx context.Context, calls []command.Call) []resp.Val
 }
 
 // Clients whose commands are stuck in the backend must not delay the others.
-func TestLoopDoesNotWaitForSlowCommands(t *testing.T) {
+func TestEventLoopDoesNotWaitForSlowBatches(t *testing.T) {
 	b := slowKeyBackend{newMemBackend(), make(chan struct{})}
 	srv, addr := start(t, DefaultConfig(), b)
 	var slow []peer
@@ -83,7 +83,7 @@ func TestLoopDoesNotWaitForSlowCommands(t *testing.T) {
 }
 
 // Commands that arrive while the backend is busy share a batch.
-func TestLoopExecutesCommandsTogether(t *testing.T) {
+func TestEventLoopBatchesCommandsAcrossClients(t *testing.T) {
 	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	var peers []peer
@@ -109,7 +109,7 @@ func TestLoopExecutesCommandsTogether(t *testing.T) {
 }
 
 // Only calls that actually block need a goroutine.
-func TestLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
+func TestEventLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	inLoop := func(p peer) func() bool { return func() bool { return clientOf(srv, p).inLoop.idle.Load() } }
 	p := looped(t, srv, addr)
@@ -132,7 +132,7 @@ func TestLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 }
 
 // Each client does something that the event loop cannot serve, and then returns to simple commands.
-func TestLoopGivesClientsBack(t *testing.T) {
+func TestEventLoopHandsOffAndReadoptsClients(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	big := strings.Repeat("x", 200_000)
 	for what, ask := range map[string][2]string{
@@ -175,7 +175,7 @@ func TestLoopGivesClientsBack(t *testing.T) {
 
 // With a goroutine and with the event loop, a client requests a reply above its output limit and starts reading
 // only once the server is waiting.
-func TestLongRepliesArriveWhole(t *testing.T) {
+func TestReplyLargerThanOutputLimitIsDelivered(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20
 	srv, addr := start(t, cfg, newMemBackend())
@@ -191,7 +191,7 @@ func TestLongRepliesArriveWhole(t *testing.T) {
 	}
 }
 
-func TestLoopEndsConnections(t *testing.T) {
+func TestEventLoopRemovesClosedConnections(t *testing.T) {
 	cfg := DefaultConfig()
 	srv, addr := start(t, cfg, newMemBackend())
 	for what, end := range map[string]func(p peer){
@@ -221,7 +221,7 @@ func TestLoopEndsConnections(t *testing.T) {
 }
 
 // Clients mix simple commands with ones that need a goroutine, and must always get the right replies.
-func TestManyKindsOfClients(t *testing.T) {
+func TestClientsSwitchBetweenEventLoopAndGoroutines(t *testing.T) {
 	m, cfg := newMemBackend(), DefaultConfig()
 	cfg.loops = 3
 	srv, addr := start(t, cfg, m)

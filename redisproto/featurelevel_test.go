@@ -24,7 +24,7 @@ func (b upgraded) Specs() []*command.Spec {
 	return specs
 }
 
-func TestRecentCommandsNeedAllNodes(t *testing.T) {
+func TestVersionGatedCommandsNeedFeatureLevel(t *testing.T) {
 	var all atomic.Bool
 	cfg := DefaultConfig()
 	cfg.CheckFeatureLevel = func(int) (errReply resp.Value) {

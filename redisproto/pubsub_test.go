@@ -14,7 +14,7 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-func TestPubSubAnswersLikeRedis(t *testing.T) {
+func TestPubSubRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	// Every script ends with RESET: a subscriber may not send the ECHO by which converse finds
 	// the end.
@@ -50,7 +50,7 @@ func confirm(channel string, n int) string {
 }
 
 // Two servers share one backend, like the nodes of a cluster.
-func TestMessagesReachTheClientsOfAllNodes(t *testing.T) {
+func TestPublishReachesSubscribersOnAllNodes(t *testing.T) {
 	m := newMemBackend()
 	_, here := start(t, DefaultConfig(), m)
 	_, there := start(t, DefaultConfig(), m)
@@ -79,7 +79,7 @@ func TestMessagesReachTheClientsOfAllNodes(t *testing.T) {
 
 // Messages are published while the client sends commands. Each must arrive intact, outside any reply, and after
 // the subscription's confirmation.
-func TestMessagesComeWholeAndInOrder(t *testing.T) {
+func TestMessagesAreOrderedAndNotInterleavedWithReplies(t *testing.T) {
 	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	server, config := certificate(t)
@@ -190,7 +190,7 @@ func TestSlowSubscribersAreClosed(t *testing.T) {
 	}
 }
 
-func TestSubscribersMayBeSilent(t *testing.T) {
+func TestIdleTimeoutExemptsSubscribers(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.IdleTimeout = 100 * time.Millisecond
 	srv, addr := start(t, cfg, newMemBackend())
@@ -219,7 +219,7 @@ func TestMessagesReachBlockedClients(t *testing.T) {
 	}
 }
 
-func TestSubscribersGoWithTheServer(t *testing.T) {
+func TestShutdownClosesSubscribers(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	p.exchange(cmd("SUBSCRIBE", "a"), confirm("a", 1))
@@ -268,7 +268,7 @@ func (b echoingPublisher) Publish(ctx context.Context, messages []Message) []int
 	return b.memBackend.Publish(ctx, messages)
 }
 
-func TestOnlyTheClientsOwnMessagePrecedesTheReplyToPublish(t *testing.T) {
+func TestOnlyOwnMessagePrecedesPublishReply(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), echoingPublisher{newMemBackend()})
 	subscriber(t, addr).exchange(cmd("PUBLISH", "a", "own"), pushed("a", "own")+":1\r\n"+pushed("a", "other"))
 }
@@ -284,7 +284,7 @@ func TestMessagesFollowTheRepliesToUnreadCommands(t *testing.T) {
 	}
 }
 
-func TestMessagesDoNotWaitForTheRestOfACommand(t *testing.T) {
+func TestPartialCommandDoesNotDelayMessages(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := subscriber(t, addr)
 	for range 100 {

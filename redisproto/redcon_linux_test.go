@@ -13,7 +13,7 @@ import (
 const brokenRedcon = "PHONOND_BROKEN_REDCON"
 
 // TestAllConnectionTypesServeCommands covers goroutine, event loop, TLS and RESP3 connections.
-func TestWaysOfServing(t *testing.T) {
+func TestAllConnectionTypesServeCommands(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	server, client := certificate(t)
 	_, secure := startTLS(t, DefaultConfig(), server)
@@ -66,7 +66,7 @@ go mod edit -replace github.com/tidwall/redcon="$DIR" "$DIR/module/go.mod"`
 
 // TestAllConnectionTypesUseRedcon reruns TestAllConnectionTypesServeCommands with a deliberately broken redcon.
 // A client that still gets normal replies has bypassed redcon.
-func TestRedconServesEveryClient(t *testing.T) {
+func TestAllConnectionTypesUseRedcon(t *testing.T) {
 	dir := t.TempDir()
 	run(t, dir, "sh", "-ec", copyRedcon)
 	path := filepath.Join(dir, "resp.go")

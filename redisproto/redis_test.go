@@ -78,7 +78,7 @@ func lines(commands ...string) string { return strings.Join(commands, "\r\n") + 
 
 // Client libraries and object mappers send these commands to detect features, and inspect the start of the
 // error.
-func TestProbesAnswerLikeRedis(t *testing.T) {
+func TestCapabilityProbeRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("MODULE LIST", "MODULE", "MODULE NOSUCH", "MODULE LIST x", "MODULE LOAD", "MULTI", "MODULE LIST", "EXEC"),
@@ -89,7 +89,7 @@ func TestProbesAnswerLikeRedis(t *testing.T) {
 	})
 }
 
-func TestConnectionCommandsAnswerLikeRedis(t *testing.T) {
+func TestConnectionCommandRepliesMatchRedis(t *testing.T) {
 	srv, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	compare(t, mine, theirs, []string{
@@ -148,7 +148,7 @@ func TestConnectionCommandsAnswerLikeRedis(t *testing.T) {
 	compare(t, mine, theirs, []string{lines("CLIENT KILL TYPE normal SKIPME no", "PING")})
 }
 
-func TestProtocolErrorsAreThoseOfRedis(t *testing.T) {
+func TestProtocolErrorsMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	long := strings.Repeat("1", 1<<20)
 	scripts := []string{
@@ -167,7 +167,7 @@ func TestProtocolErrorsAreThoseOfRedis(t *testing.T) {
 	compare(t, mine, realRedis(t), scripts)
 }
 
-func TestUnauthenticatedClientsAreAnsweredLikeRedis(t *testing.T) {
+func TestRepliesBeforeAuthMatchRedis(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Password = "sesame"
 	_, mine := start(t, cfg, newMemBackend())
@@ -186,7 +186,7 @@ func TestUnauthenticatedClientsAreAnsweredLikeRedis(t *testing.T) {
 }
 
 // A CLIENT LIST line starts with Redis's fields, in the same order.
-func TestClientListHasTheFieldsOfRedis(t *testing.T) {
+func TestClientListFieldsMatchRedis(t *testing.T) {
 	srv, mine := start(t, DefaultConfig(), newMemBackend())
 	names := func(addr, script string) []string {
 		_, text, _ := strings.Cut(converse(t, addr, script), "id=")
@@ -222,7 +222,7 @@ func TestClientListHasTheFieldsOfRedis(t *testing.T) {
 	}
 }
 
-func TestHelloTellsTheMode(t *testing.T) {
+func TestHelloReportsServerMode(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Mode = "cluster"
 	_, addr := start(t, cfg, newMemBackend())

@@ -30,7 +30,7 @@ func (f *failing) Accept() (net.Conn, error) {
 	return f.Listener.Accept()
 }
 
-func TestFailedAcceptsPauseAndPass(t *testing.T) {
+func TestAcceptRetriesWithBackoff(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestFailedAcceptsPauseAndPass(t *testing.T) {
 	}
 }
 
-func TestKill(t *testing.T) {
+func TestClientKillClosesConnections(t *testing.T) {
 	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 1)
 	_, addr := start(t, DefaultConfig(), m)
@@ -68,7 +68,7 @@ func TestKill(t *testing.T) {
 	a.wantEnd()
 }
 
-func TestShutdownAnswersWhatHasArrived(t *testing.T) {
+func TestShutdownFinishesInFlightCommands(t *testing.T) {
 	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 10)
 	srv, addr := start(t, DefaultConfig(), m)
@@ -104,7 +104,7 @@ func TestShutdownAnswersWhatHasArrived(t *testing.T) {
 	}
 }
 
-func TestShutdownCancelsWhatDoesNotEnd(t *testing.T) {
+func TestShutdownCancelsCommandsAtDeadline(t *testing.T) {
 	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 1)
 	srv, addr := start(t, DefaultConfig(), m)
@@ -121,7 +121,7 @@ func TestShutdownCancelsWhatDoesNotEnd(t *testing.T) {
 	}
 }
 
-func TestServeReturnsTheErrorOfAListenerClosedByOthers(t *testing.T) {
+func TestServeFailsIfListenerIsClosedExternally(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +143,7 @@ func TestServeReturnsTheErrorOfAListenerClosedByOthers(t *testing.T) {
 	}
 }
 
-func TestBadConfigIsRefused(t *testing.T) {
+func TestNewRejectsInvalidConfig(t *testing.T) {
 	for name, spoil := range map[string]func(*Config){
 		"databases": func(c *Config) { c.Databases = 0 },
 		"clients":   func(c *Config) { c.MaxClients = -1 },
@@ -162,7 +162,7 @@ func TestBadConfigIsRefused(t *testing.T) {
 	}
 }
 
-func TestNamesInTwoTablesPanic(t *testing.T) {
+func TestNewPanicsOnInvalidCommandTable(t *testing.T) {
 	run := func(*Client, [][]byte) resp.Value { return resp.OK }
 	for _, rows := range [][]Command{
 		{{Spec: command.Spec{Name: "get", Arity: 2}, Run: run}},
@@ -185,7 +185,7 @@ func TestNamesInTwoTablesPanic(t *testing.T) {
 }
 
 // Many clients connect, list and kill each other, and disconnect while statistics are read.
-func TestConcurrentClients(t *testing.T) {
+func TestConcurrentClientsAreCountedAndRemoved(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	var wg sync.WaitGroup
 	for i := range 20 {

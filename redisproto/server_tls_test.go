@@ -75,7 +75,7 @@ func dialTLS(t *testing.T, addr string, config *tls.Config) peer {
 	return peer{conn, bufio.NewReader(conn), t}
 }
 
-func TestTLS(t *testing.T) {
+func TestTLSServesCommandsAndQueuedReplies(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
 	p := dialTLS(t, addr, client)
@@ -95,7 +95,7 @@ func TestTLS(t *testing.T) {
 }
 
 // Closing a TLS connection must not drop replies that the client has not read yet.
-func TestQUITBehindALongReply(t *testing.T) {
+func TestQuitOverTLSDeliversQueuedReplies(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
 	p := dialTLS(t, addr, client)

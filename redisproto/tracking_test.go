@@ -106,7 +106,7 @@ func newClientSet(t *testing.T, addr string) *clientSet {
 }
 
 // Each multi-client scenario runs against this server and a real redis-server.
-func TestTrackingLikeRedis(t *testing.T) {
+func TestClientTrackingMatchesRedis(t *testing.T) {
 	theirs := realRedis(t)
 	for name, scene := range map[string][]string{
 		"keys that were read": {"a: HELLO 3", "a: CLIENT TRACKING on", "b: SET k 1", "a: GET k", "b: SET k 2", "b: SET k 3", "a: GET k", "a: SET k 4", "b: SET k 5",
@@ -151,7 +151,7 @@ func TestTrackingLikeRedis(t *testing.T) {
 }
 
 // The transaction's keys are read before tracking starts, so the client must not cache them.
-func TestTrackingBegunInTransaction(t *testing.T) {
+func TestTrackingEnabledInMultiInvalidatesAllKeys(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := newClientSet(t, addr)
 	p.runStep("a: HELLO 3")
@@ -167,7 +167,7 @@ func TestTrackingBegunInTransaction(t *testing.T) {
 }
 
 // A RESP3 client is notified when its REDIRECT target has disconnected.
-func TestRedirectToLostConnection(t *testing.T) {
+func TestTrackingReportsBrokenRedirect(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := newClientSet(t, addr)
 	p.runStep("a: HELLO 3")
@@ -220,7 +220,7 @@ func TestInvalidationsWaitForReplies(t *testing.T) {
 }
 
 // Keys evicted from a full tracking table are invalidated.
-func TestFullTableForgetsKeys(t *testing.T) {
+func TestFullTrackingTableInvalidatesEvictedKeys(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxTracked = 10
 	srv, addr := start(t, cfg, newMemBackend())
@@ -257,7 +257,7 @@ func TestFullTableForgetsKeys(t *testing.T) {
 
 // A client gets invalidations only for keys that its user may read, and cannot redirect them to another user's
 // client.
-func TestTrackingKeepsUsersApart(t *testing.T) {
+func TestTrackingRespectsACLs(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	srv.SetUsers(map[string]string{"default": acl.Default, "ann": "on nopass ~mine* +@all"})
 	a := dial(t, addr)
@@ -277,7 +277,7 @@ func TestTrackingKeepsUsersApart(t *testing.T) {
 }
 
 // CLIENT TRACKING fails if the backend cannot report changes.
-func TestTrackingNeedsBackend(t *testing.T) {
+func TestTrackingStaysOffIfBackendFails(t *testing.T) {
 	m := newMemBackend()
 	m.trackErr = resp.Err("ERR not yet")
 	srv, addr := start(t, DefaultConfig(), m)
@@ -290,7 +290,7 @@ func TestTrackingNeedsBackend(t *testing.T) {
 }
 
 // The REDIRECT target moves to its own goroutine and keeps working.
-func TestRedirectTakesClientFromLoop(t *testing.T) {
+func TestTrackingRedirectTargetLeavesEventLoop(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := newClientSet(t, addr)
 	p.runStep("s: HELLO 3")

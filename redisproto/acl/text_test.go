@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFileErrorsNameLineAndRule(t *testing.T) {
+func TestACLFileErrorsNameLineAndHidePasswords(t *testing.T) {
 	catalog := NewCatalog([]Command{{Name: "get"}}, nil, func(string) bool { return false })
 	for rules, want := range map[string]string{
 		"on >s3cret ~* +gett":        "line 3: user app: rule '+gett': Unknown command",

@@ -197,7 +197,7 @@ var parserInputs = []string{
 	cmd("A") + "a b\r\n\r\nc\n" + cmd("B"), "\x00\n", "*1\r\n$0\r\n\r\n",
 }
 
-func TestParserAgreesWithThePlainParser(t *testing.T) {
+func TestReaderMatchesReferenceParser(t *testing.T) {
 	for i, in := range parserInputs {
 		for seed := range uint64(20) {
 			check(t, smallLimits, i%2 == 0, []byte(in), seed)
@@ -218,7 +218,7 @@ func TestParserAgreesWithThePlainParser(t *testing.T) {
 	}
 }
 
-func TestParserLongLines(t *testing.T) {
+func TestReaderRejectsOverlongLines(t *testing.T) {
 	digits := strings.Repeat("1", 70000)
 	for _, in := range []string{"*" + digits, "*1\r\n$" + digits, digits, "*" + digits + "\r\n", digits + "\n", cmd("A") + digits} {
 		check(t, testLimits, true, []byte(in), 3)
@@ -226,7 +226,7 @@ func TestParserLongLines(t *testing.T) {
 }
 
 // Commands arrive in many small reads. A parser that restarted on each read would time out.
-func TestParserLooksAtEachByteOnce(t *testing.T) {
+func TestReaderIsLinearOnFragmentedInput(t *testing.T) {
 	in := []byte(cmd("SET", "k", strings.Repeat("x", 8<<20)) + cmd(strings.Fields(strings.Repeat("MSET key value ", 70000))...))
 	var pieces [][]byte
 	for len(in) > 0 {
@@ -241,7 +241,7 @@ func TestParserLooksAtEachByteOnce(t *testing.T) {
 }
 
 // Neither a large command nor many blank lines leave a connection with a large buffer.
-func TestParserGivesMemoryBack(t *testing.T) {
+func TestReaderReleasesLargeBuffers(t *testing.T) {
 	for _, in := range []string{cmd("SET", "k", strings.Repeat("x", 5<<20)), strings.Repeat("\r\n*0\r\n  \n", 100000)} {
 		p := &Reader{Limits: testLimits, Authenticated: true}
 		for len(in) > 0 {
@@ -260,7 +260,7 @@ func TestParserGivesMemoryBack(t *testing.T) {
 }
 
 // An unauthenticated client can send such a line.
-func TestManyWordsTakeLittleMemory(t *testing.T) {
+func TestLongInlineCommandUsesBoundedMemory(t *testing.T) {
 	in := []byte(strings.Repeat("a ", 32<<10-1) + "\n")
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -275,7 +275,7 @@ func TestManyWordsTakeLittleMemory(t *testing.T) {
 }
 
 // The corpus in testdata/commands is kept as readable files.
-func TestSeedCorpus(t *testing.T) {
+func TestReaderMatchesReferenceOnCorpus(t *testing.T) {
 	files, err := filepath.Glob("testdata/commands/*.resp")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no corpus: %v", err)

@@ -39,7 +39,7 @@ var every = []struct {
 	{resp.Status("two\nlines"), "+two lines\r\n", "+two lines\r\n"},
 }
 
-func TestBytesInBothProtocols(t *testing.T) {
+func TestReplyEncodingInRESP2AndRESP3(t *testing.T) {
 	for _, tt := range every {
 		if got := string(AppendReply(nil, tt.v, 2)); got != tt.resp2 {
 			t.Errorf("%+v in RESP2: %q", tt.v, got)
@@ -58,7 +58,7 @@ func (p *parts) Take(b []byte) []byte {
 	return nil
 }
 
-func TestLongRepliesComeInParts(t *testing.T) {
+func TestLongRepliesAreEncodedInChunks(t *testing.T) {
 	long := strings.Repeat("0123456789", resp.PartSize/4)
 	short := resp.Strs(strings.Split(strings.Repeat("x ", resp.PartSize), " ")...)
 	for _, v := range []resp.Value{
@@ -80,7 +80,7 @@ func TestLongRepliesComeInParts(t *testing.T) {
 	}
 }
 
-func TestReadReadsWhatAppendWrote(t *testing.T) {
+func TestEncodedRepliesRoundTrip(t *testing.T) {
 	for _, tt := range every {
 		for _, wire := range []string{tt.resp2, tt.resp3} {
 			v, err := respclient.Read(bufio.NewReader(strings.NewReader(wire)))

@@ -13,7 +13,7 @@ func words(s string) [][]byte {
 	return args
 }
 
-func TestKeysAreWhereTheSpecSays(t *testing.T) {
+func TestSpecExtractsKeysFromArguments(t *testing.T) {
 	for _, tt := range []struct {
 		spec Spec
 		args string
@@ -43,7 +43,7 @@ func TestKeysAreWhereTheSpecSays(t *testing.T) {
 }
 
 // Each field of a signature is recovered, whichever others are present.
-func TestSignatureHasItsParts(t *testing.T) {
+func TestCallSignatureRoundTrips(t *testing.T) {
 	for _, tt := range []struct{ name, user, mark, sender string }{
 		{"", "", "", "1.2.3.4:5"},
 		{"joe", "", "", "1.2.3.4:5 joe"},

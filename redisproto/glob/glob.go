@@ -48,7 +48,7 @@ func Check(pattern string) error {
 }
 
 // match implements Match. steps counts the pattern bytes examined, to which the running time is proportional.
-func match(pattern, s string) (matches bool, looks int) {
+func match(pattern, s string) (matches bool, steps int) {
 	// Every element except a star matches exactly one byte. So after a mismatch it is enough to
 	// let the last star match one more byte. A longer match of an earlier star cannot help: it
 	// leaves fewer bytes for the elements after it.
@@ -60,16 +60,16 @@ func match(pattern, s string) (matches bool, looks int) {
 	for i < len(s) {
 		if p < len(pattern) {
 			if pattern[p] == '*' {
-				looks++
+				steps++
 				p++
 				if p == len(pattern) {
-					return true, looks
+					return true, steps
 				}
 				star, taken = p, i
 				continue
 			}
 			next, ok := one(pattern, p, s[i])
-			looks += next - p
+			steps += next - p
 			if ok {
 				p = next
 				i++
@@ -77,16 +77,16 @@ func match(pattern, s string) (matches bool, looks int) {
 			}
 		}
 		if star < 0 {
-			return false, looks
+			return false, steps
 		}
 		taken++
 		p, i = star, taken
 	}
 	for p < len(pattern) && pattern[p] == '*' {
-		looks++
+		steps++
 		p++
 	}
-	return p == len(pattern), looks
+	return p == len(pattern), steps
 }
 
 // one matches c against the element of pattern that starts at p and is not a star. It returns

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestMatch(t *testing.T) {
+func TestMatchFollowsRedisGlobSyntax(t *testing.T) {
 	tests := []struct {
 		pattern, s string
 		want       bool
@@ -65,16 +65,16 @@ func TestMatch(t *testing.T) {
 	}
 }
 
-func TestMatchTakesNoExponentialTime(t *testing.T) {
+func TestMatchAvoidsExponentialBacktracking(t *testing.T) {
 	for _, tt := range []struct{ pattern, s string }{
 		{strings.Repeat("a*", 1000) + "b", strings.Repeat("a", 10000)},
 		{strings.Repeat("*[^b]", 1000) + "b", strings.Repeat("a", 10000)},
 		{"*" + strings.Repeat("a", 5000) + "b", strings.Repeat("a", 10000)},
 		{"*a[" + strings.Repeat("a", 5000) + "]b", strings.Repeat("a", 10000)},
 	} {
-		ok, looks := match(tt.pattern, tt.s)
-		if most := len(tt.pattern) * (len(tt.s) + 1); ok || looks > most {
-			t.Errorf("%.20q: match = %v after %d steps, want false within %d", tt.pattern, ok, looks, most)
+		ok, steps := match(tt.pattern, tt.s)
+		if most := len(tt.pattern) * (len(tt.s) + 1); ok || steps > most {
+			t.Errorf("%.20q: match = %v after %d steps, want false within %d", tt.pattern, ok, steps, most)
 		}
 	}
 }
@@ -166,12 +166,12 @@ func FuzzMatch(f *testing.F) {
 		f.Add(seed[0], seed[1])
 	}
 	f.Fuzz(func(t *testing.T, pattern, s string) {
-		got, looks := match(pattern, s)
+		got, steps := match(pattern, s)
 		if want := reference(pattern, s); got != want {
 			t.Fatalf("Match(%q, %q) = %v, want %v", pattern, s, got, want)
 		}
-		if most := len(pattern) * (len(s) + 1); looks > most {
-			t.Fatalf("Match(%q, %q) looks at %d bytes, more than %d", pattern, s, looks, most)
+		if most := len(pattern) * (len(s) + 1); steps > most {
+			t.Fatalf("Match(%q, %q) looks at %d bytes, more than %d", pattern, s, steps, most)
 		}
 	})
 }
@@ -182,7 +182,7 @@ func BenchmarkMatch(b *testing.B) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckRejectsUnterminatedPatterns(t *testing.T) {
 	for pattern, end := range map[string]string{
 		"": "", "*.*": "", "a?c": "", "[a-z]*": "", "[^]x": "", `a\*`: "", `[\]]`: "", "]": "", "a-b": "",
 		"a[": "[", "a[bc": "[bc", "[a-]": "[a-]", `[a\]`: `[a\]`, `a\`: `\`, "[a][b": "[b", `\\\`: `\`,

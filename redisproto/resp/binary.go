@@ -15,7 +15,7 @@ var ErrBadValue = errors.New("resp: malformed binary value")
 const MaxDepth = 8000
 
 // maxPrealloc limits the elements allocated before decoding, since the count is untrusted.
-const maxAhead = 1024
+const maxPrealloc = 1024
 
 // AppendBinary appends v in the format used between nodes and in snapshots: a kind byte, then a varint, a
 // length and bytes, or a count and elements. Unlike RESP2 and RESP3, it preserves every kind.
@@ -79,14 +79,14 @@ func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error
 		v.Str = text(b[:n])
 		return v, b[n:], nil
 	case Array, Map, Set, Push, Tuples, Entries:
-		twos := v.Kind == Map || v.Kind == Tuples || v.Kind == Entries
+		paired := v.Kind == Map || v.Kind == Tuples || v.Kind == Entries
 		n, used := binary.Uvarint(b)
-		if !shortest(b, used) || n > uint64(len(b)-used) || twos && n%2 != 0 {
+		if !shortest(b, used) || n > uint64(len(b)-used) || paired && n%2 != 0 {
 			return Value{}, nil, ErrBadValue
 		}
 		b = b[used:]
 		if n > 0 {
-			v.Elems = make([]Value, 0, min(n, maxAhead))
+			v.Elems = make([]Value, 0, min(n, maxPrealloc))
 		}
 		whole := len(b)
 		for range n {
@@ -94,9 +94,9 @@ func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error
 			if err != nil {
 				return Value{}, nil, err
 			}
-			if len(v.Elems) == maxAhead { // extrapolate the size: repeatedly growing a huge slice would stall the garbage collector
-				like := uint64(len(b)) * maxAhead / uint64(whole-len(b))
-				v.Elems = slices.Grow(v.Elems, int(min(n-maxAhead, like+like/16+1)))
+			if len(v.Elems) == maxPrealloc { // extrapolate the size: repeatedly growing a huge slice would stall the garbage collector
+				like := uint64(len(b)) * maxPrealloc / uint64(whole-len(b))
+				v.Elems = slices.Grow(v.Elems, int(min(n-maxPrealloc, like+like/16+1)))
 			}
 			v.Elems = append(v.Elems, e)
 			b = rest

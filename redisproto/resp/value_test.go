@@ -30,7 +30,7 @@ var every = []Value{
 	EntryList(Str("k"), Int(1)),
 }
 
-func TestBinaryKeepsEveryKind(t *testing.T) {
+func TestBinaryEncodingRoundTripsEveryKind(t *testing.T) {
 	var all []byte
 	for _, v := range every {
 		all = v.AppendBinary(all)
@@ -48,7 +48,7 @@ func TestBinaryKeepsEveryKind(t *testing.T) {
 	}
 }
 
-func TestBinaryBoundsNesting(t *testing.T) {
+func TestDecodeBinaryLimitsNesting(t *testing.T) {
 	v := Int(1)
 	for range MaxDepth - 1 {
 		v = Value{Kind: Array, Elems: []Value{v}}
