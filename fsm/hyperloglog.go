@@ -140,7 +140,7 @@ func pfmergeCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	s, _ := getSketch(&t.View, args[1])
 	s = editSketch(s)
-	if dense && s.Widen() != nil || s.Merge(&values) != nil {
+	if dense && s.ToDense() != nil || s.Merge(&values) != nil {
 		return errCorruptSketch
 	}
 	t.replaceString(args[1], s.Text(), editedInPlace, "pfadd")
@@ -153,7 +153,7 @@ func pfdebugCmd(t *Tx, args [][]byte) resp.Value {
 		return reply
 	}
 	s, _ := getSketch(&t.View, args[2])
-	if s.Widen() != nil {
+	if s.ToDense() != nil {
 		return errCorruptSketch
 	}
 	t.growString(args[2], s.Text(), editedInPlace)

@@ -35,17 +35,17 @@ func New(limits config.Scripts, log *slog.Logger, mayCall func(user string, args
 }
 
 // lockForms has the well-known lock scripts, which state machines execute without an interpreter. The
-// key is the script's form: see vm.Form.
+// key is the script's form: see vm.NormalForm.
 var lockForms = sync.OnceValue(func() map[string]string {
 	engine, forms := lua.New(lua.Limits{}), map[string]string{}
 	for _, text := range fsm.LockScripts() {
-		forms[engine.Form(text, text)] = text
+		forms[engine.NormalForm(text, text)] = text
 	}
 	return forms
 })
 
 func (s Scripts) LockScript(sha, text string) string {
-	if form := s.Form(sha, text); form != "" {
+	if form := s.NormalForm(sha, text); form != "" {
 		return lockForms()[form]
 	}
 	return ""

@@ -86,13 +86,13 @@ func (p Point) Score() float64 { return float64(cellOf(p, finest).number()) }
 
 // At returns the point that a score stands for: the middle of a cell. Any number has a point.
 func At(score float64) Point {
-	n := wholeNumber(score)
+	n := toUint64(score)
 	return Point{longitudes.middle(gather(n>>1), finest), latitudes.middle(gather(n), finest)}
 }
 
-// wholeNumber converts a score as the processors do on which Redis mostly runs. In Go, the result for numbers that do not
+// toUint64 converts a score as the processors do on which Redis mostly runs. In Go, the result for numbers that do not
 // fit depends on the processor.
-func wholeNumber(f float64) uint64 {
+func toUint64(f float64) uint64 {
 	const half = 1 << 63
 	switch {
 	case f >= 2*half:

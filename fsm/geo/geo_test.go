@@ -22,8 +22,8 @@ func exactSine(x float64) *big.Float {
 	return total
 }
 
-// off returns the distance between two numbers, in units of the last bit of got.
-func off(got float64, want *big.Float) float64 {
+// ulpError returns the distance between two numbers, in units of the last bit of got.
+func ulpError(got float64, want *big.Float) float64 {
 	d := new(big.Float).SetPrec(precise).SetFloat64(got)
 	bit := math.Nextafter(math.Abs(got), math.Inf(1)) - math.Abs(got)
 	f, _ := d.Sub(d, want).Float64()
@@ -41,11 +41,11 @@ func angles(limit float64) (list []float64) {
 	return list
 }
 
-// TestSinesAreTheNearestNumbers: other processors then have the same ones.
-func TestSinesAreTheNearestNumbers(t *testing.T) {
+// TestSineAndCosineAreCorrectlyRounded: other processors then have the same ones.
+func TestSineAndCosineAreCorrectlyRounded(t *testing.T) {
 	const most = 0.5001 // units of the last bit
 	for _, x := range angles(math.Pi) {
-		if d := off(sine(x), exactSine(x)); d > most {
+		if d := ulpError(sine(x), exactSine(x)); d > most {
 			t.Errorf("sine of %v: %v is off by %.4f", x, sine(x), d)
 		}
 		if sine(-x) != -sine(x) {
@@ -56,14 +56,14 @@ func TestSinesAreTheNearestNumbers(t *testing.T) {
 		square := exactSine(x)
 		square.Mul(square, square)
 		want := new(big.Float).SetPrec(precise).SetInt64(1)
-		if want.Sqrt(want.Sub(want, square)); off(cosine(x), want) > most || cosine(x) != cosine(-x) {
-			t.Errorf("cosine of %v: %v is off by %.4f", x, cosine(x), off(cosine(x), want))
+		if want.Sqrt(want.Sub(want, square)); ulpError(cosine(x), want) > most || cosine(x) != cosine(-x) {
+			t.Errorf("cosine of %v: %v is off by %.4f", x, cosine(x), ulpError(cosine(x), want))
 		}
 	}
 }
 
-// TestArcsines looks whether the sines on both sides of a result are on both sides of the argument.
-func TestArcsines(t *testing.T) {
+// TestArcsineIsCorrectlyRounded looks whether the sines on both sides of a result are on both sides of the argument.
+func TestArcsineIsCorrectlyRounded(t *testing.T) {
 	for _, y := range angles(1) {
 		x, want := arcsine(y), new(big.Float).SetFloat64(y)
 		bit := math.Nextafter(x, 4) - x
@@ -77,7 +77,7 @@ func TestArcsines(t *testing.T) {
 	}
 }
 
-func TestPointsAndScores(t *testing.T) {
+func TestScoreAndGeohashOfKnownPoints(t *testing.T) {
 	for _, c := range []struct {
 		p       Point
 		score   float64
@@ -101,8 +101,8 @@ func TestPointsAndScores(t *testing.T) {
 	}
 }
 
-// TestAnyScoreIsAPoint: members of a sorted set may have scores that no GEOADD gives.
-func TestAnyScoreIsAPoint(t *testing.T) {
+// TestAnyScoreDecodesToValidPoint: members of a sorted set may have scores that no GEOADD gives.
+func TestAnyScoreDecodesToValidPoint(t *testing.T) {
 	for _, score := range []float64{-1, -1e300, 1e300, math.Inf(1), math.Inf(-1), 1 << 60, 1 << 63, 1<<64 - 1<<11, 0.5} {
 		if p := At(score); !p.Valid() {
 			t.Errorf("%v: %v", score, p)
@@ -118,9 +118,9 @@ func randomArea(rnd *rand.Rand, most float64) Area {
 	return a
 }
 
-// TestRangesHaveAllPointsOfAnArea leaves out areas that reach over a pole, and points at 180 degrees: like Redis, a search may miss
+// TestScoreRangesCoverSearchArea leaves out areas that reach over a pole, and points at 180 degrees: like Redis, a search may miss
 // some of these.
-func TestRangesHaveAllPointsOfAnArea(t *testing.T) {
+func TestScoreRangesCoverSearchArea(t *testing.T) {
 	rnd, inside := rand.New(rand.NewPCG(5, 6)), 0
 	for range 20_000 {
 		a := randomArea(rnd, math.Exp(rnd.Float64()*17))
@@ -147,8 +147,8 @@ func TestRangesHaveAllPointsOfAnArea(t *testing.T) {
 	}
 }
 
-// TestSmallAreasHaveSmallRanges: a search reads all members in the ranges.
-func TestSmallAreasHaveSmallRanges(t *testing.T) {
+// TestSmallAreasScanSmallScoreRanges: a search reads all members in the ranges.
+func TestSmallAreasScanSmallScoreRanges(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
 	for range 1000 {
 		a, scores := randomArea(rnd, 10_000), 0.

@@ -5,61 +5,63 @@ import (
 	"sort"
 )
 
-// wide is a number with twice the usual precision: the sum of high and of a low part, which is smaller than the last bit of
+// doubleDouble is a number with twice the usual precision: the sum of high and of a low part, which is smaller than the last bit of
 // high. With it, the sines below are rounded only once, at the end. So nearly all of them are equal to those of Redis, whose C
 // library is as precise.
-type wide struct{ high, low float64 }
+type doubleDouble struct{ high, low float64 }
 
 // sum returns the exact sum.
-func sum(a, b float64) wide {
+func sum(a, b float64) doubleDouble {
 	s := a + b
 	part := s - a
-	return wide{s, (a - (s - part)) + (b - part)}
+	return doubleDouble{s, (a - (s - part)) + (b - part)}
 }
 
 // product returns the exact product.
-func product(a, b float64) wide {
+func product(a, b float64) doubleDouble {
 	p := float64(a * b)
-	return wide{p, math.FMA(a, b, -p)}
+	return doubleDouble{p, math.FMA(a, b, -p)}
 }
 
-func (a wide) plus(b wide) wide {
+func (a doubleDouble) plus(b doubleDouble) doubleDouble {
 	s := sum(a.high, b.high)
 	return sum(s.high, s.low+(a.low+b.low))
 }
 
-func (a wide) minus(b wide) wide { return a.plus(wide{-b.high, -b.low}) }
+func (a doubleDouble) minus(b doubleDouble) doubleDouble {
+	return a.plus(doubleDouble{-b.high, -b.low})
+}
 
-func (a wide) times(b wide) wide {
+func (a doubleDouble) times(b doubleDouble) doubleDouble {
 	p := product(a.high, b.high)
 	return sum(p.high, math.FMA(a.high, b.low, math.FMA(a.low, b.high, p.low)))
 }
 
 // root returns the square root of a number above 0.
-func (a wide) root() wide {
+func (a doubleDouble) root() doubleDouble {
 	r := math.Sqrt(a.high)
 	return sum(r, (math.FMA(-r, r, a.high)+a.low)/(2*r))
 }
 
-// turn is an angle by its sine and cosine.
-type turn struct{ sin, cos wide }
+// sinCos is an angle by its sine and cosine.
+type sinCos struct{ sin, cos doubleDouble }
 
 // plus returns the sum of two angles.
-func (a turn) plus(b turn) turn {
-	return turn{a.sin.times(b.cos).plus(a.cos.times(b.sin)), a.cos.times(b.cos).minus(a.sin.times(b.sin))}
+func (a sinCos) plus(b sinCos) sinCos {
+	return sinCos{a.sin.times(b.cos).plus(a.cos.times(b.sin)), a.cos.times(b.cos).minus(a.sin.times(b.sin))}
 }
 
-// turns has the multiples of 1/perRadian radians, from 0 to a right angle.
-var turns = func() (all [102]turn) {
+// sinCosTable has the multiples of 1/perRadian radians, from 0 to a right angle.
+var sinCosTable = func() (all [102]sinCos) {
 	// The series for sine and cosine: each term is the one before it, times the angle, divided by 1, 2, 3 and so on. Here the
 	// divisors are whole numbers that a float64 can hold.
-	one, divisor := turn{cos: wide{high: 1}}, 1.0
+	one, divisor := sinCos{cos: doubleDouble{high: 1}}, 1.0
 	for i := 1; i <= 16; i++ {
 		divisor *= float64(i * perRadian)
-		term := wide{high: 1 / divisor}
+		term := doubleDouble{high: 1 / divisor}
 		term.low = math.FMA(-term.high, divisor, 1) / divisor
 		if i&2 != 0 {
-			term = wide{-term.high, -term.low}
+			term = doubleDouble{-term.high, -term.low}
 		}
 		if i&1 != 0 {
 			one.sin = one.sin.plus(term)
@@ -82,20 +84,20 @@ const (
 	pi3 = -2.9947698097183397e-33
 )
 
-// turnBy returns an angle from 0 to pi.
-func turnBy(angle float64) turn {
+// sinCosOf returns an angle from 0 to pi.
+func sinCosOf(angle float64) sinCos {
 	if angle <= math.Pi/2 {
-		return turnBelow(wide{high: angle})
+		return sinCosAcute(doubleDouble{high: angle})
 	}
 	rest := sum(math.Pi-angle, pi2) // the first difference is exact
 	rest.low += pi3
-	t := turnBelow(rest)
-	t.cos = wide{-t.cos.high, -t.cos.low}
+	t := sinCosAcute(rest)
+	t.cos = doubleDouble{-t.cos.high, -t.cos.low}
 	return t
 }
 
-// turnBelow returns an angle from 0 to a right angle: the nearest one in turns, and what is left.
-func turnBelow(angle wide) turn {
+// sinCosAcute returns an angle from 0 to a right angle: the nearest one in turns, and what is left.
+func sinCosAcute(angle doubleDouble) sinCos {
 	i := math.Round(angle.high * perRadian)
 	x := sum(angle.high-i/perRadian, angle.low)
 	xx := product(x.high, x.high)
@@ -103,18 +105,18 @@ func turnBelow(angle wide) turn {
 	sin := float64(x.high * xx.high * math.FMA(xx.high, math.FMA(xx.high, -1./5040, 1./120), -1./6))
 	cos := float64(xx.high * xx.high * math.FMA(xx.high, math.FMA(xx.high, 1./40320, -1./720), 1./24))
 	cos = math.FMA(-x.high, x.low, math.FMA(-.5, xx.low, cos))
-	left := turn{sum(x.high, x.low+sin), wide{high: 1}.plus(wide{-xx.high / 2, cos})}
-	return turns[int(i)].plus(left)
+	left := sinCos{sum(x.high, x.low+sin), doubleDouble{high: 1}.plus(doubleDouble{-xx.high / 2, cos})}
+	return sinCosTable[int(i)].plus(left)
 }
 
 func sine(angle float64) float64 {
 	if angle < 0 {
-		return -turnBy(-angle).sin.high
+		return -sinCosOf(-angle).sin.high
 	}
-	return turnBy(angle).sin.high
+	return sinCosOf(angle).sin.high
 }
 
-func cosine(angle float64) float64 { return turnBy(math.Abs(angle)).cos.high }
+func cosine(angle float64) float64 { return sinCosOf(math.Abs(angle)).cos.high }
 
 // arcsine returns the angle for a sine from 0 to 1.
 func arcsine(sin float64) float64 {
@@ -122,10 +124,10 @@ func arcsine(sin float64) float64 {
 		return math.Pi / 2
 	}
 	square := product(sin, sin)
-	cos := wide{high: 1}.minus(square).root()
-	i := sort.Search(len(turns), func(i int) bool { return turns[i].sin.high > sin }) - 1
+	cos := doubleDouble{high: 1}.minus(square).root()
+	i := sort.Search(len(sinCosTable), func(i int) bool { return sinCosTable[i].sin.high > sin }) - 1
 	// x is the sine of the small angle between this one and turns[i].
-	x := turns[i].cos.times(wide{high: sin}).minus(turns[i].sin.times(cos))
+	x := sinCosTable[i].cos.times(doubleDouble{high: sin}).minus(sinCosTable[i].sin.times(cos))
 	xx := x.high * x.high
 	more := math.FMA(xx, math.FMA(xx, math.FMA(xx, math.FMA(xx, 63./2816, 35./1152), 5./112), 3./40), 1./6)
 	angle := sum(float64(i)/perRadian, x.high)

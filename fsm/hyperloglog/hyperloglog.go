@@ -36,8 +36,8 @@ const (
 const Registers = 1 << indexBits
 
 var (
-	// ErrNone is returned for a string that is no sketch.
-	ErrNone = errors.New("not a sketch")
+	// ErrNotSketch is returned for a string that is no sketch.
+	ErrNotSketch = errors.New("not a sketch")
 	// ErrCorrupt is returned for a sketch whose registers cannot be read.
 	ErrCorrupt = errors.New("corrupt sketch")
 )
@@ -47,7 +47,7 @@ func New() Sketch {
 	s := make(Sketch, headerSize, headerSize+8)
 	copy(s, magic)
 	s[encodingAt] = sparse
-	s.expire()
+	s.invalidateCache()
 	return appendRun(s, run{0, Registers})
 }
 
@@ -56,7 +56,7 @@ func New() Sketch {
 func View(text string) (Sketch, error) {
 	if len(text) < headerSize || !strings.HasPrefix(text, magic) || text[encodingAt] > sparse ||
 		text[encodingAt] == dense && len(text) != denseSize {
-		return nil, ErrNone
+		return nil, ErrNotSketch
 	}
 	return unsafe.Slice(unsafe.StringData(text), len(text)), nil
 }
@@ -72,8 +72,8 @@ func (s Sketch) Text() string {
 // Dense reports whether the sketch has the dense encoding.
 func (s Sketch) Dense() bool { return s[encodingAt] == dense }
 
-// expire notes that the estimate in the header is outdated.
-func (s Sketch) expire() { s[headerSize-1] |= outdated }
+// invalidateCache notes that the estimate in the header is outdated.
+func (s Sketch) invalidateCache() { s[headerSize-1] |= outdated }
 
 // Has reports whether adding an element would change nothing.
 func (s Sketch) Has(element []byte) (bool, error) {
@@ -107,7 +107,7 @@ func (s *Sketch) raise(index int, value byte) (changed bool, err error) {
 		case s.replace(p, index, value):
 			return true, nil
 		}
-		if err := s.Widen(); err != nil {
+		if err := s.ToDense(); err != nil {
 			return false, err
 		}
 	}
@@ -115,7 +115,7 @@ func (s *Sketch) raise(index int, value byte) (changed bool, err error) {
 		return false, nil
 	}
 	s.packed().set(index, value)
-	s.expire()
+	s.invalidateCache()
 	return true, nil
 }
 
@@ -129,12 +129,12 @@ func (s *Sketch) Merge(values *Values) error {
 			}
 		}
 	}
-	s.expire()
+	s.invalidateCache()
 	return nil
 }
 
-// Widen changes a sparse sketch to the dense encoding. It keeps the estimate in the header.
-func (s *Sketch) Widen() error {
+// ToDense changes a sparse sketch to the dense encoding. It keeps the estimate in the header.
+func (s *Sketch) ToDense() error {
 	if s.Dense() {
 		return nil
 	}

@@ -7,15 +7,15 @@ import (
 	"testing"
 )
 
-func TestSelfTest(t *testing.T) {
+func TestSelfTestPasses(t *testing.T) {
 	if err := SelfTest(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestSparseUntilMaxSparse: a sketch becomes dense when it would need more than MaxSparse bytes, or has a value that
+// TestSketchBecomesDenseAtSparseLimit: a sketch becomes dense when it would need more than MaxSparse bytes, or has a value that
 // only the dense encoding has.
-func TestSparseUntilMaxSparse(t *testing.T) {
+func TestSketchBecomesDenseAtSparseLimit(t *testing.T) {
 	s, before := New(), 0
 	for i := 0; !s.Dense(); i++ {
 		before = len(s)
@@ -34,10 +34,10 @@ func TestSparseUntilMaxSparse(t *testing.T) {
 	}
 }
 
-func TestViewRefusesOtherStrings(t *testing.T) {
+func TestViewRejectsNonSketchStrings(t *testing.T) {
 	whole := string(New())
 	for _, text := range []string{"", "HYLL", whole[:headerSize-1], "hyll" + whole[4:], "HYLL\x02" + whole[5:], "HYLL\x00" + whole[5:]} {
-		if _, err := View(text); !errors.Is(err, ErrNone) {
+		if _, err := View(text); !errors.Is(err, ErrNotSketch) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
@@ -51,7 +51,7 @@ func FuzzSketch(f *testing.F) {
 		grown.Add([]byte{byte(i), byte(i >> 8)})
 	}
 	wide := New()
-	wide.Widen()
+	wide.ToDense()
 	for _, s := range []Sketch{New(), grown, wide, append(New(), 0x80), New()[:headerSize], append(New()[:headerSize], 0x40)} {
 		f.Add(string(s), []byte("element"))
 	}
@@ -75,7 +75,7 @@ func FuzzSketch(f *testing.F) {
 		if err := s.Merge(&values); whole && err != nil {
 			t.Fatal(err)
 		}
-		if whole != (s.Widen() == nil) {
+		if whole != (s.ToDense() == nil) {
 			t.Fatalf("whole was %v", whole)
 		}
 	})

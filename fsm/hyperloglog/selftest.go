@@ -36,7 +36,7 @@ func testRegisters() error {
 
 func testEstimates() error {
 	grown, wide := New(), New()
-	if err := wide.Widen(); err != nil {
+	if err := wide.ToDense(); err != nil {
 		return err
 	}
 	for n, next := 1, 1; n <= selfTestElements; n++ {

@@ -113,7 +113,7 @@ func (s *Sketch) replace(p position, index int, value byte) bool {
 	}
 	*s = slices.Replace(*s, p.at, p.at+p.size, parts...)
 	s.join(p.previous)
-	s.expire()
+	s.invalidateCache()
 	return true
 }
 

@@ -26,7 +26,7 @@ type script struct {
 	size     int
 	flags    Flags
 	program  *vm.Proto
-	form     string // see [vm.Form]
+	form     string // see [vm.NormalForm]
 	errReply resp.Value
 }
 
@@ -74,14 +74,14 @@ func (e *Engine) compile(sha, text string) *script {
 	}
 	s.program = program
 	if !s.flags.Shebang {
-		s.form = vm.Form(body)
+		s.form = vm.NormalForm(body)
 	}
 	return s
 }
 
-// Form returns a description of what a script does, which is equal for all texts that do the same.
-// It is "" if the script is too complex, or has flags in its first line. See [vm.Form].
-func (e *Engine) Form(sha, text string) string { return e.script(sha, text).form }
+// NormalForm returns a description of what a script does, which is equal for all texts that do the same.
+// It is "" if the script is too complex, or has flags in its first line. See [vm.NormalForm].
+func (e *Engine) NormalForm(sha, text string) string { return e.script(sha, text).form }
 
 // shebang reads the flags in the first line. body is the text without that line, but with its line
 // break, so that line numbers stay correct.

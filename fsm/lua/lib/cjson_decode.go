@@ -9,10 +9,10 @@ import (
 
 // jsonToken is a token. Its kind has the name that error texts use.
 type jsonToken struct {
-	kind  string
-	at    int
-	value vm.Value
-	fault string // the error, for the kind T_ERROR
+	kind    string
+	at      int
+	value   vm.Value
+	errText string // the error, for the kind T_ERROR
 }
 
 type jsonDecoder struct {
@@ -45,7 +45,7 @@ func jsonDecode(st *vm.State, args []vm.Value) []vm.Value {
 func (d *jsonDecoder) expected(what string) {
 	found := d.tok.kind
 	if found == "T_ERROR" {
-		found = d.tok.fault
+		found = d.tok.errText
 	}
 	d.st.Errorf("Expected %s but found %s at character %d", what, found, d.tok.at+1)
 }
@@ -104,7 +104,9 @@ func (d *jsonDecoder) word(kind string, v vm.Value, size int) {
 }
 
 // bad turns the current token into an error at the current position.
-func (d *jsonDecoder) bad(fault string) { d.tok = jsonToken{kind: "T_ERROR", at: d.at, fault: fault} }
+func (d *jsonDecoder) bad(errText string) {
+	d.tok = jsonToken{kind: "T_ERROR", at: d.at, errText: errText}
+}
 
 func (d *jsonDecoder) number() {
 	f, n := vm.Strtod(d.s[d.at:])

@@ -153,12 +153,12 @@ func (st *State) compareError(a, b Value) {
 
 // chunkName returns the name of a chunk for error texts (luaO_chunkid).
 func chunkName(source string) string {
-	const room = 80
+	const idSize = 80
 	if name, ok := strings.CutPrefix(source, "="); ok {
-		return name[:min(len(name), room-1)]
+		return name[:min(len(name), idSize-1)]
 	}
 	if name, ok := strings.CutPrefix(source, "@"); ok {
-		if most := room - 8; len(name) > most {
+		if most := idSize - 8; len(name) > most {
 			return "..." + name[len(name)-most:]
 		}
 		return name
@@ -167,7 +167,7 @@ func chunkName(source string) string {
 	if i := strings.IndexByte(line, '\r'); i >= 0 {
 		line, cut = line[:i], true
 	}
-	const most = room - len(` [string "..."] `) - 1
+	const most = idSize - len(` [string "..."] `) - 1
 	if len(line) > most {
 		line, cut = line[:most], true
 	}

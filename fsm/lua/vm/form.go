@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Limits of the scripts that [Form] analyses. Lock scripts are far smaller. Without limits the
+// Limits of the scripts that [NormalForm] analyses. Lock scripts are far smaller. Without limits the
 // analysis could take exponential time, since each statement may double the number of paths through
 // a script, and the length of values.
 const (
@@ -16,45 +16,45 @@ const (
 	formWork  = 2_000 // number of statements on all paths, plus the bytes of computed values
 )
 
-// Form returns a description of what a script does: the commands that it calls, the conditions
+// NormalForm returns a description of what a script does: the commands that it calls, the conditions
 // between them, and the value that it returns. Scripts with the same form have the same effects and
 // replies as long as no command fails. Spelling, names of variables and the order of independent
 // conditions make no difference.
 //
 // Form only supports scripts that call commands with keys, arguments and constants, compare values,
 // and add numbers. For other scripts it returns "".
-func Form(text string) (form string) {
+func NormalForm(text string) (form string) {
 	if len(text) > formBytes {
 		return ""
 	}
 	defer func() {
 		switch r := recover().(type) {
-		case nil, formless, *SyntaxError:
+		case nil, unsupported, *SyntaxError:
 		default:
 			panic(r)
 		}
 	}()
-	f := former{}
+	f := analyzer{}
 	body := parse("", text).body
 	return f.block(body, &path{}, func(*path) *step { return f.step("return nil", nil, nil) }).String()
 }
 
-// formless is the panic value for a script that has no form.
-type formless struct{}
+// unsupported is the panic value for a script that has no form.
+type unsupported struct{}
 
-// former computes the form of a script.
-type former struct{ steps, work int }
+// analyzer computes the form of a script.
+type analyzer struct{ steps, work int }
 
 // spend stops the analysis if it takes too much work.
-func (f *former) spend(n int) {
+func (f *analyzer) spend(n int) {
 	if f.work += n; f.work > formWork {
-		panic(formless{})
+		panic(unsupported{})
 	}
 }
 
-func (f *former) step(what string, next, no *step) *step {
+func (f *analyzer) step(what string, next, no *step) *step {
 	if f.steps++; f.steps > formSteps {
-		panic(formless{})
+		panic(unsupported{})
 	}
 	return &step{what, next, no}
 }
@@ -66,7 +66,7 @@ type (
 	with func(p *path, v string) *step
 )
 
-func (f *former) block(body []statement, p *path, after then) *step {
+func (f *analyzer) block(body []statement, p *path, after then) *step {
 	if len(body) == 0 {
 		return after(p)
 	}
@@ -80,7 +80,7 @@ func (f *former) block(body []statement, p *path, after then) *step {
 		for i, target := range s.targets {
 			local, ok := target.(*localExpr)
 			if !ok {
-				panic(formless{})
+				panic(unsupported{})
 			}
 			vars[i] = local.v
 		}
@@ -93,13 +93,13 @@ func (f *former) block(body []statement, p *path, after then) *step {
 		return f.branch(s, 0, p, rest)
 	case *returnStmt:
 		if len(s.values) > 1 {
-			panic(formless{})
+			panic(unsupported{})
 		}
 		return f.list(s.values, p, func(p *path, values []string) *step {
 			return f.step("return "+reply(values), nil, nil)
 		})
 	}
-	panic(formless{})
+	panic(unsupported{})
 }
 
 // reply returns the values of a return statement as the client gets them.
@@ -114,9 +114,9 @@ func reply(values []string) string {
 }
 
 // store assigns values to variables.
-func (f *former) store(vars []*variable, values []expression, p *path, rest then) *step {
+func (f *analyzer) store(vars []*variable, values []expression, p *path, rest then) *step {
 	if len(values) > len(vars) {
-		panic(formless{})
+		panic(unsupported{})
 	}
 	return f.list(values, p, func(p *path, values []string) *step {
 		p = p.clone()
@@ -131,7 +131,7 @@ func (f *former) store(vars []*variable, values []expression, p *path, rest then
 }
 
 // branch analyses an if statement from its i-th condition on.
-func (f *former) branch(s *ifStmt, i int, p *path, rest then) *step {
+func (f *analyzer) branch(s *ifStmt, i int, p *path, rest then) *step {
 	if i == len(s.conds) {
 		return f.block(s.other, p, rest)
 	}
@@ -141,7 +141,7 @@ func (f *former) branch(s *ifStmt, i int, p *path, rest then) *step {
 	})
 }
 
-func (f *former) list(of []expression, p *path, after func(p *path, values []string) *step) *step {
+func (f *analyzer) list(of []expression, p *path, after func(p *path, values []string) *step) *step {
 	if len(of) == 0 {
 		return after(p, nil)
 	}
@@ -152,7 +152,7 @@ func (f *former) list(of []expression, p *path, after func(p *path, values []str
 	})
 }
 
-func (f *former) value(e expression, p *path, after with) *step {
+func (f *analyzer) value(e expression, p *path, after with) *step {
 	switch e := e.(type) {
 	case *constExpr:
 		return after(p, constText(e.v))
@@ -176,7 +176,7 @@ func (f *former) value(e expression, p *path, after with) *step {
 	case *binaryExpr:
 		return f.binary(e, p, after)
 	}
-	panic(formless{})
+	panic(unsupported{})
 }
 
 func constText(v Value) string {
@@ -198,7 +198,7 @@ func element(e *indexExpr) string {
 	table, ok := e.object.(*globalExpr)
 	key, constant := e.key.(*constExpr)
 	if !ok || !constant {
-		panic(formless{})
+		panic(unsupported{})
 	}
 	n, isNumber := key.v.Number()
 	name, _ := key.v.Text()
@@ -208,10 +208,10 @@ func element(e *indexExpr) string {
 	case table.name == "redis" && (name == "call" || name == "pcall"):
 		return "redis.call"
 	}
-	panic(formless{})
+	panic(unsupported{})
 }
 
-func (f *former) binary(e *binaryExpr, p *path, after with) *step {
+func (f *analyzer) binary(e *binaryExpr, p *path, after with) *step {
 	yes, no := func(p *path) *step { return after(p, "true") }, func(p *path) *step { return after(p, "false") }
 	if e.op == "and" || e.op == "or" {
 		return f.value(e.left, p, func(p *path, left string) *step {
@@ -242,12 +242,12 @@ func (f *former) binary(e *binaryExpr, p *path, after with) *step {
 		case "+":
 			return after(p, "("+min(a, b)+" + "+max(a, b)+")")
 		}
-		panic(formless{})
+		panic(unsupported{})
 	})
 }
 
 // equal analyses both outcomes of the comparison of two values.
-func (f *former) equal(a, b string, p *path, yes, no then) *step {
+func (f *analyzer) equal(a, b string, p *path, yes, no then) *step {
 	if isResult(b) || !isResult(a) && isText(b) && b[0] != '"' { // put constants last
 		a, b = b, a
 	}
@@ -266,7 +266,7 @@ func (f *former) equal(a, b string, p *path, yes, no then) *step {
 }
 
 // test analyses both outcomes of a value that is used as a condition.
-func (f *former) test(v string, p *path, yes, no then) *step {
+func (f *analyzer) test(v string, p *path, yes, no then) *step {
 	if truth, known := p.truth(v); known {
 		if truth {
 			return yes(p)
@@ -283,7 +283,7 @@ func (f *former) test(v string, p *path, yes, no then) *step {
 }
 
 // decide analyses both outcomes of a condition, or only one if the outcome is known on this path.
-func (f *former) decide(condition string, p *path, yes, no then) *step {
+func (f *analyzer) decide(condition string, p *path, yes, no then) *step {
 	if truth, known := p.decided[condition]; known {
 		if truth {
 			return yes(p)
@@ -301,7 +301,7 @@ func (f *former) decide(condition string, p *path, yes, no then) *step {
 }
 
 // choose returns a conditional step, or a plain one if both outcomes continue in the same way.
-func (f *former) choose(condition string, yes, no *step) *step {
+func (f *analyzer) choose(condition string, yes, no *step) *step {
 	if yes.String() == no.String() {
 		return yes
 	}
@@ -309,14 +309,14 @@ func (f *former) choose(condition string, yes, no *step) *step {
 }
 
 // call analyses the call of a command.
-func (f *former) call(e *callExpr, p *path, after with) *step {
+func (f *analyzer) call(e *callExpr, p *path, after with) *step {
 	if e.method != "" || len(e.args) < 2 {
-		panic(formless{})
+		panic(unsupported{})
 	}
 	return f.list(append([]expression{e.fn}, e.args...), p, func(p *path, v []string) *step {
 		name, err := strconv.Unquote(v[1])
 		if v[0] != "redis.call" || err != nil {
-			panic(formless{})
+			panic(unsupported{})
 		}
 		name, args := strings.ToLower(name), v[2:]
 		for _, arg := range args {
@@ -352,7 +352,7 @@ func setOptions(args []string) []string {
 			option += " " + rest[1]
 			rest = rest[1:]
 		} else if option != `"nx"` {
-			panic(formless{})
+			panic(unsupported{})
 		}
 		options = append(options, option)
 	}

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestForm checks which scripts have the same form, and which only look similar.
-func TestForm(t *testing.T) {
+// TestEquivalentScriptsHaveEqualNormalForms checks which scripts have the same form, and which only look similar.
+func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 	const release = `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
 	for _, same := range [][]string{
 		{
@@ -36,16 +36,16 @@ func TestForm(t *testing.T) {
 		{`if redis.call("get", KEYS[1]) then return redis.call("del", KEYS[1]) else return 0 end`},
 		{`local v = redis.call("get", KEYS[1]) if v == nil or v == ARGV[1] then return redis.call("del", KEYS[1]) end return 1`},
 	} {
-		first := Form(same[0])
+		first := NormalForm(same[0])
 		if first == "" {
 			t.Errorf("%s has no form", same[0])
 		}
 		for _, text := range same[1:] {
-			if got := Form(text); got != first {
+			if got := NormalForm(text); got != first {
 				t.Errorf("%s\nis  %s\nnot %s", text, got, first)
 			}
 		}
-		if same[0] != release && first == Form(release) {
+		if same[0] != release && first == NormalForm(release) {
 			t.Errorf("%s is taken for a release", same[0])
 		}
 	}
@@ -53,20 +53,20 @@ func TestForm(t *testing.T) {
 		`if`, `return #KEYS`, `return KEYS`, `KEYS[1] = "x" return 1`, `return nosuch`, `while true do end`, `return {1}`, `return redis.call("get", KEYS[1] .. "x")`,
 		`local function get() return 1 end return get()`, `return redis.call(ARGV[1], KEYS[1])`, `return redis.call("get", unpack(KEYS))`, `return KEYS[ARGV[1]]`, `return -ARGV[1]`,
 	} {
-		if form := Form(text); form != "" {
+		if form := NormalForm(text); form != "" {
 			t.Errorf("%s has the form %s", text, form)
 		}
 	}
 }
 
-// TestFormIsGivenUpInTime checks a short script whose values and paths double with each statement.
-func TestFormIsGivenUpInTime(t *testing.T) {
+// TestNormalFormBoundsExponentialScripts checks a short script whose values and paths double with each statement.
+func TestNormalFormBoundsExponentialScripts(t *testing.T) {
 	for name, text := range map[string]string{
 		"a sum":           "local a = ARGV[1] " + strings.Repeat("a = a + a ", 22) + "return a",
 		"arguments":       "local a = '" + strings.Repeat("x", 1000) + "' redis.call('get', KEYS[1]" + strings.Repeat(", a", 500) + ")",
 		"ways to its end": "local a = 1 " + strings.Repeat("if ARGV[1] then a = 2 end ", 3) + "if ARGV[2] then a = 3 end if ARGV[3] then a = 4 end if ARGV[4] then a = 5 end if ARGV[5] then a = 6 end " + strings.Repeat("a = a ", 600) + "return a",
 	} {
-		if form := Form(text); form != "" {
+		if form := NormalForm(text); form != "" {
 			t.Errorf("%s: the form has %d bytes", name, len(form))
 		}
 	}

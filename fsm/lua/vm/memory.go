@@ -22,13 +22,13 @@ func (m *memory) reset(limit int) { m.limit, m.used, m.pinned = limit, 0, 0 }
 // Charge counts n bytes that are about to be allocated. It ends the run if they exceed the limit.
 func (st *State) Charge(n int) {
 	if st.used += n; st.used > st.limit {
-		st.survey(n)
+		st.measure(n)
 	}
 }
 
-// survey measures the reachable memory. It ends the run unless at least a quarter of the limit is
+// measure measures the reachable memory. It ends the run unless at least a quarter of the limit is
 // free after that, because otherwise the next survey would follow too soon.
-func (st *State) survey(n int) {
+func (st *State) measure(n int) {
 	if n > st.limit {
 		st.outOfMemory()
 	}

@@ -164,7 +164,7 @@ func (p *parser) call(fn expression, method string) expression {
 		}
 		p.match(")", "(", line)
 		if len(args) > 0 {
-			p.settle(args[len(args)-1])
+			p.fixLine(args[len(args)-1])
 		}
 	default:
 		p.syntax("function arguments expected")
@@ -198,7 +198,7 @@ func (p *parser) table() expression {
 	}
 	p.match("}", "{", line)
 	if n := len(t.order); n > 0 && t.order[n-1] {
-		p.settle(t.items[len(t.items)-1])
+		p.fixLine(t.items[len(t.items)-1])
 	}
 	t.depth = max(p.deeper(t.items...), p.deeper(t.keys...), p.deeper(t.values...))
 	return t
@@ -280,9 +280,9 @@ func depthOf(e expression) int {
 	return 0
 }
 
-// settle sets the line of a variable to that of the previous token. The reference compiler loads
+// fixLine sets the line of a variable to that of the previous token. The reference compiler loads
 // the last variable of a list only after it has seen the end of the list.
-func (p *parser) settle(e expression) {
+func (p *parser) fixLine(e expression) {
 	switch e := e.(type) {
 	case *globalExpr:
 		e.line = p.lastLine
