@@ -134,7 +134,7 @@ func (l LockInfo) lastToken() (token uint64) {
 // Locks lists locks and semaphores. A lock whose key moves to another group may be listed by both groups: only the later
 // grant counts.
 func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
-	args := []any{"LOCK.LIST", "0", "COUNT", pageOfLocks}
+	args := []any{"LOCK.LIST", "0", "COUNT", lockPageSize}
 	if f.Match != "" {
 		args = append(args, "MATCH", f.Match)
 	}
@@ -146,7 +146,7 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 	}
 	all, at := []LockInfo{}, map[string]int{}
 	for {
-		list, next, err := a.someLocks(ctx, args)
+		list, next, err := a.lockPage(ctx, args)
 		if err != nil {
 			return nil, err
 		}
@@ -166,36 +166,36 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 	}
 }
 
-// pageOfLocks is how many keys one LOCK.LIST looks at.
-const pageOfLocks = 20_000
+// lockPageSize is how many keys one LOCK.LIST looks at.
+const lockPageSize = 20_000
 
-// someLocks sends LOCK.LIST once. It returns the cursor for the next time, "0" at the end.
-func (a Admin) someLocks(ctx context.Context, args []any) (list []LockInfo, next string, err error) {
+// lockPage sends LOCK.LIST once. It returns the cursor for the next time, "0" at the end.
+func (a Admin) lockPage(ctx context.Context, args []any) (list []LockInfo, next string, err error) {
 	v, err := a.c.read(ctx, args...)
 	if err != nil {
 		return nil, "", err
 	}
 	page, ok := v.([]any)
 	if !ok || len(page) != 2 {
-		return nil, "", errReply
+		return nil, "", errBadReply
 	}
 	if next, ok = page[0].(string); !ok {
-		return nil, "", errReply
+		return nil, "", errBadReply
 	}
 	return list, next, decode(reflect.ValueOf(&list).Elem(), page[1])
 }
 
-var literally = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
 // LockNames returns up to count keys that begin with prefix, of the locks that [Admin.Locks] lists without a pattern. It
 // reads no more than it needs. With an error, such as at the deadline of ctx, it returns those that it has found.
 func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names []string, err error) {
-	args := []any{"LOCK.LIST", "0", "COUNT", pageOfLocks}
+	args := []any{"LOCK.LIST", "0", "COUNT", lockPageSize}
 	if prefix != "" {
-		args = append(args, "MATCH", literally.Replace(prefix)+"*")
+		args = append(args, "MATCH", globEscaper.Replace(prefix)+"*")
 	}
 	for {
-		list, next, err := a.someLocks(ctx, args)
+		list, next, err := a.lockPage(ctx, args)
 		for _, l := range list {
 			if l.Native || strings.HasSuffix(l.Key, ".lock") { // with a pattern, the node lists strings of SET NX, too
 				names = append(names, l.Key)

@@ -114,7 +114,7 @@ func TestRepliesOfAnotherShape(t *testing.T) {
 	} {
 		node := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": reply})
 		_, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().Members(t.Context())
-		if err == nil || !errors.Is(err, errReply) || !strings.Contains(err.Error(), says) {
+		if err == nil || !errors.Is(err, errBadReply) || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v: got %v, want it to say %q", reply, err, says)
 		}
 	}

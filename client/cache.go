@@ -98,7 +98,7 @@ type Cache[T any] struct {
 	// pending has, by resource, the latest generation that this cache has ended and that is not known to be stored.
 	pending map[string]uint64
 	closed  bool
-	coming  int                // number of entries that are being added
+	adding  int                // number of entries that are being added
 	order   *list.List         // of *cached, the most recently used first
 	stop    context.CancelFunc // keeps the background from expiring further updates
 	work    context.Context    // of updates that the background is expiring
@@ -208,8 +208,8 @@ func (c *Cache[T]) tryMerge(name string, update T) (merged bool, obstacle *cache
 	case c.closed:
 		return false, nil, ErrClosed
 	case e == nil:
-		if obstacle = c.surplus(); obstacle == nil {
-			c.coming++
+		if obstacle = c.evictionCandidate(); obstacle == nil {
+			c.adding++
 		}
 		return false, obstacle, nil
 	case e.frozen():
@@ -221,9 +221,9 @@ func (c *Cache[T]) tryMerge(name string, update T) (merged bool, obstacle *cache
 	}
 }
 
-// surplus returns the entry to expire before another one can be added, nil if there is room. c.mu must be held.
-func (c *Cache[T]) surplus() *cached[T] {
-	if c.order.Len() == 0 || c.order.Len()+c.coming < c.o.Size {
+// evictionCandidate returns the entry to expire before another one can be added, nil if there is room. c.mu must be held.
+func (c *Cache[T]) evictionCandidate() *cached[T] {
+	if c.order.Len() == 0 || c.order.Len()+c.adding < c.o.Size {
 		return nil
 	}
 	for at := c.order.Back(); at != nil; at = at.Prev() {
@@ -240,7 +240,7 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	defer cancel()
 	ref, err := c.p.Reference(acquiring, c.o.Prefix+name)
 	c.mu.Lock()
-	c.coming--
+	c.adding--
 	if added = err == nil && c.p.Err() == nil && !c.closed && c.entries[name] == nil; added {
 		e := &cached[T]{name: name, ref: ref, record: update, began: time.Now()}
 		e.place = c.order.PushFront(e)
@@ -251,7 +251,7 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	if err == nil && !added {
 		_, err = ref.Release(ctx, nil)
 	}
-	if unanswered(err) { // whatever became of the reference, the update is not in the cache
+	if isUnavailable(err) { // whatever became of the reference, the update is not in the cache
 		err = withOutcome(ErrNotApplied, err)
 	}
 	return added, err

@@ -31,14 +31,14 @@ type failures []failure
 
 func (all failures) Error() string {
 	const shown = 5
-	var lines []string
+	var connPool []string
 	for _, f := range all[:min(len(all), shown)] {
-		lines = append(lines, f.name+": "+f.err.Error())
+		connPool = append(connPool, f.name+": "+f.err.Error())
 	}
 	if len(all) > shown {
-		lines = append(lines, fmt.Sprintf("and %d more", len(all)-shown))
+		connPool = append(connPool, fmt.Sprintf("and %d more", len(all)-shown))
 	}
-	return strings.Join(lines, "\n")
+	return strings.Join(connPool, "\n")
 }
 
 func (all failures) Unwrap() []error {
@@ -99,11 +99,11 @@ func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed f
 	defer func() {
 		for _, m := range merges {
 			if m.merged || m.expired {
-				m.ref.over()
+				m.ref.unregister()
 			}
 		}
 		if panicked {
-			c.p.mayHaveStrays() // gives back the completions that were not executed
+			c.p.scheduleOrphanScan() // gives back the completions that were not executed
 		}
 	}()
 	func() {

@@ -92,13 +92,13 @@ type Config struct {
 // Client is a pool of connections to a cluster. It is safe for use by many
 // goroutines.
 type Client struct {
-	redis   *redis.Client
-	dialer  *dialer
-	timeout time.Duration
-	lines   lines
-	open    context.Context // ends with Close
-	end     context.CancelFunc
-	asleep  func() time.Duration // total time that the machine has been suspended, since some fixed moment
+	redis    *redis.Client
+	dialer   *dialer
+	timeout  time.Duration
+	connPool connPool
+	open     context.Context // ends with Close
+	end      context.CancelFunc
+	asleep   func() time.Duration // total time that the machine has been suspended, since some fixed moment
 
 	hasMerge atomic.Bool  // the cluster is known to have REF.MERGE
 	maxBulk  atomic.Int64 // the nodes' limit for an argument, 0 if it is not known
@@ -172,7 +172,7 @@ func (c *Client) Do(ctx context.Context, args ...any) (any, error) {
 // what it holds only after the session's TTL.
 func (c *Client) Close() error {
 	c.end()
-	c.lines.close()
+	c.connPool.close()
 	return c.redis.Close()
 }
 

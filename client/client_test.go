@@ -23,14 +23,14 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// who starts a node that replies to the command WHO with the given name, and returns its address.
-func who(t *testing.T, name string, options ...clienttest.Option) string {
+// namedNode starts a node that replies to the command WHO with the given name, and returns its address.
+func namedNode(t *testing.T, name string, options ...clienttest.Option) string {
 	t.Helper()
 	return clienttest.Start(t, map[string]any{"WHO": name}, options...).Addr
 }
 
-// nobody returns an address where nothing listens.
-func nobody(t *testing.T) string {
+// unusedAddr returns an address where nothing listens.
+func unusedAddr(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -40,9 +40,9 @@ func nobody(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// speaker starts a server that sends text to each new connection, and then keeps the connection open without sending
+// staticServer starts a server that sends text to each new connection, and then keeps the connection open without sending
 // more. It returns the address.
-func speaker(t *testing.T, text string) string {
+func staticServer(t *testing.T, text string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -68,8 +68,8 @@ func speaker(t *testing.T, text string) string {
 	return ln.Addr().String()
 }
 
-// testPatience is how long a client waits for a node that will answer. Nothing that works takes so long, even on a busy machine.
-const testPatience = time.Minute
+// testTimeout is how long a client waits for a node that will answer. Nothing that works takes so long, even on a busy machine.
+const testTimeout = time.Minute
 
 // timeLimit starts a clock, and returns a function that fails the test if more than limit has passed. The limit is for an
 // idle machine: see [proctest.Slowdown.Stretch].
@@ -87,7 +87,7 @@ func timeLimit(t *testing.T, limit time.Duration) (check func()) {
 func open(t *testing.T, cfg Config) *Client {
 	t.Helper()
 	if cfg.DialTimeout == 0 {
-		cfg.DialTimeout = testPatience
+		cfg.DialTimeout = testTimeout
 	}
 	c, err := New(cfg)
 	if err != nil {
@@ -100,12 +100,12 @@ func open(t *testing.T, cfg Config) *Client {
 // TestOwnRegionFirst checks that a client prefers the nodes of its own region to those of Addrs and of other regions.
 func TestOwnRegionFirst(t *testing.T) {
 	regions := map[string][]string{
-		"a": {who(t, "a"), who(t, "a")},
-		"b": {who(t, "b"), who(t, "b")},
-		"c": {who(t, "c")},
+		"a": {namedNode(t, "a"), namedNode(t, "a")},
+		"b": {namedNode(t, "b"), namedNode(t, "b")},
+		"c": {namedNode(t, "c")},
 	}
 	for region := range regions {
-		c := open(t, Config{Regions: regions, Region: region, Addrs: []string{who(t, "stray")}})
+		c := open(t, Config{Regions: regions, Region: region, Addrs: []string{namedNode(t, "stray")}})
 		if got, err := c.Do(t.Context(), "WHO"); err != nil || got != region {
 			t.Errorf("a client in %s talks to %v: %v", region, got, err)
 		}
@@ -116,17 +116,17 @@ func TestOwnRegionFirst(t *testing.T) {
 // does not answer the first PING as it should.
 func TestNodesThatDoNotServeArePassedOver(t *testing.T) {
 	for name, bad := range map[string]string{
-		"not there":        nobody(t),
-		"silent":           speaker(t, ""),
-		"protected":        speaker(t, "-DENIED phonond is running in protected mode\r\n"),
-		"full":             speaker(t, "-ERR max number of clients reached\r\n"),
-		"starting":         speaker(t, "-LOADING the node is starting\r\n"),
-		"not Redis":        speaker(t, "HTTP/1.1 400 Bad Request\r\n\r\n"),
-		"endless":          speaker(t, strings.Repeat("x", 2*maxProbe)),
-		"wrong from start": speaker(t, "\r\n"),
+		"not there":        unusedAddr(t),
+		"silent":           staticServer(t, ""),
+		"protected":        staticServer(t, "-DENIED phonond is running in protected mode\r\n"),
+		"full":             staticServer(t, "-ERR max number of clients reached\r\n"),
+		"starting":         staticServer(t, "-LOADING the node is starting\r\n"),
+		"not Redis":        staticServer(t, "HTTP/1.1 400 Bad Request\r\n\r\n"),
+		"endless":          staticServer(t, strings.Repeat("x", 2*maxProbe)),
+		"wrong from start": staticServer(t, "\r\n"),
 	} {
-		c := open(t, Config{Regions: map[string][]string{"a": {bad}, "b": {who(t, "b")}}, Region: "a", DialTimeout: 200 * time.Millisecond})
-		ctx, cancel := context.WithTimeout(t.Context(), testPatience)
+		c := open(t, Config{Regions: map[string][]string{"a": {bad}, "b": {namedNode(t, "b")}}, Region: "a", DialTimeout: 200 * time.Millisecond})
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		// On a busy machine, the good node may need longer than DialTimeout, too.
 		if got, err := retry(ctx, func() (any, error) { return c.Do(ctx, "WHO") }); err != nil || got != "b" {
@@ -136,7 +136,7 @@ func TestNodesThatDoNotServeArePassedOver(t *testing.T) {
 }
 
 func TestNoNodeAnswers(t *testing.T) {
-	here, there := nobody(t), speaker(t, "-LOADING the node is starting\r\n")
+	here, there := unusedAddr(t), staticServer(t, "-LOADING the node is starting\r\n")
 	c := open(t, Config{Regions: map[string][]string{"a": {here}, "b": {there}}, Region: "a"})
 	_, err := c.Do(t.Context(), "WHO")
 	var dial *DialError
@@ -162,10 +162,10 @@ func TestAFailedNodeIsTriedLastForAWhile(t *testing.T) {
 		t.Errorf("at first: %s", got)
 	}
 	d.failed["a:1"] = now
-	if got := order(shunTime - 1); got != "b:1 a:1" {
+	if got := order(failureBackoff - 1); got != "b:1 a:1" {
 		t.Errorf("after a failure: %s", got)
 	}
-	if got := order(shunTime); got != "a:1 b:1" {
+	if got := order(failureBackoff); got != "a:1 b:1" {
 		t.Errorf("later: %s", got)
 	}
 	d.failed["b:1"] = now
@@ -261,10 +261,10 @@ func TestDoSaysWhetherItWasApplied(t *testing.T) {
 }
 
 func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
-	silent := speaker(t, "+PONG\r\n") // answers only the first PING of a connection
-	c := open(t, Config{Addrs: []string{silent}})
+	stalled := staticServer(t, "+PONG\r\n") // answers only the first PING of a connection
+	c := open(t, Config{Addrs: []string{stalled}})
 	err := ErrNotApplied
-	for limit := 50 * time.Millisecond; errors.Is(err, ErrNotApplied) && limit < testPatience; limit *= 2 { // until there is time to connect
+	for limit := 50 * time.Millisecond; errors.Is(err, ErrNotApplied) && limit < testTimeout; limit *= 2 { // until there is time to connect
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		_, err = c.Do(ctx, "INCR", "k")
 		cancel()
@@ -277,7 +277,7 @@ func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
 // TestCallsEndWithTheirContext checks that a call returns as soon as its context is cancelled, although the context has
 // no deadline.
 func TestCallsEndWithTheirContext(t *testing.T) {
-	c := open(t, Config{Addrs: []string{speaker(t, "+PONG\r\n")}, Timeout: 2 * testPatience}) // answers only the first PING of a connection
+	c := open(t, Config{Addrs: []string{staticServer(t, "+PONG\r\n")}, Timeout: 2 * testTimeout}) // answers only the first PING of a connection
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(20*time.Millisecond, cancel)
 	defer timeLimit(t, 2*time.Second)()
@@ -287,7 +287,7 @@ func TestCallsEndWithTheirContext(t *testing.T) {
 }
 
 func TestOpenProcessRefuses(t *testing.T) {
-	c := open(t, Config{Addrs: []string{nobody(t)}, Timeout: 100 * time.Millisecond})
+	c := open(t, Config{Addrs: []string{unusedAddr(t)}, Timeout: 100 * time.Millisecond})
 	if _, err := c.OpenProcess(t.Context(), ProcessOptions{TTL: time.Millisecond}); !errors.Is(err, ErrConfig) {
 		t.Errorf("a time to live that is too short: %v", err)
 	}
@@ -312,7 +312,7 @@ func TestPasswordAndProtocol(t *testing.T) {
 		"RESP3": {clienttest.Password("secret")},
 		"RESP2": {clienttest.Password("secret"), clienttest.RESP2()},
 	} {
-		addr := who(t, "a", options...)
+		addr := namedNode(t, "a", options...)
 		good := open(t, Config{Addrs: []string{addr}, Password: "secret", DB: 1})
 		if got, err := good.Do(t.Context(), "WHO"); err != nil || got != "a" {
 			t.Errorf("%s: got %v, %v", name, got, err)

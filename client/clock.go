@@ -12,15 +12,15 @@ func (c *Client) now() time.Time { return time.Now().Add(c.asleep()) }
 // until returns the time that is left until now returns t.
 func (c *Client) until(t time.Time) time.Duration { return t.Sub(c.now()) }
 
-// lookEvery is the longest time after a suspension until at notices that the time has come. Timers stop during a
+// clockPollInterval is the longest time after a suspension until at notices that the time has come. Timers stop during a
 // suspension, too.
-const lookEvery = 500 * time.Millisecond
+const clockPollInterval = 500 * time.Millisecond
 
 // at calls f when now reaches t, unless stop is called before.
 func (c *Client) at(t time.Time, f func()) (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	var look func()
-	wait := func(left time.Duration) { time.AfterFunc(min(left, lookEvery), look) }
+	wait := func(left time.Duration) { time.AfterFunc(min(left, clockPollInterval), look) }
 	look = func() {
 		left := c.until(t)
 		switch {

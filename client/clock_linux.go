@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// leap is the shortest suspension that counts. Below it, a difference may come from reading the clocks one after the
+// minSuspension is the shortest suspension that counts. Below it, a difference may come from reading the clocks one after the
 // other.
-const leap = 5 * time.Millisecond
+const minSuspension = 5 * time.Millisecond
 
 var slept atomic.Int64
 
@@ -17,10 +17,10 @@ var slept atomic.Int64
 func asleep() time.Duration {
 	for {
 		before, boot, after := clock(unix.CLOCK_MONOTONIC), clock(unix.CLOCK_BOOTTIME), clock(unix.CLOCK_MONOTONIC)
-		if after-before > leap/2 {
+		if after-before > minSuspension/2 {
 			continue // this process was interrupted between the readings
 		}
-		if last := slept.Load(); int64(boot-before) < last+int64(leap) || slept.CompareAndSwap(last, int64(boot-before)) {
+		if last := slept.Load(); int64(boot-before) < last+int64(minSuspension) || slept.CompareAndSwap(last, int64(boot-before)) {
 			return time.Duration(slept.Load())
 		}
 	}

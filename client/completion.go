@@ -33,7 +33,7 @@ type Complete func(ctx context.Context, c Completion) error
 // executeAll executes completions for which this process has the tokens, and returns the error of each.
 // It then reports them to the cluster in one pipeline: as done, or after an error as left to others.
 func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) []error {
-	inner, cancel := p.both(ctx)
+	inner, cancel := p.withProcess(ctx)
 	defer cancel()
 	errs, reports := make([]error, len(all)), make([][]any, len(all))
 	forEach(len(all), concurrency, func(i int) {
@@ -43,11 +43,11 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 		}
 		reports[i] = []any{report, all[i].Resource, decimal(all[i].Token)}
 	})
-	later, cancel := lingering(ctx)
+	later, cancel := withGracePeriod(ctx)
 	defer cancel()
-	for i, r := range p.c.persistAll(later, reports) {
-		if unanswered(r.err) {
-			p.mayHaveStrays() // so that it is executed again
+	for i, r := range p.c.pipelineRetrying(later, reports) {
+		if isUnavailable(r.err) {
+			p.scheduleOrphanScan() // so that it is executed again
 		}
 		if errs[i] == nil && r.err != nil {
 			errs[i] = fmt.Errorf("executed, but it may be executed again: %w", r.err)
@@ -60,7 +60,7 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 // of each. It executes the older ones that have no executor, and returns when each of the given ones
 // is done, by this process or another, or when waiting ends. Executions get ctx.
 func (p *Process) awaitTurn(ctx, waiting context.Context, all []Completion, h completionHandler) []error {
-	waiting, cancel := p.both(waiting)
+	waiting, cancel := p.withProcess(waiting)
 	defer cancel()
 	errs, index := make([]error, len(all)), map[string]int{}
 	for i, c := range all {
@@ -73,7 +73,7 @@ func (p *Process) awaitTurn(ctx, waiting context.Context, all []Completion, h co
 			rest = rest[len(batch):]
 			for i, t := range p.takeOver(ctx, resourcesOf(batch), h) {
 				switch c := batch[i]; {
-				case t.err != nil && (t.executed != 0 || !unanswered(t.err)):
+				case t.err != nil && (t.executed != 0 || !isUnavailable(t.err)):
 					errs[index[c.Resource]] = t.err
 				case !t.done(c.Generation):
 					if still = append(still, c); t.executed != 0 {

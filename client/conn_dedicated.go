@@ -12,19 +12,19 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// line is a connection for one command at a time. A command that waits blocks no other one, and is cancelled by closing
+// dedicatedConn is a connection for one command at a time. A command that waits blocks no other one, and is cancelled by closing
 // the connection.
-type line struct {
+type dedicatedConn struct {
 	redis *redis.Client
 	mu    sync.Mutex
 	conn  net.Conn
 	over  bool // the command is cancelled: close a connection that is still being opened
 }
 
-// newLine returns a line. When it connects, each node has the given time to answer. The first connection tries the
+// newDedicatedConn returns a line. When it connects, each node has the given time to answer. The first connection tries the
 // first skip nodes last.
-func (c *Client) newLine(each time.Duration, skip int) *line {
-	l := &line{}
+func (c *Client) newDedicatedConn(each time.Duration, skip int) *dedicatedConn {
+	l := &dedicatedConn{}
 	o := *c.redis.Options()
 	o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		l.mu.Lock()
@@ -48,16 +48,16 @@ func (c *Client) newLine(each time.Duration, skip int) *line {
 
 // do sends a command, and returns the reply. If ctx ends before, the outcome is unknown, and the line cannot be used
 // any more.
-func (l *line) do(ctx context.Context, args ...any) (any, error) {
+func (l *dedicatedConn) do(ctx context.Context, args ...any) (any, error) {
 	if ctx.Err() != nil {
 		return nil, notSent(ctx)
 	}
-	defer context.AfterFunc(ctx, l.cut)()
+	defer context.AfterFunc(ctx, l.interrupt)()
 	v, err := l.redis.Do(ctx, args...).Result()
 	return v, Classify(err)
 }
 
-func (l *line) cut() {
+func (l *dedicatedConn) interrupt() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.over = true
@@ -66,27 +66,29 @@ func (l *line) cut() {
 	}
 }
 
-func (l *line) close() {
-	l.cut() // also closes a connection that is being opened
+func (l *dedicatedConn) close() {
+	l.interrupt() // also closes a connection that is being opened
 	l.redis.Close()
 }
 
-// askAnew is the interval at which stand asks for the grant while a repeated request waits.
-const askAnew = time.Second
+// pollInterval is the interval at which stand asks for the grant while a repeated request waits.
+const pollInterval = time.Second
 
-// stand sends a command with WAIT, and returns when the cluster serves it. If the connection breaks meanwhile, stand
+// waitForGrant sends a command with WAIT, and returns when the cluster serves it. If the connection breaks meanwhile, stand
 // sends the command again over another node. The cluster may then serve the first request, and leaders of earlier
 // releases do not answer the second one in that case. So stand also asks regularly, without WAIT, whether the owner has
 // the grant.
-func (p *Process) stand(ctx context.Context, args ...any) (any, error) {
-	wait := func() (any, error) { return p.unsure(p.c.wait(ctx, append(slices.Clip(args), "WAIT", 0)...)) }
+func (p *Process) waitForGrant(ctx context.Context, args ...any) (any, error) {
+	wait := func() (any, error) {
+		return p.noteUnknownOutcome(p.c.wait(ctx, append(slices.Clip(args), "WAIT", 0)...))
+	}
 	v, err := wait()
-	if !unanswered(err) {
+	if !isUnavailable(err) {
 		return v, err
 	}
 	return race(ctx, func(ctx context.Context) (any, error) { return retry(ctx, wait) }, func(ctx context.Context) (any, error) {
-		for pause(ctx, askAnew) {
-			if v, err := p.unsure(p.c.ask(ctx, args...)); !unanswered(err) && !errors.Is(err, redis.Nil) {
+		for pause(ctx, pollInterval) {
+			if v, err := p.noteUnknownOutcome(p.c.doCancelable(ctx, args...)); !isUnavailable(err) && !errors.Is(err, redis.Nil) {
 				return v, err
 			}
 		}
@@ -94,36 +96,36 @@ func (p *Process) stand(ctx context.Context, args ...any) (any, error) {
 	})
 }
 
-// lines holds the lines that are free.
-type lines struct {
+// connPool holds the lines that are free.
+type connPool struct {
 	mu     sync.Mutex
-	free   []*line
+	free   []*dedicatedConn
 	closed bool
 }
 
 // wait sends a command that may take long over its own line.
 func (c *Client) wait(ctx context.Context, args ...any) (any, error) {
-	c.lines.mu.Lock()
-	var l *line
-	if last := len(c.lines.free) - 1; last >= 0 {
-		l, c.lines.free = c.lines.free[last], c.lines.free[:last]
+	c.connPool.mu.Lock()
+	var l *dedicatedConn
+	if last := len(c.connPool.free) - 1; last >= 0 {
+		l, c.connPool.free = c.connPool.free[last], c.connPool.free[:last]
 	}
-	c.lines.mu.Unlock()
+	c.connPool.mu.Unlock()
 	if l == nil {
-		l = c.newLine(c.dialer.timeout, 0)
+		l = c.newDedicatedConn(c.dialer.timeout, 0)
 	}
 	v, err := l.do(ctx, args...)
-	c.lines.mu.Lock()
-	defer c.lines.mu.Unlock()
-	if ctx.Err() != nil || unanswered(err) || c.lines.closed || len(c.lines.free) >= c.redis.Options().PoolSize {
+	c.connPool.mu.Lock()
+	defer c.connPool.mu.Unlock()
+	if ctx.Err() != nil || isUnavailable(err) || c.connPool.closed || len(c.connPool.free) >= c.redis.Options().PoolSize {
 		l.close()
 	} else {
-		c.lines.free = append(c.lines.free, l)
+		c.connPool.free = append(c.connPool.free, l)
 	}
 	return v, err
 }
 
-func (ls *lines) close() {
+func (ls *connPool) close() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.closed = true

@@ -18,9 +18,9 @@ import (
 	"time"
 )
 
-// shunTime is the time for which a node that failed is tried after all others. So a region that is down costs one
+// failureBackoff is the time for which a node that failed is tried after all others. So a region that is down costs one
 // time-out, not one for every connection.
-const shunTime = 5 * time.Second
+const failureBackoff = 5 * time.Second
 
 // maxProbe is the longest reply to the first PING of a connection, in bytes.
 const maxProbe = 1024
@@ -119,10 +119,10 @@ func shuffled(addrs []string) []string {
 func (d *dialer) order(now time.Time) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	shunned := func(a string) bool { at, ok := d.failed[a]; return ok && now.Sub(at) < shunTime }
+	failedRecently := func(a string) bool { at, ok := d.failed[a]; return ok && now.Sub(at) < failureBackoff }
 	var good, bad []string
 	for _, a := range d.addrs {
-		if shunned(a) {
+		if failedRecently(a) {
 			bad = append(bad, a)
 		} else {
 			good = append(good, a)
@@ -237,10 +237,10 @@ func (d *dialer) greet(ctx context.Context, conn net.Conn, addr string) (net.Con
 	return conn, probe(conn)
 }
 
-// refusal is an error reply to the first PING.
-type refusal string
+// pingError is an error reply to the first PING.
+type pingError string
 
-func (r refusal) Error() string { return string(r) }
+func (r pingError) Error() string { return string(r) }
 
 // probe sends a PING and reads the reply. NOAUTH counts as a good reply, since the password follows later. Any other
 // error is a reason to use another node: it is loading, serves only its own machine, or has too many clients.
@@ -262,7 +262,7 @@ func probe(conn io.ReadWriter) error {
 	case reply == "+PONG" || strings.HasPrefix(reply, "-NOAUTH"):
 		return nil
 	case reply[:min(1, len(reply))] == "-":
-		return refusal(reply[1:])
+		return pingError(reply[1:])
 	default:
 		return fmt.Errorf("the reply to PING is not of the Redis protocol: %.20q", reply)
 	}

@@ -19,14 +19,14 @@ import (
 // turn to another node.
 
 const (
-	// look is the interval at which the client looks for reads that have waited since the look before.
-	look = 500 * time.Millisecond
+	// stallScanInterval is the interval at which the client looks for reads that have waited since the look before.
+	stallScanInterval = 500 * time.Millisecond
 	// checkEvery is the pause before the next PING to a node that has answered one while reads wait.
 	checkEvery = time.Second
 )
 
-// minAnswer is the least time that a node gets to answer the PING, since it may be busy.
-const minAnswer = time.Second
+// minPingTimeout is the least time that a node gets to answer the PING, since it may be busy.
+const minPingTimeout = time.Second
 
 // errHangs is the error of a read from a node that hangs.
 var errHangs = errors.New("the node does not answer a PING either")
@@ -104,8 +104,8 @@ func (d *dialer) watch(ctx context.Context, n *node, addr string) {
 			probe.Close()
 		}
 	}()
-	for wait := look; pause(ctx, wait); {
-		if wait = look; !d.silent(n) {
+	for wait := stallScanInterval; pause(ctx, wait); {
+		if wait = stallScanInterval; !d.stalled(n) {
 			continue
 		}
 		var err error
@@ -118,22 +118,22 @@ func (d *dialer) watch(ctx context.Context, n *node, addr string) {
 	}
 }
 
-// silent reports whether a read has been waiting since the last call.
-func (d *dialer) silent(n *node) (silent bool) {
+// stalled reports whether a read has been waiting since the last call.
+func (d *dialer) stalled(n *node) (stalled bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range n.conns {
 		reads := c.reads.Load()
-		silent = silent || reads%2 == 1 && reads == c.seen
+		stalled = stalled || reads%2 == 1 && reads == c.seen
 		c.seen = reads
 	}
-	return silent
+	return stalled
 }
 
 // check sends a PING to a node, over the connection of the last check or a new one. It returns an error if the node
 // does not answer in time, else the connection for the next check.
 func (d *dialer) check(ctx context.Context, probing net.Conn, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(d.timeout, minAnswer))
+	ctx, cancel := context.WithTimeout(ctx, max(d.timeout, minPingTimeout))
 	defer cancel()
 	if probing != nil {
 		stop := context.AfterFunc(ctx, func() { probing.Close() })
@@ -155,7 +155,7 @@ func (d *dialer) check(ctx context.Context, probing net.Conn, addr string) (net.
 
 // answered reports whether the node may still serve its open connections, although a new one failed with this error.
 func answered(err error) bool {
-	return errors.As(err, new(refusal)) || errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.AlertError)) ||
+	return errors.As(err, new(pingError)) || errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.AlertError)) ||
 		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) // of this process, or machine
 }
 

@@ -51,7 +51,7 @@ func TestLockIsAskedForElsewhereWhenANodeHangs(t *testing.T) {
 		received(t, first, "WAIT")
 		first.Hang()
 	}()
-	ctx, cancel := context.WithTimeout(t.Context(), testPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	defer timeLimit(t, 8*time.Second)()
 	l, err := p.Lock(ctx, "k", LockOptions{})
@@ -115,7 +115,7 @@ func TestCommandWithoutTimeEndsWhenANodeHangs(t *testing.T) {
 		if !errors.Is(err, errHangs) || !errors.Is(Classify(err), ErrUnknownOutcome) {
 			t.Errorf("got %v", err)
 		}
-	case <-time.After(testPatience):
+	case <-time.After(testTimeout):
 		t.Error("BLPOP still waits for a node that hangs")
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// errReply is returned for a reply of an unexpected form: the server is no phonond, or its version is too different.
-var errReply = errors.New("client: unexpected reply")
+// errBadReply is returned for a reply of an unexpected form: the server is no phonond, or its version is too different.
+var errBadReply = errors.New("client: unexpected reply")
 
 // decode stores a reply in a struct, slice or scalar. A mapping may be a map of RESP3 or a flat array of RESP2. Its
 // keys are the json names of the struct's fields; some commands use - instead of _. Unknown keys and missing fields are
@@ -22,7 +22,7 @@ func decode(dst reflect.Value, src any) error {
 	case reflect.Slice:
 		items, ok := src.([]any)
 		if !ok && src != nil {
-			return fmt.Errorf("%w: %T instead of an array", errReply, src)
+			return fmt.Errorf("%w: %T instead of an array", errBadReply, src)
 		}
 		out := reflect.MakeSlice(dst.Type(), len(items), len(items))
 		for i, item := range items {
@@ -48,7 +48,7 @@ func decodeStruct(dst reflect.Value, src any) error {
 	set := func(key, value any) error {
 		name, ok := key.(string)
 		if !ok {
-			return fmt.Errorf("%w: %T for the name of a field", errReply, key)
+			return fmt.Errorf("%w: %T for the name of a field", errBadReply, key)
 		}
 		f, known := fields[strings.ReplaceAll(name, "-", "_")]
 		if !known {
@@ -69,7 +69,7 @@ func decodeStruct(dst reflect.Value, src any) error {
 		return nil
 	case []any:
 		if len(m)%2 != 0 {
-			return fmt.Errorf("%w: %d elements are no pairs", errReply, len(m))
+			return fmt.Errorf("%w: %d elements are no pairs", errBadReply, len(m))
 		}
 		for i := 0; i < len(m); i += 2 {
 			if err := set(m[i], m[i+1]); err != nil {
@@ -78,7 +78,7 @@ func decodeStruct(dst reflect.Value, src any) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("%w: %T instead of a mapping", errReply, src)
+	return fmt.Errorf("%w: %T instead of a mapping", errBadReply, src)
 }
 
 // decodeScalar stores a string, a number or a boolean. RESP2 has no booleans, and a number may come as text.
@@ -89,9 +89,9 @@ func decodeScalar(dst reflect.Value, src any) error {
 		return nil
 	case string, int64, bool:
 	default:
-		return fmt.Errorf("%w: %T instead of one value", errReply, src)
+		return fmt.Errorf("%w: %T instead of one value", errBadReply, src)
 	}
-	wrong := func() error { return fmt.Errorf("%w: %.40q is no %s", errReply, text, dst.Kind()) }
+	wrong := func() error { return fmt.Errorf("%w: %.40q is no %s", errBadReply, text, dst.Kind()) }
 	switch dst.Kind() {
 	case reflect.String:
 		dst.SetString(text)
@@ -126,12 +126,12 @@ func numbers(v any, err error) ([]int64, error) {
 	}
 	list, ok := v.([]any)
 	if !ok {
-		return nil, errReply
+		return nil, errBadReply
 	}
 	ns := make([]int64, len(list))
 	for i, e := range list {
 		if ns[i], ok = e.(int64); !ok {
-			return nil, errReply
+			return nil, errBadReply
 		}
 	}
 	return ns, nil
@@ -147,7 +147,7 @@ func scalar[T any](v any, err error) (one T, _ error) {
 	}
 	one, ok := v.(T)
 	if !ok {
-		return one, errReply
+		return one, errBadReply
 	}
 	return one, nil
 }

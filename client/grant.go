@@ -13,17 +13,17 @@ import (
 
 // grant is what a process holds with one token: a lock, several locks, or permits.
 type grant struct {
-	p     *Process
-	kind  string // of commands: LOCK or SEM
-	keys  []string
-	owner string
-	token uint64
-	ctx   context.Context
-	end   context.CancelCauseFunc
-	over  func() // see [Process.about]
+	p          *Process
+	kind       string // of commands: LOCK or SEM
+	keys       []string
+	owner      string
+	token      uint64
+	ctx        context.Context
+	end        context.CancelCauseFunc
+	unregister func() // see [Process.registerOwner]
 
-	renewing sync.Mutex
-	unset    func() // stops the alarm for the end of the grant's own TTL; nil without a TTL
+	renewing  sync.Mutex
+	stopTimer func() // stops the alarm for the end of the grant's own TTL; nil without a TTL
 }
 
 // Token returns the fencing token. It is larger than the tokens of all earlier grants of the key. Send it with each
@@ -63,16 +63,16 @@ func (q *claim) args(session, owner string) []any {
 // acquire gets a grant. If others hold it, acquire waits until ctx ends; without wait it returns ErrNotAcquired.
 func (p *Process) acquire(ctx context.Context, q claim, wait bool) (*grant, error) {
 	g := &grant{p: p, kind: q.kind, keys: q.keys, owner: p.o.Name + "/" + randomID()}
-	g.over = p.about(g.owner)
+	g.unregister = p.registerOwner(g.owner)
 	reply, sent, err := p.claim(ctx, q, g.owner, wait)
 	switch {
 	case errors.Is(err, redis.Nil):
 		err = ErrNotAcquired
 	case err == nil && len(reply) != 3:
-		err = errReply
+		err = errBadReply
 	}
 	if err != nil {
-		g.over()
+		g.unregister()
 		return nil, err
 	}
 	g.token = uint64(reply[0])
@@ -107,10 +107,10 @@ func (p *Process) claim(ctx context.Context, q claim, owner string, wait bool) (
 		}
 		v, err := retry(limit, func() (any, error) {
 			sent = p.c.now()
-			return p.unsure(p.c.ask(limit, args...))
+			return p.noteUnknownOutcome(p.c.doCancelable(limit, args...))
 		})
 		if errors.Is(err, redis.Nil) && wait {
-			v, err = p.stand(asking, args...)
+			v, err = p.waitForGrant(asking, args...)
 			sent = time.Time{}
 		}
 		return numbers(v, err)
@@ -126,16 +126,16 @@ func (g *grant) limit(ctx context.Context, ttl time.Duration, sent time.Time) er
 	}
 	g.renewing.Lock()
 	defer g.renewing.Unlock()
-	g.setAlarm(ttl, sent)
+	g.setExpiry(ttl, sent)
 	return nil
 }
 
-// setAlarm ends the grant when its TTL is over. g.renewing must be held.
-func (g *grant) setAlarm(ttl time.Duration, sent time.Time) {
-	if g.unset != nil {
-		g.unset()
+// setExpiry ends the grant when its TTL is over. g.renewing must be held.
+func (g *grant) setExpiry(ttl time.Duration, sent time.Time) {
+	if g.stopTimer != nil {
+		g.stopTimer()
 	}
-	g.unset = g.p.c.at(sent.Add(validFor(ttl)), func() {
+	g.stopTimer = g.p.c.at(sent.Add(validFor(ttl)), func() {
 		g.lose(fmt.Errorf("%w: the time of %s is over", ErrLost, g.keys[0]))
 	})
 }
@@ -149,12 +149,12 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 	defer context.AfterFunc(g.ctx, func() { cancel(context.Cause(g.ctx)) })()
 	sent := g.p.c.now()
 	for _, key := range g.keys {
-		n, err := number(g.p.c.persist(asking, g.kind+".RENEW", key, decimal(g.token), milliseconds(ttl)))
+		n, err := number(g.p.c.doRetrying(asking, g.kind+".RENEW", key, decimal(g.token), milliseconds(ttl)))
 		if err == nil && n == 0 {
 			g.lose(fmt.Errorf("%w: %s was taken away, or its time is over", ErrLost, key))
 		}
-		if unanswered(err) {
-			g.p.mayHaveStrays() // the cluster may have renewed the grant, although this process assumes that it has not
+		if isUnavailable(err) {
+			g.p.scheduleOrphanScan() // the cluster may have renewed the grant, although this process assumes that it has not
 		}
 		if ended := g.ended(); ended != nil {
 			return ended
@@ -163,7 +163,7 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 			return err
 		}
 	}
-	g.setAlarm(ttl, sent)
+	g.setExpiry(ttl, sent)
 	return nil
 }
 
@@ -171,7 +171,7 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 func (g *grant) lose(why error) {
 	g.end(why)
 	if g.forget() {
-		g.over()
+		g.unregister()
 	}
 }
 
@@ -198,11 +198,11 @@ func (g *grant) release(ctx context.Context) error {
 	if !g.forget() {
 		return g.ended()
 	}
-	defer g.over()
+	defer g.unregister()
 	g.end(context.Canceled)
 	g.renewing.Lock()
-	if g.unset != nil {
-		g.unset()
+	if g.stopTimer != nil {
+		g.stopTimer()
 	}
 	g.renewing.Unlock()
 	if why := context.Cause(g.ctx); why != context.Canceled { // the grant is lost, or ends with the session
@@ -213,17 +213,17 @@ func (g *grant) release(ctx context.Context) error {
 		args = append(args, k)
 	}
 	// The release can be repeated safely: because of the token it cannot release a newer grant.
-	ctx, cancel := lingering(ctx)
+	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()
 	var sent atomic.Int32
-	_, err := g.p.c.inTime(ctx, func(ctx context.Context) (any, error) { return g.p.c.askAny(ctx, &sent, args...) })
+	_, err := g.p.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) { return g.p.c.doHedged(ctx, &sent, args...) })
 	switch {
 	case errors.Is(err, redis.Nil) && sent.Load() == 1:
 		return fmt.Errorf("%w: %s", ErrLost, g.keys[0])
 	case errors.Is(err, redis.Nil): // an earlier attempt has released it
 		return nil
-	case unanswered(err):
-		g.p.mayHaveStrays() // the background releases the grant as soon as the cluster answers
+	case isUnavailable(err):
+		g.p.scheduleOrphanScan() // the background releases the grant as soon as the cluster answers
 	}
 	return err
 }

@@ -62,7 +62,7 @@ func TestLocksAreLostWhileTheMachineSleeps(t *testing.T) {
 			defer timeLimit(t, 3*time.Second)() // even if stretched, before the next keep-alive is due
 			select {
 			case <-l.Context().Done():
-			case <-time.After(testPatience):
+			case <-time.After(testTimeout):
 				t.Error("the lock is trusted an hour later")
 			}
 		})

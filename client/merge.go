@@ -52,7 +52,7 @@ type merge struct {
 
 // fail records the error of an attempt. Unless the cluster may answer a retry, the merge is finished.
 func (m *merge) fail(err error) {
-	m.err, m.finished = err, !unanswered(err) || errors.Is(err, redis.ErrClosed)
+	m.err, m.finished = err, !isUnavailable(err) || errors.Is(err, redis.ErrClosed)
 }
 
 // mergeAll merges updates in pipelines, until all are finished, ctx ends, or none has finished
@@ -120,7 +120,7 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 		}
 	}
 	for i, r := range p.c.pipeline(ctx, commands) {
-		_, err := p.unsure(r.value, r.err)
+		_, err := p.noteUnknownOutcome(r.value, r.err)
 		switch m := lost[i]; {
 		case err == nil, redis.HasErrorPrefix(err, "MERGED"):
 			m.noRef = false
@@ -208,7 +208,7 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 			continue
 		case !a.emulated && needsUpgrade(err): // this node has not learned yet that the upgrade is finished
 			err = fmt.Errorf("%w: %w", ErrNotApplied, err)
-		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errReply)):
+		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)):
 			a.doubt = doubt{sent, a.emulated}
 		}
 		a.fail(err)
@@ -241,7 +241,7 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 			m.doubt = doubt{}
 		}
 	default:
-		return errReply
+		return errBadReply
 	}
 	// No attempt was applied before this one was sent. An earlier one may still arrive, so the doubt remains.
 	if m.doubt.exists() {
@@ -276,8 +276,8 @@ func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error
 		var settings struct {
 			MaxBulk string `json:"proto_max_bulk_len"`
 		}
-		reply, err := c.ask(ctx, "CONFIG", "GET", "proto-max-bulk-len")
-		if unanswered(err) {
+		reply, err := c.doCancelable(ctx, "CONFIG", "GET", "proto-max-bulk-len")
+		if isUnavailable(err) {
 			return false, withOutcome(ErrNotApplied, err)
 		}
 		if err == nil && decode(reflect.ValueOf(&settings).Elem(), reply) == nil {

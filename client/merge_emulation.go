@@ -24,11 +24,11 @@ func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, erro
 	if c.hasMerge.Load() {
 		return true, nil
 	}
-	_, err := c.ask(ctx, "REF.MERGE", resource, randomID(), "", "") // no effect: the owner has no reference
+	_, err := c.doCancelable(ctx, "REF.MERGE", resource, randomID(), "", "") // no effect: the owner has no reference
 	switch {
 	case needsUpgrade(err), redis.HasErrorPrefix(err, "NOPERM"):
 		return false, nil
-	case unanswered(err):
+	case isUnavailable(err):
 		return false, withOutcome(ErrNotApplied, err)
 	case err != nil && !redis.HasErrorPrefix(err, "WRONGTYPE"):
 		return false, err
@@ -74,7 +74,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 		return append([]any{"merged"}, list...)
 	}
 
-	value, err := prompt(ctx, func() (reply any, _ error) {
+	value, err := runCancelable(ctx, func() (reply any, _ error) {
 		committing := false
 		err := c.redis.Watch(ctx, func(tx *redis.Tx) error {
 			pipe := tx.Pipeline()
@@ -121,7 +121,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 		switch classified := Classify(err); {
 		case err == nil, errors.Is(err, redis.Nil), errors.Is(err, redis.TxFailedErr):
 			return reply, nil
-		case !committing && unanswered(classified):
+		case !committing && isUnavailable(classified):
 			return nil, withOutcome(ErrNotApplied, classified)
 		default:
 			return nil, classified

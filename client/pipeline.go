@@ -22,7 +22,7 @@ func (c *Client) pipeline(ctx context.Context, commands [][]any) []result {
 	if len(commands) == 0 {
 		return nil
 	}
-	results, err := prompt(ctx, func() ([]result, error) {
+	results, err := runCancelable(ctx, func() ([]result, error) {
 		pipe := c.redis.Pipeline()
 		replies := make([]*redis.Cmd, len(commands))
 		for i, args := range commands {
@@ -42,23 +42,23 @@ func (c *Client) pipeline(ctx context.Context, commands [][]any) []result {
 	return results
 }
 
-// persistAll is [Client.persist] for a pipeline: it resends the commands that were not answered.
-func (c *Client) persistAll(ctx context.Context, commands [][]any) []result {
+// pipelineRetrying is [Client.doRetrying] for a pipeline: it resends the commands that were not answered.
+func (c *Client) pipelineRetrying(ctx context.Context, commands [][]any) []result {
 	if len(commands) == 1 {
-		v, err := c.persist(ctx, commands[0]...)
+		v, err := c.doRetrying(ctx, commands[0]...)
 		return []result{{v, err}}
 	}
 	results := slices.Repeat([]result{{err: ErrNotApplied}}, len(commands))
-	c.inTime(ctx, func(ctx context.Context) (_ any, again error) {
+	c.retryWithTimeout(ctx, func(ctx context.Context) (_ any, again error) {
 		var open []int
 		var resend [][]any
 		for i, r := range results {
-			if unanswered(r.err) {
+			if isUnavailable(r.err) {
 				open, resend = append(open, i), append(resend, commands[i])
 			}
 		}
 		for i, r := range c.pipeline(ctx, resend) {
-			if results[open[i]] = r; unanswered(r.err) {
+			if results[open[i]] = r; isUnavailable(r.err) {
 				again = r.err
 			}
 		}

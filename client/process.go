@@ -66,23 +66,23 @@ type Process struct {
 	ctx  context.Context // ends when the session is lost
 	end  context.CancelCauseFunc
 	done sync.WaitGroup
-	// hurry has an element when the session is to be renewed at once, and proven has one after a renewal was confirmed.
-	hurry, proven chan struct{}
-	listening     sync.Once
-	warned        sync.Once // see [Process.warnRefused]
+	// renewNow has an element when the session is to be renewed at once, and proven has one after a renewal was confirmed.
+	renewNow, confirmed chan struct{}
+	listening           sync.Once
+	warned              sync.Once // see [Process.warnRefused]
 
 	mu         sync.Mutex
 	session    session
 	valid      bool      // the session is known to last until validUntil
 	validUntil time.Time // in the time of [Client.now]
-	unset      func()    // stops the alarm for validUntil
+	stopTimer  func()    // stops the alarm for validUntil
 	losses     int64     // the cluster's counter of losses at the last comparison
 	held       map[*grant]struct{}
 	// busy has the owners that this process uses: true if the owner holds something, false if its request is in progress.
-	busy     map[string]bool
-	strays   time.Time // look for strays until then: see losses.go
-	looking  bool      // the next look for strays is scheduled
-	handlers []completionHandler
+	busy          map[string]bool
+	orphansUntil  time.Time // look for strays until then: see losses.go
+	scanScheduled bool      // the next look for strays is scheduled
+	handlers      []completionHandler
 }
 
 // OpenProcess opens a session and renews it until [Process.Close]. ctx limits only the opening, which takes
@@ -100,8 +100,8 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 		o.Name = randomID()
 	}
 	p := &Process{
-		c: c, o: o, hurry: make(chan struct{}, 1), proven: make(chan struct{}, 1),
-		held: map[*grant]struct{}{}, busy: map[string]bool{}, unset: func() {},
+		c: c, o: o, renewNow: make(chan struct{}, 1), confirmed: make(chan struct{}, 1),
+		held: map[*grant]struct{}{}, busy: map[string]bool{}, stopTimer: func() {},
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -109,7 +109,7 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 		return nil, endedBy(ctx, fmt.Errorf("%w: %w", ErrNotApplied, err))
 	}
 	id, sent, err := p.openSession(func(args ...any) (any, error) {
-		return c.inTime(ctx, func(ctx context.Context) (any, error) { return c.ask(ctx, args...) })
+		return c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) { return c.doCancelable(ctx, args...) })
 	})
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 	p.begin(id, sent)
 	p.start(p.keepAlive)
 	if o.OnJeopardy != nil || o.OnLost != nil {
-		go p.tell()
+		go p.runCallbacks()
 	}
 	return p, nil
 }
@@ -143,11 +143,11 @@ func (p *Process) Err() error { return context.Cause(p.ctx) }
 // cluster does not answer in that time, within [Config.Timeout] or before the session expires, Close returns an error,
 // and the session expires by itself. Closing a process twice is safe. A [Complete] must not call Close.
 func (p *Process) Close(ctx context.Context) error {
-	ctx, cancel := lingering(ctx)
+	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()
 	p.end(ErrClosed)
 	p.mu.Lock()
-	p.unset()
+	p.stopTimer()
 	p.mu.Unlock() // start runs nothing from here on
 	over := make(chan struct{})
 	go func() {
@@ -161,7 +161,7 @@ func (p *Process) Close(ctx context.Context) error {
 	// The session expires about then in any case.
 	ctx, cancel = context.WithTimeout(ctx, max(p.left(), time.Second))
 	defer cancel()
-	_, err := p.c.persist(ctx, "SESSION.CLOSE", p.ID())
+	_, err := p.c.doRetrying(ctx, "SESSION.CLOSE", p.ID())
 	return err
 }
 
@@ -180,9 +180,9 @@ const drift = 100
 // validFor returns the time for which a grant with this TTL is certainly held.
 func validFor(ttl time.Duration) time.Duration { return ttl - ttl/drift }
 
-// tell calls OnJeopardy and OnLost. It has its own goroutine, so that these functions may take long and may close the
+// runCallbacks calls OnJeopardy and OnLost. It has its own goroutine, so that these functions may take long and may close the
 // process.
-func (p *Process) tell() {
+func (p *Process) runCallbacks() {
 	for jeopardy := false; ; {
 		until := p.left() - p.o.TTL/2 // jeopardy begins
 		if now := until <= 0; now != jeopardy && p.ctx.Err() == nil {
@@ -196,7 +196,7 @@ func (p *Process) tell() {
 			begins = time.After(until)
 		}
 		select {
-		case <-p.proven:
+		case <-p.confirmed:
 		case <-begins:
 		case <-p.ctx.Done():
 			if err := p.Err(); err != ErrClosed && p.o.OnLost != nil {
@@ -210,54 +210,54 @@ func (p *Process) tell() {
 // The session is renewed after the beats-th part of its TTL. A renewal without a reply is cancelled after the
 // patience-th part. This leaves time for two more, over new connections and perhaps to other nodes.
 const (
-	beats       = 3
-	patience    = 6
-	minPatience = 250 * time.Millisecond // longer than a slow round trip
-	beatAgain   = 50 * time.Millisecond  // the first pause after a failed renewal; each further pause is twice as long
+	heartbeatsPerTTL        = 3
+	heartbeatTimeoutDivisor = 6
+	minHeartbeatTimeout     = 250 * time.Millisecond // longer than a slow round trip
+	heartbeatBackoff        = 50 * time.Millisecond  // the first pause after a failed renewal; each further pause is twice as long
 )
 
 // keepAlive renews the session until the process ends. It has its own connection, because all connections of the pool
 // may be waiting for replies.
 func (p *Process) keepAlive() {
-	limit := max(p.o.TTL/patience, minPatience)
-	each := max(limit/2, minPatience) // time for each node when connecting
-	l, failed := p.c.newLine(each, 0), 0
+	limit := max(p.o.TTL/heartbeatTimeoutDivisor, minHeartbeatTimeout)
+	each := max(limit/2, minHeartbeatTimeout) // time for each node when connecting
+	l, failed := p.c.newDedicatedConn(each, 0), 0
 	defer func() { l.close() }()
-	again := beatAgain
-	for wait := jitter(p.o.TTL / beats); p.ctx.Err() == nil; {
+	again := heartbeatBackoff
+	for wait := jitter(p.o.TTL / heartbeatsPerTTL); p.ctx.Err() == nil; {
 		t := time.NewTimer(wait)
 		select {
 		case <-p.ctx.Done():
 			return
 		case <-t.C:
-		case <-p.hurry:
+		case <-p.renewNow:
 		}
 		t.Stop()
-		say := p.beat
-		if p.spent() {
-			say = p.renew
+		say := p.heartbeat
+		if p.needsNewSession() {
+			say = p.reopenSession
 		}
 		err := say(l, limit)
 		if err == nil {
-			wait, again, failed = jitter(p.o.TTL/beats), beatAgain, 0
+			wait, again, failed = jitter(p.o.TTL/heartbeatsPerTTL), heartbeatBackoff, 0
 			continue
 		}
-		if unanswered(err) {
+		if isUnavailable(err) {
 			l.close()
 			failed++
 			skip := 0 // the first node may be cut off from the cluster: start with another node every second time
 			if failed%2 == 1 {
 				skip = (failed + 1) / 2
 			}
-			l = p.c.newLine(each, skip)
+			l = p.c.newDedicatedConn(each, skip)
 		}
 		wait, again = jitter(again), min(2*again, limit)
 	}
 }
 
-// beat renews the session once. If the cluster reports losses, beat finds out which grants are lost. Only then does the
+// heartbeat renews the session once. If the cluster reports losses, beat finds out which grants are lost. Only then does the
 // reply prove that the process holds the rest.
-func (p *Process) beat(l *line, limit time.Duration) error {
+func (p *Process) heartbeat(l *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
 	id, sent := p.ID(), p.c.now()
@@ -266,25 +266,25 @@ func (p *Process) beat(l *line, limit time.Duration) error {
 	case err != nil:
 		return p.orLost(id, err)
 	case len(reply) < 2:
-		return errReply
+		return errBadReply
 	}
 	p.mu.Lock()
-	losses, strays := reply[1] > p.losses, time.Now().Before(p.strays)
+	losses, orphansUntil := reply[1] > p.losses, time.Now().Before(p.orphansUntil)
 	p.mu.Unlock()
-	if losses || strays {
-		if err := p.compare(l, max(limit, time.Second)); err != nil {
+	if losses || orphansUntil {
+		if err := p.reconcile(l, max(limit, time.Second)); err != nil {
 			return err
 		}
 	}
 	p.mu.Lock()
 	p.losses = reply[1]
 	p.mu.Unlock()
-	p.prove(sent)
+	p.confirm(sent)
 	return nil
 }
 
-// both returns a context that ends with ctx and with the process.
-func (p *Process) both(ctx context.Context) (context.Context, context.CancelFunc) {
+// withProcess returns a context that ends with ctx and with the process.
+func (p *Process) withProcess(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(p.ctx, func() { cancel(p.Err()) })
 	return ctx, func() { stop(); cancel(nil) }
@@ -300,7 +300,7 @@ func (p *Process) failure(ctx context.Context, err error) error {
 	switch {
 	case p.Err() != nil:
 		return p.Err()
-	case ended == nil || !unanswered(err):
+	case ended == nil || !isUnavailable(err):
 		return err
 	case errors.Is(err, ended):
 		return ended

@@ -19,7 +19,7 @@ type Reference struct {
 	resource   string
 	owner      string
 	generation uint64
-	over       func() // see [Process.about]
+	unregister func() // see [Process.registerOwner]
 	released   atomic.Bool
 }
 
@@ -28,9 +28,9 @@ type Reference struct {
 // The errors are those of [Process.Lock].
 func (p *Process) Reference(ctx context.Context, resource string) (*Reference, error) {
 	r := &Reference{p: p, resource: resource, owner: p.o.Name + "/" + randomID()}
-	r.over = p.about(r.owner)
+	r.unregister = p.registerOwner(r.owner)
 	if err := r.take(ctx); err != nil {
-		r.over()
+		r.unregister()
 		return nil, err
 	}
 	return r, nil
@@ -40,14 +40,14 @@ func (p *Process) Reference(ctx context.Context, resource string) (*Reference, e
 func (r *Reference) take(ctx context.Context) error {
 	reply, err := inSession(r.p, ctx, r.owner, func(asking context.Context, session string) ([]int64, error) {
 		return retry(asking, func() ([]int64, error) {
-			return numbers(r.p.unsure(r.p.c.ask(asking, "REF.ACQUIRE", r.resource, r.owner, "SESSION", session)))
+			return numbers(r.p.noteUnknownOutcome(r.p.c.doCancelable(asking, "REF.ACQUIRE", r.resource, r.owner, "SESSION", session)))
 		})
 	})
 	switch {
 	case err != nil:
 		return err
 	case len(reply) != 2:
-		return errReply
+		return errBadReply
 	}
 	r.generation = uint64(reply[1])
 	return nil
@@ -62,7 +62,7 @@ func (r *Reference) Generation() uint64 { return r.generation }
 
 // Count returns the number of references to the resource.
 func (r *Reference) Count(ctx context.Context) (int, error) {
-	n, err := number(r.p.c.persist(ctx, "REF.COUNT", r.resource))
+	n, err := number(r.p.c.doRetrying(ctx, "REF.COUNT", r.resource))
 	return int(n), err
 }
 
@@ -75,13 +75,13 @@ func (r *Reference) Lock(ctx context.Context) (*Lock, error) {
 // [ErrUnknownOutcome] the modification may have been counted. An error that wraps [ErrLost] means that the reference
 // does not exist any more.
 func (r *Reference) Modified(ctx context.Context) (int64, error) {
-	return r.touch(r.p.c.ask(ctx, "REF.TOUCH", r.resource, r.owner, "MODIFIED"))
+	return r.touch(r.p.c.doCancelable(ctx, "REF.TOUCH", r.resource, r.owner, "MODIFIED"))
 }
 
 // TimesModified returns the number of modifications of the resource in this generation. An error that wraps [ErrLost]
 // means that the reference does not exist any more.
 func (r *Reference) TimesModified(ctx context.Context) (int64, error) {
-	return r.touch(r.p.c.persist(ctx, "REF.TOUCH", r.resource, r.owner))
+	return r.touch(r.p.c.doRetrying(ctx, "REF.TOUCH", r.resource, r.owner))
 }
 
 func (r *Reference) touch(v any, err error) (int64, error) {
@@ -92,7 +92,7 @@ func (r *Reference) touch(v any, err error) (int64, error) {
 	case err != nil:
 		return 0, err
 	case len(reply) != 3:
-		return 0, errReply
+		return 0, errBadReply
 	}
 	return reply[1], nil
 }
@@ -108,8 +108,8 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 	if r.released.Swap(true) {
 		return false, nil
 	}
-	defer r.over()
-	later, cancel := lingering(ctx)
+	defer r.unregister()
+	later, cancel := withGracePeriod(ctx)
 	defer cancel()
 	if complete == nil {
 		return r.p.abandon(later, r.resource, r.owner)
@@ -131,8 +131,8 @@ func (p *Process) abandon(ctx context.Context, resource, owner string) (last boo
 		c, last, err = p.dereference(ctx, resource, owner)
 	}
 	if c.Token != 0 {
-		if _, err := p.c.persist(ctx, "REF.YIELD", resource, decimal(c.Token)); unanswered(err) {
-			p.mayHaveStrays()
+		if _, err := p.c.doRetrying(ctx, "REF.YIELD", resource, decimal(c.Token)); isUnavailable(err) {
+			p.scheduleOrphanScan()
 		}
 	}
 	return last, err
@@ -144,13 +144,13 @@ func (p *Process) dereference(ctx context.Context, resource, owner string, optio
 		return c, false, err
 	}
 	// The command may be repeated safely: the last owner gets the same reply again.
-	reply, err := p.c.persist(ctx, append([]any{"REF.RELEASE", resource, owner}, options...)...)
+	reply, err := p.c.doRetrying(ctx, append([]any{"REF.RELEASE", resource, owner}, options...)...)
 	switch {
 	case errors.Is(err, redis.Nil):
 		return c, false, nil // an earlier attempt has released the reference, or the cluster has removed it
 	case err != nil:
-		if unanswered(err) {
-			p.mayHaveStrays()
+		if isUnavailable(err) {
+			p.scheduleOrphanScan()
 		}
 		return c, false, err
 	}
@@ -161,7 +161,7 @@ func (p *Process) dereference(ctx context.Context, resource, owner string, optio
 func released(resource string, reply any) (c Completion, last bool, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 6 {
-		return c, false, errReply
+		return c, false, errBadReply
 	}
 	ns, err := numbers(list[:4], nil)
 	if err != nil {

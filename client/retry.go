@@ -17,9 +17,9 @@ const (
 	retryMax   = time.Second
 )
 
-// unanswered reports whether an error means that the cluster has not answered. The command may then be repeated, if it
+// isUnavailable reports whether an error means that the cluster has not answered. The command may then be repeated, if it
 // may take effect twice.
-func unanswered(err error) bool {
+func isUnavailable(err error) bool {
 	return errors.Is(err, ErrNotApplied) || errors.Is(err, ErrUnknownOutcome)
 }
 
@@ -52,7 +52,7 @@ func retry[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	outcome := ErrNotApplied
 	for wait := retryEvery; ; wait = min(2*wait, retryMax) {
 		v, err := f()
-		if !unanswered(err) {
+		if !isUnavailable(err) {
 			return v, err
 		}
 		if errors.Is(err, ErrUnknownOutcome) {
@@ -64,9 +64,9 @@ func retry[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	}
 }
 
-// prompt calls f and returns as soon as ctx ends; go-redis by itself returns only at the deadline of ctx. If ctx ends
+// runCancelable calls f and returns as soon as ctx ends; go-redis by itself returns only at the deadline of ctx. If ctx ends
 // first, f runs on in the background, and its outcome is unknown.
-func prompt[T any](ctx context.Context, f func() (T, error)) (none T, _ error) {
+func runCancelable[T any](ctx context.Context, f func() (T, error)) (none T, _ error) {
 	if ctx.Err() != nil {
 		return none, notSent(ctx)
 	}
@@ -87,28 +87,28 @@ func prompt[T any](ctx context.Context, f func() (T, error)) (none T, _ error) {
 	}
 }
 
-// ask sends a command, and returns as soon as ctx ends.
-func (c *Client) ask(ctx context.Context, args ...any) (any, error) {
-	return prompt(ctx, func() (any, error) { return c.Do(ctx, args...) })
+// doCancelable sends a command, and returns as soon as ctx ends.
+func (c *Client) doCancelable(ctx context.Context, args ...any) (any, error) {
+	return runCancelable(ctx, func() (any, error) { return c.Do(ctx, args...) })
 }
 
-// askBeside is the time that a node has to answer before askAny asks another node, too.
-const askBeside = time.Second
+// hedgeDelay is the time that a node has to answer before doHedged asks another node, too.
+const hedgeDelay = time.Second
 
-// askAny sends a command, and if there is no reply after askBeside, sends it to another node, too. It returns the first
+// doHedged sends a command, and if there is no reply after hedgeDelay, sends it to another node, too. It returns the first
 // reply, and adds the number of attempts to sent. Use it only for commands that may be repeated, and may be applied
 // late.
-func (c *Client) askAny(ctx context.Context, sent *atomic.Int32, args ...any) (any, error) {
+func (c *Client) doHedged(ctx context.Context, sent *atomic.Int32, args ...any) (any, error) {
 	sent.Add(1)
 	if len(c.dialer.addrs) == 1 {
-		return c.ask(ctx, args...)
+		return c.doCancelable(ctx, args...)
 	}
-	return race(ctx, func(ctx context.Context) (any, error) { return c.ask(ctx, args...) }, func(ctx context.Context) (any, error) {
-		if !pause(ctx, askBeside) {
+	return race(ctx, func(ctx context.Context) (any, error) { return c.doCancelable(ctx, args...) }, func(ctx context.Context) (any, error) {
+		if !pause(ctx, hedgeDelay) {
 			return nil, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(ctx))
 		}
 		sent.Add(1)
-		l := c.newLine(c.dialer.timeout, 1)
+		l := c.newDedicatedConn(c.dialer.timeout, 1)
 		defer l.close()
 		return l.do(ctx, args...)
 	})
@@ -134,36 +134,36 @@ func race(ctx context.Context, all ...func(ctx context.Context) (any, error)) (a
 	return first.v, first.err
 }
 
-// persist sends a command until the cluster answers, ctx ends, or [Config.Timeout] is over. Use it only for commands
+// doRetrying sends a command until the cluster answers, ctx ends, or [Config.Timeout] is over. Use it only for commands
 // that may be repeated, and may be applied late.
-func (c *Client) persist(ctx context.Context, args ...any) (any, error) {
+func (c *Client) doRetrying(ctx context.Context, args ...any) (any, error) {
 	var sent atomic.Int32
-	return c.inTime(ctx, func(ctx context.Context) (any, error) { return c.askAny(ctx, &sent, args...) })
+	return c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) { return c.doHedged(ctx, &sent, args...) })
 }
 
-// inTime calls f until the cluster answers, ctx ends, or [Config.Timeout] is over. f must be safe to repeat.
-func (c *Client) inTime(ctx context.Context, f func(ctx context.Context) (any, error)) (any, error) {
+// retryWithTimeout calls f until the cluster answers, ctx ends, or [Config.Timeout] is over. f must be safe to repeat.
+func (c *Client) retryWithTimeout(ctx context.Context, f func(ctx context.Context) (any, error)) (any, error) {
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	v, err := retry(limited, func() (any, error) { return f(limited) })
 	return v, endedBy(ctx, err)
 }
 
-// cleanTime is the longest time for releasing something after the caller's context has ended.
-const cleanTime = 5 * time.Second
+// gracePeriod is the longest time for releasing something after the caller's context has ended.
+const gracePeriod = 5 * time.Second
 
-// lingering returns a context that ends cleanTime after ctx.
-func lingering(ctx context.Context) (context.Context, context.CancelFunc) {
+// withGracePeriod returns a context that ends gracePeriod after ctx.
+func withGracePeriod(ctx context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		time.AfterFunc(cleanTime, func() { cancel(context.Cause(ctx)) })
+		time.AfterFunc(gracePeriod, func() { cancel(context.Cause(ctx)) })
 	})
 	return later, func() { stop(); cancel(nil) }
 }
 
 // endedBy adds the error of ctx to err, if the cluster has not answered before ctx ended.
 func endedBy(ctx context.Context, err error) error {
-	if ctx.Err() == nil || !unanswered(err) || errors.Is(err, ctx.Err()) {
+	if ctx.Err() == nil || !isUnavailable(err) || errors.Is(err, ctx.Err()) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ctx.Err(), err)

@@ -34,7 +34,7 @@ func (p *Process) openSession(do func(args ...any) (any, error)) (id string, sen
 	// earliest with the first request.
 	sent = p.c.now()
 	id, err = text(do("SESSION.OPEN", milliseconds(p.o.TTL), "ID", randomID(), "NAME", p.o.Name, "META", p.o.Meta))
-	for err == nil && p.c.now().Sub(sent) > p.o.TTL/beats { // the opening took so long that much of the TTL may be over
+	for err == nil && p.c.now().Sub(sent) > p.o.TTL/heartbeatsPerTTL { // the opening took so long that much of the TTL may be over
 		sent = p.c.now()
 		_, err = do("SESSION.KEEPALIVE", id)
 	}
@@ -51,19 +51,19 @@ func (p *Process) begin(id string, sent time.Time) {
 	p.session.ctx, p.session.end = context.WithCancel(p.ctx)
 	p.session.lease, p.session.endLease = context.WithCancel(p.session.ctx)
 	p.mu.Unlock()
-	p.prove(sent)
+	p.confirm(sent)
 }
 
-// spent reports whether the process needs another session: its session is lost or unconfirmed, and the process holds
+// needsNewSession reports whether the process needs another session: its session is lost or unconfirmed, and the process holds
 // nothing.
-func (p *Process) spent() bool {
+func (p *Process) needsNewSession() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.ctx.Err() == nil && !p.proves() && !p.holds()
+	return p.ctx.Err() == nil && !p.isConfirmed() && !p.holds()
 }
 
-// renew opens another session in place of a spent one.
-func (p *Process) renew(l *line, limit time.Duration) error {
+// reopenSession opens another session in place of a spent one.
+func (p *Process) reopenSession(l *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
 	id, sent, err := p.openSession(func(args ...any) (any, error) { return l.do(ctx, args...) })
@@ -73,12 +73,12 @@ func (p *Process) renew(l *line, limit time.Duration) error {
 	old := p.ID()
 	p.begin(id, sent)
 	// The old session may still exist, and may have strays.
-	p.start(func() { p.c.persist(p.ctx, "SESSION.CLOSE", old) })
+	p.start(func() { p.c.doRetrying(p.ctx, "SESSION.CLOSE", old) })
 	return nil
 }
 
-// prove records that a node has confirmed the session. Its TTL counts from the time at which the request was sent.
-func (p *Process) prove(sent time.Time) {
+// confirm records that a node has confirmed the session. Its TTL counts from the time at which the request was sent.
+func (p *Process) confirm(sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.session.over {
@@ -89,10 +89,10 @@ func (p *Process) prove(sent time.Time) {
 		if p.session.lease.Err() != nil {
 			p.session.lease, p.session.endLease = context.WithCancel(p.session.ctx)
 		}
-		p.unset()
-		p.unset = p.c.at(until, func() { p.expire(until) })
+		p.stopTimer()
+		p.stopTimer = p.c.at(until, func() { p.expire(until) })
 	}
-	signal(p.proven)
+	signal(p.confirmed)
 }
 
 // left returns the time for which the session is known to last.
@@ -118,8 +118,8 @@ func (p *Process) expire(until time.Time) {
 	}
 }
 
-// proves reports whether the session is known to exist. p.mu must be held.
-func (p *Process) proves() bool {
+// isConfirmed reports whether the session is known to exist. p.mu must be held.
+func (p *Process) isConfirmed() bool {
 	return p.valid && !p.session.over && p.c.until(p.validUntil) > 0 // after a suspension of the machine, expire is called late
 }
 
@@ -157,7 +157,7 @@ func (p *Process) orLost(id string, err error) error {
 func (p *Process) keep(owner, id string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ctx.Err() != nil || p.session.id != id || !p.proves() {
+	if p.ctx.Err() != nil || p.session.id != id || !p.isConfirmed() {
 		return false
 	}
 	p.busy[owner] = true
@@ -167,7 +167,7 @@ func (p *Process) keep(owner, id string) bool {
 // inSession calls ask, which acquires something for an owner in the current session. ask must be safe to repeat. If the
 // session is lost before the acquisition is complete, inSession calls ask again with the next session.
 func inSession[T any](p *Process, ctx context.Context, owner string, ask func(ctx context.Context, id string) (T, error)) (none T, _ error) {
-	asking, cancel := p.both(ctx)
+	asking, cancel := p.withProcess(ctx)
 	defer cancel()
 	for {
 		s := p.current()
@@ -182,9 +182,9 @@ func inSession[T any](p *Process, ctx context.Context, owner string, ask func(ct
 		if err = p.orLost(s.id, err); err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrSessionLost) {
 			return none, p.failure(ctx, err)
 		}
-		signal(p.hurry)
+		signal(p.renewNow)
 		if !pause(asking, jitter(retryEvery)) {
-			p.mayHaveStrays() // the cluster may have granted the request
+			p.scheduleOrphanScan() // the cluster may have granted the request
 			return none, p.failure(ctx, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(asking)))
 		}
 	}

@@ -29,22 +29,22 @@ func (p *Process) listen() {
 		session := p.current()
 		sub := p.c.redis.Subscribe(p.ctx, "__session__:"+session.id)
 		stop := context.AfterFunc(session.ctx, func() { sub.Close() })
-		p.hear(sub)
+		p.receiveLosses(sub)
 		if stop() {
 			sub.Close()
 		}
 	}
 }
 
-// hear receives messages until the connection breaks, or does not answer a PING.
-func (p *Process) hear(sub *redis.PubSub) {
+// receiveLosses receives messages until the connection breaks, or does not answer a PING.
+func (p *Process) receiveLosses(sub *redis.PubSub) {
 	for asked := false; ; {
-		message, err := sub.ReceiveTimeout(p.ctx, p.o.TTL/beats)
+		message, err := sub.ReceiveTimeout(p.ctx, p.o.TTL/heartbeatsPerTTL)
 		var late net.Error
 		switch {
 		case err == nil:
 			if _, pong := message.(*redis.Pong); !pong {
-				signal(p.hurry)
+				signal(p.renewNow)
 			}
 			asked = false
 		case errors.As(err, &late) && late.Timeout() && !asked && sub.Ping(p.ctx) == nil:
@@ -63,8 +63,8 @@ type owned struct {
 	Token uint64 `json:"token"`
 }
 
-// compare reads from the cluster what the session holds. It ends the grants that are missing there, and releases strays.
-func (p *Process) compare(l *line, limit time.Duration) error {
+// reconcile reads from the cluster what the session holds. It ends the grants that are missing there, and releases strays.
+func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
 	p.mu.Lock()
@@ -101,47 +101,47 @@ func (p *Process) compare(l *line, limit time.Duration) error {
 		}
 	}
 	for _, o := range session.Owns {
-		p.giveBack(o)
+		p.releaseOrphan(o)
 	}
 	return nil
 }
 
 const (
-	// strayTime is the time for which strays may appear after a request with an unknown outcome. A node cancels a
+	// orphanWindow is the time for which strays may appear after a request with an unknown outcome. A node cancels a
 	// request after a minute at the latest, but a node that was suspended may apply it later.
-	strayTime = 10 * time.Minute
-	// strayPause is the time before the first look for strays, in which the cluster may clean up by itself. It also
+	orphanWindow = 10 * time.Minute
+	// orphanScanDelay is the time before the first look for strays, in which the cluster may clean up by itself. It also
 	// limits how often callers that cancel their requests cause such looks.
-	strayPause = 100 * time.Millisecond
+	orphanScanDelay = 100 * time.Millisecond
 )
 
-// unsure starts looking for strays if the outcome of an acquisition is unknown. It returns its arguments.
-func (p *Process) unsure(v any, err error) (any, error) {
+// noteUnknownOutcome starts looking for strays if the outcome of an acquisition is unknown. It returns its arguments.
+func (p *Process) noteUnknownOutcome(v any, err error) (any, error) {
 	if errors.Is(err, ErrUnknownOutcome) {
-		p.mayHaveStrays()
+		p.scheduleOrphanScan()
 	}
 	return v, err
 }
 
-// mayHaveStrays starts looking for strays. Call it when the outcome of an acquisition or a release is unknown.
-func (p *Process) mayHaveStrays() {
+// scheduleOrphanScan starts looking for strays. Call it when the outcome of an acquisition or a release is unknown.
+func (p *Process) scheduleOrphanScan() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.strays = time.Now().Add(strayTime)
-	if p.looking {
+	p.orphansUntil = time.Now().Add(orphanWindow)
+	if p.scanScheduled {
 		return
 	}
-	p.looking = true
-	time.AfterFunc(strayPause, func() {
+	p.scanScheduled = true
+	time.AfterFunc(orphanScanDelay, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.looking = false
-		signal(p.hurry)
+		p.scanScheduled = false
+		signal(p.renewNow)
 	})
 }
 
-// giveBack releases something that the session holds, unless this process knows its owner.
-func (p *Process) giveBack(o owned) {
+// releaseOrphan releases something that the session holds, unless this process knows its owner.
+func (p *Process) releaseOrphan(o owned) {
 	p.mu.Lock()
 	_, known := p.busy[o.Owner]
 	p.mu.Unlock()
@@ -152,13 +152,13 @@ func (p *Process) giveBack(o owned) {
 	p.start(func() {
 		switch o.Mode {
 		case "semaphore":
-			p.c.persist(p.ctx, "SEM.RELEASE", o.Key, token)
+			p.c.doRetrying(p.ctx, "SEM.RELEASE", o.Key, token)
 		case "references":
 			p.abandon(p.ctx, resourceOf(o.Key, ".nodelist"), o.Owner)
 		case "completions":
-			p.c.persist(p.ctx, "REF.YIELD", resourceOf(o.Key, ".completions"), token)
+			p.c.doRetrying(p.ctx, "REF.YIELD", resourceOf(o.Key, ".completions"), token)
 		default:
-			p.c.persist(p.ctx, "LOCK.RELEASE", o.Key, token)
+			p.c.doRetrying(p.ctx, "LOCK.RELEASE", o.Key, token)
 		}
 	})
 }
@@ -168,9 +168,9 @@ func resourceOf(key, suffix string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(key, "phonon_"), suffix)
 }
 
-// about records an owner, whose name is used only once, so that what it acquires is no stray. Call over after the
+// registerOwner records an owner, whose name is used only once, so that what it acquires is no stray. Call over after the
 // release, or if nothing was acquired.
-func (p *Process) about(owner string) (over func()) {
+func (p *Process) registerOwner(owner string) (over func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.busy[owner] = false

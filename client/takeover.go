@@ -51,7 +51,7 @@ func (p *Process) addHandler(h completionHandler) {
 // takeOverPending offers each pending completion to the handlers, in their order, and reports whether
 // any has succeeded.
 func (p *Process) takeOverPending() (progress bool) {
-	reply, err := p.c.ask(p.ctx, "REF.PENDING")
+	reply, err := p.c.doCancelable(p.ctx, "REF.PENDING")
 	p.warnRefused(err)
 	list, _ := reply.([]any)
 	p.mu.Lock()
@@ -79,7 +79,7 @@ func (p *Process) takeOverPending() (progress bool) {
 
 // warnRefused logs the first error that the next round will not cure, such as a missing permission.
 func (p *Process) warnRefused(err error) {
-	if err != nil && !unanswered(err) && !errors.Is(err, ErrSessionLost) {
+	if err != nil && !isUnavailable(err) && !errors.Is(err, ErrSessionLost) {
 		p.warned.Do(func() { slog.Warn("phonond: cannot take over the completions of other processes", "error", err) })
 	}
 }
@@ -106,7 +106,7 @@ var errGenerationChanged = errors.New("client: the oldest completion has changed
 // the context of the execution ends, and the process goes on with another session.
 func (p *Process) takeOver(ctx context.Context, resources []string, h completionHandler) []takeover {
 	s, executor := p.current(), p.o.Name+"/"+randomID()
-	defer p.about(executor)()
+	defer p.registerOwner(executor)()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.lease, cancel)()
@@ -127,7 +127,7 @@ func (p *Process) takeOver(ctx context.Context, resources []string, h completion
 	results := p.c.pipeline(ctx, commands)
 	p.c.window.observe(results)
 	for i, r := range results {
-		reply, err := p.unsure(r.value, r.err)
+		reply, err := p.noteUnknownOutcome(r.value, r.err)
 		if err == nil {
 			var c Completion
 			if c, err = elected(commands[i][1].(string), reply); err == nil {
@@ -182,7 +182,7 @@ func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 func elected(resource string, reply any) (c Completion, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 4 {
-		return c, errReply
+		return c, errBadReply
 	}
 	ns, err := numbers(list[:3], nil)
 	if err != nil {
