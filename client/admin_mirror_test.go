@@ -7,9 +7,9 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestMirrorIsShownAndTold checks how Admin decodes the status and the comparison of a mirror, and that it sends the
+// TestAdminDecodesAndSendsMirrorCommands checks how Admin decodes the status and the comparison of a mirror, and that it sends the
 // commands that start a comparison or a resync.
-func TestMirrorIsShownAndTold(t *testing.T) {
+func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 	replies := map[string]any{
 		"PHONON.MIRROR STATUS": l{
 			m{"region", "a", "node", "a1", "group", "b", "target", "h:6379", "role", "writer", "state", "full", "writer", "a1", "lag_entries", 7, "lag_ms", 900,

@@ -38,8 +38,8 @@ var views = map[string]any{
 	"PHONON.TRANSFER-LEADER a stuck": clienttest.Error("TRYAGAIN a transfer is under way"),
 }
 
-// TestViews checks how Admin decodes the replies of both versions of the protocol.
-func TestViews(t *testing.T) {
+// TestAdminDecodesRESP2AndRESP3 checks how Admin decodes the replies of both versions of the protocol.
+func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 	for name, options := range map[string][]clienttest.Option{"RESP3": nil, "RESP2": {clienttest.RESP2()}} {
 		t.Run(name, func(t *testing.T) {
 			node := clienttest.Start(t, views, options...)
@@ -93,7 +93,7 @@ func check(t *testing.T, err error, got, want any) {
 	}
 }
 
-func TestStatusMayBeAListOfOne(t *testing.T) {
+func TestStatusAcceptsSingleElementArray(t *testing.T) {
 	for _, options := range [][]clienttest.Option{nil, {clienttest.RESP2()}} {
 		node := clienttest.Start(t, map[string]any{"PHONON.STATUS": l{m{"node", "a1", "healthy", true}}}, options...)
 		status, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().Status(t.Context())
@@ -101,8 +101,8 @@ func TestStatusMayBeAListOfOne(t *testing.T) {
 	}
 }
 
-// TestRepliesOfAnotherShape checks that the error for a malformed reply says what is wrong with it.
-func TestRepliesOfAnotherShape(t *testing.T) {
+// TestAdminReportsMalformedReplies checks that the error for a malformed reply says what is wrong with it.
+func TestAdminReportsMalformedReplies(t *testing.T) {
 	for says, reply := range map[string]any{
 		"string instead of an array":              "PONG",
 		"string instead of a mapping":             l{"id", "a1"},
@@ -120,9 +120,9 @@ func TestRepliesOfAnotherShape(t *testing.T) {
 	}
 }
 
-// TestAViewIsAskedForAgainWhenTheAnswerWasLost checks that the client repeats a read whose reply was lost, but not a
+// TestAdminRetriesOnlyReadsAfterLostReply checks that the client repeats a read whose reply was lost, but not a
 // command that changes something.
-func TestAViewIsAskedForAgainWhenTheAnswerWasLost(t *testing.T) {
+func TestAdminRetriesOnlyReadsAfterLostReply(t *testing.T) {
 	node := clienttest.Start(t, views, clienttest.Drop("PHONON.REGIONS", 1), clienttest.Drop("PHONON.TRANSFER-LEADER", 1))
 	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
 	if regions, err := admin.Regions(t.Context()); err != nil || len(regions) != 1 {
@@ -136,8 +136,8 @@ func TestAViewIsAskedForAgainWhenTheAnswerWasLost(t *testing.T) {
 	}
 }
 
-// TestLockNames: the prefix is no pattern, strings that are no locks do not count, and what was found before an error is returned.
-func TestLockNames(t *testing.T) {
+// TestLockNamesFiltersByLiteralPrefix: the prefix is no pattern, strings that are no locks do not count, and what was found before an error is returned.
+func TestLockNamesFiltersByLiteralPrefix(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		`LOCK.LIST 0 COUNT 20000 MATCH a\**`: l{"7", l{m{"key", "a*text", "native", 0}, m{"key", "a*1", "native", 1}}},
 		`LOCK.LIST 7 COUNT 20000 MATCH a\**`: l{"9", l{m{"key", "a*2.lock", "native", 0}}},

@@ -97,8 +97,8 @@ func open(t *testing.T, cfg Config) *Client {
 	return c
 }
 
-// TestOwnRegionFirst checks that a client prefers the nodes of its own region to those of Addrs and of other regions.
-func TestOwnRegionFirst(t *testing.T) {
+// TestClientPrefersOwnRegion checks that a client prefers the nodes of its own region to those of Addrs and of other regions.
+func TestClientPrefersOwnRegion(t *testing.T) {
 	regions := map[string][]string{
 		"a": {namedNode(t, "a"), namedNode(t, "a")},
 		"b": {namedNode(t, "b"), namedNode(t, "b")},
@@ -112,9 +112,9 @@ func TestOwnRegionFirst(t *testing.T) {
 	}
 }
 
-// TestNodesThatDoNotServeArePassedOver checks that a client connects to another region if the node of its own region
+// TestDialSkipsUnhealthyNodes checks that a client connects to another region if the node of its own region
 // does not answer the first PING as it should.
-func TestNodesThatDoNotServeArePassedOver(t *testing.T) {
+func TestDialSkipsUnhealthyNodes(t *testing.T) {
 	for name, bad := range map[string]string{
 		"not there":        unusedAddr(t),
 		"silent":           staticServer(t, ""),
@@ -135,7 +135,7 @@ func TestNodesThatDoNotServeArePassedOver(t *testing.T) {
 	}
 }
 
-func TestNoNodeAnswers(t *testing.T) {
+func TestDialErrorListsEveryNodeTried(t *testing.T) {
 	here, there := unusedAddr(t), staticServer(t, "-LOADING the node is starting\r\n")
 	c := open(t, Config{Regions: map[string][]string{"a": {here}, "b": {there}}, Region: "a"})
 	_, err := c.Do(t.Context(), "WHO")
@@ -151,7 +151,7 @@ func TestNoNodeAnswers(t *testing.T) {
 	}
 }
 
-func TestAFailedNodeIsTriedLastForAWhile(t *testing.T) {
+func TestRecentlyFailedNodeIsDialedLast(t *testing.T) {
 	d, err := newDialer(Config{Regions: map[string][]string{"a": {"a:1"}, "b": {"b:1"}}, Region: "a"})
 	if err != nil {
 		t.Fatal(err)
@@ -178,7 +178,7 @@ func TestAFailedNodeIsTriedLastForAWhile(t *testing.T) {
 	}
 }
 
-func TestEachClientHasItsOwnOrder(t *testing.T) {
+func TestDialOrderIsShuffledPerClient(t *testing.T) {
 	first := map[string]bool{}
 	for range 200 { // the probability that all clients begin with the same node is 1 in 2^199
 		d, err := newDialer(Config{Regions: map[string][]string{"a": {"a:1", "a:2"}}, Region: "a"})
@@ -192,7 +192,7 @@ func TestEachClientHasItsOwnOrder(t *testing.T) {
 	}
 }
 
-func TestAddrsAreTriedInOrder(t *testing.T) {
+func TestAddrsAreDialedInOrder(t *testing.T) {
 	addrs := manyAddrs(20)
 	d, err := newDialer(Config{Addrs: addrs, Regions: map[string][]string{"a": {"a:1"}, "b": {"b:1"}}, Region: "a"})
 	if want := slices.Concat([]string{"a:1"}, addrs, []string{"b:1"}); err != nil || !slices.Equal(d.addrs, want) {
@@ -200,7 +200,7 @@ func TestAddrsAreTriedInOrder(t *testing.T) {
 	}
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidConfig(t *testing.T) {
 	for says, cfg := range map[string]Config{
 		"no node is named":            {},
 		`region "b" is not in`:        {Regions: map[string][]string{"a": {"h:1"}}, Region: "b"},
@@ -220,9 +220,9 @@ func manyAddrs(n int) (addrs []string) {
 	return addrs
 }
 
-// TestDoSaysWhetherItWasApplied checks which errors wrap ErrNotApplied and which wrap ErrUnknownOutcome. An error of
+// TestDoClassifiesErrorsByOutcome checks which errors wrap ErrNotApplied and which wrap ErrUnknownOutcome. An error of
 // the command itself, such as WRONGTYPE, wraps neither.
-func TestDoSaysWhetherItWasApplied(t *testing.T) {
+func TestDoClassifiesErrorsByOutcome(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		"NIL":  nil,
 		"GET":  "v",
@@ -286,7 +286,7 @@ func TestCallsEndWithTheirContext(t *testing.T) {
 	}
 }
 
-func TestOpenProcessRefuses(t *testing.T) {
+func TestOpenProcessFailsOnShortTTLOrNoNode(t *testing.T) {
 	c := open(t, Config{Addrs: []string{unusedAddr(t)}, Timeout: 100 * time.Millisecond})
 	if _, err := c.OpenProcess(t.Context(), ProcessOptions{TTL: time.Millisecond}); !errors.Is(err, ErrConfig) {
 		t.Errorf("a time to live that is too short: %v", err)
@@ -296,8 +296,8 @@ func TestOpenProcessRefuses(t *testing.T) {
 	}
 }
 
-// TestPartsOfMillisecondsCount checks that durations are rounded away from 0.
-func TestPartsOfMillisecondsCount(t *testing.T) {
+// TestMillisecondsRoundsAwayFromZero checks that durations are rounded away from 0.
+func TestMillisecondsRoundsAwayFromZero(t *testing.T) {
 	for d, want := range map[time.Duration]int64{
 		0: 0, 1: 1, time.Millisecond: 1, time.Millisecond + 1: 2, time.Second: 1000, -1: -1, -time.Second: -1000, math.MaxInt64: math.MaxInt64/1_000_000 + 1,
 	} {
@@ -307,7 +307,7 @@ func TestPartsOfMillisecondsCount(t *testing.T) {
 	}
 }
 
-func TestPasswordAndProtocol(t *testing.T) {
+func TestClientAuthenticatesInRESP2AndRESP3(t *testing.T) {
 	for name, options := range map[string][]clienttest.Option{
 		"RESP3": {clienttest.Password("secret")},
 		"RESP2": {clienttest.Password("secret"), clienttest.RESP2()},
@@ -328,7 +328,7 @@ func TestPasswordAndProtocol(t *testing.T) {
 	}
 }
 
-func TestTLS(t *testing.T) {
+func TestClientVerifiesServerCertificate(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)

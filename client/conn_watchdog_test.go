@@ -41,9 +41,9 @@ func received(t *testing.T, n *clienttest.Node, text string) {
 	}
 }
 
-// TestLockIsAskedForElsewhereWhenANodeHangs checks that Lock repeats its request over another node. The owner must be
+// TestLockFailsOverWhenNodeHangs checks that Lock repeats its request over another node. The owner must be
 // the same in both requests, because the cluster may have granted the lock to the first request.
-func TestLockIsAskedForElsewhereWhenANodeHangs(t *testing.T) {
+func TestLockFailsOverWhenNodeHangs(t *testing.T) {
 	t.Parallel()
 	first, second := lockNode(t, clienttest.Never{}), lockNode(t, []any{7, -1, 1})
 	p := process(t, twoNodes(t, first, second), ProcessOptions{})
@@ -77,9 +77,9 @@ func process(t *testing.T, c *Client, o ProcessOptions) *Process {
 	return p
 }
 
-// TestReleaseOverANodeThatHangs checks that Unlock and Close send their commands to another node if the first one
+// TestUnlockFailsOverWhenNodeHangs checks that Unlock and Close send their commands to another node if the first one
 // hangs.
-func TestReleaseOverANodeThatHangs(t *testing.T) {
+func TestUnlockFailsOverWhenNodeHangs(t *testing.T) {
 	t.Parallel()
 	first, second := lockNode(t, []any{7, -1, 1}), lockNode(t, nil)
 	p := process(t, twoNodes(t, first, second), ProcessOptions{})
@@ -100,8 +100,8 @@ func TestReleaseOverANodeThatHangs(t *testing.T) {
 	received(t, second, "SESSION.CLOSE session")
 }
 
-// TestCommandWithoutTimeEndsWhenANodeHangs checks that a blocking command without a time-out fails when its node hangs.
-func TestCommandWithoutTimeEndsWhenANodeHangs(t *testing.T) {
+// TestBlockingCommandFailsWhenNodeHangs checks that a blocking command without a time-out fails when its node hangs.
+func TestBlockingCommandFailsWhenNodeHangs(t *testing.T) {
 	t.Parallel()
 	node := clienttest.Start(t, map[string]any{"BLPOP": clienttest.Never{}})
 	c := open(t, Config{Addrs: []string{node.Addr}, DialTimeout: time.Second})
@@ -120,9 +120,9 @@ func TestCommandWithoutTimeEndsWhenANodeHangs(t *testing.T) {
 	}
 }
 
-// TestQuietNodeIsWaitedFor checks that the client goes on waiting for the reply to a blocking command while the node
+// TestBlockingCommandWaitsWhileNodeAnswersPings checks that the client goes on waiting for the reply to a blocking command while the node
 // answers each PING.
-func TestQuietNodeIsWaitedFor(t *testing.T) {
+func TestBlockingCommandWaitsWhileNodeAnswersPings(t *testing.T) {
 	t.Parallel()
 	node := clienttest.Start(t, map[string]any{"BLPOP": clienttest.Never{}})
 	c := open(t, Config{Addrs: []string{node.Addr}, DialTimeout: time.Second})

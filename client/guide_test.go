@@ -136,7 +136,7 @@ type rowsAffected int64
 func (n rowsAffected) RowsAffected() (int64, error) { return int64(n), nil }
 func (rowsAffected) LastInsertId() (int64, error)   { return 0, errors.ErrUnsupported }
 
-func TestGuide(t *testing.T) {
+func TestGoClientGuideExamplesRun(t *testing.T) {
 	out := new(strings.Builder)
 	c, err := connect([]string{cluster.Nodes()[0].RESP}, []string{cluster.Nodes()[1].RESP})
 	check(err)

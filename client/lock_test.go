@@ -31,8 +31,8 @@ func TestWithLockTakesOptions(t *testing.T) {
 	}
 }
 
-// TestWaitIsSentOnce checks that wait does not repeat a command whose connection broke.
-func TestWaitIsSentOnce(t *testing.T) {
+// TestBlockingAcquireIsNotResentAfterDisconnect checks that wait does not repeat a command whose connection broke.
+func TestBlockingAcquireIsNotResentAfterDisconnect(t *testing.T) {
 	node := clienttest.Start(t, nil, clienttest.Drop("LOCK.ACQUIRE", 1))
 	c := open(t, Config{Addrs: []string{node.Addr}})
 	if _, err := c.wait(t.Context(), "LOCK.ACQUIRE", "k", "owner", 1000, "WAIT", 0); !errors.Is(err, ErrUnknownOutcome) || len(node.Received()) != 1 {
@@ -40,10 +40,10 @@ func TestWaitIsSentOnce(t *testing.T) {
 	}
 }
 
-// TestLocksAreLostWhileTheMachineSleeps checks that a lock counts as lost if the time to live of the lock or its
+// TestLockIsLostIfTTLPassesDuringSuspend checks that a lock counts as lost if the time to live of the lock or its
 // session has passed while the machine was suspended. Go's monotonic clock stops meanwhile, but the clock of the
 // cluster goes on.
-func TestLocksAreLostWhileTheMachineSleeps(t *testing.T) {
+func TestLockIsLostIfTTLPassesDuringSuspend(t *testing.T) {
 	for what, o := range map[string]LockOptions{"session": {}, "lock": {TTL: time.Minute}} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()

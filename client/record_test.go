@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestCheckJSONRefusesLossyRecords(t *testing.T) {
+func TestCheckJSONRejectsLossyRecords(t *testing.T) {
 	type inner struct{ N int }
 	type record struct {
 		inner
@@ -67,7 +67,7 @@ func TestCheckJSONFollowsTheRulesOfEncodingJSON(t *testing.T) {
 	}
 }
 
-func TestWindowFollowsFailuresAndPayloads(t *testing.T) {
+func TestPipelineWindowAdaptsToFailuresAndPayloadSize(t *testing.T) {
 	var w window
 	small, large := result{value: []any{"merged"}}, result{value: []any{"changed", strings.Repeat("x", 100_000)}}
 	for i, step := range []struct {
@@ -80,7 +80,7 @@ func TestWindowFollowsFailuresAndPayloads(t *testing.T) {
 	}
 }
 
-func TestRecordTypeNamesPrefixAndType(t *testing.T) {
+func TestRecordTypeIncludesGoTypeAndPrefix(t *testing.T) {
 	type views map[string]int
 	for got, want := range map[string]string{
 		recordTypeOf[views](CacheOptions{Prefix: "a."}):               "go:views:a.",
