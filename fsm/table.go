@@ -183,7 +183,7 @@ func (c Command) keyOptions(names ...string) Command {
 	})
 }
 
-func (c Command) readingForm(name string) Command { c.ReadingForm = name; return c }
+func (c Command) readingForm(name string) Command { c.ReadOnlyVariant = name; return c }
 
 func (c Command) signed(f func(args [][]byte) bool) Command { c.Signed = f; return c }
 

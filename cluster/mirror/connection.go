@@ -126,7 +126,7 @@ func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, err
 		MaxRetries: -1, DialerRetries: 1, DialTimeout: dialTimeout,
 		ReadTimeout: replyTimeout, WriteTimeout: replyTimeout, ContextTimeoutEnabled: true, PoolSize: 1,
 	}
-	o.Dialer = upstream.Listen(redis.NewDialer(o))
+	o.Dialer = upstream.WithCloseReason(redis.NewDialer(o))
 	conn.client = redis.NewClient(o)
 	conn.redis = conn.client.Conn()
 	// Cancelling ctx does not end the wait for a reply, closing the connection does. It stays open

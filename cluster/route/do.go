@@ -158,7 +158,7 @@ func (p *pipeline) place(table *Table, i int) bool {
 // request of the write, as long as there is room for their replies.
 func (p *pipeline) add(name string, i int) {
 	c := p.calls[i]
-	if c.Spec.ReadingForm != "" {
+	if c.Spec.ReadOnlyVariant != "" {
 		c = p.asRead(c)
 	}
 	writes, alone := c.Spec.Has(command.Write), p.separate && mayGrow(&c)
@@ -185,19 +185,19 @@ func (r *Router) asRead(c command.Call) command.Call {
 	if keys, ok := c.Spec.Keys(nil, c.Args); !ok || len(keys) != 1 {
 		return c
 	}
-	name := [][]byte{[]byte(c.Spec.ReadingForm)}
+	name := [][]byte{[]byte(c.Spec.ReadOnlyVariant)}
 	c.Spec, c.Args = &r.cfg.Commands.Lookup(name).Spec, append(name, c.Args[1:]...)
 	return c
 }
 
 // AsReads does the same for several calls. It does not change the slice.
 func (r *Router) AsReads(calls []command.Call) []command.Call {
-	if !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.ReadingForm != "" }) {
+	if !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.ReadOnlyVariant != "" }) {
 		return calls
 	}
 	calls = slices.Clone(calls)
 	for i := range calls {
-		if calls[i].Spec.ReadingForm != "" {
+		if calls[i].Spec.ReadOnlyVariant != "" {
 			calls[i] = r.asRead(calls[i])
 		}
 	}

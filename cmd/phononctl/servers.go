@@ -86,7 +86,7 @@ func redisServer(address string, workers int, dial dialFunc) (s transfer.Server,
 		if o.Dialer = dial; dial == nil {
 			o.Dialer = redis.NewDialer(&o)
 		}
-		o.Dialer = upstream.Listen(o.Dialer)
+		o.Dialer = upstream.WithCloseReason(o.Dialer)
 		return redis.NewClient(&o)
 	}}, db, nil
 }

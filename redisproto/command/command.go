@@ -120,7 +120,7 @@ type Spec struct {
 	KeyOptions []string
 	// ReadOnlyVariant names the read-only command, such as SORT_RO, that is equivalent for calls with a single
 	// key. Most commands have none.
-	ReadingForm string
+	ReadOnlyVariant string
 	// CallLevel returns the feature level that a call needs, 0 for none. It may be nil: see [Spec.Level].
 	CallLevel func(args [][]byte) int
 	// Rewrite, if not nil, returns the call to execute and log in place of the client's. It must have the same

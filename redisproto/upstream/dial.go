@@ -31,9 +31,9 @@ func (e *Error) Is(target error) bool { return errors.Is(e.Err, target) }
 // Dialer opens connections.
 type Dialer = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// Listen returns a dialer whose connections fail with an [Error] if the server has sent a
+// WithCloseReason returns a dialer whose connections fail with an [Error] if the server has sent a
 // reason.
-func Listen(dial Dialer) Dialer {
+func WithCloseReason(dial Dialer) Dialer {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		raw, err := dial(ctx, network, addr)
 		if err != nil {
@@ -50,47 +50,47 @@ func Listen(dial Dialer) Dialer {
 	}
 }
 
-// longest bounds the error of the server, in bytes. Redis needs 900 to explain its protected
+// maxReason bounds the error of the server, in bytes. Redis needs 900 to explain its protected
 // mode.
-const longest = 2 << 10
+const maxReason = 2 << 10
 
 // lastRead is how long a failed Write waits for the reason of the server.
 const lastRead = time.Second
 
 type conn struct {
 	net.Conn
-	mu    sync.Mutex
-	heard []byte // all bytes received, while they could still be a single error reply
-	more  bool   // something else was received, so there is no reason to report
+	mu       sync.Mutex
+	received []byte // all bytes received, while they could still be a single error reply
+	more     bool   // something else was received, so there is no reason to report
 }
 
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.hear(b[:n])
+	c.record(b[:n])
 	return n, c.explain(err)
 }
 
 func (c *conn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, net.ErrClosed) {
-		said := make([]byte, longest)
+		said := make([]byte, maxReason)
 		_ = c.Conn.SetReadDeadline(time.Now().Add(lastRead))
 		n, _ := c.Conn.Read(said)
-		c.hear(said[:n])
+		c.record(said[:n])
 	}
 	return n, c.explain(err)
 }
 
-func (c *conn) hear(b []byte) {
+func (c *conn) record(b []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.more || len(b) == 0 {
 		return
 	}
-	c.heard = append(c.heard, b...)
-	end := bytes.IndexByte(c.heard, '\n')
-	if behind := end >= 0 && end < len(c.heard)-1; behind || c.heard[0] != '-' || len(c.heard) > longest {
-		c.heard, c.more = nil, true
+	c.received = append(c.received, b...)
+	end := bytes.IndexByte(c.received, '\n')
+	if behind := end >= 0 && end < len(c.received)-1; behind || c.received[0] != '-' || len(c.received) > maxReason {
+		c.received, c.more = nil, true
 	}
 }
 
@@ -98,8 +98,8 @@ func (c *conn) hear(b []byte) {
 func (c *conn) explain(err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err == nil || !bytes.HasSuffix(c.heard, []byte("\n")) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) {
+	if err == nil || !bytes.HasSuffix(c.received, []byte("\n")) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) {
 		return err
 	}
-	return &Error{strings.TrimSpace(string(c.heard[1:])), err}
+	return &Error{strings.TrimSpace(string(c.received[1:])), err}
 }

@@ -31,7 +31,7 @@ func serve(t *testing.T, text string, commands int) string {
 	return ln.Addr().String()
 }
 
-func TestFarewell(t *testing.T) {
+func TestConnErrorIncludesServerCloseReason(t *testing.T) {
 	const ping = "PING\r\n"
 	for _, tc := range []struct {
 		name, text string
@@ -47,7 +47,7 @@ func TestFarewell(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var d net.Dialer
-			c, err := Listen(d.DialContext)(t.Context(), "tcp", serve(t, tc.text, tc.commands))
+			c, err := WithCloseReason(d.DialContext)(t.Context(), "tcp", serve(t, tc.text, tc.commands))
 			if err != nil {
 				t.Fatal(err)
 			}

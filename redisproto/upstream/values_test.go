@@ -2,7 +2,7 @@ package upstream
 
 import "testing"
 
-func TestEqual(t *testing.T) {
+func TestEqualIgnoresOrderOnlyForUnorderedTypes(t *testing.T) {
 	for _, c := range []struct {
 		kind string
 		a, b []string
@@ -24,7 +24,7 @@ func TestEqual(t *testing.T) {
 	}
 }
 
-func TestTidyScores(t *testing.T) {
+func TestTidyScoresNormalizesFormat(t *testing.T) {
 	elems := []string{"1.0", "1.0", "a", "-0", "b", "1e+2", "c", "inf"}
 	TidyScores(elems)
 	if !Equal("list", elems, []string{"1.0", "1", "a", "0", "b", "100", "c", "+Inf"}) {
