@@ -5,15 +5,15 @@ package redisproto
 import "net"
 
 // eventLoop is a stub: outside Linux, every client has its own goroutine.
-type loop struct{ srv *Server }
+type eventLoop struct{ srv *Server }
 
 type loopState struct{}
 
-func (*loop) adopt(*Client) bool { return false }
+func (*eventLoop) adopt(*Client) bool { return false }
 
-func (*loop) wake(*Client) {}
+func (*eventLoop) wake(*Client) {}
 
-func (*loop) close() {}
+func (*eventLoop) close() {}
 
 // socket is a stub: outside Linux, no connection is ever detached.
 type socket struct{ net.Conn }
