@@ -148,7 +148,7 @@ func TestFullWindowIsNotApplied(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.start("e", "x")
 		x := r.nodes["x"]
-		ids := x.requestIDs("east", x.origin)
+		ids := x.requestIDs("east", x.proposer)
 		for range maxInFlight {
 			if _, err := ids.begin(context.Background()); err != nil {
 				t.Fatal(err)

@@ -130,7 +130,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		}
 		if is == unregistered && !registered {
 			registered = true
-			r.registerOrigin(ctx, cmp.Or(q.ids, r.requestIDs(q.group, r.origin)), q.group, a.began)
+			r.registerProposer(ctx, cmp.Or(q.ids, r.requestIDs(q.group, r.proposer)), q.group, a.began)
 		} else {
 			registered = false
 			t := time.NewTimer(pause/2 + rand.N(pause/2))
@@ -154,17 +154,17 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 
 // number gives a request its id and encodes it.
 func (r *Router) number(ctx context.Context, q *request) error {
-	origin := r.origin
+	proposer := r.proposer
 	if r.cfg.MayWait != nil && q.group != placement.System && slices.ContainsFunc(q.calls, r.cfg.MayWait) {
-		origin = r.slowOrigin
+		proposer = r.slowProposer
 	}
-	ids := r.requestIDs(q.group, origin)
+	ids := r.requestIDs(q.group, proposer)
 	seq, err := ids.begin(ctx)
 	if err != nil {
 		return &Error{Group: q.group, Cause: group.ErrBusy}
 	}
 	q.ids = ids
-	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), Origin: origin, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
+	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), Origin: proposer, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
 	q.body = q.decoded.Append(make([]byte, 0, 64*len(q.calls)+32))
 	return nil
 }

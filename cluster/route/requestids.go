@@ -15,7 +15,7 @@ const maxInFlight = fsm.MaxUnacked / 2
 // requestIDs numbers this node's requests to one group, and knows which of them still wait for
 // their replies.
 type requestIDs struct {
-	origin       uint64 // the origin of these requests
+	proposer     uint64 // the origin of these requests
 	mu           sync.Mutex
 	next         uint64              // the last number that was used
 	acked        uint64              // all requests with lower numbers are done
@@ -25,8 +25,8 @@ type requestIDs struct {
 	registeredAt time.Time           // when the origin was last registered; guarded by registering
 }
 
-func newRequestIDs(origin uint64) *requestIDs {
-	return &requestIDs{origin: origin, acked: 1, done: map[uint64]struct{}{}, freed: make(chan struct{}), registering: make(chan struct{}, 1)}
+func newRequestIDs(proposer uint64) *requestIDs {
+	return &requestIDs{proposer: proposer, acked: 1, done: map[uint64]struct{}{}, freed: make(chan struct{}), registering: make(chan struct{}, 1)}
 }
 
 // begin returns the number of a new request. It waits while too many are in progress.
@@ -79,10 +79,10 @@ func (o *requestIDs) ack() uint64 {
 	return o.acked
 }
 
-// registerOrigin registers this run of the node with a group. Many requests may find out together
+// registerProposer registers this run of the node with a group. Many requests may find out together
 // that the group does not know the origin. The first one registers it; the others see that this
 // happened after their attempt began.
-func (r *Router) registerOrigin(ctx context.Context, ids *requestIDs, name string, began time.Time) {
+func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name string, began time.Time) {
 	select {
 	case ids.registering <- struct{}{}:
 		defer func() { <-ids.registering }()
@@ -92,7 +92,7 @@ func (r *Router) registerOrigin(ctx context.Context, ids *requestIDs, name strin
 	if ids.registeredAt.After(began) {
 		return
 	}
-	req := fsm.Request{Kind: fsm.OpenOrigin, Origin: ids.origin, Node: r.peers.Self}
+	req := fsm.Request{Kind: fsm.OpenOrigin, Origin: ids.proposer, Node: r.peers.Self}
 	q := &request{group: name, body: req.Append(nil)}
 	if _, err := r.outcome(ctx, q, r.try(q)); err == nil {
 		ids.registeredAt = time.Now()
@@ -104,5 +104,5 @@ func (r *Router) registerOrigin(ctx context.Context, ids *requestIDs, name strin
 func (r *Router) KeepRegistered(ctx context.Context, group string) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
-	r.registerOrigin(ctx, r.requestIDs(group, r.slowOrigin), group, time.Now().Add(-fsm.OriginIdle*time.Millisecond/2))
+	r.registerProposer(ctx, r.requestIDs(group, r.slowProposer), group, time.Now().Add(-fsm.OriginIdle*time.Millisecond/2))
 }

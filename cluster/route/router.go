@@ -49,14 +49,14 @@ type Router struct {
 	// Sessions are those of this node's clients. They are set before clients are served.
 	Sessions *session.Sessions
 
-	cfg    Config
-	peers  *rpc.Peers
-	origin uint64 // identifies this run of the node
-	// slowOrigin numbers the writes that may wait for an intent. A request in progress holds back the acknowledgements
+	cfg      Config
+	peers    *rpc.Peers
+	proposer uint64 // identifies this run of the node
+	// slowProposer numbers the writes that may wait for an intent. A request in progress holds back the acknowledgements
 	// of its origin, so that ordinary writes would run out of numbers behind it.
-	slowOrigin uint64
-	waitIDs    waitIDs
-	usage      usage
+	slowProposer uint64
+	waitIDs      waitIDs
+	usage        usage
 
 	lingering context.Context
 	// Hurry aborts the work that continues for disconnected clients, even if something is lost with
@@ -64,7 +64,7 @@ type Router struct {
 	Hurry context.CancelFunc
 
 	mu         sync.Mutex
-	idsByGroup map[numbering]*requestIDs
+	idsByGroup map[idSpace]*requestIDs
 	leaders    map[string]string // the last known leaders of groups without a replica here
 
 	scripts atomic.Pointer[map[string]bool] // the SHA1 of scripts that all groups have loaded
@@ -77,8 +77,8 @@ type Router struct {
 // New returns a router and registers its RPC handlers.
 func New(cfg Config) *Router {
 	r := &Router{
-		cfg: cfg, peers: cfg.Peers, origin: rand.Uint64(), slowOrigin: rand.Uint64(), waitIDs: waitIDs{origin: rand.Uint64()},
-		idsByGroup: map[numbering]*requestIDs{}, leaders: map[string]string{},
+		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(), waitIDs: waitIDs{proposer: rand.Uint64()},
+		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{},
 	}
 	eval := cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil}).Spec
 	eval.Scripting, r.knownScript = command.NoScripting, &eval
@@ -91,18 +91,18 @@ func New(cfg Config) *Router {
 // undoing a grant that the client did not receive. It ends with [Router.Hurry].
 func (r *Router) Lingering() context.Context { return r.lingering }
 
-type numbering struct {
-	group  string
-	origin uint64
+type idSpace struct {
+	group    string
+	proposer uint64
 }
 
-func (r *Router) requestIDs(group string, origin uint64) *requestIDs {
+func (r *Router) requestIDs(group string, proposer uint64) *requestIDs {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o := r.idsByGroup[numbering{group, origin}]
+	o := r.idsByGroup[idSpace{group, proposer}]
 	if o == nil {
-		o = newRequestIDs(origin)
-		r.idsByGroup[numbering{group, origin}] = o
+		o = newRequestIDs(proposer)
+		r.idsByGroup[idSpace{group, proposer}] = o
 	}
 	return o
 }

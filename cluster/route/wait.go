@@ -32,10 +32,10 @@ func (w *wait) stopped() <-chan struct{} {
 // replies are acknowledged one by one: a client may wait for days, and by the rule of [requestIDs]
 // the group would have to remember all replies since.
 type waitIDs struct {
-	origin  uint64
-	mu      sync.Mutex
-	next    uint64
-	byGroup map[string]*groupWaitIDs
+	proposer uint64
+	mu       sync.Mutex
+	next     uint64
+	byGroup  map[string]*groupWaitIDs
 }
 
 type groupWaitIDs struct {
@@ -49,7 +49,7 @@ const maxDone = 128
 func (ws *waitIDs) of(name string) *groupWaitIDs {
 	b := ws.byGroup[name]
 	if b == nil {
-		b = &groupWaitIDs{requestIDs: newRequestIDs(ws.origin)}
+		b = &groupWaitIDs{requestIDs: newRequestIDs(ws.proposer)}
 		if ws.byGroup == nil {
 			ws.byGroup = map[string]*groupWaitIDs{}
 		}
@@ -71,8 +71,8 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 	}
 	done := slices.Clone(b.done[:n])
 	b.done = append(b.done[n:], done...) // so that the next request acknowledges others
-	req := fsm.Request{Kind: fsm.Wait, Origin: ws.origin, Seq: ws.next, Done: done, Calls: []command.Call{c}}
-	w := &wait{group.Wait{Origin: ws.origin, Seq: ws.next, Done: done, Call: call}, client}
+	req := fsm.Request{Kind: fsm.Wait, Origin: ws.proposer, Seq: ws.next, Done: done, Calls: []command.Call{c}}
+	w := &wait{group.Wait{Origin: ws.proposer, Seq: ws.next, Done: done, Call: call}, client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
