@@ -34,11 +34,11 @@ func (n *running) openRouter() {
 	}
 	n.router = route.New(route.Config{
 		Peers: n.peers, Home: n.homeGroup(), Table: n.table.Load,
-		Regions:  n.regionNames,
-		Replicas: n.leaderCandidates,
-		Voters:   n.votersOf,
-		Life:     n.lifeOf,
-		Commands: dataCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
+		Regions:    n.regionNames,
+		Replicas:   n.leaderCandidates,
+		Voters:     n.votersOf,
+		Generation: n.lifeOf,
+		Commands:   dataCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
 		MayWait: n.near.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
 	})
 	n.state.Run = n.router.Run

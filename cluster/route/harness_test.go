@@ -41,10 +41,10 @@ type rig struct {
 
 type node struct {
 	*Router
-	groups map[string]*group.Group
-	ln     net.Listener
-	served sync.WaitGroup
-	life   atomic.Uint64 // of all groups, as far as the node knows
+	groups     map[string]*group.Group
+	ln         net.Listener
+	served     sync.WaitGroup
+	generation atomic.Uint64 // of all groups, as far as the node knows
 }
 
 const linkPort = 7379
@@ -92,7 +92,7 @@ func (r *rig) start(names ...string) {
 		}
 		n.ln = ln
 		conf := r.config(name, n.groups)
-		conf.Life = func(string) uint64 { return n.life.Load() }
+		conf.Generation = func(string) uint64 { return n.generation.Load() }
 		n.Router = New(conf)
 		n.served.Go(func() { n.peers.Serve(ln) })
 	}
@@ -121,9 +121,9 @@ func (r *rig) config(name string, groups map[string]*group.Group) Config {
 	members := func(g string) []string { return []string{r.leads[g]} }
 	return Config{
 		Peers: peers, Home: "east", Table: r.table.Load, Replicas: members, Voters: members,
-		Regions:  func() []string { return []string{"east", "west"} },
-		Life:     func(string) uint64 { return 0 },
-		Commands: dataTable, Compile: oneLine{}.Compile, Timeout: 10 * time.Second,
+		Regions:    func() []string { return []string{"east", "west"} },
+		Generation: func(string) uint64 { return 0 },
+		Commands:   dataTable, Compile: oneLine{}.Compile, Timeout: 10 * time.Second,
 	}
 }
 

@@ -18,15 +18,15 @@ import (
 
 // request is calls that one group executes together, in their order.
 type request struct {
-	group    string
-	calls    []command.Call
-	at       []int // the places of their replies in a pipeline
-	full     bool  // no further call may join
-	readOnly bool
-	kind     fsm.RequestKind
-	watched  []command.KeyVersion
-	life     string // if not "", the request is void unless this is still the [Router.address] of the group
-	wait     *wait  // of a blocking call, else nil
+	group         string
+	calls         []command.Call
+	at            []int // the places of their replies in a pipeline
+	full          bool  // no further call may join
+	readOnly      bool
+	kind          fsm.RequestKind
+	watched       []command.KeyVersion
+	pinnedAddress string // if not "", the request is void unless this is still the [Router.address] of the group
+	wait          *wait  // of a blocking call, else nil
 
 	ids     *requestIDs // the source of the request id; nil for reads
 	decoded fsm.Request // what is sent; zero for reads
@@ -74,14 +74,14 @@ func readOnly(calls []command.Call) bool {
 
 // attempt is a request that was sent to one replica.
 type attempt struct {
-	answer  chan rpc.Reply
-	node    string          // the replica's node, "" if none is known
-	changed <-chan struct{} // closed when the group's leader may have changed
-	began   time.Time
-	life    uint64 // of the group, as far as this node knew
-	peer    *rpc.Peer
-	frame   uint64      // the id of the frame sent to peer, or 0
-	wait    *group.Wait // set for a blocking call
+	answer     chan rpc.Reply
+	node       string          // the replica's node, "" if none is known
+	changed    <-chan struct{} // closed when the group's leader may have changed
+	began      time.Time
+	generation uint64 // of the group, as far as this node knew
+	peer       *rpc.Peer
+	frame      uint64      // the id of the frame sent to peer, or 0
+	wait       *group.Wait // set for a blocking call
 }
 
 // The pauses between attempts grow from the first to the longest. A node with a replica tries again
@@ -173,7 +173,7 @@ func (r *Router) number(ctx context.Context, q *request) error {
 func (q *request) note(is verdict) {
 	// A blocking call that reached a replica may be queued there, whatever this attempt returned.
 	q.maybe = q.maybe || is == unknown && !q.readOnly || q.wait != nil && is != unsent && is != cutOff
-	if is == conflict && (len(q.watched) > 0 || q.life != "") {
+	if is == conflict && (len(q.watched) > 0 || q.pinnedAddress != "") {
 		q.maybe = false // if an earlier attempt had been applied, this one would have got its replies
 	}
 }
@@ -220,7 +220,7 @@ func (r *Router) outcome(ctx context.Context, q *request, a *attempt) ([]resp.Va
 
 // take returns the replies of an answer, or its error.
 func (r *Router) take(q *request, a *attempt, got rpc.Reply) ([]resp.Value, error) {
-	if r.cfg.Life(q.group) != a.life {
+	if r.cfg.Generation(q.group) != a.generation {
 		// The group was recovered meanwhile. A link that was cut may have taken the request to a leader of its earlier life, which
 		// did not know that yet. What that has acknowledged is lost.
 		return nil, group.ErrUncertain
@@ -253,9 +253,9 @@ func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
 
 // try sends the request to the node that is thought to lead the group.
 func (r *Router) try(q *request) *attempt {
-	a := &attempt{answer: make(chan rpc.Reply, 1), began: time.Now(), life: r.cfg.Life(q.group)}
-	if q.life != "" && q.life != r.address(q.group) {
-		q.outdate()
+	a := &attempt{answer: make(chan rpc.Reply, 1), began: time.Now(), generation: r.cfg.Generation(q.group)}
+	if q.pinnedAddress != "" && q.pinnedAddress != r.address(q.group) {
+		q.markStale()
 	}
 	req := group.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybe}
 	req.Calls = q.calls
@@ -292,9 +292,9 @@ func (r *Router) try(q *request) *attempt {
 
 func (a *attempt) finish(res group.Result) { a.answer <- rpc.Reply{Result: res} }
 
-// outdate makes a request fail that was made for an earlier life of its group: what it relies on may be lost. If an earlier attempt
+// markStale makes a request fail that was made for an earlier life of its group: what it relies on may be lost. If an earlier attempt
 // was applied, and is not lost, the client still gets its replies.
-func (q *request) outdate() {
+func (q *request) markStale() {
 	var read command.KeyVersion // of any key that the group has
 	if len(q.watched) > 0 {
 		read = q.watched[0]
@@ -307,7 +307,7 @@ func (q *request) outdate() {
 }
 
 // address returns the [rpc.GroupAddress] of a group.
-func (r *Router) address(name string) string { return rpc.GroupAddress(name, r.cfg.Life(name)) }
+func (r *Router) address(name string) string { return rpc.GroupAddress(name, r.cfg.Generation(name)) }
 
 // target returns the node to send requests to for a group that this node does not lead, "" for none.
 func (r *Router) target(name string, g *group.Group) string {

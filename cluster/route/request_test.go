@@ -98,7 +98,7 @@ func TestAnEarlierLifeAcknowledgesNothing(t *testing.T) {
 		}
 		const oneWay = 100 * time.Millisecond
 		r.net.Delay("x", "e", oneWay)
-		time.AfterFunc(oneWay/2, func() { x.life.Store(1) })
+		time.AfterFunc(oneWay/2, func() { x.generation.Store(1) })
 		var e *Error
 		if replies, err := increment(); !errors.As(err, &e) || !e.Maybe {
 			t.Errorf("%+v, %v", replies, err)

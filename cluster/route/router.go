@@ -27,8 +27,8 @@ type Config struct {
 	Table func() *Table
 	// Regions returns the names of the region groups, in order.
 	Regions func() []string
-	// Life returns the first number of a replica of the present life of a group, see system.Group.Born.
-	Life func(group string) uint64
+	// Generation returns the first number of a replica of the present life of a group, see system.Group.Born.
+	Generation func(group string) uint64
 	// Replicas returns the nodes with a replica of a group, voters first.
 	Replicas func(group string) []string
 	// Voters returns the nodes whose majority elects the leader of a group.

@@ -70,9 +70,9 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	calls := []command.Call{{Spec: &cmd.Spec, DB: db, Args: append([][]byte{[]byte(cmd.Name)}, keys...)}}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
-	life := ""
+	address := ""
 	q, fault, _ := r.doUnit(ctx, unit{calls: calls, request: func(name string) (*request, resp.Value) {
-		life = r.address(name)
+		address = r.address(name)
 		return &request{group: name, calls: calls, readOnly: true}, resp.Value{}
 	}})
 	if q == nil {
@@ -83,7 +83,7 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	}
 	versions := make([]command.KeyVersion, len(keys))
 	for i, v := range q.replies[0].Elems {
-		versions[i] = command.KeyVersion{DB: db, Key: keys[i], Version: uint64(v.Int), Group: life}
+		versions[i] = command.KeyVersion{DB: db, Key: keys[i], Version: uint64(v.Int), Group: address}
 	}
 	return versions, resp.Value{}
 }
@@ -108,7 +108,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		}
 		q := &request{group: name, calls: calls, kind: fsm.Exec, watched: watched, readOnly: readOnly(calls) && len(watched) == 0}
 		if len(watched) > 0 {
-			q.life = watched[0].Group // versions of two lives have nothing to do with each other
+			q.pinnedAddress = watched[0].Group // versions of two lives have nothing to do with each other
 		}
 		return q, resp.Value{}
 	}})
@@ -149,7 +149,7 @@ func (r *Router) Undo(ctx context.Context, c command.Call) resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
 	q, reply, err := r.doUnit(ctx, unit{calls: calls, request: func(name string) (*request, resp.Value) {
-		return &request{group: name, calls: calls, life: r.address(name)}, resp.Value{}
+		return &request{group: name, calls: calls, pinnedAddress: r.address(name)}, resp.Value{}
 	}})
 	switch {
 	case errors.Is(err, group.ErrConflict):

@@ -258,7 +258,7 @@ func TestUndoEndsWithTheLife(t *testing.T) {
 		if v := e.Undo(ctx, undo); v.Int != 1 {
 			t.Fatalf("%+v", v)
 		}
-		if _, err := e.runOnce(ctx, &request{group: "east", calls: []command.Call{undo}, life: "east#7"}); !errors.Is(err, group.ErrConflict) {
+		if _, err := e.runOnce(ctx, &request{group: "east", calls: []command.Call{undo}, pinnedAddress: "east#7"}); !errors.Is(err, group.ErrConflict) {
 			t.Errorf("in another life: %v", err)
 		}
 		if v := e.do("LLEN", key); v.Int != 1 {
