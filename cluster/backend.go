@@ -161,7 +161,7 @@ func (b backend) Undo(call command.Call, reply resp.Value) {
 		return
 	}
 	undo := command.Call{Spec: &dataCommands.Lookup(args).Spec, DB: call.DB, Args: args}
-	if reply := r.router.Undo(r.router.Lingering(), undo); reply.IsError() {
+	if reply := r.router.Undo(r.router.Detached(), undo); reply.IsError() {
 		b.n.log.Warn("could not undo a blocking command for a disconnected client: its element is lost", "command", call.Spec.Name, "error", reply.Str)
 	}
 }

@@ -58,7 +58,7 @@ func (n *Node) stop(ctx context.Context) {
 	r := n.running.Load()
 	if r != nil {
 		n.membership.TellLast(ctx)
-		r.router.Hurry()
+		r.router.AbortDetached()
 		n.peers.Close()
 		r.router.Sessions.Close()
 	}
@@ -102,7 +102,7 @@ func (n *Node) dismiss(ctx context.Context) {
 		defer cancel()
 	}
 	if r := n.running.Load(); r != nil {
-		defer context.AfterFunc(ctx, r.router.Hurry)()
+		defer context.AfterFunc(ctx, r.router.AbortDetached)()
 	}
 	n.resp.Shutdown(ctx)
 }

@@ -59,7 +59,7 @@ func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
 	if !dry {
 		var err error
 		if by, err = c.Clock.SetTime(g.Name); err != nil {
-			return route.Refusal(err)
+			return route.ErrorReply(err)
 		}
 		if (by + g.Ahead).Abs() > clock.MaxSkew {
 			return resp.Err(fmt.Sprintf("ERR the leader of group %s has just changed, or the time was set a moment ago: look at it again", g.Name))

@@ -135,7 +135,7 @@ func (c *Commands) Answers() map[string]rpc.Handler {
 func (c *Commands) set(name, value string) func([][]byte) resp.Value {
 	return func([][]byte) resp.Value {
 		if _, err := c.State.Share(c.Peers.Ctx, name, value); err != nil {
-			return route.Refusal(err)
+			return route.ErrorReply(err)
 		}
 		return resp.OK
 	}

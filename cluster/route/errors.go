@@ -25,20 +25,20 @@ func (e *Error) Error() string {
 	if e.Maybe {
 		return fmt.Sprintf("group %s: request %d: outcome unknown: %v", e.Group, e.Request, e.Cause)
 	}
-	if e.late() {
+	if e.readTimedOut() {
 		return fmt.Sprintf("group %s has not answered in time", e.Group)
 	}
 	return fmt.Sprintf("group %s: not applied: %v", e.Group, e.Cause)
 }
 
-// late reports whether a node has got a read, but not answered it.
-func (e *Error) late() bool { return e.Request == 0 && errors.Is(e.Cause, group.ErrUncertain) }
+// readTimedOut reports whether a node has got a read, but not answered it.
+func (e *Error) readTimedOut() bool { return e.Request == 0 && errors.Is(e.Cause, group.ErrUncertain) }
 
 func (e *Error) Unwrap() error { return e.Cause }
 
-// surelyLacksSpace reports whether the request was refused because it needs space or memory, while requests that need none would be
+// rejectedForSpace reports whether the request was refused because it needs space or memory, while requests that need none would be
 // accepted. If an earlier attempt may have been applied, the result is false: the calls must not be sent in other requests then.
-func (e *Error) surelyLacksSpace() bool {
+func (e *Error) rejectedForSpace() bool {
 	if e.Maybe {
 		return false
 	}
@@ -46,10 +46,10 @@ func (e *Error) surelyLacksSpace() bool {
 	return errors.Is(e.Cause, group.ErrNoMemory) || ok && why.Level == storage.SpaceLow
 }
 
-// reconnect is a text after which go-redis closes the connection, and so do programs with ioredis that follow its manual
+// reconnectHint is a text after which go-redis closes the connection, and so do programs with ioredis that follow its manual
 // (reconnectOnError). The next connection may lead to another node. After CLUSTERDOWN alone, only clients that know several
 // nodes ask another one; the others repeat the command over the same connection.
-const reconnect = "-READONLY You can't write against a read only replica"
+const reconnectHint = "-READONLY You can't write against a read only replica"
 
 // Reply returns the error reply for a client. The prefix matters, because client libraries repeat a
 // request after CLUSTERDOWN and TRYAGAIN by themselves. So these two stand only for requests that
@@ -80,18 +80,18 @@ func (e *Error) Reply() resp.Value {
 	if why, ok := errors.AsType[*group.NoSpaceError](e.Cause); ok {
 		return noSpaceReply(e.Group, why)
 	}
-	if e.late() {
+	if e.readTimedOut() {
 		return resp.Err(fmt.Sprintf("CLUSTERDOWN group %s has not answered this read in time", e.Group))
 	}
 	text := fmt.Sprintf("CLUSTERDOWN group %s has no leader that can be reached, the request was not applied", e.Group)
-	if errors.Is(e.Cause, errCutOff) {
-		text += ": this node is cut off, use another one (" + reconnect + ")"
+	if errors.Is(e.Cause, errPartitioned) {
+		text += ": this node is cut off, use another one (" + reconnectHint + ")"
 	}
 	return resp.Err(text)
 }
 
-// Refusal returns the error reply for a request that has no reply of its group.
-func Refusal(err error) resp.Value {
+// ErrorReply returns the error reply for a request that has no reply of its group.
+func ErrorReply(err error) resp.Value {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Reply()
 	}
@@ -116,45 +116,45 @@ func noSpaceReply(name string, why *group.NoSpaceError) resp.Value {
 	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until there is room, this request was not applied", name, state, why.Where, takes))
 }
 
-// verdict is what has become of an attempt to execute a request.
-type verdict byte
+// outcome is what has become of an attempt to execute a request.
+type outcome byte
 
 const (
-	answered     verdict = iota // the calls have their replies, or those that have none are to be sent in another request
+	completed    outcome = iota // the calls have their replies, or those that have none are to be sent in another request
 	unknown                     // it may have been applied, or may still be; only an attempt with the same id can tell
-	rejected                    // it was not applied, but the next attempt may be
+	retryable                   // it was not applied, but the next attempt may be
 	unregistered                // likewise, after this run of the node was registered with the group
 	unsent                      // likewise, and it has not reached another node
-	cutOff                      // likewise, and the next attempt will not either
+	partitioned                 // likewise, and the next attempt will not either
 	conflict                    // a key that it relies on has changed, or its client waits no longer: it was not and will not be applied
-	refused                     // it would be refused again
+	permanent                   // it would be refused again
 )
 
-// verdicts are those on errors. Any other error leaves the outcome unknown.
-var verdicts = []struct {
+// errOutcomes are those on errors. Any other error leaves the outcome unknown.
+var errOutcomes = []struct {
 	err error
-	is  verdict
+	is  outcome
 }{
-	{errCutOff, cutOff}, // before rpc.ErrUnreachable, which it is, too
+	{errPartitioned, partitioned}, // before rpc.ErrUnreachable, which it is, too
 	{rpc.ErrUnreachable, unsent},
-	{group.ErrNotLeader, rejected},
-	{group.ErrBusy, rejected},
-	{rpc.ErrNoReplica, rejected},
+	{group.ErrNotLeader, retryable},
+	{group.ErrBusy, retryable},
+	{rpc.ErrNoReplica, retryable},
 	{group.ErrUnknownProposer, unregistered},
 	{group.ErrConflict, conflict},
 	{group.ErrCancelled, conflict},
-	{rpc.ErrRejected, refused},
-	{rpc.ErrTooLarge, refused},
-	{group.ErrNoSpace, refused},
-	{group.ErrNoMemory, refused},
+	{rpc.ErrRejected, permanent},
+	{rpc.ErrTooLarge, permanent},
+	{group.ErrNoSpace, permanent},
+	{group.ErrNoMemory, permanent},
 }
 
-// judge returns the verdict on the error of an attempt.
-func judge(err error) verdict {
+// classify returns the verdict on the error of an attempt.
+func classify(err error) outcome {
 	if _, elsewhere := errors.AsType[*fsm.Elsewhere](err); elsewhere {
-		return answered
+		return completed
 	}
-	for _, v := range verdicts {
+	for _, v := range errOutcomes {
 		if errors.Is(err, v.err) {
 			return v.is
 		}

@@ -163,7 +163,7 @@ func (lonely) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 
 func (r *rig) close() {
 	for _, n := range r.nodes {
-		n.Hurry()
+		n.AbortDetached()
 		n.peers.Close()
 		n.ln.Close()
 	}

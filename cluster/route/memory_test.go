@@ -46,7 +46,7 @@ func TestPipelineWithFullMemory(t *testing.T) {
 func TestNothingIsDoneTwiceForWantOfMemory(t *testing.T) {
 	for _, cause := range []error{group.ErrNoMemory, &group.NoSpaceError{Level: storage.SpaceLow}} {
 		for _, maybe := range []bool{false, true} {
-			if e := (&Error{Maybe: maybe, Cause: cause}); e.surelyLacksSpace() == maybe {
+			if e := (&Error{Maybe: maybe, Cause: cause}); e.rejectedForSpace() == maybe {
 				t.Errorf("%v: the calls are sent on their own: %v", e, !maybe)
 			}
 		}

@@ -10,15 +10,15 @@ import (
 // A node can be cut off from the others while its clients still reach it. Then it should say so soon, because another
 // node could serve them. An election is no such case: the voters answer, and a leader is expected any moment.
 
-// errCutOff is returned for a request that was not sent, because this node does not reach a majority of the voters.
-var errCutOff = fmt.Errorf("%w: this node is cut off from most voters of the group", rpc.ErrUnreachable)
+// errPartitioned is returned for a request that was not sent, because this node does not reach a majority of the voters.
+var errPartitioned = fmt.Errorf("%w: this node is cut off from most voters of the group", rpc.ErrUnreachable)
 
 // errNoLeader is returned for a request that was not sent, because no leader is known.
 var errNoLeader = fmt.Errorf("%w: no leader is known", rpc.ErrUnreachable)
 
-// cutOff reports whether this node has not reached a majority of a group's voters for half of the time that a request may
-// take. [Router.look] finds that out.
-func (r *Router) cutOff(name string) bool {
+// isPartitioned reports whether this node has not reached a majority of a group's voters for half of the time that a request may
+// take. [Router.probeVoters] finds that out.
+func (r *Router) isPartitioned(name string) bool {
 	voters := r.cfg.Voters(name)
 	lost := 0
 	for _, node := range voters {
@@ -29,8 +29,8 @@ func (r *Router) cutOff(name string) bool {
 	return lost > 0 && len(voters)-lost < len(voters)/2+1
 }
 
-// look asks the voters of a group for a sign of life. It does not wait for them.
-func (r *Router) look(name string) {
+// probeVoters asks the voters of a group for a sign of life. It does not wait for them.
+func (r *Router) probeVoters(name string) {
 	for _, node := range r.cfg.Voters(name) {
 		if node != r.peers.Self {
 			r.peers.Peer(node).Probe()

@@ -125,7 +125,7 @@ func TestGoRedisConnectsAnewWhenANodeIsCutOff(t *testing.T) {
 	for _, tc := range []struct {
 		err   error
 		dials int
-	}{{errCutOff, 2}, {errNoLeader, 1}} {
+	}{{errPartitioned, 2}, {errNoLeader, 1}} {
 		dials := 0
 		refusal := (&Error{Group: "east", Request: 1, Cause: tc.err}).Reply().Str
 		client := redis.NewClient(&redis.Options{Protocol: 2, MaxRetries: 1, Dialer: func(context.Context, string, string) (net.Conn, error) {

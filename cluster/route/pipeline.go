@@ -244,7 +244,7 @@ func (p *pipeline) settle(q *request) {
 	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // fewer replies fit into an answer
 		p.most = len(rest) / 2
 		p.again = append(p.again, rest...)
-	case e.surelyLacksSpace() && slices.ContainsFunc(rest, func(i int) bool { return p.replaced(i) || mayGrow(&p.calls[i]) }):
+	case e.rejectedForSpace() && slices.ContainsFunc(rest, func(i int) bool { return p.replaced(i) || mayGrow(&p.calls[i]) }):
 		p.sendWithoutSpace(rest, e)
 	default:
 		for _, i := range rest {

@@ -28,10 +28,10 @@ type request struct {
 	pinnedAddress string // if not "", the request is void unless this is still the [Router.address] of the group
 	wait          *wait  // of a blocking call, else nil
 
-	ids     *requestIDs // the source of the request id; nil for reads
-	decoded fsm.Request // what is sent; zero for reads
-	body    []byte      // the same, encoded; nil for reads
-	maybe   bool        // an attempt may have been applied
+	ids          *requestIDs // the source of the request id; nil for reads
+	decoded      fsm.Request // what is sent; zero for reads
+	body         []byte      // the same, encoded; nil for reads
+	maybeApplied bool        // an attempt may have been applied
 
 	replies []resp.Value // to the first calls
 	err     error        // why the others have none: an [Error] or [fsm.Elsewhere], or nil if their replies had no room
@@ -63,7 +63,7 @@ func (r *Router) RunOne(ctx context.Context, db int, groupName string, args ...s
 	c.DB = db
 	replies, err := r.Run(ctx, groupName, []command.Call{c})
 	if err != nil {
-		return Refusal(err)
+		return ErrorReply(err)
 	}
 	return replies[0]
 }
@@ -74,7 +74,7 @@ func readOnly(calls []command.Call) bool {
 
 // attempt is a request that was sent to one replica.
 type attempt struct {
-	answer     chan rpc.Reply
+	reply      chan rpc.Reply
 	node       string          // the replica's node, "" if none is known
 	changed    <-chan struct{} // closed when the group's leader may have changed
 	began      time.Time
@@ -87,8 +87,8 @@ type attempt struct {
 // The pauses between attempts grow from the first to the longest. A node with a replica tries again
 // as soon as there is a leader; any other node has only the pauses.
 const (
-	firstPause = 5 * time.Millisecond
-	maxPause   = 100 * time.Millisecond
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = 100 * time.Millisecond
 )
 
 // deliver sends a request until its outcome is known or ctx ends, each time with the same id. So the group executes it once,
@@ -99,33 +99,33 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		return
 	}
 	if !q.readOnly && q.ids == nil { // a blocking call already has its id
-		if q.err = r.number(ctx, q); q.err != nil {
+		if q.err = r.assignID(ctx, q); q.err != nil {
 			return
 		}
 		defer q.ids.finish(q.decoded.Seq)
 	}
-	pause := firstPause
+	backoff := minBackoff
 	registered := false // just before
 	for {
 		a := r.try(q)
-		var why error
-		q.replies, why = r.outcome(ctx, q, a)
-		is := answered
-		if why != nil {
-			is = judge(why)
+		var err error
+		q.replies, err = r.await(ctx, q, a)
+		is := completed
+		if err != nil {
+			is = classify(err)
 		}
-		if is == answered {
-			if q.err = why; q.wait != nil {
-				r.waitIDs.finish(q.group, q.wait, why == nil && !q.replies[0].IsError())
+		if is == completed {
+			if q.err = err; q.wait != nil {
+				r.waitIDs.finish(q.group, q.wait, err == nil && !q.replies[0].IsError())
 			}
 			return
 		}
-		q.note(is)
-		if outside(r.peers.Groups()[q.group]) && is != refused {
-			r.look(q.group)
+		q.recordFailure(is)
+		if leaderUnknown(r.peers.Groups()[q.group]) && is != permanent {
+			r.probeVoters(q.group)
 		}
-		if ctx.Err() != nil || is == refused || is == conflict || is == cutOff && !q.maybe {
-			q.err = q.failure(ctx, why)
+		if ctx.Err() != nil || is == permanent || is == conflict || is == partitioned && !q.maybeApplied {
+			q.err = q.failure(ctx, err)
 			return
 		}
 		if is == unregistered && !registered {
@@ -133,17 +133,17 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			r.registerProposer(ctx, cmp.Or(q.ids, r.requestIDs(q.group, r.proposer)), q.group, a.began)
 		} else {
 			registered = false
-			t := time.NewTimer(pause/2 + rand.N(pause/2))
+			t := time.NewTimer(backoff/2 + rand.N(backoff/2))
 			select {
 			case <-ctx.Done():
 			case <-t.C:
 			case <-a.changed:
 			}
 			t.Stop()
-			pause = min(pause*2, maxPause)
+			backoff = min(backoff*2, maxBackoff)
 		}
 		if ctx.Err() != nil { // nobody would wait for the outcome of another attempt
-			q.err = q.failure(ctx, why)
+			q.err = q.failure(ctx, err)
 			return
 		}
 		if q.wait != nil {
@@ -152,8 +152,8 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 	}
 }
 
-// number gives a request its id and encodes it.
-func (r *Router) number(ctx context.Context, q *request) error {
+// assignID gives a request its id and encodes it.
+func (r *Router) assignID(ctx context.Context, q *request) error {
 	proposer := r.proposer
 	if r.cfg.MayWait != nil && q.group != placement.System && slices.ContainsFunc(q.calls, r.cfg.MayWait) {
 		proposer = r.slowProposer
@@ -169,30 +169,30 @@ func (r *Router) number(ctx context.Context, q *request) error {
 	return nil
 }
 
-// note records after a failed attempt whether the request may have been applied.
-func (q *request) note(is verdict) {
+// recordFailure records after a failed attempt whether the request may have been applied.
+func (q *request) recordFailure(is outcome) {
 	// A blocking call that reached a replica may be queued there, whatever this attempt returned.
-	q.maybe = q.maybe || is == unknown && !q.readOnly || q.wait != nil && is != unsent && is != cutOff
+	q.maybeApplied = q.maybeApplied || is == unknown && !q.readOnly || q.wait != nil && is != unsent && is != partitioned
 	if is == conflict && (len(q.watched) > 0 || q.pinnedAddress != "") {
-		q.maybe = false // if an earlier attempt had been applied, this one would have got its replies
+		q.maybeApplied = false // if an earlier attempt had been applied, this one would have got its replies
 	}
 }
 
 // failure returns the error of a request that gets no replies.
-func (q *request) failure(ctx context.Context, why error) *Error {
+func (q *request) failure(ctx context.Context, err error) *Error {
 	// A leader that rejects a blocking call has checked that no earlier attempt was served.
-	maybe := q.maybe && (q.wait == nil || ctx.Err() != nil)
-	return &Error{Group: q.group, Maybe: maybe, Request: q.decoded.Seq, Cause: why}
+	maybe := q.maybeApplied && (q.wait == nil || ctx.Err() != nil)
+	return &Error{Group: q.group, Maybe: maybe, Request: q.decoded.Seq, Cause: err}
 }
 
-// outcome waits for the replies of one attempt. An error says why another attempt is needed. When
+// await waits for the replies of one attempt. An error says why another attempt is needed. When
 // the client of a blocking call waits no longer, outcome notifies the replica and returns its answer.
-func (r *Router) outcome(ctx context.Context, q *request, a *attempt) ([]resp.Value, error) {
+func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Value, error) {
 	ended, changed := q.wait.stopped(), a.changed
 	for {
 		select {
-		case got := <-a.answer:
-			return r.take(q, a, got)
+		case got := <-a.reply:
+			return r.handleReply(q, a, got)
 		case <-ended:
 			ended = nil
 			r.endWait(q, a)
@@ -209,8 +209,8 @@ func (r *Router) outcome(ctx context.Context, q *request, a *attempt) ([]resp.Va
 			}
 		case <-ctx.Done():
 			select {
-			case got := <-a.answer: // at the last moment
-				return r.take(q, a, got)
+			case got := <-a.reply: // at the last moment
+				return r.handleReply(q, a, got)
 			default:
 				return nil, a.abandon()
 			}
@@ -218,8 +218,8 @@ func (r *Router) outcome(ctx context.Context, q *request, a *attempt) ([]resp.Va
 	}
 }
 
-// take returns the replies of an answer, or its error.
-func (r *Router) take(q *request, a *attempt, got rpc.Reply) ([]resp.Value, error) {
+// handleReply returns the replies of an answer, or its error.
+func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Value, error) {
 	if r.cfg.Generation(q.group) != a.generation {
 		// The group was recovered meanwhile. A link that was cut may have taken the request to a leader of its earlier life, which
 		// did not know that yet. What that has acknowledged is lost.
@@ -239,7 +239,7 @@ func (r *Router) take(q *request, a *attempt, got rpc.Reply) ([]resp.Value, erro
 
 // noteLeader notes which node leads the group, as far as an answer shows it.
 func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
-	if !outside(r.peers.Groups()[q.group]) {
+	if !leaderUnknown(r.peers.Groups()[q.group]) {
 		return // the replica of this node knows the leader
 	}
 	leader := got.Leader
@@ -253,11 +253,11 @@ func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
 
 // try sends the request to the node that is thought to lead the group.
 func (r *Router) try(q *request) *attempt {
-	a := &attempt{answer: make(chan rpc.Reply, 1), began: time.Now(), generation: r.cfg.Generation(q.group)}
+	a := &attempt{reply: make(chan rpc.Reply, 1), began: time.Now(), generation: r.cfg.Generation(q.group)}
 	if q.pinnedAddress != "" && q.pinnedAddress != r.address(q.group) {
 		q.markStale()
 	}
-	req := group.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybe}
+	req := group.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybeApplied}
 	req.Calls = q.calls
 	if q.wait != nil {
 		a.wait = new(q.wait.Wait)
@@ -273,24 +273,24 @@ func (r *Router) try(q *request) *attempt {
 		}
 	}
 	a.node = r.target(q.group, g)
-	searching := outside(g) // any replica may be asked who leads
+	searching := leaderUnknown(g) // any replica may be asked who leads
 	switch {
-	case searching && r.cutOff(q.group):
-		a.finish(group.Result{Err: errCutOff})
+	case searching && r.isPartitioned(q.group):
+		a.finish(group.Result{Err: errPartitioned})
 	case a.node == "":
 		a.finish(group.Result{Err: errNoLeader})
-	case g != nil && searching && !q.readOnly && !q.maybe && !r.peers.Peer(a.node).Alive():
+	case g != nil && searching && !q.readOnly && !q.maybeApplied && !r.peers.Peer(a.node).Alive():
 		// The local replica has lost its leader, so this node may be partitioned. A write sent over a connection
 		// that is silently dead would have an unknown outcome.
 		a.finish(group.Result{Err: rpc.ErrUnreachable})
 	default:
 		a.peer = r.peers.Peer(a.node)
-		a.frame = a.peer.Forward(r.address(q.group), &req, func(got rpc.Reply) { a.answer <- got })
+		a.frame = a.peer.Forward(r.address(q.group), &req, func(got rpc.Reply) { a.reply <- got })
 	}
 	return a
 }
 
-func (a *attempt) finish(res group.Result) { a.answer <- rpc.Reply{Result: res} }
+func (a *attempt) finish(res group.Result) { a.reply <- rpc.Reply{Result: res} }
 
 // markStale makes a request fail that was made for an earlier life of its group: what it relies on may be lost. If an earlier attempt
 // was applied, and is not lost, the client still gets its replies.
@@ -312,7 +312,7 @@ func (r *Router) address(name string) string { return rpc.GroupAddress(name, r.c
 // target returns the node to send requests to for a group that this node does not lead, "" for none.
 func (r *Router) target(name string, g *group.Group) string {
 	var leader string
-	if !outside(g) {
+	if !leaderUnknown(g) {
 		leader = g.Leader()
 	} else {
 		r.mu.Lock()
@@ -322,7 +322,7 @@ func (r *Router) target(name string, g *group.Group) string {
 	if leader == "" {
 		// Any replica will do: a follower answers with the name of the leader.
 		if replicas := r.cfg.Replicas(name); len(replicas) > 0 {
-			leader = replicas[r.spread.Add(1)%uint64(len(replicas))]
+			leader = replicas[r.nextReplica.Add(1)%uint64(len(replicas))]
 		}
 	}
 	if leader == r.peers.Self {
@@ -331,7 +331,7 @@ func (r *Router) target(name string, g *group.Group) string {
 	return leader
 }
 
-// outside reports whether this node's replica does not know who leads the group: there is none, the group
+// leaderUnknown reports whether this node's replica does not know who leads the group: there is none, the group
 // has not taken it in yet, or has removed it. The last two may last for as long as an operator has paused
 // such changes.
-func outside(g *group.Group) bool { return g == nil || g.Leader() == "" }
+func leaderUnknown(g *group.Group) bool { return g == nil || g.Leader() == "" }

@@ -94,7 +94,7 @@ func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name str
 	}
 	req := fsm.Request{Kind: fsm.OpenOrigin, Origin: ids.proposer, Node: r.peers.Self}
 	q := &request{group: name, body: req.Append(nil)}
-	if _, err := r.outcome(ctx, q, r.try(q)); err == nil {
+	if _, err := r.await(ctx, q, r.try(q)); err == nil {
 		ids.registeredAt = time.Now()
 	}
 }

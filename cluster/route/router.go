@@ -58,10 +58,10 @@ type Router struct {
 	waitIDs      waitIDs
 	usage        usage
 
-	lingering context.Context
-	// Hurry aborts the work that continues for disconnected clients, even if something is lost with
+	detached context.Context
+	// AbortDetached aborts the work that continues for disconnected clients, even if something is lost with
 	// it.
-	Hurry context.CancelFunc
+	AbortDetached context.CancelFunc
 
 	mu         sync.Mutex
 	idsByGroup map[idSpace]*requestIDs
@@ -71,7 +71,7 @@ type Router struct {
 	// scriptsAfter is the time, unix ms, before which no script is sent to all groups.
 	scriptsAfter atomic.Int64
 	knownScript  *command.Spec // that of EVAL for scripts that all nodes know: they need not be loaded into all groups
-	spread       atomic.Uint64 // chooses the replica to ask when the leader is unknown
+	nextReplica  atomic.Uint64 // chooses the replica to ask when the leader is unknown
 }
 
 // New returns a router and registers its RPC handlers.
@@ -83,13 +83,13 @@ func New(cfg Config) *Router {
 	eval := cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil}).Spec
 	eval.Scripting, r.knownScript = command.NoScripting, &eval
 	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill})
-	r.lingering, r.Hurry = context.WithCancel(context.Background())
+	r.detached, r.AbortDetached = context.WithCancel(context.Background())
 	return r
 }
 
-// Lingering returns the context for work that continues after its client has disconnected, such as
-// undoing a grant that the client did not receive. It ends with [Router.Hurry].
-func (r *Router) Lingering() context.Context { return r.lingering }
+// Detached returns the context for work that continues after its client has disconnected, such as
+// undoing a grant that the client did not receive. It ends with [Router.AbortDetached].
+func (r *Router) Detached() context.Context { return r.detached }
 
 type idSpace struct {
 	group    string

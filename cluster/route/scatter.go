@@ -228,7 +228,7 @@ func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) r
 	args[1] = strconv.AppendUint(nil, cursor&(1<<fsm.CursorBits-1), 10)
 	replies, runErr := r.runOnce(ctx, &request{group: regions[at.group], readOnly: true, calls: []command.Call{{Spec: c.Spec, DB: c.DB, Args: args}}})
 	if runErr != nil {
-		return Refusal(runErr)
+		return ErrorReply(runErr)
 	}
 	page := replies[0]
 	if page.Kind != resp.Array || len(page.Elems) != 2 {

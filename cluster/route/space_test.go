@@ -30,14 +30,14 @@ func TestPipelineOnLowDisks(t *testing.T) {
 					[]string{"EVALSHA", "c3f8721cbb97f72bc19e972846bd7aaf91901658", "1", b, "v"}, []string{"INCR", a}, []string{"DEL", b},
 					[]string{"SET", c, "w"}, []string{"GETDEL", c}, []string{"DEL", a, c},
 				))
-				const refused = "MISCONF"
-				for i, want := range []string{"v", refused, "v", "1", "", "NOSCRIPT", refused, "1", refused, "v", "0"} {
+				const permanent = "MISCONF"
+				for i, want := range []string{"v", permanent, "v", "1", "", "NOSCRIPT", permanent, "1", permanent, "v", "0"} {
 					v := replies[i]
 					text := v.Str
 					if v.Kind == resp.Integer {
 						text = string(rune('0' + v.Int))
 					}
-					if want == "" && v.Kind != resp.Nil || !strings.HasPrefix(text, want) || v.IsError() != (want == refused || want == "NOSCRIPT") {
+					if want == "" && v.Kind != resp.Nil || !strings.HasPrefix(text, want) || v.IsError() != (want == permanent || want == "NOSCRIPT") {
 						t.Errorf("reply %d is %+v, not %s", i, v, want)
 					}
 				}
@@ -48,7 +48,7 @@ func TestPipelineOnLowDisks(t *testing.T) {
 				n.do("MSET", b, "1", c, "2")
 				r.level.Store(uint32(storage.SpaceFull))
 				for _, step := range [][]string{{"DEL", b, c}, {"SET", a, "x"}, {"MSET", a, "1", c, "2"}, {"FLUSHALL"}} {
-					if v := n.do(step...); !strings.HasPrefix(v.Str, refused) {
+					if v := n.do(step...); !strings.HasPrefix(v.Str, permanent) {
 						t.Errorf("%v on full disks: %+v", step, v)
 					}
 				}

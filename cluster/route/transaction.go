@@ -125,13 +125,13 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 
 // fenced reports whether a restore in place has rejected a transaction. One that writes is rejected in all of its replies.
 func fenced(q *request) bool {
-	rejected := 0
+	retryable := 0
 	for _, v := range q.replies {
 		if v.IsError() && v.Str == fsm.ErrRestoring.Str {
-			rejected++
+			retryable++
 		}
 	}
-	return rejected > 0 && (q.readOnly || rejected == len(q.replies))
+	return retryable > 0 && (q.readOnly || retryable == len(q.replies))
 }
 
 // openParts opens the parts of sessions that a transaction needs, also those that seem to be open: a transaction cannot be tried twice.

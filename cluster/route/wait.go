@@ -99,18 +99,18 @@ func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 // if the call has taken nothing.
 func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok bool) {
 	since := time.Now()
-	overtime, cancel := r.overtime(ctx)
+	withGrace, cancel := r.withGrace(ctx)
 	defer cancel()
 	if ask, ok := r.cfg.Commands.LatestIDs(c); ok { // $ stands for the last entry of a stream at this moment
-		ids := r.Do(overtime, []command.Call{ask})[0]
+		ids := r.Do(withGrace, []command.Call{ask})[0]
 		if ids.IsError() {
 			return ids, true
 		}
 		c = fsm.WithLatestIDs(c, ids)
 	}
 	calls := []command.Call{c}
-	q, reply, err := r.doUnit(overtime, unit{calls: calls, request: func(name string) (*request, resp.Value) {
-		if refusal := r.Sessions.Prepare(overtime, calls); refusal.IsError() {
+	q, reply, err := r.doUnit(withGrace, unit{calls: calls, request: func(name string) (*request, resp.Value) {
+		if refusal := r.Sessions.Prepare(withGrace, calls); refusal.IsError() {
 			return nil, refusal
 		}
 		// The first attempt is made as if the client waited, even if ctx has ended. So a call with a very
@@ -128,15 +128,15 @@ func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok
 	return q.replies[0], true
 }
 
-// overtime returns a context that ends some time after ctx. That time is for finding out whether a
+// withGrace returns a context that ends some time after ctx. That time is for finding out whether a
 // call that has ended was served: what it took would be lost otherwise.
-func (r *Router) overtime(ctx context.Context) (context.Context, context.CancelFunc) {
-	overtime, end := context.WithCancel(r.lingering)
+func (r *Router) withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	withGrace, end := context.WithCancel(r.detached)
 	stop := context.AfterFunc(ctx, func() {
 		t := time.AfterFunc(r.cfg.Timeout, end)
-		context.AfterFunc(overtime, func() { t.Stop() })
+		context.AfterFunc(withGrace, func() { t.Stop() })
 	})
-	return overtime, func() { stop(); end() }
+	return withGrace, func() { stop(); end() }
 }
 
 // endWait notifies the replica that has a blocking call that the client waits no longer. The replica

@@ -21,7 +21,7 @@ var errMoving = errors.New("keys are being moved to other regions: that has to e
 // refusal returns the reply for an error. If a group did not answer, its first word tells the client whether to retry.
 func refusal(err error) resp.Value {
 	if _, unanswered := errors.AsType[*route.Error](err); unanswered {
-		return route.Refusal(err)
+		return route.ErrorReply(err)
 	}
 	return resp.Err("ERR " + err.Error())
 }

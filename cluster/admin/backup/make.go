@@ -93,7 +93,7 @@ func (c *Commands) note(args [][]byte) resp.Value {
 		return resp.ErrNotInteger
 	}
 	if _, err := c.State.Share(c.Peers.Ctx, setting, string(args[2])); err != nil {
-		return route.Refusal(err)
+		return route.ErrorReply(err)
 	}
 	return resp.OK
 }

@@ -93,7 +93,7 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	// it noticed the first call. The second call waits until this node has the state after that END.
 	for range 2 {
 		if _, err := c.State.Share(c.Peers.Ctx, stopped, id); err != nil {
-			return route.Refusal(err)
+			return route.ErrorReply(err)
 		}
 	}
 	if c.underWay() != id {
@@ -259,7 +259,7 @@ func (c *Commands) openAgain(id string) (epoch uint64, reply resp.Value) {
 	}
 	epoch, err := c.State.Set(c.Peers.Ctx, Setting, "")
 	if err != nil {
-		return 0, route.Refusal(err)
+		return 0, route.ErrorReply(err)
 	}
 	return epoch, resp.OK
 }
