@@ -50,7 +50,7 @@ func (b backend) BatchKey(calls []command.Call) (lane redisproto.BatchKey) {
 	if r == nil || slices.ContainsFunc(calls, b.n.near.WaitsForIntent) {
 		return lane
 	}
-	group, kind := r.router.Together(calls)
+	group, kind := r.router.BatchKey(calls)
 	s := b.n.state.Load()
 	near := kind == route.Reads && s != nil && len(s.Everywhere) > 0 && b.n.near.Covers(calls)
 	return redisproto.BatchKey{Group: group, Kind: byte(kind), Local: near}

@@ -11,20 +11,20 @@ type Kind byte
 
 // The kinds of calls.
 const (
-	Alone  Kind = iota // in a request without the calls of other clients
-	Reads              // without a log entry
-	Clocks             // with the next log entry: they depend on the time
-	Writes             // in a log entry
+	Unbatched  Kind = iota // in a request without the calls of other clients
+	Reads                  // without a log entry
+	ClockReads             // with the next log entry: they depend on the time
+	Writes                 // in a log entry
 )
 
-// Together returns which calls of other clients may be executed in one request with these: those of the same group and
+// BatchKey returns which calls of other clients may be executed in one request with these: those of the same group and
 // kind. They all get their replies at the same time, so each has to be quick, and its reply short. For other calls, Together
-// returns "" and [Alone].
-func (r *Router) Together(calls []command.Call) (group string, kind Kind) {
+// returns "" and [Unbatched].
+func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	if !r.Sessions.Ready(calls) {
-		return "", Alone
+		return "", Unbatched
 	}
-	if known := r.known(calls); known != nil {
+	if known := r.withBuiltins(calls); known != nil {
 		calls = known
 	}
 	table := r.cfg.Table()
@@ -35,8 +35,8 @@ func (r *Router) Together(calls []command.Call) (group string, kind Kind) {
 			name, whole = r.owner(table, c)
 		}
 		k := r.kindOf(c, name)
-		if !whole || k == Alone || i > 0 && (name != group || k != kind) {
-			return "", Alone
+		if !whole || k == Unbatched || i > 0 && (name != group || k != kind) {
+			return "", Unbatched
 		}
 		group, kind = name, k
 	}
@@ -50,13 +50,13 @@ func (r *Router) kindOf(c *command.Call, group string) Kind {
 		// The replies of a request have to fit into an answer. If another node leads the group, a reply with what clients have
 		// stored could be dropped after the data were deleted.
 		if g := r.peers.Groups()[group]; returnsData(c) && (g == nil || !g.IsLeader()) {
-			return Alone
+			return Unbatched
 		}
 		return Writes
 	case !c.Spec.Has(command.Fast) && !quickReads[c.Spec.Name]:
-		return Alone
+		return Unbatched
 	case c.Spec.Has(command.Clock):
-		return Clocks
+		return ClockReads
 	}
 	return Reads
 }
@@ -65,8 +65,8 @@ func (r *Router) kindOf(c *command.Call, group string) Kind {
 // goroutines of their own.
 var quickReads = map[string]bool{"hgetall": true, "hkeys": true, "hvals": true, "hmget": true, "mget": true, "smembers": true}
 
-// returning are the other writes that return data.
-var returning = map[string]bool{"getset": true, "getex": true, "xclaim": true, "xautoclaim": true}
+// writesWithData are the other writes that return data.
+var writesWithData = map[string]bool{"getset": true, "getex": true, "xclaim": true, "xautoclaim": true}
 
 // returnsData reports whether the reply to a write has data that clients have stored, rather than a number.
 func returnsData(c *command.Call) bool {
@@ -74,5 +74,5 @@ func returnsData(c *command.Call) bool {
 	if c.Spec.AccessBy != nil {
 		access = c.Spec.AccessBy(c.Args)
 	}
-	return strings.Contains(access, "access") || returning[c.Spec.Name]
+	return strings.Contains(access, "access") || writesWithData[c.Spec.Name]
 }

@@ -11,16 +11,16 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// need is one thing that a request needs: a key, all keys that match a pattern, or all keys, for a
+// keyScope is one thing that a request needs: a key, all keys that match a pattern, or all keys, for a
 // command on whole databases.
-type need struct {
+type keyScope struct {
 	key     []byte // the key or the pattern
 	command string // the name of a command on whole databases
 	region  string // the region whose group has the key or keys, "" if several may have some
 	home    string // the region where that group is at home
 }
 
-func (n need) String() string {
+func (n keyScope) String() string {
 	what := n.command
 	if what == "" {
 		what = quote(n.key)
@@ -35,7 +35,7 @@ func (n need) String() string {
 }
 
 // advice says what a client can do if a need is in another region.
-func (n need) advice() string {
+func (n keyScope) advice() string {
 	if n.command != "" {
 		return "Send " + n.command + " by itself"
 	}
@@ -53,8 +53,8 @@ func quote(key []byte) string {
 	return strconv.Quote(string(key))
 }
 
-// needs returns the needs of a call.
-func (t *Table) needs(c *command.Call) (list []need) {
+// scopes returns the needs of a call.
+func (t *Table) scopes(c *command.Call) (list []keyScope) {
 	defer func() {
 		for i := range list {
 			list[i].home = t.homes[list[i].region]
@@ -62,30 +62,30 @@ func (t *Table) needs(c *command.Call) (list []need) {
 	}()
 	if c.Spec.Scatter == command.AllGroups {
 		if p := patterns(c); len(p) > 0 {
-			return []need{{key: p[0], region: t.regionOfPattern(p[0], `*?[\`)}}
+			return []keyScope{{key: p[0], region: t.regionOfPattern(p[0], `*?[\`)}}
 		}
-		return []need{{command: strings.ToUpper(strings.ReplaceAll(c.Spec.Name, "|", " ")), region: t.only}}
+		return []keyScope{{command: strings.ToUpper(strings.ReplaceAll(c.Spec.Name, "|", " ")), region: t.only}}
 	}
 	keys, _ := c.Spec.Keys(nil, c.Args)
 	for _, key := range keys {
-		list = append(list, need{key: key, region: t.Region(key)})
+		list = append(list, keyScope{key: key, region: t.Region(key)})
 	}
 	for _, p := range patterns(c) {
-		list = append(list, need{key: p, region: t.regionOfPattern(p, "*")})
+		list = append(list, keyScope{key: p, region: t.regionOfPattern(p, "*")})
 	}
 	return list
 }
 
 // crossSlot returns the error reply to a request whose keys are in several regions.
 func (t *Table) crossSlot(watched []command.KeyVersion, calls []command.Call) resp.Value {
-	var all []need
+	var all []keyScope
 	for _, w := range watched {
-		all = append(all, need{key: w.Key, region: t.Region(w.Key), home: t.homes[t.Region(w.Key)]})
+		all = append(all, keyScope{key: w.Key, region: t.Region(w.Key), home: t.homes[t.Region(w.Key)]})
 	}
 	for i := range calls {
-		all = append(all, t.needs(&calls[i])...)
+		all = append(all, t.scopes(&calls[i])...)
 	}
-	i := slices.IndexFunc(all, func(n need) bool { return n.region == "" || n.region != all[0].region })
+	i := slices.IndexFunc(all, func(n keyScope) bool { return n.region == "" || n.region != all[0].region })
 	switch {
 	case i < 0: // the table has changed meanwhile, and all keys are in one region
 		return resp.ErrCrossSlot
@@ -101,7 +101,7 @@ func (t *Table) Elsewhere(region string, c *command.Call) string {
 	if t.only == region {
 		return ""
 	}
-	for _, n := range t.needs(c) {
+	for _, n := range t.scopes(c) {
 		if n.region != region {
 			return fmt.Sprintf("%v, the script runs in %s. Name the keys of a script in KEYS: it runs where they live. %s", n, region, n.advice())
 		}

@@ -159,7 +159,7 @@ func (d *detour) note(table *Table, away *fsm.Elsewhere) {
 // parted reports whether the keys of calls are in several groups only until a move has ended.
 func (p *pipeline) parted(table *Table, watched []command.KeyVersion, calls []command.Call) bool {
 	together := func(t *Table) bool {
-		_, whole := p.together(t, watched, calls)
+		_, whole := p.commonGroup(t, watched, calls)
 		return whole
 	}
 	m, d := table.moving, &p.detour
@@ -194,10 +194,10 @@ func (p *pipeline) awaitMoves() {
 		return
 	}
 	for ; p.next < len(p.calls); p.next++ {
-		p.again = append(p.again, p.next)
+		p.retry = append(p.retry, p.next)
 	}
-	for _, i := range p.again {
+	for _, i := range p.retry {
 		p.fail(i, &Error{Cause: &fsm.Elsewhere{}})
 	}
-	p.again = nil
+	p.retry = nil
 }

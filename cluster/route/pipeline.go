@@ -26,8 +26,8 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
 	p := pipeline{Router: r, ctx: ctx, calls: calls}
-	if known := r.known(calls); known != nil {
-		p.calls, p.own = known, calls
+	if known := r.withBuiltins(calls); known != nil {
+		p.calls, p.original = known, calls
 	}
 	return p.run()
 }
@@ -35,22 +35,22 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) []resp.Value {
 // pipeline is calls on their way to the groups that own their keys.
 type pipeline struct {
 	*Router
-	ctx     context.Context
-	calls   []command.Call
-	own     []command.Call // the calls of the client if calls has known scripts instead of some of its scripts, else nil
-	fixed   []string       // if not nil, the groups to which the calls go, whatever their keys
-	unit    *unit          // if not nil, it goes instead of the only call
-	replies []resp.Value
-	failed  []*Error // why calls have no reply of their group
+	ctx         context.Context
+	calls       []command.Call
+	original    []command.Call // the calls of the client if calls has known scripts instead of some of its scripts, else nil
+	fixedGroups []string       // if not nil, the groups to which the calls go, whatever their keys
+	unit        *unit          // if not nil, it goes instead of the only call
+	replies     []resp.Value
+	failed      []*Error // why calls have no reply of their group
 
 	next     int   // the calls from here on have not been looked at
-	again    []int // earlier calls without a final reply, in their order
+	retry    []int // earlier calls without a final reply, in their order
 	reopened []int // the calls for which a part of their session was opened anew
 
 	requests []*request // of this round, at most one for each group
 	size     int        // how many calls they have
 	bytes    int
-	most     int  // the largest number of reads in a request, 0 for any
+	maxReads int  // the largest number of reads in a request, 0 for any
 	separate bool // calls that may need more space go alone
 	detour   detour
 }
@@ -60,33 +60,33 @@ type pipeline struct {
 // was certainly not applied.
 func (p *pipeline) run() []resp.Value {
 	p.replies = make([]resp.Value, len(p.calls))
-	for p.next < len(p.calls) || len(p.again) > 0 {
+	for p.next < len(p.calls) || len(p.retry) > 0 {
 		if p.unit != nil {
-			p.placeUnit(p.cfg.Table())
+			p.dispatchUnit(p.cfg.Table())
 		} else {
-			p.gather()
+			p.fillRound()
 		}
 		p.deliverAll()
 		for _, q := range p.requests {
 			if p.unit != nil {
-				p.settleUnit(q)
+				p.handleUnitResult(q)
 			} else {
-				p.settle(q)
+				p.handleResult(q)
 			}
 		}
 		p.requests, p.size, p.bytes = p.requests[:0], 0, 0
-		if len(p.again) > 0 {
-			slices.Sort(p.again)
+		if len(p.retry) > 0 {
+			slices.Sort(p.retry)
 			p.awaitMoves()
 		}
 	}
 	return p.replies
 }
 
-// gather fills the requests of a round, up to a call that has to wait for those before it.
-func (p *pipeline) gather() {
-	table, again := p.cfg.Table(), p.again
-	p.again = nil
+// fillRound fills the requests of a round, up to a call that has to wait for those before it.
+func (p *pipeline) fillRound() {
+	table, again := p.cfg.Table(), p.retry
+	p.retry = nil
 	for p.size < maxCalls && p.bytes < maxBytes {
 		i := p.next
 		switch {
@@ -97,27 +97,27 @@ func (p *pipeline) gather() {
 		default:
 			return
 		}
-		if !p.place(table, i) {
-			p.again = append(p.again, i)
+		if !p.dispatch(table, i) {
+			p.retry = append(p.retry, i)
 			break
 		}
-		if p.separate && len(p.again) > 0 { // there may be a round for each call: no round may look at all of them
+		if p.separate && len(p.retry) > 0 { // there may be a round for each call: no round may look at all of them
 			break
 		}
 	}
-	p.again = append(p.again, again...)
+	p.retry = append(p.retry, again...)
 }
 
-// place puts a call into the request for its group, or answers it. It returns false if the call has to wait for those before it.
-func (p *pipeline) place(table *Table, i int) bool {
+// dispatch puts a call into the request for its group, or answers it. It returns false if the call has to wait for those before it.
+func (p *pipeline) dispatch(table *Table, i int) bool {
 	c := &p.calls[i]
-	first := len(p.requests) == 0 && len(p.again) == 0 // all calls before this one have their replies
-	if p.fixed != nil {
-		p.add(p.fixed[i], i)
+	first := len(p.requests) == 0 && len(p.retry) == 0 // all calls before this one have their replies
+	if p.fixedGroups != nil {
+		p.add(p.fixedGroups[i], i)
 		return true
 	}
 	if c.Spec.Scripting != command.NoScripting {
-		reply, ready := p.readyScript(p.ctx, c, first)
+		reply, ready := p.prepareScript(p.ctx, c, first)
 		if reply.Kind != resp.None {
 			p.replies[i] = reply
 			return true
@@ -168,9 +168,9 @@ func (p *pipeline) add(name string, i int) {
 		p.requests = append(p.requests, &request{group: name, readOnly: !writes})
 	}
 	q := p.requests[at]
-	if len(q.calls) > 0 && (q.full || alone || q.readOnly && (writes || len(q.calls) == p.most)) {
+	if len(q.calls) > 0 && (q.full || alone || q.readOnly && (writes || len(q.calls) == p.maxReads)) {
 		q.full = true
-		p.again = append(p.again, i)
+		p.retry = append(p.retry, i)
 		return
 	}
 	q.calls, q.at, q.full = append(q.calls, c), append(q.at, i), alone
@@ -223,11 +223,11 @@ func (p *pipeline) deliverAll() {
 	p.deliver(p.ctx, p.requests[0])
 }
 
-// settle takes the outcome of a request. Each of its calls then has its final reply, or is in again.
-func (p *pipeline) settle(q *request) {
-	p.usage.note(q.group, q.calls)
+// handleResult takes the outcome of a request. Each of its calls then has its final reply, or is in again.
+func (p *pipeline) handleResult(q *request) {
+	p.usage.record(q.group, q.calls)
 	for n, reply := range q.replies {
-		p.answer(q.at[n], reply)
+		p.handleReply(q.at[n], reply)
 	}
 	rest := q.at[len(q.replies):]
 	if len(rest) == 0 {
@@ -235,17 +235,17 @@ func (p *pipeline) settle(q *request) {
 	}
 	if away, ok := errors.AsType[*fsm.Elsewhere](q.err); ok {
 		p.detour.note(p.cfg.Table(), away)
-		p.again = append(p.again, rest...)
+		p.retry = append(p.retry, rest...)
 		return
 	}
 	switch e, _ := q.err.(*Error); {
 	case e == nil: // there was no room for their replies
-		p.again = append(p.again, rest...)
+		p.retry = append(p.retry, rest...)
 	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // fewer replies fit into an answer
-		p.most = len(rest) / 2
-		p.again = append(p.again, rest...)
+		p.maxReads = len(rest) / 2
+		p.retry = append(p.retry, rest...)
 	case e.rejectedForSpace() && slices.ContainsFunc(rest, func(i int) bool { return p.replaced(i) || mayGrow(&p.calls[i]) }):
-		p.sendWithoutSpace(rest, e)
+		p.handleNoSpace(rest, e)
 	default:
 		for _, i := range rest {
 			p.fail(i, e)
@@ -253,37 +253,37 @@ func (p *pipeline) settle(q *request) {
 	}
 }
 
-// answer takes the reply of a group to a call. After some errors the call is sent once more.
-func (p *pipeline) answer(i int, reply resp.Value) {
+// handleReply takes the reply of a group to a call. After some errors the call is sent once more.
+func (p *pipeline) handleReply(i int, reply resp.Value) {
 	p.replies[i] = reply
 	switch {
 	case !reply.IsError():
 	case p.replaced(i):
-		p.sendOwn(i)
-	case p.lostPart(i, p.calls[i], reply):
+		p.retryOriginal(i)
+	case p.lostSubsession(i, p.calls[i], reply):
 		p.reopened = append(p.reopened, i)
-		p.again = append(p.again, i)
+		p.retry = append(p.retry, i)
 	}
 }
 
-// lostPart reports whether a call was refused because this node took a part of its session for open that is not. It has to be opened.
-func (p *pipeline) lostPart(i int, c command.Call, reply resp.Value) bool {
+// lostSubsession reports whether a call was refused because this node took a part of its session for open that is not. It has to be opened.
+func (p *pipeline) lostSubsession(i int, c command.Call, reply resp.Value) bool {
 	return session.Lost(reply) && !slices.Contains(p.reopened, i) && p.Sessions.Forget(c)
 }
 
-// sendWithoutSpace is called when a request was refused as a whole because the disks or the memory are low. It answers the calls that
+// handleNoSpace is called when a request was refused as a whole because the disks or the memory are low. It answers the calls that
 // need more space with the error, and sends the others again.
-func (p *pipeline) sendWithoutSpace(calls []int, e *Error) {
-	needs := func(i int) bool { return len(calls) == 1 || p.calls[i].Spec.Has(command.DenyOOM) }
-	p.separate = p.separate || !slices.ContainsFunc(calls, needs) // some of the scripts may need space, and others not
+func (p *pipeline) handleNoSpace(calls []int, e *Error) {
+	scopes := func(i int) bool { return len(calls) == 1 || p.calls[i].Spec.Has(command.DenyOOM) }
+	p.separate = p.separate || !slices.ContainsFunc(calls, scopes) // some of the scripts may need space, and others not
 	for _, i := range calls {
 		switch {
 		case p.replaced(i):
-			p.sendOwn(i)
-		case needs(i):
+			p.retryOriginal(i)
+		case scopes(i):
 			p.fail(i, e)
 		default:
-			p.again = append(p.again, i)
+			p.retry = append(p.retry, i)
 		}
 	}
 }

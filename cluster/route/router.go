@@ -70,7 +70,7 @@ type Router struct {
 	scripts atomic.Pointer[map[string]bool] // the SHA1 of scripts that all groups have loaded
 	// scriptsAfter is the time, unix ms, before which no script is sent to all groups.
 	scriptsAfter atomic.Int64
-	knownScript  *command.Spec // that of EVAL for scripts that all nodes know: they need not be loaded into all groups
+	builtinEval  *command.Spec // that of EVAL for scripts that all nodes know: they need not be loaded into all groups
 	nextReplica  atomic.Uint64 // chooses the replica to ask when the leader is unknown
 }
 
@@ -81,7 +81,7 @@ func New(cfg Config) *Router {
 		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{},
 	}
 	eval := cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil}).Spec
-	eval.Scripting, r.knownScript = command.NoScripting, &eval
+	eval.Scripting, r.builtinEval = command.NoScripting, &eval
 	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill})
 	r.detached, r.AbortDetached = context.WithCancel(context.Background())
 	return r

@@ -24,9 +24,9 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 	if table.Moving() && c.Spec.Name == "swapdb" {
 		return errSwapMoving, nil
 	}
-	replies, err := r.all(ctx, c)
+	replies, err := r.sendToAll(ctx, c)
 	if table.Moving() && c.Spec.Has(command.Write|command.EveryKey) && err == nil {
-		replies, err = r.all(ctx, c) // a key may have moved to a group that had done its part already
+		replies, err = r.sendToAll(ctx, c) // a key may have moved to a group that had done its part already
 	}
 	if c.Spec.Scripting == command.ForgetScripts {
 		r.scripts.Store(nil)
@@ -39,10 +39,10 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 
 var errSwapMoving = resp.Err("TRYAGAIN SWAPDB has to wait until all keys are moved: phononctl place --list says how far they are")
 
-// all sends the whole call to all region groups at the same time.
-func (r *Router) all(ctx context.Context, c command.Call) ([]resp.Value, *Error) {
+// sendToAll sends the whole call to all region groups at the same time.
+func (r *Router) sendToAll(ctx context.Context, c command.Call) ([]resp.Value, *Error) {
 	groups := r.cfg.Table().Owners(r.cfg.Regions())
-	p := pipeline{Router: r, ctx: ctx, calls: slices.Repeat([]command.Call{c}, len(groups)), fixed: groups}
+	p := pipeline{Router: r, ctx: ctx, calls: slices.Repeat([]command.Call{c}, len(groups)), fixedGroups: groups}
 	return p.run(), p.combinedError(c)
 }
 
@@ -153,9 +153,9 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 	return resp.List(inOrder...), nil
 }
 
-// scanPlace is where a SCAN of all groups goes on. The upper bits of the client's cursor contain it, and the lower bits are the
+// scanPosition is where a SCAN of all groups goes on. The upper bits of the client's cursor contain it, and the lower bits are the
 // cursor of the present group.
-type scanPlace struct {
+type scanPosition struct {
 	group int // the index of the group
 	// A key may move to a group that was visited already. So a scan during a move visits all groups again. It ends after a
 	// round during which no move began, if no move was under way at the beginning of that round, or if none began during the
@@ -170,12 +170,12 @@ const (
 	moveBits  = 64 - fsm.CursorBits - groupBits - 1
 )
 
-func placeOf(cursor uint64) scanPlace {
+func parsePosition(cursor uint64) scanPosition {
 	upper := cursor >> fsm.CursorBits
-	return scanPlace{int(upper & (1<<groupBits - 1)), upper>>groupBits&1 == 1, upper >> (groupBits + 1)}
+	return scanPosition{int(upper & (1<<groupBits - 1)), upper>>groupBits&1 == 1, upper >> (groupBits + 1)}
 }
 
-func (p scanPlace) cursor(lower uint64) uint64 {
+func (p scanPosition) cursor(lower uint64) uint64 {
 	upper := uint64(p.group) | p.move<<(groupBits+1)
 	if p.again {
 		upper |= 1 << groupBits
@@ -191,7 +191,7 @@ func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
 	}
 	if cursor == 0 {
 		table := r.cfg.Table()
-		cursor = scanPlace{move: table.latestMove(), again: table.Moving()}.cursor(0)
+		cursor = scanPosition{move: table.latestMove(), again: table.Moving()}.cursor(0)
 	}
 	elems := []resp.Value{}
 	for want := scanCount(c.Args); ; {
@@ -220,7 +220,7 @@ func scanCount(args [][]byte) int {
 
 // scanGroup asks the group to which a cursor belongs.
 func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) resp.Value {
-	regions, at := r.cfg.Regions(), placeOf(cursor)
+	regions, at := r.cfg.Regions(), parsePosition(cursor)
 	if at.group >= len(regions) {
 		return resp.List(resp.Str("0"), resp.EmptyArray)
 	}
@@ -244,7 +244,7 @@ func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) r
 }
 
 // nextGroup returns where a scan goes on that is done with a group.
-func (r *Router) nextGroup(at scanPlace, regions []string) (next scanPlace, more bool) {
+func (r *Router) nextGroup(at scanPosition, regions []string) (next scanPosition, more bool) {
 	table := r.cfg.Table()
 	if rest := table.Owners(regions[at.group+1:]); len(rest) > 0 {
 		at.group = slices.Index(regions, rest[0])
@@ -255,7 +255,7 @@ func (r *Router) nextGroup(at scanPlace, regions []string) (next scanPlace, more
 		return at, false
 	}
 	first := slices.Index(regions, table.Owners(regions)[0])
-	return scanPlace{first, latest != at.move && table.Moving(), latest}, true
+	return scanPosition{first, latest != at.move && table.Moving(), latest}, true
 }
 
 // anyOne returns a random one of the replies that are not nil.

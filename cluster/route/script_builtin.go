@@ -13,16 +13,16 @@ import (
 
 // replaced reports whether a known script is sent instead of the client's.
 func (p *pipeline) replaced(i int) bool {
-	return p.own != nil && &p.own[i].Args[0] != &p.calls[i].Args[0]
+	return p.original != nil && &p.original[i].Args[0] != &p.calls[i].Args[0]
 }
 
-// sendOwn sends the client's own script.
-func (p *pipeline) sendOwn(i int) { p.calls[i], p.again = p.own[i], append(p.again, i) }
+// retryOriginal sends the client's own script.
+func (p *pipeline) retryOriginal(i int) { p.calls[i], p.retry = p.original[i], append(p.retry, i) }
 
-// known returns the calls with known lock scripts, or nil if none of them runs a script that can be replaced. If a known
+// withBuiltins returns the calls with known lock scripts, or nil if none of them runs a script that can be replaced. If a known
 // script fails, the client's own script is executed after all other calls. So no later call may have a key of a script that
 // is replaced.
-func (r *Router) known(calls []command.Call) (known []command.Call) {
+func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
 	if r.cfg.LockScript == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.RunsScript() }) {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (r *Router) known(calls []command.Call) (known []command.Call) {
 		keys, named := c.Spec.Keys(nil, c.Args)
 		free := named && !slices.ContainsFunc(keys, func(key []byte) bool { return later[string(key)] })
 		if c.Spec.RunsScript() && free {
-			if like, ok := r.like(c); ok {
+			if like, ok := r.builtinCall(c); ok {
 				if known == nil {
 					known = slices.Clone(calls)
 				}
@@ -58,9 +58,9 @@ func (r *Router) known(calls []command.Call) (known []command.Call) {
 	return known
 }
 
-// like returns the call of a known lock script that does the same as the script of a call. The group has to have the
+// builtinCall returns the call of a known lock script that does the same as the script of a call. The group has to have the
 // client's script already: after the first EVAL, clients use EVALSHA.
-func (r *Router) like(c *command.Call) (like command.Call, ok bool) {
+func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
 	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" || !fsm.Evaluated(*c) {
 		return like, false
 	}
@@ -78,5 +78,5 @@ func (r *Router) like(c *command.Call) (like command.Call, ok bool) {
 		return like, false
 	}
 	args := append([][]byte{[]byte("EVAL"), []byte(same)}, c.Args[2:]...)
-	return command.Call{Spec: r.knownScript, DB: c.DB, Args: args, Client: c.Client}, true
+	return command.Call{Spec: r.builtinEval, DB: c.DB, Args: args, Client: c.Client}, true
 }

@@ -37,9 +37,9 @@ func shaOf(text []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// readyScript sees to the script of a call before the call is sent. It returns the reply if no group is needed. ready is false if the
+// prepareScript sees to the script of a call before the call is sent. It returns the reply if no group is needed. ready is false if the
 // script has to be sent to all groups first, which waits for the calls before it: first says that there are none.
-func (r *Router) readyScript(ctx context.Context, c *command.Call, first bool) (reply resp.Value, ready bool) {
+func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool) (reply resp.Value, ready bool) {
 	text := scriptText(c)
 	switch {
 	case c.Spec.Scripting == command.KillScripts:
@@ -76,7 +76,7 @@ func (r *Router) loadScript(ctx context.Context, text []byte) {
 	load := r.cfg.Commands.Lookup(args)
 	ctx, cancel := context.WithTimeout(ctx, scriptWait)
 	defer cancel()
-	replies, e := r.all(ctx, command.Call{Spec: &load.Spec, Args: args})
+	replies, e := r.sendToAll(ctx, command.Call{Spec: &load.Spec, Args: args})
 	if e != nil {
 		r.scriptsAfter.Store(time.Now().Add(scriptPause).UnixMilli())
 		return

@@ -110,7 +110,7 @@ func TestKnownScriptsOnLowDisks(t *testing.T) {
 		}
 		r.level.Store(uint32(storage.SpaceLow))
 		todo := calls([]string{"EVAL", take, "1", free, "v", "100000"}, []string{"EVAL", release, "1", held, "v"})
-		if known := n.known(todo); known == nil || known[0].Spec != n.knownScript || known[1].Spec != n.knownScript {
+		if known := n.withBuiltins(todo); known == nil || known[0].Spec != n.builtinEval || known[1].Spec != n.builtinEval {
 			t.Fatal("no known scripts are sent")
 		}
 		if replies := n.Do(context.Background(), todo); !replies[0].IsError() || replies[1].Int != 1 {

@@ -33,34 +33,34 @@ func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Val
 	return u.sent, reply, nil
 }
 
-// placeUnit does for a unit what gather does for calls.
-func (p *pipeline) placeUnit(table *Table) {
+// dispatchUnit does for a unit what gather does for calls.
+func (p *pipeline) dispatchUnit(table *Table) {
 	u := p.unit
-	p.next, p.again = 1, nil
-	name, whole := p.together(table, u.watched, u.calls)
+	p.next, p.retry = 1, nil
+	name, whole := p.commonGroup(table, u.watched, u.calls)
 	switch {
 	case whole:
 		if u.sent, p.replies[0] = u.request(name); p.replies[0].Kind == resp.None {
 			p.requests = append(p.requests, u.sent)
 		}
 	case p.parted(table, u.watched, u.calls):
-		p.again = append(p.again, 0)
+		p.retry = append(p.retry, 0)
 	default:
 		p.replies[0] = table.crossSlot(u.watched, u.calls)
 	}
 }
 
-// settleUnit does for a unit what settle does for the calls of a request.
-func (p *pipeline) settleUnit(q *request) {
+// handleUnitResult does for a unit what settle does for the calls of a request.
+func (p *pipeline) handleUnitResult(q *request) {
 	if away, ok := errors.AsType[*fsm.Elsewhere](q.err); ok {
 		p.detour.note(p.cfg.Table(), away)
-		p.again = append(p.again, 0)
+		p.retry = append(p.retry, 0)
 	} else if q.err != nil {
 		p.fail(0, q.err.(*Error))
 	} else if len(q.replies) < len(q.calls) { // nothing was executed: an earlier attempt had come when the keys were elsewhere
-		p.again = append(p.again, 0)
-	} else if len(q.calls) == 1 && q.replies[0].IsError() && p.lostPart(0, q.calls[0], q.replies[0]) {
-		p.reopened, p.again = append(p.reopened, 0), append(p.again, 0)
+		p.retry = append(p.retry, 0)
+	} else if len(q.calls) == 1 && q.replies[0].IsError() && p.lostSubsession(0, q.calls[0], q.replies[0]) {
+		p.reopened, p.retry = append(p.reopened, 0), append(p.retry, 0)
 	}
 }
 
@@ -103,7 +103,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		if slices.ContainsFunc(watched, func(w command.KeyVersion) bool { return w.Group != "" && w.Group != r.address(name) }) {
 			return nil, resp.NullArray // the key has moved, or its group was recovered: it may have changed since
 		}
-		if refusal := r.openParts(ctx, calls); refusal.IsError() {
+		if refusal := r.openSubsessions(ctx, calls); refusal.IsError() {
 			return nil, refusal
 		}
 		q := &request{group: name, calls: calls, kind: fsm.Exec, watched: watched, readOnly: readOnly(calls) && len(watched) == 0}
@@ -134,8 +134,8 @@ func fenced(q *request) bool {
 	return retryable > 0 && (q.readOnly || retryable == len(q.replies))
 }
 
-// openParts opens the parts of sessions that a transaction needs, also those that seem to be open: a transaction cannot be tried twice.
-func (r *Router) openParts(ctx context.Context, calls []command.Call) (refusal resp.Value) {
+// openSubsessions opens the parts of sessions that a transaction needs, also those that seem to be open: a transaction cannot be tried twice.
+func (r *Router) openSubsessions(ctx context.Context, calls []command.Call) (refusal resp.Value) {
 	for _, c := range calls {
 		r.Sessions.Forget(c)
 	}
@@ -160,9 +160,9 @@ func (r *Router) Undo(ctx context.Context, c command.Call) resp.Value {
 	return q.replies[0]
 }
 
-// together returns the group that owns all keys of a transaction. whole is false if they are in
+// commonGroup returns the group that owns all keys of a transaction. whole is false if they are in
 // several groups.
-func (r *Router) together(table *Table, watched []command.KeyVersion, calls []command.Call) (name string, whole bool) {
+func (r *Router) commonGroup(table *Table, watched []command.KeyVersion, calls []command.Call) (name string, whole bool) {
 	in := func(owner string) bool {
 		if name == "" {
 			name = owner
@@ -179,7 +179,7 @@ func (r *Router) together(table *Table, watched []command.KeyVersion, calls []co
 		c := &calls[i]
 		owner, ok := "", true
 		if c.Spec.Scatter == command.AllGroups {
-			owner = table.needs(c)[0].region
+			owner = table.scopes(c)[0].region
 		} else if keys, valid := c.Spec.Keys(buf[:0], c.Args); valid && len(keys) > 0 {
 			owner, ok = r.owner(table, c)
 		} else {

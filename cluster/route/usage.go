@@ -34,8 +34,8 @@ type usage struct {
 	written  map[string]int64
 }
 
-// note counts calls for one group.
-func (u *usage) note(group string, calls []command.Call) {
+// record counts calls for one group.
+func (u *usage) record(group string, calls []command.Call) {
 	count, ok := u.groups.Load(group)
 	if !ok {
 		count, _ = u.groups.LoadOrStore(group, new(atomic.Int64))
