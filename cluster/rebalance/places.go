@@ -29,7 +29,7 @@ func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
 		if err != nil {
 			return nil, err
 		}
-		return table.AfterMove(s.LastMove), nil
+		return table.AfterMigration(s.LastMove), nil
 	}
 	places, err := describe(s).places(s.Epoch)
 	if err != nil {

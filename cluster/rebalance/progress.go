@@ -70,7 +70,7 @@ const followEvery = 500 * time.Millisecond
 // keys that have moved would be unavailable whenever that group is.
 func (m *Moves) followProgress() {
 	for m.Tasks.Pause(followEvery, false) {
-		if !m.Table.Load().Moving() {
+		if !m.Table.Load().Migrating() {
 			continue
 		}
 		for _, node := range m.Peers.Nodes() {
@@ -79,7 +79,7 @@ func (m *Moves) followProgress() {
 				defer cancel()
 				closed, _ := rpc.CallJSON[[]fsm.Elsewhere](ctx, m.Peers, node, "move-closed", nil)
 				for i := range closed {
-					m.Table.Load().Progress().Note(&closed[i])
+					m.Table.Load().Progress().Record(&closed[i])
 				}
 			})
 		}

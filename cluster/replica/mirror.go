@@ -28,7 +28,7 @@ type mirrorLayout struct {
 
 func (l mirrorLayout) Groups() []string        { return l.state.Load().RegionNames() }
 func (l mirrorLayout) Owner(key []byte) string { return l.table.Load().Region(key) }
-func (l mirrorLayout) Moving() bool            { return l.table.Load().Moving() }
+func (l mirrorLayout) Moving() bool            { return l.table.Load().Migrating() }
 
 // mirrorSource implements [mirror.Source].
 type mirrorSource struct {

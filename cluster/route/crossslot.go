@@ -95,9 +95,9 @@ func (t *Table) crossSlot(watched []command.KeyVersion, calls []command.Call) re
 	return resp.Err(fmt.Sprintf("%s: %v, %v. %s", resp.ErrCrossSlot.Str, all[0], all[i], all[i].advice()))
 }
 
-// Elsewhere returns an explanation if a call in a script needs keys that are not, or not all, in
+// WrongGroup returns an explanation if a call in a script needs keys that are not, or not all, in
 // the region that runs the script; else "".
-func (t *Table) Elsewhere(region string, c *command.Call) string {
+func (t *Table) WrongGroup(region string, c *command.Call) string {
 	if t.only == region {
 		return ""
 	}
@@ -127,7 +127,7 @@ func patterns(c *command.Call) [][]byte {
 // some. special are the pattern's wildcard characters. It assumes that they match no braces, since
 // a key with braces could be in any region.
 func (t *Table) regionOfPattern(pattern []byte, special string) string {
-	if p := t.moving; p != nil {
+	if p := t.migration; p != nil {
 		if region := p.Before.regionOfPattern(pattern, special); region == p.After.regionOfPattern(pattern, special) {
 			return region
 		}

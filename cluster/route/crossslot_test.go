@@ -116,7 +116,7 @@ func TestScriptsAreToldWhatIsElsewhere(t *testing.T) {
 		{"spread", "KEYS LIMITER*", `"LIMITER*" concerns several regions`},
 	} {
 		c := calls(strings.Fields(tt.call))[0]
-		if got := tables[tt.table].Elsewhere("east", &c); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {
+		if got := tables[tt.table].WrongGroup("east", &c); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {
 			t.Errorf("%s: %s: %q, not %q", tt.table, tt.call, got, tt.want)
 		}
 	}

@@ -63,9 +63,9 @@ func (e *Error) Reply() resp.Value {
 	case errors.Is(e.Cause, rpc.ErrTooLarge):
 		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline are larger than %d MiB together and were dropped; group %s has done what it asked for", rpc.MaxReply>>20, e.Group))
 	case e.Maybe && moving:
-		return errPartMoving
+		return errPartialMigrating
 	case moving:
-		return errMoving
+		return errMigrating
 	case e.Maybe:
 		return resp.Err(fmt.Sprintf("TIMEOUT outcome unknown: group %s did not answer request %d in time, it may or may not be applied", e.Group, e.Request))
 	case errors.Is(e.Cause, group.ErrBusy):
@@ -99,10 +99,10 @@ func ErrorReply(err error) resp.Value {
 }
 
 var (
-	errMoving = resp.Err("TRYAGAIN keys of this command are being moved to another region, nothing was applied")
-	// errPartMoving is for commands that other groups have applied to their keys.
-	errPartMoving    = resp.Err("TIMEOUT some keys of this command are being moved to another region, and only the others were changed")
-	errPartRestoring = resp.Err("TIMEOUT some keys of this command are being restored, and only those in other regions were changed")
+	errMigrating = resp.Err("TRYAGAIN keys of this command are being moved to another region, nothing was applied")
+	// errPartialMigrating is for commands that other groups have applied to their keys.
+	errPartialMigrating = resp.Err("TIMEOUT some keys of this command are being moved to another region, and only the others were changed")
+	errPartialRestoring = resp.Err("TIMEOUT some keys of this command are being restored, and only those in other regions were changed")
 )
 
 // noSpaceReply returns the error reply for a request that was refused for want of disk space. It

@@ -144,7 +144,7 @@ func (r *rig) group(host *simnet.Host, name string) *group.Group {
 			return storage.Space{Level: storage.Level(r.level.Load()), Free: 7 << 20, Room: 6 << 20}
 		},
 		MemoryFull: r.memoryFull.Load,
-		Scripts:    oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().Elsewhere(name, c) },
+		Scripts:    oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().WrongGroup(name, c) },
 		Peers: struct{ group.Peers }{}, // enables ReadIndex; never called, since there are no other replicas
 		Fatal: func(err error) { r.t.Errorf("group %s: %v", name, err) },
 	})

@@ -64,8 +64,8 @@ func (p *Progress) Move() uint64 {
 	return p.move
 }
 
-// Note notes which slots a group has closed, and reports whether that is news.
-func (p *Progress) Note(e *fsm.Elsewhere) bool {
+// Record notes which slots a group has closed, and reports whether that is news.
+func (p *Progress) Record(e *fsm.Elsewhere) bool {
 	for p != nil && p.first <= e.Move && e.Move <= p.move {
 		old := p.closed.Load()
 		if (*old)[e.Group] >= e.Closed {
@@ -84,7 +84,7 @@ func (p *Progress) Note(e *fsm.Elsewhere) bool {
 
 // During returns the table that applies while keys move.
 func (p Places) During(progress *Progress) *Table {
-	t := &Table{epoch: p.Before.epoch, moving: &p, progress: progress, latest: progress.Move(), regions: map[string]bool{}}
+	t := &Table{epoch: p.Before.epoch, migration: &p, progress: progress, latest: progress.Move(), regions: map[string]bool{}}
 	for _, of := range []*Table{p.Before, p.After} {
 		for region := range of.regions {
 			t.regions[region] = true
@@ -99,8 +99,8 @@ func (p Places) During(progress *Progress) *Table {
 // Progress returns how far the present move is, nil if there is none.
 func (t *Table) Progress() *Progress { return t.progress }
 
-// AfterMove returns the table of a cluster in which the move with this number was the latest.
-func (t *Table) AfterMove(latest uint64) *Table {
+// AfterMigration returns the table of a cluster in which the move with this number was the latest.
+func (t *Table) AfterMigration(latest uint64) *Table {
 	next := *t
 	next.latest = latest
 	return &next
@@ -113,18 +113,18 @@ func (t *Table) WithHomes(homes map[string]string) *Table {
 	return &next
 }
 
-// latestMove returns the lower bits of the number of the latest move.
-func (t *Table) latestMove() uint64 { return t.latest & (1<<moveBits - 1) }
+// latestMigration returns the lower bits of the number of the latest move.
+func (t *Table) latestMigration() uint64 { return t.latest & (1<<moveBits - 1) }
 
-// Moving reports whether keys are being moved.
-func (t *Table) Moving() bool { return t.moving != nil }
+// Migrating reports whether keys are being moved.
+func (t *Table) Migrating() bool { return t.migration != nil }
 
 // Region returns the region whose group owns the key, as far as this node knows.
 func (t *Table) Region(key []byte) string {
-	if t.moving == nil {
+	if t.migration == nil {
 		return t.place(Tag(key))
 	}
-	from, to, slot := t.moving.Of(key)
+	from, to, slot := t.migration.Of(key)
 	if from != to && slot < (*t.progress.closed.Load())[from] {
 		return to
 	}
@@ -133,64 +133,64 @@ func (t *Table) Region(key []byte) string {
 
 // The pauses between attempts to find moving keys. They are closed for a few round trips.
 const (
-	firstDetour = 2 * time.Millisecond
-	maxDetour   = 50 * time.Millisecond
+	minRedirectDelay = 2 * time.Millisecond
+	maxRedirectDelay = 50 * time.Millisecond
 )
 
-// partedLimit is how long a call waits until its keys are in one group again. Then the client gets an error: most of the
+// splitTimeout is how long a call waits until its keys are in one group again. Then the client gets an error: most of the
 // time it would wait in vain until the end of the move.
-const partedLimit = time.Second
+const splitTimeout = time.Second
 
-// detour is the search for the groups that have the keys of some calls, while keys move.
-type detour struct {
-	away  bool          // keys of calls in this round are on their way
-	news  bool          // the table has learnt where they are
-	pause time.Duration // the last one
-	apart bool          // keys of a call in this round are in several groups
-	since time.Time     // when the first such round was over: its other requests may have taken long
+// redirects is the search for the groups that have the keys of some calls, while keys move.
+type redirects struct {
+	redirect bool          // keys of calls in this round are on their way
+	learned  bool          // the table has learnt where they are
+	pause    time.Duration // the last one
+	split    bool          // keys of a call in this round are in several groups
+	since    time.Time     // when the first such round was over: its other requests may have taken long
 }
 
 // note notes that a group does not have the keys of some calls.
-func (d *detour) note(table *Table, away *fsm.Elsewhere) {
-	d.news = table.progress.Note(away) || d.news
-	d.away = true
+func (d *redirects) note(table *Table, redirect *fsm.Elsewhere) {
+	d.learned = table.progress.Record(redirect) || d.learned
+	d.redirect = true
 }
 
-// parted reports whether the keys of calls are in several groups only until a move has ended.
-func (p *pipeline) parted(table *Table, watched []command.KeyVersion, calls []command.Call) bool {
+// splitByMigration reports whether the keys of calls are in several groups only until a move has ended.
+func (p *pipeline) splitByMigration(table *Table, watched []command.KeyVersion, calls []command.Call) bool {
 	together := func(t *Table) bool {
 		_, whole := p.commonGroup(t, watched, calls)
 		return whole
 	}
-	m, d := table.moving, &p.detour
+	m, d := table.migration, &p.redirects
 	if m == nil || !together(m.Before) || !together(m.After) {
 		return false
 	}
-	d.away, d.apart = true, true
+	d.redirect, d.split = true, true
 	return true
 }
 
-// awaitMoves waits for a moment if keys of calls are on their way. If that takes too long, it answers all calls that are left:
+// awaitMigration waits for a moment if keys of calls are on their way. If that takes too long, it answers all calls that are left:
 // none may overtake another.
-func (p *pipeline) awaitMoves() {
-	d := &p.detour
-	if !d.away {
+func (p *pipeline) awaitMigration() {
+	d := &p.redirects
+	if !d.redirect {
 		return
 	}
-	if !d.apart {
+	if !d.split {
 		d.since = time.Time{}
 	} else if d.since.IsZero() {
 		d.since = time.Now()
 	}
-	if !d.news {
-		d.pause = min(max(2*d.pause, firstDetour), maxDetour)
+	if !d.learned {
+		d.pause = min(max(2*d.pause, minRedirectDelay), maxRedirectDelay)
 		select {
 		case <-p.ctx.Done():
 		case <-time.After(d.pause):
 		}
 	}
-	d.away, d.news, d.apart = false, false, false
-	if p.ctx.Err() == nil && (d.since.IsZero() || time.Since(d.since) < partedLimit) {
+	d.redirect, d.learned, d.split = false, false, false
+	if p.ctx.Err() == nil && (d.since.IsZero() || time.Since(d.since) < splitTimeout) {
 		return
 	}
 	for ; p.next < len(p.calls); p.next++ {

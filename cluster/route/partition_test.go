@@ -127,19 +127,19 @@ func TestGoRedisConnectsAnewWhenANodeIsCutOff(t *testing.T) {
 		dials int
 	}{{errPartitioned, 2}, {errNoLeader, 1}} {
 		dials := 0
-		refusal := (&Error{Group: "east", Request: 1, Cause: tc.err}).Reply().Str
+		errReply := (&Error{Group: "east", Request: 1, Cause: tc.err}).Reply().Str
 		client := redis.NewClient(&redis.Options{Protocol: 2, MaxRetries: 1, Dialer: func(context.Context, string, string) (net.Conn, error) {
 			dials++
 			here, there := net.Pipe()
-			go refuse(there, "-"+refusal)
+			go refuse(there, "-"+errReply)
 			return here, nil
 		}})
-		if err := client.Set(context.Background(), "key", "value", 0).Err(); err == nil || err.Error() != refusal {
+		if err := client.Set(context.Background(), "key", "value", 0).Err(); err == nil || err.Error() != errReply {
 			t.Errorf("the client got %v", err)
 		}
 		client.Close()
 		if dials != tc.dials {
-			t.Errorf("%d connections after %q, not %d", dials, refusal, tc.dials)
+			t.Errorf("%d connections after %q, not %d", dials, errReply, tc.dials)
 		}
 	}
 }

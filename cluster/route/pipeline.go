@@ -47,12 +47,12 @@ type pipeline struct {
 	retry    []int // earlier calls without a final reply, in their order
 	reopened []int // the calls for which a part of their session was opened anew
 
-	requests []*request // of this round, at most one for each group
-	size     int        // how many calls they have
-	bytes    int
-	maxReads int  // the largest number of reads in a request, 0 for any
-	separate bool // calls that may need more space go alone
-	detour   detour
+	requests  []*request // of this round, at most one for each group
+	size      int        // how many calls they have
+	bytes     int
+	maxReads  int  // the largest number of reads in a request, 0 for any
+	separate  bool // calls that may need more space go alone
+	redirects redirects
 }
 
 // run executes the calls in rounds, until each has its final reply. A round has one request for each group. [Router.deliver] repeats a
@@ -77,7 +77,7 @@ func (p *pipeline) run() []resp.Value {
 		p.requests, p.size, p.bytes = p.requests[:0], 0, 0
 		if len(p.retry) > 0 {
 			slices.Sort(p.retry)
-			p.awaitMoves()
+			p.awaitMigration()
 		}
 	}
 	return p.replies
@@ -130,15 +130,15 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 	switch {
 	case whole:
 		if c.Spec.Has(command.SessionAware) {
-			if refusal := p.Sessions.Prepare(p.ctx, p.calls[i:i+1]); refusal.IsError() {
-				p.replies[i] = refusal
+			if errReply := p.Sessions.Prepare(p.ctx, p.calls[i:i+1]); errReply.IsError() {
+				p.replies[i] = errReply
 				return true
 			}
 		}
 		p.add(name, i)
 		return true
 	case c.Spec.Scatter == command.OneGroup:
-		if p.parted(table, nil, p.calls[i:i+1]) {
+		if p.splitByMigration(table, nil, p.calls[i:i+1]) {
 			return false
 		}
 		p.replies[i] = table.crossSlot(nil, p.calls[i:i+1])
@@ -233,8 +233,8 @@ func (p *pipeline) handleResult(q *request) {
 	if len(rest) == 0 {
 		return
 	}
-	if away, ok := errors.AsType[*fsm.Elsewhere](q.err); ok {
-		p.detour.note(p.cfg.Table(), away)
+	if redirect, ok := errors.AsType[*fsm.Elsewhere](q.err); ok {
+		p.redirects.note(p.cfg.Table(), redirect)
 		p.retry = append(p.retry, rest...)
 		return
 	}

@@ -21,11 +21,11 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 	case c.Spec.Scatter == command.SplitKeys:
 		return r.split(ctx, table, c)
 	}
-	if table.Moving() && c.Spec.Name == "swapdb" {
-		return errSwapMoving, nil
+	if table.Migrating() && c.Spec.Name == "swapdb" {
+		return errSwapMigrating, nil
 	}
 	replies, err := r.sendToAll(ctx, c)
-	if table.Moving() && c.Spec.Has(command.Write|command.EveryKey) && err == nil {
+	if table.Migrating() && c.Spec.Has(command.Write|command.EveryKey) && err == nil {
 		replies, err = r.sendToAll(ctx, c) // a key may have moved to a group that had done its part already
 	}
 	if c.Spec.Scripting == command.ForgetScripts {
@@ -37,7 +37,7 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 	return join(c.Spec, replies), nil
 }
 
-var errSwapMoving = resp.Err("TRYAGAIN SWAPDB has to wait until all keys are moved: phononctl place --list says how far they are")
+var errSwapMigrating = resp.Err("TRYAGAIN SWAPDB has to wait until all keys are moved: phononctl place --list says how far they are")
 
 // sendToAll sends the whole call to all region groups at the same time.
 func (r *Router) sendToAll(ctx context.Context, c command.Call) ([]resp.Value, *Error) {
@@ -69,7 +69,7 @@ func join(spec *command.Spec, replies []resp.Value) resp.Value {
 	if i := slices.IndexFunc(replies, resp.Value.IsError); i >= 0 {
 		applied := spec.Has(command.Write) && slices.ContainsFunc(replies, func(v resp.Value) bool { return !v.IsError() })
 		if applied && replies[i].Str == fsm.ErrRestoring.Str {
-			return errPartRestoring
+			return errPartialRestoring
 		}
 		return replies[i]
 	}
@@ -191,7 +191,7 @@ func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
 	}
 	if cursor == 0 {
 		table := r.cfg.Table()
-		cursor = scanPosition{move: table.latestMove(), again: table.Moving()}.cursor(0)
+		cursor = scanPosition{move: table.latestMigration(), again: table.Migrating()}.cursor(0)
 	}
 	elems := []resp.Value{}
 	for want := scanCount(c.Args); ; {
@@ -250,12 +250,12 @@ func (r *Router) nextGroup(at scanPosition, regions []string) (next scanPosition
 		at.group = slices.Index(regions, rest[0])
 		return at, true
 	}
-	latest := table.latestMove()
+	latest := table.latestMigration()
 	if latest == at.move && !at.again {
 		return at, false
 	}
 	first := slices.Index(regions, table.Owners(regions)[0])
-	return scanPosition{first, latest != at.move && table.Moving(), latest}, true
+	return scanPosition{first, latest != at.move && table.Migrating(), latest}, true
 }
 
 // anyOne returns a random one of the replies that are not nil.

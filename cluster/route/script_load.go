@@ -47,8 +47,8 @@ func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool)
 	case text == nil:
 		return reply, true
 	case r.cfg.Compile != nil:
-		if fault := r.cfg.Compile(shaOf(text), string(text)); fault.IsError() { // no group has to store it
-			return fault, true
+		if errReply := r.cfg.Compile(shaOf(text), string(text)); errReply.IsError() { // no group has to store it
+			return errReply, true
 		}
 	}
 	if c.Spec.RunsScript() && !r.scriptLoaded(text) {

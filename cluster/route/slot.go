@@ -118,9 +118,9 @@ type Table struct {
 	primary string          // the region of all keys to which no rule applies, "" if they are spread
 	only    string          // the region of all keys, "" if several regions may have some
 
-	moving   *Places   // nil unless keys are being moved; then ranges, spread and rules are empty
-	progress *Progress // of the move
-	latest   uint64    // the number of the latest move, which may have ended
+	migration *Places   // nil unless keys are being moved; then ranges, spread and rules are empty
+	progress  *Progress // of the move
+	latest    uint64    // the number of the latest move, which may have ended
 
 	homes map[string]string // the regions in which the groups are at home, for messages; without an entry, that with its name
 }

@@ -125,7 +125,7 @@ func TestManyScriptsOnLowDisks(t *testing.T) {
 		r.start("e", "w")
 		n := r.nodes["e"]
 		looks := 0
-		n.cfg.Compile = func(string, string) (fault resp.Value) { looks++; return fault }
+		n.cfg.Compile = func(string, string) (errReply resp.Value) { looks++; return errReply }
 		r.level.Store(uint32(storage.SpaceLow))
 		var all [][]string
 		for range 200 {

@@ -43,7 +43,7 @@ func (p *pipeline) dispatchUnit(table *Table) {
 		if u.sent, p.replies[0] = u.request(name); p.replies[0].Kind == resp.None {
 			p.requests = append(p.requests, u.sent)
 		}
-	case p.parted(table, u.watched, u.calls):
+	case p.splitByMigration(table, u.watched, u.calls):
 		p.retry = append(p.retry, 0)
 	default:
 		p.replies[0] = table.crossSlot(u.watched, u.calls)
@@ -52,8 +52,8 @@ func (p *pipeline) dispatchUnit(table *Table) {
 
 // handleUnitResult does for a unit what settle does for the calls of a request.
 func (p *pipeline) handleUnitResult(q *request) {
-	if away, ok := errors.AsType[*fsm.Elsewhere](q.err); ok {
-		p.detour.note(p.cfg.Table(), away)
+	if redirect, ok := errors.AsType[*fsm.Elsewhere](q.err); ok {
+		p.redirects.note(p.cfg.Table(), redirect)
 		p.retry = append(p.retry, 0)
 	} else if q.err != nil {
 		p.fail(0, q.err.(*Error))
@@ -71,12 +71,12 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
 	address := ""
-	q, fault, _ := r.doUnit(ctx, unit{calls: calls, request: func(name string) (*request, resp.Value) {
+	q, errReply, _ := r.doUnit(ctx, unit{calls: calls, request: func(name string) (*request, resp.Value) {
 		address = r.address(name)
 		return &request{group: name, calls: calls, readOnly: true}, resp.Value{}
 	}})
 	if q == nil {
-		return nil, fault
+		return nil, errReply
 	}
 	if len(q.replies[0].Elems) != len(keys) {
 		return nil, resp.ErrInternal
@@ -103,8 +103,8 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		if slices.ContainsFunc(watched, func(w command.KeyVersion) bool { return w.Group != "" && w.Group != r.address(name) }) {
 			return nil, resp.NullArray // the key has moved, or its group was recovered: it may have changed since
 		}
-		if refusal := r.openSubsessions(ctx, calls); refusal.IsError() {
-			return nil, refusal
+		if errReply := r.openSubsessions(ctx, calls); errReply.IsError() {
+			return nil, errReply
 		}
 		q := &request{group: name, calls: calls, kind: fsm.Exec, watched: watched, readOnly: readOnly(calls) && len(watched) == 0}
 		if len(watched) > 0 {
@@ -135,7 +135,7 @@ func fenced(q *request) bool {
 }
 
 // openSubsessions opens the parts of sessions that a transaction needs, also those that seem to be open: a transaction cannot be tried twice.
-func (r *Router) openSubsessions(ctx context.Context, calls []command.Call) (refusal resp.Value) {
+func (r *Router) openSubsessions(ctx context.Context, calls []command.Call) (errReply resp.Value) {
 	for _, c := range calls {
 		r.Sessions.Forget(c)
 	}

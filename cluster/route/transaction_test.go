@@ -65,9 +65,9 @@ func (o oneLine) Run(ctx context.Context, user string, call func([][]byte) resp.
 // increment adds 1 to a counter with WATCH and EXEC, and reports whether EXEC was executed.
 func (n *node) increment(t *testing.T, key string, script bool) bool {
 	ctx := context.Background()
-	watched, fault := n.Watch(ctx, 0, [][]byte{[]byte(key)})
-	if fault.IsError() {
-		t.Errorf("WATCH: %+v", fault)
+	watched, errReply := n.Watch(ctx, 0, [][]byte{[]byte(key)})
+	if errReply.IsError() {
+		t.Errorf("WATCH: %+v", errReply)
 		return true
 	}
 	was, _ := strconv.Atoi(n.do("GET", key).Str)
@@ -91,9 +91,9 @@ func TestEmptyTransaction(t *testing.T) {
 		r.start("e", "w", "x")
 		x, ctx, key := r.nodes["x"], context.Background(), r.keyIn("east", 0)
 		for _, want := range []resp.Kind{resp.Array, resp.NilArray} {
-			watched, fault := x.Watch(ctx, 0, [][]byte{[]byte(key)})
-			if fault.IsError() {
-				t.Fatal(fault.Str)
+			watched, errReply := x.Watch(ctx, 0, [][]byte{[]byte(key)})
+			if errReply.IsError() {
+				t.Fatal(errReply.Str)
 			}
 			if want == resp.NilArray {
 				x.do("SET", key, "v")
@@ -136,12 +136,12 @@ func TestTransactionsOfSeveralGroups(t *testing.T) {
 		r.start("e", "w", "x")
 		x, ctx := r.nodes["x"], context.Background()
 		east, west := r.keyIn("east", 0), r.keyIn("west", 0)
-		watched, fault := x.Watch(ctx, 0, [][]byte{[]byte(east)})
-		if fault.IsError() {
-			t.Fatal(fault.Str)
+		watched, errReply := x.Watch(ctx, 0, [][]byte{[]byte(east)})
+		if errReply.IsError() {
+			t.Fatal(errReply.Str)
 		}
-		if _, fault := x.Watch(ctx, 0, [][]byte{[]byte(east), []byte(west)}); !apart(fault, east, west) {
-			t.Errorf("%+v", fault)
+		if _, errReply := x.Watch(ctx, 0, [][]byte{[]byte(east), []byte(west)}); !apart(errReply, east, west) {
+			t.Errorf("%+v", errReply)
 		}
 		for what, tt := range map[string]struct {
 			reply resp.Value

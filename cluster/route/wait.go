@@ -110,8 +110,8 @@ func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok
 	}
 	calls := []command.Call{c}
 	q, reply, err := r.doUnit(withGrace, unit{calls: calls, request: func(name string) (*request, resp.Value) {
-		if refusal := r.Sessions.Prepare(withGrace, calls); refusal.IsError() {
-			return nil, refusal
+		if errReply := r.Sessions.Prepare(withGrace, calls); errReply.IsError() {
+			return nil, errReply
 		}
 		// The first attempt is made as if the client waited, even if ctx has ended. So a call with a very
 		// short time-out still gets an element or a lock that is available.
