@@ -4,7 +4,7 @@ import "testing"
 
 // BenchmarkRequest measures one command on the leader's node and forwarded from another node.
 func BenchmarkRequest(b *testing.B) {
-	r := newRig(b)
+	r := newHarness(b)
 	defer r.close()
 	r.start("e", "x")
 	key := r.keyIn("east", 0)

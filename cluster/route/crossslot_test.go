@@ -33,7 +33,7 @@ func tables(t *testing.T) map[string]*Table {
 	return list
 }
 
-func TestWhereKeysAre(t *testing.T) {
+func TestRegionFollowsPlacementRules(t *testing.T) {
 	tables := tables(t)
 	for _, tt := range []struct{ table, key, want string }{
 		{"primary", "foo", "east"}, {"primary", "eu:1", "east"}, {"primary", "{x}y", "east"},
@@ -54,9 +54,9 @@ func TestWhereKeysAre(t *testing.T) {
 	}
 }
 
-// TestPatterns: a pattern counts as one region's only if no key that it matches can be in another
+// TestPatternMapsToRegionOnlyIfAllMatchesDo: a pattern counts as one region's only if no key that it matches can be in another
 // region.
-func TestPatterns(t *testing.T) {
+func TestPatternMapsToRegionOnlyIfAllMatchesDo(t *testing.T) {
 	tables := tables(t)
 	for _, tt := range []struct{ table, pattern, want string }{
 		{"primary", "*", "east"},
@@ -74,7 +74,7 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-func TestCrossSlotNamesKeysRegionsAndCure(t *testing.T) {
+func TestCrossSlotErrorNamesKeysRegionsAndRemedy(t *testing.T) {
 	tables := tables(t)
 	long := strings.Repeat("x", 1000) + "{foo}" // in eu
 	for _, tt := range []struct {
@@ -105,7 +105,7 @@ func TestCrossSlotNamesKeysRegionsAndCure(t *testing.T) {
 	}
 }
 
-func TestScriptsAreToldWhatIsElsewhere(t *testing.T) {
+func TestWrongGroupExplainsScriptAccessToOtherRegions(t *testing.T) {
 	tables := tables(t)
 	for _, tt := range []struct{ table, call, want string }{
 		{"primary", "KEYS *", ""}, {"primary", "FLUSHALL", ""}, {"primary", "GET eu:1", ""},

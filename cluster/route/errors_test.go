@@ -13,10 +13,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestWhatClientsAreTold goes through all outcomes of a request. Clients repeat a request after
+// TestErrorPrefixReflectsRequestOutcome goes through all outcomes of a request. Clients repeat a request after
 // CLUSTERDOWN, TRYAGAIN and LOADING by themselves, so these must never stand for a request that may
 // have been applied.
-func TestWhatClientsAreTold(t *testing.T) {
+func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 	always := func(reply []byte) func(int) ([]byte, bool) {
 		return func(int) ([]byte, bool) { return reply, true }
 	}
@@ -71,10 +71,10 @@ func TestWhatClientsAreTold(t *testing.T) {
 		}, "", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			bubble(t, func(r *harness) {
 				var attempts atomic.Int32
 				if tc.answer != nil {
-					r.peer("e", func(byte) ([]byte, bool) {
+					r.fakeNode("e", func(byte) ([]byte, bool) {
 						return tc.answer(int(attempts.Add(1)) - 1)
 					})
 				}
@@ -101,11 +101,11 @@ func TestWhatClientsAreTold(t *testing.T) {
 	}
 }
 
-// TestClientThatGoesAwayIsNotWaitedFor: the request of a client that disconnects ends at once, and
+// TestCanceledRequestReturnsTimeoutImmediately: the request of a client that disconnects ends at once, and
 // may have been applied.
-func TestClientThatGoesAwayIsNotWaitedFor(t *testing.T) {
-	bubble(t, func(r *rig) {
-		r.peer("e", func(byte) ([]byte, bool) { return nil, true })
+func TestCanceledRequestReturnsTimeoutImmediately(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.fakeNode("e", func(byte) ([]byte, bool) { return nil, true })
 		r.start("x")
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -117,10 +117,10 @@ func TestClientThatGoesAwayIsNotWaitedFor(t *testing.T) {
 	})
 }
 
-// TestScatteredWriteThatIsHalfDone: a client must not repeat a write by itself that only some
+// TestPartiallyAppliedMultiGroupWriteReturnsTimeout: a client must not repeat a write by itself that only some
 // groups have applied.
-func TestScatteredWriteThatIsHalfDone(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestPartiallyAppliedMultiGroupWriteReturnsTimeout(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x") // no node has group west
 		a, b := r.keyIn("east", 0), r.keyIn("west", 0)
 		for _, tc := range []struct {
@@ -142,10 +142,10 @@ func TestScatteredWriteThatIsHalfDone(t *testing.T) {
 	})
 }
 
-// TestFullWindowIsNotApplied: a request that waits for its number until the timeout was not
+// TestFullRequestWindowReturnsTryAgain: a request that waits for its number until the timeout was not
 // applied.
-func TestFullWindowIsNotApplied(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestFullRequestWindowReturnsTryAgain(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		x := r.nodes["x"]
 		ids := x.requestIDs("east", x.proposer)
@@ -164,10 +164,10 @@ func TestFullWindowIsNotApplied(t *testing.T) {
 	})
 }
 
-// TestAnswersThatCameInTimeCount: a pipeline for two groups waits until the timeout for the group
+// TestLeaderlessGroupDoesNotFailRestOfPipeline: a pipeline for two groups waits until the timeout for the group
 // that has no leader. The answers of the other group are not lost meanwhile.
-func TestAnswersThatCameInTimeCount(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestLeaderlessGroupDoesNotFailRestOfPipeline(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		dead, alive := r.keyIn("west", 0), r.keyIn("east", 0)
 		for range 20 {

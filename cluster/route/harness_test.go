@@ -26,8 +26,8 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-// rig is a set of nodes with routers, and of groups with one replica each, in virtual time.
-type rig struct {
+// harness is a set of nodes with routers, and of groups with one replica each, in virtual time.
+type harness struct {
 	t          testing.TB
 	net        *simnet.Network
 	nodes      map[string]*node
@@ -53,18 +53,18 @@ var dataTable = fsm.DataCommands()
 
 // bubble runs a test with the regions "east" and "west". Node "e" has the group of the first, node
 // "w" that of the second, and node "x" has none.
-func bubble(t *testing.T, test func(r *rig)) {
+func bubble(t *testing.T, test func(r *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newHarness(t)
 		defer time.Sleep(5 * time.Minute) // virtual time, in which the last timers of the libraries fire
 		defer r.close()
 		test(r)
 	})
 }
 
-func newRig(t testing.TB) *rig {
-	r := &rig{t: t, net: simnet.New(), nodes: map[string]*node{}, leads: map[string]string{"east": "e", "west": "w"}}
+func newHarness(t testing.TB) *harness {
+	r := &harness{t: t, net: simnet.New(), nodes: map[string]*node{}, leads: map[string]string{"east": "e", "west": "w"}}
 	table, err := NewTable(1, ranges("east", "west"), nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func newRig(t testing.TB) *rig {
 
 func ranges(regions ...string) []placement.Range { return placement.Slots(regions) }
 
-func (r *rig) start(names ...string) {
+func (r *harness) start(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
 		n := &node{groups: map[string]*group.Group{}}
@@ -107,7 +107,7 @@ func (r *rig) start(names ...string) {
 
 func addr(name string) string { return fmt.Sprintf("%s:%d", name, linkPort) }
 
-func (r *rig) config(name string, groups map[string]*group.Group) Config {
+func (r *harness) config(name string, groups map[string]*group.Group) Config {
 	peers := rpc.New(rpc.Config{
 		Self: name, Groups: func() map[string]*group.Group { return groups }, Commands: dataTable, Log: slog.New(slog.DiscardHandler),
 		Dial: func(ctx context.Context, to string) (net.Conn, error) {
@@ -128,7 +128,7 @@ func (r *rig) config(name string, groups map[string]*group.Group) Config {
 }
 
 // group opens the only replica of a group.
-func (r *rig) group(host *simnet.Host, name string) *group.Group {
+func (r *harness) group(host *simnet.Host, name string) *group.Group {
 	r.t.Helper()
 	ln, err := host.Listen(host.Name() + ":0")
 	if err != nil {
@@ -136,7 +136,7 @@ func (r *rig) group(host *simnet.Host, name string) *group.Group {
 	}
 	id := host.Name()
 	g, err := group.Open(group.Config{
-		Name: name, Node: id, Storage: storage.Memory(), Stream: lonely{ln},
+		Name: name, Node: id, Storage: storage.Memory(), Stream: soloStream{ln},
 		Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}},
 		Machine: fsm.Config{Group: name, Seed: [2]uint64{1, 2}, Table: dataTable, Places: func(string) (fsm.Places, error) { return toWest{r.table.Load()}, nil }},
 		Timing:  group.DefaultTiming(), Limits: group.DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
@@ -154,14 +154,14 @@ func (r *rig) group(host *simnet.Host, name string) *group.Group {
 	return g
 }
 
-// lonely is the stream layer of a group with one replica.
-type lonely struct{ net.Listener }
+// soloStream is the stream layer of a group with one replica.
+type soloStream struct{ net.Listener }
 
-func (lonely) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
+func (soloStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-func (r *rig) close() {
+func (r *harness) close() {
 	for _, n := range r.nodes {
 		n.AbortDetached()
 		n.peers.Close()
@@ -185,9 +185,9 @@ func okReply(replies ...resp.Value) []byte {
 }
 func errReply(err error) []byte { return rpc.Reply{Result: group.Result{Err: err}}.Append(nil) }
 
-// peer is a node played by the test. answer returns the answer to a frame. It returns nil bytes for
+// fakeNode is a node played by the test. answer returns the answer to a frame. It returns nil bytes for
 // no answer, and false to break the connection.
-func (r *rig) peer(name string, answer func(kind byte) (payload []byte, ok bool)) {
+func (r *harness) fakeNode(name string, answer func(kind byte) (payload []byte, ok bool)) {
 	r.t.Helper()
 	ln, err := r.net.Host(name, "").Listen(addr(name))
 	if err != nil {
@@ -238,7 +238,7 @@ func calls(all ...[]string) []command.Call {
 }
 
 // keyIn returns the n-th of some keys that a region owns.
-func (r *rig) keyIn(region string, n int) string {
+func (r *harness) keyIn(region string, n int) string {
 	for i := 0; ; i++ {
 		if key := fmt.Sprintf("key-%d", i); r.table.Load().Region([]byte(key)) == region {
 			if n--; n < 0 {

@@ -11,19 +11,19 @@ import (
 
 // lossy decides with a seed which connections break, and when.
 type lossy struct {
-	mu     sync.Mutex
-	rnd    *rand.Rand
-	strays sync.WaitGroup
+	mu      sync.Mutex
+	rnd     *rand.Rand
+	delayed sync.WaitGroup
 }
 
-// lossily runs a test once for each of several seeds, over links that lose answers and deliver
+// withLossyNetwork runs a test once for each of several seeds, over links that lose answers and deliver
 // requests late and twice.
-func lossily(t *testing.T, seeds, salt uint64, test func(t *testing.T, r *rig, l *lossy)) {
+func withLossyNetwork(t *testing.T, seeds, salt uint64, test func(t *testing.T, r *harness, l *lossy)) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			bubble(t, func(r *harness) {
 				l := &lossy{rnd: rand.New(rand.NewPCG(seed, salt))}
-				defer l.strays.Wait()
+				defer l.delayed.Wait()
 				r.wrap = func(_ string, c net.Conn) net.Conn { return &lossyConn{c, l} }
 				test(t, r, l)
 				r.close()
@@ -40,7 +40,7 @@ func (l *lossy) roll(n int) int {
 }
 
 // end waits until the last late requests have arrived. After it links lose nothing.
-func (l *lossy) end(r *rig) {
+func (l *lossy) end(r *harness) {
 	time.Sleep(20 * time.Second)
 	r.wrap = nil
 }
@@ -58,7 +58,7 @@ func (c *lossyConn) Write(b []byte) (int, error) {
 	}
 	late := append([]byte{}, b...)
 	after := time.Duration(c.roll(4000)) * time.Millisecond
-	c.strays.Go(func() {
+	c.delayed.Go(func() {
 		time.Sleep(after)
 		c.Conn.Write(late)
 		time.Sleep(10 * time.Millisecond)
@@ -77,17 +77,17 @@ func (c *lossyConn) Read(b []byte) (int, error) {
 
 // Close closes only one direction, since a late request may still be on its way in the other.
 func (c *lossyConn) Close() error {
-	c.strays.Go(func() {
+	c.delayed.Go(func() {
 		time.Sleep(5 * time.Second)
 		c.Conn.Close()
 	})
 	return nil
 }
 
-// TestPostsAreNeverLateOrTwice: connections break, and data of a broken one may arrive when the
+// TestNotificationsStayOrderedAndUniqueOnLossyNetwork: connections break, and data of a broken one may arrive when the
 // next one has long been in use.
-func TestPostsAreNeverLateOrTwice(t *testing.T) {
-	lossily(t, 10, 4, func(t *testing.T, r *rig, l *lossy) {
+func TestNotificationsStayOrderedAndUniqueOnLossyNetwork(t *testing.T) {
+	withLossyNetwork(t, 10, 4, func(t *testing.T, r *harness, l *lossy) {
 		r.start("e", "x")
 		confirmed, received := map[int]bool{}, make(chan string, 600)
 		r.nodes["e"].peers.OnNotify = func(in []byte) ([]byte, error) { received <- string(in); return nil, nil }

@@ -9,12 +9,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestPipelineWithFullMemory: the calls of a pipeline that need no more memory are executed, in
+// TestPipelineAtMemoryLimitRunsNonGrowingCalls: the calls of a pipeline that need no more memory are executed, in
 // their order. That holds on the leader's node and on others.
-func TestPipelineWithFullMemory(t *testing.T) {
+func TestPipelineAtMemoryLimitRunsNonGrowingCalls(t *testing.T) {
 	for _, at := range []string{"e", "x"} {
 		t.Run(at, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			bubble(t, func(r *harness) {
 				r.start("e", "w", "x")
 				a, b, c := r.keyIn("east", 0), r.keyIn("east", 1), r.keyIn("west", 0)
 				n := r.nodes[at]
@@ -41,9 +41,9 @@ func TestPipelineWithFullMemory(t *testing.T) {
 	}
 }
 
-// TestNothingIsDoneTwiceForWantOfMemory: a leader applies a pipeline, and fails before it answers. The next leader refuses
+// TestPossiblyAppliedPipelineIsNotSplitAfterOOM: a leader applies a pipeline, and fails before it answers. The next leader refuses
 // the pipeline, because its memory is full. The calls that need no memory must not be sent again on their own.
-func TestNothingIsDoneTwiceForWantOfMemory(t *testing.T) {
+func TestPossiblyAppliedPipelineIsNotSplitAfterOOM(t *testing.T) {
 	for _, cause := range []error{group.ErrNoMemory, &group.NoSpaceError{Level: storage.SpaceLow}} {
 		for _, maybe := range []bool{false, true} {
 			if e := (&Error{Maybe: maybe, Cause: cause}); e.rejectedForSpace() == maybe {

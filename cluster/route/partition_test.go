@@ -15,9 +15,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestWhatNeverLeftIsNotApplied cuts a node off at different moments of a write. When the network works again, everything
+// TestOnlyUnsentWritesAreReportedAsNotApplied cuts a node off at different moments of a write. When the network works again, everything
 // arrives that was given to it. The error has to say "not applied" of all the rest, and of nothing else.
-func TestWhatNeverLeftIsNotApplied(t *testing.T) {
+func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		bytes   int           // the length of the value
@@ -30,7 +30,7 @@ func TestWhatNeverLeftIsNotApplied(t *testing.T) {
 		{"while a long frame is written", 4 << 20, 0, "CLUSTERDOWN", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			bubble(t, func(r *harness) {
 				r.start("e", "x")
 				x, key := r.nodes["x"], r.keyIn("east", 0)
 				x.do("SET", key, "old")
@@ -52,9 +52,9 @@ func TestWhatNeverLeftIsNotApplied(t *testing.T) {
 	}
 }
 
-// TestNodeThatIsCutOffSaysSoSoon: requests wait for a leader, but not when this node has reached no majority for a while.
-func TestNodeThatIsCutOffSaysSoSoon(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestPartitionedNodeFailsFast: requests wait for a leader, but not when this node has reached no majority for a while.
+func TestPartitionedNodeFailsFast(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		x, key := r.nodes["x"], r.keyIn("east", 0)
 		ask := func(most time.Duration, args ...string) resp.Value {
@@ -101,9 +101,9 @@ func TestNodeThatIsCutOffSaysSoSoon(t *testing.T) {
 	})
 }
 
-// TestShortOutageIsOnlyAPause: no request fails when the other node is back within half of the time-out.
-func TestShortOutageIsOnlyAPause(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestShortPartitionFailsNoRequest: no request fails when the other node is back within half of the time-out.
+func TestShortPartitionFailsNoRequest(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		x, key := r.nodes["x"], r.keyIn("east", 0)
 		x.do("SET", key, "0")
@@ -120,8 +120,8 @@ func TestShortOutageIsOnlyAPause(t *testing.T) {
 	})
 }
 
-// TestGoRedisConnectsAnewWhenANodeIsCutOff: behind one address may be several nodes.
-func TestGoRedisConnectsAnewWhenANodeIsCutOff(t *testing.T) {
+// TestGoRedisReconnectsAfterPartitionError: behind one address may be several nodes.
+func TestGoRedisReconnectsAfterPartitionError(t *testing.T) {
 	for _, tc := range []struct {
 		err   error
 		dials int
@@ -131,7 +131,7 @@ func TestGoRedisConnectsAnewWhenANodeIsCutOff(t *testing.T) {
 		client := redis.NewClient(&redis.Options{Protocol: 2, MaxRetries: 1, Dialer: func(context.Context, string, string) (net.Conn, error) {
 			dials++
 			here, there := net.Pipe()
-			go refuse(there, "-"+errReply)
+			go serveErrors(there, "-"+errReply)
 			return here, nil
 		}})
 		if err := client.Set(context.Background(), "key", "value", 0).Err(); err == nil || err.Error() != errReply {
@@ -144,8 +144,8 @@ func TestGoRedisConnectsAnewWhenANodeIsCutOff(t *testing.T) {
 	}
 }
 
-// refuse plays a server that answers SET with a line, and all other commands with an error.
-func refuse(c net.Conn, line string) {
+// serveErrors plays a server that answers SET with a line, and all other commands with an error.
+func serveErrors(c net.Conn, line string) {
 	defer c.Close()
 	for in := bufio.NewScanner(c); in.Scan(); {
 		words, _ := strconv.Atoi(strings.TrimPrefix(in.Text(), "*"))

@@ -15,11 +15,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestEveryRequestIsAppliedOnce sends commands over links that lose answers, and deliver requests
+// TestRequestsApplyExactlyOnceOnLossyNetwork sends commands over links that lose answers, and deliver requests
 // late and twice. Increments have no gap and no repetition. A free lock is granted, not refused
 // because an earlier attempt of the same request holds it. A released lock stays released.
-func TestEveryRequestIsAppliedOnce(t *testing.T) {
-	lossily(t, 20, 3, func(t *testing.T, r *rig, l *lossy) {
+func TestRequestsApplyExactlyOnceOnLossyNetwork(t *testing.T) {
+	withLossyNetwork(t, 20, 3, func(t *testing.T, r *harness, l *lossy) {
 		r.start("e", "w", "x")
 		x := r.nodes["x"]
 		var clients sync.WaitGroup
@@ -58,10 +58,10 @@ func TestEveryRequestIsAppliedOnce(t *testing.T) {
 	})
 }
 
-// TestOriginIsOpenedOnce: many first requests find out together that the group does not know this
+// TestConcurrentRequestsRegisterProposerOnce: many first requests find out together that the group does not know this
 // node, and only one of them registers it.
-func TestOriginIsOpenedOnce(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestConcurrentRequestsRegisterProposerOnce(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		r.net.Latency("e", "x", 2*time.Millisecond)
 		var wg sync.WaitGroup
@@ -86,10 +86,10 @@ func TestOriginIsOpenedOnce(t *testing.T) {
 	})
 }
 
-// TestAnEarlierLifeAcknowledgesNothing: a group is recovered while a request is on its way to a leader that does not know that.
+// TestReplyFromLeaderBeforeRecoveryIsIgnored: a group is recovered while a request is on its way to a leader that does not know that.
 // The answer of this leader does not count.
-func TestAnEarlierLifeAcknowledgesNothing(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestReplyFromLeaderBeforeRecoveryIsIgnored(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x := r.nodes["x"]
 		increment := func() ([]resp.Value, error) { return x.Run(context.Background(), "east", calls([]string{"INCR", "n"})) }
@@ -113,10 +113,10 @@ func (p toWest) Of(key []byte) (from, to string, slot int) {
 	return p.Region(key), "west", 0
 }
 
-// TestNoCallOvertakesOneWhoseKeysMove: while keys are on their way to another group, the calls for them wait, and so do all calls after
+// TestPipelineKeepsOrderDuringMigration: while keys are on their way to another group, the calls for them wait, and so do all calls after
 // them for the same keys. Some calls wait for all before them: new scripts, and calls for several groups.
-func TestNoCallOvertakesOneWhoseKeysMove(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestPipelineKeepsOrderDuringMigration(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x, ctx := r.nodes["x"], context.Background()
 		moves, stays := r.keyIn("east", 0), r.keyIn("west", 0)
@@ -143,10 +143,10 @@ func TestNoCallOvertakesOneWhoseKeysMove(t *testing.T) {
 	})
 }
 
-// TestScriptsReplyWithAnyText: a script runs once, although its reply looks like that of a group whose keys have moved. It makes no
+// TestScriptErrorIsNotMistakenForRedirect: a script runs once, although its reply looks like that of a group whose keys have moved. It makes no
 // difference whether the leader is here, or another node.
-func TestScriptsReplyWithAnyText(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestScriptErrorIsNotMistakenForRedirect(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		for i, via := range []string{"e", "x"} {
 			n, key := r.nodes[via], r.keyIn("east", i)
@@ -160,12 +160,12 @@ func TestScriptsReplyWithAnyText(t *testing.T) {
 	})
 }
 
-// TestAnOlderLeaderRepliesWithAnyText: nodes of release 0.2 do not mark the replies of scripts. One that only begins like that of a
+// TestScriptErrorFromOldLeaderIsNotMistakenForRedirect: nodes of release 0.2 do not mark the replies of scripts. One that only begins like that of a
 // group without the keys goes to the client.
-func TestAnOlderLeaderRepliesWithAnyText(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestScriptErrorFromOldLeaderIsNotMistakenForRedirect(t *testing.T) {
+	bubble(t, func(r *harness) {
 		const text = "ELSEWHERE is better"
-		r.peer("e", func(byte) ([]byte, bool) {
+		r.fakeNode("e", func(byte) ([]byte, bool) {
 			return okReply(resp.Err(text)), true
 		})
 		r.start("x")
@@ -175,9 +175,9 @@ func TestAnOlderLeaderRepliesWithAnyText(t *testing.T) {
 	})
 }
 
-// TestSlowCallBeforeOneWhoseKeysAreApart: a call waits for its keys to be in one group again, however long the calls before it take.
-func TestSlowCallBeforeOneWhoseKeysAreApart(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestSplitKeysTimeoutExcludesEarlierSlowCalls: a call waits for its keys to be in one group again, however long the calls before it take.
+func TestSplitKeysTimeoutExcludesEarlierSlowCalls(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		var places Places
 		for region, table := range map[string]**Table{"east": &places.Before, "west": &places.After} {
@@ -203,9 +203,9 @@ func TestSlowCallBeforeOneWhoseKeysAreApart(t *testing.T) {
 	})
 }
 
-// TestLongAnswersArriveWhole compares long replies over another node with those of the leader's node.
-func TestLongAnswersArriveWhole(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestForwardedLargeRepliesMatchLocalOnes compares long replies over another node with those of the leader's node.
+func TestForwardedLargeRepliesMatchLocalOnes(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		text, hash := r.keyIn("east", 0), r.keyIn("east", 1)
 		r.nodes["e"].do("SET", text, strings.Repeat("0123456789", 500_000))

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestRequestIDsKnowWhatIsStillWaitedFor(t *testing.T) {
+func TestRequestIDsAcknowledgeFinishedPrefix(t *testing.T) {
 	ctx := context.Background()
 	o := newRequestIDs(1)
 	for want := uint64(1); want <= 4; want++ {
@@ -26,8 +26,8 @@ func TestRequestIDsKnowWhatIsStillWaitedFor(t *testing.T) {
 	}
 }
 
-// TestRequestIDsNeverAcknowledgeWhatIsUnderWay finishes requests in random order.
-func TestRequestIDsNeverAcknowledgeWhatIsUnderWay(t *testing.T) {
+// TestRequestIDsNeverAcknowledgeInFlightRequests finishes requests in random order.
+func TestRequestIDsNeverAcknowledgeInFlightRequests(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	o := newRequestIDs(1)
 	var under []uint64
@@ -53,7 +53,7 @@ func TestRequestIDsNeverAcknowledgeWhatIsUnderWay(t *testing.T) {
 	}
 }
 
-func TestRequestIDsHoldBackWhatTheGroupWouldRefuse(t *testing.T) {
+func TestRequestIDsBlockWhileWindowIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newRequestIDs(1)
 		for range maxInFlight {

@@ -22,8 +22,8 @@ const release = `
 
 const releaseSHA = "00583931c4e4d483f6233879c133c71ed5393f9d"
 
-func TestCommandsOfSeveralGroups(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestMultiKeyCommandsAreSplitAcrossGroups(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		a, b, c := r.keyIn("east", 0), r.keyIn("west", 0), r.keyIn("east", 1)
 		want := func(want string, args ...string) {
@@ -73,10 +73,10 @@ func text(v resp.Value) string {
 	return v.Str
 }
 
-// TestScanGoesThroughAllGroups: SCAN returns every key once, and its cursors fit into a client's
+// TestScanVisitsAllGroups: SCAN returns every key once, and its cursors fit into a client's
 // unsigned 64 bits.
-func TestScanGoesThroughAllGroups(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestScanVisitsAllGroups(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x := r.nodes["x"]
 		var keys []string
@@ -120,10 +120,10 @@ func TestScanGoesThroughAllGroups(t *testing.T) {
 	})
 }
 
-// TestScriptIsKnownEverywhere: after EVAL, EVALSHA finds a script in all groups, as on a single
+// TestEvalLoadsScriptIntoAllGroups: after EVAL, EVALSHA finds a script in all groups, as on a single
 // Redis server.
-func TestScriptIsKnownEverywhere(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestEvalLoadsScriptIntoAllGroups(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		a, b := r.keyIn("east", 0), r.keyIn("west", 0)
 		x, e := r.nodes["x"], r.nodes["e"]
@@ -154,9 +154,9 @@ func TestScriptIsKnownEverywhere(t *testing.T) {
 	})
 }
 
-// TestScriptDoesNotWaitForOtherGroups: the locks of a region work while another region is lost.
-func TestScriptDoesNotWaitForOtherGroups(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestEvalSucceedsWhileAnotherGroupIsDown: the locks of a region work while another region is lost.
+func TestEvalSucceedsWhileAnotherGroupIsDown(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x") // no node has group west
 		x, key := r.nodes["x"], r.keyIn("east", 0)
 		for i, most := range []time.Duration{2 * time.Second, 0, 0} {

@@ -9,7 +9,7 @@ import (
 	"phonond/cluster/placement"
 )
 
-func TestTag(t *testing.T) {
+func TestTagExtractsHashTagOrResourceName(t *testing.T) {
 	for key, want := range map[string]string{
 		// braces, as in Redis Cluster
 		"{user1000}.following":    "user1000",
@@ -59,8 +59,8 @@ func TestTag(t *testing.T) {
 	}
 }
 
-// TestSlotIsRedisClusters compares with the answers of CLUSTER KEYSLOT of Redis 7.0.15.
-func TestSlotIsRedisClusters(t *testing.T) {
+// TestSlotMatchesRedisCluster compares with the answers of CLUSTER KEYSLOT of Redis 7.0.15.
+func TestSlotMatchesRedisCluster(t *testing.T) {
 	if got := crc16([]byte("123456789")); got != 0x31C3 {
 		t.Errorf("CRC16 of 123456789 is %#x, want 0x31c3", got)
 	}
@@ -88,7 +88,7 @@ func TestSlotIsRedisClusters(t *testing.T) {
 	}
 }
 
-func TestTable(t *testing.T) {
+func TestTableMapsKeysByRuleThenSlot(t *testing.T) {
 	ranges := placement.Slots([]string{"east", "west", "eu"})
 	ranges[0], ranges[2] = ranges[2], ranges[0]
 	table, err := NewTable(7, ranges, nil, []placement.Rule{
@@ -146,7 +146,7 @@ func TestTableIsImmutable(t *testing.T) {
 	}
 }
 
-func TestTableRefuses(t *testing.T) {
+func TestNewTableRejectsInvalidRangesAndRules(t *testing.T) {
 	whole := []placement.Range{{First: 0, Last: 16383, Region: "a"}}
 	tests := []struct {
 		name   string

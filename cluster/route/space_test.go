@@ -12,12 +12,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestPipelineOnLowDisks: each call gets the same reply as by itself, in order, on the leader's
+// TestPipelineOnLowDiskRejectsOnlyGrowingCalls: each call gets the same reply as by itself, in order, on the leader's
 // node and on others.
-func TestPipelineOnLowDisks(t *testing.T) {
+func TestPipelineOnLowDiskRejectsOnlyGrowingCalls(t *testing.T) {
 	for _, at := range []string{"e", "x"} {
 		t.Run(at, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			bubble(t, func(r *harness) {
 				r.start("e", "w", "x")
 				a, b, c := r.keyIn("east", 0), r.keyIn("east", 1), r.keyIn("west", 0)
 				n := r.nodes[at]
@@ -65,12 +65,12 @@ func TestPipelineOnLowDisks(t *testing.T) {
 	}
 }
 
-// TestLongPipelineOnLowDisks: a long pipeline ends, with no more requests than necessary.
-func TestLongPipelineOnLowDisks(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestLongPipelineOnLowDiskTakesTwoRequests: a long pipeline ends, with no more requests than necessary.
+func TestLongPipelineOnLowDiskTakesTwoRequests(t *testing.T) {
+	bubble(t, func(r *harness) {
 		asked := 0
 		low := errReply(&group.NoSpaceError{Level: storage.SpaceLow, Where: "e"})
-		r.peer("e", func(byte) ([]byte, bool) { asked++; return low, true })
+		r.fakeNode("e", func(byte) ([]byte, bool) { asked++; return low, true })
 		r.start("x")
 		var all [][]string
 		for range 100 {
@@ -87,10 +87,10 @@ func TestLongPipelineOnLowDisks(t *testing.T) {
 	})
 }
 
-// TestKnownScriptsOnLowDisks: scripts for which known lock scripts are sent are refused one by one, too. A client can
+// TestLockReleaseScriptSucceedsOnLowDisk: scripts for which known lock scripts are sent are refused one by one, too. A client can
 // release a lock while another one cannot take any.
-func TestKnownScriptsOnLowDisks(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		held, free := r.keyIn("east", 0), r.keyIn("east", 1)
 		n := r.nodes["e"]
@@ -119,9 +119,9 @@ func TestKnownScriptsOnLowDisks(t *testing.T) {
 	})
 }
 
-// TestManyScriptsOnLowDisks: scripts that are sent one by one take no more time for each when there are many.
-func TestManyScriptsOnLowDisks(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestScriptPipelineOnLowDiskTakesLinearWork: scripts that are sent one by one take no more time for each when there are many.
+func TestScriptPipelineOnLowDiskTakesLinearWork(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		n := r.nodes["e"]
 		looks := 0

@@ -85,9 +85,9 @@ func (n *node) increment(t *testing.T, key string, script bool) bool {
 	return true
 }
 
-// TestEmptyTransaction has a client watch a key and then queue nothing.
-func TestEmptyTransaction(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestEmptyTransactionChecksWatchedKeys has a client watch a key and then queue nothing.
+func TestEmptyTransactionChecksWatchedKeys(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x, ctx, key := r.nodes["x"], context.Background(), r.keyIn("east", 0)
 		for _, want := range []resp.Kind{resp.Array, resp.NilArray} {
@@ -105,10 +105,10 @@ func TestEmptyTransaction(t *testing.T) {
 	})
 }
 
-// TestNoUpdateIsLost lets clients increment the same counter over links that lose answers and
+// TestWatchExecLosesNoUpdateOnLossyNetwork lets clients increment the same counter over links that lose answers and
 // deliver requests late.
-func TestNoUpdateIsLost(t *testing.T) {
-	lossily(t, 10, 9, func(t *testing.T, r *rig, l *lossy) {
+func TestWatchExecLosesNoUpdateOnLossyNetwork(t *testing.T) {
+	withLossyNetwork(t, 10, 9, func(t *testing.T, r *harness, l *lossy) {
 		var clients sync.WaitGroup
 		r.start("e", "w", "x")
 		x, key := r.nodes["x"], r.keyIn("west", 0)
@@ -131,8 +131,8 @@ func TestNoUpdateIsLost(t *testing.T) {
 	})
 }
 
-func TestTransactionsOfSeveralGroups(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestTransactionAcrossGroupsFailsWithCrossSlot(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x, ctx := r.nodes["x"], context.Background()
 		east, west := r.keyIn("east", 0), r.keyIn("west", 0)
@@ -140,7 +140,7 @@ func TestTransactionsOfSeveralGroups(t *testing.T) {
 		if errReply.IsError() {
 			t.Fatal(errReply.Str)
 		}
-		if _, errReply := x.Watch(ctx, 0, [][]byte{[]byte(east), []byte(west)}); !apart(errReply, east, west) {
+		if _, errReply := x.Watch(ctx, 0, [][]byte{[]byte(east), []byte(west)}); !isCrossSlot(errReply, east, west) {
 			t.Errorf("%+v", errReply)
 		}
 		for what, tt := range map[string]struct {
@@ -154,7 +154,7 @@ func TestTransactionsOfSeveralGroups(t *testing.T) {
 			"patterns of another group":       {x.do("SORT", east, "BY", "{"+west+"}*"), "{" + west + "}*"},
 			"patterns of any group":           {x.do("SORT", east, "GET", "*"), "*"},
 		} {
-			if !apart(tt.reply, east, tt.names) {
+			if !isCrossSlot(tt.reply, east, tt.names) {
 				t.Errorf("%s: %+v", what, tt.reply)
 			}
 		}
@@ -175,13 +175,13 @@ func TestTransactionsOfSeveralGroups(t *testing.T) {
 	})
 }
 
-// apart reports whether a reply is the error for a request that needs keys of both regions.
-func apart(v resp.Value, one, other string) bool {
+// isCrossSlot reports whether a reply is the error for a request that needs keys of both regions.
+func isCrossSlot(v resp.Value, one, other string) bool {
 	return v.IsError() && strings.HasPrefix(v.Str, resp.ErrCrossSlot.Str+": ") && strings.Contains(v.Str, one) && strings.Contains(v.Str, other)
 }
 
-func TestScriptsInAllGroups(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestScriptCommandsSpanAllGroups(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x := r.nodes["x"]
 		east, west := r.keyIn("east", 0), r.keyIn("west", 0)
@@ -212,8 +212,8 @@ func TestScriptsInAllGroups(t *testing.T) {
 	})
 }
 
-func TestScriptIsKilledWhereverItRuns(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestScriptKillReachesOtherNodes(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		done := make(chan resp.Value, 1)
 		go func() { done <- r.nodes["x"].do("EVAL", "sleep 9s", "1", r.keyIn("west", 0)) }()
@@ -228,9 +228,9 @@ func TestScriptIsKilledWhereverItRuns(t *testing.T) {
 	})
 }
 
-// TestCallsBehindAKilledScript: they are executed, although the request with them and the script ends with the script.
-func TestCallsBehindAKilledScript(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestPipelineContinuesAfterKilledScript: they are executed, although the request with them and the script ends with the script.
+func TestPipelineContinuesAfterKilledScript(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		for _, at := range []string{"w", "x"} { // the node with the group, and another one
 			key := r.keyIn("west", 0)
@@ -249,9 +249,9 @@ func TestCallsBehindAKilledScript(t *testing.T) {
 	})
 }
 
-// TestUndoEndsWithTheLife: what a node puts back after a recovery, although the recovered group never lost it, would be there twice.
-func TestUndoEndsWithTheLife(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestUndoIsDroppedAfterGroupRecovery: what a node puts back after a recovery, although the recovered group never lost it, would be there twice.
+func TestUndoIsDroppedAfterGroupRecovery(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		e, ctx, key := r.nodes["e"], context.Background(), r.keyIn("east", 0)
 		undo := calls([]string{"LPUSH", key, "element"})[0]
@@ -267,9 +267,9 @@ func TestUndoEndsWithTheLife(t *testing.T) {
 	})
 }
 
-// TestCallsThatStoreNothingAreReads: a read needs no log entry, and takes place beside the entries of others.
-func TestCallsThatStoreNothingAreReads(t *testing.T) {
-	bubble(t, func(r *rig) {
+// TestSortAndGeoradiusWithoutStoreRunAsReads: a read needs no log entry, and takes place beside the entries of others.
+func TestSortAndGeoradiusWithoutStoreRunAsReads(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		key := r.keyIn("west", 0)
 		for line, want := range map[string]string{

@@ -24,10 +24,10 @@ func (n *node) wait(timeout time.Duration, args ...string) (reply resp.Value, ok
 }
 
 // waiting returns how many calls wait in a group.
-func (r *rig) waiting(group string) int { return r.nodes[r.leads[group]].groups[group].Waiters() }
+func (r *harness) waiting(group string) int { return r.nodes[r.leads[group]].groups[group].Waiters() }
 
-func TestWaitHereAndThroughALink(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestBlockingCallWorksLocallyAndForwarded(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		for _, name := range []string{"e", "w", "x"} {
 			n, key := r.nodes[name], r.keyIn("east", 0)
@@ -52,7 +52,7 @@ func TestWaitHereAndThroughALink(t *testing.T) {
 				t.Errorf("at %s: %+v", name, reply)
 			}
 			r.nodes["e"].do("DEL", key)
-			if reply, _ := n.wait(time.Hour, "BLPOP", key, r.keyIn("west", 0), "0"); !apart(reply, key, r.keyIn("west", 0)) {
+			if reply, _ := n.wait(time.Hour, "BLPOP", key, r.keyIn("west", 0), "0"); !isCrossSlot(reply, key, r.keyIn("west", 0)) {
 				t.Errorf("at %s: %+v", name, reply)
 			}
 		}
@@ -61,16 +61,16 @@ func TestWaitHereAndThroughALink(t *testing.T) {
 
 // A node without a replica of a group learns who the leader is from the answer that its origin is
 // unknown. It registers the origin there.
-func TestWaitOpensItsOriginAtTheLeader(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
+	bubble(t, func(r *harness) {
 		var elsewhere, opened atomic.Int32
 		for _, name := range []string{"a", "b", "c"} {
-			r.peer(name, func(byte) ([]byte, bool) {
+			r.fakeNode(name, func(byte) ([]byte, bool) {
 				elsewhere.Add(1)
 				return rpc.Reply{Result: group.Result{Err: group.ErrNotLeader}, Leader: "leader"}.Append(nil), true
 			})
 		}
-		r.peer("leader", func(kind byte) ([]byte, bool) {
+		r.fakeNode("leader", func(kind byte) ([]byte, bool) {
 			a := errReply(group.ErrUnknownProposer)
 			switch {
 			case kind == frameWrite:
@@ -95,8 +95,8 @@ func TestWaitOpensItsOriginAtTheLeader(t *testing.T) {
 }
 
 // Clients whose time-out ends leave nothing behind, neither in the group nor on the links.
-func TestWaitersThatGoLeaveNothingBehind(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestTimedOutWaitersAreRemovedFromLeader(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x, key := r.nodes["x"], r.keyIn("east", 0)
 		var clients sync.WaitGroup
@@ -114,8 +114,8 @@ func TestWaitersThatGoLeaveNothingBehind(t *testing.T) {
 
 // Calls that are served together acknowledge different earlier calls, so the group does not keep
 // any reply for ever.
-func TestServedWaitsAreForgotten(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestServedBlockingCallsAreAcknowledged(t *testing.T) {
+	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		x, key := r.nodes["x"], r.keyIn("east", 0)
 		served := func() {
@@ -144,11 +144,11 @@ func TestServedWaitsAreForgotten(t *testing.T) {
 	})
 }
 
-// TestEveryElementIsDeliveredOnce lets clients wait over links that lose answers, and that deliver
+// TestBLPopDeliversEachElementOnceOnLossyNetwork lets clients wait over links that lose answers, and that deliver
 // calls late, when their time-out is over. Each element goes to exactly one client, or stays in the
 // list.
-func TestEveryElementIsDeliveredOnce(t *testing.T) {
-	lossily(t, 12, 7, func(t *testing.T, r *rig, l *lossy) {
+func TestBLPopDeliversEachElementOnceOnLossyNetwork(t *testing.T) {
+	withLossyNetwork(t, 12, 7, func(t *testing.T, r *harness, l *lossy) {
 		var clients sync.WaitGroup
 		r.start("e", "x")
 		x, e, key := r.nodes["x"], r.nodes["e"], r.keyIn("east", 0)
