@@ -109,8 +109,8 @@ const maxAge = 365 * 24 * 60 * 60 * 1e6
 // broken connection may be read after those of the next one. Such a call may be over by then: if it
 // began again, it would take an element or a lock for nobody.
 type waitSources struct {
-	mu       sync.Mutex
-	byOrigin map[uint64]waitSource
+	mu         sync.Mutex
+	byProposer map[uint64]waitSource
 }
 
 type waitSource struct {
@@ -135,15 +135,15 @@ func (wc *waitSources) admit(req *fsm.Request, conn *remoteWaits, frame uint64, 
 	wc.mu.Lock()
 	defer wc.mu.Unlock()
 	now := time.Now()
-	known, ok := wc.byOrigin[req.Origin]
+	known, ok := wc.byProposer[req.Origin]
 	switch {
 	case ok && known.conn != conn && frame <= known.last:
 		return since, false
 	case !ok:
-		if wc.byOrigin == nil {
-			wc.byOrigin = map[uint64]waitSource{}
+		if wc.byProposer == nil {
+			wc.byProposer = map[uint64]waitSource{}
 		}
-		maps.DeleteFunc(wc.byOrigin, func(_ uint64, c waitSource) bool { return now.Sub(c.at) > sourceExpiry })
+		maps.DeleteFunc(wc.byProposer, func(_ uint64, c waitSource) bool { return now.Sub(c.at) > sourceExpiry })
 	}
 	seq, began := known.seq, known.since
 	if req.Seq > seq {
@@ -152,6 +152,6 @@ func (wc *waitSources) admit(req *fsm.Request, conn *remoteWaits, frame uint64, 
 		}
 		seq, began = req.Seq, since
 	}
-	wc.byOrigin[req.Origin] = waitSource{conn, frame, now, seq, began}
+	wc.byProposer[req.Origin] = waitSource{conn, frame, now, seq, began}
 	return since, true
 }

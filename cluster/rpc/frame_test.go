@@ -37,7 +37,7 @@ func FuzzReadFrame(f *testing.F) {
 	})
 }
 
-func TestFrameBounds(t *testing.T) {
+func TestReadFrameChecksLength(t *testing.T) {
 	header := func(length uint32) []byte {
 		return append(binary.BigEndian.AppendUint32(nil, length), make([]byte, 9)...)
 	}
@@ -65,37 +65,37 @@ func TestFrameBounds(t *testing.T) {
 	}
 }
 
-// FuzzDecodeAnswer: an invalid answer means that the outcome is unknown, and a valid one survives
+// FuzzDecodeReply: an invalid answer means that the outcome is unknown, and a valid one survives
 // encoding.
-func FuzzDecodeAnswer(f *testing.F) {
-	for _, a := range answers {
+func FuzzDecodeReply(f *testing.F) {
+	for _, a := range sampleReplies {
 		f.Add(a.Append(nil))
 	}
 	f.Add([]byte{0, 0, 0xff, 0xff, 0xff, 0x0f})
 	f.Add([]byte{0, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a := decodeReply(b)
-		if a.Err == nil && !sameAnswer(decodeReply(a.Append(nil)), a) {
+		if a.Err == nil && !sameReply(decodeReply(a.Append(nil)), a) {
 			t.Errorf("%x: %+v does not survive", b, a)
 		}
 	})
 }
 
-var answers = []Reply{
+var sampleReplies = []Reply{
 	{},
 	{Result: group.Result{Err: group.ErrNotLeader}, Leader: "east-1"},
 	{Result: group.Result{Replies: []resp.Value{resp.OK, resp.Int(-3), resp.Str("x"), resp.Null, resp.List(resp.Int(1), resp.EmptyArray)}}},
 	{data: []byte(`{"group":"east"}`)},
 }
 
-// sameAnswer compares answers. nil and empty slices count as equal.
-func sameAnswer(a, b Reply) bool {
+// sameReply compares answers. nil and empty slices count as equal.
+func sameReply(a, b Reply) bool {
 	return bytes.Equal(a.Append(nil), b.Append(nil)) && a.Leader == b.Leader
 }
 
-func TestAnswersSurviveTheWire(t *testing.T) {
-	for _, a := range answers {
-		if got := decodeReply(a.Append(nil)); !sameAnswer(got, a) || !errors.Is(got.Err, a.Err) {
+func TestReplyEncodingRoundTrips(t *testing.T) {
+	for _, a := range sampleReplies {
+		if got := decodeReply(a.Append(nil)); !sameReply(got, a) || !errors.Is(got.Err, a.Err) {
 			t.Errorf("%+v arrives as %+v", a, got)
 		}
 	}
@@ -126,8 +126,8 @@ func FuzzCutString(f *testing.F) {
 	})
 }
 
-// TestPulse: what is not always sent does not get lost.
-func TestPulse(t *testing.T) {
+// TestHeartbeatEncodingKeepsOptionalFields: what is not always sent does not get lost.
+func TestHeartbeatEncodingKeepsOptionalFields(t *testing.T) {
 	for _, promise := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
 			p := group.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, LeaseGrant: promise}
@@ -138,7 +138,7 @@ func TestPulse(t *testing.T) {
 	}
 }
 
-func FuzzDecodePulse(f *testing.F) {
+func FuzzDecodeHeartbeat(f *testing.F) {
 	f.Add(appendHeartbeat(nil, group.HeartbeatResponse{Term: 3, Index: 99, Clock: 1 << 40, Space: storage.Space{Level: storage.SpaceLow, Free: 1 << 30, Room: 7}}))
 	f.Add([]byte{0x80, 0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -152,8 +152,8 @@ func FuzzDecodePulse(f *testing.F) {
 	})
 }
 
-// TestNoSpaceSurvivesTheWire: the error arrives with everything that an operator needs.
-func TestNoSpaceSurvivesTheWire(t *testing.T) {
+// TestNoSpaceErrorEncodingRoundTrips: the error arrives with everything that an operator needs.
+func TestNoSpaceErrorEncodingRoundTrips(t *testing.T) {
 	sent := &group.NoSpaceError{Level: storage.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
 	got, ok := errors.AsType[*group.NoSpaceError](decodeReply(failed(sent).Append(nil)).Err)
 	if !ok || *got != *sent {

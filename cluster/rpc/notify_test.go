@@ -19,9 +19,9 @@ func notify(p *Peers, to, text string) <-chan Reply {
 	return got
 }
 
-// TestPostsComeInOrder posts from several goroutines at once, beside queries. The posts of each
+// TestNotificationsArriveInOrder posts from several goroutines at once, beside queries. The posts of each
 // goroutine arrive in its order, and each goroutine gets the answers to its own posts.
-func TestPostsComeInOrder(t *testing.T) {
+func TestNotificationsArriveInOrder(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.net.Latency("e", "x", 10*time.Millisecond)
 		var wg sync.WaitGroup
@@ -54,9 +54,9 @@ func TestPostsComeInOrder(t *testing.T) {
 	})
 }
 
-// TestANewRunPostsFromTheBeginning: the posts of a restarted node have low numbers again, and are
+// TestNotificationsFromRestartedNodeAreAccepted: the posts of a restarted node have low numbers again, and are
 // not refused as old.
-func TestANewRunPostsFromTheBeginning(t *testing.T) {
+func TestNotificationsFromRestartedNodeAreAccepted(t *testing.T) {
 	bubble(t, func(r *harness) {
 		for i := range 3 {
 			<-notify(r.x, "e", fmt.Sprint(i))
@@ -72,9 +72,9 @@ func TestANewRunPostsFromTheBeginning(t *testing.T) {
 	})
 }
 
-// TestPostsToASlowNodeAreBounded: posts are refused while a node has not confirmed many earlier
+// TestUnacknowledgedNotificationsAreBounded: posts are refused while a node has not confirmed many earlier
 // ones, and accepted again after it has.
-func TestPostsToASlowNodeAreBounded(t *testing.T) {
+func TestUnacknowledgedNotificationsAreBounded(t *testing.T) {
 	bubble(t, func(r *harness) {
 		<-notify(r.x, "e", "first")
 		r.net.Cut("x", "e")
@@ -105,7 +105,7 @@ func TestPostsToASlowNodeAreBounded(t *testing.T) {
 	})
 }
 
-func TestPostsThatCannotBeReadAreRefused(t *testing.T) {
+func TestMalformedNotificationsAreRejected(t *testing.T) {
 	bubble(t, func(r *harness) {
 		if a := <-notify(r.x, "e", "garbage"); !errors.Is(a.Err, ErrRejected) {
 			t.Errorf("garbage: %v", a.Err)

@@ -23,8 +23,8 @@ func sendCall(p *Peers, to, text string) <-chan Reply {
 
 func echo(f frame) []byte { return Reply{data: f.payload}.Append(nil) }
 
-// TestAnswersFindTheirQuestions: answers may arrive in any order.
-func TestAnswersFindTheirQuestions(t *testing.T) {
+// TestOutOfOrderRepliesReachTheirCallers: answers may arrive in any order.
+func TestOutOfOrderRepliesReachTheirCallers(t *testing.T) {
 	bubble(t, func(r *harness) {
 		held := map[string]chan struct{}{"a": make(chan struct{}), "b": make(chan struct{}), "c": make(chan struct{})}
 		r.fake("p", func(f frame) ([]byte, bool) {
@@ -44,7 +44,7 @@ func TestAnswersFindTheirQuestions(t *testing.T) {
 	})
 }
 
-func TestLinkFailures(t *testing.T) {
+func TestConnectionFailuresMapToErrors(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		peer func(r *harness)
@@ -89,8 +89,8 @@ func TestLinkFailures(t *testing.T) {
 	}
 }
 
-// TestLinkIsNotRedialledAtOnce: a node that is down costs the others little.
-func TestLinkIsNotRedialledAtOnce(t *testing.T) {
+// TestRedialIsRateLimited: a node that is down costs the others little.
+func TestRedialIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dials := 0
 		p := New(Config{Dial: func(context.Context, string) (net.Conn, error) {
@@ -112,9 +112,9 @@ func TestLinkIsNotRedialledAtOnce(t *testing.T) {
 	})
 }
 
-// TestCloseEndsWhatWaitsOnLinks: Close fails at once the requests that wait for an answer, and
+// TestCloseFailsPendingCalls: Close fails at once the requests that wait for an answer, and
 // those that wait for a connection.
-func TestCloseEndsWhatWaitsOnLinks(t *testing.T) {
+func TestCloseFailsPendingCalls(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.fake("p", func(frame) ([]byte, bool) { return nil, true })
 		r.fake("far", func(frame) ([]byte, bool) { return nil, true })
@@ -138,8 +138,8 @@ func TestCloseEndsWhatWaitsOnLinks(t *testing.T) {
 	})
 }
 
-// TestLinkQueueIsBounded: a node that does not read cannot fill the memory of this one.
-func TestLinkQueueIsBounded(t *testing.T) {
+// TestSendQueueIsBounded: a node that does not read cannot fill the memory of this one.
+func TestSendQueueIsBounded(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.fake("p", func(frame) ([]byte, bool) { return nil, true })
 		r.net.Cut("x", "p") // the dial hangs, so all frames wait
@@ -160,7 +160,7 @@ func TestLinkQueueIsBounded(t *testing.T) {
 	})
 }
 
-func TestQuery(t *testing.T) {
+func TestCallsBeyondConcurrencyLimitComplete(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.e.Register(map[string]Handler{"status": func(in []byte) ([]byte, error) { return append([]byte("status:"), in...), nil }})
 		var wg sync.WaitGroup

@@ -17,8 +17,8 @@ func readOf(group string, args ...string) []byte {
 	return fsm.AppendCalls(appendString(nil, group), calls(args...))
 }
 
-// TestShortAnswersOvertakeLongOnes asks for a short value when the first part of a long answer has arrived.
-func TestShortAnswersOvertakeLongOnes(t *testing.T) {
+// TestSmallReplyOvertakesChunkedReply asks for a short value when the first part of a long answer has arrived.
+func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.write("SET", "text", strings.Repeat("0123456789", 500_000))
 		for _, tt := range []struct {
@@ -53,8 +53,8 @@ func TestShortAnswersOvertakeLongOnes(t *testing.T) {
 	})
 }
 
-// TestManyRepliesComeInParts: no part is longer than a frame, however the answer is made up.
-func TestManyRepliesComeInParts(t *testing.T) {
+// TestManySmallValuesAreChunked: no part is longer than a frame, however the answer is made up.
+func TestManySmallValuesAreChunked(t *testing.T) {
 	a, chunks := Reply{}, 0
 	for range 1500 {
 		a.Replies = append(a.Replies, resp.Str(strings.Repeat("x", 60_000)))
@@ -69,8 +69,8 @@ func TestManyRepliesComeInParts(t *testing.T) {
 	}
 }
 
-// TestLongAnswersArriveBesideShortOnes: eight clients ask for short answers again and again.
-func TestLongAnswersArriveBesideShortOnes(t *testing.T) {
+// TestSmallRepliesDoNotStarveChunkedReply: eight clients ask for short answers again and again.
+func TestSmallRepliesDoNotStarveChunkedReply(t *testing.T) {
 	here, there := net.Pipe()
 	s := &serverConn{Conn: there, chunks: true}
 	s.cond = sync.NewCond(&s.mu)
@@ -104,7 +104,7 @@ func TestLongAnswersArriveBesideShortOnes(t *testing.T) {
 	}
 }
 
-func TestPartsAreBounded(t *testing.T) {
+func TestChunksWithInvalidSizeAreRejected(t *testing.T) {
 	for name, chunks := range map[string][]string{
 		"no size":     {"abc"},
 		"too much":    {"\x00\x00\x00\x00\x00\x00\x00\x08", "12345678", "9"},

@@ -28,9 +28,9 @@ func waitPayload(seq uint64, args ...string) []byte {
 	return req.Append(appendString([]byte{0, 0}, "east"))
 }
 
-// TestForwardedGarbageIsRefused: a request that a replica cannot apply must not get into the log,
+// TestMalformedForwardedRequestsAreRejected: a request that a replica cannot apply must not get into the log,
 // where it would stop all replicas of the group.
-func TestForwardedGarbageIsRefused(t *testing.T) {
+func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 	named := func(group string, body []byte) []byte { return append(appendString(nil, group), body...) }
 	request := func(args ...string) []byte {
 		req := fsm.Request{Kind: fsm.Run, Origin: 1, Seq: 1, Acked: 1, Calls: rawCalls(args...)}
@@ -96,8 +96,8 @@ func TestForwardedGarbageIsRefused(t *testing.T) {
 	})
 }
 
-// TestUnknownFrameEndsTheConnection: after it nothing that arrives can be trusted.
-func TestUnknownFrameEndsTheConnection(t *testing.T) {
+// TestUnknownFrameClosesConnection: after it nothing that arrives can be trusted.
+func TestUnknownFrameClosesConnection(t *testing.T) {
 	for name, bytes := range map[string][]byte{
 		"kind":   appendFrame(nil, 99, 1, noPayload),
 		"reply":  appendFrame(nil, frameReply, 1, noPayload),
@@ -128,9 +128,9 @@ func TestUnknownFrameEndsTheConnection(t *testing.T) {
 	}
 }
 
-// TestSilentNodeWaitsNoMore: the blocked calls of a node that hangs end. Those of a node that reads
+// TestBlockingCallsOfSilentPeerAreCanceled: the blocked calls of a node that hangs end. Those of a node that reads
 // a large answer do not, though it may send nothing meanwhile.
-func TestSilentNodeWaitsNoMore(t *testing.T) {
+func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.write("SET", "large", strings.Repeat("x", 1<<20))
 		w := r.dial()
@@ -161,22 +161,22 @@ func TestSilentNodeWaitsNoMore(t *testing.T) {
 
 // A frame says how long a call has waited, without the time that the frame itself took, which
 // differs from frame to frame. So the order of the numbers decides.
-func TestWaitsOfANodeKeepTheirOrder(t *testing.T) {
+func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 	var wc waitSources
 	conn, now := &remoteWaits{}, time.Now()
 	frames := uint64(0)
-	begun := func(origin, seq uint64, since time.Duration) time.Duration {
+	begun := func(proposerID, seq uint64, since time.Duration) time.Duration {
 		frames++
-		at, ok := wc.admit(&fsm.Request{Origin: origin, Seq: seq}, conn, frames, now.Add(since))
+		at, ok := wc.admit(&fsm.Request{Origin: proposerID, Seq: seq}, conn, frames, now.Add(since))
 		if !ok {
 			t.Fatal("a frame of the newest connection is refused")
 		}
 		return at.Sub(now)
 	}
 	for _, c := range []struct {
-		what        string
-		origin, seq uint64
-		since, want time.Duration
+		what            string
+		proposerID, seq uint64
+		since, want     time.Duration
 	}{
 		{"the first", 1, 1, 5, 5},
 		{"one that seems older, but has the next number", 1, 2, 3, 5},
@@ -186,7 +186,7 @@ func TestWaitsOfANodeKeepTheirOrder(t *testing.T) {
 		{"the same again", 1, 4, 6, 6},
 		{"the one after them", 1, 5, 7, 8},
 	} {
-		if got := begun(c.origin, c.seq, c.since); got != c.want {
+		if got := begun(c.proposerID, c.seq, c.since); got != c.want {
 			t.Errorf("%s: since %d, want %d", c.what, got, c.want)
 		}
 	}
