@@ -17,9 +17,9 @@ const publishTimeout = time.Second
 // peer is another node that messages are sent to.
 type peer struct {
 	id string
-	// away is set when the node has not confirmed the last messages. It still gets the next ones, but
+	// unresponsive is set when the node has not confirmed the last messages. It still gets the next ones, but
 	// no publisher waits for it.
-	away atomic.Bool
+	unresponsive atomic.Bool
 }
 
 // others returns the nodes to send to, and the router that sends. There are none until this node runs.
@@ -46,15 +46,15 @@ func (b *Broker) others() []*peer {
 	return list
 }
 
-// confirmation is a node's answer to messages.
-type confirmation struct {
+// ack is a node's answer to messages.
+type ack struct {
 	from   *peer
 	counts []int // subscribers that got each message; nil if the node did not answer
 }
 
 // send sends messages to a node without blocking. It calls done once, unless done is nil; done must not
 // block.
-func (b *Broker) send(p *peer, body []byte, messages int, done func(confirmation)) {
+func (b *Broker) send(p *peer, body []byte, messages int, done func(ack)) {
 	b.cfg.Peers.Notify(p.id, body, func(out []byte, err error) {
 		var counts []int
 		if err == nil {
@@ -63,9 +63,9 @@ func (b *Broker) send(p *peer, body []byte, messages int, done func(confirmation
 		if err != nil {
 			b.Lost.Add(int64(messages))
 		}
-		p.away.Store(err != nil)
+		p.unresponsive.Store(err != nil)
 		if done != nil {
-			done(confirmation{p, counts})
+			done(ack{p, counts})
 		}
 	})
 }
@@ -74,15 +74,15 @@ func (b *Broker) send(p *peer, body []byte, messages int, done func(confirmation
 // the nodes that answer in time.
 func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []int {
 	others := b.others()
-	confirmed := make(chan confirmation, len(others))
+	acks := make(chan ack, len(others))
 	awaited := map[*peer]bool{}
 	if len(others) > 0 {
 		body := appendMessages(nil, messages)
 		for _, p := range others {
-			var done func(confirmation)
-			if !p.away.Load() {
+			var done func(ack)
+			if !p.unresponsive.Load() {
 				awaited[p] = true
-				done = func(c confirmation) { confirmed <- c }
+				done = func(c ack) { acks <- c }
 			}
 			b.send(p, body, len(messages), done)
 		}
@@ -95,14 +95,14 @@ func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []i
 	defer timeout.Stop()
 	for len(awaited) > 0 {
 		select {
-		case c := <-confirmed:
+		case c := <-acks:
 			delete(awaited, c.from)
 			for i, n := range c.counts {
 				total[i] += n
 			}
 		case <-timeout.C:
 			for p := range awaited {
-				p.away.Store(true)
+				p.unresponsive.Store(true)
 			}
 			return total
 		case <-ctx.Done():
@@ -112,8 +112,8 @@ func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []i
 	return total
 }
 
-// spread sends messages to all nodes without waiting for any of them.
-func (b *Broker) spread(messages []redisproto.Message) {
+// broadcast sends messages to all nodes without waiting for any of them.
+func (b *Broker) broadcast(messages []redisproto.Message) {
 	if others := b.others(); len(others) > 0 {
 		body := appendMessages(nil, messages)
 		for _, p := range others {
@@ -129,7 +129,7 @@ func (b *Broker) PublishFromScript(messages []group.Message) {
 	for i, m := range messages {
 		sent[i] = redisproto.Message{Shard: m.Shard, Channel: m.Channel, Payload: m.Payload}
 	}
-	b.spread(sent)
+	b.broadcast(sent)
 }
 
 // receive delivers messages from another node to the subscribers here.
@@ -142,7 +142,7 @@ func (b *Broker) receive(in []byte) ([]byte, error) {
 }
 
 // ask asks all nodes about their clients.
-func (b *Broker) Query(ctx context.Context, question [][]byte) []resp.Value {
+func (b *Broker) Query(ctx context.Context, query [][]byte) []resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 	others := b.others()
@@ -150,7 +150,7 @@ func (b *Broker) Query(ctx context.Context, question [][]byte) []resp.Value {
 	var all sync.WaitGroup
 	for i, p := range others {
 		all.Go(func() {
-			out, err := b.cfg.Peers.Call(ctx, p.id, "pubsub", appendQuestion(nil, question))
+			out, err := b.cfg.Peers.Call(ctx, p.id, "pubsub", appendQuery(nil, query))
 			if err != nil {
 				return
 			}
@@ -159,7 +159,7 @@ func (b *Broker) Query(ctx context.Context, question [][]byte) []resp.Value {
 			}
 		})
 	}
-	answers := []resp.Value{b.cfg.Server().HandleQuery(question)}
+	answers := []resp.Value{b.cfg.Server().HandleQuery(query)}
 	all.Wait()
 	for _, v := range values {
 		if v != nil {
@@ -171,9 +171,9 @@ func (b *Broker) Query(ctx context.Context, question [][]byte) []resp.Value {
 
 // answer answers such a question of another node.
 func (b *Broker) serveQuery(in []byte) ([]byte, error) {
-	question, err := decodeQuestion(in)
+	query, err := decodeQuery(in)
 	if err != nil {
 		return nil, err
 	}
-	return b.cfg.Server().HandleQuery(question).AppendBinary(nil), nil
+	return b.cfg.Server().HandleQuery(query).AppendBinary(nil), nil
 }

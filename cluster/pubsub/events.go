@@ -34,7 +34,7 @@ type Notifier struct {
 
 // Notifier returns the notifier for one group. channels returns the current notify-keyspace-events setting.
 func (b *Broker) Notifier(channels func() fsm.EventClass) *Notifier {
-	return newNotifier(channels, b.spread, &b.Dropped)
+	return newNotifier(channels, b.broadcast, &b.Dropped)
 }
 
 func newNotifier(channels func() fsm.EventClass, publish func([]redisproto.Message), dropped *atomic.Int64) *Notifier {

@@ -13,7 +13,7 @@ import (
 	"phonond/redisproto"
 )
 
-func TestEventsBecomeMessages(t *testing.T) {
+func TestKeyspaceEventsMapToRedisChannels(t *testing.T) {
 	e := fsm.Event{Class: fsm.EventString, Name: "set", DB: 3, Key: "a b"}
 	space := redisproto.Message{Channel: "__keyspace@3__:a b", Payload: "set"}
 	event := redisproto.Message{Channel: "__keyevent@3__:set", Payload: "a b"}

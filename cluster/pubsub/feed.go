@@ -21,27 +21,27 @@ import (
 type Feed struct {
 	wanted atomic.Bool // can be read without mu
 
-	mu     sync.Mutex
-	asked  time.Time // when a node last asked
-	number uint64
-	first  uint64              // the position of the first change in list
-	list   []command.KeyChange // changes are appended, and never overwritten: answers share it
-	size   int                 // of the names in list, in bytes
-	news   chan struct{}       // closed after a change
+	mu       sync.Mutex
+	lastPoll time.Time // when a node last asked
+	id       uint64
+	first    uint64              // the position of the first change in list
+	list     []command.KeyChange // changes are appended, and never overwritten: answers share it
+	size     int                 // of the names in list, in bytes
+	changed  chan struct{}       // closed after a change
 }
 
 const (
-	// feedHold is how long a question waits for a change.
-	feedHold = time.Second
+	// pollTimeout is how long a question waits for a change.
+	pollTimeout = time.Second
 	// feedIdle is after how long without a question a feed ends.
 	feedIdle = 10 * time.Second
-	// feedSize bounds the names in a feed, and feedAnswer those in an answer, in bytes.
-	feedSize   = 4 << 20
-	feedAnswer = 256 << 10
-	changeCost = 64 // of a change, besides the name
+	// maxFeedSize bounds the names in a feed, and maxReplySize those in an answer, in bytes.
+	maxFeedSize  = 4 << 20
+	maxReplySize = 256 << 10
+	changeCost   = 64 // of a change, besides the name
 )
 
-func newFeed() *Feed { return &Feed{number: rand.Uint64(), news: make(chan struct{})} }
+func newFeed() *Feed { return &Feed{id: rand.Uint64(), changed: make(chan struct{})} }
 
 // HasSubscribers implements [group.Feed].
 func (f *Feed) HasSubscribers() bool { return f.wanted.Load() }
@@ -50,20 +50,20 @@ func (f *Feed) HasSubscribers() bool { return f.wanted.Load() }
 func (f *Feed) Changed(keys []command.KeyChange, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if time.Since(f.asked) > feedIdle {
+	if time.Since(f.lastPoll) > feedIdle {
 		f.wanted.Store(false)
-		f.renumber()
+		f.reset()
 		return
 	}
 	f.list = append(f.list, keys...)
 	f.size += sizeOf(keys)
-	if f.size > feedSize { // drop the older half, which other nodes have got unless they are slow
+	if f.size > maxFeedSize { // drop the older half, which other nodes have got unless they are slow
 		half := (len(f.list) + 1) / 2
 		f.size -= sizeOf(f.list[:half])
 		f.first, f.list = f.first+uint64(half), slices.Clone(f.list[half:])
 	}
 	if all {
-		f.renumber()
+		f.reset()
 	}
 	f.signal()
 }
@@ -79,17 +79,17 @@ func sizeOf(keys []command.KeyChange) (size int) {
 func (f *Feed) BecameLeader() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.renumber()
+	f.reset()
 	f.signal()
 }
 
-func (f *Feed) renumber() {
-	f.number, f.first, f.list, f.size = rand.Uint64(), 0, nil, 0
+func (f *Feed) reset() {
+	f.id, f.first, f.list, f.size = rand.Uint64(), 0, nil, 0
 }
 
 func (f *Feed) signal() {
-	close(f.news)
-	f.news = make(chan struct{})
+	close(f.changed)
+	f.changed = make(chan struct{})
 }
 
 // changesQuery asks for the changes after a position. A node that knows none leaves the fields 0.
@@ -98,17 +98,17 @@ type changesQuery struct {
 	After uint64 `json:"after"`
 }
 
-type changesAnswer struct {
+type changesReply struct {
 	changesQuery          // for the next question
 	Missed       bool     // the feed lacks changes since the question's position: any key may have changed
 	Groups       []string // that the node leads
 	Keys         []command.KeyChange
 }
 
-// answer waits until there is a change after the position, for feedHold at most. led returns the groups
+// poll waits until there is a change after the position, for pollTimeout at most. led returns the groups
 // that this node leads.
-func (f *Feed) answer(ctx context.Context, q changesQuery, led func() []string) (a changesAnswer) {
-	over := time.NewTimer(feedHold)
+func (f *Feed) poll(ctx context.Context, q changesQuery, led func() []string) (a changesReply) {
+	over := time.NewTimer(pollTimeout)
 	defer over.Stop()
 	for waiting := true; ; {
 		var news <-chan struct{}
@@ -129,26 +129,26 @@ func (f *Feed) answer(ctx context.Context, q changesQuery, led func() []string) 
 
 // since returns the changes after a position, as many as fit into an answer, and a channel that is closed
 // when there are more.
-func (f *Feed) since(q changesQuery) (a changesAnswer, news <-chan struct{}) {
+func (f *Feed) since(q changesQuery) (a changesReply, news <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = time.Now()
+	f.lastPoll = time.Now()
 	f.wanted.Store(true)
 	end := f.first + uint64(len(f.list))
-	if q.Feed != f.number || q.After < f.first || q.After > end {
-		return changesAnswer{changesQuery: changesQuery{f.number, end}, Missed: true}, f.news
+	if q.Feed != f.id || q.After < f.first || q.After > end {
+		return changesReply{changesQuery: changesQuery{f.id, end}, Missed: true}, f.changed
 	}
 	list := f.list[q.After-f.first:]
 	size, n := 0, 0
-	for ; n < len(list) && size < feedAnswer; n++ {
+	for ; n < len(list) && size < maxReplySize; n++ {
 		size += len(list[n].Key) + changeCost
 	}
 	a.changesQuery, a.Keys = changesQuery{q.Feed, q.After + uint64(n)}, list[:n:n]
-	return a, f.news
+	return a, f.changed
 }
 
 // encode returns the bytes of an answer: names of keys may have any bytes, so it is not JSON.
-func (a changesAnswer) encode() []byte {
+func (a changesReply) encode() []byte {
 	var keys []resp.Value
 	for _, k := range a.Keys {
 		keys = append(keys, resp.Str(k.Key), resp.Str(k.By))
@@ -158,7 +158,7 @@ func (a changesAnswer) encode() []byte {
 
 var errChanges = errors.New("this is no answer to the question for changes")
 
-func decodeChanges(b []byte) (a changesAnswer, err error) {
+func decodeChanges(b []byte) (a changesReply, err error) {
 	v, rest, err := resp.DecodeBinary(b)
 	if err != nil || len(rest) > 0 || len(v.Elems) != 5 || len(v.Elems[4].Elems)%2 != 0 {
 		return a, errChanges

@@ -20,14 +20,14 @@ func change(names ...string) (keys []command.KeyChange) {
 	return keys
 }
 
-// TestFeedHasEveryChangeOnce: whoever asks with the last position gets all changes since, until the feed has begun anew.
-func TestFeedHasEveryChangeOnce(t *testing.T) {
+// TestFeedDeliversEachChangeOnceUntilReset: whoever asks with the last position gets all changes since, until the feed has begun anew.
+func TestFeedDeliversEachChangeOnceUntilReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFeed()
 		if f.HasSubscribers() {
 			t.Error("changes are listed although nobody has asked")
 		}
-		ask := func(q changesQuery) changesAnswer { return f.answer(context.Background(), q, noGroups) }
+		ask := func(q changesQuery) changesReply { return f.poll(context.Background(), q, noGroups) }
 		first := ask(changesQuery{}).changesQuery
 		if !f.HasSubscribers() || first.Feed == 0 {
 			t.Error("after a question, changes are not listed")
@@ -38,10 +38,10 @@ func TestFeedHasEveryChangeOnce(t *testing.T) {
 			t.Errorf("the changes are %+v", second)
 		}
 		began := time.Now()
-		if again := ask(second.changesQuery); len(again.Keys) > 0 || again.changesQuery != second.changesQuery || time.Since(began) != feedHold {
+		if again := ask(second.changesQuery); len(again.Keys) > 0 || again.changesQuery != second.changesQuery || time.Since(began) != pollTimeout {
 			t.Errorf("without changes, the answer is %+v after %v", again, time.Since(began))
 		}
-		time.AfterFunc(feedHold/2, func() { f.Changed(change("c"), false) })
+		time.AfterFunc(pollTimeout/2, func() { f.Changed(change("c"), false) })
 		if next := ask(second.changesQuery); !reflect.DeepEqual(next.Keys, change("c")) {
 			t.Errorf("the next change is %+v", next)
 		}
@@ -56,10 +56,10 @@ func TestFeedHasEveryChangeOnce(t *testing.T) {
 				}
 			},
 			"there were too many": func() {
-				for i := range 2 * feedSize / changeCost {
+				for i := range 2 * maxFeedSize / changeCost {
 					f.Changed(change(fmt.Sprint(i)), false)
 				}
-				if f.size > feedSize || len(f.list) == 0 {
+				if f.size > maxFeedSize || len(f.list) == 0 {
 					t.Errorf("the feed has %d changes with %d bytes", len(f.list), f.size)
 				}
 			},
@@ -73,17 +73,17 @@ func TestFeedHasEveryChangeOnce(t *testing.T) {
 	})
 }
 
-// TestLongFeedsComeInParts: an answer has a part of many changes, and the next questions get the others.
-func TestLongFeedsComeInParts(t *testing.T) {
+// TestFeedSplitsLargeBacklogAcrossPolls: an answer has a part of many changes, and the next questions get the others.
+func TestFeedSplitsLargeBacklogAcrossPolls(t *testing.T) {
 	f := newFeed()
-	q := f.answer(context.Background(), changesQuery{}, noGroups).changesQuery
-	const all = 3 * feedAnswer / changeCost
+	q := f.poll(context.Background(), changesQuery{}, noGroups).changesQuery
+	const all = 3 * maxReplySize / changeCost
 	for i := range all {
 		f.Changed([]command.KeyChange{{Key: fmt.Sprint(i), By: "me"}}, false)
 	}
 	n := 0
 	for n < all {
-		a, err := decodeChanges(f.answer(context.Background(), q, func() []string { return []string{"east"} }).encode())
+		a, err := decodeChanges(f.poll(context.Background(), q, func() []string { return []string{"east"} }).encode())
 		if err != nil || a.Missed || a.Feed != q.Feed || len(a.Keys) == 0 || len(a.Keys) == all || !reflect.DeepEqual(a.Groups, []string{"east"}) {
 			t.Fatalf("after %d changes: %d more, of %v, %v", n, len(a.Keys), a.Groups, err)
 		}

@@ -7,8 +7,8 @@ import (
 	"phonond/redisproto"
 )
 
-// errBus is returned for bytes that are neither messages nor the answer to them.
-var errBus = errors.New("malformed messages")
+// errMalformed is returned for bytes that are neither messages nor the answer to them.
+var errMalformed = errors.New("malformed messages")
 
 // appendMessages encodes messages as described in docs/formats.md.
 func appendMessages(b []byte, messages []redisproto.Message) []byte {
@@ -35,7 +35,7 @@ func decodeMessages(b []byte) ([]redisproto.Message, error) {
 	for range n {
 		kind := d.take(1)
 		if d.bad || kind[0] > 1 {
-			return nil, errBus
+			return nil, errMalformed
 		}
 		messages = append(messages, redisproto.Message{Shard: kind[0] == 1, Channel: d.text(), Payload: d.text()})
 	}
@@ -60,22 +60,22 @@ func decodeCounts(b []byte, messages int) ([]int, error) {
 	return counts, d.end()
 }
 
-// appendQuestion encodes the arguments of PUBSUB.
-func appendQuestion(b []byte, question [][]byte) []byte {
-	for _, arg := range question {
+// appendQuery encodes the arguments of PUBSUB.
+func appendQuery(b []byte, query [][]byte) []byte {
+	for _, arg := range query {
 		b = binary.AppendUvarint(b, uint64(len(arg)))
 		b = append(b, arg...)
 	}
 	return b
 }
 
-func decodeQuestion(b []byte) ([][]byte, error) {
+func decodeQuery(b []byte) ([][]byte, error) {
 	d := decoder{b: b}
-	var question [][]byte
+	var query [][]byte
 	for len(d.b) > 0 {
-		question = append(question, d.take(d.number()))
+		query = append(query, d.take(d.number()))
 	}
-	return question, d.end()
+	return query, d.end()
 }
 
 // decoder reads the fields of a message. After a malformed field, all further fields are empty.
@@ -108,7 +108,7 @@ func (d *decoder) text() string { return string(d.take(d.number())) }
 
 func (d *decoder) end() error {
 	if d.bad || len(d.b) > 0 {
-		return errBus
+		return errMalformed
 	}
 	return nil
 }

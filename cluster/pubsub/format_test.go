@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto"
 )
 
-func FuzzMessages(f *testing.F) {
+func FuzzDecodeMessages(f *testing.F) {
 	f.Add(appendMessages(nil, []redisproto.Message{{Channel: "news", Payload: "a\r\nb"}, {Shard: true}, {Channel: string(bytes.Repeat([]byte("x"), 300))}}))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0}) // the count is higher than the number of messages
 	f.Add([]byte{1, 2, 0, 0})
@@ -24,22 +24,22 @@ func FuzzMessages(f *testing.F) {
 	})
 }
 
-func FuzzQuestion(f *testing.F) {
-	f.Add(appendQuestion(nil, [][]byte{[]byte("PUBSUB"), []byte("NUMSUB"), {}}))
+func FuzzDecodeQuery(f *testing.F) {
+	f.Add(appendQuery(nil, [][]byte{[]byte("PUBSUB"), []byte("NUMSUB"), {}}))
 	f.Add([]byte{5, 'x'})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		question, err := decodeQuestion(b)
+		query, err := decodeQuery(b)
 		if err != nil {
 			return
 		}
-		again, err := decodeQuestion(appendQuestion(nil, question))
-		if err != nil || !reflect.DeepEqual(again, question) {
-			t.Errorf("%q does not survive: %q, %v", question, again, err)
+		again, err := decodeQuery(appendQuery(nil, query))
+		if err != nil || !reflect.DeepEqual(again, query) {
+			t.Errorf("%q does not survive: %q, %v", query, again, err)
 		}
 	})
 }
 
-func TestCounts(t *testing.T) {
+func TestSubscriberCountsRoundTrip(t *testing.T) {
 	counts := []int{0, 3, 1 << 20}
 	b := appendCounts(nil, counts)
 	if got, err := decodeCounts(b, len(counts)); err != nil || !reflect.DeepEqual(got, counts) {
