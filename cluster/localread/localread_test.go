@@ -11,32 +11,32 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// world is a group whose state is a number: how many writes it has. A replica of it is on this node.
-type world struct {
-	now            time.Duration
-	leader, here   state
-	leads, cut     bool
-	paused         time.Duration // how long the replica takes to read
-	asked          int           // how often the leader was asked
-	leased         time.Duration // see ReadEverywhere
-	move           uint64        // the latest one that the node knows
-	moving         bool          // it is under way
-	heardOf        uint64        // the latest one that the replica knows
-	answersOfOther func(b []byte) ([]byte, error)
-	reads          *Reads
+// harness is a group whose state is a number: how many writes it has. A replica of it is on this node.
+type harness struct {
+	now                time.Duration
+	leader, here       state
+	leads, partitioned bool
+	paused             time.Duration // how long the replica takes to read
+	asked              int           // how often the leader was asked
+	leased             time.Duration // see ReadEverywhere
+	move               uint64        // the latest one that the node knows
+	moving             bool          // it is under way
+	heardOf            uint64        // the latest one that the replica knows
+	neighborHandler    func(b []byte) ([]byte, error)
+	reads              *Reads
 }
 
 type state struct{ epoch, index uint64 }
 
-func (w *world) IsLeader() bool { return w.leads }
+func (w *harness) IsLeader() bool { return w.leads }
 
-func (w *world) KnowsMigration(number uint64) bool { return w.heardOf >= number }
+func (w *harness) KnowsMigration(number uint64) bool { return w.heardOf >= number }
 
-func (w *world) HasApplied(epoch, index uint64) bool {
+func (w *harness) HasApplied(epoch, index uint64) bool {
 	return w.here.epoch == epoch && w.here.index >= index
 }
 
-func (w *world) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Value, uint64) {
+func (w *harness) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Value, uint64) {
 	if !w.HasApplied(epoch, least) {
 		return nil, 0
 	}
@@ -45,7 +45,7 @@ func (w *world) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Value,
 }
 
 // ReadEverywhere answers while the replica has a lease, which ends at w.leased.
-func (w *world) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
+func (w *harness) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
 	return slices.Repeat([]resp.Value{resp.Int64(int64(w.here.index))}, len(calls)), w.here.epoch, w.here.index, w.now < w.leased && w.here.index >= least
 }
 
@@ -55,44 +55,44 @@ func get(spec command.Flags) command.Call {
 
 const trip = 70 * time.Millisecond
 
-func newWorld() *world {
-	w := &world{now: time.Hour, leader: state{1, 10}, here: state{1, 10}}
+func newHarness() *harness {
+	w := &harness{now: time.Hour, leader: state{1, 10}, here: state{1, 10}}
 	w.reads = &Reads{
-		Node: Node{MaxAge: 5 * time.Second, Uptime: func() time.Duration { return w.now }}, Able: func() bool { return true },
+		Node: Node{MaxAge: 5 * time.Second, Uptime: func() time.Duration { return w.now }}, Enabled: func() bool { return true },
 		Replica:    func(string) Replica { return w },
 		AsReads:    func(calls []command.Call) []command.Call { return calls },
 		Owner:      func(command.Call) (string, bool) { return "g", true },
 		Everywhere: func(*command.Call) bool { return w.leased > 0 },
 		Move:       func() (uint64, bool) { return w.move, w.moving },
 		Run: func(_ context.Context, _ string, calls []command.Call) ([]resp.Value, error) {
-			if w.asked++; w.cut {
+			if w.asked++; w.partitioned {
 				return nil, errors.New("no leader")
 			}
 			w.now += trip
 			position := resp.List(resp.Int64(int64(w.leader.epoch)), resp.Int64(int64(w.leader.index)))
 			return append([]resp.Value{position}, slices.Repeat([]resp.Value{resp.Int64(int64(w.leader.index))}, len(calls)-1)...), nil
 		},
-		Later: func(f func(context.Context)) {
+		Go: func(f func(context.Context)) {
 			before := w.now // the question does not hold up the client
 			f(context.Background())
 			w.now = before
 		},
-		Spec:       func([][]byte) *command.Spec { return get(command.ReadOnly).Spec },
-		Neighbours: func(string) []string { return []string{"other"} },
-		Ask:        func(_ context.Context, _ string, b []byte) ([]byte, error) { return w.answersOfOther(b) },
+		Spec:      func([][]byte) *command.Spec { return get(command.ReadOnly).Spec },
+		Neighbors: func(string) []string { return []string{"other"} },
+		Call:      func(_ context.Context, _ string, b []byte) ([]byte, error) { return w.neighborHandler(b) },
 	}
 	return w
 }
 
 // write is a write of the client, which the leader has applied.
-func (w *world) write(c *Client) {
+func (w *harness) write(c *Client) {
 	w.leader.index++
 	w.now += trip
 	c.SawLatest()
 }
 
 // read returns the state that the client sees, and whether that came without a question to the leader.
-func (w *world) read(t *testing.T, c *Client) (index int64, near bool) {
+func (w *harness) read(t *testing.T, c *Client) (index int64, local bool) {
 	t.Helper()
 	before := w.now
 	replies, ok := c.Read(t.Context(), []command.Call{get(command.ReadOnly)}, false, true)
@@ -102,12 +102,12 @@ func (w *world) read(t *testing.T, c *Client) (index int64, near bool) {
 	return replies[0].Int, w.now-before < trip
 }
 
-func TestClientSeesItsOwnWritesAndNeverGoesBack(t *testing.T) {
-	w := newWorld()
+func TestStaleReadsAreMonotonicAndSeeOwnWrites(t *testing.T) {
+	w := newHarness()
 	c := w.reads.Begin()
 	w.read(t, c)
 	for range 3 {
-		if _, near := w.read(t, c); !near {
+		if _, local := w.read(t, c); !local {
 			t.Error("the leader was asked although the replica has everything")
 		}
 	}
@@ -115,12 +115,12 @@ func TestClientSeesItsOwnWritesAndNeverGoesBack(t *testing.T) {
 	if index, _ := w.read(t, c); index != 11 {
 		t.Errorf("after its own write, the client sees state %d", index)
 	}
-	if index, near := w.read(t, c); index != 11 || near {
-		t.Errorf("state %d, near: %t, while the replica lacks what the client has seen", index, near)
+	if index, local := w.read(t, c); index != 11 || local {
+		t.Errorf("state %d, near: %t, while the replica lacks what the client has seen", index, local)
 	}
 	w.here.index = 11
-	if index, near := w.read(t, c); index != 11 || !near {
-		t.Errorf("state %d, near: %t, when the replica has caught up", index, near)
+	if index, local := w.read(t, c); index != 11 || !local {
+		t.Errorf("state %d, near: %t, when the replica has caught up", index, local)
 	}
 	w.leader.index, w.here.index = 20, 15
 	if index, _ := w.read(t, c); index != 15 {
@@ -132,14 +132,14 @@ func TestClientSeesItsOwnWritesAndNeverGoesBack(t *testing.T) {
 	}
 }
 
-func TestAgeIsBounded(t *testing.T) {
-	w := newWorld()
+func TestStalenessIsBounded(t *testing.T) {
+	w := newHarness()
 	c := w.reads.Begin()
 	w.read(t, c)
 	w.read(t, c)
-	w.cut = true
+	w.partitioned = true
 	w.now += 4 * time.Second
-	if _, near := w.read(t, c); !near {
+	if _, local := w.read(t, c); !local {
 		t.Error("the state is four seconds old, and was refused")
 	}
 	w.paused = 2 * time.Second
@@ -151,15 +151,15 @@ func TestAgeIsBounded(t *testing.T) {
 	if index, _ := w.read(t, c); index != 0 {
 		t.Error("the state is older than the bound, and was shown")
 	}
-	w.cut = false
+	w.partitioned = false
 	if index, _ := w.read(t, c); index != 10 {
 		t.Errorf("state %d when the leader can be reached again", index)
 	}
 }
 
-// TestRecoveredGroup: the group has lost its last entries, and the replica here has them still.
-func TestRecoveredGroup(t *testing.T) {
-	w := newWorld()
+// TestReplicaFromBeforeRecoveryIsNotRead: the group has lost its last entries, and the replica here has them still.
+func TestReplicaFromBeforeRecoveryIsNotRead(t *testing.T) {
+	w := newHarness()
 	c := w.reads.Begin()
 	w.read(t, c)
 	w.read(t, c)
@@ -175,51 +175,51 @@ func TestRecoveredGroup(t *testing.T) {
 	for range 2 {
 		w.read(t, c)
 	}
-	if index, near := w.read(t, c); index != 9 || !near {
-		t.Errorf("state %d, near: %t, when the replica has the new life", index, near)
+	if index, local := w.read(t, c); index != 9 || !local {
+		t.Errorf("state %d, near: %t, when the replica has the new life", index, local)
 	}
 }
 
-// TestReplicaOnAnotherNode: its replies are as old as that node says, and a node that does not answer is left alone for a while.
-func TestReplicaOnAnotherNode(t *testing.T) {
-	w, other := newWorld(), newWorld()
+// TestNodeWithoutReplicaReadsFromNeighbor: its replies are as old as that node says, and a node that does not answer is left alone for a while.
+func TestNodeWithoutReplicaReadsFromNeighbor(t *testing.T) {
+	w, other := newHarness(), newHarness()
 	w.reads.Replica = func(string) Replica { return nil }
 	asked := 0
-	w.answersOfOther = func(b []byte) ([]byte, error) {
+	w.neighborHandler = func(b []byte) ([]byte, error) {
 		asked++
 		other.now = w.now + 12345*time.Hour // its clock has another beginning
-		return other.reads.Answer(b)
+		return other.reads.serve(b)
 	}
 	c := w.reads.Begin()
 	for range 3 {
 		w.read(t, c)
 	}
-	if index, near := w.read(t, c); index != 10 || !near {
-		t.Errorf("state %d, near: %t", index, near)
+	if index, local := w.read(t, c); index != 10 || !local {
+		t.Errorf("state %d, near: %t", index, local)
 	}
 	w.write(c)
 	if index, _ := w.read(t, c); index != 11 {
 		t.Errorf("after its own write, the client sees state %d", index)
 	}
-	w.answersOfOther = func([]byte) ([]byte, error) { asked++; return nil, errors.New("it hangs") }
+	w.neighborHandler = func([]byte) ([]byte, error) { asked++; return nil, errors.New("it hangs") }
 	asked = 0
 	for range 5 {
 		if index, _ := w.read(t, c); index != 11 {
 			t.Errorf("state %d from the leader", index)
 		}
 	}
-	if asked != maxLate {
+	if asked != maxFailures {
 		t.Errorf("a node that does not answer was asked %d times", asked)
 	}
-	for _, b := range [][]byte{nil, {1}, {200, 1, 'g'}, question{group: "g"}.append(nil), []byte("g\x00\x00\x00\x01\x00\x01\x03set")} {
-		if _, err := other.reads.Answer(b); err == nil {
+	for _, b := range [][]byte{nil, {1}, {200, 1, 'g'}, readRequest{group: "g"}.append(nil), []byte("g\x00\x00\x00\x01\x00\x01\x03set")} {
+		if _, err := other.reads.serve(b); err == nil {
 			t.Errorf("%q is no question", b)
 		}
 	}
 }
 
-func TestOnlyPlainReadsMayBeOld(t *testing.T) {
-	w := newWorld()
+func TestOnlyPlainReadsAreServedStale(t *testing.T) {
+	w := newHarness()
 	c := w.reads.Begin()
 	for _, flags := range []command.Flags{command.Write, command.ReadOnly | command.Clock, command.ReadOnly | command.Internal, command.ReadOnly | command.Blocking} {
 		if _, ok := c.Read(t.Context(), []command.Call{get(flags)}, false, true); ok {
@@ -237,16 +237,16 @@ func TestOnlyPlainReadsMayBeOld(t *testing.T) {
 	}
 }
 
-// TestReplicaHasToKnowOfAMove: without that, it would take keys that are to come for deleted.
-func TestReplicaHasToKnowOfAMove(t *testing.T) {
-	w := newWorld()
+// TestReplicaUnawareOfMigrationIsNotRead: without that, it would take keys that are to come for deleted.
+func TestReplicaUnawareOfMigrationIsNotRead(t *testing.T) {
+	w := newHarness()
 	c := w.reads.Begin()
 	w.read(t, c)
 	look := func(when string, want bool) {
 		t.Helper()
 		w.read(t, c) // the replica has the state that this question shows
-		if _, near := w.read(t, c); near != want {
-			t.Errorf("%s: near is %t", when, near)
+		if _, local := w.read(t, c); local != want {
+			t.Errorf("%s: near is %t", when, local)
 		}
 	}
 	w.move, w.moving = 1, true

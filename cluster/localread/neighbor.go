@@ -15,95 +15,95 @@ import (
 // Not every node has a replica of every group. A node without one asks another node of its region.
 
 const (
-	// patience is how long a node of the same region may take to answer.
-	patience = 500 * time.Millisecond
-	// avoided is how long a node is not asked after it has not answered maxLate questions in a row. A single one may have been a read that
+	// neighborTimeout is how long a node of the same region may take to answer.
+	neighborTimeout = 500 * time.Millisecond
+	// neighborBackoff is how long a node is not asked after it has not answered maxFailures questions in a row. A single one may have been a read that
 	// takes long.
-	avoided = 5 * time.Second
-	maxLate = 2
+	neighborBackoff = 5 * time.Second
+	maxFailures     = 2
 )
 
-// beside reads from a replica on another node of the region. The results are those of here.
-func (r *Reads) beside(ctx context.Context, q question) (replies []resp.Value, p point, ok bool) {
-	node := r.neighbour(q.group)
+// readFromNeighbor reads from a replica on another node of the region. The results are those of here.
+func (r *Reads) readFromNeighbor(ctx context.Context, q readRequest) (replies []resp.Value, p position, ok bool) {
+	node := r.pickNeighbor(q.group)
 	if node == "" {
 		return nil, p, false
 	}
 	asked := r.Uptime()
-	short, cancel := context.WithTimeout(ctx, patience)
+	short, cancel := context.WithTimeout(ctx, neighborTimeout)
 	defer cancel()
-	b, err := r.Ask(short, node, q.append(nil))
+	b, err := r.Call(short, node, q.append(nil))
 	if ctx.Err() == nil { // else the client has gone, which says nothing about the node
-		r.judge(node, err == nil)
+		r.recordOutcome(node, err == nil)
 	}
 	if err != nil {
 		return nil, p, false
 	}
-	return parseAnswer(b, asked, len(q.calls))
+	return parseReply(b, asked, len(q.calls))
 }
 
-// silence says how a node has answered lately.
-type silence struct {
-	late  int           // how many questions in a row it has not answered
-	until time.Duration // until then it is not asked
+// neighborHealth says how a node has answered lately.
+type neighborHealth struct {
+	failures int           // how many questions in a row it has not answered
+	until    time.Duration // until then it is not asked
 }
 
-func (r *Reads) judge(node string, answered bool) {
+func (r *Reads) recordOutcome(node string, answered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if answered {
-		delete(r.silent, node)
+		delete(r.failing, node)
 		return
 	}
-	if r.silent == nil {
-		r.silent = map[string]silence{}
+	if r.failing == nil {
+		r.failing = map[string]neighborHealth{}
 	}
-	s := r.silent[node]
-	if s.late++; s.late >= maxLate {
-		s = silence{until: r.Uptime() + avoided}
+	s := r.failing[node]
+	if s.failures++; s.failures >= maxFailures {
+		s = neighborHealth{until: r.Uptime() + neighborBackoff}
 	}
-	r.silent[node] = s
+	r.failing[node] = s
 }
 
-// neighbour returns a node to ask, "" if there is none.
-func (r *Reads) neighbour(name string) string {
-	all := r.Neighbours(name)
+// pickNeighbor returns a node to ask, "" if there is none.
+func (r *Reads) pickNeighbor(name string) string {
+	all := r.Neighbors(name)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, i := range rand.Perm(len(all)) {
-		if r.Uptime() >= r.silent[all[i]].until {
+		if r.Uptime() >= r.failing[all[i]].until {
 			return all[i]
 		}
 	}
 	return ""
 }
 
-// Answer reads for another node.
-func (r *Reads) Answer(b []byte) ([]byte, error) {
-	q, err := parseQuestion(b)
+// serve reads for another node.
+func (r *Reads) serve(b []byte) ([]byte, error) {
+	q, err := parseRequest(b)
 	if err != nil {
 		return nil, err
 	}
 	for i := range q.calls {
-		if q.calls[i].Spec = r.Spec(q.calls[i].Args); q.calls[i].Spec == nil || !plain(q.calls[i].Spec) {
-			return nil, errQuestion
+		if q.calls[i].Spec = r.Spec(q.calls[i].Args); q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
+			return nil, errRequest
 		}
 		if owner, _ := r.Owner(q.calls[i]); owner != q.group { // one of the two nodes does not know yet that the keys have moved
 			return nil, nil
 		}
 	}
 	g := r.Replica(q.group)
-	if g == nil || !r.Able() {
+	if g == nil || !r.Enabled() {
 		return nil, nil // no answer: the node asks the leader
 	}
 	var replies []resp.Value
-	var p point
+	var p position
 	var ok bool
 	if q.latest {
-		replies, p, ok = latestHere(g, q.seen, q.calls)
+		replies, p, ok = readLatestLocal(g, q.seen, q.calls)
 		p.asked = r.Uptime()
 	} else {
-		replies, p, ok = r.here(q.group, g, q.seen, q.calls)
+		replies, p, ok = r.readLocal(q.group, g, q.seen, q.calls)
 	}
 	if !ok {
 		return nil, nil
@@ -117,17 +117,17 @@ func (r *Reads) Answer(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-var errQuestion = errors.New("a question for old reads is malformed")
+var errRequest = errors.New("a question for old reads is malformed")
 
-// question asks for the replies to calls from a state that is not older than the point seen.
-type question struct {
+// readRequest asks for the replies to calls from a state that is not older than the point seen.
+type readRequest struct {
 	group  string
-	seen   point
+	seen   position
 	latest bool // the keys are read in every region, and the replies must not be old
 	calls  []command.Call
 }
 
-func (q question) append(b []byte) []byte {
+func (q readRequest) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(q.group)))
 	b = append(b, q.group...)
 	b = binary.AppendUvarint(b, q.seen.epoch)
@@ -140,10 +140,10 @@ func (q question) append(b []byte) []byte {
 	return fsm.AppendCalls(b, q.calls)
 }
 
-func parseQuestion(b []byte) (q question, err error) {
+func parseRequest(b []byte) (q readRequest, err error) {
 	n, b := number(b)
 	if n > uint64(len(b)) {
-		return q, errQuestion
+		return q, errRequest
 	}
 	q.group, b = string(b[:n]), b[n:]
 	q.seen.epoch, b = number(b)
@@ -152,14 +152,14 @@ func parseQuestion(b []byte) (q question, err error) {
 	q.latest = latest == 1
 	calls, rest, err := fsm.DecodeCalls(b)
 	if err != nil || len(rest) > 0 || len(calls) == 0 {
-		return q, errQuestion
+		return q, errRequest
 	}
 	q.calls = calls
 	return q, nil
 }
 
-// parseAnswer returns what an answer says. The question was sent at the time asked.
-func parseAnswer(b []byte, asked time.Duration, calls int) (replies []resp.Value, p point, ok bool) {
+// parseReply returns what an answer says. The question was sent at the time asked.
+func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value, p position, ok bool) {
 	age, b := number(b)
 	p.epoch, b = number(b)
 	p.index, b = number(b)

@@ -35,7 +35,7 @@ const pollInterval = time.Second
 func New(n Node) *Reads {
 	r := &Reads{
 		Node: n, Position: n.Peers.Commands.Call("position"),
-		Able: func() bool { return n.Peers.Started() && !n.Restoring() && n.supports(system.FeatureRepair) },
+		Enabled: func() bool { return n.Peers.Started() && !n.Restoring() && n.supports(system.FeatureRepair) },
 		Replica: func(group string) Replica {
 			if g := n.Peers.Groups()[group]; g != nil {
 				return g
@@ -65,13 +65,13 @@ func New(n Node) *Reads {
 			}
 			return nil
 		},
-		Neighbours: n.neighbours,
-		Ask: func(ctx context.Context, node string, question []byte) ([]byte, error) {
-			return n.Peers.Call(ctx, node, "near", question)
+		Neighbors: n.neighbors,
+		Call: func(ctx context.Context, node string, readRequest []byte) ([]byte, error) {
+			return n.Peers.Call(ctx, node, "near", readRequest)
 		},
-		Later: func(f func(ctx context.Context)) { n.Tasks.Go(func() { f(n.Tasks.Ctx) }) },
+		Go: func(f func(ctx context.Context)) { n.Tasks.Go(func() { f(n.Tasks.Ctx) }) },
 	}
-	n.Peers.Register(map[string]rpc.Handler{"near": r.Answer})
+	n.Peers.Register(map[string]rpc.Handler{"near": r.serve})
 	return r
 }
 
@@ -83,7 +83,7 @@ func (n *Node) supports(level int) bool {
 // readEverywhere reports whether all keys of a call are read in every region. Below feature level 5 none is: a
 // released node of this region would answer by rules that are not safe across keys.
 func (n *Node) readEverywhere(c *command.Call) bool {
-	covered, all := n.coveredKeys(c)
+	covered, all := n.countEverywhereKeys(c)
 	return covered > 0 && covered == all && n.supports(system.FeatureMerge)
 }
 
@@ -92,7 +92,7 @@ func (n *Node) WaitsForIntent(c command.Call) bool {
 	if s := n.State.Load(); s == nil || len(s.Everywhere) == 0 || !c.Spec.Has(command.Write) {
 		return false
 	}
-	covered, all := n.coveredKeys(&c)
+	covered, all := n.countEverywhereKeys(&c)
 	return covered > 0 || all == 0
 }
 
@@ -108,8 +108,8 @@ func (n *Node) KeepRegistered() {
 	}
 }
 
-// coveredKeys returns how many keys of a call are read in every region, and how many it has. Both are 0 if no key of the cluster is.
-func (n *Node) coveredKeys(c *command.Call) (covered, all int) {
+// countEverywhereKeys returns how many keys of a call are read in every region, and how many it has. Both are 0 if no key of the cluster is.
+func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 	s := n.State.Load()
 	if s == nil || len(s.Everywhere) == 0 {
 		return 0, 0
@@ -145,8 +145,8 @@ func (n *Node) SyncPrefixes() {
 	}
 }
 
-// neighbours returns the other nodes of this region that have a replica of a group.
-func (n *Node) neighbours(group string) (nodes []string) {
+// neighbors returns the other nodes of this region that have a replica of a group.
+func (n *Node) neighbors(group string) (nodes []string) {
 	s := n.State.Load()
 	if s == nil || s.Group(group) == nil {
 		return nil
