@@ -70,13 +70,13 @@ func (g *Group) renewLease() {
 	if g.cfg.Peers == nil {
 		return
 	}
-	again := time.NewTimer(everywhere.Length / 4)
+	again := time.NewTimer(everywhere.LeaseDuration / 4)
 	defer again.Stop()
 	for {
 		changed := g.LeaderChanged()
 		if g.holder.guarded() && !g.holder.lease.Released() {
 			g.requestLease()
-			again.Reset(everywhere.Length / 4)
+			again.Reset(everywhere.LeaseDuration / 4)
 		}
 		select {
 		case <-again.C:
@@ -93,13 +93,13 @@ func (g *Group) requestLease() {
 	g.sendToLeader(everywhere.Request{Holder: g.holder.id, Replica: g.cfg.Replica}, func(answer []byte, _ error) {
 		message, _ := everywhere.Parse(answer) // after an error the next renewal tries again
 		if grant, ok := message.(everywhere.Grant); ok {
-			g.holder.lease.Take(grant, asked)
+			g.holder.lease.ApplyGrant(grant, asked)
 		}
 	})
 }
 
 // releaseTimeout bounds how long a stopping replica waits for the leader.
-const releaseTimeout = everywhere.Length / 4
+const releaseTimeout = everywhere.LeaseDuration / 4
 
 // ReleaseLease ends local reads for good, and tells the leader, so that no write waits for this replica.
 func (g *Group) ReleaseLease(ctx context.Context) {

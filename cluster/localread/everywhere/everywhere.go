@@ -27,14 +27,14 @@
 //   - If the outcome of an entry is unknown, its intents stay open until the leases of that leadership have expired.
 //   - Expiry needs no intent. A grant carries the cluster clock, and a replica forwards reads of keys that are about to expire.
 //
-// A holder that does not acknowledge an intent gets no renewal, so it delays writes once, by at most [Length]. A
+// A holder that does not acknowledge an intent gets no renewal, so it delays writes once, by at most [LeaseDuration]. A
 // holder that acknowledges intents and cannot apply entries delays nobody.
 package everywhere
 
 import "time"
 
-// Length is how long a lease lasts. The holder renews it after a quarter of that.
-const Length = 2 * time.Second
+// LeaseDuration is how long a lease lasts. The holder renews it after a quarter of that.
+const LeaseDuration = 2 * time.Second
 
 // drift bounds how much slower than others a clock may run: one part in drift.
 const drift = 50

@@ -9,13 +9,13 @@ import (
 
 // Lease is what a replica may read locally. The zero value allows nothing. Times are on the replica's own clock.
 type Lease struct {
-	mu       sync.RWMutex
-	last     Announcement            // the latest that has arrived
-	least    [fsm.AllKeys + 1]uint64 // the index to apply before reading a bucket
-	asked    time.Duration           // when the lease was requested
-	until    time.Duration
-	clock    int64 // the cluster clock at a time after asked
-	released bool
+	mu          sync.RWMutex
+	last        Announcement            // the latest that has arrived
+	minIndex    [fsm.AllKeys + 1]uint64 // the index to apply before reading a bucket
+	requestedAt time.Duration           // when the lease was requested
+	until       time.Duration
+	clock       int64 // the cluster clock at a time after asked
+	released    bool
 }
 
 // Learn applies an announcement. When it returns, the announcement may be acknowledged.
@@ -30,26 +30,26 @@ func (l *Lease) learn(a Announcement) {
 	case a.Leadership < l.last.Leadership, same && a.Seq <= l.last.Seq:
 		return
 	case !same:
-		l.until, l.least[fsm.AllKeys] = 0, a.Index
+		l.until, l.minIndex[fsm.AllKeys] = 0, a.Index
 	case a.Seq > l.last.Seq+1: // any bucket may have been opened and closed in between
-		l.least[fsm.AllKeys] = a.Index
+		l.minIndex[fsm.AllKeys] = a.Index
 	default:
 		for _, b := range l.last.Open {
 			if !a.Open.Has(b) {
-				l.least[b] = a.Index
+				l.minIndex[b] = a.Index
 			}
 		}
 	}
 	l.last = a
 }
 
-// Take applies the response to a request that was sent at the time asked.
-func (l *Lease) Take(g Grant, asked time.Duration) {
+// ApplyGrant applies the response to a request that was sent at the time asked.
+func (l *Lease) ApplyGrant(g Grant, asked time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.learn(g.Announcement)
-	if until := asked + g.Length - g.Length/drift; g.Leadership == l.last.Leadership && until > l.until {
-		l.asked, l.until, l.clock = asked, until, g.Clock
+	if until := asked + g.LeaseDuration - g.LeaseDuration/drift; g.Leadership == l.last.Leadership && until > l.until {
+		l.requestedAt, l.until, l.clock = asked, until, g.Clock
 	}
 }
 
@@ -71,14 +71,14 @@ func (l *Lease) Released() bool {
 func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if l.released || now >= l.until || f.Index < l.least[fsm.AllKeys] {
+	if l.released || now >= l.until || f.Index < l.minIndex[fsm.AllKeys] {
 		return false
 	}
-	if f.Deadline != 0 && f.Deadline <= l.clock+(now-l.asked+expiryMargin).Milliseconds() {
+	if f.Deadline != 0 && f.Deadline <= l.clock+(now-l.requestedAt+expiryMargin).Milliseconds() {
 		return false
 	}
 	for _, b := range f.Buckets {
-		if l.last.Open.Covers(b) || f.Index < l.least[b] {
+		if l.last.Open.Covers(b) || f.Index < l.minIndex[b] {
 			return false
 		}
 	}

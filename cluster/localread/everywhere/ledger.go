@@ -15,16 +15,16 @@ type Ledger struct {
 	uptime func() time.Duration // goes on while the machine sleeps
 	wake   chan struct{}
 
-	mu      sync.Mutex
-	last    Announcement // the latest that was made
-	index   uint64       // the last applied entry that declared intents
-	buckets map[fsm.Bucket]*bucket
-	waiting []*Intent
-	holders map[uint64]*holder
-	earlier time.Duration // when the leases of earlier leaders have expired
-	rounds  []round       // announcements of new intents that some holder lacks, the oldest first
-	sent    time.Duration // when the latest announcement was last sent
-	closed  bool
+	mu             sync.Mutex
+	last           Announcement // the latest that was made
+	index          uint64       // the last applied entry that declared intents
+	buckets        map[fsm.Bucket]*bucket
+	waiting        []*Intent
+	holders        map[uint64]*holder
+	priorLeasesEnd time.Duration         // when the leases of earlier leaders have expired
+	pending        []pendingAnnouncement // announcements of new intents that some holder lacks, the oldest first
+	sent           time.Duration         // when the latest announcement was last sent
+	closed         bool
 }
 
 // bucket is open while an intent or an entry in flight refers to it.
@@ -33,23 +33,23 @@ type bucket struct {
 	seq              uint64 // of the announcement that opens it
 }
 
-type round struct {
+type pendingAnnouncement struct {
 	seq   uint64
 	began time.Duration
 }
 
 type holder struct {
-	replica  string
-	until    time.Duration // when its last lease expires
-	heard    time.Duration // when it last asked for one
-	acked    uint64        // the last announcement that it has acknowledged
-	granted  uint64        // an announcement that came with all its unexpired leases, or preceded them
-	required uint64        // the announcement to acknowledge before its next lease: the first, or one that it let writes wait for
-	released bool
+	replica     string
+	until       time.Duration // when its last lease expires
+	lastRequest time.Duration // when it last asked for one
+	acked       uint64        // the last announcement that it has acknowledged
+	granted     uint64        // an announcement that came with all its unexpired leases, or preceded them
+	required    uint64        // the announcement to acknowledge before its next lease: the first, or one that it let writes wait for
+	released    bool
 }
 
-// lacks reports whether the holder may read without knowing an announcement.
-func (h *holder) lacks(seq uint64, now time.Duration) bool {
+// unaware reports whether the holder may read without knowing an announcement.
+func (h *holder) unaware(seq uint64, now time.Duration) bool {
 	return now < h.until && max(h.acked, h.granted) < seq
 }
 
@@ -57,13 +57,13 @@ func (h *holder) lacks(seq uint64, now time.Duration) bool {
 const resendAfter = 200 * time.Millisecond
 
 // forgetAfter is how long a silent holder is remembered.
-const forgetAfter = 5 * Length
+const forgetAfter = 5 * LeaseDuration
 
 // NewLedger begins a leadership. index is its first entry, which the leader has applied.
 func NewLedger(uptime func() time.Duration, term, index uint64) *Ledger {
 	return &Ledger{
 		uptime: uptime, wake: make(chan struct{}, 1), last: Announcement{Leadership: index, Term: term, Seq: 1, Index: index}, index: index,
-		buckets: map[fsm.Bucket]*bucket{}, holders: map[uint64]*holder{}, earlier: uptime() + Length + Length/drift,
+		buckets: map[fsm.Bucket]*bucket{}, holders: map[uint64]*holder{}, priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,
 	}
 }
 
@@ -83,7 +83,7 @@ func (l *Ledger) Probe(r Request) (a Announcement, required bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := l.holder(r)
-	l.endRounds(l.uptime())
+	l.prunePending(l.uptime())
 	return l.last, h.acked < h.required
 }
 
@@ -92,7 +92,7 @@ func (l *Ledger) Grant(r Request, clock int64) Grant {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, h := l.uptime(), l.holder(r)
-	l.endRounds(now)
+	l.prunePending(now)
 	g := Grant{Clock: clock, Announcement: l.last}
 	if h.released || h.acked < h.required {
 		return g
@@ -100,11 +100,11 @@ func (l *Ledger) Grant(r Request, clock int64) Grant {
 	if now >= h.until {
 		h.granted = l.last.Seq
 	}
-	g.Length = Length
-	if i := slices.IndexFunc(l.rounds, func(r round) bool { return h.lacks(r.seq, now) }); i >= 0 {
-		g.Length = max(l.rounds[i].began+Length-now, 0)
+	g.LeaseDuration = LeaseDuration
+	if i := slices.IndexFunc(l.pending, func(r pendingAnnouncement) bool { return h.unaware(r.seq, now) }); i >= 0 {
+		g.LeaseDuration = max(l.pending[i].began+LeaseDuration-now, 0)
 	}
-	h.until = max(h.until, now+g.Length+g.Length/drift)
+	h.until = max(h.until, now+g.LeaseDuration+g.LeaseDuration/drift)
 	return g
 }
 
@@ -114,7 +114,7 @@ func (l *Ledger) holder(r Request) *holder {
 		h = &holder{replica: r.Replica, required: 1}
 		l.holders[r.Holder] = h
 	}
-	h.heard = l.uptime()
+	h.lastRequest = l.uptime()
 	return h
 }
 
@@ -150,8 +150,8 @@ func (l *Ledger) Step() (w Work) {
 	l.mu.Lock()
 	now := l.uptime()
 	announced := l.announce(now)
-	w.Wait = l.endRounds(now)
-	if announced || len(l.rounds) > 0 && now >= l.sent+resendAfter {
+	w.Wait = l.prunePending(now)
+	if announced || len(l.pending) > 0 && now >= l.sent+resendAfter {
 		w.Announcement, l.sent = l.last, now
 		for _, h := range l.holders {
 			if !h.released && !slices.Contains(w.To, h.replica) {
@@ -160,7 +160,7 @@ func (l *Ledger) Step() (w Work) {
 		}
 		slices.Sort(w.To)
 	}
-	if len(l.rounds) > 0 {
+	if len(l.pending) > 0 {
 		w.Wait = min(w.Wait, l.sent+resendAfter-now)
 	}
 	var ready []*Intent
@@ -191,23 +191,23 @@ func (l *Ledger) announce(now time.Duration) bool {
 	l.last.Seq++
 	l.last.Index, l.last.Open = l.index, slices.Sorted(maps.Keys(l.buckets))
 	if opens {
-		l.rounds = append(l.rounds, round{l.last.Seq, now})
+		l.pending = append(l.pending, pendingAnnouncement{l.last.Seq, now})
 	}
 	return true
 }
 
-// endRounds removes the rounds that no holder lacks, and returns the time until the next lease expires that
+// prunePending removes the rounds that no holder lacks, and returns the time until the next lease expires that
 // an intent may wait for.
-func (l *Ledger) endRounds(now time.Duration) (wait time.Duration) {
+func (l *Ledger) prunePending(now time.Duration) (wait time.Duration) {
 	wait = forgetAfter
-	if now < l.earlier {
-		wait = l.earlier - now
+	if now < l.priorLeasesEnd {
+		wait = l.priorLeasesEnd - now
 	}
-	maps.DeleteFunc(l.holders, func(_ uint64, h *holder) bool { return now-h.heard > forgetAfter })
-	for ; len(l.rounds) > 0; l.rounds = l.rounds[1:] {
-		r, lacking := l.rounds[0], false
+	maps.DeleteFunc(l.holders, func(_ uint64, h *holder) bool { return now-h.lastRequest > forgetAfter })
+	for ; len(l.pending) > 0; l.pending = l.pending[1:] {
+		r, lacking := l.pending[0], false
 		for _, h := range l.holders {
-			if h.lacks(r.seq, now) {
+			if h.unaware(r.seq, now) {
 				lacking, wait = true, min(wait, h.until-now)
 			} else if h.until > r.began && max(h.acked, h.granted) < r.seq {
 				h.required = r.seq
@@ -222,7 +222,7 @@ func (l *Ledger) endRounds(now time.Duration) (wait time.Duration) {
 
 // ready reports whether no replica reads without knowing an announcement.
 func (l *Ledger) ready(seq uint64, now time.Duration) bool {
-	return now >= l.earlier && seq <= l.last.Seq && (len(l.rounds) == 0 || seq < l.rounds[0].seq)
+	return now >= l.priorLeasesEnd && seq <= l.last.Seq && (len(l.pending) == 0 || seq < l.pending[0].seq)
 }
 
 // Close ends the leadership. It fails the intents that are not ready, and all later ones.

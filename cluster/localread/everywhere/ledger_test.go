@@ -10,8 +10,8 @@ import (
 	"phonond/fsm"
 )
 
-// rig is a leader and one replica, on one clock.
-type rig struct {
+// harness is a leader and one replica, on one clock.
+type harness struct {
 	now    time.Duration
 	ledger *Ledger
 	lease  Lease
@@ -19,29 +19,29 @@ type rig struct {
 
 var request = Request{Holder: 7, Replica: "west"}
 
-// newRig returns a rig in which the earlier leases have expired, and the replica has a new one.
-func newRig() *rig {
-	r := &rig{now: time.Hour}
+// newHarness returns a rig in which the earlier leases have expired, and the replica has a new one.
+func newHarness() *harness {
+	r := &harness{now: time.Hour}
 	r.ledger = NewLedger(func() time.Duration { return r.now }, 1, 10)
-	r.now += 2 * Length
+	r.now += 2 * LeaseDuration
 	r.renew(true)
 	return r
 }
 
 // renew asks for a lease. Unless reachable is true, only the response arrives at the replica.
-func (r *rig) renew(reachable bool) {
+func (r *harness) renew(reachable bool) {
 	if a, required := r.ledger.Probe(request); required && reachable {
 		r.deliver(a)
 	}
-	r.lease.Take(r.ledger.Grant(request, r.now.Milliseconds()), r.now)
+	r.lease.ApplyGrant(r.ledger.Grant(request, r.now.Milliseconds()), r.now)
 }
 
-func (r *rig) deliver(a Announcement) {
+func (r *harness) deliver(a Announcement) {
 	r.lease.Learn(a)
 	r.ledger.Ack(request.Holder, a.Seq)
 }
 
-func (r *rig) step(reachable bool) {
+func (r *harness) step(reachable bool) {
 	if w := r.ledger.Step(); len(w.To) > 0 && reachable {
 		r.deliver(w.Announcement)
 		r.ledger.Step()
@@ -49,12 +49,12 @@ func (r *rig) step(reachable bool) {
 }
 
 // write changes a bucket in the entry index, and returns how long it waited for its intent.
-func (r *rig) write(b fsm.Bucket, index uint64, reachable bool) time.Duration {
+func (r *harness) write(b fsm.Bucket, index uint64, reachable bool) time.Duration {
 	var intent *Intent
 	began := r.now
 	r.ledger.Open(fsm.Buckets{b}, func(i *Intent, _ bool) { intent = i })
 	for r.step(reachable); intent == nil; r.step(reachable) {
-		r.now += Length / 20
+		r.now += LeaseDuration / 20
 		r.renew(reachable)
 	}
 	r.ledger.Applied(r.ledger.Declare(), index)
@@ -63,12 +63,12 @@ func (r *rig) write(b fsm.Bucket, index uint64, reachable bool) time.Duration {
 	return r.now - began
 }
 
-func (r *rig) allows(index uint64, b fsm.Bucket) bool {
+func (r *harness) allows(index uint64, b fsm.Bucket) bool {
 	return r.lease.Allows(r.now, fsm.Footprint{Index: index, Buckets: fsm.Buckets{b}})
 }
 
 func TestWriteBlocksOnlyItsBucket(t *testing.T) {
-	r := newRig()
+	r := newHarness()
 	if waited := r.write(1, 20, true); waited != 0 {
 		t.Errorf("the write waited %v", waited)
 	}
@@ -77,13 +77,13 @@ func TestWriteBlocksOnlyItsBucket(t *testing.T) {
 	}
 }
 
-func TestUnreachableHolderDelaysWritesOnce(t *testing.T) {
-	r := newRig()
-	if waited := r.write(1, 20, false); waited < Length || waited > Length*11/10 {
+func TestUnreachableLeaseholderDelaysWritesOnce(t *testing.T) {
+	r := newHarness()
+	if waited := r.write(1, 20, false); waited < LeaseDuration || waited > LeaseDuration*11/10 {
 		t.Errorf("the first write waited %v", waited)
 	}
 	for index := uint64(21); index < 40; index++ {
-		r.now += Length / 4
+		r.now += LeaseDuration / 4
 		r.renew(false)
 		if waited := r.write(1, index, false); waited != 0 || r.allows(index, 2) {
 			t.Fatalf("write %d waited %v; the holder may read: %t", index, waited, r.allows(index, 2))
@@ -94,8 +94,8 @@ func TestUnreachableHolderDelaysWritesOnce(t *testing.T) {
 	}
 }
 
-func TestReleasedHolderDelaysNoWrite(t *testing.T) {
-	r := newRig()
+func TestReleasedLeaseDelaysNoWrite(t *testing.T) {
+	r := newHarness()
 	r.lease.Release()
 	r.ledger.Release(request)
 	r.renew(true) // overtaken by the release
@@ -104,8 +104,8 @@ func TestReleasedHolderDelaysNoWrite(t *testing.T) {
 	}
 }
 
-func TestEntryInFlightKeepsItsBucketsOpen(t *testing.T) {
-	r := newRig()
+func TestInFlightEntryKeepsWriteIntentOpen(t *testing.T) {
+	r := newHarness()
 	var intent *Intent
 	r.ledger.Open(fsm.Buckets{1}, func(i *Intent, _ bool) { intent = i })
 	if declared := r.ledger.Declare(); declared != nil {
@@ -120,7 +120,7 @@ func TestEntryInFlightKeepsItsBucketsOpen(t *testing.T) {
 }
 
 func TestCloseFailsPendingIntents(t *testing.T) {
-	r := newRig()
+	r := newHarness()
 	var outcomes []bool
 	note := func(_ *Intent, ready bool) { outcomes = append(outcomes, ready) }
 	r.ledger.Open(fsm.Buckets{1}, note)
@@ -131,8 +131,8 @@ func TestCloseFailsPendingIntents(t *testing.T) {
 	}
 }
 
-func TestExpiringKeyIsForwarded(t *testing.T) {
-	r := newRig()
+func TestLeaseRejectsReadOfKeyNearExpiry(t *testing.T) {
+	r := newHarness()
 	r.now += time.Second
 	for left, want := range map[time.Duration]bool{-time.Second: false, expiryMargin: false, expiryMargin + time.Millisecond: true} {
 		if got := r.lease.Allows(r.now, fsm.Footprint{Index: 10, Deadline: (r.now + left).Milliseconds()}); got != want {
@@ -169,7 +169,7 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 				index++
 				ledger = NewLedger(fast, index, index)
 			case n < 150:
-				now += time.Duration(rng.Int64N(int64(Length / 5)))
+				now += time.Duration(rng.Int64N(int64(LeaseDuration / 5)))
 			case n < 270:
 				name, asked := []string{"a", "b"}[n%2], slow()
 				later(func() {
@@ -178,7 +178,7 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 						announce(l, name, a)
 					} else if l == ledger { // else no quorum confirms the leader
 						g := l.Grant(r, 0)
-						later(func() { leases[name].Take(g, asked) })
+						later(func() { leases[name].ApplyGrant(g, asked) })
 					}
 				})
 			case n < 300:
@@ -206,7 +206,7 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 			}
 			w := ledger.Step()
 			for _, to := range w.To {
-				if (now/(3*Length)+time.Duration(ids[to]))%3 > 0 { // else the replica is unreachable
+				if (now/(3*LeaseDuration)+time.Duration(ids[to]))%3 > 0 { // else the replica is unreachable
 					announce(ledger, to, w.Announcement)
 				}
 			}
@@ -230,7 +230,7 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 
 func TestMessagesRoundTrip(t *testing.T) {
 	a := Announcement{Leadership: 300, Term: 2, Seq: 9, Index: 400, Open: fsm.Buckets{0, 17, fsm.AllKeys}}
-	for _, m := range []interface{ Append([]byte) []byte }{request, Request{1, "east#2", true}, a, Grant{Length, 12345, a}} {
+	for _, m := range []interface{ Append([]byte) []byte }{request, Request{1, "east#2", true}, a, Grant{LeaseDuration, 12345, a}} {
 		b := m.Append(nil)
 		if got, err := Parse(b); err != nil || !reflect.DeepEqual(got, m) {
 			t.Errorf("%+v is parsed as %+v, %v", m, got, err)
@@ -241,7 +241,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 		"news of b77a793":     {1, 2, 20, 2, 19},
 		"half a bucket":       append(a.Append(nil), 0),
 		"unsorted buckets":    append(a.Append(nil), 0, 1),
-		"too long a lease":    Grant{Length + 1, 0, a}.Append(nil),
+		"too long a lease":    Grant{LeaseDuration + 1, 0, a}.Append(nil),
 		"a grant alone":       {marker, kindGrant, 1, 1},
 		"nothing":             nil,
 	} {

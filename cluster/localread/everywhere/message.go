@@ -26,8 +26,8 @@ type Announcement struct {
 
 // Grant is the response to a [Request].
 type Grant struct {
-	Length time.Duration // 0 if the holder has to acknowledge an announcement first
-	Clock  int64         // the cluster clock at the grant, in ms
+	LeaseDuration time.Duration // 0 if the holder has to acknowledge an announcement first
+	Clock         int64         // the cluster clock at the grant, in ms
 	Announcement
 }
 
@@ -67,7 +67,7 @@ func (a Announcement) Append(b []byte) []byte {
 
 // Append appends the encoded message to b.
 func (g Grant) Append(b []byte) []byte {
-	return g.Announcement.Append(header(b, kindGrant, uint64(g.Length), uint64(g.Clock)))
+	return g.Announcement.Append(header(b, kindGrant, uint64(g.LeaseDuration), uint64(g.Clock)))
 }
 
 // Parse decodes a [Request], an [Announcement] or a [Grant].
@@ -97,7 +97,7 @@ func Parse(b []byte) (message any, err error) {
 			inner, _ := Parse(b)
 			a, valid = inner.(Announcement)
 		}
-		message, ok = Grant{time.Duration(length), int64(clock), a}, ok && valid && length <= uint64(Length)
+		message, ok = Grant{time.Duration(length), int64(clock), a}, ok && valid && length <= uint64(LeaseDuration)
 	}
 	if message == nil || !ok {
 		return nil, errMessage

@@ -354,7 +354,7 @@ func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 			if got := c.away.run("GET config:k").Str; got != fmt.Sprint(i) {
 				t.Errorf("the west read %q after %d", got, i)
 			}
-			time.Sleep(everywhere.Length * 3 / 4)
+			time.Sleep(everywhere.LeaseDuration * 3 / 4)
 		}
 		if c.away.latency("GET config:k") < westRTT {
 			t.Error("the replica still applies entries")
@@ -369,7 +369,7 @@ func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 
 // TestGracefulRestartDoesNotStallEverywhereKeys: nobody waits for the lease of a node that stops. Only writes may wait for a new leader.
 func TestGracefulRestartDoesNotStallEverywhereKeys(t *testing.T) {
-	const limit = everywhere.Length / 4
+	const limit = everywhere.LeaseDuration / 4
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
 		for _, role := range []string{"learner", "follower", "leader"} {
 			node := map[string]string{"learner": "west-1", "follower": c.follower(), "leader": c.Leader("east")}[role]
@@ -390,7 +390,7 @@ func TestGracefulRestartDoesNotStallEverywhereKeys(t *testing.T) {
 			time.Sleep(time.Second)
 			c.Start(node)
 			c.WaitReady(node)
-			time.Sleep(2 * everywhere.Length)
+			time.Sleep(2 * everywhere.LeaseDuration)
 			for _, stop := range stops {
 				stop()
 			}

@@ -182,7 +182,7 @@ func TestKeysAreReadEverywhere(t *testing.T) {
 		}
 
 		c.Net.Cut("east", "west")
-		if took, v := timed(home, "SET", "config:k", "cut"); v.Str != "OK" || took > everywhere.Length*11/10 {
+		if took, v := timed(home, "SET", "config:k", "cut"); v.Str != "OK" || took > everywhere.LeaseDuration*11/10 {
 			t.Errorf("a write without the other region: %+v after %v", v, took)
 		}
 		if v := away.Do("GET", "config:k"); v.Str == "cut" || !v.IsError() {
