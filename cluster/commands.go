@@ -24,7 +24,7 @@ import (
 // commands returns the commands that this node answers by itself.
 func (n *Node) commands() []redisproto.Command {
 	sessions := session.Commands(func() *session.Sessions { return n.currentRouter().Sessions })
-	return n.afterStart(slices.Concat(sessions, n.operate.Rows(), n.backup.Rows(), n.inform.Rows(), []redisproto.Command{n.libraries.Row()}))
+	return n.afterStart(slices.Concat(sessions, n.operate.Rows(), n.backup.Rows(), n.inform.Rows(), []redisproto.Command{n.libraries.Command()}))
 }
 
 // afterStart makes commands reply with an error until the node runs, unless they have the flag Loading.

@@ -29,7 +29,7 @@ func (n *running) open(g *membership.Genesis) error {
 }
 
 func (n *running) openRouter() {
-	for _, answers := range []map[string]rpc.Handler{n.state.Handlers(), n.replicas.Handlers(), n.clock.Handlers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Answers()} {
+	for _, answers := range []map[string]rpc.Handler{n.state.Handlers(), n.replicas.Handlers(), n.clock.Handlers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Handlers()} {
 		n.peers.Register(answers)
 	}
 	n.router = route.New(route.Config{

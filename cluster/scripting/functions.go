@@ -56,9 +56,9 @@ func (s Scripts) Function(name string) (f group.Function, ok bool) {
 		Name:  known.Name,
 		Flags: group.ScriptFlags{Declared: true, NoWrites: slices.Contains(known.Flags, "no-writes"), AllowOOM: slices.Contains(known.Flags, "allow-oom")},
 		Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, whole bool) {
-			l, fault := known.library.compile()
-			if fault.IsError() {
-				return fault, true
+			l, errReply := known.library.compile()
+			if errReply.IsError() {
+				return errReply, true
 			}
 			return s.Call(ctx, host{s, user, call}, l, known.Name, keys, argv)
 		},
@@ -73,21 +73,21 @@ func (s Scripts) Refresh(done func()) {
 }
 
 // newLibrary loads a library, and returns it as the system group stores it. fault is an error reply if that fails.
-func (s Scripts) newLibrary(ctx context.Context, name, code string) (l system.Library, fault resp.Value) {
-	compiled, fault := s.CompileLibrary(code)
-	if fault.IsError() {
-		return l, fault
+func (s Scripts) newLibrary(ctx context.Context, name, code string) (l system.Library, errReply resp.Value) {
+	compiled, errReply := s.CompileLibrary(code)
+	if errReply.IsError() {
+		return l, errReply
 	}
-	list, fault := s.Functions(ctx, host{scripts: s}, compiled)
+	list, errReply := s.Functions(ctx, host{scripts: s}, compiled)
 	l = system.Library{Name: name, Code: []byte(code)}
 	for _, f := range list {
 		l.Functions = append(l.Functions, system.Function(f))
 	}
-	return l, fault
+	return l, errReply
 }
 
 // joinLibraries returns the libraries of both lists, sorted by name. fault is an error reply if two of them have the same function.
-func joinLibraries(list, more []system.Library) (joined []system.Library, fault resp.Value) {
+func joinLibraries(list, more []system.Library) (joined []system.Library, errReply resp.Value) {
 	taken := map[string]bool{}
 	for _, l := range list {
 		for _, f := range l.Functions {
@@ -105,7 +105,7 @@ func joinLibraries(list, more []system.Library) (joined []system.Library, fault 
 	}
 	joined = slices.Concat(list, more)
 	slices.SortFunc(joined, func(a, b system.Library) int { return strings.Compare(a.Name, b.Name) })
-	return joined, fault
+	return joined, errReply
 }
 
 // withoutLibraries returns the libraries of a list whose names no library of the other list has, and the first name that both

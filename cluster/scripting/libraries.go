@@ -32,8 +32,8 @@ type Commands struct {
 	MemoryFull func() bool
 }
 
-// Row returns the command for the server. FCALL is a command on data.
-func (c *Commands) Row() redisproto.Command {
+// Command returns the command for the server. FCALL is a command on data.
+func (c *Commands) Command() redisproto.Command {
 	row := func(name string, arity int, complexity, syntax, summary string, flags command.Flags, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
 			Spec: command.Spec{Name: name, Arity: arity, Flags: flags | command.Local | command.NoScript, Since: "7.0.0", Complexity: complexity, Syntax: syntax, Summary: summary},
@@ -58,40 +58,40 @@ func (c *Commands) Row() redisproto.Command {
 	}
 }
 
-// Answers returns the answers to what these commands ask other nodes.
-func (c *Commands) Answers() map[string]rpc.Handler {
+// Handlers returns the answers to what these commands ask other nodes.
+func (c *Commands) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// the function that has run for longest here
 		"function": rpc.JSON(func(struct{}) (runningFunction, error) { return c.longest(), nil }),
 	}
 }
 
-// refusedLibrary is the error reply to a change of the libraries.
-type refusedLibrary struct{ reply resp.Value }
+// replyError is the error reply to a change of the libraries.
+type replyError struct{ reply resp.Value }
 
-func (r refusedLibrary) Error() string { return r.reply.Str }
+func (r replyError) Error() string { return r.reply.Str }
 
 // change changes the libraries of the cluster, and waits for the nodes that can be reached. The function change may be
 // called several times, each time with the latest libraries. If it returns an error reply, nothing is changed.
-func (c *Commands) change(ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value)) (fault resp.Value) {
+func (c *Commands) change(ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value)) (errReply resp.Value) {
 	level := 0
 	if c.State.Load().Features < system.FeatureMembers { // perhaps only because the cluster has just begun
 		level = c.Supported()
 	}
 	s, err := c.State.Change(ctx, func(s *system.State) error {
-		list, fault := change(s.Libraries)
+		list, errReply := change(s.Libraries)
 		switch size := system.LibrariesSize(list); {
-		case fault.IsError():
-			return refusedLibrary{fault}
+		case errReply.IsError():
+			return replyError{errReply}
 		case size > system.MaxLibraries:
-			return refusedLibrary{resp.Err(fmt.Sprintf("ERR the libraries would take %d bytes together, at most %d are possible", size, system.MaxLibraries))}
+			return replyError{resp.Err(fmt.Sprintf("ERR the libraries would take %d bytes together, at most %d are possible", size, system.MaxLibraries))}
 		case len(list) > 0 || len(s.Libraries) > 0:
 			s.Libraries = list
 			metadata.RaiseFeatureLevel(s, level)
 		}
 		return nil
 	})
-	var refused refusedLibrary
+	var refused replyError
 	switch {
 	case errors.As(err, &refused):
 		return refused.reply
@@ -99,7 +99,7 @@ func (c *Commands) change(ctx context.Context, change func(list []system.Library
 		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
 	c.State.AwaitAll(ctx, s.Epoch)
-	return fault
+	return errReply
 }
 
 // FUNCTION LOAD [REPLACE] code
@@ -110,49 +110,49 @@ func (c *Commands) load(client *redisproto.Client, args [][]byte) resp.Value {
 			return resp.Err("ERR Unknown option given: " + resp.OneLine(string(option)))
 		}
 	}
-	name, fault := lua.LibraryName(code)
+	name, errReply := lua.LibraryName(code)
 	switch {
 	case c.MemoryFull():
 		return resp.ErrNoMemory
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	}
 	var loaded *system.Library
-	fault = c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
+	errReply = c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
 		others, replaced := withoutLibraries(list, []system.Library{{Name: name}})
 		if replaced != "" && len(options) == 0 {
 			return nil, resp.Err("ERR Library '" + name + "' already exists")
 		}
 		if loaded == nil {
-			l, fault := c.Scripts.newLibrary(client.Context(), name, code)
-			if fault.IsError() {
-				return nil, fault
+			l, errReply := c.Scripts.newLibrary(client.Context(), name, code)
+			if errReply.IsError() {
+				return nil, errReply
 			}
 			loaded = &l
 		}
 		return joinLibraries(others, []system.Library{*loaded})
 	})
-	if fault.IsError() {
-		return fault
+	if errReply.IsError() {
+		return errReply
 	}
 	return resp.Str(name)
 }
 
 // FUNCTION DELETE library
 func (c *Commands) delete(client *redisproto.Client, args [][]byte) resp.Value {
-	fault := c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
+	errReply := c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
 		others, deleted := withoutLibraries(list, []system.Library{{Name: string(args[2])}})
 		if deleted == "" {
 			return nil, resp.Err("ERR Library not found")
 		}
 		return others, resp.Value{}
 	})
-	return okUnless(fault)
+	return okUnless(errReply)
 }
 
-func okUnless(fault resp.Value) resp.Value {
-	if fault.IsError() {
-		return fault
+func okUnless(errReply resp.Value) resp.Value {
+	if errReply.IsError() {
+		return errReply
 	}
 	return resp.OK
 }
@@ -165,7 +165,7 @@ func (c *Commands) flush(client *redisproto.Client, args [][]byte) resp.Value {
 	case len(args) == 3 && !strings.EqualFold(string(args[2]), "SYNC") && !strings.EqualFold(string(args[2]), "ASYNC"):
 		return resp.Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
 	}
-	return okUnless(c.change(client.Context(), func([]system.Library) (none []system.Library, fault resp.Value) { return none, fault }))
+	return okUnless(c.change(client.Context(), func([]system.Library) (none []system.Library, errReply resp.Value) { return none, errReply }))
 }
 
 func errSubcommand(args [][]byte) resp.Value {
@@ -240,9 +240,9 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 	case !slices.Contains([]string{"FLUSH", "APPEND", "REPLACE"}, policy):
 		return resp.Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
 	}
-	restored, fault := c.Parse(client.Context(), args[2])
-	if fault.IsError() {
-		return fault
+	restored, errReply := c.Parse(client.Context(), args[2])
+	if errReply.IsError() {
+		return errReply
 	}
 	return okUnless(c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
 		if policy == "FLUSH" {
@@ -257,23 +257,23 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 }
 
 // Parse loads the libraries in the payload of FUNCTION DUMP.
-func (c *Commands) Parse(ctx context.Context, payload []byte) (list []system.Library, fault resp.Value) {
-	codes, fault := fsm.ParseLibraries(payload)
-	if fault.IsError() {
-		return nil, fault
+func (c *Commands) Parse(ctx context.Context, payload []byte) (list []system.Library, errReply resp.Value) {
+	codes, errReply := fsm.ParseLibraries(payload)
+	if errReply.IsError() {
+		return nil, errReply
 	}
 	named := map[string]bool{}
 	for _, code := range codes {
-		name, fault := lua.LibraryName(code)
+		name, errReply := lua.LibraryName(code)
 		switch {
-		case fault.IsError():
-			return nil, fault
+		case errReply.IsError():
+			return nil, errReply
 		case named[name]:
 			return nil, resp.Err("ERR Library '" + name + "' already exists")
 		}
-		l, fault := c.Scripts.newLibrary(ctx, name, code)
-		if fault.IsError() {
-			return nil, fault
+		l, errReply := c.Scripts.newLibrary(ctx, name, code)
+		if errReply.IsError() {
+			return nil, errReply
 		}
 		list, named[name] = append(list, l), true
 	}

@@ -16,8 +16,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lockSpellings are lock scripts of libraries and manuals, in the spellings that people use.
-var lockSpellings = []string{
+// lockScriptVariants are lock scripts of libraries and manuals, in the spellings that people use.
+var lockScriptVariants = []string{
 	`if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`,
 	"-- release\nif redis.call('GET', KEYS[1]) == ARGV[1]\nthen\n  return redis.call('DEL', KEYS[1])\nend\nreturn 0",
 	`local key = KEYS[1] local v = redis.call("get", key) if v == ARGV[1] then redis.call("del", key) return 1 end return 0`,
@@ -32,9 +32,9 @@ var lockSpellings = []string{
 		return redis.call("SET", KEYS[1], ARGV[1], "NX", "PX", ARGV[2]) and 1 or 0`,
 }
 
-// TestLockScriptsDoWhatTheirTextsDo: on random states, the native form of a script has the same reply
+// TestBuiltinLockScriptsMatchInterpreter: on random states, the native form of a script has the same reply
 // and effects as the script itself when it is interpreted.
-func TestLockScriptsDoWhatTheirTextsDo(t *testing.T) {
+func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 	s := New(config.Scripts{}, slog.New(slog.DiscardHandler), nil, nil)
 	empty := fsm.New(fsm.Config{Group: "g", Table: fsm.DataCommands()})
 	who := "somebody"
@@ -65,7 +65,7 @@ func TestLockScriptsDoWhatTheirTextsDo(t *testing.T) {
 		}
 		return some
 	}
-	for i, text := range append(fsm.LockScripts(), lockSpellings...) {
+	for i, text := range append(fsm.LockScripts(), lockScriptVariants...) {
 		sum := sha1.Sum([]byte(text))
 		sha := hex.EncodeToString(sum[:])
 		like := s.LockScript(sha, text)
