@@ -278,7 +278,7 @@ func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 		refusal := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
 		if session.Lost(refusal) { // a part that was opened too late would hold the keys until its time is over
 			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, moveTimeout)
-			refusal = m.Router().Sessions.EndPart(ctx, id, to, "its session has ended")
+			refusal = m.Router().Sessions.CloseSubsession(ctx, id, to, "its session has ended")
 			cancel()
 		}
 		if refusal.IsError() {

@@ -39,11 +39,11 @@ func (s *Sessions) end(ctx context.Context, id, reason string, bound ...string) 
 	if !ok {
 		return resp.Int(0), nil
 	}
-	reply, parts, left := s.endIn(ctx, home, id, reason, bound...)
+	reply, subsessions, left := s.endIn(ctx, home, id, reason, bound...)
 	if left {
 		draining = append(draining, home)
 	}
-	for _, part := range parts {
+	for _, part := range subsessions {
 		switch v, _, left := s.endIn(ctx, part.Str, id, reason); {
 		case v.IsError(): // the session has ended, so an error that says "not applied" would be wrong
 			reply = resp.Err("TIMEOUT the session has ended, but keeps what it holds in " + part.Str + " until its time is over")
@@ -54,15 +54,15 @@ func (s *Sessions) end(ctx context.Context, id, reason string, bound ...string) 
 	return reply, draining
 }
 
-// EndPart ends the part of a session in a group, uncleanly. The reply is an error if that has failed.
-func (s *Sessions) EndPart(ctx context.Context, id, group, reason string) resp.Value {
+// CloseSubsession ends the part of a session in a group, uncleanly. The reply is an error if that has failed.
+func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) resp.Value {
 	reply, _, _ := s.endIn(ctx, group, id, reason)
 	return reply
 }
 
 // endIn ends a session in one group. The reply is 1, 0 if it has not ended the session, or an error.
 // parts are the groups of the session's parts, and left says whether the session is draining.
-func (s *Sessions) endIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, parts []resp.Value, left bool) {
+func (s *Sessions) endIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, subsessions []resp.Value, left bool) {
 	if !s.drains() {
 		if reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...); reply.Kind != resp.Array {
 			return reply, nil, false

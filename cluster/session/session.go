@@ -44,15 +44,15 @@ type Sessions struct {
 	cfg Config
 	run string // a random id of this run of the node, part of the names of its connections
 
-	mu    sync.Mutex
-	parts map[partKey]struct{} // the parts that are known to be open
-	bonds map[string]*bond     // by session
-	bound map[string]int       // how many sessions a connection keeps alive, by its name
-	tasks sync.WaitGroup
+	mu          sync.Mutex
+	subsessions map[subsessionKey]struct{} // the parts that are known to be open
+	bonds       map[string]*bond           // by session
+	bound       map[string]int             // how many sessions a connection keeps alive, by its name
+	tasks       sync.WaitGroup
 }
 
 func New(cfg Config) *Sessions {
-	return &Sessions{cfg: cfg, run: randomName(), parts: map[partKey]struct{}{}, bonds: map[string]*bond{}, bound: map[string]int{}}
+	return &Sessions{cfg: cfg, run: randomName(), subsessions: map[subsessionKey]struct{}{}, bonds: map[string]*bond{}, bound: map[string]int{}}
 }
 
 // Close waits until the goroutines of connections have ended. Config.Lingering must have ended before.
@@ -184,7 +184,7 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	if reply.IsError() {
 		return reply
 	}
-	s.forgetParts(id)
+	s.forgetSubsessions(id)
 	if o.conn {
 		s.keep(c, id, bound, o.ttl, o.grace)
 	}
@@ -225,15 +225,15 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 	if reply.IsError() || len(reply.Elems) < 2 {
 		return reply
 	}
-	ttl, losses, parts := reply.Elems[0], reply.Elems[1].Int, reply.Elems[2:]
-	replies := make([]resp.Value, len(parts))
+	ttl, losses, subsessions := reply.Elems[0], reply.Elems[1].Int, reply.Elems[2:]
+	replies := make([]resp.Value, len(subsessions))
 	var asking sync.WaitGroup
-	for i, p := range parts {
+	for i, p := range subsessions {
 		asking.Go(func() { replies[i] = s.do(ctx, p.Elems[0].Str, "session.alive", id) })
 	}
 	asking.Wait()
 	for i, v := range replies {
-		if Lost(v) && parts[i].Elems[1].Int == 0 {
+		if Lost(v) && subsessions[i].Elems[1].Int == 0 {
 			continue // the part is being opened; the request to it was earlier
 		}
 		if Lost(v) { // a session that has lost one part is lost as a whole
@@ -289,7 +289,7 @@ func addLosses(shown, part resp.Value) {
 func (s *Sessions) List(c Conn, _ [][]byte) resp.Value {
 	ctx, cancel := s.limit(c)
 	defer cancel()
-	list, parts := []resp.Value{}, map[string][]resp.Value{}
+	list, subsessions := []resp.Value{}, map[string][]resp.Value{}
 	for _, g := range s.cfg.Groups() {
 		for cursor := "0"; ; {
 			v := s.do(ctx, g, "session.all", cursor)
@@ -300,7 +300,7 @@ func (s *Sessions) List(c Conn, _ [][]byte) resp.Value {
 				if id := shown.Field("id").Str; fsm.SessionGroup(id) == g {
 					list = append(list, shown)
 				} else {
-					parts[id] = append(parts[id], shown)
+					subsessions[id] = append(subsessions[id], shown)
 				}
 			}
 			if cursor = v.Elems[0].Str; cursor == "0" {
@@ -309,7 +309,7 @@ func (s *Sessions) List(c Conn, _ [][]byte) resp.Value {
 		}
 	}
 	for _, shown := range list {
-		for _, part := range parts[shown.Field("id").Str] {
+		for _, part := range subsessions[shown.Field("id").Str] {
 			addLosses(shown, part)
 		}
 	}

@@ -11,13 +11,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-type partKey struct{ session, group string }
+type subsessionKey struct{ session, group string }
 
-// maxParts is how many open parts a node remembers.
-const maxParts = 100_000
+// maxSubsessions is how many open parts a node remembers.
+const maxSubsessions = 100_000
 
-// partPoll is how often a node checks whether another node has finished opening a part.
-const partPoll = 20 * time.Millisecond
+// subsessionPoll is how often a node checks whether another node has finished opening a part.
+const subsessionPoll = 20 * time.Millisecond
 
 // Ready reports whether this node knows that the sessions of all calls have the parts that they need.
 // If not, the caller has to call Prepare before it executes the calls.
@@ -27,7 +27,7 @@ func (s *Sessions) Ready(calls []command.Call) bool {
 			continue
 		}
 		if id := fsm.SessionOf(c); id != "" {
-			if _, _, open := s.partOf(id, c); !open {
+			if _, _, open := s.subsessionOf(id, c); !open {
 				return false
 			}
 		}
@@ -35,10 +35,10 @@ func (s *Sessions) Ready(calls []command.Call) bool {
 	return true
 }
 
-// partOf returns the group that a session lives in, and the group in which the call needs a part of it.
+// subsessionOf returns the group that a session lives in, and the group in which the call needs a part of it.
 // open is set if no part has to be opened: this node knows an open one, or the session lives in that
 // group, or the call has no group.
-func (s *Sessions) partOf(id string, c command.Call) (home, group string, open bool) {
+func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, open bool) {
 	home, ok := s.groupOf(id)
 	if !ok {
 		return "", "", false
@@ -48,7 +48,7 @@ func (s *Sessions) partOf(id string, c command.Call) (home, group string, open b
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, open = s.parts[partKey{id, group}]
+	_, open = s.subsessions[subsessionKey{id, group}]
 	return home, group, open
 }
 
@@ -64,7 +64,7 @@ func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (refusal r
 		if id == "" {
 			continue
 		}
-		home, group, open := s.partOf(id, c)
+		home, group, open := s.subsessionOf(id, c)
 		switch {
 		case home == "":
 			return fsm.ErrNoSession
@@ -98,7 +98,7 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (refusal 
 		case asked.IsError():
 			return unprepared(asked, group)
 		case asked.Kind == resp.Integer:
-			s.note(partKey{id, group})
+			s.remember(subsessionKey{id, group})
 			return refusal
 		case len(asked.Elems) == 5:
 			return s.open(ctx, id, home, group, asked.Elems)
@@ -106,7 +106,7 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (refusal 
 		select { // another node is opening the part
 		case <-ctx.Done():
 			return errUnprepared(group)
-		case <-time.After(partPoll):
+		case <-time.After(subsessionPoll):
 		}
 	}
 }
@@ -114,7 +114,7 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (refusal 
 // open opens a part after the group that the session lives in has noted it.
 func (s *Sessions) open(ctx context.Context, id, home, group string, made []resp.Value) (refusal resp.Value) {
 	opened := make(chan resp.Value, 1)
-	s.tasks.Go(func() { opened <- s.openPart(id, home, group, made) })
+	s.tasks.Go(func() { opened <- s.openSubsession(id, home, group, made) })
 	select {
 	case refusal = <-opened:
 		return refusal
@@ -127,9 +127,9 @@ func (s *Sessions) open(ctx context.Context, id, home, group string, made []resp
 // node may try.
 const openTimeout = 25 * time.Second
 
-// openPart opens a part even if the client does not wait for it. The end of a part that is noted as open
+// openSubsession opens a part even if the client does not wait for it. The end of a part that is noted as open
 // ends the session. So the part must not end before it is noted, however long that takes.
-func (s *Sessions) openPart(id, home, group string, made []resp.Value) (refusal resp.Value) {
+func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (refusal resp.Value) {
 	ctx, cancel := context.WithTimeout(s.cfg.Lingering, openTimeout)
 	defer cancel()
 	ttl, born := time.Duration(made[0].Int)*time.Millisecond, strconv.FormatInt(made[4].Int, 10)
@@ -160,7 +160,7 @@ func (s *Sessions) openPart(id, home, group string, made []resp.Value) (refusal 
 		reply := s.do(ctx, home, "session.part", id, group, born)
 		switch {
 		case !reply.IsError():
-			s.note(partKey{id, group})
+			s.remember(subsessionKey{id, group})
 			return refusal
 		case Lost(reply):
 			return reply
@@ -168,7 +168,7 @@ func (s *Sessions) openPart(id, home, group string, made []resp.Value) (refusal 
 		select {
 		case <-ctx.Done():
 			return unprepared(reply, group)
-		case <-time.After(partPoll):
+		case <-time.After(subsessionPoll):
 		}
 	}
 }
@@ -204,26 +204,26 @@ func (s *Sessions) Forget(c command.Call) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.parts, partKey{id, group})
+	delete(s.subsessions, subsessionKey{id, group})
 	return true
 }
 
-// forgetParts makes the next calls ask again for all parts of a session that was just opened. The
+// forgetSubsessions makes the next calls ask again for all parts of a session that was just opened. The
 // remembered parts may belong to an earlier session with the same id; they end without ending the new
 // session.
-func (s *Sessions) forgetParts(id string) {
+func (s *Sessions) forgetSubsessions(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.cfg.Groups() {
-		delete(s.parts, partKey{id, g})
+		delete(s.subsessions, subsessionKey{id, g})
 	}
 }
 
-func (s *Sessions) note(k partKey) {
+func (s *Sessions) remember(k subsessionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.parts) >= maxParts {
-		clear(s.parts) // the next calls ask for their parts again
+	if len(s.subsessions) >= maxSubsessions {
+		clear(s.subsessions) // the next calls ask for their parts again
 	}
-	s.parts[k] = struct{}{}
+	s.subsessions[k] = struct{}{}
 }
