@@ -48,8 +48,8 @@ func (n *running) openSessions() {
 	r := n.router
 	r.Sessions = session.New(session.Config{
 		Home: n.homeGroup(), Groups: n.regionNames, Run: r.Run, Owner: r.Owner, Commands: dataCommands,
-		Refusal: route.ErrorReply, Timeout: n.cfg.Config.RequestTimeout,
-		Lingering: r.Detached(), Log: n.log, Drains: n.drains,
+		ErrorReply: route.ErrorReply, Timeout: n.cfg.Config.RequestTimeout,
+		Detached: r.Detached(), Log: n.log, CanDrain: n.drains,
 	})
 }
 

@@ -14,15 +14,15 @@ var drainLimit = strconv.Itoa(fsm.DrainLimit)
 // drainPoll is how often a node asks whether a group has released all grants of an ended session.
 const drainPoll = 20 * time.Millisecond
 
-func (s *Sessions) drains() bool { return s.cfg.Drains != nil && s.cfg.Drains() }
+func (s *Sessions) canDrain() bool { return s.cfg.CanDrain != nil && s.cfg.CanDrain() }
 
 // CloseSession executes SESSION.CLOSE. It replies when all that the session held is released.
 func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
-	ctx, cancel := s.limit(c)
+	ctx, cancel := s.withTimeout(c)
 	defer cancel()
 	id := string(args[1])
-	s.forget(id)
-	reply, draining := s.end(ctx, id, "")
+	s.unbind(id)
+	reply, draining := s.closeEverywhere(ctx, id, "")
 	for _, group := range draining {
 		if !reply.IsError() && !s.awaitDrained(ctx, group, id) {
 			return resp.Err("TIMEOUT the session has ended, but " + group + " has not yet released all that it held")
@@ -31,20 +31,20 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	return reply
 }
 
-// end ends a session in all groups; with bound, only if it is bound to that connection. It begins with
+// closeEverywhere ends a session in all groups; with bound, only if it is bound to that connection. It begins with
 // the group that the session lives in: after that, no further part is opened. The reply is that of
 // SESSION.CLOSE. The groups in draining have grants left, which their leaders release.
-func (s *Sessions) end(ctx context.Context, id, reason string, bound ...string) (reply resp.Value, draining []string) {
+func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound ...string) (reply resp.Value, draining []string) {
 	home, ok := s.groupOf(id)
 	if !ok {
 		return resp.Int(0), nil
 	}
-	reply, subsessions, left := s.endIn(ctx, home, id, reason, bound...)
+	reply, subsessions, left := s.closeIn(ctx, home, id, reason, bound...)
 	if left {
 		draining = append(draining, home)
 	}
 	for _, part := range subsessions {
-		switch v, _, left := s.endIn(ctx, part.Str, id, reason); {
+		switch v, _, left := s.closeIn(ctx, part.Str, id, reason); {
 		case v.IsError(): // the session has ended, so an error that says "not applied" would be wrong
 			reply = resp.Err("TIMEOUT the session has ended, but keeps what it holds in " + part.Str + " until its time is over")
 		case left:
@@ -56,14 +56,14 @@ func (s *Sessions) end(ctx context.Context, id, reason string, bound ...string) 
 
 // CloseSubsession ends the part of a session in a group, uncleanly. The reply is an error if that has failed.
 func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) resp.Value {
-	reply, _, _ := s.endIn(ctx, group, id, reason)
+	reply, _, _ := s.closeIn(ctx, group, id, reason)
 	return reply
 }
 
-// endIn ends a session in one group. The reply is 1, 0 if it has not ended the session, or an error.
+// closeIn ends a session in one group. The reply is 1, 0 if it has not ended the session, or an error.
 // parts are the groups of the session's parts, and left says whether the session is draining.
-func (s *Sessions) endIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, subsessions []resp.Value, left bool) {
-	if !s.drains() {
+func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, subsessions []resp.Value, left bool) {
+	if !s.canDrain() {
 		if reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...); reply.Kind != resp.Array {
 			return reply, nil, false
 		}

@@ -20,7 +20,7 @@ func Commands(sessions func() *Sessions) []redisproto.Command {
 	list.Flags |= command.NeedsEveryKey
 	end := row("close", 2, "O(M)", "id", "Ends a session and releases all that it holds: 1, or 0 if there was none.", (*Sessions).CloseSession)
 	info := row("info", 2, "O(M)", "id", "What is known of a session, and what it holds.", (*Sessions).Info)
-	end.Run, info.Run = ownSession(sessions, end.Run), ownSession(sessions, info.Run)
+	end.Run, info.Run = checkKeyAccess(sessions, end.Run), checkKeyAccess(sessions, info.Run)
 	return []redisproto.Command{
 		row("open", -2, "O(1)", "milliseconds [ID text] [NAME text] [META text] [CONN [GRACE milliseconds]]",
 			"Opens a session: its id.", (*Sessions).Open),
@@ -29,9 +29,9 @@ func Commands(sessions func() *Sessions) []redisproto.Command {
 	}
 }
 
-// ownSession makes a command refuse sessions that hold keys which the client may not use: other clients see the id of a session beside
+// checkKeyAccess makes a command refuse sessions that hold keys which the client may not use: other clients see the id of a session beside
 // each lock that it holds.
-func ownSession(sessions func() *Sessions, run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
+func checkKeyAccess(sessions func() *Sessions, run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(c *redisproto.Client, args [][]byte) resp.Value {
 		if c.MayUseAll() {
 			return run(c, args)

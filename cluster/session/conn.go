@@ -35,25 +35,25 @@ var errBound = resp.Err("ERR a connection keeps no more than " + strconv.Itoa(ma
 func (s *Sessions) full(bound, id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b := s.bonds[id]
+	b := s.bindings[id]
 	return s.bound[bound] >= maxBound && (b == nil || b.to != bound)
 }
 
-// bond ties a session to a connection, which keeps it alive.
-type bond struct {
+// binding ties a session to a connection, which keeps it alive.
+type binding struct {
 	to     string // the connection's name
 	cancel context.CancelFunc
 }
 
-// keep keeps a session alive until the connection is closed and the grace period is over. It then ends
+// bind keeps a session alive until the connection is closed and the grace period is over. It then ends
 // the session, unless that is bound to another connection by then.
-func (s *Sessions) keep(c Conn, id, bound string, ttl, grace int64) {
+func (s *Sessions) bind(c Conn, id, bound string, ttl, grace int64) {
 	c.SetPeerTimeout(time.Duration(ttl) * time.Millisecond)
-	ctx, cancel := context.WithCancel(s.cfg.Lingering)
-	b := &bond{bound, cancel}
+	ctx, cancel := context.WithCancel(s.cfg.Detached)
+	b := &binding{bound, cancel}
 	s.mu.Lock()
-	old := s.bonds[id]
-	s.bonds[id] = b
+	old := s.bindings[id]
+	s.bindings[id] = b
 	s.bound[bound]++
 	s.mu.Unlock()
 	if old != nil {
@@ -62,17 +62,17 @@ func (s *Sessions) keep(c Conn, id, bound string, ttl, grace int64) {
 	s.tasks.Go(func() {
 		defer cancel()
 		every := time.Duration(ttl) * time.Millisecond / 3
-		if s.beat(ctx, c.Context(), id, every) {
+		if s.keepAliveUntil(ctx, c.Context(), id, every) {
 			alone, cancel := context.WithTimeout(ctx, time.Duration(grace)*time.Millisecond)
 			defer cancel()
-			if s.beat(ctx, alone, id, every) {
-				s.endBound(ctx, id, bound)
+			if s.keepAliveUntil(ctx, alone, id, every) {
+				s.closeIfBound(ctx, id, bound)
 			}
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.bonds[id] == b {
-			delete(s.bonds, id)
+		if s.bindings[id] == b {
+			delete(s.bindings, id)
 		}
 		if s.bound[bound]--; s.bound[bound] == 0 {
 			delete(s.bound, bound)
@@ -80,19 +80,19 @@ func (s *Sessions) keep(c Conn, id, bound string, ttl, grace int64) {
 	})
 }
 
-// forget stops keeping a session alive.
-func (s *Sessions) forget(id string) {
+// unbind stops keeping a session alive.
+func (s *Sessions) unbind(id string) {
 	s.mu.Lock()
-	b := s.bonds[id]
+	b := s.bindings[id]
 	s.mu.Unlock()
 	if b != nil {
 		b.cancel()
 	}
 }
 
-// beat keeps a session alive until the context until ends. It then returns true, or false if the
+// keepAliveUntil keeps a session alive until the context until ends. It then returns true, or false if the
 // session was lost or ctx ended.
-func (s *Sessions) beat(ctx, until context.Context, id string, every time.Duration) bool {
+func (s *Sessions) keepAliveUntil(ctx, until context.Context, id string, every time.Duration) bool {
 	t := time.NewTicker(every)
 	defer t.Stop()
 	for {
@@ -109,12 +109,12 @@ func (s *Sessions) beat(ctx, until context.Context, id string, every time.Durati
 	}
 }
 
-// gone is the reason that is stored for the end of a connection's session.
-const gone = "its connection is closed"
+// reasonDisconnected is the reason that is stored for the end of a connection's session.
+const reasonDisconnected = "its connection is closed"
 
-// endBound ends a session if it is still bound to the connection.
-func (s *Sessions) endBound(ctx context.Context, id, bound string) {
-	if reply, _ := s.end(ctx, id, gone, bound); reply.IsError() {
+// closeIfBound ends a session if it is still bound to the connection.
+func (s *Sessions) closeIfBound(ctx context.Context, id, bound string) {
+	if reply, _ := s.closeEverywhere(ctx, id, reasonDisconnected, bound); reply.IsError() {
 		s.cfg.Log.Warn("could not end the session of a closed connection: it keeps its locks until its time to live is over", "session", id, "error", reply.Str)
 	}
 }

@@ -28,15 +28,15 @@ type Config struct {
 	// Owner returns the group that has all keys of a call. ok is false if there is none.
 	Owner    func(c command.Call) (group string, ok bool)
 	Commands *fsm.Table
-	// Refusal returns the reply for an error of Run.
-	Refusal func(error) resp.Value
+	// ErrorReply returns the reply for an error of Run.
+	ErrorReply func(error) resp.Value
 	// Timeout bounds a client's command, however many groups it needs.
 	Timeout time.Duration
-	// Lingering is the context of work for clients that are disconnected.
-	Lingering context.Context
-	Log       *slog.Logger
-	// Drains reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do not.
-	Drains func() bool
+	// Detached is the context of work for clients that are disconnected.
+	Detached context.Context
+	Log      *slog.Logger
+	// CanDrain reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do not.
+	CanDrain func() bool
 }
 
 // Sessions executes the commands of a node's clients.
@@ -46,16 +46,16 @@ type Sessions struct {
 
 	mu          sync.Mutex
 	subsessions map[subsessionKey]struct{} // the parts that are known to be open
-	bonds       map[string]*bond           // by session
+	bindings    map[string]*binding        // by session
 	bound       map[string]int             // how many sessions a connection keeps alive, by its name
 	tasks       sync.WaitGroup
 }
 
 func New(cfg Config) *Sessions {
-	return &Sessions{cfg: cfg, run: randomName(), subsessions: map[subsessionKey]struct{}{}, bonds: map[string]*bond{}, bound: map[string]int{}}
+	return &Sessions{cfg: cfg, run: randomName(), subsessions: map[subsessionKey]struct{}{}, bindings: map[string]*binding{}, bound: map[string]int{}}
 }
 
-// Close waits until the goroutines of connections have ended. Config.Lingering must have ended before.
+// Close waits until the goroutines of connections have ended. Config.Detached must have ended before.
 func (s *Sessions) Close() { s.tasks.Wait() }
 
 // Lost reports whether a reply is the error for a session that does not exist.
@@ -66,15 +66,15 @@ func (s *Sessions) do(ctx context.Context, group string, args ...string) resp.Va
 	replies, err := s.cfg.Run(ctx, group, []command.Call{s.cfg.Commands.Call(args...)})
 	switch {
 	case err != nil:
-		return s.cfg.Refusal(err)
+		return s.cfg.ErrorReply(err)
 	case len(replies) != 1:
 		return resp.ErrInternal
 	}
 	return replies[0]
 }
 
-// limit returns the context of a client's command.
-func (s *Sessions) limit(c Conn) (context.Context, context.CancelFunc) {
+// withTimeout returns the context of a client's command.
+func (s *Sessions) withTimeout(c Conn) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.Context(), s.cfg.Timeout)
 }
 
@@ -103,8 +103,8 @@ const (
 	maxGrace = fsm.MaxSessionTTL
 )
 
-// opening has the arguments of SESSION.OPEN.
-type opening struct {
+// openArgs has the arguments of SESSION.OPEN.
+type openArgs struct {
 	ttl, grace     int64
 	id, name, meta string
 	conn           bool
@@ -112,7 +112,7 @@ type opening struct {
 
 var errTTL = resp.Err("ERR the time to live of a session is from " + strconv.Itoa(fsm.MinSessionTTL) + " to " + strconv.Itoa(fsm.MaxSessionTTL) + " ms")
 
-func parseOpening(args [][]byte) (o opening, fault resp.Value) {
+func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
 	var err error
 	o.ttl, err = strconv.ParseInt(string(args[1]), 10, 64)
 	if err != nil || o.ttl < fsm.MinSessionTTL || o.ttl > fsm.MaxSessionTTL {
@@ -156,14 +156,14 @@ func parseOpening(args [][]byte) (o opening, fault resp.Value) {
 	if o.id == "" {
 		o.id = randomName()
 	}
-	return o, fault
+	return o, errReply
 }
 
 // Open executes SESSION.OPEN.
 func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
-	o, fault := parseOpening(args)
-	if fault.IsError() {
-		return fault
+	o, errReply := parseOpenArgs(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	id, bound := o.id+"@"+s.cfg.Home, ""
 	if o.conn {
@@ -171,7 +171,7 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 			return errBound
 		}
 	}
-	ctx, cancel := s.limit(c)
+	ctx, cancel := s.withTimeout(c)
 	defer cancel()
 	put := []string{id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), bound, strconv.FormatInt(o.grace, 10)}
 	reply := s.put(ctx, s.cfg.Home, put...)
@@ -186,7 +186,7 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	}
 	s.forgetSubsessions(id)
 	if o.conn {
-		s.keep(c, id, bound, o.ttl, o.grace)
+		s.bind(c, id, bound, o.ttl, o.grace)
 	}
 	return resp.Str(id)
 }
@@ -197,7 +197,7 @@ func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	if len(args) > 3 || len(args) == 3 && !strings.EqualFold(string(args[2]), "CONN") {
 		return resp.ErrSyntax
 	}
-	ctx, cancel := s.limit(c)
+	ctx, cancel := s.withTimeout(c)
 	defer cancel()
 	reply := s.keepAlive(ctx, id)
 	if len(args) < 3 || reply.IsError() {
@@ -212,7 +212,7 @@ func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	if grace.IsError() {
 		return grace
 	}
-	s.keep(c, id, bound, reply.Elems[0].Int, grace.Int)
+	s.bind(c, id, bound, reply.Elems[0].Int, grace.Int)
 	return reply
 }
 
@@ -237,7 +237,7 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 			continue // the part is being opened; the request to it was earlier
 		}
 		if Lost(v) { // a session that has lost one part is lost as a whole
-			s.end(ctx, id, "a part of it has ended")
+			s.closeEverywhere(ctx, id, "a part of it has ended")
 			return fsm.ErrNoSession
 		}
 		if v.IsError() || len(v.Elems) < 2 {
@@ -255,7 +255,7 @@ func (s *Sessions) Info(c Conn, args [][]byte) resp.Value {
 	if !ok {
 		return fsm.ErrNoSession
 	}
-	ctx, cancel := s.limit(c)
+	ctx, cancel := s.withTimeout(c)
 	defer cancel()
 	reply := s.do(ctx, group, "session.show", id)
 	if reply.IsError() {
@@ -287,7 +287,7 @@ func addLosses(shown, part resp.Value) {
 
 // List executes SESSION.LIST.
 func (s *Sessions) List(c Conn, _ [][]byte) resp.Value {
-	ctx, cancel := s.limit(c)
+	ctx, cancel := s.withTimeout(c)
 	defer cancel()
 	list, subsessions := []resp.Value{}, map[string][]resp.Value{}
 	for _, g := range s.cfg.Groups() {

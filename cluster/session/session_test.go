@@ -22,9 +22,9 @@ func (testConn) Name() string                 { return "" }
 func (c testConn) Context() context.Context   { return c.ctx }
 func (testConn) SetPeerTimeout(time.Duration) {}
 
-// TestPartThatIsBeingOpenedIsKeptAlive: a client may soon hold something with that part. It must not
+// TestKeepAliveCoversSubsessionBeingOpened: a client may soon hold something with that part. It must not
 // end before the time that this keepalive promises to the client.
-func TestPartThatIsBeingOpenedIsKeptAlive(t *testing.T) {
+func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 	for name, there := range map[string]bool{"there already": true, "not there yet": false} {
 		asked := 0
 		s := New(Config{
@@ -46,9 +46,9 @@ func TestPartThatIsBeingOpenedIsKeptAlive(t *testing.T) {
 	}
 }
 
-// TestPartsAreAskedForAgainWhenASessionIsOpened: another group may still have a part of an earlier
+// TestReopenedSessionForgetsCachedSubsessions: another group may still have a part of an earlier
 // session with the same id. It is replaced when the new session asks for its part.
-func TestPartsAreAskedForAgainWhenASessionIsOpened(t *testing.T) {
+func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
 	s := New(Config{
 		Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute,
 		Owner: func(command.Call) (string, bool) { return "west", true },
@@ -57,8 +57,8 @@ func TestPartsAreAskedForAgainWhenASessionIsOpened(t *testing.T) {
 		},
 	})
 	calls := []command.Call{s.cfg.Commands.Call("LOCK.ACQUIRE", "k", "me", "0", "SESSION", "s@east")}
-	if refusal := s.Prepare(t.Context(), calls); refusal.IsError() || !s.Ready(calls) {
-		t.Fatalf("%+v", refusal)
+	if errReply := s.Prepare(t.Context(), calls); errReply.IsError() || !s.Ready(calls) {
+		t.Fatalf("%+v", errReply)
 	}
 	s.Open(testConn{t.Context()}, [][]byte{nil, []byte("5000"), []byte("ID"), []byte("s")})
 	if s.Ready(calls) {
@@ -66,8 +66,8 @@ func TestPartsAreAskedForAgainWhenASessionIsOpened(t *testing.T) {
 	}
 }
 
-// TestHalfOfACloseIsNotRefused: an error that says that nothing was applied would be wrong.
-func TestHalfOfACloseIsNotRefused(t *testing.T) {
+// TestPartialSessionCloseReturnsTimeout: an error that says that nothing was applied would be wrong.
+func TestPartialSessionCloseReturnsTimeout(t *testing.T) {
 	s := New(Config{
 		Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute,
 		Run: func(_ context.Context, group string, _ []command.Call) ([]resp.Value, error) {
@@ -76,21 +76,21 @@ func TestHalfOfACloseIsNotRefused(t *testing.T) {
 			}
 			return []resp.Value{resp.Strs("west")}, nil
 		},
-		Refusal: func(error) resp.Value { return resp.Err("CLUSTERDOWN group west has no leader") },
+		ErrorReply: func(error) resp.Value { return resp.Err("CLUSTERDOWN group west has no leader") },
 	})
 	if v := s.CloseSession(testConn{t.Context()}, [][]byte{nil, []byte("s@east")}); !strings.HasPrefix(v.Str, "TIMEOUT ") {
 		t.Errorf("%+v", v)
 	}
 }
 
-// TestSessionOutlivesItsConnection: it does so for the time that GRACE gives, which may be longer than
+// TestSessionOutlivesConnectionForGracePeriod: it does so for the time that GRACE gives, which may be longer than
 // the session's time to live.
-func TestSessionOutlivesItsConnection(t *testing.T) {
+func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var heard, ended time.Time
 		lingering, stop := context.WithCancel(t.Context())
 		s := New(Config{
-			Home: "east", Groups: func() []string { return []string{"east"} }, Commands: fsm.DataCommands(), Timeout: time.Minute, Lingering: lingering,
+			Home: "east", Groups: func() []string { return []string{"east"} }, Commands: fsm.DataCommands(), Timeout: time.Minute, Detached: lingering,
 			Run: func(_ context.Context, _ string, calls []command.Call) ([]resp.Value, error) {
 				switch calls[0].Spec.Name {
 				case "session.alive":
@@ -117,9 +117,9 @@ func TestSessionOutlivesItsConnection(t *testing.T) {
 	})
 }
 
-// TestCommandsAreAnsweredInTime: the time limit does not depend on how many groups a command asks one
+// TestSessionCommandTimeoutSpansAllGroups: the time limit does not depend on how many groups a command asks one
 // after the other.
-func TestCommandsAreAnsweredInTime(t *testing.T) {
+func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{
 			Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: 10 * time.Second,
@@ -131,7 +131,7 @@ func TestCommandsAreAnsweredInTime(t *testing.T) {
 				}
 				return []resp.Value{resp.List(resp.Int(5000), resp.Int(0), resp.List(resp.Str("west"), resp.Int(1)))}, nil
 			},
-			Refusal: func(err error) resp.Value {
+			ErrorReply: func(err error) resp.Value {
 				if !errors.Is(err, context.DeadlineExceeded) {
 					t.Error(err)
 				}
@@ -148,16 +148,16 @@ func TestCommandsAreAnsweredInTime(t *testing.T) {
 	})
 }
 
-// TestPartIsKeptAliveUntilItIsNoted: a part that ends before the session's own group has noted that it is open would end
+// TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt: a part that ends before the session's own group has noted that it is open would end
 // the session. The group may have no leader for longer than the session lives, and the client may be gone.
-func TestPartIsKeptAliveUntilItIsNoted(t *testing.T) {
+func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lingering, stop := context.WithCancel(t.Context())
 		const ttl = 2 * time.Second
 		var heard atomic.Pointer[time.Time]
 		var noted atomic.Bool
 		s := New(Config{
-			Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute, Lingering: lingering,
+			Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute, Detached: lingering,
 			Owner: func(command.Call) (string, bool) { return "west", true },
 			Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
 				switch c := calls[0]; {
@@ -178,8 +178,8 @@ func TestPartIsKeptAliveUntilItIsNoted(t *testing.T) {
 		client, hangUp := context.WithTimeout(t.Context(), time.Second)
 		defer hangUp()
 		acquire := fsm.DataCommands().Call("LOCK.ACQUIRE", "k", "me", "0", "SESSION", "s@east")
-		if refusal := s.Prepare(client, []command.Call{acquire}); !strings.HasPrefix(refusal.Str, "TRYAGAIN") {
-			t.Errorf("%+v", refusal)
+		if errReply := s.Prepare(client, []command.Call{acquire}); !strings.HasPrefix(errReply.Str, "TRYAGAIN") {
+			t.Errorf("%+v", errReply)
 		}
 		time.Sleep(time.Minute)
 		if !noted.Load() || !s.Ready([]command.Call{acquire}) {

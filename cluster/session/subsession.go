@@ -58,7 +58,7 @@ func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, 
 // A part is opened only once. If it ends, the session is lost and must not get a new part there.
 // Therefore the group that the session lives in notes the part twice: before it is opened, so that its
 // end cannot be missed, and when it is open.
-func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (refusal resp.Value) {
+func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (errReply resp.Value) {
 	for _, c := range calls {
 		id := fsm.SessionOf(c)
 		if id == "" {
@@ -71,27 +71,27 @@ func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (refusal r
 		case open:
 			continue
 		}
-		if refusal = s.extend(ctx, id, home, group); refusal.IsError() {
+		if errReply = s.extend(ctx, id, home, group); errReply.IsError() {
 			break
 		}
 	}
-	return refusal
+	return errReply
 }
 
 // Extend opens the part of a session in a group, because a key that the session holds moves there. The refusal is an error
 // if the session has ended.
-func (s *Sessions) Extend(ctx context.Context, id, group string) (refusal resp.Value) {
+func (s *Sessions) Extend(ctx context.Context, id, group string) (errReply resp.Value) {
 	home, ok := s.groupOf(id)
 	switch {
 	case !ok:
 		return fsm.ErrNoSession
 	case home == group:
-		return refusal
+		return errReply
 	}
 	return s.extend(ctx, id, home, group)
 }
 
-func (s *Sessions) extend(ctx context.Context, id, home, group string) (refusal resp.Value) {
+func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply resp.Value) {
 	for {
 		asked := s.do(ctx, home, "session.part", id, group)
 		switch {
@@ -99,7 +99,7 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (refusal 
 			return unprepared(asked, group)
 		case asked.Kind == resp.Integer:
 			s.remember(subsessionKey{id, group})
-			return refusal
+			return errReply
 		case len(asked.Elems) == 5:
 			return s.open(ctx, id, home, group, asked.Elems)
 		}
@@ -112,12 +112,12 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (refusal 
 }
 
 // open opens a part after the group that the session lives in has noted it.
-func (s *Sessions) open(ctx context.Context, id, home, group string, made []resp.Value) (refusal resp.Value) {
+func (s *Sessions) open(ctx context.Context, id, home, group string, made []resp.Value) (errReply resp.Value) {
 	opened := make(chan resp.Value, 1)
 	s.tasks.Go(func() { opened <- s.openSubsession(id, home, group, made) })
 	select {
-	case refusal = <-opened:
-		return refusal
+	case errReply = <-opened:
+		return errReply
 	case <-ctx.Done():
 		return errUnprepared(group)
 	}
@@ -129,12 +129,12 @@ const openTimeout = 25 * time.Second
 
 // openSubsession opens a part even if the client does not wait for it. The end of a part that is noted as open
 // ends the session. So the part must not end before it is noted, however long that takes.
-func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (refusal resp.Value) {
-	ctx, cancel := context.WithTimeout(s.cfg.Lingering, openTimeout)
+func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (errReply resp.Value) {
+	ctx, cancel := context.WithTimeout(s.cfg.Detached, openTimeout)
 	defer cancel()
 	ttl, born := time.Duration(made[0].Int)*time.Millisecond, strconv.FormatInt(made[4].Int, 10)
 	put := []string{id, strconv.FormatInt(made[0].Int, 10), made[1].Str, made[2].Str, made[3].Str, "", "0", born}
-	if s.drains() {
+	if s.canDrain() {
 		put = append(put, drainLimit)
 	}
 	for slow := true; slow; { // a part that was opened slowly may have ended already
@@ -161,7 +161,7 @@ func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (re
 		switch {
 		case !reply.IsError():
 			s.remember(subsessionKey{id, group})
-			return refusal
+			return errReply
 		case Lost(reply):
 			return reply
 		}
@@ -175,11 +175,11 @@ func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (re
 
 // unprepared returns the reply to a call that was not executed because a part could not be opened. A
 // TIMEOUT leaves open whether the part exists, but the call itself was certainly not applied.
-func unprepared(fault resp.Value, group string) resp.Value {
-	if strings.HasPrefix(fault.Str, "TIMEOUT ") {
+func unprepared(errReply resp.Value, group string) resp.Value {
+	if strings.HasPrefix(errReply.Str, "TIMEOUT ") {
 		return errUnprepared(group)
 	}
-	return fault
+	return errReply
 }
 
 func errUnprepared(group string) resp.Value {
