@@ -72,7 +72,7 @@ func withScene(t *testing.T, op operation, test func(*scene)) {
 			power: make(chan struct{}, 1), reached: make(chan struct{}), injected: make(chan struct{}),
 			faulty: map[string]faultKind{}, disks: map[string]*storage.Storage{}, entries: map[entryID]bool{},
 		}
-		s.c.Goal, s.c.Level, s.c.Settle = op.goal, op.level, 3*time.Second
+		s.c.Goal, s.c.Level, s.c.LeaderReturnDelay = op.goal, op.level, 3*time.Second
 		s.c.Space, s.c.Storage, s.c.Fatal = s.space, s.storage, s.exit
 		s.c.Configure = func(c *config.Config) {
 			c.MaxMemory = maxMemory

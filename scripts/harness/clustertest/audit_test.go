@@ -123,7 +123,7 @@ func TestAuditLog(t *testing.T) {
 			{"default", "EVAL redis.call('flushdb') 0", "FLUSHDB (in script)"},
 			{"app", "EVAL redis.call('flushall') 0", "FLUSHALL (in script) (denied)"},
 		} {
-			client, before, said := users[step.user], audited(admin), len(c.Said())
+			client, before, said := users[step.user], audited(admin), len(c.Logs())
 			for command := range strings.SplitSeq(step.commands, "; ") {
 				client.Do(strings.Split(command, " ")...)
 			}
@@ -139,11 +139,11 @@ func TestAuditLog(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Errorf("%q: the history has %q, want %q", step.commands, got, want)
 			}
-			if log := c.Said()[said:]; strings.Count(log, " msg=audit ") != len(want) || strings.Count(log, " user="+step.user+" client="+from+" ") != len(want) {
+			if log := c.Logs()[said:]; strings.Count(log, " msg=audit ") != len(want) || strings.Count(log, " user="+step.user+" client="+from+" ") != len(want) {
 				t.Errorf("%q: the log has %q, want %q", step.commands, log, want)
 			}
 		}
-		if strings.Contains(c.Said(), secret) {
+		if strings.Contains(c.Logs(), secret) {
 			t.Error("the log has a secret")
 		}
 
@@ -188,9 +188,9 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 			}
 			args = append(args, slices.Repeat([]string{"s3cret"}, int(n)-len(args))...)
 			time.Sleep(time.Second) // within the limit for denied commands
-			said := len(c.Said())
+			said := len(c.Logs())
 			guest.Do(args...)
-			log := c.Said()[said:]
+			log := c.Logs()[said:]
 			if strings.Contains(log, "outcome=denied") == queries.MatchString(name.Str) || strings.Contains(log, "s3cret") && !withoutSecrets.MatchString(name.Str) {
 				t.Errorf("%q is logged as %q", args, log)
 			}

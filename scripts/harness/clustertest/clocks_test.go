@@ -72,7 +72,7 @@ func TestOneClockMovesNobodysTime(t *testing.T) {
 				c.Wait("the warning goes away", func() bool { return !c.warns("east-1", "its clock is") })
 			}
 		}
-		if n := strings.Count(c.Said(), "its clock is"); n < 3*2 || n > 3*2*3 {
+		if n := strings.Count(c.Logs(), "its clock is"); n < 3*2 || n > 3*2*3 {
 			t.Errorf("%d lines in the logs of three nodes name a clock that was wrong six times", n)
 		}
 		c.CheckDigests()
@@ -113,7 +113,7 @@ func TestTimeAfterADayOff(t *testing.T) {
 					}
 					c.Start("east-3")
 					c.WaitReady("east-3")
-					c.Wait("the time is set ahead", func() bool { return strings.Contains(c.Said(), "set the time of day ahead") })
+					c.Wait("the time is set ahead", func() bool { return strings.Contains(c.Logs(), "set the time of day ahead") })
 				}
 				time.Sleep(10 * time.Millisecond) // the time moves with the clock of the new leader
 				c.checkTime("after a day off")

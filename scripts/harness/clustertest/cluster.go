@@ -49,20 +49,20 @@ type Region struct {
 
 // Cluster is a cluster under test.
 type Cluster struct {
-	t     testing.TB
-	Net   *simnet.Network
-	made  time.Time
-	nodes map[string]*node
-	dir   string
-	log   *slog.Logger
-	lines logLines
+	t       testing.TB
+	Net     *simnet.Network
+	created time.Time
+	nodes   map[string]*node
+	dir     string
+	log     *slog.Logger
+	lines   logLines
 
-	mu      sync.Mutex
-	regions config.Regions
-	moved   int // the offset added to every port; see Move
+	mu         sync.Mutex
+	regions    config.Regions
+	portOffset int // the offset added to every port; see Move
 	// LeaderReturnDelay is how long a voter in a group's home region must be healthy before leadership returns
 	// to it.
-	Settle time.Duration
+	LeaderReturnDelay time.Duration
 	// Level caps the feature level at which the cluster starts; 0 means this release's level.
 	Level int
 	// Goal is the survival goal, "node" by default.
@@ -94,7 +94,7 @@ type node struct {
 	running      atomic.Pointer[cluster.Node]
 	gossip       memberlist.Transport // the running node's transport, kept because the node may stop before it takes ownership
 	wall         atomic.Int64         // the offset of its wall clock, in ns
-	fast         atomic.Int64         // the drift of its monotonic clock, in ppm
+	drift        atomic.Int64         // the drift of its monotonic clock, in ppm
 	memory       atomic.Int64         // the live heap size that it sees; 0 for that of the process
 
 	mu    sync.Mutex
@@ -106,12 +106,12 @@ type node struct {
 func New(t testing.TB, regions ...Region) *Cluster {
 	logging.Disable() // go-redis logs every failed attempt during an outage, which would bury test failures
 	c := &Cluster{
-		t: t, made: time.Now(), Net: simnet.New(), nodes: map[string]*node{}, dir: t.TempDir(), Settle: 30 * time.Second, Goal: placement.GoalNode,
+		t: t, created: time.Now(), Net: simnet.New(), nodes: map[string]*node{}, dir: t.TempDir(), LeaderReturnDelay: 30 * time.Second, Goal: placement.GoalNode,
 	}
 	c.log = slog.New(slog.NewTextHandler(&c.lines, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("node logs:\n%s", c.Said())
+			t.Logf("node logs:\n%s", c.Logs())
 		}
 	})
 	for _, r := range regions {
@@ -139,7 +139,7 @@ func (l *logLines) Write(b []byte) (int, error) {
 }
 
 // Logs returns the logs of all nodes.
-func (c *Cluster) Said() string {
+func (c *Cluster) Logs() string {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
 	return c.lines.text.String()
@@ -151,12 +151,12 @@ func addr(host string, port int) string { return fmt.Sprintf("%s:%d", host, port
 func (c *Cluster) Move() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.moved += 10
+	c.portOffset += 10
 	regions := slices.Clone(c.regions) // a copy, because nodes that are starting read the old list
 	for i, r := range regions {
 		regions[i].Hosts = nil
 		for n := range r.Hosts {
-			regions[i].Hosts = append(regions[i].Hosts, addr(fmt.Sprintf("%s-%d", r.Name, n+1), clusterPort+c.moved))
+			regions[i].Hosts = append(regions[i].Hosts, addr(fmt.Sprintf("%s-%d", r.Name, n+1), clusterPort+c.portOffset))
 		}
 	}
 	c.regions = regions
@@ -166,7 +166,7 @@ func (c *Cluster) Move() {
 func (c *Cluster) port(first int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return first + c.moved
+	return first + c.portOffset
 }
 
 // Names returns the names of all nodes, sorted.
@@ -221,9 +221,9 @@ func (c *Cluster) TryStart(name string) error {
 	if c.Network != nil {
 		ports = c.Network(host)
 	}
-	made := c.made
+	made := c.created
 	running, err := cluster.Start(cluster.Config{
-		Config: conf, Version: "test", Log: c.log, Network: ports, Gossip: gossip, Lookup: host.Lookup, Settle: c.Settle, Level: c.Level,
+		Config: conf, Version: "test", Log: c.log, Network: ports, Gossip: gossip, Lookup: host.Lookup, Settle: c.LeaderReturnDelay, Level: c.Level,
 		Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
 		Space:   c.space(n),
 		Memory:  n.memory.Load,
@@ -232,7 +232,7 @@ func (c *Cluster) TryStart(name string) error {
 		Wall:    func() time.Time { return time.Now().Add(time.Duration(n.wall.Load())) },
 		Uptime: func() time.Duration {
 			up := time.Since(made)
-			return up + up/1e6*time.Duration(n.fast.Load())
+			return up + up/1e6*time.Duration(n.drift.Load())
 		},
 	})
 	if err != nil {
@@ -332,7 +332,7 @@ func (c *Cluster) onFatal(n *node, err error) {
 func (c *Cluster) SetWall(name string, d time.Duration) { c.nodes[name].wall.Store(int64(d)) }
 
 // SetDrift makes a node's monotonic clock, which times its leases, run fast by ppm parts per million.
-func (c *Cluster) SetPace(name string, ppm int64) { c.nodes[name].fast.Store(ppm) }
+func (c *Cluster) SetDrift(name string, ppm int64) { c.nodes[name].drift.Store(ppm) }
 
 // SetMemory sets the live heap size that a node sees, across restarts. Within 100 ms, the node considers its
 // memory full if that exceeds its MaxMemory. With 0 it measures the process, which all nodes share.

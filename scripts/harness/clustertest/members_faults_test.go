@@ -107,7 +107,7 @@ func TestDeletedReplicaStaysDeleted(t *testing.T) {
 		said := regexp.MustCompile(`deleted a replica .* node=(\S+) group=(\S+) replica=[^#]+(#\d+)`)
 		var found []string
 		c.Wait("a node of region east has deleted its replica", func() bool {
-			found = said.FindStringSubmatch(c.Said())
+			found = said.FindStringSubmatch(c.Logs())
 			return found != nil
 		})
 		name := found[1]
@@ -163,7 +163,7 @@ func TestNeededDisk(t *testing.T) {
 		}
 		disk := c.Wipe("east-3")
 		c.Start("east-3")
-		c.Wait("the node waits", func() bool { return strings.Contains(c.Said(), "group east has no leader, and may need") })
+		c.Wait("the node waits", func() bool { return strings.Contains(c.Logs(), "group east has no leader, and may need") })
 		c.Crash("east-3")
 		c.Restore("east-3", disk)
 		c.Start("east-3")

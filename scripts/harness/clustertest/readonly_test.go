@@ -22,7 +22,7 @@ func withStaleReads(t *testing.T, rules config.Rules, test func(t *testing.T, c 
 	t.Helper()
 	bubbleOf(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) { conf.MaxStaleness, conf.PlacementRules = time.Minute, rules }
-		c.Settle = time.Hour // the leaders stay where the test puts them
+		c.LeaderReturnDelay = time.Hour // the leaders stay where the test puts them
 		c.Net.Latency("east", "south", 70*time.Millisecond)
 		c.Net.Latency("east", "west", 300*time.Millisecond) // the south sees each step of a restore or a move from the west
 	}, func(t *testing.T, cluster *Cluster) {

@@ -135,7 +135,7 @@ func TestLeaderLeavesItsSlowDisk(t *testing.T) {
 		if !c.warned(old, "node "+old+": its disk is slow") {
 			t.Error("no warning")
 		}
-		if said := strings.Count(c.Said(), "the disk of this node is slow"); said != 1 {
+		if said := strings.Count(c.Logs(), "the disk of this node is slow"); said != 1 {
 			t.Errorf("the log says it %d times", said)
 		}
 	}, Region{"solo", 3})

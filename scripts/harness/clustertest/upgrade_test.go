@@ -48,7 +48,7 @@ func TestHeldUpgrade(t *testing.T) {
 				c.Crash("solo-3")
 				c.Wipe("solo-3")
 				c.Start("solo-3")
-				c.Wait("the node without data says what it waits for", func() bool { return strings.Contains(c.Said(), "phononctl upgrade finish") })
+				c.Wait("the node without data says what it waits for", func() bool { return strings.Contains(c.Logs(), "phononctl upgrade finish") })
 			}
 			client.Do("PHONON.UPGRADE", "FINISH")
 			c.Wait("the upgrade ends", func() bool { return level() == system.Features })

@@ -100,7 +100,7 @@ func newRun(t *testing.T, o Options) *run {
 	start := time.Now()
 	r.watch.now = func() time.Duration { return time.Since(start) }
 	r.cluster = clustertest.New(t, p.regions...)
-	r.cluster.Goal, r.cluster.Settle = p.goal, p.settle
+	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.settle
 	r.cluster.Configure = func(c *config.Config) {
 		c.DefaultPlacement, c.Reads = p.keys, p.reads
 		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureRepair { // older nodes know no such rules
@@ -125,7 +125,7 @@ func newRun(t *testing.T, o Options) *run {
 		}
 		d := simdisk.New(at, p.store, suite.Rand(o.Seed, "disk "+name))
 		d.Observe(r.watch.disk(name))
-		r.cluster.SetPace(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks differ by up to 1 %
+		r.cluster.SetDrift(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks differ by up to 1 %
 		r.nodes[name] = &node{name: name, disk: d, life: make(lock, 1), troubles: map[excuse]int{}, excuses: map[excuse]bool{}}
 	}
 	if r.has("upgrade-hold") {

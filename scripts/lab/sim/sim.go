@@ -62,7 +62,7 @@ func Run(t *testing.T, o Options) Result {
 		Faults: r.faults.count, Recovery: r.recovery, Violations: slices.Concat(observed, report.Violations),
 	}
 	if len(res.Violations) > 0 {
-		res.Log = fmt.Sprintf("recoveries: %+v\n%s%s", r.splits, r.cluster.Said(), r.stacks)
+		res.Log = fmt.Sprintf("recoveries: %+v\n%s%s", r.splits, r.cluster.Logs(), r.stacks)
 	}
 	return res
 }
