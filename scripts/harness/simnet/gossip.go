@@ -78,11 +78,11 @@ func (t *gossip) WriteToAddress(b []byte, addr memberlist.Address) (time.Time, e
 		return now, syscall.ENETDOWN
 	}
 	target, err := n.find(name)
-	if err != nil || n.isCut(t.host, target) || n.chance(n.weather.Loss) {
+	if err != nil || n.isCut(t.host, target) || n.chance(n.noise.Loss) {
 		return now, nil // the sender does not learn that a packet is lost
 	}
 	copies := 1
-	if n.chance(n.weather.Duplicate) {
+	if n.chance(n.noise.Duplicate) {
 		copies = 2
 	}
 	for range copies {

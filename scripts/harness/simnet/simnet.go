@@ -24,7 +24,7 @@ type Network struct {
 	lastIP  netip.Addr
 	cut     map[link]bool          // by the names of two hosts
 	delays  map[link]time.Duration // by the names of hosts or regions
-	weather Weather
+	noise   Noise
 	conns   map[*conn]struct{} // one end of each connection, until both ends are closed
 	changed chan struct{}      // closed and replaced when links or listeners change
 }
@@ -181,7 +181,7 @@ func (n *Network) NoDelay(from, to string) {
 
 // Noise describes the jitter, loss and duplication on all links. Streams stay ordered and reliable, as with
 // TCP; packets do not.
-type Weather struct {
+type Noise struct {
 	Rand      *rand.Rand    // the source of random numbers; used under the network's lock
 	Jitter    time.Duration // the maximum random addition to each delay
 	Loss      float64       // the fraction of packets that are dropped
@@ -189,10 +189,10 @@ type Weather struct {
 }
 
 // SetNoise sets the noise for data sent afterwards.
-func (n *Network) SetWeather(w Weather) {
+func (n *Network) SetNoise(w Noise) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.weather = w
+	n.noise = w
 }
 
 // Reset resets all streams between a and b, which are hosts or regions. Both ends are notified immediately and
@@ -251,8 +251,8 @@ func (n *Network) delay(a, b *Host) time.Duration {
 		return 0
 	}
 	var jitter time.Duration
-	if n.weather.Jitter > 0 {
-		jitter = time.Duration(n.weather.Rand.Int64N(int64(n.weather.Jitter)))
+	if n.noise.Jitter > 0 {
+		jitter = time.Duration(n.noise.Rand.Int64N(int64(n.noise.Jitter)))
 	}
 	for _, l := range []link{{a.name, b.name}, {a.name, b.region}, {a.region, b.name}, {a.region, b.region}} {
 		if d, ok := n.delays[l]; ok {
@@ -263,7 +263,7 @@ func (n *Network) delay(a, b *Host) time.Duration {
 }
 
 // chance returns true with the given probability.
-func (n *Network) chance(part float64) bool { return part > 0 && n.weather.Rand.Float64() < part }
+func (n *Network) chance(part float64) bool { return part > 0 && n.noise.Rand.Float64() < part }
 
 // find returns the host with an address or name. It may be down.
 func (n *Network) find(host string) (*Host, error) {

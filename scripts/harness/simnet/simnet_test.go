@@ -370,7 +370,7 @@ func TestResetBreaksStreams(t *testing.T) {
 func TestJitterKeepsStreamsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
-		p.net.SetWeather(Weather{Rand: rand.New(rand.NewPCG(1, 2)), Jitter: 300 * ms})
+		p.net.SetNoise(Noise{Rand: rand.New(rand.NewPCG(1, 2)), Jitter: 300 * ms})
 		start := time.Now()
 		for i := range 10 {
 			send(t, p.dialer, string(rune('0'+i)))

@@ -259,11 +259,11 @@ func resetStreams(r *run, rng *rand.Rand) bool {
 
 // storm delays, loses and duplicates packets on every link.
 func storm(r *run, rng *rand.Rand) bool {
-	r.cluster.Net.SetWeather(simnet.Weather{
+	r.cluster.Net.SetNoise(simnet.Noise{
 		Rand: suite.Rand(rng.Uint64(), "storm"), Jitter: between(rng, 10*time.Millisecond, time.Second), Loss: 0.3 * rng.Float64(), Duplicate: 0.3 * rng.Float64(),
 	})
 	r.faults.pause(outage(rng))
-	r.cluster.Net.SetWeather(r.weather())
+	r.cluster.Net.SetNoise(r.weather())
 	return true
 }
 

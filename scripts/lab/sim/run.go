@@ -185,12 +185,12 @@ func (r *run) climate() {
 		}
 		net.Latency(a.Name, a.Name, r.plan.near)
 	}
-	net.SetWeather(r.weather())
+	net.SetNoise(r.weather())
 }
 
 // weather returns the small faults that every network has.
-func (r *run) weather() simnet.Weather {
-	return simnet.Weather{Rand: suite.Rand(r.seed, "weather"), Jitter: r.plan.near + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
+func (r *run) weather() simnet.Noise {
+	return simnet.Noise{Rand: suite.Rand(r.seed, "weather"), Jitter: r.plan.near + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
 }
 
 // mend ends all faults, and waits until every node serves every group. It returns false if that
