@@ -70,7 +70,7 @@ func isTimeout(err error) bool {
 	return errors.As(err, &timeout) && timeout.Timeout()
 }
 
-func TestLatency(t *testing.T) {
+func TestLatencyDelaysDialAndData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		p := newPair(t)
@@ -87,7 +87,7 @@ func TestLatency(t *testing.T) {
 	})
 }
 
-func TestCutStallsAndHealFlows(t *testing.T) {
+func TestPartitionHoldsStreamDataUntilHealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		send(t, p.dialer, "under way")
@@ -103,7 +103,7 @@ func TestCutStallsAndHealFlows(t *testing.T) {
 	})
 }
 
-func TestCutOneWay(t *testing.T) {
+func TestOneWayPartitionBlocksOneDirectionAndDials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.CutOneWay("us-1", "eu-1")
@@ -124,7 +124,7 @@ func TestCutOneWay(t *testing.T) {
 	})
 }
 
-func TestWritersWaitBehindACut(t *testing.T) {
+func TestWriteBlocksDuringPartitionWhenWindowIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.Isolate("us-1")
@@ -138,7 +138,7 @@ func TestWritersWaitBehindACut(t *testing.T) {
 	})
 }
 
-func TestDialWaitsForACutLink(t *testing.T) {
+func TestDialBlocksDuringPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.Isolate("eu")
@@ -186,7 +186,7 @@ func TestDialErrors(t *testing.T) {
 	})
 }
 
-func TestCloseIsSeenAfterTheData(t *testing.T) {
+func TestPeerReadsDataBeforeEOF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		send(t, p.dialer, "bye")
@@ -207,7 +207,7 @@ func TestCloseIsSeenAfterTheData(t *testing.T) {
 	})
 }
 
-func TestCrashResetsAndRefusesUntilTheHostIsBack(t *testing.T) {
+func TestCrashResetsConnectionsAndRefusesDialsUntilRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		send(t, p.server, "lost with the host")
@@ -259,7 +259,7 @@ func TestMovedHostHasANewAddress(t *testing.T) {
 	}
 }
 
-func TestACutHidesACrash(t *testing.T) {
+func TestPartitionDelaysResetFromCrashedHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.Cut("us-1", "eu-1")
@@ -291,7 +291,7 @@ func TestUnacceptedConnectionsAreResetWithTheListener(t *testing.T) {
 	})
 }
 
-func TestGossipPackets(t *testing.T) {
+func TestGossipTransportDeliversPacketsUnlessPartitioned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		us, err := p.us.Gossip(7946)

@@ -47,7 +47,7 @@ func TestBytesArriveInOrderAfterTheDelay(t *testing.T) {
 	})
 }
 
-func TestEndComesAfterWhatWasWritten(t *testing.T) {
+func TestEOFFollowsWrittenBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(100)
 		write(t, p, "last", 30*ms)
@@ -61,7 +61,7 @@ func TestEndComesAfterWhatWasWritten(t *testing.T) {
 	})
 }
 
-func TestResetOvertakesWhatWasNotRead(t *testing.T) {
+func TestResetDiscardsUnreadBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(100)
 		write(t, p, "lost", 0)
@@ -71,7 +71,7 @@ func TestResetOvertakesWhatWasNotRead(t *testing.T) {
 	})
 }
 
-func TestHeldBytesWaitAndThenFlow(t *testing.T) {
+func TestHoldSuspendsDeliveryUntilReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(100)
 		write(t, p, "a", 10*ms)
@@ -90,7 +90,7 @@ func TestHeldBytesWaitAndThenFlow(t *testing.T) {
 	})
 }
 
-func TestWriterWaitsWhileFull(t *testing.T) {
+func TestWriteBlocksWhilePipeIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(4)
 		p.SetWriteDeadline(time.Now().Add(time.Second))
@@ -110,7 +110,7 @@ func TestWriterWaitsWhileFull(t *testing.T) {
 	})
 }
 
-func TestClosedReaderFreesTheWriterUnlessHeld(t *testing.T) {
+func TestCloseReadUnblocksWriterOnlyAfterHoldEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(4)
 		write(t, p, "full", 0)
