@@ -82,7 +82,7 @@ type Disk struct {
 // New returns an empty disk that keeps its files in dir, which must exist, be empty, and should be on a tmpfs.
 // The disk takes ownership of rng, which decides what survives a power failure.
 func New(dir string, kind Kind, rng *rand.Rand) *Disk {
-	return &Disk{dir: dir, kind: kind, rng: rng, volumes: map[string]*volume{}, observer: nobody{}}
+	return &Disk{dir: dir, kind: kind, rng: rng, volumes: map[string]*volume{}, observer: nopObserver{}}
 }
 
 // Observe makes o the observer of all later writes.
@@ -108,7 +108,7 @@ func (d *Disk) Storage(name string) (*storage.Storage, error) {
 		}
 		d.volumes[name] = v
 	}
-	return v.handOut()
+	return v.openStorage()
 }
 
 // Crash simulates a power failure between two writes. All open storages become unusable.
@@ -141,7 +141,7 @@ func (d *Disk) crash(when Tear) {
 		// A bbolt file's length varies, and with it the amount of randomness consumed. A separate source keeps
 		// that from affecting later choices.
 		rng := rand.New(rand.NewPCG(d.rng.Uint64(), d.rng.Uint64()))
-		more := d.rng.IntN(again) == 0
+		more := d.rng.IntN(secondCrashOdds) == 0
 		v.log.crash(rng, when)
 		v.close()
 		v.snapshots.crash(rng, when)
@@ -152,7 +152,7 @@ func (d *Disk) crash(when Tear) {
 }
 
 // One in secondCrashOdds power failures is followed by another one while the store recovers.
-const again = 4
+const secondCrashOdds = 4
 
 // Arm makes the power fail during the n-th write from now. A write is a call of StoreLogs, DeleteRange, Set or
 // SetUint64, or of a snapshot's Create, Write or Close, for any group. That write returns ErrGone, and then is

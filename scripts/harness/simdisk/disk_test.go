@@ -61,7 +61,7 @@ func (c content) String() string {
 }
 
 // readContent reads the whole content of a storage.
-func holds(t testing.TB, s *storage.Storage) content {
+func readContent(t testing.TB, s *storage.Storage) content {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
@@ -113,11 +113,11 @@ func holds(t testing.TB, s *storage.Storage) content {
 // countingObserver counts the writes that it is notified of.
 type told struct{ stored, deleted, termed, voted, kept int }
 
-func (o *told) Stored(string, []*raft.Log)     { o.stored++ }
-func (o *told) Deleted(string, uint64, uint64) { o.deleted++ }
-func (o *told) Termed(string, uint64)          { o.termed++ }
-func (o *told) Voted(string, uint64, []byte)   { o.voted++ }
-func (o *told) Kept(string, uint64, uint64)    { o.kept++ }
+func (o *told) LogsStored(string, []*raft.Log)        { o.stored++ }
+func (o *told) LogsDeleted(string, uint64, uint64)    { o.deleted++ }
+func (o *told) TermStored(string, uint64)             { o.termed++ }
+func (o *told) VoteStored(string, uint64, []byte)     { o.voted++ }
+func (o *told) SnapshotStored(string, uint64, uint64) { o.kept++ }
 
 func (o *told) all() int { return o.stored + o.deleted + o.termed + o.voted + o.kept }
 
@@ -163,7 +163,7 @@ func (w *writer) reopen(told int, would content) {
 // check compares the storage with the expected content.
 func (w *writer) check() {
 	w.t.Helper()
-	if got := holds(w.t, w.storage); !got.equal(w.content) {
+	if got := readContent(w.t, w.storage); !got.equal(w.content) {
 		w.t.Fatalf("content after %d writes:\n%v\nwant\n%v", w.writes, got, w.content)
 	}
 }
@@ -266,7 +266,7 @@ func order(id string) []byte {
 }
 
 // The power repeatedly fails during or between random writes, or the process exits.
-func TestWhatWasAcknowledgedStays(t *testing.T) {
+func TestAcknowledgedWritesSurvivePowerFailure(t *testing.T) {
 	seeds := 30
 	if testing.Short() {
 		seeds = 5
@@ -277,7 +277,7 @@ func TestWhatWasAcknowledgedStays(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newWriter(t, kind, uint64(seed))
 					for range 40 {
-						w.life()
+						w.runUntilRestart()
 					}
 				})
 			})
@@ -286,7 +286,7 @@ func TestWhatWasAcknowledgedStays(t *testing.T) {
 }
 
 // runUntilRestart writes to the storage until a crash or close, and reopens it.
-func (w *writer) life() {
+func (w *writer) runUntilRestart() {
 	w.t.Helper()
 	when := simdisk.Tear(w.rng.IntN(3))
 	fired := false

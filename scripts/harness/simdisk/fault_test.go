@@ -24,7 +24,7 @@ func forKinds(t *testing.T, test func(t *testing.T, w *writer)) {
 
 // Whether a failed write took effect shows only after a restart. What is visible then must survive a later
 // crash, although after a failed fsync the page cache holds data that no later fsync writes.
-func TestFailedWrites(t *testing.T) {
+func TestFailedWriteVisibleAfterRestartIsDurable(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		done := map[bool]int{}
 		for range 60 {
@@ -53,7 +53,7 @@ func TestFailedWrites(t *testing.T) {
 }
 
 // A write that fails with ENOSPC does not damage acknowledged data.
-func TestFullDisk(t *testing.T) {
+func TestFullDiskFailsWritesWithoutDataLoss(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		for range 60 {
 			for range 10 {
@@ -93,7 +93,7 @@ func TestFullDisk(t *testing.T) {
 }
 
 // A stalled write blocks until the disk resumes, or fails when its storage is lost.
-func TestStalledWritesWait(t *testing.T) {
+func TestStalledDiskBlocksWrites(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		for name, tc := range map[string]struct {
 			end  func()
@@ -134,7 +134,7 @@ func TestStalledWritesWait(t *testing.T) {
 	})
 }
 
-func TestSlowWrites(t *testing.T) {
+func TestSlowDiskDelaysWrites(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		w.disk.Slow(time.Second, 3*time.Second)
 		var shortest, longest time.Duration = time.Hour, 0
@@ -158,7 +158,7 @@ func TestSlowWrites(t *testing.T) {
 }
 
 // A node's goroutines keep running for a while after a power failure. They must not change the disk.
-func TestNothingIsDoneAfterACrash(t *testing.T) {
+func TestStorageIsUnusableAfterCrash(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		for w.content.last < 20 || len(w.content.snapshots) == 0 {
 			if _, err := w.step(); err != nil {
@@ -216,7 +216,7 @@ func TestNothingIsDoneAfterACrash(t *testing.T) {
 }
 
 // A power failure affects all groups of the node at the same instant.
-func TestPowerFailsForAllGroups(t *testing.T) {
+func TestPowerFailureAffectsAllGroups(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		other, err := w.disk.Storage("h")
 		if err != nil {
@@ -253,14 +253,14 @@ func TestPowerFailsForAllGroups(t *testing.T) {
 }
 
 // Only the seed decides what survives a power failure.
-func TestSameSeedSameDisk(t *testing.T) {
+func TestCrashImagesAreDeterministicPerSeed(t *testing.T) {
 	for _, kind := range kinds {
 		var all []string
 		for range 2 {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWriter(t, kind, 5)
 				for range 20 {
-					w.life()
+					w.runUntilRestart()
 				}
 				all = append(all, fmt.Sprint(w.content, w.writes, w.told))
 			})

@@ -16,9 +16,9 @@ import (
 // files is an in-memory directory for raft-wal, including its metadata store. It tracks what would survive a
 // power failure.
 type files struct {
-	mu    sync.Mutex
-	names map[string]*file // the files as the process sees them
-	known map[string]*file // the files whose directory entries are durable
+	mu      sync.Mutex
+	names   map[string]*file // the files as the process sees them
+	durable map[string]*file // the files whose directory entries are durable
 	// Each write replaces list or stable atomically and durably.
 	list   types.PersistentState
 	stable map[string][]byte
@@ -41,7 +41,7 @@ type file struct {
 }
 
 func newFiles() *files {
-	return &files{names: map[string]*file{}, known: map[string]*file{}, stable: map[string][]byte{}}
+	return &files{names: map[string]*file{}, durable: map[string]*file{}, stable: map[string][]byte{}}
 }
 
 // do runs f unless the power has failed.
@@ -90,9 +90,9 @@ func (fs *files) end() []*files {
 }
 
 func (fs *files) clone() *files {
-	c := &files{names: map[string]*file{}, known: map[string]*file{}, list: fs.list, stable: fs.stable, full: fs.full}
+	c := &files{names: map[string]*file{}, durable: map[string]*file{}, list: fs.list, stable: fs.stable, full: fs.full}
 	copies := map[*file]*file{}
-	for _, dir := range []struct{ from, to map[string]*file }{{fs.names, c.names}, {fs.known, c.known}} {
+	for _, dir := range []struct{ from, to map[string]*file }{{fs.names, c.names}, {fs.durable, c.durable}} {
 		for name, f := range dir.from {
 			if copies[f] == nil {
 				copies[f] = &file{bytes.Clone(f.data), f.size, f.disk, maps.Clone(f.dirty), maps.Clone(f.unsynced)}
@@ -108,9 +108,9 @@ func (fs *files) clone() *files {
 func (fs *files) afterCrash(rng *rand.Rand) *files {
 	left := map[string]*file{}
 	all := maps.Clone(fs.names)
-	maps.Copy(all, fs.known)
+	maps.Copy(all, fs.durable)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		f, synced := fs.names[name], fs.known[name]
+		f, synced := fs.names[name], fs.durable[name]
 		if f != synced && rng.IntN(2) == 0 {
 			f = synced
 		}
@@ -119,7 +119,7 @@ func (fs *files) afterCrash(rng *rand.Rand) *files {
 			left[name] = f
 		}
 	}
-	fs.names, fs.known = left, maps.Clone(left)
+	fs.names, fs.durable = left, maps.Clone(left)
 	return fs
 }
 
@@ -215,7 +215,7 @@ func (fs *files) Delete(_, name string) error {
 		}
 		delete(fs.names, name)
 		fs.step()
-		fs.known = maps.Clone(fs.names) // raft-wal syncs the directory
+		fs.durable = maps.Clone(fs.names) // raft-wal syncs the directory
 		fs.step()
 		return nil
 	})
@@ -288,8 +288,8 @@ func (o *opened) Sync() error {
 		}
 		o.file.synced()
 		if o.fs.names[o.name] == o.file {
-			o.fs.known = maps.Clone(o.fs.known)
-			o.fs.known[o.name] = o.file
+			o.fs.durable = maps.Clone(o.fs.durable)
+			o.fs.durable[o.name] = o.file
 		}
 		o.fs.step()
 		return nil

@@ -11,7 +11,7 @@ import (
 )
 
 // A meta page is never durable before the pages that it refers to.
-func TestTornBolt(t *testing.T) {
+func TestTornBoltFileKeepsWriteOrder(t *testing.T) {
 	const page = 4096
 	rng := rand.New(rand.NewPCG(1, 0))
 	seen := map[string]int{}
@@ -70,7 +70,7 @@ func fill(b []byte, i int, with byte) {
 
 // Synced sectors survive, and others have their old or new content. A file's directory entry survives once the
 // file was synced.
-func TestFilesAfterACrash(t *testing.T) {
+func TestOnlyUnsyncedDataIsLostInCrash(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 0))
 	type sectors map[int]byte
 	lost, kept, nameless := 0, 0, 0

@@ -14,25 +14,25 @@ import (
 // made by opening a storage are not reported.
 type Observer interface {
 	// LogsStored reports appended entries. They belong to raft and must not be modified.
-	Stored(group string, logs []*raft.Log)
+	LogsStored(group string, logs []*raft.Log)
 	// LogsDeleted reports that any entries in the inclusive index range were deleted.
-	Deleted(group string, from, to uint64)
+	LogsDeleted(group string, from, to uint64)
 	// TermStored reports the replica's new current term.
-	Termed(group string, term uint64)
+	TermStored(group string, term uint64)
 	// VoteStored reports the replica's vote for candidate in term.
-	Voted(group string, term uint64, candidate []byte)
+	VoteStored(group string, term uint64, candidate []byte)
 	// SnapshotStored reports a complete snapshot up to the entry at index.
-	Kept(group string, index, term uint64)
+	SnapshotStored(group string, index, term uint64)
 }
 
 // nopObserver is an observer that does nothing.
-type nobody struct{}
+type nopObserver struct{}
 
-func (nobody) Stored(string, []*raft.Log)     {}
-func (nobody) Deleted(string, uint64, uint64) {}
-func (nobody) Termed(string, uint64)          {}
-func (nobody) Voted(string, uint64, []byte)   {}
-func (nobody) Kept(string, uint64, uint64)    {}
+func (nopObserver) LogsStored(string, []*raft.Log)        {}
+func (nopObserver) LogsDeleted(string, uint64, uint64)    {}
+func (nopObserver) TermStored(string, uint64)             {}
+func (nopObserver) VoteStored(string, uint64, []byte)     {}
+func (nopObserver) SnapshotStored(string, uint64, uint64) {}
 
 // The keys of the stable store that are reported to an observer.
 const (
@@ -45,27 +45,27 @@ const (
 )
 
 // notifySet notifies o of a Set.
-func (v *volume) tellSet(o Observer, key, value []byte) {
+func (v *volume) notifySet(o Observer, key, value []byte) {
 	switch string(key) {
 	case keyVote:
 		if len(value) >= 8 {
-			o.Voted(v.group, binary.BigEndian.Uint64(value), value[8:])
+			o.VoteStored(v.group, binary.BigEndian.Uint64(value), value[8:])
 		}
 	case keyVoteCand:
-		v.halves.candidate = value
-		o.Voted(v.group, v.halves.term, value)
+		v.splitVote.candidate = value
+		o.VoteStored(v.group, v.splitVote.term, value)
 	}
 }
 
 // notifySetUint64 notifies o of a SetUint64.
-func (v *volume) tellSetUint64(o Observer, key []byte, n uint64) {
+func (v *volume) notifySetUint64(o Observer, key []byte, n uint64) {
 	switch string(key) {
 	case keyTerm:
-		o.Termed(v.group, n)
+		o.TermStored(v.group, n)
 	case keyVoteTerm:
-		v.halves.term = n
-		if v.halves.candidate != nil {
-			o.Voted(v.group, n, v.halves.candidate)
+		v.splitVote.term = n
+		if v.splitVote.candidate != nil {
+			o.VoteStored(v.group, n, v.splitVote.candidate)
 		}
 	}
 }

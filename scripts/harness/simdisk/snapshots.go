@@ -41,15 +41,15 @@ func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 func (s snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	created := &sink{h: s.h, index: index, term: term}
 	err := s.h.volume.disk.write(s.h, change{
-		on: s.h.volume.snapshots, room: 1,
+		on: s.h.volume.snapshots, growProb: 1,
 		do: func() (err error) {
 			if created.SnapshotSink, err = s.h.Snapshots.Create(version, index, term, c, ci, t); err == nil {
 				s.h.sinks[created] = true
 			}
 			return err
 		},
-		done: func(*storage.Storage) bool { return false },
-		tell: func(Observer) {},
+		done:   func(*storage.Storage) bool { return false },
+		notify: func(Observer) {},
 	})
 	if err != nil {
 		return nil, err
@@ -76,18 +76,18 @@ type sink struct {
 
 func (s *sink) Write(b []byte) (n int, err error) {
 	err = s.h.volume.disk.write(s.h, change{
-		on: s.h.volume.snapshots, room: 1,
-		do:   func() (err error) { n, err = s.SnapshotSink.Write(b); return err },
-		half: func() { n, _ = s.SnapshotSink.Write(b[:len(b)/2]) },
-		done: func(*storage.Storage) bool { return false },
-		tell: func(Observer) {},
+		on: s.h.volume.snapshots, growProb: 1,
+		do:     func() (err error) { n, err = s.SnapshotSink.Write(b); return err },
+		half:   func() { n, _ = s.SnapshotSink.Write(b[:len(b)/2]) },
+		done:   func(*storage.Storage) bool { return false },
+		notify: func(Observer) {},
 	})
 	return n, err
 }
 
 func (s *sink) Close() error {
 	err := s.h.volume.disk.write(s.h, change{
-		on: s.h.volume.snapshots, room: 1,
+		on: s.h.volume.snapshots, growProb: 1,
 		do: func() error {
 			delete(s.h.sinks, s)
 			return s.SnapshotSink.Close()
@@ -103,7 +103,7 @@ func (s *sink) Close() error {
 			}
 			return err == nil
 		},
-		tell: func(o Observer) { o.Kept(s.h.volume.group, s.index, s.term) },
+		notify: func(o Observer) { o.SnapshotStored(s.h.volume.group, s.index, s.term) },
 	})
 	return err
 }

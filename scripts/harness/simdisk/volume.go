@@ -41,14 +41,14 @@ type volume struct {
 	log       medium
 	snapshots *snapshotFiles
 	open      *handle  // nil if the volume is not open
-	unsure    []change // writes that failed inside the store, with unknown effect
+	failed    []change // writes that failed inside the store, with unknown effect
 	// splitVote holds the values of raft's two keys for a vote.
-	halves struct {
+	splitVote struct {
 		term      uint64
 		candidate []byte
 	}
 	// growProb is the probability that an append needs more space from the file system.
-	room float64
+	growProb float64
 }
 
 func newVolume(d *Disk, name string) (*volume, error) {
@@ -56,7 +56,7 @@ func newVolume(d *Disk, name string) (*volume, error) {
 	v := &volume{disk: d, group: name, snapshots: &snapshotFiles{dir: filepath.Join(dir, snapshotDir)}}
 	switch d.kind {
 	case Bolt:
-		v.log, v.room = &boltFile{dir: dir}, 1
+		v.log, v.growProb = &boltFile{dir: dir}, 1
 	case WAL:
 		v.log = newSegments(dir) // preallocates, and reports ENOSPC itself
 	default:
@@ -67,7 +67,7 @@ func newVolume(d *Disk, name string) (*volume, error) {
 }
 
 // openStorage opens the volume.
-func (v *volume) handOut() (*storage.Storage, error) {
+func (v *volume) openStorage() (*storage.Storage, error) {
 	if v.open != nil {
 		return nil, fmt.Errorf("%s: %w", v.group, ErrInUse)
 	}
@@ -75,12 +75,12 @@ func (v *volume) handOut() (*storage.Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, c := range v.unsure {
+	for _, c := range v.failed {
 		if c.done(s) {
-			c.tell(v.disk.observer)
+			c.notify(v.disk.observer)
 		}
 	}
-	v.unsure = nil
+	v.failed = nil
 	h := &handle{volume: v, Storage: s, over: make(chan struct{}), sinks: map[*sink]bool{}}
 	v.open = h
 	return &storage.Storage{Path: s.Path, Logs: h, Stable: h, Snapshots: snapshots{h}, Closer: h}, nil
@@ -126,7 +126,7 @@ func (v *volume) has(c change) bool {
 
 // smallGrowProb is the probability that a small write needs more space. The stores never overwrite live data,
 // but reuse free space in their files.
-const maybe = 0.5
+const smallGrowProb = 0.5
 
 // handle is an open volume. It is valid from Storage until Close or a crash.
 type handle struct {
@@ -191,49 +191,49 @@ func (h *handle) StoreLogs(logs []*raft.Log) error {
 	}
 	last := logs[len(logs)-1]
 	return h.volume.disk.write(h, change{
-		on: h.volume.log, room: h.volume.room,
+		on: h.volume.log, growProb: h.volume.growProb,
 		do: func() error { return h.Logs.StoreLogs(logs) },
 		done: func(s *storage.Storage) bool {
 			var l raft.Log
 			return s.Logs.GetLog(last.Index, &l) == nil && l.Term == last.Term
 		},
-		tell: func(o Observer) { o.Stored(h.volume.group, logs) },
+		notify: func(o Observer) { o.LogsStored(h.volume.group, logs) },
 	})
 }
 
 func (h *handle) DeleteRange(from, to uint64) error {
 	return h.volume.disk.write(h, change{
-		on: h.volume.log, room: maybe,
+		on: h.volume.log, growProb: smallGrowProb,
 		do: func() error { return h.Logs.DeleteRange(from, to) },
 		done: func(s *storage.Storage) bool {
 			first, err1 := s.Logs.FirstIndex()
 			last, err2 := s.Logs.LastIndex()
 			return err1 == nil && err2 == nil && (last == 0 || last < from || first > to)
 		},
-		tell: func(o Observer) { o.Deleted(h.volume.group, from, to) },
+		notify: func(o Observer) { o.LogsDeleted(h.volume.group, from, to) },
 	})
 }
 
 func (h *handle) Set(key, value []byte) error {
 	return h.volume.disk.write(h, change{
-		on: h.volume.log, room: maybe,
+		on: h.volume.log, growProb: smallGrowProb,
 		do: func() error { return h.Stable.Set(key, value) },
 		done: func(s *storage.Storage) bool {
 			got, err := s.Stable.Get(key)
 			return err == nil && bytes.Equal(got, value)
 		},
-		tell: func(o Observer) { h.volume.tellSet(o, key, value) },
+		notify: func(o Observer) { h.volume.notifySet(o, key, value) },
 	})
 }
 
 func (h *handle) SetUint64(key []byte, n uint64) error {
 	return h.volume.disk.write(h, change{
-		on: h.volume.log, room: maybe,
+		on: h.volume.log, growProb: smallGrowProb,
 		do: func() error { return h.Stable.SetUint64(key, n) },
 		done: func(s *storage.Storage) bool {
 			got, err := s.Stable.GetUint64(key)
 			return err == nil && got == n
 		},
-		tell: func(o Observer) { h.volume.tellSetUint64(o, key, n) },
+		notify: func(o Observer) { h.volume.notifySetUint64(o, key, n) },
 	})
 }

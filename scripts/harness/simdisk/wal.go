@@ -47,14 +47,14 @@ func (s *segments) open() (*storage.Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &storage.Storage{Path: s.dir, Logs: settled{w}, Stable: w, Snapshots: kept, Closer: w}, nil
+	return &storage.Storage{Path: s.dir, Logs: syncRotation{w}, Stable: w, Snapshots: kept, Closer: w}, nil
 }
 
 // syncRotation is a log whose writes wait for any segment rotation that they trigger. raft-wal rotates in a
 // background goroutine, which would make runs with the same seed differ.
-type settled struct{ *storage.WAL }
+type syncRotation struct{ *storage.WAL }
 
-func (s settled) StoreLogs(logs []*raft.Log) error {
+func (s syncRotation) StoreLogs(logs []*raft.Log) error {
 	if err := s.WAL.StoreLogs(logs); err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (s settled) StoreLogs(logs []*raft.Log) error {
 	return s.DeleteRange(beyond, beyond) // waits for the new segment, and deletes nothing
 }
 
-func (s settled) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (s syncRotation) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 func (s *segments) begin() { s.fs.record() }
 

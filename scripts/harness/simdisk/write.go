@@ -10,12 +10,12 @@ import (
 
 // change is one write.
 type change struct {
-	on   part                        // the part of the volume that it changes
-	room float64                     // the probability that it needs more space from the file system
-	do   func() error                //
-	half func()                      // if not nil, called instead of do to leave a partial write
-	done func(*storage.Storage) bool // reports whether it is in a reopened storage
-	tell func(Observer)              // notifies the observer
+	on       part                        // the part of the volume that it changes
+	growProb float64                     // the probability that it needs more space from the file system
+	do       func() error                //
+	half     func()                      // if not nil, called instead of do to leave a partial write
+	done     func(*storage.Storage) bool // reports whether it is in a reopened storage
+	notify   func(Observer)              // notifies the observer
 }
 
 // write executes a write, subject to the disk's current faults.
@@ -30,12 +30,12 @@ func (d *Disk) write(h *handle, c change) error {
 	}
 	if d.armed > 0 {
 		if d.armed--; d.armed == 0 {
-			d.last(h.volume, c)
+			d.writeAndCrash(h.volume, c)
 			return ErrGone
 		}
 	}
 	err, tried := d.fault, d.fault == nil || d.rng.IntN(2) == 0
-	if d.full && d.rng.Float64() < c.room {
+	if d.full && d.rng.Float64() < c.growProb {
 		err, tried = &os.PathError{Op: "write", Path: h.volume.log.path(), Err: syscall.ENOSPC}, false
 	}
 	if !tried {
@@ -47,10 +47,10 @@ func (d *Disk) write(h *handle, c change) error {
 	h.volume.log.fail(d.fault)
 	defer h.volume.log.fail(nil)
 	if err := c.do(); err != nil {
-		h.volume.unsure = append(h.volume.unsure, c)
+		h.volume.failed = append(h.volume.failed, c)
 		return err
 	}
-	c.tell(d.observer)
+	c.notify(d.observer)
 	return err
 }
 
@@ -87,13 +87,13 @@ func (d *Disk) wait(h *handle) error {
 }
 
 // writeAndCrash executes the write during which the power fails.
-func (d *Disk) last(v *volume, c change) {
+func (d *Disk) writeAndCrash(v *volume, c change) {
 	when, then := d.when, d.then
 	c.on.begin()
 	err := c.do()
 	d.crash(when)
 	if when == Done && err == nil || when != Lost && v.has(c) {
-		c.tell(d.observer)
+		c.notify(d.observer)
 	}
 	if then != nil {
 		d.calls.Go(then)

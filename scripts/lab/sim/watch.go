@@ -159,8 +159,8 @@ func (d diskWatch) replica(dir string) (g *groupWatch, name string) {
 	return d.group(group, name), name
 }
 
-// Stored is called when entries were written to the disk.
-func (d diskWatch) Stored(name string, logs []*raft.Log) {
+// LogsStored is called when entries were written to the disk.
+func (d diskWatch) LogsStored(name string, logs []*raft.Log) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
@@ -180,8 +180,8 @@ func (d diskWatch) Stored(name string, logs []*raft.Log) {
 	}
 }
 
-// Voted is called when a vote was written to the disk.
-func (d diskWatch) Voted(name string, term uint64, candidate []byte) {
+// VoteStored is called when a vote was written to the disk.
+func (d diskWatch) VoteStored(name string, term uint64, candidate []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
@@ -192,11 +192,11 @@ func (d diskWatch) Voted(name string, term uint64, candidate []byte) {
 	g.votes[replica] = now
 }
 
-// Deleted is called when entries were deleted from the disk: the oldest ones, which a snapshot
+// LogsDeleted is called when entries were deleted from the disk: the oldest ones, which a snapshot
 // covers, or the newest ones, which another leader does not have. The leader of an earlier term may
 // still replace committed entries on a replica that does not know the later term. That replica was
 // not part of the majority that has committed them.
-func (d diskWatch) Deleted(name string, from, to uint64) {
+func (d diskWatch) LogsDeleted(name string, from, to uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
@@ -212,8 +212,8 @@ func (d diskWatch) Deleted(name string, from, to uint64) {
 	}
 }
 
-// Termed is called when a term was written to the disk.
-func (d diskWatch) Termed(name string, term uint64) {
+// TermStored is called when a term was written to the disk.
+func (d diskWatch) TermStored(name string, term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
@@ -223,8 +223,8 @@ func (d diskWatch) Termed(name string, term uint64) {
 	g.terms[replica] = term
 }
 
-// Kept is called when a snapshot is complete.
-func (d diskWatch) Kept(name string, index, term uint64) {
+// SnapshotStored is called when a snapshot is complete.
+func (d diskWatch) SnapshotStored(name string, index, term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
