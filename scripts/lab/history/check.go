@@ -126,13 +126,13 @@ func Check(ops []Op, o CheckOptions) Report {
 	if o.Workers == 0 {
 		o.Workers = runtime.GOMAXPROCS(0)
 	}
-	c := &check{o: o, reader: reader{fsm.DataCommands()}}
+	c := &checker{o: o, commandTable: commandTable{fsm.DataCommands()}}
 	c.report.Kinds = map[string]Count{}
 	c.count(ops)
 	parts, left := c.partitions(ops)
-	c.sessions = c.leases(ops)
-	c.single(ops, left)
-	results := c.judgeAll(parts)
+	c.sessions = c.checkSessions(ops)
+	c.checkEachOp(ops, left)
+	results := c.checkAll(parts)
 	for i, p := range parts {
 		c.report.Keys += len(p.keys)
 		c.report.Steps += results[i].steps
@@ -146,15 +146,15 @@ func Check(ops []Op, o CheckOptions) Report {
 }
 
 // checker holds the state of one call of Check.
-type check struct {
-	reader
+type checker struct {
+	commandTable
 	o        CheckOptions
 	sessions map[string]lease
 	mu       sync.Mutex // guards report while partitions are checked
 	report   Report
 }
 
-func (c *check) count(ops []Op) {
+func (c *checker) count(ops []Op) {
 	r := &c.report
 	r.Ops = len(ops)
 	for i := range ops {
@@ -175,7 +175,7 @@ func (c *check) count(ops []Op) {
 			r.Refusals++
 		}
 		r.Kinds[name] = n
-		if asked, endless := c.patience(op); op.Return != Never && !endless {
+		if asked, endless := c.blockTimeout(op); op.Return != Never && !endless {
 			r.Longest = max(r.Longest, op.Return-op.Call-asked)
 		}
 	}
@@ -186,7 +186,7 @@ const maxLines = 60
 
 // checkEachOp reports operations that are violations regardless of order: late, malformed, failed without a
 // fault, or not covered by a model.
-func (c *check) single(ops []Op, left []*Op) {
+func (c *checker) checkEachOp(ops []Op, left []*Op) {
 	var last time.Duration
 	for i := range ops {
 		last = max(last, ops[i].Call)
@@ -197,7 +197,7 @@ func (c *check) single(ops []Op, left []*Op) {
 	var late, garbled, denied []*Op
 	for i := range ops {
 		op := &ops[i]
-		asked, endless := c.patience(op)
+		asked, endless := c.blockTimeout(op)
 		if c.o.MaxDuration > 0 && !endless && min(op.Return, last)-op.Call > asked+c.o.MaxDuration {
 			late = append(late, op)
 		}
@@ -215,7 +215,7 @@ func (c *check) single(ops []Op, left []*Op) {
 }
 
 // blockTimeout returns how long op asked to block; endless is true if it set no timeout.
-func (c *check) patience(op *Op) (asked time.Duration, endless bool) {
+func (c *checker) blockTimeout(op *Op) (asked time.Duration, endless bool) {
 	if !c.has(op.Args, command.Blocking) {
 		return 0, false
 	}
@@ -227,7 +227,7 @@ func (c *check) patience(op *Op) (asked time.Duration, endless bool) {
 // script's source.
 func unknownScript(op *Op) bool { return strings.HasPrefix(op.Reply.Str, "NOSCRIPT") }
 
-func (c *check) list(why string, ops []*Op) {
+func (c *checker) list(why string, ops []*Op) {
 	if len(ops) == 0 {
 		return
 	}
@@ -241,20 +241,20 @@ func (c *check) list(why string, ops []*Op) {
 }
 
 // partitionResult is the result of checking one partition.
-type judgement struct {
+type partitionResult struct {
 	steps     int
 	searches  Searches
 	violation *Violation
 }
 
-func (c *check) judgeAll(parts []*partition) []judgement {
-	results := make([]judgement, len(parts))
+func (c *checker) checkAll(parts []*partition) []partitionResult {
+	results := make([]partitionResult, len(parts))
 	var next atomic.Int64
 	var workers sync.WaitGroup
 	for range min(c.o.Workers, len(parts)) {
 		workers.Go(func() {
 			for i := int(next.Add(1)) - 1; i < len(parts); i = int(next.Add(1)) - 1 {
-				results[i] = c.judge(parts[i])
+				results[i] = c.checkPartition(parts[i])
 			}
 		})
 	}
@@ -264,7 +264,7 @@ func (c *check) judgeAll(parts []*partition) []judgement {
 
 // model returns the model for p, or nil for queues, and a function that reports whether the model supports a
 // command.
-func (c *check) model(p *partition) (m model, knows func(args []string) bool) {
+func (c *checker) model(p *partition) (m model, knows func(args []string) bool) {
 	switch {
 	case p.has(isLock):
 		return newLocks(&c.o, c.sessions, p.ops), isLockCommand
@@ -273,22 +273,22 @@ func (c *check) model(p *partition) (m model, knows func(args []string) bool) {
 	case c.isQueue(p):
 		return nil, nil
 	}
-	return newValues(c.table, p.keys), isJudged
+	return newValues(c.table, p.keys), isValueCommand
 }
 
-func (c *check) judge(p *partition) judgement {
+func (c *checker) checkPartition(p *partition) partitionResult {
 	if p.has(c.isStream) {
-		return c.judgeStream(p)
+		return c.checkStream(p)
 	}
 	if p.has(usesPayloads) {
 		return c.checkMerges(p)
 	}
 	m, knows := c.model(p)
 	if m == nil {
-		return c.judgeQueue(p)
+		return c.checkQueue(p)
 	}
-	if op := p.foreign(knows); op != nil {
-		return judgement{violation: &Violation{
+	if op := p.unsupported(knows); op != nil {
+		return partitionResult{violation: &Violation{
 			Key: strings.Join(p.keys, " "), Why: "cannot be checked: the model for these keys does not support this operation", Text: op.String() + "\n",
 		}}
 	}
@@ -297,19 +297,19 @@ func (c *check) judge(p *partition) judgement {
 		steps /= 10 // with many possibly lost operations, a long search rarely finishes
 	}
 	ops := c.relevant(p.ops)
-	j := newJudge(m, ops, steps)
+	j := newSearcher(m, ops, steps)
 	v, _ := j.search(false)
-	if _, ok := m.(*values); ok && v == undecided && forgiven && explainedByLostSuffix(m, ops, steps/10) {
-		v = explained
+	if _, ok := m.(*values); ok && v == undecided && forgiven && linearizableWithLostSuffix(m, ops, steps/10) {
+		v = linearizable
 	}
-	done := judgement{steps: j.steps, searches: Searches{Total: 1}}
+	done := partitionResult{steps: j.steps, searches: Searches{Total: 1}}
 	if forgiven {
 		done.searches.Recovered = 1
 	}
 	if v == undecided {
 		done.searches.Undecided = 1
 	}
-	if v == unexplained || v == undecided && !forgiven {
+	if v == notLinearizable || v == undecided && !forgiven {
 		done.violation = c.explain(p, m, v)
 	}
 	return done

@@ -375,7 +375,7 @@ var recoveredHistories = []example{
 
 func TestClaimVerdicts(t *testing.T) {
 	o := CheckOptions{Healed: time.Second, Grace: 50 * time.Millisecond, Well: time.Second, Notice: 300 * time.Millisecond}
-	judgeAll(t, o, claimHistories)
+	checkExamples(t, o, claimHistories)
 	o.Recovered = []time.Duration{100 * time.Millisecond}
-	judgeAll(t, o, recoveredHistories)
+	checkExamples(t, o, recoveredHistories)
 }

@@ -9,7 +9,7 @@ import (
 
 // explain describes why p is not linearizable, or why its search was undecided. It finds the first reply that
 // makes the history impossible, and lists the operations before it.
-func (c *check) explain(p *partition, m model, v verdict) *Violation {
+func (c *checker) explain(p *partition, m model, v verdict) *Violation {
 	out := &Violation{Key: strings.Join(p.keys, " "), Why: "not linearizable"}
 	culprit, known := c.culprit(p, m)
 	if v == undecided {
@@ -20,18 +20,18 @@ func (c *check) explain(p *partition, m model, v verdict) *Violation {
 		ops = known
 	}
 	var b strings.Builder
-	j := newJudge(m, ops, c.o.MaxSteps)
+	j := newSearcher(m, ops, c.o.MaxSteps)
 	_, order := j.search(true)
-	c.tell(&b, j, order)
-	c.show(&b, p, culprit)
-	c.showSessions(&b, p)
+	c.printOrder(&b, j, order)
+	c.printOps(&b, p, culprit)
+	c.printSessions(&b, p)
 	out.Text = b.String()
 	return out
 }
 
 // culprit returns the first operation whose reply makes the history non-linearizable, and the history as it was
 // known at that time. It returns nil if the searches take too many steps.
-func (c *check) culprit(p *partition, m model) (culprit *Op, known []*Op) {
+func (c *checker) culprit(p *partition, m model) (culprit *Op, known []*Op) {
 	var replies []*Op
 	for _, op := range p.ops {
 		if op.Outcome == Answered {
@@ -44,7 +44,7 @@ func (c *check) culprit(p *partition, m model) (culprit *Op, known []*Op) {
 	for low < high {
 		middle := (low + high) / 2
 		ops := c.until(p, replies[middle].Return)
-		if v, _ := newJudge(m, ops, c.o.MaxSteps).search(false); v == unexplained {
+		if v, _ := newSearcher(m, ops, c.o.MaxSteps).search(false); v == notLinearizable {
 			culprit, known, high = replies[middle], ops, middle
 		} else {
 			low = middle + 1
@@ -55,7 +55,7 @@ func (c *check) culprit(p *partition, m model) (culprit *Op, known []*Op) {
 
 // until returns the history as it was known at time t. Operations without a reply by then have an unknown
 // outcome.
-func (c *check) until(p *partition, t time.Duration) []*Op {
+func (c *checker) until(p *partition, t time.Duration) []*Op {
 	var ops []*Op
 	for _, op := range p.ops {
 		if op.Call > t {
@@ -72,7 +72,7 @@ func (c *check) until(p *partition, t time.Duration) []*Op {
 }
 
 // printOrder prints the end of a partial linearization, and the answered operations that cannot follow it.
-func (c *check) tell(b *strings.Builder, j *judge, order []int) {
+func (c *checker) printOrder(b *strings.Builder, j *searcher, order []int) {
 	state := j.model.start()
 	placed := make([]bool, len(j.ops))
 	var last []string
@@ -105,7 +105,7 @@ func (c *check) tell(b *strings.Builder, j *judge, order []int) {
 const maxLast = 12
 
 // printOps prints the operations of p in call order, up to a few after the culprit.
-func (c *check) show(b *strings.Builder, p *partition, culprit *Op) {
+func (c *checker) printOps(b *strings.Builder, p *partition, culprit *Op) {
 	at := len(p.ops)
 	if i := slices.Index(p.ops, culprit); i >= 0 {
 		at = i + 1
@@ -123,7 +123,7 @@ func (c *check) show(b *strings.Builder, p *partition, culprit *Op) {
 }
 
 // printSessions prints the sessions that the operations of p use, with the last operations on each.
-func (c *check) showSessions(b *strings.Builder, p *partition) {
+func (c *checker) printSessions(b *strings.Builder, p *partition) {
 	var shown []string
 	for _, op := range p.ops {
 		id := sessionOf(op.Args)

@@ -11,30 +11,30 @@ import (
 // An entry is pending for the consumer that received it until another consumer claims it or it is acknowledged.
 // Once acknowledged, it is never pending again. [queueChecker.checkOnce] checks that the group delivers each
 // entry only once.
-type groupJudge struct {
-	*streamJudge
-	pending map[*element][]holding
+type consumerGroupChecker struct {
+	*streamChecker
+	pending map[*element][]pendingReply
 	acks    map[*element][]*Op // the XACKs that were not rejected
 	unknown []*Op              // operations with an unknown outcome that may have assigned entries to their consumer
 	created time.Duration      // the time by which the group certainly existed
 }
 
 // pendingReply is a reply that shows an entry as pending for a consumer.
-type holding struct {
+type pendingReply struct {
 	*Op
 	consumer string
 }
 
-func newGroupJudge(s *streamJudge) *groupJudge {
-	j := &groupJudge{streamJudge: s, pending: map[*element][]holding{}, acks: map[*element][]*Op{}, created: Never}
+func newConsumerGroupChecker(s *streamChecker) *consumerGroupChecker {
+	j := &consumerGroupChecker{streamChecker: s, pending: map[*element][]pendingReply{}, acks: map[*element][]*Op{}, created: Never}
 	for _, op := range s.ops {
-		j.note(op)
+		j.record(op)
 	}
 	return j
 }
 
 // record records what op shows or changes. Ids whose entry no reply has shown are ignored.
-func (j *groupJudge) note(op *Op) {
+func (j *consumerGroupChecker) record(op *Op) {
 	switch name := strings.ToLower(op.Args[0]); {
 	case op.Outcome == Refused:
 	case name == "xack":
@@ -44,7 +44,7 @@ func (j *groupJudge) note(op *Op) {
 			}
 		}
 	case op.Outcome == Unknown:
-		if gives(op.Args) {
+		if assigns(op.Args) {
 			j.unknown = append(j.unknown, op)
 		}
 	case name == "xgroup":
@@ -52,22 +52,22 @@ func (j *groupJudge) note(op *Op) {
 	case name == "xpending":
 		for _, p := range op.Reply.Elems {
 			if e := j.ids[parseID(p.Elems[0].Str)]; e != nil {
-				j.pending[e] = append(j.pending[e], holding{op, p.Elems[1].Str})
+				j.pending[e] = append(j.pending[e], pendingReply{op, p.Elems[1].Str})
 			}
 		}
 	case name == "xreadgroup", name == "xclaim", name == "xautoclaim":
 		for _, s := range entriesIn(op) {
 			e := j.ids[s.id]
-			j.pending[e] = append(j.pending[e], holding{op, consumerOf(op.Args)})
+			j.pending[e] = append(j.pending[e], pendingReply{op, consumerOf(op.Args)})
 		}
 	}
 }
 
-func (j *groupJudge) judge() {
+func (j *consumerGroupChecker) run() {
 	for _, e := range j.sorted {
-		j.settled(e)
+		j.checkAckedOnce(e)
 		for _, h := range j.pending[e] {
-			if !gives(h.Args) && !j.mayHave(e, h) {
+			if !assigns(h.Args) && !j.mayHave(e, h) {
 				j.wrong(e, "pending for %s, which never received it or lost it to another consumer: %s", h.consumer, h.Op)
 			}
 		}
@@ -78,18 +78,18 @@ func (j *groupJudge) judge() {
 		case op.Reply.IsError():
 			exists, missing := strings.HasPrefix(op.Reply.Str, "BUSYGROUP"), strings.HasPrefix(op.Reply.Str, "NOGROUP")
 			if !exists && !(missing && op.Call < j.created) {
-				j.odd(op, "unexpected error reply")
+				j.wrongReply(op, "unexpected error reply")
 			}
 		case name == "xack":
-			j.acknowledged(op)
-		case name == "xreadgroup" && !fresh(op.Args):
-			j.remembered(op)
+			j.checkAckCount(op)
+		case name == "xreadgroup" && !readsNew(op.Args):
+			j.checkPendingRead(op)
 		}
 	}
 }
 
 // checkAckedOnce checks that an entry is acknowledged at most once, and is not pending afterwards.
-func (j *groupJudge) settled(e *element) {
+func (j *consumerGroupChecker) checkAckedOnce(e *element) {
 	var by *Op
 	for _, op := range j.acks[e] {
 		if op.Outcome != Answered || int(op.Reply.Int) < len(op.Args[3:]) {
@@ -109,49 +109,49 @@ func (j *groupJudge) settled(e *element) {
 }
 
 // mayHave reports whether e can be pending for the consumer that the reply shown names.
-func (j *groupJudge) mayHave(e *element, shown holding) bool {
+func (j *consumerGroupChecker) mayHave(e *element, shown pendingReply) bool {
 	var last time.Duration // the earliest time at which another consumer last got e
 	for _, h := range j.pending[e] {
-		if gives(h.Args) && h.consumer != shown.consumer && h.Return < shown.Call {
+		if assigns(h.Args) && h.consumer != shown.consumer && h.Return < shown.Call {
 			last = max(last, h.Call)
 		}
 	}
 	return slices.ContainsFunc(j.unknown, func(op *Op) bool { return consumerOf(op.Args) == shown.consumer && op.Call < shown.Return }) ||
-		slices.ContainsFunc(j.pending[e], func(h holding) bool {
-			return gives(h.Args) && h.consumer == shown.consumer && h.Call < shown.Return && h.Return > last
+		slices.ContainsFunc(j.pending[e], func(h pendingReply) bool {
+			return assigns(h.Args) && h.consumer == shown.consumer && h.Call < shown.Return && h.Return > last
 		})
 }
 
 // certainlyPending reports whether e was pending when op executed: it was pending before, and no operation
 // other than op can have acknowledged it.
-func (j *groupJudge) surely(e *element, op *Op) bool {
-	return slices.ContainsFunc(j.pending[e], func(h holding) bool { return h.Return < op.Call }) &&
+func (j *consumerGroupChecker) certainlyPending(e *element, op *Op) bool {
+	return slices.ContainsFunc(j.pending[e], func(h pendingReply) bool { return h.Return < op.Call }) &&
 		!slices.ContainsFunc(j.acks[e], func(ack *Op) bool {
 			return ack != op && ack.Call < op.Return && (ack.Outcome == Unknown || ack.Reply.Int > 0)
 		})
 }
 
 // checkAckCount checks that the reply to XACK counts every entry that was pending.
-func (j *groupJudge) acknowledged(op *Op) {
+func (j *consumerGroupChecker) checkAckCount(op *Op) {
 	least := 0
 	for _, id := range op.Args[3:] {
-		if e := j.ids[parseID(id)]; e != nil && j.surely(e, op) {
+		if e := j.ids[parseID(id)]; e != nil && j.certainlyPending(e, op) {
 			least++
 		}
 	}
 	if int(op.Reply.Int) < least {
-		j.odd(op, "XACK counts too few entries: at least %d were pending", least)
+		j.wrongReply(op, "XACK counts too few entries: at least %d were pending", least)
 	}
 }
 
 // checkPendingRead checks that a consumer that reads its pending entries gets all of them.
-func (j *groupJudge) remembered(op *Op) {
+func (j *consumerGroupChecker) checkPendingRead(op *Op) {
 	me := consumerOf(op.Args)
 	for _, e := range j.sorted {
-		if !j.surely(e, op) || slices.ContainsFunc(j.pending[e], func(h holding) bool { return h.Op == op }) {
+		if !j.certainlyPending(e, op) || slices.ContainsFunc(j.pending[e], func(h pendingReply) bool { return h.Op == op }) {
 			continue
 		}
-		others := func(h holding) bool { return h.consumer != me && h.Call < op.Return }
+		others := func(h pendingReply) bool { return h.consumer != me && h.Call < op.Return }
 		claims := func(o *Op) bool { return consumerOf(o.Args) != me && o.Call < op.Return }
 		if !slices.ContainsFunc(j.pending[e], others) && !slices.ContainsFunc(j.unknown, claims) {
 			j.wrong(e, "missing from the pending entries of %s: %s", me, op)

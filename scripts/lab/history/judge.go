@@ -27,27 +27,27 @@ type model interface {
 // end operation that follows all replies. After the end everything is legal, so operations that never executed,
 // or whose effect nobody saw, go there. Otherwise the search would try each of them at every position where it
 // makes no difference.
-type judge struct {
+type searcher struct {
 	model model
 	ops   []*Op
 	// pipelines is the number of pipelines with at least two answered operations in this partition. For an
 	// operation in such a pipeline, pipeline holds the pipeline's index and position its place in it, counted
 	// from 1.
-	line, number []int
-	lines        int
-	steps, limit int
-	compared     int // state comparisons not yet counted as a step
+	pipeline, position []int
+	pipelines          int
+	steps, limit       int
+	compared           int // state comparisons not yet counted as a step
 }
 
 // comparisonsPerStep is the number of state comparisons that count as one step. They dominate a search in which
 // many states follow the same operations.
-const comparisons = 50
+const comparisonsPerStep = 50
 
 // searchState is a state of the search.
-type place struct {
-	state any
-	lines string // one byte per pipeline: the number of its operations linearized so far
-	ended bool
+type searchState struct {
+	state     any
+	pipelines string // one byte per pipeline: the number of its operations linearized so far
+	ended     bool
 }
 
 // end is the input of the artificial end operation.
@@ -57,13 +57,13 @@ const end = -1
 type verdict byte
 
 const (
-	explained verdict = iota
-	unexplained
+	linearizable verdict = iota
+	notLinearizable
 	undecided // the search took too many steps
 )
 
-func newJudge(m model, ops []*Op, limit int) *judge {
-	j := &judge{model: m, ops: ops, limit: limit, line: make([]int, len(ops)), number: make([]int, len(ops))}
+func newSearcher(m model, ops []*Op, limit int) *searcher {
+	j := &searcher{model: m, ops: ops, limit: limit, pipeline: make([]int, len(ops)), position: make([]int, len(ops))}
 	batches := map[int][]int{}
 	for i, op := range ops {
 		if op.Batch != 0 && op.Outcome == Answered {
@@ -76,16 +76,16 @@ func newJudge(m model, ops []*Op, limit int) *judge {
 			continue
 		}
 		for n, member := range members {
-			j.line[member], j.number[member] = j.lines, n+1
+			j.pipeline[member], j.position[member] = j.pipelines, n+1
 		}
-		j.lines++
+		j.pipelines++
 	}
 	return j
 }
 
 // search searches for a linearization. If verbose is set, it also returns the longest partial linearization, as
 // indexes into the operations.
-func (j *judge) search(verbose bool) (v verdict, longest []int) {
+func (j *searcher) search(verbose bool) (v verdict, longest []int) {
 	history, lastReturn := make([]porcupine.Operation, 0, len(j.ops)+1), int64(0)
 	for i, op := range j.ops {
 		o := porcupine.Operation{ClientId: op.Client, Input: i, Call: int64(op.Call), Return: math.MaxInt64}
@@ -97,15 +97,15 @@ func (j *judge) search(verbose bool) (v verdict, longest []int) {
 	}
 	history = append(history, porcupine.Operation{Input: end, Call: lastReturn + 1, Return: math.MaxInt64})
 	m := porcupine.Model{
-		Init: func() any { return place{state: j.model.start(), lines: string(make([]byte, j.lines))} },
-		Step: func(at, input, _ any) (bool, any) { return j.step(at.(place), input.(int)) },
+		Init: func() any { return searchState{state: j.model.start(), pipelines: string(make([]byte, j.pipelines))} },
+		Step: func(at, input, _ any) (bool, any) { return j.step(at.(searchState), input.(int)) },
 		Equal: func(a, b any) bool {
 			j.compare(1)
 			if j.steps > j.limit {
 				return true
 			}
-			x, y := a.(place), b.(place)
-			return x.ended == y.ended && x.lines == y.lines && (x.ended || j.model.equal(x.state, y.state))
+			x, y := a.(searchState), b.(searchState)
+			return x.ended == y.ended && x.pipelines == y.pipelines && (x.ended || j.model.equal(x.state, y.state))
 		},
 	}
 	j.steps, j.compared = 0, 0
@@ -114,7 +114,7 @@ func (j *judge) search(verbose bool) (v verdict, longest []int) {
 		var info porcupine.LinearizationInfo
 		result, info = porcupine.CheckOperationsVerbose(m, history, 0)
 		for _, order := range info.PartialLinearizations()[0] {
-			if order = j.explaining(order); len(order) > len(longest) {
+			if order = j.trimUnconfirmed(order); len(order) > len(longest) {
 				longest = order
 			}
 		}
@@ -123,15 +123,15 @@ func (j *judge) search(verbose bool) (v verdict, longest []int) {
 	}
 	switch {
 	case result == porcupine.Ok:
-		return explained, longest
+		return linearizable, longest
 	case j.steps > j.limit:
 		return undecided, longest
 	}
-	return unexplained, longest
+	return notLinearizable, longest
 }
 
 // trimUnconfirmed drops the operations after the last answered one, since no reply confirms them.
-func (j *judge) explaining(order []int) []int {
+func (j *searcher) trimUnconfirmed(order []int) []int {
 	for n := len(order); n > 0; n-- {
 		if i := order[n-1]; i < len(j.ops) && j.ops[i].Outcome == Answered {
 			return order[:n]
@@ -140,24 +140,24 @@ func (j *judge) explaining(order []int) []int {
 	return nil
 }
 
-func (j *judge) step(at place, input int) (bool, place) {
+func (j *searcher) step(at searchState, input int) (bool, searchState) {
 	if j.steps++; j.steps > j.limit {
 		return false, at // give up by making every further step illegal
 	}
 	if input == end {
-		return true, place{ended: true}
+		return true, searchState{ended: true}
 	}
 	if at.ended {
 		return true, at
 	}
-	if n := j.number[input]; n > 0 {
-		line := j.line[input]
-		if int(at.lines[line]) != n-1 {
+	if n := j.position[input]; n > 0 {
+		line := j.pipeline[input]
+		if int(at.pipelines[line]) != n-1 {
 			return false, at
 		}
-		lines := []byte(at.lines)
+		lines := []byte(at.pipelines)
 		lines[line]++
-		at.lines = string(lines)
+		at.pipelines = string(lines)
 	}
 	fits, next := j.model.step(at.state, j.ops[input])
 	at.state = next
@@ -169,8 +169,8 @@ func (j *judge) step(at place, input int) (bool, place) {
 }
 
 // compare accounts for n state comparisons, or equivalent work.
-func (j *judge) compare(n int) {
+func (j *searcher) compare(n int) {
 	j.compared += n
-	j.steps += j.compared / comparisons
-	j.compared %= comparisons
+	j.steps += j.compared / comparisonsPerStep
+	j.compared %= comparisonsPerStep
 }

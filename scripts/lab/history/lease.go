@@ -44,7 +44,7 @@ func isSession(args []string) bool {
 }
 
 // checkSessions checks the sessions of a history, and returns their bounds by session id.
-func (c *check) leases(ops []Op) map[string]lease {
+func (c *checker) checkSessions(ops []Op) map[string]lease {
 	byName := map[string]*sessionOps{}
 	var order []*sessionOps
 	for i := range ops {
@@ -75,7 +75,7 @@ func (c *check) leases(ops []Op) map[string]lease {
 	known := map[string]lease{}
 	for _, s := range order {
 		if s.id != "" {
-			known[s.id] = c.lease(s)
+			known[s.id] = c.checkSession(s)
 		} else if s.doubtful != "" {
 			known[s.doubtful] = lease{until: Never, ops: s.ops} // it has no bounds, but its client may close it
 		}
@@ -90,7 +90,7 @@ func (o *Op) ends() (closes, over bool) {
 }
 
 // checkSession checks one session and returns its bounds.
-func (c *check) lease(s *sessionOps) lease {
+func (c *checker) checkSession(s *sessionOps) lease {
 	l := locks{rate: 1 - float64(c.o.Drift)/1e6, slack: c.o.Slack}
 	known, closed, over, released := lease{until: Never, ops: s.ops}, Never, Never, Never
 	var last time.Duration // the latest time at which the node may have received a keepalive
@@ -131,7 +131,7 @@ func (c *check) lease(s *sessionOps) lease {
 	return known
 }
 
-func (c *check) wrongSession(s *sessionOps, wrong *Op, why string) {
+func (c *checker) wrongSession(s *sessionOps, wrong *Op, why string) {
 	var b strings.Builder
 	for _, op := range s.ops {
 		mark := " "

@@ -15,7 +15,7 @@ func TestSessionOpenedInTheLossWindowMayBeClosed(t *testing.T) {
 		{Args: []string{"SESSION.OPEN", "2000", "ID", "s"}, Call: 3 * time.Second, Return: 3 * time.Second, Outcome: Answered, Reply: resp.Str("s@east")},
 		{Args: []string{"SESSION.CLOSE", "s@east"}, Call: 13 * time.Second, Return: 13 * time.Second, Outcome: Answered, Reply: resp.Int(1)},
 	})
-	if l := new(check).leases(ops)["s@east"]; l.closedBy(12*time.Second) || !l.closedBy(13*time.Second) || l.from != 0 || l.until != Never {
+	if l := new(checker).checkSessions(ops)["s@east"]; l.closedBy(12*time.Second) || !l.closedBy(13*time.Second) || l.from != 0 || l.until != Never {
 		t.Errorf("bounds = %+v, want an unbounded session that is closed at 13 s", l)
 	}
 }

@@ -20,7 +20,7 @@ import (
 //
 // A reply that a [Recovery] has withdrawn may come from a lost state. It does not bind the cluster, but the
 // client has acted on it: it may have executed a payload, or resent an event under a new owner.
-type mergeCheck struct {
+type mergeChecker struct {
 	merges      map[string][]*Op // by event
 	events      []string         // the keys of merges, in call order
 	acquires    map[string][]*Op // by owner
@@ -52,8 +52,8 @@ func finalPayloadReads(resource string) [][]string {
 	return [][]string{cmd("GET", resource), cmd("HGETALL", "phonon_"+resource+".completions")}
 }
 
-func (c *check) checkMerges(p *partition) judgement {
-	m := &mergeCheck{merges: map[string][]*Op{}, acquires: map[string][]*Op{}, generations: map[int64]payloadRead{}, seen: map[string]bool{}}
+func (c *checker) checkMerges(p *partition) partitionResult {
+	m := &mergeChecker{merges: map[string][]*Op{}, acquires: map[string][]*Op{}, generations: map[int64]payloadRead{}, seen: map[string]bool{}}
 	var get *Op
 	for _, op := range p.ops {
 		m.read(op)
@@ -79,11 +79,11 @@ func (c *check) checkMerges(p *partition) judgement {
 	if m.violation != nil {
 		m.violation.Key = p.keys[0]
 	}
-	return judgement{violation: m.violation}
+	return partitionResult{violation: m.violation}
 }
 
 // fail records the first violation.
-func (m *mergeCheck) fail(why string, ops ...*Op) {
+func (m *mergeChecker) fail(why string, ops ...*Op) {
 	if m.violation != nil {
 		return
 	}
@@ -96,12 +96,12 @@ func (m *mergeCheck) fail(why string, ops ...*Op) {
 	m.violation = &Violation{Why: why, Text: text.String()}
 }
 
-func (m *mergeCheck) failEvent(event, what string, ops ...*Op) {
+func (m *mergeChecker) failEvent(event, what string, ops ...*Op) {
 	m.fail("event "+event+" "+what, slices.Concat(m.merges[event], ops)...)
 }
 
 // read records the events that op sent and the payloads that it returned.
-func (m *mergeCheck) read(op *Op) {
+func (m *mergeChecker) read(op *Op) {
 	v := op.Reply
 	if op.Outcome != Answered {
 		v = op.Withdrawn
@@ -150,13 +150,13 @@ func notEnabled(v resp.Value) bool {
 	return v.IsError() && strings.HasPrefix(v.Str, "ERR this command can be used when ")
 }
 
-func (m *mergeCheck) unfinished(p payloadRead) {
+func (m *mergeChecker) unfinished(p payloadRead) {
 	if p.op.Outcome == Answered {
 		m.open = append(m.open, p)
 	}
 }
 
-func (m *mergeCheck) ended(generation int64, p payloadRead) {
+func (m *mergeChecker) ended(generation int64, p payloadRead) {
 	for _, event := range p.events() {
 		m.seen[event] = true
 	}
@@ -169,7 +169,7 @@ func (m *mergeCheck) ended(generation int64, p payloadRead) {
 	}
 }
 
-func (m *mergeCheck) countEvents() {
+func (m *mergeChecker) countEvents() {
 	stored := map[string]*Op{} // by event, the operation that showed it in an ended generation
 	for _, generation := range slices.Sorted(maps.Keys(m.generations)) {
 		p := m.generations[generation]
@@ -200,7 +200,7 @@ func (m *mergeCheck) countEvents() {
 }
 
 // checkPayload reports duplicate events in a payload, and events that must not be in it.
-func (m *mergeCheck) checkPayload(p payloadRead) {
+func (m *mergeChecker) checkPayload(p payloadRead) {
 	has := map[string]bool{}
 	for _, event := range p.events() {
 		if has[event] {
@@ -213,7 +213,7 @@ func (m *mergeCheck) checkPayload(p payloadRead) {
 	}
 }
 
-func (m *mergeCheck) doubled(event string, ops ...*Op) {
+func (m *mergeChecker) doubled(event string, ops ...*Op) {
 	merges := m.merges[event]
 	for i, op := range merges {
 		if mergeStatus(op.Withdrawn) == "noref" && i+1 < len(merges) && merges[i+1].Args[2] != op.Args[2] {
@@ -224,7 +224,7 @@ func (m *mergeCheck) doubled(event string, ops ...*Op) {
 }
 
 // acknowledged returns the first merge of an event that was answered with "merged", or nil.
-func (m *mergeCheck) acknowledged(event string) *Op {
+func (m *mergeChecker) acknowledged(event string) *Op {
 	for _, op := range m.merges[event] {
 		if op.Outcome == Answered && mergeStatus(op.Reply) == "merged" {
 			return op
@@ -235,7 +235,7 @@ func (m *mergeCheck) acknowledged(event string) *Op {
 
 // mayHaveMerged reports whether a merge can have taken effect. An unknown outcome is ruled out by a later
 // "noref", unless the owner has acquired another reference since.
-func (m *mergeCheck) mayHaveMerged(event string, op *Op) bool {
+func (m *mergeChecker) mayHaveMerged(event string, op *Op) bool {
 	if op.Outcome != Unknown {
 		return mergeStatus(op.Reply) == "merged"
 	}
@@ -248,7 +248,7 @@ func (m *mergeCheck) mayHaveMerged(event string, op *Op) bool {
 
 // checkRepeats checks that retries after an acknowledgement get the same reply. Only the token and the payload
 // may differ.
-func (m *mergeCheck) checkRepeats(event string, ack *Op) {
+func (m *mergeChecker) checkRepeats(event string, ack *Op) {
 	merges := m.merges[event]
 	for _, op := range merges {
 		if op.Outcome != Answered || op.Call < ack.Return || op.Args[2] != ack.Args[2] {

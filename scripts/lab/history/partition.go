@@ -16,10 +16,10 @@ type partition struct {
 }
 
 // commandTable looks up commands in the state machine's table.
-type reader struct{ table *fsm.Table }
+type commandTable struct{ table *fsm.Table }
 
 // keys returns the keys of a command, or nil if it is unknown or invalid.
-func (r reader) keys(args []string) []string {
+func (r commandTable) keys(args []string) []string {
 	call := callOf(args)
 	cmd := r.table.Lookup(call.Args)
 	if cmd == nil || !cmd.ArityOK(len(args)) {
@@ -37,7 +37,7 @@ func (r reader) keys(args []string) []string {
 }
 
 // keysOf returns the keys of all commands of an operation.
-func (r reader) keysOf(op *Op) (keys []string) {
+func (r commandTable) keysOf(op *Op) (keys []string) {
 	for _, args := range op.commands() {
 		keys = append(keys, r.keys(args)...)
 	}
@@ -45,28 +45,28 @@ func (r reader) keysOf(op *Op) (keys []string) {
 }
 
 // readOnly reports whether all commands of op are read-only.
-func (r reader) readOnly(op *Op) bool {
+func (r commandTable) readOnly(op *Op) bool {
 	return !slices.ContainsFunc(op.commands(), func(args []string) bool { return !r.has(args, command.ReadOnly) })
 }
 
 // has reports whether a command's spec has flag.
-func (r reader) has(args []string, flag command.Flags) bool {
+func (r commandTable) has(args []string, flag command.Flags) bool {
 	cmd := r.table.Lookup(callOf(args).Args)
 	return cmd != nil && cmd.Has(flag)
 }
 
 // unchecked lists commands that have no key or only prepare others. They are counted but not checked.
-var harmless = wordSet("ping echo script info hello auth select client time dbsize command config watch")
+var unchecked = wordSet("ping echo script info hello auth select client time dbsize command config watch")
 
 // partitions splits the history into independently checkable partitions, ordered by first call. left lists the
 // operations that belong to none and cannot be checked.
-func (r reader) partitions(ops []Op) (parts []*partition, left []*Op) {
+func (r commandTable) partitions(ops []Op) (parts []*partition, left []*Op) {
 	sets := union{}
 	first := make([]string, len(ops))
 	for i := range ops {
 		keys := r.keysOf(&ops[i])
 		if len(keys) == 0 {
-			if len(ops[i].Args) == 0 || !harmless[strings.ToLower(ops[i].Args[0])] && !isSession(ops[i].Args) {
+			if len(ops[i].Args) == 0 || !unchecked[strings.ToLower(ops[i].Args[0])] && !isSession(ops[i].Args) {
 				left = append(left, &ops[i])
 			}
 			continue
@@ -122,7 +122,7 @@ func (p *partition) has(kind func(args []string) bool) bool {
 }
 
 // unsupported returns an operation that the partition's model does not support, or nil.
-func (p *partition) foreign(knows func(args []string) bool) *Op {
+func (p *partition) unsupported(knows func(args []string) bool) *Op {
 	for _, op := range p.ops {
 		if slices.ContainsFunc(op.commands(), func(args []string) bool { return !knows(args) }) {
 			return op
@@ -132,12 +132,12 @@ func (p *partition) foreign(knows func(args []string) bool) *Op {
 }
 
 // isValueCommand reports whether [valueModel] supports a command.
-func isJudged(args []string) bool {
+func isValueCommand(args []string) bool {
 	name := strings.ToLower(args[0])
 	if name == "set" {
 		return !slices.ContainsFunc(args[min(3, len(args)):], hasTTL)
 	}
-	return judged[name] || findScript(args) != nil
+	return valueCommands[name] || findScript(args) != nil
 }
 
 // hasTTL reports whether an option of SET concerns the TTL.
@@ -150,7 +150,7 @@ func hasTTL(option string) bool {
 }
 
 // relevant drops the operations that cannot affect the search: rejected ones, and reads without a reply.
-func (r reader) relevant(ops []*Op) []*Op {
+func (r commandTable) relevant(ops []*Op) []*Op {
 	var kept []*Op
 	for _, op := range ops {
 		if op.Outcome == Answered || op.Outcome == Unknown && !r.readOnly(op) {
@@ -163,7 +163,7 @@ func (r reader) relevant(ops []*Op) []*Op {
 // FinalReads returns commands that read the whole value of every key in the history. After the faults have
 // ended, the caller must send and record them through every node; otherwise nothing observes the last writes.
 func FinalReads(ops []Op) [][]string {
-	r := reader{fsm.DataCommands()}
+	r := commandTable{fsm.DataCommands()}
 	var reads [][]string
 	merged := map[string]bool{}
 	for i := range ops {
@@ -205,7 +205,7 @@ func FinalReads(ops []Op) [][]string {
 
 // kind returns the value type that a command operates on, as TYPE names it, or "" for string and generic
 // commands.
-func (r reader) kind(args []string) string {
+func (r commandTable) kind(args []string) string {
 	switch cmd := r.table.Lookup(callOf(args).Args); {
 	case cmd == nil: // EXEC, whose commands are in Op.Calls
 	case cmd.Group == "sorted-set":

@@ -20,12 +20,12 @@ import (
 // does not count. An available element must be delivered to a client that is blocked on its key.
 //
 // Each element is checked on its own, without a search.
-type queueJudge struct {
-	c        *check
-	elements map[string]*element
-	takers   []*Op // operations with an unknown outcome that may have taken a missing element
-	vain     []*Op // blocking operations that returned no element
-	lines    []string
+type queueChecker struct {
+	c           *checker
+	elements    map[string]*element
+	takers      []*Op // operations with an unknown outcome that may have taken a missing element
+	emptyHanded []*Op // blocking operations that returned no element
+	lines       []string
 }
 
 // element is what the history shows about one element.
@@ -37,53 +37,53 @@ type element struct {
 	left  []string
 	moved bool // it is in the destination list of BLMOVE and BRPOPLPUSH
 	// presentBy is the time by which it was certainly in its key, or Never if unknown.
-	there time.Duration
-	id    entryID // for a stream entry
+	presentBy time.Duration
+	id        entryID // for a stream entry
 }
 
 // item is an element with the key to which it was pushed, or from which it was taken.
 type item struct{ key, element string }
 
 // isQueue reports whether p contains a blocking command.
-func (c *check) isQueue(p *partition) bool {
+func (c *checker) isQueue(p *partition) bool {
 	return slices.ContainsFunc(p.ops, func(op *Op) bool { return c.has(op.Args, command.Blocking) })
 }
 
-func (c *check) judgeQueue(p *partition) judgement {
-	j := &queueJudge{c: c, elements: map[string]*element{}}
+func (c *checker) checkQueue(p *partition) partitionResult {
+	j := &queueChecker{c: c, elements: map[string]*element{}}
 	for _, op := range p.ops {
-		j.pushed(op)
+		j.recordPushes(op)
 	}
 	for _, op := range p.ops {
-		j.delivered(op)
+		j.recordDeliveries(op)
 	}
-	if ended := j.left(p); ended {
-		j.missing()
+	if ended := j.recordRemaining(p); ended {
+		j.checkMissing()
 	}
 	for _, name := range slices.Sorted(maps.Keys(j.elements)) {
-		j.once(j.elements[name])
+		j.checkOnce(j.elements[name])
 	}
 	for _, op := range p.ops {
-		j.kept(op)
+		j.checkStarvation(op)
 	}
 	return j.verdict(p)
 }
 
 // verdict returns the violations found as one result.
-func (j *queueJudge) verdict(p *partition) judgement {
+func (j *queueChecker) verdict(p *partition) partitionResult {
 	j.c.mu.Lock()
 	j.c.report.Elements += len(j.elements)
 	j.c.mu.Unlock()
 	if len(j.lines) == 0 {
-		return judgement{}
+		return partitionResult{}
 	}
-	return judgement{violation: &Violation{
+	return partitionResult{violation: &Violation{
 		Key: strings.Join(p.keys, " "), Why: fmt.Sprintf("%d queue anomalies (lost, duplicated, phantom or withheld elements)", len(j.lines)),
 		Text: strings.Join(j.lines[:min(len(j.lines), maxLines)], "\n") + "\n",
 	}}
 }
 
-func (j *queueJudge) wrong(e *element, format string, args ...any) {
+func (j *queueChecker) wrong(e *element, format string, args ...any) {
 	line := fmt.Sprintf("%s: %s", e.name, fmt.Sprintf(format, args...))
 	if e.push != nil {
 		line += "\n    pushed by " + e.push.String()
@@ -98,14 +98,14 @@ func (j *queueJudge) wrong(e *element, format string, args ...any) {
 }
 
 // recordPushes records the elements that op pushes.
-func (j *queueJudge) pushed(op *Op) {
+func (j *queueChecker) recordPushes(op *Op) {
 	if op.Outcome == Refused || op.Outcome == Answered && (op.Reply.IsError() || isNil(op.Reply)) {
 		return
 	}
 	for _, i := range pushes(op) {
-		e := &element{name: i.element, key: i.key, push: op, there: Never}
+		e := &element{name: i.element, key: i.key, push: op, presentBy: Never}
 		if op.Outcome == Answered {
-			e.there = op.Return
+			e.presentBy = op.Return
 		}
 		j.elements[i.element] = e
 	}
@@ -136,15 +136,15 @@ func pushes(op *Op) (items []item) {
 }
 
 // recordDeliveries records the elements that op delivered to its client.
-func (j *queueJudge) delivered(op *Op) {
+func (j *queueChecker) recordDeliveries(op *Op) {
 	if !j.c.has(op.Args, command.Blocking) {
 		return
 	}
 	if op.Outcome != Answered || op.Reply.IsError() || isNil(op.Reply) {
-		j.vain = append(j.vain, op)
+		j.emptyHanded = append(j.emptyHanded, op)
 	}
 	if op.Outcome == Unknown {
-		j.takers = append(j.takers, slices.Repeat([]*Op{op}, most(op.Args))...)
+		j.takers = append(j.takers, slices.Repeat([]*Op{op}, maxCount(op.Args))...)
 	}
 	if op.Outcome != Answered {
 		return
@@ -158,9 +158,9 @@ func (j *queueJudge) delivered(op *Op) {
 	}
 }
 
-func (j *queueJudge) find(name string) *element {
+func (j *queueChecker) find(name string) *element {
 	if j.elements[name] == nil {
-		j.elements[name] = &element{name: name, there: Never}
+		j.elements[name] = &element{name: name, presentBy: Never}
 	}
 	return j.elements[name]
 }
@@ -174,7 +174,7 @@ func sources(args []string) (keys []string) {
 }
 
 // maxCount returns the number of elements that a command may return at most.
-func most(args []string) int {
+func maxCount(args []string) int {
 	if i := slices.Index(args, "COUNT"); i >= 0 && i+1 < len(args) {
 		n, _ := strconv.Atoi(args[i+1])
 		return n
@@ -194,7 +194,7 @@ func deliveries(op *Op) (items []item) {
 	switch {
 	case isNil(v):
 		return nil
-	case fresh(op.Args):
+	case readsNew(op.Args):
 		for _, e := range entriesIn(op) {
 			items = append(items, item{sources(op.Args)[0], e.value})
 		}
@@ -225,7 +225,7 @@ func deliveries(op *Op) (items []item) {
 
 // recordRemaining records the elements left in each key, according to its last full read. It returns false if a
 // key was never read.
-func (j *queueJudge) left(p *partition) bool {
+func (j *queueChecker) recordRemaining(p *partition) bool {
 	last := map[string]*Op{}
 	for _, op := range p.ops {
 		name := strings.ToLower(op.Args[0])
@@ -262,7 +262,7 @@ func (j *queueJudge) left(p *partition) bool {
 }
 
 // checkOnce checks that e was pushed and ended up in at most one place.
-func (j *queueJudge) once(e *element) {
+func (j *queueChecker) checkOnce(e *element) {
 	places := len(e.left)
 	for _, op := range e.taken {
 		if e.push != nil && op.Return < e.push.Call {
@@ -284,7 +284,7 @@ func (j *queueJudge) once(e *element) {
 
 // checkMissing checks that each missing element can have been taken by an operation with an unknown outcome,
 // and that some operation moved each moved element.
-func (j *queueJudge) missing() {
+func (j *queueChecker) checkMissing() {
 	done := map[*Op]bool{} // pushes of which an element was seen, so that they executed in full
 	for _, e := range j.elements {
 		if e.push != nil && (len(e.taken) > 0 || e.left != nil) {
@@ -295,7 +295,7 @@ func (j *queueJudge) missing() {
 	var wanted []*element
 	for _, name := range slices.Sorted(maps.Keys(j.elements)) {
 		e := j.elements[name]
-		nowhere := len(e.taken) == 0 && e.left == nil && (e.there < Never || done[e.push])
+		nowhere := len(e.taken) == 0 && e.left == nil && (e.presentBy < Never || done[e.push])
 		moved := slices.ContainsFunc(e.taken, func(op *Op) bool { return moves(op.Args) })
 		switch {
 		case e.push == nil:
@@ -308,7 +308,7 @@ func (j *queueJudge) missing() {
 	for i, e := range wanted {
 		m.may = append(m.may, nil)
 		for t, op := range j.takers {
-			if j.may(op, e) {
+			if j.mayHaveTaken(op, e) {
 				m.may[i] = append(m.may[i], t)
 			}
 		}
@@ -320,7 +320,7 @@ func (j *queueJudge) missing() {
 		} else {
 			j.wrong(e, "lost: no client can have taken it")
 		}
-		j.suspects(e)
+		j.listSuspects(e)
 	}
 	for t, n := range m.by {
 		if n > 0 && j.takers[t].Gone {
@@ -336,9 +336,9 @@ const maxSuspects = 12
 
 // listSuspects lists the operations that were blocked on the key of a missing element after its push, and
 // returned nothing.
-func (j *queueJudge) suspects(e *element) {
+func (j *queueChecker) listSuspects(e *element) {
 	shown := 0
-	for _, op := range j.vain {
+	for _, op := range j.emptyHanded {
 		if shown < maxSuspects && op.Return >= e.push.Call && slices.Contains(sources(op.Args), e.key) && moves(op.Args) == e.moved {
 			j.lines[len(j.lines)-1] += "\n    suspect   " + op.String()
 			shown++
@@ -348,7 +348,7 @@ func (j *queueJudge) suspects(e *element) {
 
 // mayHaveTaken reports whether op, whose outcome is unknown, can have taken e. A disconnected client can do so
 // until its node notices the disconnect.
-func (j *queueJudge) may(op *Op, e *element) bool {
+func (j *queueChecker) mayHaveTaken(op *Op, e *element) bool {
 	if !slices.Contains(sources(op.Args), e.key) || moves(op.Args) != e.moved {
 		return false
 	}
@@ -382,23 +382,23 @@ func (m *matching) place(i int) bool {
 }
 
 // timedOut reports whether op blocked without a result until after the faults had ended.
-func (j *queueJudge) inVain(op *Op) bool {
+func (j *queueChecker) timedOut(op *Op) bool {
 	vain := op.Outcome == Answered && isNil(op.Reply) || op.Gone
 	return j.c.o.Well > 0 && vain && op.Return >= j.c.o.Well && j.c.has(op.Args, command.Blocking)
 }
 
 // checkStarvation reports an element that stayed available, after the faults had ended, while op was blocked on
 // its key.
-func (j *queueJudge) kept(op *Op) {
-	if !j.inVain(op) {
+func (j *queueChecker) checkStarvation(op *Op) {
+	if !j.timedOut(op) {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(j.elements)) {
 		e := j.elements[name]
-		if e.there == Never || !slices.Contains(sources(op.Args), e.key) {
+		if e.presentBy == Never || !slices.Contains(sources(op.Args), e.key) {
 			continue
 		}
-		from, to := max(e.there, op.Call, j.c.o.Well), op.Return
+		from, to := max(e.presentBy, op.Call, j.c.o.Well), op.Return
 		switch {
 		case len(e.taken) > 0:
 			to = min(to, e.taken[0].Call)

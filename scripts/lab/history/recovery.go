@@ -72,7 +72,7 @@ const lateOps = 5
 // some time took effect with their original replies, and later ones were lost. Each is a special case of ops,
 // so one that is linearizable decides the search, which would otherwise try every subset of the MaybeLost
 // operations.
-func explainedByLostSuffix(m model, ops []*Op, steps int) bool {
+func linearizableWithLostSuffix(m model, ops []*Op, steps int) bool {
 	forgiven := slices.DeleteFunc(slices.Clone(ops), func(op *Op) bool { return !op.Forgiven })
 	slices.SortFunc(forgiven, func(a, b *Op) int { return cmp.Compare(a.Call, b.Call) })
 	for _, late := range []int{0, lateOps} {
@@ -91,7 +91,7 @@ func explainedByLostSuffix(m model, ops []*Op, steps int) bool {
 					guess = append(guess, op)
 				}
 			}
-			if v, _ := newJudge(m, guess, steps).search(false); v == explained {
+			if v, _ := newSearcher(m, guess, steps).search(false); v == linearizable {
 				return true
 			}
 		}

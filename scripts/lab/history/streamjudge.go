@@ -16,61 +16,61 @@ import (
 // every requested entry that was certainly present, and a blocked client gets a new entry.
 //
 // The entries are also checked as the elements of a queue that the consumer group consumes.
-type streamJudge struct {
-	queueJudge
+type streamChecker struct {
+	queueChecker
 	ops    []*Op
 	ids    map[entryID]*element
 	sorted []*element // by value, so that reports are deterministic
 }
 
 // isStream reports whether args is a stream command.
-func (r reader) isStream(args []string) bool { return r.kind(args) == "stream" }
+func (r commandTable) isStream(args []string) bool { return r.kind(args) == "stream" }
 
-func (c *check) judgeStream(p *partition) judgement {
-	j := &streamJudge{queueJudge: queueJudge{c: c, elements: map[string]*element{}}, ops: p.ops, ids: map[entryID]*element{}}
+func (c *checker) checkStream(p *partition) partitionResult {
+	j := &streamChecker{queueChecker: queueChecker{c: c, elements: map[string]*element{}}, ops: p.ops, ids: map[entryID]*element{}}
 	for _, op := range p.ops {
-		j.pushed(op)
+		j.recordPushes(op)
 	}
 	for _, op := range p.ops {
-		j.shown(op)
-		if fresh(op.Args) {
-			j.delivered(op)
+		j.recordEntries(op)
+		if readsNew(op.Args) {
+			j.recordDeliveries(op)
 		}
 	}
 	for _, value := range slices.Sorted(maps.Keys(j.elements)) {
 		j.sorted = append(j.sorted, j.elements[value])
 	}
-	j.waiting()
-	j.missing()
+	j.recordUndelivered()
+	j.checkMissing()
 	for _, e := range j.sorted {
-		j.once(e)
+		j.checkOnce(e)
 	}
-	j.rising()
+	j.checkIDOrder()
 	for _, op := range p.ops {
 		switch name := strings.ToLower(op.Args[0]); {
-		case fresh(op.Args):
-			j.kept(op)
+		case readsNew(op.Args):
+			j.checkStarvation(op)
 		case name == "xlen":
-			j.counted(op)
+			j.checkLength(op)
 		case name == "xrange", name == "xread":
-			j.complete(op)
+			j.checkComplete(op)
 		}
 	}
-	newGroupJudge(j).judge()
+	newConsumerGroupChecker(j).run()
 	return j.verdict(p)
 }
 
 // wrongReply reports an operation whose reply is wrong.
-func (j *streamJudge) odd(op *Op, format string, args ...any) {
+func (j *streamChecker) wrongReply(op *Op, format string, args ...any) {
 	j.lines = append(j.lines, fmt.Sprintf(format, args...)+"\n    "+op.String())
 }
 
 // recordEntries records and validates the entries in a reply.
-func (j *streamJudge) shown(op *Op) {
+func (j *streamChecker) recordEntries(op *Op) {
 	list := entriesIn(op)
 	for i, s := range list {
 		if i > 0 && list[i-1].id.compare(s.id) >= 0 {
-			j.odd(op, "entries are not in id order")
+			j.wrongReply(op, "entries are not in id order")
 		}
 		e := j.find(s.value)
 		switch other := j.ids[s.id]; {
@@ -81,20 +81,20 @@ func (j *streamJudge) shown(op *Op) {
 		case e.push != nil && op.Return < e.push.Call:
 			j.wrong(e, "read before it was added: %s", op)
 		}
-		e.id, e.there, j.ids[s.id] = s.id, min(e.there, op.Return), e
+		e.id, e.presentBy, j.ids[s.id] = s.id, min(e.presentBy, op.Return), e
 	}
 }
 
 // recordUndelivered records the entries that the group may not have delivered by the end. It delivers in id
 // order, so an entry was delivered or lost if a later reply has a higher id, or fewer entries than requested.
-func (j *streamJudge) waiting() {
+func (j *streamChecker) recordUndelivered() {
 	for _, e := range j.sorted {
 		passed := func(op *Op) bool {
-			if !fresh(op.Args) || op.Outcome != Answered || op.Reply.IsError() || e.there >= op.Call {
+			if !readsNew(op.Args) || op.Outcome != Answered || op.Reply.IsError() || e.presentBy >= op.Call {
 				return false
 			}
 			list := entriesIn(op)
-			return len(list) < most(op.Args) || list[len(list)-1].id.compare(e.id) > 0
+			return len(list) < maxCount(op.Args) || list[len(list)-1].id.compare(e.id) > 0
 		}
 		if len(e.taken) == 0 && !slices.ContainsFunc(j.ops, passed) {
 			e.left = []string{e.key}
@@ -103,7 +103,7 @@ func (j *streamJudge) waiting() {
 }
 
 // checkIDOrder checks that ids increase in real-time order.
-func (j *streamJudge) rising() {
+func (j *streamChecker) checkIDOrder() {
 	var added []*element
 	for _, op := range j.ops {
 		if !strings.EqualFold(op.Args[0], "xadd") || len(entriesIn(op)) == 0 {
@@ -121,13 +121,13 @@ func (j *streamJudge) rising() {
 }
 
 // checkLength checks the reply to XLEN.
-func (j *streamJudge) counted(op *Op) {
+func (j *streamChecker) checkLength(op *Op) {
 	if op.Outcome != Answered || op.Reply.IsError() {
 		return
 	}
 	least, most := 0, 0
 	for _, e := range j.sorted {
-		if e.there < op.Call {
+		if e.presentBy < op.Call {
 			least++
 		}
 		if e.push != nil && e.push.Call < op.Return {
@@ -135,13 +135,13 @@ func (j *streamJudge) counted(op *Op) {
 		}
 	}
 	if n := int(op.Reply.Int); n < least || n > most {
-		j.odd(op, "wrong length, want %d to %d", least, most)
+		j.wrongReply(op, "wrong length, want %d to %d", least, most)
 	}
 }
 
 // checkComplete checks that the reply to XRANGE or XREAD omits no entry.
-func (j *streamJudge) complete(op *Op) {
-	answered, vain := op.Outcome == Answered && !op.Reply.IsError(), j.inVain(op)
+func (j *streamChecker) checkComplete(op *Op) {
+	answered, vain := op.Outcome == Answered && !op.Reply.IsError(), j.timedOut(op)
 	if !answered && !vain {
 		return
 	}
@@ -150,17 +150,17 @@ func (j *streamJudge) complete(op *Op) {
 		after = parseID(strings.TrimPrefix(op.Args[2], "("))
 	}
 	if slices.Contains(op.Args, "COUNT") {
-		limit = most(op.Args)
+		limit = maxCount(op.Args)
 	}
 	list := entriesIn(op)
 	for _, e := range j.sorted {
 		switch {
-		case e.there == Never, e.id.compare(after) <= 0, len(list) == limit && e.id.compare(list[limit-1].id) > 0:
+		case e.presentBy == Never, e.id.compare(after) <= 0, len(list) == limit && e.id.compare(list[limit-1].id) > 0:
 		case slices.ContainsFunc(list, func(s shownEntry) bool { return s.id == e.id }):
-		case answered && e.there < op.Call:
+		case answered && e.presentBy < op.Call:
 			j.wrong(e, "present with id %s, but missing from a later reply: %s", e.id, op)
-		case vain && op.Return-max(e.there, op.Call, j.c.o.Well) > j.c.o.Notice:
-			j.wrong(e, "available for %v while this operation stayed blocked: %s", (op.Return - e.there).Round(time.Millisecond), op)
+		case vain && op.Return-max(e.presentBy, op.Call, j.c.o.Well) > j.c.o.Notice:
+			j.wrong(e, "available for %v while this operation stayed blocked: %s", (op.Return - e.presentBy).Round(time.Millisecond), op)
 		}
 	}
 }

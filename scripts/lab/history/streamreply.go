@@ -62,13 +62,13 @@ func entriesIn(op *Op) (list []shownEntry) {
 }
 
 // readsNew reports whether a command asks a consumer group for entries that were never delivered.
-func fresh(args []string) bool {
+func readsNew(args []string) bool {
 	return strings.EqualFold(args[0], "xreadgroup") && args[len(args)-1] == ">"
 }
 
 // assigns reports whether a command assigns entries to a consumer, and does not just list pending ones.
-func gives(args []string) bool {
-	return fresh(args) || slices.Contains([]string{"xclaim", "xautoclaim"}, strings.ToLower(args[0]))
+func assigns(args []string) bool {
+	return readsNew(args) || slices.Contains([]string{"xclaim", "xautoclaim"}, strings.ToLower(args[0]))
 }
 
 // consumerOf returns the consumer that XREADGROUP, XCLAIM or XAUTOCLAIM names.

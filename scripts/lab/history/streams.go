@@ -158,7 +158,7 @@ func (c *StreamClient) saw(op *Op) {
 			}
 		}
 	case name == "xreadgroup", name == "xclaim", name == "xautoclaim":
-		if name == "xreadgroup" && !fresh(op.Args) {
+		if name == "xreadgroup" && !readsNew(op.Args) {
 			c.held = nil // the reply lists all pending entries
 		}
 		for _, e := range entriesIn(op) {

@@ -33,11 +33,11 @@ func (s streamServer) do(args []string) resp.Value {
 	v := s.run(args)
 	name := strings.ToLower(args[0])
 	switch key := args[len(args)-2]; {
-	case fresh(args) && s.wrong(forgetsPosition, 10):
+	case readsNew(args) && s.wrong(forgetsPosition, 10):
 		s.run(cmd("XGROUP", "SETID", key, consumerGroup, "0"))
-	case fresh(args) && s.wrong(skipsEntries, 10):
+	case readsNew(args) && s.wrong(skipsEntries, 10):
 		s.run(cmd("XGROUP", "SETID", key, consumerGroup, "$"))
-	case fresh(args) && s.wrong(forgetsPending, 10):
+	case readsNew(args) && s.wrong(forgetsPending, 10):
 		s.run(cmd("XGROUP", "DELCONSUMER", key, consumerGroup, consumerOf(args)))
 	case name == "xadd" && s.wrong(losesEntry, 20):
 		s.run(cmd("XDEL", args[1], v.Str))

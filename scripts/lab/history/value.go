@@ -41,7 +41,7 @@ const (
 
 // valueCommands lists the commands that the model supports. Their replies are a deterministic function of the
 // values. SET is supported only without a TTL.
-var judged = wordSet(`get set getset getdel getrange strlen append setnx setrange mget mset msetnx
+var valueCommands = wordSet(`get set getset getdel getrange strlen append setnx setrange mget mset msetnx
 	incr decr incrby decrby incrbyfloat del unlink exists touch type rename renamenx
 	hget hset hmset hsetnx hmget hgetall hdel hexists hlen hkeys hvals hstrlen hincrby hincrbyfloat
 	sadd srem sismember smismember scard smembers smove sinter sunion sdiff
@@ -115,7 +115,7 @@ func (v *values) do(state string, op *Op) result {
 	}
 	v.put(state)
 	r := result{reply: v.execute(op), next: state}
-	if !(reader{v.table}).readOnly(op) {
+	if !(commandTable{v.table}).readOnly(op) {
 		r.next = v.state()
 		v.at = r.next
 	}

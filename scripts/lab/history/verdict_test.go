@@ -288,10 +288,12 @@ var lockHistories = []example{
 		2 40-50 GET l = a`},
 }
 
-func TestVerdicts(t *testing.T) { judgeAll(t, CheckOptions{}, append(histories, lockHistories...)) }
+func TestVerdicts(t *testing.T) {
+	checkExamples(t, CheckOptions{}, append(histories, lockHistories...))
+}
 
 // checkExamples verifies that Check accepts exactly the valid histories.
-func judgeAll(t *testing.T, o CheckOptions, histories []example) {
+func checkExamples(t *testing.T, o CheckOptions, histories []example) {
 	for _, tt := range histories {
 		t.Run(tt.name, func(t *testing.T) {
 			report := Check(parse(t, tt.text), o)

@@ -22,8 +22,8 @@ func TestScriptsHaveTheirSHA1(t *testing.T) {
 
 // Every generated command is supported by a model, and each value is written only once.
 func TestWorkCanBeJudged(t *testing.T) {
-	r := reader{fsm.DataCommands()}
-	knows := map[bool]func([]string) bool{false: isJudged, true: isLockCommand}
+	r := commandTable{fsm.DataCommands()}
+	knows := map[bool]func([]string) bool{false: isValueCommand, true: isLockCommand}
 	for _, kind := range Kinds() {
 		c := newTestWorkload(Options{Kinds: []Kind{kind}}).Client(3)
 		written := map[string]int{}
@@ -31,7 +31,7 @@ func TestWorkCanBeJudged(t *testing.T) {
 			args := c.Next()
 			op := Op{Args: args}
 			p := &partition{ops: []*Op{&op}}
-			if keys := r.keys(args); len(keys) == 0 || keys[0] != firstKey(args) || p.foreign(knows[kind == Lock]) != nil {
+			if keys := r.keys(args); len(keys) == 0 || keys[0] != firstKey(args) || p.unsupported(knows[kind == Lock]) != nil {
 				t.Fatalf("%s: command %v with keys %v is not supported by its model", kind, args, keys)
 			}
 			v := resp.OK
