@@ -87,7 +87,7 @@ const wakeWithin = 3 * time.Second
 // checkOptions returns how strictly a window is judged. After the end of the faults every operation
 // must be answered, also the final reads.
 func (w *window) checkOptions() history.CheckOptions {
-	return history.CheckOptions{Slack: clockSlack, Healed: w.healed, Grace: expiryGrace, Well: w.healed, Notice: wakeWithin, Unheard: w.unheard, Workers: 1}
+	return history.CheckOptions{Slack: clockSlack, Healed: w.healed, Grace: expiryGrace, Stable: w.healed, WakeWithin: wakeWithin, LinkDown: w.unheard, Workers: 1}
 }
 
 // check runs the checkers on a finished window.

@@ -79,12 +79,12 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 	if err != nil {
 		return err
 	}
-	split := history.Recovery{Whole: map[string]time.Duration{}}
+	split := history.Recovery{Rejoined: map[string]time.Duration{}}
 	s.say("%s are lost", names(in))
 	s.splits.Add(1)
 	back, err := lose(in, out)
-	split.Cut = w.now()
-	split.Led = split.Cut + elected
+	split.Partitioned = w.now()
+	split.LastElection = split.Partitioned + elected
 	if err != nil {
 		return errors.Join(err, back())
 	}
@@ -98,7 +98,7 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 		s.last(ctx, time.Second, 25*time.Second)
 		err = held.pass(out[0].node, recovered)
 	}
-	split.Lost, split.Back = min(lost.Sub(w.start), split.Cut), w.now()
+	split.LossFrom, split.Healed = min(lost.Sub(w.start), split.Partitioned), w.now()
 	if err = errors.Join(err, back()); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 	defer cancel()
 	for _, k := range in {
 		err = errors.Join(err, proctest.Until(returning, func() error { return held.passed(k.node) }))
-		split.Whole[k.node.ID] = w.now()
+		split.Rejoined[k.node.ID] = w.now()
 	}
 	s.leads.look()
 	s.safety.Reset()

@@ -32,16 +32,16 @@ type CheckOptions struct {
 	// TTL.
 	Healed, Grace time.Duration
 	// Stable, if not 0, is the time after which every operation sent must be answered.
-	Well time.Duration
+	Stable time.Duration
 	// WakeWithin is how long after Stable a blocked client may wait for an available element, and how long a
 	// disconnected client may still be given one. The default is 2 s.
-	Notice time.Duration
+	WakeWithin time.Duration
 	// LinkDown lists the nodes whose link to clients was down. Because TCP backs off, such a node may learn of
 	// a client's disconnect long after the link is up again.
-	Unheard []string
+	LinkDown []string
 	// SubSessionDelay is added to WakeWithin for a lock with a session, which may first have to open a
 	// sub-session.
-	Opening time.Duration
+	SubSessionDelay time.Duration
 	// Recovered lists the times at which groups lost their quorum and were then recovered. Clients lose the
 	// locks and permits granted before such a time.
 	Recovered []time.Duration
@@ -50,8 +50,8 @@ type CheckOptions struct {
 }
 
 const (
-	defaultSteps  = 300_000
-	defaultNotice = 2 * time.Second
+	defaultSteps      = 300_000
+	defaultWakeWithin = 2 * time.Second
 )
 
 // Violation is a part of the history that a correct cluster cannot produce.
@@ -64,21 +64,21 @@ type Violation struct {
 func (v *Violation) String() string { return fmt.Sprintf("%s: %s\n%s", v.Key, v.Why, v.Text) }
 
 // Count counts operations by outcome.
-type Count struct{ Answered, Unknown, Refused int }
+type Count struct{ Answered, Unknown, Rejected int }
 
 // Report is the result of a check.
 type Report struct {
-	Ops, Keys          int
-	Unknowns, Refusals int
-	Kinds              map[string]Count // by command, lower case
-	Longest            time.Duration    // the duration of the slowest operation
-	Steps              int              // the steps of all searches
-	MostSteps          int              // the steps of the longest search
-	Elements           int              // elements pushed into queues
-	Swallowed          int              // elements that were delivered to clients that had disconnected
-	Events             int              // events acknowledged by REF.MERGE
-	Searches           Searches
-	Violations         []Violation
+	Ops, Keys            int
+	Unknowns, Rejections int
+	Kinds                map[string]Count // by command, lower case
+	Longest              time.Duration    // the duration of the slowest operation
+	Steps                int              // the steps of all searches
+	MostSteps            int              // the steps of the longest search
+	Elements             int              // elements pushed into queues
+	LostToDisconnect     int              // elements that were delivered to clients that had disconnected
+	Events               int              // events acknowledged by REF.MERGE
+	Searches             Searches
+	Violations           []Violation
 }
 
 // ErrViolated is returned when a history has violations.
@@ -100,17 +100,17 @@ func (r *Report) Err() error {
 func (r *Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d operations on %d keys: %d with unknown outcome, %d rejected; the slowest took %v; %d violations\n",
-		r.Ops, r.Keys, r.Unknowns, r.Refusals, r.Longest.Round(time.Millisecond), len(r.Violations))
+		r.Ops, r.Keys, r.Unknowns, r.Rejections, r.Longest.Round(time.Millisecond), len(r.Violations))
 	fmt.Fprintln(&b, r.Searches)
 	if r.Elements > 0 {
-		fmt.Fprintf(&b, "%d queue elements pushed, %d of them lost to disconnected clients\n", r.Elements, r.Swallowed)
+		fmt.Fprintf(&b, "%d queue elements pushed, %d of them lost to disconnected clients\n", r.Elements, r.LostToDisconnect)
 	}
 	if r.Events > 0 {
 		fmt.Fprintf(&b, "%d events were merged\n", r.Events)
 	}
 	for _, kind := range slices.Sorted(maps.Keys(r.Kinds)) {
 		c := r.Kinds[kind]
-		fmt.Fprintf(&b, "  %-12s %8d answered %6d unknown %6d rejected\n", kind, c.Answered, c.Unknown, c.Refused)
+		fmt.Fprintf(&b, "  %-12s %8d answered %6d unknown %6d rejected\n", kind, c.Answered, c.Unknown, c.Rejected)
 	}
 	return b.String()
 }
@@ -120,8 +120,8 @@ func Check(ops []Op, o CheckOptions) Report {
 	if o.MaxSteps == 0 {
 		o.MaxSteps = defaultSteps
 	}
-	if o.Notice == 0 {
-		o.Notice = defaultNotice
+	if o.WakeWithin == 0 {
+		o.WakeWithin = defaultWakeWithin
 	}
 	if o.Workers == 0 {
 		o.Workers = runtime.GOMAXPROCS(0)
@@ -170,9 +170,9 @@ func (c *checker) count(ops []Op) {
 		case Unknown:
 			n.Unknown++
 			r.Unknowns++
-		case Refused:
-			n.Refused++
-			r.Refusals++
+		case Rejected:
+			n.Rejected++
+			r.Rejections++
 		}
 		r.Kinds[name] = n
 		if asked, endless := c.blockTimeout(op); op.Return != Never && !endless {
@@ -194,23 +194,23 @@ func (c *checker) checkEachOp(ops []Op, left []*Op) {
 			last = max(last, ops[i].Return)
 		}
 	}
-	var late, garbled, denied []*Op
+	var late, malformed, denied []*Op
 	for i := range ops {
 		op := &ops[i]
 		asked, endless := c.blockTimeout(op)
 		if c.o.MaxDuration > 0 && !endless && min(op.Return, last)-op.Call > asked+c.o.MaxDuration {
 			late = append(late, op)
 		}
-		if op.Garbled {
-			garbled = append(garbled, op)
+		if op.Malformed {
+			malformed = append(malformed, op)
 		}
-		if c.o.Well > 0 && op.Call > c.o.Well && op.Outcome != Answered && !op.Gone && !unknownScript(op) {
+		if c.o.Stable > 0 && op.Call > c.o.Stable && op.Outcome != Answered && !op.Disconnected && !unknownScript(op) {
 			denied = append(denied, op)
 		}
 	}
 	c.list(fmt.Sprintf("not answered within %v", c.o.MaxDuration), late)
-	c.list("malformed RESP reply", garbled)
-	c.list(fmt.Sprintf("rejected or timed out after the faults ended at %s", instant(c.o.Well)), denied)
+	c.list("malformed RESP reply", malformed)
+	c.list(fmt.Sprintf("rejected or timed out after the faults ended at %s", instant(c.o.Stable)), denied)
 	c.list("cannot be checked: no model supports this command", left)
 }
 
@@ -292,24 +292,24 @@ func (c *checker) checkPartition(p *partition) partitionResult {
 			Key: strings.Join(p.keys, " "), Why: "cannot be checked: the model for these keys does not support this operation", Text: op.String() + "\n",
 		}}
 	}
-	steps, forgiven := c.o.MaxSteps, slices.ContainsFunc(p.ops, func(op *Op) bool { return op.Forgiven })
-	if forgiven {
+	steps, maybeLost := c.o.MaxSteps, slices.ContainsFunc(p.ops, func(op *Op) bool { return op.MaybeLost })
+	if maybeLost {
 		steps /= 10 // with many possibly lost operations, a long search rarely finishes
 	}
 	ops := c.relevant(p.ops)
 	j := newSearcher(m, ops, steps)
 	v, _ := j.search(false)
-	if _, ok := m.(*values); ok && v == undecided && forgiven && linearizableWithLostSuffix(m, ops, steps/10) {
+	if _, ok := m.(*values); ok && v == undecided && maybeLost && linearizableWithLostSuffix(m, ops, steps/10) {
 		v = linearizable
 	}
 	done := partitionResult{steps: j.steps, searches: Searches{Total: 1}}
-	if forgiven {
+	if maybeLost {
 		done.searches.Recovered = 1
 	}
 	if v == undecided {
 		done.searches.Undecided = 1
 	}
-	if v == notLinearizable || v == undecided && !forgiven {
+	if v == notLinearizable || v == undecided && !maybeLost {
 		done.violation = c.explain(p, m, v)
 	}
 	return done

@@ -43,9 +43,9 @@ func parse(t testing.TB, text string) []Op {
 		case "?":
 			op.Outcome, op.Err = Unknown, "connection reset"
 		case "gone":
-			op.Outcome, op.Gone, op.Err = Unknown, true, "closed"
+			op.Outcome, op.Disconnected, op.Err = Unknown, true, "closed"
 		case "!":
-			op.Outcome, op.Reply = Refused, resp.Err("CLUSTERDOWN no leader")
+			op.Outcome, op.Reply = Rejected, resp.Err("CLUSTERDOWN no leader")
 		default:
 			op.Reply = replyOf(reply)
 		}
@@ -147,7 +147,7 @@ func TestSingleOperations(t *testing.T) {
 		t.Errorf("got %v, want one violation for the unanswered SET", report.Err())
 	}
 	ops = parse(t, `1 0-10 GET k = ?`)
-	ops[0].Garbled = true
+	ops[0].Malformed = true
 	if report := Check(ops, CheckOptions{}); len(report.Violations) != 1 {
 		t.Error("Check accepted a malformed reply")
 	}

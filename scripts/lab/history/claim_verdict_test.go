@@ -374,7 +374,7 @@ var recoveredHistories = []example{
 }
 
 func TestClaimVerdicts(t *testing.T) {
-	o := CheckOptions{Healed: time.Second, Grace: 50 * time.Millisecond, Well: time.Second, Notice: 300 * time.Millisecond}
+	o := CheckOptions{Healed: time.Second, Grace: 50 * time.Millisecond, Stable: time.Second, WakeWithin: 300 * time.Millisecond}
 	checkExamples(t, o, claimHistories)
 	o.Recovered = []time.Duration{100 * time.Millisecond}
 	checkExamples(t, o, recoveredHistories)

@@ -83,7 +83,7 @@ func (c *Claimant) Turn(r *Recorder, node string, do func(commands [][]string) (
 	if slices.Contains(args, "WAIT") && c.rng.IntN(4) == 0 {
 		stay = c.between(minClaimWait, maxClaimWait)
 	}
-	v, err := r.patiently(c.number, node, args, stay, do, hangUp, leave)
+	v, err := r.doBlocking(c.number, node, args, stay, do, hangUp, leave)
 	c.saw(args, v, Classify(v, err))
 	return err
 }

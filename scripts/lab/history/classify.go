@@ -15,20 +15,20 @@ var ErrNotSent = errors.New("history: not sent")
 
 // notExecutedPrefixes are the error prefixes that mean "not executed". Some client libraries retry such
 // commands automatically. EXEC replies EXECABORT if a queued command was rejected.
-var refusals = map[string]bool{
+var notExecutedPrefixes = map[string]bool{
 	"CLUSTERDOWN": true, "TRYAGAIN": true, "LOADING": true, "READONLY": true, "MASTERDOWN": true,
 	"NOREPLICAS": true, "MISCONF": true, "OOM": true, "BUSY": true, "NOSCRIPT": true,
 	"EXECABORT": true, "NOAUTH": true, "WRONGPASS": true, "NOPERM": true, "CROSSSLOT": true,
 }
 
 // routingErrors start with ERR, but report a failure to reach the group and not the command's result.
-var plainTexts = []struct {
+var routingErrors = []struct {
 	start   string
 	outcome Outcome
 }{
 	{"ERR the replies to this pipeline are larger", Unknown}, // the commands were executed
-	{"ERR the leader of group", Refused},
-	{"ERR max number of clients", Refused},
+	{"ERR the leader of group", Rejected},
+	{"ERR max number of clients", Rejected},
 }
 
 // Classify returns the outcome of an operation from its reply v, or from err if there was no reply. A go-redis
@@ -51,10 +51,10 @@ func Classify(v resp.Value, err error) Outcome {
 	if prefix == "TIMEOUT" {
 		return Unknown
 	}
-	if refusals[prefix] {
-		return Refused
+	if notExecutedPrefixes[prefix] {
+		return Rejected
 	}
-	for _, t := range plainTexts {
+	for _, t := range routingErrors {
 		if strings.HasPrefix(v.Str, t.start) {
 			return t.outcome
 		}
@@ -65,7 +65,7 @@ func Classify(v resp.Value, err error) Outcome {
 func classifyBroken(err error) Outcome {
 	var op *net.OpError
 	if errors.Is(err, ErrNotSent) || errors.As(err, &op) && op.Op == "dial" {
-		return Refused
+		return Rejected
 	}
 	return Unknown
 }

@@ -36,7 +36,7 @@ func newConsumerGroupChecker(s *streamChecker) *consumerGroupChecker {
 // record records what op shows or changes. Ids whose entry no reply has shown are ignored.
 func (j *consumerGroupChecker) record(op *Op) {
 	switch name := strings.ToLower(op.Args[0]); {
-	case op.Outcome == Refused:
+	case op.Outcome == Rejected:
 	case name == "xack":
 		for _, id := range op.Args[3:] {
 			if e := j.ids[parseID(id)]; e != nil {

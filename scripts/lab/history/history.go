@@ -33,7 +33,7 @@ const (
 	// Unknown operations were executed at most once, possibly after the client gave up.
 	Unknown
 	// Rejected operations were certainly not executed.
-	Refused
+	Rejected
 )
 
 func (o Outcome) String() string { return [...]string{"answered", "unknown", "rejected"}[o] }
@@ -53,7 +53,7 @@ type Op struct {
 	Outcome      Outcome
 	Err          string // the connection error, or "" if there was a reply
 	// Malformed is true if the data received was not a valid reply.
-	Garbled bool
+	Malformed bool
 	// Batch identifies the pipeline that contained the command; it is 0 for a single command. The commands of a
 	// pipeline are recorded in order.
 	Batch int
@@ -63,11 +63,11 @@ type Op struct {
 	Calls   [][]string
 	Watched []Read
 	// MaybeLost is true if the operation was answered, but a [Recovery] may have lost it.
-	Forgiven bool
+	MaybeLost bool
 	// OriginalReply is the reply that the client got, if a [Recovery] has changed the outcome.
-	Withdrawn resp.Value
+	OriginalReply resp.Value
 	// Disconnected is true if the client closed the connection while it was blocked.
-	Gone bool
+	Disconnected bool
 }
 
 // Read is a read command and its reply.
@@ -103,7 +103,7 @@ func NewRecorder(now func() time.Duration) *Recorder { return &Recorder{now: now
 
 // timestamp returns a strictly increasing time. Virtual time may not have advanced since the last event; a
 // nanosecond is then added to preserve the order. r.mu must be held.
-func (r *Recorder) stamp() time.Duration {
+func (r *Recorder) timestamp() time.Duration {
 	r.last = max(r.now(), r.last+1)
 	return r.last
 }
@@ -146,7 +146,7 @@ func (r *Recorder) begin(client int, node string, commands [][]string) (first in
 		r.batches++
 		batch = r.batches
 	}
-	first, call := len(r.ops), r.stamp()
+	first, call := len(r.ops), r.timestamp()
 	for _, args := range commands {
 		r.ops = append(r.ops, Op{
 			Client: client, Node: node, Args: slices.Clone(args), Call: call, Return: Never,
@@ -159,7 +159,7 @@ func (r *Recorder) begin(client int, node string, commands [][]string) (first in
 func (r *Recorder) end(first, n int, replies []resp.Value, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := r.stamp()
+	now := r.timestamp()
 	for i := range n {
 		op := &r.ops[first+i]
 		op.Return, op.Err = now, ""
@@ -169,7 +169,7 @@ func (r *Recorder) end(first, n int, replies []resp.Value, err error) {
 			continue
 		}
 		op.Outcome = Classify(resp.Value{}, err)
-		op.Err, op.Garbled = err.Error(), errors.Is(err, respclient.ErrProtocol)
+		op.Err, op.Malformed = err.Error(), errors.Is(err, respclient.ErrProtocol)
 	}
 }
 

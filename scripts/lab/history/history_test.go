@@ -34,22 +34,22 @@ func TestClassify(t *testing.T) {
 		{resp.Err("MOVED 1 127.0.0.1:1"), nil, Answered},
 		{resp.Value{}, nil, Unknown},
 		{resp.Err("TIMEOUT outcome unknown: group eu did not answer"), nil, Unknown},
-		{resp.Err("CLUSTERDOWN group eu has no leader"), nil, Refused},
-		{resp.Err("TRYAGAIN group eu has too many requests waiting"), nil, Refused},
-		{resp.Err("LOADING phonond is starting"), nil, Refused},
-		{resp.Err("READONLY region fenced"), nil, Refused},
-		{resp.Err("MISCONF the disks of group eu are full"), nil, Refused},
-		{resp.ErrNoScript, nil, Refused},
-		{resp.ErrNoAuth, nil, Refused},
-		{resp.Err("ERR the leader of group eu does not know this command, is it of another version? Nothing was applied"), nil, Refused},
+		{resp.Err("CLUSTERDOWN group eu has no leader"), nil, Rejected},
+		{resp.Err("TRYAGAIN group eu has too many requests waiting"), nil, Rejected},
+		{resp.Err("LOADING phonond is starting"), nil, Rejected},
+		{resp.Err("READONLY region fenced"), nil, Rejected},
+		{resp.Err("MISCONF the disks of group eu are full"), nil, Rejected},
+		{resp.ErrNoScript, nil, Rejected},
+		{resp.ErrNoAuth, nil, Rejected},
+		{resp.Err("ERR the leader of group eu does not know this command, is it of another version? Nothing was applied"), nil, Rejected},
 		{resp.Err("ERR the replies to this pipeline are larger than 64 MiB together and were dropped"), nil, Unknown},
 		{resp.Err("TIMEOUTS"), nil, Answered},
 		{resp.Value{}, io.EOF, Unknown},
 		{resp.Value{}, &net.OpError{Op: "read", Err: errors.New("reset")}, Unknown},
 		{resp.Value{}, &net.OpError{Op: "write", Err: errors.New("reset")}, Unknown},
-		{resp.Value{}, fmt.Errorf("client: %w", &net.OpError{Op: "dial", Err: errors.New("refused")}), Refused},
-		{resp.Value{}, fmt.Errorf("no node: %w", ErrNotSent), Refused},
-		{resp.Value{}, redisError("CLUSTERDOWN group eu has no leader"), Refused},
+		{resp.Value{}, fmt.Errorf("client: %w", &net.OpError{Op: "dial", Err: errors.New("refused")}), Rejected},
+		{resp.Value{}, fmt.Errorf("no node: %w", ErrNotSent), Rejected},
+		{resp.Value{}, redisError("CLUSTERDOWN group eu has no leader"), Rejected},
 		{resp.Value{}, redisError("TIMEOUT outcome unknown"), Unknown},
 		{resp.Value{}, redisError("WRONGTYPE Operation against"), Answered},
 		{resp.Value{}, redisError("redis: nil"), Answered},
@@ -131,7 +131,7 @@ func TestRecorderKeepsWhatBecameOfAPipeline(t *testing.T) {
 	}
 	commands[0][1] = "changed"
 	ops := r.Ops()
-	if ops[0].Outcome != Answered || ops[0].Args[1] != "a" || ops[1].Outcome != Refused || ops[2].Outcome != Unknown || !ops[2].Garbled || ops[0].Garbled {
+	if ops[0].Outcome != Answered || ops[0].Args[1] != "a" || ops[1].Outcome != Rejected || ops[2].Outcome != Unknown || !ops[2].Malformed || ops[0].Malformed {
 		t.Errorf("recorded operations are wrong: %v", ops)
 	}
 	if ops[0].Batch == 0 || ops[0].Batch != ops[2].Batch || ops[0].Return != ops[2].Return {

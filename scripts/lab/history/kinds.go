@@ -189,7 +189,7 @@ func (c *Client) evalsha(sha, text string, keys []string, argv ...string) []stri
 func (c *Client) sawLock(name string, args []string, v resp.Value, outcome Outcome) {
 	call, ok := parseLock(args)
 	switch {
-	case !ok || outcome == Refused:
+	case !ok || outcome == Rejected:
 	case call.action == acquire && (outcome == Unknown || v.Str == "OK"):
 		c.tokens[name] = call.owner
 	case outcome == Answered && call.action == release, v.Kind == resp.Integer && v.Int == 0:

@@ -52,7 +52,7 @@ func (l *Latest) Change(do func(args ...string) (resp.Value, error)) error {
 	switch Classify(v, err) {
 	case Answered:
 		l.known[i] = max(l.known[i], value)
-	case Refused:
+	case Rejected:
 		l.value[i]--
 	case Unknown: // the write may still take effect, so switch to new keys
 		l.number, l.value, l.known = l.number+1, [2]int{}, [2]int{}

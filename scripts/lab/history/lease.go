@@ -33,9 +33,9 @@ func (l lease) closedBy(t time.Duration) bool {
 type sessionOps struct {
 	id string
 	// maybeLostID is the session's id if a recovery may have lost its SESSION.OPEN.
-	doubtful string
-	ttl      time.Duration
-	ops      []*Op
+	maybeLostID string
+	ttl         time.Duration
+	ops         []*Op
 }
 
 // isSession reports whether args is a SESSION command.
@@ -66,8 +66,8 @@ func (c *checker) checkSessions(ops []Op) map[string]lease {
 			s.ttl, _ = millis(op.Args[1])
 			if op.Outcome == Answered {
 				s.id = op.Reply.Str
-			} else if op.Forgiven {
-				s.doubtful = op.Withdrawn.Str
+			} else if op.MaybeLost {
+				s.maybeLostID = op.OriginalReply.Str
 			}
 		}
 		s.ops = append(s.ops, op)
@@ -76,8 +76,8 @@ func (c *checker) checkSessions(ops []Op) map[string]lease {
 	for _, s := range order {
 		if s.id != "" {
 			known[s.id] = c.checkSession(s)
-		} else if s.doubtful != "" {
-			known[s.doubtful] = lease{until: Never, ops: s.ops} // it has no bounds, but its client may close it
+		} else if s.maybeLostID != "" {
+			known[s.maybeLostID] = lease{until: Never, ops: s.ops} // it has no bounds, but its client may close it
 		}
 	}
 	return known
@@ -99,7 +99,7 @@ func (c *checker) checkSession(s *sessionOps) lease {
 		if !ended && op.Outcome == Answered {
 			known.from = max(known.from, l.end(op.Call, s.ttl))
 		}
-		if closes && op.Outcome != Refused {
+		if closes && op.Outcome != Rejected {
 			closed = min(closed, op.Call)
 		}
 		if ended {

@@ -33,11 +33,11 @@ type locks struct {
 	// within its TTL plus grace, counted from its grant or from healed, whichever is later.
 	healed, grace time.Duration
 	// After stable, a disconnected client must lose its grants within wakeWithin.
-	well, notice time.Duration
-	opening      time.Duration   // see [CheckOptions]
-	recovered    []time.Duration // see [CheckOptions]
-	sessions     map[string]lease
-	calls        map[*Op][]lockCall
+	stable, wakeWithin time.Duration
+	subSessionDelay    time.Duration   // see [CheckOptions]
+	recovered          []time.Duration // see [CheckOptions]
+	sessions           map[string]lease
+	calls              map[*Op][]lockCall
 	// seen is the last time at which a reply confirmed each token as valid.
 	seen map[uint64]time.Duration
 	// waiting lists the operations that wait in a lock's queue. They can cause others to be denied although the
@@ -47,7 +47,7 @@ type locks struct {
 
 func newLocks(o *CheckOptions, sessions map[string]lease, ops []*Op) *locks {
 	l := &locks{
-		rate: 1 - float64(o.Drift)/1e6, slack: o.Slack, healed: o.Healed, grace: o.Grace, well: o.Well, notice: o.Notice, opening: o.Opening, recovered: o.Recovered,
+		rate: 1 - float64(o.Drift)/1e6, slack: o.Slack, healed: o.Healed, grace: o.Grace, stable: o.Stable, wakeWithin: o.WakeWithin, subSessionDelay: o.SubSessionDelay, recovered: o.Recovered,
 		sessions: sessions, calls: map[*Op][]lockCall{}, seen: map[uint64]time.Duration{},
 	}
 	for _, op := range ops {
@@ -111,7 +111,7 @@ func (l *locks) step(state any, op *Op) (bool, any) {
 	default:
 		fits, next = l.all(s, calls, op)
 	}
-	return fits, next.after(&s, back, l.well)
+	return fits, next.after(&s, back, l.stable)
 }
 
 // applyMulti applies a LOCK.MULTI, which acquires all of its locks with one token, or none.
@@ -249,11 +249,11 @@ func (l *locks) claimed(s lockState, c *lockCall, own int, op *Op, reply resp.Va
 			return fits, next
 		}
 	}
-	notice := l.notice
+	wakeWithin := l.wakeWithin
 	if c.session != "" {
-		notice += l.opening
+		wakeWithin += l.subSessionDelay
 	}
-	keptFromIt := c.waits && !c.shared && c.permits == 0 && l.well > 0 && op.Return-notice > max(op.Call, l.well, s.freeBy(c.key))
+	keptFromIt := c.waits && !c.shared && c.permits == 0 && l.stable > 0 && op.Return-wakeWithin > max(op.Call, l.stable, s.freeBy(c.key))
 	tooMany := c.permits > 0 && l.taken(&s, c, op.Return) > c.limit-c.permits
 	if g.token <= s.token || g.left != c.ttl || g.holds != max(c.permits, 1) || keptFromIt || tooMany {
 		return false, s
@@ -275,7 +275,7 @@ func (l *locks) refused(s lockState, c *lockCall, own int, op *Op) (fits bool, n
 	held := next.held(c.key, "")
 	// A waiter ahead in the queue blocks op if it could not be served because the disks were full, or if its
 	// grant was still being committed.
-	before := func(w *Op) bool { return w.Outcome == Refused || len(w.Reply.Elems) == 3 && w.Return > op.Return }
+	before := func(w *Op) bool { return w.Outcome == Rejected || len(w.Reply.Elems) == 3 && w.Return > op.Return }
 	switch {
 	case c.waits && l.inLine(c.key, op, before):
 		return true, next

@@ -180,8 +180,8 @@ func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next l
 
 // after returns s with the keys that have become free since the state before. Nothing is tracked until the
 // faults have ended, because until then waiters may wait indefinitely.
-func (s lockState) after(before *lockState, by, well time.Duration) lockState {
-	if well == 0 || by <= well {
+func (s lockState) after(before *lockState, by, stable time.Duration) lockState {
+	if stable == 0 || by <= stable {
 		return s
 	}
 	holds := func(key string) bool {

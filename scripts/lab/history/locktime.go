@@ -15,8 +15,8 @@ func (l *locks) granted(s lockState, c *lockCall, op *Op, back time.Duration) lo
 	}
 	if c.action == claim && back == Never {
 		h.loose, h.from = true, began
-		if op.Gone && c.waits && l.well > 0 && op.Return >= l.well { // a node releases an undelivered grant only if the call was blocking
-			h.until = min(h.until, op.Return+l.notice)
+		if op.Disconnected && c.waits && l.stable > 0 && op.Return >= l.stable { // a node releases an undelivered grant only if the call was blocking
+			h.until = min(h.until, op.Return+l.wakeWithin)
 		}
 	}
 	s.clock = began

@@ -104,7 +104,7 @@ func (m *mergeChecker) failEvent(event, what string, ops ...*Op) {
 func (m *mergeChecker) read(op *Op) {
 	v := op.Reply
 	if op.Outcome != Answered {
-		v = op.Withdrawn
+		v = op.OriginalReply
 	}
 	switch op.Args[0] {
 	case "REF.ACQUIRE":
@@ -216,7 +216,7 @@ func (m *mergeChecker) checkPayload(p payloadRead) {
 func (m *mergeChecker) doubled(event string, ops ...*Op) {
 	merges := m.merges[event]
 	for i, op := range merges {
-		if mergeStatus(op.Withdrawn) == "noref" && i+1 < len(merges) && merges[i+1].Args[2] != op.Args[2] {
+		if mergeStatus(op.OriginalReply) == "noref" && i+1 < len(merges) && merges[i+1].Args[2] != op.Args[2] {
 			return // a reply from a lost state made the client switch to a new owner
 		}
 	}

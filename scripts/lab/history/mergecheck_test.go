@@ -17,7 +17,7 @@ func TestMergeVerdicts(t *testing.T) {
 		9 900-901 GET R = nil
 		9 902-903 HGETALL phonon_R.completions = []`
 	// Node n is partitioned. Writes that it acknowledged between 100 and 300 ms may be lost.
-	recovery := Recovery{Lost: 100 * time.Millisecond, Cut: 150 * time.Millisecond, Back: 250 * time.Millisecond, Whole: map[string]time.Duration{"n": 300 * time.Millisecond}}
+	recovery := Recovery{LossFrom: 100 * time.Millisecond, Partitioned: 150 * time.Millisecond, Healed: 250 * time.Millisecond, Rejoined: map[string]time.Duration{"n": 300 * time.Millisecond}}
 	for _, tt := range []struct {
 		name, violation, text string
 		recovered             bool
@@ -97,7 +97,7 @@ func TestMergeVerdicts(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			ops := parse(t, tt.text)
 			if tt.recovered {
-				ops = recovery.Explainable(ops)
+				ops = recovery.Adjust(ops)
 			}
 			report := Check(ops, CheckOptions{})
 			if err := report.Err(); (err == nil) != (tt.violation == "") || err != nil && !strings.Contains(err.Error(), tt.violation) {

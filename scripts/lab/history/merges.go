@@ -73,7 +73,7 @@ func (c *Merger) Turn(r *Recorder, node string, do func(commands [][]string) ([]
 		stay = time.Microsecond << c.rng.IntN(18)
 	}
 	began := time.Now()
-	v, err := r.patiently(c.number, node, args, stay, do, hangUp, leave)
+	v, err := r.doBlocking(c.number, node, args, stay, do, hangUp, leave)
 	outcome := Classify(v, err)
 	switch {
 	case isMerge(args):

@@ -137,7 +137,7 @@ func (r *NearReader) readOwn(node string, do func(args ...string) (resp.Value, e
 	switch Classify(v, nil) {
 	case Unknown:
 		return fmt.Errorf("history: write has an unknown outcome: %s", v.Str) // the next connection uses a new key
-	case Refused:
+	case Rejected:
 		return nil
 	}
 	r.own++

@@ -14,7 +14,7 @@ var errHungUp = errors.New("history: the client has hung up")
 
 // doBlocking records a command that may block. It closes the connection with hangUp after stay, if that is not
 // 0, or when leave is closed.
-func (r *Recorder) patiently(client int, node string, args []string, stay time.Duration, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) (resp.Value, error) {
+func (r *Recorder) doBlocking(client int, node string, args []string, stay time.Duration, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) (resp.Value, error) {
 	var gone atomic.Bool
 	var left time.Duration // when the client hung up; the node notices later
 	var watching sync.WaitGroup
@@ -33,7 +33,7 @@ func (r *Recorder) patiently(client int, node string, args []string, stay time.D
 		case <-leave:
 		}
 		r.mu.Lock()
-		left = r.stamp()
+		left = r.timestamp()
 		r.mu.Unlock()
 		gone.Store(true)
 		hangUp()
@@ -45,7 +45,7 @@ func (r *Recorder) patiently(client int, node string, args []string, stay time.D
 	}
 	r.end(first, 1, replies, err)
 	r.mu.Lock()
-	if r.ops[first].Gone = err != nil && gone.Load(); r.ops[first].Gone {
+	if r.ops[first].Disconnected = err != nil && gone.Load(); r.ops[first].Disconnected {
 		r.ops[first].Return = left
 	}
 	r.mu.Unlock()

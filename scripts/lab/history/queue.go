@@ -120,7 +120,7 @@ const (
 // return a reply that was already in flight. After an error, the connection must be closed.
 func (c *Consumer) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
 	timeout, stay := waiting(c.rng)
-	_, err := r.patiently(c.number, node, c.pop(timeout), stay, do, hangUp, leave)
+	_, err := r.doBlocking(c.number, node, c.pop(timeout), stay, do, hangUp, leave)
 	return err
 }
 

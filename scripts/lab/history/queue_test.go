@@ -112,7 +112,7 @@ func TestQueueVerdicts(t *testing.T) {
 			for line := range strings.Lines(strings.TrimSpace(tt.text)) {
 				ops = append(ops, parseWait(t, line))
 			}
-			report := Check(ops, CheckOptions{Well: time.Second})
+			report := Check(ops, CheckOptions{Stable: time.Second})
 			if good := len(report.Violations) == 0; good != tt.good {
 				t.Errorf("valid = %t, want %t: %v", good, tt.good, report.Err())
 			}
@@ -131,11 +131,11 @@ func parseWait(t *testing.T, line string) Op {
 	op := parse(t, asked+"= OK")[0]
 	switch {
 	case told == "gone":
-		op.Outcome, op.Gone, op.Err = Unknown, true, "closed"
+		op.Outcome, op.Disconnected, op.Err = Unknown, true, "closed"
 	case told == "?":
 		op.Outcome, op.Err = Unknown, "broken"
 	case told == "!":
-		op.Outcome = Refused
+		op.Outcome = Rejected
 	case told == "nil":
 		op.Reply = resp.NullArray
 	case moves(op.Args):
@@ -174,10 +174,10 @@ func TestDeliveriesInEachForm(t *testing.T) {
 // A node whose link to clients was down may deliver an element to a client that disconnected long before.
 func TestNodeHearsLateThatAClientIsGone(t *testing.T) {
 	ops := []Op{parseWait(t, "2 2000-2400 BLPOP {q}l 0 = gone"), parseWait(t, "1 9000-9010 RPUSH {q}l a = 1"), parseWait(t, "3 9900-9901 LRANGE {q}l 0 -1 =")}
-	for _, unheard := range [][]string{nil, {"n"}} {
-		report := Check(ops, CheckOptions{Well: time.Second, Unheard: unheard})
-		if good := len(report.Violations) == 0; good != (unheard != nil) {
-			t.Errorf("LinkDown %q: unexpected result valid = %t: %v", unheard, good, report.Err())
+	for _, linkDown := range [][]string{nil, {"n"}} {
+		report := Check(ops, CheckOptions{Stable: time.Second, LinkDown: linkDown})
+		if good := len(report.Violations) == 0; good != (linkDown != nil) {
+			t.Errorf("LinkDown %q: unexpected result valid = %t: %v", linkDown, good, report.Err())
 		}
 	}
 }

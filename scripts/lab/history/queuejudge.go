@@ -99,7 +99,7 @@ func (j *queueChecker) wrong(e *element, format string, args ...any) {
 
 // recordPushes records the elements that op pushes.
 func (j *queueChecker) recordPushes(op *Op) {
-	if op.Outcome == Refused || op.Outcome == Answered && (op.Reply.IsError() || isNil(op.Reply)) {
+	if op.Outcome == Rejected || op.Outcome == Answered && (op.Reply.IsError() || isNil(op.Reply)) {
 		return
 	}
 	for _, i := range pushes(op) {
@@ -323,9 +323,9 @@ func (j *queueChecker) checkMissing() {
 		j.listSuspects(e)
 	}
 	for t, n := range m.by {
-		if n > 0 && j.takers[t].Gone {
+		if n > 0 && j.takers[t].Disconnected {
 			j.c.mu.Lock()
-			j.c.report.Swallowed++
+			j.c.report.LostToDisconnect++
 			j.c.mu.Unlock()
 		}
 	}
@@ -352,7 +352,7 @@ func (j *queueChecker) mayHaveTaken(op *Op, e *element) bool {
 	if !slices.Contains(sources(op.Args), e.key) || moves(op.Args) != e.moved {
 		return false
 	}
-	return !op.Gone || slices.Contains(j.c.o.Unheard, op.Node) || e.push.Call < max(op.Return, j.c.o.Well)+j.c.o.Notice
+	return !op.Disconnected || slices.Contains(j.c.o.LinkDown, op.Node) || e.push.Call < max(op.Return, j.c.o.Stable)+j.c.o.WakeWithin
 }
 
 // matching is a bipartite matching of missing elements to the operations that may have taken them.
@@ -383,8 +383,8 @@ func (m *matching) place(i int) bool {
 
 // timedOut reports whether op blocked without a result until after the faults had ended.
 func (j *queueChecker) timedOut(op *Op) bool {
-	vain := op.Outcome == Answered && isNil(op.Reply) || op.Gone
-	return j.c.o.Well > 0 && vain && op.Return >= j.c.o.Well && j.c.has(op.Args, command.Blocking)
+	vain := op.Outcome == Answered && isNil(op.Reply) || op.Disconnected
+	return j.c.o.Stable > 0 && vain && op.Return >= j.c.o.Stable && j.c.has(op.Args, command.Blocking)
 }
 
 // checkStarvation reports an element that stayed available, after the faults had ended, while op was blocked on
@@ -398,14 +398,14 @@ func (j *queueChecker) checkStarvation(op *Op) {
 		if e.presentBy == Never || !slices.Contains(sources(op.Args), e.key) {
 			continue
 		}
-		from, to := max(e.presentBy, op.Call, j.c.o.Well), op.Return
+		from, to := max(e.presentBy, op.Call, j.c.o.Stable), op.Return
 		switch {
 		case len(e.taken) > 0:
 			to = min(to, e.taken[0].Call)
 		case !slices.Contains(e.left, e.key):
 			continue
 		}
-		if to-from > j.c.o.Notice {
+		if to-from > j.c.o.WakeWithin {
 			j.wrong(e, "available for %v while this operation stayed blocked: %s", (to - from).Round(time.Millisecond), op)
 			return
 		}

@@ -12,15 +12,15 @@ import (
 // partitioned. All times are on the history's clock.
 type Recovery struct {
 	// LossFrom is the start of the announced loss window: writes acknowledged after it may be lost.
-	Lost time.Duration
+	LossFrom time.Duration
 	// The lost nodes were disconnected from the others from Partitioned to Healed. Writes that they
 	// acknowledged in between have no effect.
-	Cut, Back time.Duration
+	Partitioned, Healed time.Duration
 	// LastElection is when the last leader was elected among the lost nodes.
-	Led time.Duration
+	LastElection time.Duration
 	// Rejoined holds, for each lost node, the time by which it had the recovered state. Between Healed and
 	// then, it may still have served the old state.
-	Whole map[string]time.Duration
+	Rejoined map[string]time.Duration
 }
 
 // An operation sent through a lost node may be forwarded over the partitioned link and arrive after it heals.
@@ -30,35 +30,35 @@ const oneAttempt = time.Second
 
 // Adjust returns the history that the recovered groups must satisfy: it removes operations that executed only
 // in the lost state, and makes the outcome of those in the loss window unknown.
-func (r *Recovery) Explainable(ops []Op) []Op {
+func (r *Recovery) Adjust(ops []Op) []Op {
 	var kept []Op
 	for _, op := range ops {
-		whole, apart := r.Whole[op.Node]
-		if apart && op.Outcome == Answered && op.Call > max(r.Cut, r.Led)+oneAttempt && op.Return < r.Back && op.Return-op.Call < oneAttempt {
+		whole, apart := r.Rejoined[op.Node]
+		if apart && op.Outcome == Answered && op.Call > max(r.Partitioned, r.LastElection)+oneAttempt && op.Return < r.Healed && op.Return-op.Call < oneAttempt {
 			if isMerge(op.Args) || isReference(op.Args) { // the client may have acted on this reply later, in the recovered state
-				op.Outcome, op.Withdrawn, op.Reply = Refused, op.Reply, resp.Value{}
+				op.Outcome, op.OriginalReply, op.Reply = Rejected, op.Reply, resp.Value{}
 				kept = append(kept, op)
 			}
 			continue
 		}
-		if apart && op.Err != "" && op.Call < r.Back {
+		if apart && op.Err != "" && op.Call < r.Healed {
 			op.Return = op.Call // the node may have been down, so the long wait is no violation
 		}
-		until := r.Cut
+		until := r.Partitioned
 		if apart {
 			until = whole
 		}
 		settled := op.Return // when the command had taken full effect
 		if op.Outcome != Answered {
-			settled += openingPart
+			settled += subSessionTimeout
 		}
-		doubtful := op.Call <= until && settled >= r.Lost
+		doubtful := op.Call <= until && settled >= r.LossFrom
 		if doubtful && op.Outcome == Answered {
-			op.Outcome, op.Forgiven, op.Withdrawn, op.Reply = Unknown, true, op.Reply, resp.Value{}
+			op.Outcome, op.MaybeLost, op.OriginalReply, op.Reply = Unknown, true, op.Reply, resp.Value{}
 		}
 		kept = append(kept, op)
 		if id := sessionOf(op.Args); id != "" && doubtful {
-			kept = append(kept, Op{Client: op.Client, Node: op.Node, Args: []string{"SESSION.CLOSE", id}, Call: op.Call, Return: op.Call, Outcome: Unknown, Forgiven: true})
+			kept = append(kept, Op{Client: op.Client, Node: op.Node, Args: []string{"SESSION.CLOSE", id}, Call: op.Call, Return: op.Call, Outcome: Unknown, MaybeLost: true})
 		}
 	}
 	return kept
@@ -73,19 +73,19 @@ const lateOps = 5
 // so one that is linearizable decides the search, which would otherwise try every subset of the MaybeLost
 // operations.
 func linearizableWithLostSuffix(m model, ops []*Op, steps int) bool {
-	forgiven := slices.DeleteFunc(slices.Clone(ops), func(op *Op) bool { return !op.Forgiven })
-	slices.SortFunc(forgiven, func(a, b *Op) int { return cmp.Compare(a.Call, b.Call) })
+	maybeLost := slices.DeleteFunc(slices.Clone(ops), func(op *Op) bool { return !op.MaybeLost })
+	slices.SortFunc(maybeLost, func(a, b *Op) int { return cmp.Compare(a.Call, b.Call) })
 	for _, late := range []int{0, lateOps} {
-		unknown := forgiven[max(len(forgiven)-late, 0):]
-		for _, last := range forgiven {
+		unknown := maybeLost[max(len(maybeLost)-late, 0):]
+		for _, last := range maybeLost {
 			var guess []*Op
 			for _, op := range ops {
 				switch {
-				case !op.Forgiven || slices.Contains(unknown, op):
+				case !op.MaybeLost || slices.Contains(unknown, op):
 					guess = append(guess, op)
 				case op.Return < last.Call:
 					kept := *op
-					kept.Outcome, kept.Reply = Answered, op.Withdrawn
+					kept.Outcome, kept.Reply = Answered, op.OriginalReply
 					guess = append(guess, &kept)
 				case op.Call <= last.Call:
 					guess = append(guess, op)
@@ -101,7 +101,7 @@ func linearizableWithLostSuffix(m model, ops []*Op, steps int) bool {
 
 // subSessionTimeout is how long a node keeps trying to open a sub-session, even after it has replied. A
 // sub-session that exists in only one of the lost and the recovered state ends the session.
-const openingPart = 25 * time.Second
+const subSessionTimeout = 25 * time.Second
 
 // sessionOf returns the session that a command uses, or "".
 func sessionOf(args []string) string {

@@ -11,7 +11,7 @@ import (
 // table are in tenths of a second.
 func TestExplainable(t *testing.T) {
 	const tenth = 100 * time.Millisecond
-	r := &Recovery{Lost: 90 * tenth, Cut: 100 * tenth, Back: 200 * tenth, Led: 140 * tenth, Whole: map[string]time.Duration{"a": 250 * tenth}}
+	r := &Recovery{LossFrom: 90 * tenth, Partitioned: 100 * tenth, Healed: 200 * tenth, LastElection: 140 * tenth, Rejoined: map[string]time.Duration{"a": 250 * tenth}}
 	for _, c := range []struct {
 		what         string
 		node         string
@@ -31,7 +31,7 @@ func TestExplainable(t *testing.T) {
 		{"in either state, later", "a", 210, 270, Unknown, false},
 		{"in the recovered state, by the rejoined node", "a", 260, 270, Answered, false},
 	} {
-		ops := r.Explainable([]Op{{Node: c.node, Args: []string{"INCR", "n"}, Call: c.call * tenth, Return: c.answer * tenth, Reply: resp.Int(1)}})
+		ops := r.Adjust([]Op{{Node: c.node, Args: []string{"INCR", "n"}, Call: c.call * tenth, Return: c.answer * tenth, Reply: resp.Int(1)}})
 		if c.gone != (len(ops) == 0) || !c.gone && ops[0].Outcome != c.want {
 			t.Errorf("%s: got %+v, want outcome %v, removed: %t", c.what, ops, c.want, c.gone)
 		}
@@ -40,7 +40,7 @@ func TestExplainable(t *testing.T) {
 
 // A sub-session may be missing from the recovered state, which ends the session.
 func TestSessionsOfARecovery(t *testing.T) {
-	r := &Recovery{Lost: 40 * time.Second, Cut: 41 * time.Second, Back: 60 * time.Second, Whole: map[string]time.Duration{"a": 61 * time.Second}}
+	r := &Recovery{LossFrom: 40 * time.Second, Partitioned: 41 * time.Second, Healed: 60 * time.Second, Rejoined: map[string]time.Duration{"a": 61 * time.Second}}
 	for _, c := range []struct {
 		what    string
 		node    string
@@ -49,8 +49,8 @@ func TestSessionsOfARecovery(t *testing.T) {
 		mayEnd  bool
 	}{
 		{"answered before the loss", "b", 39, Answered, false},
-		{"rejected before the loss, while the sub-session is still being opened", "b", 39, Refused, true},
-		{"rejected long before the loss", "b", 10, Refused, false},
+		{"rejected before the loss, while the sub-session is still being opened", "b", 39, Rejected, true},
+		{"rejected long before the loss", "b", 10, Rejected, false},
 		{"answered after the loss", "b", 40, Answered, true},
 		{"answered by the recovered group", "b", 50, Answered, false},
 		{"answered by the rejoined node, in the old state", "a", 60, Answered, true},
@@ -62,7 +62,7 @@ func TestSessionsOfARecovery(t *testing.T) {
 			{Node: c.node, Args: []string{"LOCK.ACQUIRE", "k", "o", "SESSION", "s@west"}, Call: at, Return: at + time.Second/2, Outcome: c.outcome, Reply: resp.Int(1)},
 			{Node: "b", Args: []string{"SESSION.KEEPALIVE", "s@west"}, Call: 63 * time.Second, Return: 64 * time.Second, Reply: resp.Err("NOSESSION it has ended")},
 		}
-		report := Check(r.Explainable(ops), CheckOptions{})
+		report := Check(r.Adjust(ops), CheckOptions{})
 		ended := false
 		for _, v := range report.Violations {
 			ended = ended || v.Key == "session s@west"

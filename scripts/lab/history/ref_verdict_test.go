@@ -148,7 +148,7 @@ func TestReferenceVerdicts(t *testing.T) {
 		9 0-1 SESSION.OPEN 1000 ID t = t@g
 		9 0-1 SESSION.OPEN 9000 ID u = u@g
 `
-	o := CheckOptions{Healed: time.Second, Grace: 50 * time.Millisecond, Well: time.Second}
+	o := CheckOptions{Healed: time.Second, Grace: 50 * time.Millisecond, Stable: time.Second}
 	for _, tt := range refHistories {
 		t.Run(tt.name, func(t *testing.T) {
 			report := Check(parse(t, sessions+tt.text), o)

@@ -15,8 +15,8 @@ func TestUndecidedSearchesAfterRecoveryAreCounted(t *testing.T) {
 		fmt.Fprintf(&text, "%d 1-2 INCRBY n %d = 1\n", i, 1<<i)
 	}
 	text.WriteString("97 1-2 SET decided a = OK\n98 10-20 SET unaffected a = OK\n99 10-20 GET n = \"-1\"\n")
-	recovery := Recovery{Cut: 5 * time.Millisecond}
-	report := Check(recovery.Explainable(parse(t, text.String())), CheckOptions{MaxSteps: 10_000})
+	recovery := Recovery{Partitioned: 5 * time.Millisecond}
+	report := Check(recovery.Adjust(parse(t, text.String())), CheckOptions{MaxSteps: 10_000})
 	if want := (Searches{Total: 3, Recovered: 2, Undecided: 1}); report.Searches != want || report.Err() != nil {
 		t.Fatalf("got %+v and %v, want %+v and no violation", report.Searches, report.Err(), want)
 	}
@@ -48,10 +48,10 @@ func TestLostSuffixDecidesASearch(t *testing.T) {
 	for i := range 30 {
 		fmt.Fprintf(&text, "1 %d-%d INCRBY n %d = %d\n", 2*i+1, 2*i+2, 1<<i, 2<<i-1)
 	}
-	recovery := Recovery{Cut: 70 * time.Millisecond}
+	recovery := Recovery{Partitioned: 70 * time.Millisecond}
 	for read, undecided := range map[int]int{1<<8 - 1: 0, -1: 1} {
 		ops := parse(t, fmt.Sprintf("%s2 80-90 GET n = \"%d\"\n", &text, read))
-		if got := Check(recovery.Explainable(ops), CheckOptions{MaxSteps: 100_000}).Searches; got.Undecided != undecided {
+		if got := Check(recovery.Adjust(ops), CheckOptions{MaxSteps: 100_000}).Searches; got.Undecided != undecided {
 			t.Errorf("read of %d: %v, want %d undecided", read, got, undecided)
 		}
 	}

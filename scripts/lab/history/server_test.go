@@ -338,8 +338,8 @@ func TestGoodServerIsNotAccused(t *testing.T) {
 		if err := report.Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		if report.Unknowns < 50 || report.Refusals < 30 {
-			t.Errorf("too few failures in the history: %d unknown, %d rejected", report.Unknowns, report.Refusals)
+		if report.Unknowns < 50 || report.Rejections < 30 {
+			t.Errorf("too few failures in the history: %d unknown, %d rejected", report.Unknowns, report.Rejections)
 		}
 		for kind, c := range report.Kinds {
 			n := kinds[kind]

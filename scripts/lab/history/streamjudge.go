@@ -159,7 +159,7 @@ func (j *streamChecker) checkComplete(op *Op) {
 		case slices.ContainsFunc(list, func(s shownEntry) bool { return s.id == e.id }):
 		case answered && e.presentBy < op.Call:
 			j.wrong(e, "present with id %s, but missing from a later reply: %s", e.id, op)
-		case vain && op.Return-max(e.presentBy, op.Call, j.c.o.Well) > j.c.o.Notice:
+		case vain && op.Return-max(e.presentBy, op.Call, j.c.o.Stable) > j.c.o.WakeWithin:
 			j.wrong(e, "available for %v while this operation stayed blocked: %s", (op.Return - e.presentBy).Round(time.Millisecond), op)
 		}
 	}

@@ -184,7 +184,7 @@ const given = `
 func TestStreamVerdicts(t *testing.T) {
 	for _, tt := range streamHistories {
 		t.Run(tt.name, func(t *testing.T) {
-			report := Check(parseStreamOps(t, tt.text), CheckOptions{Well: time.Second})
+			report := Check(parseStreamOps(t, tt.text), CheckOptions{Stable: time.Second})
 			report.Violations = slices.DeleteFunc(report.Violations, func(v Violation) bool { return v.Key != "s" })
 			if good := len(report.Violations) == 0; good != tt.good {
 				t.Errorf("valid = %t, want %t: %v", good, tt.good, report.Err())
@@ -195,7 +195,7 @@ func TestStreamVerdicts(t *testing.T) {
 
 // Writes acknowledged after 15 ms may have been lost with a region.
 func TestStreamsOfARecovery(t *testing.T) {
-	r := &Recovery{Lost: 15 * time.Millisecond, Cut: 100 * time.Millisecond}
+	r := &Recovery{LossFrom: 15 * time.Millisecond, Partitioned: 100 * time.Millisecond}
 	for text, good := range map[string]bool{
 		"3 2000-2001 XRANGE s - + = 1-1:a":                                   true, // b is lost
 		"3 2000-2001 XRANGE s - + = 1-2:b":                                   false,
@@ -207,7 +207,7 @@ func TestStreamsOfARecovery(t *testing.T) {
 			1 20-30 XADD s * v b = 1-2
 			2 40-50 XREADGROUP GROUP g c COUNT 9 STREAMS s > = 1-1:a 1-2:b
 			`+text)
-		if report := Check(r.Explainable(ops), CheckOptions{}); good != (len(report.Violations) == 0) {
+		if report := Check(r.Adjust(ops), CheckOptions{}); good != (len(report.Violations) == 0) {
 			t.Errorf("%s: %v", text, report.Err())
 		}
 	}

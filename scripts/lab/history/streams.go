@@ -90,7 +90,7 @@ func (c *StreamClient) Turn(r *Recorder, node string, do func(commands [][]strin
 		timeout, stay = waiting(c.rng)
 		args[i+1] = strconv.FormatInt(timeout.Milliseconds(), 10)
 	}
-	v, err := r.patiently(c.number, node, args, stay, do, hangUp, leave)
+	v, err := r.doBlocking(c.number, node, args, stay, do, hangUp, leave)
 	if Classify(v, err) == Answered {
 		c.saw(&Op{Args: args, Reply: v})
 	}

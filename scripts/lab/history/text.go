@@ -70,13 +70,13 @@ func instant(t time.Duration) string {
 // String formats the operation on one line: call and return in seconds since the start of the run, client,
 // node, command and result.
 func (o *Op) String() string {
-	line := fmt.Sprintf("%12s %12s  c%d@%s  %s -> ", instant(o.Call), instant(o.Return), o.Client, o.Node, o.asked())
+	line := fmt.Sprintf("%12s %12s  c%d@%s  %s -> ", instant(o.Call), instant(o.Return), o.Client, o.Node, o.request())
 	name := ""
 	if len(o.Args) > 0 {
 		name = o.Args[0]
 	}
 	switch {
-	case o.Gone:
+	case o.Disconnected:
 		line += "the client closed the connection"
 	case o.Err != "":
 		line += o.Outcome.String() + ": " + shorten(o.Err)
@@ -92,7 +92,7 @@ func (o *Op) String() string {
 }
 
 // request formats the commands of the operation and the values read from its watched keys.
-func (o *Op) asked() string {
+func (o *Op) request() string {
 	line := words(o.Args)
 	for _, args := range o.Calls {
 		line += "; " + words(args)

@@ -41,12 +41,12 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	out := r.others(in...)
 	r.watch.split(in)
 	back := r.takeAway(region, in, rng)
-	split := history.Recovery{Cut: r.watch.now(), Whole: map[string]time.Duration{}}
-	lost, marked := r.recoverGroups(out[0], split.Cut)
+	split := history.Recovery{Partitioned: r.watch.now(), Rejoined: map[string]time.Duration{}}
+	lost, marked := r.recoverGroups(out[0], split.Partitioned)
 	r.faults.pause(between(rng, 0, 20*time.Second))
 	r.outranks(out[0], in[0])
-	split.Lost, split.Back = min(lost, split.Cut), r.watch.now()
-	split.Led = r.watch.returns()
+	split.LossFrom, split.Healed = min(lost, split.Partitioned), r.watch.now()
+	split.LastElection = r.watch.returns()
 	back()
 	var returning sync.WaitGroup
 	for _, name := range in {
@@ -54,7 +54,7 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 			at := marked(name)
 			r.watch.mu.Lock()
 			defer r.watch.mu.Unlock()
-			split.Whole[name] = at
+			split.Rejoined[name] = at
 		})
 	}
 	returning.Wait()

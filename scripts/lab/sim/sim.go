@@ -53,8 +53,8 @@ func Run(t *testing.T, o Options) Result {
 		r.live()
 	})
 	report := r.suite.Check(history.CheckOptions{
-		MaxDuration: answerWithin, Healed: r.healed, Grace: lockGrace, Well: r.healed + wellAfter,
-		Notice: notice + homewardTrips*r.plan.far, Opening: openingTrips * r.plan.far,
+		MaxDuration: answerWithin, Healed: r.healed, Grace: lockGrace, Stable: r.healed + wellAfter,
+		WakeWithin: notice + homewardTrips*r.plan.far, SubSessionDelay: openingTrips * r.plan.far,
 	}, r.splits)
 	observed, _ := r.watch.found.List()
 	res := Result{

@@ -77,23 +77,23 @@ func (t *txn) dropReads(of func(key string) bool) {
 func (w *Workload) forgive(r history.Recovery) {
 	// A node may forward reads to a neighbour, so the lost region serves the old state until its last node has
 	// rejoined.
-	whole := r.Cut
-	for _, at := range r.Whole {
+	whole := r.Partitioned
+	for _, at := range r.Rejoined {
 		whole = max(whole, at)
 	}
-	r.Whole = maps.Clone(r.Whole)
-	for node := range r.Whole {
-		r.Whole[node] = whole
+	r.Rejoined = maps.Clone(r.Rejoined)
+	for node := range r.Rejoined {
+		r.Rejoined[node] = whole
 	}
 	// mayBeLost reports whether t, if it took effect at time at, may have executed in the lost state.
 	mayBeLost := func(t *txn, at time.Duration) bool {
 		if t.cause != nil {
 			t = t.cause
 		}
-		_, apart := r.Whole[t.Node]
+		_, apart := r.Rejoined[t.Node]
 		// A request sent over the partitioned link may reach the old leader after the link heals.
-		late := t.Outcome == history.Unknown && t.Call <= r.Back && at >= r.Back && at <= whole
-		return late || at >= r.Lost && (t.Call <= r.Cut || apart && t.Call <= whole)
+		late := t.Outcome == history.Unknown && t.Call <= r.Healed && at >= r.Healed && at <= whole
+		return late || at >= r.LossFrom && (t.Call <= r.Partitioned || apart && t.Call <= whole)
 	}
 	lostKeys := map[string]bool{}
 	for _, t := range w.txns {
@@ -107,11 +107,11 @@ func (w *Workload) forgive(r history.Recovery) {
 		if t.Outcome != history.Answered {
 			continue
 		}
-		switch kept := r.Explainable([]history.Op{{Node: t.Node, Args: []string{"EXEC"}, Call: t.Call - t.Staleness, Return: t.Return}}); {
+		switch kept := r.Adjust([]history.Op{{Node: t.Node, Args: []string{"EXEC"}, Call: t.Call - t.Staleness, Return: t.Return}}); {
 		case len(kept) == 0:
-			t.Outcome, t.What = history.Refused, t.What+" in the lost region"
-		case kept[0].Forgiven:
-			if t.Outcome = history.Unknown; t.Return >= r.Cut { // a retry may have reached the recovered group later
+			t.Outcome, t.What = history.Rejected, t.What+" in the lost region"
+		case kept[0].MaybeLost:
+			if t.Outcome = history.Unknown; t.Return >= r.Partitioned { // a retry may have reached the recovered group later
 				t.Return = history.Never
 			}
 		}

@@ -18,7 +18,7 @@ func add(key string, value int) serial.Op { return serial.Op{Key: key, Value: va
 func read(key string, list ...int) serial.Op { return serial.Op{Key: key, List: list} }
 
 func TestRecoveryForgivesOnlyTheAnnouncedLoss(t *testing.T) {
-	recovery := history.Recovery{Lost: 10 * time.Second, Cut: 12 * time.Second, Back: 30 * time.Second, Whole: map[string]time.Duration{"apart": 35 * time.Second}}
+	recovery := history.Recovery{LossFrom: 10 * time.Second, Partitioned: 12 * time.Second, Healed: 30 * time.Second, Rejoined: map[string]time.Duration{"apart": 35 * time.Second}}
 	announced := at(11, "kept", add("x", 1))
 	announced.Notices = []serial.Notice{{At: announced.Return}}
 	timedOut := func(revealed time.Duration) *txn {

@@ -169,13 +169,13 @@ func (w *Workload) classify(r *request, replies []resp.Value) history.Outcome {
 		if i := slices.IndexFunc(r.steps, func(s step) bool { return s.keys != nil && s.keys[0].cell != nil }); i >= 0 {
 			r.steps[i].keys[0].cell.split.Store(true)
 		}
-		return history.Refused
+		return history.Rejected
 	}
 	if outcome := history.Classify(r.reply, nil); outcome != history.Answered {
 		return outcome
 	}
 	if r.waits && (r.reply.Kind == resp.Nil || r.reply.Kind == resp.NilArray) {
-		return history.Refused
+		return history.Rejected
 	}
 	if r.reply.IsError() || r.wrapped && (len(r.reply.Elems) != len(r.steps) || slices.ContainsFunc(r.reply.Elems, resp.Value.IsError)) {
 		w.unexpected = append(w.unexpected, fmt.Sprintf("at %v, unexpected reply from node %s to %q: %v", w.last, r.txn.Node, r.commands, replies))

@@ -46,7 +46,7 @@ func newChecker(txns []*Txn) *checker {
 		graph: newGraph(len(txns)), reported: map[Kind]int{},
 	}
 	for i, t := range txns {
-		if t.Outcome == history.Refused && len(t.Notices) > 0 {
+		if t.Outcome == history.Rejected && len(t.Notices) > 0 {
 			c.report(AbortedRead, "%s reveals %v", t.Notices[0].How, t)
 		}
 		c.effective[i] = t.Outcome == history.Answered || t.Outcome == history.Unknown && len(t.Notices) > 0
@@ -110,7 +110,7 @@ func (c *checker) validOrder(k *key) bool {
 			c.report(GarbageRead, "nobody appended %d to %s, but it is read by %v", v, k.name, reader)
 		case w.read:
 			c.report(Duplicate, "%d is in %s twice\n  written by %v\n  read by %v", v, k.name, c.txns[w.txn], reader)
-		case c.txns[w.txn].Outcome == history.Refused:
+		case c.txns[w.txn].Outcome == history.Rejected:
 			c.report(AbortedRead, "%d is in %s\n  written by %v\n  read by %v", v, k.name, c.txns[w.txn], reader)
 		case w.prev != 0 && w.prev != prev:
 			c.reportPartial(v, k.reader)

@@ -27,7 +27,7 @@ func unknown(call time.Duration, ops ...Op) *Txn {
 
 func refused(call time.Duration, ops ...Op) *Txn {
 	t := unknown(call, ops...)
-	t.Outcome = history.Refused
+	t.Outcome = history.Rejected
 	return t
 }
 
@@ -152,7 +152,7 @@ func randomHistory(rng *rand.Rand, n int, fault float64) (txns []*Txn) {
 		}
 		switch rng.IntN(10) {
 		case 0:
-			t.Outcome, t.Return, state = history.Refused, history.Never, states[i]
+			t.Outcome, t.Return, state = history.Rejected, history.Never, states[i]
 		case 1:
 			t.Outcome, t.Return, state = history.Unknown, history.Never, states[i]
 		case 2:
@@ -180,7 +180,7 @@ func serializable(txns []*Txn, state map[string][]int) bool {
 		return true
 	}
 	for i, t := range txns {
-		ok := t.Outcome != history.Refused && !slices.ContainsFunc(txns, func(u *Txn) bool { at, _ := u.end(); return at < t.Call })
+		ok := t.Outcome != history.Rejected && !slices.ContainsFunc(txns, func(u *Txn) bool { at, _ := u.end(); return at < t.Call })
 		next := cloneState(state)
 		for _, op := range t.Ops {
 			if op.Value != 0 {

@@ -243,7 +243,7 @@ func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r 
 	}
 	ops := s.Recorder.Ops()
 	for _, recovery := range recoveries {
-		ops, o.Recovered = recovery.Explainable(ops), append(o.Recovered, recovery.Cut)
+		ops, o.Recovered = recovery.Adjust(ops), append(o.Recovered, recovery.Partitioned)
 	}
 	h, a := history.Check(ops, o), s.Appends.Check(appends.CheckOptions{Recoveries: recoveries})
 	for _, v := range h.Violations {
@@ -251,7 +251,7 @@ func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r 
 	}
 	r.History, r.Violations = h, append(r.Violations, a.Violations...)
 	r.Totals = Totals{
-		Ops: h.Ops, Unknown: h.Unknowns, Rejected: h.Refusals, Elements: h.Elements, LostToDisconnect: h.Swallowed, Events: h.Events, Searches: h.Searches,
+		Ops: h.Ops, Unknown: h.Unknowns, Rejected: h.Rejections, Elements: h.Elements, LostToDisconnect: h.LostToDisconnect, Events: h.Events, Searches: h.Searches,
 		Transactions: a.Transactions, Writes: a.Writes, EverywhereReads: a.EverywhereReads, Notices: a.Notices,
 	}
 	return r
