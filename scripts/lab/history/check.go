@@ -149,7 +149,7 @@ func Check(ops []Op, o CheckOptions) Report {
 type checker struct {
 	commandTable
 	o        CheckOptions
-	sessions map[string]lease
+	sessions map[string]sessionBounds
 	mu       sync.Mutex // guards report while partitions are checked
 	report   Report
 }
@@ -267,13 +267,13 @@ func (c *checker) checkAll(parts []*partition) []partitionResult {
 func (c *checker) model(p *partition) (m model, knows func(args []string) bool) {
 	switch {
 	case p.has(isLock):
-		return newLocks(&c.o, c.sessions, p.ops), isLockCommand
+		return newLockModel(&c.o, c.sessions, p.ops), isLockCommand
 	case p.has(isReference):
-		return newReferences(&c.o, c.sessions, p.ops), isReference
+		return newRefModel(&c.o, c.sessions, p.ops), isReference
 	case c.isQueue(p):
 		return nil, nil
 	}
-	return newValues(c.table, p.keys), isValueCommand
+	return newValueModel(c.table, p.keys), isValueCommand
 }
 
 func (c *checker) checkPartition(p *partition) partitionResult {
@@ -299,7 +299,7 @@ func (c *checker) checkPartition(p *partition) partitionResult {
 	ops := c.relevant(p.ops)
 	j := newSearcher(m, ops, steps)
 	v, _ := j.search(false)
-	if _, ok := m.(*values); ok && v == undecided && maybeLost && linearizableWithLostSuffix(m, ops, steps/10) {
+	if _, ok := m.(*valueModel); ok && v == undecided && maybeLost && linearizableWithLostSuffix(m, ops, steps/10) {
 		v = linearizable
 	}
 	done := partitionResult{steps: j.steps, searches: Searches{Total: 1}}

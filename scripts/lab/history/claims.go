@@ -210,7 +210,7 @@ func (c *Claimant) saw(args []string, v resp.Value, outcome Outcome) {
 		c.sawReference(args, v, outcome)
 		return
 	}
-	counted := slices.Contains(args, "REENTRANT")
+	reentrant := slices.Contains(args, "REENTRANT")
 	switch args[0] {
 	case "SESSION.OPEN":
 		if outcome == Answered {
@@ -221,17 +221,17 @@ func (c *Claimant) saw(args []string, v resp.Value, outcome Outcome) {
 			c.session = ""
 		}
 	case "LOCK.ACQUIRE", "SEM.ACQUIRE":
-		if outcome == Answered || counted {
+		if outcome == Answered || reentrant {
 			c.held = slices.DeleteFunc(c.held, func(h claimed) bool { return h.claim[1] == args[1] && h.claim[2] == args[2] })
 		}
 		switch {
 		case outcome == Answered && len(v.Elems) == 3:
 			c.held = append(c.held, claimed{claim: args, token: strconv.FormatInt(v.Elems[0].Int, 10)})
-		case outcome == Unknown && !counted: // a retry of a reentrant acquire would leave the hold count unknown
+		case outcome == Unknown && !reentrant: // a retry of a reentrant acquire would leave the hold count unknown
 			c.unsure = args
 		}
 	case "LOCK.MULTI": // the client releases its locks one by one
-		for _, claim := range claimsOf(args) {
+		for _, claim := range splitMulti(args) {
 			if outcome == Answered && len(v.Elems) == 3 {
 				c.held = append(c.held, claimed{claim: claim, token: strconv.FormatInt(v.Elems[0].Int, 10)})
 			}

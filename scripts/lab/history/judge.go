@@ -161,7 +161,7 @@ func (j *searcher) step(at searchState, input int) (bool, searchState) {
 	}
 	fits, next := j.model.step(at.state, j.ops[input])
 	at.state = next
-	if m, ok := j.model.(*references); ok {
+	if m, ok := j.model.(*refModel); ok {
 		j.compare(m.work)
 		m.work = 0
 	}

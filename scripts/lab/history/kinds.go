@@ -117,7 +117,7 @@ func (c *Client) shared(name string) []string {
 		}
 		return c.run(slowScript, cmd(a), c.value(), strconv.Itoa(c.rng.IntN(c.w.o.Spin)))
 	case 7:
-		return c.run(drawScript, cmd(s, n))
+		return c.run(randomScript, cmd(s, n))
 	}
 	return c.pick(
 		cmd("SET", a, c.value()), cmd("DEL", n), cmd("SADD", s, c.small("m")), cmd("SREM", s, c.small("m")),
@@ -190,7 +190,7 @@ func (c *Client) sawLock(name string, args []string, v resp.Value, outcome Outco
 	call, ok := parseLock(args)
 	switch {
 	case !ok || outcome == Rejected:
-	case call.action == acquire && (outcome == Unknown || v.Str == "OK"):
+	case call.action == setNX && (outcome == Unknown || v.Str == "OK"):
 		c.tokens[name] = call.owner
 	case outcome == Answered && call.action == release, v.Kind == resp.Integer && v.Int == 0:
 		delete(c.tokens, name)

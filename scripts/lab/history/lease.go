@@ -16,13 +16,13 @@ import (
 //
 // The bounds follow from the operations on the session, without a search. They limit when its locks can have
 // been released.
-type lease struct {
+type sessionBounds struct {
 	from, until time.Duration
 	ops         []*Op // the operations on the session itself
 }
 
 // closedBy reports whether the client may have closed the session by time t.
-func (l lease) closedBy(t time.Duration) bool {
+func (l sessionBounds) closedBy(t time.Duration) bool {
 	return slices.ContainsFunc(l.ops, func(op *Op) bool {
 		closes, _ := op.ends()
 		return closes && op.Call <= t
@@ -44,7 +44,7 @@ func isSession(args []string) bool {
 }
 
 // checkSessions checks the sessions of a history, and returns their bounds by session id.
-func (c *checker) checkSessions(ops []Op) map[string]lease {
+func (c *checker) checkSessions(ops []Op) map[string]sessionBounds {
 	byName := map[string]*sessionOps{}
 	var order []*sessionOps
 	for i := range ops {
@@ -72,12 +72,12 @@ func (c *checker) checkSessions(ops []Op) map[string]lease {
 		}
 		s.ops = append(s.ops, op)
 	}
-	known := map[string]lease{}
+	known := map[string]sessionBounds{}
 	for _, s := range order {
 		if s.id != "" {
 			known[s.id] = c.checkSession(s)
 		} else if s.maybeLostID != "" {
-			known[s.maybeLostID] = lease{until: Never, ops: s.ops} // it has no bounds, but its client may close it
+			known[s.maybeLostID] = sessionBounds{until: Never, ops: s.ops} // it has no bounds, but its client may close it
 		}
 	}
 	return known
@@ -90,9 +90,9 @@ func (o *Op) ends() (closes, over bool) {
 }
 
 // checkSession checks one session and returns its bounds.
-func (c *checker) checkSession(s *sessionOps) lease {
-	l := locks{rate: 1 - float64(c.o.Drift)/1e6, slack: c.o.Slack}
-	known, closed, over, released := lease{until: Never, ops: s.ops}, Never, Never, Never
+func (c *checker) checkSession(s *sessionOps) sessionBounds {
+	l := lockModel{rate: 1 - float64(c.o.Drift)/1e6, slack: c.o.Slack}
+	known, closed, over, released := sessionBounds{until: Never, ops: s.ops}, Never, Never, Never
 	var last time.Duration // the latest time at which the node may have received a keepalive
 	for _, op := range s.ops {
 		closes, ended := op.ends()

@@ -24,7 +24,7 @@ import (
 //
 // The instant at which an operation executed is also unknown. The model assumes the earliest one that the
 // linearization allows, which constrains later operations least.
-type locks struct {
+type lockModel struct {
 	// rate is the fraction of a TTL that must pass before a lock may expire, and slack is subtracted from that.
 	// Both allow for clock differences.
 	rate  float64
@@ -36,7 +36,7 @@ type locks struct {
 	stable, wakeWithin time.Duration
 	subSessionDelay    time.Duration   // see [CheckOptions]
 	recovered          []time.Duration // see [CheckOptions]
-	sessions           map[string]lease
+	sessions           map[string]sessionBounds
 	calls              map[*Op][]lockCall
 	// seen is the last time at which a reply confirmed each token as valid.
 	seen map[uint64]time.Duration
@@ -45,13 +45,13 @@ type locks struct {
 	waiting []*Op
 }
 
-func newLocks(o *CheckOptions, sessions map[string]lease, ops []*Op) *locks {
-	l := &locks{
+func newLockModel(o *CheckOptions, sessions map[string]sessionBounds, ops []*Op) *lockModel {
+	l := &lockModel{
 		rate: 1 - float64(o.Drift)/1e6, slack: o.Slack, healed: o.Healed, grace: o.Grace, stable: o.Stable, wakeWithin: o.WakeWithin, subSessionDelay: o.SubSessionDelay, recovered: o.Recovered,
 		sessions: sessions, calls: map[*Op][]lockCall{}, seen: map[uint64]time.Duration{},
 	}
 	for _, op := range ops {
-		c := l.understand(op)[0]
+		c := l.parse(op)[0]
 		if c.waits {
 			l.waiting = append(l.waiting, op)
 		}
@@ -63,7 +63,7 @@ func newLocks(o *CheckOptions, sessions map[string]lease, ops []*Op) *locks {
 }
 
 // parse returns the parsed commands of op.
-func (l *locks) understand(op *Op) []lockCall {
+func (l *lockModel) parse(op *Op) []lockCall {
 	calls := l.calls[op]
 	if calls != nil {
 		return calls
@@ -73,7 +73,7 @@ func (l *locks) understand(op *Op) []lockCall {
 		commands = [][]string{op.Args}
 	}
 	for _, args := range commands {
-		for _, args := range claimsOf(args) {
+		for _, args := range splitMulti(args) {
 			c, _ := parseLock(args)
 			calls = append(calls, c)
 		}
@@ -82,15 +82,15 @@ func (l *locks) understand(op *Op) []lockCall {
 	return calls
 }
 
-func (l *locks) start() any { return lockState{} }
+func (l *lockModel) start() any { return lockState{} }
 
-func (l *locks) equal(a, b any) bool {
+func (l *lockModel) equal(a, b any) bool {
 	x, y := a.(lockState), b.(lockState)
 	return x.at == y.at && x.clock == y.clock && x.token == y.token && slices.Equal(x.holders, y.holders) && slices.Equal(x.freed, y.freed)
 }
 
-func (l *locks) step(state any, op *Op) (bool, any) {
-	s, calls := state.(lockState), l.understand(op)
+func (l *lockModel) step(state any, op *Op) (bool, any) {
+	s, calls := state.(lockState), l.parse(op)
 	back := op.Return
 	if op.Outcome == Unknown {
 		back = Never
@@ -103,32 +103,32 @@ func (l *locks) step(state any, op *Op) (bool, any) {
 	var next lockState
 	switch {
 	case op.Calls == nil && len(calls) > 1:
-		fits, next = l.together(s, calls, op)
+		fits, next = l.applyMulti(s, calls, op)
 	case op.Outcome == Unknown:
-		fits, next = l.effect(s, &calls[0], op)
+		fits, next = l.applyUnknown(s, &calls[0], op)
 	case op.Calls == nil:
-		fits, next = l.answered(s, &calls[0], op, op.Reply)
+		fits, next = l.applyAnswered(s, &calls[0], op, op.Reply)
 	default:
-		fits, next = l.all(s, calls, op)
+		fits, next = l.applyReads(s, calls, op)
 	}
 	return fits, next.after(&s, back, l.stable)
 }
 
 // applyMulti applies a LOCK.MULTI, which acquires all of its locks with one token, or none.
-func (l *locks) together(s lockState, calls []lockCall, op *Op) (fits bool, next lockState) {
+func (l *lockModel) applyMulti(s lockState, calls []lockCall, op *Op) (fits bool, next lockState) {
 	if op.Outcome == Answered && len(op.Reply.Elems) != 3 {
 		return slices.ContainsFunc(calls, func(c lockCall) bool {
-			fits, _ := l.answered(s, &c, op, op.Reply)
+			fits, _ := l.applyAnswered(s, &c, op, op.Reply)
 			return fits
 		}), s
 	}
 	before := s.token
 	for i := range calls {
 		if op.Outcome == Unknown {
-			fits, s = l.effect(s, &calls[i], op)
+			fits, s = l.applyUnknown(s, &calls[i], op)
 		} else {
 			s.token = before
-			fits, s = l.answered(s, &calls[i], op, op.Reply)
+			fits, s = l.applyAnswered(s, &calls[i], op, op.Reply)
 		}
 		if !fits {
 			return false, s
@@ -138,13 +138,13 @@ func (l *locks) together(s lockState, calls []lockCall, op *Op) (fits bool, next
 }
 
 // applyReads applies a read-only transaction.
-func (l *locks) all(s lockState, calls []lockCall, op *Op) (fits bool, next lockState) {
+func (l *lockModel) applyReads(s lockState, calls []lockCall, op *Op) (fits bool, next lockState) {
 	if len(op.Reply.Elems) != len(calls) {
 		return false, s
 	}
 	for range 2 { // a second pass checks earlier replies against what later ones revealed
 		for i := range calls {
-			if fits, s = l.answered(s, &calls[i], op, op.Reply.Elems[i]); !fits {
+			if fits, s = l.applyAnswered(s, &calls[i], op, op.Reply.Elems[i]); !fits {
 				return false, s
 			}
 		}
@@ -154,7 +154,7 @@ func (l *locks) all(s lockState, calls []lockCall, op *Op) (fits bool, next lock
 
 // earliest returns the earliest time at which op can have executed. A waiter that got nothing was denied only
 // after its timeout.
-func (l *locks) earliest(op *Op, c *lockCall) time.Duration {
+func (l *lockModel) earliest(op *Op, c *lockCall) time.Duration {
 	if c.waits && op.Outcome == Answered && isNil(op.Reply) {
 		return op.Call + l.least(c.wait)
 	}
@@ -162,71 +162,71 @@ func (l *locks) earliest(op *Op, c *lockCall) time.Duration {
 }
 
 // applyUnknown applies an operation with an unknown outcome as if it had executed.
-func (l *locks) effect(s lockState, c *lockCall, op *Op) (fits bool, next lockState) {
+func (l *lockModel) applyUnknown(s lockState, c *lockCall, op *Op) (fits bool, next lockState) {
 	own := s.find(c)
 	switch {
-	case c.action == claim && own >= 0:
-		return s.perhapsAgain(own, c)
-	case c.action == acquire || c.action == claim:
-		if next, fits = s.lost(Never, s.against(c, own)); fits {
+	case c.action == acquire && own >= 0:
+		return s.maybeReacquired(own, c)
+	case c.action == setNX || c.action == acquire:
+		if next, fits = s.lost(Never, s.conflicting(c, own)); fits {
 			next = l.granted(next, c, op, Never)
 		}
 		return fits, next
 	case own < 0 || !s.holds(own):
 		return false, s
-	case c.action == release || c.action == giveBack:
+	case c.action == release || c.action == releaseToken:
 		return true, s.released(own, op, 0)
 	}
 	return true, l.extended(s, own, c, op, Never)
 }
 
 // applyAnswered applies an operation that has a reply.
-func (l *locks) answered(s lockState, c *lockCall, op *Op, reply resp.Value) (fits bool, next lockState) {
+func (l *lockModel) applyAnswered(s lockState, c *lockCall, op *Op, reply resp.Value) (fits bool, next lockState) {
 	own := s.find(c)
 	switch {
-	case c.action == claim:
-		return l.claimed(s, c, own, op, reply)
-	case c.action == acquire && reply.Str != "OK":
+	case c.action == acquire:
+		return l.applyAcquire(s, c, own, op, reply)
+	case c.action == setNX && reply.Str != "OK":
 		return isNil(reply) && s.held(c.key, "") > 0, s
-	case c.action == acquire, c.action == holder && isNil(reply), c.action == left && reply.Int == -2:
-		next, fits = s.lost(op.Return, s.against(c, own))
-		if fits && c.action == acquire {
+	case c.action == setNX, c.action == getOwner && isNil(reply), c.action == getTTL && reply.Int == -2:
+		next, fits = s.lost(op.Return, s.conflicting(c, own))
+		if fits && c.action == setNX {
 			next = l.granted(next, c, op, op.Return)
 		}
 		return fits, next
-	case c.action == holder:
+	case c.action == getOwner:
 		return reply.Kind != resp.Error && s.held(c.key, reply.Str) > 0, s
-	case c.action == left:
-		return reply.Kind == resp.Integer && s.mayBeLeft(c.key, time.Duration(reply.Int)*time.Millisecond, op.Return), s
+	case c.action == getTTL:
+		return reply.Kind == resp.Integer && s.allowsTTL(c.key, time.Duration(reply.Int)*time.Millisecond, op.Return), s
 	case c.lost(reply):
 		if own < 0 || !s.holders[own].knows(c) {
 			return true, s // the caller is not a holder, so the reply fits any state
 		}
 		if c.token != 0 && op.Return >= s.holders[own].outdated {
-			return true, l.reserved(s, own)
+			return true, l.revoked(s, own)
 		}
 		next, fits = s.lost(op.Return, func(h *lockHolder) bool { return h == &s.holders[own] })
 		return fits, next
 	case reply.Kind != resp.Integer || own < 0 || !s.holds(own):
 		return false, s
 	}
-	s = s.told(own, c.token)
+	s = s.withToken(own, c.token)
 	switch c.action {
 	case release:
 		return reply.Int == 1, s.released(own, op, 0)
-	case giveBack:
+	case releaseToken:
 		return s.holders[own].leaves(reply.Int), s.released(own, op, reply.Int)
-	case isHeld:
+	case checkToken:
 		return reply.Int == 1, s
 	}
 	return reply.Int == 1, l.extended(s, own, c, op, op.Return)
 }
 
 // applyAcquire applies LOCK.ACQUIRE or SEM.ACQUIRE. own is the caller's index among the holders, or -1.
-func (l *locks) claimed(s lockState, c *lockCall, own int, op *Op, reply resp.Value) (fits bool, next lockState) {
-	with := l.lease(c.session)
+func (l *lockModel) applyAcquire(s lockState, c *lockCall, own int, op *Op, reply resp.Value) (fits bool, next lockState) {
+	with := l.bounds(c.session)
 	if own >= 0 && op.Return >= s.holders[own].outdated && (len(reply.Elems) != 3 || !s.holders[own].mayHave(uint64(reply.Elems[0].Int))) {
-		s = l.reserved(s, own)
+		s = l.revoked(s, own)
 		own = s.find(c)
 	}
 	switch {
@@ -235,7 +235,7 @@ func (l *locks) claimed(s lockState, c *lockCall, own int, op *Op, reply resp.Va
 	case strings.HasPrefix(reply.Str, "UPGRADE "):
 		return own >= 0 && s.holds(own) && s.holders[own].shared && !c.shared, s
 	case isNil(reply):
-		return l.refused(s, c, own, op)
+		return l.applyDenied(s, c, own, op)
 	case len(reply.Elems) != 3 || max(op.Call, s.clock) > with.until:
 		return false, s
 	}
@@ -245,7 +245,7 @@ func (l *locks) claimed(s lockState, c *lockCall, own int, op *Op, reply resp.Va
 	}
 	if own >= 0 && s.holders[own].mayHave(g.token) && s.holds(own) {
 		// If the token of the earlier grant is unknown, that grant may have expired and this one may be new.
-		if fits, next = l.again(s, own, c, op, g); fits || s.holders[own].known {
+		if fits, next = l.reacquired(s, own, c, op, g); fits || s.holders[own].known {
 			return fits, next
 		}
 	}
@@ -253,19 +253,19 @@ func (l *locks) claimed(s lockState, c *lockCall, own int, op *Op, reply resp.Va
 	if c.session != "" {
 		wakeWithin += l.subSessionDelay
 	}
-	keptFromIt := c.waits && !c.shared && c.permits == 0 && l.stable > 0 && op.Return-wakeWithin > max(op.Call, l.stable, s.freeBy(c.key))
+	servedLate := c.waits && !c.shared && c.permits == 0 && l.stable > 0 && op.Return-wakeWithin > max(op.Call, l.stable, s.freeBy(c.key))
 	tooMany := c.permits > 0 && l.taken(&s, c, op.Return) > c.limit-c.permits
-	if g.token <= s.token || g.left != c.ttl || g.holds != max(c.permits, 1) || keptFromIt || tooMany {
+	if g.token <= s.token || g.left != c.ttl || g.holds != max(c.permits, 1) || servedLate || tooMany {
 		return false, s
 	}
-	if next, fits = s.lost(op.Return, s.against(c, own)); fits {
-		next = l.granted(next, c, op, op.Return).told(len(next.holders), g.token)
+	if next, fits = s.lost(op.Return, s.conflicting(c, own)); fits {
+		next = l.granted(next, c, op, op.Return).withToken(len(next.holders), g.token)
 	}
 	return fits, next
 }
 
 // applyDenied applies an acquire that was denied.
-func (l *locks) refused(s lockState, c *lockCall, own int, op *Op) (fits bool, next lockState) {
+func (l *lockModel) applyDenied(s lockState, c *lockCall, own int, op *Op) (fits bool, next lockState) {
 	next = s
 	if own >= 0 { // a current holder would have been granted the lock again
 		if next, fits = s.lost(op.Return, func(h *lockHolder) bool { return h == &s.holders[own] }); !fits {
@@ -277,20 +277,20 @@ func (l *locks) refused(s lockState, c *lockCall, own int, op *Op) (fits bool, n
 	// grant was still being committed.
 	before := func(w *Op) bool { return w.Outcome == Rejected || len(w.Reply.Elems) == 3 && w.Return > op.Return }
 	switch {
-	case c.waits && l.inLine(c.key, op, before):
+	case c.waits && l.queuedDuring(c.key, op, before):
 		return true, next
 	case c.permits > 0:
 		fits = held+c.permits > c.limit
 	case c.shared:
-		fits = next.alone(c.key)
+		fits = next.mayBeExclusive(c.key)
 	default:
 		return held > 0, next
 	}
-	return fits || held > 0 && l.inLine(c.key, op, func(*Op) bool { return true }), next
+	return fits || held > 0 && l.queuedDuring(c.key, op, func(*Op) bool { return true }), next
 }
 
 // queuedDuring reports whether another operation that satisfies kind may have been waiting for key during op.
-func (l *locks) inLine(key string, op *Op, kind func(*Op) bool) bool {
+func (l *lockModel) queuedDuring(key string, op *Op, kind func(*Op) bool) bool {
 	return slices.ContainsFunc(l.waiting, func(w *Op) bool {
 		return w != op && kind(w) && l.calls[w][0].key == key && w.Call < op.Return && (w.Outcome == Unknown || w.Return > op.Call)
 	})

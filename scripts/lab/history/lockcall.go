@@ -13,16 +13,16 @@ import (
 type lockAction byte
 
 const (
-	acquire  lockAction = iota // SET NX
-	release                    // redis-py's release script
-	extend                     // redis-py's extend script: adds to the remaining TTL
-	replace                    // redis-py's extend or reacquire script: replaces the TTL
-	holder                     // GET
-	left                       // PTTL
-	claim                      // LOCK.ACQUIRE and SEM.ACQUIRE
-	renew                      // LOCK.RENEW; this and the next two name a token
-	giveBack                   // LOCK.RELEASE
-	isHeld                     // LOCK.CHECK
+	setNX        lockAction = iota // SET NX
+	release                        // redis-py's release script
+	extend                         // redis-py's extend script: adds to the remaining TTL
+	replace                        // redis-py's extend or reacquire script: replaces the TTL
+	getOwner                       // GET
+	getTTL                         // PTTL
+	acquire                        // LOCK.ACQUIRE and SEM.ACQUIRE
+	renew                          // LOCK.RENEW; this and the next two name a token
+	releaseToken                   // LOCK.RELEASE
+	checkToken                     // LOCK.CHECK
 )
 
 // lockCall is a parsed operation on a lock or a semaphore.
@@ -32,16 +32,16 @@ type lockCall struct {
 	owner  string        // for SET NX, the random value
 	token  uint64        // the fencing token in a LOCK or SEM command, or 0
 	ttl    time.Duration // Never if the grant lasts as long as the session
-	claiming
+	acquireOptions
 }
 
 // acquireOptions are the options of LOCK.ACQUIRE and SEM.ACQUIRE.
-type claiming struct {
-	session         string
-	shared, counted bool
-	waits           bool
-	wait            time.Duration // 0 for no limit
-	permits, limit  int64         // 0 for a lock
+type acquireOptions struct {
+	session           string
+	shared, reentrant bool
+	waits             bool
+	wait              time.Duration // 0 for no limit
+	permits, limit    int64         // 0 for a lock
 }
 
 // The scripts of redis-py's lock, by SHA1.
@@ -59,13 +59,13 @@ func parseLock(args []string) (c lockCall, ok bool) {
 	}
 	switch {
 	case name == "get" && len(args) == 2:
-		c.action = holder
+		c.action = getOwner
 		return c, true
 	case name == "pttl" && len(args) == 2:
-		c.action = left
+		c.action = getTTL
 		return c, true
 	case name == "set" && len(args) == 6 && strings.EqualFold(args[3], "NX") && strings.EqualFold(args[4], "PX"):
-		c.action, c.owner = acquire, args[2]
+		c.action, c.owner = setNX, args[2]
 		c.ttl, ok = millis(args[5])
 		return c, ok && args[2] != "" // the model uses "" for no owner
 	case (name == "evalsha" || name == "eval") && len(args) >= 5 && args[2] == "1" && args[4] != "":
@@ -73,7 +73,7 @@ func parseLock(args []string) (c lockCall, ok bool) {
 		ok = c.script(shaIn(args), args[4:])
 		return c, ok
 	}
-	ok = c.native(name, args)
+	ok = c.parseLockSem(name, args)
 	return c, ok
 }
 
@@ -95,7 +95,7 @@ func (c *lockCall) script(sha string, argv []string) (ok bool) {
 }
 
 // parseLockSem parses the LOCK and SEM commands.
-func (c *lockCall) native(name string, args []string) (ok bool) {
+func (c *lockCall) parseLockSem(name string, args []string) (ok bool) {
 	command, of := strings.CutPrefix(name, "lock.")
 	if !of {
 		if command, of = strings.CutPrefix(name, "sem."); !of {
@@ -108,7 +108,7 @@ func (c *lockCall) native(name string, args []string) (ok bool) {
 	}
 	switch {
 	case command == "acquire" && len(args) >= 4:
-		c.action, c.owner = claim, args[2]
+		c.action, c.owner = acquire, args[2]
 		if c.ttl, ok = millis(args[3]); args[3] == "0" {
 			c.ttl = Never
 		}
@@ -118,10 +118,10 @@ func (c *lockCall) native(name string, args []string) (ok bool) {
 		c.ttl, ok = millis(args[3])
 		return ok
 	case command == "release" && len(args) == 3:
-		c.action = giveBack
+		c.action = releaseToken
 		return true
 	case command == "check" && len(args) == 3:
-		c.action = isHeld
+		c.action = checkToken
 		return true
 	}
 	return false
@@ -133,7 +133,7 @@ func (c *lockCall) options(args []string) bool {
 		name := strings.ToUpper(args[0])
 		args = args[1:]
 		if name == "SHARED" || name == "REENTRANT" {
-			c.shared, c.counted = c.shared || name == "SHARED", c.counted || name == "REENTRANT"
+			c.shared, c.reentrant = c.shared || name == "SHARED", c.reentrant || name == "REENTRANT"
 			continue
 		}
 		if len(args) == 0 {
@@ -164,7 +164,7 @@ func millis(s string) (time.Duration, bool) {
 }
 
 // splitMulti returns one LOCK.ACQUIRE per key for a LOCK.MULTI without WAIT, and any other command unchanged.
-func claimsOf(args []string) [][]string {
+func splitMulti(args []string) [][]string {
 	if !strings.EqualFold(args[0], "LOCK.MULTI") || len(args) < 2 || slices.Contains(args, "WAIT") {
 		return [][]string{args}
 	}
@@ -181,19 +181,19 @@ func claimsOf(args []string) [][]string {
 
 // isLockCommand reports whether the lock model supports a command.
 func isLockCommand(args []string) bool {
-	_, ok := parseLock(claimsOf(args)[0])
+	_, ok := parseLock(splitMulti(args)[0])
 	return ok
 }
 
 // isLock reports whether a command identifies its key as a lock.
 func isLock(args []string) bool {
-	c, ok := parseLock(claimsOf(args)[0])
-	return ok && c.action != holder
+	c, ok := parseLock(splitMulti(args)[0])
+	return ok && c.action != getOwner
 }
 
 // lost reports whether reply says that the caller, identified by token or owner, does not hold the lock.
 func (c *lockCall) lost(reply resp.Value) bool {
-	if c.action == giveBack {
+	if c.action == releaseToken {
 		return isNil(reply)
 	}
 	return reply.Kind == resp.Integer && reply.Int == 0

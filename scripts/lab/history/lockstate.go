@@ -41,10 +41,10 @@ type lockHolder struct {
 	outdated time.Duration
 	// undelivered is true while the client may have disconnected before the grant, in which case its node
 	// releases it.
-	loose bool
+	undelivered bool
 	// renewed is true if the client has renewed or reacquired the lock. It may then end at a different time
 	// than the other locks of its LOCK.MULTI.
-	alone bool
+	renewed bool
 }
 
 // grant is the reply to a successful acquire.
@@ -114,7 +114,7 @@ func (s *lockState) held(key, owner string) (n int64) {
 }
 
 // mayBeExclusive reports whether key may have an exclusive holder.
-func (s *lockState) alone(key string) bool {
+func (s *lockState) mayBeExclusive(key string) bool {
 	for i := range s.holders {
 		if h := &s.holders[i]; h.key == key && !h.shared && s.holds(i) {
 			return true
@@ -124,7 +124,7 @@ func (s *lockState) alone(key string) bool {
 }
 
 // allowsTTL reports whether PTTL may return ttl at time at.
-func (s *lockState) mayBeLeft(key string, ttl, at time.Duration) bool {
+func (s *lockState) allowsTTL(key string, ttl, at time.Duration) bool {
 	most, least := time.Duration(-1), time.Duration(0)
 	for i := range s.holders {
 		h := &s.holders[i]
@@ -142,7 +142,7 @@ func (s *lockState) mayBeLeft(key string, ttl, at time.Duration) bool {
 }
 
 // conflicting returns a predicate for the holders whose grants must have ended for c to succeed.
-func (s *lockState) against(c *lockCall, own int) func(*lockHolder) bool {
+func (s *lockState) conflicting(c *lockCall, own int) func(*lockHolder) bool {
 	return func(h *lockHolder) bool {
 		return h.key == c.key && (own >= 0 && h == &s.holders[own] || c.permits == 0 && !(c.shared && h.shared))
 	}
@@ -162,8 +162,8 @@ func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next l
 			continue
 		case by < h.earliest():
 			return *s, false
-		case h.loose && h.alone:
-		case h.loose:
+		case h.undelivered && h.renewed:
+		case h.undelivered:
 			gone = append(gone, h.owner)
 		case h.ttl == Never && by < h.outdated:
 			ended = append(ended, h.session)
@@ -172,7 +172,7 @@ func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next l
 	}
 	if ended != nil || gone != nil {
 		next.holders = slices.DeleteFunc(next.holders, func(h lockHolder) bool {
-			return slices.Contains(ended, h.session) || h.loose && !h.alone && slices.Contains(gone, h.owner)
+			return slices.Contains(ended, h.session) || h.undelivered && !h.renewed && slices.Contains(gone, h.owner)
 		})
 	}
 	return next, true
@@ -220,13 +220,13 @@ func (s lockState) with(i int, h lockHolder) lockState {
 }
 
 // withToken returns the state in which a reply has revealed the token of holder i.
-func (s lockState) told(i int, token uint64) lockState {
+func (s lockState) withToken(i int, token uint64) lockState {
 	s.token = max(s.token, token)
 	h := s.holders[i]
-	if token == 0 || h.known && !h.loose {
+	if token == 0 || h.known && !h.undelivered {
 		return s
 	}
-	h.token, h.known, h.loose = token, true, false
+	h.token, h.known, h.undelivered = token, true, false
 	return s.with(i, h)
 }
 
@@ -246,19 +246,19 @@ func (s lockState) released(i int, op *Op, n int64) lockState {
 
 // maybeReacquired returns the state after a holder has reacquired its lock with an unknown outcome. It either
 // has the same grant, or lost it and got a new one.
-func (s lockState) perhapsAgain(own int, c *lockCall) (changed bool, next lockState) {
+func (s lockState) maybeReacquired(own int, c *lockCall) (changed bool, next lockState) {
 	h := s.holders[own]
 	if h.known {
 		h.token, h.known = h.token-1, false
 	}
-	if !h.sem && (c.counted || h.count > 1) {
+	if !h.sem && (c.reentrant || h.count > 1) {
 		h.count = 0
 	}
-	h.ttl, h.until, h.alone = max(h.ttl, c.ttl), Never, true
+	h.ttl, h.until, h.renewed = max(h.ttl, c.ttl), Never, true
 	return h != s.holders[own], s.with(own, h)
 }
 
-func (l *locks) describe(state any) string {
+func (l *lockModel) describe(state any) string {
 	s := state.(lockState)
 	var lines []string
 	for i := range s.holders {
@@ -282,18 +282,18 @@ func (l *locks) describe(state any) string {
 	return strings.Join(lines, "; ")
 }
 
-func (l *locks) expected(state any, op *Op) string {
+func (l *lockModel) expected(state any, op *Op) string {
 	s := state.(lockState)
-	c := &l.understand(op)[0]
+	c := &l.parse(op)[0]
 	own := s.find(c)
-	_, free := s.lost(op.Return, s.against(c, own))
+	_, free := s.lost(op.Return, s.conflicting(c, own))
 	held := s.held(c.key, "") > 0
 	switch c.action {
-	case acquire:
+	case setNX:
 		return oneOf(free, `"OK"`, held, "nil")
-	case claim:
+	case acquire:
 		return oneOf(free, fmt.Sprintf("a token above %d", s.token), held, "nil")
-	case holder:
+	case getOwner:
 		name := ""
 		for _, h := range s.holders {
 			if h.key == c.key {
@@ -301,7 +301,7 @@ func (l *locks) expected(state any, op *Op) string {
 			}
 		}
 		return oneOf(free, "nil", held, name)
-	case left:
+	case getTTL:
 		return oneOf(free, "-2", held, "its remaining TTL")
 	}
 	return oneOf(own < 0 || free, "\"not held\"", own >= 0, "\"held\"")

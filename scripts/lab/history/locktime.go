@@ -3,18 +3,18 @@ package history
 import "time"
 
 // granted returns the state in which c was granted. The new grant starts after the conflicting ones have ended.
-func (l *locks) granted(s lockState, c *lockCall, op *Op, back time.Duration) lockState {
-	began, with := max(op.Call, s.clock), l.lease(c.session)
+func (l *lockModel) granted(s lockState, c *lockCall, op *Op, back time.Duration) lockState {
+	began, with := max(op.Call, s.clock), l.bounds(c.session)
 	h := lockHolder{
 		key: c.key, owner: c.owner, session: c.session, token: s.token, shared: c.shared, sem: c.permits > 0, count: max(c.permits, 1),
 		ttl: c.ttl, from: min(l.end(began, c.ttl), with.from), until: min(l.latest(back, c.ttl), with.until),
 	}
 	h.outdated = Never
-	if c.action == claim {
+	if c.action == acquire {
 		h.outdated = l.recoveredAfter(began)
 	}
-	if c.action == claim && back == Never {
-		h.loose, h.from = true, began
+	if c.action == acquire && back == Never {
+		h.undelivered, h.from = true, began
 		if op.Disconnected && c.waits && l.stable > 0 && op.Return >= l.stable { // a node releases an undelivered grant only if the call was blocking
 			h.until = min(h.until, op.Return+l.wakeWithin)
 		}
@@ -26,9 +26,9 @@ func (l *locks) granted(s lockState, c *lockCall, op *Op, back time.Duration) lo
 
 // reacquired returns the state after a holder was granted its lock again. The new TTL applies only if it ends
 // later.
-func (l *locks) again(s lockState, own int, c *lockCall, op *Op, g grant) (fits bool, next lockState) {
-	h, with := s.holders[own], l.lease(c.session)
-	if c.counted && h.count > 0 {
+func (l *lockModel) reacquired(s lockState, own int, c *lockCall, op *Op, g grant) (fits bool, next lockState) {
+	h, with := s.holders[own], l.bounds(c.session)
+	if c.reentrant && h.count > 0 {
 		h.count++
 	}
 	if h.shared && !c.shared || h.count > 0 && g.holds != h.count {
@@ -41,12 +41,12 @@ func (l *locks) again(s lockState, own int, c *lockCall, op *Op, g grant) (fits 
 	s.clock = max(s.clock, op.Call)
 	h.from = max(h.from, min(l.end(s.clock, c.ttl), with.from))
 	h.until = min(max(h.until, l.latest(op.Return, c.ttl)), with.until)
-	return true, s.with(own, h).told(own, g.token)
+	return true, s.with(own, h).withToken(own, g.token)
 }
 
 // extended returns the state after a renewal or an extension.
-func (l *locks) extended(s lockState, own int, c *lockCall, op *Op, back time.Duration) lockState {
-	h, with := s.holders[own], l.lease(s.holders[own].session)
+func (l *lockModel) extended(s lockState, own int, c *lockCall, op *Op, back time.Duration) lockState {
+	h, with := s.holders[own], l.bounds(s.holders[own].session)
 	s.clock = max(s.clock, op.Call)
 	if c.action == extend {
 		h.ttl += c.ttl
@@ -57,12 +57,12 @@ func (l *locks) extended(s lockState, own int, c *lockCall, op *Op, back time.Du
 	} else {
 		h.ttl, h.from, h.until = c.ttl, l.end(s.clock, c.ttl), l.latest(back, c.ttl)
 	}
-	h.from, h.until, h.alone = min(h.from, with.from), min(h.until, with.until), true
+	h.from, h.until, h.renewed = min(h.from, with.from), min(h.until, with.until), true
 	return s.with(own, h)
 }
 
 // taken returns the number of permits that others certainly still held at time by.
-func (l *locks) taken(s *lockState, c *lockCall, by time.Duration) (n int64) {
+func (l *lockModel) taken(s *lockState, c *lockCall, by time.Duration) (n int64) {
 	for i := range s.holders {
 		h := &s.holders[i]
 		if h.key == c.key && (h.earliest() > by || h.known && l.seen[h.token] > by) {
@@ -73,7 +73,7 @@ func (l *locks) taken(s *lockState, c *lockCall, by time.Duration) (n int64) {
 }
 
 // recoveredAfter returns the first time from at on when the group lost its quorum and was recovered, or Never.
-func (l *locks) recoveredAfter(at time.Duration) time.Duration {
+func (l *lockModel) recoveredAfter(at time.Duration) time.Duration {
 	next := Never
 	for _, t := range l.recovered {
 		if t >= at {
@@ -86,7 +86,7 @@ func (l *locks) recoveredAfter(at time.Duration) time.Duration {
 // revoked returns the state after a recovery has revoked grant i. The grant gets a new token that no client
 // knows, and excludes others until its TTL has passed. If it was bound to a session, it ends no later than the
 // session would have without keepalives.
-func (l *locks) reserved(s lockState, i int) lockState {
+func (l *lockModel) revoked(s lockState, i int) lockState {
 	h := s.holders[i]
 	h.token, h.known = h.token+1, false
 	if h.session != "" {
@@ -97,7 +97,7 @@ func (l *locks) reserved(s lockState, i int) lockState {
 }
 
 // end returns the earliest expiry of a TTL that starts at began.
-func (l *locks) end(began, ttl time.Duration) time.Duration {
+func (l *lockModel) end(began, ttl time.Duration) time.Duration {
 	if ttl == Never {
 		return Never
 	}
@@ -105,12 +105,12 @@ func (l *locks) end(began, ttl time.Duration) time.Duration {
 }
 
 // least returns the shortest real duration of a TTL.
-func (l *locks) least(ttl time.Duration) time.Duration {
+func (l *lockModel) least(ttl time.Duration) time.Duration {
 	return max(0, time.Duration(float64(ttl)*l.rate)-l.slack)
 }
 
 // latest returns the latest expiry of a lock granted no later than back.
-func (l *locks) latest(back, ttl time.Duration) time.Duration {
+func (l *lockModel) latest(back, ttl time.Duration) time.Duration {
 	if back == Never || ttl == Never || l.healed == 0 {
 		return Never
 	}
@@ -119,12 +119,12 @@ func (l *locks) latest(back, ttl time.Duration) time.Duration {
 
 // bounds returns the bounds on the end of a session. The empty session never ends; an unknown one may end at
 // any time.
-func (l *locks) lease(session string) lease {
+func (l *lockModel) bounds(session string) sessionBounds {
 	if session == "" {
-		return lease{from: Never, until: Never}
+		return sessionBounds{from: Never, until: Never}
 	}
 	if known, ok := l.sessions[session]; ok {
 		return known
 	}
-	return lease{until: Never}
+	return sessionBounds{until: Never}
 }

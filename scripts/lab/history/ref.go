@@ -21,9 +21,9 @@ import (
 //
 // Replies mostly reveal the number of references, not their owners. A state is therefore a set of possible
 // views, which differ in the sessions that have ended.
-type references struct {
-	*locks // for the session bounds and the waiting operations
-	asked  map[*Op]refCall
+type refModel struct {
+	*lockModel // for the session bounds and the waiting operations
+	asked      map[*Op]refCall
 	// work is the cost of the steps since it was last reset, in view comparisons. A state may have thousands of
 	// views if many sessions may have ended.
 	work int
@@ -67,8 +67,8 @@ func isReference(args []string) bool {
 	return ok
 }
 
-func newReferences(o *CheckOptions, sessions map[string]lease, ops []*Op) *references {
-	r := &references{locks: newLocks(o, sessions, nil), asked: map[*Op]refCall{}}
+func newRefModel(o *CheckOptions, sessions map[string]sessionBounds, ops []*Op) *refModel {
+	r := &refModel{lockModel: newLockModel(o, sessions, nil), asked: map[*Op]refCall{}}
 	for _, op := range ops {
 		if r.asked[op], _ = parseRef(op.Args); slices.Contains(op.Args, "WAIT") {
 			r.waiting = append(r.waiting, op)
@@ -77,13 +77,13 @@ func newReferences(o *CheckOptions, sessions map[string]lease, ops []*Op) *refer
 	return r
 }
 
-func (r *references) start() any { return []refView{{}} }
+func (r *refModel) start() any { return []refView{{}} }
 
-func (r *references) equal(a, b any) bool {
+func (r *refModel) equal(a, b any) bool {
 	return slices.EqualFunc(a.([]refView), b.([]refView), func(x, y refView) bool { return x.equal(&y) })
 }
 
-func (r *references) step(state any, op *Op) (fits bool, next any) {
+func (r *refModel) step(state any, op *Op) (fits bool, next any) {
 	c, ok := r.asked[op]
 	if !ok { // a copy of an operation, made by checker.until
 		c, _ = parseRef(op.Args)
@@ -97,7 +97,7 @@ func (r *references) step(state any, op *Op) (fits bool, next any) {
 	for _, v := range state.([]refView) {
 		v.at = max(v.at, op.Call)
 		for _, before := range r.ends(v, back) {
-			t := teller{op: op, known: op.Outcome == Answered, lined: r.lined(op)}
+			t := replyMatcher{op: op, known: op.Outcome == Answered, hadWaiters: r.hadWaiters(op)}
 			after := before.clone()
 			r.do(&after, &c, &t)
 			if t.wrong || !t.known && after.equal(&before) {
@@ -116,12 +116,12 @@ func (r *references) step(state any, op *Op) (fits bool, next any) {
 }
 
 // ends returns the views that v can have become by time by, given that sessions may or must have ended.
-func (r *references) ends(v refView, by time.Duration) []refView {
+func (r *refModel) ends(v refView, by time.Duration) []refView {
 	views := []refView{v}
 	// The loop ends sessions in one order only, but any of them may have held the last reference.
-	mayDefer := slices.ContainsFunc(v.processes, func(p process) bool { return p.session != "" && r.lease(p.session).closedBy(by) })
+	mayDefer := slices.ContainsFunc(v.processes, func(p process) bool { return p.session != "" && r.bounds(p.session).closedBy(by) })
 	for _, session := range v.sessions() {
-		known := r.lease(session)
+		known := r.bounds(session)
 		if by < known.from {
 			continue
 		}
@@ -145,27 +145,27 @@ func (r *references) ends(v refView, by time.Duration) []refView {
 		}
 	}
 	for _, v := range views {
-		if v.executor.loose { // its client may have disconnected, so that the node released the completion
+		if v.executor.undelivered { // its client may have disconnected, so that the node released the completion
 			v.executor = executor{}
 			views = append(views, v)
 		}
 	}
 	return slices.DeleteFunc(views, func(v refView) bool {
-		return v.at > by || slices.ContainsFunc(v.sessions(), func(s string) bool { return r.lease(s).until < v.at })
+		return v.at > by || slices.ContainsFunc(v.sessions(), func(s string) bool { return r.bounds(s).until < v.at })
 	})
 }
 
 // hadWaiters reports whether op may have been denied because others were waiting.
-func (r *references) lined(op *Op) bool {
+func (r *refModel) hadWaiters(op *Op) bool {
 	return slices.ContainsFunc(r.waiting, func(w *Op) bool {
 		return w != op && w.Call < op.Return && (w.Outcome == Unknown || w.Return > op.Call)
 	})
 }
 
 // do applies c to v and matches the result against the reply.
-func (r *references) do(v *refView, c *refCall, t *teller) {
+func (r *refModel) do(v *refView, c *refCall, t *replyMatcher) {
 	if t.known && strings.HasPrefix(t.op.Reply.Str, "NOSESSION ") {
-		t.wrong = c.session == "" || t.op.Return < r.lease(c.session).from
+		t.wrong = c.session == "" || t.op.Return < r.bounds(c.session).from
 		return
 	}
 	if slices.Contains(v.ended, c.session) {
@@ -194,7 +194,7 @@ func (r *references) do(v *refView, c *refCall, t *teller) {
 	case "waitlast":
 		v.elect(c, t)
 	case "done":
-		untold := !v.executor.token.told && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client knew the token from a withdrawn reply; see [Recovery]
+		untold := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client knew the token from a withdrawn reply; see [Recovery]
 		if !untold && v.executor.token != (serial{true, c.token}) {
 			t.int(0)
 			return
@@ -202,11 +202,11 @@ func (r *references) do(v *refView, c *refCall, t *teller) {
 		v.left, v.executor = v.left[1:], executor{}
 		t.int(1)
 	case "info":
-		t.shows(v)
+		t.info(v)
 	}
 }
 
-func (r *references) describe(state any) string {
+func (r *refModel) describe(state any) string {
 	var lines []string
 	for _, v := range state.([]refView) {
 		lines = append(lines, v.String())
@@ -214,6 +214,6 @@ func (r *references) describe(state any) string {
 	return strings.Join(lines, "; or ")
 }
 
-func (r *references) expected(state any, op *Op) string {
+func (r *refModel) expected(state any, op *Op) string {
 	return fmt.Sprintf("a reply consistent with one of %d views", len(state.([]refView)))
 }

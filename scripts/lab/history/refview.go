@@ -37,15 +37,15 @@ func (g *generation) endedWith(process string) bool { return g.last == process |
 // executor is the process that executes a completion. An empty name means none.
 type executor struct {
 	process
-	token serial
-	loose bool // as in [lockHolder]
+	token       serial
+	undelivered bool // as in [lockHolder]
 }
 
 // serial is a generation number or a token. If a reply has shown it, known is true and n is its value;
 // otherwise n is an exclusive lower bound.
 type serial struct {
-	told bool
-	n    int64
+	known bool
+	n     int64
 }
 
 func (v *refView) equal(o *refView) bool {
@@ -127,7 +127,7 @@ func (v *refView) drop(i int) (g generation, last, left bool) {
 
 // release removes the reference of a process. If it was the last one, the process becomes the executor, unless
 // older completions are due.
-func (v *refView) release(c *refCall, i int, t *teller) {
+func (v *refView) release(c *refCall, i int, t *replyMatcher) {
 	held := i >= 0
 	if held {
 		p := v.processes[i]
@@ -154,10 +154,10 @@ func (v *refView) release(c *refCall, i int, t *teller) {
 
 // leftBy returns the index of the generation whose last reference belonged to process, or -1. Among several
 // candidates it prefers one whose known number matches the reply.
-func (v *refView) leftBy(process string, t *teller) int {
+func (v *refView) leftBy(process string, t *replyMatcher) int {
 	at := -1
 	for i, g := range v.left {
-		if g.endedWith(process) && t.mayBe(3, g.number) && (at < 0 || g.number.told && !v.left[at].number.told) {
+		if g.endedWith(process) && t.mayBe(3, g.number) && (at < 0 || g.number.known && !v.left[at].number.known) {
 			at = i
 		}
 	}
@@ -165,13 +165,13 @@ func (v *refView) leftBy(process string, t *teller) int {
 }
 
 // elect makes a process the executor if a completion is due and has no executor.
-func (v *refView) elect(c *refCall, t *teller) {
+func (v *refView) elect(c *refCall, t *replyMatcher) {
 	who := process{c.process, c.session}
 	free := len(v.left) > 0 && v.executor.name == ""
 	switch {
 	case v.executor.process == who:
-		v.executor.loose = v.executor.loose && !t.known
-	case !free, t.lined && t.known && isNil(t.op.Reply):
+		v.executor.undelivered = v.executor.undelivered && !t.known
+	case !free, t.hadWaiters && t.known && isNil(t.op.Reply):
 		t.none()
 		return
 	default:
@@ -184,21 +184,21 @@ func (v *refView) elect(c *refCall, t *teller) {
 }
 
 // replyMatcher matches a view against the reply to an operation, if there is one.
-type teller struct {
-	op    *Op
-	known bool
-	lined bool // other operations may have been waiting
-	wrong bool
+type replyMatcher struct {
+	op         *Op
+	known      bool
+	hadWaiters bool // other operations may have been waiting
+	wrong      bool
 }
 
-func (t *teller) expect(ok bool) { t.wrong = t.wrong || t.known && !ok }
+func (t *replyMatcher) expect(ok bool) { t.wrong = t.wrong || t.known && !ok }
 
-func (t *teller) none() { t.expect(isNil(t.op.Reply)) }
+func (t *replyMatcher) none() { t.expect(isNil(t.op.Reply)) }
 
-func (t *teller) int(n int64) { t.expect(t.op.Reply.Kind == resp.Integer && t.op.Reply.Int == n) }
+func (t *replyMatcher) int(n int64) { t.expect(t.op.Reply.Kind == resp.Integer && t.op.Reply.Int == n) }
 
 // elem returns element i of the reply.
-func (t *teller) elem(i int) resp.Value {
+func (t *replyMatcher) elem(i int) resp.Value {
 	if i < len(t.op.Reply.Elems) {
 		return t.op.Reply.Elems[i]
 	}
@@ -207,23 +207,23 @@ func (t *teller) elem(i int) resp.Value {
 }
 
 // mayBe reports whether element i of the reply is compatible with n.
-func (t *teller) mayBe(i int, n serial) bool {
-	return !n.told || i >= len(t.op.Reply.Elems) || t.op.Reply.Elems[i].Int == n.n
+func (t *replyMatcher) mayBe(i int, n serial) bool {
+	return !n.known || i >= len(t.op.Reply.Elems) || t.op.Reply.Elems[i].Int == n.n
 }
 
-func (t *teller) is(i, n int) { t.expect(t.elem(i).Int == int64(n)) }
+func (t *replyMatcher) is(i, n int) { t.expect(t.elem(i).Int == int64(n)) }
 
 // number matches element i of the reply against n, which thereby becomes known.
-func (t *teller) number(i int, n *serial, v *refView) { t.learn(t.elem(i).Int, n, v) }
+func (t *replyMatcher) number(i int, n *serial, v *refView) { t.learn(t.elem(i).Int, n, v) }
 
-func (t *teller) learn(got int64, n *serial, v *refView) {
-	if t.expect(n.told && got == n.n || !n.told && got > n.n); t.known {
+func (t *replyMatcher) learn(got int64, n *serial, v *refView) {
+	if t.expect(n.known && got == n.n || !n.known && got > n.n); t.known {
 		*n, v.top = serial{true, got}, max(v.top, got)
 	}
 }
 
 // released matches the reply to REF.RELEASE.
-func (t *teller) released(v *refView, count, last int, g *generation, elected bool) {
+func (t *replyMatcher) released(v *refView, count, last int, g *generation, elected bool) {
 	t.is(0, count)
 	t.is(1, last)
 	t.is(2, g.times)
@@ -236,7 +236,7 @@ func (t *teller) released(v *refView, count, last int, g *generation, elected bo
 }
 
 // info matches the reply to REF.INFO.
-func (t *teller) shows(v *refView) {
+func (t *replyMatcher) info(v *refView) {
 	processes, left := t.op.Reply.Field("processes").Elems, t.op.Reply.Field("completions").Elems
 	t.expect(t.op.Reply.Field("count").Int == int64(len(v.processes)) && len(processes) == len(v.processes) && len(left) == len(v.left))
 	if t.wrong {

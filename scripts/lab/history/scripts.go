@@ -45,10 +45,10 @@ const (
 type script struct {
 	text, sha string
 	// do runs the script's commands through call. observed is the reply that the client got, if any.
-	do func(call func(args ...string) resp.Value, keys, argv []string, told resp.Value) resp.Value
+	do func(call func(args ...string) resp.Value, keys, argv []string, observed resp.Value) resp.Value
 }
 
-func newScript(text string, do func(call func(args ...string) resp.Value, keys, argv []string, told resp.Value) resp.Value) *script {
+func newScript(text string, do func(call func(args ...string) resp.Value, keys, argv []string, observed resp.Value) resp.Value) *script {
 	return &script{text: text, sha: shaOf(text), do: do}
 }
 
@@ -124,21 +124,21 @@ var (
 		return value
 	`, replaceValue)
 	// randomScript pops a random member of a set, puts it back, and increments a counter.
-	drawScript = newScript(`
+	randomScript = newScript(`
 		local member = redis.call('SPOP', KEYS[1])
 		if member then
 			redis.call('SADD', KEYS[1], member)
 			redis.call('INCR', KEYS[2])
 		end
 		return member
-	`, func(call func(args ...string) resp.Value, keys, _ []string, told resp.Value) resp.Value {
+	`, func(call func(args ...string) resp.Value, keys, _ []string, observed resp.Value) resp.Value {
 		member := call("SRANDMEMBER", keys[0])
 		if isNil(member) {
 			return member
 		}
 		call("INCR", keys[1])
-		if call("SISMEMBER", keys[0], told.Str).Int == 1 {
-			return told
+		if call("SISMEMBER", keys[0], observed.Str).Int == 1 {
+			return observed
 		}
 		return member
 	})
@@ -147,9 +147,9 @@ var (
 		redis.call('SET', KEYS[1], ARGV[1])
 		redis.call('INCR', KEYS[2])
 		while true do end
-	`, func(_ func(args ...string) resp.Value, _, _ []string, told resp.Value) resp.Value {
-		if told.IsError() && strings.Contains(told.Str, "exceeded its limit") {
-			return told
+	`, func(_ func(args ...string) resp.Value, _, _ []string, observed resp.Value) resp.Value {
+		if observed.IsError() && strings.Contains(observed.Str, "exceeded its limit") {
+			return observed
 		}
 		return resp.Err("ERR script exceeded its limit")
 	})
@@ -171,7 +171,7 @@ func replaceValue(call func(args ...string) resp.Value, keys, argv []string, _ r
 // modelled holds the scripts that [valueModel] supports, by SHA1.
 var modelled = func() map[string]*script {
 	bySHA := map[string]*script{}
-	for _, s := range []*script{limitScript, moveScript, casScript, timeScript, peekScript, slowScript, drawScript, endlessScript} {
+	for _, s := range []*script{limitScript, moveScript, casScript, timeScript, peekScript, slowScript, randomScript, endlessScript} {
 		bySHA[s.sha] = s
 	}
 	return bySHA

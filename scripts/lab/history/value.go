@@ -12,18 +12,18 @@ import (
 // valueModel is the model of keys without a TTL. It runs the real state machine. A state is the encoding, by
 // [fsm.AppendCalls], of the commands that would create the current values, so equal values are equal states
 // however they were reached.
-type values struct {
+type valueModel struct {
 	table *fsm.Table
 	m     *fsm.Machine
 	seq   uint64
 	keys  [][]byte // the keys of the partition, sorted
 	at    string   // the machine's current state
-	done  map[doing]result
+	done  map[transition]result
 }
 
 // transition is an operation applied in a state, and result is its reply and next state. Results are cached,
 // because a search repeats the same steps many times.
-type doing struct {
+type transition struct {
 	state string
 	op    *Op
 }
@@ -35,8 +35,8 @@ type result struct {
 
 // The machine's proposer id and cluster clock. The clock stands still, because nothing here expires.
 const (
-	valuesOrigin = 1
-	valuesClock  = 1000
+	modelProposer = 1
+	modelClock    = 1000
 )
 
 // valueCommands lists the commands that the model supports. Their replies are a deterministic function of the
@@ -61,10 +61,10 @@ func wordSet(words string) map[string]bool {
 	return set
 }
 
-func newValues(table *fsm.Table, keys []string) *values {
-	v := &values{table: table, done: map[doing]result{}}
+func newValueModel(table *fsm.Table, keys []string) *valueModel {
+	v := &valueModel{table: table, done: map[transition]result{}}
 	v.m = fsm.New(fsm.Config{Group: "model", Table: table})
-	v.apply(fsm.Request{Kind: fsm.OpenOrigin, Origin: valuesOrigin, Node: "model"})
+	v.apply(fsm.Request{Kind: fsm.OpenOrigin, Origin: modelProposer, Node: "model"})
 	for _, k := range slices.Sorted(slices.Values(keys)) {
 		v.keys = append(v.keys, []byte(k))
 	}
@@ -72,11 +72,11 @@ func newValues(table *fsm.Table, keys []string) *values {
 	return v
 }
 
-func (v *values) start() any { return string(fsm.AppendCalls(nil, nil)) }
+func (v *valueModel) start() any { return string(fsm.AppendCalls(nil, nil)) }
 
-func (v *values) equal(a, b any) bool { return a == b }
+func (v *valueModel) equal(a, b any) bool { return a == b }
 
-func (v *values) step(state any, op *Op) (fits bool, next any) {
+func (v *valueModel) step(state any, op *Op) (fits bool, next any) {
 	if len(op.Watched) > 0 && op.Outcome == Answered && isNil(op.Reply) {
 		return true, state // EXEC may abort spuriously, as long as it changes nothing
 	}
@@ -87,9 +87,9 @@ func (v *values) step(state any, op *Op) (fits bool, next any) {
 	return r.reply == textOf(op.Args[0], op.Reply), r.next
 }
 
-func (v *values) expected(state any, op *Op) string { return v.do(state.(string), op).reply }
+func (v *valueModel) expected(state any, op *Op) string { return v.do(state.(string), op).reply }
 
-func (v *values) describe(state any) string {
+func (v *valueModel) describe(state any) string {
 	calls, _, err := fsm.DecodeCalls([]byte(state.(string)))
 	if err != nil {
 		return err.Error()
@@ -109,22 +109,22 @@ func (v *values) describe(state any) string {
 }
 
 // do executes an operation in a state.
-func (v *values) do(state string, op *Op) result {
-	if r, ok := v.done[doing{state, op}]; ok {
+func (v *valueModel) do(state string, op *Op) result {
+	if r, ok := v.done[transition{state, op}]; ok {
 		return r
 	}
-	v.put(state)
+	v.restore(state)
 	r := result{reply: v.execute(op), next: state}
 	if !(commandTable{v.table}).readOnly(op) {
 		r.next = v.state()
 		v.at = r.next
 	}
-	v.done[doing{state, op}] = r
+	v.done[transition{state, op}] = r
 	return r
 }
 
 // execute executes an operation in the current state of the machine.
-func (v *values) execute(op *Op) (reply string) {
+func (v *valueModel) execute(op *Op) (reply string) {
 	if op.Calls == nil {
 		return textOf(op.Args[0], v.command(op.Args, op.Reply))
 	}
@@ -142,10 +142,10 @@ func (v *values) execute(op *Op) (reply string) {
 
 // command executes one command. observed is the reply that the client got; the model follows it where the
 // command makes a random choice.
-func (v *values) command(args []string, told resp.Value) resp.Value {
+func (v *valueModel) command(args []string, observed resp.Value) resp.Value {
 	if s := findScript(args); s != nil {
 		keys, argv := scriptArgs(args)
-		return s.do(func(args ...string) resp.Value { return v.command(args, resp.Value{}) }, keys, argv, told)
+		return s.do(func(args ...string) resp.Value { return v.command(args, resp.Value{}) }, keys, argv, observed)
 	}
 	call := callOf(args)
 	if v.table.Lookup(call.Args).Read != nil {
@@ -155,7 +155,7 @@ func (v *values) command(args []string, told resp.Value) resp.Value {
 }
 
 // restore loads state into the machine.
-func (v *values) put(state string) {
+func (v *valueModel) restore(state string) {
 	if v.at == state {
 		return
 	}
@@ -183,7 +183,7 @@ var contents = map[string]struct {
 }
 
 // state returns the current state of the machine.
-func (v *values) state() string {
+func (v *valueModel) state() string {
 	var calls []command.Call
 	for _, key := range v.keys {
 		kind := v.m.Read(command.Call{Args: [][]byte{[]byte("TYPE"), key}}).Str
@@ -208,15 +208,15 @@ func (v *values) state() string {
 }
 
 // run applies calls as one entry.
-func (v *values) run(calls ...command.Call) []resp.Value {
+func (v *valueModel) run(calls ...command.Call) []resp.Value {
 	v.seq++
-	out := v.apply(fsm.Request{Kind: fsm.Run, Origin: valuesOrigin, Seq: v.seq, Acked: v.seq, Calls: calls})
+	out := v.apply(fsm.Request{Kind: fsm.Run, Origin: modelProposer, Seq: v.seq, Acked: v.seq, Calls: calls})
 	return out[0].Replies
 }
 
-func (v *values) apply(r fsm.Request) []fsm.Outcome {
+func (v *valueModel) apply(r fsm.Request) []fsm.Outcome {
 	out, err := v.m.Apply(v.m.Index()+1, 1, &fsm.Entry{
-		Epoch: v.m.Epoch(), Term: 1, Stamp: valuesClock, Wall: valuesClock, Requests: []fsm.Request{r},
+		Epoch: v.m.Epoch(), Term: 1, Stamp: modelClock, Wall: modelClock, Requests: []fsm.Request{r},
 	})
 	if err != nil || out[0].Status != fsm.Applied {
 		panic("history: the model's state machine rejected an entry")

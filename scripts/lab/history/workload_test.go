@@ -133,7 +133,7 @@ func TestLockHolderUsesItsLock(t *testing.T) {
 		did[call.action]++
 		v := resp.Null
 		switch call.action {
-		case acquire:
+		case setNX:
 			held, v = append(held, call.owner), resp.OK
 		case release, extend, replace:
 			if !slices.Contains(held, call.owner) {
@@ -147,7 +147,7 @@ func TestLockHolderUsesItsLock(t *testing.T) {
 		}
 		c.Saw(args, v, nil)
 	}
-	for a := acquire; a <= left; a++ {
+	for a := setNX; a <= getTTL; a++ {
 		if did[a] < 50 {
 			t.Errorf("lock action %d occurred %d times, want at least 50", a, did[a])
 		}
