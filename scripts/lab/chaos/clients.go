@@ -133,7 +133,7 @@ func (c *clients) turn(ctx context.Context, client int, node string, conn caller
 	var commands [][]string
 	var took time.Duration
 	silent := false
-	err := c.window.KVClients[client].Turn(c.window.Recorder, node, func(list [][]string) ([]resp.Value, error) {
+	err := c.window.KVClients[client].Step(c.window.Recorder, node, func(list [][]string) ([]resp.Value, error) {
 		start, commands = time.Now(), list
 		replies, err := conn.Pipe(list)
 		took, silent = time.Since(start), c.r.health.silentSince(node, start)

@@ -14,15 +14,15 @@ import (
 //
 // Each key gets the values 1, 2, 3 and so on. The last value matters most: if its invalidation is lost, no
 // later write repairs the cache.
-type Caches struct {
+type CacheWorkload struct {
 	name string
 	now  func() time.Duration
 
-	mu      sync.Mutex
-	number  int                        // the index of the current key
-	doubted bool                       // the last write to the current key has an unknown outcome
-	written map[string][]time.Duration // by key, when each value's write was acknowledged
-	old     []string                   // stale values that clients have cached for too long
+	mu         sync.Mutex
+	number     int                        // the index of the current key
+	doubted    bool                       // the last write to the current key has an unknown outcome
+	written    map[string][]time.Duration // by key, when each value's write was acknowledged
+	violations []string                   // stale values that clients have cached for too long
 }
 
 const (
@@ -31,19 +31,19 @@ const (
 	// invalidateWithin is how long a client may cache a stale value. A node that has not heard from a group for
 	// three seconds invalidates all keys, but a deposed leader may keep reporting "no changes" until it notices
 	// its successor.
-	forgetWithin = 6 * time.Second
+	invalidateWithin = 6 * time.Second
 	// invalidatePause is how long a node that was paused may reply before it invalidates all keys.
-	forgetPause = time.Second
+	invalidatePause = time.Second
 )
 
 // NewCacheWorkload returns a workload whose keys start with name. now returns the time since the start of the
 // run.
-func NewCaches(name string, now func() time.Duration) *Caches {
-	return &Caches{name: name, now: now, written: map[string][]time.Duration{}}
+func NewCacheWorkload(name string, now func() time.Duration) *CacheWorkload {
+	return &CacheWorkload{name: name, now: now, written: map[string][]time.Duration{}}
 }
 
 // key returns the current key and its next value.
-func (c *Caches) key() (key string, value int) {
+func (c *CacheWorkload) key() (key string, value int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key = fmt.Sprint(c.name, ":", c.number)
@@ -54,7 +54,7 @@ func (c *Caches) key() (key string, value int) {
 //
 // After a write with an unknown outcome, it reads the key instead. If the write took effect, the time limit for
 // its invalidation starts then. If not, it may still take effect, so the key is never written again.
-func (c *Caches) Change(do func(args ...string) (resp.Value, error)) error {
+func (c *CacheWorkload) Write(do func(args ...string) (resp.Value, error)) error {
 	key, value := c.key()
 	args, doubted := cmd("SET", key, strconv.Itoa(value)), c.doubted
 	if doubted {
@@ -79,15 +79,15 @@ func (c *Caches) Change(do func(args ...string) (resp.Value, error)) error {
 }
 
 // Violations returns the stale values that clients have cached for too long.
-func (c *Caches) Old() []string {
+func (c *CacheWorkload) Violations() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.old
+	return c.violations
 }
 
 // A Cache is one caching client. Only one goroutine may use it.
 type Cache struct {
-	c      *Caches
+	c      *CacheWorkload
 	tracks bool
 	kept   map[string]*kept
 }
@@ -98,16 +98,16 @@ type kept struct {
 }
 
 // Cache returns a client with an empty cache, for a new connection.
-func (c *Caches) Cache() *Cache { return &Cache{c: c, kept: map[string]*kept{}} }
+func (c *CacheWorkload) Cache() *Cache { return &Cache{c: c, kept: map[string]*kept{}} }
 
 // Step reads the current key. If the value is cached, it sends PING instead, to receive pending invalidations.
 //
 // do sends a command and reads one value from the connection; next reads one more. Invalidations precede the
 // reply.
-func (k *Cache) Turn(node string, do func(args ...string) (resp.Value, error), next func() (resp.Value, error)) error {
+func (k *Cache) Step(node string, do func(args ...string) (resp.Value, error), next func() (resp.Value, error)) error {
 	ask := func(args ...string) (v resp.Value, err error) {
 		for v, err = do(args...); err == nil && v.Kind == resp.Push; v, err = next() {
-			k.forget(v)
+			k.invalidate(v)
 		}
 		return v, err
 	}
@@ -138,7 +138,7 @@ func (k *Cache) Turn(node string, do func(args ...string) (resp.Value, error), n
 }
 
 // invalidate removes the keys named in an invalidation message.
-func (k *Cache) forget(push resp.Value) {
+func (k *Cache) invalidate(push resp.Value) {
 	keys := push.Elems[1]
 	if keys.Kind == resp.Nil {
 		clear(k.kept)
@@ -149,17 +149,17 @@ func (k *Cache) forget(push resp.Value) {
 }
 
 // check reports values that are still cached although node has answered a request sent at asked.
-func (c *Caches) check(node string, list map[string]*kept, asked time.Duration) {
+func (c *CacheWorkload) check(node string, list map[string]*kept, asked time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, k := range list {
 		written := c.written[key]
 		switch {
-		case k.value >= len(written) || asked < written[k.value]+forgetWithin:
+		case k.value >= len(written) || asked < written[k.value]+invalidateWithin:
 		case k.overdue == 0:
 			k.overdue = c.now()
-		case asked > k.overdue+forgetPause:
-			c.old = append(c.old, fmt.Sprintf("%v: stale cache: a client of node %s still caches value %d of %s, overwritten at %v", asked, node, k.value, key, written[k.value]))
+		case asked > k.overdue+invalidatePause:
+			c.violations = append(c.violations, fmt.Sprintf("%v: stale cache: a client of node %s still caches value %d of %s, overwritten at %v", asked, node, k.value, key, written[k.value]))
 			delete(list, key)
 		}
 	}

@@ -44,18 +44,18 @@ func TestCaches(t *testing.T) {
 		"4": "9s: stale cache: a client of node a still caches value 3 of k:0, overwritten at 1s",
 	} {
 		var now time.Duration
-		c := NewCaches("k", func() time.Duration { return now })
+		c := NewCacheWorkload("k", func() time.Duration { return now })
 		node, cache := &cacheNode{values: map[string]string{}, silent: silent}, c.Cache()
 		turn := func() {
 			t.Helper()
-			if err := cache.Turn("a", node.do, node.next); err != nil {
+			if err := cache.Step("a", node.do, node.next); err != nil {
 				t.Fatal(err)
 			}
 		}
 		turn()
 		for range cacheValues {
 			now += 250 * time.Millisecond
-			if err := c.Change(node.do); err != nil {
+			if err := c.Write(node.do); err != nil {
 				t.Fatal(err)
 			}
 			turn() // receives the invalidation
@@ -64,7 +64,7 @@ func TestCaches(t *testing.T) {
 		for ; now < 12*time.Second; now += time.Second {
 			turn()
 		}
-		if got := strings.Join(c.Old(), "\n"); got != want {
+		if got := strings.Join(c.Violations(), "\n"); got != want {
 			t.Errorf("without an invalidation for value %q: got violations %q, want %q", silent, got, want)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 // LockWorkload generates clients that open sessions and acquire locks, permits and references on a few keys
 // with one hash tag. [lockModel], [refModel] and [sessionBounds] state the guarantees.
-type Claims struct {
+type LockWorkload struct {
 	name string
 	seed uint64
 
@@ -25,54 +25,56 @@ type Claims struct {
 
 // NewLockWorkload returns a workload whose keys and sessions contain name. The name consists of letters, digits
 // and "-", and must be unique in a history.
-func NewClaims(rng *rand.Rand, name string) *Claims { return &Claims{name: name, seed: rng.Uint64()} }
+func NewLockWorkload(rng *rand.Rand, name string) *LockWorkload {
+	return &LockWorkload{name: name, seed: rng.Uint64()}
+}
 
 const (
 	// opsPerKeySet is the number of operations on one set of keys. An operation with an unknown outcome counts
 	// as unknownCost operations.
-	claimOps    = 80
-	unknownCost = 15
+	opsPerKeySet = 80
+	unknownCost  = 15
 	// permits is the limit of a semaphore.
 	permits = 3
 )
 
 // tag returns the hash tag of the current keys.
-func (w *Claims) tag() string {
+func (w *LockWorkload) tag() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.left--; w.left < 0 {
-		w.number, w.left = w.number+1, claimOps
+		w.number, w.left = w.number+1, opsPerKeySet
 	}
 	return fmt.Sprintf("{%s:%d}", w.name, w.number)
 }
 
 // LockClient is one client of a [LockWorkload]. Only one goroutine may use it.
-type Claimant struct {
-	w       *Claims
+type LockClient struct {
+	w       *LockWorkload
 	number  int
 	rng     *rand.Rand
 	named   int           // the number of unique names generated so far
 	session string        // "" for none
 	ttl     time.Duration // the session's TTL
 	heard   time.Time     // when it last sent SESSION.KEEPALIVE or SESSION.OPEN
-	held    []claimed     // its grants; some may have expired
+	held    []heldGrant   // its grants; some may have expired
 	unsure  []string      // an acquire command with an unknown outcome, to be retried
 	refers  referrer
 }
 
 // heldGrant is a grant that a client believes it holds.
-type claimed struct {
+type heldGrant struct {
 	claim []string // the command that acquired it
 	token string
 }
 
 // Client returns a client. number must be unique in the history.
-func (w *Claims) Claimant(number int) *Claimant {
-	return &Claimant{w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number)))}
+func (w *LockWorkload) Client(number int) *LockClient {
+	return &LockClient{w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number)))}
 }
 
 // Step sends and records one command, as [Consumer.Step] does.
-func (c *Claimant) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+func (c *LockClient) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
 	if c.rng.IntN(12) == 0 {
 		tag := c.w.tag()
 		_, err := r.Exec(c.number, node, nil, [][]string{cmd("GET", tag+"a"), cmd("GET", tag+"b")}, do)
@@ -81,26 +83,26 @@ func (c *Claimant) Turn(r *Recorder, node string, do func(commands [][]string) (
 	args := c.next()
 	var stay time.Duration
 	if slices.Contains(args, "WAIT") && c.rng.IntN(4) == 0 {
-		stay = c.between(minClaimWait, maxClaimWait)
+		stay = c.between(minLockWait, maxLockWait)
 	}
 	v, err := r.doBlocking(c.number, node, args, stay, do, hangUp, leave)
-	c.saw(args, v, Classify(v, err))
+	c.observe(args, v, Classify(v, err))
 	return err
 }
 
 // The ranges of the TTLs and wait times that clients request.
 const (
-	minClaimTTL  = 50 * time.Millisecond
-	maxClaimTTL  = 3 * time.Second
-	minClaimWait = time.Millisecond
-	maxClaimWait = 4 * time.Second
+	minLockTTL  = 50 * time.Millisecond
+	maxLockTTL  = 3 * time.Second
+	minLockWait = time.Millisecond
+	maxLockWait = 4 * time.Second
 	// Session TTLs start at the server's minimum of one second.
 	minSessionTTL = time.Second
 	maxSessionTTL = 3 * time.Second
 )
 
 // next returns the next command.
-func (c *Claimant) next() []string {
+func (c *LockClient) next() []string {
 	n := c.rng.IntN(40)
 	switch {
 	case c.session != "" && n == 0: // simulate a crash and restart of the client
@@ -127,29 +129,29 @@ func (c *Claimant) next() []string {
 	if n%8 < 3 {
 		return c.refer(tag + "r")
 	}
-	return c.claim(tag)
+	return c.acquireCommand(tag)
 }
 
-func (c *Claimant) name() string {
+func (c *LockClient) name() string {
 	c.named++
 	return fmt.Sprintf("c%d-%d", c.number, c.named)
 }
 
-func (c *Claimant) between(low, high time.Duration) time.Duration {
+func (c *LockClient) between(low, high time.Duration) time.Duration {
 	span := math.Log(float64(high) / float64(low))
 	return time.Duration(float64(low) * math.Exp(c.rng.Float64()*span))
 }
 
-func (c *Claimant) millis(low, high time.Duration) string {
+func (c *LockClient) millis(low, high time.Duration) string {
 	return strconv.FormatInt(max(1, c.between(low, high).Milliseconds()), 10)
 }
 
 // use returns a command that renews, checks, reacquires or releases a grant.
-func (c *Claimant) use(h claimed) []string {
+func (c *LockClient) use(h heldGrant) []string {
 	dialect, key := h.claim[0][:len(h.claim[0])-len("ACQUIRE")], h.claim[1]
 	switch c.rng.IntN(8) {
 	case 0, 1:
-		return cmd(dialect+"RENEW", key, h.token, c.millis(minClaimTTL, maxClaimTTL))
+		return cmd(dialect+"RENEW", key, h.token, c.millis(minLockTTL, maxLockTTL))
 	case 2:
 		return cmd(dialect+"CHECK", key, h.token)
 	case 3:
@@ -159,9 +161,9 @@ func (c *Claimant) use(h claimed) []string {
 }
 
 // acquireCommand returns a command that acquires a lock or permits, or reads the key.
-func (c *Claimant) claim(tag string) []string {
+func (c *LockClient) acquireCommand(tag string) []string {
 	key := tag + string("ab"[c.rng.IntN(2)])
-	ttl := c.millis(minClaimTTL, maxClaimTTL)
+	ttl := c.millis(minLockTTL, maxLockTTL)
 	switch c.rng.IntN(10) {
 	case 0:
 		return cmd("GET", key)
@@ -171,7 +173,7 @@ func (c *Claimant) claim(tag string) []string {
 		return cmd("SET", key, c.name(), "NX", "PX", ttl)
 	case 3, 4:
 		count := strconv.Itoa(1 + c.rng.IntN(2))
-		return c.with(cmd("SEM.ACQUIRE", tag+"s", c.name(), ttl, "LIMIT", strconv.Itoa(permits), "PERMITS", count))
+		return c.withOptions(cmd("SEM.ACQUIRE", tag+"s", c.name(), ttl, "LIMIT", strconv.Itoa(permits), "PERMITS", count))
 	}
 	if c.rng.IntN(8) == 0 {
 		return cmd("LOCK.MULTI", "2", tag+"a", tag+"b", c.name(), ttl)
@@ -183,31 +185,31 @@ func (c *Claimant) claim(tag string) []string {
 	case 3:
 		args = append(args, "REENTRANT")
 	}
-	return c.with(args)
+	return c.withOptions(args)
 }
 
 // withOptions randomly adds SESSION and WAIT to an acquire command.
-func (c *Claimant) with(args []string) []string {
+func (c *LockClient) withOptions(args []string) []string {
 	if c.session != "" && c.rng.IntN(3) > 0 {
 		if args = append(args, "SESSION", c.session); c.rng.IntN(3) > 0 {
 			args[3] = "0"
 		}
 	}
 	if c.rng.IntN(2) == 0 {
-		args = append(args, "WAIT", c.millis(minClaimWait, maxClaimWait))
+		args = append(args, "WAIT", c.millis(minLockWait, maxLockWait))
 	}
 	return args
 }
 
 // observe updates the client's state from the result of a command.
-func (c *Claimant) saw(args []string, v resp.Value, outcome Outcome) {
+func (c *LockClient) observe(args []string, v resp.Value, outcome Outcome) {
 	if outcome == Unknown {
 		c.w.mu.Lock()
 		c.w.left -= unknownCost
 		c.w.mu.Unlock()
 	}
 	if isReference(args) {
-		c.sawReference(args, v, outcome)
+		c.observeReference(args, v, outcome)
 		return
 	}
 	reentrant := slices.Contains(args, "REENTRANT")
@@ -222,23 +224,23 @@ func (c *Claimant) saw(args []string, v resp.Value, outcome Outcome) {
 		}
 	case "LOCK.ACQUIRE", "SEM.ACQUIRE":
 		if outcome == Answered || reentrant {
-			c.held = slices.DeleteFunc(c.held, func(h claimed) bool { return h.claim[1] == args[1] && h.claim[2] == args[2] })
+			c.held = slices.DeleteFunc(c.held, func(h heldGrant) bool { return h.claim[1] == args[1] && h.claim[2] == args[2] })
 		}
 		switch {
 		case outcome == Answered && len(v.Elems) == 3:
-			c.held = append(c.held, claimed{claim: args, token: strconv.FormatInt(v.Elems[0].Int, 10)})
+			c.held = append(c.held, heldGrant{claim: args, token: strconv.FormatInt(v.Elems[0].Int, 10)})
 		case outcome == Unknown && !reentrant: // a retry of a reentrant acquire would leave the hold count unknown
 			c.unsure = args
 		}
 	case "LOCK.MULTI": // the client releases its locks one by one
 		for _, claim := range splitMulti(args) {
 			if outcome == Answered && len(v.Elems) == 3 {
-				c.held = append(c.held, claimed{claim: claim, token: strconv.FormatInt(v.Elems[0].Int, 10)})
+				c.held = append(c.held, heldGrant{claim: claim, token: strconv.FormatInt(v.Elems[0].Int, 10)})
 			}
 		}
 	case "LOCK.RELEASE", "SEM.RELEASE", "LOCK.RENEW", "SEM.RENEW":
 		if c.rng.IntN(4) > 0 && outcome == Answered && (isNil(v) || v.Int == 0) { // otherwise the client keeps using the grant
-			c.held = slices.DeleteFunc(c.held, func(h claimed) bool { return h.claim[1] == args[1] && h.token == args[2] })
+			c.held = slices.DeleteFunc(c.held, func(h heldGrant) bool { return h.claim[1] == args[1] && h.token == args[2] })
 		}
 	}
 }

@@ -98,13 +98,13 @@ func recordClaims(t *testing.T, seed uint64, steps int, d defect) (ops []Op, hea
 	synctest.Test(t, func(t *testing.T) {
 		s := &leaser{server: newServer(seed, d), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
-		w := NewClaims(rand.New(rand.NewPCG(seed, 0)), "t")
+		w := NewLockWorkload(rand.New(rand.NewPCG(seed, 0)), "t")
 		var running sync.WaitGroup
 		for n := range 4 {
-			c := w.Claimant(n)
+			c := w.Client(n)
 			running.Go(func() {
 				for range steps {
-					c.Turn(r, "n", func(commands [][]string) ([]resp.Value, error) {
+					c.Step(r, "n", func(commands [][]string) ([]resp.Value, error) {
 						if commands[0][0] != "MULTI" {
 							return s.serve(commands, s.do)
 						}

@@ -186,7 +186,7 @@ func (c *Client) evalsha(sha, text string, keys []string, argv ...string) []stri
 }
 
 // observeLock tracks whether the client may hold a lock.
-func (c *Client) sawLock(name string, args []string, v resp.Value, outcome Outcome) {
+func (c *Client) observeLock(name string, args []string, v resp.Value, outcome Outcome) {
 	call, ok := parseLock(args)
 	switch {
 	case !ok || outcome == Rejected:

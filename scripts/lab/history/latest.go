@@ -14,24 +14,26 @@ import (
 // this for all commands, but cannot handle so many reads.
 //
 // The keys get the values 1, 2, 3 and so on.
-type Latest struct {
+type FreshReadWorkload struct {
 	name string
 	now  func() time.Duration
 
-	mu     sync.Mutex
-	number int // the index of the current pair of keys
-	turn   int // which of the two was written last
-	value  [2]int
-	known  [2]int // the highest values acknowledged or read by any client
-	wrong  []string
+	mu         sync.Mutex
+	number     int // the index of the current pair of keys
+	turn       int // which of the two was written last
+	value      [2]int
+	known      [2]int // the highest values acknowledged or read by any client
+	violations []string
 }
 
 // NewFreshReadWorkload returns a workload whose hash tags start with name. now returns the time since the start
 // of the run.
-func NewLatest(name string, now func() time.Duration) *Latest { return &Latest{name: name, now: now} }
+func NewFreshReadWorkload(name string, now func() time.Duration) *FreshReadWorkload {
+	return &FreshReadWorkload{name: name, now: now}
+}
 
 // keys returns the current keys, which share a hash tag and hence a group.
-func (l *Latest) keys() (keys [2]string) {
+func (l *FreshReadWorkload) keys() (keys [2]string) {
 	for i := range keys {
 		keys[i] = fmt.Sprintf("{%s:%d}%d", l.name, l.number, i)
 	}
@@ -39,7 +41,7 @@ func (l *Latest) keys() (keys [2]string) {
 }
 
 // Write writes the next value. Only one goroutine may call it.
-func (l *Latest) Change(do func(args ...string) (resp.Value, error)) error {
+func (l *FreshReadWorkload) Write(do func(args ...string) (resp.Value, error)) error {
 	l.mu.Lock()
 	l.turn = 1 - l.turn
 	i := l.turn
@@ -61,7 +63,7 @@ func (l *Latest) Change(do func(args ...string) (resp.Value, error)) error {
 }
 
 // Read reads one of the keys, or both in a transaction.
-func (l *Latest) Read(node string, both bool, do func(args ...string) (resp.Value, error)) error {
+func (l *FreshReadWorkload) Read(node string, both bool, do func(args ...string) (resp.Value, error)) error {
 	l.mu.Lock()
 	keys, least, one := l.keys(), l.known, l.turn
 	l.mu.Unlock()
@@ -97,7 +99,7 @@ func (l *Latest) Read(node string, both bool, do func(args ...string) (resp.Valu
 		}
 		value, _ := strconv.Atoi(v.Str) // 0 if the key does not exist yet
 		if value < least[i] {
-			l.wrong = append(l.wrong, fmt.Sprintf("stale read: node %s returned value %d of %s at %v, after a client had seen value %d", node, value, keys[i], asked, least[i]))
+			l.violations = append(l.violations, fmt.Sprintf("stale read: node %s returned value %d of %s at %v, after a client had seen value %d", node, value, keys[i], asked, least[i]))
 		}
 		l.known[i] = max(l.known[i], value)
 	}
@@ -105,8 +107,8 @@ func (l *Latest) Read(node string, both bool, do func(args ...string) (resp.Valu
 }
 
 // Violations returns the stale reads.
-func (l *Latest) Wrong() []string {
+func (l *FreshReadWorkload) Violations() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.wrong
+	return l.violations
 }

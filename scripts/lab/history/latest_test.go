@@ -35,23 +35,23 @@ func TestLatestFindsOldReplies(t *testing.T) {
 		}
 		return v, nil
 	}
-	l := NewLatest("latest", func() time.Duration { return 0 })
+	l := NewFreshReadWorkload("latest", func() time.Duration { return 0 })
 	for i := range 10 {
-		if err := errors.Join(l.Change(do), l.Read("n", i%2 == 0, do)); err != nil {
+		if err := errors.Join(l.Write(do), l.Read("n", i%2 == 0, do)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if wrong := l.Wrong(); len(wrong) > 0 {
+	if wrong := l.Violations(); len(wrong) > 0 {
 		t.Errorf("correct server: got violations %q", wrong)
 	}
 	old = true
-	if err := errors.Join(l.Read("n", false, do), l.Read("n", true, do)); err != nil || len(l.Wrong()) != 3 {
-		t.Errorf("stale server: got error %v and violations %q, want 3 violations", err, l.Wrong())
+	if err := errors.Join(l.Read("n", false, do), l.Read("n", true, do)); err != nil || len(l.Violations()) != 3 {
+		t.Errorf("stale server: got error %v and violations %q, want 3 violations", err, l.Violations())
 	}
-	if err := l.Change(func(...string) (resp.Value, error) { return resp.Value{}, errors.New("no reply") }); err == nil {
+	if err := l.Write(func(...string) (resp.Value, error) { return resp.Value{}, errors.New("no reply") }); err == nil {
 		t.Error("Write did not return the connection error")
 	}
-	if err := l.Read("n", true, do); err != nil || len(l.Wrong()) != 3 {
-		t.Errorf("read of the new, empty keys: got error %v and violations %q, want no new violation", err, l.Wrong())
+	if err := l.Read("n", true, do); err != nil || len(l.Violations()) != 3 {
+		t.Errorf("read of the new, empty keys: got error %v and violations %q, want no new violation", err, l.Violations())
 	}
 }

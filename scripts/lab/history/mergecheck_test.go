@@ -113,13 +113,13 @@ func TestMergersOnACorrectServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &leaser{server: newServer(1, none), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
-		w := NewMerges(rand.New(rand.NewPCG(1, 0)), "t")
+		w := NewMergeWorkload(rand.New(rand.NewPCG(1, 0)), "t")
 		var running sync.WaitGroup
 		for n := range 4 {
 			c := w.Merger(n)
 			running.Go(func() {
 				for range 2000 {
-					c.Turn(r, "n", func(commands [][]string) ([]resp.Value, error) { return s.serve(commands, s.do) }, func() {}, nil)
+					c.Step(r, "n", func(commands [][]string) ([]resp.Value, error) { return s.serve(commands, s.do) }, func() {}, nil)
 				}
 			})
 		}

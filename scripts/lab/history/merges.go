@@ -16,7 +16,7 @@ import (
 
 // MergeWorkload generates clients that merge numbered events into a few shared payloads with REF.MERGE, and
 // execute the completions. A payload is a comma-separated list of events. [mergeChecker] checks them.
-type Merges struct {
+type MergeWorkload struct {
 	name    string
 	seed    uint64
 	updates atomic.Int64 // the number of updates started by all clients
@@ -24,7 +24,9 @@ type Merges struct {
 
 // NewMergeWorkload returns a workload whose keys and sessions contain name. The name consists of letters,
 // digits and "-", and must be unique in a history.
-func NewMerges(rng *rand.Rand, name string) *Merges { return &Merges{name: name, seed: rng.Uint64()} }
+func NewMergeWorkload(rng *rand.Rand, name string) *MergeWorkload {
+	return &MergeWorkload{name: name, seed: rng.Uint64()}
+}
 
 const (
 	// mergeResources resources are in use at a time. One is replaced every resourceUpdates updates, which
@@ -40,7 +42,7 @@ const (
 
 // Merger is one client of a [MergeWorkload]. Only one goroutine may use it.
 type Merger struct {
-	w         *Merges
+	w         *MergeWorkload
 	number    int
 	rng       *rand.Rand
 	named     int
@@ -61,12 +63,12 @@ type update struct {
 }
 
 // Merger returns a client. number must be unique in the history.
-func (w *Merges) Merger(number int) *Merger {
+func (w *MergeWorkload) Merger(number int) *Merger {
 	return &Merger{w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number)))}
 }
 
 // Step sends and records one command, as [Consumer.Step] does.
-func (c *Merger) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+func (c *Merger) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
 	args, u := c.next()
 	var stay time.Duration
 	if isMerge(args) && c.rng.IntN(12) == 0 {
@@ -80,9 +82,9 @@ func (c *Merger) Turn(r *Recorder, node string, do func(commands [][]string) ([]
 		if outcome == Answered && c.rng.IntN(6) == 0 {
 			outcome = Unknown // the client acts as if the reply was lost; the history still has it
 		}
-		c.sawMerge(u, v, outcome, began)
+		c.observeMerge(u, v, outcome, began)
 	case outcome == Answered:
-		c.saw(args, u, v)
+		c.observe(args, u, v)
 	}
 	return err
 }
@@ -154,7 +156,7 @@ func (c *Merger) remove(u *update) {
 }
 
 // observe handles the reply to a command other than REF.MERGE.
-func (c *Merger) saw(args []string, u *update, v resp.Value) {
+func (c *Merger) observe(args []string, u *update, v resp.Value) {
 	switch {
 	case strings.HasPrefix(v.Str, "NOSESSION "), args[0] == "SESSION.CLOSE" && !v.IsError():
 		c.session = "" // the updates keep their owners; the next merge reveals their fate
@@ -177,7 +179,7 @@ func (c *Merger) execute(resource string, token resp.Value) {
 }
 
 // observeMerge follows the rules for clients of REF.MERGE in docs/commands.md.
-func (c *Merger) sawMerge(u *update, v resp.Value, outcome Outcome, began time.Time) {
+func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began time.Time) {
 	if outcome == Unknown {
 		if u.uncertain.IsZero() {
 			u.uncertain = began

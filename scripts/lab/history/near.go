@@ -14,28 +14,28 @@ import (
 // writes.
 //
 // Each key gets the values 1, 2, 3 and so on.
-type Near struct {
+type StaleReadWorkload struct {
 	name  string
 	now   func() time.Duration
 	bound time.Duration // the staleness bound
 
-	mu      sync.Mutex
-	number  int             // the index of the current key
-	written []time.Duration // when each value's write was acknowledged
-	wrong   []string
+	mu         sync.Mutex
+	number     int             // the index of the current key
+	written    []time.Duration // when each value's write was acknowledged
+	violations []string
 }
 
 // staleReadValues is the number of values written to each key.
-const nearValues = 1000
+const staleReadValues = 1000
 
 // NewStaleReadWorkload returns a workload whose keys start with name. now returns the time since the start of
 // the run.
-func NewNear(name string, now func() time.Duration, bound time.Duration) *Near {
-	return &Near{name: name, now: now, bound: bound}
+func NewStaleReadWorkload(name string, now func() time.Duration, bound time.Duration) *StaleReadWorkload {
+	return &StaleReadWorkload{name: name, now: now, bound: bound}
 }
 
 // Write writes the next value. Only one goroutine may call it.
-func (n *Near) Change(do func(args ...string) (resp.Value, error)) error {
+func (n *StaleReadWorkload) Write(do func(args ...string) (resp.Value, error)) error {
 	n.mu.Lock()
 	key, value := n.key(), len(n.written)+1
 	n.mu.Unlock()
@@ -48,32 +48,32 @@ func (n *Near) Change(do func(args ...string) (resp.Value, error)) error {
 	case Unknown: // the write may still take effect, so switch to a new key
 		n.next()
 	}
-	if len(n.written) == nearValues {
+	if len(n.written) == staleReadValues {
 		n.next()
 	}
 	return err
 }
 
-func (n *Near) key() string { return fmt.Sprint(n.name, ":", n.number) }
+func (n *StaleReadWorkload) key() string { return fmt.Sprint(n.name, ":", n.number) }
 
-func (n *Near) next() { n.number, n.written = n.number+1, nil }
+func (n *StaleReadWorkload) next() { n.number, n.written = n.number+1, nil }
 
 // Violations returns the reads that broke a guarantee.
-func (n *Near) Wrong() []string {
+func (n *StaleReadWorkload) Violations() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.wrong
+	return n.violations
 }
 
-func (n *Near) report(format string, args ...any) {
+func (n *StaleReadWorkload) report(format string, args ...any) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.wrong = append(n.wrong, fmt.Sprintf(format, args...))
+	n.violations = append(n.violations, fmt.Sprintf(format, args...))
 }
 
 // A StaleReader is one READONLY connection. Only one goroutine may use it.
-type NearReader struct {
-	n     *Near
+type StaleReader struct {
+	n     *StaleReadWorkload
 	name  string
 	begun bool
 	key   string // the key read last
@@ -82,11 +82,11 @@ type NearReader struct {
 }
 
 // Reader returns a reader for a new connection. name must be unique.
-func (n *Near) Reader(name string) *NearReader { return &NearReader{n: n, name: name} }
+func (n *StaleReadWorkload) Reader(name string) *StaleReader { return &StaleReader{n: n, name: name} }
 
 // Step reads the shared key or, if write is set, writes a private key and reads it back. After an error, the
 // connection must be closed.
-func (r *NearReader) Turn(node string, write bool, do func(args ...string) (resp.Value, error)) error {
+func (r *StaleReader) Step(node string, write bool, do func(args ...string) (resp.Value, error)) error {
 	if !r.begun {
 		if v, err := do("READONLY"); err != nil || v.IsError() {
 			return err // the next step retries
@@ -116,7 +116,7 @@ func (r *NearReader) Turn(node string, write bool, do func(args ...string) (resp
 }
 
 // writtenBy returns the last value of key acknowledged by time at, or 0 if key is not the current key.
-func (n *Near) writtenBy(key string, at time.Duration) (value int) {
+func (n *StaleReadWorkload) writtenBy(key string, at time.Duration) (value int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if key != n.key() {
@@ -128,7 +128,7 @@ func (n *Near) writtenBy(key string, at time.Duration) (value int) {
 	return value
 }
 
-func (r *NearReader) readOwn(node string, do func(args ...string) (resp.Value, error)) error {
+func (r *StaleReader) readOwn(node string, do func(args ...string) (resp.Value, error)) error {
 	key := r.n.name + ":own:" + r.name // never collides with the keys of Write
 	v, err := do("SET", key, strconv.Itoa(r.own+1))
 	if err != nil {

@@ -34,17 +34,17 @@ func TestNearFindsWrongReplies(t *testing.T) {
 			}
 			return resp.OK, nil
 		}
-		n := NewNear("near", func() time.Duration { return now }, bound)
+		n := NewStaleReadWorkload("near", func() time.Duration { return now }, bound)
 		r := n.Reader("client")
 		for range 20 {
-			if err := n.Change(do); err != nil {
+			if err := n.Write(do); err != nil {
 				t.Fatal(err)
 			}
-			if err := r.Turn("a", tt.own, do); err != nil {
+			if err := r.Step("a", tt.own, do); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if got := strings.Join(n.Wrong(), "\n"); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
+		if got := strings.Join(n.Violations(), "\n"); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: got violations %q, want %q", name, got, tt.want)
 		}
 	}
@@ -60,19 +60,19 @@ func TestNearReadersHaveKeysOfTheirOwn(t *testing.T) {
 		}
 		return resp.Str(values[args[len(args)-1]]), nil
 	}
-	n := NewNear("near", func() time.Duration { return 0 }, time.Second)
+	n := NewStaleReadWorkload("near", func() time.Duration { return 0 }, time.Second)
 	r := n.Reader("0")
 	for range 3 {
-		if err := n.Change(do); err != nil {
+		if err := n.Write(do); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, own := range []bool{false, true, false} {
-		if err := r.Turn("a", own, do); err != nil {
+		if err := r.Step("a", own, do); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if wrong := n.Wrong(); len(wrong) > 0 {
+	if wrong := n.Violations(); len(wrong) > 0 {
 		t.Error(wrong)
 	}
 }

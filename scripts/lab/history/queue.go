@@ -12,21 +12,21 @@ import (
 // QueueWorkload generates producers and blocking consumers. Each element is pushed once, into one of two lists
 // or a sorted set with the same hash tag; a third list receives moved elements. [queueChecker] states the
 // guarantees.
-type Queues struct {
+type QueueWorkload struct {
 	name string
 	seed uint64
 }
 
 // NewQueueWorkload returns a workload on one set of queues. name must be unique in a history.
-func NewQueues(rng *rand.Rand, name string) *Queues {
-	return &Queues{name: "{" + name + "}", seed: rng.Uint64()}
+func NewQueueWorkload(rng *rand.Rand, name string) *QueueWorkload {
+	return &QueueWorkload{name: "{" + name + "}", seed: rng.Uint64()}
 }
 
-func (q *Queues) key(part string) string { return q.name + part }
+func (q *QueueWorkload) key(part string) string { return q.name + part }
 
 // worker is the state common to producers and consumers. Only one goroutine may use each.
 type worker struct {
-	q      *Queues
+	q      *QueueWorkload
 	number int
 	rng    *rand.Rand
 	list   string // list and other are the two lists, in any order
@@ -34,7 +34,7 @@ type worker struct {
 	zset   string
 }
 
-func (q *Queues) worker(number int) worker {
+func (q *QueueWorkload) worker(number int) worker {
 	return worker{
 		q: q, number: number, rng: rand.New(rand.NewPCG(q.seed, uint64(number))),
 		list: q.key("l"), other: q.key("m"), zset: q.key("z"),
@@ -44,21 +44,21 @@ func (q *Queues) worker(number int) worker {
 // Producer is a client that pushes elements.
 type Producer struct {
 	worker
-	brought int
+	pushed  int
 	unknown bool // the last EVALSHA failed with NOSCRIPT
 }
 
 // Producer returns a producer. number must be unique in the history.
-func (q *Queues) Producer(number int) *Producer { return &Producer{worker: q.worker(number)} }
+func (q *QueueWorkload) Producer(number int) *Producer { return &Producer{worker: q.worker(number)} }
 
 // element returns a unique element.
 func (p *Producer) element() string {
-	p.brought++
-	return fmt.Sprintf("p%d-%d", p.number, p.brought)
+	p.pushed++
+	return fmt.Sprintf("p%d-%d", p.number, p.pushed)
 }
 
 // Step pushes elements and records the operation, as [KVClient.Step] does.
-func (p *Producer) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
+func (p *Producer) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
 	if p.rng.IntN(2) == 0 {
 		p.list, p.other = p.other, p.list
 	}
@@ -106,34 +106,34 @@ func (p *Producer) fill(r *Recorder, node string, do func(commands [][]string) (
 type Consumer struct{ worker }
 
 // Consumer returns a consumer. number must be unique in the history.
-func (q *Queues) Consumer(number int) *Consumer { return &Consumer{worker: q.worker(number)} }
+func (q *QueueWorkload) Consumer(number int) *Consumer { return &Consumer{worker: q.worker(number)} }
 
 // The range of a consumer's timeouts, and the longest it blocks before it disconnects.
 const (
-	minPatience = 100 * time.Millisecond
-	maxPatience = 5 * time.Second
-	maxStay     = 12 * time.Second
+	minTimeout = 100 * time.Millisecond
+	maxTimeout = 5 * time.Second
+	maxBlock   = 12 * time.Second
 )
 
 // Step sends and records one blocking command. do sends it and waits for the reply without a timeout. When the
 // consumer has waited long enough, or leave is closed, it calls hangUp to close the connection; do must still
 // return a reply that was already in flight. After an error, the connection must be closed.
-func (c *Consumer) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
-	timeout, stay := waiting(c.rng)
+func (c *Consumer) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+	timeout, stay := randomBlock(c.rng)
 	_, err := r.doBlocking(c.number, node, c.pop(timeout), stay, do, hangUp, leave)
 	return err
 }
 
 // randomBlock returns the timeout of a blocking command and the time after which the client disconnects. 0
 // means never; at most one of them is 0.
-func waiting(rng *rand.Rand) (timeout, stay time.Duration) {
+func randomBlock(rng *rand.Rand) (timeout, stay time.Duration) {
 	between := func(min, max time.Duration) time.Duration {
 		x := rng.Float64()
 		return min + time.Duration(x*x*float64(max-min))
 	}
-	stay = between(minPatience, maxStay)
+	stay = between(minTimeout, maxBlock)
 	if rng.IntN(3) > 0 {
-		timeout = between(minPatience, maxPatience)
+		timeout = between(minTimeout, maxTimeout)
 		if rng.IntN(4) > 0 {
 			stay = 0 // wait for the reply
 		}

@@ -16,7 +16,7 @@ type referrer struct {
 }
 
 // refer returns the next REF command for resource.
-func (c *Claimant) refer(resource string) []string {
+func (c *LockClient) refer(resource string) []string {
 	if c.refers.resource != resource && (c.refers.token == "" || c.rng.IntN(8) == 0) {
 		c.refers = referrer{resource: resource}
 	}
@@ -34,7 +34,7 @@ func (c *Claimant) refer(resource string) []string {
 	case r.process == "" && n < 4 && c.session != "":
 		args := cmd("REF.WAITLAST", r.resource, c.name(), "SESSION", c.session)
 		if n > 1 {
-			args = append(args, "WAIT", c.millis(minClaimWait, maxClaimWait))
+			args = append(args, "WAIT", c.millis(minLockWait, maxLockWait))
 		}
 		return args
 	}
@@ -49,7 +49,7 @@ func (c *Claimant) refer(resource string) []string {
 }
 
 // observeReference updates the client's state from the result of a REF command.
-func (c *Claimant) sawReference(args []string, v resp.Value, outcome Outcome) {
+func (c *LockClient) observeReference(args []string, v resp.Value, outcome Outcome) {
 	r := &c.refers
 	switch {
 	case outcome == Unknown && args[0] == "REF.WAITLAST":

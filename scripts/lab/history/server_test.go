@@ -304,13 +304,13 @@ func record(t *testing.T, seed uint64, clients, steps int, d defect, o Options) 
 	synctest.Test(t, func(*testing.T) {
 		s := newServer(seed, d)
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
-		w := NewWorkload(rand.New(rand.NewPCG(seed, 0)), o)
+		w := NewKVWorkload(rand.New(rand.NewPCG(seed, 0)), o)
 		var running sync.WaitGroup
 		for n := range clients {
 			c, conn := w.Client(n), &session{server: s}
 			running.Go(func() {
 				for range steps {
-					if err := c.Turn(r, "n", conn.serve); err != nil {
+					if err := c.Step(r, "n", conn.serve); err != nil {
 						conn = &session{server: s}
 					}
 					s.travel()

@@ -14,7 +14,7 @@ import (
 
 // StreamWorkload generates the clients of a stream with one consumer group. [streamChecker] states the
 // guarantees.
-type Streams struct {
+type StreamWorkload struct {
 	name string
 	seed uint64
 
@@ -24,8 +24,8 @@ type Streams struct {
 }
 
 // NewStreamWorkload returns a workload whose keys start with name, which must be unique in a history.
-func NewStreams(rng *rand.Rand, name string) *Streams {
-	return &Streams{name: name, seed: rng.Uint64()}
+func NewStreamWorkload(rng *rand.Rand, name string) *StreamWorkload {
+	return &StreamWorkload{name: name, seed: rng.Uint64()}
 }
 
 // streamOps is the number of operations on one stream. It keeps the stream small enough to read in one reply.
@@ -35,7 +35,7 @@ const streamOps = 600
 const consumerGroup = "g"
 
 // key returns the current stream.
-func (s *Streams) key() string {
+func (s *StreamWorkload) key() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.left--; s.left < 0 {
@@ -46,16 +46,16 @@ func (s *Streams) key() string {
 
 // StreamClient is one client of a [StreamWorkload]. Only one goroutine may use it.
 type StreamClient struct {
-	s      *Streams
+	s      *StreamWorkload
 	number int
 	rng    *rand.Rand
 	next   func() []string
 	added  int
-	onStream
+	streamState
 }
 
 // streamState is a client's state for the current stream.
-type onStream struct {
+type streamState struct {
 	key     string
 	last    string   // the id of the last entry read with XREAD, or "0"
 	grouped bool     // the consumer group exists
@@ -68,7 +68,7 @@ const StreamClients = 5
 
 // Clients returns two producers, two consumers and a reader. They are numbered from first on, and the numbers
 // must be unique in the history.
-func (s *Streams) Clients(first int) (list []*StreamClient) {
+func (s *StreamWorkload) Clients(first int) (list []*StreamClient) {
 	for i := range StreamClients {
 		c := &StreamClient{s: s, number: first + i, rng: rand.New(rand.NewPCG(s.seed, uint64(first+i)))}
 		c.next = []func() []string{c.produce, c.produce, c.consume, c.consume, c.read}[i]
@@ -79,20 +79,20 @@ func (s *Streams) Clients(first int) (list []*StreamClient) {
 
 // Step sends and records one command, as [Consumer.Step] does. It returns within [maxBlock] plus the duration
 // of a command.
-func (c *StreamClient) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+func (c *StreamClient) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
 	if key := c.s.key(); key != c.key {
-		c.onStream = onStream{key: key, last: "0"}
+		c.streamState = streamState{key: key, last: "0"}
 	}
 	args := c.next()
 	var stay time.Duration
 	if i := slices.Index(args, "BLOCK"); i > 0 {
 		var timeout time.Duration
-		timeout, stay = waiting(c.rng)
+		timeout, stay = randomBlock(c.rng)
 		args[i+1] = strconv.FormatInt(timeout.Milliseconds(), 10)
 	}
 	v, err := r.doBlocking(c.number, node, args, stay, do, hangUp, leave)
 	if Classify(v, err) == Answered {
-		c.saw(&Op{Args: args, Reply: v})
+		c.observe(&Op{Args: args, Reply: v})
 	}
 	return err
 }
@@ -138,7 +138,7 @@ func (c *StreamClient) consume() []string {
 }
 
 // observe updates the client's state from a reply.
-func (c *StreamClient) saw(op *Op) {
+func (c *StreamClient) observe(op *Op) {
 	switch name := strings.ToLower(op.Args[0]); {
 	case name == "xgroup":
 		c.grouped = true

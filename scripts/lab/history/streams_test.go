@@ -55,10 +55,10 @@ func recordStreams(t *testing.T, seed uint64, steps int, d defect) (ops []Op) {
 		s := streamServer{newServer(seed, d)}
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
 		var running sync.WaitGroup
-		for _, c := range NewStreams(rand.New(rand.NewPCG(seed, 0)), "t").Clients(0) {
+		for _, c := range NewStreamWorkload(rand.New(rand.NewPCG(seed, 0)), "t").Clients(0) {
 			running.Go(func() {
 				for range steps {
-					c.Turn(r, "n", func(commands [][]string) ([]resp.Value, error) { return s.serve(commands, s.do) }, func() {}, nil)
+					c.Step(r, "n", func(commands [][]string) ([]resp.Value, error) { return s.serve(commands, s.do) }, func() {}, nil)
 					s.travel()
 				}
 			})

@@ -97,24 +97,24 @@ func (o Options) withDefaults() Options {
 
 // KVWorkload generates commands, pipelines, transactions and scripts on Redis's data types and on SET NX locks.
 // It is safe for concurrent use; each client may be used by only one goroutine.
-type Workload struct {
+type KVWorkload struct {
 	o    Options
 	seed uint64
 
-	mu     sync.Mutex
-	crowds map[int]*crowd
-	named  int // the number of keys created so far
+	mu           sync.Mutex
+	clientGroups map[int]*clientGroup
+	named        int // the number of keys created so far
 }
 
 // NewKVWorkload returns a workload. The same rng makes each client repeat its choices, but which clients meet
 // on a key depends on timing.
-func NewWorkload(rng *rand.Rand, o Options) *Workload {
-	return &Workload{o: o.withDefaults(), seed: rng.Uint64(), crowds: map[int]*crowd{}}
+func NewKVWorkload(rng *rand.Rand, o Options) *KVWorkload {
+	return &KVWorkload{o: o.withDefaults(), seed: rng.Uint64(), clientGroups: map[int]*clientGroup{}}
 }
 
 // clientGroup is a set of clients that share keys: a few short-lived ones, a long-lived one of each kind, and
 // those for transactions.
-type crowd struct {
+type clientGroup struct {
 	short, long []*slot
 	shared      *slot
 }
@@ -146,7 +146,7 @@ type key struct {
 
 // KVClient is one client of a [KVWorkload].
 type Client struct {
-	w      *Workload
+	w      *KVWorkload
 	number int
 	rng    *rand.Rand
 	writes int               // the number of unique values generated so far
@@ -158,7 +158,7 @@ type Client struct {
 }
 
 // Client returns a client. number must be unique in the history.
-func (w *Workload) Client(number int) *Client {
+func (w *KVWorkload) Client(number int) *Client {
 	return &Client{
 		w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number))),
 		tokens: map[string]string{}, used: map[string]*key{}, last: map[string]string{}, unknown: map[string]bool{},
@@ -166,7 +166,7 @@ func (w *Workload) Client(number int) *Client {
 }
 
 // nextBatch returns the next command or pipeline. The caller must pass each result to observe.
-func (c *Client) Step() [][]string {
+func (c *Client) nextBatch() [][]string {
 	n := 1
 	if c.rng.Float64() < c.w.o.Pipeline {
 		n = 2 + c.rng.IntN(maxPipeline-1)
@@ -194,7 +194,7 @@ func (c *Client) next() []string {
 
 // observe takes the result of a command of the last batch; v and err are as for [Classify]. The client tracks
 // its locks, and retires keys with too many unknown outcomes.
-func (c *Client) Saw(args []string, v resp.Value, err error) {
+func (c *Client) observe(args []string, v resp.Value, err error) {
 	outcome := Classify(v, err)
 	if v.IsError() && strings.HasPrefix(v.Str, "NOSCRIPT ") {
 		c.unknown[shaIn(args)] = true
@@ -205,11 +205,11 @@ func (c *Client) Saw(args []string, v resp.Value, err error) {
 		return
 	}
 	if outcome == Unknown {
-		c.w.sawUnknown(k)
+		c.w.observeUnknown(k)
 	}
 	switch {
 	case k.kind == Lock:
-		c.sawLock(name, args, v, outcome)
+		c.observeLock(name, args, v, outcome)
 	case k.kind == Shared && args[0] == "GET" && v.Kind == resp.Bulk:
 		c.last[name] = v.Str
 	}
@@ -225,17 +225,17 @@ func firstKey(args []string) string {
 
 // Step executes and records one command, pipeline or transaction. do sends the commands as one pipeline; on
 // error it returns the replies received so far.
-func (c *Client) Turn(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
+func (c *Client) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
 	if c.rng.Float64() < c.w.o.Transactions {
 		return c.transact(r, node, do)
 	}
-	commands := c.Step()
+	commands := c.nextBatch()
 	replies, err := r.Pipeline(c.number, node, commands, do)
 	for i, args := range commands {
 		if i < len(replies) {
-			c.Saw(args, replies[i], nil)
+			c.observe(args, replies[i], nil)
 		} else {
-			c.Saw(args, resp.Value{}, err)
+			c.observe(args, resp.Value{}, err)
 		}
 	}
 	return err
@@ -255,7 +255,7 @@ func (c *Client) transact(r *Recorder, node string, do func(commands [][]string)
 	}
 	v, err := r.Exec(c.number, node, watched, calls, do)
 	if Classify(v, err) == Unknown {
-		c.w.sawUnknown(k)
+		c.w.observeUnknown(k)
 	}
 	return err
 }
@@ -286,17 +286,17 @@ func (c *Client) watch(r *Recorder, node string, names []string, do func(command
 }
 
 // takeShared returns the keys for the client's next transaction.
-func (w *Workload) takeShared(c *Client) *key {
+func (w *KVWorkload) takeShared(c *Client) *key {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.use(w.crowd(c).shared, c)
+	return w.use(w.clientGroup(c).shared, c)
 }
 
 // take returns a key for the client's next command.
-func (w *Workload) take(c *Client) *key {
+func (w *KVWorkload) take(c *Client) *key {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	group := w.crowd(c)
+	group := w.clientGroup(c)
 	s := group.short[c.rng.IntN(len(group.short))]
 	switch {
 	case c.rng.IntN(longShare) == 0:
@@ -308,24 +308,24 @@ func (w *Workload) take(c *Client) *key {
 }
 
 // clientGroup returns the group of c. w.mu must be held.
-func (w *Workload) crowd(c *Client) *crowd {
+func (w *KVWorkload) clientGroup(c *Client) *clientGroup {
 	number := c.number / w.o.Share
-	group := w.crowds[number]
+	group := w.clientGroups[number]
 	if group == nil {
-		group = &crowd{short: make([]*slot, activeSlots), shared: &slot{kind: Shared}}
+		group = &clientGroup{short: make([]*slot, activeSlots), shared: &slot{kind: Shared}}
 		for i := range group.short {
 			group.short[i] = &slot{}
 		}
 		for _, kind := range w.o.Kinds {
 			group.long = append(group.long, &slot{key: w.newKey(number, kind, true), kind: kind, long: true})
 		}
-		w.crowds[number] = group
+		w.clientGroups[number] = group
 	}
 	return group
 }
 
 // use returns the slot's key for one operation, after replacing it if it is used up. w.mu must be held.
-func (w *Workload) use(s *slot, c *Client) *key {
+func (w *KVWorkload) use(s *slot, c *Client) *key {
 	if s.key == nil || s.key.left <= 0 || s.key.unknowns >= w.o.MaxUnknown {
 		kind := s.kind
 		if kind == "" {
@@ -338,9 +338,9 @@ func (w *Workload) use(s *slot, c *Client) *key {
 }
 
 // newKey returns a new key. w.mu must be held.
-func (w *Workload) newKey(crowd int, kind Kind, long bool) *key {
+func (w *KVWorkload) newKey(clientGroup int, kind Kind, long bool) *key {
 	w.named++
-	k := &key{kind: kind, left: w.o.KeyOps, name: fmt.Sprintf("%s:%s:%d:%d", w.o.Name, kind, crowd, w.named)}
+	k := &key{kind: kind, left: w.o.KeyOps, name: fmt.Sprintf("%s:%s:%d:%d", w.o.Name, kind, clientGroup, w.named)}
 	if long {
 		k.left = w.o.LongOps
 	} else if kind == Lock {
@@ -352,7 +352,7 @@ func (w *Workload) newKey(crowd int, kind Kind, long bool) *key {
 	return k
 }
 
-func (w *Workload) sawUnknown(k *key) {
+func (w *KVWorkload) observeUnknown(k *key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	k.unknowns++

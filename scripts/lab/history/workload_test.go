@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func newTestWorkload(o Options) *Workload { return NewWorkload(rand.New(rand.NewPCG(1, 2)), o) }
+func newTestWorkload(o Options) *KVWorkload { return NewKVWorkload(rand.New(rand.NewPCG(1, 2)), o) }
 
 func TestScriptsHaveTheirSHA1(t *testing.T) {
 	if shaOf(releaseText) != releaseSHA || shaOf(extendText) != extendSHA {
@@ -38,7 +38,7 @@ func TestWorkCanBeJudged(t *testing.T) {
 			if args[0] == "EVALSHA" {
 				v = resp.Int(1)
 			}
-			c.Saw(args, v, nil)
+			c.observe(args, v, nil)
 			for _, a := range args[2:] {
 				if at, ok := written[a]; ok && at != n && strings.HasPrefix(a, "c3-") && args[0] != "EVALSHA" {
 					t.Fatalf("%s: %v writes a value for the second time", kind, args)
@@ -60,7 +60,7 @@ func TestKeysAreSharedByFew(t *testing.T) {
 	pipelines := 0
 	for range 500 {
 		for n, c := range clients {
-			step := c.Step()
+			step := c.nextBatch()
 			if len(step) > 1 {
 				pipelines++
 			}
@@ -77,9 +77,9 @@ func TestKeysAreSharedByFew(t *testing.T) {
 			}
 		}
 	}
-	for k, crowds := range users {
-		if most := 80; len(crowds) != 1 || uses[k] > most || !strings.Contains(k, "t:") {
-			t.Errorf("key %s is used %d times by %d client groups, want at most 80 times by one", k, uses[k], len(crowds))
+	for k, clientGroups := range users {
+		if most := 80; len(clientGroups) != 1 || uses[k] > most || !strings.Contains(k, "t:") {
+			t.Errorf("key %s is used %d times by %d client groups, want at most 80 times by one", k, uses[k], len(clientGroups))
 		}
 	}
 	if len(users) < 20 || pipelines < 250 {
@@ -93,9 +93,9 @@ func TestKeyIsLeftWhenTooMuchIsUnknown(t *testing.T) {
 		w := newTestWorkload(Options{Kinds: []Kind{kind}, MaxUnknown: 2, Pipeline: -1})
 		c, uses := w.Client(0), map[string]int{}
 		for range 500 {
-			args := c.Step()[0]
+			args := c.nextBatch()[0]
 			uses[c.used[firstKey(args)].name]++
-			c.Saw(args, resp.Value{}, errors.New("broken"))
+			c.observe(args, resp.Value{}, errors.New("broken"))
 		}
 		for k, n := range uses {
 			if n > 2 {
@@ -111,7 +111,7 @@ func TestSameSeedSameWork(t *testing.T) {
 		c := newTestWorkload(Options{}).Client(2)
 		var steps []string
 		for range 200 {
-			steps = append(steps, fmt.Sprint(c.Step()))
+			steps = append(steps, fmt.Sprint(c.nextBatch()))
 		}
 		return strings.Join(steps, "\n")
 	}
@@ -145,7 +145,7 @@ func TestLockHolderUsesItsLock(t *testing.T) {
 				v = resp.Int(1)
 			}
 		}
-		c.Saw(args, v, nil)
+		c.observe(args, v, nil)
 	}
 	for a := setNX; a <= getTTL; a++ {
 		if did[a] < 50 {

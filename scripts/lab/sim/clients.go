@@ -92,7 +92,7 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 		return
 	}
 	for i, c := range r.suite.KVClients {
-		step := func(node string, conn suite.Conn) error { return c.Turn(r.suite.Recorder, node, conn.Pipe) }
+		step := func(node string, conn suite.Conn) error { return c.Step(r.suite.Recorder, node, conn.Pipe) }
 		clients.Go(func() { r.runClient(i, 1, 100, r.plan.thinking, true, step) })
 	}
 	for i, a := range r.suite.Actors {

@@ -88,9 +88,9 @@ type Suite struct {
 	Appends   *appends.Workload
 
 	o      Options
-	caches *history.Caches
-	stale  *history.Near
-	fresh  *history.Latest
+	caches *history.CacheWorkload
+	stale  *history.StaleReadWorkload
+	fresh  *history.FreshReadWorkload
 }
 
 // The numbers of queues and clients that are not configurable. consumers is per queue.
@@ -108,12 +108,12 @@ func New(o Options) *Suite {
 			Name: cmp.Or(o.Name, "all"), Seed: o.Seed, Now: o.Now, Nodes: o.Nodes, Interval: o.AppendInterval, Staleness: stalenessBound,
 			Dial: func(node string) (appends.Conn, error) { return o.Dial(node) },
 		}),
-		caches: history.NewCaches(prefix+"cached", o.Now),
-		stale:  history.NewNear(prefix+"near", o.Now, stalenessBound),
-		fresh:  history.NewLatest(FreshPrefix+o.Name, o.Now),
+		caches: history.NewCacheWorkload(prefix+"cached", o.Now),
+		stale:  history.NewStaleReadWorkload(prefix+"near", o.Now, stalenessBound),
+		fresh:  history.NewFreshReadWorkload(FreshPrefix+o.Name, o.Now),
 	}
 	o.KV.Name = prefix + "h"
-	kv := history.NewWorkload(Rand(o.Seed, "work"), o.KV)
+	kv := history.NewKVWorkload(Rand(o.Seed, "work"), o.KV)
 	for i := range o.KVClients {
 		s.KVClients = append(s.KVClients, kv.Client(i))
 	}
@@ -135,33 +135,33 @@ func (s *Suite) addRecordedActors(prefix string) {
 		s.add(role, func(node string, conn Conn) error { return step(s.Recorder, node, conn.Pipe, conn.HangUp, s.o.Stop) })
 	}
 	for i := range queues {
-		q := history.NewQueues(Rand(s.o.Seed, "queues"), fmt.Sprint(prefix, "queue:", i))
+		q := history.NewQueueWorkload(Rand(s.o.Seed, "queues"), fmt.Sprint(prefix, "queue:", i))
 		for range s.o.Producers {
 			p := q.Producer(s.nextID())
-			s.add(Producer, func(node string, conn Conn) error { return p.Turn(s.Recorder, node, conn.Pipe) })
+			s.add(Producer, func(node string, conn Conn) error { return p.Step(s.Recorder, node, conn.Pipe) })
 		}
 		for range consumers {
-			blocking(Consumer, q.Consumer(s.nextID()).Turn)
+			blocking(Consumer, q.Consumer(s.nextID()).Step)
 		}
 	}
-	locks := history.NewClaims(Rand(s.o.Seed, "claims"), prefix+"claims")
+	locks := history.NewLockWorkload(Rand(s.o.Seed, "claims"), prefix+"claims")
 	for range lockClients {
-		blocking(LockClient, locks.Claimant(s.nextID()).Turn)
+		blocking(LockClient, locks.Client(s.nextID()).Step)
 	}
-	merges := history.NewMerges(Rand(s.o.Seed, "merges"), prefix+"merges")
+	merges := history.NewMergeWorkload(Rand(s.o.Seed, "merges"), prefix+"merges")
 	for range mergers {
-		blocking(Merger, merges.Merger(s.nextID()).Turn)
+		blocking(Merger, merges.Merger(s.nextID()).Step)
 	}
-	for _, c := range history.NewStreams(Rand(s.o.Seed, "streams"), prefix+"stream").Clients(s.nextID()) {
-		blocking(StreamClient, c.Turn)
+	for _, c := range history.NewStreamWorkload(Rand(s.o.Seed, "streams"), prefix+"stream").Clients(s.nextID()) {
+		blocking(StreamClient, c.Step)
 	}
 }
 
 // addStalenessActors adds the actors that check their own reads.
 func (s *Suite) addStalenessActors() {
-	s.add(CacheWriter, func(_ string, conn Conn) error { return s.caches.Change(do(conn)) })
-	s.add(StaleWriter, func(_ string, conn Conn) error { return s.stale.Change(do(conn)) })
-	s.add(FreshWriter, func(_ string, conn Conn) error { return s.fresh.Change(do(conn)) })
+	s.add(CacheWriter, func(_ string, conn Conn) error { return s.caches.Write(do(conn)) })
+	s.add(StaleWriter, func(_ string, conn Conn) error { return s.stale.Write(do(conn)) })
+	s.add(FreshWriter, func(_ string, conn Conn) error { return s.fresh.Write(do(conn)) })
 	for range s.o.CacheReaders {
 		var last Conn
 		var cache *history.Cache
@@ -169,19 +169,19 @@ func (s *Suite) addStalenessActors() {
 			if conn != last {
 				last, cache = conn, s.caches.Cache()
 			}
-			return cache.Turn(node, do(conn), conn.Next)
+			return cache.Step(node, do(conn), conn.Next)
 		})
 	}
 	for range s.o.StaleReaders {
 		var last Conn
-		var reader *history.NearReader
+		var reader *history.StaleReader
 		id, connections, rng := s.nextID(), 0, Rand(s.o.Seed, fmt.Sprint("reader ", s.nextID()))
 		s.add(StaleReader, func(node string, conn Conn) error {
 			if conn != last {
 				connections++
 				last, reader = conn, s.stale.Reader(fmt.Sprint(id, "-", connections))
 			}
-			return reader.Turn(node, rng.IntN(8) == 0, do(conn))
+			return reader.Step(node, rng.IntN(8) == 0, do(conn))
 		})
 	}
 	for range freshReaders {
@@ -238,7 +238,7 @@ type Report struct {
 // outside a synctest bubble, because porcupine limits its work by real time.
 func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r Report) {
 	if len(recoveries) == 0 {
-		stale := slices.Concat(s.caches.Old(), s.stale.Wrong(), s.fresh.Wrong())
+		stale := slices.Concat(s.caches.Violations(), s.stale.Violations(), s.fresh.Violations())
 		r.Violations = stale[:min(len(stale), MaxViolations)]
 	}
 	ops := s.Recorder.Ops()
