@@ -37,7 +37,7 @@ func (n *cacheNode) next() (resp.Value, error) {
 	return v, nil
 }
 
-func TestCaches(t *testing.T) {
+func TestCacheWorkloadDetectsLostInvalidation(t *testing.T) {
 	for silent, want := range map[string]string{
 		"":  "",
 		"2": "", // the write of 3 invalidates the key in time

@@ -85,7 +85,7 @@ func replyOf(s string) resp.Value {
 }
 
 // After the last fault, a lock that outlives its TTL and the grace period is a violation.
-func TestLocksThatNeverExpire(t *testing.T) {
+func TestCheckReportsLockThatOutlivesItsTTL(t *testing.T) {
 	text := `
 		1 0-10 SET l a NX PX 100 = OK
 		2 %d-%[1]d GET l = a`
@@ -103,7 +103,7 @@ func TestLocksThatNeverExpire(t *testing.T) {
 }
 
 // A lock may expire early by Drift and Slack, but by no more.
-func TestSlack(t *testing.T) {
+func TestCheckToleratesConfiguredClockDrift(t *testing.T) {
 	early := parse(t, `
 		1 0-10 SET l a NX PX 10000 = OK
 		2 20-9997 SET l b NX PX 100 = OK`)
@@ -124,7 +124,7 @@ func TestSlack(t *testing.T) {
 	}
 }
 
-func TestSingleOperations(t *testing.T) {
+func TestCheckReportsLateMalformedAndUnsupportedOperations(t *testing.T) {
 	ops := parse(t, `
 		1 0-10 SET k a = OK
 		1 20-30 PING = "PONG"
@@ -162,7 +162,7 @@ func TestSingleOperations(t *testing.T) {
 }
 
 // A search that exceeds MaxSteps stops, and is reported as a violation.
-func TestSearchIsBounded(t *testing.T) {
+func TestLinearizabilitySearchStopsAtStepLimit(t *testing.T) {
 	var text strings.Builder
 	for i := range 20 {
 		fmt.Fprintf(&text, "%d 0-1 INCRBY n %d = ?\n", i, 1<<i)
@@ -178,7 +178,7 @@ func TestSearchIsBounded(t *testing.T) {
 }
 
 // The report names the impossible reply and the reply that the model expected.
-func TestViolationsCanBeRead(t *testing.T) {
+func TestViolationReportShowsImpossibleAndExpectedReply(t *testing.T) {
 	report := Check(parse(t, `
 		1 0-10 SET k a = OK
 		1 20-30 SET k b = OK
@@ -205,7 +205,7 @@ func TestViolationsCanBeRead(t *testing.T) {
 	}
 }
 
-func TestFinalReads(t *testing.T) {
+func TestFinalReadsCoverEveryKeyByType(t *testing.T) {
 	got := fmt.Sprint(FinalReads(parse(t, `
 		1 0-10 SET k a = OK
 		1 0-10 GET h = nil

@@ -7,7 +7,7 @@ import (
 
 // lockCommandHistories are valid and invalid histories of the LOCK, SEM and SESSION commands. The faults end at
 // 1000 ms. From then on a lock may expire 50 ms late, and a waiter may be served 300 ms late.
-var claimHistories = []example{
+var lockCommandHistories = []example{
 	{"acquire, release, acquire", true, `
 		1 0-10 LOCK.ACQUIRE l a 500 = [5 500 1]
 		2 20-30 LOCK.ACQUIRE l b 500 = nil
@@ -373,9 +373,9 @@ var recoveredHistories = []example{
 		1 220-230 LOCK.CHECK l 5 = 0`},
 }
 
-func TestClaimVerdicts(t *testing.T) {
+func TestCheckLockAndSemaphoreHistories(t *testing.T) {
 	o := CheckOptions{Healed: time.Second, Grace: 50 * time.Millisecond, Stable: time.Second, WakeWithin: 300 * time.Millisecond}
-	checkExamples(t, o, claimHistories)
+	checkExamples(t, o, lockCommandHistories)
 	o.Recovered = []time.Duration{100 * time.Millisecond}
 	checkExamples(t, o, recoveredHistories)
 }

@@ -22,14 +22,14 @@ const (
 )
 
 // sessionServer is a fake server that also manages sessions, as a group's leader does.
-type leaser struct {
+type sessionServer struct {
 	*server
 	heard map[string]time.Time
 	ttl   map[string]time.Duration
 }
 
 // do executes a command of a [LockClient].
-func (l *leaser) do(args []string) resp.Value {
+func (l *sessionServer) do(args []string) resp.Value {
 	ms, waits := 0, slices.Index(args, "WAIT")
 	if waits >= 0 {
 		ms, _ = strconv.Atoi(args[waits+1])
@@ -45,7 +45,7 @@ func (l *leaser) do(args []string) resp.Value {
 	}
 }
 
-func (l *leaser) once(args []string) resp.Value {
+func (l *sessionServer) once(args []string) resp.Value {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, heard := range l.heard {
@@ -82,7 +82,7 @@ func (l *leaser) once(args []string) resp.Value {
 	return v
 }
 
-func (l *leaser) end(id string) resp.Value {
+func (l *sessionServer) end(id string) resp.Value {
 	if l.defect == endsInParts {
 		if owns := l.run(cmd("SESSION.OWNS", id)).Elems; len(owns) > 1 {
 			l.run(cmd("DEL", owns[0].Elems[3].Str))
@@ -94,9 +94,9 @@ func (l *leaser) end(id string) resp.Value {
 }
 
 // recordLocks returns the history of lock clients that use a sessionServer with defect d.
-func recordClaims(t *testing.T, seed uint64, steps int, d defect) (ops []Op, healed time.Duration) {
+func recordLocks(t *testing.T, seed uint64, steps int, d defect) (ops []Op, healed time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &leaser{server: newServer(seed, d), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
+		s := &sessionServer{server: newServer(seed, d), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
 		w := NewLockWorkload(rand.New(rand.NewPCG(seed, 0)), "t")
 		var running sync.WaitGroup
@@ -128,10 +128,10 @@ func recordClaims(t *testing.T, seed uint64, steps int, d defect) (ops []Op, hea
 }
 
 // A correct server causes no violations, and the search needs few steps.
-func TestGoodHoldersAreNotAccused(t *testing.T) {
+func TestLockCheckerAcceptsCorrectServer(t *testing.T) {
 	kinds := map[string]Count{}
 	for seed := range uint64(6) {
-		ops, healed := recordClaims(t, seed, 1000, none)
+		ops, healed := recordLocks(t, seed, 1000, none)
 		report := Check(ops, CheckOptions{MaxDuration: time.Second, Healed: healed, Grace: time.Second})
 		if err := report.Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
@@ -154,11 +154,11 @@ func TestGoodHoldersAreNotAccused(t *testing.T) {
 }
 
 // Each defect is detected within a few seeds.
-func TestDefectsOfHoldersAreCaught(t *testing.T) {
+func TestLockCheckerDetectsServerDefects(t *testing.T) {
 	for _, d := range []defect{releasesAny, endsEarly, endsInParts, keepsForDead, waitsForNothing, expiresEarly} {
 		t.Run(string(d), func(t *testing.T) {
 			for seed := range uint64(8) {
-				ops, _ := recordClaims(t, seed, 1000, d)
+				ops, _ := recordLocks(t, seed, 1000, d)
 				if report := Check(ops, CheckOptions{}); len(report.Violations) > 0 {
 					t.Logf("seed %d, %d operations: %.300s", seed, report.Ops, report.Violations[0].String())
 					return

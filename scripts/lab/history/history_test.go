@@ -20,7 +20,7 @@ type redisError string
 func (e redisError) Error() string { return string(e) }
 func (redisError) RedisError()     {}
 
-func TestClassify(t *testing.T) {
+func TestClassifyMapsRepliesAndErrorsToOutcomes(t *testing.T) {
 	for _, tt := range []struct {
 		reply resp.Value
 		err   error
@@ -61,7 +61,7 @@ func TestClassify(t *testing.T) {
 }
 
 // A reply converted by go-redis has the same canonical text as the raw reply, in RESP2 and RESP3.
-func TestRepliesOfGoRedis(t *testing.T) {
+func TestFromRedisMatchesRawReplies(t *testing.T) {
 	score := resp.Value{Kind: resp.Double, Str: "3"}
 	for _, tt := range []struct {
 		command string
@@ -104,7 +104,7 @@ func TestRepliesOfGoRedis(t *testing.T) {
 }
 
 // Virtual time may not advance between two events, but their timestamps must still differ.
-func TestRecorderKeepsTheOrderOfOneInstant(t *testing.T) {
+func TestRecorderTimestampsAreStrictlyIncreasing(t *testing.T) {
 	r := NewRecorder(func() time.Duration { return time.Second })
 	for range 2 {
 		v, err := r.Do(1, "n", []string{"GET", "k"}, func(args ...string) (resp.Value, error) {
@@ -120,7 +120,7 @@ func TestRecorderKeepsTheOrderOfOneInstant(t *testing.T) {
 	}
 }
 
-func TestRecorderKeepsWhatBecameOfAPipeline(t *testing.T) {
+func TestRecorderTracksOutcomeOfEachPipelinedCommand(t *testing.T) {
 	r := NewRecorder(func() time.Duration { return 0 })
 	commands := [][]string{{"GET", "a"}, {"GET", "b"}, {"GET", "c"}}
 	replies, err := r.Pipeline(1, "n", commands, func([][]string) ([]resp.Value, error) {
@@ -146,7 +146,7 @@ func TestRecorderKeepsWhatBecameOfAPipeline(t *testing.T) {
 }
 
 // Operations in flight are part of the history, and several clients may record concurrently.
-func TestRecorderKnowsWhoWaits(t *testing.T) {
+func TestRecorderIncludesOperationsInFlight(t *testing.T) {
 	r := NewRecorder(func() time.Duration { return 0 })
 	var running sync.WaitGroup
 	asked, answer := make(chan bool), make(chan bool)

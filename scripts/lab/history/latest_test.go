@@ -9,7 +9,7 @@ import (
 )
 
 // The fake server replies correctly at first, and then with stale values.
-func TestLatestFindsOldReplies(t *testing.T) {
+func TestFreshReadWorkloadDetectsStaleReads(t *testing.T) {
 	values, queued := map[string]string{}, []resp.Value{}
 	old, multi := false, false
 	do := func(args ...string) (resp.Value, error) {

@@ -9,7 +9,7 @@ import (
 
 // SESSION.CLOSE defers a completion, so the reference model must see it even if the session's SESSION.OPEN may
 // have been lost.
-func TestSessionOpenedInTheLossWindowMayBeClosed(t *testing.T) {
+func TestCheckerSeesCloseOfSessionPossiblyLostInRecovery(t *testing.T) {
 	recovery := Recovery{LossFrom: 2 * time.Second, Partitioned: 4 * time.Second, Healed: 20 * time.Second}
 	ops := recovery.Adjust([]Op{
 		{Args: []string{"SESSION.OPEN", "2000", "ID", "s"}, Call: 3 * time.Second, Return: 3 * time.Second, Outcome: Answered, Reply: resp.Str("s@east")},

@@ -12,7 +12,7 @@ import (
 )
 
 // The digests in these histories are "-", because the checker ignores them.
-func TestMergeVerdicts(t *testing.T) {
+func TestCheckMergeHistories(t *testing.T) {
 	const nothingLeft = `
 		9 900-901 GET R = nil
 		9 902-903 HGETALL phonon_R.completions = []`
@@ -108,10 +108,10 @@ func TestMergeVerdicts(t *testing.T) {
 }
 
 // A correct server causes no violations, and the workload triggers every kind of REF.MERGE reply.
-func TestMergersOnACorrectServer(t *testing.T) {
+func TestMergeCheckerAcceptsCorrectServer(t *testing.T) {
 	var ops []Op
 	synctest.Test(t, func(t *testing.T) {
-		s := &leaser{server: newServer(1, none), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
+		s := &sessionServer{server: newServer(1, none), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
 		w := NewMergeWorkload(rand.New(rand.NewPCG(1, 0)), "t")
 		var running sync.WaitGroup

@@ -9,7 +9,7 @@ import (
 )
 
 // The fake server breaks each guarantee in turn.
-func TestNearFindsWrongReplies(t *testing.T) {
+func TestStaleReadWorkloadDetectsBrokenGuarantees(t *testing.T) {
 	const bound = 3 * time.Second
 	for name, tt := range map[string]struct {
 		reply func(value string, reads int) string // the server's reply in place of the value
@@ -51,7 +51,7 @@ func TestNearFindsWrongReplies(t *testing.T) {
 }
 
 // A reader's name may equal the index of a shared key.
-func TestNearReadersHaveKeysOfTheirOwn(t *testing.T) {
+func TestStaleReaderKeyDoesNotCollideWithSharedKeys(t *testing.T) {
 	values := map[string]string{}
 	do := func(args ...string) (resp.Value, error) {
 		if args[0] == "SET" {

@@ -105,7 +105,7 @@ var queueHistories = []struct {
 		3 9000-9001 LRANGE {q}l 0 -1 =`},
 }
 
-func TestQueueVerdicts(t *testing.T) {
+func TestCheckBlockingQueueHistories(t *testing.T) {
 	for _, tt := range queueHistories {
 		t.Run(tt.name, func(t *testing.T) {
 			var ops []Op
@@ -147,7 +147,7 @@ func parseWait(t *testing.T, line string) Op {
 }
 
 // RESP2 and RESP3 encode scores differently.
-func TestDeliveriesInEachForm(t *testing.T) {
+func TestDeliveriesParsesEveryBlockingPopReply(t *testing.T) {
 	pair := resp.List(resp.Str("m"), resp.Str("1"))
 	for _, tt := range []struct {
 		args  []string
@@ -172,7 +172,7 @@ func TestDeliveriesInEachForm(t *testing.T) {
 }
 
 // A node whose link to clients was down may deliver an element to a client that disconnected long before.
-func TestNodeHearsLateThatAClientIsGone(t *testing.T) {
+func TestQueueCheckerAllowsLateDisconnectAfterLinkDown(t *testing.T) {
 	ops := []Op{parseWait(t, "2 2000-2400 BLPOP {q}l 0 = gone"), parseWait(t, "1 9000-9010 RPUSH {q}l a = 1"), parseWait(t, "3 9900-9901 LRANGE {q}l 0 -1 =")}
 	for _, linkDown := range [][]string{nil, {"n"}} {
 		report := Check(ops, CheckOptions{Stable: time.Second, LinkDown: linkDown})

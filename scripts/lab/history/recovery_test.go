@@ -9,7 +9,7 @@ import (
 
 // Node a is partitioned at 10 s and returns at 20 s. The others recover from the state at 9 s. Times in the
 // table are in tenths of a second.
-func TestExplainable(t *testing.T) {
+func TestRecoveryMarksWritesInLossWindowUnknown(t *testing.T) {
 	const tenth = 100 * time.Millisecond
 	r := &Recovery{LossFrom: 90 * tenth, Partitioned: 100 * tenth, Healed: 200 * tenth, LastElection: 140 * tenth, Rejoined: map[string]time.Duration{"a": 250 * tenth}}
 	for _, c := range []struct {
@@ -39,7 +39,7 @@ func TestExplainable(t *testing.T) {
 }
 
 // A sub-session may be missing from the recovered state, which ends the session.
-func TestSessionsOfARecovery(t *testing.T) {
+func TestRecoveryMayEndSessionsUsedInLossWindow(t *testing.T) {
 	r := &Recovery{LossFrom: 40 * time.Second, Partitioned: 41 * time.Second, Healed: 60 * time.Second, Rejoined: map[string]time.Duration{"a": 61 * time.Second}}
 	for _, c := range []struct {
 		what    string

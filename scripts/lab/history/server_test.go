@@ -329,7 +329,7 @@ func record(t *testing.T, seed uint64, clients, steps int, d defect, o Options) 
 }
 
 // A correct server causes no violations, whatever the network does.
-func TestGoodServerIsNotAccused(t *testing.T) {
+func TestLinearizabilityCheckerAcceptsCorrectServer(t *testing.T) {
 	kinds := map[string]Count{}
 	for seed := range uint64(6) {
 		ops := record(t, seed, 7, 300, none, Options{})
@@ -357,7 +357,7 @@ func TestGoodServerIsNotAccused(t *testing.T) {
 }
 
 // Each defect is detected within a few seeds.
-func TestDefectsAreCaught(t *testing.T) {
+func TestLinearizabilityCheckerDetectsServerDefects(t *testing.T) {
 	for _, d := range []defect{
 		losesWrite, appliesTwice, readsStale, liesRefused, liesUnknown, tearsMSET, expiresEarly, crossesReply, swapsPipeline,
 		ignoresWatch, halfExec, splitScript,
@@ -379,7 +379,7 @@ func TestDefectsAreCaught(t *testing.T) {
 }
 
 // The search needs only a few steps per operation.
-func TestJudgingIsCheap(t *testing.T) {
+func TestLinearizabilitySearchTakesFewStepsPerOperation(t *testing.T) {
 	ops := record(t, 1, 6, 2600, none, Options{})
 	began := time.Now()
 	report := Check(ops, CheckOptions{Workers: 1})

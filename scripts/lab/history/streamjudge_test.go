@@ -181,7 +181,7 @@ const given = `
 		1 11-12 XADD s * v b = 1-2
 		2 13-14 XREADGROUP GROUP g c COUNT 1 STREAMS s > = 1-1:a`
 
-func TestStreamVerdicts(t *testing.T) {
+func TestCheckStreamHistories(t *testing.T) {
 	for _, tt := range streamHistories {
 		t.Run(tt.name, func(t *testing.T) {
 			report := Check(parseStreamOps(t, tt.text), CheckOptions{Stable: time.Second})
@@ -194,7 +194,7 @@ func TestStreamVerdicts(t *testing.T) {
 }
 
 // Writes acknowledged after 15 ms may have been lost with a region.
-func TestStreamsOfARecovery(t *testing.T) {
+func TestStreamCheckerAllowsEntriesLostInRecovery(t *testing.T) {
 	r := &Recovery{LossFrom: 15 * time.Millisecond, Partitioned: 100 * time.Millisecond}
 	for text, good := range map[string]bool{
 		"3 2000-2001 XRANGE s - + = 1-1:a":                                   true, // b is lost

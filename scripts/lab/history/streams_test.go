@@ -74,7 +74,7 @@ func recordStreams(t *testing.T, seed uint64, steps int, d defect) (ops []Op) {
 }
 
 // A correct server causes no violations, whatever the network does.
-func TestGoodStreamsAreNotAccused(t *testing.T) {
+func TestStreamCheckerAcceptsCorrectServer(t *testing.T) {
 	kinds := map[string]int{}
 	for seed := range uint64(6) {
 		report := Check(recordStreams(t, seed, 500, none), CheckOptions{})
@@ -96,7 +96,7 @@ func TestGoodStreamsAreNotAccused(t *testing.T) {
 }
 
 // Each defect is detected within a few seeds.
-func TestDefectsOfStreamsAreCaught(t *testing.T) {
+func TestStreamCheckerDetectsServerDefects(t *testing.T) {
 	for _, d := range []defect{forgetsPosition, skipsEntries, forgetsPending, losesEntry, forgetsAck, liesRefused} {
 		t.Run(string(d), func(t *testing.T) {
 			for seed := range uint64(5) {

@@ -288,7 +288,7 @@ var lockHistories = []example{
 		2 40-50 GET l = a`},
 }
 
-func TestVerdicts(t *testing.T) {
+func TestCheckValueAndSetNXLockHistories(t *testing.T) {
 	checkExamples(t, CheckOptions{}, append(histories, lockHistories...))
 }
 

@@ -14,14 +14,14 @@ import (
 
 func newTestWorkload(o Options) *KVWorkload { return NewKVWorkload(rand.New(rand.NewPCG(1, 2)), o) }
 
-func TestScriptsHaveTheirSHA1(t *testing.T) {
+func TestLockScriptSourcesMatchTheirSHA1(t *testing.T) {
 	if shaOf(releaseText) != releaseSHA || shaOf(extendText) != extendSHA {
 		t.Error("a lock script's source does not match its SHA1")
 	}
 }
 
 // Every generated command is supported by a model, and each value is written only once.
-func TestWorkCanBeJudged(t *testing.T) {
+func TestWorkloadGeneratesOnlyCheckableCommands(t *testing.T) {
 	r := commandTable{fsm.DataCommands()}
 	knows := map[bool]func([]string) bool{false: isValueCommand, true: isLockCommand}
 	for _, kind := range Kinds() {
@@ -50,7 +50,7 @@ func TestWorkCanBeJudged(t *testing.T) {
 }
 
 // Each key is used by one client group only, for a limited number of operations.
-func TestKeysAreSharedByFew(t *testing.T) {
+func TestWorkloadLimitsClientsAndOperationsPerKey(t *testing.T) {
 	w := newTestWorkload(Options{Name: "t", Share: 3, KeyOps: 20, LongOps: 50})
 	users, uses := map[string]map[int]bool{}, map[string]int{}
 	var clients []*Client
@@ -88,7 +88,7 @@ func TestKeysAreSharedByFew(t *testing.T) {
 }
 
 // Unknown outcomes make a history expensive to check.
-func TestKeyIsLeftWhenTooMuchIsUnknown(t *testing.T) {
+func TestWorkloadRetiresKeyAfterTooManyUnknownOutcomes(t *testing.T) {
 	for _, kind := range Kinds() {
 		w := newTestWorkload(Options{Kinds: []Kind{kind}, MaxUnknown: 2, Pipeline: -1})
 		c, uses := w.Client(0), map[string]int{}
@@ -106,7 +106,7 @@ func TestKeyIsLeftWhenTooMuchIsUnknown(t *testing.T) {
 }
 
 // This holds for a single client. Which clients meet on a key depends on timing.
-func TestSameSeedSameWork(t *testing.T) {
+func TestWorkloadIsDeterministicPerSeed(t *testing.T) {
 	work := func() string {
 		c := newTestWorkload(Options{}).Client(2)
 		var steps []string
@@ -122,7 +122,7 @@ func TestSameSeedSameWork(t *testing.T) {
 }
 
 // The client extends and releases a lock with its own token, and sends a script's source after NOSCRIPT.
-func TestLockHolderUsesItsLock(t *testing.T) {
+func TestWorkloadExtendsAndReleasesLocksWithOwnToken(t *testing.T) {
 	c := newTestWorkload(Options{Kinds: []Kind{Lock}}).Client(0)
 	var held []string
 	did := map[lockAction]int{}
