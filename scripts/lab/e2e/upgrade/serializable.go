@@ -157,7 +157,7 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 		return err
 	}
 
-	report := w.Check(appends.CheckOptions{Unjudged: func(node string, call, ret time.Duration) bool {
+	report := w.Check(appends.CheckOptions{SkipReads: func(node string, call, ret time.Duration) bool {
 		return wasOld[node] && call <= switchedAt || s.cluster.Node(node).Program == s.old && ret >= switchedAt
 	}})
 	if len(report.Violations) > 0 {

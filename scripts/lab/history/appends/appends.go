@@ -105,9 +105,9 @@ func New(o Options) *Workload {
 
 // scenarios lists what clients do. Repeated entries are chosen more often.
 var scenarios = []func(*client){
-	(*client).writeOne, (*client).writeOne, (*client).writeSeveral, (*client).writeSeveral, (*client).writeAndTell, (*client).writeAndTell,
-	(*client).writeAndTell, (*client).pipeline, (*client).handOffLock, (*client).serveWaiter, (*client).expire, (*client).readOnlySession,
-	(*client).readAround, (*client).readAround,
+	(*client).writeOne, (*client).writeOne, (*client).writeSeveral, (*client).writeSeveral, (*client).writeAndNotify, (*client).writeAndNotify,
+	(*client).writeAndNotify, (*client).pipeline, (*client).handOffLock, (*client).serveWaiter, (*client).expire, (*client).readOnlySession,
+	(*client).readOnAllNodes, (*client).readOnAllNodes,
 }
 
 // Run runs the clients until ctx is done, and waits for their requests. It may be called once.
@@ -165,7 +165,7 @@ func (w *Workload) pause(d time.Duration) bool {
 }
 
 // timestamp returns a strictly increasing time, even if virtual time has not advanced. w.mu must be held.
-func (w *Workload) stamp() time.Duration {
+func (w *Workload) timestamp() time.Duration {
 	w.last = max(w.o.Now(), w.last+1)
 	return w.last
 }
@@ -173,7 +173,7 @@ func (w *Workload) stamp() time.Duration {
 func (w *Workload) now() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.stamp()
+	return w.timestamp()
 }
 
 func (w *Workload) newValue() int {

@@ -16,7 +16,7 @@ type CheckOptions struct {
 	Recoveries []history.Recovery
 	// SkipReads reports whether to ignore the reads of a request sent through node at call and answered at ret,
 	// for example because the node ran an old release. Its writes still count. If nil, all reads are checked.
-	Unjudged func(node string, call, ret time.Duration) bool
+	SkipReads func(node string, call, ret time.Duration) bool
 }
 
 // Report is the result of a check.
@@ -35,11 +35,11 @@ const maxUnexpected = 3
 func (w *Workload) Check(o CheckOptions) Report {
 	report := Report{Notices: map[string]int{}, Violations: slices.Clone(w.unexpected[:min(maxUnexpected, len(w.unexpected))])}
 	for _, r := range o.Recoveries {
-		w.forgive(r)
+		w.allowRecovery(r)
 	}
 	var txns []*serial.Txn
 	for _, t := range w.txns {
-		if t.Outcome == history.Answered && o.Unjudged != nil && o.Unjudged(t.Node, t.Call, t.Return) {
+		if t.Outcome == history.Answered && o.SkipReads != nil && o.SkipReads(t.Node, t.Call, t.Return) {
 			t.dropReads(func(string) bool { return true })
 		}
 		report.count(t)
@@ -53,8 +53,8 @@ func (w *Workload) Check(o CheckOptions) Report {
 
 func (r *Report) count(t *txn) {
 	for _, n := range t.Notices {
-		means, _, _ := strings.Cut(n.How, " at ")
-		r.Notices[means]++
+		channel, _, _ := strings.Cut(n.How, " at ")
+		r.Notices[channel]++
 	}
 	if t.Outcome != history.Answered || len(t.Ops) == 0 {
 		return
@@ -74,7 +74,7 @@ func (t *txn) dropReads(of func(key string) bool) {
 // allowRecovery relaxes the history as far as recovery r allows. A possibly lost transaction counts only if a
 // later read shows it, and then in full. One that certainly executed in the lost region must not be visible at
 // all.
-func (w *Workload) forgive(r history.Recovery) {
+func (w *Workload) allowRecovery(r history.Recovery) {
 	// A node may forward reads to a neighbour, so the lost region serves the old state until its last node has
 	// rejoined.
 	whole := r.Partitioned

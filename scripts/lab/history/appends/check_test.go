@@ -17,7 +17,7 @@ func add(key string, value int) serial.Op { return serial.Op{Key: key, Value: va
 
 func read(key string, list ...int) serial.Op { return serial.Op{Key: key, List: list} }
 
-func TestRecoveryForgivesOnlyTheAnnouncedLoss(t *testing.T) {
+func TestCheckAllowsOnlyLossAnnouncedByRecovery(t *testing.T) {
 	recovery := history.Recovery{LossFrom: 10 * time.Second, Partitioned: 12 * time.Second, Healed: 30 * time.Second, Rejoined: map[string]time.Duration{"apart": 35 * time.Second}}
 	announced := at(11, "kept", add("x", 1))
 	announced.Notices = []serial.Notice{{At: announced.Return}}
@@ -50,8 +50,8 @@ func TestRecoveryForgivesOnlyTheAnnouncedLoss(t *testing.T) {
 	}
 }
 
-func TestUnjudgedNodeKeepsItsWrites(t *testing.T) {
-	options := CheckOptions{Unjudged: func(node string, _, _ time.Duration) bool { return node == "old" }}
+func TestSkipReadsStillChecksWrites(t *testing.T) {
+	options := CheckOptions{SkipReads: func(node string, _, _ time.Duration) bool { return node == "old" }}
 	for reader, want := range map[string]int{"old": 0, "new": 1} {
 		w := &Workload{txns: []*txn{at(1, "old", add("x", 1)), at(2, reader, read("x"))}}
 		if got := w.Check(options).Violations; len(got) != want {

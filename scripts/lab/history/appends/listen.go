@@ -64,7 +64,7 @@ func (c *client) listenToMessages() {
 	}
 	c.receive(func(m []resp.Value) {
 		if len(m) == 3 {
-			c.toldOf(m[2].Str, c.w.markerPrefix(), "a message")
+			c.onKeyChanged(m[2].Str, c.w.markerPrefix(), "a message")
 		}
 	})
 }
@@ -82,8 +82,8 @@ func (c *client) listenToKeyspace() {
 		if len(m) != 4 {
 			return
 		}
-		if c.toldOf(m[2].Str, markers, "a keyspace event"); m[3].Str == "expired" {
-			c.toldOf(m[2].Str, expiring, "a keyspace event")
+		if c.onKeyChanged(m[2].Str, markers, "a keyspace event"); m[3].Str == "expired" {
+			c.onKeyChanged(m[2].Str, expiring, "a keyspace event")
 		}
 	})
 }
@@ -95,7 +95,7 @@ func (c *client) listenToInvalidations() {
 	c.receive(func(m []resp.Value) {
 		if len(m) == 2 {
 			for _, name := range m[1].Elems {
-				c.toldOf(name.Str, c.w.markerPrefix(), "an invalidation")
+				c.onKeyChanged(name.Str, c.w.markerPrefix(), "an invalidation")
 			}
 		}
 	})
@@ -110,7 +110,7 @@ func (c *client) listenToLockEvents() {
 		cursor = v.Elems[0].Str
 		for _, event := range v.Elems[1].Elems {
 			if event.Field("event").Str == "granted" {
-				c.toldOf(event.Field("key").Str, c.w.markerPrefix(), "EVENTS")
+				c.onKeyChanged(event.Field("key").Str, c.w.markerPrefix(), "EVENTS")
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func (c *client) listenToLockEvents() {
 
 // onKeyChanged handles a notification for the key name. If name starts with prefix, the value after it
 // identifies the transaction.
-func (c *client) toldOf(name, prefix, how string) {
+func (c *client) onKeyChanged(name, prefix, how string) {
 	rest, ok := strings.CutPrefix(name, prefix)
 	digits, _, _ := strings.Cut(rest, "{")
 	value, err := strconv.Atoi(digits)
@@ -126,16 +126,16 @@ func (c *client) toldOf(name, prefix, how string) {
 		return
 	}
 	c.w.mu.Lock()
-	t, at := c.w.writers[value], c.w.stamp()
+	t, at := c.w.writers[value], c.w.timestamp()
 	c.w.mu.Unlock()
 	if t != nil {
-		c.told(t, at, how)
+		c.onNotice(t, at, how)
 	}
 }
 
 // onNotice records that the client was notified of t at time at, and probes t's keys if t was not revealed
 // before.
-func (c *client) told(t *txn, at time.Duration, how string) {
+func (c *client) onNotice(t *txn, at time.Duration, how string) {
 	w := c.w
 	w.notice(t, at, how+" at "+c.node)
 	w.mu.Lock()

@@ -110,7 +110,7 @@ func (w *Workload) isDecided(t *txn) bool {
 }
 
 // readOnAllNodes reads the keys of a cell through every node, whether or not they have changed recently.
-func (c *client) readAround() {
+func (c *client) readOnAllNodes() {
 	keys := c.w.cell().keys()
 	for _, node := range c.w.o.Nodes {
 		c.w.spawn(node, probeSlots, func(c *client) {

@@ -106,7 +106,7 @@ func (c *client) begin(requests ...*request) {
 	w := c.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	call := w.stamp()
+	call := w.timestamp()
 	for _, r := range requests {
 		t := &txn{Txn: serial.Txn{Node: c.node, What: r.what, Outcome: history.Unknown, Call: call, Return: history.Never}}
 		for _, s := range r.steps {
@@ -144,7 +144,7 @@ func (c *client) finish(requests ...*request) {
 	w := c.w
 	var revealed []*txn
 	w.mu.Lock()
-	now := w.stamp()
+	now := w.timestamp()
 	for _, r := range requests {
 		if len(replies) < len(r.commands) {
 			r.txn.Outcome, replies = history.Classify(resp.Value{}, err), nil

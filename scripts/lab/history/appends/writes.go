@@ -46,7 +46,7 @@ func (c *client) pipeline() {
 }
 
 // writeAndNotify appends in a transaction that also triggers a notification.
-func (c *client) writeAndTell() {
+func (c *client) writeAndNotify() {
 	steps := c.mix(c.w.cell())
 	marker := key{tag: steps[0].keys[0].tag, name: c.w.marker(steps[0].value)}.String()
 	switch c.rng.IntN(4) {
@@ -68,7 +68,7 @@ const (
 
 // spawnWaiter starts a client on a random node and gives it time to block. The returned channel is closed when
 // the client has finished.
-func (c *client) beside(run func(*client)) <-chan struct{} {
+func (c *client) spawnWaiter(run func(*client)) <-chan struct{} {
 	done := c.w.spawn(pick(c.rng, c.w.o.Nodes), scenarioSlots, run)
 	c.w.pause(upTo(c.rng, 3*time.Duration(c.w.latency.Load())))
 	return done
@@ -86,7 +86,7 @@ func (c *client) handOffLock() {
 		return
 	}
 	var next *request
-	done := c.beside(func(c *client) { next = c.awaitLock(lock, owner, guarded) })
+	done := c.spawnWaiter(func(c *client) { next = c.awaitLock(lock, owner, guarded) })
 	update, released := c.updateAndRelease(lock, grant.Elems[0].Int, guarded)
 	<-done
 	if released && next != nil && next.answered() && next.reply.Elems[0].Int > grant.Elems[0].Int {
@@ -148,9 +148,9 @@ func (c *client) serveWaiter() {
 	}
 	push := c.atomically(append(steps, command("RPUSH", queue.String(), strconv.Itoa(element)))...)
 	c.begin(push)
-	c.beside(func(c *client) {
+	c.spawnWaiter(func(c *client) {
 		if c.send(pop); pop.answered() {
-			c.told(push.txn, pop.txn.Return, "the reply to "+pop.what)
+			c.onNotice(push.txn, pop.txn.Return, "the reply to "+pop.what)
 		}
 	})
 	c.finishWrite(push)

@@ -71,12 +71,12 @@ const (
 
 // Anomaly is a violation of strict serializability.
 type Anomaly struct {
-	Kind  Kind
-	Story string
+	Kind    Kind
+	Details string
 }
 
 func (a Anomaly) String() string {
-	return "not strictly serializable: " + string(a.Kind) + ": " + a.Story
+	return "not strictly serializable: " + string(a.Kind) + ": " + a.Details
 }
 
 // maxAnomalies is the maximum number of anomalies reported per kind.
@@ -86,7 +86,7 @@ const maxAnomalies = 3
 func Check(txns []*Txn) []Anomaly {
 	c := analyze(txns)
 	for _, cycle := range c.graph.cycles(maxAnomalies) {
-		c.report(Cycle, "%s", c.story(cycle))
+		c.report(Cycle, "%s", c.describeCycle(cycle))
 	}
 	return c.anomalies
 }

@@ -25,13 +25,13 @@ func unknown(call time.Duration, ops ...Op) *Txn {
 	return t
 }
 
-func refused(call time.Duration, ops ...Op) *Txn {
+func rejected(call time.Duration, ops ...Op) *Txn {
 	t := unknown(call, ops...)
 	t.Outcome = history.Rejected
 	return t
 }
 
-func told(t *Txn, at time.Duration) *Txn {
+func notified(t *Txn, at time.Duration) *Txn {
 	t.Notices = append(t.Notices, Notice{at * time.Second, "a message at n2"})
 	return t
 }
@@ -48,7 +48,7 @@ func inSession(txns ...*Txn) []*Txn {
 	return txns
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckClassifiesSerializabilityAnomalies(t *testing.T) {
 	type h = []*Txn
 	for name, c := range map[string]struct {
 		txns h
@@ -62,7 +62,7 @@ func TestCheck(t *testing.T) {
 		"unknown write happens late":   {txns: h{unknown(1, add("x", 1)), answered(2, 3, read("x")), answered(4, 5, read("x", 1))}},
 		"unread append after own read": {txns: h{answered(1, 2, read("x"), add("x", 1)), answered(1, 2, read("x")), answered(1, 2, add("x", 2))}},
 		"stale within the bound":       {txns: h{answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 2)}},
-		"read before the notice":       {txns: h{told(answered(1, 9, add("x", 1)), 3), answered(2, 4, read("x"))}},
+		"read before the notice":       {txns: h{notified(answered(1, 9, add("x", 1)), 3), answered(2, 4, read("x"))}},
 
 		"stale read":                 {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x")), answered(5, 6, read("x", 1))}, Cycle},
 		"lost write":                 {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x"))}, Cycle},
@@ -74,12 +74,12 @@ func TestCheck(t *testing.T) {
 		"fractured read":             {h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1), read("y"))}, Cycle},
 		"half visible over time":     {h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))}, Cycle},
 		"half of unknown write":      {h{unknown(1, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))}, Cycle},
-		"notified, then stale read":  {h{told(unknown(1, add("x", 1)), 2), answered(3, 4, read("x"))}, Cycle},
+		"notified, then stale read":  {h{notified(unknown(1, add("x", 1)), 2), answered(3, 4, read("x"))}, Cycle},
 		"stale beyond the bound":     {h{answered(1, 2, add("x", 1)), stale(answered(5, 6, read("x")), 2)}, Cycle},
 		"own write missed":           {inSession(answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 9)), Cycle},
 		"non-monotonic session":      {append(inSession(stale(answered(2, 3, read("x", 1)), 9), stale(answered(4, 5, read("x")), 9)), unknown(1, add("x", 1))), Cycle},
-		"aborted read":               {h{refused(1, add("x", 1)), answered(2, 3, read("x", 1))}, AbortedRead},
-		"notified of rejected write": {h{told(refused(1, add("x", 1)), 2)}, AbortedRead},
+		"aborted read":               {h{rejected(1, add("x", 1)), answered(2, 3, read("x", 1))}, AbortedRead},
+		"notified of rejected write": {h{notified(rejected(1, add("x", 1)), 2)}, AbortedRead},
 		"first append only":          {h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 1))}, IntermediateRead},
 		"second append only":         {h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 2))}, IntermediateRead},
 		"interleaved appends":        {h{answered(1, 4, add("x", 1), add("x", 2)), answered(1, 4, add("x", 3)), answered(2, 3, read("x", 1, 3))}, IntermediateRead},
@@ -99,23 +99,23 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-func TestStoryOmitsBystanders(t *testing.T) {
+func TestCycleReportOmitsUninvolvedTransactions(t *testing.T) {
 	got := Check([]*Txn{
 		answered(3, 4, add("y", 2)), answered(5, 6, read("y", 2)),
-		told(answered(1, 9, add("x", 1)), 2), answered(7, 8, read("x")),
+		notified(answered(1, 9, add("x", 1)), 2), answered(7, 8, read("x")),
 	})
 	want := `each transaction must precede the next
   T1: MULTI at n1, from 1s to 9s, answered: append 1 to x
   T2: MULTI at n1, from 7s to 8s, answered: read x = []
   T1 < T2: a message at n2 revealed T1 at 2s, before T2 began
   T2 < T1: T2 did not read what T1 appended to x`
-	if len(got) != 1 || got[0].Story != want {
+	if len(got) != 1 || got[0].Details != want {
 		t.Errorf("got %v\nwant %s", got, want)
 	}
 }
 
-// TestGraphIsLinear uses the worst case for explicit edges: many readers, and then as many writers whose values nobody reads.
-func TestGraphIsLinear(t *testing.T) {
+// TestDependencyGraphHasLinearSize uses the worst case for explicit edges: many readers, and then as many writers whose values nobody reads.
+func TestDependencyGraphHasLinearSize(t *testing.T) {
 	const n = 5000
 	var txns []*Txn
 	for i := range n {
@@ -158,7 +158,7 @@ func randomHistory(rng *rand.Rand, n int, fault float64) (txns []*Txn) {
 		case 2:
 			t.Outcome, t.Return = history.Unknown, history.Never
 		case 3:
-			told(t, at)
+			notified(t, at)
 		}
 		txns, states = append(txns, t), append(states, state)
 	}

@@ -32,7 +32,7 @@ func (t *Txn) String() string {
 func round(d time.Duration) time.Duration { return d.Round(time.Microsecond) }
 
 // describeCycle lists the transactions of a cycle, and explains why each precedes the next.
-func (c *checker) story(cycle []edge) string {
+func (c *checker) describeCycle(cycle []edge) string {
 	var b strings.Builder
 	b.WriteString("each transaction must precede the next")
 	for i, e := range cycle {
