@@ -111,31 +111,31 @@ func readContent(t testing.TB, s *storage.Storage) content {
 }
 
 // countingObserver counts the writes that it is notified of.
-type told struct{ stored, deleted, termed, voted, kept int }
+type countingObserver struct{ stored, deleted, termed, voted, kept int }
 
-func (o *told) LogsStored(string, []*raft.Log)        { o.stored++ }
-func (o *told) LogsDeleted(string, uint64, uint64)    { o.deleted++ }
-func (o *told) TermStored(string, uint64)             { o.termed++ }
-func (o *told) VoteStored(string, uint64, []byte)     { o.voted++ }
-func (o *told) SnapshotStored(string, uint64, uint64) { o.kept++ }
+func (o *countingObserver) LogsStored(string, []*raft.Log)        { o.stored++ }
+func (o *countingObserver) LogsDeleted(string, uint64, uint64)    { o.deleted++ }
+func (o *countingObserver) TermStored(string, uint64)             { o.termed++ }
+func (o *countingObserver) VoteStored(string, uint64, []byte)     { o.voted++ }
+func (o *countingObserver) SnapshotStored(string, uint64, uint64) { o.kept++ }
 
-func (o *told) all() int { return o.stored + o.deleted + o.termed + o.voted + o.kept }
+func (o *countingObserver) all() int { return o.stored + o.deleted + o.termed + o.voted + o.kept }
 
 // writer performs random writes and tracks the expected content.
 type writer struct {
-	t       testing.TB
-	rng     *rand.Rand
-	disk    *simdisk.Disk
-	told    told
-	storage *storage.Storage
-	content content
-	writes  int
+	t        testing.TB
+	rng      *rand.Rand
+	disk     *simdisk.Disk
+	observer countingObserver
+	storage  *storage.Storage
+	content  content
+	writes   int
 }
 
 func newWriter(t testing.TB, kind simdisk.Kind, seed uint64) *writer {
 	w := &writer{t: t, rng: rand.New(rand.NewPCG(seed, 1)), disk: newDisk(t, kind, seed)}
 	w.content = content{logs: map[uint64]string{}, snapshots: map[string]string{}}
-	w.disk.Observe(&w.told)
+	w.disk.Observe(&w.observer)
 	w.open()
 	return w
 }
@@ -151,10 +151,10 @@ func (w *writer) open() {
 
 // reopen reopens the storage after a failed write, which must be present exactly if the observer was notified
 // of it. notified is the number of notifications before the write.
-func (w *writer) reopen(told int, would content) {
+func (w *writer) reopen(notified int, would content) {
 	w.t.Helper()
 	w.open()
-	if w.told.all() > told {
+	if w.observer.all() > notified {
 		w.content = would
 	}
 	w.check()
@@ -173,8 +173,8 @@ func (w *writer) check() {
 func (w *writer) step() (would content, err error) {
 	w.writes++
 	c := w.content.clone()
-	before := w.told.all()
-	told := 1
+	before := w.observer.all()
+	notified := 1
 	switch n := w.rng.IntN(20); {
 	case n < 12: // append
 		var logs []*raft.Log
@@ -219,10 +219,10 @@ func (w *writer) step() (would content, err error) {
 		c.vote = string(vote)
 		err = w.storage.Stable.Set([]byte("PhononVote"), vote)
 	default:
-		told, err = w.snapshot(c)
+		notified, err = w.snapshot(c)
 	}
-	if n := w.told.all() - before; err == nil && n != told {
-		w.t.Fatalf("the observer got %d notifications, want %d", n, told)
+	if n := w.observer.all() - before; err == nil && n != notified {
+		w.t.Fatalf("the observer got %d notifications, want %d", n, notified)
 	}
 	if err == nil {
 		w.content = c
@@ -231,7 +231,7 @@ func (w *writer) step() (would content, err error) {
 }
 
 // snapshot takes a snapshot. It first advances the time, which is part of the snapshot's id.
-func (w *writer) snapshot(c content) (told int, err error) {
+func (w *writer) snapshot(c content) (notified int, err error) {
 	if c.first == 0 {
 		return 0, nil
 	}
@@ -292,7 +292,7 @@ func (w *writer) runUntilRestart() {
 	fired := false
 	w.disk.Arm(1+w.rng.IntN(25), when, func() { fired = true })
 	for range 20 {
-		told := w.told.all()
+		notified := w.observer.all()
 		would, err := w.step()
 		if err == nil {
 			continue
@@ -304,13 +304,13 @@ func (w *writer) runUntilRestart() {
 		if !fired {
 			w.t.Fatal("Arm's callback was not called")
 		}
-		switch done := w.told.all() > told; {
+		switch done := w.observer.all() > notified; {
 		case done && when == simdisk.Lost:
 			w.t.Fatal("the observer was notified of a lost write")
 		case !done && when == simdisk.Done && !would.equal(w.content):
 			w.t.Fatal("the observer was not notified of a durable write")
 		}
-		w.reopen(told, would)
+		w.reopen(notified, would)
 		return
 	}
 	if w.rng.IntN(2) == 0 {
@@ -319,5 +319,5 @@ func (w *writer) runUntilRestart() {
 		w.t.Fatal(err)
 	}
 	w.disk.Disarm()
-	w.reopen(w.told.all(), w.content)
+	w.reopen(w.observer.all(), w.content)
 }

@@ -34,17 +34,17 @@ func TestFailedWriteVisibleAfterRestartIsDurable(t *testing.T) {
 				}
 			}
 			w.disk.Fail(syscall.EIO)
-			told := w.told.all()
+			notified := w.observer.all()
 			would, err := w.step()
 			if err == nil && !would.equal(w.content) || err != nil && !errors.Is(err, syscall.EIO) {
 				t.Fatalf("write to a failing disk = %v, want EIO", err)
 			}
 			w.disk.Fail(nil)
 			w.storage.Closer.Close()
-			w.reopen(told, would)
-			done[w.told.all() > told]++
+			w.reopen(notified, would)
+			done[w.observer.all() > notified]++
 			w.disk.Crash()
-			w.reopen(w.told.all(), w.content)
+			w.reopen(w.observer.all(), w.content)
 		}
 		if done[true] == 0 || done[false] == 0 {
 			t.Errorf("failed writes by whether they took effect = %v, want both cases", done)
@@ -67,12 +67,12 @@ func TestFullDiskFailsWritesWithoutDataLoss(t *testing.T) {
 			}
 			var err error
 			var would content
-			told := 0
+			notified := 0
 			for n := 0; err == nil; n++ {
 				if n == 1000 {
 					t.Fatal("1000 writes succeeded on a full disk")
 				}
-				told = w.told.all()
+				notified = w.observer.all()
 				would, err = w.step()
 			}
 			if !errors.Is(err, syscall.ENOSPC) {
@@ -87,7 +87,7 @@ func TestFullDiskFailsWritesWithoutDataLoss(t *testing.T) {
 			if free, _ := w.disk.Free(); free == 0 {
 				t.Fatal("Free() reports no space after Fill(false)")
 			}
-			w.reopen(told, would)
+			w.reopen(notified, would)
 		}
 	})
 }
@@ -262,7 +262,7 @@ func TestCrashImagesAreDeterministicPerSeed(t *testing.T) {
 				for range 20 {
 					w.runUntilRestart()
 				}
-				all = append(all, fmt.Sprint(w.content, w.writes, w.told))
+				all = append(all, fmt.Sprint(w.content, w.writes, w.observer))
 			})
 		}
 		if all[0] != all[1] {

@@ -11,26 +11,26 @@ import (
 )
 
 // value returns a unique value, so that a read identifies the write it observed.
-func (c *Client) value() string {
+func (c *KVClient) value() string {
 	c.writes++
 	return fmt.Sprintf("c%d-%d", c.number, c.writes)
 }
 
 // pick returns one of commands at random.
-func (c *Client) pick(commands ...[]string) []string {
+func (c *KVClient) pick(commands ...[]string) []string {
 	return commands[c.rng.IntN(len(commands))]
 }
 
 // small returns one of a few field or member names, so that clients collide.
-func (c *Client) small(prefix string) string { return prefix + strconv.Itoa(c.rng.IntN(4)) }
+func (c *KVClient) small(prefix string) string { return prefix + strconv.Itoa(c.rng.IntN(4)) }
 
 // amount returns an increment for INCRBY and similar commands.
-func (c *Client) amount() string { return strconv.Itoa(1 + c.rng.IntN(9)) }
+func (c *KVClient) amount() string { return strconv.Itoa(1 + c.rng.IntN(9)) }
 
 func cmd(args ...string) []string { return args }
 
 // command returns a random command for k. A third to a half are reads, because only reads expose anomalies.
-func (c *Client) command(k *key) []string {
+func (c *KVClient) command(k *key) []string {
 	name := k.name
 	switch k.kind {
 	case Register:
@@ -76,7 +76,7 @@ func (c *Client) command(k *key) []string {
 	panic("history: unknown kind " + string(k.kind))
 }
 
-func (c *Client) register(name string) []string {
+func (c *KVClient) register(name string) []string {
 	return c.pick(
 		cmd("SET", name, c.value()), cmd("SET", name, c.value()),
 		cmd("SET", name, c.value(), "NX"), cmd("SET", name, c.value(), "XX", "GET"), cmd("SETNX", name, c.value()),
@@ -85,7 +85,7 @@ func (c *Client) register(name string) []string {
 	)
 }
 
-func (c *Client) pair(a, b string) []string {
+func (c *KVClient) pair(a, b string) []string {
 	v := c.value()
 	return c.pick(
 		cmd("MSET", a, v, b, v), cmd("MSET", b, v, a, v), cmd("MSETNX", a, v, b, v), cmd("DEL", a, b),
@@ -95,7 +95,7 @@ func (c *Client) pair(a, b string) []string {
 }
 
 // shared returns a command or script on the keys that transactions use.
-func (c *Client) shared(name string) []string {
+func (c *KVClient) shared(name string) []string {
 	a, b, n, s := name+"a", name+"b", name+"n", name+"s"
 	if c.rng.IntN(2) == 0 {
 		a, b = b, a
@@ -126,7 +126,7 @@ func (c *Client) shared(name string) []string {
 }
 
 // transaction returns the keys that a transaction watches and reads first, and its commands.
-func (c *Client) transaction(name string) (watched []string, calls [][]string) {
+func (c *KVClient) transaction(name string) (watched []string, calls [][]string) {
 	a, b, n, s := name+"a", name+"b", name+"n", name+"s"
 	switch c.rng.IntN(4) {
 	case 0:
@@ -140,7 +140,7 @@ func (c *Client) transaction(name string) (watched []string, calls [][]string) {
 }
 
 // ttl returns a random TTL in milliseconds.
-func (c *Client) ttl() string {
+func (c *KVClient) ttl() string {
 	o := c.w.o
 	span := math.Log(float64(o.MaxTTL) / float64(o.MinTTL))
 	ttl := time.Duration(float64(o.MinTTL) * math.Exp(c.rng.Float64()*span))
@@ -149,7 +149,7 @@ func (c *Client) ttl() string {
 
 // lock returns a command on a SET NX lock. A client that holds the lock extends it, releases it, or abandons it
 // until it expires.
-func (c *Client) lock(name string) []string {
+func (c *KVClient) lock(name string) []string {
 	token, mine := c.tokens[name]
 	n := c.rng.IntN(20)
 	switch {
@@ -170,12 +170,12 @@ func (c *Client) lock(name string) []string {
 	return cmd("GET", name)
 }
 
-func (c *Client) run(s *script, keys []string, argv ...string) []string {
+func (c *KVClient) run(s *script, keys []string, argv ...string) []string {
 	return c.evalsha(s.sha, s.text, keys, argv...)
 }
 
 // evalsha returns a command that runs a script by its SHA1, or by its source after a NOSCRIPT.
-func (c *Client) evalsha(sha, text string, keys []string, argv ...string) []string {
+func (c *KVClient) evalsha(sha, text string, keys []string, argv ...string) []string {
 	args := cmd("EVALSHA", sha)
 	if c.unknown[sha] {
 		delete(c.unknown, sha)
@@ -186,7 +186,7 @@ func (c *Client) evalsha(sha, text string, keys []string, argv ...string) []stri
 }
 
 // observeLock tracks whether the client may hold a lock.
-func (c *Client) observeLock(name string, args []string, v resp.Value, outcome Outcome) {
+func (c *KVClient) observeLock(name string, args []string, v resp.Value, outcome Outcome) {
 	call, ok := parseLock(args)
 	switch {
 	case !ok || outcome == Rejected:

@@ -145,7 +145,7 @@ type key struct {
 }
 
 // KVClient is one client of a [KVWorkload].
-type Client struct {
+type KVClient struct {
 	w      *KVWorkload
 	number int
 	rng    *rand.Rand
@@ -158,15 +158,15 @@ type Client struct {
 }
 
 // Client returns a client. number must be unique in the history.
-func (w *KVWorkload) Client(number int) *Client {
-	return &Client{
+func (w *KVWorkload) Client(number int) *KVClient {
+	return &KVClient{
 		w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number))),
 		tokens: map[string]string{}, used: map[string]*key{}, last: map[string]string{}, unknown: map[string]bool{},
 	}
 }
 
 // nextBatch returns the next command or pipeline. The caller must pass each result to observe.
-func (c *Client) nextBatch() [][]string {
+func (c *KVClient) nextBatch() [][]string {
 	n := 1
 	if c.rng.Float64() < c.w.o.Pipeline {
 		n = 2 + c.rng.IntN(maxPipeline-1)
@@ -180,12 +180,12 @@ func (c *Client) nextBatch() [][]string {
 }
 
 // Next returns the next command for clients without pipelines.
-func (c *Client) Next() []string {
+func (c *KVClient) Next() []string {
 	clear(c.used)
 	return c.next()
 }
 
-func (c *Client) next() []string {
+func (c *KVClient) next() []string {
 	k := c.w.take(c)
 	args := c.command(k)
 	c.used[firstKey(args)] = k
@@ -194,7 +194,7 @@ func (c *Client) next() []string {
 
 // observe takes the result of a command of the last batch; v and err are as for [Classify]. The client tracks
 // its locks, and retires keys with too many unknown outcomes.
-func (c *Client) observe(args []string, v resp.Value, err error) {
+func (c *KVClient) observe(args []string, v resp.Value, err error) {
 	outcome := Classify(v, err)
 	if v.IsError() && strings.HasPrefix(v.Str, "NOSCRIPT ") {
 		c.unknown[shaIn(args)] = true
@@ -225,7 +225,7 @@ func firstKey(args []string) string {
 
 // Step executes and records one command, pipeline or transaction. do sends the commands as one pipeline; on
 // error it returns the replies received so far.
-func (c *Client) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
+func (c *KVClient) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
 	if c.rng.Float64() < c.w.o.Transactions {
 		return c.transact(r, node, do)
 	}
@@ -243,7 +243,7 @@ func (c *Client) Step(r *Recorder, node string, do func(commands [][]string) ([]
 
 // transact executes a transaction: it watches keys and reads them, then sends the commands with
 // EXEC.
-func (c *Client) transact(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
+func (c *KVClient) transact(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
 	k := c.w.takeShared(c)
 	names, calls := c.transaction(k.name)
 	var watched []Read
@@ -261,7 +261,7 @@ func (c *Client) transact(r *Recorder, node string, do func(commands [][]string)
 }
 
 // watch watches keys and reads them. If a command is rejected, it returns nil and leaves nothing watched.
-func (c *Client) watch(r *Recorder, node string, names []string, do func(commands [][]string) ([]resp.Value, error)) ([]Read, error) {
+func (c *KVClient) watch(r *Recorder, node string, names []string, do func(commands [][]string) ([]resp.Value, error)) ([]Read, error) {
 	// WATCH is not pipelined with the reads, because each may take a full request timeout.
 	replies, err := r.Pipeline(c.number, node, [][]string{append(cmd("WATCH"), names...)}, do)
 	if err != nil || replies[0].IsError() {
@@ -286,14 +286,14 @@ func (c *Client) watch(r *Recorder, node string, names []string, do func(command
 }
 
 // takeShared returns the keys for the client's next transaction.
-func (w *KVWorkload) takeShared(c *Client) *key {
+func (w *KVWorkload) takeShared(c *KVClient) *key {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.use(w.clientGroup(c).shared, c)
 }
 
 // take returns a key for the client's next command.
-func (w *KVWorkload) take(c *Client) *key {
+func (w *KVWorkload) take(c *KVClient) *key {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	group := w.clientGroup(c)
@@ -308,7 +308,7 @@ func (w *KVWorkload) take(c *Client) *key {
 }
 
 // clientGroup returns the group of c. w.mu must be held.
-func (w *KVWorkload) clientGroup(c *Client) *clientGroup {
+func (w *KVWorkload) clientGroup(c *KVClient) *clientGroup {
 	number := c.number / w.o.Share
 	group := w.clientGroups[number]
 	if group == nil {
@@ -325,7 +325,7 @@ func (w *KVWorkload) clientGroup(c *Client) *clientGroup {
 }
 
 // use returns the slot's key for one operation, after replacing it if it is used up. w.mu must be held.
-func (w *KVWorkload) use(s *slot, c *Client) *key {
+func (w *KVWorkload) use(s *slot, c *KVClient) *key {
 	if s.key == nil || s.key.left <= 0 || s.key.unknowns >= w.o.MaxUnknown {
 		kind := s.kind
 		if kind == "" {

@@ -53,7 +53,7 @@ func TestWorkloadGeneratesOnlyCheckableCommands(t *testing.T) {
 func TestWorkloadLimitsClientsAndOperationsPerKey(t *testing.T) {
 	w := newTestWorkload(Options{Name: "t", Share: 3, KeyOps: 20, LongOps: 50})
 	users, uses := map[string]map[int]bool{}, map[string]int{}
-	var clients []*Client
+	var clients []*KVClient
 	for n := range 7 {
 		clients = append(clients, w.Client(n))
 	}

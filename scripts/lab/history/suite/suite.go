@@ -83,7 +83,7 @@ type Options struct {
 // KVClients, Actors and Appends while it injects faults, then calls FinalReads and Check.
 type Suite struct {
 	Recorder  *history.Recorder
-	KVClients []*history.Client
+	KVClients []*history.KVClient
 	Actors    []Actor // their roles depend only on the numbers of clients in Options
 	Appends   *appends.Workload
 
