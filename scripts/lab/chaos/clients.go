@@ -21,8 +21,8 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// The time-outs of clients. A node answers within request_timeout, which is 10 s, and this machine
-// may be busy. A client waits longer, so that a late reply is recorded as late.
+// The timeouts of clients. A node replies within request_timeout (10 s), and the machine may be busy. Clients
+// wait longer than answerWithin, so that a late reply is recorded as late.
 const (
 	answerWithin   = 15 * time.Second
 	callTimeout    = 20 * time.Second
@@ -32,14 +32,14 @@ const (
 	maxThink       = 20 * time.Millisecond  // the longest pause of a client between two operations
 )
 
-// clients are the clients whose histories are judged. They are spread over all nodes. Every second
-// one uses go-redis, in either protocol; the others are plain connections.
+// clients runs the workload clients, spread over all nodes. Half of the key-value clients use go-redis, with
+// RESP2 or RESP3; all others use plain connections.
 type clients struct {
 	r *rig
-	// gate is held for reading during every operation, also those of probes. So whoever holds it
-	// for writing knows that no operation is under way.
+	// gate is read-locked during every operation, including those of probes. Holding the write lock therefore
+	// guarantees that none is in flight.
 	gate   sync.RWMutex
-	window *window // the current window; only the holder of gate for writing changes it
+	window *window // the current window; changed only with gate write-locked
 }
 
 func newClients(r *rig) *clients {
@@ -48,7 +48,7 @@ func newClients(r *rig) *clients {
 	return c
 }
 
-// enter takes the gate for an operation. It returns false when the run ends.
+// enter read-locks the gate for one operation. It returns false, without the lock, once ctx is done.
 func (c *clients) enter(ctx context.Context) bool {
 	c.gate.RLock()
 	if ctx.Err() == nil {
@@ -58,19 +58,19 @@ func (c *clients) enter(ctx context.Context) bool {
 	return false
 }
 
-// caller is the connection of a client. It never sends a command again.
+// caller is a client connection that never retries a command.
 type caller interface {
-	// Pipe sends several commands together and returns their replies, or those received before the
-	// connection broke.
+	// Pipe sends commands as one pipeline and returns their replies. On error it returns the replies received
+	// so far.
 	Pipe(commands [][]string) ([]resp.Value, error)
 	Close() error
 }
 
-// workers starts the clients.
+// workers returns one function per client, which runs it until its context is done.
 func (c *clients) workers() (list []func(context.Context)) {
 	for i := range c.r.o.clients {
 		k := c.r.keepers[i%len(c.r.keepers)]
-		round := i / len(c.r.keepers) // one round over all nodes
+		round := i / len(c.r.keepers) // how often the loop has passed over all nodes
 		connect := func() (caller, error) { return k.node.Dial() }
 		if (i+round)%2 == 0 {
 			protocol := 2 + round/2%2
@@ -93,7 +93,7 @@ func (c *clients) workers() (list []func(context.Context)) {
 	return list
 }
 
-// work runs one client. When its connection breaks, it connects again.
+// work runs one client, and reconnects when its connection breaks.
 func (c *clients) work(ctx context.Context, think time.Duration, connect func() (caller, error), turn func(context.Context, caller) bool) {
 	var conn caller
 	for ctx.Err() == nil {
@@ -122,12 +122,12 @@ func (c *clients) work(ctx context.Context, think time.Duration, connect func() 
 	}
 }
 
-// brokenPause is how long a client waits after its connection broke, before it asks whether the
-// node had a reason. The keeper learns later than the clients that a process has ended by itself.
+// brokenPause is how long a client waits after its connection broke before it checks whether a fault explains
+// that. The supervisor notices a process exit later than the clients do.
 const brokenPause = time.Second
 
-// turn executes one step and judges how it was answered. It returns false if the connection cannot
-// be used any more.
+// step performs one step of a key-value client, and reports late replies and unexplained disconnects. It
+// returns false if the connection must be closed.
 func (c *clients) turn(ctx context.Context, client int, node string, conn caller) bool {
 	var start time.Time
 	var commands [][]string
@@ -139,7 +139,7 @@ func (c *clients) turn(ctx context.Context, client int, node string, conn caller
 		took, silent = time.Since(start), c.r.health.silentSince(node, start)
 		c.r.measure.countTurn(list, replies, err, took, silent)
 		if took > answerWithin && !silent {
-			c.r.faults.Add("%.300q through %s: after %v there were %d replies and the error %v", list, node, took.Round(time.Millisecond), len(replies), err)
+			c.r.faults.Add("late reply to %.300q through %s: after %v got %d replies and error %v", list, node, took.Round(time.Millisecond), len(replies), err)
 		}
 		return replies, err
 	})
@@ -152,7 +152,7 @@ func (c *clients) turn(ctx context.Context, client int, node string, conn caller
 		return false
 	}
 	if !silent && took <= answerWithin && c.r.health.readySince(node, start) && len(c.r.health.excuses(node)) == 0 {
-		c.r.faults.Add("%s, with which nothing was wrong, broke a connection after %v: %v (%.300q)", node, took.Round(time.Millisecond), err, commands)
+		c.r.faults.Add("healthy node %s closed a connection after %v: %v (%.300q)", node, took.Round(time.Millisecond), err, commands)
 	}
 	return false
 }
@@ -170,10 +170,9 @@ func outcomeOf(v resp.Value, err error) string {
 	return outcome.String()
 }
 
-// redisCaller uses go-redis. It has one connection outside the pool, because WATCH belongs to a
-// connection. The retries of go-redis are off. With them an operation could be executed twice after
-// a broken connection, or only the outcome of the last attempt would be known, and the history
-// would be wrong.
+// redisCaller sends commands through go-redis. It uses a dedicated connection, because WATCH is per connection.
+// Retries are off: they could execute an operation twice, or hide the outcome of earlier attempts, and so
+// falsify the history.
 type redisCaller struct {
 	client *redis.Client
 	conn   *redis.Conn
@@ -195,7 +194,7 @@ func newRedisCaller(addr, password string, protocol int) (*redisCaller, error) {
 }
 
 func (c *redisCaller) Pipe(commands [][]string) (replies []resp.Value, err error) {
-	ctx := context.Background() // the time-outs of the client limit it
+	ctx := context.Background() // the client's own timeouts apply
 	cmds := make([]*redis.RawCmd, len(commands))
 	for i, args := range commands {
 		words := make([]any, len(args))
@@ -232,7 +231,7 @@ func (c *redisCaller) Close() error { return errors.Join(c.conn.Close(), c.clien
 
 var _ caller = (*proctest.Conn)(nil)
 
-// reachable waits until the probes of some nodes have written to every group after a moment.
+// reachable waits until the probes on the given nodes have written to every group after since.
 func (r *rig) reachable(ctx context.Context, through []*keeper, since time.Time) error {
 	return proctest.Until(ctx, func() error {
 		for _, k := range through {

@@ -10,7 +10,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// faultClass is a set of faults of which a long run has to inject at least one.
+// faultClass is a set of faults of which a long run must inject at least one.
 type faultClass struct {
 	name   string
 	faults []string
@@ -20,12 +20,12 @@ var faultClasses = []faultClass{
 	{"partitions", []string{"region-cut", "halves", "isolate-leader", "bridge", "one-way", "mute"}},
 	{"pauses", []string{"pause-leader", "pause-some"}},
 	{"leader changes", []string{"kill-leader", "transfers"}},
-	{"moves of keys", []string{"place"}},
+	{"migrations", []string{"place"}},
 	{"restores", []string{"restore"}},
 	{"recoveries", []string{"region-lost", "region-apart"}},
 }
 
-// longRun is the duration from which a run has to cover every class.
+// longRun is the duration from which a run must cover every fault class.
 const longRun = 10 * time.Minute
 
 // count returns how often the faults of the class were injected, given the count of each fault.
@@ -36,7 +36,8 @@ func (c faultClass) count(injected map[string]int) (n int) {
 	return n
 }
 
-// uncovered returns a fault of the schedule for each class that was not injected. It leaves out classes that the schedule lacks.
+// uncovered returns one fault for each class that has not been injected. It skips classes that the schedule
+// does not include.
 func (s *schedule) uncovered(injected map[string]int) (plan []planned) {
 	for _, c := range faultClasses {
 		i := slices.IndexFunc(s.list, func(n *nemesis) bool { return slices.Contains(c.faults, n.name) })

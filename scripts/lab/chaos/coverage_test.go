@@ -46,7 +46,7 @@ func TestVacuousRunFails(t *testing.T) {
 		s.judged(c.report)
 		s.sampleLocalReads(c.local)
 		if err := s.vacuous(regions); (err != nil) != c.vacuous {
-			t.Errorf("%s: got %v", c.name, err)
+			t.Errorf("%s: vacuous() = %v, want an error: %t", c.name, err, c.vacuous)
 		}
 	}
 }
@@ -57,6 +57,6 @@ func TestLocalReadsSurviveCounterReset(t *testing.T) {
 		s.sampleLocalReads(map[string]int64{"east": counter})
 	}
 	if got := s.localReads["east"]; got != 180 {
-		t.Errorf("got %d, want 180", got)
+		t.Errorf("local reads = %d, want 180", got)
 	}
 }

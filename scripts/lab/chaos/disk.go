@@ -9,7 +9,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// disk is a small file system with the data of one node.
+// disk is a small file system that holds one node's data.
 type disk struct {
 	*proctest.Disk
 	freeze bool // true if the file system can be frozen
@@ -21,7 +21,7 @@ func newTmpfs(mount string, size int64) (*disk, error) {
 	return &disk{Disk: d}, err
 }
 
-// newImage mounts a file as a file system. Unlike one in memory, it can be frozen.
+// newImage mounts a loopback ext4 image. Unlike a tmpfs, it can be frozen.
 func newImage(mount string, size int64) (*disk, error) {
 	if err := os.Mkdir(mount, 0o700); err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func newImage(mount string, size int64) (*disk, error) {
 	return &disk{&proctest.Disk{Mount: mount}, true}, err
 }
 
-// hang freezes the file system: every write waits until thaw.
+// hang freezes the file system, so that every write blocks until thaw.
 func (d *disk) hang() error { return netns.Command("", "fsfreeze", "-f", d.Mount) }
 
 // thaw ends hang. It returns an error if the file system is not frozen.

@@ -7,14 +7,13 @@ import (
 	"time"
 )
 
-// ailment is a fault of a node whose process exists.
+// impairment is the effect of a fault on a node whose process exists.
 type ailment string
 
-// The ailments. A slow node still works. With any other ailment a node is useless to its groups,
-// and clients cannot expect replies from it if silent returns true.
+// The impairments. A slow node still works. With any other impairment, its groups cannot count on it.
 const (
 	stopped ailment = "stopped"
-	cutOff  ailment = "cut off"
+	cutOff  ailment = "disconnected"
 	hung    ailment = "hung"
 	full    ailment = "full"
 	failing ailment = "failing"
@@ -22,11 +21,11 @@ const (
 	leaving ailment = "leaving"
 )
 
-// silent reports whether a node with this ailment may leave clients without replies.
+// silent reports whether a node with this impairment may fail to reply to clients.
 func (a ailment) silent() bool { return a == stopped || a == cutOff || a == hung }
 
-// excuseOf has the texts with which a process may end itself, by its ailment. A slow disk is no
-// reason for that. docs/adr/0011-full-disks.md says why a full disk may be one, in rare cases.
+// fatalReasons maps an impairment to a substring of the fatal error that it may cause. A slow disk must not
+// cause one. docs/adr/0011-full-disks.md explains why a full disk occasionally may.
 var excuseOf = map[ailment]string{
 	stopped: "has hung",
 	hung:    "has hung",
@@ -35,29 +34,28 @@ var excuseOf = map[ailment]string{
 	leaving: "was removed",
 }
 
-// excuseFor is how long after the end of an ailment a process may still end itself because of it.
+// fatalGrace is how long after an impairment has ended it may still cause a process to exit.
 const excuseFor = 30 * time.Second
 
-// health records the current faults. From them it derives which nodes have to serve clients, which
-// may be silent, and which may end themselves. A fault is recorded before it begins, and its end
-// after it has ended.
+// health tracks the active faults, and derives which nodes must serve clients, which may be silent, and which
+// may exit. A fault is recorded before it starts, and cleared after it has ended.
 type health struct {
 	mu      sync.Mutex
 	nodes   map[string]*condition
-	groups  map[string][]string // the voters
+	groups  map[string][]string // the voters of each group
 	dropped map[direction]int
-	served  map[seat]time.Time // the seats that have to be served, and since when
-	quiet   bool               // true while availability is not measured
+	served  map[seat]time.Time // the paths that must be available, and since when
+	quiet   bool               // set while availability is not measured
 }
 
 // condition is the state of a node.
 type condition struct {
-	ready time.Time // when the process reported that it is ready, zero if it has not
+	ready time.Time // when the process reported ready, or zero
 	ails  map[ailment]int
-	ended map[ailment]time.Time // the time of the last end of each ailment
+	ended map[ailment]time.Time // when each impairment last ended
 }
 
-// seat is a pair of a node and a group: clients use the group through the node.
+// accessPath is a group as reached through one node.
 type seat struct{ node, group string }
 
 func newHealth(nodes []string) *health {
@@ -68,7 +66,7 @@ func newHealth(nodes []string) *health {
 	return h
 }
 
-// change applies a change, and updates which seats have to be served.
+// change calls f, and then recomputes which paths must be available.
 func (h *health) change(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -88,10 +86,9 @@ func (h *health) change(f func()) {
 	}
 }
 
-// ought reports whether a node must be able to serve a group. For that the node must be well, and
-// must reach every voter that can lead, and at least one. A voter can lead if it is well and
-// reaches enough well voters for a majority, itself included. Two nodes reach each other only if
-// both directions work.
+// mustServe reports whether a path must be available. Its node must be healthy and reach every voter that could
+// lead, and there must be at least one. A voter could lead if it is healthy and reaches a quorum of healthy
+// voters, itself included. Two nodes reach each other only if both directions work.
 func (h *health) ought(s seat) bool {
 	voters := h.groups[s.group]
 	leaders := 0
@@ -113,7 +110,7 @@ func (h *health) ought(s seat) bool {
 	return leaders > 0 && h.well(s.node)
 }
 
-// well reports whether a node can work for its groups.
+// healthy reports whether a node is ready and at worst slow. h.mu must be held.
 func (h *health) well(node string) bool {
 	c := h.nodes[node]
 	for a, n := range c.ails {
@@ -132,7 +129,7 @@ func (h *health) setGroups(voters map[string][]string) {
 	h.change(func() { h.groups = maps.Clone(voters) })
 }
 
-// groupOf returns a group in which a node is a voter, preferably that of its own region, "" if there is none.
+// groupOf returns a group in which node is a voter, preferably its region's group, or "".
 func (h *health) groupOf(node, region string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -158,7 +155,7 @@ func (h *health) setReady(node string, ready bool) {
 
 func (h *health) setQuiet(quiet bool) { h.change(func() { h.quiet = quiet }) }
 
-// ail records that a node has an ailment. It ends when recover was called as often.
+// impair records an impairment of node. It lasts until a matching call of recover.
 func (h *health) ail(node string, a ailment) {
 	h.change(func() { h.nodes[node].ails[a]++ })
 }
@@ -172,8 +169,7 @@ func (h *health) recover(node string, a ailment) {
 	})
 }
 
-// drop records that messages between nodes are lost; by is 1 at the beginning of a fault, and -1 at
-// its end.
+// drop records packet loss in the listed directions. by is 1 at the start of a fault and -1 at its end.
 func (h *health) drop(list []direction, by int) {
 	h.change(func() {
 		for _, d := range list {
@@ -182,8 +178,7 @@ func (h *health) drop(list []direction, by int) {
 	})
 }
 
-// since returns the time since which a seat has to be served. ok is false if it does not have to
-// be.
+// since returns the time since which a path must be available, or false if it need not be.
 func (h *health) since(s seat) (time.Time, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -191,7 +186,7 @@ func (h *health) since(s seat) (time.Time, bool) {
 	return t, ok
 }
 
-// silentSince reports whether a node had a reason to be silent at any time since start.
+// silentSince reports whether node was allowed to be silent at any time since start.
 func (h *health) silentSince(node string, start time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -204,8 +199,7 @@ func (h *health) silentSince(node string, start time.Time) bool {
 	return false
 }
 
-// readySince reports whether the node's process was ready at a moment, and has not been replaced
-// since.
+// readySince reports whether the node's current process was already ready at time at.
 func (h *health) readySince(node string, at time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -213,15 +207,14 @@ func (h *health) readySince(node string, at time.Time) bool {
 	return !c.ready.IsZero() && c.ready.Before(at)
 }
 
-// isReady reports whether the node's process has reported that it is ready, whatever else is wrong.
+// isReady reports whether the node's process has reported ready, regardless of impairments.
 func (h *health) isReady(node string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return !h.nodes[node].ready.IsZero()
 }
 
-// excuses returns the texts with which a node's process may end itself now, none if there is no
-// reason.
+// allowedReasons returns substrings of the fatal errors with which the node's process may currently exit.
 func (h *health) excuses(node string) (list []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -233,8 +226,8 @@ func (h *health) excuses(node string) (list []string) {
 	return list
 }
 
-// mayBeLate reports whether a node may take longer to stop than it is allowed, because it waits for
-// its disk or was itself paused.
+// mayBeLate reports whether a node may exceed its shutdown deadline, because its disk is slow or hung, or it
+// was paused.
 func (h *health) mayBeLate(node string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -242,12 +235,12 @@ func (h *health) mayBeLate(node string) bool {
 	return c.lately(slow) || c.lately(hung) || c.lately(stopped)
 }
 
-// lately reports whether a node has an ailment, or had it a moment ago.
+// recently reports whether the node has impairment a, or had it within fatalGrace.
 func (c *condition) lately(a ailment) bool {
 	return c.ails[a] > 0 || time.Since(c.ended[a]) < excuseFor
 }
 
-// allWell reports whether a node has no ailment.
+// isHealthy is like healthy, but acquires h.mu.
 func (h *health) allWell(node string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -20,22 +20,22 @@ func TestWhoOughtToBeServed(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		harm func(h *health)
-		want string // the seats that have to be served
+		want string // the paths that must be available
 	}{
-		{"all is well", func(h *health) {}, "e1east e1west e2east e2west w1east w1west w2east w2west "},
-		{"a voter of both is away", func(h *health) { h.setReady("e1", false) }, "e2east e2west w1east w1west w2east w2west "},
-		{"two voters of one are away", func(h *health) { h.setReady("e1", false); h.ail("e2", stopped) }, "w1west w2west "},
+		{"no faults", func(h *health) {}, "e1east e1west e2east e2west w1east w1west w2east w2west "},
+		{"a voter of both groups is down", func(h *health) { h.setReady("e1", false) }, "e2east e2west w1east w1west w2east w2west "},
+		{"two voters of one group are down", func(h *health) { h.setReady("e1", false); h.ail("e2", stopped) }, "w1west w2west "},
 		{"a disk is slow", func(h *health) { h.ail("e1", slow) }, "e1east e1west e2east e2west w1east w1west w2east w2west "},
 		{"an interface is down", func(h *health) { h.ail("w2", cutOff) }, "e1east e1west e2east e2west w1east w1west "},
-		{"the regions are apart", func(h *health) {
+		{"the regions are partitioned", func(h *health) {
 			h.drop([]direction{{"e1", "w1"}, {"e1", "w2"}, {"e2", "w1"}, {"e2", "w2"}}, 1)
 		}, "e1east e2east w1west w2west "},
-		{"one hears nothing", func(h *health) {
+		{"one node receives nothing", func(h *health) {
 			h.drop([]direction{{"e1", "e2"}, {"w1", "e2"}, {"w2", "e2"}}, 1)
 		}, "e1east e1west w1east w1west w2east w2west "},
-		{"one cannot speak to a possible leader", func(h *health) { h.drop([]direction{{"w2", "e1"}}, 1) },
+		{"one node cannot send to a possible leader", func(h *health) { h.drop([]direction{{"w2", "e1"}}, 1) },
 			"e1east e2east e2west w1east w1west "},
-		{"nobody looks", func(h *health) { h.setQuiet(true) }, ""},
+		{"availability is not measured", func(h *health) { h.setQuiet(true) }, ""},
 		{"a fault is over", func(h *health) {
 			h.ail("e1", full)
 			h.drop([]direction{{"e1", "e2"}}, 1)
@@ -54,7 +54,7 @@ func TestWhoOughtToBeServed(t *testing.T) {
 			}
 		}
 		if got != c.want {
-			t.Errorf("%s: %q, not %q", c.name, got, c.want)
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }
@@ -62,14 +62,14 @@ func TestWhoOughtToBeServed(t *testing.T) {
 func TestServedSinceTheLastChangeForTheBetter(t *testing.T) {
 	h := fourNodes()
 	first, _ := h.since(seat{"w2", "west"})
-	h.ail("e1", stopped) // w2 still reaches a majority
+	h.ail("e1", stopped) // w2 still reaches a quorum
 	if now, ought := h.since(seat{"w2", "west"}); !ought || now != first {
-		t.Errorf("since %v, %v", now, ought)
+		t.Errorf("since() = %v, %v after another node stopped, want it unchanged", now, ought)
 	}
 	h.ail("w2", stopped)
 	h.recover("w2", stopped)
 	if now, ought := h.since(seat{"w2", "west"}); !ought || !now.After(first) {
-		t.Errorf("since %v, %v, first %v", now, ought, first)
+		t.Errorf("since() = %v, %v after the node recovered, want a time after %v", now, ought, first)
 	}
 }
 
@@ -78,20 +78,20 @@ func TestSilenceAndEndsAreExcused(t *testing.T) {
 	start := time.Now()
 	h.ail("e1", stopped)
 	if !h.silentSince("e1", time.Now()) || h.silentSince("e2", start) {
-		t.Error("a stopped node has to answer, or another one has not")
+		t.Error("silentSince must be true for the stopped node and false for the others")
 	}
 	h.recover("e1", stopped)
 	if !h.silentSince("e1", start) || h.silentSince("e1", time.Now()) {
-		t.Error("the silence lasts too short, or too long")
+		t.Error("silentSince must cover exactly the time that the node was stopped")
 	}
 	h.ail("e2", full)
 	if h.silentSince("e2", start) {
-		t.Error("a node whose disk is full need not answer")
+		t.Error("silentSince = true for a node with a full disk, want false")
 	}
 	if len(h.excuses("e2")) == 0 || len(h.excuses("w1")) > 0 {
-		t.Error("a node may not end because its disk is full, or another may")
+		t.Error("only the node with the full disk may have an allowed exit reason")
 	}
 	if h.readySince("w2", time.Time{}) || !h.readySince("w2", time.Now()) {
-		t.Error("a node is ready since another time than it said")
+		t.Error("readySince must be true only for times after the node became ready")
 	}
 }

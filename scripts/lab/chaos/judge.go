@@ -12,28 +12,28 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// window is the history of one round. It has its own keys, so it can be judged when the round is
-// over, even if operations of unknown outcome are still under way.
+// window is the history of one round. It has its own keys, so it can be checked when the round ends, even if
+// operations with unknown outcomes are still in flight.
 type window struct {
 	*suite.Suite
 	number     int
 	start      time.Time
-	leave      chan struct{}      // closed when clients must stop waiting
-	healed     time.Duration      // the time since start from which on there are no faults; 0 before that
+	leave      chan struct{}      // closed when blocked clients must disconnect
+	healed     time.Duration      // when the faults ended, relative to start; 0 until then
 	recoveries []history.Recovery // at most one
 
 	mu      sync.Mutex
 	unheard []string // see [history.CheckOptions]
 }
 
-// linkDown notes that clients cannot reach a node.
+// linkDown records that clients cannot reach node.
 func (w *window) linkDown(node string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unheard = append(w.unheard, node)
 }
 
-// heal records that there are no faults from now on.
+// heal records that the faults have ended.
 func (w *window) heal() { w.healed = w.now() }
 
 // appendInterval is the mean time between two scenarios of the list-append workload.
@@ -52,10 +52,10 @@ func (r *rig) newWindow(number int) *window {
 
 func (w *window) now() time.Duration { return time.Since(w.start) }
 
-// readBatch is how many keys are read together at the end.
+// readBatch is the pipeline size of the final reads.
 const readBatch = 64
 
-// finish reads every key through every node, and counts the local reads.
+// finish reads every key through every node, and samples the counters of local reads.
 func (w *window) finish(r *rig) error {
 	if err := w.FinalReads(readBatch); err != nil {
 		return err
@@ -68,24 +68,24 @@ func (w *window) finish(r *rig) error {
 }
 
 const (
-	// clockSlack is the allowed difference between clocks. All nodes use the clock of this machine,
-	// but count in milliseconds.
+	// clockSlack is the tolerated clock difference. All nodes use this machine's clock, but round to
+	// milliseconds.
 	clockSlack = 5 * time.Millisecond
-	// maxLockTTL is the longest time to live of a lock. expiryGrace is how late it may expire on a
-	// machine as busy as this one. Their sum is less than calmAfter.
+	// maxLockTTL is the longest TTL of a lock, and expiryGrace how late it may expire on a busy machine. Their
+	// sum is less than coolDown.
 	maxLockTTL  = time.Second
 	expiryGrace = 2 * time.Second
 )
 
-// maxSpin is the largest number of iterations of a slow script, which take about 10 ms.
+// maxSpin is the maximum number of iterations of a slow script, about 10 ms.
 const maxSpin = 60_000
 
-// wakeWithin is how long it may take without faults until a waiting client gets an element that is
-// available, and until a disconnected client gets none any more. It is less than calmAfter.
+// wakeWithin is how long, without faults, a blocked client may wait for an available element, and a
+// disconnected client may still be given one. It is less than coolDown.
 const wakeWithin = 3 * time.Second
 
-// checkOptions returns how strictly a window is judged. After the end of the faults every operation
-// must be answered, also the final reads.
+// checkOptions returns the tolerances for checking w. After the faults, every operation must be answered,
+// including the final reads.
 func (w *window) checkOptions() history.CheckOptions {
 	return history.CheckOptions{Slack: clockSlack, Healed: w.healed, Grace: expiryGrace, Stable: w.healed, WakeWithin: wakeWithin, LinkDown: w.unheard, Workers: 1}
 }

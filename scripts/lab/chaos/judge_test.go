@@ -29,7 +29,7 @@ func TestReadsAtTheEndAreJudged(t *testing.T) {
 		read := history.Op{Client: 1, Args: []string{"GET", "l"}, Reply: c.reply, Outcome: history.Classify(c.reply, nil), Call: at, Return: at + time.Millisecond}
 		report := history.Check([]history.Op{taken, read}, w.checkOptions())
 		if err := report.Err(); (err == nil) != c.good {
-			t.Errorf("%s: %v", c.name, err)
+			t.Errorf("%s: got %v, want valid: %t", c.name, err, c.good)
 		}
 	}
 }

@@ -17,36 +17,35 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// The pauses before a keeper restarts a node that has ended by itself. The pause grows, unless the
-// node ran for at least ranWell.
+// The back-off before a supervisor restarts a node that exited on its own. It doubles, unless the node ran for
+// at least stableRun.
 const (
 	firstPause = time.Second
 	maxPause   = 5 * time.Second
 	ranWell    = 30 * time.Second
 )
 
-// endTimeout is how long a process may take to end after SIGKILL or SIGTERM. A node needs ten
-// seconds at most if its disk answers.
+// exitTimeout is how long a process may take to exit after SIGKILL or SIGTERM. With a working disk, a node
+// needs at most ten seconds.
 const endTimeout = 12 * time.Second
 
-var errStillThere = errors.New("the process still runs")
+var errStillThere = errors.New("the process is still running")
 
-// keeper is the supervisor of a node. It starts the node whenever it has ended, unless a fault
-// requires that it stays down.
+// supervisor restarts a node whenever it exits, unless a fault requires it to stay down.
 type keeper struct {
 	node   *proctest.Node
 	health *health
 	faults *suite.Violations
 	say    func(format string, args ...any)
-	ended  func(reason string) // called when a process has ended by itself for a good reason
+	ended  func(reason string) // called when a process has exited on its own for an expected reason
 	traced sync.Mutex          // held by the fault that traces the process with strace
 
 	mu      sync.Mutex
-	away    int    // how many faults require that the node stays down
-	asked   string // why the process was asked to end, "" if it was not
+	away    int    // the number of faults that require the node to stay down
+	asked   string // "killed" or "terminated" if the process was signalled, else ""
 	started time.Time
-	logged  int64 // the length of the log at that time
-	fell    int   // how often a process has ended by itself for a good reason
+	logged  int64 // the size of the log when the process started
+	fell    int   // the number of exits for an expected reason
 	running bool
 	wake    chan struct{} // closed and replaced when one of these fields changes
 }
@@ -61,7 +60,7 @@ func (k *keeper) changed() {
 	k.wake = make(chan struct{})
 }
 
-// run supervises the node until ctx ends.
+// run supervises the node until ctx is done.
 func (k *keeper) run(ctx context.Context) {
 	pause := firstPause
 	for k.awaitWanted(ctx) {
@@ -97,7 +96,7 @@ func (k *keeper) run(ctx context.Context) {
 	}
 }
 
-// awaitWanted waits until no fault requires that the node stays down.
+// awaitWanted waits until no fault requires the node to stay down.
 func (k *keeper) awaitWanted(ctx context.Context) bool {
 	for {
 		k.mu.Lock()
@@ -130,11 +129,11 @@ func (k *keeper) start() bool {
 	return true
 }
 
-// infancy is how long after its start a process may not handle signals yet. Until then SIGTERM
-// kills it.
+// signalSetup is how long a new process may take to install its signal handler. Until then SIGTERM kills it.
 const infancy = time.Second
 
-// gone judges how the process has ended. It returns true if the process was asked to end.
+// checkExit reports a violation unless the process's exit is explained. It returns true if the process was
+// signalled.
 func (k *keeper) gone(code int) (asked bool) {
 	k.mu.Lock()
 	why, age := k.asked, time.Since(k.started)
@@ -153,17 +152,17 @@ func (k *keeper) gone(code int) (asked bool) {
 		return true
 	case meant:
 		k.ended(reason)
-		k.say("%s ended with code %d: %s", k.node.ID, code, reason)
+		k.say("%s exited with code %d: %s", k.node.ID, code, reason)
 		return why != ""
 	}
-	k.faults.Add("%s ended with code %d for no known reason (asked to end: %q): %s", k.node.ID, code, why, reason)
+	k.faults.Add("%s exited unexpectedly with code %d (signalled: %q): %s", k.node.ID, code, why, reason)
 	return false
 }
 
-// lateStop is the log message of a node that could not stop in time.
+// lateStop is the log message of a node that exceeded its shutdown deadline.
 const lateStop = "the node did not stop in time: the process ends as it is, which loses nothing"
 
-// excused reports whether a process had the reason for its end that it has reported.
+// expected reports whether an injected fault explains the exit reason that the process logged.
 func (k *keeper) excused(why, reason string) bool {
 	if why == "terminated" && strings.HasPrefix(reason, lateStop) {
 		return k.health.mayBeLate(k.node.ID)
@@ -171,10 +170,10 @@ func (k *keeper) excused(why, reason string) bool {
 	return slices.ContainsFunc(k.health.excuses(k.node.ID), func(text string) bool { return strings.Contains(reason, text) })
 }
 
-// leave stops the node with SIGKILL or SIGTERM. It stays down until back was called as often.
+// holdDown stops the node with SIGKILL or SIGTERM, and keeps it down until a matching call of release.
 func (k *keeper) leave(sig syscall.Signal) { k.signalEnd(sig, 1) }
 
-// end stops the process; the keeper starts it again.
+// restart stops the process and lets the supervisor restart it.
 func (k *keeper) end(sig syscall.Signal) { k.signalEnd(sig, 0) }
 
 func (k *keeper) signalEnd(sig syscall.Signal, away int) {
@@ -183,12 +182,12 @@ func (k *keeper) signalEnd(sig syscall.Signal, away int) {
 	defer k.mu.Unlock()
 	k.away += away
 	if k.running && k.ask(sig) {
-		k.node.Signal(sig) // if the process has ended by itself, its keeper will notice
+		k.node.Signal(sig) // if the process has already exited, run will notice
 	}
 }
 
-// ask notes why the process is to end. It returns false if the process must not get the signal: a second
-// SIGTERM ends a node at once, and two faults may stop the same node.
+// noteSignal records that the process is being signalled. It returns false if the signal must not be sent: two
+// faults may stop the same node, and a second SIGTERM would abort its shutdown.
 func (k *keeper) ask(sig syscall.Signal) (send bool) {
 	switch {
 	case sig != syscall.SIGTERM:
@@ -201,7 +200,7 @@ func (k *keeper) ask(sig syscall.Signal) (send bool) {
 	return true
 }
 
-// back allows the keeper to start the node again.
+// release lets the supervisor restart the node.
 func (k *keeper) back() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -209,7 +208,7 @@ func (k *keeper) back() {
 	k.changed()
 }
 
-// awaitEnd waits until the process has ended.
+// awaitExit waits until the process has exited.
 func (k *keeper) awaitEnd(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
@@ -223,12 +222,12 @@ func (k *keeper) awaitEnd(ctx context.Context) error {
 		select {
 		case <-wake:
 		case <-ctx.Done():
-			return fmt.Errorf("%s has not ended: %w", k.node.ID, ctx.Err())
+			return fmt.Errorf("wait for %s to exit: %w", k.node.ID, ctx.Err())
 		}
 	}
 }
 
-// pid returns the id of the process, 0 if none runs.
+// pid returns the process id, or 0 if the node is not running.
 func (k *keeper) pid() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -238,15 +237,14 @@ func (k *keeper) pid() int {
 	return k.node.Pid()
 }
 
-// ends returns how often a process has ended by itself for a good reason.
+// expectedExits returns how often the node has exited on its own for an expected reason.
 func (k *keeper) ends() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.fell
 }
 
-// awaitOther waits until another process runs than this one. It returns false if that does not
-// happen in time.
+// awaitOther waits until process pid has exited or been replaced. It returns false on timeout.
 func (k *keeper) awaitOther(pid int, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -258,7 +256,7 @@ func (k *keeper) awaitOther(pid int, timeout time.Duration) bool {
 	}) == nil
 }
 
-// signal sends a signal to the process if it still has this id.
+// signal sends sig to the node if its process id is still pid.
 func (k *keeper) signal(pid int, sig syscall.Signal) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -267,14 +265,14 @@ func (k *keeper) signal(pid int, sig syscall.Signal) {
 	}
 }
 
-// endings are the messages with which a process ends. It may log other errors after them.
+// exitMessages are the log messages that announce an exit. Other errors may be logged after them.
 var endings = []string{"fatal: the process ends", "the node cannot start", lateStop, left}
 
-// left is the log message of a node that has left the cluster. It is no error.
+// left is the log message of a node that exits because it has left the cluster. It is not an error.
 const left = "the process ends"
 
-// endReason returns the error with which a process has ended, or its last error if there is no such
-// message. It reads the log from the place where the process began to write.
+// exitReason returns the error with which a process exited or, failing that, its last logged error. It reads
+// the log from offset from.
 func endReason(file string, from int64) string {
 	b, err := os.ReadFile(file)
 	if err != nil {

@@ -17,7 +17,7 @@ func TestEndReasonIsThatOfTheLastProcess(t *testing.T) {
 		{"nothing", "", "nothing was logged"},
 		{"no error", `{"level":"INFO","msg":"leading"}` + "\n", "nothing was logged"},
 		{"an error", `{"level":"ERROR","msg":"a","error":"b"}` + "\n" + `{"level":"ERROR","msg":"c","error":"d"}` + "\nno JSON\n", "c: d"},
-		{"an error after the end began", `{"level":"ERROR","msg":"fatal: the process ends","error":"it has hung"}` + "\n" + `{"level":"ERROR","msg":"a","error":"b"}`,
+		{"an error after the fatal one", `{"level":"ERROR","msg":"fatal: the process ends","error":"it has hung"}` + "\n" + `{"level":"ERROR","msg":"a","error":"b"}`,
 			"fatal: the process ends: it has hung"},
 		{"a node that has left", `{"level":"INFO","msg":"the process ends","reason":"this node has left the cluster"}`, "the process ends: this node has left the cluster"},
 	} {
@@ -26,7 +26,7 @@ func TestEndReasonIsThatOfTheLastProcess(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := endReason(file, int64(len(before))); got != c.want {
-			t.Errorf("%s: %q, not %q", c.name, got, c.want)
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestNodesGetOneSIGTERM(t *testing.T) {
 		{syscall.SIGTERM, false, "killed"},
 	} {
 		if send := k.ask(step.sig); send != step.send || k.asked != step.why {
-			t.Errorf("%v: sent %v, asked to end: %q; want %v, %q", step.sig, send, k.asked, step.send, step.why)
+			t.Errorf("%v: sent %v, recorded as %q; want %v, %q", step.sig, send, k.asked, step.send, step.why)
 		}
 	}
 }
@@ -82,12 +82,12 @@ func TestEndsAreExcusedByTheirReason(t *testing.T) {
 		for _, node := range []string{"e1", "w2"} {
 			k := &keeper{node: &proctest.Node{ID: node}, health: h}
 			if want := c.want && node == "e1"; k.excused(c.why, c.reason) != want {
-				t.Errorf("%s, %q: %q is excused: %v", c.ails, c.why, c.reason, !want)
+				t.Errorf("impairment %s, signal %q: expected(%q) = %v, want the opposite", c.ails, c.why, c.reason, !want)
 			}
 		}
 		h.recover("e1", c.ails)
 		if k := (&keeper{node: &proctest.Node{ID: "e1"}, health: h}); k.excused(c.why, c.reason) != c.want {
-			t.Errorf("%s must still be an excuse just after its end", c.ails)
+			t.Errorf("impairment %s must still explain an exit just after it has ended", c.ails)
 		}
 	}
 }
@@ -97,9 +97,9 @@ func TestTraceOfWhatDoesNotRunIsIdle(t *testing.T) {
 	s := &scene{rig: &rig{health: h}}
 	k := &keeper{node: &proctest.Node{ID: "e1"}, health: h}
 	if err := s.trace(t.Context(), []*keeper{k}, slow, "delay_enter=1ms", time.Millisecond); !errors.Is(err, errIdle) {
-		t.Errorf("%v", err)
+		t.Errorf("got the wrong error: %v", err)
 	}
 	if !h.allWell("e1") {
-		t.Error("it is still slow")
+		t.Error("the node is still marked slow after trace returned")
 	}
 }

@@ -1,15 +1,13 @@
-// Package chaos runs a phonond cluster of real processes, and causes faults for a while. Nodes are
-// killed, paused, moved and cut off. Their disks are full, slow, fail or hang. A seed decides the
-// schedule; sometimes there is one fault at a time, sometimes several. Meanwhile clients write
-// through all nodes. Their histories are judged (package history), and so are the invariants that
-// must hold at any time (watch.go). Transactions over ordinary keys and keys that are read everywhere
-// are checked for strict serializability (package appends). A run of ten minutes or more goes on
-// until it has injected each class of faults that is possible (coverage.go).
+// Package chaos runs a cluster of real phonond processes and injects faults, in the manner of Jepsen. Nodes are
+// killed, paused, readdressed and partitioned; their disks fill up, slow down, fail or hang. A seed determines
+// the schedule of single and combined faults. Meanwhile, the workloads of package suite run through all nodes,
+// and their histories are checked for linearizability and strict serializability. invariants.go checks the
+// replicas, logs and resource usage. A run of ten minutes or more continues until it has injected every
+// possible fault class (coverage.go).
 //
-// As root, every node has its own network namespace and small file system, which are removed at the
-// end. Otherwise everything runs on loopback, without the faults of networks and disks. The program
-// ends with code 1 after a violation, and then keeps the logs and the data. It ends with code 2 if
-// its arguments are wrong. "make torture" runs it.
+// As root, every node gets its own network namespace and small file system, which are removed at the end.
+// Otherwise everything runs on loopback, without network and disk faults. After a violation the program keeps
+// the logs and data, and exits with code 1; on invalid arguments it exits with code 2. "make torture" runs it.
 package chaos
 
 import (
@@ -29,7 +27,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	duration time.Duration
 	topology []proctest.Region
@@ -37,11 +35,11 @@ type options struct {
 	reads    string
 	store    string
 	seed     uint64
-	nemeses  []string // the names of the kinds of faults; empty for all
+	nemeses  []string // the names of the fault kinds; empty for all
 	clients  int
-	distance time.Duration // between regions, there and back
+	distance time.Duration // the round-trip time between regions
 	dir      string
-	short    bool // faults of seconds instead of up to a minute
+	short    bool // faults last seconds instead of up to a minute
 	loopback bool
 	race     bool
 	keep     bool
@@ -50,10 +48,10 @@ type options struct {
 
 var (
 	// errViolated is returned after a violation.
-	errViolated = errors.New("the run has violations")
+	errViolated = errors.New("the run found violations")
 )
 
-// Run runs the program with the arguments of the command line.
+// Run runs the chaos test with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	logging.Disable() // go-redis would log every refused connection
 	o, err := parse(args)
@@ -75,7 +73,7 @@ func Run(ctx context.Context, args []string) error {
 	fmt.Print(r.report())
 	if r.violated.Err() != nil {
 		if err := r.keepEvidence(); err != nil {
-			fmt.Fprintln(os.Stderr, "torture: what the nodes left behind could not be kept:", err)
+			fmt.Fprintln(os.Stderr, "torture: copy the nodes' data:", err)
 		}
 		return fmt.Errorf("%w: seed %d, logs and data are in %s", errViolated, o.seed, r.dir)
 	}
@@ -84,26 +82,26 @@ func Run(ctx context.Context, args []string) error {
 
 func parse(args []string) (o options, err error) {
 	fs := flag.NewFlagSet("torture", flag.ContinueOnError)
-	topology := fs.String("topology", "east=2,west=2", "regions and how many nodes each has")
-	nemeses := fs.String("nemeses", "", "faults that are injected, by `name`; default all that this machine can do:\n"+describeNemeses())
-	fs.DurationVar(&o.duration, "duration", time.Hour, "how long faults are injected")
+	topology := fs.String("topology", "east=2,west=2", "regions and their numbers of nodes")
+	nemeses := fs.String("nemeses", "", "faults to inject, by `name`; default all that this machine supports:\n"+describeNemeses())
+	fs.DurationVar(&o.duration, "duration", time.Hour, "how long to inject faults")
 	fs.StringVar(&o.goal, "goal", "node", "the survival goal: node or region")
-	fs.StringVar(&o.store, "store", "", "log_store of the nodes, bolt or wal; default theirs")
-	fs.StringVar(&o.reads, "reads", "quorum", "how the nodes answer reads, quorum or lease")
-	fs.Uint64Var(&o.seed, "seed", 0, "decides which faults come, when, and what clients do; default one drawn by lot")
-	fs.DurationVar(&o.distance, "distance", 0, "round trip between the first region and the others; needs root, vde_switch and wirefilter")
-	fs.IntVar(&o.clients, "clients", 14, "clients whose histories are judged")
-	fs.StringVar(&o.dir, "dir", "", "`directory` for logs and data; default that for temporary files")
-	fs.BoolVar(&o.short, "short", false, "faults of seconds and, unless -duration says otherwise, 100 seconds of them")
-	fs.BoolVar(&o.loopback, "loopback", false, "make no namespaces and mounts, as root neither")
+	fs.StringVar(&o.store, "store", "", "log_store of the nodes, bolt or wal; default the nodes' own")
+	fs.StringVar(&o.reads, "reads", "quorum", "read mode of the nodes, quorum or lease")
+	fs.Uint64Var(&o.seed, "seed", 0, "seed for the fault schedule and the workloads; default random")
+	fs.DurationVar(&o.distance, "distance", 0, "round-trip time between the first region and the others; needs root, vde_switch and wirefilter")
+	fs.IntVar(&o.clients, "clients", 14, "number of key-value clients")
+	fs.StringVar(&o.dir, "dir", "", "`directory` for logs and data; default the temporary directory")
+	fs.BoolVar(&o.short, "short", false, "shorten faults to seconds, and the default duration to 100 seconds")
+	fs.BoolVar(&o.loopback, "loopback", false, "use no namespaces or mounts, even as root")
 	fs.BoolVar(&o.race, "race", false, "build the nodes with the race detector")
-	fs.BoolVar(&o.keep, "keep", false, "keep logs and data without a violation too")
-	fs.BoolVar(&o.goOn, "continue", false, "go on after a violation")
+	fs.BoolVar(&o.keep, "keep", false, "keep logs and data even without a violation")
+	fs.BoolVar(&o.goOn, "continue", false, "continue after a violation")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
 	if fs.NArg() > 0 {
-		return o, fmt.Errorf("%q is no flag", fs.Arg(0))
+		return o, fmt.Errorf("unexpected argument %q", fs.Arg(0))
 	}
 	given := map[string]bool{}
 	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
@@ -111,23 +109,23 @@ func parse(args []string) (o options, err error) {
 		o.duration = shortDuration
 	}
 	if !given["seed"] {
-		o.seed = rand.Uint64() >> 32 // short enough to be typed
+		o.seed = rand.Uint64() >> 32 // short enough to type
 	}
 	if *nemeses != "" {
 		o.nemeses = strings.Split(*nemeses, ",")
 	}
 	o.loopback = o.loopback || os.Geteuid() != 0
 	if o.clients < 1 || o.duration <= 0 {
-		return o, errors.New("-clients and -duration must be above 0")
+		return o, errors.New("-clients and -duration must be positive")
 	}
 	o.topology, err = parseTopology(*topology)
 	return o, err
 }
 
-// shortDuration is how long there are faults with -short.
+// shortDuration is the default duration with -short.
 const shortDuration = 100 * time.Second
 
-// maxNodes is the largest number of nodes. One machine cannot run more.
+// maxNodes is the largest cluster that one machine can run.
 const maxNodes = 9
 
 // parseTopology parses regions such as east=2,west=2.
@@ -146,7 +144,7 @@ func parseTopology(s string) (regions []proctest.Region, err error) {
 		total += n
 	}
 	if total > maxNodes {
-		return nil, fmt.Errorf("-topology: %d nodes are more than %d", total, maxNodes)
+		return nil, fmt.Errorf("-topology: %d nodes exceed the maximum of %d", total, maxNodes)
 	}
 	return regions, nil
 }

@@ -12,42 +12,42 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// measure collects the figures of a run.
+// stats collects the statistics of a run.
 type measure struct {
 	mu       sync.Mutex
 	fault    string // the current fault, to which pauses are attributed
 	ops      int
-	outcomes map[string]int // the outcomes of the judged clients' operations
+	outcomes map[string]int // the key-value clients' operations by outcome
 	broken   int            // broken connections
-	answer   time.Duration  // the longest time that a client waited for a node without a reason to be silent
+	answer   time.Duration  // the slowest reply of a node that was not allowed to be silent
 	seats    map[seat]*availability
 	faults   map[string]*faultFigures
-	ends     map[string]int // processes that ended by themselves for a good reason, by that reason
+	ends     map[string]int // expected process exits by reason
 	hangs    []time.Duration
 	rescues  []time.Duration
 	peak     map[string]footprint
-	baseline map[string]footprint // each node's resources at the first comparison at rest
-	latest   map[string]footprint // the same at the last one
+	baseline map[string]footprint // each node's resource usage at the first idle check
+	latest   map[string]footprint // the same at the last idle check
 	rests    int
-	windows  int // judged histories
+	windows  int // checked histories
 	totals   suite.Totals
 	// localReads is a lower bound on the local reads in each region: a restart resets a node's counter.
 	localReads   map[string]int64
 	lastCounters map[string]int64 // the last sample of the nodes' counters
 }
 
-// availability has the figures of one seat.
+// availability holds the availability statistics of one path.
 type availability struct {
 	last    time.Time // the time of the last write
-	seconds int       // the seconds in which the seat had to be served
+	seconds int       // the seconds in which the path had to be available
 	served  int       // those seconds in which a write succeeded
 }
 
-// faultFigures has the figures of one kind of fault, or of a combination.
+// faultStats holds the statistics of one fault kind, or of combinations.
 type faultFigures struct {
 	count      int
-	pause      time.Duration // the longest pause of a seat that had to be served
-	at         seat          // that seat
+	pause      time.Duration // the longest write pause on a path that had to be available
+	at         seat          // that path
 	recovery   time.Duration // the longest time from the end of the fault until writes succeeded through all nodes
 	recoveries []time.Duration
 }
@@ -112,14 +112,14 @@ func (m *measure) hang(took time.Duration) {
 	m.hangs = append(m.hangs, took)
 }
 
-// rescued records how long it took to recover the groups of a region.
+// regionRecovered records how long it took to recover the groups of a lost region.
 func (m *measure) rescued(took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.rescues = append(m.rescues, took)
 }
 
-// countTurn counts a step of a judged client.
+// countStep counts one step of a key-value client.
 func (m *measure) countTurn(commands [][]string, replies []resp.Value, err error, took time.Duration, silent bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -139,7 +139,7 @@ func (m *measure) countTurn(commands [][]string, replies []resp.Value, err error
 	}
 }
 
-// pause records how long no write succeeded for a seat.
+// pause records how long no write succeeded on a path.
 func (m *measure) pause(s seat, d time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -162,7 +162,7 @@ func (m *measure) seat(s seat) *availability {
 	return m.seats[s]
 }
 
-// judged counts a judged history.
+// checked counts a checked history.
 func (m *measure) judged(t suite.Totals) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -170,14 +170,14 @@ func (m *measure) judged(t suite.Totals) {
 	m.totals.Add(t)
 }
 
-// rested counts a comparison of all replicas.
+// idleChecked counts a comparison of all replicas on the idle cluster.
 func (m *measure) rested() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.rests++
 }
 
-// first returns the node's resources at the first rest, false if this is the first one.
+// first returns the node's resource usage at the first idle check, or false if there has been none.
 func (m *measure) first(node string) (footprint, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -185,7 +185,7 @@ func (m *measure) first(node string) (footprint, bool) {
 	return f, ok
 }
 
-// atRest records the resources of a node at rest.
+// recordIdle records the resource usage of an idle node.
 func (m *measure) atRest(node string, now footprint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -195,15 +195,15 @@ func (m *measure) atRest(node string, now footprint) {
 	m.latest[node] = now
 }
 
-// lastWrite returns when a seat's last write was acknowledged.
+// lastWrite returns when the last write on a path was acknowledged.
 func (m *measure) lastWrite(s seat) time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.seat(s).last
 }
 
-// count runs once a second. For each seat that had to be served during the whole second, it records
-// whether a write was acknowledged.
+// count samples availability once a second: for each path that had to be available for the whole second, it
+// records whether a write was acknowledged.
 func (m *measure) count(ctx context.Context, h *health) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -232,7 +232,7 @@ func (m *measure) second(now time.Time, since func(seat) (time.Time, bool)) {
 	}
 }
 
-// availability returns the seconds of all seats, and those with a write.
+// availability returns the seconds with a write and the seconds counted, summed over all paths.
 func (m *measure) availability() (served, seconds int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -242,10 +242,10 @@ func (m *measure) availability() (served, seconds int) {
 	return served, seconds
 }
 
-// sortedKeys returns the names in order.
+// sortedKeys returns the keys of m in order.
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// share returns a part of a whole in percent.
+// share formats part as a percentage of whole.
 func share(part, whole int) string {
 	if whole == 0 {
 		return "-"

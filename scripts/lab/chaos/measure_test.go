@@ -16,9 +16,9 @@ func TestSecondsAreCounted(t *testing.T) {
 	m.seat(other)
 	long := func(seat) (time.Time, bool) { return start, true }
 	for i, step := range []struct {
-		last            time.Duration // the first seat's last write, before the end of the second
+		last            time.Duration // the age of the first path's last write at the end of the second
 		since           func(seat) (time.Time, bool)
-		served, seconds int // the sums of both seats after this second
+		served, seconds int // the sums over both paths after this second
 	}{
 		{100 * time.Millisecond, long, 1, 2},
 		{1100 * time.Millisecond, long, 1, 4}, // the write was in the previous second
@@ -30,7 +30,7 @@ func TestSecondsAreCounted(t *testing.T) {
 		m.seat(s).last = now.Add(-step.last)
 		m.second(now, step.since)
 		if served, seconds := m.availability(); served != step.served || seconds != step.seconds {
-			t.Errorf("step %d: %d of %d seconds, not %d of %d", i, served, seconds, step.served, step.seconds)
+			t.Errorf("step %d: available in %d of %d seconds, want %d of %d", i, served, seconds, step.served, step.seconds)
 		}
 	}
 }
@@ -43,13 +43,13 @@ func TestWorstPauseStays(t *testing.T) {
 	m.begin("clock")
 	m.pause(seat{"b", "g"}, time.Minute)
 	if f := m.figures("kill-one"); f.pause != 2*time.Second || f.at.node != "a" {
-		t.Errorf("%+v", f)
+		t.Errorf("unexpected fault statistics: %+v", f)
 	}
 	m.recovered(3 * time.Second)
 	m.recovered(time.Second)
 	m.recovered(2 * time.Second)
 	if f := m.figures("clock"); f.recovery != 3*time.Second || median(f.recoveries) != 2*time.Second {
-		t.Errorf("%+v", f)
+		t.Errorf("unexpected fault statistics: %+v", f)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestReportNamesWhatWasViolated(t *testing.T) {
 	r := newRig(options{seed: 42})
 	r.faults.OnAdd = nil // the test must not print violations
 	if text := r.report(); !strings.Contains(text, "seed 42") || !strings.Contains(text, "no violation") {
-		t.Errorf("%s", text)
+		t.Errorf("the report lacks the seed or \"no violation\":\n%s", text)
 	}
 	r.leads.line("a", []byte(`{"msg":"leading","group":"g","term":3}`))
 	r.leads.line("b", []byte(`{"msg":"leading","group":"h","term":3}`))

@@ -14,9 +14,8 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// memberFaults are the faults after which groups have other replicas. There is one of them at a time:
-// a group with three voters survives the loss of one replica, and the next one only when the first was
-// replaced.
+// memberFaults change the replicas of groups or the placement of keys. At most one changes replicas per round,
+// because three voters survive a second loss only after the first replica has been replaced.
 var memberFaults = []*nemesis{
 	{"disk-lost", "kill -9 of a node that comes back with an empty disk", spareNode, false, func(ctx context.Context, s *scene) error {
 		if !s.changing.CompareAndSwap(false, true) {
@@ -26,30 +25,30 @@ var memberFaults = []*nemesis{
 		s.say("%s loses its disk", k.node.ID)
 		return s.kill(ctx, []*keeper{k}, wipe)
 	}},
-	{"leave", "a node leaves the cluster, and stays after all or joins again", spareNode, false, func(ctx context.Context, s *scene) error {
+	{"leave", "a node starts to leave the cluster; the leave is cancelled or the node rejoins", spareNode, false, func(ctx context.Context, s *scene) error {
 		if !s.changing.CompareAndSwap(false, true) {
 			return errIdle
 		}
 		return s.leaveCluster(ctx, s.someone())
 	}},
-	{"place", "keys move to other regions", otherRegion, false, func(ctx context.Context, s *scene) error {
+	{"place", "keys migrate to other regions", otherRegion, false, func(ctx context.Context, s *scene) error {
 		moved := s.moveAppends(ctx)
 		for range s.rng.IntN(3) {
 			s.last(ctx, 0, 20*time.Second)
 			change := s.anyMove()
-			s.say("keys move: %s", strings.Join(change, " "))
-			_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // they may already live there, or another move runs
+			s.say("migrate keys: %s", strings.Join(change, " "))
+			_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // fails if the keys are already there, or another migration is running
 		}
 		s.last(ctx, 0, 20*time.Second)
 		return moved
 	}},
 }
 
-// placeWithin is how long a change of the placement is retried.
+// placeWithin is how long a placement change is retried.
 const placeWithin = 20 * time.Second
 
-// moveAppends moves the keys of the list-append workload to one region, among them keys that are read everywhere. The cluster refuses
-// the region in which they live already, so each attempt draws one.
+// migrateAppends migrates the keys of the list-append workload, including its everywhere keys, to one region.
+// The cluster rejects their current region, so each attempt picks one at random.
 func (s *scene) moveAppends(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, placeWithin)
 	defer cancel()
@@ -61,11 +60,11 @@ func (s *scene) moveAppends(ctx context.Context) error {
 	}); err != nil {
 		return fmt.Errorf("%w: %w", errIdle, err)
 	}
-	s.say("keys move: PREFIX %s %s", appends.Prefix, to)
+	s.say("migrate keys: PREFIX %s %s", appends.Prefix, to)
 	return nil
 }
 
-// anyMove returns a change of where the keys of some clients live.
+// randomPlacement returns the arguments of a random placement change for the workload's keys.
 func (s *scene) anyMove() []string {
 	where := []string{"spread", "default"}
 	for _, k := range s.keepers {
@@ -74,7 +73,7 @@ func (s *scene) anyMove() []string {
 	if s.rng.IntN(3) == 0 {
 		return []string{"DEFAULT", []string{"primary", "spread"}[s.rng.IntN(2)]}
 	}
-	prefix := []string{"w", fmt.Sprint("w", 1+s.rng.IntN(9)), appends.Prefix}[s.rng.IntN(3)] // "w1" has the keys of a few rounds
+	prefix := []string{"w", fmt.Sprint("w", 1+s.rng.IntN(9)), appends.Prefix}[s.rng.IntN(3)] // "w1" covers the keys of a few rounds
 	return []string{"PREFIX", prefix, where[s.rng.IntN(len(where))]}
 }
 
@@ -94,7 +93,7 @@ func (s *scene) operator(except *keeper) suite.Operator {
 	}
 }
 
-// wipe removes the data of nodes that do not run.
+// wipe removes the data of stopped nodes.
 func wipe(list []*keeper) error {
 	var errs []error
 	for _, k := range list {
@@ -103,7 +102,7 @@ func wipe(list []*keeper) error {
 	return errors.Join(errs...)
 }
 
-// leaveCluster lets a node leave. After a while it has to stay. If it has left by then, it joins again
+// leaveCluster starts removing a node and later cancels the removal. If the node has already left, it rejoins
 // with an empty disk.
 func (s *scene) leaveCluster(ctx context.Context, k *keeper) error {
 	s.say("%s leaves", k.node.ID)
@@ -112,9 +111,9 @@ func (s *scene) leaveCluster(ctx context.Context, k *keeper) error {
 	if _, err := s.operator(k)("PHONON.NODE", "LEAVE", k.node.ID, "FORCE"); err != nil && s.alone && ctx.Err() == nil {
 		return err
 	}
-	// After an error, the node may leave all the same.
+	// The command may have taken effect despite an error.
 	s.last(ctx, 0, 40*time.Second)
-	staying, cancel := context.WithTimeout(context.WithoutCancel(ctx), recoverWithin) // the next round begins with all nodes
+	staying, cancel := context.WithTimeout(context.WithoutCancel(ctx), recoverWithin) // the next round must start with all nodes
 	defer cancel()
 	left := false
 	if err := proctest.Until(staying, func() (err error) {
@@ -123,6 +122,6 @@ func (s *scene) leaveCluster(ctx context.Context, k *keeper) error {
 	}); err != nil || !left {
 		return err
 	}
-	s.say("%s has left, and joins again", k.node.ID)
+	s.say("%s has left, and rejoins", k.node.ID)
 	return s.kill(ctx, []*keeper{k}, wipe)
 }

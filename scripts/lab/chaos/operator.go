@@ -18,9 +18,9 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// operatorFaults are what operators do while clients work.
+// operatorFaults are administrative operations performed under load.
 var operatorFaults = []*nemesis{
-	{"may-restart", "the end of each node, as soon as the cluster says that it may be restarted", spareNode, true, func(ctx context.Context, s *scene) error {
+	{"may-restart", "each node is stopped as soon as the cluster reports that it may be restarted", spareNode, true, func(ctx context.Context, s *scene) error {
 		for _, k := range s.some(len(s.keepers)) {
 			if err := s.restartAllowed(ctx, k); err != nil {
 				return err
@@ -31,24 +31,25 @@ var operatorFaults = []*nemesis{
 	{"restore", "some keys are deleted, and restored in place from a backup", nothing, false, func(ctx context.Context, s *scene) error {
 		return s.deleteAndRestore(ctx)
 	}},
-	{"everywhere", "keys cease to be read in every region, and are so again", nothing, false, func(ctx context.Context, s *scene) error {
+	{"everywhere", "a read-everywhere rule is removed and restored", nothing, false, func(ctx context.Context, s *scene) error {
 		return s.toggleEverywhere(ctx)
 	}},
 }
 
-// savedKeys is the prefix of the keys that are restored. They are read everywhere.
+// savedKeys is the prefix of the keys that are restored. They are everywhere keys.
 const savedKeys = "saved:"
 
 const (
-	// allowedWithin is the time within which the cluster has to allow the next restart.
+	// allowedWithin is the time within which the cluster must allow the next restart.
 	allowedWithin = 2 * time.Minute
-	// electedWithin is the time within which all groups have to take writes again after the end of such a node.
+	// electedWithin is the time within which all groups must accept writes again after an allowed restart.
 	electedWithin = 15 * time.Second
-	// restoredWithin is how long a restore or a change of a rule may take with all attempts: other faults may keep nodes down meanwhile.
+	// restoredWithin limits all attempts of a restore or rule change. Other faults may keep nodes down
+	// meanwhile.
 	restoredWithin = 3 * time.Minute
 )
 
-// admin calls f with a client of one node.
+// admin calls f with a client connected to one node.
 func (s *scene) admin(k *keeper, f func(*client.Client) error) error {
 	c, err := client.New(client.Config{Addrs: []string{k.node.Addr()}, Password: s.password})
 	if err != nil {
@@ -58,7 +59,8 @@ func (s *scene) admin(k *keeper, f func(*client.Client) error) error {
 	return f(c)
 }
 
-// restartAllowed waits until another node says that this one may be restarted, and ends it. All groups have to go on.
+// restartAllowed waits until another node reports that k may be restarted, stops k, and checks that all groups
+// stay available.
 func (s *scene) restartAllowed(ctx context.Context, k *keeper) error {
 	others := slices.DeleteFunc(slices.Clone(s.keepers), func(o *keeper) bool { return o == k })
 	allowed, cancel := context.WithTimeout(ctx, allowedWithin)
@@ -66,10 +68,10 @@ func (s *scene) restartAllowed(ctx context.Context, k *keeper) error {
 	if err := proctest.Until(allowed, func() error {
 		return s.admin(others[s.rng.IntN(len(others))], func(c *client.Client) error { return suite.MayRestart(allowed, c, k.node.ID) })
 	}); err != nil {
-		return fmt.Errorf("node %s may not be restarted: %w", k.node.ID, err)
+		return fmt.Errorf("may-restart never approved node %s: %w", k.node.ID, err)
 	}
 	sig := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}[s.rng.IntN(2)]
-	s.say("%s may be restarted, and gets the signal %v", k.node.ID, sig)
+	s.say("may-restart approved %s; sending %v", k.node.ID, sig)
 	k.leave(sig)
 	defer k.back()
 	if err := k.awaitEnd(ctx); err != nil {
@@ -78,12 +80,13 @@ func (s *scene) restartAllowed(ctx context.Context, k *keeper) error {
 	serving, stop := context.WithTimeout(ctx, electedWithin)
 	defer stop()
 	if err := s.reachable(serving, others, time.Now()); err != nil {
-		return fmt.Errorf("node %s could be restarted, as the cluster said, but not without harm: %w", k.node.ID, err)
+		return fmt.Errorf("may-restart approved node %s, but the cluster is unavailable without it: %w", k.node.ID, err)
 	}
 	return nil
 }
 
-// deleteAndRestore stores keys, makes a backup, deletes and changes the keys, and restores them until that succeeds.
+// deleteAndRestore writes keys, takes a backup, deletes some of the keys, and retries the restore until it
+// succeeds.
 func (s *scene) deleteAndRestore(ctx context.Context) error {
 	prefix, file := fmt.Sprintf("%s%x:", savedKeys, s.rng.Uint32()), bytes.Buffer{}
 	store, damage := []string{"MSET"}, []string{"DEL"}
@@ -99,11 +102,11 @@ func (s *scene) deleteAndRestore(ctx context.Context) error {
 		_, err := (&backup.Job{Client: c}).Make(ctx, &file)
 		return err
 	}) != nil {
-		return errIdle // other faults are in the way
+		return errIdle // other faults interfered
 	}
 	s.say("keys are deleted, and restored from a backup of %d KiB", file.Len()>>10)
-	certain := s.ask(damage...) == nil                                                   // else they may be deleted at any later moment
-	restoring, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoredWithin) // else clients would be held back for ever
+	certain := s.ask(damage...) == nil                                                   // otherwise the DEL may still execute at any later time
+	restoring, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoredWithin) // an unfinished restore would block clients forever
 	defer cancel()
 	return proctest.Until(restoring, func() error {
 		if err := s.admin(s.someone(), func(c *client.Client) error {
@@ -122,8 +125,8 @@ func (s *scene) ask(args ...string) error {
 	return err
 }
 
-// check compares the restored values with their numbers, through every node. Other faults may keep some nodes from answering, so it
-// returns an error only if none has answered all reads.
+// checkRestored reads the restored keys through every node and reports wrong values. Other faults may keep
+// nodes from replying, so it returns an error only if no node served all reads.
 func (s *scene) check(reads [][]string) error {
 	var errs []error
 	for _, k := range s.keepers {
@@ -149,15 +152,15 @@ func (s *scene) checkThrough(k *keeper, reads [][]string) error {
 			return err
 		}
 		if v.Kind != resp.Bulk || v.Str != fmt.Sprint(i) {
-			s.faults.Add("after a restore, %s is %v through %s", read[1], v, k.node.ID)
+			s.faults.Add("wrong value after a restore: %s = %v through %s", read[1], v, k.node.ID)
 		}
 	}
 	return nil
 }
 
-// toggleEverywhere removes the rule of the list-append workload's everywhere keys, and sets it again.
+// toggleEverywhere removes and restores the read-everywhere rule of the list-append workload.
 func (s *scene) toggleEverywhere(ctx context.Context) error {
-	// A retry is refused if an attempt of unknown outcome has taken effect.
+	// A retry is rejected if an attempt with an unknown outcome took effect.
 	steps := []struct{ where, refusal string }{{"home", "are not read in every region"}, {"everywhere", "are read in every region already"}}
 	for _, step := range slices.Repeat(steps, 1+s.rng.IntN(3)) {
 		s.say("PLACE PREFIX %s %s", appends.Everywhere, step.where)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// otherFaults are all other faults.
+// otherFaults affect clocks and leadership.
 var otherFaults = []*nemesis{
 	{"clock", "the wall clock of a node is an hour off, either way", nothing, false, func(ctx context.Context, s *scene) error {
 		k, off := s.someone(), "+1h"
@@ -21,13 +21,13 @@ var otherFaults = []*nemesis{
 		s.last(ctx, 5*time.Second, 30*time.Second)
 		return set("0s")
 	}},
-	{"transfers", "leads are handed over, several a second", nothing, false, func(ctx context.Context, s *scene) error {
-		s.say("hand leads over")
+	{"transfers", "several leadership transfers per second", nothing, false, func(ctx context.Context, s *scene) error {
+		s.say("transfer leadership repeatedly")
 		for end := time.Now().Add(s.between(5*time.Second, 20*time.Second)); time.Now().Before(end) && ctx.Err() == nil; {
 			to := s.someone()
 			group := s.groups[s.rng.IntN(len(s.groups))]
 			if c, err := to.node.Dial(); err == nil {
-				c.Do("PHONON.TRANSFER-LEADER", group, to.node.ID) // this may fail if the node is no voter, or the group is busy
+				c.Do("PHONON.TRANSFER-LEADER", group, to.node.ID) // may fail if the node is not a voter or the group is busy
 				c.Close()
 			}
 			wait(ctx, time.Duration(s.rng.IntN(500))*time.Millisecond)

@@ -9,22 +9,21 @@ import (
 	"phonond/scripts/lab/history"
 )
 
-// probeEvery is how often a probe writes.
+// probeInterval is how often a probe writes.
 const probeEvery = 150 * time.Millisecond
 
-// probe is a client that only increments its own counter, to measure pauses. It never sends a
-// command again. At the end the counter shows whether every acknowledged increment was executed
-// exactly once in the whole run.
+// probe measures write availability on one path by incrementing its own counter, without retries. The counter
+// also shows whether every acknowledged increment was applied exactly once.
 type probe struct {
 	seat
 	r     *rig
 	conn  *proctest.Conn
 	key   string
 	acked int64
-	maybe int64 // increments of unknown outcome
-	split int64 // [rig.splits] before the last increment
+	maybe int64 // increments with an unknown outcome
+	split int64 // the value of [harness.splits] before the last increment
 
-	from time.Time // the last write, or the time since which the seat has to be served
+	from time.Time // the last write, or the time since which the path must be available
 }
 
 // probes returns a probe for each node and group.
@@ -95,7 +94,7 @@ func (p *probe) incr() bool {
 		p.maybe++
 	case history.Answered:
 		if v.Kind != resp.Integer || v.Int <= p.acked || v.Int > p.acked+1+p.maybe {
-			p.r.faults.Add("INCR %s by %s is answered %v after %d, with %d whose outcome is unknown", p.key, p.node, v, p.acked, p.maybe)
+			p.r.faults.Add("lost or duplicated increment: INCR %s through %s = %v after %d, with %d unknown outcomes", p.key, p.node, v, p.acked, p.maybe)
 			p.acked = v.Int
 		}
 		p.maybe -= v.Int - p.acked - 1

@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// processFaults are the faults of processes.
+// processFaults kill, pause and restart processes.
 var processFaults = []*nemesis{
 	{"kill-one", "kill -9 of a node; it comes back after a while", nothing, false, func(ctx context.Context, s *scene) error {
 		return s.kill(ctx, []*keeper{s.someone()}, nil)
@@ -39,8 +39,7 @@ var processFaults = []*nemesis{
 	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *scene) error { return s.restartAtOnce(ctx) }},
 }
 
-// kill kills several nodes at the same time, and restarts them after a while. Before that it calls dead,
-// unless that is nil.
+// kill kills nodes simultaneously and restarts them after a while. In between it calls dead, if not nil.
 func (s *scene) kill(ctx context.Context, list []*keeper, dead func([]*keeper) error) error {
 	s.say("kill %s", names(list))
 	for _, k := range list {
@@ -54,7 +53,7 @@ func (s *scene) kill(ctx context.Context, list []*keeper, dead func([]*keeper) e
 	for _, k := range list {
 		if err := k.awaitEnd(ctx); err != nil {
 			if s.health.silentSince(k.node.ID, time.Now()) || ctx.Err() != nil {
-				return nil // the process hangs in the kernel because of its disk, which is another fault
+				return nil // another fault has the process stuck on its disk
 			}
 			return err
 		}
@@ -68,7 +67,7 @@ func (s *scene) kill(ctx context.Context, list []*keeper, dead func([]*keeper) e
 	return nil
 }
 
-// move gives new addresses to nodes that do not run.
+// move gives stopped nodes new addresses.
 func (s *scene) move(list []*keeper) error {
 	var nodes []*proctest.Node
 	for _, k := range list {
@@ -93,8 +92,7 @@ func (s *scene) pause(ctx context.Context, list []*keeper) {
 	wait(ctx, d)
 }
 
-// restartAll stops and restarts one node after the other with SIGTERM. Each one waits until the
-// previous one is ready.
+// restartAll performs a rolling restart with SIGTERM, waiting for each node to become ready.
 func (s *scene) restartAll(ctx context.Context) error {
 	s.say("restart all nodes in turn")
 	for _, k := range s.some(len(s.keepers)) {
@@ -118,7 +116,7 @@ func (s *scene) restartAll(ctx context.Context) error {
 	return nil
 }
 
-// restartAtOnce stops all nodes at the same time with SIGTERM.
+// restartAtOnce restarts all nodes simultaneously with SIGTERM.
 func (s *scene) restartAtOnce(ctx context.Context) error {
 	s.say("restart all nodes at once")
 	if err := s.terminate(ctx, s.keepers); err != nil {
@@ -130,8 +128,8 @@ func (s *scene) restartAtOnce(ctx context.Context) error {
 	return nil
 }
 
-// terminate stops nodes with SIGTERM and keeps them down for a while. A node that does not end in
-// time is killed, as a supervisor would do.
+// terminate stops nodes with SIGTERM and keeps them down until release. A node that does not exit in time is
+// killed, as systemd would do.
 func (s *scene) terminate(ctx context.Context, list []*keeper) error {
 	for _, k := range list {
 		k.leave(syscall.SIGTERM)

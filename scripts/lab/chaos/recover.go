@@ -16,8 +16,8 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// recoveryFaults take a region away, and have its groups go on in the other ones, as an operator does. They are never
-// combined with other faults: these could change the clocks by which the loss is announced.
+// recoveryFaults take a region away and recover its groups in the other regions, as an operator would. They are
+// never combined with other faults, which could change the clocks that date the announced loss window.
 var recoveryFaults = []*nemesis{
 	{"region-lost", "a region is killed, recovered elsewhere, and comes back, with or without its disks", otherRegion, true, func(ctx context.Context, s *scene) error {
 		return s.recoverElsewhere(ctx, func(in, _ []*keeper) (back func() error, err error) {
@@ -34,7 +34,7 @@ var recoveryFaults = []*nemesis{
 						wiped = append(wiped, k)
 					}
 				}
-				s.say("%s come back, of which these with empty disks: %s", names(in), names(wiped))
+				s.say("restart %s; with empty disks: %s", names(in), names(wiped))
 				err := wipe(wiped)
 				for _, k := range in {
 					k.back()
@@ -43,12 +43,12 @@ var recoveryFaults = []*nemesis{
 			}, err
 		})
 	}},
-	{"region-apart", "a region is cut off and serves its clients, while it is recovered elsewhere", twoRegions, true, func(ctx context.Context, s *scene) error {
+	{"region-apart", "a partitioned region keeps serving while its groups are recovered elsewhere", twoRegions, true, func(ctx context.Context, s *scene) error {
 		return s.recoverElsewhere(ctx, func(in, out []*keeper) (back func() error, err error) {
 			list := append(between(in, out), between(out, in)...)
 			s.health.drop(list, 1)
 			return func() error {
-				s.say("%s are back", names(in))
+				s.say("heal the partition of %s", names(in))
 				defer s.health.drop(list, -1)
 				return s.lab.Restore(list)
 			}, s.lab.Drop(list)
@@ -57,15 +57,15 @@ var recoveryFaults = []*nemesis{
 }
 
 const (
-	// rescueTimeout is how long it may take from the first command until the groups serve again.
+	// recoveryTimeout is the time limit from the first PHONON.RECOVER until all groups serve again.
 	rescueTimeout = time.Minute
-	// elected is how long it takes at most until the groups have leaders on the nodes apart, if they can have any.
+	// electionTimeout is the longest it takes the groups in the lost region to elect leaders, if they can.
 	elected = 10 * time.Second
-	// returnTimeout is how long the nodes that were apart may take to have the recovered state.
+	// returnTimeout is how long the lost nodes may take to get the recovered state.
 	returnTimeout = time.Minute
 )
 
-// recoverElsewhere takes a region away, has its groups go on in the other ones, and takes it back in.
+// recoverElsewhere takes a region away with lose, recovers its groups in the other regions, and brings it back.
 func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keeper) (back func() error, err error)) error {
 	if !s.changing.CompareAndSwap(false, true) {
 		return errIdle
@@ -80,7 +80,7 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 		return err
 	}
 	split := history.Recovery{Rejoined: map[string]time.Duration{}}
-	s.say("%s are lost", names(in))
+	s.say("take away %s", names(in))
 	s.splits.Add(1)
 	back, err := lose(in, out)
 	split.Partitioned = w.now()
@@ -111,7 +111,7 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 	s.leads.look()
 	s.safety.Reset()
 	s.splits.Add(1)
-	if !lost.IsZero() { // else the other regions had a majority of all groups
+	if !lost.IsZero() { // otherwise every group still had a quorum
 		w.recoveries = []history.Recovery{split}
 	}
 	return err
@@ -130,10 +130,10 @@ func (s *scene) anyRegion() (in, out []*keeper) {
 	return in, out
 }
 
-// fewEntries: a replica that lacks no more entries than this counts as up to date.
+// maxLag is the number of entries by which a replica may lag and still count as up to date.
 const fewEntries = 1000
 
-// copied returns nil if each region has the latest data of all groups.
+// caughtUp returns nil if every region has an up-to-date replica of every group.
 func (s *scene) copied() error {
 	list, err := s.keepers[0].node.Replicas()
 	if err != nil {
@@ -148,16 +148,16 @@ func (s *scene) copied() error {
 			if !slices.ContainsFunc(list, func(r proctest.Replica) bool {
 				return r.Group == group && r.Index > 0 && r.Index+fewEntries > last[group] && s.keeper(r.Node).node.Region == region.Name
 			}) {
-				return fmt.Errorf("region %s has no copy of group %s", region.Name, group)
+				return fmt.Errorf("region %s has no up-to-date replica of group %s", region.Name, group)
 			}
 		}
 	}
 	return nil
 }
 
-// recoverGroups recovers every group without a majority, the system group first, until clients write to all groups through the
-// nodes that are left. It returns the earliest moment after which writes may be lost, as the nodes announce it, and the zero
-// time if no group was recovered, and the names of those that were.
+// recoverGroups recovers every group without a quorum, the system group first, until all groups accept writes
+// through the nodes in out. It returns the start of the earliest announced loss window, which is zero if no
+// data group was recovered, and the names of the recovered groups.
 func (s *scene) recoverGroups(ctx context.Context, out []*keeper) (lost time.Time, recovered []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rescueTimeout)
 	defer cancel()
@@ -188,15 +188,15 @@ func (s *scene) recoverGroups(ctx context.Context, out []*keeper) (lost time.Tim
 	}
 }
 
-// heldLocks are locks that a client has in the region that is lost, one in each group. After the recovery another client
-// takes them over.
+// heldLocks are locks, one per group, that a client holds in the region that will be lost. After the recovery a
+// second client takes them over.
 type heldLocks struct {
-	session  string            // of the first client
+	session  string            // the first client's session
 	keys     map[string]string // by group
 	old, now map[string]string // the fencing tokens of both clients
 }
 
-// takeLocks takes the locks of a round through a node.
+// takeLocks acquires the locks for one round through a node.
 func takeLocks(through *proctest.Node, groups []string, round int) (*heldLocks, error) {
 	h := &heldLocks{keys: map[string]string{}, old: map[string]string{}, now: map[string]string{}}
 	v, err := through.Call("SESSION.OPEN", fmt.Sprint(time.Hour.Milliseconds()))
@@ -221,8 +221,8 @@ func tokenIn(v resp.Value) string {
 	return strconv.FormatInt(v.Elems[0].Int, 10)
 }
 
-// pass gives the locks to another client, as an operator does who knows that the first one is gone. In the recovered groups, the
-// first one has lost its locks before.
+// takeOver forces the locks over to a second client, as an operator would who knows that the first is gone. In
+// the recovered groups, the first client's tokens must already be invalid.
 func (h *heldLocks) pass(through *proctest.Node, recovered []string) error {
 	for group, key := range h.keys {
 		v, err := through.Call("LOCK.CHECK", key, h.old[key])
@@ -251,8 +251,8 @@ func (h *heldLocks) pass(through *proctest.Node, recovered []string) error {
 	return nil
 }
 
-// passed returns nil if a node knows the second holders of all locks, rejects the tokens of the first one, and tells its
-// session of the loss.
+// checkTakenOver returns nil if node n accepts the second client's tokens, rejects the first client's, and
+// reports the loss to the first client's session.
 func (h *heldLocks) passed(n *proctest.Node) error {
 	for _, key := range h.keys {
 		for token, want := range map[string]int64{h.old[key]: 0, h.now[key]: 1} {
@@ -263,7 +263,7 @@ func (h *heldLocks) passed(n *proctest.Node) error {
 	}
 	v, err := n.Call("SESSION.KEEPALIVE", h.session)
 	if lost := err != nil && strings.Contains(err.Error(), "NOSESSION"); !lost && (err != nil || len(v.Elems) != 2 || v.Elems[1].Int == 0) {
-		return fmt.Errorf("the session of the first holder is not told of its loss through %s: %v, %v", n.ID, v, err)
+		return fmt.Errorf("the session of the first holder was not notified of its loss through %s: %v, %v", n.ID, v, err)
 	}
 	return nil
 }

@@ -10,14 +10,14 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// progress returns the state of the run in one line.
+// progress summarizes the run so far in one line.
 func (r *rig) progress() string {
 	served, seconds := r.measure.availability()
 	terms, compared := r.safety.Counts()
 	m := r.measure
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return fmt.Sprintf("%d operations, %d judged, availability %s, %d leads, %d digests compared", m.ops, m.totals.Ops, share(served, seconds), terms, compared)
+	return fmt.Sprintf("%d operations, %d checked, availability %s, %d terms, %d digests compared", m.ops, m.totals.Ops, share(served, seconds), terms, compared)
 }
 
 // report returns the report on the whole run.
@@ -32,33 +32,33 @@ func (r *rig) report() string {
 	took := time.Since(r.began)
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("")
-	line("seed %d, %s, goal %s, reads %s, log store %q, %v with starting and judging", r.o.seed, describeTopology(r.o), r.o.goal, r.o.reads, r.o.store, took.Round(time.Second))
-	line("%d operations of %d clients, %.0f a second; %d judged in %d histories; %d connections broke", m.ops, r.o.clients, float64(m.ops)/took.Seconds(), m.totals.Ops, m.windows, m.broken)
+	line("seed %d, %s, goal %s, reads %s, log store %q, %v including startup and checking", r.o.seed, describeTopology(r.o), r.o.goal, r.o.reads, r.o.store, took.Round(time.Second))
+	line("%d operations by %d key-value clients, %.0f/s; %d operations of all clients checked in %d histories; %d connections broke", m.ops, r.o.clients, float64(m.ops)/took.Seconds(), m.totals.Ops, m.windows, m.broken)
 	line("%v", m.totals)
 	line("local reads of everywhere keys in all workloads, at least: %s", suite.FormatCounts(m.localReads))
 	line("faults injected: %s", coverage)
-	line("the longest wait for an answer of a node that had no reason to be silent: %v", m.answer.Round(time.Millisecond))
-	line("%d leads, no two in one term; %d pairs of replicas compared at equal entries, all of them %d times at rest", terms, compared, m.rests)
-	line("availability on the majority's side: %s of %d seconds", share(served, seconds), seconds)
-	line("  (a second of one node and one group counts if, all through it, the node was well and within reach of every voter")
-	line("  that could lead a majority; it is served if a client of that node had a write to that group acknowledged in it)")
+	line("slowest reply of a responsive node: %v", m.answer.Round(time.Millisecond))
+	line("%d terms checked for a single leader; %d digests compared; %d idle checks of all replicas", terms, compared, m.rests)
+	line("availability on the quorum side: %s of %d seconds", share(served, seconds), seconds)
+	line("  (a second counts for a node and group if the node was healthy throughout and reached every voter that could lead;")
+	line("  it is available if a write to that group through that node was acknowledged in it)")
 	if len(m.hangs) > 0 {
-		line("a leader's disk hung %d times: another leader took writes after %v at most", len(m.hangs), slices.Max(m.hangs).Round(time.Millisecond))
+		line("a leader's disk hung %d times: a new leader accepted writes within %v", len(m.hangs), slices.Max(m.hangs).Round(time.Millisecond))
 	}
 	if len(m.rescues) > 0 {
-		line("the groups of a region were recovered elsewhere %d times: they served again %v after the first command at most", len(m.rescues), slices.Max(m.rescues).Round(time.Millisecond))
+		line("a lost region's groups were recovered %d times: they served again within %v of the first command", len(m.rescues), slices.Max(m.rescues).Round(time.Millisecond))
 	}
 	line("")
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	row := func(cells ...any) { fmt.Fprintln(table, tabbed(cells)) }
-	row("FAULT", "TIMES", "WORST PAUSE", "OF", "WORST RECOVERY", "MEDIAN")
+	row("FAULT", "TIMES", "WORST PAUSE", "PATH", "WORST RECOVERY", "MEDIAN")
 	for _, name := range sortedKeys(m.faults) {
 		f := m.faults[name]
 		row(name, f.times(), f.pause.Round(10*time.Millisecond), f.at, f.recovery.Round(10*time.Millisecond), median(f.recoveries).Round(10*time.Millisecond))
 	}
 	table.Flush()
-	line("  (pause: the longest that a client on the majority's side went without a write, from the fault to the recovery;")
-	line("  recovery: from the fault's end until every node is ready and takes writes to every group)")
+	line("  (pause: the longest time without a successful write on the quorum side, from the fault to the recovery;")
+	line("  recovery: from the fault's end until every node is ready and accepts writes to every group)")
 	line("")
 	row("OUTCOME", "OPERATIONS")
 	for _, name := range sortedKeys(m.outcomes) {
@@ -66,7 +66,7 @@ func (r *rig) report() string {
 	}
 	table.Flush()
 	line("")
-	row("NODE", "MEMORY MOST", "AT REST, FIRST", "LAST", "DESCRIPTORS MOST", "FIRST", "LAST", "DISK MOST", "FIRST", "LAST")
+	row("NODE", "PEAK MEMORY", "FIRST IDLE", "LAST", "PEAK DESCRIPTORS", "FIRST", "LAST", "PEAK DISK", "FIRST", "LAST")
 	for _, k := range r.keepers {
 		id := k.node.ID
 		most, first, last := m.peak[id], m.baseline[id], m.latest[id]
@@ -75,7 +75,7 @@ func (r *rig) report() string {
 	table.Flush()
 	if len(m.ends) > 0 {
 		line("")
-		line("nodes that ended by themselves, as they were meant to:")
+		line("expected process exits:")
 		for _, reason := range sortedKeys(m.ends) {
 			line("  %d times: %.200s", m.ends[reason], reason)
 		}

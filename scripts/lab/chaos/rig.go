@@ -17,7 +17,7 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// rig is everything that runs: the cluster, the faults, the clients and the checks.
+// harness holds everything in a run: the cluster, the clients and the checkers.
 type rig struct {
 	o     options
 	dir   string
@@ -29,7 +29,7 @@ type rig struct {
 
 	cluster *proctest.Cluster
 	keepers []*keeper
-	groups  []string // the groups to which clients can write, which are named after their regions
+	groups  []string // the data groups, which are named after their regions
 
 	faults   *suite.Violations
 	violated context.Context // done after the first violation
@@ -39,8 +39,9 @@ type rig struct {
 	safety   *suite.RaftSafety
 	clients  *clients
 
-	changing atomic.Bool // true if a fault of this round changes which replicas the groups have
-	// splits counts the beginnings and ends of recoveries. While it is odd, two regions may have different states.
+	changing atomic.Bool // set once a fault of this round changes the replicas of groups
+	// splits is incremented at the start and end of each recovery. While it is odd, the regions' states may
+	// diverge.
 	splits atomic.Int64
 
 	cancel  context.CancelFunc
@@ -48,11 +49,11 @@ type rig struct {
 	stopped sync.Once
 }
 
-// startTimeout is how long the start of the cluster may take.
+// startTimeout is the time limit for starting the cluster.
 const startTimeout = 90 * time.Second
 
-// The settings of the nodes. Snapshots are frequent, so that faults hit them, and nodes that were
-// down need them.
+// settings are the flags of the nodes. Snapshots are frequent, so that faults hit them and restarted nodes need
+// them.
 var settings = []string{"--log-format=json", "--snapshot-interval=20s", "--snapshot-entries=2048", "--max-staleness=" + suite.MaxStaleness.String()}
 
 func newRig(o options) *rig {
@@ -73,7 +74,7 @@ func (r *rig) nodeIDs() (ids []string) {
 	return ids
 }
 
-// build starts everything except the clients, and waits until the nodes are ready.
+// build starts the cluster and waits until it is ready. The clients stay blocked until the first round.
 func build(ctx context.Context, o options) (_ *rig, err error) {
 	r := newRig(o)
 	defer func() {
@@ -94,7 +95,7 @@ func build(ctx context.Context, o options) (_ *rig, err error) {
 		return nil, err
 	}
 	r.health = newHealth(r.nodeIDs())
-	running, cancel := context.WithCancel(context.Background()) // ends with close
+	running, cancel := context.WithCancel(context.Background()) // cancelled by close
 	r.cancel = cancel
 	for _, n := range r.cluster.Nodes() {
 		k := newKeeper(n, r)
@@ -130,7 +131,7 @@ func (r *rig) makeCluster(ctx context.Context) (err error) {
 		return err
 	}
 	o := proctest.Options{Program: program, Dir: r.dir, Regions: r.o.topology}
-	// The keys of every tenth round are read in every region.
+	// The rule for "w1" makes the keys of rounds 1, 10-19 and so on everywhere keys.
 	rules := []string{suite.FreshPrefix + "=everywhere", "w1=everywhere", appends.Everywhere + "=everywhere", savedKeys + "=everywhere"}
 	for _, region := range r.o.topology {
 		r.groups = append(r.groups, region.Name)
@@ -156,7 +157,7 @@ func (r *rig) makeCluster(ctx context.Context) (err error) {
 	return err
 }
 
-// tagOf returns the beginning of keys that live in a group.
+// tagOf returns the prefix of keys that are placed in group.
 func tagOf(group string) string { return "at-" + group + ":" }
 
 // The ports of a node in its own namespace.
@@ -179,8 +180,8 @@ func (r *rig) host(node, region string, s *netns.Secrets) (h proctest.Host, err 
 	if err := r.lab.Add(node, bridge); err != nil {
 		return h, err
 	}
-	// The first node of each region leads its group at first. Its disk can hang, which needs a file
-	// system in a file; the other ones are in memory, because they are faster.
+	// The first node of each region is its group's initial leader. Its disk must be able to hang, which needs
+	// an ext4 image; the other nodes use the faster tmpfs.
 	mount, make := filepath.Join(r.dir, "disk-"+node), newTmpfs
 	if strings.HasSuffix(node, "-1") {
 		make = newImage
@@ -202,13 +203,13 @@ func (r *rig) host(node, region string, s *netns.Secrets) (h proctest.Host, err 
 	return h, nil
 }
 
-// wallFile is the file with the error of a node's wall clock.
+// wallFile returns the file that holds the offset of a node's wall clock.
 func (r *rig) wallFile(node string) string { return filepath.Join(r.dir, node+".wall") }
 
 // diskSize is the size of each node's file system, in bytes.
 const diskSize = 512 << 20
 
-// awaitReady waits until every node is ready and has no ailment.
+// awaitReady waits until every node is ready and healthy.
 func (r *rig) awaitReady(ctx context.Context) error {
 	return proctest.Until(ctx, func() error {
 		for _, k := range r.keepers {
@@ -235,13 +236,13 @@ func (r *rig) learnGroups() error {
 		}
 	}
 	if len(voters) != len(r.groups) {
-		return fmt.Errorf("the cluster has groups %v, not one for each of %v", groups, r.groups)
+		return fmt.Errorf("the cluster has groups %v, want one for each of %v", groups, r.groups)
 	}
 	r.health.setGroups(voters)
 	return nil
 }
 
-// keeper returns the keeper of a node, nil if there is none.
+// supervisor returns the supervisor of node, or nil.
 func (r *rig) keeper(node string) *keeper {
 	for _, k := range r.keepers {
 		if k.node.ID == node {
@@ -251,37 +252,37 @@ func (r *rig) keeper(node string) *keeper {
 	return nil
 }
 
-// say prints a line of progress.
+// logf prints a progress line.
 func (r *rig) say(format string, args ...any) {
 	fmt.Printf("%8s  %s\n", time.Since(r.began).Round(100*time.Millisecond), fmt.Sprintf(format, args...))
 }
 
-// keepEvidence copies the data from the file systems that will be removed.
+// keepEvidence copies the nodes' data off the file systems that will be unmounted.
 func (r *rig) keepEvidence() error {
 	r.stop()
 	var errs []error
 	for node, d := range r.disks {
 		err := os.CopyFS(filepath.Join(r.dir, "data-"+node), os.DirFS(d.DataDir()))
-		if !errors.Is(err, os.ErrNotExist) { // the disk may just have been lost
+		if !errors.Is(err, os.ErrNotExist) { // a fault may just have wiped the disk
 			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// stop ends all processes, and everything that watches them.
+// stop stops all processes and the goroutines that watch them.
 func (r *rig) stop() { r.stopped.Do(r.stopAll) }
 
 func (r *rig) stopAll() {
 	for _, d := range r.disks {
 		if d.freeze {
-			thaw(d.Mount) // a process cannot end while its disk is frozen
+			thaw(d.Mount) // a process cannot exit while its disk is frozen
 		}
 	}
 	if r.cancel != nil {
 		r.cancel()
 		if r.clients != nil {
-			r.clients.gate.Unlock() // it is held between the rounds
+			r.clients.gate.Unlock() // held between rounds
 		}
 		r.running.Wait()
 	}
@@ -290,7 +291,7 @@ func (r *rig) stopAll() {
 	}
 }
 
-// close stops and removes everything, except the directory after a violation.
+// close stops and removes everything, but keeps the directory after a violation.
 func (r *rig) close() {
 	r.stop()
 	for node, d := range r.disks {
@@ -300,7 +301,7 @@ func (r *rig) close() {
 	}
 	if r.lab != nil {
 		if err := r.lab.Close(); err != nil {
-			fmt.Fprintln(os.Stderr, "torture: namespaces are left behind:", err)
+			fmt.Fprintln(os.Stderr, "torture: remove namespaces:", err)
 		}
 	}
 	if r.dir != "" && !r.o.keep && r.violated.Err() == nil {

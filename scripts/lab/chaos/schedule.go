@@ -11,47 +11,47 @@ import (
 	"time"
 )
 
-// need is something that a fault requires, and that not every machine or cluster has.
+// need is a requirement of a fault that not every machine or topology meets.
 type need int
 
 const (
 	nothing     need = iota
-	spareNode        // a majority without one node
+	spareNode        // a quorum without one node
 	otherRegion      // two regions
-	tracing          // the right to trace processes of the same user
+	tracing          // permission to trace processes of the same user
 	privileges       // namespaces and mounts, which require root on Linux
-	twoNodes         // privileges, and another node from which the node is cut off
-	threeNodes       // privileges, and a majority without the node
-	twoRegions       // privileges, and another region from which the region is cut off
+	twoNodes         // privileges and two nodes
+	threeNodes       // privileges and a quorum without one node
+	twoRegions       // privileges and two regions
 )
 
-// nemesis is a kind of fault.
+// nemesis is a fault kind.
 type nemesis struct {
 	name  string
 	what  string
 	needs need
-	// single is true if the fault cannot be judged together with others.
+	// single is true if the fault must not be combined with others.
 	single bool
-	// run begins the fault, waits, and ends it, also if ctx ends earlier.
+	// run starts the fault, waits, and ends it. It also ends the fault if ctx is done early.
 	run func(ctx context.Context, s *scene) error
 }
 
-// scene is the context of one fault.
+// injection is the context of one injected fault.
 type scene struct {
 	*rig
 	rng   *rand.Rand
-	alone bool // there is no other fault at the same time
+	alone bool // no other fault runs concurrently
 }
 
-// nemeses returns all kinds of faults.
+// nemeses returns all fault kinds.
 func nemeses() []*nemesis {
 	return slices.Concat(processFaults, networkFaults, diskFaults, memberFaults, recoveryFaults, operatorFaults, otherFaults)
 }
 
-// errIdle is returned by a fault that had no effect because of another one.
+// errNoEffect is returned by a fault that another fault kept from taking effect.
 var errIdle = errors.New("the fault had no effect")
 
-// lacks returns a requirement of the fault that is not met, "" if there is none.
+// lacks returns a requirement of the fault that is not met, or "".
 func (n *nemesis) lacks(o options) string {
 	nodes := 0
 	for _, r := range o.topology {
@@ -59,7 +59,7 @@ func (n *nemesis) lacks(o options) string {
 	}
 	switch {
 	case n.needs == tracing && !canTrace():
-		return "the right to trace processes"
+		return "permission to trace processes"
 	case n.needs >= privileges && o.loopback:
 		return "namespaces and mounts"
 	case n.needs == twoNodes && nodes < 2:
@@ -78,7 +78,7 @@ func canTrace() bool {
 	return os.Geteuid() == 0 || err != nil || strings.TrimSpace(string(scope)) == "0"
 }
 
-// choose returns the kinds of faults that the options name and that are possible here.
+// choose returns the fault kinds that the options select and this machine supports.
 func choose(o options) (list []*nemesis, err error) {
 	for _, n := range nemeses() {
 		lacks := n.lacks(o)
@@ -91,12 +91,12 @@ func choose(o options) (list []*nemesis, err error) {
 		}
 	}
 	if o.nemeses != nil && len(list) != len(o.nemeses) {
-		return nil, fmt.Errorf("-nemeses: %v has an unknown name, or the same one twice", o.nemeses)
+		return nil, fmt.Errorf("-nemeses: %v contains an unknown or duplicate name", o.nemeses)
 	}
 	return list, nil
 }
 
-// describeNemeses lists the kinds of faults for -help.
+// describeNemeses lists the fault kinds for -help.
 func describeNemeses() string {
 	var b strings.Builder
 	for _, n := range nemeses() {
@@ -105,24 +105,24 @@ func describeNemeses() string {
 	return b.String()
 }
 
-// After aloneInRow single faults there is a combination of leastMixed to mostMixed ones.
+// After every aloneInRow single faults comes a combination of leastMixed to mostMixed faults.
 const (
 	aloneInRow = 2
 	leastMixed = 2
 	mostMixed  = 3
 )
 
-// schedule chooses the next faults. Like a pack of cards, each kind is used once before any is used
-// again.
+// schedule chooses the faults of each round. It samples without replacement, so every kind is used once before
+// any repeats.
 type schedule struct {
 	rng        *rand.Rand
 	list       []*nemesis
-	mixed      []*nemesis // those that can be combined
-	alone, mix []*nemesis // the rest of the pack for single faults, and of the one for combinations
+	mixed      []*nemesis // the kinds that can be combined
+	alone, mix []*nemesis // the kinds not yet used, for single faults and for combinations
 	round      int
 }
 
-// planned is a fault with the seed for its choices.
+// planned is a fault and the seed for its random choices.
 type planned struct {
 	*nemesis
 	seed uint64
@@ -163,8 +163,8 @@ func title(plan []planned) string {
 	return strings.Join(names, " + ")
 }
 
-// last waits for the duration of a fault, between least and most; with -short it is a fifth of
-// that.
+// hold sleeps for the duration of a fault: a random time between least and most, or a fifth of that with
+// -short.
 func (s *scene) last(ctx context.Context, least, most time.Duration) {
 	wait(ctx, s.between(least, most))
 }
@@ -177,10 +177,10 @@ func (s *scene) between(least, most time.Duration) time.Duration {
 	return d
 }
 
-// someone returns a random node.
+// anyNode returns a random node.
 func (s *scene) someone() *keeper { return s.keepers[s.rng.IntN(len(s.keepers))] }
 
-// some returns at least a number of nodes, in random order.
+// some returns a random subset of at least least nodes, in random order.
 func (s *scene) some(least int) []*keeper {
 	list := slices.Clone(s.keepers)
 	s.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
@@ -188,7 +188,7 @@ func (s *scene) some(least int) []*keeper {
 	return list[:least+s.rng.IntN(len(list)-least+1)]
 }
 
-// leader returns a group and the node that leads it, or a random node if the leader is unknown.
+// leader returns a random group and its leader, or a random node if the leader is unknown.
 func (s *scene) leader() (k *keeper, group string) {
 	group = s.groups[s.rng.IntN(len(s.groups))]
 	if k := s.leaderOf(group); k != nil {
@@ -197,8 +197,7 @@ func (s *scene) leader() (k *keeper, group string) {
 	return s.someone(), group
 }
 
-// leaderOf returns the leader of a group according to the nodes without an ailment, nil if there is
-// none.
+// leaderOf returns the leader of group according to the healthy nodes, or nil.
 func (r *rig) leaderOf(group string) *keeper {
 	for _, k := range r.keepers {
 		if !r.health.allWell(k.node.ID) {

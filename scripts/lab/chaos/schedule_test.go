@@ -24,10 +24,10 @@ func TestScheduleIsThatOfItsSeed(t *testing.T) {
 	again, seedsAgain := deal(7)
 	other, _ := deal(8)
 	if !slices.Equal(rounds, again) || !slices.Equal(seeds, seedsAgain) {
-		t.Error("the same seed makes another schedule")
+		t.Error("one seed produced two different schedules")
 	}
 	if slices.Equal(rounds, other) {
-		t.Error("two seeds make the same schedule")
+		t.Error("two seeds produced the same schedule")
 	}
 }
 
@@ -38,7 +38,7 @@ func TestScheduleDealsEveryFault(t *testing.T) {
 	for round := 1; round <= 3*len(list); round++ {
 		plan := s.next()
 		if want := round%3 == 0; want != (len(plan) > 1) || len(plan) > mostMixed {
-			t.Fatalf("round %d has %s", round, title(plan))
+			t.Fatalf("round %d has the wrong number of faults: %s", round, title(plan))
 		}
 		for i, p := range plan {
 			if slices.ContainsFunc(plan[:i], func(q planned) bool { return q.nemesis == p.nemesis }) {
@@ -53,13 +53,13 @@ func TestScheduleDealsEveryFault(t *testing.T) {
 	}
 	for _, n := range list {
 		if alone[n.name] != 2 || n.single != (mixed[n.name] == 0) {
-			t.Errorf("%s came %d times alone and %d times with others", n.name, alone[n.name], mixed[n.name])
+			t.Errorf("%s was scheduled %d times alone and %d times combined; want 2 alone, and combined unless it is single", n.name, alone[n.name], mixed[n.name])
 		}
 	}
 	one := newSchedule(1, list[:1])
 	for range 9 {
 		if plan := one.next(); len(plan) != 1 {
-			t.Errorf("of one fault came %s", title(plan))
+			t.Errorf("a schedule of one fault kind planned %s", title(plan))
 		}
 	}
 }
@@ -74,20 +74,20 @@ func TestChoose(t *testing.T) {
 		want int // 0 for an error
 	}{
 		{"all", options{topology: four}, all},
-		{"those of one region", options{topology: three}, all - 4},
-		{"those of two nodes", options{topology: two}, all - 8},
-		{"those of one node", options{topology: one}, all - 13},
-		{"those of loopback", options{topology: four, loopback: true}, all - 12},
+		{"one region", options{topology: three}, all - 4},
+		{"two nodes", options{topology: two}, all - 8},
+		{"one node", options{topology: one}, all - 13},
+		{"loopback", options{topology: four, loopback: true}, all - 12},
 		{"some", options{nemeses: []string{"kill-all", "disk-full"}}, 2},
-		{"what one node has not", options{topology: one, nemeses: []string{"one-way"}}, 0},
-		{"what one region has not", options{topology: three, nemeses: []string{"region-cut"}}, 0},
-		{"none such", options{nemeses: []string{"kill-all", "nothing"}}, 0},
+		{"unsupported with one node", options{topology: one, nemeses: []string{"one-way"}}, 0},
+		{"unsupported with one region", options{topology: three, nemeses: []string{"region-cut"}}, 0},
+		{"unknown name", options{nemeses: []string{"kill-all", "nothing"}}, 0},
 		{"twice", options{nemeses: []string{"kill-all", "kill-all"}}, 0},
-		{"what loopback has not", options{loopback: true, nemeses: []string{"halves"}}, 0},
+		{"unsupported on loopback", options{loopback: true, nemeses: []string{"halves"}}, 0},
 	} {
 		list, err := choose(c.o)
 		if len(list) != c.want || (err == nil) != (c.want > 0) {
-			t.Errorf("%s: %d faults, %v", c.name, len(list), err)
+			t.Errorf("%s: got %d faults, %v, want %d", c.name, len(list), err, c.want)
 		}
 	}
 }
@@ -96,17 +96,17 @@ func TestParse(t *testing.T) {
 	o, err := parse([]string{"-topology", "a=2,b=1", "-seed", "7", "-short", "-nemeses", "clock,halves"})
 	if err != nil || len(o.topology) != 2 || o.topology[0].Nodes != 2 || o.topology[1].Name != "b" || o.seed != 7 ||
 		o.duration != shortDuration || !slices.Equal(o.nemeses, []string{"clock", "halves"}) {
-		t.Errorf("%+v, %v", o, err)
+		t.Errorf("parse returned wrong options: %+v, %v", o, err)
 	}
 	if err := Run(t.Context(), []string{"kill-all"}); !errors.Is(err, proctest.ErrUsage) {
-		t.Errorf("%v", err)
+		t.Errorf("got the wrong error: %v", err)
 	}
 	for _, args := range [][]string{
 		{"-topology", "a"}, {"-topology", "a=0"}, {"-topology", "=1"}, {"-topology", "a=2,a=2"}, {"-topology", "a=5,b=5"},
 		{"-duration", "0s"}, {"-duration", "-1s"}, {"-clients", "0"}, {"-short", "loopback"},
 	} {
 		if _, err := parse(args); err == nil {
-			t.Errorf("%q is taken", args)
+			t.Errorf("parse(%q) succeeded, want an error", args)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// diskFaults are the faults of disks.
+// diskFaults make disks full, slow, failing or hung.
 var diskFaults = []*nemesis{
 	{"disk-full", "the disk of one node fills up, and is freed", privileges, false, func(ctx context.Context, s *scene) error {
 		return s.fillDisks(ctx, []*keeper{s.someone()})
@@ -30,22 +30,22 @@ var diskFaults = []*nemesis{
 		s.say("syncs of %s take %d ms more", names(list), delay)
 		return s.trace(ctx, list, slow, fmt.Sprintf("delay_enter=%dms", delay), s.between(5*time.Second, 30*time.Second))
 	}},
-	{"disk-fails", "the syncs of a node fail: it has to end", tracing, false, func(ctx context.Context, s *scene) error {
+	{"disk-fails", "the syncs of a node fail, so that it must exit", tracing, false, func(ctx context.Context, s *scene) error {
 		k := s.someone()
 		s.say("syncs of %s fail", k.node.ID)
 		before := k.ends()
-		// With -short it is not shorter: strace needs its time, and the node has to sync something.
+		// -short does not shorten this: strace must attach, and the node must sync something.
 		d := 5*time.Second + time.Duration(s.rng.Int64N(int64(5*time.Second)))
 		err := s.trace(ctx, []*keeper{k}, failing, "error=EIO", d)
 		if err == nil && s.alone && ctx.Err() == nil && k.ends() == before {
-			return fmt.Errorf("the syncs of %s failed, but the process did not end", k.node.ID)
+			return fmt.Errorf("the syncs of %s failed, but the process did not exit", k.node.ID)
 		}
 		return err
 	}},
 	{"disk-hangs", "the disk of a leader hangs for 40 s", threeNodes, false, func(ctx context.Context, s *scene) error { return s.hangDisk(ctx) }},
 }
 
-// refill is how often a full disk is filled again.
+// refill is the interval at which a full disk is topped up.
 const refill = 100 * time.Millisecond
 
 // fillDisks keeps disks full for a while.
@@ -69,15 +69,15 @@ func (s *scene) fillDisks(ctx context.Context, list []*keeper) (err error) {
 	return nil
 }
 
-// detachTimeout is how long strace may take to detach from a process. goneTimeout is how long a
-// keeper may take to notice that a process has ended.
+// detachTimeout is how long strace may take to detach. goneTimeout is how long a supervisor may take to notice
+// a process exit.
 const (
 	detachTimeout = 10 * time.Second
 	goneTimeout   = 3 * time.Second
 )
 
-// trace uses strace to delay or fail the syncs of nodes for a while, also after restarts. A process
-// can have only one tracer: if another fault traces it, this one waits.
+// trace uses strace to delay or fail the fsyncs of nodes for d, across restarts. A process can have only one
+// tracer, so it waits while another fault traces the node.
 func (s *scene) trace(ctx context.Context, list []*keeper, a ailment, inject string, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -105,7 +105,7 @@ func (s *scene) trace(ctx context.Context, list []*keeper, a ailment, inject str
 	return errors.Join(errs...)
 }
 
-// tamper traces one process until it ends or ctx ends.
+// tamper traces one process until it exits or ctx is done.
 func (s *scene) tamper(ctx context.Context, k *keeper, pid int, inject string) error {
 	cmd := exec.Command("strace", "-f", "-qq", "-o", os.DevNull, "-p", strconv.Itoa(pid),
 		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:"+inject)
@@ -119,9 +119,9 @@ func (s *scene) tamper(ctx context.Context, k *keeper, pid int, inject string) e
 	select {
 	case <-p.Done():
 		if k.awaitOther(pid, goneTimeout) || s.health.silentSince(k.node.ID, start) {
-			return nil // strace ended with the process, which may still hang in the kernel because of its disk
+			return nil // strace exited with the process, which may still be stuck on its disk
 		}
-		return fmt.Errorf("strace ended, but %s did not: %s", k.node.ID, strings.TrimSpace(said.String()))
+		return fmt.Errorf("strace exited, but %s did not: %s", k.node.ID, strings.TrimSpace(said.String()))
 	case <-ctx.Done():
 	}
 	p.Terminate()
@@ -131,21 +131,20 @@ func (s *scene) tamper(ctx context.Context, k *keeper, pid int, inject string) e
 	case <-time.After(detachTimeout):
 		err := p.Kill()
 		if s.health.silentSince(k.node.ID, start) {
-			return err // the process hangs in the kernel, or is paused, so strace cannot detach
+			return err // strace cannot detach from a process that is paused or stuck in the kernel
 		}
-		return errors.Join(errors.New("strace does not detach from the process"), err)
+		return errors.Join(errors.New("strace did not detach from the process"), err)
 	}
 }
 
-// hangFor is how long a disk hangs. hangLimit is the time within which the group must have another
-// leader.
+// A disk hangs for hangFor. Its group must have a new leader within hangLimit.
 const (
 	hangFor   = 40 * time.Second
 	hangLimit = 30 * time.Second
 )
 
-// hangDisk freezes the disk of a node that leads a group. The node notices that its writes hang,
-// and ends itself. But the kernel keeps the process until the disk is thawed.
+// hangDisk freezes the disk of a leader. The node notices that its writes hang and exits, but the kernel keeps
+// the process until the disk is thawed.
 func (s *scene) hangDisk(ctx context.Context) (err error) {
 	var can []*keeper
 	for _, k := range s.keepers {
@@ -162,7 +161,7 @@ func (s *scene) hangDisk(ctx context.Context) (err error) {
 		if s.alone && ctx.Err() == nil {
 			return err
 		}
-		s.say("%s does not lead: %v", k.node.ID, err)
+		s.say("transfer leadership to %s: %v", k.node.ID, err)
 	}
 	s.say("the disk of %s, which leads %s, hangs", k.node.ID, group)
 	s.health.ail(k.node.ID, hung)
@@ -182,15 +181,14 @@ func (s *scene) hangDisk(ctx context.Context) (err error) {
 		if err != nil {
 			return fmt.Errorf("the disk of %s hangs: %w", k.node.ID, err)
 		}
-		s.say("group %s has another leader and takes writes %v after its disk hung", group, took.Round(time.Millisecond))
+		s.say("group %s has a new leader and accepts writes %v after its disk hung", group, took.Round(time.Millisecond))
 		s.measure.hang(took)
 	}
 	wait(ctx, hangFor-time.Since(start))
 	return nil
 }
 
-// otherLeader waits until a group has another leader, and then until a new write through another
-// node has succeeded.
+// otherLeader waits until group has a new leader and a write through it has succeeded.
 func (s *scene) otherLeader(ctx context.Context, hung *keeper, group string, start time.Time) (time.Duration, error) {
 	ctx, cancel := context.WithDeadline(ctx, start.Add(hangLimit))
 	defer cancel()

@@ -10,8 +10,8 @@ import (
 	"phonond/scripts/harness/netns"
 )
 
-// sweep removes the remains of earlier runs that were killed. Their names have the ids of processes
-// that do not exist any more.
+// sweep removes the mounts and namespaces left by killed runs. Their names contain the id of a process that
+// does not exist.
 func sweep() error {
 	var errs []error
 	leftover := func(name string) bool {

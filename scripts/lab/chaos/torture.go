@@ -12,21 +12,20 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The durations of the parts of a round.
+// The durations of the phases of a round.
 const (
-	calmBefore      = 3 * time.Second // without faults at the beginning
+	calmBefore      = 3 * time.Second // the fault-free start of a round
 	shortCalmBefore = time.Second     // the same with -short
 	recoverWithin   = 60 * time.Second
-	// calmAfter is the time after the recovery. It is longer than maxLockTTL and expiryGrace
-	// together. So if a lock is still held when everything is read at the end, it did not expire in
-	// time.
+	// coolDown is the fault-free end of a round. It exceeds maxLockTTL plus expiryGrace, so a lock that the
+	// final reads find held has expired late.
 	calmAfter     = 4 * time.Second
 	progressEvery = 30 * time.Second
 )
 
 var errNotReady = errors.New("the node is not ready")
 
-// torture runs one round after the other until the time is over or there is a violation.
+// runRounds runs rounds until the time is up or there is a violation.
 func (r *rig) torture(ctx context.Context, s *schedule) error {
 	for _, tool := range tools(s.list) {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -58,7 +57,7 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 			run(p)
 		}
 		if missing := s.uncovered(r.measure.injections()); len(missing) > 0 {
-			err = fmt.Errorf("a run of %v has to inject these faults, but they had no effect: %s", r.o.duration, title(missing))
+			err = fmt.Errorf("a run of %v must inject these faults, but they had no effect: %s", r.o.duration, title(missing))
 		}
 	}
 	checking.Wait()
@@ -132,14 +131,14 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	stopAppends()
 	appends.Wait()
 	close(c.window.leave)
-	c.gate.Lock() // waits until no operation is under way
+	c.gate.Lock() // waits for the operations in flight
 	r.health.setQuiet(true)
 	if ctx.Err() != nil {
 		return c.window // with the history so far
 	}
 	r.rest(ctx)
 	if err := c.window.finish(r); err != nil && ctx.Err() == nil {
-		r.faults.Add("round %d: reading at the end: %v", n, err)
+		r.faults.Add("round %d: %v", n, err)
 	}
 	return c.window
 }
@@ -151,7 +150,7 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// watch checks the processes regularly, and prints the progress.
+// watch periodically checks the processes' resource usage and prints the progress.
 func (r *rig) watch(ctx context.Context) {
 	look, tell := time.NewTicker(5*watchEvery), time.NewTicker(progressEvery)
 	defer look.Stop()
@@ -168,7 +167,7 @@ func (r *rig) watch(ctx context.Context) {
 	}
 }
 
-// tools are the programs that some faults need.
+// tools returns the external programs that the listed faults need.
 func tools(list []*nemesis) []string {
 	used := []string{}
 	for _, n := range list {

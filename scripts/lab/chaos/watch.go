@@ -18,7 +18,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// watchEvery is the interval of all checks of the nodes.
+// watchInterval is the polling interval of the invariant checks.
 const watchEvery = time.Second
 
 // followDigests polls the nodes in turn for the digests of all replicas, except during a recovery.
@@ -44,21 +44,21 @@ func (r *rig) compareDigests(list []proctest.Replica) {
 	}
 }
 
-// leads reads the logs of the nodes while they grow. They name every leader with its term; two
-// nodes must not lead in the same term. Messages about defects are violations, too.
+// logWatcher tails the nodes' logs. It passes each logged leader and term to the Raft safety checker, and
+// reports lines that indicate a bug.
 type leads struct {
 	r    *rig
 	mu   sync.Mutex
 	read map[string]*tail
 }
 
-// how much of the log was read
+// tail is the read position in one log.
 type tail struct {
 	at   int64
 	rest []byte // an incomplete line at the end
 }
 
-// defects are texts that no log may have. "goroutine " is in every stack trace.
+// bugMarkers are texts that must not appear in any log. Every stack trace contains "goroutine ".
 var defects = []string{"DATA RACE", "panic", "goroutine ", "which is a defect", "differs from the leader"}
 
 func (l *leads) follow(ctx context.Context) {
@@ -74,13 +74,13 @@ func (l *leads) follow(ctx context.Context) {
 	}
 }
 
-// look reads the new lines of all logs.
+// poll reads the new lines of all logs.
 func (l *leads) look() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, k := range l.r.keepers {
 		if err := l.readOn(k.node); err != nil {
-			l.r.faults.Add("the log of %s: %v", k.node.ID, err)
+			l.r.faults.Add("read the log of %s: %v", k.node.ID, err)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func (l *leads) readOn(n *proctest.Node) error {
 func (l *leads) line(node string, line []byte) {
 	for _, text := range defects {
 		if bytes.Contains(line, []byte(text)) {
-			l.r.faults.Add("%s says: %.500s", node, line)
+			l.r.faults.Add("%s logged a bug: %.500s", node, line)
 			break
 		}
 	}
@@ -127,31 +127,30 @@ func (l *leads) line(node string, line []byte) {
 	}
 }
 
-// The limits of a node at any time, and at rest.
+// The resource limits of a node.
 const (
-	maxRSS       = 768 << 20 // in bytes; ten times as much as a node of this size needs
-	spareFiles   = 24        // how many more descriptors than at the first rest; connections may still be closing
-	spareDisk    = 256 << 20 // how many more bytes than at the first rest; twice as many as ever observed: logs of some thousand entries, two snapshots, the reserve
-	pooled       = 2         // connections that raft keeps to each replica once it has needed them
-	maxSnapshots = 2         // for each group
+	maxRSS       = 768 << 20 // in bytes, at any time; ten times what a node of this size needs
+	spareFiles   = 24        // descriptors allowed above the first idle check; connections may still be closing
+	spareDisk    = 256 << 20 // bytes allowed above the first idle check; twice the most observed (a few thousand log entries, two snapshots, the reserve)
+	pooled       = 2         // idle connections that raft keeps to each replica
+	maxSnapshots = 2         // per group
 	restTimeout  = 20 * time.Second
 )
 
-// footprint has the resources of a process.
+// footprint is the resource usage of a process.
 type footprint struct {
 	rss   int64 // memory in bytes
 	files int   // open file descriptors
 	disk  int64 // the size of its data directory, in bytes
 }
 
-// grown returns an error if a process at rest has more resources than at the first rest and the
-// limits allow.
+// grown returns an error if p exceeds first by more than files descriptors or spareDisk bytes.
 func (p footprint) grown(first footprint, files int) error {
 	if p.files > first.files+files {
-		return fmt.Errorf("%d descriptors, %d at first", p.files, first.files)
+		return fmt.Errorf("descriptor leak: %d open, up from %d", p.files, first.files)
 	}
 	if p.disk > first.disk+spareDisk {
-		return fmt.Errorf("%d MiB in the data directory, %d at first", p.disk>>20, first.disk>>20)
+		return fmt.Errorf("disk leak: %d MiB in the data directory, up from %d", p.disk>>20, first.disk>>20)
 	}
 	return nil
 }
@@ -181,11 +180,11 @@ func footprintOf(pid int, dir string) (p footprint, err error) {
 	return p, err
 }
 
-// statBlock is the unit in which stat counts the blocks of a file, whatever the file system uses.
+// statBlock is the unit of stat's block count, regardless of the file system's block size.
 const statBlock = 512
 
-// diskUse returns how much space the files of a directory use, in bytes. Of a log file that was
-// allocated in advance, only the written part counts. Files that disappear meanwhile are ignored.
+// diskUse returns the bytes allocated to the files under dir. Only the written part of a sparse log file
+// counts. Files that vanish during the walk are ignored.
 func diskUse(dir string) (sum int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if os.IsNotExist(err) {
@@ -204,8 +203,7 @@ func diskUse(dir string) (sum int64, err error) {
 	return sum, err
 }
 
-// leftovers returns an error if a node at rest has unfinished files, or more snapshots than it
-// should keep.
+// leftovers returns an error if the data directory of an idle node has temporary files or too many snapshots.
 func leftovers(dir string) error {
 	snapshots := map[string]int{}
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -221,13 +219,13 @@ func leftovers(dir string) error {
 	})
 	for dir, n := range snapshots {
 		if n > maxSnapshots && err == nil {
-			err = fmt.Errorf("%s has %d snapshots, not %d", dir, n, maxSnapshots)
+			err = fmt.Errorf("%s has %d snapshots, want at most %d", dir, n, maxSnapshots)
 		}
 	}
 	return err
 }
 
-// peaks checks the memory, descriptors and disks of all running processes.
+// peaks records the peak resource usage of all running processes, and checks their memory.
 func (r *rig) peaks() {
 	for _, k := range r.keepers {
 		pid := k.pid()
@@ -236,10 +234,10 @@ func (r *rig) peaks() {
 		}
 		p, err := footprintOf(pid, k.node.DataDir)
 		if err != nil {
-			continue // the process has ended
+			continue // the process has exited
 		}
 		if p.rss > maxRSS {
-			r.faults.Add("%s has %d MiB of memory", k.node.ID, p.rss>>20)
+			r.faults.Add("%s exceeds the memory limit: RSS %d MiB", k.node.ID, p.rss>>20)
 		}
 		r.measure.mu.Lock()
 		was := r.measure.peak[k.node.ID]
@@ -248,13 +246,13 @@ func (r *rig) peaks() {
 	}
 }
 
-// rest compares all replicas while there are no writes, and looks for leaks. The gate is held.
+// checkIdle compares all replicas while there are no writes, and checks for leaks. The gate must be held.
 func (r *rig) rest(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, restTimeout)
 	defer cancel()
 	list, err := r.cluster.AwaitConvergence(ctx)
 	if err != nil {
-		r.faults.Add("replicas do not settle: %v", err)
+		r.faults.Add("replicas did not converge: %v", err)
 		return
 	}
 	r.compareDigests(list)
@@ -265,8 +263,7 @@ func (r *rig) rest(ctx context.Context) {
 			if now, err = footprintOf(k.pid(), k.node.DataDir); err != nil {
 				return err
 			}
-			// Every group, also the system group, may keep its connections to and from all other
-			// nodes.
+			// Every group, including the system group, may keep connections to and from all other nodes.
 			spare := spareFiles + 2*pooled*(len(r.groups)+1)*(len(r.keepers)-1)
 			if first, ok := r.measure.first(k.node.ID); ok {
 				if err := now.grown(first, spare); err != nil {
@@ -276,7 +273,7 @@ func (r *rig) rest(ctx context.Context) {
 			return leftovers(k.node.DataDir)
 		})
 		if err != nil {
-			r.faults.Add("%s at rest: %v", k.node.ID, err)
+			r.faults.Add("idle check of %s: %v", k.node.ID, err)
 		}
 		r.measure.atRest(k.node.ID, now)
 	}

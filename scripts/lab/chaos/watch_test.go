@@ -22,32 +22,32 @@ func TestLeftoversAreFound(t *testing.T) {
 	}
 	add("2-30-3")
 	if err := leftovers(dir); err == nil {
-		t.Error("three snapshots are not too many")
+		t.Error("leftovers accepted three snapshots")
 	}
 	if err := os.Rename(filepath.Join(snapshots, "2-30-3"), filepath.Join(dir, "2-30-3.tmp")); err != nil {
 		t.Fatal(err)
 	}
 	if err := leftovers(dir); err == nil {
-		t.Error("an unfinished file is not seen")
+		t.Error("leftovers accepted a temporary file")
 	}
 }
 
 func TestGrowthIsSeen(t *testing.T) {
 	first := footprint{files: 40, disk: 50 << 20}
 	if err := (footprint{files: 45, disk: 100 << 20}).grown(first, 5); err != nil {
-		t.Errorf("little more: %v", err)
+		t.Errorf("growth within the limits: %v", err)
 	}
 	if (footprint{files: 46, disk: 50 << 20}).grown(first, 5) == nil {
-		t.Error("descriptors may grow")
+		t.Error("grown accepted a descriptor leak")
 	}
 	if (footprint{files: 40, disk: 50<<20 + spareDisk + 1}).grown(first, 5) == nil {
-		t.Error("the disk may grow")
+		t.Error("grown accepted a disk leak")
 	}
 }
 
 func TestFootprintOfThisProcess(t *testing.T) {
 	p, err := footprintOf(os.Getpid(), t.TempDir())
 	if err != nil || p.rss < 1<<20 || p.files < 3 || p.disk != 0 {
-		t.Errorf("%+v, %v", p, err)
+		t.Errorf("implausible footprint of this process: %+v, %v", p, err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// faults has all kinds of faults, by the names for "make sim FAULTS=...".
+// faults lists all fault kinds, by the names that "make sim FAULTS=..." takes.
 var faults = []fault{
 	{"crash", crashSome},
 	{"crash-all", crashAll},
@@ -46,14 +46,14 @@ var faults = []fault{
 	{"upgrade-hold", holdAgain},
 }
 
-// some returns some random nodes, at least one and at most max.
+// some returns between one and max random nodes.
 func (r *run) some(rng *rand.Rand, max int) []string {
 	names := r.cluster.Names()
 	rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	return names[:1+rng.IntN(min(max, len(names)))]
 }
 
-// target returns a random node, mostly a leader, because most work is done there.
+// target returns a random node, usually a leader, because leaders do most of the work.
 func (r *run) target(rng *rand.Rand) string {
 	groups := r.groups()
 	if rng.IntN(3) > 0 {
@@ -86,7 +86,7 @@ func crashAll(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// crashAtWrite stops a node as a power failure does, in the middle of a write.
+// crashAtWrite fails a node's power in the middle of a disk write.
 func crashAtWrite(r *run, rng *rand.Rand) bool {
 	n := r.nodes[r.target(rng)]
 	crashed := make(chan struct{})
@@ -107,7 +107,7 @@ func crashAtWrite(r *run, rng *rand.Rand) bool {
 	}
 }
 
-// moveAll stops all nodes, and starts them again at other addresses.
+// moveAll crashes all nodes and restarts them at new addresses.
 func moveAll(r *run, rng *rand.Rand) bool {
 	r.hold(r.cluster.Names())
 	for name := range r.nodes {
@@ -124,7 +124,7 @@ func terminateSome(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// apart cuts the links between two sets of nodes for a while. Clients still reach all nodes.
+// partition partitions two sets of nodes for d. Clients still reach all nodes.
 func (r *run) apart(one, other []string, d time.Duration) {
 	for _, a := range one {
 		for _, b := range other {
@@ -175,8 +175,7 @@ func cutOneWay(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// bridge divides the nodes into two halves without a link between them, except for one node that is
-// linked to all.
+// bridge partitions the nodes into two sides, except for one node that reaches both.
 func bridge(r *run, rng *rand.Rand) bool {
 	names := r.others(r.target(rng))
 	rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
@@ -197,8 +196,7 @@ func cutRegion(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// slowReplies delays everything that a node sends: requests reach it in time, but its replies are
-// late.
+// slowReplies delays everything that a node sends: it receives requests on time, but its replies are late.
 func slowReplies(r *run, rng *rand.Rand) bool {
 	victim := r.target(rng)
 	late := between(rng, 200*time.Millisecond, 4*time.Second)
@@ -212,9 +210,9 @@ func slowReplies(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// lateWord elects another leader while the old one does not notice. What the others send reaches
-// the old leader late, but early enough for it to go on leading. Then either the others do not
-// receive its messages any more, or it has to transfer the lead.
+// staleLeader has a new leader elected before the old one notices. Messages to the old leader are delayed, but
+// not enough to make it step down. Then either its own messages are dropped, or it is asked to transfer
+// leadership.
 func lateWord(r *run, rng *rand.Rand) bool {
 	groups := r.groups()
 	name := groups[rng.IntN(len(groups))]
@@ -245,8 +243,7 @@ func lateWord(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// resetStreams closes connections, sometimes several in a row. So requests are sent again that had
-// already arrived.
+// resetStreams resets one or more connections, so that requests that had already arrived are retried.
 func resetStreams(r *run, rng *rand.Rand) bool {
 	for range 1 + rng.IntN(8) {
 		a := r.target(rng)
@@ -267,8 +264,8 @@ func storm(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// onDisks causes a fault on the disks of nodes for a while. why is the reason that a node may give
-// for ending itself because of it, "" if it must not.
+// onDisks injects a fault into the disks of the named nodes for d. why is the fatal error that the fault may
+// cause, or "" if it must cause none.
 func (r *run) onDisks(names []string, why excuse, d time.Duration, begin, end func(*simdisk.Disk)) {
 	for _, name := range names {
 		if why != "" {
@@ -312,7 +309,7 @@ func fillDisk(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// scarceSpace reports little or hardly any free space on the disks of some nodes.
+// scarceSpace makes the disks of some nodes report little or almost no free space.
 func scarceSpace(r *run, rng *rand.Rand) bool {
 	victims := r.some(rng, 1)
 	if rng.IntN(2) == 0 {
@@ -329,33 +326,32 @@ func scarceSpace(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// jumpWall changes the wall clock of a node by up to an hour and a half, forwards or backwards,
-// until the end of the run.
+// jumpWall shifts a node's wall clock by up to 90 minutes in either direction, for the rest of the run.
 func jumpWall(r *run, rng *rand.Rand) bool {
 	r.setWall(r.target(rng), time.Duration(rng.Int64N(int64(3*time.Hour)))-90*time.Minute)
 	return true
 }
 
-// transferLead requests a transfer of the lead, whether it is possible or not.
+// transferLeadership requests a random leadership transfer, which may be impossible.
 func transferLead(r *run, rng *rand.Rand) bool {
 	groups := r.groups()
 	return r.transfer(r.anyNode(rng), groups[rng.IntN(len(groups))], r.anyNode(rng))
 }
 
-// transfer asks a node to transfer the lead of a group to another one.
+// transfer asks a node to transfer leadership of group to another node.
 func (r *run) transfer(ask, group, to string) bool {
 	_, err := r.reply(ask, "PHONON.TRANSFER-LEADER", group, to)
 	return err == nil
 }
 
-// wipeDisk replaces the disk of a node by an empty one. The next disk is lost only when the node has all
-// its replicas again: a cluster with three voters in a group survives one loss at a time.
+// wipeDisk replaces a node's disk by an empty one. No other disk is lost until the node has all its replicas
+// again, because three voters survive only one loss at a time.
 func wipeDisk(r *run, rng *rand.Rand) bool {
 	if len(r.nodes) < 3 || !r.wiping.TryLock() {
 		return false
 	}
 	defer r.wiping.Unlock()
-	// While another fault has a node down, its vote may have been taken, so that a group has two voters for a while.
+	// Another fault may have cost a node its vote, leaving a group with two voters for a while.
 	if !r.faults.await(r.redundant) {
 		return false
 	}
@@ -371,8 +367,8 @@ func wipeDisk(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// leaveCluster lets a node leave, and stay again after a while. If it has left by then, it comes back with
-// an empty disk.
+// leaveCluster starts removing a node and later cancels the removal. If the node has already left, it rejoins
+// with an empty disk.
 func leaveCluster(r *run, rng *rand.Rand) bool {
 	if len(r.nodes) < 3 || !r.wiping.TryLock() {
 		return false
@@ -382,9 +378,9 @@ func leaveCluster(r *run, rng *rand.Rand) bool {
 	n := r.nodes[name]
 	n.trouble(hasLeft, 1)
 	defer n.trouble(hasLeft, -1)
-	_, _ = r.operator(r.anyNode(rng))("PHONON.NODE", "LEAVE", name, "FORCE") // after an error, the node may leave all the same
+	_, _ = r.operator(r.anyNode(rng))("PHONON.NODE", "LEAVE", name, "FORCE") // the command may take effect despite an error
 	r.faults.pause(between(rng, 0, 25*time.Second))
-	for { // also after the end of the faults: the run ends with all nodes
+	for { // retry even after the faults have ended: the run must end with all nodes
 		left, err := r.operator(r.anyNode(rng)).CancelLeave(name)
 		if err != nil {
 			time.Sleep(time.Second)
@@ -405,10 +401,10 @@ func leaveCluster(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// changeRegions changes a few times where groups are at home, which regions there are, and what the cluster survives.
+// changeRegions changes the primary region, the set of regions and the survival goal a few times.
 func changeRegions(r *run, rng *rand.Rand) bool {
 	regions := r.groups()[1:]
-	const spare = "aside" // in which there are no nodes
+	const spare = "aside" // a region without nodes
 	done := false
 	for range 1 + rng.IntN(3) {
 		change := [][]string{
@@ -421,7 +417,8 @@ func changeRegions(r *run, rng *rand.Rand) bool {
 	return done
 }
 
-// moveKeys moves the keys of some clients to other groups, a few times, and cancels some of the moves.
+// migrateKeys migrates the keys of some workloads to other groups a few times, and cancels some of the
+// migrations.
 func moveKeys(r *run, rng *rand.Rand) bool {
 	regions := r.groups()[1:]
 	done := false
@@ -444,7 +441,7 @@ func moveKeys(r *run, rng *rand.Rand) bool {
 		}
 		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
 		done = done || err == nil
-		if rng.IntN(3) == 0 { // a move of few keys takes some round trips
+		if rng.IntN(3) == 0 { // even a small migration takes a few round trips
 			r.faults.pause(between(rng, 0, time.Second))
 			r.operator(r.anyNode(rng))("PHONON.PLACE", "CANCEL")
 		}

@@ -8,23 +8,23 @@ import (
 	"phonond/cluster/placement"
 )
 
-// life identifies a group between two recoveries. Each recovery begins a new life with new replicas. The entries and terms of
-// two lives have nothing to do with each other.
+// generation identifies a group between two recoveries. Each recovery starts a new generation with new
+// replicas; the terms and indexes of different generations are unrelated.
 type life struct {
 	group  string
 	number int
 }
 
-// lives finds out which life a replica belongs to: the present one when the replica is first seen. But the nodes of a region
-// that is apart still know the lives from before. A replica that they open while they return may belong to either: it is
-// compared with no other until all know the present lives.
+// generations assigns each replica to a recovery generation: the current one when the replica is first seen.
+// Nodes in a lost region still run the earlier generations. A replica that they open while they rejoin may
+// belong to either, so it is compared with no other until all nodes know the current generations.
 type lives struct {
-	replicas  map[[2]string]life // by the names of group and replica
-	now       map[string]int     // the present life of each group
-	before    map[string]int     // the same when the region was taken away
+	replicas  map[[2]string]life // by group and replica name
+	now       map[string]int     // the current generation of each group
+	before    map[string]int     // the generations when the region was lost
 	apart     []string
 	returning bool
-	led       time.Duration // when a node apart began to lead a group
+	led       time.Duration // when a leader was last elected in the lost region
 }
 
 func newLives() lives { return lives{replicas: map[[2]string]life{}, now: map[string]int{}} }
@@ -45,8 +45,8 @@ func (l *lives) of(group, replica string) life {
 	return at
 }
 
-// split is called before a region is taken away, recovers before a group goes on without it, returns before the region is
-// given back, and join when all nodes know the recovered groups.
+// regionLost is called before a region is taken away, groupRecovered before a group is recovered without it,
+// regionReturning before it is brought back, and regionRejoined when all nodes know the recovered groups.
 func (w *watch) split(apart []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -72,7 +72,7 @@ func (w *watch) join() {
 	w.lives.apart, w.lives.returning = nil, false
 }
 
-// outdated reports whether a replica is from an earlier life of its group.
+// outdated reports whether a replica belongs to an earlier generation of its group.
 func (w *watch) outdated(group, replica string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

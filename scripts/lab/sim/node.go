@@ -7,29 +7,28 @@ import (
 	"phonond/scripts/harness/simdisk"
 )
 
-// node is a node with its supervisor.
+// node is a node and the state of its supervisor.
 type node struct {
 	name string
 	disk *simdisk.Disk
 
-	life lock // held while the node is started or stopped
+	life lock // held while the node starts or stops
 	up   bool
-	// down is how many faults require that the node stays down.
+	// down is the number of faults that require the node to stay down.
 	down int
-	// troubles counts the current faults of the disk, by the error for which a process may end
-	// itself. excuses has the errors of all faults that the current process has met.
+	// activeFaults counts the node's current faults by the fatal error that each may cause. allowed holds the
+	// errors of all faults that the current process has been exposed to.
 	troubles map[excuse]int
 	excuses  map[excuse]bool
 
-	dying atomic.Bool   // the process has reported why it ends itself
-	room  atomic.Uint64 // if not 0, the free space of the disk that the node sees at most
+	dying atomic.Bool   // the process has reported a fatal error
+	room  atomic.Uint64 // if not 0, caps the free space that the node sees
 }
 
-// lowSpace is little free space: enough for a while, but less than a node needs in the long run.
+// lowSpace is enough free space for a while, but less than a node needs in the long run.
 const lowSpace = 64 << 20
 
-// noSpace is so little free space that a node treats the disk as full. Votes and other small writes
-// still fit.
+// noSpace is so little free space that a node treats its disk as full. Votes and other small writes still fit.
 const noSpace = 1 << 20
 
 // space returns the free and total space that the node sees.
@@ -41,25 +40,25 @@ func (n *node) space() (free, total uint64, err error) {
 	return free, total, nil
 }
 
-// lock is a mutex that may be held while virtual time passes. In a synctest bubble the time stands
-// still while a goroutine waits for a [sync.Mutex], but not while it waits for a channel.
+// lock is a mutex that may be held while virtual time passes. A synctest bubble does not advance time while a
+// goroutine waits for a [sync.Mutex], but does while it waits for a channel.
 type lock chan struct{}
 
 func (l lock) Lock() { l <- struct{}{} }
 
 func (l lock) Unlock() { <-l }
 
-// excuse is a part of an error for which a process may end itself.
+// fatalReason is a substring of a fatal error that a fault may cause.
 type excuse string
 
 const (
 	diskHangs excuse = "has hung"
 	diskFails excuse = "input/output error"
 	hasLeft   excuse = "was removed"
-	diskFull  excuse = "no space left" // even for the small writes without which no group has a leader
+	diskFull  excuse = "no space left" // even for the small writes that elections need
 )
 
-// trouble records that a fault of the disk begins (by is 1) or ends (-1).
+// trackFault records the start (by is 1) or end (by is -1) of a fault that may cause the fatal error why.
 func (n *node) trouble(why excuse, by int) {
 	n.life.Lock()
 	defer n.life.Unlock()
@@ -69,8 +68,8 @@ func (n *node) trouble(why excuse, by int) {
 	}
 }
 
-// mayEnd reports whether a process may end itself for this error: it is due to a fault of its disk,
-// or to a power failure that has already begun.
+// mayExit reports whether the fatal error err is explained by an injected fault or by a power failure in
+// progress.
 func (n *node) mayEnd(err error) bool {
 	if strings.Contains(err.Error(), simdisk.ErrGone.Error()) {
 		return true

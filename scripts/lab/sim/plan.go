@@ -18,33 +18,33 @@ import (
 
 // The limits of a run.
 const (
-	minFaulty = 20 * time.Second // how long there are faults
+	minFaulty = 20 * time.Second // the duration of the fault phase
 	maxFaulty = 90 * time.Second
 	maxGap    = 6 * time.Second // between the starts of two faults
 )
 
-// plan is what the seed decides before the run begins.
+// plan holds the choices that the seed makes before the run starts.
 type plan struct {
 	regions    []clustertest.Region
 	goal       placement.Goal
-	keys       placement.Default // which regions own the keys
-	reads      string            // the setting
-	everywhere []string          // prefixes of keys that are read in every region
+	keys       placement.Default // the default placement of keys
+	reads      string            // the read mode: quorum or lease
+	everywhere []string          // the read-everywhere prefixes
 	store      simdisk.Kind
-	far        time.Duration // the round trip between regions
-	near       time.Duration // the round trip within a region
+	far        time.Duration // the round-trip time between regions
+	near       time.Duration // the round-trip time within a region
 	clients    int
 	orderOnly  bool // only the list-append workload runs
 	faulty     time.Duration
 	gap        time.Duration // the longest time between the starts of two faults
-	faults     []fault       // the kinds of faults of this run
+	faults     []fault       // the fault kinds of this run
 	heldLevel  int           // the feature level at which the fault "upgrade-hold" starts the cluster
 	limits     group.Limits
 	settle     time.Duration
 	thinking   time.Duration // the longest pause of a client between two operations
 }
 
-// shapes has the clusters that seeds choose from: the number of nodes in each region.
+// shapes lists the topologies that seeds choose from, as the number of nodes per region.
 var shapes = []string{"2+2", "2+2", "2+2", "2+2+1", "2+2+1", "2+1+1", "1+1+1", "3+2", "3", "1+1"}
 
 func makePlan(o Options) (plan, error) {
@@ -62,7 +62,7 @@ func makePlan(o Options) (plan, error) {
 		thinking: between(rng, 20*time.Millisecond, 400*time.Millisecond),
 	}
 	if p.orderOnly = o.Workload == OrderWorkload; !p.orderOnly && o.Workload != "" {
-		return p, fmt.Errorf("no workload is called %q", o.Workload)
+		return p, fmt.Errorf("unknown workload %q", o.Workload)
 	}
 	shape := shapes[rng.IntN(len(shapes))]
 	if o.Shape != "" {
@@ -81,7 +81,7 @@ func makePlan(o Options) (plan, error) {
 	if o.Store != "" {
 		p.store = simdisk.Kind(o.Store)
 	}
-	// A source of its own, so that the other choices of a seed stay as they are.
+	// Separate random sources keep the seed's other choices unchanged.
 	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[suite.Rand(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[suite.Rand(o.Seed, "reads").IntN(2)]
 	p.everywhere = append([]string{suite.FreshPrefix, appends.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
@@ -94,20 +94,20 @@ func makePlan(o Options) (plan, error) {
 	return p, err
 }
 
-// randomLimits returns limits with frequent snapshots. A replica that was down for a moment mostly
-// needs one.
+// randomLimits returns limits with frequent snapshots, so that a replica usually needs one after a short
+// outage.
 func randomLimits(rng *rand.Rand) group.Limits {
 	l := group.DefaultLimits()
 	l.SnapshotInterval = between(rng, 100*time.Millisecond, 20*time.Second)
 	l.SnapshotEntries = 1 + rng.Int64N(200)
 	l.TrailingBytes, l.TrailingEntries = 1, 1+rng.Uint64N(60)
-	if l.SnapshotEntries%4 > 0 { // otherwise the log is kept for replicas that were down for a moment
+	if l.SnapshotEntries%4 > 0 { // otherwise the log is retained for replicas that were briefly down
 		l.CatchUpBytes = 0
 	}
 	return l
 }
 
-// pickFaults chooses the kinds of faults of a run: a single one or several.
+// pickFaults returns the named fault kinds or, if only is empty, between one and six random ones.
 func pickFaults(rng *rand.Rand, only []string) ([]fault, error) {
 	if len(only) == 0 {
 		n := 1
@@ -124,7 +124,7 @@ func pickFaults(rng *rand.Rand, only []string) ([]fault, error) {
 	for _, name := range only {
 		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("no fault is called %q", name)
+			return nil, fmt.Errorf("unknown fault %q", name)
 		}
 		picked = append(picked, faults[i])
 	}
@@ -139,6 +139,6 @@ func (p plan) String() string {
 	for _, f := range p.faults {
 		kinds = append(kinds, f.name)
 	}
-	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, %s, %v apart, %d clients, %s for %v", strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads, p.store,
+	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, %s, RTT %v, %d clients, %s for %v", strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads, p.store,
 		p.far.Round(time.Millisecond), p.clients, strings.Join(kinds, " and "), p.faulty.Round(time.Second))
 }

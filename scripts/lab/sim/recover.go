@@ -15,13 +15,13 @@ import (
 	"phonond/scripts/lab/history/appends"
 )
 
-// recoveredWithin is how long the recovery may take, and then the return of the lost region. An operator of this program gives
-// the next command only when all requests have failed, which alone takes half a minute.
+// recoveredWithin is the time limit for a recovery, and again for the return of the lost region. The simulated
+// operator sends the next command only after all requests have failed, which alone takes half a minute.
 const recoveredWithin = 3 * time.Minute
 
-// recoverRegion takes a region away, as a power failure or a cut does, has its groups go on in the other regions, and takes
-// it in again. The region goes on serving clients while it is only cut off. There are no other faults meanwhile: they could
-// take away what is left, or change the clocks by which the nodes say what may be lost.
+// recoverRegion crashes or partitions a region, recovers its groups in the other regions, and brings it back. A
+// partitioned region keeps serving its clients. No other faults run meanwhile: they could destroy the remaining
+// replicas, or change the clocks that date the announced loss window.
 func recoverRegion(r *run, rng *rand.Rand) bool {
 	if len(r.plan.regions) < 2 || r.has("wall") || r.has("clock-set") {
 		return false
@@ -62,25 +62,25 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	for r.faults.going() && !r.redundant() {
 		r.faults.pause(time.Second)
 	}
-	if lost != history.Never { // else the other regions had a majority of all groups
+	if lost != history.Never { // otherwise every group still had a quorum
 		r.splits = append(r.splits, split)
 	}
 	return true
 }
 
-// outranks checks that the recovered group gives higher fencing tokens than the region that is cut off and goes on. A client
-// takes the same lock on each side.
+// checkFencing checks that a recovered group issues higher fencing tokens than the partitioned region that
+// keeps serving. It acquires the same lock on both sides.
 func (r *run) outranks(recovered, apart string) {
 	token := func(node string) int64 {
 		v, err := r.reply(node, "LOCK.ACQUIRE", "fence", node, "1")
 		if err != nil || len(v.Elems) == 0 {
-			return 0 // the node is off, or the group goes on only on the other side
+			return 0 // the node is down, or the group has no quorum on this side
 		}
 		return v.Elems[0].Int
 	}
 	now, old := token(recovered), token(apart)
 	if now > 0 && now <= old {
-		r.watch.violation("node %s gives the fencing token %d, after the recovery %s gave %d", apart, old, recovered, now)
+		r.watch.violation("partitioned node %s issued fencing token %d, not below the recovered node %s's token %d", apart, old, recovered, now)
 	}
 }
 
@@ -93,7 +93,7 @@ func (r *run) inRegion(region string) (inside []string) {
 	return inside
 }
 
-// present returns all groups that the cluster has, also those of regions that were added, with the system group first.
+// allGroups returns all groups of the cluster, including those of added regions, with the system group first.
 func (r *run) present() []string {
 	groups := []string{placement.System}
 	for _, name := range r.cluster.Names() {
@@ -109,10 +109,10 @@ func (r *run) present() []string {
 	return groups
 }
 
-// fewEntries: a replica that lacks no more entries than this counts as up to date.
+// maxLag is the number of entries by which a replica may lag and still count as up to date.
 const fewEntries = 50
 
-// copied reports whether each region has the latest data of all groups.
+// caughtUp reports whether every region has an up-to-date replica of every group.
 func (r *run) copied() bool {
 	last, copies := map[string]uint64{}, map[[2]string]uint64{}
 	for _, region := range r.plan.regions {
@@ -135,18 +135,19 @@ func (r *run) copied() bool {
 	return true
 }
 
-// redundant reports whether every group survives the loss of any disk. A group that was just recovered has fewer voters, and
-// one whose nodes came back with empty disks still counts the lost ones.
+// redundant reports whether every group survives the loss of any one disk. A group that was just recovered has
+// fewer voters, and one whose nodes came back with empty disks still counts the lost replicas as voters.
 func (r *run) redundant() bool {
 	for _, group := range r.present() {
 		leader := r.cluster.Leader(group)
 		if leader == "" {
 			return false
 		}
-		// Only the leader surely knows the voters: a replica that catches up may still be a voter in an old entry.
+		// Only the leader's configuration is certainly current: a lagging replica may still see itself as a
+		// voter.
 		voters, here := r.status(leader, group).Voters, 0
 		for _, name := range voters {
-			// A replica without the last change of the voters does not help to elect a leader by it.
+			// A replica that lacks the latest configuration cannot help to elect a leader under it.
 			if s := r.status(name, group); s.Leader == leader && slices.Equal(s.Voters, voters) {
 				here++
 			}
@@ -158,7 +159,7 @@ func (r *run) redundant() bool {
 	return true
 }
 
-// status returns the state of a group's replica on a node, or an empty one if there is none.
+// status returns the status of a group's replica on node, or the zero value if there is none.
 func (r *run) status(node, name string) (none group.Status) {
 	if n := r.cluster.Node(node); n != nil {
 		for _, s := range n.Statuses() {
@@ -170,7 +171,7 @@ func (r *run) status(node, name string) (none group.Status) {
 	return none
 }
 
-// takeAway takes a region with its nodes away. back returns them to the others.
+// takeAway partitions or crashes region, whose nodes are in. back undoes that.
 func (r *run) takeAway(region string, in []string, rng *rand.Rand) (back func()) {
 	if rng.IntN(2) == 0 {
 		for _, other := range r.plan.regions {
@@ -194,9 +195,9 @@ func (r *run) takeAway(region string, in []string, rng *rand.Rand) (back func())
 	}
 }
 
-// recoverGroups has every group without a majority go on, the system group first, until all groups take writes. It returns the
-// earliest moment after which writes may be lost, as the nodes announce it. marked waits until a node has the recovered
-// state, and returns when.
+// recoverGroups recovers every group without a quorum, the system group first, until all groups accept writes.
+// It returns the start of the earliest loss window that the nodes announce. marked waits until a node has the
+// recovered state, and returns that time.
 func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Duration, marked func(node string) time.Duration) {
 	lost = history.Never
 	writes, _ := marks(r.watch.now())
@@ -216,7 +217,7 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 		}
 		return errors.Join(append(errs, r.expect(through, writes, "OK"))...)
 	})
-	// The first values may still be on their way to the nodes that are apart.
+	// Write new markers: the first ones may still be in flight to the lost region.
 	value := r.watch.now()
 	writes, reads := marks(value)
 	r.until(func() error { return r.expect(through, writes, "OK") })
@@ -228,14 +229,15 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 			if r.expect(node, reads, value.String()) == nil {
 				return nil
 			}
-			// A write of the first value whose outcome is unknown may have been executed after the second one.
+			// A first marker write with an unknown outcome may have executed after the second.
 			return errors.Join(r.expect(through, writes, "OK"), r.expect(node, reads, value.String()))
 		})
 		return r.watch.now()
 	}
 }
 
-// forgotten returns an error while a node uses replicas from before the recovery. Some groups have no keys, but sessions.
+// droppedOldReplicas returns an error while node uses a replica from before the recovery. Markers cannot show
+// that for groups that hold only sessions.
 func (r *run) forgotten(node string) error {
 	if n := r.cluster.Node(node); n != nil {
 		for _, s := range n.Statuses() {
@@ -247,9 +249,9 @@ func (r *run) forgotten(node string) error {
 	return nil
 }
 
-// marks returns commands that write a value to keys of all groups, and that read them.
+// markers returns commands that write value to keys in all groups, and commands that read them.
 func marks(value time.Duration) (writes, reads [][]string) {
-	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", "last", appends.Everywhere, appends.Ordinary, ""} { // those with a region of their own, or spread over all
+	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", "last", appends.Everywhere, appends.Ordinary, ""} { // the prefixes that may have their own placement rule
 		for i := range 20 {
 			key := fmt.Sprint(prefix, "mark:", i)
 			writes, reads = append(writes, []string{"SET", key, value.String()}), append(reads, []string{"GET", key})
@@ -259,16 +261,16 @@ func marks(value time.Duration) (writes, reads [][]string) {
 }
 
 const (
-	// noticed is how long it takes at most until the nodes that are left know that they have lost their leader.
+	// leaderLossNoticed is the longest it takes the surviving nodes to notice that their leader is gone.
 	noticed = 5 * time.Second
-	// idle is how long before the cut the last write to a group was if it has no keys that are in use.
+	// A group whose last write was more than idleAfter before the partition has no keys in use.
 	idle = 5 * time.Second
-	// underWay is how long before the cut the first write to such a group may have been acknowledged that the other regions
-	// never got.
+	// replicationLag is how long before the partition an idle group can have acknowledged a write that never
+	// reached the other regions.
 	underWay = time.Second
 )
 
-// until repeats something until it succeeds.
+// until retries do until it succeeds, and reports a violation after recoveredWithin.
 func (r *run) until(do func() error) {
 	for end := time.Now().Add(recoveredWithin); ; time.Sleep(20 * time.Millisecond) {
 		err := do()
@@ -282,7 +284,7 @@ func (r *run) until(do func() error) {
 	}
 }
 
-// expect sends commands to a node, and returns an error if one of them has another reply than the wanted one.
+// expect sends commands to node, and returns an error unless every reply is want.
 func (r *run) expect(node string, commands [][]string, want string) error {
 	replies, err := r.replies(node, commands)
 	if err != nil {
@@ -290,7 +292,7 @@ func (r *run) expect(node string, commands [][]string, want string) error {
 	}
 	for i, v := range replies {
 		if v.Str != want {
-			return fmt.Errorf("node %s replies to %v: %v", node, commands[i], v)
+			return fmt.Errorf("unexpected reply from node %s to %v: %v", node, commands[i], v)
 		}
 	}
 	return nil

@@ -16,29 +16,28 @@ import (
 )
 
 const (
-	// savedPrefix begins the names of the keys that are restored.
+	// savedPrefix is the prefix of the keys that are restored.
 	savedPrefix = "saved:"
-	// savedKeys is how many keys of each type are restored.
+	// savedKeys is the number of keys of each type that are restored.
 	savedKeys = 8
-	// restoreTimeout is the time after which the operator interrupts a restore at the latest.
+	// restoreTimeout is the longest that the operator waits before interrupting a restore.
 	restoreTimeout = time.Minute
 )
 
-// mishap is the story of some keys with a prefix of their own: they are in a backup, are damaged by mistake, and are restored in
-// place.
+// restoreScenario backs up the keys under a unique prefix, damages them, and restores them in place.
 type mishap struct {
 	r      *run
 	rng    *rand.Rand
 	prefix string
 	file   bytes.Buffer
-	saved  string // the content that the backup has
-	spoilt string // the content after the damage, "" if it is not known
-	token  int64  // the highest fencing token that a client has got
-	held   int64  // the token of a lock that was taken since the backup, 0 if that is not certain
+	saved  string // the content of the backup
+	spoilt string // the content after the damage, or "" if unknown
+	token  int64  // the highest fencing token issued so far
+	held   int64  // the token of a lock acquired after the backup, or 0 if uncertain
 }
 
-// restoreKeys makes a backup, damages some of its keys, and restores them. There is one operator, who does not give up before that
-// is done, so the restore goes on after the faults have ended.
+// restoreKeys runs a restoreScenario, one at a time. Once the keys are damaged, the operator retries until the
+// restore succeeds, even after the faults have ended.
 func restoreKeys(r *run, rng *rand.Rand) bool {
 	if !r.restoring.TryLock() {
 		return false
@@ -62,7 +61,8 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// fill stores the keys. Each attempt has another prefix: a write of unknown outcome may still be executed.
+// fill writes the keys. Each attempt uses a new prefix, because a write with an unknown outcome may still
+// execute.
 func (m *mishap) fill() error {
 	m.prefix = fmt.Sprintf("%s%d:", savedPrefix, m.rng.Uint32())
 	writes := [][]string{{"LOCK.ACQUIRE", m.lock(), "before", "3600000"}}
@@ -83,7 +83,7 @@ func (m *mishap) lock() string { return m.prefix + "lock" }
 
 func (m *mishap) key(kind string, i int) string { return fmt.Sprint(m.prefix, "key:", kind, i) }
 
-// send sends commands to a random node. It returns an error if one of the replies is an error.
+// send sends commands to a random node. It returns an error if any reply is an error.
 func (m *mishap) send(commands [][]string) ([]resp.Value, error) {
 	replies, err := m.r.replies(m.r.anyNode(m.rng), commands)
 	for _, v := range replies {
@@ -112,7 +112,7 @@ func (m *mishap) content() (string, error) {
 	return fmt.Sprint(keys, replies[1:]), nil
 }
 
-// job returns a job of phononctl that asks a random node.
+// job returns a backup job that connects to a random node, as phononctl does.
 func (m *mishap) job() (j *backup.Job, done func()) {
 	c, err := m.r.cluster.Operator(m.r.anyNode(m.rng), 0)
 	if err != nil {
@@ -131,7 +131,7 @@ func (m *mishap) save() error {
 	return err
 }
 
-// damage deletes, changes and adds keys. A client takes the lock that another has lost by that.
+// damage deletes, changes and adds keys. It also deletes the lock, and another owner acquires it.
 func (m *mishap) damage() {
 	writes := [][]string{{"DEL", m.lock()}, {"LOCK.ACQUIRE", m.lock(), "since", "3600000"}, {"SET", m.key("new", 0), "x"}}
 	for i := range savedKeys {
@@ -146,7 +146,7 @@ func (m *mishap) damage() {
 	}
 }
 
-// restore repeats the restore until it succeeds, as the manual says. It returns false if that takes too long.
+// restore retries the restore until it succeeds, as the manual advises. It returns false on timeout.
 func (m *mishap) restore() bool {
 	err := m.r.persist(m.rng, func() error {
 		err := m.attempt()
@@ -156,12 +156,13 @@ func (m *mishap) restore() bool {
 		return err
 	})
 	if err != nil {
-		m.r.watch.violation("keys cannot be restored: %v", err)
+		m.r.watch.violation("restore did not succeed in time: %v", err)
 	}
 	return err == nil
 }
 
-// attempt restores the keys through a random node. During the faults, the operator may interrupt it at any moment.
+// attempt restores the keys through a random node. During the faults, the operator may interrupt it at any
+// time.
 func (m *mishap) attempt() error {
 	limit := restoreTimeout
 	if m.r.faults.going() {
@@ -176,29 +177,30 @@ func (m *mishap) attempt() error {
 		m.spoilt = ""
 	}
 	if err != nil {
-		m.checkWhole("a restore that has failed")
+		m.checkWhole("a failed restore")
 	}
 	return err
 }
 
-// cancel rolls back a restore that is not committed.
+// cancel rolls back an uncommitted restore.
 func (m *mishap) cancel() {
 	if _, err := m.send([][]string{{"PHONON.RESTORE", "CANCEL"}}); err == nil {
-		m.checkWhole("the cancel of a restore")
+		m.checkWhole("a cancelled restore")
 	}
 }
 
-// checkWhole checks that no key has changed, unless a restore may have been committed.
+// checkUnchanged checks that no key has changed, unless a restore may have committed.
 func (m *mishap) checkWhole(after string) {
 	if m.spoilt == "" {
 		return
 	}
 	if now, err := m.content(); err == nil && now != m.spoilt {
-		m.r.watch.violation("after %s, clients see %s, before it they saw %s", after, now, m.spoilt)
+		m.r.watch.violation("%s changed the keys: got %s, want %s", after, now, m.spoilt)
 	}
 }
 
-// checkEveryNode reads the restored strings through all nodes at once. If they are read everywhere, replicas may answer.
+// checkEveryNode reads the restored strings through all nodes concurrently. If they are everywhere keys,
+// replicas may serve the reads.
 func (m *mishap) checkEveryNode() {
 	var reads [][]string
 	for i := range savedKeys {
@@ -210,7 +212,7 @@ func (m *mishap) checkEveryNode() {
 			replies, _ := m.r.replies(name, reads) // the node may be down
 			for i, v := range replies {
 				if !v.IsError() && v.Str != fmt.Sprint(i) {
-					m.r.watch.violation("after a restore, node %s answers with the old value %q of %s", name, v.Str, reads[i][1])
+					m.r.watch.violation("stale read: after a restore, node %s returned the old value %q of %s", name, v.Str, reads[i][1])
 				}
 			}
 		})
@@ -218,7 +220,7 @@ func (m *mishap) checkEveryNode() {
 	readers.Wait()
 }
 
-// check compares the restored keys with those of the backup, and looks at locks and fencing tokens.
+// check compares the restored keys with the backup, and checks that locks survive and fencing tokens increase.
 func (m *mishap) check() {
 	var now string
 	var replies []resp.Value
@@ -229,16 +231,16 @@ func (m *mishap) check() {
 		return err
 	})
 	if err != nil {
-		m.r.watch.violation("after a restore, clients do not get in: %v", err)
+		m.r.watch.violation("the cluster is unavailable after a restore: %v", err)
 		return
 	}
 	if now != m.saved {
-		m.r.watch.violation("the backup has the keys %s, after the restore clients see %s", m.saved, now)
+		m.r.watch.violation("restored keys differ from the backup: backup %s, cluster %s", m.saved, now)
 	}
 	if m.held > 0 && replies[0].Int == 0 {
-		m.r.watch.violation("a restore has taken the lock %s away from its holder", m.lock())
+		m.r.watch.violation("a restore revoked the lock %s", m.lock())
 	}
 	if next := replies[1]; len(next.Elems) > 0 && next.Elems[0].Int <= m.token {
-		m.r.watch.violation("after a restore, a client gets the fencing token %d, before it one got %d", next.Elems[0].Int, m.token)
+		m.r.watch.violation("fencing token %d after a restore is not above the earlier token %d", next.Elems[0].Int, m.token)
 	}
 }

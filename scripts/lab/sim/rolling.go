@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	// electedWithin is the time within which all groups have to take writes again after the end of a node. It is enough for an
-	// election, and for the lead to go back to the home region.
+	// electedWithin is the time within which all groups must accept writes again after a node stops. It covers
+	// an election and the return of leadership to the home region.
 	electedWithin = 10 * time.Second
-	// deposed is how long a leader goes on at most after it has lost its majority.
+	// stepDownWithin is the longest that a leader keeps serving after it has lost its quorum.
 	deposed = 3 * time.Second
 )
 
-// rollingRestart restarts the nodes, each as soon as the cluster says that it may be restarted. The others have to go on then.
-// In some runs the nodes also get empty disks. There are no other faults meanwhile, which the cluster cannot foresee.
+// rollingRestart restarts each node as soon as the cluster reports that it may be restarted, and checks that
+// the others stay available. In some runs the nodes also lose their disks. No other faults run meanwhile,
+// because the cluster could not foresee them.
 func rollingRestart(r *run, rng *rand.Rand) bool {
-	if len(r.nodes) < 3 { // then the answer is always no
+	if len(r.nodes) < 3 { // no node can be spared
 		return false
 	}
 	done, ok := r.faults.alone()
@@ -52,7 +53,7 @@ func rollingRestart(r *run, rng *rand.Rand) bool {
 	return restarted
 }
 
-// stopper returns a way to end a node.
+// stopper returns a function that crashes or stops a node, and optionally wipes its disk.
 func (r *run) stopper(rng *rand.Rand, wipe bool) func(name string) bool {
 	end := r.crash
 	if rng.IntN(2) == 0 {
@@ -67,7 +68,8 @@ func (r *run) stopper(rng *rand.Rand, wipe bool) func(name string) bool {
 	}
 }
 
-// dispensable waits until the cluster says that a node may be restarted. It returns false if the faults end before that.
+// awaitMayRestart waits until the cluster reports that a node may be restarted. It returns false if the faults
+// end first.
 func (r *run) dispensable(name string, rng *rand.Rand) bool {
 	for r.faults.going() {
 		if r.mayRestart(r.anyNode(rng), name) {
@@ -78,7 +80,7 @@ func (r *run) dispensable(name string, rng *rand.Rand) bool {
 	return false
 }
 
-// mayRestart asks a node whether another one may be restarted, as "phononctl node may-restart" does.
+// mayRestart asks the node ask whether the node name may be restarted.
 func (r *run) mayRestart(ask, name string) bool {
 	c, err := r.cluster.Operator(ask, 0)
 	if err != nil {
@@ -90,8 +92,8 @@ func (r *run) mayRestart(ask, name string) bool {
 	return suite.MayRestart(ctx, c, name) == nil
 }
 
-// goesOn checks that all groups take writes without a node. It does so twice, because a leader that has lost its majority goes on
-// for a moment.
+// checkAvailable checks that all groups accept writes without a node. It checks twice, because a leader that
+// has lost its quorum keeps serving briefly.
 func (r *run) goesOn(without string, rng *rand.Rand) {
 	if r.elects(without, rng) {
 		time.Sleep(deposed)
@@ -99,7 +101,8 @@ func (r *run) goesOn(without string, rng *rand.Rand) {
 	}
 }
 
-// elects waits until all groups take writes without a node. It returns false if that takes too long.
+// awaitWritable waits until all groups accept writes without a node. On timeout it reports a violation and
+// returns false.
 func (r *run) elects(without string, rng *rand.Rand) bool {
 	began, others := time.Now(), r.others(without)
 	for {
@@ -107,7 +110,7 @@ func (r *run) elects(without string, rng *rand.Rand) bool {
 		took := time.Since(began)
 		switch {
 		case took > electedWithin:
-			r.watch.violation("node %s could be restarted, as the cluster said, but %v after its end: %v", without, took, err)
+			r.watch.violation("may-restart approved node %s, but the cluster is unavailable %v after it stopped: %v", without, took, err)
 			return false
 		case err == nil:
 			return true
@@ -116,13 +119,13 @@ func (r *run) elects(without string, rng *rand.Rand) bool {
 	}
 }
 
-// writable returns an error unless all groups have leaders, and those with keys take writes through a node.
+// writable returns an error unless all groups have leaders, and those with keys accept writes through a node.
 func (r *run) writable(through string) error {
 	writes, _ := marks(r.watch.now())
 	return errors.Join(r.led(), r.expect(through, append(writes, []string{"PHONON.NODE", "RESUME"}), "OK"))
 }
 
-// led returns an error if a group has no leader.
+// haveLeaders returns an error if any group has no leader.
 func (r *run) led() (err error) {
 	for _, group := range r.present() {
 		if r.cluster.Leader(group) == "" {

@@ -24,47 +24,47 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// The limits that a cluster has to keep.
+// The time limits of a run.
 const (
-	// answerWithin is how long a call may take: the request timeout, and some time for the reply.
+	// answerWithin is the longest a call may take: the request timeout plus time for the reply.
 	answerWithin = 13 * time.Second
-	// wholeWithin is how long it may take after the last fault until every node serves every group.
-	// A hung disk is detected after 10 s, the supervisor waits before it restarts a node, and raft
-	// tries a replica that was down every 10 s.
+	// availableWithin is the time after the last fault within which every node must serve every group. A hung
+	// disk is detected after 10 s, the supervisor waits before a restart, and raft retries an unreachable
+	// replica every 10 s.
 	wholeWithin = 60 * time.Second
-	// calm is how long clients go on after that, so that all locks expire.
+	// coolDown is how long clients keep running after that, so that all locks expire.
 	calm = 8 * time.Second
-	// wellAfter is how long after that a request may still be refused: a leader learns only once a
-	// second how much disk space the other nodes have.
+	// stableAfter is how long into the cool-down a request may still be rejected: a leader learns of other
+	// nodes' disk space only once a second.
 	wellAfter = 2 * time.Second
-	// lockGrace is how much too late a lock may expire then, because the leader may still change
-	// once, back to the home region.
+	// lockGrace is how late a lock may expire in the cool-down, because leadership may still return to the home
+	// region.
 	lockGrace = 3 * time.Second
-	// notice is how long it may take then until a waiting client gets an element that is available,
-	// and until a disconnected client gets none any more.
+	// wakeWithin is how long, in the cool-down, a blocked client may wait for an available element, and a
+	// disconnected client may still be given one.
 	notice = 2 * time.Second
-	// homewardTrips is how many round trips between regions that may take longer, because the leader may still change once,
-	// back to the home region. With leases, it first waits for half an election timeout.
+	// leaderReturnTrips is the number of inter-region round trips added to wakeWithin, because leadership may
+	// still return to the home region. With leases, the transfer first waits for half an election timeout.
 	homewardTrips = 10
-	// openingTrips is how many round trips between regions the first lock of a session may take longer:
-	// it takes seven if nothing else happens.
+	// subSessionTrips is the number of extra inter-region round trips allowed for a session's first lock, which
+	// takes seven at best.
 	openingTrips = 10
-	// putBack is how long it may take until elements are back in their list that were on the way to
-	// clients that disconnected at the end.
+	// requeueWithin is how long it may take to requeue elements that were in flight to clients that
+	// disconnected at the end.
 	putBack = 3 * time.Second
-	// patience is how long a client waits for a reply before it closes the connection.
+	// replyTimeout is how long a client waits for a reply before it closes the connection.
 	patience = 15 * time.Second
-	// readyWithin is how long it may take to ask a node whether it is ready. The node asks every
-	// group, some of them in other regions.
+	// readyWithin is the timeout of a readiness check, for which a node contacts every group, some in other
+	// regions.
 	readyWithin = 15 * time.Second
 	// backOff is how long a supervisor waits before it restarts a node.
 	backOff = time.Second
 )
 
-// maxSteps ends the endless scripts of the workload within some milliseconds.
+// maxSteps stops the workload's endless scripts within a few milliseconds.
 const maxSteps = 100_000
 
-// run is a cluster with its clients and faults.
+// run is one simulation: a cluster, its clients and its faults.
 type run struct {
 	t          *testing.T
 	plan       plan
@@ -75,19 +75,19 @@ type run struct {
 	watch      *watch
 	suite      *suite.Suite
 	splits     []history.Recovery
-	healed     time.Duration // when all nodes served all groups again, since the start
+	healed     time.Duration // when every node served every group again
 	lived      time.Duration // when the run ended
-	stacks     string        // the stacks of all goroutines, if that did not happen in time
+	stacks     string        // all goroutine stacks, if the cluster did not recover in time
 	recovery   time.Duration
-	wiping     sync.Mutex // held while a node has not got all its replicas after the loss of its disk
-	restoring  sync.Mutex // held by the operator who restores keys
-	timing     sync.Mutex // held by the one who sets the time of day
+	wiping     sync.Mutex // held until a node that lost its disk has all its replicas again
+	restoring  sync.Mutex // held during a restoreScenario
+	timing     sync.Mutex // held during the fault "clock-set"
 	walls      walls
 	upgrade    upgrade
 	localReads int // see countLocalReads
 
-	ended      chan struct{} // closed when the clients have to stop
-	ending     atomic.Bool   // true when no node may be started any more
+	ended      chan struct{} // closed when the clients must stop
+	ending     atomic.Bool   // set when nodes must not be restarted any more
 	restarting sync.WaitGroup
 }
 
@@ -103,7 +103,7 @@ func newRun(t *testing.T, o Options) *run {
 	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.settle
 	r.cluster.Configure = func(c *config.Config) {
 		c.DefaultPlacement, c.Reads = p.keys, p.reads
-		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureRepair { // older nodes know no such rules
+		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureRepair { // older releases lack read-everywhere rules
 			for _, prefix := range p.everywhere {
 				c.PlacementRules = append(c.PlacementRules, placement.Rule{Prefix: prefix, Region: placement.Everywhere})
 			}
@@ -125,7 +125,7 @@ func newRun(t *testing.T, o Options) *run {
 		}
 		d := simdisk.New(at, p.store, suite.Rand(o.Seed, "disk "+name))
 		d.Observe(r.watch.disk(name))
-		r.cluster.SetDrift(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks differ by up to 1 %
+		r.cluster.SetDrift(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks drift by up to 1 %
 		r.nodes[name] = &node{name: name, disk: d, life: make(lock, 1), troubles: map[excuse]int{}, excuses: map[excuse]bool{}}
 	}
 	if r.has("upgrade-hold") {
@@ -135,7 +135,7 @@ func newRun(t *testing.T, o Options) *run {
 	return r
 }
 
-// live runs the cluster from its start to its end.
+// simulate starts the cluster, injects the faults, performs the final reads and stops the cluster.
 func (r *run) live() {
 	r.climate()
 	for _, name := range r.cluster.Names() {
@@ -176,7 +176,7 @@ func (r *run) live() {
 	r.end()
 }
 
-// climate sets the latencies and the usual faults of the network.
+// resetNetwork sets the baseline latencies and noise of the network.
 func (r *run) climate() {
 	net, rng := r.cluster.Net, suite.Rand(r.seed, "climate")
 	for i, a := range r.plan.regions {
@@ -188,13 +188,13 @@ func (r *run) climate() {
 	net.SetNoise(r.weather())
 }
 
-// weather returns the small faults that every network has.
+// noise returns the baseline jitter, loss and duplication.
 func (r *run) weather() simnet.Noise {
 	return simnet.Noise{Rand: suite.Rand(r.seed, "weather"), Jitter: r.plan.near + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
 }
 
-// mend ends all faults, and waits until every node serves every group. It returns false if that
-// takes longer than wholeWithin.
+// heal ends all faults and waits until every node serves every group. After availableWithin it reports a
+// violation and returns false.
 func (r *run) mend() bool {
 	start := time.Now()
 	r.climate()
@@ -224,14 +224,14 @@ func allStacks() string {
 	return string(b[:runtime.Stack(b, true)])
 }
 
-// waitLevel waits until the members of the cluster can change.
+// waitLevel waits until the cluster has reached this release's feature level, which membership changes need.
 func (r *run) waitLevel() {
 	client := r.cluster.Client(r.cluster.Names()[0])
 	defer client.Close()
 	r.cluster.Wait("all nodes support the newest features", func() bool { return client.Do("PHONON.STATUS").Field("features").Int == system.Features })
 }
 
-// missing returns nil if every node runs and serves every group.
+// allReady returns nil if every node is running and serves every group.
 func (r *run) missing() error {
 	for _, name := range r.cluster.Names() {
 		if err := r.ready(name); err != nil {
@@ -241,14 +241,14 @@ func (r *run) missing() error {
 	return nil
 }
 
-// ready returns nil if a node runs and serves every group.
+// ready returns nil if a node is running and serves every group.
 func (r *run) ready(name string) error {
 	n := r.nodes[name]
 	n.life.Lock()
 	running := r.cluster.Node(name)
 	n.life.Unlock()
 	if running == nil {
-		return fmt.Errorf("node %s does not run", name)
+		return fmt.Errorf("node %s is not running", name)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), readyWithin)
 	defer cancel()
@@ -258,7 +258,7 @@ func (r *run) ready(name string) error {
 	return nil
 }
 
-// end stops the cluster, and waits until nothing of it runs any more.
+// end stops the cluster and waits for all of its goroutines.
 func (r *run) end() {
 	r.ending.Store(true)
 	r.restarting.Wait()
@@ -276,7 +276,7 @@ func (r *run) end() {
 	}
 }
 
-// start starts a node, unless it runs or has to stay down.
+// start starts a node, unless it is running or must stay down.
 func (r *run) start(name string) {
 	n := r.nodes[name]
 	n.life.Lock()
@@ -288,12 +288,12 @@ func (r *run) start(name string) {
 	n.dying.Store(false)
 	maps.DeleteFunc(n.excuses, func(why excuse, _ bool) bool { return n.troubles[why] == 0 })
 	if err := r.cluster.TryStart(name); err != nil {
-		r.watch.violation("node %s does not start: %v", name, err)
+		r.watch.violation("start node %s: %v", name, err)
 		n.up = false
 	}
 }
 
-// crash stops a node as a power failure does. It returns false if the node did not run.
+// crash stops a node as a power failure does. It returns false if the node was not running.
 func (r *run) crash(name string) bool {
 	n := r.nodes[name]
 	n.life.Lock()
@@ -307,10 +307,10 @@ func (r *run) crash(name string) bool {
 	return true
 }
 
-// killTimeout is how long after SIGTERM a process ends even if something in it hangs.
+// killTimeout is how long after SIGTERM a process exits even if its shutdown hangs.
 const killTimeout = 9500 * time.Millisecond
 
-// stop stops a node as SIGTERM does. It returns false if the node did not run.
+// stop stops a node as SIGTERM does. It returns false if the node was not running.
 func (r *run) stop(name string) bool {
 	n := r.nodes[name]
 	n.life.Lock()
@@ -338,7 +338,7 @@ func (r *run) keepDown(names []string, end func(name string) bool, d time.Durati
 	r.release(names)
 }
 
-// hold requires that nodes stay down when they end, until release was called as often.
+// hold prevents restarts of the named nodes until a matching call of release.
 func (r *run) hold(names []string) {
 	for _, name := range names {
 		n := r.nodes[name]
@@ -358,7 +358,7 @@ func (r *run) release(names []string) {
 	}
 }
 
-// wipe replaces the disk of a node that is down by an empty one.
+// wipe replaces the disk of a stopped node by an empty one.
 func (r *run) wipe(name string) {
 	r.cluster.Wipe(name)
 	if err := r.nodes[name].disk.Wipe(); err != nil {
@@ -366,8 +366,8 @@ func (r *run) wipe(name string) {
 	}
 }
 
-// onFatal is called when the process of a node ends itself. In this program its goroutines go on
-// for a while, so they are cut off from disk and network.
+// onFatal is called where a real process would exit with a fatal error. Here its goroutines keep running for a
+// while, so they lose access to disk and network.
 func (r *run) onFatal(name string, err error) {
 	n := r.nodes[name]
 	if n.dying.Swap(true) {
@@ -383,7 +383,7 @@ func (r *run) onFatal(name string, err error) {
 			return // the node was being stopped anyway
 		}
 		if !excused {
-			r.watch.violation("node %s ended itself: %v", name, err)
+			r.watch.violation("unexpected fatal error on node %s: %v", name, err)
 		}
 		r.crash(name)
 		time.Sleep(backOff)

@@ -9,24 +9,24 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// fault is a kind of fault. inject causes the fault, waits, and ends it. It returns false if it
-// could not cause the fault. It gets its own source of random numbers.
+// fault is a fault kind. inject starts the fault, waits, and ends it; it returns false if the fault was not
+// applicable. Each call gets its own random source.
 type fault struct {
 	name   string
 	inject func(r *run, rng *rand.Rand) bool
 }
 
-// maxAtOnce is how many faults may overlap.
+// maxConcurrent is the maximum number of overlapping faults.
 const maxAtOnce = 3
 
-// schedule causes the faults of a run.
+// nemesis injects the faults of a run.
 type schedule struct {
 	r     *run
 	slots chan struct{}
-	over  chan struct{} // closed when all faults have to end
+	over  chan struct{} // closed when all faults must end
 	all   sync.WaitGroup
 
-	single sync.Mutex // held by a fault that allows no others beside it
+	single sync.Mutex // held by a fault that must run alone
 
 	mu    sync.Mutex
 	count map[string]int
@@ -36,7 +36,7 @@ func newSchedule(r *run) *schedule {
 	return &schedule{r: r, slots: make(chan struct{}, maxAtOnce), over: make(chan struct{}), count: map[string]int{}}
 }
 
-// play causes faults for as long as the plan says, and returns when all of them have ended.
+// run injects faults for the planned duration, and returns when all of them have ended.
 func (s *schedule) play() {
 	rng := suite.Rand(s.r.seed, "faults")
 	time.AfterFunc(s.r.plan.faulty, func() { close(s.over) })
@@ -60,17 +60,17 @@ func (s *schedule) play() {
 	s.all.Wait()
 }
 
-// has reports whether a kind of faults is among those of this run.
+// has reports whether this run includes the fault kind.
 func (r *run) has(kind string) bool {
 	return slices.ContainsFunc(r.plan.faults, func(f fault) bool { return f.name == kind })
 }
 
-// late is how long after the last fault an operator may need to end what was begun. In the meantime some nodes may still copy
-// their replicas, and keys may move.
+// operatorTimeout is how long after the last fault an operator may need to finish a procedure. Nodes may still
+// be catching up, and keys may be migrating.
 const late = 3 * time.Minute
 
-// persist repeats something until it succeeds, as an operator does. It returns the last error if that takes too long after the end
-// of the faults.
+// retry calls do until it succeeds, as an operator would. It returns the last error once operatorTimeout has
+// passed since the faults ended.
 func (r *run) persist(rng *rand.Rand, do func() error) error {
 	var end time.Time
 	for {
@@ -88,7 +88,7 @@ func (r *run) persist(rng *rand.Rand, do func() error) error {
 	}
 }
 
-// going reports whether the faults have not ended yet.
+// active reports whether the fault phase is still running.
 func (s *schedule) going() bool {
 	select {
 	case <-s.over:
@@ -98,7 +98,7 @@ func (s *schedule) going() bool {
 	}
 }
 
-// pause waits for d, or until all faults have to end.
+// pause sleeps for d, or until the fault phase ends.
 func (s *schedule) pause(d time.Duration) {
 	select {
 	case <-time.After(d):
@@ -106,7 +106,7 @@ func (s *schedule) pause(d time.Duration) {
 	}
 }
 
-// await waits until something is true. It returns false if the faults have to end before.
+// await waits until ok returns true. It returns false if the fault phase ends first.
 func (s *schedule) await(ok func() bool) bool {
 	for !ok() {
 		if !s.going() {
@@ -117,8 +117,8 @@ func (s *schedule) await(ok func() bool) bool {
 	return true
 }
 
-// alone waits until the other faults have ended, and keeps new ones back until done is called. It returns false if another
-// fault does the same.
+// exclusive waits until all other faults have ended, and blocks new ones until done is called. ok is false if
+// another fault is already exclusive.
 func (s *schedule) alone() (done func(), ok bool) {
 	if !s.single.TryLock() {
 		return nil, false

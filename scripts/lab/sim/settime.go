@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// walls has the errors of all wall clocks. They stay until the end of the run, but for those that all clocks have in common.
+// wallOffsets holds the offsets of the wall clocks. A node's own offset lasts for the rest of the run; the
+// common one is temporary.
 type walls struct {
 	mu     sync.Mutex
 	own    map[string]time.Duration
 	common time.Duration
 }
 
-// setWall sets the error of one wall clock.
+// setWall sets a node's own wall clock offset.
 func (r *run) setWall(name string, ahead time.Duration) {
 	r.walls.mu.Lock()
 	defer r.walls.mu.Unlock()
@@ -22,7 +23,7 @@ func (r *run) setWall(name string, ahead time.Duration) {
 	r.cluster.SetWall(name, ahead+r.walls.common)
 }
 
-// setWalls sets all wall clocks ahead by the same time, beside their own errors.
+// setWalls sets the offset that all wall clocks have in addition to their own.
 func (r *run) setWalls(ahead time.Duration) {
 	r.walls.mu.Lock()
 	defer r.walls.mu.Unlock()
@@ -32,11 +33,12 @@ func (r *run) setWalls(ahead time.Duration) {
 	}
 }
 
-// oldReadings is how long after a correction of the clocks a node may still go by what other nodes have reported before.
+// staleClockReports is how long after the clocks are corrected a node may still use readings that its peers
+// reported before.
 const oldReadings = 30 * time.Second
 
-// setTime sets all clocks ahead for a while, as a wrong time server does. The time of day in the groups follows them, and stays
-// wrong. So an operator has to set it right, as with "phononctl clock set --yes".
+// setTime sets all clocks ahead for a while, as a faulty time server does. The cluster wall time follows and
+// stays wrong, so an operator must correct it, as with "phononctl clock set --yes".
 func setTime(r *run, rng *rand.Rand) bool {
 	if !r.timing.TryLock() {
 		return false
@@ -49,7 +51,7 @@ func setTime(r *run, rng *rand.Rand) bool {
 	r.setWalls(0)
 	corrected, unsure := time.Now(), false
 	err := r.persist(rng, func() error {
-		if unsure = r.has("wall") && !r.faults.going(); unsure { // nobody may ever know which clocks are right
+		if unsure = r.has("wall") && !r.faults.going(); unsure { // with individual offsets, the correct time may be unknowable
 			return nil
 		}
 		_, err := r.operator(r.anyNode(rng))("PHONON.CLOCK", "SET")
@@ -63,15 +65,15 @@ func setTime(r *run, rng *rand.Rand) bool {
 	})
 	switch {
 	case err != nil:
-		r.watch.violation("the time of day cannot be set: %v", err)
+		r.watch.violation("cannot correct the cluster wall time: %v", err)
 	case !unsure:
 		r.watch.allowAhead(0)
 	}
 	return true
 }
 
-// wrongTime returns an error if the time of day of a group is ahead, or if the group has no leader that knows it. A group without
-// entries of clients has no time.
+// checkWallTime returns an error if a group's wall time is ahead, or if a group has no leader. A group without
+// client entries has no wall time.
 func (r *run) wrongTime() error {
 	for _, name := range r.cluster.Names() {
 		n := r.cluster.Node(name)
@@ -80,7 +82,7 @@ func (r *run) wrongTime() error {
 		}
 		for _, s := range n.Statuses() {
 			if at, ok := n.Time(s.Group); ok && time.Until(at) > maxFast {
-				return fmt.Errorf("group %s: the time of day is %v ahead", s.Group, time.Until(at))
+				return fmt.Errorf("group %s: wall time is %v ahead", s.Group, time.Until(at))
 			}
 		}
 	}

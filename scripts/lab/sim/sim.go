@@ -1,13 +1,13 @@
-// Package sim breaks clusters in virtual time, and checks what their clients saw.
+// Package sim injects faults into clusters in virtual time, and checks the histories of their clients. Only
+// tests use it ("make sim"); it never starts a real process or opens a socket.
 //
-// A seed decides everything about a run: the cluster (regions, latencies, log store, limits), the
-// work of its clients and the schedule of faults. A run is one testing/synctest bubble; minutes of
-// virtual time take about a second. The seed does not decide the order in which goroutines run.
-// So a seed that has failed fails again often, but not always: repeat it several times.
+// A seed determines a run: the cluster (regions, latencies, log store, limits), the workloads and the fault
+// schedule. A run is one testing/synctest bubble, in which minutes of virtual time take about a second. The
+// seed does not determine goroutine scheduling, so a failing seed fails often but not always; repeat it several
+// times.
 //
-// Only tests use the package: "make sim". plan.go chooses the cluster, clients.go has the work,
-// faults.go the faults. Package history judges the replies to the clients, and package appends their order across keys;
-// watch.go checks the replicas and disks while the run goes on.
+// plan.go chooses the cluster, clients.go drives the workloads of package suite, and nemesis.go schedules the
+// faults in faults*.go. monitor.go checks the replicas and disks during the run.
 package sim
 
 import (
@@ -22,14 +22,14 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// Options replace what the seed would decide.
+// Options override choices of the seed.
 type Options struct {
 	Seed     uint64
-	Faults   []string // only these kinds; those that the seed picks if empty
+	Faults   []string // the fault kinds; if empty, the seed picks them
 	Store    string   // "bolt" or "wal"
-	Shape    string   // such as "2+2": how many nodes each region has
+	Shape    string   // the number of nodes per region, such as "2+2"
 	Workload string   // [OrderWorkload], or "" for all
-	Dir      string   // the directory for the disks, which is not removed; default a temporary one
+	Dir      string   // the directory for the disks, which is kept; by default a temporary one
 }
 
 // Result is the result of a run.
@@ -45,7 +45,7 @@ type Result struct {
 	Log        string // the logs of the nodes, if there are violations
 }
 
-// Run makes one run.
+// Run runs one simulation and checks its history.
 func Run(t *testing.T, o Options) Result {
 	var r *run
 	synctest.Test(t, func(t *testing.T) {
@@ -76,7 +76,7 @@ func (r Result) String() string {
 	return text
 }
 
-// between returns a duration from min to max. Short ones are more frequent.
+// between returns a random duration between min and max, biased towards min.
 func between(rng *rand.Rand, min, max time.Duration) time.Duration {
 	x := rng.Float64()
 	return min + time.Duration(x*x*float64(max-min))

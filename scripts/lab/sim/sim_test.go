@@ -24,30 +24,29 @@ import (
 var (
 	seeds    = flag.Int("seeds", 6, "how many seeds to run")
 	first    = flag.Uint64("first", 1, "the first seed; the others follow")
-	duration = flag.Duration("for", 0, "run seeds for so long instead of a number of them")
+	duration = flag.Duration("for", 0, "run seeds for this long, instead of -seeds")
 	again    = flag.Int("again", 1, "how often to run each seed")
-	keep     = flag.Bool("keep-going", false, "go on after a violation")
-	kinds    = flag.String("faults", "", "only these kinds of faults, separated by commas")
+	keep     = flag.Bool("keep-going", false, "continue after a violation")
+	kinds    = flag.String("faults", "", "only these fault kinds, separated by commas")
 	store    = flag.String("store", "", "only this log store: bolt or wal")
-	shape    = flag.String("shape", "", "only this shape of cluster, such as 2+2")
+	shape    = flag.String("shape", "", "only this topology, as nodes per region, such as 2+2")
 	workload = flag.String("workload", "", "\"order\" runs only the list-append transactions")
-	inTurn   = flag.Bool("in-turn", false, "one seed after the other, so that the number of them says something")
-	one      = flag.Bool("one", false, "run the first seed in this process and print what came of it: what TestSeeds runs")
-	dir      = flag.String("dir", "", "with -one, where the disks are")
+	inTurn   = flag.Bool("in-turn", false, "run seeds one at a time, so that the first failing seed is meaningful")
+	one      = flag.Bool("one", false, "run the first seed in this process and print its result; used for child processes")
+	dir      = flag.String("dir", "", "with -one, the directory for the disks")
 )
 
-// resultMark begins the line with the result of a run, which the parent process reads.
+// resultMark prefixes the line in which a child process reports its result.
 const resultMark = "RESULT "
 
 const (
-	// seedTimeout is the longest time of one run on a quiet machine. It takes a second or two if nothing hangs.
+	// seedTimeout is the time limit for one run on an idle machine. A run normally takes a second or two.
 	seedTimeout = 2 * time.Minute
-	// quitTimeout is how long a process may then take to print its stacks.
+	// quitTimeout is how long a process may take to print its stacks after SIGQUIT.
 	quitTimeout = 10 * time.Second
 )
 
-// TestSeeds runs each seed in a process of its own, so that a failure, even of the process itself,
-// does not affect the next seed.
+// TestSeeds runs each seed in its own process, so that even a crash does not affect the next seed.
 func TestSeeds(t *testing.T) {
 	if *one {
 		runOne(t)
@@ -79,7 +78,7 @@ func TestSeeds(t *testing.T) {
 	}
 	close(jobs)
 	workers.Wait()
-	fmt.Printf("%s\nwall time %v on %d processors\n", total.String(), time.Since(start).Round(time.Second), atOnce)
+	fmt.Printf("%s\nwall time %v on %d CPUs\n", total.String(), time.Since(start).Round(time.Second), atOnce)
 	for _, text := range total.violations {
 		t.Error(text)
 	}
@@ -87,13 +86,14 @@ func TestSeeds(t *testing.T) {
 		t.Error(err)
 	}
 	if total.runs == 0 {
-		t.Error("nothing was run")
+		t.Error("no seed was run")
 	} else if total.failed() == 0 {
 		checkCoverage(t, total.sum, *seeds > 1 || *duration > 0)
 	}
 }
 
-// minLocalShare is the least share of the reads of everywhere keys that replicas have to answer, over several seeds.
+// minLocalShare is the minimum fraction of reads of everywhere keys that replicas must serve locally, over
+// several seeds.
 const minLocalShare = 0.1
 
 // checkCoverage fails if runs without a violation have not exercised what they check. A single seed may have no everywhere keys.
@@ -105,7 +105,7 @@ func checkCoverage(t *testing.T, sum Result, several bool) {
 		t.Error("no list-append transaction was answered")
 	}
 	if several && float64(sum.LocalReads) <= minLocalShare*float64(sum.Totals.EverywhereReads) {
-		t.Errorf("replicas answered only %d of %d reads of everywhere keys", sum.LocalReads, sum.Totals.EverywhereReads)
+		t.Errorf("replicas served only %d of %d reads of everywhere keys", sum.LocalReads, sum.Totals.EverywhereReads)
 	}
 }
 
@@ -122,8 +122,7 @@ func runOne(t *testing.T) {
 	fmt.Printf("%s%s\n", resultMark, line)
 }
 
-// runSeed runs a seed in another process. It has only one processor, so that another run of the
-// same seed is more likely to do the same.
+// runSeed runs a seed in a child process with GOMAXPROCS=1, which makes reruns more alike.
 func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	res := Result{Seed: seed}
 	disks, err := os.MkdirTemp(memory(), diskDir)
@@ -133,7 +132,7 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	defer os.RemoveAll(disks)
 	cmd := exec.Command(os.Args[0], "-test.run=^TestSeeds$", "-test.timeout=0", "-one", fmt.Sprint("-first=", seed),
 		"-faults="+*kinds, "-store="+*store, "-shape="+*shape, "-workload="+*workload, "-dir="+disks)
-	// The data directories go into memory, too, and a run is small enough to collect garbage rarely.
+	// Keep the data directories in memory too. A run is small, so garbage collection can be rare.
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "TMPDIR="+disks, "GOGC=400")
 	var said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &said, &said
@@ -157,7 +156,7 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	}
 	switch {
 	case !ended:
-		return res, fmt.Sprintf("VIOLATION seed %d has not ended within %v of a quiet machine: something loops or waits for ever; %s", seed, seedTimeout, where(seed, out))
+		return res, fmt.Sprintf("VIOLATION seed %d did not finish within %v (scaled for load): livelock or deadlock; %s", seed, seedTimeout, where(seed, out))
 	case p.Code() != 0:
 		return res, fmt.Sprintf("seed %d: %v; %s\n%s\n%s", seed, cmd.ProcessState, where(seed, out), res.String(), tail(out))
 	case len(res.Violations) > 0:
@@ -168,18 +167,17 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	return res, ""
 }
 
-// where writes the output of a run to a file, and returns the name of the file and the command that
+// saveOutput writes the output of a run to a file, and returns a text with the file name and the command that
 // repeats the run.
 func where(seed uint64, said []byte) string {
 	log := filepath.Join(os.TempDir(), fmt.Sprintf("phonond-sim-%d.log", seed))
 	if err := os.WriteFile(log, said, 0o600); err != nil {
 		log = err.Error()
 	}
-	return fmt.Sprintf("its output: %s; run it again with: %s", log, command(seed))
+	return fmt.Sprintf("output: %s; rerun with: %s", log, command(seed))
 }
 
-// await waits for the end of a process. It returns false if that takes too long, after the process was made to print its
-// stacks.
+// await waits for a process to exit. On timeout it makes the process print its stacks, and returns false.
 func await(ctx context.Context, cmd *exec.Cmd, p *proctest.Process) (ended bool, err error) {
 	pace, began := proctest.SlowdownOf(cmd.Process.Pid), time.Now()
 	for ctx.Err() == nil && time.Since(began) < pace.Stretch(seedTimeout) {
@@ -190,7 +188,7 @@ func await(ctx context.Context, cmd *exec.Cmd, p *proctest.Process) (ended bool,
 		case <-time.After(time.Second):
 		}
 	}
-	cmd.Process.Signal(syscall.SIGQUIT) // the process may have ended
+	cmd.Process.Signal(syscall.SIGQUIT) // the process may have exited already
 	select {
 	case <-p.Done():
 		return false, nil
@@ -199,7 +197,7 @@ func await(ctx context.Context, cmd *exec.Cmd, p *proctest.Process) (ended bool,
 	}
 }
 
-// command returns the command that runs a seed again with the same settings.
+// command returns the command that reruns a seed with the same settings.
 func command(seed uint64) string {
 	c := fmt.Sprint("make sim SEED=", seed)
 	if *kinds != "" {
@@ -217,11 +215,11 @@ func command(seed uint64) string {
 	return c
 }
 
-// diskDir is the beginning of the names of directories for disks.
+// diskDir is the name prefix of the directories for disks.
 const diskDir = "phonond-sim-"
 
-// memory returns a directory in memory if there is one. The faults of disks are simulated, so real
-// disks would only cost time.
+// tmpfsDir returns a directory in memory if there is one. Disk faults are simulated, so a real disk would only
+// cost time.
 func memory() string {
 	const shared = "/dev/shm"
 	if info, err := os.Stat(shared); err == nil && info.IsDir() {
@@ -230,7 +228,7 @@ func memory() string {
 	return os.TempDir()
 }
 
-// sweepDisks removes the directories of runs that were killed. No run takes an hour, however busy the machine is.
+// sweepDisks removes directories left by killed runs. No run takes an hour, however busy the machine is.
 func sweepDisks() {
 	left, err := filepath.Glob(filepath.Join(memory(), diskDir+"*"))
 	if err != nil {

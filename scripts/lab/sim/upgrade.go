@@ -10,17 +10,18 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// An upgrade is under way from the start of a run with the fault "upgrade-hold": all nodes run the new release, and an operator
-// holds the upgrade open. He ends it at some moment between the other faults.
+// upgrade is the state of the fault "upgrade-hold". The run starts in the middle of an upgrade: all nodes run
+// the new release, but an operator holds the old feature level, and releases it at a random time during the
+// faults.
 type upgrade struct {
 	held atomic.Bool // the cluster has accepted the hold
-	done atomic.Bool // the cluster uses all that the new release knows
+	done atomic.Bool // the cluster has reached the new feature level
 }
 
-// heldLevels are the feature levels of the releases from which the nodes may come: 0.2.0 and b77a793.
+// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 and b77a793.
 var heldLevels = []int{system.FeatureMembers, system.FeatureRepair}
 
-// holdUpgrade holds the upgrade open, unless the nodes have ended it already.
+// holdUpgrade holds the upgrade, unless it has already finished.
 func (r *run) holdUpgrade() {
 	client := r.cluster.Client(r.cluster.Names()[0])
 	defer client.Close()
@@ -30,15 +31,15 @@ func (r *run) holdUpgrade() {
 	}
 }
 
-// finishUpgrade ends an upgrade that is held open. Until then, no leader may have ended it.
+// finishUpgrade checks that no leader has finished the held upgrade, and then finishes it.
 func (r *run) finishUpgrade() {
 	rng := suite.Rand(r.seed, "upgrade")
 	r.faults.pause(time.Duration(rng.Int64N(int64(r.plan.faulty))))
 	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
-		r.watch.violation("an upgrade was held open, and has ended: %+v", v)
+		r.watch.violation("a held upgrade finished on its own: %+v", v)
 	}
 	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", ""); err == nil && !v.IsError() {
-		r.watch.violation("an upgrade is held open, and REF.MERGE is accepted: %+v", v)
+		r.watch.violation("REF.MERGE was accepted during a held upgrade: %+v", v)
 	}
 	err := r.persist(rng, func() error {
 		v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "FINISH")
@@ -48,18 +49,18 @@ func (r *run) finishUpgrade() {
 		return err
 	})
 	if err != nil {
-		r.watch.violation("an upgrade does not end: %v", err)
+		r.watch.violation("cannot finish the upgrade: %v", err)
 		return
 	}
 	r.upgrade.done.Store(true)
 }
 
-// holdAgain holds the upgrade open once more. That must fail when it has ended.
+// holdAgain repeats the hold, which must fail once the upgrade has finished.
 func holdAgain(r *run, rng *rand.Rand) bool {
 	done := r.upgrade.done.Load()
 	v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "HOLD")
 	if err == nil && !v.IsError() && done {
-		r.watch.violation("an upgrade that has ended is held open")
+		r.watch.violation("HOLD was accepted after the upgrade had finished")
 	}
 	return err == nil
 }

@@ -16,37 +16,37 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// pollEvery is how often the state of the replicas is read, in virtual time.
+// pollInterval is how often the replicas are inspected, in virtual time.
 const pollEvery = 50 * time.Millisecond
 
-// watch checks invariants that hold at every moment, whatever clients see.
+// monitor checks invariants of replicas and disks that must hold at all times.
 type watch struct {
 	now   func() time.Duration
 	found suite.Violations
 
 	mu     sync.Mutex
-	ahead  time.Duration // how far the time of day of groups may be ahead
+	ahead  time.Duration // how far the wall time of a group may be ahead
 	groups map[life]*groupWatch
 	lives  lives
 }
 
-// groupWatch is what watch knows about a group.
+// groupState is what the monitor has observed of one generation of a group.
 type groupWatch struct {
 	safety    *suite.RaftSafety
 	logs      map[position]uint64 // a hash of each entry that was ever stored
 	applied   uint64              // the highest index that any replica has applied
 	committed map[uint64]position // the committed entries up to applied, by index
-	ahead     *time.Duration      // how far its time of day was ahead when it was last seen; nil before
-	since     map[uint64]uint64   // a term in which each of them was known to be committed
-	// The others are by the names of replicas.
+	ahead     *time.Duration      // how far its wall time was ahead when last seen, or nil
+	since     map[uint64]uint64   // by index, a term in which the entry was known to be committed
+	// The remaining fields are keyed by replica name.
 	stored map[string]map[uint64]position // the entries on its disk, by index
 	votes  map[string]ballot              // its last vote
 	terms  map[string]uint64
-	kept   map[string]uint64 // the last entry in a snapshot
+	kept   map[string]uint64 // the last index covered by a snapshot
 }
 
-// position identifies an entry. Two entries with the same index and term must be equal, which Raft
-// calls log matching.
+// position identifies a log entry. Entries with the same index and term must be equal (Raft's Log Matching
+// property).
 type position struct{ index, term uint64 }
 
 // ballot is a vote.
@@ -57,7 +57,7 @@ type ballot struct {
 
 func newWatch() *watch { return &watch{groups: map[life]*groupWatch{}, lives: newLives()} }
 
-// group returns what is known about the group of a replica.
+// group returns the state of the generation that a replica belongs to.
 func (w *watch) group(name, replica string) *groupWatch {
 	at := w.lives.of(name, replica)
 	g := w.groups[at]
@@ -76,7 +76,7 @@ func (w *watch) violation(format string, args ...any) {
 	w.found.Add("after %v: %s", w.now().Round(time.Millisecond), fmt.Sprintf(format, args...))
 }
 
-// poll reads the state of all replicas until stop is closed.
+// poll inspects all replicas until stop is closed.
 func (w *watch) poll(c *clustertest.Cluster, stop <-chan struct{}) {
 	for {
 		for _, name := range c.Names() {
@@ -97,20 +97,20 @@ func (w *watch) poll(c *clustertest.Cluster, stop <-chan struct{}) {
 	}
 }
 
-// maxFast is how far the time of day of a group may be ahead. The clocks on which the nodes agree differ a little, and so
-// do those by which the nodes compare them.
+// maxWallSkew is how far a group's wall time may be ahead. The clocks that the nodes agree on differ slightly,
+// and so do the clocks that compare them.
 const maxFast = 2 * time.Second
 
-// allowAhead allows the time of day of groups to be ahead, because most clocks are.
+// allowAhead tolerates a wall time that is ahead by the given offset, because most clocks are.
 func (w *watch) allowAhead(by time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ahead = by
 }
 
-// time checks that no wrong clock has set the time of day of a group ahead. Two wrong clocks hardly ever agree by chance. The
-// first time of a group is not checked: if it begins while all clocks are wrong, nobody knows a better one. Nor is that of a leader
-// that does not know the latest entries: another one has set the time right.
+// checkWallTime checks that no faulty clock has pushed a group's wall time ahead; two faulty clocks hardly ever
+// agree by chance. The first observation is exempt, because all clocks may have been wrong when the group
+// started. So is a leader with a stale log, whose successor may have corrected the time.
 func (w *watch) time(s group.Status, ahead time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,12 +119,12 @@ func (w *watch) time(s group.Status, ahead time.Duration) {
 		return
 	}
 	if g.ahead != nil && ahead > max(*g.ahead, w.ahead)+maxFast {
-		w.violation("group %s: the time of day is %v ahead under leader %s, and was %v ahead before", s.Group, ahead, s.Leader, *g.ahead)
+		w.violation("group %s: wall time is %v ahead under leader %s, up from %v", s.Group, ahead, s.Leader, *g.ahead)
 	}
 	g.ahead = &ahead
 }
 
-// status compares the state of a replica with what is known.
+// status checks a replica's status, and records the entries that it shows to be committed.
 func (w *watch) status(node string, s group.Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,16 +140,16 @@ func (w *watch) status(node string, s group.Status) {
 	}
 }
 
-// disk returns the observer of one node's disk.
+// disk returns the observer for a node's disk.
 func (w *watch) disk(node string) diskWatch { return diskWatch{w, node} }
 
-// diskWatch is notified when something was written durably to a disk.
+// diskMonitor is a [simdisk.Observer] that checks the durable writes of one node.
 type diskWatch struct {
 	*watch
 	node string
 }
 
-// replica returns what is known about the group of a directory, and the name of the replica in it.
+// replica returns the group state and the replica name for a storage directory.
 func (d diskWatch) replica(dir string) (g *groupWatch, name string) {
 	group, number, _ := strings.Cut(dir, "#")
 	name = d.node
@@ -159,7 +159,7 @@ func (d diskWatch) replica(dir string) (g *groupWatch, name string) {
 	return d.group(group, name), name
 }
 
-// LogsStored is called when entries were written to the disk.
+// LogsStored checks the Log Matching property.
 func (d diskWatch) LogsStored(name string, logs []*raft.Log) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -174,28 +174,27 @@ func (d diskWatch) LogsStored(name string, logs []*raft.Log) {
 		h.Write(l.Data)
 		sum := h.Sum64()
 		if known, ok := g.logs[at]; ok && known != sum {
-			d.violation("group %s: replica %s stores another entry %d of term %d than another: two leaders in one term", name, replica, l.Index, l.Term)
+			d.violation("group %s: replica %s stored a different entry at index %d, term %d than another replica: Log Matching violated", name, replica, l.Index, l.Term)
 		}
 		g.logs[at], g.stored[replica][l.Index] = sum, at
 	}
 }
 
-// VoteStored is called when a vote was written to the disk.
+// VoteStored checks that a replica votes for at most one candidate per term, and never in an earlier term.
 func (d diskWatch) VoteStored(name string, term uint64, candidate []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
 	now := ballot{term, string(candidate)}
 	if last := g.votes[replica]; term < last.term || term == last.term && now != last {
-		d.violation("group %s: replica %s votes for %s in term %d, after %s in term %d", name, replica, now.candidate, term, last.candidate, last.term)
+		d.violation("group %s: replica %s voted for %s in term %d after voting for %s in term %d", name, replica, now.candidate, term, last.candidate, last.term)
 	}
 	g.votes[replica] = now
 }
 
-// LogsDeleted is called when entries were deleted from the disk: the oldest ones, which a snapshot
-// covers, or the newest ones, which another leader does not have. The leader of an earlier term may
-// still replace committed entries on a replica that does not know the later term. That replica was
-// not part of the majority that has committed them.
+// LogsDeleted checks that a replica deletes a committed entry only if a snapshot covers it. There is one
+// exception: a leader of an earlier term may overwrite the entry on a replica that has not seen the later term,
+// because that replica was not in the quorum that committed it.
 func (d diskWatch) LogsDeleted(name string, from, to uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -206,30 +205,30 @@ func (d diskWatch) LogsDeleted(name string, from, to uint64) {
 			continue
 		}
 		if at, ok := g.committed[index]; ok && at == stored[index] && index > g.kept[replica] && g.terms[replica] >= g.since[index] {
-			d.violation("group %s: replica %s takes entry %d of term %d back, which was committed and is in no snapshot", name, replica, index, at.term)
+			d.violation("group %s: replica %s deleted committed entry %d of term %d, which no snapshot covers", name, replica, index, at.term)
 		}
 		delete(stored, index)
 	}
 }
 
-// TermStored is called when a term was written to the disk.
+// TermStored checks that a replica's term never decreases.
 func (d diskWatch) TermStored(name string, term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
 	if last := g.terms[replica]; term < last {
-		d.violation("group %s: replica %s goes back from term %d to %d", name, replica, last, term)
+		d.violation("group %s: replica %s regressed from term %d to %d", name, replica, last, term)
 	}
 	g.terms[replica] = term
 }
 
-// SnapshotStored is called when a snapshot is complete.
+// SnapshotStored checks that a snapshot ends with the entry that was committed at its index.
 func (d diskWatch) SnapshotStored(name string, index, term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
 	g.kept[replica] = max(g.kept[replica], index)
 	if was, ok := g.committed[index]; ok && was.term != term {
-		d.violation("group %s: replica %s keeps a snapshot of entry %d of term %d, where one of term %d was committed", name, replica, index, term, was.term)
+		d.violation("group %s: replica %s stored a snapshot at index %d, term %d, but the committed entry has term %d", name, replica, index, term, was.term)
 	}
 }

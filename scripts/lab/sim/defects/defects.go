@@ -1,5 +1,6 @@
-// Package defects has mistakes that are made in the product on purpose, to see whether the simulation and the torture find them. The
-// test beside it checks that they still fit the code; those in scripts/lab/sim/planted compile them.
+// Package defects lists bugs that are deliberately planted in the product, to verify that the simulation and
+// the chaos test detect them (mutation testing). Its test checks that the edits still apply and type-check; the
+// test in package planted builds and runs them. It never modifies a source file.
 package defects
 
 import (
@@ -9,31 +10,30 @@ import (
 	"strings"
 )
 
-// Defect is a change of the product's source, which the compiler sees instead of the original.
+// Defect is a mutation of one source file, applied through a build overlay.
 type Defect struct {
 	Name string
 	What string
-	File string // from the top of the module
-	// Edits are made in this order.
+	File string // relative to the repository root
+	// Edits are applied in order.
 	Edits []Edit
-	Most  int // how many seeds may be needed to find it
-	// Faults are the only kinds of faults in the runs, "" for all. With all, it would take many more runs to find some defects.
+	Most  int // the maximum number of seeds needed to detect it
+	// Faults restricts the fault kinds; "" allows all. Some defects would otherwise take many more seeds.
 	Faults string
-	// Workload is the only workload in the runs, "" for all.
+	// Workload restricts the run to one workload; "" runs all.
 	Workload string
-	// Sign is a regular expression for the first violation. Without it, any false alarm would count
-	// as found.
+	// Sign is a regular expression that the first violation must match, so that a false alarm does not count as
+	// a detection.
 	Sign string
-	// Torture has the flags of the torture program, for defects that virtual time cannot show. Most
-	// is 0 then.
+	// Chaos holds the flags of the chaos test, for defects that virtual time cannot expose. MaxSeeds is then 0.
 	Torture []string
 }
 
-// Edit replaces a text that occurs once in the file.
+// Edit replaces text that occurs exactly once in the file.
 type Edit struct{ old, new string }
 
-// Plant returns the path of the file that the defect changes, and the text of the file with the defect. top is the directory of the
-// module.
+// Plant returns the absolute path of the defect's file and its content with the edits applied. top is the
+// repository root.
 func (d Defect) Plant(top string) (file, text string, err error) {
 	if file, err = filepath.Abs(filepath.Join(top, filepath.FromSlash(d.File))); err != nil {
 		return "", "", err
@@ -45,7 +45,7 @@ func (d Defect) Plant(top string) (file, text string, err error) {
 	text = string(source)
 	for _, e := range d.Edits {
 		if n := strings.Count(text, e.old); n != 1 {
-			return "", "", fmt.Errorf("%s: %s has the text %d times, not once: %q. Change the defect as the code has changed", d.Name, d.File, n, e.old)
+			return "", "", fmt.Errorf("defect %s: %s has %d occurrences of %q, want 1; update the defect to match the code", d.Name, d.File, n, e.old)
 		}
 		text = strings.Replace(text, e.old, e.new, 1)
 	}

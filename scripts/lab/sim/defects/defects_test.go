@@ -21,8 +21,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestDefectsFitTheCode: the defects have to change with the code. It checks the types of each changed package, which takes much less
-// time than to compile it.
+// The defects must be updated with the code. Type-checking each mutated package is much faster than compiling
+// it.
 func TestDefectsFitTheCode(t *testing.T) {
 	packages := map[string]bool{}
 	for _, d := range All {
@@ -40,7 +40,7 @@ func TestDefectsFitTheCode(t *testing.T) {
 		p := listed[proctest.Package(path.Dir(d.File))]
 		var files []*ast.File
 		for _, name := range p.GoFiles {
-			var source any // nil stands for the content of the file
+			var source any // nil makes the parser read the file
 			if name = filepath.Join(p.Dir, name); name == changed {
 				source = text
 			}
@@ -56,14 +56,14 @@ func TestDefectsFitTheCode(t *testing.T) {
 	}
 }
 
-// listedPackage is a package as the go command describes it.
+// listedPackage is a package in the output of "go list".
 type listedPackage struct {
 	ImportPath, Dir string
-	Export          string // the file with the types of what it exports
+	Export          string // the file with its export data
 	GoFiles         []string
 }
 
-// list returns packages and all that they import, by import path.
+// list returns the given packages and their dependencies, by import path.
 func list(t *testing.T, packages ...string) map[string]listedPackage {
 	t.Helper()
 	var complaints strings.Builder

@@ -1,4 +1,5 @@
-// Package planted_test has the test that plants defects in the product. It compiles the product for each.
+// Package planted_test builds the product with each defect of package defects, and verifies that the defect is
+// detected.
 package planted_test
 
 import (
@@ -20,43 +21,42 @@ import (
 var planted = flag.String("planted", "^dedup-off$", "plant the defects whose names match this regular expression; . takes hours")
 
 var (
-	// seed and round match the number of the seed or round in which the rig found the defect. Both
-	// count from 1.
+	// seed and round match the seed or round in which the defect was detected. Both count from 1.
 	seed  = regexp.MustCompile(`(?m)^(?:VIOLATION )?seed (\d+)`)
-	round = regexp.MustCompile(`the history of round (\d+)`)
+	round = regexp.MustCompile(`VIOLATION: round (\d+)`)
 	// found matches the text of the violation.
 	found = regexp.MustCompile(`(?m)VIOLATION:? (.*)$`)
 )
 
-// TestPlantedDefectsAreFound compiles each defect into the product, and counts the seeds until the
-// rig finds it. It prints a table.
+// TestPlantedDefectsAreDetected builds each defect into the product and prints a table of the seeds needed to
+// detect it.
 func TestPlantedDefectsAreFound(t *testing.T) {
 	which, matched := regexp.MustCompile(*planted), false
-	fmt.Println("| defect | seeds | seconds | first sign |\n|---|---|---|---|")
+	fmt.Println("| defect | seeds | seconds | first violation |\n|---|---|---|---|")
 	for _, d := range defects.All {
 		if !which.MatchString(d.Name) {
 			continue
 		}
 		matched = true
 		t.Run(d.Name, func(t *testing.T) {
-			if d.Torture == nil { // torture runs in real time and needs the processors for itself
+			if d.Torture == nil { // the chaos test runs in real time and needs the CPUs to itself
 				t.Parallel()
 			}
 			search, number := find(t, d)
 			start := time.Now()
 			out, err := search.CombinedOutput()
 			if err == nil {
-				t.Fatalf("%s was not found:\n%s", d.What, tail(out))
+				t.Fatalf("defect not detected (%s):\n%s", d.What, tail(out))
 			}
 			sign, when := found.FindSubmatch(out), number.FindSubmatch(out)
 			if sign == nil || when == nil || !regexp.MustCompile(d.Sign).Match(sign[1]) {
-				t.Fatalf("%s broke the rig itself, or something else is wrong:\n%s", d.What, tail(out))
+				t.Fatalf("defect caused an unexpected failure (%s):\n%s", d.What, tail(out))
 			}
 			fmt.Printf("| %s | %s | %.0f | %s |\n", d.What, when[1], time.Since(start).Seconds(), shorten(string(sign[1])))
 		})
 	}
 	if !matched {
-		t.Errorf("no defect is called %s", *planted)
+		t.Errorf("no defect matches %s", *planted)
 	}
 }
 
@@ -71,8 +71,7 @@ func shorten(s string) string {
 	return s
 }
 
-// find returns the program that has to find the defect, and the expression for the number of
-// seeds or rounds in its output.
+// find returns the command that must detect d, and a regular expression for the seed or round in its output.
 func find(t *testing.T, d defects.Defect) (*exec.Cmd, *regexp.Regexp) {
 	t.Helper()
 	overlay := overlay(t, d)
@@ -88,7 +87,7 @@ func find(t *testing.T, d defects.Defect) (*exec.Cmd, *regexp.Regexp) {
 	return exec.Command(program, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.Most), "-in-turn", "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 
-// overlay writes the file that makes the go command compile the defect in.
+// overlay writes the overlay file that makes the go command build d into the product.
 func overlay(t *testing.T, d defects.Defect) string {
 	t.Helper()
 	file, text, err := d.Plant("../../../..")
