@@ -42,7 +42,7 @@ func (r *run) newSuite() *suite.Suite {
 		interval = appendIntervalAlone
 	}
 	return suite.New(suite.Options{
-		Seed: r.seed, Now: r.watch.now, Nodes: r.cluster.Names(), Stop: r.ended,
+		Seed: r.seed, Now: r.monitor.now, Nodes: r.cluster.Names(), Stop: r.ended,
 		Dial: func(node string) (suite.Conn, error) {
 			conn, err := r.dial(node)
 			return timedConn{conn, true}, err
@@ -212,7 +212,7 @@ func (r *run) finalLock() {
 			conn.Close()
 		}
 		if err != nil {
-			r.watch.violation("acquire the final lock through %s: %v", node, err)
+			r.monitor.violation("acquire the final lock through %s: %v", node, err)
 		}
 	}
 }

@@ -95,7 +95,7 @@ func crashAtWrite(r *run, rng *rand.Rand) bool {
 	select {
 	case <-crashed:
 	case <-time.After(10 * time.Second):
-	case <-r.faults.over:
+	case <-r.nemesis.over:
 	}
 	n.disk.Disarm()
 	select {
@@ -113,7 +113,7 @@ func moveAll(r *run, rng *rand.Rand) bool {
 	for name := range r.nodes {
 		r.crash(name)
 	}
-	r.faults.pause(between(rng, 0, 3*time.Second))
+	r.nemesis.pause(between(rng, 0, 3*time.Second))
 	r.cluster.Move()
 	r.release(r.cluster.Names())
 	return true
@@ -131,7 +131,7 @@ func (r *run) apart(one, other []string, d time.Duration) {
 			r.cluster.Net.Cut(a, b)
 		}
 	}
-	r.faults.pause(d)
+	r.nemesis.pause(d)
 	for _, a := range one {
 		for _, b := range other {
 			r.cluster.Net.Heal(a, b)
@@ -168,7 +168,7 @@ func cutOneWay(r *run, rng *rand.Rand) bool {
 			r.cluster.Net.CutOneWay(o, victim)
 		}
 	}
-	r.faults.pause(outage(rng))
+	r.nemesis.pause(outage(rng))
 	for _, o := range others {
 		r.cluster.Net.Heal(victim, o)
 	}
@@ -203,7 +203,7 @@ func slowReplies(r *run, rng *rand.Rand) bool {
 	for _, o := range r.others(victim) {
 		r.cluster.Net.Delay(victim, o, late)
 	}
-	r.faults.pause(outage(rng))
+	r.nemesis.pause(outage(rng))
 	for _, o := range r.others(victim) {
 		r.cluster.Net.NoDelay(victim, o)
 	}
@@ -224,7 +224,7 @@ func lateWord(r *run, rng *rand.Rand) bool {
 	for _, o := range others {
 		r.cluster.Net.Delay(o, victim, 300*time.Millisecond+between(rng, 0, 150*time.Millisecond))
 	}
-	r.faults.pause(time.Second)
+	r.nemesis.pause(time.Second)
 	cut := rng.IntN(2) == 0
 	if cut {
 		for _, o := range others {
@@ -233,7 +233,7 @@ func lateWord(r *run, rng *rand.Rand) bool {
 	} else {
 		r.transfer(victim, name, others[rng.IntN(len(others))])
 	}
-	r.faults.pause(2 * time.Second)
+	r.nemesis.pause(2 * time.Second)
 	for _, o := range others {
 		r.cluster.Net.NoDelay(o, victim)
 		if cut {
@@ -249,7 +249,7 @@ func resetStreams(r *run, rng *rand.Rand) bool {
 		a := r.target(rng)
 		others := r.others(a)
 		r.cluster.Net.Reset(a, others[rng.IntN(len(others))])
-		r.faults.pause(between(rng, 0, time.Second))
+		r.nemesis.pause(between(rng, 0, time.Second))
 	}
 	return true
 }
@@ -259,7 +259,7 @@ func storm(r *run, rng *rand.Rand) bool {
 	r.cluster.Net.SetNoise(simnet.Noise{
 		Rand: suite.Rand(rng.Uint64(), "storm"), Jitter: between(rng, 10*time.Millisecond, time.Second), Loss: 0.3 * rng.Float64(), Duplicate: 0.3 * rng.Float64(),
 	})
-	r.faults.pause(outage(rng))
+	r.nemesis.pause(outage(rng))
 	r.cluster.Net.SetNoise(r.weather())
 	return true
 }
@@ -273,7 +273,7 @@ func (r *run) onDisks(names []string, why excuse, d time.Duration, begin, end fu
 		}
 		begin(r.nodes[name].disk)
 	}
-	r.faults.pause(d)
+	r.nemesis.pause(d)
 	for _, name := range names {
 		end(r.nodes[name].disk)
 		if why != "" {
@@ -319,7 +319,7 @@ func scarceSpace(r *run, rng *rand.Rand) bool {
 	for _, name := range victims {
 		r.nodes[name].room.Store(room)
 	}
-	r.faults.pause(outage(rng))
+	r.nemesis.pause(outage(rng))
 	for _, name := range victims {
 		r.nodes[name].room.Store(0)
 	}
@@ -352,7 +352,7 @@ func wipeDisk(r *run, rng *rand.Rand) bool {
 	}
 	defer r.wiping.Unlock()
 	// Another fault may have cost a node its vote, leaving a group with two voters for a while.
-	if !r.faults.await(r.redundant) {
+	if !r.nemesis.await(r.redundant) {
 		return false
 	}
 	name := r.target(rng)
@@ -361,8 +361,8 @@ func wipeDisk(r *run, rng *rand.Rand) bool {
 		r.wipe(name)
 		return true
 	}, between(rng, 0, 5*time.Second))
-	for r.faults.going() && (r.ready(name) != nil || !r.redundant()) {
-		r.faults.pause(time.Second)
+	for r.nemesis.active() && (r.ready(name) != nil || !r.redundant()) {
+		r.nemesis.pause(time.Second)
 	}
 	return true
 }
@@ -379,7 +379,7 @@ func leaveCluster(r *run, rng *rand.Rand) bool {
 	n.trouble(hasLeft, 1)
 	defer n.trouble(hasLeft, -1)
 	_, _ = r.operator(r.anyNode(rng))("PHONON.NODE", "LEAVE", name, "FORCE") // the command may take effect despite an error
-	r.faults.pause(between(rng, 0, 25*time.Second))
+	r.nemesis.pause(between(rng, 0, 25*time.Second))
 	for { // retry even after the faults have ended: the run must end with all nodes
 		left, err := r.operator(r.anyNode(rng)).CancelLeave(name)
 		if err != nil {
@@ -395,8 +395,8 @@ func leaveCluster(r *run, rng *rand.Rand) bool {
 		}
 		break
 	}
-	for r.faults.going() && (r.ready(name) != nil || !r.redundant()) {
-		r.faults.pause(time.Second)
+	for r.nemesis.active() && (r.ready(name) != nil || !r.redundant()) {
+		r.nemesis.pause(time.Second)
 	}
 	return true
 }
@@ -412,7 +412,7 @@ func changeRegions(r *run, rng *rand.Rand) bool {
 		}[rng.IntN(5)]
 		_, err := r.operator(r.anyNode(rng))("PHONON.REGION", change[0], change[1], "FORCE")
 		done = done || err == nil
-		r.faults.pause(between(rng, 0, 10*time.Second))
+		r.nemesis.pause(between(rng, 0, 10*time.Second))
 	}
 	return done
 }
@@ -442,10 +442,10 @@ func moveKeys(r *run, rng *rand.Rand) bool {
 		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
 		done = done || err == nil
 		if rng.IntN(3) == 0 { // even a small migration takes a few round trips
-			r.faults.pause(between(rng, 0, time.Second))
+			r.nemesis.pause(between(rng, 0, time.Second))
 			r.operator(r.anyNode(rng))("PHONON.PLACE", "CANCEL")
 		}
-		r.faults.pause(between(rng, 0, 10*time.Second))
+		r.nemesis.pause(between(rng, 0, 10*time.Second))
 	}
 	return done
 }

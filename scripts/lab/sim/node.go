@@ -12,8 +12,8 @@ type node struct {
 	name string
 	disk *simdisk.Disk
 
-	life lock // held while the node starts or stops
-	up   bool
+	mu lock // held while the node starts or stops
+	up bool
 	// down is the number of faults that require the node to stay down.
 	down int
 	// activeFaults counts the node's current faults by the fatal error that each may cause. allowed holds the
@@ -60,8 +60,8 @@ const (
 
 // trackFault records the start (by is 1) or end (by is -1) of a fault that may cause the fatal error why.
 func (n *node) trouble(why excuse, by int) {
-	n.life.Lock()
-	defer n.life.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	n.troubles[why] += by
 	if n.troubles[why] > 0 {
 		n.excuses[why] = true

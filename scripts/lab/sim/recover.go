@@ -26,12 +26,12 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	if len(r.plan.regions) < 2 || r.has("wall") || r.has("clock-set") {
 		return false
 	}
-	done, ok := r.faults.alone()
+	done, ok := r.nemesis.exclusive()
 	if !ok {
 		return false
 	}
 	defer done()
-	if !r.faults.await(func() bool {
+	if !r.nemesis.await(func() bool {
 		return r.missing() == nil && r.copied() && r.operator(r.cluster.Names()[0]).NoMigration() == nil
 	}) {
 		return false
@@ -39,28 +39,28 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	region := r.plan.regions[rng.IntN(len(r.plan.regions))].Name
 	in := r.inRegion(region)
 	out := r.others(in...)
-	r.watch.split(in)
+	r.monitor.regionLost(in)
 	back := r.takeAway(region, in, rng)
-	split := history.Recovery{Partitioned: r.watch.now(), Rejoined: map[string]time.Duration{}}
+	split := history.Recovery{Partitioned: r.monitor.now(), Rejoined: map[string]time.Duration{}}
 	lost, marked := r.recoverGroups(out[0], split.Partitioned)
-	r.faults.pause(between(rng, 0, 20*time.Second))
+	r.nemesis.pause(between(rng, 0, 20*time.Second))
 	r.outranks(out[0], in[0])
-	split.LossFrom, split.Healed = min(lost, split.Partitioned), r.watch.now()
-	split.LastElection = r.watch.returns()
+	split.LossFrom, split.Healed = min(lost, split.Partitioned), r.monitor.now()
+	split.LastElection = r.monitor.regionReturning()
 	back()
 	var returning sync.WaitGroup
 	for _, name := range in {
 		returning.Go(func() {
 			at := marked(name)
-			r.watch.mu.Lock()
-			defer r.watch.mu.Unlock()
+			r.monitor.mu.Lock()
+			defer r.monitor.mu.Unlock()
 			split.Rejoined[name] = at
 		})
 	}
 	returning.Wait()
-	r.watch.join()
-	for r.faults.going() && !r.redundant() {
-		r.faults.pause(time.Second)
+	r.monitor.regionRejoined()
+	for r.nemesis.active() && !r.redundant() {
+		r.nemesis.pause(time.Second)
 	}
 	if lost != history.Never { // otherwise every group still had a quorum
 		r.splits = append(r.splits, split)
@@ -80,7 +80,7 @@ func (r *run) outranks(recovered, apart string) {
 	}
 	now, old := token(recovered), token(apart)
 	if now > 0 && now <= old {
-		r.watch.violation("partitioned node %s issued fencing token %d, not below the recovered node %s's token %d", apart, old, recovered, now)
+		r.monitor.violation("partitioned node %s issued fencing token %d, not below the recovered node %s's token %d", apart, old, recovered, now)
 	}
 }
 
@@ -200,14 +200,14 @@ func (r *run) takeAway(region string, in []string, rng *rand.Rand) (back func())
 // recovered state, and returns that time.
 func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Duration, marked func(node string) time.Duration) {
 	lost = history.Never
-	writes, _ := marks(r.watch.now())
+	writes, _ := marks(r.monitor.now())
 	time.Sleep(noticed)
 	r.until(func() error {
 		var errs []error
 		for _, group := range r.present() {
-			lossFrom, err := r.operator(through).Recover(group, func(string) { r.watch.recovers(group) })
+			lossFrom, err := r.operator(through).Recover(group, func(string) { r.monitor.groupRecovered(group) })
 			errs = append(errs, err)
-			switch since := r.watch.now() - time.Since(lossFrom); {
+			switch since := r.monitor.now() - time.Since(lossFrom); {
 			case group == placement.System || lossFrom.IsZero():
 			case since > cut-idle:
 				lost = min(lost, since)
@@ -218,7 +218,7 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 		return errors.Join(append(errs, r.expect(through, writes, "OK"))...)
 	})
 	// Write new markers: the first ones may still be in flight to the lost region.
-	value := r.watch.now()
+	value := r.monitor.now()
 	writes, reads := marks(value)
 	r.until(func() error { return r.expect(through, writes, "OK") })
 	return lost, func(node string) time.Duration {
@@ -232,7 +232,7 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 			// A first marker write with an unknown outcome may have executed after the second.
 			return errors.Join(r.expect(through, writes, "OK"), r.expect(node, reads, value.String()))
 		})
-		return r.watch.now()
+		return r.monitor.now()
 	}
 }
 
@@ -241,7 +241,7 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 func (r *run) forgotten(node string) error {
 	if n := r.cluster.Node(node); n != nil {
 		for _, s := range n.Statuses() {
-			if r.watch.outdated(s.Group, s.Replica) {
+			if r.monitor.outdated(s.Group, s.Replica) {
 				return fmt.Errorf("node %s uses replica %s of group %s from before the recovery", node, s.Replica, s.Group)
 			}
 		}
@@ -278,7 +278,7 @@ func (r *run) until(do func() error) {
 			return
 		}
 		if time.Now().After(end) {
-			r.watch.violation("after a recovery: %v", err)
+			r.monitor.violation("after a recovery: %v", err)
 			return
 		}
 	}

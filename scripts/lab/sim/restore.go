@@ -46,13 +46,13 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 	m := &mishap{r: r, rng: rng}
 	for _, step := range []func() error{m.fill, m.save} {
 		for step() != nil {
-			if !r.faults.going() {
+			if !r.nemesis.active() {
 				return false
 			}
-			r.faults.pause(between(rng, 0, 2*time.Second))
+			r.nemesis.pause(between(rng, 0, 2*time.Second))
 		}
 	}
-	r.faults.pause(between(rng, 0, 20*time.Second))
+	r.nemesis.pause(between(rng, 0, 20*time.Second))
 	m.damage()
 	if m.restore() {
 		m.checkEveryNode()
@@ -156,7 +156,7 @@ func (m *mishap) restore() bool {
 		return err
 	})
 	if err != nil {
-		m.r.watch.violation("restore did not succeed in time: %v", err)
+		m.r.monitor.violation("restore did not succeed in time: %v", err)
 	}
 	return err == nil
 }
@@ -165,7 +165,7 @@ func (m *mishap) restore() bool {
 // time.
 func (m *mishap) attempt() error {
 	limit := restoreTimeout
-	if m.r.faults.going() {
+	if m.r.nemesis.active() {
 		limit = between(m.rng, 10*time.Millisecond, restoreTimeout)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
@@ -195,7 +195,7 @@ func (m *mishap) checkWhole(after string) {
 		return
 	}
 	if now, err := m.content(); err == nil && now != m.spoilt {
-		m.r.watch.violation("%s changed the keys: got %s, want %s", after, now, m.spoilt)
+		m.r.monitor.violation("%s changed the keys: got %s, want %s", after, now, m.spoilt)
 	}
 }
 
@@ -212,7 +212,7 @@ func (m *mishap) checkEveryNode() {
 			replies, _ := m.r.replies(name, reads) // the node may be down
 			for i, v := range replies {
 				if !v.IsError() && v.Str != fmt.Sprint(i) {
-					m.r.watch.violation("stale read: after a restore, node %s returned the old value %q of %s", name, v.Str, reads[i][1])
+					m.r.monitor.violation("stale read: after a restore, node %s returned the old value %q of %s", name, v.Str, reads[i][1])
 				}
 			}
 		})
@@ -231,16 +231,16 @@ func (m *mishap) check() {
 		return err
 	})
 	if err != nil {
-		m.r.watch.violation("the cluster is unavailable after a restore: %v", err)
+		m.r.monitor.violation("the cluster is unavailable after a restore: %v", err)
 		return
 	}
 	if now != m.saved {
-		m.r.watch.violation("restored keys differ from the backup: backup %s, cluster %s", m.saved, now)
+		m.r.monitor.violation("restored keys differ from the backup: backup %s, cluster %s", m.saved, now)
 	}
 	if m.held > 0 && replies[0].Int == 0 {
-		m.r.watch.violation("a restore revoked the lock %s", m.lock())
+		m.r.monitor.violation("a restore revoked the lock %s", m.lock())
 	}
 	if next := replies[1]; len(next.Elems) > 0 && next.Elems[0].Int <= m.token {
-		m.r.watch.violation("fencing token %d after a restore is not above the earlier token %d", next.Elems[0].Int, m.token)
+		m.r.monitor.violation("fencing token %d after a restore is not above the earlier token %d", next.Elems[0].Int, m.token)
 	}
 }

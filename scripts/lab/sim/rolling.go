@@ -26,12 +26,12 @@ func rollingRestart(r *run, rng *rand.Rand) bool {
 	if len(r.nodes) < 3 { // no node can be spared
 		return false
 	}
-	done, ok := r.faults.alone()
+	done, ok := r.nemesis.exclusive()
 	if !ok {
 		return false
 	}
 	defer done()
-	if !r.faults.await(func() bool { return r.missing() == nil }) {
+	if !r.nemesis.await(func() bool { return r.missing() == nil }) {
 		return false
 	}
 	var starting sync.WaitGroup
@@ -71,11 +71,11 @@ func (r *run) stopper(rng *rand.Rand, wipe bool) func(name string) bool {
 // awaitMayRestart waits until the cluster reports that a node may be restarted. It returns false if the faults
 // end first.
 func (r *run) dispensable(name string, rng *rand.Rand) bool {
-	for r.faults.going() {
+	for r.nemesis.active() {
 		if r.mayRestart(r.anyNode(rng), name) {
 			return true
 		}
-		r.faults.pause(between(rng, 0, time.Second))
+		r.nemesis.pause(between(rng, 0, time.Second))
 	}
 	return false
 }
@@ -110,7 +110,7 @@ func (r *run) elects(without string, rng *rand.Rand) bool {
 		took := time.Since(began)
 		switch {
 		case took > electedWithin:
-			r.watch.violation("may-restart approved node %s, but the cluster is unavailable %v after it stopped: %v", without, took, err)
+			r.monitor.violation("may-restart approved node %s, but the cluster is unavailable %v after it stopped: %v", without, took, err)
 			return false
 		case err == nil:
 			return true
@@ -121,7 +121,7 @@ func (r *run) elects(without string, rng *rand.Rand) bool {
 
 // writable returns an error unless all groups have leaders, and those with keys accept writes through a node.
 func (r *run) writable(through string) error {
-	writes, _ := marks(r.watch.now())
+	writes, _ := marks(r.monitor.now())
 	return errors.Join(r.led(), r.expect(through, append(writes, []string{"PHONON.NODE", "RESUME"}), "OK"))
 }
 

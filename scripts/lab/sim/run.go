@@ -71,8 +71,8 @@ type run struct {
 	seed       uint64
 	cluster    *clustertest.Cluster
 	nodes      map[string]*node
-	faults     *schedule
-	watch      *watch
+	nemesis    *nemesis
+	monitor    *monitor
 	suite      *suite.Suite
 	splits     []history.Recovery
 	healed     time.Duration // when every node served every group again
@@ -96,9 +96,9 @@ func newRun(t *testing.T, o Options) *run {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{t: t, plan: p, seed: o.Seed, nodes: map[string]*node{}, watch: newWatch(), ended: make(chan struct{}), walls: walls{own: map[string]time.Duration{}}}
+	r := &run{t: t, plan: p, seed: o.Seed, nodes: map[string]*node{}, monitor: newMonitor(), ended: make(chan struct{}), walls: walls{own: map[string]time.Duration{}}}
 	start := time.Now()
-	r.watch.now = func() time.Duration { return time.Since(start) }
+	r.monitor.now = func() time.Duration { return time.Since(start) }
 	r.cluster = clustertest.New(t, p.regions...)
 	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.settle
 	r.cluster.Configure = func(c *config.Config) {
@@ -124,14 +124,14 @@ func newRun(t *testing.T, o Options) *run {
 			t.Fatal(err)
 		}
 		d := simdisk.New(at, p.store, suite.Rand(o.Seed, "disk "+name))
-		d.Observe(r.watch.disk(name))
+		d.Observe(r.monitor.disk(name))
 		r.cluster.SetDrift(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks drift by up to 1 %
-		r.nodes[name] = &node{name: name, disk: d, life: make(lock, 1), troubles: map[excuse]int{}, excuses: map[excuse]bool{}}
+		r.nodes[name] = &node{name: name, disk: d, mu: make(lock, 1), troubles: map[excuse]int{}, excuses: map[excuse]bool{}}
 	}
 	if r.has("upgrade-hold") {
 		r.cluster.Level = p.heldLevel
 	}
-	r.faults, r.suite = newSchedule(r), r.newSuite()
+	r.nemesis, r.suite = newNemesis(r), r.newSuite()
 	return r
 }
 
@@ -146,17 +146,17 @@ func (r *run) live() {
 		r.holdUpgrade()
 	}
 	if r.upgrade.held.Load() {
-		r.faults.all.Go(r.finishUpgrade)
+		r.nemesis.all.Go(r.finishUpgrade)
 	} else {
 		r.waitLevel()
 	}
 	var watching, clients sync.WaitGroup
-	stopWatch := make(chan struct{})
-	watching.Go(func() { r.watch.poll(r.cluster, stopWatch) })
+	stopMonitor := make(chan struct{})
+	watching.Go(func() { r.monitor.poll(r.cluster, stopMonitor) })
 	r.startClients(&clients)
-	r.faults.play()
+	r.nemesis.run()
 	whole := r.mend()
-	r.healed = r.watch.now()
+	r.healed = r.monitor.now()
 	if whole {
 		time.Sleep(calm)
 	}
@@ -165,14 +165,14 @@ func (r *run) live() {
 	if whole {
 		time.Sleep(putBack)
 		if err := r.suite.FinalReads(1); err != nil {
-			r.watch.violation("%v", err)
+			r.monitor.violation("%v", err)
 		}
 		r.finalLock()
 		r.cluster.CheckDigests()
 	}
-	close(stopWatch)
+	close(stopMonitor)
 	watching.Wait()
-	r.lived = r.watch.now()
+	r.lived = r.monitor.now()
 	r.end()
 }
 
@@ -210,7 +210,7 @@ func (r *run) mend() bool {
 			return true
 		}
 		if time.Since(start) > wholeWithin {
-			r.watch.violation("the cluster has not recovered %v after the last fault: %v", wholeWithin, missing)
+			r.monitor.violation("the cluster has not recovered %v after the last fault: %v", wholeWithin, missing)
 			r.stacks = allStacks()
 			return false
 		}
@@ -244,9 +244,9 @@ func (r *run) missing() error {
 // ready returns nil if a node is running and serves every group.
 func (r *run) ready(name string) error {
 	n := r.nodes[name]
-	n.life.Lock()
+	n.mu.Lock()
 	running := r.cluster.Node(name)
-	n.life.Unlock()
+	n.mu.Unlock()
 	if running == nil {
 		return fmt.Errorf("node %s is not running", name)
 	}
@@ -264,9 +264,9 @@ func (r *run) end() {
 	r.restarting.Wait()
 	for _, name := range r.cluster.Names() {
 		n := r.nodes[name]
-		n.life.Lock()
+		n.mu.Lock()
 		n.up = false
-		n.life.Unlock()
+		n.mu.Unlock()
 	}
 	r.cluster.Close()
 	for _, n := range r.nodes {
@@ -279,8 +279,8 @@ func (r *run) end() {
 // start starts a node, unless it is running or must stay down.
 func (r *run) start(name string) {
 	n := r.nodes[name]
-	n.life.Lock()
-	defer n.life.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if n.up || n.down > 0 || r.ending.Load() {
 		return
 	}
@@ -288,7 +288,7 @@ func (r *run) start(name string) {
 	n.dying.Store(false)
 	maps.DeleteFunc(n.excuses, func(why excuse, _ bool) bool { return n.troubles[why] == 0 })
 	if err := r.cluster.TryStart(name); err != nil {
-		r.watch.violation("start node %s: %v", name, err)
+		r.monitor.violation("start node %s: %v", name, err)
 		n.up = false
 	}
 }
@@ -296,8 +296,8 @@ func (r *run) start(name string) {
 // crash stops a node as a power failure does. It returns false if the node was not running.
 func (r *run) crash(name string) bool {
 	n := r.nodes[name]
-	n.life.Lock()
-	defer n.life.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if !n.up {
 		return false
 	}
@@ -313,8 +313,8 @@ const killTimeout = 9500 * time.Millisecond
 // stop stops a node as SIGTERM does. It returns false if the node was not running.
 func (r *run) stop(name string) bool {
 	n := r.nodes[name]
-	n.life.Lock()
-	defer n.life.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if !n.up {
 		return false
 	}
@@ -334,7 +334,7 @@ func (r *run) keepDown(names []string, end func(name string) bool, d time.Durati
 		ending.Go(func() { end(name) })
 	}
 	ending.Wait()
-	r.faults.pause(d)
+	r.nemesis.pause(d)
 	r.release(names)
 }
 
@@ -342,18 +342,18 @@ func (r *run) keepDown(names []string, end func(name string) bool, d time.Durati
 func (r *run) hold(names []string) {
 	for _, name := range names {
 		n := r.nodes[name]
-		n.life.Lock()
+		n.mu.Lock()
 		n.down++
-		n.life.Unlock()
+		n.mu.Unlock()
 	}
 }
 
 func (r *run) release(names []string) {
 	for _, name := range names {
 		n := r.nodes[name]
-		n.life.Lock()
+		n.mu.Lock()
 		n.down--
-		n.life.Unlock()
+		n.mu.Unlock()
 		r.start(name)
 	}
 }
@@ -376,14 +376,14 @@ func (r *run) onFatal(name string, err error) {
 	n.disk.Crash()
 	r.cluster.Net.Crash(name)
 	r.restarting.Go(func() {
-		n.life.Lock()
+		n.mu.Lock()
 		excused, up := n.mayEnd(err), n.up
-		n.life.Unlock()
+		n.mu.Unlock()
 		if !up {
 			return // the node was being stopped anyway
 		}
 		if !excused {
-			r.watch.violation("unexpected fatal error on node %s: %v", name, err)
+			r.monitor.violation("unexpected fatal error on node %s: %v", name, err)
 		}
 		r.crash(name)
 		time.Sleep(backOff)

@@ -17,10 +17,10 @@ type fault struct {
 }
 
 // maxConcurrent is the maximum number of overlapping faults.
-const maxAtOnce = 3
+const maxConcurrent = 3
 
 // nemesis injects the faults of a run.
-type schedule struct {
+type nemesis struct {
 	r     *run
 	slots chan struct{}
 	over  chan struct{} // closed when all faults must end
@@ -32,15 +32,15 @@ type schedule struct {
 	count map[string]int
 }
 
-func newSchedule(r *run) *schedule {
-	return &schedule{r: r, slots: make(chan struct{}, maxAtOnce), over: make(chan struct{}), count: map[string]int{}}
+func newNemesis(r *run) *nemesis {
+	return &nemesis{r: r, slots: make(chan struct{}, maxConcurrent), over: make(chan struct{}), count: map[string]int{}}
 }
 
 // run injects faults for the planned duration, and returns when all of them have ended.
-func (s *schedule) play() {
+func (s *nemesis) run() {
 	rng := suite.Rand(s.r.seed, "faults")
 	time.AfterFunc(s.r.plan.faulty, func() { close(s.over) })
-	for s.going() {
+	for s.active() {
 		f, own := s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
 		select {
 		case s.slots <- struct{}{}:
@@ -78,7 +78,7 @@ func (r *run) persist(rng *rand.Rand, do func() error) error {
 		switch {
 		case err == nil:
 			return nil
-		case r.faults.going():
+		case r.nemesis.active():
 		case end.IsZero():
 			end = time.Now().Add(late)
 		case time.Now().After(end):
@@ -89,7 +89,7 @@ func (r *run) persist(rng *rand.Rand, do func() error) error {
 }
 
 // active reports whether the fault phase is still running.
-func (s *schedule) going() bool {
+func (s *nemesis) active() bool {
 	select {
 	case <-s.over:
 		return false
@@ -99,7 +99,7 @@ func (s *schedule) going() bool {
 }
 
 // pause sleeps for d, or until the fault phase ends.
-func (s *schedule) pause(d time.Duration) {
+func (s *nemesis) pause(d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-s.over:
@@ -107,9 +107,9 @@ func (s *schedule) pause(d time.Duration) {
 }
 
 // await waits until ok returns true. It returns false if the fault phase ends first.
-func (s *schedule) await(ok func() bool) bool {
+func (s *nemesis) await(ok func() bool) bool {
 	for !ok() {
-		if !s.going() {
+		if !s.active() {
 			return false
 		}
 		s.pause(time.Second)
@@ -119,15 +119,15 @@ func (s *schedule) await(ok func() bool) bool {
 
 // exclusive waits until all other faults have ended, and blocks new ones until done is called. ok is false if
 // another fault is already exclusive.
-func (s *schedule) alone() (done func(), ok bool) {
+func (s *nemesis) exclusive() (done func(), ok bool) {
 	if !s.single.TryLock() {
 		return nil, false
 	}
-	for range maxAtOnce - 1 {
+	for range maxConcurrent - 1 {
 		s.slots <- struct{}{}
 	}
 	return func() {
-		for range maxAtOnce - 1 {
+		for range maxConcurrent - 1 {
 			<-s.slots
 		}
 		s.single.Unlock()

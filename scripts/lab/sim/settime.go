@@ -45,13 +45,13 @@ func setTime(r *run, rng *rand.Rand) bool {
 	}
 	defer r.timing.Unlock()
 	ahead := between(rng, time.Minute, 2*time.Hour)
-	r.watch.allowAhead(ahead)
+	r.monitor.allowAhead(ahead)
 	r.setWalls(ahead)
-	r.faults.pause(between(rng, 0, 30*time.Second))
+	r.nemesis.pause(between(rng, 0, 30*time.Second))
 	r.setWalls(0)
 	corrected, unsure := time.Now(), false
 	err := r.persist(rng, func() error {
-		if unsure = r.has("wall") && !r.faults.going(); unsure { // with individual offsets, the correct time may be unknowable
+		if unsure = r.has("wall") && !r.nemesis.active(); unsure { // with individual offsets, the correct time may be unknowable
 			return nil
 		}
 		_, err := r.operator(r.anyNode(rng))("PHONON.CLOCK", "SET")
@@ -65,9 +65,9 @@ func setTime(r *run, rng *rand.Rand) bool {
 	})
 	switch {
 	case err != nil:
-		r.watch.violation("cannot correct the cluster wall time: %v", err)
+		r.monitor.violation("cannot correct the cluster wall time: %v", err)
 	case !unsure:
-		r.watch.allowAhead(0)
+		r.monitor.allowAhead(0)
 	}
 	return true
 }
@@ -81,7 +81,7 @@ func (r *run) wrongTime() error {
 			continue
 		}
 		for _, s := range n.Statuses() {
-			if at, ok := n.Time(s.Group); ok && time.Until(at) > maxFast {
+			if at, ok := n.Time(s.Group); ok && time.Until(at) > maxWallSkew {
 				return fmt.Errorf("group %s: wall time is %v ahead", s.Group, time.Until(at))
 			}
 		}

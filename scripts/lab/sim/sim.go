@@ -56,10 +56,10 @@ func Run(t *testing.T, o Options) Result {
 		MaxDuration: answerWithin, Healed: r.healed, Grace: lockGrace, Stable: r.healed + wellAfter,
 		WakeWithin: notice + homewardTrips*r.plan.far, SubSessionDelay: openingTrips * r.plan.far,
 	}, r.splits)
-	observed, _ := r.watch.found.List()
+	observed, _ := r.monitor.found.List()
 	res := Result{
 		Seed: o.Seed, Plan: r.plan.String(), Virtual: r.lived, Totals: report.Totals, LocalReads: r.localReads,
-		Faults: r.faults.count, Recovery: r.recovery, Violations: slices.Concat(observed, report.Violations),
+		Faults: r.nemesis.count, Recovery: r.recovery, Violations: slices.Concat(observed, report.Violations),
 	}
 	if len(res.Violations) > 0 {
 		res.Log = fmt.Sprintf("recoveries: %+v\n%s%s", r.splits, r.cluster.Logs(), r.stacks)

@@ -34,12 +34,12 @@ func (r *run) holdUpgrade() {
 // finishUpgrade checks that no leader has finished the held upgrade, and then finishes it.
 func (r *run) finishUpgrade() {
 	rng := suite.Rand(r.seed, "upgrade")
-	r.faults.pause(time.Duration(rng.Int64N(int64(r.plan.faulty))))
+	r.nemesis.pause(time.Duration(rng.Int64N(int64(r.plan.faulty))))
 	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
-		r.watch.violation("a held upgrade finished on its own: %+v", v)
+		r.monitor.violation("a held upgrade finished on its own: %+v", v)
 	}
 	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", ""); err == nil && !v.IsError() {
-		r.watch.violation("REF.MERGE was accepted during a held upgrade: %+v", v)
+		r.monitor.violation("REF.MERGE was accepted during a held upgrade: %+v", v)
 	}
 	err := r.persist(rng, func() error {
 		v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "FINISH")
@@ -49,7 +49,7 @@ func (r *run) finishUpgrade() {
 		return err
 	})
 	if err != nil {
-		r.watch.violation("cannot finish the upgrade: %v", err)
+		r.monitor.violation("cannot finish the upgrade: %v", err)
 		return
 	}
 	r.upgrade.done.Store(true)
@@ -60,7 +60,7 @@ func holdAgain(r *run, rng *rand.Rand) bool {
 	done := r.upgrade.done.Load()
 	v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "HOLD")
 	if err == nil && !v.IsError() && done {
-		r.watch.violation("HOLD was accepted after the upgrade had finished")
+		r.monitor.violation("HOLD was accepted after the upgrade had finished")
 	}
 	return err == nil
 }

@@ -17,21 +17,21 @@ import (
 )
 
 // pollInterval is how often the replicas are inspected, in virtual time.
-const pollEvery = 50 * time.Millisecond
+const pollInterval = 50 * time.Millisecond
 
 // monitor checks invariants of replicas and disks that must hold at all times.
-type watch struct {
+type monitor struct {
 	now   func() time.Duration
 	found suite.Violations
 
-	mu     sync.Mutex
-	ahead  time.Duration // how far the wall time of a group may be ahead
-	groups map[life]*groupWatch
-	lives  lives
+	mu          sync.Mutex
+	ahead       time.Duration // how far the wall time of a group may be ahead
+	groups      map[generation]*groupState
+	generations generations
 }
 
 // groupState is what the monitor has observed of one generation of a group.
-type groupWatch struct {
+type groupState struct {
 	safety    *suite.RaftSafety
 	logs      map[position]uint64 // a hash of each entry that was ever stored
 	applied   uint64              // the highest index that any replica has applied
@@ -39,10 +39,10 @@ type groupWatch struct {
 	ahead     *time.Duration      // how far its wall time was ahead when last seen, or nil
 	since     map[uint64]uint64   // by index, a term in which the entry was known to be committed
 	// The remaining fields are keyed by replica name.
-	stored map[string]map[uint64]position // the entries on its disk, by index
-	votes  map[string]ballot              // its last vote
-	terms  map[string]uint64
-	kept   map[string]uint64 // the last index covered by a snapshot
+	stored      map[string]map[uint64]position // the entries on its disk, by index
+	votes       map[string]ballot              // its last vote
+	terms       map[string]uint64
+	snapshotted map[string]uint64 // the last index covered by a snapshot
 }
 
 // position identifies a log entry. Entries with the same index and term must be equal (Raft's Log Matching
@@ -55,16 +55,18 @@ type ballot struct {
 	candidate string
 }
 
-func newWatch() *watch { return &watch{groups: map[life]*groupWatch{}, lives: newLives()} }
+func newMonitor() *monitor {
+	return &monitor{groups: map[generation]*groupState{}, generations: newGenerations()}
+}
 
 // group returns the state of the generation that a replica belongs to.
-func (w *watch) group(name, replica string) *groupWatch {
-	at := w.lives.of(name, replica)
+func (w *monitor) group(name, replica string) *groupState {
+	at := w.generations.of(name, replica)
 	g := w.groups[at]
 	if g == nil {
-		g = &groupWatch{
+		g = &groupState{
 			safety: suite.NewRaftSafety(w.violation), logs: map[position]uint64{},
-			committed: map[uint64]position{}, since: map[uint64]uint64{}, stored: map[string]map[uint64]position{}, votes: map[string]ballot{}, terms: map[string]uint64{}, kept: map[string]uint64{},
+			committed: map[uint64]position{}, since: map[uint64]uint64{}, stored: map[string]map[uint64]position{}, votes: map[string]ballot{}, terms: map[string]uint64{}, snapshotted: map[string]uint64{},
 		}
 		w.groups[at] = g
 	}
@@ -72,19 +74,19 @@ func (w *watch) group(name, replica string) *groupWatch {
 }
 
 // violation records a violation with its time. The caller may hold mu.
-func (w *watch) violation(format string, args ...any) {
+func (w *monitor) violation(format string, args ...any) {
 	w.found.Add("after %v: %s", w.now().Round(time.Millisecond), fmt.Sprintf(format, args...))
 }
 
 // poll inspects all replicas until stop is closed.
-func (w *watch) poll(c *clustertest.Cluster, stop <-chan struct{}) {
+func (w *monitor) poll(c *clustertest.Cluster, stop <-chan struct{}) {
 	for {
 		for _, name := range c.Names() {
 			if n := c.Node(name); n != nil {
 				for _, s := range n.Statuses() {
 					w.status(name, s)
 					if at, ok := n.Time(s.Group); ok {
-						w.time(s, time.Until(at))
+						w.checkWallTime(s, time.Until(at))
 					}
 				}
 			}
@@ -92,17 +94,17 @@ func (w *watch) poll(c *clustertest.Cluster, stop <-chan struct{}) {
 		select {
 		case <-stop:
 			return
-		case <-time.After(pollEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
 // maxWallSkew is how far a group's wall time may be ahead. The clocks that the nodes agree on differ slightly,
 // and so do the clocks that compare them.
-const maxFast = 2 * time.Second
+const maxWallSkew = 2 * time.Second
 
 // allowAhead tolerates a wall time that is ahead by the given offset, because most clocks are.
-func (w *watch) allowAhead(by time.Duration) {
+func (w *monitor) allowAhead(by time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ahead = by
@@ -111,27 +113,27 @@ func (w *watch) allowAhead(by time.Duration) {
 // checkWallTime checks that no faulty clock has pushed a group's wall time ahead; two faulty clocks hardly ever
 // agree by chance. The first observation is exempt, because all clocks may have been wrong when the group
 // started. So is a leader with a stale log, whose successor may have corrected the time.
-func (w *watch) time(s group.Status, ahead time.Duration) {
+func (w *monitor) checkWallTime(s group.Status, ahead time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g := w.group(s.Group, s.Replica)
 	if s.Applied < g.applied {
 		return
 	}
-	if g.ahead != nil && ahead > max(*g.ahead, w.ahead)+maxFast {
+	if g.ahead != nil && ahead > max(*g.ahead, w.ahead)+maxWallSkew {
 		w.violation("group %s: wall time is %v ahead under leader %s, up from %v", s.Group, ahead, s.Leader, *g.ahead)
 	}
 	g.ahead = &ahead
 }
 
 // status checks a replica's status, and records the entries that it shows to be committed.
-func (w *watch) status(node string, s group.Status) {
+func (w *monitor) status(node string, s group.Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g := w.group(s.Group, s.Replica)
 	g.safety.Digest(s.Group, node, s.Applied, strconv.FormatUint(s.Digest, 16))
-	if s.Serving && g.safety.Leader(s.Group, node, s.Term) && slices.Contains(w.lives.apart, node) {
-		w.lives.led = w.now()
+	if s.Serving && g.safety.Leader(s.Group, node, s.Term) && slices.Contains(w.generations.lost, node) {
+		w.generations.lastElection = w.now()
 	}
 	for ; g.applied < s.Applied; g.applied++ {
 		if at, ok := g.stored[s.Replica][g.applied+1]; ok {
@@ -141,16 +143,16 @@ func (w *watch) status(node string, s group.Status) {
 }
 
 // disk returns the observer for a node's disk.
-func (w *watch) disk(node string) diskWatch { return diskWatch{w, node} }
+func (w *monitor) disk(node string) diskMonitor { return diskMonitor{w, node} }
 
 // diskMonitor is a [simdisk.Observer] that checks the durable writes of one node.
-type diskWatch struct {
-	*watch
+type diskMonitor struct {
+	*monitor
 	node string
 }
 
 // replica returns the group state and the replica name for a storage directory.
-func (d diskWatch) replica(dir string) (g *groupWatch, name string) {
+func (d diskMonitor) replica(dir string) (g *groupState, name string) {
 	group, number, _ := strings.Cut(dir, "#")
 	name = d.node
 	if number != "" {
@@ -160,7 +162,7 @@ func (d diskWatch) replica(dir string) (g *groupWatch, name string) {
 }
 
 // LogsStored checks the Log Matching property.
-func (d diskWatch) LogsStored(name string, logs []*raft.Log) {
+func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
@@ -181,7 +183,7 @@ func (d diskWatch) LogsStored(name string, logs []*raft.Log) {
 }
 
 // VoteStored checks that a replica votes for at most one candidate per term, and never in an earlier term.
-func (d diskWatch) VoteStored(name string, term uint64, candidate []byte) {
+func (d diskMonitor) VoteStored(name string, term uint64, candidate []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
@@ -195,7 +197,7 @@ func (d diskWatch) VoteStored(name string, term uint64, candidate []byte) {
 // LogsDeleted checks that a replica deletes a committed entry only if a snapshot covers it. There is one
 // exception: a leader of an earlier term may overwrite the entry on a replica that has not seen the later term,
 // because that replica was not in the quorum that committed it.
-func (d diskWatch) LogsDeleted(name string, from, to uint64) {
+func (d diskMonitor) LogsDeleted(name string, from, to uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
@@ -204,7 +206,7 @@ func (d diskWatch) LogsDeleted(name string, from, to uint64) {
 		if index < from || index > to {
 			continue
 		}
-		if at, ok := g.committed[index]; ok && at == stored[index] && index > g.kept[replica] && g.terms[replica] >= g.since[index] {
+		if at, ok := g.committed[index]; ok && at == stored[index] && index > g.snapshotted[replica] && g.terms[replica] >= g.since[index] {
 			d.violation("group %s: replica %s deleted committed entry %d of term %d, which no snapshot covers", name, replica, index, at.term)
 		}
 		delete(stored, index)
@@ -212,7 +214,7 @@ func (d diskWatch) LogsDeleted(name string, from, to uint64) {
 }
 
 // TermStored checks that a replica's term never decreases.
-func (d diskWatch) TermStored(name string, term uint64) {
+func (d diskMonitor) TermStored(name string, term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
@@ -223,11 +225,11 @@ func (d diskWatch) TermStored(name string, term uint64) {
 }
 
 // SnapshotStored checks that a snapshot ends with the entry that was committed at its index.
-func (d diskWatch) SnapshotStored(name string, index, term uint64) {
+func (d diskMonitor) SnapshotStored(name string, index, term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
-	g.kept[replica] = max(g.kept[replica], index)
+	g.snapshotted[replica] = max(g.snapshotted[replica], index)
 	if was, ok := g.committed[index]; ok && was.term != term {
 		d.violation("group %s: replica %s stored a snapshot at index %d, term %d, but the committed entry has term %d", name, replica, index, term, was.term)
 	}
