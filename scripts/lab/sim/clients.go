@@ -60,7 +60,7 @@ type timedConn struct {
 
 func (c timedConn) setDeadline() {
 	if c.limited {
-		c.SetDeadline(time.Now().Add(patience))
+		c.SetDeadline(time.Now().Add(replyTimeout))
 	}
 }
 
@@ -93,7 +93,7 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	}
 	for i, c := range r.suite.KVClients {
 		step := func(node string, conn suite.Conn) error { return c.Step(r.suite.Recorder, node, conn.Pipe) }
-		clients.Go(func() { r.runClient(i, 1, 100, r.plan.thinking, true, step) })
+		clients.Go(func() { r.runClient(i, 1, 100, r.plan.thinkTime, true, step) })
 	}
 	for i, a := range r.suite.Actors {
 		if a.Role >= suite.CacheWriter && r.has("recover") {
@@ -101,7 +101,7 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 		}
 		pause, ok := maxPause[a.Role]
 		if !ok {
-			pause = r.plan.thinking
+			pause = r.plan.thinkTime
 		}
 		least := 1
 		if a.Role >= suite.CacheReader {

@@ -20,12 +20,12 @@ var faults = []fault{
 	{"crash-at-write", crashAtWrite},
 	{"move", moveAll},
 	{"terminate", terminateSome},
-	{"cut", cutOff},
-	{"one-way", cutOneWay},
+	{"cut", partitionNodes},
+	{"one-way", partitionOneWay},
 	{"bridge", bridge},
-	{"region-cut", cutRegion},
+	{"region-cut", partitionRegion},
 	{"slow-replies", slowReplies},
-	{"late-word", lateWord},
+	{"late-word", staleLeader},
 	{"reset", resetStreams},
 	{"storm", storm},
 	{"disk-stall", stallDisk},
@@ -34,11 +34,11 @@ var faults = []fault{
 	{"disk-full", fillDisk},
 	{"disk-low", scarceSpace},
 	{"wall", jumpWall},
-	{"transfer", transferLead},
+	{"transfer", transferLeadership},
 	{"wipe", wipeDisk},
 	{"leave", leaveCluster},
 	{"region", changeRegions},
-	{"place", moveKeys},
+	{"place", migrateKeys},
 	{"recover", recoverRegion},
 	{"restore", restoreKeys},
 	{"may-restart", rollingRestart},
@@ -125,7 +125,7 @@ func terminateSome(r *run, rng *rand.Rand) bool {
 }
 
 // partition partitions two sets of nodes for d. Clients still reach all nodes.
-func (r *run) apart(one, other []string, d time.Duration) {
+func (r *run) partition(one, other []string, d time.Duration) {
 	for _, a := range one {
 		for _, b := range other {
 			r.cluster.Net.Cut(a, b)
@@ -145,16 +145,16 @@ func (r *run) others(not ...string) []string {
 
 func outage(rng *rand.Rand) time.Duration { return between(rng, 100*time.Millisecond, 20*time.Second) }
 
-func cutOff(r *run, rng *rand.Rand) bool {
+func partitionNodes(r *run, rng *rand.Rand) bool {
 	side := []string{r.target(rng)}
 	if rng.IntN(2) == 0 {
 		side = r.some(rng, len(r.nodes)-1)
 	}
-	r.apart(side, r.others(side...), outage(rng))
+	r.partition(side, r.others(side...), outage(rng))
 	return true
 }
 
-func cutOneWay(r *run, rng *rand.Rand) bool {
+func partitionOneWay(r *run, rng *rand.Rand) bool {
 	victim := r.target(rng)
 	others := r.others(victim)
 	if rng.IntN(2) == 0 {
@@ -183,16 +183,16 @@ func bridge(r *run, rng *rand.Rand) bool {
 		return false
 	}
 	half := 1 + rng.IntN(len(names)-1)
-	r.apart(names[:half], names[half:], outage(rng))
+	r.partition(names[:half], names[half:], outage(rng))
 	return true
 }
 
-func cutRegion(r *run, rng *rand.Rand) bool {
+func partitionRegion(r *run, rng *rand.Rand) bool {
 	if len(r.plan.regions) < 2 {
 		return false
 	}
 	inside := r.inRegion(r.plan.regions[rng.IntN(len(r.plan.regions))].Name)
-	r.apart(inside, r.others(inside...), outage(rng))
+	r.partition(inside, r.others(inside...), outage(rng))
 	return true
 }
 
@@ -213,7 +213,7 @@ func slowReplies(r *run, rng *rand.Rand) bool {
 // staleLeader has a new leader elected before the old one notices. Messages to the old leader are delayed, but
 // not enough to make it step down. Then either its own messages are dropped, or it is asked to transfer
 // leadership.
-func lateWord(r *run, rng *rand.Rand) bool {
+func staleLeader(r *run, rng *rand.Rand) bool {
 	groups := r.groups()
 	name := groups[rng.IntN(len(groups))]
 	victim := r.cluster.Leader(name)
@@ -260,16 +260,16 @@ func storm(r *run, rng *rand.Rand) bool {
 		Rand: suite.Rand(rng.Uint64(), "storm"), Jitter: between(rng, 10*time.Millisecond, time.Second), Loss: 0.3 * rng.Float64(), Duplicate: 0.3 * rng.Float64(),
 	})
 	r.nemesis.pause(outage(rng))
-	r.cluster.Net.SetNoise(r.weather())
+	r.cluster.Net.SetNoise(r.noise())
 	return true
 }
 
 // onDisks injects a fault into the disks of the named nodes for d. why is the fatal error that the fault may
 // cause, or "" if it must cause none.
-func (r *run) onDisks(names []string, why excuse, d time.Duration, begin, end func(*simdisk.Disk)) {
+func (r *run) onDisks(names []string, why fatalReason, d time.Duration, begin, end func(*simdisk.Disk)) {
 	for _, name := range names {
 		if why != "" {
-			r.nodes[name].trouble(why, 1)
+			r.nodes[name].trackFault(why, 1)
 		}
 		begin(r.nodes[name].disk)
 	}
@@ -277,7 +277,7 @@ func (r *run) onDisks(names []string, why excuse, d time.Duration, begin, end fu
 	for _, name := range names {
 		end(r.nodes[name].disk)
 		if why != "" {
-			r.nodes[name].trouble(why, -1)
+			r.nodes[name].trackFault(why, -1)
 		}
 	}
 }
@@ -317,11 +317,11 @@ func scarceSpace(r *run, rng *rand.Rand) bool {
 	}
 	room := []uint64{lowSpace, noSpace}[rng.IntN(2)]
 	for _, name := range victims {
-		r.nodes[name].room.Store(room)
+		r.nodes[name].spaceCap.Store(room)
 	}
 	r.nemesis.pause(outage(rng))
 	for _, name := range victims {
-		r.nodes[name].room.Store(0)
+		r.nodes[name].spaceCap.Store(0)
 	}
 	return true
 }
@@ -333,7 +333,7 @@ func jumpWall(r *run, rng *rand.Rand) bool {
 }
 
 // transferLeadership requests a random leadership transfer, which may be impossible.
-func transferLead(r *run, rng *rand.Rand) bool {
+func transferLeadership(r *run, rng *rand.Rand) bool {
 	groups := r.groups()
 	return r.transfer(r.anyNode(rng), groups[rng.IntN(len(groups))], r.anyNode(rng))
 }
@@ -376,8 +376,8 @@ func leaveCluster(r *run, rng *rand.Rand) bool {
 	defer r.wiping.Unlock()
 	name := r.target(rng)
 	n := r.nodes[name]
-	n.trouble(hasLeft, 1)
-	defer n.trouble(hasLeft, -1)
+	n.trackFault(hasLeft, 1)
+	defer n.trackFault(hasLeft, -1)
 	_, _ = r.operator(r.anyNode(rng))("PHONON.NODE", "LEAVE", name, "FORCE") // the command may take effect despite an error
 	r.nemesis.pause(between(rng, 0, 25*time.Second))
 	for { // retry even after the faults have ended: the run must end with all nodes
@@ -419,7 +419,7 @@ func changeRegions(r *run, rng *rand.Rand) bool {
 
 // migrateKeys migrates the keys of some workloads to other groups a few times, and cancels some of the
 // migrations.
-func moveKeys(r *run, rng *rand.Rand) bool {
+func migrateKeys(r *run, rng *rand.Rand) bool {
 	regions := r.groups()[1:]
 	done := false
 	for range 1 + rng.IntN(4) {

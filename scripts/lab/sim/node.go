@@ -18,11 +18,11 @@ type node struct {
 	down int
 	// activeFaults counts the node's current faults by the fatal error that each may cause. allowed holds the
 	// errors of all faults that the current process has been exposed to.
-	troubles map[excuse]int
-	excuses  map[excuse]bool
+	activeFaults map[fatalReason]int
+	allowed      map[fatalReason]bool
 
-	dying atomic.Bool   // the process has reported a fatal error
-	room  atomic.Uint64 // if not 0, caps the free space that the node sees
+	dying    atomic.Bool   // the process has reported a fatal error
+	spaceCap atomic.Uint64 // if not 0, caps the free space that the node sees
 }
 
 // lowSpace is enough free space for a while, but less than a node needs in the long run.
@@ -34,7 +34,7 @@ const noSpace = 1 << 20
 // space returns the free and total space that the node sees.
 func (n *node) space() (free, total uint64, err error) {
 	free, total = n.disk.Free()
-	if room := n.room.Load(); room > 0 {
+	if room := n.spaceCap.Load(); room > 0 {
 		free = min(free, room)
 	}
 	return free, total, nil
@@ -49,32 +49,32 @@ func (l lock) Lock() { l <- struct{}{} }
 func (l lock) Unlock() { <-l }
 
 // fatalReason is a substring of a fatal error that a fault may cause.
-type excuse string
+type fatalReason string
 
 const (
-	diskHangs excuse = "has hung"
-	diskFails excuse = "input/output error"
-	hasLeft   excuse = "was removed"
-	diskFull  excuse = "no space left" // even for the small writes that elections need
+	diskHangs fatalReason = "has hung"
+	diskFails fatalReason = "input/output error"
+	hasLeft   fatalReason = "was removed"
+	diskFull  fatalReason = "no space left" // even for the small writes that elections need
 )
 
 // trackFault records the start (by is 1) or end (by is -1) of a fault that may cause the fatal error why.
-func (n *node) trouble(why excuse, by int) {
+func (n *node) trackFault(why fatalReason, by int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.troubles[why] += by
-	if n.troubles[why] > 0 {
-		n.excuses[why] = true
+	n.activeFaults[why] += by
+	if n.activeFaults[why] > 0 {
+		n.allowed[why] = true
 	}
 }
 
 // mayExit reports whether the fatal error err is explained by an injected fault or by a power failure in
 // progress.
-func (n *node) mayEnd(err error) bool {
+func (n *node) mayExit(err error) bool {
 	if strings.Contains(err.Error(), simdisk.ErrGone.Error()) {
 		return true
 	}
-	for why := range n.excuses {
+	for why := range n.allowed {
 		if strings.Contains(err.Error(), string(why)) {
 			return true
 		}
@@ -89,5 +89,5 @@ func (n *node) healDisk() {
 	n.disk.Slow(0, 0)
 	n.disk.Fail(nil)
 	n.disk.Fill(false)
-	n.room.Store(0)
+	n.spaceCap.Store(0)
 }

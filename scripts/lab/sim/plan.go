@@ -18,30 +18,30 @@ import (
 
 // The limits of a run.
 const (
-	minFaulty = 20 * time.Second // the duration of the fault phase
-	maxFaulty = 90 * time.Second
-	maxGap    = 6 * time.Second // between the starts of two faults
+	minFaultPhase = 20 * time.Second // the duration of the fault phase
+	maxFaultPhase = 90 * time.Second
+	maxGap        = 6 * time.Second // between the starts of two faults
 )
 
 // plan holds the choices that the seed makes before the run starts.
 type plan struct {
-	regions    []clustertest.Region
-	goal       placement.Goal
-	keys       placement.Default // the default placement of keys
-	reads      string            // the read mode: quorum or lease
-	everywhere []string          // the read-everywhere prefixes
-	store      simdisk.Kind
-	far        time.Duration // the round-trip time between regions
-	near       time.Duration // the round-trip time within a region
-	clients    int
-	orderOnly  bool // only the list-append workload runs
-	faulty     time.Duration
-	gap        time.Duration // the longest time between the starts of two faults
-	faults     []fault       // the fault kinds of this run
-	heldLevel  int           // the feature level at which the fault "upgrade-hold" starts the cluster
-	limits     group.Limits
-	settle     time.Duration
-	thinking   time.Duration // the longest pause of a client between two operations
+	regions           []clustertest.Region
+	goal              placement.Goal
+	keys              placement.Default // the default placement of keys
+	reads             string            // the read mode: quorum or lease
+	everywhere        []string          // the read-everywhere prefixes
+	store             simdisk.Kind
+	interRegionRTT    time.Duration // the round-trip time between regions
+	intraRegionRTT    time.Duration // the round-trip time within a region
+	clients           int
+	orderOnly         bool // only the list-append workload runs
+	faultPhase        time.Duration
+	gap               time.Duration // the longest time between the starts of two faults
+	faults            []fault       // the fault kinds of this run
+	heldLevel         int           // the feature level at which the fault "upgrade-hold" starts the cluster
+	limits            group.Limits
+	leaderReturnDelay time.Duration
+	thinkTime         time.Duration // the longest pause of a client between two operations
 }
 
 // shapes lists the topologies that seeds choose from, as the number of nodes per region.
@@ -50,16 +50,16 @@ var shapes = []string{"2+2", "2+2", "2+2", "2+2+1", "2+2+1", "2+1+1", "1+1+1", "
 func makePlan(o Options) (plan, error) {
 	rng := suite.Rand(o.Seed, "plan")
 	p := plan{
-		goal:     placement.GoalNode,
-		store:    []simdisk.Kind{simdisk.Bolt, simdisk.WAL}[rng.IntN(2)],
-		far:      between(rng, time.Millisecond, 150*time.Millisecond),
-		near:     between(rng, 0, 5*time.Millisecond),
-		clients:  3 + rng.IntN(4),
-		faulty:   between(rng, minFaulty, maxFaulty),
-		gap:      between(rng, time.Second, maxGap),
-		limits:   randomLimits(rng),
-		settle:   between(rng, time.Second, 30*time.Second),
-		thinking: between(rng, 20*time.Millisecond, 400*time.Millisecond),
+		goal:              placement.GoalNode,
+		store:             []simdisk.Kind{simdisk.Bolt, simdisk.WAL}[rng.IntN(2)],
+		interRegionRTT:    between(rng, time.Millisecond, 150*time.Millisecond),
+		intraRegionRTT:    between(rng, 0, 5*time.Millisecond),
+		clients:           3 + rng.IntN(4),
+		faultPhase:        between(rng, minFaultPhase, maxFaultPhase),
+		gap:               between(rng, time.Second, maxGap),
+		limits:            randomLimits(rng),
+		leaderReturnDelay: between(rng, time.Second, 30*time.Second),
+		thinkTime:         between(rng, 20*time.Millisecond, 400*time.Millisecond),
 	}
 	if p.orderOnly = o.Workload == OrderWorkload; !p.orderOnly && o.Workload != "" {
 		return p, fmt.Errorf("unknown workload %q", o.Workload)
@@ -140,5 +140,5 @@ func (p plan) String() string {
 		kinds = append(kinds, f.name)
 	}
 	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, %s, RTT %v, %d clients, %s for %v", strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads, p.store,
-		p.far.Round(time.Millisecond), p.clients, strings.Join(kinds, " and "), p.faulty.Round(time.Second))
+		p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
 }

@@ -32,7 +32,7 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	}
 	defer done()
 	if !r.nemesis.await(func() bool {
-		return r.missing() == nil && r.copied() && r.operator(r.cluster.Names()[0]).NoMigration() == nil
+		return r.allReady() == nil && r.caughtUp() && r.operator(r.cluster.Names()[0]).NoMigration() == nil
 	}) {
 		return false
 	}
@@ -44,7 +44,7 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	split := history.Recovery{Partitioned: r.monitor.now(), Rejoined: map[string]time.Duration{}}
 	lost, marked := r.recoverGroups(out[0], split.Partitioned)
 	r.nemesis.pause(between(rng, 0, 20*time.Second))
-	r.outranks(out[0], in[0])
+	r.checkFencing(out[0], in[0])
 	split.LossFrom, split.Healed = min(lost, split.Partitioned), r.monitor.now()
 	split.LastElection = r.monitor.regionReturning()
 	back()
@@ -63,14 +63,14 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 		r.nemesis.pause(time.Second)
 	}
 	if lost != history.Never { // otherwise every group still had a quorum
-		r.splits = append(r.splits, split)
+		r.recoveries = append(r.recoveries, split)
 	}
 	return true
 }
 
 // checkFencing checks that a recovered group issues higher fencing tokens than the partitioned region that
 // keeps serving. It acquires the same lock on both sides.
-func (r *run) outranks(recovered, apart string) {
+func (r *run) checkFencing(recovered, apart string) {
 	token := func(node string) int64 {
 		v, err := r.reply(node, "LOCK.ACQUIRE", "fence", node, "1")
 		if err != nil || len(v.Elems) == 0 {
@@ -94,7 +94,7 @@ func (r *run) inRegion(region string) (inside []string) {
 }
 
 // allGroups returns all groups of the cluster, including those of added regions, with the system group first.
-func (r *run) present() []string {
+func (r *run) allGroups() []string {
 	groups := []string{placement.System}
 	for _, name := range r.cluster.Names() {
 		if n := r.cluster.Node(name); n != nil {
@@ -110,10 +110,10 @@ func (r *run) present() []string {
 }
 
 // maxLag is the number of entries by which a replica may lag and still count as up to date.
-const fewEntries = 50
+const maxLag = 50
 
 // caughtUp reports whether every region has an up-to-date replica of every group.
-func (r *run) copied() bool {
+func (r *run) caughtUp() bool {
 	last, copies := map[string]uint64{}, map[[2]string]uint64{}
 	for _, region := range r.plan.regions {
 		for _, name := range r.inRegion(region.Name) {
@@ -126,8 +126,8 @@ func (r *run) copied() bool {
 		}
 	}
 	for _, region := range r.plan.regions {
-		for _, group := range r.present() {
-			if applied := copies[[2]string{region.Name, group}]; applied == 0 || applied+fewEntries < last[group] {
+		for _, group := range r.allGroups() {
+			if applied := copies[[2]string{region.Name, group}]; applied == 0 || applied+maxLag < last[group] {
 				return false
 			}
 		}
@@ -138,7 +138,7 @@ func (r *run) copied() bool {
 // redundant reports whether every group survives the loss of any one disk. A group that was just recovered has
 // fewer voters, and one whose nodes came back with empty disks still counts the lost replicas as voters.
 func (r *run) redundant() bool {
-	for _, group := range r.present() {
+	for _, group := range r.allGroups() {
 		leader := r.cluster.Leader(group)
 		if leader == "" {
 			return false
@@ -200,30 +200,30 @@ func (r *run) takeAway(region string, in []string, rng *rand.Rand) (back func())
 // recovered state, and returns that time.
 func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Duration, marked func(node string) time.Duration) {
 	lost = history.Never
-	writes, _ := marks(r.monitor.now())
-	time.Sleep(noticed)
+	writes, _ := markers(r.monitor.now())
+	time.Sleep(leaderLossNoticed)
 	r.until(func() error {
 		var errs []error
-		for _, group := range r.present() {
+		for _, group := range r.allGroups() {
 			lossFrom, err := r.operator(through).Recover(group, func(string) { r.monitor.groupRecovered(group) })
 			errs = append(errs, err)
 			switch since := r.monitor.now() - time.Since(lossFrom); {
 			case group == placement.System || lossFrom.IsZero():
-			case since > cut-idle:
+			case since > cut-idleAfter:
 				lost = min(lost, since)
 			default:
-				lost = min(lost, cut-underWay)
+				lost = min(lost, cut-replicationLag)
 			}
 		}
 		return errors.Join(append(errs, r.expect(through, writes, "OK"))...)
 	})
 	// Write new markers: the first ones may still be in flight to the lost region.
 	value := r.monitor.now()
-	writes, reads := marks(value)
+	writes, reads := markers(value)
 	r.until(func() error { return r.expect(through, writes, "OK") })
 	return lost, func(node string) time.Duration {
 		r.until(func() error {
-			if err := r.forgotten(node); err != nil {
+			if err := r.droppedOldReplicas(node); err != nil {
 				return err
 			}
 			if r.expect(node, reads, value.String()) == nil {
@@ -238,7 +238,7 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 
 // droppedOldReplicas returns an error while node uses a replica from before the recovery. Markers cannot show
 // that for groups that hold only sessions.
-func (r *run) forgotten(node string) error {
+func (r *run) droppedOldReplicas(node string) error {
 	if n := r.cluster.Node(node); n != nil {
 		for _, s := range n.Statuses() {
 			if r.monitor.outdated(s.Group, s.Replica) {
@@ -250,7 +250,7 @@ func (r *run) forgotten(node string) error {
 }
 
 // markers returns commands that write value to keys in all groups, and commands that read them.
-func marks(value time.Duration) (writes, reads [][]string) {
+func markers(value time.Duration) (writes, reads [][]string) {
 	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", "last", appends.Everywhere, appends.Ordinary, ""} { // the prefixes that may have their own placement rule
 		for i := range 20 {
 			key := fmt.Sprint(prefix, "mark:", i)
@@ -262,12 +262,12 @@ func marks(value time.Duration) (writes, reads [][]string) {
 
 const (
 	// leaderLossNoticed is the longest it takes the surviving nodes to notice that their leader is gone.
-	noticed = 5 * time.Second
+	leaderLossNoticed = 5 * time.Second
 	// A group whose last write was more than idleAfter before the partition has no keys in use.
-	idle = 5 * time.Second
+	idleAfter = 5 * time.Second
 	// replicationLag is how long before the partition an idle group can have acknowledged a write that never
 	// reached the other regions.
-	underWay = time.Second
+	replicationLag = time.Second
 )
 
 // until retries do until it succeeds, and reports a violation after recoveredWithin.

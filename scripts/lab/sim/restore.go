@@ -25,15 +25,15 @@ const (
 )
 
 // restoreScenario backs up the keys under a unique prefix, damages them, and restores them in place.
-type mishap struct {
-	r      *run
-	rng    *rand.Rand
-	prefix string
-	file   bytes.Buffer
-	saved  string // the content of the backup
-	spoilt string // the content after the damage, or "" if unknown
-	token  int64  // the highest fencing token issued so far
-	held   int64  // the token of a lock acquired after the backup, or 0 if uncertain
+type restoreScenario struct {
+	r       *run
+	rng     *rand.Rand
+	prefix  string
+	file    bytes.Buffer
+	saved   string // the content of the backup
+	damaged string // the content after the damage, or "" if unknown
+	token   int64  // the highest fencing token issued so far
+	held    int64  // the token of a lock acquired after the backup, or 0 if uncertain
 }
 
 // restoreKeys runs a restoreScenario, one at a time. Once the keys are damaged, the operator retries until the
@@ -43,7 +43,7 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 		return false
 	}
 	defer r.restoring.Unlock()
-	m := &mishap{r: r, rng: rng}
+	m := &restoreScenario{r: r, rng: rng}
 	for _, step := range []func() error{m.fill, m.save} {
 		for step() != nil {
 			if !r.nemesis.active() {
@@ -63,7 +63,7 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 
 // fill writes the keys. Each attempt uses a new prefix, because a write with an unknown outcome may still
 // execute.
-func (m *mishap) fill() error {
+func (m *restoreScenario) fill() error {
 	m.prefix = fmt.Sprintf("%s%d:", savedPrefix, m.rng.Uint32())
 	writes := [][]string{{"LOCK.ACQUIRE", m.lock(), "before", "3600000"}}
 	for i := range savedKeys {
@@ -79,12 +79,14 @@ func (m *mishap) fill() error {
 	return err
 }
 
-func (m *mishap) lock() string { return m.prefix + "lock" }
+func (m *restoreScenario) lock() string { return m.prefix + "lock" }
 
-func (m *mishap) key(kind string, i int) string { return fmt.Sprint(m.prefix, "key:", kind, i) }
+func (m *restoreScenario) key(kind string, i int) string {
+	return fmt.Sprint(m.prefix, "key:", kind, i)
+}
 
 // send sends commands to a random node. It returns an error if any reply is an error.
-func (m *mishap) send(commands [][]string) ([]resp.Value, error) {
+func (m *restoreScenario) send(commands [][]string) ([]resp.Value, error) {
 	replies, err := m.r.replies(m.r.anyNode(m.rng), commands)
 	for _, v := range replies {
 		if v.IsError() {
@@ -95,7 +97,7 @@ func (m *mishap) send(commands [][]string) ([]resp.Value, error) {
 }
 
 // content returns all keys with the prefix, except for the lock, and their values.
-func (m *mishap) content() (string, error) {
+func (m *restoreScenario) content() (string, error) {
 	reads := [][]string{{"KEYS", m.prefix + "key:*"}}
 	for i := range savedKeys {
 		reads = append(reads, []string{"GET", m.key("text", i)}, []string{"LRANGE", m.key("list", i), "0", "-1"}, []string{"HGETALL", m.key("hash", i)})
@@ -113,7 +115,7 @@ func (m *mishap) content() (string, error) {
 }
 
 // job returns a backup job that connects to a random node, as phononctl does.
-func (m *mishap) job() (j *backup.Job, done func()) {
+func (m *restoreScenario) job() (j *backup.Job, done func()) {
 	c, err := m.r.cluster.Operator(m.r.anyNode(m.rng), 0)
 	if err != nil {
 		m.r.t.Fatal(err)
@@ -121,7 +123,7 @@ func (m *mishap) job() (j *backup.Job, done func()) {
 	return &backup.Job{Client: c}, func() { c.Close() }
 }
 
-func (m *mishap) save() error {
+func (m *restoreScenario) save() error {
 	j, done := m.job()
 	defer done()
 	ctx, cancel := context.WithTimeout(context.Background(), restoreTimeout)
@@ -132,7 +134,7 @@ func (m *mishap) save() error {
 }
 
 // damage deletes, changes and adds keys. It also deletes the lock, and another owner acquires it.
-func (m *mishap) damage() {
+func (m *restoreScenario) damage() {
 	writes := [][]string{{"DEL", m.lock()}, {"LOCK.ACQUIRE", m.lock(), "since", "3600000"}, {"SET", m.key("new", 0), "x"}}
 	for i := range savedKeys {
 		writes = append(writes, [][]string{
@@ -142,13 +144,13 @@ func (m *mishap) damage() {
 	if replies, err := m.send(writes); err == nil {
 		m.held = replies[1].Elems[0].Int
 		m.token = max(m.token, m.held)
-		m.spoilt, _ = m.content()
+		m.damaged, _ = m.content()
 	}
 }
 
 // restore retries the restore until it succeeds, as the manual advises. It returns false on timeout.
-func (m *mishap) restore() bool {
-	err := m.r.persist(m.rng, func() error {
+func (m *restoreScenario) restore() bool {
+	err := m.r.retry(m.rng, func() error {
 		err := m.attempt()
 		if err != nil && m.rng.IntN(3) == 0 {
 			m.cancel()
@@ -163,7 +165,7 @@ func (m *mishap) restore() bool {
 
 // attempt restores the keys through a random node. During the faults, the operator may interrupt it at any
 // time.
-func (m *mishap) attempt() error {
+func (m *restoreScenario) attempt() error {
 	limit := restoreTimeout
 	if m.r.nemesis.active() {
 		limit = between(m.rng, 10*time.Millisecond, restoreTimeout)
@@ -174,34 +176,34 @@ func (m *mishap) attempt() error {
 	defer done()
 	_, pending, err := j.Replace(ctx, bytes.NewReader(m.file.Bytes()), m.prefix, false, backup.Unsaved)
 	if pending {
-		m.spoilt = ""
+		m.damaged = ""
 	}
 	if err != nil {
-		m.checkWhole("a failed restore")
+		m.checkUnchanged("a failed restore")
 	}
 	return err
 }
 
 // cancel rolls back an uncommitted restore.
-func (m *mishap) cancel() {
+func (m *restoreScenario) cancel() {
 	if _, err := m.send([][]string{{"PHONON.RESTORE", "CANCEL"}}); err == nil {
-		m.checkWhole("a cancelled restore")
+		m.checkUnchanged("a cancelled restore")
 	}
 }
 
 // checkUnchanged checks that no key has changed, unless a restore may have committed.
-func (m *mishap) checkWhole(after string) {
-	if m.spoilt == "" {
+func (m *restoreScenario) checkUnchanged(after string) {
+	if m.damaged == "" {
 		return
 	}
-	if now, err := m.content(); err == nil && now != m.spoilt {
-		m.r.monitor.violation("%s changed the keys: got %s, want %s", after, now, m.spoilt)
+	if now, err := m.content(); err == nil && now != m.damaged {
+		m.r.monitor.violation("%s changed the keys: got %s, want %s", after, now, m.damaged)
 	}
 }
 
 // checkEveryNode reads the restored strings through all nodes concurrently. If they are everywhere keys,
 // replicas may serve the reads.
-func (m *mishap) checkEveryNode() {
+func (m *restoreScenario) checkEveryNode() {
 	var reads [][]string
 	for i := range savedKeys {
 		reads = append(reads, []string{"GET", m.key("text", i)})
@@ -221,10 +223,10 @@ func (m *mishap) checkEveryNode() {
 }
 
 // check compares the restored keys with the backup, and checks that locks survive and fencing tokens increase.
-func (m *mishap) check() {
+func (m *restoreScenario) check() {
 	var now string
 	var replies []resp.Value
-	err := m.r.persist(m.rng, func() (err error) {
+	err := m.r.retry(m.rng, func() (err error) {
 		if now, err = m.content(); err == nil {
 			replies, err = m.send([][]string{{"LOCK.CHECK", m.lock(), fmt.Sprint(m.held)}, {"LOCK.ACQUIRE", m.lock() + ":next", "next", "1000"}})
 		}

@@ -16,7 +16,7 @@ const (
 	// an election and the return of leadership to the home region.
 	electedWithin = 10 * time.Second
 	// stepDownWithin is the longest that a leader keeps serving after it has lost its quorum.
-	deposed = 3 * time.Second
+	stepDownWithin = 3 * time.Second
 )
 
 // rollingRestart restarts each node as soon as the cluster reports that it may be restarted, and checks that
@@ -31,7 +31,7 @@ func rollingRestart(r *run, rng *rand.Rand) bool {
 		return false
 	}
 	defer done()
-	if !r.nemesis.await(func() bool { return r.missing() == nil }) {
+	if !r.nemesis.await(func() bool { return r.allReady() == nil }) {
 		return false
 	}
 	var starting sync.WaitGroup
@@ -39,7 +39,7 @@ func rollingRestart(r *run, rng *rand.Rand) bool {
 	names, wipe, restarted := r.cluster.Names(), rng.IntN(2) == 0, false
 	for _, i := range rng.Perm(len(names)) {
 		name := names[i]
-		if !r.dispensable(name, rng) {
+		if !r.awaitMayRestart(name, rng) {
 			break
 		}
 		restarted = true
@@ -48,7 +48,7 @@ func rollingRestart(r *run, rng *rand.Rand) bool {
 			r.keepDown([]string{name}, func(name string) bool { defer close(ended); return end(name) }, down)
 		})
 		<-ended
-		r.goesOn(name, rng)
+		r.checkAvailable(name, rng)
 	}
 	return restarted
 }
@@ -70,7 +70,7 @@ func (r *run) stopper(rng *rand.Rand, wipe bool) func(name string) bool {
 
 // awaitMayRestart waits until the cluster reports that a node may be restarted. It returns false if the faults
 // end first.
-func (r *run) dispensable(name string, rng *rand.Rand) bool {
+func (r *run) awaitMayRestart(name string, rng *rand.Rand) bool {
 	for r.nemesis.active() {
 		if r.mayRestart(r.anyNode(rng), name) {
 			return true
@@ -87,23 +87,23 @@ func (r *run) mayRestart(ask, name string) bool {
 		r.t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), replyTimeout)
 	defer cancel()
 	return suite.MayRestart(ctx, c, name) == nil
 }
 
 // checkAvailable checks that all groups accept writes without a node. It checks twice, because a leader that
 // has lost its quorum keeps serving briefly.
-func (r *run) goesOn(without string, rng *rand.Rand) {
-	if r.elects(without, rng) {
-		time.Sleep(deposed)
-		r.elects(without, rng)
+func (r *run) checkAvailable(without string, rng *rand.Rand) {
+	if r.awaitWritable(without, rng) {
+		time.Sleep(stepDownWithin)
+		r.awaitWritable(without, rng)
 	}
 }
 
 // awaitWritable waits until all groups accept writes without a node. On timeout it reports a violation and
 // returns false.
-func (r *run) elects(without string, rng *rand.Rand) bool {
+func (r *run) awaitWritable(without string, rng *rand.Rand) bool {
 	began, others := time.Now(), r.others(without)
 	for {
 		err := r.writable(others[rng.IntN(len(others))])
@@ -121,13 +121,13 @@ func (r *run) elects(without string, rng *rand.Rand) bool {
 
 // writable returns an error unless all groups have leaders, and those with keys accept writes through a node.
 func (r *run) writable(through string) error {
-	writes, _ := marks(r.monitor.now())
-	return errors.Join(r.led(), r.expect(through, append(writes, []string{"PHONON.NODE", "RESUME"}), "OK"))
+	writes, _ := markers(r.monitor.now())
+	return errors.Join(r.haveLeaders(), r.expect(through, append(writes, []string{"PHONON.NODE", "RESUME"}), "OK"))
 }
 
 // haveLeaders returns an error if any group has no leader.
-func (r *run) led() (err error) {
-	for _, group := range r.present() {
+func (r *run) haveLeaders() (err error) {
+	for _, group := range r.allGroups() {
 		if r.cluster.Leader(group) == "" {
 			err = errors.Join(err, fmt.Errorf("group %s has no leader", group))
 		}

@@ -31,29 +31,29 @@ const (
 	// availableWithin is the time after the last fault within which every node must serve every group. A hung
 	// disk is detected after 10 s, the supervisor waits before a restart, and raft retries an unreachable
 	// replica every 10 s.
-	wholeWithin = 60 * time.Second
+	availableWithin = 60 * time.Second
 	// coolDown is how long clients keep running after that, so that all locks expire.
-	calm = 8 * time.Second
+	coolDown = 8 * time.Second
 	// stableAfter is how long into the cool-down a request may still be rejected: a leader learns of other
 	// nodes' disk space only once a second.
-	wellAfter = 2 * time.Second
+	stableAfter = 2 * time.Second
 	// lockGrace is how late a lock may expire in the cool-down, because leadership may still return to the home
 	// region.
 	lockGrace = 3 * time.Second
 	// wakeWithin is how long, in the cool-down, a blocked client may wait for an available element, and a
 	// disconnected client may still be given one.
-	notice = 2 * time.Second
+	wakeWithin = 2 * time.Second
 	// leaderReturnTrips is the number of inter-region round trips added to wakeWithin, because leadership may
 	// still return to the home region. With leases, the transfer first waits for half an election timeout.
-	homewardTrips = 10
+	leaderReturnTrips = 10
 	// subSessionTrips is the number of extra inter-region round trips allowed for a session's first lock, which
 	// takes seven at best.
-	openingTrips = 10
+	subSessionTrips = 10
 	// requeueWithin is how long it may take to requeue elements that were in flight to clients that
 	// disconnected at the end.
-	putBack = 3 * time.Second
+	requeueWithin = 3 * time.Second
 	// replyTimeout is how long a client waits for a reply before it closes the connection.
-	patience = 15 * time.Second
+	replyTimeout = 15 * time.Second
 	// readyWithin is the timeout of a readiness check, for which a node contacts every group, some in other
 	// regions.
 	readyWithin = 15 * time.Second
@@ -66,25 +66,25 @@ const maxSteps = 100_000
 
 // run is one simulation: a cluster, its clients and its faults.
 type run struct {
-	t          *testing.T
-	plan       plan
-	seed       uint64
-	cluster    *clustertest.Cluster
-	nodes      map[string]*node
-	nemesis    *nemesis
-	monitor    *monitor
-	suite      *suite.Suite
-	splits     []history.Recovery
-	healed     time.Duration // when every node served every group again
-	lived      time.Duration // when the run ended
-	stacks     string        // all goroutine stacks, if the cluster did not recover in time
-	recovery   time.Duration
-	wiping     sync.Mutex // held until a node that lost its disk has all its replicas again
-	restoring  sync.Mutex // held during a restoreScenario
-	timing     sync.Mutex // held during the fault "clock-set"
-	walls      walls
-	upgrade    upgrade
-	localReads int // see countLocalReads
+	t           *testing.T
+	plan        plan
+	seed        uint64
+	cluster     *clustertest.Cluster
+	nodes       map[string]*node
+	nemesis     *nemesis
+	monitor     *monitor
+	suite       *suite.Suite
+	recoveries  []history.Recovery
+	healed      time.Duration // when every node served every group again
+	duration    time.Duration // when the run ended
+	stacks      string        // all goroutine stacks, if the cluster did not recover in time
+	recovery    time.Duration
+	wiping      sync.Mutex // held until a node that lost its disk has all its replicas again
+	restoring   sync.Mutex // held during a restoreScenario
+	timing      sync.Mutex // held during the fault "clock-set"
+	wallOffsets wallOffsets
+	upgrade     upgrade
+	localReads  int // see countLocalReads
 
 	ended      chan struct{} // closed when the clients must stop
 	ending     atomic.Bool   // set when nodes must not be restarted any more
@@ -96,11 +96,11 @@ func newRun(t *testing.T, o Options) *run {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{t: t, plan: p, seed: o.Seed, nodes: map[string]*node{}, monitor: newMonitor(), ended: make(chan struct{}), walls: walls{own: map[string]time.Duration{}}}
+	r := &run{t: t, plan: p, seed: o.Seed, nodes: map[string]*node{}, monitor: newMonitor(), ended: make(chan struct{}), wallOffsets: wallOffsets{own: map[string]time.Duration{}}}
 	start := time.Now()
 	r.monitor.now = func() time.Duration { return time.Since(start) }
 	r.cluster = clustertest.New(t, p.regions...)
-	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.settle
+	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.leaderReturnDelay
 	r.cluster.Configure = func(c *config.Config) {
 		c.DefaultPlacement, c.Reads = p.keys, p.reads
 		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureRepair { // older releases lack read-everywhere rules
@@ -126,7 +126,7 @@ func newRun(t *testing.T, o Options) *run {
 		d := simdisk.New(at, p.store, suite.Rand(o.Seed, "disk "+name))
 		d.Observe(r.monitor.disk(name))
 		r.cluster.SetDrift(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks drift by up to 1 %
-		r.nodes[name] = &node{name: name, disk: d, mu: make(lock, 1), troubles: map[excuse]int{}, excuses: map[excuse]bool{}}
+		r.nodes[name] = &node{name: name, disk: d, mu: make(lock, 1), activeFaults: map[fatalReason]int{}, allowed: map[fatalReason]bool{}}
 	}
 	if r.has("upgrade-hold") {
 		r.cluster.Level = p.heldLevel
@@ -136,8 +136,8 @@ func newRun(t *testing.T, o Options) *run {
 }
 
 // simulate starts the cluster, injects the faults, performs the final reads and stops the cluster.
-func (r *run) live() {
-	r.climate()
+func (r *run) simulate() {
+	r.resetNetwork()
 	for _, name := range r.cluster.Names() {
 		r.start(name)
 	}
@@ -155,15 +155,15 @@ func (r *run) live() {
 	watching.Go(func() { r.monitor.poll(r.cluster, stopMonitor) })
 	r.startClients(&clients)
 	r.nemesis.run()
-	whole := r.mend()
+	whole := r.heal()
 	r.healed = r.monitor.now()
 	if whole {
-		time.Sleep(calm)
+		time.Sleep(coolDown)
 	}
 	close(r.ended)
 	clients.Wait()
 	if whole {
-		time.Sleep(putBack)
+		time.Sleep(requeueWithin)
 		if err := r.suite.FinalReads(1); err != nil {
 			r.monitor.violation("%v", err)
 		}
@@ -172,45 +172,45 @@ func (r *run) live() {
 	}
 	close(stopMonitor)
 	watching.Wait()
-	r.lived = r.monitor.now()
+	r.duration = r.monitor.now()
 	r.end()
 }
 
 // resetNetwork sets the baseline latencies and noise of the network.
-func (r *run) climate() {
+func (r *run) resetNetwork() {
 	net, rng := r.cluster.Net, suite.Rand(r.seed, "climate")
 	for i, a := range r.plan.regions {
 		for _, b := range r.plan.regions[:i] {
-			net.Latency(a.Name, b.Name, time.Duration((0.5+rng.Float64())*float64(r.plan.far)))
+			net.Latency(a.Name, b.Name, time.Duration((0.5+rng.Float64())*float64(r.plan.interRegionRTT)))
 		}
-		net.Latency(a.Name, a.Name, r.plan.near)
+		net.Latency(a.Name, a.Name, r.plan.intraRegionRTT)
 	}
-	net.SetNoise(r.weather())
+	net.SetNoise(r.noise())
 }
 
 // noise returns the baseline jitter, loss and duplication.
-func (r *run) weather() simnet.Noise {
-	return simnet.Noise{Rand: suite.Rand(r.seed, "weather"), Jitter: r.plan.near + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
+func (r *run) noise() simnet.Noise {
+	return simnet.Noise{Rand: suite.Rand(r.seed, "weather"), Jitter: r.plan.intraRegionRTT + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
 }
 
 // heal ends all faults and waits until every node serves every group. After availableWithin it reports a
 // violation and returns false.
-func (r *run) mend() bool {
+func (r *run) heal() bool {
 	start := time.Now()
-	r.climate()
+	r.resetNetwork()
 	r.cluster.Net.HealAll()
 	for _, n := range r.nodes {
 		n.healDisk()
 		r.start(n.name)
 	}
 	for {
-		missing := r.missing()
+		missing := r.allReady()
 		if missing == nil {
 			r.recovery = time.Since(start)
 			return true
 		}
-		if time.Since(start) > wholeWithin {
-			r.monitor.violation("the cluster has not recovered %v after the last fault: %v", wholeWithin, missing)
+		if time.Since(start) > availableWithin {
+			r.monitor.violation("the cluster has not recovered %v after the last fault: %v", availableWithin, missing)
 			r.stacks = allStacks()
 			return false
 		}
@@ -232,7 +232,7 @@ func (r *run) waitLevel() {
 }
 
 // allReady returns nil if every node is running and serves every group.
-func (r *run) missing() error {
+func (r *run) allReady() error {
 	for _, name := range r.cluster.Names() {
 		if err := r.ready(name); err != nil {
 			return err
@@ -286,7 +286,7 @@ func (r *run) start(name string) {
 	}
 	n.up = true
 	n.dying.Store(false)
-	maps.DeleteFunc(n.excuses, func(why excuse, _ bool) bool { return n.troubles[why] == 0 })
+	maps.DeleteFunc(n.allowed, func(why fatalReason, _ bool) bool { return n.activeFaults[why] == 0 })
 	if err := r.cluster.TryStart(name); err != nil {
 		r.monitor.violation("start node %s: %v", name, err)
 		n.up = false
@@ -377,7 +377,7 @@ func (r *run) onFatal(name string, err error) {
 	r.cluster.Net.Crash(name)
 	r.restarting.Go(func() {
 		n.mu.Lock()
-		excused, up := n.mayEnd(err), n.up
+		excused, up := n.mayExit(err), n.up
 		n.mu.Unlock()
 		if !up {
 			return // the node was being stopped anyway

@@ -39,7 +39,7 @@ func newNemesis(r *run) *nemesis {
 // run injects faults for the planned duration, and returns when all of them have ended.
 func (s *nemesis) run() {
 	rng := suite.Rand(s.r.seed, "faults")
-	time.AfterFunc(s.r.plan.faulty, func() { close(s.over) })
+	time.AfterFunc(s.r.plan.faultPhase, func() { close(s.over) })
 	for s.active() {
 		f, own := s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
 		select {
@@ -67,11 +67,11 @@ func (r *run) has(kind string) bool {
 
 // operatorTimeout is how long after the last fault an operator may need to finish a procedure. Nodes may still
 // be catching up, and keys may be migrating.
-const late = 3 * time.Minute
+const operatorTimeout = 3 * time.Minute
 
 // retry calls do until it succeeds, as an operator would. It returns the last error once operatorTimeout has
 // passed since the faults ended.
-func (r *run) persist(rng *rand.Rand, do func() error) error {
+func (r *run) retry(rng *rand.Rand, do func() error) error {
 	var end time.Time
 	for {
 		err := do()
@@ -80,7 +80,7 @@ func (r *run) persist(rng *rand.Rand, do func() error) error {
 			return nil
 		case r.nemesis.active():
 		case end.IsZero():
-			end = time.Now().Add(late)
+			end = time.Now().Add(operatorTimeout)
 		case time.Now().After(end):
 			return err
 		}

@@ -9,7 +9,7 @@ import (
 
 // wallOffsets holds the offsets of the wall clocks. A node's own offset lasts for the rest of the run; the
 // common one is temporary.
-type walls struct {
+type wallOffsets struct {
 	mu     sync.Mutex
 	own    map[string]time.Duration
 	common time.Duration
@@ -17,25 +17,25 @@ type walls struct {
 
 // setWall sets a node's own wall clock offset.
 func (r *run) setWall(name string, ahead time.Duration) {
-	r.walls.mu.Lock()
-	defer r.walls.mu.Unlock()
-	r.walls.own[name] = ahead
-	r.cluster.SetWall(name, ahead+r.walls.common)
+	r.wallOffsets.mu.Lock()
+	defer r.wallOffsets.mu.Unlock()
+	r.wallOffsets.own[name] = ahead
+	r.cluster.SetWall(name, ahead+r.wallOffsets.common)
 }
 
 // setWalls sets the offset that all wall clocks have in addition to their own.
 func (r *run) setWalls(ahead time.Duration) {
-	r.walls.mu.Lock()
-	defer r.walls.mu.Unlock()
-	r.walls.common = ahead
+	r.wallOffsets.mu.Lock()
+	defer r.wallOffsets.mu.Unlock()
+	r.wallOffsets.common = ahead
 	for _, name := range r.cluster.Names() {
-		r.cluster.SetWall(name, ahead+r.walls.own[name])
+		r.cluster.SetWall(name, ahead+r.wallOffsets.own[name])
 	}
 }
 
 // staleClockReports is how long after the clocks are corrected a node may still use readings that its peers
 // reported before.
-const oldReadings = 30 * time.Second
+const staleClockReports = 30 * time.Second
 
 // setTime sets all clocks ahead for a while, as a faulty time server does. The cluster wall time follows and
 // stays wrong, so an operator must correct it, as with "phononctl clock set --yes".
@@ -50,7 +50,7 @@ func setTime(r *run, rng *rand.Rand) bool {
 	r.nemesis.pause(between(rng, 0, 30*time.Second))
 	r.setWalls(0)
 	corrected, unsure := time.Now(), false
-	err := r.persist(rng, func() error {
+	err := r.retry(rng, func() error {
 		if unsure = r.has("wall") && !r.nemesis.active(); unsure { // with individual offsets, the correct time may be unknowable
 			return nil
 		}
@@ -58,10 +58,10 @@ func setTime(r *run, rng *rand.Rand) bool {
 		switch {
 		case err != nil:
 			return err
-		case time.Since(corrected) < oldReadings:
+		case time.Since(corrected) < staleClockReports:
 			return fmt.Errorf("the clocks were corrected %v ago", time.Since(corrected))
 		}
-		return r.wrongTime()
+		return r.checkWallTime()
 	})
 	switch {
 	case err != nil:
@@ -74,7 +74,7 @@ func setTime(r *run, rng *rand.Rand) bool {
 
 // checkWallTime returns an error if a group's wall time is ahead, or if a group has no leader. A group without
 // client entries has no wall time.
-func (r *run) wrongTime() error {
+func (r *run) checkWallTime() error {
 	for _, name := range r.cluster.Names() {
 		n := r.cluster.Node(name)
 		if n == nil {
@@ -86,5 +86,5 @@ func (r *run) wrongTime() error {
 			}
 		}
 	}
-	return r.led()
+	return r.haveLeaders()
 }

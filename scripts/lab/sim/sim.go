@@ -50,19 +50,19 @@ func Run(t *testing.T, o Options) Result {
 	var r *run
 	synctest.Test(t, func(t *testing.T) {
 		r = newRun(t, o)
-		r.live()
+		r.simulate()
 	})
 	report := r.suite.Check(history.CheckOptions{
-		MaxDuration: answerWithin, Healed: r.healed, Grace: lockGrace, Stable: r.healed + wellAfter,
-		WakeWithin: notice + homewardTrips*r.plan.far, SubSessionDelay: openingTrips * r.plan.far,
-	}, r.splits)
+		MaxDuration: answerWithin, Healed: r.healed, Grace: lockGrace, Stable: r.healed + stableAfter,
+		WakeWithin: wakeWithin + leaderReturnTrips*r.plan.interRegionRTT, SubSessionDelay: subSessionTrips * r.plan.interRegionRTT,
+	}, r.recoveries)
 	observed, _ := r.monitor.found.List()
 	res := Result{
-		Seed: o.Seed, Plan: r.plan.String(), Virtual: r.lived, Totals: report.Totals, LocalReads: r.localReads,
+		Seed: o.Seed, Plan: r.plan.String(), Virtual: r.duration, Totals: report.Totals, LocalReads: r.localReads,
 		Faults: r.nemesis.count, Recovery: r.recovery, Violations: slices.Concat(observed, report.Violations),
 	}
 	if len(res.Violations) > 0 {
-		res.Log = fmt.Sprintf("recoveries: %+v\n%s%s", r.splits, r.cluster.Logs(), r.stacks)
+		res.Log = fmt.Sprintf("recoveries: %+v\n%s%s", r.recoveries, r.cluster.Logs(), r.stacks)
 	}
 	return res
 }

@@ -125,7 +125,7 @@ func runOne(t *testing.T) {
 // runSeed runs a seed in a child process with GOMAXPROCS=1, which makes reruns more alike.
 func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	res := Result{Seed: seed}
-	disks, err := os.MkdirTemp(memory(), diskDir)
+	disks, err := os.MkdirTemp(tmpfsDir(), diskDir)
 	if err != nil {
 		return res, err.Error()
 	}
@@ -134,8 +134,8 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 		"-faults="+*kinds, "-store="+*store, "-shape="+*shape, "-workload="+*workload, "-dir="+disks)
 	// Keep the data directories in memory too. A run is small, so garbage collection can be rare.
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "TMPDIR="+disks, "GOGC=400")
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
 	p, err := proctest.StartProcess(cmd)
 	if err != nil {
 		return res, err.Error()
@@ -144,7 +144,7 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	if err != nil {
 		return res, err.Error()
 	}
-	out := said.Bytes()
+	out := output.Bytes()
 	lines := bufio.NewScanner(bytes.NewReader(out))
 	lines.Buffer(nil, len(out)+1)
 	for lines.Scan() {
@@ -156,22 +156,22 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	}
 	switch {
 	case !ended:
-		return res, fmt.Sprintf("VIOLATION seed %d did not finish within %v (scaled for load): livelock or deadlock; %s", seed, seedTimeout, where(seed, out))
+		return res, fmt.Sprintf("VIOLATION seed %d did not finish within %v (scaled for load): livelock or deadlock; %s", seed, seedTimeout, saveOutput(seed, out))
 	case p.Code() != 0:
-		return res, fmt.Sprintf("seed %d: %v; %s\n%s\n%s", seed, cmd.ProcessState, where(seed, out), res.String(), tail(out))
+		return res, fmt.Sprintf("seed %d: %v; %s\n%s\n%s", seed, cmd.ProcessState, saveOutput(seed, out), res.String(), tail(out))
 	case len(res.Violations) > 0:
-		said := res.Log
+		output := res.Log
 		res.Log = ""
-		return res, fmt.Sprintf("%s\n%s", res.String(), where(seed, []byte(said)))
+		return res, fmt.Sprintf("%s\n%s", res.String(), saveOutput(seed, []byte(output)))
 	}
 	return res, ""
 }
 
 // saveOutput writes the output of a run to a file, and returns a text with the file name and the command that
 // repeats the run.
-func where(seed uint64, said []byte) string {
+func saveOutput(seed uint64, output []byte) string {
 	log := filepath.Join(os.TempDir(), fmt.Sprintf("phonond-sim-%d.log", seed))
-	if err := os.WriteFile(log, said, 0o600); err != nil {
+	if err := os.WriteFile(log, output, 0o600); err != nil {
 		log = err.Error()
 	}
 	return fmt.Sprintf("output: %s; rerun with: %s", log, command(seed))
@@ -220,7 +220,7 @@ const diskDir = "phonond-sim-"
 
 // tmpfsDir returns a directory in memory if there is one. Disk faults are simulated, so a real disk would only
 // cost time.
-func memory() string {
+func tmpfsDir() string {
 	const shared = "/dev/shm"
 	if info, err := os.Stat(shared); err == nil && info.IsDir() {
 		return shared
@@ -230,7 +230,7 @@ func memory() string {
 
 // sweepDisks removes directories left by killed runs. No run takes an hour, however busy the machine is.
 func sweepDisks() {
-	left, err := filepath.Glob(filepath.Join(memory(), diskDir+"*"))
+	left, err := filepath.Glob(filepath.Join(tmpfsDir(), diskDir+"*"))
 	if err != nil {
 		return
 	}

@@ -34,14 +34,14 @@ func (r *run) holdUpgrade() {
 // finishUpgrade checks that no leader has finished the held upgrade, and then finishes it.
 func (r *run) finishUpgrade() {
 	rng := suite.Rand(r.seed, "upgrade")
-	r.nemesis.pause(time.Duration(rng.Int64N(int64(r.plan.faulty))))
+	r.nemesis.pause(time.Duration(rng.Int64N(int64(r.plan.faultPhase))))
 	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
 		r.monitor.violation("a held upgrade finished on its own: %+v", v)
 	}
 	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", ""); err == nil && !v.IsError() {
 		r.monitor.violation("REF.MERGE was accepted during a held upgrade: %+v", v)
 	}
-	err := r.persist(rng, func() error {
+	err := r.retry(rng, func() error {
 		v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "FINISH")
 		if err == nil && v.Field("features").Int != system.Features {
 			err = fmt.Errorf("%+v", v)
