@@ -16,8 +16,8 @@ type Defect struct {
 	What string
 	File string // relative to the repository root
 	// Edits are applied in order.
-	Edits []Edit
-	Most  int // the maximum number of seeds needed to detect it
+	Edits    []Edit
+	MaxSeeds int // the maximum number of seeds needed to detect it
 	// Faults restricts the fault kinds; "" allows all. Some defects would otherwise take many more seeds.
 	Faults string
 	// Workload restricts the run to one workload; "" runs all.
@@ -26,7 +26,7 @@ type Defect struct {
 	// a detection.
 	Sign string
 	// Chaos holds the flags of the chaos test, for defects that virtual time cannot expose. MaxSeeds is then 0.
-	Torture []string
+	Chaos []string
 }
 
 // Edit replaces text that occurs exactly once in the file.

@@ -23,7 +23,7 @@ import (
 
 // The defects must be updated with the code. Type-checking each mutated package is much faster than compiling
 // it.
-func TestDefectsFitTheCode(t *testing.T) {
+func TestDefectEditsApplyAndTypeCheck(t *testing.T) {
 	packages := map[string]bool{}
 	for _, d := range All {
 		packages[proctest.Package(path.Dir(d.File))] = true

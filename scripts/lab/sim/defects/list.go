@@ -22,7 +22,7 @@ var All = []Defect{
 			"if replies, ok := o.replies(r.Seq); ok {",
 			"if replies, ok := o.replies(r.Seq); ok && false {",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "dedup-not-in-snapshot", What: "a snapshot misses the table of requests that were executed",
@@ -32,7 +32,7 @@ var All = []Defect{
 			{"e.uvarint(uint64(o.done.Len()))", "e.uvarint(0)"},
 			{"o.done.Scan(func(seq uint64, replies []resp.Value) bool {", "o.done.Scan(func(seq uint64, replies []resp.Value) bool {\nif true {\nreturn false\n}"},
 		},
-		Most: 200,
+		MaxSeeds: 200,
 	},
 	{
 		Name: "new-id", What: "a forwarder tries again with a new request id",
@@ -46,7 +46,7 @@ var All = []Defect{
 		a := r.try(q)
 `,
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "read-without-barrier", What: "a leader answers reads without asking anybody",
@@ -56,7 +56,7 @@ var All = []Defect{
 			"	next := g.nextDeadline.Load()\n",
 			"	next := g.nextDeadline.Load()\n	if next >= 0 {\n		done(nil)\n		return\n	}\n",
 		}},
-		Torture: []string{"-short", "-duration=20m", "-nemeses=pause-leader"},
+		Chaos: []string{"-short", "-duration=20m", "-nemeses=pause-leader"},
 	},
 	{
 		Name: "vote-in-two-writes", What: "a vote is stored as two values, one after the other",
@@ -68,7 +68,7 @@ var All = []Defect{
 			{"	if string(key) != keyVoteTerm {\n", "	if true {\n"},
 			{"	if string(key) != keyVoteCand {\n		return w.stable", "	if true {\n		return w.stable"},
 		},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "wall-stamps", What: "entries are stamped with the leader's own wall clock",
@@ -78,7 +78,7 @@ var All = []Defect{
 			"Stamp: stamp,",
 			"Stamp: wall,",
 		}},
-		Most: 100,
+		MaxSeeds: 100,
 	},
 	{
 		Name: "local-expiry", What: "every replica lets keys expire by its own clock instead of that in the log",
@@ -88,7 +88,7 @@ var All = []Defect{
 			{"import \"github.com/tidwall/btree\"\n", "import (\n	\"time\"\n\n	\"github.com/tidwall/btree\"\n)\n"},
 			{"e.deadline() < m.clock }", "e.deadline() < m.clock+time.Now().UnixMilli()-m.wall }"},
 		},
-		Most: 100,
+		MaxSeeds: 100,
 	},
 	{
 		Name: "map-order", What: "a command goes through a Go map",
@@ -98,7 +98,7 @@ var All = []Defect{
 			"	for _, element := range args[2:] {\n		l.push(at, string(element))\n	}\n",
 			"	order := map[int][]byte{}\n	for i, element := range args[2:] {\n		order[i] = element\n	}\n	for _, element := range order {\n		l.push(at, string(element))\n	}\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "uncertain-is-refused", What: "a write whose fate is not known is reported as not applied",
@@ -108,7 +108,7 @@ var All = []Defect{
 			"	if err := raftError(f.Error()); err != nil {\n		g.lostLead(lead)\n",
 			"	if err := raftError(f.Error()); err != nil {\n		g.lostLead(lead)\n		if errors.Is(err, ErrUncertain) {\n			err = ErrNotLeader\n		}\n",
 		}},
-		Most: 100,
+		MaxSeeds: 100,
 	},
 	{
 		Name: "failed-write-goes-on", What: "a write to the disk that failed counts as done",
@@ -118,14 +118,14 @@ var All = []Defect{
 			"	err := w.tryWrite(what, f)\n	if err != nil {\n		w.failed(what, err)\n	}\n	return err\n",
 			"	_ = w.tryWrite(what, f)\n	return nil\n",
 		}},
-		Most: 100,
+		MaxSeeds: 100,
 	},
 	{
 		Name: "leader-not-waited-for", What: "a leader answers before an entry is on its own disk",
-		Sign:  unexplained + `|was committed and is in no snapshot|` + differ + `|` + forgotten,
-		File:  "cluster/group/machine.go",
-		Edits: []Edit{{"	g.asyncLog.awaitCommitted(l.Index)\n", ""}},
-		Most:  200,
+		Sign:     unexplained + `|was committed and is in no snapshot|` + differ + `|` + forgotten,
+		File:     "cluster/group/machine.go",
+		Edits:    []Edit{{"	g.asyncLog.awaitCommitted(l.Index)\n", ""}},
+		MaxSeeds: 200,
 	},
 	{
 		Name: "no-first-entry", What: "a new leader serves before an entry of its term is applied",
@@ -135,14 +135,14 @@ var All = []Defect{
 			"		if err := f.Error(); err != nil {\n			return // the leadership is lost again\n		}\n		if done, ok := f.Response().(applied); !ok || done.void {\n			return\n		}\n",
 			"		_ = f\n",
 		}},
-		Most: 200,
+		MaxSeeds: 200,
 	},
 	{
 		Name: "replica-without-number", What: "a node with an empty disk votes in the place of the replica that it has lost",
-		Sign:  unexplained + `|goes back from term|votes for|` + differ,
-		File:  "cluster/placement/names.go",
-		Edits: []Edit{{"	if number == 0 {\n", "	if number < 1<<63 {\n"}},
-		Most:  200,
+		Sign:     unexplained + `|goes back from term|votes for|` + differ,
+		File:     "cluster/placement/names.go",
+		Edits:    []Edit{{"	if number == 0 {\n", "	if number < 1<<63 {\n"}},
+		MaxSeeds: 200,
 	},
 	{
 		Name: "clock-leaps", What: "a new leader puts the clock two seconds ahead",
@@ -152,7 +152,7 @@ var All = []Defect{
 			"		clock, start := g.agreeClock()\n",
 			"		clock, start := g.agreeClock()\n		clock += 2000\n",
 		}},
-		Most: 200,
+		MaxSeeds: 200,
 	},
 	{
 		Name: "refused-on-retry", What: "a request that may have been applied is answered from the state it made itself",
@@ -162,7 +162,7 @@ var All = []Defect{
 			"if _, ok := g.Refuse(q.calls); !ok || q.maybe || len(q.watched) > 0 {",
 			"if _, ok := g.Refuse(q.calls); !ok || len(q.watched) > 0 {",
 		}},
-		Most: 300,
+		MaxSeeds: 300,
 	},
 	{
 		Name: "watch-ignored", What: "EXEC does not look at what was watched",
@@ -172,7 +172,7 @@ var All = []Defect{
 			"return !slices.ContainsFunc(r.Reads, func(read command.KeyVersion) bool { return !m.Unchanged(read) })",
 			"return !slices.ContainsFunc(r.Reads, func(command.KeyVersion) bool { return false })",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "script-stops-halfway", What: "a disk without room stops scripts that have written",
@@ -182,7 +182,7 @@ var All = []Defect{
 			"	if cmd.Has(command.DenyOOM) && !s.wrote {",
 			"	if cmd.Has(command.DenyOOM) {",
 		}},
-		Most: 200,
+		MaxSeeds: 200,
 	},
 	{
 		Name: "wait-with-new-id", What: "a blocking pop that is sent again is another",
@@ -192,7 +192,7 @@ var All = []Defect{
 			"			q.wait.ended = q.wait.client.Err() != nil\n",
 			"			q.wait = r.waitIDs.begin(q.wait.client, q.group, q.calls[0])\n			q.body = q.wait.body\n			q.wait.ended = q.wait.client.Err() != nil\n",
 		}},
-		Most: 200,
+		MaxSeeds: 200,
 	},
 	{
 		Name: "not-offered", What: "who comes to wait is not offered what is there",
@@ -202,7 +202,7 @@ var All = []Defect{
 			"	case ready:\n		g.queue.addOffers(w.keys...)\n",
 			"	case ready:\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "group-goes-back", What: "XCLAIM without LASTID takes a group back to its beginning",
@@ -212,7 +212,7 @@ var All = []Defect{
 			"	if g.last.before(o.last) {\n",
 			"	if g.last != o.last {\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "caches-not-warned", What: "clients with caches are not told that their node hears nothing of a group",
@@ -222,7 +222,7 @@ var All = []Defect{
 			"			h.warned[name], missed = time.Now(), true\n",
 			"			h.warned[name] = time.Now()\n",
 		}},
-		Faults: "cut", Most: 50,
+		Faults: "cut", MaxSeeds: 50,
 	},
 	{
 		Name: "release-any-token", What: "a release frees whatever lock is there",
@@ -232,7 +232,7 @@ var All = []Defect{
 			"	return l, l.holders.byToken(n), lost\n",
 			"	_ = n\n	return l, l.holders.last(), lost\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "sessions-without-grace", What: "a new leader ends sessions of which it has not heard at once",
@@ -242,7 +242,7 @@ var All = []Defect{
 			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(s)\n",
 			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(fsm.Session{ID: s.ID, TTL: 100})\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "permits-outlive-sessions", What: "the end of a session forgets its permits",
@@ -252,7 +252,7 @@ var All = []Defect{
 			"	if e == nil || e.lock() == nil {\n		return\n	}\n	l := e.lock()",
 			"	if e == nil || e.lock() == nil || e.lock().mode == semaphore {\n		return\n	}\n	l := e.lock()",
 		}},
-		Most: 100,
+		MaxSeeds: 100,
 	},
 	{
 		Name: "asked-again-is-new", What: "an owner that asks again for its lock gets another grant",
@@ -262,7 +262,7 @@ var All = []Defect{
 			"		h.again++\n",
 			"		h.again++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.m.token(t.tokens)\n		}\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "permits-for-who-waits", What: "who waits for permits is given them however many are left",
@@ -272,7 +272,7 @@ var All = []Defect{
 			"	case q.permits > l.limit-l.inUse():\n",
 			"	case q.permits > l.limit-l.inUse() && q.wait < 0:\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "undo-uncounted", What: "a lock is given back for a client that was gone, though it was told of it elsewhere",
@@ -282,7 +282,7 @@ var All = []Defect{
 			"		case h.again > 0:\n			l.holders.edit(h, func(h *holder) { h.again-- })\n",
 			"		case false:\n",
 		}},
-		Most: 300,
+		MaxSeeds: 300,
 	},
 	{
 		Name: "crash-completes-nothing", What: "nothing is left to be done for references that are lost with a session",
@@ -292,7 +292,7 @@ var All = []Defect{
 			"	t.complete(r, process, d)\n",
 			"	if reason != \"\" {\n		return d, true\n	}\n	t.complete(r, process, d)\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "two-executors", What: "who waits to complete references is not told that another does",
@@ -302,7 +302,7 @@ var All = []Defect{
 			"	free := l.holders.len() == 0 && v.hasCompletion(q.resource)\n",
 			"	free := l.holders.len() >= 0 && v.hasCompletion(q.resource)\n",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "closed-keys-served", What: "a group answers for keys that it has sent to another one",
@@ -311,7 +311,7 @@ var All = []Defect{
 			"		return to == group || slot >= s.closed\n",
 			"		return true\n",
 		}},
-		Faults: "place", Most: 50,
+		Faults: "place", MaxSeeds: 50,
 	},
 	{
 		Name: "tokens-start-again", What: "the fencing tokens of moved keys do not go on above the old ones",
@@ -320,7 +320,7 @@ var All = []Defect{
 			"	t.outranked = token\n",
 			"	t.outranked = token & 0\n",
 		}},
-		Faults: "place", Most: 50,
+		Faults: "place", MaxSeeds: 50,
 	},
 	{
 		Name: "tokens-of-the-old-life", What: "the fencing tokens of a recovered group do not go on above those from before",
@@ -329,7 +329,7 @@ var All = []Defect{
 			"	m.BeginEpoch(to.Token)\n",
 			"",
 		}},
-		Faults: "recover", Most: 50,
+		Faults: "recover", MaxSeeds: 50,
 	},
 	{
 		Name: "old-life-goes-on", What: "a node that comes back serves the old state of recovered groups",
@@ -338,7 +338,7 @@ var All = []Defect{
 			"		if roster.Outdated(s, name, g.Replica()) {\n",
 			"		if roster.Outdated(s, name, g.Replica()) && false {\n",
 		}},
-		Faults: "recover", Most: 50,
+		Faults: "recover", MaxSeeds: 50,
 	},
 	{
 		Name: "empty-replica-wins", What: "a replica is taken for outdated by a state from before the recovery",
@@ -347,7 +347,7 @@ var All = []Defect{
 			"	case old != nil && !roster.Outdated(s, spec.Name, old.Replica()):",
 			"	case false:",
 		}},
-		Faults: "recover", Most: 200,
+		Faults: "recover", MaxSeeds: 200,
 	},
 	{
 		Name: "damage-stays", What: "a restore in place does not delete the keys that are there",
@@ -357,7 +357,7 @@ var All = []Defect{
 			"if t.db = db; Restores(s.Prefix, key) && !t.keeps(db, key, e) {",
 			"if t.db = db; false {",
 		}},
-		Faults: "restore", Most: 20,
+		Faults: "restore", MaxSeeds: 20,
 	},
 	{
 		Name: "may-always-restart", What: "the cluster says that it needs none of its nodes",
@@ -367,7 +367,7 @@ var All = []Defect{
 			"		if !r.Voter || r.away {\n",
 			"		if true {\n",
 		}},
-		Faults: "may-restart", Most: 20,
+		Faults: "may-restart", MaxSeeds: 20,
 	},
 	{
 		Name: "time-stays-wrong", What: "the command that sets the time of day only says what it would do",
@@ -377,7 +377,7 @@ var All = []Defect{
 			"	if !dry {\n",
 			"	if !dry && by == 0 {\n",
 		}},
-		Faults: "clock-set", Most: 20,
+		Faults: "clock-set", MaxSeeds: 20,
 	},
 	{
 		Name: "hold-is-ignored", What: "an upgrade ends although an operator holds it open",
@@ -387,7 +387,7 @@ var All = []Defect{
 			`s.Settings[Setting] != "" && s.Features < system.Features`,
 			`s.Settings[Setting] != "" && s.Features < 0`,
 		}},
-		Faults: "upgrade-hold", Most: 20,
+		Faults: "upgrade-hold", MaxSeeds: 20,
 	},
 	{
 		Name: "expired-not-offered", What: "a lock that nobody releases is not offered to who waits for it",
@@ -397,7 +397,7 @@ var All = []Defect{
 			"t.pops[k] != nil || t.streams[k] != nil || t.queued[k] != nil {",
 			"t.pops[k] != nil || t.streams[k] != nil {",
 		}},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "near-lacks-own-writes", What: "a replica near a client answers although it may lack what the client has written",
@@ -407,7 +407,7 @@ var All = []Defect{
 			"return p.index >= seen.index && (recent || seen.asked > barrier)",
 			"return p.index >= seen.index",
 		}},
-		Most: 20,
+		MaxSeeds: 20,
 	},
 	{
 		Name: "near-goes-back", What: "a replica near a client answers although the client has seen a later state",
@@ -417,7 +417,7 @@ var All = []Defect{
 			{"return p.index >= seen.index && ", "return "},
 			{"least = max(least, seen.index)", "least = p.index"},
 		},
-		Most: 50,
+		MaxSeeds: 50,
 	},
 	{
 		Name: "near-too-old", What: "a replica near a client answers however old its state is",
@@ -427,7 +427,7 @@ var All = []Defect{
 			{"ok && age <= r.MaxAge && c.accepts", "ok && c.accepts"},
 			{"p.asked == 0 || age > r.MaxAge || seen.epoch", "p.asked == 0 || seen.epoch"},
 		},
-		Faults: "region-cut", Most: 50,
+		Faults: "region-cut", MaxSeeds: 50,
 	},
 	{
 		Name: "no-intent", What: "the leader proposes a write without waiting for its intent",
@@ -437,7 +437,7 @@ var All = []Defect{
 			{"closed, ready := l.closed, l.ready(i.seq, l.uptime())", "closed, ready := l.closed, true"},
 			{"b.intents > 0 && l.ready(b.seq, now)", "b.intents > 0 && now > 0"},
 		},
-		Workload: "order", Most: 20,
+		Workload: "order", MaxSeeds: 20,
 	},
 	{
 		Name: "no-intent-check", What: "the state machine commits an unpredicted change without an intent",
@@ -446,7 +446,7 @@ var All = []Defect{
 		Edits: []Edit{
 			{"return m.everywhere.guarded && !m.forked", "return false"},
 		},
-		Workload: "order", Most: 100,
+		Workload: "order", MaxSeeds: 100,
 	},
 	{
 		Name: "intent-closed-early", What: "an intent is closed when its write is proposed, not when it is applied",
@@ -457,7 +457,7 @@ var All = []Defect{
 			{"\tl.index = max(l.index, index)\n", ""},
 			{"\t\t\tb.entries++\n", ""},
 		},
-		Workload: "order", Most: 20,
+		Workload: "order", MaxSeeds: 20,
 	},
 	{
 		Name: "lease-checked-before", What: "a replica checks its lease before the read arrives, and uses the result for some time",
@@ -468,7 +468,7 @@ var All = []Defect{
 			{"\t\t\tg.holder.lease.Take(grant, asked)\n", "\t\t\tg.holder.lease.Take(grant, asked)\n\t\t\tg.holder.checked.Store(int64(g.cfg.Uptime()))\n"},
 			{"type leaseholder struct {\n", "type leaseholder struct {\n\tchecked atomic.Int64\n"},
 		},
-		Faults: "region-cut,cut", Workload: "order", Most: 100,
+		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
 	},
 	{
 		Name: "two-step-transaction", What: "a transaction is applied in two entries",
@@ -490,7 +490,7 @@ var All = []Defect{
 	if reads := r.AsReads(calls); readOnly(reads) {
 `},
 		},
-		Workload: "order", Most: 20,
+		Workload: "order", MaxSeeds: 20,
 	},
 	{
 		Name: "everywhere-new-leader", What: "a new leader does not wait out the leases of the earlier one",
@@ -499,7 +499,7 @@ var All = []Defect{
 		Edits: []Edit{
 			{"earlier: uptime() + Length + Length/drift,", "earlier: 0,"},
 		},
-		Faults: "region-cut,cut,transfer", Workload: "order", Most: 200,
+		Faults: "region-cut,cut,transfer", Workload: "order", MaxSeeds: 200,
 	},
 	{
 		Name: "everywhere-late-lease", What: "a replica counts its lease from the response",
@@ -508,7 +508,7 @@ var All = []Defect{
 		Edits: []Edit{
 			{"g.holder.lease.Take(grant, asked)", "g.holder.lease.Take(grant, max(asked, g.cfg.Uptime()))"},
 		},
-		Faults: "slow-replies,cut,region-cut", Workload: "order", Most: 400,
+		Faults: "slow-replies,cut,region-cut", Workload: "order", MaxSeeds: 400,
 	},
 	{
 		Name: "everywhere-missed-intent", What: "a replica that has missed announcements reads before it has caught up",
@@ -517,7 +517,7 @@ var All = []Defect{
 		Edits: []Edit{
 			{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"},
 		},
-		Faults: "region-cut,cut", Workload: "order", Most: 100,
+		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
 	},
 	{
 		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a holder before its lease expires",
@@ -526,7 +526,7 @@ var All = []Defect{
 		Edits: []Edit{
 			{"return now < h.until && ", "return now+Length/2 < h.until && "},
 		},
-		Faults: "region-cut,cut", Workload: "order", Most: 100,
+		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
 	},
 	{
 		Name: "everywhere-first-key", What: "a replica checks only the first key of a read",
@@ -535,7 +535,7 @@ var All = []Defect{
 		Edits: []Edit{
 			{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"},
 		},
-		Workload: "order", Most: 400,
+		Workload: "order", MaxSeeds: 400,
 	},
 	{
 		Name: "everywhere-expiry", What: "a replica reads a key that may have expired at the leader",
@@ -544,14 +544,14 @@ var All = []Defect{
 		Edits: []Edit{
 			{"if f.Deadline != 0 && ", "if false && "},
 		},
-		Workload: "order", Most: 100,
+		Workload: "order", MaxSeeds: 100,
 	},
 	{
 		Name: "everywhere-tracked", What: "a client with CLIENT TRACKING gets what a replica near it has",
-		Sign:  `still keeps the value`,
-		File:  "redisproto/near.go",
-		Edits: []Edit{{"	case c.tracked != nil:\n", "	case c.tracked != nil && c.near.from != nil:\n"}},
-		Most:  200,
+		Sign:     `still keeps the value`,
+		File:     "redisproto/near.go",
+		Edits:    []Edit{{"	case c.tracked != nil:\n", "	case c.tracked != nil && c.near.from != nil:\n"}},
+		MaxSeeds: 200,
 	},
 	{
 		Name: "everywhere-no-margin", What: "the clocks of a leader and a replica run further apart than a lease allows for",
@@ -560,27 +560,27 @@ var All = []Defect{
 		Edits: []Edit{
 			{"const drift = 50", "const drift = -10"},
 		},
-		Faults: "region-cut,cut", Most: 400,
+		Faults: "region-cut,cut", MaxSeeds: 400,
 	},
 	{
 		Name: "no-receipt", What: "REF.MERGE writes no receipt",
-		Sign:  miscountedEvents,
-		File:  "fsm/receipts.go",
-		Edits: []Edit{{"	for _, r := range t.receipts {\n", "	for _, r := range t.receipts[:0] {\n"}},
-		Most:  5,
+		Sign:     miscountedEvents,
+		File:     "fsm/receipts.go",
+		Edits:    []Edit{{"	for _, r := range t.receipts {\n", "	for _, r := range t.receipts[:0] {\n"}},
+		MaxSeeds: 5,
 	},
 	{
 		Name: "receipts-stay", What: "receipts do not move with their resource",
 		Sign:   miscountedEvents,
 		File:   "cluster/rebalance/mover.go",
 		Edits:  []Edit{{"state.ReceiptChunks(fsm.BackupBlock/4, keys)", "state.ReceiptChunks(fsm.BackupBlock/4, nil)"}},
-		Faults: "place", Most: 50,
+		Faults: "place", MaxSeeds: 50,
 	},
 	{
 		Name: "receipts-not-in-snapshot", What: "a snapshot misses the receipts",
 		Sign:   miscountedEvents + `|` + differ,
 		File:   "fsm/snapshot.go",
 		Edits:  []Edit{{"if !m.receipts.empty() || ", "if "}},
-		Faults: "crash-all", Most: 20,
+		Faults: "crash-all", MaxSeeds: 20,
 	},
 }

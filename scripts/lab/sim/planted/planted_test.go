@@ -30,7 +30,7 @@ var (
 
 // TestPlantedDefectsAreDetected builds each defect into the product and prints a table of the seeds needed to
 // detect it.
-func TestPlantedDefectsAreFound(t *testing.T) {
+func TestPlantedDefectsAreDetected(t *testing.T) {
 	which, matched := regexp.MustCompile(*planted), false
 	fmt.Println("| defect | seeds | seconds | first violation |\n|---|---|---|---|")
 	for _, d := range defects.All {
@@ -39,7 +39,7 @@ func TestPlantedDefectsAreFound(t *testing.T) {
 		}
 		matched = true
 		t.Run(d.Name, func(t *testing.T) {
-			if d.Torture == nil { // the chaos test runs in real time and needs the CPUs to itself
+			if d.Chaos == nil { // the chaos test runs in real time and needs the CPUs to itself
 				t.Parallel()
 			}
 			search, number := find(t, d)
@@ -75,8 +75,8 @@ func shorten(s string) string {
 func find(t *testing.T, d defects.Defect) (*exec.Cmd, *regexp.Regexp) {
 	t.Helper()
 	overlay := overlay(t, d)
-	if d.Torture != nil {
-		cmd := exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Torture...)...)
+	if d.Chaos != nil {
+		cmd := exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Chaos...)...)
 		cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
 		return cmd, round
 	}
@@ -84,7 +84,7 @@ func find(t *testing.T, d defects.Defect) (*exec.Cmd, *regexp.Regexp) {
 	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", program, proctest.Package("scripts/lab/sim")).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	return exec.Command(program, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.Most), "-in-turn", "-faults="+d.Faults, "-workload="+d.Workload), seed
+	return exec.Command(program, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.MaxSeeds), "-in-turn", "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 
 // overlay writes the overlay file that makes the go command build d into the product.
