@@ -69,8 +69,8 @@ type caller interface {
 // workers returns one function per client, which runs it until its context is done.
 func (c *clients) workers() (list []func(context.Context)) {
 	for i := range c.r.o.clients {
-		k := c.r.keepers[i%len(c.r.keepers)]
-		round := i / len(c.r.keepers) // how often the loop has passed over all nodes
+		k := c.r.supervisors[i%len(c.r.supervisors)]
+		round := i / len(c.r.supervisors) // how often the loop has passed over all nodes
 		connect := func() (caller, error) { return k.node.Dial() }
 		if (i+round)%2 == 0 {
 			protocol := 2 + round/2%2
@@ -80,7 +80,7 @@ func (c *clients) workers() (list []func(context.Context)) {
 		list = append(list, func(ctx context.Context) { c.work(ctx, maxThink, connect, turn) })
 	}
 	for i, a := range c.window.Actors {
-		k, think := c.r.keepers[i%len(c.r.keepers)], maxWriterThink
+		k, think := c.r.supervisors[i%len(c.r.supervisors)], maxWriterThink
 		if a.Role == suite.Consumer || a.Role == suite.LockClient || a.Role == suite.Merger || a.Role >= suite.StaleReader {
 			think = maxThink
 		}
@@ -232,7 +232,7 @@ func (c *redisCaller) Close() error { return errors.Join(c.conn.Close(), c.clien
 var _ caller = (*proctest.Conn)(nil)
 
 // reachable waits until the probes on the given nodes have written to every group after since.
-func (r *rig) reachable(ctx context.Context, through []*keeper, since time.Time) error {
+func (r *rig) reachable(ctx context.Context, through []*supervisor, since time.Time) error {
 	return proctest.Until(ctx, func() error {
 		for _, k := range through {
 			for _, g := range r.groups {

@@ -43,7 +43,7 @@ func (r *rig) newWindow(number int) *window {
 	w := &window{number: number, start: time.Now(), leave: make(chan struct{})}
 	w.Suite = suite.New(suite.Options{
 		Name: fmt.Sprint("w", number), Seed: r.o.seed + uint64(number), Now: w.now, Nodes: r.nodeIDs(), Stop: w.leave,
-		Dial: func(node string) (suite.Conn, error) { return r.keeper(node).node.Dial() },
+		Dial: func(node string) (suite.Conn, error) { return r.supervisor(node).node.Dial() },
 		KV:   history.Options{MaxTTL: maxLockTTL, Spin: maxSpin}, KVClients: r.o.clients,
 		Producers: 2, CacheReaders: 4, StaleReaders: 4, AppendInterval: appendInterval,
 	})
@@ -60,7 +60,7 @@ func (w *window) finish(r *rig) error {
 	if err := w.FinalReads(readBatch); err != nil {
 		return err
 	}
-	local, err := r.keepers[0].node.LocalReads()
+	local, err := r.supervisors[0].node.LocalReads()
 	if err == nil {
 		r.measure.sampleLocalReads(local)
 	}

@@ -22,46 +22,46 @@ import (
 const (
 	firstPause = time.Second
 	maxPause   = 5 * time.Second
-	ranWell    = 30 * time.Second
+	stableRun  = 30 * time.Second
 )
 
 // exitTimeout is how long a process may take to exit after SIGKILL or SIGTERM. With a working disk, a node
 // needs at most ten seconds.
-const endTimeout = 12 * time.Second
+const exitTimeout = 12 * time.Second
 
-var errStillThere = errors.New("the process is still running")
+var errStillRunning = errors.New("the process is still running")
 
 // supervisor restarts a node whenever it exits, unless a fault requires it to stay down.
-type keeper struct {
+type supervisor struct {
 	node   *proctest.Node
 	health *health
 	faults *suite.Violations
 	say    func(format string, args ...any)
-	ended  func(reason string) // called when a process has exited on its own for an expected reason
+	onExit func(reason string) // called when a process has exited on its own for an expected reason
 	traced sync.Mutex          // held by the fault that traces the process with strace
 
-	mu      sync.Mutex
-	away    int    // the number of faults that require the node to stay down
-	asked   string // "killed" or "terminated" if the process was signalled, else ""
-	started time.Time
-	logged  int64 // the size of the log when the process started
-	fell    int   // the number of exits for an expected reason
-	running bool
-	wake    chan struct{} // closed and replaced when one of these fields changes
+	mu        sync.Mutex
+	downCount int    // the number of faults that require the node to stay down
+	signalled string // "killed" or "terminated" if the process was signalled, else ""
+	started   time.Time
+	logged    int64 // the size of the log when the process started
+	exits     int   // the number of exits for an expected reason
+	running   bool
+	wake      chan struct{} // closed and replaced when one of these fields changes
 }
 
-func newKeeper(n *proctest.Node, r *rig) *keeper {
-	return &keeper{node: n, health: r.health, faults: r.faults, say: r.say, ended: r.measure.countEnd, wake: make(chan struct{})}
+func newSupervisor(n *proctest.Node, r *rig) *supervisor {
+	return &supervisor{node: n, health: r.health, faults: r.faults, say: r.say, onExit: r.measure.countEnd, wake: make(chan struct{})}
 }
 
 // changed wakes the goroutines that wait for a change. The caller holds mu.
-func (k *keeper) changed() {
+func (k *supervisor) changed() {
 	close(k.wake)
 	k.wake = make(chan struct{})
 }
 
 // run supervises the node until ctx is done.
-func (k *keeper) run(ctx context.Context) {
+func (k *supervisor) run(ctx context.Context) {
 	pause := firstPause
 	for k.awaitWanted(ctx) {
 		began := time.Now()
@@ -80,11 +80,11 @@ func (k *keeper) run(ctx context.Context) {
 		if err != nil {
 			return
 		}
-		if asked := k.gone(code); asked {
+		if asked := k.checkExit(code); asked {
 			pause = firstPause
 			continue
 		}
-		if time.Since(began) > ranWell {
+		if time.Since(began) > stableRun {
 			pause = firstPause
 		}
 		select {
@@ -97,10 +97,10 @@ func (k *keeper) run(ctx context.Context) {
 }
 
 // awaitWanted waits until no fault requires the node to stay down.
-func (k *keeper) awaitWanted(ctx context.Context) bool {
+func (k *supervisor) awaitWanted(ctx context.Context) bool {
 	for {
 		k.mu.Lock()
-		away, wake := k.away > 0, k.wake
+		away, wake := k.downCount > 0, k.wake
 		k.mu.Unlock()
 		if !away {
 			return ctx.Err() == nil
@@ -113,7 +113,7 @@ func (k *keeper) awaitWanted(ctx context.Context) bool {
 	}
 }
 
-func (k *keeper) start() bool {
+func (k *supervisor) start() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.logged = 0
@@ -124,23 +124,23 @@ func (k *keeper) start() bool {
 		k.faults.Add("start %s: %v", k.node.ID, err)
 		return false
 	}
-	k.asked, k.running, k.started = "", true, time.Now()
+	k.signalled, k.running, k.started = "", true, time.Now()
 	k.changed()
 	return true
 }
 
 // signalSetup is how long a new process may take to install its signal handler. Until then SIGTERM kills it.
-const infancy = time.Second
+const signalSetup = time.Second
 
 // checkExit reports a violation unless the process's exit is explained. It returns true if the process was
 // signalled.
-func (k *keeper) gone(code int) (asked bool) {
+func (k *supervisor) checkExit(code int) (asked bool) {
 	k.mu.Lock()
-	why, age := k.asked, time.Since(k.started)
-	reason := endReason(k.node.LogFile(), k.logged)
-	meant := code > 0 && k.excused(why, reason)
+	why, age := k.signalled, time.Since(k.started)
+	reason := exitReason(k.node.LogFile(), k.logged)
+	meant := code > 0 && k.expected(why, reason)
 	if meant {
-		k.fell++
+		k.exits++
 	}
 	k.running = false
 	k.changed()
@@ -148,10 +148,10 @@ func (k *keeper) gone(code int) (asked bool) {
 	switch {
 	case why == "killed", why == "terminated" && code == 0:
 		return true
-	case why == "terminated" && code < 0 && age < infancy:
+	case why == "terminated" && code < 0 && age < signalSetup:
 		return true
 	case meant:
-		k.ended(reason)
+		k.onExit(reason)
 		k.say("%s exited with code %d: %s", k.node.ID, code, reason)
 		return why != ""
 	}
@@ -163,7 +163,7 @@ func (k *keeper) gone(code int) (asked bool) {
 const lateStop = "the node did not stop in time: the process ends as it is, which loses nothing"
 
 // expected reports whether an injected fault explains the exit reason that the process logged.
-func (k *keeper) excused(why, reason string) bool {
+func (k *supervisor) expected(why, reason string) bool {
 	if why == "terminated" && strings.HasPrefix(reason, lateStop) {
 		return k.health.mayBeLate(k.node.ID)
 	}
@@ -171,29 +171,29 @@ func (k *keeper) excused(why, reason string) bool {
 }
 
 // holdDown stops the node with SIGKILL or SIGTERM, and keeps it down until a matching call of release.
-func (k *keeper) leave(sig syscall.Signal) { k.signalEnd(sig, 1) }
+func (k *supervisor) holdDown(sig syscall.Signal) { k.stopWith(sig, 1) }
 
 // restart stops the process and lets the supervisor restart it.
-func (k *keeper) end(sig syscall.Signal) { k.signalEnd(sig, 0) }
+func (k *supervisor) restart(sig syscall.Signal) { k.stopWith(sig, 0) }
 
-func (k *keeper) signalEnd(sig syscall.Signal, away int) {
+func (k *supervisor) stopWith(sig syscall.Signal, away int) {
 	k.health.setReady(k.node.ID, false)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.away += away
-	if k.running && k.ask(sig) {
+	k.downCount += away
+	if k.running && k.noteSignal(sig) {
 		k.node.Signal(sig) // if the process has already exited, run will notice
 	}
 }
 
 // noteSignal records that the process is being signalled. It returns false if the signal must not be sent: two
 // faults may stop the same node, and a second SIGTERM would abort its shutdown.
-func (k *keeper) ask(sig syscall.Signal) (send bool) {
+func (k *supervisor) noteSignal(sig syscall.Signal) (send bool) {
 	switch {
 	case sig != syscall.SIGTERM:
-		k.asked = "killed"
-	case k.asked == "":
-		k.asked = "terminated"
+		k.signalled = "killed"
+	case k.signalled == "":
+		k.signalled = "terminated"
 	default:
 		return false
 	}
@@ -201,16 +201,16 @@ func (k *keeper) ask(sig syscall.Signal) (send bool) {
 }
 
 // release lets the supervisor restart the node.
-func (k *keeper) back() {
+func (k *supervisor) release() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.away--
+	k.downCount--
 	k.changed()
 }
 
 // awaitExit waits until the process has exited.
-func (k *keeper) awaitEnd(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, endTimeout)
+func (k *supervisor) awaitExit(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
 	for {
 		k.mu.Lock()
@@ -228,7 +228,7 @@ func (k *keeper) awaitEnd(ctx context.Context) error {
 }
 
 // pid returns the process id, or 0 if the node is not running.
-func (k *keeper) pid() int {
+func (k *supervisor) pid() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !k.running {
@@ -238,26 +238,26 @@ func (k *keeper) pid() int {
 }
 
 // expectedExits returns how often the node has exited on its own for an expected reason.
-func (k *keeper) ends() int {
+func (k *supervisor) expectedExits() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.fell
+	return k.exits
 }
 
 // awaitOther waits until process pid has exited or been replaced. It returns false on timeout.
-func (k *keeper) awaitOther(pid int, timeout time.Duration) bool {
+func (k *supervisor) awaitOther(pid int, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return proctest.Until(ctx, func() error {
 		if k.pid() == pid {
-			return errStillThere
+			return errStillRunning
 		}
 		return nil
 	}) == nil
 }
 
 // signal sends sig to the node if its process id is still pid.
-func (k *keeper) signal(pid int, sig syscall.Signal) {
+func (k *supervisor) signal(pid int, sig syscall.Signal) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.running && k.node.Pid() == pid {
@@ -266,14 +266,14 @@ func (k *keeper) signal(pid int, sig syscall.Signal) {
 }
 
 // exitMessages are the log messages that announce an exit. Other errors may be logged after them.
-var endings = []string{"fatal: the process ends", "the node cannot start", lateStop, left}
+var exitMessages = []string{"fatal: the process ends", "the node cannot start", lateStop, left}
 
 // left is the log message of a node that exits because it has left the cluster. It is not an error.
 const left = "the process ends"
 
 // exitReason returns the error with which a process exited or, failing that, its last logged error. It reads
 // the log from offset from.
-func endReason(file string, from int64) string {
+func exitReason(file string, from int64) string {
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return err.Error()
@@ -285,7 +285,7 @@ func endReason(file string, from int64) string {
 			continue
 		}
 		last = m.Msg + ": " + cmp.Or(m.Error, m.Reason)
-		if slices.Contains(endings, m.Msg) {
+		if slices.Contains(exitMessages, m.Msg) {
 			break
 		}
 	}

@@ -25,14 +25,14 @@ func TestEndReasonIsThatOfTheLastProcess(t *testing.T) {
 		if err := os.WriteFile(file, []byte(before+c.log), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := endReason(file, int64(len(before))); got != c.want {
+		if got := exitReason(file, int64(len(before))); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
 func TestNodesGetOneSIGTERM(t *testing.T) {
-	k := &keeper{}
+	k := &supervisor{}
 	for _, step := range []struct {
 		sig  syscall.Signal
 		send bool
@@ -43,8 +43,8 @@ func TestNodesGetOneSIGTERM(t *testing.T) {
 		{syscall.SIGKILL, true, "killed"},
 		{syscall.SIGTERM, false, "killed"},
 	} {
-		if send := k.ask(step.sig); send != step.send || k.asked != step.why {
-			t.Errorf("%v: sent %v, recorded as %q; want %v, %q", step.sig, send, k.asked, step.send, step.why)
+		if send := k.noteSignal(step.sig); send != step.send || k.signalled != step.why {
+			t.Errorf("%v: sent %v, recorded as %q; want %v, %q", step.sig, send, k.signalled, step.send, step.why)
 		}
 	}
 }
@@ -80,13 +80,13 @@ func TestEndsAreExcusedByTheirReason(t *testing.T) {
 		h := fourNodes()
 		h.ail("e1", c.ails)
 		for _, node := range []string{"e1", "w2"} {
-			k := &keeper{node: &proctest.Node{ID: node}, health: h}
-			if want := c.want && node == "e1"; k.excused(c.why, c.reason) != want {
+			k := &supervisor{node: &proctest.Node{ID: node}, health: h}
+			if want := c.want && node == "e1"; k.expected(c.why, c.reason) != want {
 				t.Errorf("impairment %s, signal %q: expected(%q) = %v, want the opposite", c.ails, c.why, c.reason, !want)
 			}
 		}
 		h.recover("e1", c.ails)
-		if k := (&keeper{node: &proctest.Node{ID: "e1"}, health: h}); k.excused(c.why, c.reason) != c.want {
+		if k := (&supervisor{node: &proctest.Node{ID: "e1"}, health: h}); k.expected(c.why, c.reason) != c.want {
 			t.Errorf("impairment %s must still explain an exit just after it has ended", c.ails)
 		}
 	}
@@ -95,8 +95,8 @@ func TestEndsAreExcusedByTheirReason(t *testing.T) {
 func TestTraceOfWhatDoesNotRunIsIdle(t *testing.T) {
 	h := fourNodes()
 	s := &scene{rig: &rig{health: h}}
-	k := &keeper{node: &proctest.Node{ID: "e1"}, health: h}
-	if err := s.trace(t.Context(), []*keeper{k}, slow, "delay_enter=1ms", time.Millisecond); !errors.Is(err, errIdle) {
+	k := &supervisor{node: &proctest.Node{ID: "e1"}, health: h}
+	if err := s.trace(t.Context(), []*supervisor{k}, slow, "delay_enter=1ms", time.Millisecond); !errors.Is(err, errIdle) {
 		t.Errorf("got the wrong error: %v", err)
 	}
 	if !h.allWell("e1") {

@@ -23,7 +23,7 @@ var memberFaults = []*nemesis{
 		}
 		k := s.someone()
 		s.say("%s loses its disk", k.node.ID)
-		return s.kill(ctx, []*keeper{k}, wipe)
+		return s.kill(ctx, []*supervisor{k}, wipe)
 	}},
 	{"leave", "a node starts to leave the cluster; the leave is cancelled or the node rejoins", spareNode, false, func(ctx context.Context, s *scene) error {
 		if !s.changing.CompareAndSwap(false, true) {
@@ -67,7 +67,7 @@ func (s *scene) moveAppends(ctx context.Context) error {
 // randomPlacement returns the arguments of a random placement change for the workload's keys.
 func (s *scene) anyMove() []string {
 	where := []string{"spread", "default"}
-	for _, k := range s.keepers {
+	for _, k := range s.supervisors {
 		where = append(where, k.node.Region)
 	}
 	if s.rng.IntN(3) == 0 {
@@ -79,7 +79,7 @@ func (s *scene) anyMove() []string {
 
 // operator returns an operator who tries the healthy nodes other than except, which may be nil, in
 // random order until one replies.
-func (s *scene) operator(except *keeper) suite.Operator {
+func (s *scene) operator(except *supervisor) suite.Operator {
 	return func(args ...string) (v resp.Value, err error) {
 		err = errNotReady
 		for _, k := range s.others(except) {
@@ -94,7 +94,7 @@ func (s *scene) operator(except *keeper) suite.Operator {
 }
 
 // wipe removes the data of stopped nodes.
-func wipe(list []*keeper) error {
+func wipe(list []*supervisor) error {
 	var errs []error
 	for _, k := range list {
 		errs = append(errs, os.RemoveAll(k.node.DataDir))
@@ -104,7 +104,7 @@ func wipe(list []*keeper) error {
 
 // leaveCluster starts removing a node and later cancels the removal. If the node has already left, it rejoins
 // with an empty disk.
-func (s *scene) leaveCluster(ctx context.Context, k *keeper) error {
+func (s *scene) leaveCluster(ctx context.Context, k *supervisor) error {
 	s.say("%s leaves", k.node.ID)
 	s.health.ail(k.node.ID, leaving)
 	defer s.health.recover(k.node.ID, leaving)
@@ -123,5 +123,5 @@ func (s *scene) leaveCluster(ctx context.Context, k *keeper) error {
 		return err
 	}
 	s.say("%s has left, and rejoins", k.node.ID)
-	return s.kill(ctx, []*keeper{k}, wipe)
+	return s.kill(ctx, []*supervisor{k}, wipe)
 }

@@ -25,7 +25,7 @@ var networkFaults = []*nemesis{
 		return nil
 	}},
 	{"halves", "a random two-way partition", twoNodes, false, func(ctx context.Context, s *scene) error {
-		list := s.some(len(s.keepers))
+		list := s.some(len(s.supervisors))
 		at := 1 + s.rng.IntN(len(list)-1)
 		return s.separate(ctx, list[:at], list[at:])
 	}},
@@ -35,10 +35,10 @@ var networkFaults = []*nemesis{
 	}},
 	{"isolate-leader", "a leader is partitioned from all other nodes", twoNodes, false, func(ctx context.Context, s *scene) error {
 		k, _ := s.leader()
-		return s.separate(ctx, []*keeper{k}, s.others(k))
+		return s.separate(ctx, []*supervisor{k}, s.others(k))
 	}},
 	{"bridge", "a two-way partition, with one node that reaches both sides", twoNodes, false, func(ctx context.Context, s *scene) error {
-		list := s.some(len(s.keepers))
+		list := s.some(len(s.supervisors))
 		if len(list) < 3 {
 			return s.separate(ctx, list[:1], list[1:])
 		}
@@ -54,7 +54,7 @@ var networkFaults = []*nemesis{
 		from := s.others(k)
 		from = from[:1+s.rng.IntN(len(from))]
 		s.say("drop packets to %s from %s", k.node.ID, names(from))
-		return s.lose(ctx, between(from, []*keeper{k}))
+		return s.lose(ctx, between(from, []*supervisor{k}))
 	}},
 	{"mute", "packets from one node, usually a leader, to some others are dropped", twoNodes, false, func(ctx context.Context, s *scene) error {
 		k, _ := s.leader()
@@ -64,13 +64,13 @@ var networkFaults = []*nemesis{
 		to := s.others(k)
 		to = to[:1+s.rng.IntN(len(to))]
 		s.say("drop packets to %s from %s", names(to), k.node.ID)
-		return s.lose(ctx, between([]*keeper{k}, to))
+		return s.lose(ctx, between([]*supervisor{k}, to))
 	}},
 }
 
 // others returns all nodes except not, in random order.
-func (s *scene) others(not *keeper) (list []*keeper) {
-	for _, k := range s.some(len(s.keepers)) {
+func (s *scene) others(not *supervisor) (list []*supervisor) {
+	for _, k := range s.some(len(s.supervisors)) {
 		if k != not {
 			list = append(list, k)
 		}
@@ -79,7 +79,7 @@ func (s *scene) others(not *keeper) (list []*keeper) {
 }
 
 // between returns the directions from each node of one list to each node of another.
-func between(from, to []*keeper) (list []direction) {
+func between(from, to []*supervisor) (list []direction) {
 	for _, a := range from {
 		for _, b := range to {
 			list = append(list, direction{a.node.ID, b.node.ID})
@@ -89,7 +89,7 @@ func between(from, to []*keeper) (list []direction) {
 }
 
 // partition partitions two sets of nodes for a while.
-func (s *scene) separate(ctx context.Context, a, b []*keeper) error {
+func (s *scene) separate(ctx context.Context, a, b []*supervisor) error {
 	s.say("partition %s from %s", names(a), names(b))
 	return s.lose(ctx, append(between(a, b), between(b, a)...))
 }
@@ -109,7 +109,7 @@ func (s *scene) lose(ctx context.Context, list []direction) (err error) {
 }
 
 // linkDown takes a node's interface down for a while.
-func (s *scene) linkDown(ctx context.Context, k *keeper, least, most time.Duration) (err error) {
+func (s *scene) linkDown(ctx context.Context, k *supervisor, least, most time.Duration) (err error) {
 	s.say("link of %s down", k.node.ID)
 	s.health.ail(k.node.ID, cutOff)
 	s.clients.window.linkDown(k.node.ID)

@@ -21,7 +21,7 @@ import (
 // operatorFaults are administrative operations performed under load.
 var operatorFaults = []*nemesis{
 	{"may-restart", "each node is stopped as soon as the cluster reports that it may be restarted", spareNode, true, func(ctx context.Context, s *scene) error {
-		for _, k := range s.some(len(s.keepers)) {
+		for _, k := range s.some(len(s.supervisors)) {
 			if err := s.restartAllowed(ctx, k); err != nil {
 				return err
 			}
@@ -50,7 +50,7 @@ const (
 )
 
 // admin calls f with a client connected to one node.
-func (s *scene) admin(k *keeper, f func(*client.Client) error) error {
+func (s *scene) admin(k *supervisor, f func(*client.Client) error) error {
 	c, err := client.New(client.Config{Addrs: []string{k.node.Addr()}, Password: s.password})
 	if err != nil {
 		return err
@@ -61,8 +61,8 @@ func (s *scene) admin(k *keeper, f func(*client.Client) error) error {
 
 // restartAllowed waits until another node reports that k may be restarted, stops k, and checks that all groups
 // stay available.
-func (s *scene) restartAllowed(ctx context.Context, k *keeper) error {
-	others := slices.DeleteFunc(slices.Clone(s.keepers), func(o *keeper) bool { return o == k })
+func (s *scene) restartAllowed(ctx context.Context, k *supervisor) error {
+	others := slices.DeleteFunc(slices.Clone(s.supervisors), func(o *supervisor) bool { return o == k })
 	allowed, cancel := context.WithTimeout(ctx, allowedWithin)
 	defer cancel()
 	if err := proctest.Until(allowed, func() error {
@@ -72,9 +72,9 @@ func (s *scene) restartAllowed(ctx context.Context, k *keeper) error {
 	}
 	sig := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}[s.rng.IntN(2)]
 	s.say("may-restart approved %s; sending %v", k.node.ID, sig)
-	k.leave(sig)
-	defer k.back()
-	if err := k.awaitEnd(ctx); err != nil {
+	k.holdDown(sig)
+	defer k.release()
+	if err := k.awaitExit(ctx); err != nil {
 		return err
 	}
 	serving, stop := context.WithTimeout(ctx, electedWithin)
@@ -129,18 +129,18 @@ func (s *scene) ask(args ...string) error {
 // nodes from replying, so it returns an error only if no node served all reads.
 func (s *scene) check(reads [][]string) error {
 	var errs []error
-	for _, k := range s.keepers {
+	for _, k := range s.supervisors {
 		if err := s.checkThrough(k, reads); err != nil {
 			errs = append(errs, err)
 		}
 	}
-	if len(errs) < len(s.keepers) {
+	if len(errs) < len(s.supervisors) {
 		return nil
 	}
 	return errors.Join(errs...)
 }
 
-func (s *scene) checkThrough(k *keeper, reads [][]string) error {
+func (s *scene) checkThrough(k *supervisor, reads [][]string) error {
 	c, err := k.node.Dial()
 	if err != nil {
 		return err

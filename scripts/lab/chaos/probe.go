@@ -28,7 +28,7 @@ type probe struct {
 
 // probes returns a probe for each node and group.
 func (r *rig) probes() (list []func(context.Context)) {
-	for _, k := range r.keepers {
+	for _, k := range r.supervisors {
 		for _, g := range r.groups {
 			p := &probe{seat: seat{k.node.ID, g}, r: r, key: tagOf(g) + "probe:" + k.node.ID}
 			r.measure.mu.Lock()
@@ -77,7 +77,7 @@ func (p *probe) write() {
 
 func (p *probe) incr() bool {
 	if p.conn == nil {
-		c, err := p.r.keeper(p.node).node.Dial()
+		c, err := p.r.supervisor(p.node).node.Dial()
 		if err != nil {
 			return false
 		}

@@ -11,24 +11,24 @@ import (
 // processFaults kill, pause and restart processes.
 var processFaults = []*nemesis{
 	{"kill-one", "kill -9 of a node; it comes back after a while", nothing, false, func(ctx context.Context, s *scene) error {
-		return s.kill(ctx, []*keeper{s.someone()}, nil)
+		return s.kill(ctx, []*supervisor{s.someone()}, nil)
 	}},
 	{"kill-leader", "kill -9 of a leader", nothing, false, func(ctx context.Context, s *scene) error {
 		k, _ := s.leader()
-		return s.kill(ctx, []*keeper{k}, nil)
+		return s.kill(ctx, []*supervisor{k}, nil)
 	}},
 	{"kill-some", "kill -9 of several nodes at once", nothing, false, func(ctx context.Context, s *scene) error {
 		return s.kill(ctx, s.some(2), nil)
 	}},
 	{"kill-all", "kill -9 of all nodes at once", nothing, false, func(ctx context.Context, s *scene) error {
-		return s.kill(ctx, s.some(len(s.keepers)), nil)
+		return s.kill(ctx, s.some(len(s.supervisors)), nil)
 	}},
 	{"move", "kill -9 of some or all, which come back with new addresses", nothing, false, func(ctx context.Context, s *scene) error {
 		return s.kill(ctx, s.some(1), s.move)
 	}},
 	{"pause-leader", "SIGSTOP of a leader with requests queued, SIGCONT after up to a minute", nothing, false, func(ctx context.Context, s *scene) error {
 		k, _ := s.leader()
-		s.pause(ctx, []*keeper{k})
+		s.pause(ctx, []*supervisor{k})
 		return nil
 	}},
 	{"pause-some", "SIGSTOP of some or all nodes", nothing, false, func(ctx context.Context, s *scene) error {
@@ -40,18 +40,18 @@ var processFaults = []*nemesis{
 }
 
 // kill kills nodes simultaneously and restarts them after a while. In between it calls dead, if not nil.
-func (s *scene) kill(ctx context.Context, list []*keeper, dead func([]*keeper) error) error {
+func (s *scene) kill(ctx context.Context, list []*supervisor, dead func([]*supervisor) error) error {
 	s.say("kill %s", names(list))
 	for _, k := range list {
-		k.leave(syscall.SIGKILL)
+		k.holdDown(syscall.SIGKILL)
 	}
 	defer func() {
 		for _, k := range list {
-			k.back()
+			k.release()
 		}
 	}()
 	for _, k := range list {
-		if err := k.awaitEnd(ctx); err != nil {
+		if err := k.awaitExit(ctx); err != nil {
 			if s.health.silentSince(k.node.ID, time.Now()) || ctx.Err() != nil {
 				return nil // another fault has the process stuck on its disk
 			}
@@ -68,7 +68,7 @@ func (s *scene) kill(ctx context.Context, list []*keeper, dead func([]*keeper) e
 }
 
 // move gives stopped nodes new addresses.
-func (s *scene) move(list []*keeper) error {
+func (s *scene) move(list []*supervisor) error {
 	var nodes []*proctest.Node
 	for _, k := range list {
 		nodes = append(nodes, k.node)
@@ -77,7 +77,7 @@ func (s *scene) move(list []*keeper) error {
 }
 
 // pause stops processes with SIGSTOP, and continues them after a while.
-func (s *scene) pause(ctx context.Context, list []*keeper) {
+func (s *scene) pause(ctx context.Context, list []*supervisor) {
 	d := s.between(time.Second, time.Minute)
 	s.say("stop %s for %v", names(list), d.Round(time.Millisecond))
 	for _, k := range list {
@@ -95,11 +95,11 @@ func (s *scene) pause(ctx context.Context, list []*keeper) {
 // restartAll performs a rolling restart with SIGTERM, waiting for each node to become ready.
 func (s *scene) restartAll(ctx context.Context) error {
 	s.say("restart all nodes in turn")
-	for _, k := range s.some(len(s.keepers)) {
-		if err := s.terminate(ctx, []*keeper{k}); err != nil {
+	for _, k := range s.some(len(s.supervisors)) {
+		if err := s.terminate(ctx, []*supervisor{k}); err != nil {
 			return err
 		}
-		k.back()
+		k.release()
 		ready, cancel := context.WithTimeout(ctx, recoverWithin)
 		err := proctest.Until(ready, func() error {
 			if !s.health.isReady(k.node.ID) {
@@ -119,31 +119,31 @@ func (s *scene) restartAll(ctx context.Context) error {
 // restartAtOnce restarts all nodes simultaneously with SIGTERM.
 func (s *scene) restartAtOnce(ctx context.Context) error {
 	s.say("restart all nodes at once")
-	if err := s.terminate(ctx, s.keepers); err != nil {
+	if err := s.terminate(ctx, s.supervisors); err != nil {
 		return err
 	}
-	for _, k := range s.keepers {
-		k.back()
+	for _, k := range s.supervisors {
+		k.release()
 	}
 	return nil
 }
 
 // terminate stops nodes with SIGTERM and keeps them down until release. A node that does not exit in time is
 // killed, as systemd would do.
-func (s *scene) terminate(ctx context.Context, list []*keeper) error {
+func (s *scene) terminate(ctx context.Context, list []*supervisor) error {
 	for _, k := range list {
-		k.leave(syscall.SIGTERM)
+		k.holdDown(syscall.SIGTERM)
 	}
 	var failed error
 	for _, k := range list {
-		err := k.awaitEnd(ctx)
+		err := k.awaitExit(ctx)
 		if err == nil {
 			continue
 		}
 		if s.alone && ctx.Err() == nil {
 			failed = err
 		}
-		k.end(syscall.SIGKILL)
+		k.restart(syscall.SIGKILL)
 	}
 	return failed
 }

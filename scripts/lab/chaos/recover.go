@@ -20,15 +20,15 @@ import (
 // never combined with other faults, which could change the clocks that date the announced loss window.
 var recoveryFaults = []*nemesis{
 	{"region-lost", "a region is killed, recovered elsewhere, and comes back, with or without its disks", otherRegion, true, func(ctx context.Context, s *scene) error {
-		return s.recoverElsewhere(ctx, func(in, _ []*keeper) (back func() error, err error) {
+		return s.recoverElsewhere(ctx, func(in, _ []*supervisor) (back func() error, err error) {
 			for _, k := range in {
-				k.leave(syscall.SIGKILL)
+				k.holdDown(syscall.SIGKILL)
 			}
 			for _, k := range in {
-				err = errors.Join(err, k.awaitEnd(ctx))
+				err = errors.Join(err, k.awaitExit(ctx))
 			}
 			return func() error {
-				var wiped []*keeper
+				var wiped []*supervisor
 				for _, k := range in {
 					if s.rng.IntN(2) == 0 {
 						wiped = append(wiped, k)
@@ -37,14 +37,14 @@ var recoveryFaults = []*nemesis{
 				s.say("restart %s; with empty disks: %s", names(in), names(wiped))
 				err := wipe(wiped)
 				for _, k := range in {
-					k.back()
+					k.release()
 				}
 				return err
 			}, err
 		})
 	}},
 	{"region-apart", "a partitioned region keeps serving while its groups are recovered elsewhere", twoRegions, true, func(ctx context.Context, s *scene) error {
-		return s.recoverElsewhere(ctx, func(in, out []*keeper) (back func() error, err error) {
+		return s.recoverElsewhere(ctx, func(in, out []*supervisor) (back func() error, err error) {
 			list := append(between(in, out), between(out, in)...)
 			s.health.drop(list, 1)
 			return func() error {
@@ -66,11 +66,11 @@ const (
 )
 
 // recoverElsewhere takes a region away with lose, recovers its groups in the other regions, and brings it back.
-func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keeper) (back func() error, err error)) error {
+func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*supervisor) (back func() error, err error)) error {
 	if !s.changing.CompareAndSwap(false, true) {
 		return errIdle
 	}
-	if err := errors.Join(proctest.Until(ctx, suite.Operator(s.keepers[0].node.Call).NoMigration), proctest.Until(ctx, s.copied), s.learnGroups()); err != nil {
+	if err := errors.Join(proctest.Until(ctx, suite.Operator(s.supervisors[0].node.Call).NoMigration), proctest.Until(ctx, s.copied), s.learnGroups()); err != nil {
 		return err
 	}
 	in, out := s.anyRegion()
@@ -118,9 +118,9 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*keepe
 }
 
 // anyRegion returns the nodes of a random region, and all others.
-func (s *scene) anyRegion() (in, out []*keeper) {
+func (s *scene) anyRegion() (in, out []*supervisor) {
 	region := s.o.topology[s.rng.IntN(len(s.o.topology))].Name
-	for _, k := range s.keepers {
+	for _, k := range s.supervisors {
 		if k.node.Region == region {
 			in = append(in, k)
 		} else {
@@ -135,7 +135,7 @@ const fewEntries = 1000
 
 // caughtUp returns nil if every region has an up-to-date replica of every group.
 func (s *scene) copied() error {
-	list, err := s.keepers[0].node.Replicas()
+	list, err := s.supervisors[0].node.Replicas()
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (s *scene) copied() error {
 	for _, region := range s.o.topology {
 		for _, group := range append([]string{"system"}, s.groups...) {
 			if !slices.ContainsFunc(list, func(r proctest.Replica) bool {
-				return r.Group == group && r.Index > 0 && r.Index+fewEntries > last[group] && s.keeper(r.Node).node.Region == region.Name
+				return r.Group == group && r.Index > 0 && r.Index+fewEntries > last[group] && s.supervisor(r.Node).node.Region == region.Name
 			}) {
 				return fmt.Errorf("region %s has no up-to-date replica of group %s", region.Name, group)
 			}
@@ -158,7 +158,7 @@ func (s *scene) copied() error {
 // recoverGroups recovers every group without a quorum, the system group first, until all groups accept writes
 // through the nodes in out. It returns the start of the earliest announced loss window, which is zero if no
 // data group was recovered, and the names of the recovered groups.
-func (s *scene) recoverGroups(ctx context.Context, out []*keeper) (lost time.Time, recovered []string, err error) {
+func (s *scene) recoverGroups(ctx context.Context, out []*supervisor) (lost time.Time, recovered []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rescueTimeout)
 	defer cancel()
 	began := time.Now()

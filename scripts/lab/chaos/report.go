@@ -67,7 +67,7 @@ func (r *rig) report() string {
 	table.Flush()
 	line("")
 	row("NODE", "PEAK MEMORY", "FIRST IDLE", "LAST", "PEAK DESCRIPTORS", "FIRST", "LAST", "PEAK DISK", "FIRST", "LAST")
-	for _, k := range r.keepers {
+	for _, k := range r.supervisors {
 		id := k.node.ID
 		most, first, last := m.peak[id], m.baseline[id], m.latest[id]
 		row(id, mib(most.rss), mib(first.rss), mib(last.rss), most.files, first.files, last.files, mib(most.disk), mib(first.disk), mib(last.disk))

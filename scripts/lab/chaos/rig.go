@@ -27,9 +27,9 @@ type rig struct {
 	disks    map[string]*disk // the disk of each node; empty on loopback
 	password string           // the password of clients
 
-	cluster *proctest.Cluster
-	keepers []*keeper
-	groups  []string // the data groups, which are named after their regions
+	cluster     *proctest.Cluster
+	supervisors []*supervisor
+	groups      []string // the data groups, which are named after their regions
 
 	faults   *suite.Violations
 	violated context.Context // done after the first violation
@@ -98,8 +98,8 @@ func build(ctx context.Context, o options) (_ *rig, err error) {
 	running, cancel := context.WithCancel(context.Background()) // cancelled by close
 	r.cancel = cancel
 	for _, n := range r.cluster.Nodes() {
-		k := newKeeper(n, r)
-		r.keepers = append(r.keepers, k)
+		k := newSupervisor(n, r)
+		r.supervisors = append(r.supervisors, k)
 		r.running.Go(func() { k.run(running) })
 	}
 	starting, stop := context.WithTimeout(ctx, startTimeout)
@@ -212,7 +212,7 @@ const diskSize = 512 << 20
 // awaitReady waits until every node is ready and healthy.
 func (r *rig) awaitReady(ctx context.Context) error {
 	return proctest.Until(ctx, func() error {
-		for _, k := range r.keepers {
+		for _, k := range r.supervisors {
 			if !r.health.allWell(k.node.ID) {
 				return fmt.Errorf("%s is not ready", k.node.ID)
 			}
@@ -223,7 +223,7 @@ func (r *rig) awaitReady(ctx context.Context) error {
 
 // learnGroups reads the voters of each group.
 func (r *rig) learnGroups() error {
-	groups, err := r.keepers[0].node.Groups()
+	groups, err := r.supervisors[0].node.Groups()
 	if err != nil {
 		return err
 	}
@@ -243,8 +243,8 @@ func (r *rig) learnGroups() error {
 }
 
 // supervisor returns the supervisor of node, or nil.
-func (r *rig) keeper(node string) *keeper {
-	for _, k := range r.keepers {
+func (r *rig) supervisor(node string) *supervisor {
+	for _, k := range r.supervisors {
 		if k.node.ID == node {
 			return k
 		}

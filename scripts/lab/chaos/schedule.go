@@ -178,18 +178,18 @@ func (s *scene) between(least, most time.Duration) time.Duration {
 }
 
 // anyNode returns a random node.
-func (s *scene) someone() *keeper { return s.keepers[s.rng.IntN(len(s.keepers))] }
+func (s *scene) someone() *supervisor { return s.supervisors[s.rng.IntN(len(s.supervisors))] }
 
 // some returns a random subset of at least least nodes, in random order.
-func (s *scene) some(least int) []*keeper {
-	list := slices.Clone(s.keepers)
+func (s *scene) some(least int) []*supervisor {
+	list := slices.Clone(s.supervisors)
 	s.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	least = min(least, len(list))
 	return list[:least+s.rng.IntN(len(list)-least+1)]
 }
 
 // leader returns a random group and its leader, or a random node if the leader is unknown.
-func (s *scene) leader() (k *keeper, group string) {
+func (s *scene) leader() (k *supervisor, group string) {
 	group = s.groups[s.rng.IntN(len(s.groups))]
 	if k := s.leaderOf(group); k != nil {
 		return k, group
@@ -198,20 +198,20 @@ func (s *scene) leader() (k *keeper, group string) {
 }
 
 // leaderOf returns the leader of group according to the healthy nodes, or nil.
-func (r *rig) leaderOf(group string) *keeper {
-	for _, k := range r.keepers {
+func (r *rig) leaderOf(group string) *supervisor {
+	for _, k := range r.supervisors {
 		if !r.health.allWell(k.node.ID) {
 			continue
 		}
 		if g, err := k.node.Group(group); err == nil && g.Leader != "" {
-			return r.keeper(g.Leader)
+			return r.supervisor(g.Leader)
 		}
 	}
 	return nil
 }
 
 // names returns the names of nodes.
-func names(list []*keeper) string {
+func names(list []*supervisor) string {
 	var ids []string
 	for _, k := range list {
 		ids = append(ids, k.node.ID)

@@ -19,10 +19,10 @@ import (
 // diskFaults make disks full, slow, failing or hung.
 var diskFaults = []*nemesis{
 	{"disk-full", "the disk of one node fills up, and is freed", privileges, false, func(ctx context.Context, s *scene) error {
-		return s.fillDisks(ctx, []*keeper{s.someone()})
+		return s.fillDisks(ctx, []*supervisor{s.someone()})
 	}},
 	{"disk-full-all", "the disks of all nodes fill up, and are freed", privileges, false, func(ctx context.Context, s *scene) error {
-		return s.fillDisks(ctx, s.keepers)
+		return s.fillDisks(ctx, s.supervisors)
 	}},
 	{"disk-slow", "every sync of some nodes takes 50 to 500 ms", tracing, false, func(ctx context.Context, s *scene) error {
 		delay := s.rng.IntN(450) + 50
@@ -33,11 +33,11 @@ var diskFaults = []*nemesis{
 	{"disk-fails", "the syncs of a node fail, so that it must exit", tracing, false, func(ctx context.Context, s *scene) error {
 		k := s.someone()
 		s.say("syncs of %s fail", k.node.ID)
-		before := k.ends()
+		before := k.expectedExits()
 		// -short does not shorten this: strace must attach, and the node must sync something.
 		d := 5*time.Second + time.Duration(s.rng.Int64N(int64(5*time.Second)))
-		err := s.trace(ctx, []*keeper{k}, failing, "error=EIO", d)
-		if err == nil && s.alone && ctx.Err() == nil && k.ends() == before {
+		err := s.trace(ctx, []*supervisor{k}, failing, "error=EIO", d)
+		if err == nil && s.alone && ctx.Err() == nil && k.expectedExits() == before {
 			return fmt.Errorf("the syncs of %s failed, but the process did not exit", k.node.ID)
 		}
 		return err
@@ -49,7 +49,7 @@ var diskFaults = []*nemesis{
 const refill = 100 * time.Millisecond
 
 // fillDisks keeps disks full for a while.
-func (s *scene) fillDisks(ctx context.Context, list []*keeper) (err error) {
+func (s *scene) fillDisks(ctx context.Context, list []*supervisor) (err error) {
 	d := s.between(10*time.Second, 40*time.Second)
 	s.say("fill the disks of %s for %v", names(list), d.Round(time.Millisecond))
 	for _, k := range list {
@@ -78,7 +78,7 @@ const (
 
 // trace uses strace to delay or fail the fsyncs of nodes for d, across restarts. A process can have only one
 // tracer, so it waits while another fault traces the node.
-func (s *scene) trace(ctx context.Context, list []*keeper, a ailment, inject string, d time.Duration) error {
+func (s *scene) trace(ctx context.Context, list []*supervisor, a ailment, inject string, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	errs := make([]error, len(list))
@@ -106,7 +106,7 @@ func (s *scene) trace(ctx context.Context, list []*keeper, a ailment, inject str
 }
 
 // tamper traces one process until it exits or ctx is done.
-func (s *scene) tamper(ctx context.Context, k *keeper, pid int, inject string) error {
+func (s *scene) tamper(ctx context.Context, k *supervisor, pid int, inject string) error {
 	cmd := exec.Command("strace", "-f", "-qq", "-o", os.DevNull, "-p", strconv.Itoa(pid),
 		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:"+inject)
 	var said bytes.Buffer
@@ -146,8 +146,8 @@ const (
 // hangDisk freezes the disk of a leader. The node notices that its writes hang and exits, but the kernel keeps
 // the process until the disk is thawed.
 func (s *scene) hangDisk(ctx context.Context) (err error) {
-	var can []*keeper
-	for _, k := range s.keepers {
+	var can []*supervisor
+	for _, k := range s.supervisors {
 		if s.disks[k.node.ID].freeze {
 			can = append(can, k)
 		}
@@ -189,7 +189,7 @@ func (s *scene) hangDisk(ctx context.Context) (err error) {
 }
 
 // otherLeader waits until group has a new leader and a write through it has succeeded.
-func (s *scene) otherLeader(ctx context.Context, hung *keeper, group string, start time.Time) (time.Duration, error) {
+func (s *scene) otherLeader(ctx context.Context, hung *supervisor, group string, start time.Time) (time.Duration, error) {
 	ctx, cancel := context.WithDeadline(ctx, start.Add(hangLimit))
 	defer cancel()
 	err := proctest.Until(ctx, func() error {

@@ -31,7 +31,7 @@ func (r *rig) followDigests(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		k, split := r.keepers[n%len(r.keepers)], r.splits.Load()
+		k, split := r.supervisors[n%len(r.supervisors)], r.splits.Load()
 		if list, err := k.node.Replicas(); err == nil && split%2 == 0 && split == r.splits.Load() {
 			r.compareDigests(list)
 		}
@@ -78,7 +78,7 @@ func (l *leads) follow(ctx context.Context) {
 func (l *leads) look() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, k := range l.r.keepers {
+	for _, k := range l.r.supervisors {
 		if err := l.readOn(k.node); err != nil {
 			l.r.faults.Add("read the log of %s: %v", k.node.ID, err)
 		}
@@ -227,7 +227,7 @@ func leftovers(dir string) error {
 
 // peaks records the peak resource usage of all running processes, and checks their memory.
 func (r *rig) peaks() {
-	for _, k := range r.keepers {
+	for _, k := range r.supervisors {
 		pid := k.pid()
 		if pid == 0 {
 			continue
@@ -257,14 +257,14 @@ func (r *rig) rest(ctx context.Context) {
 	}
 	r.compareDigests(list)
 	r.measure.rested()
-	for _, k := range r.keepers {
+	for _, k := range r.supervisors {
 		var now footprint
 		err := proctest.Until(ctx, func() (err error) {
 			if now, err = footprintOf(k.pid(), k.node.DataDir); err != nil {
 				return err
 			}
 			// Every group, including the system group, may keep connections to and from all other nodes.
-			spare := spareFiles + 2*pooled*(len(r.groups)+1)*(len(r.keepers)-1)
+			spare := spareFiles + 2*pooled*(len(r.groups)+1)*(len(r.supervisors)-1)
 			if first, ok := r.measure.first(k.node.ID); ok {
 				if err := now.grown(first, spare); err != nil {
 					return err
