@@ -35,14 +35,14 @@ const (
 // clients runs the workload clients, spread over all nodes. Half of the key-value clients use go-redis, with
 // RESP2 or RESP3; all others use plain connections.
 type clients struct {
-	r *rig
+	r *harness
 	// gate is read-locked during every operation, including those of probes. Holding the write lock therefore
 	// guarantees that none is in flight.
 	gate   sync.RWMutex
 	window *window // the current window; changed only with gate write-locked
 }
 
-func newClients(r *rig) *clients {
+func newClients(r *harness) *clients {
 	c := &clients{r: r, window: r.newWindow(0)} // window 0 never opens; it lists the actors
 	c.gate.Lock()                               // held until the first window opens
 	return c
@@ -76,8 +76,8 @@ func (c *clients) workers() (list []func(context.Context)) {
 			protocol := 2 + round/2%2
 			connect = func() (caller, error) { return newRedisCaller(k.node.Addr(), c.r.password, protocol) }
 		}
-		turn := func(ctx context.Context, conn caller) bool { return c.turn(ctx, i, k.node.ID, conn) }
-		list = append(list, func(ctx context.Context) { c.work(ctx, maxThink, connect, turn) })
+		step := func(ctx context.Context, conn caller) bool { return c.step(ctx, i, k.node.ID, conn) }
+		list = append(list, func(ctx context.Context) { c.work(ctx, maxThink, connect, step) })
 	}
 	for i, a := range c.window.Actors {
 		k, think := c.r.supervisors[i%len(c.r.supervisors)], maxWriterThink
@@ -85,16 +85,16 @@ func (c *clients) workers() (list []func(context.Context)) {
 			think = maxThink
 		}
 		connect := func() (caller, error) { return k.node.Dial() }
-		turn := func(_ context.Context, conn caller) bool {
+		step := func(_ context.Context, conn caller) bool {
 			return c.window.Actors[i].Step(k.node.ID, conn.(suite.Conn)) == nil
 		}
-		list = append(list, func(ctx context.Context) { c.work(ctx, think, connect, turn) })
+		list = append(list, func(ctx context.Context) { c.work(ctx, think, connect, step) })
 	}
 	return list
 }
 
 // work runs one client, and reconnects when its connection breaks.
-func (c *clients) work(ctx context.Context, think time.Duration, connect func() (caller, error), turn func(context.Context, caller) bool) {
+func (c *clients) work(ctx context.Context, think time.Duration, connect func() (caller, error), step func(context.Context, caller) bool) {
 	var conn caller
 	for ctx.Err() == nil {
 		pause := rand.N(think)
@@ -107,7 +107,7 @@ func (c *clients) work(ctx context.Context, think time.Duration, connect func() 
 				conn, pause = nil, redialPause
 			}
 		}
-		if conn != nil && !turn(ctx, conn) {
+		if conn != nil && !step(ctx, conn) {
 			conn.Close()
 			conn = nil
 		}
@@ -128,7 +128,7 @@ const brokenPause = time.Second
 
 // step performs one step of a key-value client, and reports late replies and unexplained disconnects. It
 // returns false if the connection must be closed.
-func (c *clients) turn(ctx context.Context, client int, node string, conn caller) bool {
+func (c *clients) step(ctx context.Context, client int, node string, conn caller) bool {
 	var start time.Time
 	var commands [][]string
 	var took time.Duration
@@ -137,9 +137,9 @@ func (c *clients) turn(ctx context.Context, client int, node string, conn caller
 		start, commands = time.Now(), list
 		replies, err := conn.Pipe(list)
 		took, silent = time.Since(start), c.r.health.silentSince(node, start)
-		c.r.measure.countTurn(list, replies, err, took, silent)
+		c.r.stats.countStep(list, replies, err, took, silent)
 		if took > answerWithin && !silent {
-			c.r.faults.Add("late reply to %.300q through %s: after %v got %d replies and error %v", list, node, took.Round(time.Millisecond), len(replies), err)
+			c.r.violations.Add("late reply to %.300q through %s: after %v got %d replies and error %v", list, node, took.Round(time.Millisecond), len(replies), err)
 		}
 		return replies, err
 	})
@@ -151,8 +151,8 @@ func (c *clients) turn(ctx context.Context, client int, node string, conn caller
 	case <-ctx.Done():
 		return false
 	}
-	if !silent && took <= answerWithin && c.r.health.readySince(node, start) && len(c.r.health.excuses(node)) == 0 {
-		c.r.faults.Add("healthy node %s closed a connection after %v: %v (%.300q)", node, took.Round(time.Millisecond), err, commands)
+	if !silent && took <= answerWithin && c.r.health.readySince(node, start) && len(c.r.health.allowedReasons(node)) == 0 {
+		c.r.violations.Add("healthy node %s closed a connection after %v: %v (%.300q)", node, took.Round(time.Millisecond), err, commands)
 	}
 	return false
 }
@@ -232,11 +232,11 @@ func (c *redisCaller) Close() error { return errors.Join(c.conn.Close(), c.clien
 var _ caller = (*proctest.Conn)(nil)
 
 // reachable waits until the probes on the given nodes have written to every group after since.
-func (r *rig) reachable(ctx context.Context, through []*supervisor, since time.Time) error {
+func (r *harness) reachable(ctx context.Context, through []*supervisor, since time.Time) error {
 	return proctest.Until(ctx, func() error {
 		for _, k := range through {
 			for _, g := range r.groups {
-				if !r.measure.lastWrite(seat{k.node.ID, g}).After(since) {
+				if !r.stats.lastWrite(accessPath{k.node.ID, g}).After(since) {
 					return fmt.Errorf("no write to group %s through %s", g, k.node.ID)
 				}
 			}

@@ -58,7 +58,7 @@ func describeCoverage(injected map[string]int) string {
 }
 
 // sampleLocalReads takes the result of [proctest.Node.LocalReads] while all nodes are up.
-func (m *measure) sampleLocalReads(counters map[string]int64) {
+func (m *stats) sampleLocalReads(counters map[string]int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for region, n := range counters {
@@ -68,7 +68,7 @@ func (m *measure) sampleLocalReads(counters map[string]int64) {
 }
 
 // vacuous returns an error if the strict serializability check passed only for lack of input.
-func (m *measure) vacuous(regions []proctest.Region) (err error) {
+func (m *stats) vacuous(regions []proctest.Region) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t := m.totals; t.Writes == 0 || t.EverywhereReads == 0 {

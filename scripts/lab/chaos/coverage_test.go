@@ -42,8 +42,8 @@ func TestVacuousRunFails(t *testing.T) {
 		{"no read", suite.Totals{Writes: 1}, both, true},
 		{"a region without local reads", suite.Totals{Writes: 1, EverywhereReads: 1}, map[string]int64{"east": 1, "west": 0}, true},
 	} {
-		s := newMeasure()
-		s.judged(c.report)
+		s := newStats()
+		s.checked(c.report)
 		s.sampleLocalReads(c.local)
 		if err := s.vacuous(regions); (err != nil) != c.vacuous {
 			t.Errorf("%s: vacuous() = %v, want an error: %t", c.name, err, c.vacuous)
@@ -52,7 +52,7 @@ func TestVacuousRunFails(t *testing.T) {
 }
 
 func TestLocalReadsSurviveCounterReset(t *testing.T) {
-	s := newMeasure()
+	s := newStats()
 	for _, counter := range []int64{100, 150, 20, 50} {
 		s.sampleLocalReads(map[string]int64{"east": counter})
 	}

@@ -8,25 +8,25 @@ import (
 )
 
 // impairment is the effect of a fault on a node whose process exists.
-type ailment string
+type impairment string
 
 // The impairments. A slow node still works. With any other impairment, its groups cannot count on it.
 const (
-	stopped ailment = "stopped"
-	cutOff  ailment = "disconnected"
-	hung    ailment = "hung"
-	full    ailment = "full"
-	failing ailment = "failing"
-	slow    ailment = "slow"
-	leaving ailment = "leaving"
+	stopped      impairment = "stopped"
+	disconnected impairment = "disconnected"
+	hung         impairment = "hung"
+	full         impairment = "full"
+	failing      impairment = "failing"
+	slow         impairment = "slow"
+	leaving      impairment = "leaving"
 )
 
 // silent reports whether a node with this impairment may fail to reply to clients.
-func (a ailment) silent() bool { return a == stopped || a == cutOff || a == hung }
+func (a impairment) silent() bool { return a == stopped || a == disconnected || a == hung }
 
 // fatalReasons maps an impairment to a substring of the fatal error that it may cause. A slow disk must not
 // cause one. docs/adr/0011-full-disks.md explains why a full disk occasionally may.
-var excuseOf = map[ailment]string{
+var fatalReasons = map[impairment]string{
 	stopped: "has hung",
 	hung:    "has hung",
 	failing: "input/output error",
@@ -35,7 +35,7 @@ var excuseOf = map[ailment]string{
 }
 
 // fatalGrace is how long after an impairment has ended it may still cause a process to exit.
-const excuseFor = 30 * time.Second
+const fatalGrace = 30 * time.Second
 
 // health tracks the active faults, and derives which nodes must serve clients, which may be silent, and which
 // may exit. A fault is recorded before it starts, and cleared after it has ended.
@@ -44,24 +44,24 @@ type health struct {
 	nodes   map[string]*condition
 	groups  map[string][]string // the voters of each group
 	dropped map[direction]int
-	served  map[seat]time.Time // the paths that must be available, and since when
-	quiet   bool               // set while availability is not measured
+	served  map[accessPath]time.Time // the paths that must be available, and since when
+	quiet   bool                     // set while availability is not measured
 }
 
 // condition is the state of a node.
 type condition struct {
-	ready time.Time // when the process reported ready, or zero
-	ails  map[ailment]int
-	ended map[ailment]time.Time // when each impairment last ended
+	ready       time.Time // when the process reported ready, or zero
+	impairments map[impairment]int
+	ended       map[impairment]time.Time // when each impairment last ended
 }
 
 // accessPath is a group as reached through one node.
-type seat struct{ node, group string }
+type accessPath struct{ node, group string }
 
 func newHealth(nodes []string) *health {
-	h := &health{nodes: map[string]*condition{}, groups: map[string][]string{}, dropped: map[direction]int{}, served: map[seat]time.Time{}, quiet: true}
+	h := &health{nodes: map[string]*condition{}, groups: map[string][]string{}, dropped: map[direction]int{}, served: map[accessPath]time.Time{}, quiet: true}
 	for _, n := range nodes {
-		h.nodes[n] = &condition{ails: map[ailment]int{}, ended: map[ailment]time.Time{}}
+		h.nodes[n] = &condition{impairments: map[impairment]int{}, ended: map[impairment]time.Time{}}
 	}
 	return h
 }
@@ -74,9 +74,9 @@ func (h *health) change(f func()) {
 	now := time.Now()
 	for group := range h.groups {
 		for node := range h.nodes {
-			s := seat{node, group}
+			s := accessPath{node, group}
 			_, before := h.served[s]
-			switch after := !h.quiet && h.ought(s); {
+			switch after := !h.quiet && h.mustServe(s); {
 			case after && !before:
 				h.served[s] = now
 			case !after:
@@ -89,31 +89,31 @@ func (h *health) change(f func()) {
 // mustServe reports whether a path must be available. Its node must be healthy and reach every voter that could
 // lead, and there must be at least one. A voter could lead if it is healthy and reaches a quorum of healthy
 // voters, itself included. Two nodes reach each other only if both directions work.
-func (h *health) ought(s seat) bool {
+func (h *health) mustServe(s accessPath) bool {
 	voters := h.groups[s.group]
 	leaders := 0
 	for _, leader := range voters {
 		follow := 0
 		for _, v := range voters {
-			if h.well(leader) && h.well(v) && h.joined(leader, v) {
+			if h.healthy(leader) && h.healthy(v) && h.connected(leader, v) {
 				follow++
 			}
 		}
 		if follow <= len(voters)/2 {
 			continue
 		}
-		if !h.joined(s.node, leader) {
+		if !h.connected(s.node, leader) {
 			return false
 		}
 		leaders++
 	}
-	return leaders > 0 && h.well(s.node)
+	return leaders > 0 && h.healthy(s.node)
 }
 
 // healthy reports whether a node is ready and at worst slow. h.mu must be held.
-func (h *health) well(node string) bool {
+func (h *health) healthy(node string) bool {
 	c := h.nodes[node]
-	for a, n := range c.ails {
+	for a, n := range c.impairments {
 		if n > 0 && a != slow {
 			return false
 		}
@@ -121,7 +121,7 @@ func (h *health) well(node string) bool {
 	return !c.ready.IsZero()
 }
 
-func (h *health) joined(a, b string) bool {
+func (h *health) connected(a, b string) bool {
 	return h.dropped[direction{a, b}] == 0 && h.dropped[direction{b, a}] == 0
 }
 
@@ -156,14 +156,14 @@ func (h *health) setReady(node string, ready bool) {
 func (h *health) setQuiet(quiet bool) { h.change(func() { h.quiet = quiet }) }
 
 // impair records an impairment of node. It lasts until a matching call of recover.
-func (h *health) ail(node string, a ailment) {
-	h.change(func() { h.nodes[node].ails[a]++ })
+func (h *health) impair(node string, a impairment) {
+	h.change(func() { h.nodes[node].impairments[a]++ })
 }
 
-func (h *health) recover(node string, a ailment) {
+func (h *health) recover(node string, a impairment) {
 	h.change(func() {
 		c := h.nodes[node]
-		if c.ails[a]--; c.ails[a] == 0 {
+		if c.impairments[a]--; c.impairments[a] == 0 {
 			c.ended[a] = time.Now()
 		}
 	})
@@ -179,7 +179,7 @@ func (h *health) drop(list []direction, by int) {
 }
 
 // since returns the time since which a path must be available, or false if it need not be.
-func (h *health) since(s seat) (time.Time, bool) {
+func (h *health) since(s accessPath) (time.Time, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	t, ok := h.served[s]
@@ -191,7 +191,7 @@ func (h *health) silentSince(node string, start time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.nodes[node]
-	for a, n := range c.ails {
+	for a, n := range c.impairments {
 		if a.silent() && (n > 0 || c.ended[a].After(start)) {
 			return true
 		}
@@ -215,11 +215,11 @@ func (h *health) isReady(node string) bool {
 }
 
 // allowedReasons returns substrings of the fatal errors with which the node's process may currently exit.
-func (h *health) excuses(node string) (list []string) {
+func (h *health) allowedReasons(node string) (list []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for a, text := range excuseOf {
-		if h.nodes[node].lately(a) {
+	for a, text := range fatalReasons {
+		if h.nodes[node].recently(a) {
 			list = append(list, text)
 		}
 	}
@@ -232,17 +232,17 @@ func (h *health) mayBeLate(node string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.nodes[node]
-	return c.lately(slow) || c.lately(hung) || c.lately(stopped)
+	return c.recently(slow) || c.recently(hung) || c.recently(stopped)
 }
 
 // recently reports whether the node has impairment a, or had it within fatalGrace.
-func (c *condition) lately(a ailment) bool {
-	return c.ails[a] > 0 || time.Since(c.ended[a]) < excuseFor
+func (c *condition) recently(a impairment) bool {
+	return c.impairments[a] > 0 || time.Since(c.ended[a]) < fatalGrace
 }
 
 // isHealthy is like healthy, but acquires h.mu.
-func (h *health) allWell(node string) bool {
+func (h *health) isHealthy(node string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.well(node)
+	return h.healthy(node)
 }

@@ -24,9 +24,9 @@ func TestWhoOughtToBeServed(t *testing.T) {
 	}{
 		{"no faults", func(h *health) {}, "e1east e1west e2east e2west w1east w1west w2east w2west "},
 		{"a voter of both groups is down", func(h *health) { h.setReady("e1", false) }, "e2east e2west w1east w1west w2east w2west "},
-		{"two voters of one group are down", func(h *health) { h.setReady("e1", false); h.ail("e2", stopped) }, "w1west w2west "},
-		{"a disk is slow", func(h *health) { h.ail("e1", slow) }, "e1east e1west e2east e2west w1east w1west w2east w2west "},
-		{"an interface is down", func(h *health) { h.ail("w2", cutOff) }, "e1east e1west e2east e2west w1east w1west "},
+		{"two voters of one group are down", func(h *health) { h.setReady("e1", false); h.impair("e2", stopped) }, "w1west w2west "},
+		{"a disk is slow", func(h *health) { h.impair("e1", slow) }, "e1east e1west e2east e2west w1east w1west w2east w2west "},
+		{"an interface is down", func(h *health) { h.impair("w2", disconnected) }, "e1east e1west e2east e2west w1east w1west "},
 		{"the regions are partitioned", func(h *health) {
 			h.drop([]direction{{"e1", "w1"}, {"e1", "w2"}, {"e2", "w1"}, {"e2", "w2"}}, 1)
 		}, "e1east e2east w1west w2west "},
@@ -37,7 +37,7 @@ func TestWhoOughtToBeServed(t *testing.T) {
 			"e1east e2east e2west w1east w1west "},
 		{"availability is not measured", func(h *health) { h.setQuiet(true) }, ""},
 		{"a fault is over", func(h *health) {
-			h.ail("e1", full)
+			h.impair("e1", full)
 			h.drop([]direction{{"e1", "e2"}}, 1)
 			h.drop([]direction{{"e1", "e2"}}, -1)
 			h.recover("e1", full)
@@ -48,7 +48,7 @@ func TestWhoOughtToBeServed(t *testing.T) {
 		got := ""
 		for _, n := range []string{"e1", "e2", "w1", "w2"} {
 			for _, g := range []string{"east", "west"} {
-				if _, ought := h.since(seat{n, g}); ought {
+				if _, required := h.since(accessPath{n, g}); required {
 					got += n + g + " "
 				}
 			}
@@ -61,22 +61,22 @@ func TestWhoOughtToBeServed(t *testing.T) {
 
 func TestServedSinceTheLastChangeForTheBetter(t *testing.T) {
 	h := fourNodes()
-	first, _ := h.since(seat{"w2", "west"})
-	h.ail("e1", stopped) // w2 still reaches a quorum
-	if now, ought := h.since(seat{"w2", "west"}); !ought || now != first {
-		t.Errorf("since() = %v, %v after another node stopped, want it unchanged", now, ought)
+	first, _ := h.since(accessPath{"w2", "west"})
+	h.impair("e1", stopped) // w2 still reaches a quorum
+	if now, required := h.since(accessPath{"w2", "west"}); !required || now != first {
+		t.Errorf("since() = %v, %v after another node stopped, want it unchanged", now, required)
 	}
-	h.ail("w2", stopped)
+	h.impair("w2", stopped)
 	h.recover("w2", stopped)
-	if now, ought := h.since(seat{"w2", "west"}); !ought || !now.After(first) {
-		t.Errorf("since() = %v, %v after the node recovered, want a time after %v", now, ought, first)
+	if now, required := h.since(accessPath{"w2", "west"}); !required || !now.After(first) {
+		t.Errorf("since() = %v, %v after the node recovered, want a time after %v", now, required, first)
 	}
 }
 
 func TestSilenceAndEndsAreExcused(t *testing.T) {
 	h := fourNodes()
 	start := time.Now()
-	h.ail("e1", stopped)
+	h.impair("e1", stopped)
 	if !h.silentSince("e1", time.Now()) || h.silentSince("e2", start) {
 		t.Error("silentSince must be true for the stopped node and false for the others")
 	}
@@ -84,11 +84,11 @@ func TestSilenceAndEndsAreExcused(t *testing.T) {
 	if !h.silentSince("e1", start) || h.silentSince("e1", time.Now()) {
 		t.Error("silentSince must cover exactly the time that the node was stopped")
 	}
-	h.ail("e2", full)
+	h.impair("e2", full)
 	if h.silentSince("e2", start) {
 		t.Error("silentSince = true for a node with a full disk, want false")
 	}
-	if len(h.excuses("e2")) == 0 || len(h.excuses("w1")) > 0 {
+	if len(h.allowedReasons("e2")) == 0 || len(h.allowedReasons("w1")) > 0 {
 		t.Error("only the node with the full disk may have an allowed exit reason")
 	}
 	if h.readySince("w2", time.Time{}) || !h.readySince("w2", time.Now()) {

@@ -22,15 +22,15 @@ type window struct {
 	healed     time.Duration      // when the faults ended, relative to start; 0 until then
 	recoveries []history.Recovery // at most one
 
-	mu      sync.Mutex
-	unheard []string // see [history.CheckOptions]
+	mu        sync.Mutex
+	linksDown []string // see [history.CheckOptions]
 }
 
 // linkDown records that clients cannot reach node.
 func (w *window) linkDown(node string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.unheard = append(w.unheard, node)
+	w.linksDown = append(w.linksDown, node)
 }
 
 // heal records that the faults have ended.
@@ -39,7 +39,7 @@ func (w *window) heal() { w.healed = w.now() }
 // appendInterval is the mean time between two scenarios of the list-append workload.
 const appendInterval = 100 * time.Millisecond
 
-func (r *rig) newWindow(number int) *window {
+func (r *harness) newWindow(number int) *window {
 	w := &window{number: number, start: time.Now(), leave: make(chan struct{})}
 	w.Suite = suite.New(suite.Options{
 		Name: fmt.Sprint("w", number), Seed: r.o.seed + uint64(number), Now: w.now, Nodes: r.nodeIDs(), Stop: w.leave,
@@ -56,13 +56,13 @@ func (w *window) now() time.Duration { return time.Since(w.start) }
 const readBatch = 64
 
 // finish reads every key through every node, and samples the counters of local reads.
-func (w *window) finish(r *rig) error {
+func (w *window) finish(r *harness) error {
 	if err := w.FinalReads(readBatch); err != nil {
 		return err
 	}
 	local, err := r.supervisors[0].node.LocalReads()
 	if err == nil {
-		r.measure.sampleLocalReads(local)
+		r.stats.sampleLocalReads(local)
 	}
 	return err
 }
@@ -87,22 +87,22 @@ const wakeWithin = 3 * time.Second
 // checkOptions returns the tolerances for checking w. After the faults, every operation must be answered,
 // including the final reads.
 func (w *window) checkOptions() history.CheckOptions {
-	return history.CheckOptions{Slack: clockSlack, Healed: w.healed, Grace: expiryGrace, Stable: w.healed, WakeWithin: wakeWithin, LinkDown: w.unheard, Workers: 1}
+	return history.CheckOptions{Slack: clockSlack, Healed: w.healed, Grace: expiryGrace, Stable: w.healed, WakeWithin: wakeWithin, LinkDown: w.linksDown, Workers: 1}
 }
 
 // check runs the checkers on a finished window.
-func (r *rig) check(w *window) {
+func (r *harness) check(w *window) {
 	report := w.Check(w.checkOptions(), w.recoveries)
-	r.measure.judged(report.Totals)
+	r.stats.checked(report.Totals)
 	if len(report.Violations) == 0 {
 		return
 	}
 	file := filepath.Join(r.dir, fmt.Sprintf("history-%d.txt", w.number))
 	for _, v := range report.Violations {
-		r.faults.Add("round %d: %.2000s\n(full report in %s)", w.number, v, file)
+		r.violations.Add("round %d: %.2000s\n(full report in %s)", w.number, v, file)
 	}
 	text := fmt.Sprintf("%s\n%s\n", &report.History, strings.Join(report.Violations, "\n"))
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		r.faults.Add("%v", err)
+		r.violations.Add("%v", err)
 	}
 }

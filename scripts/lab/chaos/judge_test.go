@@ -16,7 +16,7 @@ func TestReadsAtTheEndAreJudged(t *testing.T) {
 		Args: []string{"SET", "l", "token", "NX", "PX", "1000"}, Reply: resp.Str("OK"),
 		Call: w.healed - 20*time.Millisecond, Return: w.healed - 10*time.Millisecond,
 	}
-	at := w.healed + calmAfter
+	at := w.healed + coolDown
 	for _, c := range []struct {
 		name  string
 		reply resp.Value

@@ -33,12 +33,12 @@ var errStillRunning = errors.New("the process is still running")
 
 // supervisor restarts a node whenever it exits, unless a fault requires it to stay down.
 type supervisor struct {
-	node   *proctest.Node
-	health *health
-	faults *suite.Violations
-	say    func(format string, args ...any)
-	onExit func(reason string) // called when a process has exited on its own for an expected reason
-	traced sync.Mutex          // held by the fault that traces the process with strace
+	node       *proctest.Node
+	health     *health
+	violations *suite.Violations
+	logf       func(format string, args ...any)
+	onExit     func(reason string) // called when a process has exited on its own for an expected reason
+	traced     sync.Mutex          // held by the fault that traces the process with strace
 
 	mu        sync.Mutex
 	downCount int    // the number of faults that require the node to stay down
@@ -50,8 +50,8 @@ type supervisor struct {
 	wake      chan struct{} // closed and replaced when one of these fields changes
 }
 
-func newSupervisor(n *proctest.Node, r *rig) *supervisor {
-	return &supervisor{node: n, health: r.health, faults: r.faults, say: r.say, onExit: r.measure.countEnd, wake: make(chan struct{})}
+func newSupervisor(n *proctest.Node, r *harness) *supervisor {
+	return &supervisor{node: n, health: r.health, violations: r.violations, logf: r.logf, onExit: r.stats.countExit, wake: make(chan struct{})}
 }
 
 // changed wakes the goroutines that wait for a change. The caller holds mu.
@@ -121,7 +121,7 @@ func (k *supervisor) start() bool {
 		k.logged = info.Size()
 	}
 	if err := k.node.Start(); err != nil {
-		k.faults.Add("start %s: %v", k.node.ID, err)
+		k.violations.Add("start %s: %v", k.node.ID, err)
 		return false
 	}
 	k.signalled, k.running, k.started = "", true, time.Now()
@@ -152,10 +152,10 @@ func (k *supervisor) checkExit(code int) (asked bool) {
 		return true
 	case meant:
 		k.onExit(reason)
-		k.say("%s exited with code %d: %s", k.node.ID, code, reason)
+		k.logf("%s exited with code %d: %s", k.node.ID, code, reason)
 		return why != ""
 	}
-	k.faults.Add("%s exited unexpectedly with code %d (signalled: %q): %s", k.node.ID, code, why, reason)
+	k.violations.Add("%s exited unexpectedly with code %d (signalled: %q): %s", k.node.ID, code, why, reason)
 	return false
 }
 
@@ -167,7 +167,7 @@ func (k *supervisor) expected(why, reason string) bool {
 	if why == "terminated" && strings.HasPrefix(reason, lateStop) {
 		return k.health.mayBeLate(k.node.ID)
 	}
-	return slices.ContainsFunc(k.health.excuses(k.node.ID), func(text string) bool { return strings.Contains(reason, text) })
+	return slices.ContainsFunc(k.health.allowedReasons(k.node.ID), func(text string) bool { return strings.Contains(reason, text) })
 }
 
 // holdDown stops the node with SIGKILL or SIGTERM, and keeps it down until a matching call of release.

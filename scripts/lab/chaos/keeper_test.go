@@ -57,7 +57,7 @@ func TestEndsAreExcusedByTheirReason(t *testing.T) {
 		noSpace = "fatal: the process ends: group a: trimming the log in /d failed: 1.wal: no space left on device"
 	)
 	for _, c := range []struct {
-		ails        ailment
+		impairments impairment
 		why, reason string
 		want        bool
 	}{
@@ -71,35 +71,35 @@ func TestEndsAreExcusedByTheirReason(t *testing.T) {
 		{full, "", noSpace, true},
 		{full, "", eio, false},
 		{slow, "", hangs, false},
-		{cutOff, "", hangs, false},
+		{disconnected, "", hangs, false},
 		{slow, "terminated", lateStop + ": ", true},
 		{slow, "", lateStop + ": ", false},
-		{cutOff, "terminated", lateStop + ": ", false},
+		{disconnected, "terminated", lateStop + ": ", false},
 		{failing, "terminated", eio, true},
 	} {
 		h := fourNodes()
-		h.ail("e1", c.ails)
+		h.impair("e1", c.impairments)
 		for _, node := range []string{"e1", "w2"} {
 			k := &supervisor{node: &proctest.Node{ID: node}, health: h}
 			if want := c.want && node == "e1"; k.expected(c.why, c.reason) != want {
-				t.Errorf("impairment %s, signal %q: expected(%q) = %v, want the opposite", c.ails, c.why, c.reason, !want)
+				t.Errorf("impairment %s, signal %q: expected(%q) = %v, want the opposite", c.impairments, c.why, c.reason, !want)
 			}
 		}
-		h.recover("e1", c.ails)
+		h.recover("e1", c.impairments)
 		if k := (&supervisor{node: &proctest.Node{ID: "e1"}, health: h}); k.expected(c.why, c.reason) != c.want {
-			t.Errorf("impairment %s must still explain an exit just after it has ended", c.ails)
+			t.Errorf("impairment %s must still explain an exit just after it has ended", c.impairments)
 		}
 	}
 }
 
 func TestTraceOfWhatDoesNotRunIsIdle(t *testing.T) {
 	h := fourNodes()
-	s := &scene{rig: &rig{health: h}}
+	s := &injection{harness: &harness{health: h}}
 	k := &supervisor{node: &proctest.Node{ID: "e1"}, health: h}
-	if err := s.trace(t.Context(), []*supervisor{k}, slow, "delay_enter=1ms", time.Millisecond); !errors.Is(err, errIdle) {
+	if err := s.trace(t.Context(), []*supervisor{k}, slow, "delay_enter=1ms", time.Millisecond); !errors.Is(err, errNoEffect) {
 		t.Errorf("got the wrong error: %v", err)
 	}
-	if !h.allWell("e1") {
+	if !h.isHealthy("e1") {
 		t.Error("the node is still marked slow after trace returned")
 	}
 }

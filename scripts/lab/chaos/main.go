@@ -29,21 +29,21 @@ import (
 
 // options holds the command-line flags.
 type options struct {
-	duration time.Duration
-	topology []proctest.Region
-	goal     string
-	reads    string
-	store    string
-	seed     uint64
-	nemeses  []string // the names of the fault kinds; empty for all
-	clients  int
-	distance time.Duration // the round-trip time between regions
-	dir      string
-	short    bool // faults last seconds instead of up to a minute
-	loopback bool
-	race     bool
-	keep     bool
-	goOn     bool
+	duration  time.Duration
+	topology  []proctest.Region
+	goal      string
+	reads     string
+	store     string
+	seed      uint64
+	nemeses   []string // the names of the fault kinds; empty for all
+	clients   int
+	distance  time.Duration // the round-trip time between regions
+	dir       string
+	short     bool // faults last seconds instead of up to a minute
+	loopback  bool
+	race      bool
+	keep      bool
+	keepGoing bool
 }
 
 var (
@@ -67,8 +67,8 @@ func Run(ctx context.Context, args []string) error {
 		return err
 	}
 	defer r.close()
-	if err := r.torture(ctx, newSchedule(o.seed, list)); err != nil {
-		r.faults.Add("%v", err)
+	if err := r.runRounds(ctx, newSchedule(o.seed, list)); err != nil {
+		r.violations.Add("%v", err)
 	}
 	fmt.Print(r.report())
 	if r.violated.Err() != nil {
@@ -96,7 +96,7 @@ func parse(args []string) (o options, err error) {
 	fs.BoolVar(&o.loopback, "loopback", false, "use no namespaces or mounts, even as root")
 	fs.BoolVar(&o.race, "race", false, "build the nodes with the race detector")
 	fs.BoolVar(&o.keep, "keep", false, "keep logs and data even without a violation")
-	fs.BoolVar(&o.goOn, "continue", false, "continue after a violation")
+	fs.BoolVar(&o.keepGoing, "continue", false, "continue after a violation")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}

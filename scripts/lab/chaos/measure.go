@@ -13,24 +13,24 @@ import (
 )
 
 // stats collects the statistics of a run.
-type measure struct {
-	mu       sync.Mutex
-	fault    string // the current fault, to which pauses are attributed
-	ops      int
-	outcomes map[string]int // the key-value clients' operations by outcome
-	broken   int            // broken connections
-	answer   time.Duration  // the slowest reply of a node that was not allowed to be silent
-	seats    map[seat]*availability
-	faults   map[string]*faultFigures
-	ends     map[string]int // expected process exits by reason
-	hangs    []time.Duration
-	rescues  []time.Duration
-	peak     map[string]footprint
-	baseline map[string]footprint // each node's resource usage at the first idle check
-	latest   map[string]footprint // the same at the last idle check
-	rests    int
-	windows  int // checked histories
-	totals   suite.Totals
+type stats struct {
+	mu               sync.Mutex
+	fault            string // the current fault, to which pauses are attributed
+	ops              int
+	outcomes         map[string]int // the key-value clients' operations by outcome
+	broken           int            // broken connections
+	answer           time.Duration  // the slowest reply of a node that was not allowed to be silent
+	paths            map[accessPath]*availability
+	faults           map[string]*faultStats
+	exits            map[string]int // expected process exits by reason
+	hangs            []time.Duration
+	regionRecoveries []time.Duration
+	peak             map[string]footprint
+	baseline         map[string]footprint // each node's resource usage at the first idle check
+	latest           map[string]footprint // the same at the last idle check
+	idleChecks       int
+	windows          int // checked histories
+	totals           suite.Totals
 	// localReads is a lower bound on the local reads in each region: a restart resets a node's counter.
 	localReads   map[string]int64
 	lastCounters map[string]int64 // the last sample of the nodes' counters
@@ -44,30 +44,30 @@ type availability struct {
 }
 
 // faultStats holds the statistics of one fault kind, or of combinations.
-type faultFigures struct {
+type faultStats struct {
 	count      int
 	pause      time.Duration // the longest write pause on a path that had to be available
-	at         seat          // that path
+	at         accessPath    // that path
 	recovery   time.Duration // the longest time from the end of the fault until writes succeeded through all nodes
 	recoveries []time.Duration
 }
 
-func newMeasure() *measure {
-	return &measure{
-		fault: "none", outcomes: map[string]int{}, seats: map[seat]*availability{}, faults: map[string]*faultFigures{},
-		ends: map[string]int{}, localReads: map[string]int64{}, peak: map[string]footprint{}, baseline: map[string]footprint{}, latest: map[string]footprint{},
+func newStats() *stats {
+	return &stats{
+		fault: "none", outcomes: map[string]int{}, paths: map[accessPath]*availability{}, faults: map[string]*faultStats{},
+		exits: map[string]int{}, localReads: map[string]int64{}, peak: map[string]footprint{}, baseline: map[string]footprint{}, latest: map[string]footprint{},
 	}
 }
 
-func (m *measure) figures(fault string) *faultFigures {
+func (m *stats) figures(fault string) *faultStats {
 	if m.faults[fault] == nil {
-		m.faults[fault] = &faultFigures{}
+		m.faults[fault] = &faultStats{}
 	}
 	return m.faults[fault]
 }
 
 // begin sets the fault to which later pauses are attributed.
-func (m *measure) begin(fault string) {
+func (m *stats) begin(fault string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fault = fault
@@ -75,14 +75,14 @@ func (m *measure) begin(fault string) {
 }
 
 // injected counts a fault, alone or in a combination.
-func (m *measure) injected(kind string) {
+func (m *stats) injected(kind string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.figures(kind).count++
 }
 
 // injections returns how often each fault was injected.
-func (m *measure) injections() map[string]int {
+func (m *stats) injections() map[string]int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	counts := map[string]int{}
@@ -92,7 +92,7 @@ func (m *measure) injections() map[string]int {
 	return counts
 }
 
-func (m *measure) recovered(took time.Duration) {
+func (m *stats) recovered(took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f := m.figures(m.fault)
@@ -100,27 +100,27 @@ func (m *measure) recovered(took time.Duration) {
 	f.recoveries = append(f.recoveries, took)
 }
 
-func (m *measure) countEnd(reason string) {
+func (m *stats) countExit(reason string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.ends[reason]++
+	m.exits[reason]++
 }
 
-func (m *measure) hang(took time.Duration) {
+func (m *stats) hang(took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hangs = append(m.hangs, took)
 }
 
 // regionRecovered records how long it took to recover the groups of a lost region.
-func (m *measure) rescued(took time.Duration) {
+func (m *stats) regionRecovered(took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.rescues = append(m.rescues, took)
+	m.regionRecoveries = append(m.regionRecoveries, took)
 }
 
 // countStep counts one step of a key-value client.
-func (m *measure) countTurn(commands [][]string, replies []resp.Value, err error, took time.Duration, silent bool) {
+func (m *stats) countStep(commands [][]string, replies []resp.Value, err error, took time.Duration, silent bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.ops += len(commands)
@@ -140,7 +140,7 @@ func (m *measure) countTurn(commands [][]string, replies []resp.Value, err error
 }
 
 // pause records how long no write succeeded on a path.
-func (m *measure) pause(s seat, d time.Duration) {
+func (m *stats) pause(s accessPath, d time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if f := m.figures(m.fault); d > f.pause {
@@ -149,21 +149,21 @@ func (m *measure) pause(s seat, d time.Duration) {
 }
 
 // wrote records a write.
-func (m *measure) wrote(s seat) {
+func (m *stats) wrote(s accessPath) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.seat(s).last = time.Now()
+	m.path(s).last = time.Now()
 }
 
-func (m *measure) seat(s seat) *availability {
-	if m.seats[s] == nil {
-		m.seats[s] = &availability{}
+func (m *stats) path(s accessPath) *availability {
+	if m.paths[s] == nil {
+		m.paths[s] = &availability{}
 	}
-	return m.seats[s]
+	return m.paths[s]
 }
 
 // checked counts a checked history.
-func (m *measure) judged(t suite.Totals) {
+func (m *stats) checked(t suite.Totals) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.windows++
@@ -171,14 +171,14 @@ func (m *measure) judged(t suite.Totals) {
 }
 
 // idleChecked counts a comparison of all replicas on the idle cluster.
-func (m *measure) rested() {
+func (m *stats) idleChecked() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.rests++
+	m.idleChecks++
 }
 
 // first returns the node's resource usage at the first idle check, or false if there has been none.
-func (m *measure) first(node string) (footprint, bool) {
+func (m *stats) first(node string) (footprint, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f, ok := m.baseline[node]
@@ -186,7 +186,7 @@ func (m *measure) first(node string) (footprint, bool) {
 }
 
 // recordIdle records the resource usage of an idle node.
-func (m *measure) atRest(node string, now footprint) {
+func (m *stats) recordIdle(node string, now footprint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, ok := m.baseline[node]; !ok {
@@ -196,15 +196,15 @@ func (m *measure) atRest(node string, now footprint) {
 }
 
 // lastWrite returns when the last write on a path was acknowledged.
-func (m *measure) lastWrite(s seat) time.Time {
+func (m *stats) lastWrite(s accessPath) time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.seat(s).last
+	return m.path(s).last
 }
 
 // count samples availability once a second: for each path that had to be available for the whole second, it
 // records whether a write was acknowledged.
-func (m *measure) count(ctx context.Context, h *health) {
+func (m *stats) count(ctx context.Context, h *health) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
@@ -217,12 +217,12 @@ func (m *measure) count(ctx context.Context, h *health) {
 	}
 }
 
-func (m *measure) second(now time.Time, since func(seat) (time.Time, bool)) {
+func (m *stats) second(now time.Time, since func(accessPath) (time.Time, bool)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	from := now.Add(-time.Second)
-	for s, a := range m.seats {
-		if t, ought := since(s); !ought || t.After(from) {
+	for s, a := range m.paths {
+		if t, required := since(s); !required || t.After(from) {
 			continue
 		}
 		a.seconds++
@@ -233,10 +233,10 @@ func (m *measure) second(now time.Time, since func(seat) (time.Time, bool)) {
 }
 
 // availability returns the seconds with a write and the seconds counted, summed over all paths.
-func (m *measure) availability() (served, seconds int) {
+func (m *stats) availability() (served, seconds int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, a := range m.seats {
+	for _, a := range m.paths {
 		served, seconds = served+a.served, seconds+a.seconds
 	}
 	return served, seconds

@@ -9,25 +9,25 @@ import (
 )
 
 func TestSecondsAreCounted(t *testing.T) {
-	m := newMeasure()
+	m := newStats()
 	start := time.Now()
-	s, other := seat{"n", "g"}, seat{"o", "g"}
-	m.seat(s)
-	m.seat(other)
-	long := func(seat) (time.Time, bool) { return start, true }
+	s, other := accessPath{"n", "g"}, accessPath{"o", "g"}
+	m.path(s)
+	m.path(other)
+	long := func(accessPath) (time.Time, bool) { return start, true }
 	for i, step := range []struct {
 		last            time.Duration // the age of the first path's last write at the end of the second
-		since           func(seat) (time.Time, bool)
+		since           func(accessPath) (time.Time, bool)
 		served, seconds int // the sums over both paths after this second
 	}{
 		{100 * time.Millisecond, long, 1, 2},
 		{1100 * time.Millisecond, long, 1, 4}, // the write was in the previous second
-		{100 * time.Millisecond, func(seat) (time.Time, bool) { return time.Time{}, false }, 1, 4},
-		{100 * time.Millisecond, func(seat) (time.Time, bool) { return time.Now().Add(time.Hour), true }, 1, 4},
+		{100 * time.Millisecond, func(accessPath) (time.Time, bool) { return time.Time{}, false }, 1, 4},
+		{100 * time.Millisecond, func(accessPath) (time.Time, bool) { return time.Now().Add(time.Hour), true }, 1, 4},
 		{100 * time.Millisecond, long, 2, 6},
 	} {
 		now := start.Add(time.Duration(i+2) * time.Second)
-		m.seat(s).last = now.Add(-step.last)
+		m.path(s).last = now.Add(-step.last)
 		m.second(now, step.since)
 		if served, seconds := m.availability(); served != step.served || seconds != step.seconds {
 			t.Errorf("step %d: available in %d of %d seconds, want %d of %d", i, served, seconds, step.served, step.seconds)
@@ -36,12 +36,12 @@ func TestSecondsAreCounted(t *testing.T) {
 }
 
 func TestWorstPauseStays(t *testing.T) {
-	m := newMeasure()
+	m := newStats()
 	m.begin("kill-one")
-	m.pause(seat{"a", "g"}, 2*time.Second)
-	m.pause(seat{"b", "g"}, time.Second)
+	m.pause(accessPath{"a", "g"}, 2*time.Second)
+	m.pause(accessPath{"b", "g"}, time.Second)
 	m.begin("clock")
-	m.pause(seat{"b", "g"}, time.Minute)
+	m.pause(accessPath{"b", "g"}, time.Minute)
 	if f := m.figures("kill-one"); f.pause != 2*time.Second || f.at.node != "a" {
 		t.Errorf("unexpected fault statistics: %+v", f)
 	}
@@ -54,20 +54,20 @@ func TestWorstPauseStays(t *testing.T) {
 }
 
 func TestReportNamesWhatWasViolated(t *testing.T) {
-	r := newRig(options{seed: 42})
-	r.faults.OnAdd = nil // the test must not print violations
+	r := newHarness(options{seed: 42})
+	r.violations.OnAdd = nil // the test must not print violations
 	if text := r.report(); !strings.Contains(text, "seed 42") || !strings.Contains(text, "no violation") {
 		t.Errorf("the report lacks the seed or \"no violation\":\n%s", text)
 	}
-	r.leads.line("a", []byte(`{"msg":"leading","group":"g","term":3}`))
-	r.leads.line("b", []byte(`{"msg":"leading","group":"h","term":3}`))
-	if got, _ := r.faults.List(); len(got) > 0 {
+	r.logs.line("a", []byte(`{"msg":"leading","group":"g","term":3}`))
+	r.logs.line("b", []byte(`{"msg":"leading","group":"h","term":3}`))
+	if got, _ := r.violations.List(); len(got) > 0 {
 		t.Errorf("leaders of two groups in one term: got violations %q, want none", got)
 	}
-	r.leads.line("b", []byte(`{"msg":"leading","group":"g","term":3}`))
-	r.leads.line("b", []byte("WARNING: DATA RACE\n"))
+	r.logs.line("b", []byte(`{"msg":"leading","group":"g","term":3}`))
+	r.logs.line("b", []byte("WARNING: DATA RACE\n"))
 	for range suite.MaxViolations {
-		r.faults.Add("more")
+		r.violations.Add("more")
 	}
 	text := r.report()
 	for _, want := range []string{"VIOLATION 1: group g has two leaders in term 3: a and b", "DATA RACE", "and 2 more"} {

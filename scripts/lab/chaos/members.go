@@ -17,29 +17,29 @@ import (
 // memberFaults change the replicas of groups or the placement of keys. At most one changes replicas per round,
 // because three voters survive a second loss only after the first replica has been replaced.
 var memberFaults = []*nemesis{
-	{"disk-lost", "kill -9 of a node that comes back with an empty disk", spareNode, false, func(ctx context.Context, s *scene) error {
+	{"disk-lost", "kill -9 of a node that comes back with an empty disk", spareNode, false, func(ctx context.Context, s *injection) error {
 		if !s.changing.CompareAndSwap(false, true) {
-			return errIdle
+			return errNoEffect
 		}
-		k := s.someone()
-		s.say("%s loses its disk", k.node.ID)
+		k := s.anyNode()
+		s.logf("%s loses its disk", k.node.ID)
 		return s.kill(ctx, []*supervisor{k}, wipe)
 	}},
-	{"leave", "a node starts to leave the cluster; the leave is cancelled or the node rejoins", spareNode, false, func(ctx context.Context, s *scene) error {
+	{"leave", "a node starts to leave the cluster; the leave is cancelled or the node rejoins", spareNode, false, func(ctx context.Context, s *injection) error {
 		if !s.changing.CompareAndSwap(false, true) {
-			return errIdle
+			return errNoEffect
 		}
-		return s.leaveCluster(ctx, s.someone())
+		return s.leaveCluster(ctx, s.anyNode())
 	}},
-	{"place", "keys migrate to other regions", otherRegion, false, func(ctx context.Context, s *scene) error {
-		moved := s.moveAppends(ctx)
+	{"place", "keys migrate to other regions", otherRegion, false, func(ctx context.Context, s *injection) error {
+		moved := s.migrateAppends(ctx)
 		for range s.rng.IntN(3) {
-			s.last(ctx, 0, 20*time.Second)
-			change := s.anyMove()
-			s.say("migrate keys: %s", strings.Join(change, " "))
+			s.hold(ctx, 0, 20*time.Second)
+			change := s.randomPlacement()
+			s.logf("migrate keys: %s", strings.Join(change, " "))
 			_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // fails if the keys are already there, or another migration is running
 		}
-		s.last(ctx, 0, 20*time.Second)
+		s.hold(ctx, 0, 20*time.Second)
 		return moved
 	}},
 }
@@ -49,7 +49,7 @@ const placeWithin = 20 * time.Second
 
 // migrateAppends migrates the keys of the list-append workload, including its everywhere keys, to one region.
 // The cluster rejects their current region, so each attempt picks one at random.
-func (s *scene) moveAppends(ctx context.Context) error {
+func (s *injection) migrateAppends(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, placeWithin)
 	defer cancel()
 	var to string
@@ -58,14 +58,14 @@ func (s *scene) moveAppends(ctx context.Context) error {
 		_, err := s.operator(nil)("PHONON.PLACE", "PREFIX", appends.Prefix, to)
 		return err
 	}); err != nil {
-		return fmt.Errorf("%w: %w", errIdle, err)
+		return fmt.Errorf("%w: %w", errNoEffect, err)
 	}
-	s.say("migrate keys: PREFIX %s %s", appends.Prefix, to)
+	s.logf("migrate keys: PREFIX %s %s", appends.Prefix, to)
 	return nil
 }
 
 // randomPlacement returns the arguments of a random placement change for the workload's keys.
-func (s *scene) anyMove() []string {
+func (s *injection) randomPlacement() []string {
 	where := []string{"spread", "default"}
 	for _, k := range s.supervisors {
 		where = append(where, k.node.Region)
@@ -79,11 +79,11 @@ func (s *scene) anyMove() []string {
 
 // operator returns an operator who tries the healthy nodes other than except, which may be nil, in
 // random order until one replies.
-func (s *scene) operator(except *supervisor) suite.Operator {
+func (s *injection) operator(except *supervisor) suite.Operator {
 	return func(args ...string) (v resp.Value, err error) {
 		err = errNotReady
 		for _, k := range s.others(except) {
-			if s.health.allWell(k.node.ID) {
+			if s.health.isHealthy(k.node.ID) {
 				if v, err = k.node.Call(args...); err == nil || v.IsError() {
 					break
 				}
@@ -104,15 +104,15 @@ func wipe(list []*supervisor) error {
 
 // leaveCluster starts removing a node and later cancels the removal. If the node has already left, it rejoins
 // with an empty disk.
-func (s *scene) leaveCluster(ctx context.Context, k *supervisor) error {
-	s.say("%s leaves", k.node.ID)
-	s.health.ail(k.node.ID, leaving)
+func (s *injection) leaveCluster(ctx context.Context, k *supervisor) error {
+	s.logf("%s leaves", k.node.ID)
+	s.health.impair(k.node.ID, leaving)
 	defer s.health.recover(k.node.ID, leaving)
 	if _, err := s.operator(k)("PHONON.NODE", "LEAVE", k.node.ID, "FORCE"); err != nil && s.alone && ctx.Err() == nil {
 		return err
 	}
 	// The command may have taken effect despite an error.
-	s.last(ctx, 0, 40*time.Second)
+	s.hold(ctx, 0, 40*time.Second)
 	staying, cancel := context.WithTimeout(context.WithoutCancel(ctx), recoverWithin) // the next round must start with all nodes
 	defer cancel()
 	left := false
@@ -122,6 +122,6 @@ func (s *scene) leaveCluster(ctx context.Context, k *supervisor) error {
 	}); err != nil || !left {
 		return err
 	}
-	s.say("%s has left, and rejoins", k.node.ID)
+	s.logf("%s has left, and rejoins", k.node.ID)
 	return s.kill(ctx, []*supervisor{k}, wipe)
 }

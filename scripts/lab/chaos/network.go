@@ -11,65 +11,65 @@ type direction = netns.Direction
 
 // networkFaults affect the links between nodes. Clients still reach every node whose interface is up.
 var networkFaults = []*nemesis{
-	{"link-down", "the interface of a node goes down", privileges, false, func(ctx context.Context, s *scene) error {
-		return s.linkDown(ctx, s.someone(), 2*time.Second, 30*time.Second)
+	{"link-down", "the interface of a node goes down", privileges, false, func(ctx context.Context, s *injection) error {
+		return s.linkDown(ctx, s.anyNode(), 2*time.Second, 30*time.Second)
 	}},
-	{"link-flaps", "the interface of a leader flaps", privileges, false, func(ctx context.Context, s *scene) error {
+	{"link-flaps", "the interface of a leader flaps", privileges, false, func(ctx context.Context, s *injection) error {
 		k, _ := s.leader()
 		for range 3 + s.rng.IntN(5) {
 			if err := s.linkDown(ctx, k, 300*time.Millisecond, 4*time.Second); err != nil {
 				return err
 			}
-			s.last(ctx, 300*time.Millisecond, 4*time.Second)
+			s.hold(ctx, 300*time.Millisecond, 4*time.Second)
 		}
 		return nil
 	}},
-	{"halves", "a random two-way partition", twoNodes, false, func(ctx context.Context, s *scene) error {
+	{"halves", "a random two-way partition", twoNodes, false, func(ctx context.Context, s *injection) error {
 		list := s.some(len(s.supervisors))
 		at := 1 + s.rng.IntN(len(list)-1)
-		return s.separate(ctx, list[:at], list[at:])
+		return s.partition(ctx, list[:at], list[at:])
 	}},
-	{"region-cut", "a region is partitioned", twoRegions, false, func(ctx context.Context, s *scene) error {
+	{"region-cut", "a region is partitioned", twoRegions, false, func(ctx context.Context, s *injection) error {
 		in, out := s.anyRegion()
-		return s.separate(ctx, in, out)
+		return s.partition(ctx, in, out)
 	}},
-	{"isolate-leader", "a leader is partitioned from all other nodes", twoNodes, false, func(ctx context.Context, s *scene) error {
+	{"isolate-leader", "a leader is partitioned from all other nodes", twoNodes, false, func(ctx context.Context, s *injection) error {
 		k, _ := s.leader()
-		return s.separate(ctx, []*supervisor{k}, s.others(k))
+		return s.partition(ctx, []*supervisor{k}, s.others(k))
 	}},
-	{"bridge", "a two-way partition, with one node that reaches both sides", twoNodes, false, func(ctx context.Context, s *scene) error {
+	{"bridge", "a two-way partition, with one node that reaches both sides", twoNodes, false, func(ctx context.Context, s *injection) error {
 		list := s.some(len(s.supervisors))
 		if len(list) < 3 {
-			return s.separate(ctx, list[:1], list[1:])
+			return s.partition(ctx, list[:1], list[1:])
 		}
 		at := 2 + s.rng.IntN(len(list)-2)
-		s.say("%s reaches both sides", list[0].node.ID)
-		return s.separate(ctx, list[1:at], list[at:])
+		s.logf("%s reaches both sides", list[0].node.ID)
+		return s.partition(ctx, list[1:at], list[at:])
 	}},
-	{"one-way", "packets from some nodes to one node, usually a leader, are dropped", twoNodes, false, func(ctx context.Context, s *scene) error {
+	{"one-way", "packets from some nodes to one node, usually a leader, are dropped", twoNodes, false, func(ctx context.Context, s *injection) error {
 		k, _ := s.leader()
 		if s.rng.IntN(3) == 0 {
-			k = s.someone()
+			k = s.anyNode()
 		}
 		from := s.others(k)
 		from = from[:1+s.rng.IntN(len(from))]
-		s.say("drop packets to %s from %s", k.node.ID, names(from))
-		return s.lose(ctx, between(from, []*supervisor{k}))
+		s.logf("drop packets to %s from %s", k.node.ID, names(from))
+		return s.dropPackets(ctx, between(from, []*supervisor{k}))
 	}},
-	{"mute", "packets from one node, usually a leader, to some others are dropped", twoNodes, false, func(ctx context.Context, s *scene) error {
+	{"mute", "packets from one node, usually a leader, to some others are dropped", twoNodes, false, func(ctx context.Context, s *injection) error {
 		k, _ := s.leader()
 		if s.rng.IntN(3) == 0 {
-			k = s.someone()
+			k = s.anyNode()
 		}
 		to := s.others(k)
 		to = to[:1+s.rng.IntN(len(to))]
-		s.say("drop packets to %s from %s", names(to), k.node.ID)
-		return s.lose(ctx, between([]*supervisor{k}, to))
+		s.logf("drop packets to %s from %s", names(to), k.node.ID)
+		return s.dropPackets(ctx, between([]*supervisor{k}, to))
 	}},
 }
 
 // others returns all nodes except not, in random order.
-func (s *scene) others(not *supervisor) (list []*supervisor) {
+func (s *injection) others(not *supervisor) (list []*supervisor) {
 	for _, k := range s.some(len(s.supervisors)) {
 		if k != not {
 			list = append(list, k)
@@ -89,37 +89,37 @@ func between(from, to []*supervisor) (list []direction) {
 }
 
 // partition partitions two sets of nodes for a while.
-func (s *scene) separate(ctx context.Context, a, b []*supervisor) error {
-	s.say("partition %s from %s", names(a), names(b))
-	return s.lose(ctx, append(between(a, b), between(b, a)...))
+func (s *injection) partition(ctx context.Context, a, b []*supervisor) error {
+	s.logf("partition %s from %s", names(a), names(b))
+	return s.dropPackets(ctx, append(between(a, b), between(b, a)...))
 }
 
 // dropPackets drops all packets in the listed directions for a while.
-func (s *scene) lose(ctx context.Context, list []direction) (err error) {
+func (s *injection) dropPackets(ctx context.Context, list []direction) (err error) {
 	s.health.drop(list, 1)
-	if err := s.lab.Drop(list); err != nil {
+	if err := s.network.Drop(list); err != nil {
 		return err
 	}
 	defer func() {
-		err = s.lab.Restore(list)
+		err = s.network.Restore(list)
 		s.health.drop(list, -1)
 	}()
-	s.last(ctx, 2*time.Second, 40*time.Second)
+	s.hold(ctx, 2*time.Second, 40*time.Second)
 	return nil
 }
 
 // linkDown takes a node's interface down for a while.
-func (s *scene) linkDown(ctx context.Context, k *supervisor, least, most time.Duration) (err error) {
-	s.say("link of %s down", k.node.ID)
-	s.health.ail(k.node.ID, cutOff)
+func (s *injection) linkDown(ctx context.Context, k *supervisor, least, most time.Duration) (err error) {
+	s.logf("link of %s down", k.node.ID)
+	s.health.impair(k.node.ID, disconnected)
 	s.clients.window.linkDown(k.node.ID)
-	if err := s.lab.Link(k.node.ID, false); err != nil {
+	if err := s.network.Link(k.node.ID, false); err != nil {
 		return err
 	}
 	defer func() {
-		err = s.lab.Link(k.node.ID, true)
-		s.health.recover(k.node.ID, cutOff)
+		err = s.network.Link(k.node.ID, true)
+		s.health.recover(k.node.ID, disconnected)
 	}()
-	s.last(ctx, least, most)
+	s.hold(ctx, least, most)
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 
 // operatorFaults are administrative operations performed under load.
 var operatorFaults = []*nemesis{
-	{"may-restart", "each node is stopped as soon as the cluster reports that it may be restarted", spareNode, true, func(ctx context.Context, s *scene) error {
+	{"may-restart", "each node is stopped as soon as the cluster reports that it may be restarted", spareNode, true, func(ctx context.Context, s *injection) error {
 		for _, k := range s.some(len(s.supervisors)) {
 			if err := s.restartAllowed(ctx, k); err != nil {
 				return err
@@ -28,10 +28,10 @@ var operatorFaults = []*nemesis{
 		}
 		return nil
 	}},
-	{"restore", "some keys are deleted, and restored in place from a backup", nothing, false, func(ctx context.Context, s *scene) error {
+	{"restore", "some keys are deleted, and restored in place from a backup", nothing, false, func(ctx context.Context, s *injection) error {
 		return s.deleteAndRestore(ctx)
 	}},
-	{"everywhere", "a read-everywhere rule is removed and restored", nothing, false, func(ctx context.Context, s *scene) error {
+	{"everywhere", "a read-everywhere rule is removed and restored", nothing, false, func(ctx context.Context, s *injection) error {
 		return s.toggleEverywhere(ctx)
 	}},
 }
@@ -50,7 +50,7 @@ const (
 )
 
 // admin calls f with a client connected to one node.
-func (s *scene) admin(k *supervisor, f func(*client.Client) error) error {
+func (s *injection) admin(k *supervisor, f func(*client.Client) error) error {
 	c, err := client.New(client.Config{Addrs: []string{k.node.Addr()}, Password: s.password})
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (s *scene) admin(k *supervisor, f func(*client.Client) error) error {
 
 // restartAllowed waits until another node reports that k may be restarted, stops k, and checks that all groups
 // stay available.
-func (s *scene) restartAllowed(ctx context.Context, k *supervisor) error {
+func (s *injection) restartAllowed(ctx context.Context, k *supervisor) error {
 	others := slices.DeleteFunc(slices.Clone(s.supervisors), func(o *supervisor) bool { return o == k })
 	allowed, cancel := context.WithTimeout(ctx, allowedWithin)
 	defer cancel()
@@ -71,7 +71,7 @@ func (s *scene) restartAllowed(ctx context.Context, k *supervisor) error {
 		return fmt.Errorf("may-restart never approved node %s: %w", k.node.ID, err)
 	}
 	sig := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}[s.rng.IntN(2)]
-	s.say("may-restart approved %s; sending %v", k.node.ID, sig)
+	s.logf("may-restart approved %s; sending %v", k.node.ID, sig)
 	k.holdDown(sig)
 	defer k.release()
 	if err := k.awaitExit(ctx); err != nil {
@@ -87,7 +87,7 @@ func (s *scene) restartAllowed(ctx context.Context, k *supervisor) error {
 
 // deleteAndRestore writes keys, takes a backup, deletes some of the keys, and retries the restore until it
 // succeeds.
-func (s *scene) deleteAndRestore(ctx context.Context) error {
+func (s *injection) deleteAndRestore(ctx context.Context) error {
 	prefix, file := fmt.Sprintf("%s%x:", savedKeys, s.rng.Uint32()), bytes.Buffer{}
 	store, damage := []string{"MSET"}, []string{"DEL"}
 	var reads [][]string
@@ -98,36 +98,36 @@ func (s *scene) deleteAndRestore(ctx context.Context) error {
 			damage = append(damage, key)
 		}
 	}
-	if s.ask(store...) != nil || s.admin(s.someone(), func(c *client.Client) error {
+	if s.ask(store...) != nil || s.admin(s.anyNode(), func(c *client.Client) error {
 		_, err := (&backup.Job{Client: c}).Make(ctx, &file)
 		return err
 	}) != nil {
-		return errIdle // other faults interfered
+		return errNoEffect // other faults interfered
 	}
-	s.say("keys are deleted, and restored from a backup of %d KiB", file.Len()>>10)
+	s.logf("keys are deleted, and restored from a backup of %d KiB", file.Len()>>10)
 	certain := s.ask(damage...) == nil                                                   // otherwise the DEL may still execute at any later time
 	restoring, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoredWithin) // an unfinished restore would block clients forever
 	defer cancel()
 	return proctest.Until(restoring, func() error {
-		if err := s.admin(s.someone(), func(c *client.Client) error {
+		if err := s.admin(s.anyNode(), func(c *client.Client) error {
 			_, _, err := (&backup.Job{Client: c}).Replace(restoring, bytes.NewReader(file.Bytes()), prefix, false, backup.Unsaved)
 			return err
 		}); err != nil || !certain {
 			return err
 		}
-		return s.check(reads)
+		return s.checkRestored(reads)
 	})
 }
 
 // ask sends a command to a random node.
-func (s *scene) ask(args ...string) error {
-	_, err := s.someone().node.Call(args...)
+func (s *injection) ask(args ...string) error {
+	_, err := s.anyNode().node.Call(args...)
 	return err
 }
 
 // checkRestored reads the restored keys through every node and reports wrong values. Other faults may keep
 // nodes from replying, so it returns an error only if no node served all reads.
-func (s *scene) check(reads [][]string) error {
+func (s *injection) checkRestored(reads [][]string) error {
 	var errs []error
 	for _, k := range s.supervisors {
 		if err := s.checkThrough(k, reads); err != nil {
@@ -140,7 +140,7 @@ func (s *scene) check(reads [][]string) error {
 	return errors.Join(errs...)
 }
 
-func (s *scene) checkThrough(k *supervisor, reads [][]string) error {
+func (s *injection) checkThrough(k *supervisor, reads [][]string) error {
 	c, err := k.node.Dial()
 	if err != nil {
 		return err
@@ -152,22 +152,22 @@ func (s *scene) checkThrough(k *supervisor, reads [][]string) error {
 			return err
 		}
 		if v.Kind != resp.Bulk || v.Str != fmt.Sprint(i) {
-			s.faults.Add("wrong value after a restore: %s = %v through %s", read[1], v, k.node.ID)
+			s.violations.Add("wrong value after a restore: %s = %v through %s", read[1], v, k.node.ID)
 		}
 	}
 	return nil
 }
 
 // toggleEverywhere removes and restores the read-everywhere rule of the list-append workload.
-func (s *scene) toggleEverywhere(ctx context.Context) error {
+func (s *injection) toggleEverywhere(ctx context.Context) error {
 	// A retry is rejected if an attempt with an unknown outcome took effect.
-	steps := []struct{ where, refusal string }{{"home", "are not read in every region"}, {"everywhere", "are read in every region already"}}
+	steps := []struct{ where, rejection string }{{"home", "are not read in every region"}, {"everywhere", "are read in every region already"}}
 	for _, step := range slices.Repeat(steps, 1+s.rng.IntN(3)) {
-		s.say("PLACE PREFIX %s %s", appends.Everywhere, step.where)
+		s.logf("PLACE PREFIX %s %s", appends.Everywhere, step.where)
 		placing, cancel := context.WithTimeout(ctx, restoredWithin)
 		err := proctest.Until(placing, func() error {
 			_, err := s.operator(nil)("PHONON.PLACE", "PREFIX", appends.Everywhere, step.where)
-			if err != nil && strings.Contains(err.Error(), step.refusal) {
+			if err != nil && strings.Contains(err.Error(), step.rejection) {
 				return nil
 			}
 			return err
@@ -176,7 +176,7 @@ func (s *scene) toggleEverywhere(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.last(ctx, 0, 6*time.Second)
+		s.hold(ctx, 0, 6*time.Second)
 	}
 	return nil
 }

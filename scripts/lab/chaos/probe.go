@@ -10,13 +10,13 @@ import (
 )
 
 // probeInterval is how often a probe writes.
-const probeEvery = 150 * time.Millisecond
+const probeInterval = 150 * time.Millisecond
 
 // probe measures write availability on one path by incrementing its own counter, without retries. The counter
 // also shows whether every acknowledged increment was applied exactly once.
 type probe struct {
-	seat
-	r     *rig
+	accessPath
+	r     *harness
 	conn  *proctest.Conn
 	key   string
 	acked int64
@@ -27,13 +27,13 @@ type probe struct {
 }
 
 // probes returns a probe for each node and group.
-func (r *rig) probes() (list []func(context.Context)) {
+func (r *harness) probes() (list []func(context.Context)) {
 	for _, k := range r.supervisors {
 		for _, g := range r.groups {
-			p := &probe{seat: seat{k.node.ID, g}, r: r, key: tagOf(g) + "probe:" + k.node.ID}
-			r.measure.mu.Lock()
-			r.measure.seat(p.seat)
-			r.measure.mu.Unlock()
+			p := &probe{accessPath: accessPath{k.node.ID, g}, r: r, key: tagOf(g) + "probe:" + k.node.ID}
+			r.stats.mu.Lock()
+			r.stats.path(p.accessPath)
+			r.stats.mu.Unlock()
 			list = append(list, p.run)
 		}
 	}
@@ -46,7 +46,7 @@ func (p *probe) run(ctx context.Context) {
 		p.write()
 		p.r.clients.gate.RUnlock()
 		select {
-		case <-time.After(probeEvery):
+		case <-time.After(probeInterval):
 		case <-ctx.Done():
 		}
 	}
@@ -61,17 +61,17 @@ func (p *probe) disconnect() {
 
 // write increments the counter once, and records the pause since the last write.
 func (p *probe) write() {
-	if since, ought := p.r.health.since(p.seat); ought && since.After(p.from) {
+	if since, required := p.r.health.since(p.accessPath); required && since.After(p.from) {
 		p.from = since
 	}
 	done := p.incr()
 	now := time.Now()
-	if since, ought := p.r.health.since(p.seat); ought && !since.After(p.from) {
-		p.r.measure.pause(p.seat, now.Sub(p.from))
+	if since, required := p.r.health.since(p.accessPath); required && !since.After(p.from) {
+		p.r.stats.pause(p.accessPath, now.Sub(p.from))
 	}
 	if done {
 		p.from = now
-		p.r.measure.wrote(p.seat)
+		p.r.stats.wrote(p.accessPath)
 	}
 }
 
@@ -94,7 +94,7 @@ func (p *probe) incr() bool {
 		p.maybe++
 	case history.Answered:
 		if v.Kind != resp.Integer || v.Int <= p.acked || v.Int > p.acked+1+p.maybe {
-			p.r.faults.Add("lost or duplicated increment: INCR %s through %s = %v after %d, with %d unknown outcomes", p.key, p.node, v, p.acked, p.maybe)
+			p.r.violations.Add("lost or duplicated increment: INCR %s through %s = %v after %d, with %d unknown outcomes", p.key, p.node, v, p.acked, p.maybe)
 			p.acked = v.Int
 		}
 		p.maybe -= v.Int - p.acked - 1

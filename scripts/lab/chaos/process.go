@@ -10,38 +10,38 @@ import (
 
 // processFaults kill, pause and restart processes.
 var processFaults = []*nemesis{
-	{"kill-one", "kill -9 of a node; it comes back after a while", nothing, false, func(ctx context.Context, s *scene) error {
-		return s.kill(ctx, []*supervisor{s.someone()}, nil)
+	{"kill-one", "kill -9 of a node; it comes back after a while", nothing, false, func(ctx context.Context, s *injection) error {
+		return s.kill(ctx, []*supervisor{s.anyNode()}, nil)
 	}},
-	{"kill-leader", "kill -9 of a leader", nothing, false, func(ctx context.Context, s *scene) error {
+	{"kill-leader", "kill -9 of a leader", nothing, false, func(ctx context.Context, s *injection) error {
 		k, _ := s.leader()
 		return s.kill(ctx, []*supervisor{k}, nil)
 	}},
-	{"kill-some", "kill -9 of several nodes at once", nothing, false, func(ctx context.Context, s *scene) error {
+	{"kill-some", "kill -9 of several nodes at once", nothing, false, func(ctx context.Context, s *injection) error {
 		return s.kill(ctx, s.some(2), nil)
 	}},
-	{"kill-all", "kill -9 of all nodes at once", nothing, false, func(ctx context.Context, s *scene) error {
+	{"kill-all", "kill -9 of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error {
 		return s.kill(ctx, s.some(len(s.supervisors)), nil)
 	}},
-	{"move", "kill -9 of some or all, which come back with new addresses", nothing, false, func(ctx context.Context, s *scene) error {
+	{"move", "kill -9 of some or all, which come back with new addresses", nothing, false, func(ctx context.Context, s *injection) error {
 		return s.kill(ctx, s.some(1), s.move)
 	}},
-	{"pause-leader", "SIGSTOP of a leader with requests queued, SIGCONT after up to a minute", nothing, false, func(ctx context.Context, s *scene) error {
+	{"pause-leader", "SIGSTOP of a leader with requests queued, SIGCONT after up to a minute", nothing, false, func(ctx context.Context, s *injection) error {
 		k, _ := s.leader()
 		s.pause(ctx, []*supervisor{k})
 		return nil
 	}},
-	{"pause-some", "SIGSTOP of some or all nodes", nothing, false, func(ctx context.Context, s *scene) error {
+	{"pause-some", "SIGSTOP of some or all nodes", nothing, false, func(ctx context.Context, s *injection) error {
 		s.pause(ctx, s.some(1))
 		return nil
 	}},
-	{"restart", "SIGTERM of each node in turn, as in an upgrade", nothing, false, func(ctx context.Context, s *scene) error { return s.restartAll(ctx) }},
-	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *scene) error { return s.restartAtOnce(ctx) }},
+	{"restart", "SIGTERM of each node in turn, as in an upgrade", nothing, false, func(ctx context.Context, s *injection) error { return s.restartAll(ctx) }},
+	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error { return s.restartAtOnce(ctx) }},
 }
 
 // kill kills nodes simultaneously and restarts them after a while. In between it calls dead, if not nil.
-func (s *scene) kill(ctx context.Context, list []*supervisor, dead func([]*supervisor) error) error {
-	s.say("kill %s", names(list))
+func (s *injection) kill(ctx context.Context, list []*supervisor, dead func([]*supervisor) error) error {
+	s.logf("kill %s", names(list))
 	for _, k := range list {
 		k.holdDown(syscall.SIGKILL)
 	}
@@ -63,12 +63,12 @@ func (s *scene) kill(ctx context.Context, list []*supervisor, dead func([]*super
 			return err
 		}
 	}
-	s.last(ctx, time.Second, 25*time.Second)
+	s.hold(ctx, time.Second, 25*time.Second)
 	return nil
 }
 
 // move gives stopped nodes new addresses.
-func (s *scene) move(list []*supervisor) error {
+func (s *injection) move(list []*supervisor) error {
 	var nodes []*proctest.Node
 	for _, k := range list {
 		nodes = append(nodes, k.node)
@@ -77,12 +77,12 @@ func (s *scene) move(list []*supervisor) error {
 }
 
 // pause stops processes with SIGSTOP, and continues them after a while.
-func (s *scene) pause(ctx context.Context, list []*supervisor) {
+func (s *injection) pause(ctx context.Context, list []*supervisor) {
 	d := s.between(time.Second, time.Minute)
-	s.say("stop %s for %v", names(list), d.Round(time.Millisecond))
+	s.logf("stop %s for %v", names(list), d.Round(time.Millisecond))
 	for _, k := range list {
 		pid := k.pid()
-		s.health.ail(k.node.ID, stopped)
+		s.health.impair(k.node.ID, stopped)
 		k.signal(pid, syscall.SIGSTOP)
 		defer func() {
 			k.signal(pid, syscall.SIGCONT)
@@ -93,8 +93,8 @@ func (s *scene) pause(ctx context.Context, list []*supervisor) {
 }
 
 // restartAll performs a rolling restart with SIGTERM, waiting for each node to become ready.
-func (s *scene) restartAll(ctx context.Context) error {
-	s.say("restart all nodes in turn")
+func (s *injection) restartAll(ctx context.Context) error {
+	s.logf("restart all nodes in turn")
 	for _, k := range s.some(len(s.supervisors)) {
 		if err := s.terminate(ctx, []*supervisor{k}); err != nil {
 			return err
@@ -111,14 +111,14 @@ func (s *scene) restartAll(ctx context.Context) error {
 		if err != nil && s.alone && ctx.Err() == nil {
 			return err
 		}
-		s.last(ctx, 100*time.Millisecond, 3*time.Second)
+		s.hold(ctx, 100*time.Millisecond, 3*time.Second)
 	}
 	return nil
 }
 
 // restartAtOnce restarts all nodes simultaneously with SIGTERM.
-func (s *scene) restartAtOnce(ctx context.Context) error {
-	s.say("restart all nodes at once")
+func (s *injection) restartAtOnce(ctx context.Context) error {
+	s.logf("restart all nodes at once")
 	if err := s.terminate(ctx, s.supervisors); err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (s *scene) restartAtOnce(ctx context.Context) error {
 
 // terminate stops nodes with SIGTERM and keeps them down until release. A node that does not exit in time is
 // killed, as systemd would do.
-func (s *scene) terminate(ctx context.Context, list []*supervisor) error {
+func (s *injection) terminate(ctx context.Context, list []*supervisor) error {
 	for _, k := range list {
 		k.holdDown(syscall.SIGTERM)
 	}

@@ -19,7 +19,7 @@ import (
 // recoveryFaults take a region away and recover its groups in the other regions, as an operator would. They are
 // never combined with other faults, which could change the clocks that date the announced loss window.
 var recoveryFaults = []*nemesis{
-	{"region-lost", "a region is killed, recovered elsewhere, and comes back, with or without its disks", otherRegion, true, func(ctx context.Context, s *scene) error {
+	{"region-lost", "a region is killed, recovered elsewhere, and comes back, with or without its disks", otherRegion, true, func(ctx context.Context, s *injection) error {
 		return s.recoverElsewhere(ctx, func(in, _ []*supervisor) (back func() error, err error) {
 			for _, k := range in {
 				k.holdDown(syscall.SIGKILL)
@@ -34,7 +34,7 @@ var recoveryFaults = []*nemesis{
 						wiped = append(wiped, k)
 					}
 				}
-				s.say("restart %s; with empty disks: %s", names(in), names(wiped))
+				s.logf("restart %s; with empty disks: %s", names(in), names(wiped))
 				err := wipe(wiped)
 				for _, k := range in {
 					k.release()
@@ -43,34 +43,34 @@ var recoveryFaults = []*nemesis{
 			}, err
 		})
 	}},
-	{"region-apart", "a partitioned region keeps serving while its groups are recovered elsewhere", twoRegions, true, func(ctx context.Context, s *scene) error {
+	{"region-apart", "a partitioned region keeps serving while its groups are recovered elsewhere", twoRegions, true, func(ctx context.Context, s *injection) error {
 		return s.recoverElsewhere(ctx, func(in, out []*supervisor) (back func() error, err error) {
 			list := append(between(in, out), between(out, in)...)
 			s.health.drop(list, 1)
 			return func() error {
-				s.say("heal the partition of %s", names(in))
+				s.logf("heal the partition of %s", names(in))
 				defer s.health.drop(list, -1)
-				return s.lab.Restore(list)
-			}, s.lab.Drop(list)
+				return s.network.Restore(list)
+			}, s.network.Drop(list)
 		})
 	}},
 }
 
 const (
 	// recoveryTimeout is the time limit from the first PHONON.RECOVER until all groups serve again.
-	rescueTimeout = time.Minute
+	recoveryTimeout = time.Minute
 	// electionTimeout is the longest it takes the groups in the lost region to elect leaders, if they can.
-	elected = 10 * time.Second
+	electionTimeout = 10 * time.Second
 	// returnTimeout is how long the lost nodes may take to get the recovered state.
 	returnTimeout = time.Minute
 )
 
 // recoverElsewhere takes a region away with lose, recovers its groups in the other regions, and brings it back.
-func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*supervisor) (back func() error, err error)) error {
+func (s *injection) recoverElsewhere(ctx context.Context, lose func(in, out []*supervisor) (back func() error, err error)) error {
 	if !s.changing.CompareAndSwap(false, true) {
-		return errIdle
+		return errNoEffect
 	}
-	if err := errors.Join(proctest.Until(ctx, suite.Operator(s.supervisors[0].node.Call).NoMigration), proctest.Until(ctx, s.copied), s.learnGroups()); err != nil {
+	if err := errors.Join(proctest.Until(ctx, suite.Operator(s.supervisors[0].node.Call).NoMigration), proctest.Until(ctx, s.caughtUp), s.learnGroups()); err != nil {
 		return err
 	}
 	in, out := s.anyRegion()
@@ -80,11 +80,11 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*super
 		return err
 	}
 	split := history.Recovery{Rejoined: map[string]time.Duration{}}
-	s.say("take away %s", names(in))
+	s.logf("take away %s", names(in))
 	s.splits.Add(1)
 	back, err := lose(in, out)
 	split.Partitioned = w.now()
-	split.LastElection = split.Partitioned + elected
+	split.LastElection = split.Partitioned + electionTimeout
 	if err != nil {
 		return errors.Join(err, back())
 	}
@@ -92,11 +92,11 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*super
 	lost, recovered, err := s.recoverGroups(ctx, out)
 	if err == nil {
 		if !lost.IsZero() {
-			s.measure.rescued(time.Since(began))
+			s.stats.regionRecovered(time.Since(began))
 		}
-		s.say("the other regions serve all groups after %v", time.Since(began).Round(time.Millisecond))
-		s.last(ctx, time.Second, 25*time.Second)
-		err = held.pass(out[0].node, recovered)
+		s.logf("the other regions serve all groups after %v", time.Since(began).Round(time.Millisecond))
+		s.hold(ctx, time.Second, 25*time.Second)
+		err = held.takeOver(out[0].node, recovered)
 	}
 	split.LossFrom, split.Healed = min(lost.Sub(w.start), split.Partitioned), w.now()
 	if err = errors.Join(err, back()); err != nil {
@@ -105,10 +105,10 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*super
 	returning, cancel := context.WithTimeout(context.WithoutCancel(ctx), returnTimeout)
 	defer cancel()
 	for _, k := range in {
-		err = errors.Join(err, proctest.Until(returning, func() error { return held.passed(k.node) }))
+		err = errors.Join(err, proctest.Until(returning, func() error { return held.checkTakenOver(k.node) }))
 		split.Rejoined[k.node.ID] = w.now()
 	}
-	s.leads.look()
+	s.logs.poll()
 	s.safety.Reset()
 	s.splits.Add(1)
 	if !lost.IsZero() { // otherwise every group still had a quorum
@@ -118,7 +118,7 @@ func (s *scene) recoverElsewhere(ctx context.Context, lose func(in, out []*super
 }
 
 // anyRegion returns the nodes of a random region, and all others.
-func (s *scene) anyRegion() (in, out []*supervisor) {
+func (s *injection) anyRegion() (in, out []*supervisor) {
 	region := s.o.topology[s.rng.IntN(len(s.o.topology))].Name
 	for _, k := range s.supervisors {
 		if k.node.Region == region {
@@ -131,10 +131,10 @@ func (s *scene) anyRegion() (in, out []*supervisor) {
 }
 
 // maxLag is the number of entries by which a replica may lag and still count as up to date.
-const fewEntries = 1000
+const maxLag = 1000
 
 // caughtUp returns nil if every region has an up-to-date replica of every group.
-func (s *scene) copied() error {
+func (s *injection) caughtUp() error {
 	list, err := s.supervisors[0].node.Replicas()
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (s *scene) copied() error {
 	for _, region := range s.o.topology {
 		for _, group := range append([]string{"system"}, s.groups...) {
 			if !slices.ContainsFunc(list, func(r proctest.Replica) bool {
-				return r.Group == group && r.Index > 0 && r.Index+fewEntries > last[group] && s.supervisor(r.Node).node.Region == region.Name
+				return r.Group == group && r.Index > 0 && r.Index+maxLag > last[group] && s.supervisor(r.Node).node.Region == region.Name
 			}) {
 				return fmt.Errorf("region %s has no up-to-date replica of group %s", region.Name, group)
 			}
@@ -158,15 +158,15 @@ func (s *scene) copied() error {
 // recoverGroups recovers every group without a quorum, the system group first, until all groups accept writes
 // through the nodes in out. It returns the start of the earliest announced loss window, which is zero if no
 // data group was recovered, and the names of the recovered groups.
-func (s *scene) recoverGroups(ctx context.Context, out []*supervisor) (lost time.Time, recovered []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, rescueTimeout)
+func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost time.Time, recovered []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	began := time.Now()
 	for {
-		var refusals []error
+		var errs []error
 		for _, group := range append([]string{"system"}, s.groups...) {
-			since, err := suite.Operator(out[0].node.Call).Recover(group, func(from string) { s.say("recover group %s from replica %s", group, from) })
-			if refusals = append(refusals, err); since.IsZero() {
+			since, err := suite.Operator(out[0].node.Call).Recover(group, func(from string) { s.logf("recover group %s from replica %s", group, from) })
+			if errs = append(errs, err); since.IsZero() {
 				continue
 			}
 			if group != "system" && (lost.IsZero() || since.Before(lost)) {
@@ -183,7 +183,7 @@ func (s *scene) recoverGroups(ctx context.Context, out []*supervisor) (lost time
 			return lost, recovered, nil
 		}
 		if ctx.Err() != nil {
-			return lost, recovered, errors.Join(append(refusals, err)...)
+			return lost, recovered, errors.Join(append(errs, err)...)
 		}
 	}
 }
@@ -223,7 +223,7 @@ func tokenIn(v resp.Value) string {
 
 // takeOver forces the locks over to a second client, as an operator would who knows that the first is gone. In
 // the recovered groups, the first client's tokens must already be invalid.
-func (h *heldLocks) pass(through *proctest.Node, recovered []string) error {
+func (h *heldLocks) takeOver(through *proctest.Node, recovered []string) error {
 	for group, key := range h.keys {
 		v, err := through.Call("LOCK.CHECK", key, h.old[key])
 		if err != nil {
@@ -253,7 +253,7 @@ func (h *heldLocks) pass(through *proctest.Node, recovered []string) error {
 
 // checkTakenOver returns nil if node n accepts the second client's tokens, rejects the first client's, and
 // reports the loss to the first client's session.
-func (h *heldLocks) passed(n *proctest.Node) error {
+func (h *heldLocks) checkTakenOver(n *proctest.Node) error {
 	for _, key := range h.keys {
 		for token, want := range map[string]int64{h.old[key]: 0, h.now[key]: 1} {
 			if v, err := n.Call("LOCK.CHECK", key, token); err != nil || v.Int != want {

@@ -11,21 +11,21 @@ import (
 )
 
 // progress summarizes the run so far in one line.
-func (r *rig) progress() string {
-	served, seconds := r.measure.availability()
+func (r *harness) progress() string {
+	served, seconds := r.stats.availability()
 	terms, compared := r.safety.Counts()
-	m := r.measure
+	m := r.stats
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return fmt.Sprintf("%d operations, %d checked, availability %s, %d terms, %d digests compared", m.ops, m.totals.Ops, share(served, seconds), terms, compared)
 }
 
 // report returns the report on the whole run.
-func (r *rig) report() string {
-	served, seconds := r.measure.availability()
+func (r *harness) report() string {
+	served, seconds := r.stats.availability()
 	terms, compared := r.safety.Counts()
-	coverage := describeCoverage(r.measure.injections())
-	m := r.measure
+	coverage := describeCoverage(r.stats.injections())
+	m := r.stats
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var b strings.Builder
@@ -38,15 +38,15 @@ func (r *rig) report() string {
 	line("local reads of everywhere keys in all workloads, at least: %s", suite.FormatCounts(m.localReads))
 	line("faults injected: %s", coverage)
 	line("slowest reply of a responsive node: %v", m.answer.Round(time.Millisecond))
-	line("%d terms checked for a single leader; %d digests compared; %d idle checks of all replicas", terms, compared, m.rests)
+	line("%d terms checked for a single leader; %d digests compared; %d idle checks of all replicas", terms, compared, m.idleChecks)
 	line("availability on the quorum side: %s of %d seconds", share(served, seconds), seconds)
 	line("  (a second counts for a node and group if the node was healthy throughout and reached every voter that could lead;")
 	line("  it is available if a write to that group through that node was acknowledged in it)")
 	if len(m.hangs) > 0 {
 		line("a leader's disk hung %d times: a new leader accepted writes within %v", len(m.hangs), slices.Max(m.hangs).Round(time.Millisecond))
 	}
-	if len(m.rescues) > 0 {
-		line("a lost region's groups were recovered %d times: they served again within %v of the first command", len(m.rescues), slices.Max(m.rescues).Round(time.Millisecond))
+	if len(m.regionRecoveries) > 0 {
+		line("a lost region's groups were recovered %d times: they served again within %v of the first command", len(m.regionRecoveries), slices.Max(m.regionRecoveries).Round(time.Millisecond))
 	}
 	line("")
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -73,15 +73,15 @@ func (r *rig) report() string {
 		row(id, mib(most.rss), mib(first.rss), mib(last.rss), most.files, first.files, last.files, mib(most.disk), mib(first.disk), mib(last.disk))
 	}
 	table.Flush()
-	if len(m.ends) > 0 {
+	if len(m.exits) > 0 {
 		line("")
 		line("expected process exits:")
-		for _, reason := range sortedKeys(m.ends) {
-			line("  %d times: %.200s", m.ends[reason], reason)
+		for _, reason := range sortedKeys(m.exits) {
+			line("  %d times: %.200s", m.exits[reason], reason)
 		}
 	}
 	line("")
-	violations, dropped := r.faults.List()
+	violations, dropped := r.violations.List()
 	if len(violations) == 0 {
 		line("no violation")
 	}
@@ -103,15 +103,15 @@ func tabbed(cells []any) string {
 }
 
 // times returns how often a fault was injected, alone or in a combination.
-func (f *faultFigures) times() any {
+func (f *faultStats) times() any {
 	if f.count == 0 {
 		return len(f.recoveries)
 	}
 	return f.count
 }
 
-func (s seat) String() string {
-	if s == (seat{}) {
+func (s accessPath) String() string {
+	if s == (accessPath{}) {
 		return "-"
 	}
 	return s.group + " through " + s.node

@@ -18,12 +18,12 @@ import (
 )
 
 // harness holds everything in a run: the cluster, the clients and the checkers.
-type rig struct {
+type harness struct {
 	o     options
 	dir   string
 	began time.Time
 
-	lab      *netns.Network   // the network, nil on loopback
+	network  *netns.Network   // the network, nil on loopback
 	disks    map[string]*disk // the disk of each node; empty on loopback
 	password string           // the password of clients
 
@@ -31,13 +31,13 @@ type rig struct {
 	supervisors []*supervisor
 	groups      []string // the data groups, which are named after their regions
 
-	faults   *suite.Violations
-	violated context.Context // done after the first violation
-	health   *health
-	measure  *measure
-	leads    *leads
-	safety   *suite.RaftSafety
-	clients  *clients
+	violations *suite.Violations
+	violated   context.Context // done after the first violation
+	health     *health
+	stats      *stats
+	logs       *logWatcher
+	safety     *suite.RaftSafety
+	clients    *clients
 
 	changing atomic.Bool // set once a fault of this round changes the replicas of groups
 	// splits is incremented at the start and end of each recovery. While it is odd, the regions' states may
@@ -56,18 +56,18 @@ const startTimeout = 90 * time.Second
 // them.
 var settings = []string{"--log-format=json", "--snapshot-interval=20s", "--snapshot-entries=2048", "--max-staleness=" + suite.MaxStaleness.String()}
 
-func newRig(o options) *rig {
+func newHarness(o options) *harness {
 	violated, cancel := context.WithCancel(context.Background())
-	r := &rig{o: o, began: time.Now(), disks: map[string]*disk{}, measure: newMeasure(), violated: violated}
-	r.faults = &suite.Violations{OnAdd: func(text string) {
-		r.say("VIOLATION: %s", text)
+	r := &harness{o: o, began: time.Now(), disks: map[string]*disk{}, stats: newStats(), violated: violated}
+	r.violations = &suite.Violations{OnAdd: func(text string) {
+		r.logf("VIOLATION: %s", text)
 		cancel()
 	}}
-	r.safety, r.leads = suite.NewRaftSafety(r.faults.Add), &leads{r: r, read: map[string]*tail{}}
+	r.safety, r.logs = suite.NewRaftSafety(r.violations.Add), &logWatcher{r: r, read: map[string]*tail{}}
 	return r
 }
 
-func (r *rig) nodeIDs() (ids []string) {
+func (r *harness) nodeIDs() (ids []string) {
 	for _, n := range r.cluster.Nodes() {
 		ids = append(ids, n.ID)
 	}
@@ -75,8 +75,8 @@ func (r *rig) nodeIDs() (ids []string) {
 }
 
 // build starts the cluster and waits until it is ready. The clients stay blocked until the first round.
-func build(ctx context.Context, o options) (_ *rig, err error) {
-	r := newRig(o)
+func build(ctx context.Context, o options) (_ *harness, err error) {
+	r := newHarness(o)
 	defer func() {
 		if err != nil {
 			r.close()
@@ -90,7 +90,7 @@ func build(ctx context.Context, o options) (_ *rig, err error) {
 	if r.dir, err = os.MkdirTemp(o.dir, fmt.Sprintf("%s%d-", netns.Prefix, os.Getpid())); err != nil {
 		return nil, err
 	}
-	r.say("seed %d, %s", o.seed, r.dir)
+	r.logf("seed %d, %s", o.seed, r.dir)
 	if err := r.makeCluster(ctx); err != nil {
 		return nil, err
 	}
@@ -110,9 +110,9 @@ func build(ctx context.Context, o options) (_ *rig, err error) {
 	if err := r.learnGroups(); err != nil {
 		return nil, err
 	}
-	r.running.Go(func() { r.leads.follow(running) })
+	r.running.Go(func() { r.logs.follow(running) })
 	r.running.Go(func() { r.followDigests(running) })
-	r.running.Go(func() { r.measure.count(running, r.health) })
+	r.running.Go(func() { r.stats.count(running, r.health) })
 	r.clients = newClients(r)
 	for _, work := range append(r.clients.workers(), r.probes()...) {
 		r.running.Go(func() { work(running) })
@@ -121,7 +121,7 @@ func build(ctx context.Context, o options) (_ *rig, err error) {
 }
 
 // makeCluster builds phonond and prepares the nodes and their hosts.
-func (r *rig) makeCluster(ctx context.Context) (err error) {
+func (r *harness) makeCluster(ctx context.Context) (err error) {
 	var flags []string
 	if r.o.race {
 		flags = append(flags, "-race")
@@ -144,7 +144,7 @@ func (r *rig) makeCluster(ctx context.Context) (err error) {
 	}
 	var made *netns.Secrets
 	if !r.o.loopback {
-		if r.lab, err = netns.New(); err != nil {
+		if r.network, err = netns.New(); err != nil {
 			return err
 		}
 		if made, err = netns.NewSecrets(r.dir); err != nil {
@@ -168,16 +168,16 @@ const (
 )
 
 // host creates the namespace and the disk of a node.
-func (r *rig) host(node, region string, s *netns.Secrets) (h proctest.Host, err error) {
+func (r *harness) host(node, region string, s *netns.Secrets) (h proctest.Host, err error) {
 	h.Flags = []string{"--wall-file=" + r.wallFile(node)}
-	if r.lab == nil {
+	if r.network == nil {
 		return h, nil
 	}
-	bridge, err := r.lab.BridgeOf(region, r.dir, r.o.distance)
+	bridge, err := r.network.BridgeOf(region, r.dir, r.o.distance)
 	if err != nil {
 		return h, err
 	}
-	if err := r.lab.Add(node, bridge); err != nil {
+	if err := r.network.Add(node, bridge); err != nil {
 		return h, err
 	}
 	// The first node of each region is its group's initial leader. Its disk must be able to hang, which needs
@@ -195,25 +195,25 @@ func (r *rig) host(node, region string, s *netns.Secrets) (h proctest.Host, err 
 	if err != nil {
 		return h, err
 	}
-	h.DataDir, h.Enter, h.Flags = d.DataDir(), r.lab.Enter(node), append(h.Flags, secret...)
+	h.DataDir, h.Enter, h.Flags = d.DataDir(), r.network.Enter(node), append(h.Flags, secret...)
 	h.Move = func() (resp, cluster, gossip string, err error) {
-		addr, err := r.lab.Move(node)
+		addr, err := r.network.Move(node)
 		return addr + ":" + respPort, addr + ":" + clusterPort, addr + ":" + gossipPort, err
 	}
 	return h, nil
 }
 
 // wallFile returns the file that holds the offset of a node's wall clock.
-func (r *rig) wallFile(node string) string { return filepath.Join(r.dir, node+".wall") }
+func (r *harness) wallFile(node string) string { return filepath.Join(r.dir, node+".wall") }
 
 // diskSize is the size of each node's file system, in bytes.
 const diskSize = 512 << 20
 
 // awaitReady waits until every node is ready and healthy.
-func (r *rig) awaitReady(ctx context.Context) error {
+func (r *harness) awaitReady(ctx context.Context) error {
 	return proctest.Until(ctx, func() error {
 		for _, k := range r.supervisors {
-			if !r.health.allWell(k.node.ID) {
+			if !r.health.isHealthy(k.node.ID) {
 				return fmt.Errorf("%s is not ready", k.node.ID)
 			}
 		}
@@ -222,7 +222,7 @@ func (r *rig) awaitReady(ctx context.Context) error {
 }
 
 // learnGroups reads the voters of each group.
-func (r *rig) learnGroups() error {
+func (r *harness) learnGroups() error {
 	groups, err := r.supervisors[0].node.Groups()
 	if err != nil {
 		return err
@@ -243,7 +243,7 @@ func (r *rig) learnGroups() error {
 }
 
 // supervisor returns the supervisor of node, or nil.
-func (r *rig) supervisor(node string) *supervisor {
+func (r *harness) supervisor(node string) *supervisor {
 	for _, k := range r.supervisors {
 		if k.node.ID == node {
 			return k
@@ -253,12 +253,12 @@ func (r *rig) supervisor(node string) *supervisor {
 }
 
 // logf prints a progress line.
-func (r *rig) say(format string, args ...any) {
+func (r *harness) logf(format string, args ...any) {
 	fmt.Printf("%8s  %s\n", time.Since(r.began).Round(100*time.Millisecond), fmt.Sprintf(format, args...))
 }
 
 // keepEvidence copies the nodes' data off the file systems that will be unmounted.
-func (r *rig) keepEvidence() error {
+func (r *harness) keepEvidence() error {
 	r.stop()
 	var errs []error
 	for node, d := range r.disks {
@@ -271,9 +271,9 @@ func (r *rig) keepEvidence() error {
 }
 
 // stop stops all processes and the goroutines that watch them.
-func (r *rig) stop() { r.stopped.Do(r.stopAll) }
+func (r *harness) stop() { r.stopped.Do(r.stopAll) }
 
-func (r *rig) stopAll() {
+func (r *harness) stopAll() {
 	for _, d := range r.disks {
 		if d.freeze {
 			thaw(d.Mount) // a process cannot exit while its disk is frozen
@@ -292,15 +292,15 @@ func (r *rig) stopAll() {
 }
 
 // close stops and removes everything, but keeps the directory after a violation.
-func (r *rig) close() {
+func (r *harness) close() {
 	r.stop()
 	for node, d := range r.disks {
 		if err := d.Close(); err != nil {
 			fmt.Fprintf(os.Stderr, "torture: cannot remove the disk of %s: %v\n", node, err)
 		}
 	}
-	if r.lab != nil {
-		if err := r.lab.Close(); err != nil {
+	if r.network != nil {
+		if err := r.network.Close(); err != nil {
 			fmt.Fprintln(os.Stderr, "torture: remove namespaces:", err)
 		}
 	}

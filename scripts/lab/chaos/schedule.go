@@ -33,12 +33,12 @@ type nemesis struct {
 	// single is true if the fault must not be combined with others.
 	single bool
 	// run starts the fault, waits, and ends it. It also ends the fault if ctx is done early.
-	run func(ctx context.Context, s *scene) error
+	run func(ctx context.Context, s *injection) error
 }
 
 // injection is the context of one injected fault.
-type scene struct {
-	*rig
+type injection struct {
+	*harness
 	rng   *rand.Rand
 	alone bool // no other fault runs concurrently
 }
@@ -49,7 +49,7 @@ func nemeses() []*nemesis {
 }
 
 // errNoEffect is returned by a fault that another fault kept from taking effect.
-var errIdle = errors.New("the fault had no effect")
+var errNoEffect = errors.New("the fault had no effect")
 
 // lacks returns a requirement of the fault that is not met, or "".
 func (n *nemesis) lacks(o options) string {
@@ -165,11 +165,11 @@ func title(plan []planned) string {
 
 // hold sleeps for the duration of a fault: a random time between least and most, or a fifth of that with
 // -short.
-func (s *scene) last(ctx context.Context, least, most time.Duration) {
+func (s *injection) hold(ctx context.Context, least, most time.Duration) {
 	wait(ctx, s.between(least, most))
 }
 
-func (s *scene) between(least, most time.Duration) time.Duration {
+func (s *injection) between(least, most time.Duration) time.Duration {
 	d := least + time.Duration(s.rng.Int64N(int64(most-least)))
 	if s.o.short {
 		d /= 5
@@ -178,10 +178,10 @@ func (s *scene) between(least, most time.Duration) time.Duration {
 }
 
 // anyNode returns a random node.
-func (s *scene) someone() *supervisor { return s.supervisors[s.rng.IntN(len(s.supervisors))] }
+func (s *injection) anyNode() *supervisor { return s.supervisors[s.rng.IntN(len(s.supervisors))] }
 
 // some returns a random subset of at least least nodes, in random order.
-func (s *scene) some(least int) []*supervisor {
+func (s *injection) some(least int) []*supervisor {
 	list := slices.Clone(s.supervisors)
 	s.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	least = min(least, len(list))
@@ -189,18 +189,18 @@ func (s *scene) some(least int) []*supervisor {
 }
 
 // leader returns a random group and its leader, or a random node if the leader is unknown.
-func (s *scene) leader() (k *supervisor, group string) {
+func (s *injection) leader() (k *supervisor, group string) {
 	group = s.groups[s.rng.IntN(len(s.groups))]
 	if k := s.leaderOf(group); k != nil {
 		return k, group
 	}
-	return s.someone(), group
+	return s.anyNode(), group
 }
 
 // leaderOf returns the leader of group according to the healthy nodes, or nil.
-func (r *rig) leaderOf(group string) *supervisor {
+func (r *harness) leaderOf(group string) *supervisor {
 	for _, k := range r.supervisors {
-		if !r.health.allWell(k.node.ID) {
+		if !r.health.isHealthy(k.node.ID) {
 			continue
 		}
 		if g, err := k.node.Group(group); err == nil && g.Leader != "" {

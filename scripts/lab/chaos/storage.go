@@ -18,21 +18,21 @@ import (
 
 // diskFaults make disks full, slow, failing or hung.
 var diskFaults = []*nemesis{
-	{"disk-full", "the disk of one node fills up, and is freed", privileges, false, func(ctx context.Context, s *scene) error {
-		return s.fillDisks(ctx, []*supervisor{s.someone()})
+	{"disk-full", "the disk of one node fills up, and is freed", privileges, false, func(ctx context.Context, s *injection) error {
+		return s.fillDisks(ctx, []*supervisor{s.anyNode()})
 	}},
-	{"disk-full-all", "the disks of all nodes fill up, and are freed", privileges, false, func(ctx context.Context, s *scene) error {
+	{"disk-full-all", "the disks of all nodes fill up, and are freed", privileges, false, func(ctx context.Context, s *injection) error {
 		return s.fillDisks(ctx, s.supervisors)
 	}},
-	{"disk-slow", "every sync of some nodes takes 50 to 500 ms", tracing, false, func(ctx context.Context, s *scene) error {
+	{"disk-slow", "every sync of some nodes takes 50 to 500 ms", tracing, false, func(ctx context.Context, s *injection) error {
 		delay := s.rng.IntN(450) + 50
 		list := s.some(1)
-		s.say("syncs of %s take %d ms more", names(list), delay)
+		s.logf("syncs of %s take %d ms more", names(list), delay)
 		return s.trace(ctx, list, slow, fmt.Sprintf("delay_enter=%dms", delay), s.between(5*time.Second, 30*time.Second))
 	}},
-	{"disk-fails", "the syncs of a node fail, so that it must exit", tracing, false, func(ctx context.Context, s *scene) error {
-		k := s.someone()
-		s.say("syncs of %s fail", k.node.ID)
+	{"disk-fails", "the syncs of a node fail, so that it must exit", tracing, false, func(ctx context.Context, s *injection) error {
+		k := s.anyNode()
+		s.logf("syncs of %s fail", k.node.ID)
 		before := k.expectedExits()
 		// -short does not shorten this: strace must attach, and the node must sync something.
 		d := 5*time.Second + time.Duration(s.rng.Int64N(int64(5*time.Second)))
@@ -42,18 +42,18 @@ var diskFaults = []*nemesis{
 		}
 		return err
 	}},
-	{"disk-hangs", "the disk of a leader hangs for 40 s", threeNodes, false, func(ctx context.Context, s *scene) error { return s.hangDisk(ctx) }},
+	{"disk-hangs", "the disk of a leader hangs for 40 s", threeNodes, false, func(ctx context.Context, s *injection) error { return s.hangDisk(ctx) }},
 }
 
 // refill is the interval at which a full disk is topped up.
 const refill = 100 * time.Millisecond
 
 // fillDisks keeps disks full for a while.
-func (s *scene) fillDisks(ctx context.Context, list []*supervisor) (err error) {
+func (s *injection) fillDisks(ctx context.Context, list []*supervisor) (err error) {
 	d := s.between(10*time.Second, 40*time.Second)
-	s.say("fill the disks of %s for %v", names(list), d.Round(time.Millisecond))
+	s.logf("fill the disks of %s for %v", names(list), d.Round(time.Millisecond))
 	for _, k := range list {
-		s.health.ail(k.node.ID, full)
+		s.health.impair(k.node.ID, full)
 		defer func() {
 			err = errors.Join(err, s.disks[k.node.ID].Free())
 			s.health.recover(k.node.ID, full)
@@ -78,14 +78,14 @@ const (
 
 // trace uses strace to delay or fail the fsyncs of nodes for d, across restarts. A process can have only one
 // tracer, so it waits while another fault traces the node.
-func (s *scene) trace(ctx context.Context, list []*supervisor, a ailment, inject string, d time.Duration) error {
+func (s *injection) trace(ctx context.Context, list []*supervisor, a impairment, inject string, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	errs := make([]error, len(list))
 	var traced atomic.Bool
 	var running sync.WaitGroup
 	for i, k := range list {
-		s.health.ail(k.node.ID, a)
+		s.health.impair(k.node.ID, a)
 		running.Go(func() {
 			defer s.health.recover(k.node.ID, a)
 			for ctx.Err() == nil && errs[i] == nil {
@@ -100,13 +100,13 @@ func (s *scene) trace(ctx context.Context, list []*supervisor, a ailment, inject
 	}
 	running.Wait()
 	if !traced.Load() {
-		return errIdle
+		return errNoEffect
 	}
 	return errors.Join(errs...)
 }
 
 // tamper traces one process until it exits or ctx is done.
-func (s *scene) tamper(ctx context.Context, k *supervisor, pid int, inject string) error {
+func (s *injection) tamper(ctx context.Context, k *supervisor, pid int, inject string) error {
 	cmd := exec.Command("strace", "-f", "-qq", "-o", os.DevNull, "-p", strconv.Itoa(pid),
 		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:"+inject)
 	var said bytes.Buffer
@@ -145,7 +145,7 @@ const (
 
 // hangDisk freezes the disk of a leader. The node notices that its writes hang and exits, but the kernel keeps
 // the process until the disk is thawed.
-func (s *scene) hangDisk(ctx context.Context) (err error) {
+func (s *injection) hangDisk(ctx context.Context) (err error) {
 	var can []*supervisor
 	for _, k := range s.supervisors {
 		if s.disks[k.node.ID].freeze {
@@ -161,10 +161,10 @@ func (s *scene) hangDisk(ctx context.Context) (err error) {
 		if s.alone && ctx.Err() == nil {
 			return err
 		}
-		s.say("transfer leadership to %s: %v", k.node.ID, err)
+		s.logf("transfer leadership to %s: %v", k.node.ID, err)
 	}
-	s.say("the disk of %s, which leads %s, hangs", k.node.ID, group)
-	s.health.ail(k.node.ID, hung)
+	s.logf("the disk of %s, which leads %s, hangs", k.node.ID, group)
+	s.health.impair(k.node.ID, hung)
 	start := time.Now()
 	if err := s.disks[k.node.ID].hang(); err != nil {
 		return err
@@ -181,15 +181,15 @@ func (s *scene) hangDisk(ctx context.Context) (err error) {
 		if err != nil {
 			return fmt.Errorf("the disk of %s hangs: %w", k.node.ID, err)
 		}
-		s.say("group %s has a new leader and accepts writes %v after its disk hung", group, took.Round(time.Millisecond))
-		s.measure.hang(took)
+		s.logf("group %s has a new leader and accepts writes %v after its disk hung", group, took.Round(time.Millisecond))
+		s.stats.hang(took)
 	}
 	wait(ctx, hangFor-time.Since(start))
 	return nil
 }
 
 // otherLeader waits until group has a new leader and a write through it has succeeded.
-func (s *scene) otherLeader(ctx context.Context, hung *supervisor, group string, start time.Time) (time.Duration, error) {
+func (s *injection) otherLeader(ctx context.Context, hung *supervisor, group string, start time.Time) (time.Duration, error) {
 	ctx, cancel := context.WithDeadline(ctx, start.Add(hangLimit))
 	defer cancel()
 	err := proctest.Until(ctx, func() error {
@@ -199,7 +199,7 @@ func (s *scene) otherLeader(ctx context.Context, hung *supervisor, group string,
 		}
 		since := time.Now()
 		return proctest.Until(ctx, func() error {
-			if !s.measure.lastWrite(seat{k.node.ID, group}).After(since) {
+			if !s.stats.lastWrite(accessPath{k.node.ID, group}).After(since) {
 				return fmt.Errorf("no write through %s", k.node.ID)
 			}
 			return nil

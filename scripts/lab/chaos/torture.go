@@ -14,19 +14,19 @@ import (
 
 // The durations of the phases of a round.
 const (
-	calmBefore      = 3 * time.Second // the fault-free start of a round
-	shortCalmBefore = time.Second     // the same with -short
-	recoverWithin   = 60 * time.Second
+	warmUp        = 3 * time.Second // the fault-free start of a round
+	shortWarmUp   = time.Second     // the same with -short
+	recoverWithin = 60 * time.Second
 	// coolDown is the fault-free end of a round. It exceeds maxLockTTL plus expiryGrace, so a lock that the
 	// final reads find held has expired late.
-	calmAfter     = 4 * time.Second
-	progressEvery = 30 * time.Second
+	coolDown         = 4 * time.Second
+	progressInterval = 30 * time.Second
 )
 
 var errNotReady = errors.New("the node is not ready")
 
 // runRounds runs rounds until the time is up or there is a violation.
-func (r *rig) torture(ctx context.Context, s *schedule) error {
+func (r *harness) runRounds(ctx context.Context, s *schedule) error {
 	for _, tool := range tools(s.list) {
 		if _, err := exec.LookPath(tool); err != nil {
 			return fmt.Errorf("%w: scripts/install-tools.sh installs it", err)
@@ -35,7 +35,7 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() { r.watch(ctx) })
-	if !r.o.goOn {
+	if !r.o.keepGoing {
 		defer context.AfterFunc(r.violated, cancel)()
 	}
 	var checking sync.WaitGroup // one window is checked while the next round runs
@@ -53,16 +53,16 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 	}
 	var err error
 	if r.o.duration >= longRun {
-		for _, p := range s.uncovered(r.measure.injections()) {
+		for _, p := range s.uncovered(r.stats.injections()) {
 			run(p)
 		}
-		if missing := s.uncovered(r.measure.injections()); len(missing) > 0 {
+		if missing := s.uncovered(r.stats.injections()); len(missing) > 0 {
 			err = fmt.Errorf("a run of %v must inject these faults, but they had no effect: %s", r.o.duration, title(missing))
 		}
 	}
 	checking.Wait()
-	if err := r.measure.totals.Searches.Err(); err != nil {
-		r.faults.Add("%v", err)
+	if err := r.stats.totals.Searches.Err(); err != nil {
+		r.violations.Add("%v", err)
 	}
 	complete := ctx.Err() == nil
 	cancel()
@@ -70,12 +70,12 @@ func (r *rig) torture(ctx context.Context, s *schedule) error {
 	if !complete {
 		return nil
 	}
-	return errors.Join(err, r.measure.vacuous(r.o.topology))
+	return errors.Join(err, r.stats.vacuous(r.o.topology))
 }
 
 // round opens a window, injects faults, waits until the cluster has recovered, and returns the
 // closed window.
-func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
+func (r *harness) round(ctx context.Context, n int, plan []planned) *window {
 	c := r.clients
 	c.window = r.newWindow(n)
 	r.health.setQuiet(false)
@@ -89,25 +89,25 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	if len(plan) > 1 {
 		kind = "several at once"
 	}
-	r.measure.begin(kind)
-	r.say("round %d: %s", n, title(plan))
-	calm := calmBefore
+	r.stats.begin(kind)
+	r.logf("round %d: %s", n, title(plan))
+	calm := warmUp
 	if r.o.short {
-		calm = shortCalmBefore
+		calm = shortWarmUp
 	}
 	wait(ctx, calm)
 	var running sync.WaitGroup
 	for _, p := range plan {
-		s := &scene{rig: r, rng: rand.New(rand.NewPCG(p.seed, 0)), alone: len(plan) == 1}
+		s := &injection{harness: r, rng: rand.New(rand.NewPCG(p.seed, 0)), alone: len(plan) == 1}
 		running.Go(func() {
 			switch err := p.run(ctx, s); {
 			case ctx.Err() != nil: // the run was interrupted
-			case errors.Is(err, errIdle):
-				r.say("%s: %v", p.name, err)
+			case errors.Is(err, errNoEffect):
+				r.logf("%s: %v", p.name, err)
 			case err != nil:
-				r.faults.Add("round %d, %s: %v", n, p.name, err)
+				r.violations.Add("round %d, %s: %v", n, p.name, err)
 			default:
-				r.measure.injected(p.name)
+				r.stats.injected(p.name)
 			}
 		})
 	}
@@ -119,14 +119,14 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		r.faults.Add("round %d, %s: not recovered %v after the fault: %v", n, title(plan), recoverWithin, err)
+		r.violations.Add("round %d, %s: not recovered %v after the fault: %v", n, title(plan), recoverWithin, err)
 	default:
 		took := time.Since(healed)
 		c.window.heal()
-		r.measure.recovered(took)
-		r.say("recovered after %v", took.Round(time.Millisecond))
+		r.stats.recovered(took)
+		r.logf("recovered after %v", took.Round(time.Millisecond))
 	}
-	wait(ctx, calmAfter)
+	wait(ctx, coolDown)
 
 	stopAppends()
 	appends.Wait()
@@ -136,9 +136,9 @@ func (r *rig) round(ctx context.Context, n int, plan []planned) *window {
 	if ctx.Err() != nil {
 		return c.window // with the history so far
 	}
-	r.rest(ctx)
+	r.checkIdle(ctx)
 	if err := c.window.finish(r); err != nil && ctx.Err() == nil {
-		r.faults.Add("round %d: %v", n, err)
+		r.violations.Add("round %d: %v", n, err)
 	}
 	return c.window
 }
@@ -151,8 +151,8 @@ func wait(ctx context.Context, d time.Duration) {
 }
 
 // watch periodically checks the processes' resource usage and prints the progress.
-func (r *rig) watch(ctx context.Context) {
-	look, tell := time.NewTicker(5*watchEvery), time.NewTicker(progressEvery)
+func (r *harness) watch(ctx context.Context) {
+	look, tell := time.NewTicker(5*watchInterval), time.NewTicker(progressInterval)
 	defer look.Stop()
 	defer tell.Stop()
 	for {
@@ -162,7 +162,7 @@ func (r *rig) watch(ctx context.Context) {
 		case <-look.C:
 			r.peaks()
 		case <-tell.C:
-			r.say("%s", r.progress())
+			r.logf("%s", r.progress())
 		}
 	}
 }

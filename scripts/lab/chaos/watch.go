@@ -19,11 +19,11 @@ import (
 )
 
 // watchInterval is the polling interval of the invariant checks.
-const watchEvery = time.Second
+const watchInterval = time.Second
 
 // followDigests polls the nodes in turn for the digests of all replicas, except during a recovery.
-func (r *rig) followDigests(ctx context.Context) {
-	tick := time.NewTicker(watchEvery)
+func (r *harness) followDigests(ctx context.Context) {
+	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	for n := 0; ; n++ {
 		select {
@@ -38,7 +38,7 @@ func (r *rig) followDigests(ctx context.Context) {
 	}
 }
 
-func (r *rig) compareDigests(list []proctest.Replica) {
+func (r *harness) compareDigests(list []proctest.Replica) {
 	for _, replica := range list {
 		r.safety.Digest(replica.Group, replica.Node, uint64(replica.Index), replica.Digest)
 	}
@@ -46,8 +46,8 @@ func (r *rig) compareDigests(list []proctest.Replica) {
 
 // logWatcher tails the nodes' logs. It passes each logged leader and term to the Raft safety checker, and
 // reports lines that indicate a bug.
-type leads struct {
-	r    *rig
+type logWatcher struct {
+	r    *harness
 	mu   sync.Mutex
 	read map[string]*tail
 }
@@ -59,10 +59,10 @@ type tail struct {
 }
 
 // bugMarkers are texts that must not appear in any log. Every stack trace contains "goroutine ".
-var defects = []string{"DATA RACE", "panic", "goroutine ", "which is a defect", "differs from the leader"}
+var bugMarkers = []string{"DATA RACE", "panic", "goroutine ", "which is a defect", "differs from the leader"}
 
-func (l *leads) follow(ctx context.Context) {
-	tick := time.NewTicker(watchEvery)
+func (l *logWatcher) follow(ctx context.Context) {
+	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -70,22 +70,22 @@ func (l *leads) follow(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		l.look()
+		l.poll()
 	}
 }
 
 // poll reads the new lines of all logs.
-func (l *leads) look() {
+func (l *logWatcher) poll() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, k := range l.r.supervisors {
 		if err := l.readOn(k.node); err != nil {
-			l.r.faults.Add("read the log of %s: %v", k.node.ID, err)
+			l.r.violations.Add("read the log of %s: %v", k.node.ID, err)
 		}
 	}
 }
 
-func (l *leads) readOn(n *proctest.Node) error {
+func (l *logWatcher) readOn(n *proctest.Node) error {
 	t := l.read[n.ID]
 	if t == nil {
 		t = &tail{}
@@ -110,10 +110,10 @@ func (l *leads) readOn(n *proctest.Node) error {
 	return nil
 }
 
-func (l *leads) line(node string, line []byte) {
-	for _, text := range defects {
+func (l *logWatcher) line(node string, line []byte) {
+	for _, text := range bugMarkers {
 		if bytes.Contains(line, []byte(text)) {
-			l.r.faults.Add("%s logged a bug: %.500s", node, line)
+			l.r.violations.Add("%s logged a bug: %.500s", node, line)
 			break
 		}
 	}
@@ -134,7 +134,7 @@ const (
 	spareDisk    = 256 << 20 // bytes allowed above the first idle check; twice the most observed (a few thousand log entries, two snapshots, the reserve)
 	pooled       = 2         // idle connections that raft keeps to each replica
 	maxSnapshots = 2         // per group
-	restTimeout  = 20 * time.Second
+	idleTimeout  = 20 * time.Second
 )
 
 // footprint is the resource usage of a process.
@@ -226,7 +226,7 @@ func leftovers(dir string) error {
 }
 
 // peaks records the peak resource usage of all running processes, and checks their memory.
-func (r *rig) peaks() {
+func (r *harness) peaks() {
 	for _, k := range r.supervisors {
 		pid := k.pid()
 		if pid == 0 {
@@ -237,26 +237,26 @@ func (r *rig) peaks() {
 			continue // the process has exited
 		}
 		if p.rss > maxRSS {
-			r.faults.Add("%s exceeds the memory limit: RSS %d MiB", k.node.ID, p.rss>>20)
+			r.violations.Add("%s exceeds the memory limit: RSS %d MiB", k.node.ID, p.rss>>20)
 		}
-		r.measure.mu.Lock()
-		was := r.measure.peak[k.node.ID]
-		r.measure.peak[k.node.ID] = footprint{rss: max(was.rss, p.rss), files: max(was.files, p.files), disk: max(was.disk, p.disk)}
-		r.measure.mu.Unlock()
+		r.stats.mu.Lock()
+		was := r.stats.peak[k.node.ID]
+		r.stats.peak[k.node.ID] = footprint{rss: max(was.rss, p.rss), files: max(was.files, p.files), disk: max(was.disk, p.disk)}
+		r.stats.mu.Unlock()
 	}
 }
 
 // checkIdle compares all replicas while there are no writes, and checks for leaks. The gate must be held.
-func (r *rig) rest(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, restTimeout)
+func (r *harness) checkIdle(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, idleTimeout)
 	defer cancel()
 	list, err := r.cluster.AwaitConvergence(ctx)
 	if err != nil {
-		r.faults.Add("replicas did not converge: %v", err)
+		r.violations.Add("replicas did not converge: %v", err)
 		return
 	}
 	r.compareDigests(list)
-	r.measure.rested()
+	r.stats.idleChecked()
 	for _, k := range r.supervisors {
 		var now footprint
 		err := proctest.Until(ctx, func() (err error) {
@@ -265,7 +265,7 @@ func (r *rig) rest(ctx context.Context) {
 			}
 			// Every group, including the system group, may keep connections to and from all other nodes.
 			spare := spareFiles + 2*pooled*(len(r.groups)+1)*(len(r.supervisors)-1)
-			if first, ok := r.measure.first(k.node.ID); ok {
+			if first, ok := r.stats.first(k.node.ID); ok {
 				if err := now.grown(first, spare); err != nil {
 					return err
 				}
@@ -273,8 +273,8 @@ func (r *rig) rest(ctx context.Context) {
 			return leftovers(k.node.DataDir)
 		})
 		if err != nil {
-			r.faults.Add("idle check of %s: %v", k.node.ID, err)
+			r.violations.Add("idle check of %s: %v", k.node.ID, err)
 		}
-		r.measure.atRest(k.node.ID, now)
+		r.stats.recordIdle(k.node.ID, now)
 	}
 }
