@@ -18,7 +18,7 @@ func TestFaultClassesNameExistingFaults(t *testing.T) {
 	}
 }
 
-func TestUncoveredPlansOneFaultPerMissingClass(t *testing.T) {
+func TestLongRunAddsOneFaultPerUncoveredClass(t *testing.T) {
 	injected := map[string]int{"pause-some": 1, "transfers": 2, "place": 0, "region-apart": 1, "clock": 3}
 	if got, want := title(newSchedule(1, nemeses()).uncovered(injected)), "halves + place + restore"; got != want {
 		t.Errorf("all faults: got %q, want %q", got, want)
@@ -28,7 +28,7 @@ func TestUncoveredPlansOneFaultPerMissingClass(t *testing.T) {
 	}
 }
 
-func TestVacuousRunFails(t *testing.T) {
+func TestRunWithoutWritesOrLocalReadsFails(t *testing.T) {
 	regions := []proctest.Region{{Name: "east"}, {Name: "west"}}
 	both := map[string]int64{"east": 1, "west": 1}
 	for _, c := range []struct {

@@ -16,7 +16,7 @@ func fourNodes() *health {
 	return h
 }
 
-func TestWhoOughtToBeServed(t *testing.T) {
+func TestAvailabilityIsRequiredOnlyOnQuorumSide(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		harm func(h *health)
@@ -59,7 +59,7 @@ func TestWhoOughtToBeServed(t *testing.T) {
 	}
 }
 
-func TestServedSinceTheLastChangeForTheBetter(t *testing.T) {
+func TestRequiredAvailabilityRestartsWhenNodeRecovers(t *testing.T) {
 	h := fourNodes()
 	first, _ := h.since(accessPath{"w2", "west"})
 	h.impair("e1", stopped) // w2 still reaches a quorum
@@ -73,7 +73,7 @@ func TestServedSinceTheLastChangeForTheBetter(t *testing.T) {
 	}
 }
 
-func TestSilenceAndEndsAreExcused(t *testing.T) {
+func TestOnlyImpairedNodesMayBeSilentOrExit(t *testing.T) {
 	h := fourNodes()
 	start := time.Now()
 	h.impair("e1", stopped)

@@ -11,7 +11,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-func TestEndReasonIsThatOfTheLastProcess(t *testing.T) {
+func TestExitReasonComesFromLatestProcessLog(t *testing.T) {
 	before := `{"level":"ERROR","msg":"fatal: the process ends","error":"input/output error"}` + "\n"
 	for _, c := range []struct{ name, log, want string }{
 		{"nothing", "", "nothing was logged"},
@@ -31,7 +31,7 @@ func TestEndReasonIsThatOfTheLastProcess(t *testing.T) {
 	}
 }
 
-func TestNodesGetOneSIGTERM(t *testing.T) {
+func TestSupervisorSendsSIGTERMOnlyOnce(t *testing.T) {
 	k := &supervisor{}
 	for _, step := range []struct {
 		sig  syscall.Signal
@@ -49,7 +49,7 @@ func TestNodesGetOneSIGTERM(t *testing.T) {
 	}
 }
 
-func TestEndsAreExcusedByTheirReason(t *testing.T) {
+func TestExitIsExpectedOnlyIfReasonMatchesFault(t *testing.T) {
 	const (
 		eio     = "fatal: the process ends: group a: writing the log in /d failed: input/output error"
 		noStart = "the node cannot start: /d/node.json: sync /d/node.json.tmp: input/output error"
@@ -92,7 +92,7 @@ func TestEndsAreExcusedByTheirReason(t *testing.T) {
 	}
 }
 
-func TestTraceOfWhatDoesNotRunIsIdle(t *testing.T) {
+func TestDiskFaultOnStoppedNodeHasNoEffect(t *testing.T) {
 	h := fourNodes()
 	s := &injection{harness: &harness{health: h}}
 	k := &supervisor{node: &proctest.Node{ID: "e1"}, health: h}

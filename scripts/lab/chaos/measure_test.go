@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-func TestSecondsAreCounted(t *testing.T) {
+func TestAvailabilityCountsSecondsWithAcknowledgedWrite(t *testing.T) {
 	m := newStats()
 	start := time.Now()
 	s, other := accessPath{"n", "g"}, accessPath{"o", "g"}
@@ -35,7 +35,7 @@ func TestSecondsAreCounted(t *testing.T) {
 	}
 }
 
-func TestWorstPauseStays(t *testing.T) {
+func TestStatsKeepWorstPauseAndRecoveryPerFault(t *testing.T) {
 	m := newStats()
 	m.begin("kill-one")
 	m.pause(accessPath{"a", "g"}, 2*time.Second)
@@ -53,7 +53,7 @@ func TestWorstPauseStays(t *testing.T) {
 	}
 }
 
-func TestReportNamesWhatWasViolated(t *testing.T) {
+func TestReportListsViolations(t *testing.T) {
 	r := newHarness(options{seed: 42})
 	r.violations.OnAdd = nil // the test must not print violations
 	if text := r.report(); !strings.Contains(text, "seed 42") || !strings.Contains(text, "no violation") {

@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-func TestScheduleIsThatOfItsSeed(t *testing.T) {
+func TestFaultScheduleIsDeterministicPerSeed(t *testing.T) {
 	deal := func(seed uint64) (rounds []string, seeds []uint64) {
 		s := newSchedule(seed, nemeses())
 		for range 100 {
@@ -31,7 +31,7 @@ func TestScheduleIsThatOfItsSeed(t *testing.T) {
 	}
 }
 
-func TestScheduleDealsEveryFault(t *testing.T) {
+func TestFaultScheduleUsesEveryKindEvenly(t *testing.T) {
 	list := nemeses()
 	s := newSchedule(1, list)
 	alone, mixed := map[string]int{}, map[string]int{}
@@ -64,7 +64,7 @@ func TestScheduleDealsEveryFault(t *testing.T) {
 	}
 }
 
-func TestChoose(t *testing.T) {
+func TestChooseSelectsFaultsThatTopologySupports(t *testing.T) {
 	all := len(nemeses())
 	four := []proctest.Region{{Name: "a", Nodes: 2}, {Name: "b", Nodes: 2}}
 	three, two, one := []proctest.Region{{Name: "a", Nodes: 3}}, []proctest.Region{{Name: "a", Nodes: 2}}, []proctest.Region{{Name: "a", Nodes: 1}}
@@ -92,7 +92,7 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-func TestParse(t *testing.T) {
+func TestParseAcceptsValidFlagsAndRejectsInvalidOnes(t *testing.T) {
 	o, err := parse([]string{"-topology", "a=2,b=1", "-seed", "7", "-short", "-nemeses", "clock,halves"})
 	if err != nil || len(o.topology) != 2 || o.topology[0].Nodes != 2 || o.topology[1].Name != "b" || o.seed != 7 ||
 		o.duration != shortDuration || !slices.Equal(o.nemeses, []string{"clock", "halves"}) {

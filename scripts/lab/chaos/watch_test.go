@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestLeftoversAreFound(t *testing.T) {
+func TestLeakCheckFindsTemporaryFilesAndExtraSnapshots(t *testing.T) {
 	dir := t.TempDir()
 	snapshots := filepath.Join(dir, "groups", "east", "snapshots")
 	add := func(name string) {
@@ -32,7 +32,7 @@ func TestLeftoversAreFound(t *testing.T) {
 	}
 }
 
-func TestGrowthIsSeen(t *testing.T) {
+func TestLeakCheckFindsDescriptorAndDiskGrowth(t *testing.T) {
 	first := footprint{files: 40, disk: 50 << 20}
 	if err := (footprint{files: 45, disk: 100 << 20}).grown(first, 5); err != nil {
 		t.Errorf("growth within the limits: %v", err)
@@ -45,7 +45,7 @@ func TestGrowthIsSeen(t *testing.T) {
 	}
 }
 
-func TestFootprintOfThisProcess(t *testing.T) {
+func TestFootprintMeasuresOwnProcess(t *testing.T) {
 	p, err := footprintOf(os.Getpid(), t.TempDir())
 	if err != nil || p.rss < 1<<20 || p.files < 3 || p.disk != 0 {
 		t.Errorf("implausible footprint of this process: %+v, %v", p, err)
