@@ -10,10 +10,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Limits of what a single command may create or reply.
+// Limits on what a single command may create or return.
 const (
-	// MaxString is the maximum length in bytes of a string that a command makes longer than its
-	// arguments. It is not a setting, because replicas have to agree on it.
+	// MaxString is the length in bytes to which commands such as APPEND and SETRANGE may grow a string. It is
+	// not configurable, because replicas must agree on it.
 	MaxString = 16 << 20
 	// maxRandom is the maximum number of members that a command such as SRANDMEMBER returns for a
 	// negative count, which may exceed the size of the set.
@@ -22,8 +22,7 @@ const (
 	maxRandomBytes = 64 << 20
 )
 
-// is reports whether an argument is the given option, which is in upper case. The argument may be
-// in any case.
+// is reports whether arg equals option, ignoring case. option must be in upper case.
 func is(arg []byte, option string) bool {
 	if len(arg) != len(option) {
 		return false
@@ -45,7 +44,7 @@ type toggle struct {
 	on   *bool
 }
 
-// setFlag sets the flag that an argument names, and reports whether there is one.
+// setFlag sets the flag that arg names, and reports whether arg names one.
 func setFlag(arg []byte, flags ...toggle) bool {
 	i := slices.IndexFunc(flags, func(f toggle) bool { return is(arg, f.name) })
 	if i >= 0 {
@@ -59,7 +58,7 @@ func hasOption(args [][]byte, option string) bool {
 	return slices.ContainsFunc(args, func(a []byte) bool { return is(a, option) })
 }
 
-// parseInt reads an integer of 64 bits as Redis does: without spaces, a plus sign or leading zeros.
+// parseInt parses a 64-bit integer as Redis does: no spaces, plus sign or leading zeros.
 func parseInt[T string | []byte](s T) (int64, bool) {
 	if len(s) == 0 || len(s) > 20 {
 		return 0, false
@@ -89,14 +88,13 @@ func parseInt[T string | []byte](s T) (int64, bool) {
 	return int64(n), true
 }
 
-// parseCount reads an integer that is not negative. The reply to any other argument is
-// [resp.ErrNotPositive].
+// parseCount parses a non-negative integer. Callers reply [resp.ErrNotPositive] on failure.
 func parseCount(s []byte) (int64, bool) {
 	n, ok := parseInt(s)
 	return n, ok && n >= 0
 }
 
-// countOption reads [COUNT n]. Without it there is no limit.
+// countOption parses an optional "COUNT n". The default is no limit.
 func countOption(args [][]byte) (count int64, fault resp.Value) {
 	switch {
 	case len(args) == 0:
@@ -111,15 +109,15 @@ func countOption(args [][]byte) (count int64, fault resp.Value) {
 	return count, fault
 }
 
-// parseRange reads two positions, for instance those of LRANGE.
+// parseRange parses a start and a stop index, as in LRANGE.
 func parseRange(from, to []byte) (start, stop int64, ok bool) {
 	start, ok1 := parseInt(from)
 	stop, ok2 := parseInt(to)
 	return start, stop, ok1 && ok2
 }
 
-// clampRange converts positions, which may be negative to count from the end, to positions in a
-// list of n elements. If start > stop the range is empty.
+// clampRange converts indexes, which count from the end if negative, to valid indexes of a list of n elements.
+// The range is empty if the returned start > stop.
 func clampRange(start, stop int64, n int) (int, int) {
 	size := int64(n)
 	if start < 0 {
@@ -135,16 +133,15 @@ func clampRange(start, stop int64, n int) (int, int) {
 	return int(start), int(stop)
 }
 
-// parseFloat reads a number like C's strtod, without spaces before or after it. It accepts
-// infinity, but neither NaN nor numbers that are out of range.
+// parseFloat parses a number like C's strtod, but without surrounding spaces. It accepts infinity, and rejects
+// NaN and out-of-range numbers.
 func parseFloat[T string | []byte](arg T) (float64, bool) {
 	f, inRange, ok := strtod(string(arg))
 	return f, ok && inRange && !math.IsNaN(f)
 }
 
-// parseBound reads an end of a range such as that of ZRANGEBYSCORE. It allows spaces before the
-// number, an empty argument (0), and numbers that are too large (infinity). It stops at a zero
-// byte, like strtod.
+// parseBound parses a score bound, as in ZRANGEBYSCORE. It accepts leading spaces, an empty argument (0) and
+// overflow (infinity). Like strtod, it stops at a NUL byte.
 func parseBound(arg []byte) (float64, bool) {
 	arg, _, _ = bytes.Cut(arg, []byte{0})
 	s := strings.TrimLeft(string(arg), " \t\n\v\f\r")
@@ -155,14 +152,14 @@ func parseBound(arg []byte) (float64, bool) {
 	return f, ok && !math.IsNaN(f)
 }
 
-// strtod reads what C's function of that name accepts.
+// strtod parses the syntax that C's strtod accepts.
 func strtod(s string) (f float64, inRange, ok bool) {
 	digits := strings.TrimLeft(s, "+-")
 	if len(s)-len(digits) > 1 || strings.Contains(s, "_") {
 		return 0, false, false
 	}
 	if hex := strings.ToLower(digits); strings.HasPrefix(hex, "0x") && !strings.Contains(hex, "p") {
-		s += "p0" // C does not need the exponent, Go does
+		s += "p0" // Go requires an exponent in hexadecimal floats, C does not
 	}
 	f, err := strconv.ParseFloat(s, 64)
 	if err != nil && err.(*strconv.NumError).Err == strconv.ErrSyntax {
@@ -186,8 +183,8 @@ func hasMantissa(s string) bool {
 // errAtLeast is the reply to an argument that is not a positive number.
 func errAtLeast(what string) resp.Value { return resp.Err("ERR " + what + " should be greater than 0") }
 
-// parseLuaNumber reads a number like Lua when it does arithmetic with a string: decimal or
-// hexadecimal, with spaces around it.
+// parseLuaNumber parses a number as Lua coerces a string in arithmetic: decimal or hexadecimal, with optional
+// surrounding spaces.
 func parseLuaNumber(arg []byte) (float64, bool) {
 	f, _, ok := strtod(strings.Trim(string(arg), " \t\n\v\f\r"))
 	return f, ok

@@ -7,18 +7,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// audit is the record of a lock that an operator has taken away with LOCK.FORCE.
+// audit records that an operator revoked a lock with LOCK.FORCE.
 type audit struct {
-	wall                               int64 // unix ms
+	wall                               int64 // Unix ms
 	db                                 int
-	key, owner, reason, client, holder string // client: address and name of the operator's client; holder: address and name of the owner's client
+	key, owner, reason, client, holder string // client and holder: address and name of the operator's and the owner's connection
 	token                              uint64
 }
 
-// maxAudits is the number of records that are kept.
+// maxAudits is the number of audit records that a machine keeps.
 const maxAudits = 1000
 
-// audit appends records. It makes a new slice, because clones of the machine share the old one.
+// audit appends audit records. It allocates a new slice, because clones of the machine share the old one.
 func (m *Machine) audit(list []audit) {
 	for i := range list {
 		m.sum.audit(&list[i])
@@ -27,7 +27,7 @@ func (m *Machine) audit(list []audit) {
 	m.audits = all[max(len(all)-maxAudits, 0):]
 }
 
-// LOCK.AUDIT [COUNT n]
+// lockAuditCmd implements LOCK.AUDIT [COUNT n].
 func lockAuditCmd(v *View, args [][]byte) resp.Value {
 	count, fault := countOption(args[1:])
 	if fault.IsError() {

@@ -9,22 +9,21 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Backup is the content of a machine at one moment, in a form that the machines of any other cluster
-// can load. It has all keys with their locks, permits and references. It leaves out what has a
-// meaning in this cluster alone: the replies that nodes may still ask for, and loaded scripts, lock
-// events and audits. It costs O(1), and can be read while the machine applies further entries.
+// Backup is a point-in-time copy of a machine's keys, with their locks, permits and references, that any other
+// cluster can load. It omits cluster-local state: cached replies, the script cache, lock events and audit
+// records. Taking one costs O(1), and it can be read concurrently with Apply.
 type Backup struct{ m *Machine }
 
-// Backup returns the current content. The caller holds off Apply until it returns.
+// Backup returns a backup of the current state. It must not run concurrently with Apply.
 func (m *Machine) Backup() *Backup { return &Backup{m.clone()} }
 
-// Time returns the cluster's time of day at the moment of the backup, in Unix ms.
+// Time returns the cluster wall time of the backup, in Unix ms.
 func (b *Backup) Time() int64 { return b.m.wall }
 
-// LastToken returns the highest fencing token that the group had given.
+// LastToken returns the highest fencing token that the group had issued.
 func (b *Backup) LastToken() uint64 { return b.m.LastToken() }
 
-// Keys returns the number of keys. It includes expired keys, which the blocks leave out.
+// Keys returns the number of keys, including expired keys, which [Backup.Blocks] omits.
 func (b *Backup) Keys() (n int) {
 	for db := range b.m.ks {
 		n += b.m.ks[db].keys.len()
@@ -32,20 +31,20 @@ func (b *Backup) Keys() (n int) {
 	return n
 }
 
-// BackupVersion is the format of blocks. docs/formats.md describes it byte by byte.
+// BackupVersion is the format version of a [Block]: see docs/formats.md.
 const BackupVersion = 1
 
-// Block is a part of a backup: some keys, or parts of long values, with a version and a checksum.
+// Block is a unit of a backup: keys or fragments of large values, framed by a version and a checksum.
 type Block []byte
 
 // blockTrailer is the length of the checksum at the end of a block.
 const blockTrailer = 8
 
-// BackupBlock is about how many bytes a block has when nodes send it.
+// BackupBlock is the approximate size in bytes of the blocks that nodes send.
 const BackupBlock = 1 << 20
 
-// Blocks returns the keys in blocks of about size bytes. A long value is spread over several blocks,
-// which have to be loaded in their order. A block is valid until the next one is asked for.
+// Blocks yields the keys in blocks of about size bytes. A large value spans several blocks, which must be
+// loaded in order. A block is valid only until the next iteration.
 func (b *Backup) Blocks(size int) iter.Seq[Block] {
 	return func(yield func(Block) bool) {
 		w := blockWriter{Backup: b, size: size, yield: yield}
@@ -62,8 +61,8 @@ func (b *Backup) Blocks(size int) iter.Seq[Block] {
 	}
 }
 
-// MoveBlocks returns keys in blocks of about size bytes, for [MoveLoad] in another group of the same cluster. Holders keep
-// their sessions.
+// MigrationBlocks yields the given keys in blocks of about size bytes, for [MoveLoad] in another group of the
+// same cluster. Holders keep their sessions.
 func (b *Backup) MoveBlocks(size int, keys []KeyName) iter.Seq[Block] {
 	return func(yield func(Block) bool) {
 		w := blockWriter{Backup: b, size: size, yield: yield, moves: true}
@@ -80,7 +79,7 @@ func (b *Backup) MoveBlocks(size int, keys []KeyName) iter.Seq[Block] {
 	}
 }
 
-// Sessions returns the sessions of the holders of keys.
+// Sessions returns the ids of the sessions that hold any of the keys.
 func (b *Backup) Sessions(keys []KeyName) (ids []string) {
 	seen := map[string]bool{"": true}
 	for _, k := range keys {
@@ -98,26 +97,26 @@ func (b *Backup) Sessions(keys []KeyName) (ids []string) {
 	return ids
 }
 
-// blockWriter collects items in a block. An item is a key, or a further part of its value.
+// blockWriter packs items into blocks. An item is a key, or a continuation of the previous key's value.
 type blockWriter struct {
 	*Backup
 	size    int
 	yield   func(Block) bool
-	moves   bool // see [Backup.MoveBlocks]
+	moves   bool // see [Backup.MigrationBlocks]
 	stopped bool // yield has returned false
 
 	block []byte
 	begun bool         // an item is being encoded
-	item  bytes.Buffer // that item
+	item  bytes.Buffer // the item being encoded
 	items *encoder     // writes to item
 }
 
-// These bits are added to the kind of an item, besides those of a key in a snapshot.
+// Flags in the kind byte of an item, in addition to lockBit and plainLockBit.
 const (
-	// leftBit says that the deadline is the time left. It counts from the moment of loading, so that
-	// nobody else gets a lock too early. Other deadlines are times of day.
+	// ttlBit marks a deadline that is stored as a remaining TTL. The TTL restarts on load, so that no other
+	// client gets the lock too early. Other deadlines are stored as wall-clock times.
 	leftBit = 0x20
-	// moreBit says that the item continues the value of the key.
+	// moreBit marks an item that continues the value of its key.
 	moreBit = 0x10
 )
 
@@ -174,7 +173,7 @@ func (w *blockWriter) key(db int, key string, v *record) {
 	}
 }
 
-// parts returns the value of a record, in parts of about the size of a block.
+// parts splits the value of a record into fragments of about one block each.
 func (w *blockWriter) parts(v *record) iter.Seq[record] {
 	return func(yield func(record) bool) {
 		if !v.isString() {
@@ -192,8 +191,8 @@ func (w *blockWriter) parts(v *record) iter.Seq[record] {
 	}
 }
 
-// ago returns the time from at to now as a negative number, and 0 if at is 0, which means that it is unknown. The clocks of
-// two groups differ, so only such a number can be moved to another group.
+// ago returns at relative to the cluster clock (a negative number), or 0 if at is 0 (unknown). Groups have
+// independent clocks, so only relative times can be migrated.
 func (m *Machine) ago(at int64) int64 {
 	if at == 0 {
 		return 0
@@ -201,11 +200,10 @@ func (m *Machine) ago(at int64) int64 {
 	return min(at-m.clock, -1)
 }
 
-// timeLeft returns the time from now to the deadline at. It returns at least 1, because 0 means that there is
-// no deadline.
+// timeLeft returns the time from now to the deadline at, but at least 1, because 0 means no deadline.
 func timeLeft(at, now int64) int64 { return max(at-now, 1) }
 
-// lock writes a lock record with the times that are left, and the sessions of its holders.
+// lock encodes a lock record with deadlines as remaining TTLs, followed by the sessions of its holders.
 func (w *blockWriter) lock(l *lock) {
 	e := w.items
 	open := l.withoutExpired(&View{m: w.m})
@@ -223,7 +221,7 @@ func (w *blockWriter) lock(l *lock) {
 		}
 		v := View{m: w.m}
 		s := v.session(h.session)
-		if v.draining(h.session) { // after a restore, only the end of a session releases its grants
+		if v.draining(h.session) { // back it up as open: after a restore, only session expiry releases its grants
 			s = &sessionState{id: h.session, ttl: MinSessionTTL}
 		}
 		if s != nil {
@@ -242,12 +240,11 @@ func (w *blockWriter) lock(l *lock) {
 	}
 }
 
-// restoredSession returns the id that a session has after a restore. The id is a new one, so that the
-// client cannot keep the session alive: the client would believe that it still had the grants that it
-// got after the backup was made.
+// restoredSession returns the id that a session has after a restore. The id changes so that the client cannot
+// keep the session alive, and wrongly assume that it still holds grants acquired after the backup.
 func restoredSession(id string) string { return fmt.Sprintf("restored-%016x", xxhash.Sum64String(id)) }
 
-// begin begins an item.
+// begin starts a new item.
 func (w *blockWriter) begin(kind byte, db int, key string) {
 	w.begun = true
 	w.items.byte(kind)
@@ -255,7 +252,7 @@ func (w *blockWriter) begin(kind byte, db int, key string) {
 	w.items.string(key)
 }
 
-// end adds the item to the block.
+// end appends the current item to the block.
 func (w *blockWriter) end() {
 	w.begun = false
 	w.items.flush()
@@ -270,7 +267,7 @@ func (w *blockWriter) end() {
 	w.item.Reset()
 }
 
-// flush yields the block.
+// flush yields the current block, if it is not empty.
 func (w *blockWriter) flush() {
 	if len(w.block) > 0 && !w.stopped {
 		w.block = binary.BigEndian.AppendUint64(w.block, xxhash.Sum64(w.block))
@@ -279,7 +276,7 @@ func (w *blockWriter) flush() {
 	w.block = w.block[:0]
 }
 
-// splitObject divides a value into parts, and calls f for each part until f returns false. Every part but the
+// splitObject splits a value into fragments, and calls f for each until f returns false. Every fragment but the
 // last has at least size bytes.
 func splitObject(o object, h hasher, size int64, f func(part object) bool) {
 	if o.bytes() <= size {
@@ -304,7 +301,7 @@ func splitObject(o object, h hasher, size int64, f func(part object) bool) {
 	}
 }
 
-// eachElement calls f for every element of a value that is no stream, in order, until f returns false.
+// eachElement calls f for every element of a list, set, sorted set or hash, in order, until f returns false.
 // add adds the element to another value of the same type.
 func eachElement(o object, f func(add func(to object)) bool) {
 	switch o := o.(type) {

@@ -6,7 +6,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-// BenchmarkBackup reads the blocks of a backup; an operation is a key.
+// BenchmarkBackup measures encoding a backup, per key.
 func BenchmarkBackup(b *testing.B) {
 	r := filled(b, 200_000)
 	b.ResetTimer()
@@ -17,7 +17,7 @@ func BenchmarkBackup(b *testing.B) {
 	}
 }
 
-// BenchmarkLoadBackup loads a block into an empty machine; an operation is a key.
+// BenchmarkLoadBackup measures loading a backup into an empty machine, per key.
 func BenchmarkLoadBackup(b *testing.B) {
 	r := filled(b, 20_000)
 	var raw []byte

@@ -15,11 +15,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// OpenBackup is a command that only the leader executes, since it changes nothing.
+// OpenBackup is the command that starts a backup. It is read-only, so only the leader executes it.
 const OpenBackup = "backup.open"
 
-// LoadBackup is a command that the first release does not know: a replica of that release would stop
-// at an entry with it. So nodes propose it only after all of them know it.
+// LoadBackup is the command that stores backup items. It is version-gated: a replica of the first release would
+// halt on it, so nodes propose it only when all nodes support it.
 const LoadBackup = "backup.load"
 
 var backupCommands = group("server",
@@ -39,21 +39,21 @@ func openBackupCmd(v *View, _ [][]byte) resp.Value {
 	return v.m.cfg.OpenBackup(v.m.Backup())
 }
 
-// ErrBlock is returned for a block that is damaged, or that this program does not know.
+// ErrBlock is returned for a block that is corrupt or has an unsupported format.
 var ErrBlock = errors.New("fsm: bad block of a backup")
 
-// BackupItem is a key in a block, or a further part of the value of a key.
+// BackupItem is an item of a block: a key, or a continuation of a key's value.
 type BackupItem struct {
 	DB   int
 	Key  []byte
-	More bool   // it is a further part of the value
-	Lock bool   // it is a lock or a semaphore, or has the references or completions of a resource
-	Held bool   // it is such a key, or a string with a time to live that was stored with SET NX, as many clients lock
-	Ends int64  // the time of day at which the key expires, in Unix ms, 0 if it does not, or not at a time of day
-	Raw  []byte // the item as [LoadBackup] needs it, which takes any number of them in a row
+	More bool   // continues the value of the previous item
+	Lock bool   // the key is a lock or semaphore, or holds a resource's references or completions
+	Held bool   // like Lock, but also true for a SET NX lock with a TTL
+	Ends int64  // absolute expiry in Unix ms; 0 if there is none, or if it is a remaining TTL
+	Raw  []byte // the encoded item; [LoadBackup] accepts any concatenation of them
 }
 
-// Expired reports whether the key has expired at a time of day, in Unix ms. Then it is not loaded.
+// Expired reports whether the key has expired at now (Unix ms). Expired keys are not loaded.
 func (i *BackupItem) Expired(now int64) bool { return i.Ends != 0 && i.Ends <= now }
 
 // Nodelist reports whether the item belongs to the node list of a resource.
@@ -61,7 +61,7 @@ func (i *BackupItem) Nodelist() bool {
 	return bytes.HasPrefix(i.Key, []byte(phononPrefix)) && bytes.HasSuffix(i.Key, []byte(nodelistSuffix))
 }
 
-// Memory returns about how much memory each item of a block takes when it is loaded.
+// Memory estimates the memory that each item of the block takes once loaded.
 func (b Block) Memory() (sizes []int64, err error) {
 	content, err := b.content()
 	if err != nil {
@@ -79,7 +79,7 @@ func (b Block) Memory() (sizes []int64, err error) {
 	return sizes, nil
 }
 
-// content checks the version and the checksum of a block, and returns what is between them.
+// content verifies the block's version and checksum, and returns the encoded items.
 func (b Block) content() ([]byte, error) {
 	n := len(b) - blockTrailer
 	switch {
@@ -91,7 +91,7 @@ func (b Block) content() ([]byte, error) {
 	return b[1:n], nil
 }
 
-// Items returns the items in a block. It does not look at their values.
+// Items returns the items of the block without decoding their values.
 func (b Block) Items() ([]BackupItem, error) {
 	content, err := b.content()
 	if err != nil {
@@ -125,7 +125,7 @@ func splitItems(rest []byte) (list []BackupItem, err error) {
 	return list, nil
 }
 
-// Only returns a block with those items for which want returns true, and how many items these are.
+// Only returns a block of the items that satisfy want, and their number.
 func (b Block) Only(want func(BackupItem) bool) (Block, int, error) {
 	items, err := b.Items()
 	if err != nil {
@@ -140,7 +140,7 @@ func (b Block) Only(want func(BackupItem) bool) (Block, int, error) {
 	return binary.BigEndian.AppendUint64(some, xxhash.Sum64(some)), n, nil
 }
 
-// countItems returns how many items follow each other.
+// countItems returns the number of encoded items in items.
 func countItems(items []byte) (n int) {
 	for ; len(items) > 0; n++ {
 		length, used := binary.Uvarint(items)
@@ -152,19 +152,20 @@ func countItems(items []byte) (n int) {
 	return n
 }
 
-// expect makes room for n further keys, so that a command with thousands of them need not grow its index again and again.
+// expect preallocates for n staged keys, so that a command with thousands of keys does not regrow the index
+// repeatedly.
 func (t *Tx) expect(n int) {
 	if t.index == nil && len(t.keys) == 0 && n > fewKeys {
 		t.keys, t.index = slices.Grow(t.keys, n), make(map[dbKey]int, n)
 	}
 }
 
-// BackupCounts says what blocks contain.
+// BackupCounts summarizes the contents of blocks.
 type BackupCounts struct {
 	Keys       int `json:"keys"`
-	Locks      int `json:"locks"` // with holders
+	Locks      int `json:"locks"` // only locks that are held
 	Semaphores int `json:"semaphores"`
-	References int `json:"references"` // of sessions
+	References int `json:"references"` // only references that belong to a session
 }
 
 // Count decodes all items of a block and adds them to the counts.
@@ -197,13 +198,13 @@ type backupItem struct {
 	db     int
 	key    string
 	more   bool // the item continues the value of the key
-	left   bool // the deadline is the time left
+	left   bool // the deadline is a remaining TTL
 	record record
-	// sessions are those of the holders, without a group in their ids.
+	// sessions are the holders' sessions. Their ids lack the "@group" suffix.
 	sessions []sessionState
 }
 
-// backupItems decodes items that follow each other.
+// backupItems decodes a sequence of items.
 func backupItems(b []byte, h hasher) iter.Seq2[backupItem, error] {
 	return func(yield func(backupItem, error) bool) {
 		d := newSnapshotReader(bytes.NewReader(b))
@@ -259,8 +260,8 @@ func loadBackupCmd(t *Tx, args [][]byte) resp.Value {
 	return t.load(args[1], func(string) bool { return true }, false)
 }
 
-// load stores the wanted keys of a backup. If moves is true, the keys come from another group of this cluster, and
-// holders keep their sessions.
+// load stores the items whose keys satisfy wanted. If migrating is true, they come from another group of this
+// cluster, and holders keep their sessions.
 func (t *Tx) load(items []byte, wanted func(key string) bool, moves bool) resp.Value {
 	keys := 0
 	back := t.db
@@ -287,7 +288,7 @@ func (t *Tx) load(items []byte, wanted func(key string) bool, moves bool) resp.V
 	return resp.Int(keys)
 }
 
-// loadKey stores a key. It returns false if the key has expired since the backup was made.
+// loadKey stores a key. It returns false if the key has expired since the backup was taken.
 func (t *Tx) loadKey(i *backupItem, moves bool) bool {
 	e := i.record
 	has := e.extras()
@@ -315,8 +316,8 @@ func (t *Tx) loadKey(i *backupItem, moves bool) bool {
 	return true
 }
 
-// heldSince returns since when a loaded lock is held. In a restored cluster that is now. A lock that moves has been held for
-// as long as in its old group, from which ago comes: see [Machine.ago].
+// heldSince returns the acquisition time of a loaded lock. After a restore that is now. A migrated lock keeps
+// its age, which is given by ago: see [Machine.ago].
 func (t *Tx) heldSince(ago int64, moves bool) int64 {
 	switch {
 	case !moves:
@@ -327,9 +328,9 @@ func (t *Tx) heldSince(ago int64, moves bool) int64 {
 	return cmp.Or(t.now()+ago, -1) // 0 means unknown
 }
 
-// loadLock returns a lock record whose remaining times count from now, and opens the sessions of its
-// holders in this group. Nobody can keep these sessions alive, so they end after their time to live.
-// If moves is true, the sessions stay as they are.
+// loadLock rebases a lock record's remaining TTLs on the current time, and opens the sessions of its holders in
+// this group. No client can keep these sessions alive, so they expire after their TTL. If migrating is true,
+// holders keep their original sessions.
 func (t *Tx) loadLock(l *lock, sessions []sessionState, moves bool) *lock {
 	for _, s := range sessions {
 		s.id += "@" + t.m.cfg.Group
@@ -354,8 +355,8 @@ func (t *Tx) loadLock(l *lock, sessions []sessionState, moves bool) *lock {
 	return c.seal()
 }
 
-// continueValue adds a further part to the value of a key, unless the key has expired meanwhile. It
-// returns false if the key has another type, or if the part does not belong there.
+// continueValue appends a fragment to the value of a key, unless the key has expired meanwhile. It returns
+// false if the key has another type, or if the fragment is out of order.
 func (t *Tx) continueValue(key []byte, more *record) bool {
 	old := t.find(key)
 	switch {

@@ -12,8 +12,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// everything returns a machine with values of all types, some longer than a small block, and with each kind of
-// holder.
+// populatedHarness returns a machine with values of all types except streams, some larger than a small block,
+// and with every kind of holder.
 func everything(t *testing.T) *rig {
 	r := newRig(t)
 	r.do("SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0")
@@ -41,11 +41,11 @@ func everything(t *testing.T) *rig {
 		r.do(args...)
 	}
 	r.call(callOf(9, "SET", "elsewhere", "nine"))
-	r.clock += 100 // "seen" has expired, and no entry has deleted it
+	r.clock += 100 // "seen" is expired but not yet deleted
 	return r
 }
 
-// addStreams adds streams, which the first release does not have.
+// addStreams adds streams, which the first release does not support.
 func addStreams(r *rig) {
 	r.do("XGROUP", "CREATE", "bare", "group", "0", "MKSTREAM")
 	for i := range 300 {
@@ -61,8 +61,8 @@ func addStreams(r *rig) {
 	}
 }
 
-// loaded loads a backup into an empty machine of another group with other seeds, ms after the backup was
-// made.
+// loaded loads a backup of m, ms after it was taken, into an empty machine with another group name and hash
+// seed.
 func loaded(t *testing.T, m *Machine, size int, ms int64) *rig {
 	c := testConfig()
 	c.Group, c.Seed = "us", [2]uint64{3, 4}
@@ -71,7 +71,7 @@ func loaded(t *testing.T, m *Machine, size int, ms int64) *rig {
 	if reply := r.do(RaiseTokens, fmt.Sprint(m.LastToken())); reply.IsError() {
 		t.Fatal(reply.Str)
 	}
-	r.apply() // the time of day may jump only when the clock moves
+	r.apply() // the wall time may jump only when the cluster clock advances
 	for block := range m.Backup().Blocks(size) {
 		items, err := block.Items()
 		if err != nil {
@@ -89,8 +89,7 @@ func loaded(t *testing.T, m *Machine, size int, ms int64) *rig {
 	return r
 }
 
-// TestBackupIsWhole loads backups with blocks of several sizes, and compares the keys with those of the first
-// machine.
+// Backups with several block sizes must all reproduce the keys of the source machine.
 func TestBackupIsWhole(t *testing.T) {
 	from := everything(t)
 	addStreams(from)
@@ -123,7 +122,7 @@ func sameValue(a, b Image) bool {
 		return false
 	}
 	if a.Type() == "stream" {
-		return string(appendDump(a.record)) == string(appendDump(b.record)) // with the groups
+		return string(appendDump(a.record)) == string(appendDump(b.record)) // includes the consumer groups
 	}
 	want := map[string]string{}
 	n := 0
@@ -145,8 +144,8 @@ func sameValue(a, b Image) bool {
 	return true
 }
 
-// TestHoldersKeepWhatTheyHave checks that grants go on for their remaining time after a restore, however long
-// ago the backup was made, and that other keys expire at their time of day.
+// After a restore, grants last for their remaining TTL, however old the backup is. Other keys expire at their
+// original wall-clock time.
 func TestHoldersKeepWhatTheyHave(t *testing.T) {
 	from := everything(t)
 	from.apply()
@@ -190,7 +189,7 @@ func TestHoldersKeepWhatTheyHave(t *testing.T) {
 	}
 }
 
-// TestDamagedBlocks changes every byte of a block.
+// Changing any byte of a block, or truncating it anywhere, must be detected.
 func TestDamagedBlocks(t *testing.T) {
 	from := newRig(t)
 	from.do("SET", "k", "v")
@@ -216,7 +215,7 @@ func TestDamagedBlocks(t *testing.T) {
 	}
 }
 
-// TestBackupFormat compares a block with testdata: later releases have to read it.
+// The golden file pins the backup format, which later releases must be able to read.
 func TestBackupFormat(t *testing.T) {
 	from := everything(t)
 	from.apply()

@@ -38,8 +38,8 @@ func benchApply(b *testing.B, keys int, call func(rnd *rand.Rand) command.Call) 
 	benchListed(b, keys, nil, call)
 }
 
-// benchListed is benchApply for a machine with a list of changes, which may be nil. After every few
-// thousand changes all of them are taken.
+// benchApplyWithChanges is benchApply with an optional change feed, which is drained every few thousand
+// changes.
 func benchListed(b *testing.B, keys int, changes *Changes, call func(rnd *rand.Rand) command.Call) {
 	r := filled(b, keys)
 	r.m.cfg.Changes = changes
@@ -74,8 +74,8 @@ func benchListed(b *testing.B, keys int, changes *Changes, call func(rnd *rand.R
 	b.ReportMetric(float64(cpuTime()-cpu)/float64(b.N), "cpu-ns/op")
 }
 
-// BenchmarkApplyListed measures the cost of a list of changes: without a list, with a list that
-// covers none of the keys, and with a list from which all changes are taken now and then.
+// BenchmarkApplyWithChangeFeed measures the overhead of [Changes]: with no feed, with a feed that tracks no
+// key, and with a feed that tracks all keys and is drained periodically.
 func BenchmarkApplyListed(b *testing.B) {
 	const keys = benchKeys / 10
 	for name, changes := range map[string]*Changes{
@@ -89,8 +89,8 @@ func BenchmarkApplyListed(b *testing.B) {
 	}
 }
 
-// cpuTime returns the processor time that this process has used, including garbage collection.
-// Other processes do not affect it.
+// cpuTime returns the CPU time that this process has used, including garbage collection. Unlike elapsed time,
+// it is not affected by other processes.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	syscall.Getrusage(syscall.RUSAGE_SELF, &u) // cannot fail with these arguments
@@ -137,7 +137,7 @@ func BenchmarkApplyXadd(b *testing.B) {
 	})
 }
 
-// BenchmarkApplyJob measures the cost of each of the three commands that a job in a stream takes.
+// BenchmarkApplyJob measures the per-command cost of a stream used as a job queue: XADD, XREADGROUP and XACK.
 func BenchmarkApplyJob(b *testing.B) {
 	const consumers = 64
 	n := -1
@@ -156,7 +156,7 @@ func BenchmarkApplyJob(b *testing.B) {
 	})
 }
 
-// BenchmarkApplyPfadd measures the cost of new elements while HyperLogLogs grow to different sizes.
+// BenchmarkApplyPfadd measures adding new elements to small, sparse and dense HyperLogLogs.
 func BenchmarkApplyPfadd(b *testing.B) {
 	for name, elements := range map[string]int{"small": 1, "sparse": 500, "dense": 10_000} {
 		b.Run(name, func(b *testing.B) {
@@ -214,8 +214,8 @@ func BenchmarkRestore(b *testing.B) {
 	}
 }
 
-// BenchmarkCatchUp reports by how much the memory grows while a replica installs a snapshot after which a
-// hundredth of its keys have changed.
+// BenchmarkCatchUp reports the relative memory growth of a replica that installs a snapshot in which 1% of its
+// keys have changed.
 func BenchmarkCatchUp(b *testing.B) {
 	before := heapBytes()
 	r := filled(b, benchKeys)
@@ -241,12 +241,12 @@ func BenchmarkCatchUp(b *testing.B) {
 	runtime.KeepAlive(old)
 }
 
-// BenchmarkMemory reports the resident memory of a key of 16 bytes with a value of 16 bytes.
+// BenchmarkMemory reports the heap usage per 16-byte key with a 16-byte value.
 func BenchmarkMemory(b *testing.B) {
 	for b.Loop() {
 		before := heapBytes()
 		r := filled(b, benchKeys)
-		r.run(callOf(0, "PERSIST", "nosuch")) // acknowledges the other requests
+		r.run(callOf(0, "PERSIST", "nosuch")) // acknowledges earlier requests, which frees their cached replies
 		b.ReportMetric(float64(heapBytes()-before)/benchKeys, "bytes/key")
 		runtime.KeepAlive(r)
 	}

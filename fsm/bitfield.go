@@ -23,7 +23,7 @@ const (
 	bitfieldIncrBy
 )
 
-// overflowRule says what happens to a value that does not fit.
+// overflowRule is the OVERFLOW mode of BITFIELD.
 type overflowRule byte
 
 const (
@@ -32,7 +32,7 @@ const (
 	overflowFail
 )
 
-// bitInteger says where an integer lies in a string, and how wide it is.
+// bitInteger is the position, width and signedness of an integer within a string.
 type bitInteger struct {
 	signed bool
 	bits   uint
@@ -42,7 +42,7 @@ type bitInteger struct {
 // end returns the number of bytes that a string needs to contain the integer.
 func (n bitInteger) end() int64 { return (n.offset+int64(n.bits)-1)>>3 + 1 }
 
-// bitfieldAccess returns how BITFIELD uses its key, in the words of COMMAND GETKEYSANDFLAGS.
+// bitfieldAccess returns the key flags of a BITFIELD call, as COMMAND GETKEYSANDFLAGS reports them.
 func bitfieldAccess(args [][]byte) string {
 	if hasOption(args[2:], "SET") || hasOption(args[2:], "INCRBY") {
 		return "RW access update"
@@ -79,7 +79,7 @@ func bitfieldCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(replies...)
 }
 
-// bitfieldRefuse replies to a BITFIELD that only reads.
+// bitfieldNoOp replies to a BITFIELD that only reads.
 func bitfieldRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	ops, size, fault := parseBitfield(args[2:])
 	switch {
@@ -118,8 +118,8 @@ func readBitfield(s string, ops []bitfieldOp) resp.Value {
 	return resp.List(replies...)
 }
 
-// parseBitfield reads the operations of BITFIELD. size is the number of bytes that the string needs
-// for the writing operations, 0 if there are none.
+// parseBitfield parses the operations of BITFIELD. size is the number of bytes that the string needs for the
+// writing operations, 0 if there are none.
 func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, fault resp.Value) {
 	rule := overflowWrap
 	for len(args) > 0 {
@@ -171,8 +171,8 @@ func parseOverflow(arg []byte) (rule overflowRule, ok bool) {
 
 var errBitfieldType = resp.Err("ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
 
-// parseBitInteger reads a type such as i16 or u8, and an offset. The offset is in bits, or with #
-// before it in integers of that type.
+// parseBitInteger parses a type such as i16 or u8, and an offset. The offset is in bits, or in multiples of the
+// type's width if it starts with #.
 func parseBitInteger(kind, at []byte) (n bitInteger, fault resp.Value) {
 	if len(kind) == 0 || kind[0] != 'i' && kind[0] != 'u' {
 		return n, errBitfieldType
@@ -187,7 +187,7 @@ func parseBitInteger(kind, at []byte) (n bitInteger, fault resp.Value) {
 	hash := bytes.HasPrefix(at, []byte("#"))
 	n.offset, ok = parseInt(bytes.TrimPrefix(at, []byte("#")))
 	if hash {
-		n.offset *= width // the caller finds an overflow out of range, or does what Redis does
+		n.offset *= width // may overflow as in Redis; the range check below applies to the wrapped value
 	}
 	if !ok || n.offset < 0 || n.offset>>3 >= MaxString || n.end() > MaxString {
 		return n, errBitOffset
@@ -216,7 +216,7 @@ func setBits(b []byte, n bitInteger, value uint64) {
 	}
 }
 
-// extend returns the integer that has these bits.
+// extend converts raw bits to an integer, sign-extending them if the type is signed.
 func (n bitInteger) extend(value uint64) int64 {
 	if n.signed {
 		unused := 64 - n.bits
@@ -234,7 +234,7 @@ func (n bitInteger) limits() (least, greatest int64) {
 	return 0, math.MaxInt64 >> (63 - n.bits)
 }
 
-// apply executes the operation on b. If it writes, b has to be long enough.
+// apply executes the operation on b. If it writes, b must be long enough.
 func (op bitfieldOp) apply(b []byte) resp.Value {
 	old := op.integer.extend(getBits(b, op.integer))
 	if op.kind == bitfieldGet {
@@ -251,8 +251,7 @@ func (op bitfieldOp) apply(b []byte) resp.Value {
 	return resp.Int64(value)
 }
 
-// result returns the new value after the overflow rule was applied, and whether it fitted without
-// it.
+// result returns the new value after applying the overflow rule, and whether the value fit without overflow.
 func (op bitfieldOp) result(old int64) (value int64, fits bool) {
 	least, greatest := op.integer.limits()
 	over, under := false, false

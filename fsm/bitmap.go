@@ -26,13 +26,13 @@ var (
 	errBitValue  = resp.Err("ERR bit is not an integer or out of range")
 )
 
-// parseBitOffset reads the position of a bit. It has to be in a string of the maximum length.
+// parseBitOffset parses a bit offset, which must lie within [MaxString] bytes.
 func parseBitOffset(arg []byte) (offset int64, ok bool) {
 	offset, ok = parseInt(arg)
 	return offset, ok && offset >= 0 && offset>>3 < MaxString
 }
 
-// bitMask returns the mask of a bit in its byte. The first bit is the highest.
+// bitMask returns the mask of a bit within its byte. Bit 0 is the most significant.
 func bitMask(offset int64) byte { return 0x80 >> (offset & 7) }
 
 func setbitCmd(t *Tx, args [][]byte) resp.Value {
@@ -62,7 +62,7 @@ func setbitCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Flag(was)
 }
 
-// grown returns the bytes of s, followed by zeros up to the length n.
+// zeroExtend returns a copy of s, padded with zeros to at least n bytes.
 func grown(s string, n int) []byte {
 	b := make([]byte, max(len(s), n))
 	copy(b, s)

@@ -36,7 +36,7 @@ func bitopCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	for _, s := range sources[1:] {
 		for i := range result {
-			other := byte(0) // a shorter string is continued with zeros
+			other := byte(0) // shorter strings are zero-padded
 			if i < len(s) {
 				other = s[i]
 			}

@@ -6,10 +6,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// bitRange is a range of bits of a string that includes both ends. It is empty if from > to.
+// bitRange is an inclusive range of bit offsets. It is empty if from > to.
 type bitRange struct{ from, to int64 }
 
-// parseBitUnit reads BIT or BYTE, and returns the number of bits in that unit.
+// parseBitUnit parses BIT or BYTE, and returns the number of bits in that unit.
 func parseBitUnit(arg []byte) (size int64, ok bool) {
 	switch {
 	case is(arg, "BIT"):
@@ -103,7 +103,7 @@ func bitposCmd(v *View, args [][]byte) resp.Value {
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case !found: // the string is all zeros, without an end
+	case !found: // a missing key counts as infinitely many zeros
 		return resp.Int64(-bit)
 	}
 	within, endless, fault := parseBitposRange(args[3:], len(s))
@@ -120,8 +120,7 @@ func bitposCmd(v *View, args [][]byte) resp.Value {
 	return resp.Int64(at)
 }
 
-// parseBitposRange reads the range of BITPOS in a string of n bytes. endless is set if no end is
-// given.
+// parseBitposRange parses the range of BITPOS in a string of n bytes. endless is set if no end is given.
 func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, fault resp.Value) {
 	if len(args) > 3 {
 		return r, false, resp.ErrSyntax

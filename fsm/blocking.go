@@ -5,10 +5,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The state machine itself never waits. If a blocking command finds an element, it takes the
-// element. If it finds none, it replies at once what it would reply after its timeout. Redis does
-// the same in a transaction. The leader lets the clients wait: it remembers their calls, and adds a
-// call to a log entry when there may be an element for it. Until then the call needs no entry.
+// The state machine never blocks. A blocking command pops an element if there is one, and otherwise returns its
+// timeout reply immediately, as Redis does inside MULTI. Blocking is implemented by the leader: it parks the
+// call, and adds it to a log entry only when an element may be available.
 var blockingCommands = append(
 	group("list",
 		blocking("blpop", -3, 1, blpopCmd, bpopRefuse[list], "key [key ...] timeout", "Removes the first element of the first list that has any, or waits for one.").
@@ -32,7 +31,7 @@ var blockingCommands = append(
 	)...,
 )
 
-// blocking returns the row of a blocking command. f is called only if refuse does not refuse the call.
+// blocking declares a blocking command. f runs only if noOp does not reply to the call.
 func blocking(name string, arity, firstKey int, f func(*Tx, [][]byte) resp.Value, refuse func(*View, [][]byte) (resp.Value, bool), syntax, summary string) Command {
 	unlessRefused := func(t *Tx, args [][]byte) resp.Value {
 		if reply, ok := refuse(&t.View, args); ok {
@@ -58,9 +57,8 @@ func bpopRefuse[T object](v *View, args [][]byte) (resp.Value, bool) {
 	return refusePop[T](v, args[1:len(args)-1])
 }
 
-// firstFilled returns the first key that exists, and its value. If no key exists, or if the first
-// one that exists holds another type, the result key is nil, and the result fault is the reply to
-// the client.
+// firstExisting returns the first of keys that exists, and its value. If none exists, or the first existing key
+// has another type, key is nil and errReply is the reply for the client.
 func firstFilled[T object](v *View, keys [][]byte) (key []byte, obj T, fault resp.Value) {
 	for _, key := range keys {
 		switch obj, ok := get[T](v, key); {
@@ -73,9 +71,8 @@ func firstFilled[T object](v *View, keys [][]byte) (key []byte, obj T, fault res
 	return nil, obj, resp.NullArray
 }
 
-// refusePop is for commands that pop from the first key that exists. Such a command can take
-// nothing if no key exists, or if the first one that exists holds another type. Then refusePop
-// returns the command's reply, and ok is true.
+// popNoOp is the no-op fast path of commands that pop from the first existing key. ok is true if no key exists,
+// or if the first existing key has another type.
 func refusePop[T object](v *View, keys [][]byte) (reply resp.Value, ok bool) {
 	key, _, fault := firstFilled[T](v, keys)
 	return fault, key == nil
@@ -94,8 +91,8 @@ func blmoveRefuse(v *View, args [][]byte) (resp.Value, bool) {
 
 func brpoplpushCmd(t *Tx, args [][]byte) resp.Value { return rpoplpushCmd(t, args[:3]) }
 
-// refuseMove returns the reply to a command that moves an element, if the timeout is invalid or the
-// source key holds no list.
+// listMoveNoOp replies to BLMOVE or BRPOPLPUSH if the timeout is invalid, or if the source key is missing or
+// not a list.
 func refuseMove(v *View, args [][]byte) (resp.Value, bool) {
 	if _, fault := BlockTimeout(args); fault.IsError() {
 		return fault, true
@@ -110,7 +107,7 @@ func refuseMove(v *View, args [][]byte) (resp.Value, bool) {
 func blmpopCmd(t *Tx, args [][]byte) resp.Value { return lmpopCmd(t, args[1:]) }
 func bzmpopCmd(t *Tx, args [][]byte) resp.Value { return zmpopCmd(t, args[1:]) }
 
-// bmpopRefuse returns the function that refuses BLMPOP or BZMPOP. ends are the words for the two ends of a value.
+// bmpopNoOp returns the no-op fast path of BLMPOP or BZMPOP. ends are the command's two direction keywords.
 func bmpopRefuse[T object](ends ...string) func(v *View, args [][]byte) (resp.Value, bool) {
 	return func(v *View, args [][]byte) (resp.Value, bool) {
 		keys, fault := parseBlockingPop(args, ends...)

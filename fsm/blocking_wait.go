@@ -9,10 +9,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// BlockTimeout returns how long a blocking call waits, in ms: 0 means without limit, and -1 that
-// the call does not wait. Fractions of a millisecond are rounded up, as in Redis. If the timeout is
-// invalid, the result fault is the error reply. The caller has to check first that the command's
-// arity allows the number of arguments.
+// BlockTimeout returns the timeout of a blocking call in ms: 0 means block forever, and -1 do not block.
+// Fractions of a millisecond round up, as in Redis. errReply is set if the timeout is invalid. The caller must
+// have checked the command's arity.
 func BlockTimeout(args [][]byte) (ms int64, fault resp.Value) {
 	if isQueued(nameOf(args)) {
 		return ParseBlocking(command.Call{Args: args}).timeout, fault
@@ -36,8 +35,7 @@ func BlockTimeout(args [][]byte) (ms int64, fault resp.Value) {
 	return ms, fault
 }
 
-// ceilMillis converts seconds to ms, rounded up. The result ok is false if the ms are negative or
-// do not fit into 64 bits.
+// ceilMillis converts seconds to ms, rounding up. ok is false if the result is negative or overflows int64.
 func ceilMillis(seconds *big.Float) (ms int64, ok bool) {
 	if seconds.IsInf() {
 		return 0, false
@@ -51,11 +49,10 @@ func ceilMillis(seconds *big.Float) (ms int64, ok bool) {
 	return ms, ms >= 0 && !(ms == math.MaxInt64 && rounding == big.Below)
 }
 
-// Undo is for a blocking call whose client has disconnected before it got the reply. It returns
-// another call, which puts back the elements that the blocking call has taken, or ends the grant
-// that the blocking call has got. It returns nil if there is nothing to put back, because the
-// blocking call has taken nothing, or has moved the element to another list. If the blocking call
-// has emptied the key, the key gets its elements back, but not its deadline and token.
+// Undo returns a call that compensates for a blocking call whose client disconnected before getting the reply:
+// it pushes back the popped elements, or releases the grant. It returns nil if the call took nothing, or moved
+// its element to another list. If the pop emptied the key, the elements are restored but the key's deadline and
+// token are not.
 func (t *Table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
 	cmd := t.Lookup(args)
 	if cmd == nil || reply.Kind != resp.Array || len(reply.Elems) < 2 {
@@ -96,8 +93,7 @@ func undoCommand(name, key string, elems ...resp.Value) [][]byte {
 	return args
 }
 
-// reversed returns the elements in the order in which they have to be pushed again: the element
-// that was taken last comes first.
+// reversed returns elems in reverse, which is the order in which popped elements must be pushed back.
 func reversed(elems []resp.Value) []resp.Value {
 	back := make([]resp.Value, len(elems))
 	for i, e := range elems {
@@ -106,7 +102,7 @@ func reversed(elems []resp.Value) []resp.Value {
 	return back
 }
 
-// undoQueued returns the call that undoes what a queued call was granted.
+// undoQueued returns the call that releases the grant of a queued call.
 func undoQueued(args [][]byte, reply resp.Value) [][]byte {
 	switch q := ParseBlocking(command.Call{Args: args}).claim.(type) {
 	case *claim:

@@ -8,42 +8,41 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// BlockingCall is a call of a blocking command with its arguments parsed. It is one of three kinds:
+// BlockingCall is a parsed call of a blocking command. There are three kinds:
 //
-//   - A pop call (BLPOP and its like) takes elements. It is served as soon as one of its keys has
-//     elements. So does XREADGROUP, which takes entries of a stream for a consumer group.
-//   - A reading call (XREAD) changes nothing. So it needs no log entry, and a new entry of a stream
-//     serves all calls that wait for it.
-//   - A queued call gets a lock, permits of a semaphore, or the right to execute the oldest
-//     [completion] of a resource (REF.WAITLAST). It is served only when it can get all of its keys
-//     at once, and no older queued call waits for any of these keys.
+//   - A pop call (BLPOP and similar) removes elements, and is served as soon as one of its keys has
+//     any. XREADGROUP counts as a pop call: it consumes stream entries for a consumer group.
+//   - A read call (XREAD) changes nothing. It needs no log entry, and one new stream entry serves all
+//     calls that wait for it.
+//   - A queued call acquires a lock, semaphore permits, or the right to execute a resource's oldest
+//     [completion] (REF.WAITLAST). It is served only when all of its keys are available, and no older
+//     queued call waits for any of them.
 type BlockingCall struct {
 	command.Call
-	Keys    [][]byte // the keys that the call waits for; none if its arguments are wrong
-	Queued  bool     // a queued call, not a pop call
-	Reads   bool     // a reading call
+	Keys    [][]byte // the keys that the call waits for; empty if its arguments are invalid
+	Queued  bool     // a queued call
+	Reads   bool     // a read call
 	Grouped bool     // a call of XREADGROUP
-	Group   string   // its consumer group: calls of other groups do not compete with it
+	Group   string   // consumer group of XREADGROUP; calls of different groups do not compete
 	Shared  bool     // a queued call for a shared lock: several such calls can be served together
 	Session string   // the session that a queued call names, "" for none
-	// Identity is the session and the owner name in a queued call. If the same owner calls again
-	// for the same keys, for instance through another node, both calls get the same grant.
+	// Identity is the session and owner name of a queued call. Calls with the same identity and keys get the
+	// same grant, even if they arrive through different nodes.
 	Identity string
 
-	claim   claimArgs // nil for a pop call, and if the arguments are wrong
-	timeout int64     // only for a queued call: ms, 0 without limit, -1 if the call does not wait
-	ttl     int64     // only for a queued call: the time to live that the client wants for its grant, in ms
+	claim   claimArgs // set only for a queued call with valid arguments
+	timeout int64     // queued call: ms; 0 blocks forever, -1 does not block
+	ttl     int64     // queued call: requested TTL of the grant, in ms
 
-	kind  kind // the type of value that a pop call takes from
-	first int  // only for a pop call: the place of Keys[0] in Args
+	kind  kind // pop call: the type of value to pop from
+	first int  // pop call: index of Keys[0] in Args
 }
 
-// claimArgs is the parsed arguments of a queued call: a [claim] or a [lastClaim].
+// claimArgs holds the parsed arguments of a queued call: a [claim] or a [completionClaim].
 type claimArgs interface {
-	// holds reports whether the client already has what it asks for.
+	// holds reports whether the client already holds the requested grant.
 	holds(v *View) bool
-	// refused reports whether the call cannot be granted in the current state, and returns the
-	// reply for that case.
+	// rejected reports whether the call cannot be granted in the current state, and if so returns its reply.
 	refused(v *View) (refusal resp.Value, refused bool)
 }
 
@@ -97,8 +96,8 @@ func ParseBlocking(call command.Call) *BlockingCall {
 
 func identity(session, owner string) string { return session + "\x00" + owner }
 
-// popKeys returns where in args the keys of a pop call begin, and how many there are. For a
-// malformed call the number is 0.
+// popKeys returns the index of a pop call's first key in args, and the number of keys, which is 0 for a
+// malformed call.
 func popKeys(name string, args [][]byte) (first, n int) {
 	switch name {
 	case "blmpop", "bzmpop": // timeout numkeys key [key ...] where
@@ -130,22 +129,22 @@ func SessionOf(c command.Call) string {
 	return ""
 }
 
-// Ready reports whether a call could be answered now, with a result or with an error, if there were
-// no older waiters. The caller holds off Apply.
+// Ready reports whether a blocked call could complete now, with a result or an error, ignoring older waiters.
+// It must not run concurrently with Apply.
 func (m *Machine) Ready(c *BlockingCall) bool {
 	_, ok := m.servable(c, nil)
 	return ok
 }
 
-// Holds reports whether the client of a queued call already has what it asks for. Then the call is
-// answered at once, even if older calls wait. The caller holds off Apply.
+// Holds reports whether the client of a queued call already holds the requested grant. Such a call is served
+// immediately, ahead of older waiters. It must not run concurrently with Apply.
 func (m *Machine) Holds(c *BlockingCall) bool {
 	v := &View{m: m, db: c.DB}
 	return c.valid(v) && c.claim.holds(v)
 }
 
-// Fault returns the error that a call would get if it was executed now. If it would get none, the
-// result is the zero Value. The caller holds off Apply.
+// ErrorReply returns the error reply that a call would get if it ran now, or the zero Value if it would not
+// fail. It must not run concurrently with Apply.
 func (m *Machine) Fault(c *BlockingCall) (fault resp.Value) {
 	var reply resp.Value
 	if v := (&View{m: m, db: c.DB}); c.valid(v) {
@@ -159,15 +158,13 @@ func (m *Machine) Fault(c *BlockingCall) (fault resp.Value) {
 	return fault
 }
 
-// valid reports whether c is a queued call whose arguments are right. The time to live in the
-// arguments can become too long while the call waits, because [longestTTL] decreases as time
-// passes.
+// valid reports whether c is a queued call with valid arguments. Its TTL can become invalid while it waits,
+// because [longestTTL] shrinks over time.
 func (c *BlockingCall) valid(v *View) bool { return c.claim != nil && c.ttl <= longestTTL(v) }
 
-// servable reports whether a call can be answered now, and returns the call to execute for it. For
-// a queued call and for XREADGROUP this is the call itself. For another call it is a call with a single
-// key, the first one from which it can take elements. The keys before this one are left out, because a key that
-// holds another type would cause an error.
+// servable reports whether a blocked call can complete now, and returns the call to execute. For queued calls
+// and XREADGROUP that is the call itself. Other calls are narrowed to their first ready key, because an earlier
+// key of another type would cause an error.
 func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute command.Call, ok bool) {
 	if m.Lacks([]command.Call{c.Call}) != nil || m.Fenced(c.Call) {
 		return c.Call, true
@@ -188,10 +185,10 @@ func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 	return execute, false
 }
 
-// grantable reports whether a queued call can be answered now, with a grant or with an error.
+// grantable reports whether a queued call can complete now, with a grant or an error.
 func (c *BlockingCall) grantable(v *View, reserved reservedKeys) bool {
 	if !c.valid(v) {
-		return true // with an error
+		return true // it completes with an error
 	}
 	if refusal, refused := c.claim.refused(v); refused && !refusal.IsError() {
 		return false
@@ -205,7 +202,7 @@ func (c *BlockingCall) withKey(i int) [][]byte {
 		return c.Args
 	}
 	args := slices.Clone(c.Args[:c.first])
-	if c.Reads { // behind the keys are as many ids
+	if c.Reads { // the keys are followed by one id each
 		return append(args, c.Keys[i], c.Args[c.first+len(c.Keys)+i])
 	}
 	if c.first == 3 { // BLMPOP and BZMPOP: args[2] is the number of keys
@@ -215,8 +212,8 @@ func (c *BlockingCall) withKey(i int) [][]byte {
 	return append(args, c.Args[c.first+len(c.Keys):]...)
 }
 
-// reservedKeys are the keys for which older queued calls wait in the entry that is being applied. A
-// younger call for such a key is granted only if its client already holds what it asks for.
+// reservedKeys are the keys that older queued calls wait for, within the entry being applied. A newer call for
+// such a key succeeds only if its client already holds the grant.
 type reservedKeys map[dbKey]struct{}
 
 // add reserves the keys of a queued call.
@@ -237,7 +234,7 @@ func (r reservedKeys) any(db int, keys [][]byte) bool {
 	})
 }
 
-// nameOf returns the name of the command that is called, in lower case.
+// nameOf returns the command name in args, in lower case.
 func nameOf(args [][]byte) string {
 	if len(args) == 0 || len(args[0]) > maxName {
 		return ""

@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// Bucket stands for the covered keys whose tags have one hash. Intents name buckets rather than keys, so
-// their size is bounded.
+// Bucket identifies the everywhere keys whose tags hash to the same value. Write intents name buckets rather
+// than keys, which bounds their size.
 type Bucket uint16
 
-// AllKeys is the bucket that stands for every covered key. All others are below it.
+// AllKeys is the pseudo-bucket that stands for all everywhere keys. Real buckets have lower numbers.
 const AllKeys Bucket = 4096
 
-// Buckets is a sorted set.
+// Buckets is a sorted set of buckets.
 type Buckets []Bucket
 
-// Add returns the set with b. Like append, it may change the memory of s.
+// Add returns the set with b added. Like append, it may modify the underlying array of s.
 func (s Buckets) Add(b Bucket) Buckets {
 	if i, found := slices.BinarySearch(s, b); !found {
 		return slices.Insert(s, i, b)
@@ -36,7 +36,7 @@ func (s Buckets) Has(b Bucket) bool {
 	return found
 }
 
-// Covers reports whether the set has b, or [AllKeys].
+// Covers reports whether the set contains b or [AllKeys].
 func (s Buckets) Covers(b Bucket) bool { return len(s) > 0 && (s[len(s)-1] == AllKeys || s.Has(b)) }
 
 // Append appends the set to b, two bytes for each bucket.

@@ -1,17 +1,17 @@
 package fsm
 
-// Census counts the locks and the work that is left to do in a group.
+// LockStats counts the held locks and outstanding completions of a group.
 type Census struct {
-	// Locks is the number of keys that LOCK.LIST shows and that somebody holds.
+	// Locks is the number of held locks, among those that LOCK.LIST shows.
 	Locks int
-	// Longest is for how many ms the oldest grant of them has been held, 0 if that is not known of any.
+	// Longest is the age of the oldest grant in ms, or 0 if no grant's age is known.
 	Longest int64
-	// Completions is the number of completions, those that a process executes included.
+	// Completions is the number of completions, including those being executed.
 	Completions int
 }
 
-// Count adds some locks of a database to the census, from a cursor on, and returns the next cursor, 0 at the end. The caller
-// holds off Apply.
+// Count scans a page of the locks in database db, starting at cursor, and adds them to c. It returns the next
+// cursor, or 0 at the end. It must not run concurrently with Apply.
 func (c *Census) Count(m *Machine, db int, cursor uint64, locks int) (next uint64) {
 	v, filter := &View{m: m, db: db}, lockFilter{older: -1}
 	return v.eachLock(cursor, locks, false, func(name string, e record) {

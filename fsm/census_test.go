@@ -5,7 +5,7 @@ import "testing"
 func TestCensus(t *testing.T) {
 	r := newRig(t)
 	r.run(
-		callOf(0, "SET", "a.lock", "me", "NX", "PX", "60000"), // a lock of phonon's
+		callOf(0, "SET", "a.lock", "me", "NX", "PX", "60000"), // a lock as the phonon library takes it
 		callOf(0, "SET", "plain", "text"),
 		callOf(0, "LOCK.ACQUIRE", "short", "x", "1000"),
 		callOf(3, "LOCK.ACQUIRE", "long", "x", "60000"),

@@ -7,8 +7,8 @@ import (
 	"phonond/redisproto/command"
 )
 
-// TestChangesNameTheirClient: each changed key is reported with the mark of the client whose command has changed it,
-// which need not be the one whose request is applied.
+// Each changed key must be reported with the tracking mark of the client whose command changed it. For a served
+// waiter, that is not the client that pushed the element.
 func TestChangesNameTheirClient(t *testing.T) {
 	r := newRig(t)
 	var told []string

@@ -1,18 +1,17 @@
 package fsm
 
-// changedKeys is the part of [Changes] for one database: a linked list of keys in the order of
-// their changes. Its elements lie in large blocks and refer to each other by position instead of by
-// pointer. When the target does not answer, a million keys may be listed, and the garbage collector
-// would have to visit each of a million separate objects in every cycle.
+// changedKeys holds the [Changes] of one database: a linked list of keys in order of their last change.
+// Elements are allocated in blocks and linked by index instead of by pointer, to spare the garbage collector: a
+// million keys may accumulate while the mirror target is unreachable.
 type changedKeys struct {
 	byName      map[string]position
 	first, last position
 	blocks      [][]changedKey
-	free        position           // first unused element; next links them
-	atTarget    map[string]*record // old values that the target still has, for some of the keys
+	free        position           // head of the free list, linked through next
+	atTarget    map[string]*record // for some keys, the old value that the target still has
 }
 
-// position identifies an element in the blocks. 0 stands for none.
+// position is the index of an element across all blocks. 0 means none.
 type position int32
 
 type changedKey struct {
@@ -25,7 +24,7 @@ const blockKeys = 1 << 10
 
 func (d *changedKeys) at(s position) *changedKey { return &d.blocks[s/blockKeys][s%blockKeys] }
 
-// all reports whether the whole database is listed. Then that is its oldest change.
+// all reports whether the whole database is marked as changed. That mark is always the oldest change.
 func (d *changedKeys) all() bool { return d.first != 0 && d.at(d.first).All }
 
 // add inserts a change before next, or appends it if next is 0.

@@ -5,21 +5,21 @@ import (
 	"sync"
 )
 
-// Changes lists the keys that have changed, each once, in the order of their last changes. The
-// mirror copies these keys to another Redis, the target. A machine adds to the list if its [Config]
-// has one. The list is not part of the state. It is safe for concurrent use.
+// Changes is the change feed of the mirror: it lists each changed key once, in order of its last change. The
+// mirror copies these keys to an external Redis, the target. A machine feeds the Changes in its [Config].
+// Changes is not replicated state, and is safe for concurrent use.
 type Changes struct {
-	covers  func(db int, key string) bool // which keys are listed
-	limit   int                           // keys in the list
-	minKept int64                         // bytes of the smallest value whose old version is kept, see Keep
+	covers  func(db int, key string) bool // selects the keys to track
+	limit   int                           // maximum number of keys in the list
+	minKept int64                         // minimum size in bytes of an old value worth keeping: see KeepOldValues
 	added   chan struct{}                 // receives a value when a change is added or the list is emptied
 
 	mu      sync.Mutex
 	dbs     [Databases]changedKeys
 	missing uint64 // changes up to this version may be missing from the list
 	copied  uint64 // changes up to this version are not listed: the target has them (see Done), or the list was emptied
-	resets  int    // how often the list was emptied; Return ignores changes that were taken before
-	keeping bool   // see Keep
+	resets  int    // number of resets so far; Return ignores changes taken before the last one
+	keeping bool   // see KeepOldValues
 }
 
 // Change is a key that has changed, with the version, log entry and time of its last change.
@@ -33,23 +33,22 @@ type Change struct {
 
 	atTarget *record // the old value, which the target still has; nil if unknown
 	missing  uint64  // Changes.missing before the change was taken
-	resets   int     // Changes.resets at that time
+	resets   int     // Changes.resets when the change was taken
 }
 
-// NewChanges returns an empty list of at most limit keys. One more key empties it, and
-// [Changes.Since] then returns a later version. covers says which keys are listed. It is called for
-// each key that changes while an entry is applied, so it has to be fast.
+// NewChanges returns an empty list that tracks the keys selected by covers. covers runs for every changed key
+// during Apply, so it must be fast. If more than limit keys accumulate, the list is reset and [Changes.Since]
+// advances.
 func NewChanges(covers func(db int, key string) bool, limit int) *Changes {
 	return &Changes{covers: covers, limit: limit, minKept: minPatched, added: make(chan struct{}, 1)}
 }
 
-// Take removes the n oldest changes from the list, or all if there are fewer, and returns them in
-// order. Call it inside Group.View of package cluster/group, and read the values of the keys there,
-// too: so both belong to the same state. If the changes do not reach the target, give them back
-// with [Changes.Return] before the next call of Take.
+// Take removes and returns up to n of the oldest changes, in order. Call it and read the keys' values within
+// one Group.View of package cluster/group, so that both reflect the same state. If the changes cannot be
+// written to the target, pass them to [Changes.Return] before the next Take.
 //
-// A change with All means that the whole database has to be copied. Taking one turns [Changes.Keep]
-// off.
+// A change with All set means that the whole database must be copied. Taking one disables
+// [Changes.KeepOldValues].
 func (c *Changes) Take(n int) []Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,13 +68,13 @@ func (c *Changes) Take(n int) []Change {
 	return list
 }
 
-// Return puts changes that did not reach the target back into the list, in their order. If a key
-// has changed again since, only the newer change is listed. The old values are dropped, because
-// nobody knows what the target has after the failure.
+// Return requeues changes that did not reach the target, in their original order. If a key has changed again
+// meanwhile, only the newer change is kept. Old values are dropped, because the target's state is unknown after
+// a failure.
 func (c *Changes) Return(list []Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, back := range slices.Backward(list) { // newest first: then the place of each is at the front of the list
+	for _, back := range slices.Backward(list) { // newest first, so that each is inserted at the front of the list
 		delete(c.dbs[back.DB].atTarget, back.Key)
 		if back.resets == c.resets && back.Version > c.copied {
 			c.missing = min(c.missing, max(back.missing, c.copied))
@@ -84,12 +83,12 @@ func (c *Changes) Return(list []Change) {
 	}
 }
 
-// doneAtOnce limits how many changes one call of Done removes, because the lock blocks Apply.
+// maxDoneBatch limits the changes that one call of Done removes, because holding the mutex blocks Apply.
 const doneAtOnce = 4096
 
-// Done removes the changes up to a version, which another node has copied to the target. If the
-// machine applies their entries only later, for instance after a restart, they are not listed
-// either. more reports that there are more changes to remove: call Done again.
+// Done discards the changes up to version, which another node has already copied to the target. They are also
+// ignored if the machine applies their entries later, as after a restart. If more is true, call Done again to
+// discard the rest.
 func (c *Changes) Done(version uint64) (more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,22 +128,20 @@ func (c *Changes) Len() int {
 	return n
 }
 
-// Since returns the version up to which changes may be missing from the list. All later changes are
-// listed, except perhaps one of the two that a SWAPDB adds. If the target lacks any change up to
-// this version, the list is not enough to bring it up to date.
+// Since returns the version up to which changes may be missing from the list. All later changes are listed,
+// except perhaps one of the two that a SWAPDB adds. A target that lags behind this version needs a full resync.
 func (c *Changes) Since() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.missing
 }
 
-// Keep turns the keeping of old versions of large values on or off. With the old version
-// [Image.Patch] can compute a difference, which is shorter than the whole value. Old versions take
-// memory, so turn Keep off while the target cannot be reached.
+// KeepOldValues sets whether the previous versions of large values are retained, so that [Image.Patch] can send
+// a diff instead of the whole value. They take memory, so disable it while the target is unreachable.
 //
-// Turn it on only when the target has the current value of every key that is not listed. Turn it
-// off before you change anything in the target except the keys that Take has returned. It turns
-// itself off when the list is emptied, and when a change with All is taken.
+// Enable it only when the target has the current value of every unlisted key. Disable it before writing
+// anything to the target other than keys returned by Take. It is disabled automatically when the list is reset,
+// and when a change with All is taken.
 func (c *Changes) Keep(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,16 +153,15 @@ func (c *Changes) Keep(on bool) {
 // Wait returns a channel that receives a value after a change was added or the list was emptied.
 func (c *Changes) Wait() <-chan struct{} { return c.added }
 
-// Restart empties the list after m has replaced the machine whose changes were listed: the changes
-// between the two states are unknown.
+// Restart resets the list after m has replaced the tracked machine, because the changes between the two states
+// are unknown.
 func (c *Changes) Restart(m *Machine) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reset(m.version)
 }
 
-// add lists a key that m has just changed or deleted. old is its previous item, nil if the key did
-// not exist.
+// add records that m has just changed or deleted a key. old is the key's previous item, or nil.
 func (c *Changes) add(m *Machine, db int, key string, old *item[record]) {
 	if !c.covers(db, key) {
 		return
@@ -182,7 +178,7 @@ func (c *Changes) add(m *Machine, db int, key string, old *item[record]) {
 		k.Version, k.Index, k.Clock = m.version, m.applyingIndex, m.clock
 		d.link(k, 0)
 	} else if c.keys() < c.limit {
-		// If this entry has stored the old value, a command may have changed its collection in place.
+		// An old value stored by the current entry is not kept: its collection may have been edited in place.
 		if c.keeping && old != nil && !m.owns(&old.val) && !d.all() && old.val.size() >= c.minKept && !m.expired(&old.val) && !old.val.held() {
 			d.keep(key, &old.val)
 		}
@@ -194,7 +190,7 @@ func (c *Changes) add(m *Machine, db int, key string, old *item[record]) {
 	c.signal()
 }
 
-// addDatabase lists a whole database, because all of its keys may have changed.
+// addDatabase marks a whole database as changed.
 func (c *Changes) addDatabase(m *Machine, db int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -222,7 +218,7 @@ func (c *Changes) reset(version uint64) {
 	c.signal()
 }
 
-// dropKept turns Keep off and drops the old values.
+// dropKept disables KeepOldValues and drops the old values.
 func (c *Changes) dropKept() {
 	c.keeping = false
 	for i := range c.dbs {
@@ -240,7 +236,7 @@ func (c *Changes) oldest() (first *changedKey) {
 	return first
 }
 
-// insert lists a change that was taken, unless a newer change covers it.
+// insert requeues a taken change, unless a newer change supersedes it.
 func (c *Changes) insert(back Change) {
 	d := &c.dbs[back.DB]
 	if d.all() && d.at(d.first).Version > back.Version || !back.All && d.byName[back.Key] != 0 {

@@ -10,30 +10,29 @@ import (
 	"phonond/redisproto/command"
 )
 
-// copier copies the changes of one machine to another, as package cluster/mirror does to a Redis.
-// It works in steps, and other calls can change the machine between two steps.
+// copier replicates one machine's changes to another, as package cluster/mirror does to Redis. It works in
+// steps, between which the source may change.
 type copier struct {
 	t       *testing.T
 	m       *Machine
 	changes *Changes
 	target  *rig
-	at      map[dbKey]string // what the target has besides values: deadlines and holders
+	at      map[dbKey]string // deadline and held flag of each key in the target
 
-	busy  bool // changes were taken and are not written yet:
+	busy  bool // the following changes were taken but not yet written
 	taken []Change
 	steps []func()
 
-	reading uint64 // the target has all changes up to this version after the remaining steps
+	reading uint64 // value of cursor once the remaining steps have run
 	cursor  uint64 // the target has all changes up to this version
 
 	patched, gaps int
 }
 
-// held returns the data of a key that is compared in addition to its value.
+// held formats the metadata of a key that is compared along with its value.
 func held(i Image) string { return fmt.Sprint(i.deadline(), i.Held()) }
 
-// take takes changes and reads the values of their keys. If changes are missing from the list, it
-// reads the whole database.
+// take takes up to n changes and reads their values. If the change feed has a gap, it reads all databases.
 func (c *copier) take(n int) {
 	if c.busy {
 		return
@@ -61,7 +60,7 @@ func (c *copier) take(n int) {
 	}
 }
 
-// readAll reads a database that has to be copied as a whole.
+// readAll reads a database that must be copied as a whole.
 func (c *copier) readAll(db int) {
 	c.steps = append(c.steps, func() {
 		c.do(db, []any{"FLUSHDB"})
@@ -119,7 +118,7 @@ func (c *copier) write() {
 	c.changes.Keep(true)
 }
 
-// giveUp returns the changes that were taken.
+// giveUp requeues the taken changes, as after a failed write.
 func (c *copier) giveUp() {
 	if c.busy {
 		c.changes.Return(c.taken)
@@ -161,7 +160,7 @@ func elements(i Image) string {
 	return text
 }
 
-// byTheWay are calls that change keys which they do not name.
+// indirectWrites are calls that change keys which are not among their arguments.
 var byTheWay = []string{
 	"SESSION.PUT s@eu 1000 n m c b 0", "SESSION.PUT t@eu 1000 n m c b 0", "SESSION.END s@eu x", "SESSION.END t@eu x",
 	"LOCK.ACQUIRE a me 300 SESSION s@eu", "LOCK.ACQUIRE b me 300 SHARED", "LOCK.ACQUIRE b you 700 SHARED SESSION t@eu",
@@ -169,8 +168,8 @@ var byTheWay = []string{
 	"REF.RELEASE d p", "SET a v NX PX 200", "SWAPDB 0 1", "SWAPDB 1 2", "FLUSHALL",
 }
 
-// FuzzChanges checks that a copy equals the machine if only the listed keys are copied. Keys may
-// change in any way and at any time between the steps, and steps may fail.
+// FuzzChanges checks that copying only the listed keys yields an exact copy of the machine, even if keys change
+// between steps and steps fail.
 func FuzzChanges(f *testing.F) {
 	for i := range uint64(64) {
 		f.Add(randomTape(i, 20_000), uint8(i%32))
@@ -178,7 +177,7 @@ func FuzzChanges(f *testing.F) {
 	f.Fuzz(func(t *testing.T, program []byte, limit uint8) {
 		changes := NewChanges(func(int, string) bool { return true }, int(limit))
 		if limit == 0 {
-			changes.limit = 1000 // more than there ever are
+			changes.limit = 1000 // more keys than the test ever creates
 		}
 		changes.minKept = 0
 		cfg := testConfig()
@@ -248,7 +247,7 @@ func TestChangesAreListedOnceInTheOrderOfTheLast(t *testing.T) {
 		}, "0b2 0a4", 0},
 		{func() { first = c.Take(1) }, "0a4", 2},
 		{func() { second = c.Take(1) }, "", 4},
-		{func() { r.do("DEL", "a"); c.Return(second) }, "0a5", 2}, // the newer change covers it
+		{func() { r.do("DEL", "a"); c.Return(second) }, "0a5", 2}, // superseded by the newer change
 		{func() { c.Return(first) }, "0b2 0a5", 0},
 		{func() { c.Done(2) }, "0a5", 2},
 		{func() { c.Return(first) }, "0a5", 2}, // another node has copied it
@@ -275,8 +274,7 @@ func TestChangesAreListedOnceInTheOrderOfTheLast(t *testing.T) {
 	}
 }
 
-// TestManyChangesAreForgottenBitByBit checks that one call of Done removes a limited number of
-// changes, because commands have to wait meanwhile.
+// One call of Done must remove a bounded number of changes, because it blocks Apply.
 func TestManyChangesAreForgottenBitByBit(t *testing.T) {
 	r := newRig(t)
 	c := NewChanges(func(int, string) bool { return true }, 3*doneAtOnce)
@@ -344,8 +342,7 @@ func TestChangesRememberWhatTheTargetHas(t *testing.T) {
 	}
 }
 
-// TestChangesOfDeadlinesHaveTheirTime checks until when a difference can be sent: the old value may
-// expire in the target.
+// A patch is valid only until the old value expires in the target.
 func TestChangesOfDeadlinesHaveTheirTime(t *testing.T) {
 	r := newRig(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
@@ -375,8 +372,7 @@ func TestChangesOfDeadlinesHaveTheirTime(t *testing.T) {
 	}
 }
 
-// TestUnwantedChangesCostNothing checks that a change of a key that is not covered allocates no
-// memory.
+// Recording a change must not allocate if the key is untracked or already listed.
 func TestUnwantedChangesCostNothing(t *testing.T) {
 	m, old := New(testConfig()), &item[record]{}
 	c := NewChanges(func(_ int, key string) bool { return key == "wanted" }, 10)
@@ -386,8 +382,7 @@ func TestUnwantedChangesCostNothing(t *testing.T) {
 	}
 }
 
-// TestDeletionsAreReported checks that DeletedSince and ReplacedSince report every deletion,
-// including SWAPDB with an empty database.
+// DeletedSince and ReplacedSince must report every deletion, including SWAPDB with an empty database.
 func TestDeletionsAreReported(t *testing.T) {
 	for _, tt := range []struct {
 		call           string

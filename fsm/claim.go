@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	maxMeta      = 4096          // bytes
-	maxClaimKeys = 1000          // of LOCK.MULTI
-	maxLimit     = math.MaxInt32 // permits of a semaphore
+	maxMeta      = 4096          // maximum length of META, in bytes
+	maxClaimKeys = 1000          // maximum number of keys in LOCK.MULTI
+	maxLimit     = math.MaxInt32 // maximum number of permits of a semaphore
 )
 
 var (
@@ -21,13 +21,13 @@ var (
 	errLimit     = resp.Err("ERR LIMIT and PERMITS are numbers from 1 to " + strconv.Itoa(maxLimit))
 )
 
-// claim is the parsed arguments of LOCK.ACQUIRE, LOCK.MULTI and SEM.ACQUIRE.
+// claim holds the parsed arguments of LOCK.ACQUIRE, LOCK.MULTI and SEM.ACQUIRE.
 type claim struct {
 	keys           [][]byte
 	owner          string
 	ttl            int64 // ms; 0 if the grant ends only with the session
-	delay          int64 // ms, the delay after an unclean end of a grant: see [lock]; -1 if not given
-	wait           int64 // ms, 0 without limit, -1 if the call does not wait
+	delay          int64 // lock delay in ms (see [lock]); -1 if not given
+	wait           int64 // ms; 0 blocks forever, -1 does not block
 	shared         bool
 	reentrant      bool
 	session        string
@@ -36,8 +36,7 @@ type claim struct {
 	limit, permits int64 // of a semaphore; limit is 0 if not given
 }
 
-// parseClaim parses the arguments of a claim. The argument longest is the longest time to live that
-// is allowed, in ms: see [longestTTL].
+// parseClaim parses the arguments of a claim. longest is the maximum TTL in ms: see [longestTTL].
 func parseClaim(args [][]byte, longest int64) (q claim, fault resp.Value) {
 	q = claim{delay: -1, wait: -1, permits: 1}
 	name, rest := nameOf(args), args[1:]
@@ -109,15 +108,14 @@ func (q *claim) option(name, arg []byte) (fault resp.Value) {
 	return fault
 }
 
-// maxTTL limits the sum of the present time and a lock's time to live, in ms, so that no deadline
-// overflows: see [longestTTL].
+// maxTTL limits the sum of the current time and a lock's TTL, in ms, so that no deadline overflows: see
+// [longestTTL].
 const maxTTL = math.MaxInt64 / 2
 
-// longestTTL returns the longest time to live that a lock can have now, in ms.
+// longestTTL returns the longest TTL that a lock can have now, in ms.
 func longestTTL(v *View) int64 { return maxTTL - max(v.now(), v.wallNow()) }
 
-// parseLockTTL parses the time to live of a lock, in ms. The value 0 means that the lock does not
-// expire. It is allowed only if the argument unlimited is true.
+// parseLockTTL parses a lock's TTL in ms. 0 means no expiry, and is valid only if unlimited is true.
 func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, fault resp.Value) {
 	ms, ok := parseInt(arg)
 	switch {
@@ -140,8 +138,7 @@ func (q *claim) holds(v *View) bool {
 	return true
 }
 
-// refused reports whether the claim cannot be granted in the current state, and returns the reply
-// for that case.
+// rejected reports whether the claim cannot be granted in the current state, and if so returns its reply.
 func (q *claim) refused(v *View) (refusal resp.Value, refused bool) {
 	if q.session != "" && v.session(q.session) == nil {
 		return ErrNoSession, true
@@ -165,8 +162,7 @@ func (q *claim) refused(v *View) (refusal resp.Value, refused bool) {
 	return refusal, false
 }
 
-// judge reports whether a claim is refused because of the given key. The result own is the grant of
-// the claim's owner, nil if the owner does not hold the key yet.
+// check evaluates the claim against one key. own is the owner's existing grant on the key, or nil.
 func (q *claim) judge(v *View, key []byte) (l lock, own *holder, refusal resp.Value, refused bool) {
 	l, found, ok := v.lockUnder(key)
 	own = l.holders.byOwner(q.owner, q.session)
@@ -206,10 +202,10 @@ func (q *claim) grant(t *Tx) resp.Value {
 		return refusal
 	}
 	if !q.holds(&t.View) && t.m.reserved.any(t.db, q.keys) {
-		return resp.NullArray // older queued calls come first
+		return resp.NullArray // older waiters have priority
 	}
 	var h *holder
-	token := uint64(0) // the same for all keys
+	token := uint64(0) // one token for all keys
 	for _, key := range q.keys {
 		l, own, _, _ := q.judge(&t.View, key)
 		l.delay = max(l.delay, q.delay)
@@ -234,11 +230,10 @@ func (q *claim) grant(t *Tx) resp.Value {
 	return resp.List(resp.Int64(int64(h.token)), resp.Int64(remaining(&t.View, h.until)), resp.Int64(h.holds))
 }
 
-// regrant grants a key to an owner that already holds it. The argument own is its grant. The
-// token stays the same.
+// regrant refreshes own, the grant that the owner already has on a key. The token is unchanged.
 func (q *claim) regrant(t *Tx, key []byte, l lock, own *holder) *holder {
-	// With SHARED, the owner's exclusive lock becomes shared. With SHARED REENTRANT it stays
-	// exclusive, because the earlier, exclusive acquisition stays valid beside the new one.
+	// SHARED downgrades the owner's exclusive lock. SHARED REENTRANT does not, because the earlier exclusive
+	// hold remains in effect.
 	if q.shared && !q.reentrant {
 		l.mode = shared
 	}
@@ -264,8 +259,7 @@ func (q *claim) regrant(t *Tx, key []byte, l lock, own *holder) *holder {
 	return h
 }
 
-// remaining returns the time in ms from now until a time of the cluster clock. If the argument
-// until is 0, which means never, the result is -1.
+// remaining returns the ms left until a cluster clock time, or -1 if until is 0 (never).
 func remaining(v *View, until int64) int64 {
 	if until == 0 {
 		return -1
@@ -281,7 +275,7 @@ func claimCmd(t *Tx, args [][]byte) resp.Value {
 	return q.grant(t)
 }
 
-// claimRefuse returns the reply to a claim that would change nothing.
+// claimNoOp replies to a claim that is invalid or cannot be granted.
 func claimRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	q, fault := parseClaim(args, longestTTL(v))
 	if fault.IsError() {

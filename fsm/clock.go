@@ -2,26 +2,25 @@ package fsm
 
 import "github.com/tidwall/btree"
 
-// slewPPM is the speed at which the time of day approaches that of the entries, in millionths of the
-// time that passes.
+// slewPPM is the rate, in parts per million of elapsed time, at which the machine's wall time converges on the
+// wall time in the entries.
 const slewPPM = 500
 
-// mayJump is a special value of Machine.slew, set when a term begins. The first entry that then
-// moves the cluster clock may set the time of day ahead at once.
+// mayJump is a sentinel for Machine.slew, set at the start of a term. It lets the first entry that advances the
+// cluster clock step the wall time forward.
 const mayJump = -1
 
-// advance moves the cluster clock to the stamp of an entry of the current term, and moves the wall
-// time on by about as much.
+// advance moves the cluster clock to the timestamp of an entry of the current term, and advances the wall time
+// by about the same amount.
 //
-// Deadlines are times of the cluster clock. A leader computes the stamps from the last stamp in the
-// log and its monotonic clock. So the cluster clock never runs faster than real time, and no wall
-// clock influences it. It stands still while there is no leader. The next leader then adds the time
-// that has passed without one.
+// Deadlines use the cluster clock. The leader derives timestamps from the last one in the log and its own
+// monotonic clock, so the cluster clock never runs faster than real time and ignores wall clocks. It pauses
+// while there is no leader; the next leader adds the elapsed time.
 //
-// The time of day is for people and for EXPIREAT. It moves with the cluster clock, and slowly
-// approaches that of the entries, which is the time on which most wall clocks agree. A new leader may
-// set it ahead at once, with the first entry that moves the cluster clock in its term: if the whole
-// group was stopped, only wall clocks know for how long. Besides, [SetTime] sets it.
+// The wall time serves TIME, EXPIREAT and display. It advances with the cluster clock, and slews toward the
+// wall time in the entries, on which most nodes agree. A new leader may step it forward with the first entry
+// that advances the cluster clock in its term, because only wall clocks can tell how long a whole group was
+// down. [SetTime] also sets it.
 func (m *Machine) advance(e *Entry, term uint64) {
 	m.entryWall = e.Wall
 	passed := max(e.Stamp-m.clock, 0)
@@ -32,7 +31,7 @@ func (m *Machine) advance(e *Entry, term uint64) {
 	ahead := e.Wall - (m.wall + passed)
 	if m.slew == mayJump {
 		if passed == 0 {
-			return // the entry that adds the time without a leader is still to come
+			return // a later entry will add the time spent without a leader
 		}
 		m.slew = 0
 		if ahead > 0 {
@@ -40,8 +39,8 @@ func (m *Machine) advance(e *Entry, term uint64) {
 			return
 		}
 	}
-	// The clock usually moves by a few ms, which allows less than 1 ms of correction. So the
-	// fractions are added up, in millionths of a ms. The sum is limited to 1 s.
+	// The clock usually advances by a few ms, which permits less than 1 ms of correction. So the allowance
+	// accumulates in ns, up to 1 s.
 	m.slew = min(m.slew+passed*slewPPM, 1e9)
 	step := min(m.slew/1e6, max(ahead, -ahead))
 	m.slew -= step * 1e6
@@ -51,17 +50,16 @@ func (m *Machine) advance(e *Entry, term uint64) {
 	m.wall += passed + step
 }
 
-// expired reports whether a key has expired. Stamps are cut to whole milliseconds, so a key expires
-// only when the clock is past its deadline.
+// expired reports whether a key has expired. Timestamps are truncated to milliseconds, so a key expires only
+// once the clock is strictly past its deadline.
 func (m *Machine) expired(e *record) bool { return e.deadline() != 0 && e.deadline() < m.clock }
 
-// ExpiredKeys returns how many keys have expired since the machine was created. The number is not
-// part of the state. The caller holds off Apply.
+// ExpiredKeys returns the number of keys that have expired since the machine was created. The counter is not
+// replicated. It must not run concurrently with Apply.
 func (m *Machine) ExpiredKeys() int64 { return m.expiredKeys }
 
-// expireDue ends expired grants and deletes expired keys, up to limit in all. Grants come first.
-// Both are handled in the order of time, database and key. This order depends on the keys alone, so
-// a replica that was restored from a snapshot does the same.
+// expireDue removes up to limit expired grants and keys, grants first, each in order of deadline, database and
+// key. The order depends only on the keys, so a replica restored from a snapshot follows it too.
 func (m *Machine) expireDue(limit int) {
 	for ; limit > 0; limit-- {
 		if first, db := m.ks.nextHolderExpiry(); first.at != 0 && first.at < m.clock {
@@ -92,8 +90,8 @@ func (m *Machine) expireKey(db int, key string) {
 	}
 }
 
-// Due calls f for the keys that an entry with this clock would delete because they have expired,
-// and for the keys with a grant that would expire. The caller holds off Apply.
+// Due calls f for each key that would expire, or have a grant expire, in an entry with the given timestamp. It
+// must not run concurrently with Apply.
 func (m *Machine) Due(clock int64, f func(db int, key string)) {
 	for db := range m.ks {
 		for _, tree := range []*btree.BTreeG[deadline]{m.ks[db].holderDeadlines, m.ks[db].keyDeadlines} {
@@ -138,7 +136,7 @@ func (t *Tx) reportExpired(db int, key []byte, e *record) {
 	}
 }
 
-// reportAllExpired does the same for a key that is about to be deleted because it has expired.
+// reportAllExpired is reportExpired for an expired key that is about to be deleted.
 func (m *Machine) reportAllExpired(db int, n *item[record]) {
 	if n.val.lock() == nil {
 		return

@@ -12,9 +12,8 @@ import (
 // maxFuzzCommands is the maximum number of commands in one input.
 const maxFuzzCommands = 32
 
-// FuzzCommands checks that a machine gives the same replies as a real redis-server, whatever
-// commands came before. The first byte of the input chooses the version of the protocol, the others
-// the commands.
+// FuzzCommands checks that a machine replies like a real redis-server to any sequence of commands. The first
+// input byte selects the protocol version, the rest select the commands.
 func FuzzCommands(f *testing.F) {
 	for i := range uint64(16) {
 		f.Add(randomTape(i, 200))
@@ -39,7 +38,7 @@ func FuzzCommands(f *testing.F) {
 		}
 		r := newRig(t)
 		for i, args := range commands {
-			r.clock = time.Now().UnixMilli() - testWall // the same time of day as in Redis
+			r.clock = time.Now().UnixMilli() - testWall // keep the wall time in step with Redis
 			n := len(unwaiting(args))
 			got, want := onWire(t, r.do(args...), proto+2), answered(replies[:n])
 			replies = replies[n:]
@@ -50,8 +49,8 @@ func FuzzCommands(f *testing.F) {
 	})
 }
 
-// moreForms returns forms that would delete keys too often in the long run of random commands, and
-// correct calls of the lock scripts, whose texts are in a transcript.
+// moreForms returns extra command templates: destructive ones that would spoil the long differential test, and
+// valid calls of the lock scripts, whose texts come from a transcript.
 func moreForms(t testing.TB) []string {
 	t.Helper()
 	for _, s := range readTranscript(t, "testdata/script.txt") {

@@ -7,25 +7,24 @@ import (
 	"github.com/dchest/siphash"
 )
 
-// CursorBits is the number of bits that a scan of one machine uses in a cursor: those of the hash
-// that orders the keys. The bits above are free for a scan of several groups, which has to say in
-// which group it is.
+// CursorBits is the number of low bits of a SCAN cursor that hold the key hash. A scan across groups stores the
+// current group in the higher bits.
 const CursorBits = 48
 
-// hasher hashes strings. Its key is the same on every replica and unknown to clients, so clients
-// cannot choose keys that collide.
+// hasher is a keyed hash function. The key is the same on every replica and secret, so clients cannot craft
+// collisions.
 type hasher struct{ k0, k1 uint64 }
 
 func (h hasher) sum(key []byte) uint64 {
 	return siphash.Hash(h.k0, h.k1, key) >> (64 - CursorBits)
 }
 
-// dict is a map from strings, ordered by their hashes. It holds the keys of a database, the fields
-// of a hash and the members of a set. A scan needs no state, because its cursor is the next hash,
-// and it has the same order on every replica.
+// dict is a string map ordered by key hash. It holds the keys of a database, the fields of a hash or the
+// members of a set. Scans are stateless, because the cursor is the next hash, and have the same order on every
+// replica.
 //
-// A dict is copy-on-write: [dict.clone] costs O(1). One goroutine may change a dict while others
-// read its clones. A nil dict is empty, and can only be read.
+// A dict is copy-on-write: [dict.clone] costs O(1), and one goroutine may modify a dict while others read its
+// clones. A nil dict is empty and read-only.
 type dict[V any] struct {
 	hash   hasher
 	weight func(*item[V]) int64 // memory of an item in bytes
@@ -51,9 +50,8 @@ func newElements[V any](h hasher, weight func(*item[V]) int64) *dict[V] {
 	return &dict[V]{hash: h, weight: weight, tree: newTreeMap[uint64, *item[V]](elementsDegree)}
 }
 
-// elementsDegree is the degree of the trees in collections. The first change in a log entry copies one
-// tree node of each level. So these nodes are smaller than those of the key space, whose degree is the
-// default, 32.
+// elementsDegree is the B-tree degree of collections. The first write in each log entry copies one node per
+// level, so it is smaller than the keyspace's default degree of 32.
 const elementsDegree = 8
 
 func (d *dict[V]) len() int {
@@ -70,15 +68,15 @@ func (d *dict[V]) clone() *dict[V] {
 	return &c
 }
 
-// edit returns a copy for changes. d itself must not be changed after it. Unlike clone it does not
-// write to d, so several goroutines may call it at once. take is explained at [treeMap.edit].
+// edit returns a writable copy; d must not be modified afterwards. Unlike clone it does not write to d, so it
+// is safe for concurrent use. For take, see [treeMap.edit].
 func (d *dict[V]) edit(take bool) *dict[V] {
 	c := *d
 	c.tree = d.tree.edit(take)
 	return &c
 }
 
-// settle ends the changes since edit, and undoes them if keep is false and edit has taken over the nodes.
+// finishEdit commits or rolls back an edit: see [treeMap.finishEdit].
 func (d *dict[V]) settle(keep bool) { d.tree.settle(keep, nil) }
 
 // get returns the item of a key, or nil.
@@ -87,7 +85,7 @@ func (d *dict[V]) get(key []byte) *item[V] {
 		return nil
 	}
 	n, _ := d.tree.Get(d.hash.sum(key))
-	for n != nil && n.key != string(key) { // not find, which would need a copy of key
+	for n != nil && n.key != string(key) { // inlined, because find would copy key to a string
 		n = n.next
 	}
 	return n
@@ -131,7 +129,7 @@ func insert[V any](n *item[V], key string, val V) *item[V] {
 	return &item[V]{n.key, n.val, insert(n.next, key, val)}
 }
 
-// drop removes a key that exists. Unlike delete it does not look for the key before, so it is faster.
+// drop removes a key that must exist. It saves the lookup that delete needs.
 func (d *dict[V]) drop(key string) {
 	h := d.hash.sum([]byte(key))
 	head, _ := d.tree.Delete(h)
@@ -185,9 +183,8 @@ func visit[V any](n *item[V], f func(string, V) bool) bool {
 	return true
 }
 
-// listed returns all items in the given order, or in that of their hashes if order is nil. Redis
-// returns the elements of small collections in a visible order, such as integers by value, and
-// clients may rely on it.
+// listed returns all items sorted by order, or by hash if order is nil. Redis returns small collections in a
+// predictable order, such as integers by value, and clients may rely on it.
 func (d *dict[V]) listed(order func(a, b *item[V]) int) []*item[V] {
 	list := make([]*item[V], 0, d.n)
 	for _, n := range d.tree.Scan {
@@ -204,9 +201,9 @@ func (d *dict[V]) listed(order func(a, b *item[V]) int) []*item[V] {
 // byName orders items by key.
 func byName[V any](a, b *item[V]) int { return strings.Compare(a.key, b.key) }
 
-// scan calls f for at least count items from a cursor on, if there are that many. It returns the
-// next cursor, 0 at the end. A key that exists from the first call to the last is visited. Items
-// with the same hash are visited by the same call, so that none is skipped.
+// scan calls f for at least count items, or all that remain, starting at cursor. It returns the next cursor, or
+// 0 at the end. A full scan visits every key that exists throughout it: colliding items are always visited in
+// the same call.
 func (d *dict[V]) scan(cursor uint64, count int, f func(key string, val V)) uint64 {
 	next, seen := uint64(0), 0
 	d.tree.Ascend(cursor, func(h uint64, n *item[V]) bool {
@@ -230,11 +227,11 @@ func (d *dict[V]) at(r uint64) *item[V] {
 	return n
 }
 
-// load appends an item of a snapshot. If the item does not belong after all others, load changes
-// nothing and returns false.
+// load appends an item from a snapshot. It returns false, and changes nothing, if the item does not sort after
+// all others.
 func (d *dict[V]) load(key string, val V) bool { return d.loadItem(&item[V]{key: key, val: val}) }
 
-// loadItem does the same with an item that another dict may have, too.
+// loadItem is like load, but the item may be shared with another dict.
 func (d *dict[V]) loadItem(n *item[V]) bool {
 	h := d.hash.sum([]byte(n.key))
 	last, head, some := d.tree.Max()

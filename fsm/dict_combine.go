@@ -1,10 +1,11 @@
 package fsm
 
-// parts says which items of two dicts their combination has.
+// parts selects the items that [dict.combine] keeps: those only in the first dict, in both, or only in the
+// second.
 type parts struct{ first, both, second bool }
 
-// combine returns a dict with some of the items of two dicts, which need not have the same keys. It goes through both in the order of
-// the hashes, so it takes a fraction of the time that it takes to look every key up. The values of items in both are those of d.
+// combine returns the union, intersection or difference of two dicts, as selected by keep. It merges them in
+// hash order, which is much faster than a lookup per key. Items in both take their value from d.
 func (d *dict[V]) combine(o *dict[V], keep parts) *dict[V] {
 	result := newElements(d.hash, d.weight)
 	common, bytes := 0, int64(0)
@@ -47,7 +48,8 @@ func (d *dict[V]) combine(o *dict[V], keep parts) *dict[V] {
 	return result
 }
 
-// combineChains does what combine does for two chains with the same hash. It calls common for each item of a whose key is in b, too.
+// combineChains is combine for two collision chains with the same hash. It calls common for each item of a
+// whose key is also in b.
 func combineChains[V any](a, b *item[V], keep parts, common func(n *item[V])) *item[V] {
 	var n *item[V]
 	var wanted bool

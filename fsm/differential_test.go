@@ -15,10 +15,10 @@ import (
 
 var differ = flag.Int("differ", 20000, "how many random commands are compared with Redis")
 
-// sample has arguments for random commands, by the words in the syntax of their rows.
+// sample maps each placeholder in forms to the arguments that may replace it.
 var sample = map[string][]string{
 	"lexkey": {"lex", "lex2"},
-	"sketch": {"hll1", "hll2", "hll3"}, // no other keys have HyperLogLogs: PFCOUNT changes them in Redis
+	"sketch": {"hll1", "hll2", "hll3"}, // HyperLogLogs get keys of their own, because PFCOUNT modifies them in Redis
 	"key":    {"a", "b", "c", "d", "e", "{x}1", ""},
 	"field":  {"f", "g", "h", "1", "2", ""},
 	"member": {"m", "n", "o", "1", "2", "3", "-5", ""},
@@ -66,9 +66,8 @@ var sample = map[string][]string{
 	"sha1":      {"5688a2541c9edd77746bcd2385e65ff3639a664f", "c3f8721cbb97f72bc19e972846bd7aaf91901658", "abc", ""},
 }
 
-// forms are the forms of random commands. A word that is a key of sample is replaced by a random
-// argument from there. "word..." stands for one or more of them, "(...)" may be left out, and "a|b"
-// is a choice.
+// forms are the templates of random commands. A word that is a key of sample is replaced by one of its values.
+// "word..." repeats one or more times, "(word)" is optional, and "a|b" is a choice.
 var forms = strings.Split(strings.TrimSpace(`
 SET key value (NX|XX) (GET) (EX|PX|KEEPTTL|x) (ttl)
 SET key value
@@ -288,8 +287,8 @@ XINFO GROUPS stream
 XINFO CONSUMERS stream cg
 `), "\n")
 
-// freeOrder are the commands whose reply may have its elements in any order. The number is the size
-// of the groups that stay together.
+// freeOrder lists the commands whose reply order is unspecified, with the number of consecutive elements that
+// form one result.
 var freeOrder = map[string]int{
 	"keys": 1, "smembers": 1, "sunion": 1, "sinter": 1, "sdiff": 1, "hkeys": 1, "hvals": 1, "hgetall": 2, "spop": 1,
 	"srandmember": 1, "hrandfield": 1, "zrandmember": 1, "scan": 1, "sscan": 1, "hscan": 2, "zscan": 2,
@@ -317,7 +316,7 @@ func draws(rnd chooser, form string) []string {
 			args = append(args, one)
 		}
 	}
-	switch wrong := rnd.IntN(40); { // sometimes there is an argument too few or too many
+	switch wrong := rnd.IntN(40); { // occasionally drop or add an argument
 	case strings.HasPrefix(args[0], "EVAL"): // if a script fails half-way, Redis keeps its changes
 	case wrong == 0:
 		args = args[:max(len(args)-1, 1)]
@@ -325,7 +324,7 @@ func draws(rnd chooser, form string) []string {
 		args = append(args, "1000000")
 	}
 	if args[0] == "SWAPDB" && len(args) == 3 && args[1] == "0" && args[2] == "1" {
-		args[2] = "0" // the other database has other keys; transcripts test it
+		args[2] = "0" // the comparison covers only database 0; transcripts test real swaps
 	}
 	if args[0] == "SPOP" && len(args) == 2 {
 		args = append(args, "100") // with a smaller count the chosen members may differ
@@ -341,7 +340,7 @@ func TestRandomCommandsAnswerAsRedis(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 0))
 			bad := 0
 			for n := 0; n < *differ/2 && bad < 30; n++ {
-				r.clock = time.Now().UnixMilli() - testWall // the same time of day as in Redis
+				r.clock = time.Now().UnixMilli() - testWall // keep the wall time in step with Redis
 				if n%2000 == 1999 {
 					redis.must(t, "FLUSHALL")
 					r.do("FLUSHALL")
@@ -358,7 +357,7 @@ func TestRandomCommandsAnswerAsRedis(t *testing.T) {
 	}
 }
 
-// timeless returns a reply without the times of pending entries and consumers.
+// withoutTimes zeroes the delivery and idle times in a stream reply.
 func timeless(v resp.Value) resp.Value {
 	v.Elems = slices.Clone(v.Elems)
 	n := len(v.Elems)
@@ -372,7 +371,7 @@ func timeless(v resp.Value) resp.Value {
 	return v
 }
 
-// alike compares replies as exactly as the command allows.
+// equivalent compares two replies, ignoring the differences that the command allows.
 func alike(args []string, got, want resp.Value) bool {
 	name := strings.ToLower(args[0])
 	switch name {
@@ -397,7 +396,8 @@ func alike(args []string, got, want resp.Value) bool {
 			return strings.HasPrefix(want.Str, "ERR One or more scores")
 		}
 	case "object":
-		// The dump does not say how a value was created, and Redis shares small integers.
+		// The encoding depends on how a value was created, and Redis shares small integers, so compare only the
+		// reply type.
 		if want.Kind == resp.Bulk || want.Kind == resp.Integer {
 			return got.Kind == want.Kind
 		}

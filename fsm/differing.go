@@ -6,15 +6,14 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// span is a range of keys of a tree. It includes both ends.
+// span is an inclusive range of tree keys.
 type span[K int64 | uint64] struct{ from, to K }
 
-// differingSpans returns ranges of keys, in order. Outside of them two trees have the same items.
+// diffSpans returns sorted key ranges outside of which two trees are identical.
 //
-// It skips the nodes that the trees share. A value that was changed shares almost all nodes with
-// its old version, and comparing a hundred thousand elements one by one would take milliseconds.
-// The package btree does not say which nodes two trees share, so this function reads their private
-// fields by reflection, which needs no unsafe code.
+// It skips nodes that the trees share. A modified value shares almost all nodes with its old version, whereas
+// comparing 100,000 elements one by one takes milliseconds. Package btree does not expose its nodes, so
+// diffSpans reads their private fields by reflection.
 func differingSpans[K int64 | uint64, V any](a, b *btree.Map[K, V]) []span[K] {
 	first, _, _ := a.Min()
 	last, _, _ := a.Max()
@@ -28,10 +27,10 @@ func differingSpans[K int64 | uint64, V any](a, b *btree.Map[K, V]) []span[K] {
 	return c.spans
 }
 
-// comparison compares two trees.
+// comparison accumulates the spans in which two trees differ.
 type comparison[K int64 | uint64] struct{ spans []span[K] }
 
-// nodes compares two tree nodes, given as pointers. Both cover the keys of a span.
+// compareNodes compares two pointers to tree nodes that both cover the span in.
 func (c *comparison[K]) nodes(a, b reflect.Value, in span[K]) {
 	if a.Pointer() == b.Pointer() {
 		return

@@ -9,12 +9,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// digest is a hash of everything that entries have done so far. Replicas that have applied the same
-// entries have the same digest. If a replica has another one, its state has diverged.
+// digest is a rolling hash of the effects of all applied entries. Replicas that have applied the same entries
+// have the same digest, so a mismatch means that a replica has diverged.
 type digest struct {
 	sum uint64 // after the last entry
-	// brief is set while a request is executed that has come in pieces. It may change a long string many times, and hashing all of it each
-	// time would take seconds. So only its length is hashed: the calls, which are hashed too, say what is in it.
+	// skipLongStrings is set while a chunked request runs. Such a request may modify a long string many times,
+	// and rehashing it each time would take seconds. Only its length is hashed instead; the calls, which are
+	// hashed too, determine its content.
 	brief bool
 	h     *xxhash.Digest
 	buf   []byte
@@ -22,8 +23,7 @@ type digest struct {
 
 func newDigest() digest { return digest{h: xxhash.New()} }
 
-// Each element of the digest begins with one of these bytes, so that elements of different kinds
-// are never equal.
+// Type tags that prefix each element of the digest, so that elements of different kinds never hash alike.
 const (
 	digestEntry byte = iota
 	digestStored
@@ -130,8 +130,8 @@ func (d *digest) flushed(db int) { d.buf = append(d.buf, digestFlushed, byte(db)
 
 func (d *digest) swapped(a, b int) { d.buf = append(d.buf, digestSwapped, byte(a), byte(b)) }
 
-// reply adds the reply of a writing command. It covers what the command has read from collections,
-// whose contents are not hashed after every change.
+// reply adds the reply of a write command. This indirectly covers what the command read from collections, whose
+// contents are not hashed on each change.
 func (d *digest) reply(v resp.Value) {
 	d.buf = v.AppendBinary(append(d.buf, digestReply))
 	d.spill()
@@ -150,8 +150,8 @@ func (d *digest) scriptLoaded(sha string) {
 
 func (d *digest) scriptsFlushed() { d.buf = append(d.buf, digestScriptsFlushed) }
 
-// call adds a call from the log. So replicas with different logs have different digests at once,
-// even if their states look alike.
+// call adds a logged call, so that replicas with different logs diverge in their digests immediately, even if
+// their states look alike.
 func (d *digest) call(c *command.Call) {
 	d.buf = append(d.buf, digestCall, byte(c.DB))
 	d.buf = binary.AppendUvarint(d.buf, uint64(len(c.Args)))

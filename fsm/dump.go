@@ -19,8 +19,7 @@ var dumpCommands = group("generic",
 		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").refuse(restoreRefuse).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
 )
 
-// DumpVersion is the format of the values that DUMP returns. docs/formats.md
-// describes it byte by byte.
+// DumpVersion is the format version of DUMP payloads: see docs/formats.md.
 const DumpVersion = 1
 
 // dumpTrailer is the length of the checksum at the end of a dump.
@@ -40,8 +39,8 @@ func dumpCmd(v *View, args [][]byte) resp.Value {
 	return resp.Str(string(appendDump(e)))
 }
 
-// appendDump returns the dump of a record: version, kind, the value as in a snapshot, checksum. The dump
-// of a stream is one of Redis.
+// appendDump returns the DUMP payload of a record: version, kind, the value in snapshot encoding, and checksum.
+// Streams use Redis's RDB format instead.
 func appendDump(v *record) []byte {
 	if s, ok := v.obj().(stream); ok {
 		return appendStreamDump(s)
@@ -60,8 +59,8 @@ func appendDump(v *record) []byte {
 	return b.Bytes()
 }
 
-// parseDump reads a dump. It may come from another cluster, where elements have another order, or
-// from Redis. The cost of invalid bytes is proportional to their number.
+// parseDump decodes a DUMP payload from Redis or from any phonond cluster, whose element order may differ.
+// Rejecting invalid input costs time and memory linear in its length.
 func parseDump(b []byte, h hasher) (e record, fault resp.Value) {
 	if isRedisDump(b) {
 		var err error
@@ -128,8 +127,8 @@ func (d *snapshotReader) dumpedObject(k kind, h hasher) object {
 	return nil
 }
 
-// elements calls load for each of n elements, and returns o, which load fills. There has to be at
-// least one element. load returns false if an element is invalid.
+// elements calls load n times to fill o, and returns o. n must be at least 1. load returns false for an invalid
+// element.
 func (d *snapshotReader) elements(n uint64, o object, load func() bool) object {
 	for i := uint64(0); (i < n || n == 0) && d.err == nil; i++ {
 		if n == 0 || !load() {
@@ -139,7 +138,8 @@ func (d *snapshotReader) elements(n uint64, o object, load func() bool) object {
 	return o
 }
 
-// restoreLevel returns the feature level of a call of RESTORE: the first release knows no streams.
+// restoreLevel returns the feature level that a RESTORE call requires: the first release does not support
+// streams.
 func restoreLevel(args [][]byte) int {
 	if restoresStream(args) {
 		return command.LevelVersionGated
@@ -147,7 +147,7 @@ func restoreLevel(args [][]byte) int {
 	return 0
 }
 
-// restoresStream reports whether a call of RESTORE has the dump of a stream.
+// restoresStream reports whether the payload of a RESTORE call is a stream.
 func restoresStream(args [][]byte) bool {
 	if len(args) < 4 || len(args[3]) < 2 {
 		return false
@@ -187,7 +187,8 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, fault resp.Value) {
 	return o, fault
 }
 
-// checkBetween returns the error text if arg is not a number from 0 to greatest.
+// checkBetween returns an error reply unless arg is an integer from 0 to greatest. text is the out-of-range
+// error.
 func checkBetween(arg []byte, greatest int64, text string) (fault resp.Value) {
 	switch n, ok := parseInt(arg); {
 	case !ok:
@@ -230,7 +231,7 @@ func restoreCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// restoreRefuse replies to a RESTORE that fails for a reason other than its value.
+// restoreNoOp replies to a RESTORE that fails regardless of its payload.
 func restoreRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	o, fault := parseRestoreOptions(args[4:])
 	switch {

@@ -5,8 +5,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// DumpLibraries returns the payload of FUNCTION DUMP for the code of libraries, in the format of Redis 7.0: for each library
-// the byte [rdb.Function] and the code. The end of the payload is that of DUMP.
+// DumpLibraries returns the FUNCTION DUMP payload for the given library sources, in the format of Redis 7.0:
+// [rdb.Function] and the source of each library, then the trailer that DUMP uses.
 func DumpLibraries(codes []string) []byte {
 	var w rdb.Writer
 	for _, code := range codes {

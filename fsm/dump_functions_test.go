@@ -9,8 +9,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestLibrariesGoToRedisAndBack: a real server restores what DumpLibraries returns, and ParseLibraries reads what that server
-// dumps, also compressed.
+// Redis must restore the output of DumpLibraries, and ParseLibraries must read what Redis dumps, including
+// compressed payloads.
 func TestLibrariesGoToRedisAndBack(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	var codes []string

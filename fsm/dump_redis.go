@@ -10,10 +10,10 @@ import (
 
 var errRedisDump = errors.New("fsm: not a value that Redis has dumped")
 
-// isRedisDump reports whether b is a value and ends like a dump of Redis.
+// isRedisDump reports whether b has a value followed by a valid Redis DUMP trailer.
 func isRedisDump(b []byte) bool { return len(b) > rdb.TrailerLen && rdb.Sealed(b) }
 
-// parseRedisDump reads a dump of Redis, so that keys can be moved from there.
+// parseRedisDump decodes a DUMP payload of Redis, so that keys can be imported from it.
 func parseRedisDump(b []byte, h hasher) (e record, err error) {
 	r := streamReader{&rdb.Reader{B: b[1 : len(b)-rdb.TrailerLen]}}
 	var elems []string

@@ -12,8 +12,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestRestoreTakesDumpsOfRedis checks that RESTORE accepts the dumps of a real server, for every
-// type and encoding.
+// RESTORE must accept the dumps of a real redis-server, for every type and encoding.
 func TestRestoreTakesDumpsOfRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	r := newRig(t)
@@ -49,7 +48,7 @@ func TestRestoreTakesDumpsOfRedis(t *testing.T) {
 		if want, got := redis.must(t, show...), onWire(t, r.do(show...), 2); !alike(show, got, want) {
 			t.Errorf("%s: %.300s, not %.300s", e.Str, cliText(got, ""), cliText(want, ""))
 		}
-		// If a byte is changed or missing, RESTORE fails without a panic.
+		// A corrupt or truncated dump must not make RESTORE panic.
 		for at := 0; at < len(dump); at += 1 + len(dump)/50 {
 			bad := []byte(dump)
 			bad[at] ^= 0x55
@@ -65,15 +64,15 @@ func TestRestoreTakesDumpsOfRedis(t *testing.T) {
 	}
 }
 
-// fixed returns a dump with a correct checksum.
+// withRDBChecksum returns a Redis dump with its checksum recomputed.
 func fixed(b []byte) string {
 	n := len(b) - rdb.TrailerLen
 	w := rdb.Writer{B: b[:n]}
 	return string(w.Seal(binary.LittleEndian.Uint16(b[n:])))
 }
 
-// TestStreamsOfNewerRedis reads what DUMP of Redis 8.8.0 replied. In the first stream, two entries of the group g and one of h have no
-// consumer, because XNACK has given them back, and two producers have used ids of their own.
+// The payloads were dumped by Redis 8.8.0. In the first stream, two pending entries of group g and one of group
+// h have no consumer because of XNACK, and two producers used idempotency ids.
 func TestStreamsOfNewerRedis(t *testing.T) {
 	const nacked = "1b011000000000000000010000000000000001c34075408907890000002f0007014000078166020001020100200106827631030401034015200b0032200b0002600102827633600b000320" +
 		"0102827634600b0004200102827635600b0005200102827636600b0ff47c6a56a1a201000009dfff028276372014030001f482e002142072006720190438030601ff0781000001a2a1566a" +
@@ -95,7 +94,7 @@ func TestStreamsOfNewerRedis(t *testing.T) {
 	}
 	restore("s", nacked, 27)
 	restore("8.8", plain, 27)
-	restore("8.6", plain, 26) // without groups, the types have the same form
+	restore("8.6", plain, 26) // without consumer groups, RDB types 26 and 27 are encoded alike
 	for line, want := range map[string]string{
 		"XLEN s":           "7",
 		"XRANGE s 3 4":     "3-3 f v3 4-4 f v4",
@@ -111,12 +110,12 @@ func TestStreamsOfNewerRedis(t *testing.T) {
 		}
 	}
 	dump, _ := hex.DecodeString(nacked)
-	for n := range dump { // no part of a dump makes it panic
+	for n := range dump { // no truncated dump may cause a panic
 		rdb.OlderStream(dump[:n])
 	}
 }
 
-// textsIn returns all texts and numbers of a reply.
+// textsIn joins all strings and integers of a reply with spaces.
 func textsIn(v resp.Value) string {
 	switch v.Kind {
 	case resp.Integer:

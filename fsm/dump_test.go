@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// dumpSamples create a key of each kind and read all of its value.
+// dumpSamples has, for each type, a command that creates a key and one that reads its whole value.
 var dumpSamples = []struct{ key, make, read string }{
 	{"string", "SET string v", "GET string"},
 	{"empty", `SET empty ""`, "GET empty"},
@@ -39,7 +39,7 @@ func (r *rig) line(line string) resp.Value {
 func TestRestoreReadsWhatDumpWrites(t *testing.T) {
 	from, to := newRig(t), newRig(t)
 	cfg := testConfig()
-	cfg.Seed = [2]uint64{3, 4} // another cluster, in which members have another order
+	cfg.Seed = [2]uint64{3, 4} // another cluster, with a different hash order
 	to.m = New(cfg)
 	to.apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
 	for _, s := range dumpSamples {
@@ -77,8 +77,7 @@ func TestRestoreSetsDeadlines(t *testing.T) {
 	}
 }
 
-// TestDumpFormat has dumps in format version 1. Later versions of the program have to be able to
-// read them.
+// The test pins DUMP format version 1, which later releases must be able to read.
 func TestDumpFormat(t *testing.T) {
 	r := newRig(t)
 	for _, tt := range []struct{ make, dump string }{
@@ -112,7 +111,7 @@ func TestRestoreRefusesWhatNoDumpIs(t *testing.T) {
 	}
 	for _, text := range []string{
 		"\x01\x00",                       // no value
-		"\x01\x00\x01",                   // a string that is cut short
+		"\x01\x00\x01",                   // a string that is truncated
 		"\x01\x00\x01vx",                 // a byte after the value
 		"\x01\x05\x01\x01a",              // an unknown kind
 		"\x01\x01\x00",                   // an empty list
@@ -129,9 +128,9 @@ func TestRestoreRefusesWhatNoDumpIs(t *testing.T) {
 	wantReply(t, r.do("EXISTS", "n"), resp.Int(0))
 }
 
-// FuzzRestoreDump checks RESTORE with arbitrary bytes. Either it refuses them, at a cost that is
-// proportional to their number, or it creates a key whose dump can be restored again. Few mutations
-// have the right checksum, so the test adds one to each input.
+// FuzzRestoreDump feeds arbitrary bytes to RESTORE. It must either reject them with bounded allocation, or
+// create a key that survives another DUMP and RESTORE. Each input is also tried with a valid checksum, which
+// mutations rarely have.
 func FuzzRestoreDump(f *testing.F) {
 	r := newRig(f)
 	for _, s := range dumpSamples {

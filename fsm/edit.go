@@ -2,45 +2,48 @@ package fsm
 
 import "slices"
 
-// collection is a hash, list, set or sorted set. Commands change what its method edit returns, which shares its tree nodes with the
-// original, and copies each node before its first change.
+// collection is a hash, list, set or sorted set. A command modifies the result of the edit method, which shares
+// tree nodes with the original and copies each node on first write.
 //
-// If each call of a long transaction copied nodes again, that would take most of the time. So edit takes over the nodes if nothing but
-// the key can reach them. That is so if the key was stored after the version [Machine.shared]. Whatever may let something else reach
-// them raises Machine.shared to the present version: the begin of an entry, because others may have read the state before it; a clone
-// of the machine; [Machine.CatchUp]; and a command that stores a collection which it has not got from edit, such as COPY.
+// Copying nodes for every call would dominate a long transaction, so edit works in place when only the key can
+// reach the nodes. That is the case if the key was stored after Machine.sharedVersion. Anything that may share
+// nodes raises sharedVersion to the current version: the start of an entry (readers may hold the previous
+// state), cloning the machine, [Machine.CatchUp], and storing a collection that did not come from edit, as COPY
+// does.
 //
-// After edit, a command must not use the original any more. It has to store the result under the same key, or fail, or store nothing.
+// After edit, a command must not use the original. It must store the result under the same key, store nothing,
+// or fail.
 type collection interface {
 	object
-	// settle ends the changes since edit. If keep is false, the original is as it was before.
+	// finishEdit ends an edit. If keep is false, the original is rolled back.
 	settle(keep bool)
 }
 
-// owns reports whether nothing but its key can reach the tree nodes of a collection.
+// owns reports whether the tree nodes of e's collection are reachable only through its key.
 func (m *Machine) owns(e *record) bool { return e.revision.version() > m.shared }
 
-// mayTake reports whether edit may take over the nodes of a collection. It only knows that of the key that was looked up last, and
-// returns false for others.
+// canEditInPlace reports whether edit may reuse the nodes of c. It can tell only for the most recently
+// looked-up key, and returns false for all others.
 func (t *Tx) mayTake(c collection) bool {
 	n := t.seen.item
 	return t.seen.valid && n != nil && n.val.obj() == c && t.m.owns(&n.val)
 }
 
-// editing notes that the command changes c.
+// editing registers c as being edited by the command, and returns it.
 func editing[T collection](t *Tx, c T) T {
 	t.edits = append(t.edits, c)
 	return c
 }
 
-// settle ends the changes of all collections.
+// finishEdit commits or rolls back all of the command's edits.
 func (t *Tx) settle(keep bool) {
 	for _, c := range t.edits {
 		c.settle(keep)
 	}
 }
 
-// edited reports whether the command has got c from edit. It is called after the last edit.
+// edited reports whether c is the result of an edit by this command. It must not be called before the last
+// edit.
 func (t *Tx) edited(c collection) bool {
 	if len(t.edits) <= fewKeys {
 		return slices.Contains(t.edits, c)
@@ -54,12 +57,12 @@ func (t *Tx) edited(c collection) bool {
 	return t.editSet[c]
 }
 
-// shares reports whether something besides the key may reach the nodes of the collection that is being stored.
+// shares reports whether the nodes of the collection staged in k may be reachable other than through its key.
 func (t *Tx) shares(k *stagedKey) bool {
 	c, ok := k.record.obj().(collection)
 	if !ok {
 		return false
 	}
-	kept := k.old != nil && k.old.val.obj() == c && t.m.owns(&k.old.val) // by EXPIRE, for instance
+	kept := k.old != nil && k.old.val.obj() == c && t.m.owns(&k.old.val) // the value is unchanged, as with EXPIRE
 	return !kept && !t.edited(c)
 }

@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// spoil changes many elements of a collection, and then fails, panics or forgets what it has done.
+// spoil edits many elements of a collection, and then fails, panics or returns without storing it.
 func spoil(t *Tx, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil {
@@ -102,10 +102,10 @@ func changeOf(rnd *rand.Rand) command.Call {
 	}[kind]...)...)
 }
 
-// contents lists all keys with their versions, elements and sizes. It does not clone the machine.
+// contents formats all keys with their versions, elements and sizes, without cloning the machine.
 func contents(m *Machine) string { return imagesOf(m)() }
 
-// imagesOf returns a function that lists what the machine holds now, from the images of its keys.
+// imagesOf captures an image of every key, and returns a function that formats these images.
 func imagesOf(m *Machine) func() string {
 	var lines []func() string
 	for db := range 2 {
@@ -129,13 +129,14 @@ func elementsOf(e *record) (list []string) {
 	return list
 }
 
-// kept is a copy of a state, which must not change, with what it held at first.
+// kept is a retained copy of the state that must not change, and its original contents.
 type kept struct {
 	read func() string
 	held string
 }
 
-// editRig has a machine that changes collections in place, and one that always copies them. Both apply the same entries.
+// editHarness applies the same entries to two machines: one edits collections in place, the other always copies
+// them.
 type editRig struct {
 	*rig
 	rnd    *rand.Rand
@@ -205,7 +206,7 @@ func (r *editRig) calls() []command.Call {
 	return calls
 }
 
-// script tries calls on a fork, and keeps copies of the fork.
+// script runs calls on a fork, as a Lua script would, and retains copies of the fork.
 func (r *editRig) script() {
 	fork := r.m.Fork(r.clock, testWall+r.clock)
 	for _, c := range r.calls() {
@@ -218,8 +219,8 @@ func (r *editRig) script() {
 	r.keep(func() string { return contents(fork) })
 }
 
-// Collections that are changed in place must look like copies to everybody: to other keys, to copies of the state, and after a command
-// that has failed.
+// In-place edits must be indistinguishable from copy-on-write: for other keys, for copies of the state, and
+// after a failed command.
 func TestEditInPlace(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newEditRig(t, seed)
@@ -240,7 +241,8 @@ func TestEditInPlace(t *testing.T) {
 	}
 }
 
-// Many changes of one collection in one request must not copy its tree nodes each time: other clients wait meanwhile.
+// Repeated writes to a collection in one request must not copy its tree nodes each time, which would stall
+// other clients.
 func TestEditCopiesOnce(t *testing.T) {
 	const n = 20_000
 	for _, args := range [][]string{{"ZADD", "k", "1"}, {"HSET", "k", "field"}, {"SADD", "k"}, {"RPUSH", "k"}} {

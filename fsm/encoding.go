@@ -2,19 +2,19 @@ package fsm
 
 import "phonond/fsm/hyperloglog"
 
-// Packing has the settings of Redis for the largest collections that it stores in a compact
-// encoding.
+// EncodingLimits holds Redis's size thresholds for storing collections in a compact encoding.
 type Packing struct {
 	HashEntries, HashValue int64 // hash-max-listpack-entries, and hash-max-listpack-value in bytes
 	SetEntries             int64 // set-max-intset-entries
 	ZSetEntries, ZSetValue int64 // zset-max-listpack-entries, and zset-max-listpack-value in bytes
 }
 
-// DefaultPacking has the defaults of Redis. The order in which elements are listed always follows
-// these values, whatever is set, so that it is the same on all replicas.
+// DefaultEncodingLimits holds Redis's defaults. The order of elements in replies always follows these, whatever
+// is configured, so that all replicas agree.
 var DefaultPacking = Packing{HashEntries: 512, HashValue: 64, SetEntries: 512, ZSetEntries: 128, ZSetValue: 64}
 
-// FixedSizes are further such settings. Replies depend on them, so all replicas have the defaults.
+// FixedEncodingLimits are the thresholds that cannot be configured, because replies depend on them and all
+// replicas must agree.
 var FixedSizes = []struct {
 	Name  string
 	Value int
@@ -24,7 +24,7 @@ var FixedSizes = []struct {
 	{"hll-sparse-max-bytes", hyperloglog.MaxSparse},
 }
 
-// packing returns the sizes that OBJECT ENCODING uses.
+// encodingLimits returns the thresholds that OBJECT ENCODING uses.
 func (v *View) packing() *Packing {
 	if v.m.cfg.Packing == nil {
 		return &DefaultPacking
@@ -32,11 +32,11 @@ func (v *View) packing() *Packing {
 	return v.m.cfg.Packing()
 }
 
-// revision is the version of a key. Its two highest bits say how the string was made, because Redis
-// encodes a string that was changed in place differently from one that was stored as a whole.
+// revision is the version of a key. Its top two bits record how a string was written, because OBJECT ENCODING
+// in Redis distinguishes a string modified in place from one stored whole.
 //
-// These two bits are not part of the state: digests and snapshots do not contain them, and a
-// restart loses them. So no reply in the log may depend on them.
+// These two bits are not replicated state: digests and snapshots omit them, and a restart loses them. So no
+// logged reply may depend on them.
 type revision uint64
 
 const (

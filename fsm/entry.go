@@ -9,78 +9,72 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// EntryVersion is the format that [Entry.Append] writes. docs/formats.md
-// describes it byte by byte.
+// EntryVersion is the format version that [Entry.Append] writes: see docs/formats.md.
 const EntryVersion = 1
 
-// ErrEntry is returned when a log entry cannot be decoded: it is damaged, or a newer version of the
-// program has written it. The replica must stop. If it skipped the entry, its state would differ
-// from the others'.
+// ErrEntry is returned when a log entry is corrupt or was written by a newer release. The replica must stop:
+// skipping the entry would make its state diverge.
 var ErrEntry = errors.New("fsm: log entry not understood")
 
-// Entry is an entry of a group's log: requests that a leader has collected, and the leader's time.
+// Entry is the payload of a Raft log entry: a batch of requests, and the leader's clocks.
 type Entry struct {
 	Epoch uint64 // the group's epoch when the leader proposed the entry
 	Term  uint64 // the Raft term in which the leader proposed it
-	Stamp int64  // the cluster clock at that time, ms
-	Wall  int64  // the time of day at that time, Unix ms
-	// CheckIndex and CheckDigest are the index of an earlier entry and the leader's digest after
-	// it. A replica with another digest has diverged. CheckIndex 0 means that there is nothing to
-	// compare.
+	Stamp int64  // cluster clock at proposal, in ms
+	Wall  int64  // wall time at proposal, in Unix ms
+	// CheckIndex and CheckDigest are the index of an earlier entry and the leader's digest after it. A replica
+	// with a different digest has diverged. CheckIndex 0 skips the check.
 	CheckIndex  uint64
 	CheckDigest uint64
 	Requests    []Request
 }
 
-// RequestKind says how a request is executed.
+// RequestKind determines how a request is executed.
 type RequestKind byte
 
 const (
 	// Run executes calls in order.
 	Run RequestKind = 1
-	// OpenOrigin makes an origin known. Requests of unknown origins are not executed.
+	// RegisterProposer registers a proposer id. Requests from unregistered proposers are not executed.
 	OpenOrigin RequestKind = 2
 	// Exec executes calls in order as a transaction: waiters are served only after the last call.
 	Exec RequestKind = 3
-	// Effects is for calls that include scripts. The leader has executed them on a copy of the
-	// state. The machine applies the resulting changes, and returns the leader's replies. Reads
-	// lists the keys that the calls and scripts have read. If the leader cannot list all of them,
-	// it sets StateVersion.
+	// Effects carries the writes of calls that include scripts, which the leader has executed speculatively on
+	// a fork. The machine applies the writes, and returns the leader's replies. Reads lists the keys that were
+	// read; if they cannot all be listed, the leader sets StateVersion.
 	Effects RequestKind = 4
-	// Wait executes one blocking call. If the call cannot be served, later requests of the same
-	// entry may still serve it. After the entry it has no effect: the leader keeps the call, and
-	// adds it to each entry that may serve it.
+	// Wait executes one blocking call. If the call cannot be served yet, a later request in the same entry may
+	// still unblock it. The machine forgets it after the entry: the leader keeps the call, and adds it to each
+	// entry that may serve it.
 	Wait RequestKind = 5
-	// Lead executes calls of the leader itself, such as the end of a session. They have no id. The
-	// leader ignores their replies, because it sees the effect in the state.
+	// FromLeader executes calls that the leader issues itself, such as expiring a session. They have no request
+	// id and are not deduplicated. The leader observes their effect in the state.
 	Lead RequestKind = 6
-	// Piece is a piece of another request, which is executed when the last piece is there. Nodes of release 0.2.0 do not know it.
+	// Chunk is a fragment of a large request, which is executed once its last chunk is applied. Release 0.2.0
+	// does not support it.
 	Piece RequestKind = 7
 )
 
-// Request is a group of calls that one connection has sent together. The id (Origin, Seq) makes
-// retries safe: the machine executes a request once, and returns the first replies if it arrives
-// again.
+// Request is a batch of calls from one connection. Its id (ProposerID, Seq) makes retries idempotent: the
+// machine executes a request once, and answers duplicates with the cached replies.
 type Request struct {
 	Kind   RequestKind
-	Origin uint64               // one run of a node; its Wait requests have an origin of their own
-	Seq    uint64               // the number that the origin gave the request, from 1
-	Acked  uint64               // the origin has the replies of all requests with a lower Seq
-	Node   string               // OpenOrigin: id of the node
+	Origin uint64               // identifies one run of a node, which uses a second id for Wait requests
+	Seq    uint64               // the proposer's sequence number, starting at 1
+	Acked  uint64               // the proposer has received the replies to all requests with a lower Seq
+	Node   string               // for RegisterProposer: the node id
 	Reads  []command.KeyVersion // if one of these keys has changed, the request is not applied
 	Calls  []command.Call
-	// StateVersion is for Effects. Unless it is 0, the request is applied only if
-	// [Machine.StateVersion] has this value. Scripts need it if what they have read cannot be
-	// listed key by key.
+	// StateVersion is for Effects. If nonzero, the request is applied only if it equals [Machine.StateVersion].
+	// It is used when a script's read set cannot be listed key by key.
 	StateVersion uint64
 	// Replies are the replies of an Effects request.
 	Replies []resp.Value
-	// Done is for Wait, which does not use Acked. It has the Seq of earlier blocking calls whose
-	// replies the origin has. With Acked, a single call that waits for hours would force the
-	// machine to remember the replies of all later calls.
+	// Done replaces Acked in Wait requests: it acknowledges earlier blocking calls individually, by Seq. With a
+	// cumulative Acked, one call that blocks for hours would keep the replies of all later calls cached.
 	Done []uint64
 
-	piece piece // for Piece, which has only an id besides
+	piece piece // for Chunk, which sets no other field but the id
 }
 
 // Append appends the entry's bytes to b.
@@ -148,7 +142,7 @@ func (r *Request) Append(b []byte) []byte {
 	return b
 }
 
-// clientBit is added to the database number of a call that carries its client's address and name.
+// clientBit is set in the database number of a call that carries its client's address and name.
 const clientBit = Databases
 
 // AppendCalls appends the bytes of calls to b.
@@ -216,7 +210,7 @@ func DecodeCalls(b []byte) ([]command.Call, []byte, error) {
 type decoder struct {
 	b    []byte
 	err  error
-	args [][]byte // unused part of an allocation for the arguments of many calls
+	args [][]byte // spare slab from which argument slices are carved
 }
 
 func (d *decoder) fail(format string, args ...any) {
@@ -269,7 +263,7 @@ func (d *decoder) uint64() uint64 {
 // Minimum sizes in bytes of encoded elements. A count is rejected if that many elements cannot fit
 // into the remaining bytes.
 const (
-	minRequest     = 12 // an OpenOrigin request with an empty name
+	minRequest     = 12 // a RegisterProposer request with an empty name
 	minReadVersion = 3
 	minCall        = 2 // without arguments
 	minString      = 1
@@ -277,8 +271,8 @@ const (
 	minNumber      = 1
 )
 
-// maxAhead limits how many elements are allocated because of a count alone. Beyond it, slices grow
-// as elements are decoded. So a false count cannot cause a large allocation.
+// maxPrealloc limits the elements allocated up front for a decoded count. Longer slices grow as elements are
+// decoded, so a corrupt count cannot cause a huge allocation.
 const maxAhead = 1024
 
 // count reads the number of elements that follow. least is the minimum size of an element in bytes.
@@ -291,7 +285,7 @@ func (d *decoder) count(least int) int {
 	return int(n)
 }
 
-// several reads a count and that many elements. It returns nil for none.
+// decodeSlice reads a count and that many elements. It returns nil if the count is 0.
 func several[T any](d *decoder, least int, read func(*decoder, *T)) []T {
 	n := d.count(least)
 	if n == 0 {
@@ -375,7 +369,7 @@ func (d *decoder) call(c *command.Call) {
 	c.DB, c.Args = d.database(db&^clientBit), d.strings()
 }
 
-// strings reads the arguments of a call. Calls share allocations for them.
+// strings reads the arguments of a call. Short argument lists are carved from a shared slab.
 func (d *decoder) strings() [][]byte {
 	n := d.count(minString)
 	if n > maxAhead {

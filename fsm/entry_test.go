@@ -17,7 +17,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// sampleEntry returns an entry with the kinds of requests of the first format.
+// sampleEntry returns an entry with the request kinds of the first release.
 func sampleEntry() *Entry {
 	return &Entry{
 		Epoch: 1, Term: 7, Stamp: 123456, Wall: testWall, CheckIndex: 41, CheckDigest: 0xfeedfacecafebeef,
@@ -106,9 +106,8 @@ func TestDamagedEntryIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzDecodeEntry checks DecodeEntry with arbitrary bytes. Either it refuses them, at a cost that
-// is proportional to their number, or it returns an entry that can be encoded and decoded again,
-// and that a machine applies or refuses.
+// FuzzDecodeEntry feeds arbitrary bytes to DecodeEntry. It must either reject them with bounded allocation, or
+// return an entry that round-trips and that a machine applies or rejects without a panic.
 func FuzzDecodeEntry(f *testing.F) {
 	f.Add(sampleEntry().Append(nil))
 	f.Add(laterEntry().Append(nil))
@@ -144,8 +143,8 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-// lyingEntries returns entries whose counts are as high as their size allows: of requests, of
-// versions, of calls and of arguments. The bytes after the count are no such elements.
+// oversizedCountEntries returns entries in which one count (of requests, reads, calls or arguments) is as large
+// as the remaining length permits, followed by garbage.
 func lyingEntries(bytesBehind int) map[string][]byte {
 	behind := bytes.Repeat([]byte{0xff}, bytesBehind)
 	head := (&Entry{Epoch: 1}).appendHeader(nil, 1)
@@ -160,8 +159,8 @@ func lyingEntries(bytesBehind int) map[string][]byte {
 	}
 }
 
-// TestCountsThatLieAreCheap checks that a false count causes no large allocation. Requests from
-// other nodes are decoded before anything else is checked.
+// A corrupt count must not cause a large allocation, because requests from other nodes are decoded before any
+// validation.
 func TestCountsThatLieAreCheap(t *testing.T) {
 	for what, b := range lyingEntries(1 << 20) {
 		var err error
@@ -172,8 +171,7 @@ func TestCountsThatLieAreCheap(t *testing.T) {
 	}
 }
 
-// TestFormatsAreTheOnesOnDisk compares with files that a release has written. Every later program
-// has to be able to read a log or snapshot from disk.
+// The golden files were written by releases. Every later release must be able to read their logs and snapshots.
 func TestFormatsAreTheOnesOnDisk(t *testing.T) {
 	for name, got := range map[string][]byte{
 		"entry-v1.hex":    sampleEntry().Append(nil),

@@ -1,17 +1,16 @@
 package fsm
 
-// BeginEpoch is called when a group goes on without the replicas that were a majority. What these have
-// acknowledged may be missing here. So all fencing tokens that are given from here on are above all earlier
-// ones, and each session counts a loss: its client then compares what the session holds with what it
-// knows.
+// BeginEpoch starts a new token epoch when a group is recovered without a quorum. Acknowledged writes may be
+// lost, so all later fencing tokens exceed every earlier one, and each session counts a loss, which makes its
+// client re-check its grants.
 //
-// The lost replicas may have taken a lock from its holder and granted it to another client. So every
-// holder loses its lock or permits: see [Tx.outdate].
+// The lost replicas may have granted any lock to another client, so every existing grant is invalidated: see
+// [Tx.reissueTokens].
 //
-// The other replicas get the result as a snapshot. Nothing may be applied at the same time.
+// known is the highest token that any group is known to have issued. It matters because this replica may have
+// missed a migration that brought keys with tokens of a later epoch.
 //
-// known is the highest token that any group is known to have given. This replica may have missed that keys have moved here,
-// with tokens of a later epoch.
+// The other replicas receive the result as a snapshot. It must not run concurrently with Apply.
 func (m *Machine) BeginEpoch(known uint64) {
 	next := max(known, m.LastToken())>>tokenBits + 1
 	m.goOnAbove(next << tokenBits)
@@ -41,12 +40,12 @@ func (m *Machine) BeginEpoch(known uint64) {
 	}
 }
 
-// outdate replaces the fencing tokens of a lock or semaphore by new ones, which no client knows. So no
-// client can renew, check or release a grant from before.
+// reissueTokens replaces the fencing tokens of a lock or semaphore with new ones that no client knows, so that
+// earlier grants cannot be renewed, checked or released.
 //
-// Each grant goes on to keep other clients away until its holder must have noticed the loss: until its
-// time is over, or until its session would have ended without a keep-alive. A lock that was taken with
-// SET NX stays with its holder, which does not need the token.
+// Each grant still excludes other clients until its holder must have noticed the loss: until its TTL runs out,
+// or its session would have expired without a keep-alive. A SET NX lock stays with its holder, which does not
+// use the token.
 func (t *Tx) outdate(key []byte) {
 	e := t.find(key)
 	switch {

@@ -7,8 +7,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestNewEpochEndsGrants: after the recovery of a group, no earlier token is valid. Each lock is kept from others until its holder
-// must have noticed.
+// After a group is recovered, no earlier token is valid. Each lock still excludes other clients until its
+// holder must have noticed the loss.
 func TestNewEpochEndsGrants(t *testing.T) {
 	r := newRig(t)
 	r.clock = 1000

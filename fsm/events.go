@@ -6,26 +6,26 @@ import "strings"
 // notify-keyspace-events.
 type EventClass uint32
 
-// The classes with their letters. KeyspaceChannel and KeyeventChannel are no classes: they choose
-// the channels on which events are published.
+// The event classes, with their letters in notify-keyspace-events. KeyspaceChannel and KeyeventChannel are not
+// classes: they select the channels to publish on.
 const (
 	KeyspaceChannel EventClass = 1 << iota // K: __keyspace@<db>__:<key>
 	KeyeventChannel                        // E: __keyevent@<db>__:<event>
-	EventGeneric                           // g: of commands for keys of any type
+	EventGeneric                           // g: type-independent commands such as DEL
 	EventString                            // $
 	EventList                              // l
 	EventSet                               // s
 	EventHash                              // h
 	EventZSet                              // z
 	EventExpired                           // x: a key has expired
-	EventEvicted                           // e: never happens here
+	EventEvicted                           // e: never emitted
 	EventStream                            // t
-	EventModule                            // d: never happens here
-	EventMiss                              // m: reads of keys that do not exist; never happens here, because most reads are not in the log
+	EventModule                            // d: never emitted
+	EventMiss                              // m: key misses; never emitted, because most reads bypass the log
 	EventNew                               // n: a key was created
 
-	// EventSession is not a class of Redis, and has no letter. A session has lost a grant or has
-	// ended. The event's key is the id of the session.
+	// EventSession reports that a session has lost a grant or has ended; the event's key is the session id. It
+	// is not a Redis class, and has no letter.
 	EventSession
 
 	// EventAll has the classes that the letter A stands for.
@@ -43,8 +43,7 @@ var eventLetters = []struct {
 	{'K', KeyspaceChannel}, {'E', KeyeventChannel}, {'m', EventMiss},
 }
 
-// ParseEventClasses reads the value of notify-keyspace-events. ok is false if it has an unknown
-// letter.
+// ParseEventClasses parses the value of notify-keyspace-events. ok is false if it has an unknown letter.
 func ParseEventClasses(s string) (c EventClass, ok bool) {
 	s, _, _ = strings.Cut(s, "\x00") // Redis reads it as a C string
 next:
@@ -77,7 +76,7 @@ func (c EventClass) String() string {
 	return b.String()
 }
 
-// Event is a keyspace event. It has the name that Redis uses.
+// Event is a keyspace event, named as in Redis.
 type Event struct {
 	Class EventClass // one class
 	Name  string
@@ -85,21 +84,21 @@ type Event struct {
 	Key   string
 }
 
-// TakeEvents returns the events of the last entry in order, and removes them. They have the classes
-// that [Config.Events] asked for. They are not part of the state: a replica that applies an entry
-// again, after a restart, produces its events again. The caller holds off Apply.
+// TakeEvents returns and clears the events of the last entry, in order, limited to the classes from
+// [Config.Events]. Events are not replicated state: replaying an entry after a restart emits them again. It
+// must not run concurrently with Apply.
 func (m *Machine) TakeEvents() []Event {
 	events := m.events
 	m.events = nil
 	return events
 }
 
-// events returns the class of events of the commands for a type.
+// events returns the event class of commands on values of this type.
 func (k kind) events() EventClass {
 	return [...]EventClass{EventString, EventList, EventSet, EventZSet, EventHash, EventStream}[k]
 }
 
-// beginEvents prepares the collection of an entry's events.
+// beginEvents resets the event buffer at the start of an entry.
 func (m *Machine) beginEvents() {
 	m.events, m.eventClasses = nil, 0
 	if m.cfg.Events != nil {
@@ -107,20 +106,18 @@ func (m *Machine) beginEvents() {
 	}
 }
 
-// notify adds a keyspace event in the selected database. It is published if the command is
-// committed.
+// notify emits a keyspace event in the selected database. It is published if the command is committed.
 func (t *Tx) notify(class EventClass, name string, key []byte) { t.notifyIn(t.db, class, name, key) }
 
-// notifyIn does the same in database db.
+// notifyIn is like notify for database db.
 func (t *Tx) notifyIn(db int, class EventClass, name string, key []byte) {
 	if t.m.eventClasses&class != 0 {
 		t.events = append(t.events, Event{class, name, db, string(key)})
 	}
 }
 
-// notifyNew adds the event for a new key. If an expired key with the same name has not been deleted
-// yet, it first adds the events for its expiry, because Redis deletes an expired key when a command
-// reads it.
+// notifyNew emits the "new" event for a key. If an expired key of that name has not been deleted yet, its
+// expiry events come first, as with Redis's lazy expiry.
 func (t *Tx) notifyNew(db int, key []byte) {
 	if old := t.lookup(db, key); old != nil && t.m.expired(&old.val) && t.staged(db, key) == nil {
 		t.notifyIn(db, EventExpired, "expired", key)

@@ -12,7 +12,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// hears makes the rig's machine collect all events.
+// subscribe makes the machine collect the events of the given classes.
 func (r *rig) hears(c EventClass) *rig {
 	r.m.cfg.Events = func() EventClass { return c }
 	return r
@@ -97,8 +97,7 @@ func (s *eventStream) do(t *testing.T, args ...string) (resp.Value, string) {
 	}
 }
 
-// TestBitfieldThatFailsTellsNothing checks that a BITFIELD which changes no value causes no event,
-// although the string grows.
+// A BITFIELD that changes no value must not emit an event, even though the string grows.
 func TestBitfieldThatFailsTellsNothing(t *testing.T) {
 	r, redis := newRig(t).hears(EventAll|EventNew), watchEvents(t)
 	for _, c := range [][]string{
@@ -145,8 +144,8 @@ const (
 		"            return 0\n        end\n        redis.call('del', KEYS[1])\n        return 1\n    "
 )
 
-// TestDialoguesTellTheEventsOfRedis covers cases that random commands do not reach. Redis reports
-// an expired key at the latest when the key is next read.
+// The test covers cases that random commands do not reach. Redis reports an expired key at the latest when the
+// key is next read.
 func TestDialoguesTellTheEventsOfRedis(t *testing.T) {
 	redis := watchEvents(t)
 	for _, dialogue := range [][][]string{
@@ -191,8 +190,8 @@ func TestEventsOfExpiry(t *testing.T) {
 			t.Fatalf("event %d is %s, want %s", i, got[i], want)
 		}
 	}
-	// Two expired keys exceed the limit of one entry. SET overwrites one of them, so its event
-	// comes now.
+	// Two expired keys are beyond the per-entry limit. SET overwrites one of them, which emits its "expired"
+	// event in this entry.
 	want := eventLine(0, "expired", last) + "\n" + eventLine(0, "new", last) + "\n" + eventLine(0, "set", last)
 	if rest := strings.Join(got[maxExpiries:], "\n"); rest != want {
 		t.Fatalf("got\n%s\nwant\n%s", rest, want)

@@ -8,13 +8,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// everywhere lists the prefixes of the covered keys, which replicas read locally: see package
-// cluster/localread/everywhere. It is replicated, so that all replicas cover the same keys at the same entry. It is
-// immutable: a command replaces it.
+// everywhere lists the read-everywhere prefixes, whose keys any replica may read locally: see package
+// cluster/localread/everywhere. It is replicated, so that all replicas switch prefixes at the same entry. It is
+// immutable: commands replace it.
 type everywhere struct {
 	prefixes []everywherePrefix
-	// guarded is true if changes of covered keys need an intent. Prefixes from below feature level 5 are
-	// not guarded, because their entries must have the effect that they have on released nodes.
+	// guarded is true if writes to everywhere keys need a write intent. Prefixes set below feature level 5 are
+	// unguarded, because entries must have the same effect as on older releases.
 	guarded bool
 }
 
@@ -23,7 +23,7 @@ type everywherePrefix struct {
 	ended  uint64 // index of the entry that removed an unguarded prefix, else 0
 }
 
-// GuardEverywhere is the command that sets the prefixes. Nodes propose it only from feature level 5 on.
+// GuardEverywhere is the command that sets the read-everywhere prefixes. It requires feature level 5.
 const GuardEverywhere = "everywhere.guard"
 
 var everywhereCommands = group("server",
@@ -40,8 +40,8 @@ func everywhereGuardCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// everywhereSetCmd keeps a removed prefix until all leaseholders have applied its removal, which the
-// first argument says.
+// everywhereSetCmd sets the prefixes in logs below feature level 5. A removed prefix is kept until all
+// leaseholders have applied its removal; the first argument is the index that they have all applied.
 func everywhereSetCmd(t *Tx, args [][]byte) resp.Value {
 	settled, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
@@ -66,23 +66,25 @@ func everywhereSetCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// Coverage says which keys of a state are covered. It is immutable, and may be used while entries are applied.
+// EverywhereKeys is the set of keys under a read-everywhere prefix. It is immutable, and may be used
+// concurrently with Apply.
 type Coverage struct {
 	everywhere
 	tag  func(key []byte) []byte
 	hash hasher
 }
 
-// Coverage returns the covered keys. The caller holds off Apply.
+// EverywhereKeys returns the current set of everywhere keys. It must not run concurrently with Apply.
 func (m *Machine) Coverage() Coverage { return Coverage{m.everywhere, m.cfg.Tag, m.hasher()} }
 
-// Empty reports whether no key is covered.
+// Empty reports whether there are no read-everywhere prefixes.
 func (c *Coverage) Empty() bool { return len(c.prefixes) == 0 }
 
-// Guarded reports whether keys are covered, and their changes need an intent. Only then may replicas read them.
+// Guarded reports whether there are everywhere keys and writes to them need a write intent. Only then may
+// replicas read them locally.
 func (c *Coverage) Guarded() bool { return c.guarded }
 
-// Equal reports whether two states of a group cover the same keys in the same way.
+// Equal reports whether c and o have the same prefixes and the same guard.
 func (c *Coverage) Equal(o *Coverage) bool {
 	return c.guarded == o.guarded && slices.Equal(c.prefixes, o.prefixes)
 }
@@ -92,14 +94,14 @@ func (c *Coverage) Guards(prefixes []string) bool {
 	return (c.guarded || c.Empty()) && slices.EqualFunc(c.prefixes, prefixes, func(p everywherePrefix, s string) bool { return p.prefix == s })
 }
 
-// Covers reports whether a key is covered.
+// Contains reports whether key is an everywhere key.
 func (c *Coverage) Covers(key []byte) bool {
 	_, covered := c.bucket(key)
 	return covered
 }
 
-// bucket returns the bucket of a covered key. Keys with one tag share a bucket, so the keys that a
-// command names predict those that it changes beside them, such as the node list of a resource.
+// bucket returns the bucket of an everywhere key. Keys with the same tag share a bucket, so a command's key
+// arguments also predict the related keys that it writes, such as a resource's node list.
 func (c *Coverage) bucket(key []byte) (b Bucket, covered bool) {
 	if c.tag != nil {
 		key = c.tag(key)

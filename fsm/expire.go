@@ -29,11 +29,11 @@ var expireCommands = group("generic",
 		flags(command.Fast).since("2.2.0").access("RW update").complexity("O(1)"),
 )
 
-// expiry describes one of the four commands that set a time to live.
+// expiry describes one of the four commands that set a TTL.
 type expiry struct {
 	name     string
 	unit     int64 // ms
-	absolute bool  // a Unix time instead of a time from now
+	absolute bool  // a Unix time instead of a TTL
 }
 
 func expireCmd(t *Tx, args [][]byte) resp.Value { return t.expire(expiry{"expire", 1000, false}, args) }
@@ -93,17 +93,16 @@ func expireRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), len(args) == 3 && v.find(args[1]) == nil && validInt(args[2])
 }
 
-// validInt reports whether an argument is a number of 32 bits. EXPIRE and similar commands accept
-// every such number.
+// isInt32 reports whether arg is a 32-bit integer, which cannot overflow in EXPIRE and its variants.
 func validInt(arg []byte) bool {
 	n, ok := parseInt(arg)
 	return ok && n == int64(int32(n))
 }
 
-// expireCondition is the options NX, XX, GT and LT of EXPIRE.
+// expireCondition holds the options NX, XX, GT and LT of EXPIRE.
 type expireCondition struct{ nx, xx, gt, lt bool }
 
-// beforeNUL returns an argument as C prints it: up to a zero byte.
+// beforeNUL truncates an argument at its first NUL byte, as C's printf does.
 func beforeNUL(arg []byte) string {
 	text, _, _ := bytes.Cut(arg, []byte{0})
 	return string(text)
@@ -124,8 +123,7 @@ func parseExpireCondition(args [][]byte) (c expireCondition, fault resp.Value) {
 	return c, resp.Value{}
 }
 
-// allows reports whether the condition allows a new deadline. current is the present deadline, 0
-// for never.
+// allows reports whether the condition allows a new deadline. current is the current deadline, 0 for never.
 func (c expireCondition) allows(current, at int64) bool {
 	return !(c.nx && current != 0 ||
 		c.xx && current == 0 ||

@@ -8,8 +8,8 @@ import (
 	"phonond/redisproto/command"
 )
 
-// TestHiddenKeyExpiresOnce: after an election, more keys may be due than an entry deletes. A command that meets one of the rest must
-// neither repeat nor drop its event.
+// After an election, more keys may have expired than one entry deletes. A command that touches one of the
+// remaining keys must neither duplicate nor drop its "expired" event.
 func TestHiddenKeyExpiresOnce(t *testing.T) {
 	for _, create := range []string{"SET k v PX 20", "SET k v NX PX 20", "LOCK.ACQUIRE k old 20"} {
 		for _, text := range []string{

@@ -1,7 +1,7 @@
 package fsm
 
-// The system group has commands of its own, outside of this package, which keep their state in
-// strings. These methods are for them.
+// String and PutString let package fsm/system implement its own commands, which keep their state in string
+// keys.
 
 // String returns the string under a key. ok is false if the key does not exist or holds another
 // type.

@@ -7,20 +7,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Fork returns a copy of the state for trying out calls. The copy is in the state in which the next
-// entry of this term, with the given stamp and time of day, would find the machine. Changes of the
-// copy do not affect m, and m may apply entries while the copy is in use. It costs O(1).
+// Fork returns an O(1) copy of the state for speculative execution. The copy is advanced to the state that the
+// next entry of this term would see, given its timestamp and wall time. Writes to the fork do not affect m, and
+// m may apply entries while the fork is in use.
 //
-// The caller holds off Apply until Fork returns. Only one goroutine may use the copy.
+// A fork is not safe for concurrent use. Fork itself must not run concurrently with Apply.
 func (m *Machine) Fork(stamp, wall int64) *Machine {
 	f := m.clone()
 	f.advance(&Entry{Stamp: stamp, Wall: wall}, f.term)
 	f.detach()
-	f.expireDue(maxExpiries) // as the entry will do, so that versions are the same
+	f.expireDue(maxExpiries) // as the next entry will, so that key versions match
 	return f
 }
 
-// detach prepares a clone for writes that nobody is told of.
+// detach removes a clone's change hooks and gives it its own digest, so that its writes have no outside effect.
 func (m *Machine) detach() {
 	m.sum, m.cfg.Changed, m.cfg.Swapped, m.cfg.Replaced, m.cfg.SessionChanged, m.cfg.Changes = newDigest(), nil, nil, nil, nil, nil
 }
@@ -35,7 +35,7 @@ func (m *Machine) Copy() *Machine {
 // Try executes a call on a fork and returns its reply. The fork keeps the changes.
 func (m *Machine) Try(c command.Call) resp.Value { return m.try(c, false) }
 
-// TryInScript is Try for a call of a script. Some replies have another order there, as in Redis.
+// TryInScript is like Try for a call made by a script. As in Redis, some replies are then sorted.
 func (m *Machine) TryInScript(c command.Call) resp.Value { return m.try(c, true) }
 
 func (m *Machine) try(c command.Call, scripted bool) resp.Value {
@@ -47,11 +47,11 @@ func (m *Machine) try(c command.Call, scripted bool) resp.Value {
 	return m.run(cmd, &c)
 }
 
-// many is how many elements a call may read while no entry can be applied.
+// longReadElements is the number of elements that a read may visit while it blocks Apply.
 const many = 1000
 
-// Reader returns the machine to read calls from. If that takes long, it is a copy of the state, and apart is true: then the caller
-// need not hold off Apply any longer. It costs O(1).
+// Reader returns, in O(1), the machine on which to run the given reads. If they may take long, it returns a
+// clone and true, and the caller can let Apply continue while it reads.
 func (m *Machine) Reader(calls []command.Call) (from *Machine, apart bool) {
 	for i := range calls {
 		if m.readsMany(&calls[i]) {
@@ -85,8 +85,7 @@ func (m *Machine) readsMany(c *command.Call) bool {
 	return n > many
 }
 
-// clone returns a copy of the state without its origins, in O(1). Several goroutines may call it at
-// once.
+// clone returns an O(1) copy of the state without its proposers. It is safe for concurrent use.
 func (m *Machine) clone() *Machine {
 	m.cloning.Lock()
 	defer m.cloning.Unlock()

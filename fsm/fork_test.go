@@ -65,7 +65,7 @@ func TestForkHasTheTimeItIsGiven(t *testing.T) {
 	wantReply(t, r.do("PTTL", "k"), resp.Int(100))
 }
 
-// TestForksRunBesideApply is for the race detector.
+// The test is meant for the race detector.
 func TestForksRunBesideApply(t *testing.T) {
 	r := newRig(t)
 	r.run(everyType...)

@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// parsePoint reads a longitude and a latitude.
+// parsePoint parses a longitude and a latitude.
 func parsePoint(lon, lat []byte) (p geo.Point, fault resp.Value) {
 	var ok1, ok2 bool
 	p.Lon, ok1 = parseFloat(lon)
@@ -110,7 +110,7 @@ func geoposCmd(v *View, args [][]byte) resp.Value {
 	return v.pointReplies(args, resp.NullArray, pointReply)
 }
 
-// pointReplies returns a reply for each member. none is for those that do not exist.
+// pointReplies returns one reply per member, and none for each missing member.
 func (v *View) pointReplies(args [][]byte, none resp.Value, reply func(geo.Point) resp.Value) resp.Value {
 	z, ok := get[zset](v, args[1])
 	if !ok {

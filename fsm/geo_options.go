@@ -4,7 +4,7 @@ import "phonond/redisproto/resp"
 
 var errGeoMember = resp.Err("ERR could not decode requested zset member")
 
-// parseRadius reads the arguments of GEORADIUS.
+// parseRadius parses the arguments of GEORADIUS.
 func (v *View) parseRadius(args [][]byte, mayStore bool) (q geoSearch, fault resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[1]); !ok {
@@ -19,8 +19,8 @@ func (v *View) parseRadius(args [][]byte, mayStore bool) (q geoSearch, fault res
 	return q, q.parseRadiusOptions(args[6:], mayStore)
 }
 
-// parseRadiusByMember reads the arguments of GEORADIUSBYMEMBER. If there is no key, there may be anything in the place of the
-// radius and its unit, as in Redis.
+// parseRadiusByMember parses the arguments of GEORADIUSBYMEMBER. As in Redis, the radius and unit are not
+// validated if the key does not exist.
 func (v *View) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, fault resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[1]); !ok {
@@ -57,7 +57,7 @@ func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value 
 	return q.checkCount()
 }
 
-// parseArea reads the arguments of GEOSEARCH, or of GEOSEARCHSTORE, which has another key before that of the points.
+// parseArea parses the arguments of GEOSEARCH or GEOSEARCHSTORE. key is the index of the source key in args.
 func (v *View) parseArea(args [][]byte, key int) (q geoSearch, fault resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[key]); !ok {
@@ -108,7 +108,8 @@ func (v *View) parseArea(args [][]byte, key int) (q geoSearch, fault resp.Value)
 	return q, q.checkCount()
 }
 
-// parseOption reads an option that all searches have, and returns how many arguments it takes. That is 0 for other options.
+// parseOption parses an option common to all geo searches, and returns the number of arguments consumed: 0 for
+// any other option.
 func (q *geoSearch) parseOption(args [][]byte) (used int, fault resp.Value) {
 	switch a := args[0]; {
 	case setFlag(a, toggle{"WITHDIST", &q.withDist}, toggle{"WITHHASH", &q.withHash}, toggle{"WITHCOORD", &q.withCoord}, toggle{"ANY", &q.any}):
@@ -149,7 +150,7 @@ func (q *geoSearch) parseBox(width, height, unit []byte) resp.Value {
 	return q.parseLengths(unit, length{width, "width", &q.area.Width}, length{height, "height", &q.area.Height})
 }
 
-// length is an argument, and where its meters are stored.
+// length is a distance argument, and the field that receives its value in meters.
 type length struct {
 	arg    []byte
 	name   string

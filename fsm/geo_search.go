@@ -8,20 +8,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// geoSearch is the arguments of GEOSEARCH and similar commands.
+// geoSearch holds the parsed arguments of GEOSEARCH and similar commands.
 type geoSearch struct {
 	z                             zset
 	area                          geo.Area
-	unit                          float64 // of distances in replies, in meters
+	unit                          float64 // meters per unit of distance in replies
 	withDist, withHash, withCoord bool
 	sorted, desc                  bool
 	count                         int64 // 0 for all
-	any                           bool  // the first points that are found, not the nearest ones
+	any                           bool  // return the first points found instead of the nearest
 	store                         []byte
 	storeDist                     bool
 }
 
-// geoResult is a point that was found.
+// geoResult is a point that matches a search.
 type geoResult struct {
 	zmember
 	point    geo.Point
@@ -81,7 +81,7 @@ func (v *View) readRadius(args [][]byte, parse radiusParser) resp.Value {
 	return q.reply()
 }
 
-// reply returns what was found.
+// reply runs the search and formats its results.
 func (q *geoSearch) reply() resp.Value {
 	found := q.find()
 	elems := make([]resp.Value, len(found))

@@ -12,10 +12,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// earth draws places, areas and searches.
+// earth generates random points, areas and search options.
 type earth struct {
 	*rand.Rand
-	lon, lat, size float64 // the center, and about the radius in meters
+	lon, lat, size float64 // the center, and the approximate radius in meters
 }
 
 func (e *earth) move() {
@@ -63,13 +63,13 @@ func (e *earth) area() []string {
 func (e *earth) options() []string {
 	options := strings.Fields(pick(e, "", "ASC", "DESC", "COUNT 7 ANY", "COUNT 5 ANY ASC", "WITHHASH WITHCOORD", "COUNT 1"))
 	if e.size < 1000 && slices.Contains(options, "1") {
-		return nil // several points may be equally near, and Redis may return another one of them
+		return nil // Redis may break ties between equidistant points differently
 	}
 	return options
 }
 
-// TestSearchesForPointsAgainstRedis searches areas of all sizes, anywhere. The results have to be in the same order. Stored
-// distances may differ in their last digits, because the sines of Redis are not always the nearest numbers.
+// The test searches areas of all sizes across the globe, and expects results in Redis's order. Stored distances
+// may differ in their last digits, because Redis's sine is not always correctly rounded.
 func TestSearchesForPointsAgainstRedis(t *testing.T) {
 	r, redis, e := newRig(t), connect(t, proctest.RunRedis(t), 2), earth{Rand: rand.New(rand.NewPCG(1, 2))}
 	all, differ := 0, 0

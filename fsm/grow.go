@@ -2,11 +2,11 @@ package fsm
 
 import "phonond/redisproto/command"
 
-// Grows reports whether a call may make the state larger. In doubt it returns true: SET counts,
-// although it may replace a longer value. The leader refuses such calls while its disk is full.
+// Grows reports whether a call may enlarge the state. The leader rejects such calls while its disk is full. It
+// errs toward true: SET counts even if it replaces a longer value.
 //
-// For a lock script the answer depends on what it would do in the current state, so that a lock
-// that is held can be extended and released. The caller holds off Apply.
+// For a lock script the result depends on the current state, so that a held lock can still be extended and
+// released. It must not run concurrently with Apply.
 func (m *Machine) Grows(c command.Call) (grows bool) {
 	cmd := m.cfg.Table.Lookup(c.Args)
 	switch {

@@ -36,14 +36,14 @@ var hashCommands = group("hash",
 		flags(command.Random).since("6.2.0").complexity("O(M*log(N))"),
 )
 
-// hash is a hash, as a dict of its fields.
+// hash is the Redis hash type: a dict from field to value.
 type hash struct{ *dict[string] }
 
 func (hash) kind() kind { return kindHash }
 
 func newHash(h hasher) hash { return hash{newElements(h, fieldWeight)} }
 
-// edit returns a copy for changes: see [collection].
+// edit returns a writable copy: see [collection].
 func (h hash) edit(t *Tx) hash {
 	if h.dict == nil {
 		return editing(t, newHash(t.m.hasher()))
@@ -99,7 +99,7 @@ func hsetnxCmd(t *Tx, h hash, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-// setField stores a field of the hash under key, and adds a keyspace event.
+// setField stores a field of the hash under key, and emits a keyspace event.
 func (t *Tx) setField(key []byte, h hash, name []byte, value, event string) {
 	h = h.edit(t)
 	h.set(string(name), value)
@@ -141,7 +141,7 @@ func hvalsCmd(h hash, _ [][]byte) resp.Value {
 	})
 }
 
-// fields returns a reply to which emit has appended each field.
+// fields builds a reply of kind k by calling emit for each field.
 func (h hash) fields(k resp.Kind, emit func(elems []resp.Value, name, value string) []resp.Value) resp.Value {
 	reply := resp.Value{Kind: k, Elems: make([]resp.Value, 0, 2*h.len())}
 	switch {

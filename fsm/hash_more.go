@@ -71,15 +71,15 @@ func hrandfieldCmd(v *View, args [][]byte) resp.Value {
 	return drawElements(v, h.dict, draw, func(value string) resp.Value { return resp.Str(value) })
 }
 
-// draw is the options of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
+// randomOptions holds the options of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
 type draw struct {
 	one    bool  // no count was given: the reply is one element, not a list
 	count  int64 // negative: elements may occur more than once
 	values bool  // WITHVALUES or WITHSCORES
 }
 
-// parseDraw reads the arguments after the key: a count, and the option for values. Its name is
-// option, "" if the command has none.
+// parseRandomOptions parses the count and the flag that follow the key. option is the flag's name (WITHVALUES
+// or WITHSCORES), or "" if the command has none.
 func parseDraw(args [][]byte, option string) (d draw, fault resp.Value) {
 	if len(args) == 2 {
 		return draw{one: true, count: 1}, resp.Value{}
@@ -104,8 +104,7 @@ func parseDraw(args [][]byte, option string) (d draw, fault resp.Value) {
 
 var (
 	errDrawRange = resp.Err("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
-	// errDrawTooMany is the reply to a large negative count, which would cause a reply of unlimited
-	// size.
+	// errRandomTooMany is the reply to a large negative count, which would otherwise allow an unbounded reply.
 	errDrawTooMany = resp.Err("ERR value is out of range, the reply would be too large")
 )
 
@@ -156,8 +155,8 @@ func drawElements[V any](v *View, d *dict[V], want draw, value func(V) resp.Valu
 func (d *dict[V]) sample(r *random, count int) []*item[V] {
 	nodes := make([]*item[V], 0, count)
 	if d.tree.Len() != d.n || count == d.n {
-		// Either all items are wanted, or some items share a hash, so that random positions in the
-		// tree do not reach every item. Draw from a list of all items.
+		// Either all items are wanted, or hash collisions keep random tree positions from reaching every item.
+		// Sample from a list of all items instead.
 		for _, n := range d.tree.Scan {
 			for ; n != nil; n = n.next {
 				nodes = append(nodes, n)

@@ -7,20 +7,20 @@ import (
 	"slices"
 )
 
-// holders is the set of the holders of a key, in the order of their tokens, which is that of their
-// grants. It is a persistent value: a change costs O(log(N)), and affects no copy. The zero value is empty.
+// holders is the set of a key's holders, ordered by token and thus by grant time. It is a persistent data
+// structure: an update costs O(log N) and does not affect copies. The zero value is empty.
 type holders struct {
-	few  []*holder    // all holders, unless many is set
-	many *holderIndex // set from the first time that there are more than fewHolders
+	few  []*holder    // all holders, unless the index is in use
+	many *holderIndex // the index, used once the set has grown beyond fewHolders
 }
 
 // fewHolders is the number of holders up to which a slice is smaller and faster than an index.
 const fewHolders = 16
 
-// holderIndex holds many holders. It is immutable.
+// holderIndex indexes a large set of holders. It is immutable.
 type holderIndex struct {
 	byToken *trie // see tokenKey
-	byOwner *trie // a set of keys: see ownerKey. So a renewal does not change it.
+	byOwner *trie // keys only (see ownerKey), so that a renewal does not touch it
 	totals
 }
 
@@ -43,15 +43,15 @@ func tokenKey(token uint64) trieKey { return trieKey{0, token} }
 // ownerSeed differs between replicas, so no result may depend on the order of owner keys.
 var ownerSeed = maphash.MakeSeed()
 
-// ownerKey returns 32 bits of a hash of the owner, 32 bits of a hash of the session, and the token. So
-// the holders with one name share a prefix, and those that also have one session share a longer one.
+// ownerKey concatenates a 32-bit hash of the owner, a 32-bit hash of the session, and the token. Holders with
+// the same owner thus share a prefix, and a longer one if they also share the session.
 func ownerKey(owner, session string, token uint64) trieKey {
 	return trieKey{maphash.String(ownerSeed, owner)<<32 | maphash.String(ownerSeed, session)>>32, token}
 }
 
 func (h *holder) ownerKey() trieKey { return ownerKey(h.owner, h.session, h.token) }
 
-// holdersOf returns the set of holders whose tokens ascend. It may keep the slice.
+// holdersOf builds a set from holders sorted by token. It may retain the slice.
 func holdersOf(list ...*holder) holders {
 	if len(list) <= fewHolders {
 		return holders{few: list}
@@ -184,8 +184,8 @@ func (s holders) byOwner(owner, session string) (found *holder) {
 	return found
 }
 
-// byName returns the oldest holder with an owner name, whatever its session, or nil. It visits all
-// holders with the name, of which a node list has one.
+// byName returns the oldest holder with the given owner name in any session, or nil. It visits every holder of
+// that name; a node list has only one.
 func (s holders) byName(owner string) (found *holder) {
 	if s.many == nil {
 		return s.firstOfFew(func(h *holder) bool { return h.owner == owner })
@@ -206,7 +206,7 @@ func (s holders) firstOfFew(match func(*holder) bool) *holder {
 	return nil
 }
 
-// add adds a holder. Its token has to be higher than those of all others.
+// add adds a holder. Its token must be higher than those of all others.
 func (s *holders) add(h *holder) {
 	if s.many == nil {
 		*s = holdersOf(append(slices.Clip(s.few), h)...)
@@ -234,8 +234,8 @@ func (s *holders) remove(h *holder) {
 	}
 }
 
-// edit replaces a holder of the set by a changed copy, and returns the copy. The function change must
-// not change the token, the owner or the session.
+// edit replaces old with a copy modified by change, and returns the copy. change must not modify the token,
+// owner or session.
 func (s *holders) edit(old *holder, change func(h *holder)) *holder {
 	h := *old
 	change(&h)
@@ -253,7 +253,7 @@ func (s *holders) edit(old *holder, change func(h *holder)) *holder {
 	return &h
 }
 
-// editAll replaces each holder by a changed copy, in order. The tokens have to ascend afterwards, too.
+// editAll replaces each holder with a copy modified by change, in order. Tokens must remain in ascending order.
 func (s *holders) editAll(change func(h *holder)) {
 	list := make([]*holder, 0, s.len())
 	for old := range s.all {
@@ -264,8 +264,8 @@ func (s *holders) editAll(change func(h *holder)) {
 	*s = holdersOf(list...)
 }
 
-// diff calls f for each token that has another holder in next than in s. nil stands for no holder. If
-// next was derived from s, the cost depends on the number of changes, not on that of the holders.
+// diff calls f for each token whose holder differs between s and next, with nil for a missing holder. If next
+// was derived from s, the cost is proportional to the number of changes.
 func (s holders) diff(next holders, f func(was, is *holder)) {
 	if s.many != nil || next.many != nil {
 		diffTries(s.tokens(), next.tokens(), f)

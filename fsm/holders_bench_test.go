@@ -13,7 +13,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// must applies commands, each a line of words, in one entry, and returns the last reply.
+// must applies command lines in one entry, fails the test on an error or a nil array, and returns the last
+// reply.
 func (r *rig) must(lines ...string) resp.Value {
 	r.t.Helper()
 	calls := make([]command.Call, len(lines))
@@ -27,10 +28,10 @@ func (r *rig) must(lines ...string) resp.Value {
 	return replies[len(replies)-1]
 }
 
-// holderCycles add the nth holder of a key, use the grant and remove the holder, each in an entry of its own.
+// holderCycles each add one more holder to a key, use the grant and release it, with one entry per step.
 var holderCycles = []struct {
 	name    string
-	acquire string // with the number of the owner, and that of the session
+	acquire string // format string that takes the owner number and the session number
 	rest    func(r *rig, owner int, token string)
 }{
 	{"reference", "REF.ACQUIRE R owner-%d SESSION s%d@eu", func(r *rig, owner int, _ string) {
@@ -47,7 +48,7 @@ func renewAndRelease(r *rig, _ int, token string) {
 	r.run(callOf(0, "LOCK.RELEASE", "k", token))
 }
 
-// holderCycle returns a function that runs a cycle beside n-1 other holders, each with its own session.
+// holderCycle returns a function that runs one cycle on a key with n-1 other holders, each in its own session.
 func holderCycle(t testing.TB, kind, n int) (cycle func()) {
 	r, c := newRig(t), holderCycles[kind]
 	for i := range n {
@@ -63,8 +64,8 @@ func holderCycle(t testing.TB, kind, n int) (cycle func()) {
 	}
 }
 
-// BenchmarkHolders measures one more holder of a key. "of-100" is the ratio of processor time to that
-// with 100 holders. Both run in turns in the same heap, so that they share the machine's noise.
+// BenchmarkHolders measures a cycle on a key with n holders. The metric "of-100" is its CPU time relative to a
+// key with 100 holders. The two alternate in one process, so that noise affects both alike.
 func BenchmarkHolders(b *testing.B) {
 	for kind, c := range holderCycles {
 		for _, n := range []int{1, 10, maxHolders} {
@@ -125,7 +126,7 @@ func sessionWithReferences(t testing.TB, n, total int) *rig {
 	return r
 }
 
-// sessionEnds end the session s@eu as entries do below feature level 5, and from it on.
+// sessionEnds end the session s@eu in one entry, as below feature level 5, and incrementally, as from level 5.
 var sessionEnds = map[string]func(r *rig){
 	"at-once": func(r *rig) { r.must(endIt) },
 	"spread": func(r *rig) {
@@ -135,9 +136,9 @@ var sessionEnds = map[string]func(r *rig){
 	},
 }
 
-// BenchmarkSessionEnd reports the processor time for ending a session with 100,000 references, and its
-// ratio to that with 10,000: in a group that has 100,000 as well, and in one that has only these, and so
-// fits the processor's caches better. The garbage collector is off, because a run is shorter than its cycle.
+// BenchmarkSessionEnd reports the CPU time to end a session with 100,000 references, and its ratio to a session
+// with 10,000: both in a group with 100,000 references, and in a more cache-friendly group with only those
+// 10,000. The garbage collector is off, because a run is shorter than a GC cycle.
 func BenchmarkSessionEnd(b *testing.B) {
 	for name, end := range sessionEnds {
 		b.Run(name, func(b *testing.B) {

@@ -11,9 +11,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestHoldersMatchRelease replays a random log with up to hundreds of holders on a key. Replies,
-// digests, events, snapshots and backups must be those of release b77a793, which has computed the
-// checksums: its nodes may be in the same group.
+// The test replays a random log with up to hundreds of holders per key. Replies, digests, events, snapshots and
+// backups must match the checksums from release b77a793, whose nodes may share a group with this release.
 func TestHoldersMatchRelease(t *testing.T) {
 	for seed, want := range []uint64{0x891e96b4edc0c41c, 0x356354036f7cc9f6, 0xb354c5fcaf481c89} {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 57))
@@ -88,8 +87,8 @@ func TestHoldersMatchRelease(t *testing.T) {
 	}
 }
 
-// TestSessionEndWithoutNodeListMatchesRelease: releases fail to end a session if its last field in a
-// node list goes before another of its references, whose field a client has deleted.
+// Released versions fail to end a session if a client has deleted the field of one of its references, and
+// releasing another reference then deletes the node list. Replicas must reproduce that failure.
 func TestSessionEndWithoutNodeListMatchesRelease(t *testing.T) {
 	play(t, []any{
 		open, "+OK", "REF.ACQUIRE R a SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R b SESSION s@eu", "*2 :2 :#2", "HDEL phonon_R.nodelist b", ":1",

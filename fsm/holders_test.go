@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestHoldersMatchSlice applies random changes to a set and to a plain slice. It checks earlier
-// versions, too, because a change must not affect them.
+// The test applies the same random updates to a holder set and to a plain slice. It also rechecks earlier
+// versions of the set, which updates must not affect.
 func TestHoldersMatchSlice(t *testing.T) {
 	type version struct {
 		set  holders

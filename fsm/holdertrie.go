@@ -9,12 +9,12 @@ import (
 // trie is empty. A node is immutable: a change copies the nodes on the path to one leaf. The shape
 // depends on the keys alone, so two versions can be compared without visiting the nodes that they share.
 type trie struct {
-	key    trieKey // of a branch, only the digits before its depth count
-	holder *holder // of a leaf; nil if the trie is only a set of keys
+	key    trieKey // in a branch, only the digits before its depth are significant
+	holder *holder // in a leaf; nil if the trie stores only keys
 	branch *branch // nil for a leaf
 }
 
-// branch has at least two children.
+// branch is the inner part of a trie node. It has at least two children.
 type branch struct {
 	depth    int // the first digit in which the keys of the children differ
 	expiries expiries
@@ -43,7 +43,7 @@ func (k trieKey) common(o trieKey) int {
 	return halfDigits + bits.LeadingZeros64(k[1]^o[1])/digitBits
 }
 
-// expiries summarizes when some grants expire, in ms of the cluster clock.
+// expiries summarizes the expiry times of a set of grants, in cluster clock ms.
 type expiries struct {
 	first, last int64 // of the grants that expire, 0 if none does
 	never       bool  // some grant does not expire
@@ -102,7 +102,7 @@ func (b *branch) summarize() {
 	}
 }
 
-// buildTrie returns the trie of leaves that are sorted by their keys, which are distinct.
+// buildTrie builds a trie from leaves that are sorted by key, without duplicates.
 func buildTrie(leaves []*trie) *trie {
 	switch len(leaves) {
 	case 0:
@@ -124,7 +124,7 @@ func buildTrie(leaves []*trie) *trie {
 	return newBranch(key, &b)
 }
 
-// under returns the subtree of the keys that begin with the first digits of key.
+// under returns the subtree whose keys match key in the given number of leading digits.
 func (n *trie) under(key trieKey, digits int) *trie {
 	for n != nil && n.depth() < digits {
 		n = n.branch.children[key.digit(n.branch.depth)]
@@ -135,7 +135,7 @@ func (n *trie) under(key trieKey, digits int) *trie {
 	return n
 }
 
-// with returns the trie with a leaf, which replaces one with the same key.
+// with returns a copy of the trie with leaf added, replacing any leaf with the same key.
 func (n *trie) with(leaf *trie) *trie {
 	if n == nil {
 		return leaf
@@ -152,7 +152,7 @@ func (n *trie) with(leaf *trie) *trie {
 	return n.withChild(digit, n.branch.children[digit].with(leaf))
 }
 
-// without returns the trie without a key, which it has to contain.
+// without returns a copy of the trie without key, which must be present.
 func (n *trie) without(key trieKey) *trie {
 	if n.branch == nil {
 		return nil
@@ -174,13 +174,13 @@ func (n *trie) without(key trieKey) *trie {
 	return n.withChild(digit, child)
 }
 
-// withChild returns a copy of a branch with another child.
+// withChild returns a copy of a branch with one child replaced.
 func (n *trie) withChild(digit int, child *trie) *trie {
 	c := newBranch(n.key, n.branch)
 	b := c.branch
 	was, is := b.children[digit].expiries(), child.expiries()
 	b.children[digit] = child
-	if is.merge(was) == is { // no bound is lost, so the other children need not be read
+	if is.merge(was) == is { // the new child's range contains the old one's, so the siblings need not be rescanned
 		b.expiries = b.expiries.merge(is)
 	} else {
 		b.summarize()
@@ -220,7 +220,7 @@ func (n *trie) edge(highest bool) *trie {
 	return n
 }
 
-// diffTries calls f for each key under which two tries have different holders. nil stands for no holder.
+// diffTries calls f for each key whose holder differs between a and b, with nil for a missing holder.
 func diffTries(a, b *trie, f func(was, is *holder)) {
 	switch {
 	case a == b:
@@ -242,7 +242,7 @@ func diffTries(a, b *trie, f func(was, is *holder)) {
 	}
 }
 
-// part returns the subtree of the keys that have a digit at a position, which must not exceed the depth.
+// part returns the subtree whose keys have the given digit at position, which must not exceed the depth.
 func (n *trie) part(position, digit int) *trie {
 	switch {
 	case n.depth() == position:

@@ -26,8 +26,8 @@ var (
 	errCorruptSketch = resp.Err("INVALIDOBJ Corrupted HLL object detected")
 )
 
-// getSketch returns the HyperLogLog under a key, or nil if the key does not exist. It has the memory of the state: see
-// [hyperloglog.View].
+// getSketch returns the HyperLogLog under a key, or nil if the key does not exist. The result aliases the
+// stored string: see [hyperloglog.View].
 func getSketch(v *View, key []byte) (s hyperloglog.Sketch, fault resp.Value) {
 	text, found, ok := getString(v, key)
 	switch {
@@ -63,7 +63,7 @@ func pfaddCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Flag(changed)
 }
 
-// editSketch returns a copy for changes, and a new HyperLogLog for nil.
+// editSketch returns a writable copy of s, or a new HyperLogLog if s is nil.
 func editSketch(s hyperloglog.Sketch) hyperloglog.Sketch {
 	if s == nil {
 		return hyperloglog.New()
@@ -92,7 +92,8 @@ func pfaddRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.Int(0), true
 }
 
-// pfcountCmd does not store the estimate in the value, as Redis does: a read changes nothing.
+// pfcountCmd implements PFCOUNT. Unlike Redis, it does not cache the estimate in the value, because reads must
+// not modify the state.
 func pfcountCmd(v *View, args [][]byte) resp.Value {
 	if len(args) > 2 {
 		values, _, fault := unite(v, args[1:])
@@ -115,7 +116,7 @@ func pfcountCmd(v *View, args [][]byte) resp.Value {
 	return resp.Int64(n)
 }
 
-// unite returns the union of the HyperLogLogs under some keys, and whether any of them has the dense form.
+// unite returns the union of the HyperLogLogs under some keys, and whether any of them has the dense encoding.
 // Keys that do not exist add nothing.
 func unite(v *View, keys [][]byte) (values hyperloglog.Values, dense bool, fault resp.Value) {
 	for _, key := range keys {
@@ -147,7 +148,8 @@ func pfmergeCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// pfdebugCmd stores the HyperLogLog in the dense form unless pfdebugRefuse has a reason not to.
+// pfdebugCmd handles the PFDEBUG calls that convert a HyperLogLog to the dense encoding. pfdebugNoOp handles
+// all others.
 func pfdebugCmd(t *Tx, args [][]byte) resp.Value {
 	if reply, ok := pfdebugRefuse(&t.View, args); ok {
 		return reply
@@ -163,8 +165,8 @@ func pfdebugCmd(t *Tx, args [][]byte) resp.Value {
 	return registersOf(s)
 }
 
-// pfdebugRefuse replies to a PFDEBUG that leaves the value as it is. GETREG changes the form, as it does in
-// Redis.
+// pfdebugNoOp replies to a PFDEBUG that leaves the value unchanged. As in Redis, GETREG converts a sparse value
+// to dense.
 func pfdebugRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	s, fault := getSketch(v, args[2])
 	switch op := args[1]; {
@@ -195,7 +197,7 @@ func pfdebugRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.Err("ERR Unknown PFDEBUG subcommand '" + string(args[1]) + "'"), true
 }
 
-// registersOf returns the registers of a HyperLogLog in the dense form, which is never corrupted.
+// registersOf returns the registers of a HyperLogLog in the dense encoding, which is never corrupted.
 func registersOf(s hyperloglog.Sketch) resp.Value {
 	var values hyperloglog.Values
 	if values.Include(s) != nil {

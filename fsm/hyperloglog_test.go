@@ -10,8 +10,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestSketchesAreThoseOfRedis compares the stored strings byte for byte, while random elements take them from empty to
-// dense. PFCOUNT with one key would change the string in Redis, so it comes last.
+// The test compares the stored strings byte for byte while random elements grow them from empty to dense.
+// Single-key PFCOUNT comes last, because it modifies the string in Redis.
 func TestSketchesAreThoseOfRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	for seed := range uint64(12) {
@@ -53,7 +53,7 @@ func TestSketchesAreThoseOfRedis(t *testing.T) {
 		for _, k := range keys {
 			same("PFCOUNT", k)
 			counted := redis.must(t, "GET", k)
-			if counted.Kind != resp.Nil { // with the estimate that Redis has stored
+			if counted.Kind != resp.Nil { // the value includes the estimate that Redis has cached
 				r.do("SET", k, counted.Str)
 				same("PFCOUNT", k)
 				same("PFADD", k, fmt.Sprint("new ", seed))
@@ -63,7 +63,7 @@ func TestSketchesAreThoseOfRedis(t *testing.T) {
 	}
 }
 
-// TestSketchesAreCopiedForChanges: whoever has read a value, such as a snapshot that is being written, keeps that value.
+// A reader that holds a HyperLogLog, such as a snapshot being written, must not see later writes.
 func TestSketchesAreCopiedForChanges(t *testing.T) {
 	for _, elements := range []int{20, 5000} { // sparse and dense
 		r := newRig(t)

@@ -14,8 +14,8 @@ type Image struct {
 	expireAt int64 // deadline in Unix ms, 0 for never
 }
 
-// Image returns the value of a key. ok is false if the key does not exist or has expired. The
-// caller holds off Apply.
+// Image returns the current value of a key. ok is false if the key does not exist or has expired. It must not
+// run concurrently with Apply.
 func (m *Machine) Image(db int, key string) (i Image, ok bool) {
 	n := m.ks[db].keys.get([]byte(key))
 	if n == nil || m.expired(&n.val) {
@@ -32,8 +32,8 @@ func (m *Machine) imageOf(e *record) Image {
 	return i
 }
 
-// Images calls f for at least count keys of a database from a cursor on, if there are that many. It
-// returns the next cursor, 0 at the end. The caller holds off Apply.
+// Images calls f for a page of about count keys of a database, starting at cursor. It returns the next cursor,
+// or 0 at the end. It must not run concurrently with Apply.
 func (m *Machine) Images(db int, cursor uint64, count int, f func(key string, i Image)) (next uint64) {
 	return m.ks[db].keys.scan(cursor, count, func(key string, e record) {
 		if !m.expired(&e) {
@@ -42,9 +42,9 @@ func (m *Machine) Images(db int, cursor uint64, count int, f func(key string, i 
 	})
 }
 
-// DeletedSince reports whether any key of a database may have been deleted after a version of the
-// state. It may return true for a deletion in another database, because databases share these
-// versions. The caller holds off Apply.
+// DeletedSince reports whether any key of a database may have been deleted after state version since. Databases
+// share the deletion table, so a deletion in another database can cause a false positive. It must not run
+// concurrently with Apply.
 func (m *Machine) DeletedSince(db int, since uint64) bool {
 	for _, version := range m.deletions.byHash {
 		if version > since {
@@ -54,9 +54,9 @@ func (m *Machine) DeletedSince(db int, since uint64) bool {
 	return m.ReplacedSince(db, since)
 }
 
-// ReplacedSince reports whether a database may have been emptied or swapped after a version of the
-// state. It returns true if this has happened to any database, because SWAPDB notes only the
-// databases that get keys. The caller holds off Apply.
+// ReplacedSince reports whether a database may have been flushed or swapped after state version since. It
+// checks all databases, because SWAPDB records only those that receive keys. It must not run concurrently with
+// Apply.
 func (m *Machine) ReplacedSince(_ int, since uint64) bool {
 	for _, version := range m.deletions.byDatabase {
 		if version > since {
@@ -77,10 +77,10 @@ func (i Image) Len() int {
 	return i.obj().len()
 }
 
-// Bytes returns about how much memory the value takes, in bytes.
+// Bytes estimates the memory of the value, in bytes.
 func (i Image) Bytes() int64 { return i.record.size() }
 
-// size returns about how much memory the value takes, in bytes.
+// size estimates the memory of the value, in bytes.
 func (e *record) size() int64 {
 	if e.isString() {
 		return int64(len(e.str()))
@@ -88,21 +88,21 @@ func (e *record) size() int64 {
 	return e.obj().bytes()
 }
 
-// Version returns the version of the key, which every change of the key raises.
+// Version returns the key's version, which increases with every write to the key.
 func (i Image) Version() uint64 { return i.revision.version() }
 
 // ExpireAt returns the Unix time in ms at which the key expires, 0 for never.
 func (i Image) ExpireAt() int64 { return i.expireAt }
 
-// Held reports whether the key has holders (of a lock, of permits or of references), or is a string
-// with a time to live that was stored with SET NX or a similar command, and so probably a lock.
+// Held reports whether the key has holders (of a lock, permits or references), or is probably a lock: a string
+// with a TTL that was stored by SET NX or a similar command.
 func (i Image) Held() bool { return i.record.held() }
 
 func (e *record) held() bool { return e.lock() != nil || e.plain() != nil && e.deadline() != 0 }
 
-// Elements returns the elements of the value, for comparisons: the fields of a hash with their
-// values, the members of a sorted set with their scores as Redis prints them, the elements of a
-// list or set, or a string itself. Of a stream they are the id, the names and the values of each entry.
+// Elements yields the value's contents for comparison: field and value for a hash, member and formatted score
+// for a sorted set, each element of a list or set, or the string itself. For a stream it yields the id, field
+// names and values of each entry.
 func (i Image) Elements() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		switch o := i.obj().(type) {
@@ -164,11 +164,11 @@ func (i Image) Build(key string) iter.Seq[[]any] {
 	}
 }
 
-// Limits of the commands that create a value: Redis does nothing else while it executes a command.
+// Size limits for the commands that Build generates, because each one blocks the target Redis while it runs.
 const (
 	buildBytes    = 64 << 10
 	buildElements = 512
-	buildString   = 128 << 10 // bytes of a string; Redis stores it quickly, but it also has to cross a slow link
+	buildString   = 128 << 10 // bytes per string command; cheap for Redis, but the network may be slow
 )
 
 func (i Image) buildString(key string, yield func([]any) bool) {
@@ -184,7 +184,7 @@ func (i Image) buildString(key string, yield func([]any) bool) {
 	}
 }
 
-// builder combines elements into commands.
+// builder batches elements into commands.
 type builder struct {
 	key     string
 	yield   func([]any) bool
@@ -195,7 +195,8 @@ type builder struct {
 	bytes    int
 }
 
-// add adds an element, in the form of the arguments that the command name needs for it.
+// add appends the arguments for one element to the current command, or starts a new command with the given
+// name.
 func (b *builder) add(name string, args ...string) {
 	size := 0
 	for _, a := range args {
@@ -214,7 +215,7 @@ func (b *builder) add(name string, args ...string) {
 	b.bytes += size
 }
 
-// flush yields the command that has been collected.
+// flush yields the current command.
 func (b *builder) flush() {
 	if b.elements > 0 && !b.stopped {
 		b.stopped = !b.yield(b.command)

@@ -7,14 +7,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// A command may change a covered key only in an entry that declares an intent for its bucket.
-// [Tx.missingIntents] checks that for each commit, so commands need not know about local reads. A request
-// that fails the check changes nothing, and has the status [NoIntent].
+// A command may write an everywhere key only in an entry that declares a write intent for the key's bucket.
+// [Tx.missingIntents] enforces this on each commit, so commands need not be aware of local reads. A request
+// that fails the check changes nothing, and gets the status [NoIntent].
 
-// DeclareIntents is the command with which an entry begins if it may change covered keys.
+// DeclareIntents is the command that comes first in an entry that may write everywhere keys.
 const DeclareIntents = "everywhere.intents"
 
-// errNoIntent is the reply to a call that failed the check after its request had changed something.
+// errNoIntent is the reply to a call that lacks a write intent, if an earlier call of its request has already
+// written.
 var errNoIntent = resp.Err("TRYAGAIN the command changes a key that is read in every region, and was not applied")
 
 func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
@@ -26,7 +27,8 @@ func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// checksIntents reports whether commits need intents. Those of a fork do not: no replica sees them.
+// checksIntents reports whether commits need write intents. Speculative commits do not, because no reader sees
+// them.
 func (m *Machine) checksIntents() bool { return m.everywhere.guarded && !m.forked }
 
 // missingIntents returns the buckets that the staged changes touch, and that the entry has not declared.
@@ -42,7 +44,7 @@ func (t *Tx) missingIntents() (missing Buckets) {
 	c := m.Coverage()
 	for i := range t.keys {
 		key := []byte(t.keys[i].key)
-		// No replica reads a key that is on its way into the group or out of it.
+		// No replica serves reads of a key in mid-migration, so such a key needs no intent.
 		if b, covered := c.bucket(key); covered && !m.intents.Has(b) && m.moves.has(m.cfg.Group, key) {
 			missing = missing.Add(b)
 		}
@@ -50,9 +52,9 @@ func (t *Tx) missingIntents() (missing Buckets) {
 	return missing
 }
 
-// missingForRequest returns the intents that a request with several writes lacks. A commit can roll back only
-// its own call, so these requests are checked as a whole before the first one. A command that names keys changes
-// only keys with their tags, as routing also assumes. Other commands are tried on a copy of the state.
+// missingForRequest returns the write intents that a request with several calls lacks. Only a single call can
+// be rolled back, so such requests are checked up front. A command with key arguments writes only keys with the
+// same tags, as routing also assumes. Commands without keys are dry-run on a clone.
 func (m *Machine) missingForRequest(calls []command.Call) (missing Buckets) {
 	if !m.checksIntents() || len(calls) < 2 || m.intents.Covers(AllKeys) {
 		return nil
@@ -100,7 +102,7 @@ func (c *Coverage) addKeys(s Buckets, keys [][]byte) Buckets {
 	return s
 }
 
-// Predict returns the buckets that calls will probably change. A wrong result costs time, not consistency.
+// Predict returns the buckets that calls are likely to write. A misprediction costs a retry, but is safe.
 func (c *Coverage) Predict(calls []command.Call) (s Buckets) {
 	var buf [8][]byte
 	for _, call := range calls {
@@ -116,8 +118,8 @@ func (c *Coverage) Predict(calls []command.Call) (s Buckets) {
 	return s
 }
 
-// SessionBuckets returns the buckets of the covered keys that the next entry releases if it ends or drains a
-// session. The caller holds off Apply.
+// SessionBuckets returns the buckets of the everywhere keys that the next entry would release by ending or
+// draining a session. It must not run concurrently with Apply.
 func (m *Machine) SessionBuckets(id string) (s Buckets) {
 	if c := m.Coverage(); !c.Empty() {
 		m.SessionKeys(id, DrainLimit, func(_ int, key string) { s = c.addKeys(s, [][]byte{[]byte(key)}) })

@@ -17,7 +17,7 @@ func parseCalls(lines ...string) (calls []command.Call) {
 	return calls
 }
 
-// guardedRig returns a rig that covers the prefix "c:", after the given commands.
+// guardedHarness runs the setup commands, and then makes "c:" a read-everywhere prefix.
 func guardedRig(t *testing.T, setup ...string) *rig {
 	r := newRig(t)
 	for _, c := range parseCalls(setup...) {
@@ -53,7 +53,7 @@ func TestRequestWithoutIntentChangesNothing(t *testing.T) {
 	for _, tc := range []struct {
 		kind  RequestKind
 		calls []string
-		keys  []string // nil for all
+		keys  []string // nil means all keys
 	}{
 		{Run, []string{"SET c:a 2"}, []string{"c:a"}},
 		{Run, []string{"GET plain", "LPOP c:list"}, []string{"c:list"}},
@@ -73,7 +73,7 @@ func TestRequestWithoutIntentChangesNothing(t *testing.T) {
 				want = r.bucketsOf(tc.keys...)
 			}
 			req, version := r.nextRequest(tc.kind, tc.calls...), r.m.StateVersion()
-			r.applyWith(want) // an intent holds only for its own entry
+			r.applyWith(want) // an intent is valid only within its own entry
 			out := r.applyWith(r.bucketsOf("c:other"), req)[0]
 			if out.Status != NoIntent || !slices.Equal(out.Missing, want) || r.m.StateVersion() != version {
 				t.Fatalf("outcome %+v, want the intents %v; %d changes", out, want, r.m.StateVersion()-version)
@@ -96,7 +96,8 @@ func TestWaiterWithoutIntentIsNotServed(t *testing.T) {
 	wantReply(t, r.applyWith(out[0].Missing, wait)[0].Replies[0], resp.Str("a"))
 }
 
-// TestReleasedPrefixesNeedNoIntent: the logs of b77a793 have the effect that they had, and its prefixes are not read locally.
+// Logs written by release b77a793 must keep their effect, and the prefixes that they set must not be read
+// locally.
 func TestReleasedPrefixesNeedNoIntent(t *testing.T) {
 	r := newRig(t)
 	r.do("everywhere.set", "0", "c:")
@@ -131,7 +132,7 @@ func TestLocalReadRecordsEveryLookup(t *testing.T) {
 	}
 }
 
-// TestBeginOfAMoveNeedsAllIntents: a replica that does not know of a move would take the keys that are to come for deleted.
+// A replica that is unaware of a migration would report the incoming keys as missing.
 func TestBeginOfAMoveNeedsAllIntents(t *testing.T) {
 	r := guardedRig(t)
 	r.m.cfg.Places = func(string) (Places, error) { return nil, nil }
@@ -140,7 +141,7 @@ func TestBeginOfAMoveNeedsAllIntents(t *testing.T) {
 		t.Fatalf("outcome: %+v", out)
 	}
 	wantReply(t, r.applyWith(Buckets{AllKeys}, begin)[0].Replies[0], resp.OK)
-	wantReply(t, r.do("move.begin", "1", "places"), resp.OK) // a repetition changes nothing
+	wantReply(t, r.do("move.begin", "1", "places"), resp.OK) // a duplicate changes nothing, so it needs no intent
 	if r.m.StateVersion() != version {
 		t.Error("the begin of a move has changed the version of the state")
 	}

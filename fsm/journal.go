@@ -9,11 +9,11 @@ const (
 	sessionEnded = "session-ended"
 )
 
-// LockEvent says that a lock, permits, a reference or a completion was granted or lost, or that a
-// session has ended.
+// LockEvent records that a lock, permits, a reference or a completion was granted or lost, or that a session
+// ended.
 type LockEvent struct {
 	Index   uint64 // number of the event in the group, from 1
-	Wall    int64  // the time of day, unix ms
+	Wall    int64  // wall time, in Unix ms
 	Event   string
 	DB      int
 	Key     string
@@ -24,16 +24,15 @@ type LockEvent struct {
 	Held    int64 // ms since the grant, -1 if unknown
 }
 
-// journalSize is the highest number of events that the journal keeps. journalBytes limits the total
-// length of their strings, because clients choose how long these are.
+// journalSize limits the number of events in the journal. journalBytes limits the total length of their
+// strings, which clients control.
 const (
 	journalSize  = 16384
 	journalBytes = 16 << 20
 )
 
-// journal keeps the latest lock events for EVENTS. A snapshot contains only the index of the last
-// event. So a replica that was restored from a snapshot does not have the events before the
-// snapshot.
+// journal keeps the most recent lock events for EVENTS. Snapshots store only the index of the last event, so a
+// replica restored from a snapshot lacks all earlier events.
 type journal struct {
 	last  uint64      // index of the last event
 	base  uint64      // index of the last event before the journal was created
@@ -76,8 +75,7 @@ func (j *journal) at(index uint64) *LockEvent { return &j.kept[(index-j.base-1)%
 
 func (e *LockEvent) bytes() int { return len(e.Key) + len(e.Owner) + len(e.Session) + len(e.Reason) }
 
-// addLockEvent records an event about a holder of a key. The journal gets the event when the
-// command commits.
+// addLockEvent stages an event about a holder of a key. It is added to the journal on commit.
 func (t *Tx) addLockEvent(event string, key []byte, h *holder, reason string) {
 	held := int64(-1)
 	if h.since != 0 {
@@ -89,13 +87,13 @@ func (t *Tx) addLockEvent(event string, key []byte, h *holder, reason string) {
 	})
 }
 
-// LockEvents calls f, in order, for each event that is kept and has a higher index than the
-// argument since. The caller holds off Apply.
+// LockEvents calls f, in order, for each retained event with an index above since. It must not run concurrently
+// with Apply.
 func (m *Machine) LockEvents(since uint64, f func(*LockEvent)) {
 	for i := max(since+1, m.journal.first); i <= m.journal.last; i++ {
 		f(m.journal.at(i))
 	}
 }
 
-// LastLockEvent returns the index of the last event. The caller holds off Apply.
+// LastLockEvent returns the index of the last event. It must not run concurrently with Apply.
 func (m *Machine) LastLockEvent() uint64 { return m.journal.last }

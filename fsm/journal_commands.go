@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Nodes call these commands to answer EVENTS and LOCK.TOP.
+// Internal commands with which nodes implement EVENTS and LOCK.TOP.
 var journalCommands = group("lock",
 	read("told", -4, 0, toldCmd, "key|prefix* since count [milliseconds]", "Lists the lock events of keys after an index, or waits for the next event.").
 		flags(command.Internal|command.Tail),
@@ -27,13 +27,12 @@ func hottestCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(v.m.cfg.Hottest(int(min(n, math.MaxInt32)))...)
 }
 
-// compacted is the beginning of the error for a client that asks for events that are no longer
-// kept.
+// compacted is the prefix of the error reply for events that the journal has dropped.
 const compacted = "COMPACTED "
 
-// toldCmd searches the events after an index for those about the given keys. It replies with the
-// index of the last event that it has searched, followed by the events that it has found. If "$" is
-// given instead of an index, the reply has only the index of the last event.
+// lockEventsCmd implements the internal command TOLD, which returns the events after an index that match a key
+// pattern. The reply starts with the index of the last event scanned. For the index "$", it has only the index
+// of the latest event.
 func toldCmd(v *View, args [][]byte) resp.Value {
 	j := v.m.journal
 	if is(args[2], "$") {
@@ -44,7 +43,7 @@ func toldCmd(v *View, args [][]byte) resp.Value {
 	switch {
 	case !ok || !ok2 || since < 0 || count < 1:
 		return resp.ErrSyntax
-	case since == 0: // begin with the oldest event that is kept
+	case since == 0: // start at the oldest retained event
 		since = int64(j.first - 1)
 	case uint64(since) > j.last:
 		return resp.Err("ERR there was no such event: the last one is " + strconv.FormatUint(j.last, 10))
@@ -62,8 +61,8 @@ func toldCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(reply...)
 }
 
-// About reports whether the event matches a pattern. The pattern is a key, or a prefix with a star
-// after it. The end of a session is an event without a key. It matches only the pattern "*".
+// About reports whether the event matches pattern, which is a key or a prefix followed by "*". Session-end
+// events have no key, and match only "*".
 func (e *LockEvent) About(db int, pattern string) bool {
 	prefix, many := strings.CutSuffix(pattern, "*")
 	switch {
@@ -85,13 +84,13 @@ func (e *LockEvent) reply() resp.Value {
 	)
 }
 
-// HasLockEvents reports whether a call of the command "told" can be answered now, without waiting
-// for an event. The caller holds off Apply.
+// HasLockEvents reports whether a call of the internal command TOLD can return without waiting for a new event.
+// It must not run concurrently with Apply.
 func (m *Machine) HasLockEvents(c command.Call) bool {
 	since, ok := parseInt(c.Args[2])
 	if !ok || uint64(since) > m.journal.last || uint64(since) < m.journal.first-1 {
-		// Such a call never waits. If it has 0 or "$" instead of an index, the reply tells the
-		// caller from which index to go on. If it has any other number, the reply is an error.
+		// These calls never block: for the index 0 or "$" the reply gives the index to continue from, and any
+		// other out-of-range index is an error.
 		return true
 	}
 	for i := uint64(since) + 1; i <= m.journal.last; i++ {

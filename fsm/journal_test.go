@@ -8,8 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestJournalForgets checks that the journal drops the oldest events when it has too many, or when
-// their strings are too long.
+// The journal must drop its oldest events when it exceeds either the count limit or the byte limit.
 func TestJournalForgets(t *testing.T) {
 	for _, tt := range []struct {
 		name         string

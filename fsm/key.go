@@ -110,8 +110,8 @@ func (t *Tx) rename(key, to []byte, e record) {
 	t.notify(EventGeneric, "rename_to", to)
 }
 
-// overwriteIn is putIn for commands that in Redis delete a key before they store it: there is an
-// event for a new key, even if the key existed.
+// overwriteIn is putIn for commands that Redis implements as delete and add: it emits the "new" event even if
+// the key existed.
 func (t *Tx) overwriteIn(db int, key []byte, e record) {
 	if t.findIn(db, key) != nil {
 		t.notifyIn(db, EventNew, "new", key)
@@ -119,7 +119,7 @@ func (t *Tx) overwriteIn(db int, key []byte, e record) {
 	t.putIn(db, key, e)
 }
 
-// ParseDB reads the number of a database. fault is the error reply if it is invalid.
+// ParseDB parses the number of a database. fault is the error reply if it is invalid.
 func ParseDB(arg []byte) (db int, fault resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
@@ -207,8 +207,7 @@ func flushallCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// validFlush accepts ASYNC and SYNC. They make no difference, because deleting a whole database
-// takes no time.
+// validFlush accepts ASYNC and SYNC. They are equivalent here, because flushing a database does not block.
 func validFlush(args [][]byte) bool {
 	return len(args) == 0 || len(args) == 1 && (is(args[0], "ASYNC") || is(args[0], "SYNC"))
 }
@@ -218,8 +217,7 @@ func timeCmd(v *View, _ [][]byte) resp.Value {
 	return resp.Strs(strconv.FormatInt(ms/1000, 10), strconv.FormatInt(ms%1000*1000, 10))
 }
 
-// randomkeyTries is how often RANDOMKEY draws a key before it gives up and searches for the first
-// key that has not expired.
+// randomkeyTries is the number of random picks after which RANDOMKEY falls back to the first unexpired key.
 const randomkeyTries = 100
 
 func randomkeyCmd(v *View, _ [][]byte) resp.Value {

@@ -10,16 +10,16 @@ import (
 // Databases is the number of databases that clients can choose from with SELECT.
 const Databases = 16
 
-// record is what the key space holds under a key. It is immutable: a command replaces it. There may be many millions, so a record
-// has no room for what most keys do not need.
+// record is the value and metadata of a key. It is immutable: commands replace it. There may be many millions,
+// so rarely used fields live in [extras].
 type record struct {
 	value
-	more     *extras  // nil if all of it is zero
-	revision revision // version of the key, and how its string was made
-	token    uint64   // of a string without a lock record, its fencing token; of a node list, its generation
+	more     *extras  // nil if all its fields are zero
+	revision revision // version of the key, and how its string was written
+	token    uint64   // fencing token of a string without a lock record; generation of a node list
 }
 
-// extras is what most keys do not have. It is immutable, and records share it.
+// extras holds the optional fields of a record. It is immutable, and may be shared between records.
 type extras struct {
 	deadline int64      // cluster clock in ms after which the key is expired, 0 for never
 	lock     *lock      // holders, if LOCK.ACQUIRE or a similar command has granted the key
@@ -65,20 +65,20 @@ func (e *record) setPlain(p *plainLock) {
 	e.setExtras(x)
 }
 
-// object is a value that is not a string. Objects are copy-on-write: to change an object, call its
-// method edit, change the result, and store that.
+// object is any value other than a string. Objects are copy-on-write: call edit, modify the result, and store
+// it.
 type object interface {
 	kind() kind
 	len() int
-	// bytes returns about how much memory the object takes.
+	// bytes estimates the memory of the object.
 	bytes() int64
-	// encode writes the elements to a snapshot. Their number is written before.
+	// encode writes the elements to a snapshot. The caller has written their count.
 	encode(e *encoder)
 	// encoding returns the reply of OBJECT ENCODING.
 	encoding(p *Packing) string
 }
 
-// kind is the type of a value, as snapshots number it.
+// kind is the type of a value. The numbers are part of the snapshot format.
 type kind byte
 
 const (
@@ -97,9 +97,8 @@ func (k kind) String() string {
 
 type keyspace [Databases]database
 
-// database holds keys, and indexes of them that it updates with each change. An empty database is
-// never changed: the first key replaces it by a new one (see makeWritable). So clones need not copy
-// empty databases.
+// database holds keys and their secondary indexes. An empty database is never modified: the first write
+// replaces it (see makeWritable), so clones can share empty databases.
 type database struct {
 	keys            *dict[record]
 	keyDeadlines    *btree.BTreeG[deadline] // when keys expire
@@ -109,7 +108,7 @@ type database struct {
 	streams         int             // keys that hold a stream
 }
 
-// deadline says when a key, or the grant of one of its holders, expires.
+// deadline is an entry of an expiry index: the time at which a key or one of its grants expires.
 type deadline struct {
 	at  int64
 	key string
@@ -156,7 +155,7 @@ func (d *database) makeWritable() {
 	}
 }
 
-// put stores e under a key. old is the key's present item, or nil.
+// put stores e under a key. old is the key's current item, or nil.
 func (d *database) put(key string, old *item[record], e record) {
 	d.makeWritable()
 	if old != nil && old.val.deadline() != 0 && old.val.deadline() != e.deadline() {
@@ -182,7 +181,8 @@ func (d *database) drop(old *item[record]) {
 	d.keys.drop(old.key)
 }
 
-// index updates the indexes, except those of deadlines, after the record of a key has changed from old to e. nil stands for no key.
+// index updates all indexes except keyDeadlines after a key's record has changed from old to e. A nil record
+// means that the key does not exist.
 func (d *database) index(key string, old, e *record) {
 	if old != nil && old.kind() == kindStream {
 		d.streams--
@@ -202,7 +202,7 @@ func (d *database) index(key string, old, e *record) {
 	}
 }
 
-// indexHolders does the same for the indexes of holders.
+// indexHolders is the part of index that updates holderDeadlines and sessionKeys.
 func (d *database) indexHolders(key string, old, e *record) {
 	if old != nil {
 		if at := old.firstExpiry(); at != 0 {
@@ -217,8 +217,8 @@ func (d *database) indexHolders(key string, old, e *record) {
 	d.sessionKeys.replace(key, old, e)
 }
 
-// isLock reports whether a key has a lock or semaphore that LOCK.ACQUIRE or a similar command has granted, or looks like a lock of
-// phonon, which is a string whose key ends with ".lock".
+// isLock reports whether a key has a lock record, or follows the phonon library's convention for locks: a
+// string whose key ends in ".lock".
 func (e *record) isLock(key string) bool {
 	return e.lock() != nil || e.isString() && strings.HasSuffix(key, ".lock")
 }

@@ -12,8 +12,8 @@ var lcsCommands = group("string",
 		lastKey(2, 1).since("7.0.0").complexity("O(N*M)"),
 )
 
-// maxLCSWork limits the product of the lengths of the two strings of LCS. LCS takes that many steps
-// and four times as many bytes of memory. Redis has a limit, too: 512 MB of memory by default.
+// maxLCSWork limits the product of the two string lengths in LCS, which takes that many steps and four bytes of
+// memory per step. Redis's own limit is 512 MB by default.
 const maxLCSWork = 16 << 20
 
 // lcsOptions are the options of LCS.

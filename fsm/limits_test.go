@@ -18,8 +18,7 @@ func TestStringsHaveAGreatestLength(t *testing.T) {
 	wantReply(t, r.do("STRLEN", "k"), resp.Int(MaxString))
 }
 
-// TestLongStringIsRestored checks that RESTORE accepts every string that SET has stored, even if it
-// is longer than MaxString.
+// RESTORE must accept every string that SET can store, even one longer than MaxString.
 func TestLongStringIsRestored(t *testing.T) {
 	r := newRig(t)
 	long := strings.Repeat("x", MaxString+1)
@@ -96,7 +95,7 @@ func TestScanVisitsEveryKeyThatStays(t *testing.T) {
 func TestEqualHashesShareAPlace(t *testing.T) {
 	d := newDict(hasher{1, 2}, func(n *item[int]) int64 { return int64(len(n.key) + n.val) })
 	h := d.hash.sum([]byte("a"))
-	// Nobody can find real collisions of 48 bits, so the test creates some by hand.
+	// 48-bit collisions are impractical to find, so build a collision chain by hand.
 	chain := insert(nil, "a", 1)
 	for i, key := range []string{"c", "b"} {
 		chain = insert(chain, key, i+2)
@@ -127,8 +126,7 @@ func TestEqualHashesShareAPlace(t *testing.T) {
 	}
 }
 
-// TestBitsHaveAGreatestOffset: an offset near 2^63 is refused, although the end of the integer there does
-// not fit into 64 bits.
+// An offset near 2^63 must be rejected too, although the end of the field overflows int64.
 func TestBitsHaveAGreatestOffset(t *testing.T) {
 	r := newRig(t)
 	last := 8*MaxString - 1

@@ -37,13 +37,12 @@ var listCommands = group("list",
 		numKeys(1).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 )
 
-// list is a list. Its elements have consecutive numbers that may start anywhere, even below 0: a
-// push at the head gives the next lower number, and a push at the tail the next higher one. So
-// every access takes logarithmic time.
+// list is the Redis list type, stored as a B-tree with consecutive integer keys that may be negative. LPUSH
+// takes the next lower key and RPUSH the next higher, so every access is O(log N).
 type list struct{ *listElems }
 
 type listElems struct {
-	head  int64 // number of the first element
+	head  int64 // tree key of the first element
 	bytes int64 // memory of the elements
 	tree  treeMap[int64, string]
 }
@@ -59,7 +58,7 @@ func (l list) len() int {
 
 func newList() list { return list{&listElems{tree: newTreeMap[int64, string](elementsDegree)}} }
 
-// edit returns a copy for changes: see [collection].
+// edit returns a writable copy: see [collection].
 func (l list) edit(t *Tx) list {
 	if l.listElems == nil {
 		return editing(t, newList())
@@ -71,7 +70,7 @@ func (l list) edit(t *Tx) list {
 
 func (l list) settle(keep bool) { l.tree.settle(keep, nil) }
 
-// end is an end of a list.
+// end selects the left or right end of a list.
 type end bool
 
 const (
@@ -139,7 +138,7 @@ func (l list) at(i int64) (string, bool) {
 	return l.tree.Get(l.head + i)
 }
 
-// each calls f for the elements from a position on until f returns false.
+// each calls f for the elements from a position onward until f returns false.
 func (l list) each(from int, f func(i int, element string) bool) {
 	if l.listElems == nil {
 		return

@@ -80,8 +80,7 @@ func lremCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(len(found))
 }
 
-// rebuild returns a new list. For each element of l, in order, f puts the elements that take its
-// place.
+// rebuild returns a new list. For each element of l, in order, f calls put with the elements that replace it.
 func (l list) rebuild(f func(i int, element string, put func(string))) list {
 	r := newList()
 	l.each(0, func(i int, element string) bool {

@@ -78,8 +78,7 @@ func lmpopCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.NullArray
 }
 
-// parsePopKeys reads the number of keys and the keys of LMPOP and ZMPOP. At least one argument
-// follows them.
+// parsePopKeys parses the number of keys and the keys of LMPOP and ZMPOP. At least one argument follows them.
 func parsePopKeys(args [][]byte) (keys, rest [][]byte, fault resp.Value) {
 	n, ok := parseInt(args[0])
 	switch {
@@ -91,7 +90,7 @@ func parsePopKeys(args [][]byte) (keys, rest [][]byte, fault resp.Value) {
 	return args[1 : 1+n], args[1+n:], resp.Value{}
 }
 
-// parsePopCount reads the option COUNT of LMPOP and ZMPOP.
+// parsePopCount parses the option COUNT of LMPOP and ZMPOP.
 func parsePopCount(args [][]byte) (count int64, fault resp.Value) {
 	count = 1
 	for i := 0; i < len(args); i += 2 {

@@ -5,22 +5,23 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Footprint is what a local read depends on.
+// Footprint describes the state that a local read depends on.
 type Footprint struct {
-	Index    uint64  // of the state that was read
+	Index    uint64  // Raft index of the state that was read
 	Buckets  Buckets // of all keys that were looked up, whether they exist or not
 	Deadline int64   // the cluster clock at which the first of these keys or grants expires, 0 for never
 }
 
-// localRead records the keys that commands look up, so that it also sees those that a call does not name.
+// localRead records every key that a local read looks up, including keys that are not among its arguments.
 type localRead struct {
 	Footprint
 	coverage Coverage
-	refused  bool // a key is not covered, or lives in another group
+	refused  bool // a key is not an everywhere key, or belongs to another group
 }
 
-// ReadLocal answers reading calls on any replica. ok is false if they depend on anything but covered keys of
-// this group. The replies are linearizable if the replica's lease allows the footprint. The caller holds off Apply.
+// ReadLocal executes reads on any replica. ok is false if they depend on anything but this group's everywhere
+// keys. The replies are linearizable if the replica's read lease covers the footprint. It must not run
+// concurrently with Apply.
 func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footprint, ok bool) {
 	r := &localRead{Footprint: Footprint{Index: m.index}, coverage: m.Coverage()}
 	if !r.coverage.guarded {
@@ -39,7 +40,7 @@ func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 	return replies, r.Footprint, true
 }
 
-// record notes the lookup of a key. n is nil if the key does not exist.
+// record adds a key lookup to the footprint. n is nil if the key does not exist.
 func (r *localRead) record(m *Machine, key []byte, n *item[record]) {
 	b, covered := r.coverage.bucket(key)
 	if !covered || !m.moves.has(m.cfg.Group, key) {

@@ -7,32 +7,30 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lock is the lock record of a key: who holds the key, and in which mode. Semaphores, references
-// and completions use the same kind of record. A stored record is never changed, only replaced.
+// lock is the lock record of a key: its holders and their mode. Semaphores, references and completions use it
+// too. A stored record is immutable.
 //
-// If a key is locked with LOCK.ACQUIRE, GET returns the owner's name, or the name of the oldest
-// holder if the lock is shared. So SET NX sees that the key exists, and a client that locks with
-// SET NX does not get the lock.
+// A key locked with LOCK.ACQUIRE is also a string: GET returns the owner, or the oldest holder of a shared
+// lock. So the lock excludes clients that lock with SET NX.
 //
-// A grant ends cleanly when its holder releases the lock or closes its session. It ends uncleanly
-// when it expires, when LOCK.FORCE ends it, or when the session ends without being closed. An
-// unclean end starts the lock's delay. If no holder is left, nobody can acquire the lock until the
-// delay is over, and the key is kept until then. DEL and SET remove the lock at once, without a
-// delay.
+// A grant ends cleanly when its holder releases it or closes its session. It ends uncleanly when it expires, is
+// revoked with LOCK.FORCE, or its session expires. An unclean end starts the lock delay: if no holder is left,
+// the key is kept and cannot be acquired until the delay is over. DEL and SET remove the lock immediately,
+// without a delay.
 type lock struct {
 	mode      mode
 	permanent bool  // semaphore: the key is kept even if nobody holds permits
 	limit     int64 // semaphore: the number of permits
-	delay     int64 // after an unclean end of a grant, nobody can acquire the free lock for this many ms
+	delay     int64 // lock delay: ms for which the lock stays unavailable after an unclean end
 	delayEnd  int64 // cluster clock in ms until which the key is kept even without holders
 	holders   holders
 
-	// The method seal computes firstExpiry and size from the holders.
+	// seal computes firstExpiry and size from the holders.
 	firstExpiry int64 // cluster clock at which the first grant expires, 0 for never
 	size        int64 // approximate memory in bytes
 }
 
-// mode says what the holders of a key have.
+// mode is the kind of grant that the holders of a key have.
 type mode byte
 
 const (
@@ -54,32 +52,30 @@ func (m mode) String() string {
 type holder struct {
 	owner    string
 	token    uint64 // fencing token of the grant
-	holds    int64  // lock: how many releases it takes to end the grant; semaphore: the number of permits
+	holds    int64  // lock: reentrancy count; semaphore: number of permits
 	since    int64  // cluster clock in ms at the time of the grant, 0 if unknown
 	until    int64  // cluster clock in ms at which the grant expires, 0 for never
 	renewals int64
 	meta     string
 	session  string // the grant ends when this session ends; "" for none
 	client   string // address and name of the client that asked for the grant
-	// Number of repeated calls: the owner already had the grant, sent another call for it, and got
-	// the same token. LOCK.UNDO and REF.UNDO are for a client that has disconnected before it got
-	// the reply. If this number is above 0, another call has got the same grant, so they only
-	// subtract 1 from the number. If it is 0, they end the grant.
+	// repeats counts the later calls by the same owner that returned this grant again. LOCK.UNDO and REF.UNDO,
+	// which compensate for a client that disconnected before its reply, decrement it, and release the grant
+	// only if it is 0.
 	again int64
 }
 
-// maxHolders limits the holders of a key, because DEL, EXPIRE and a move of the key handle all of them
-// in one entry. Replies depend on it, so all replicas need the same limit.
+// maxHolders limits the holders of a key, because DEL, EXPIRE and migration process all of them in one entry.
+// Replies depend on it, so it must be the same on all replicas.
 const maxHolders = 10_000
 
 var errHolders = resp.Err("ERR " + strconv.Itoa(maxHolders) + " hold it already")
 
 func (l *lock) isSemaphore() bool { return l.mode == semaphore }
 
-// lockUnder returns the lock or semaphore of a key, without the holders whose grants have expired.
-// A string without a lock record, such as one stored with SET NX, is returned as a lock, with the
-// string as the owner's name. The result found says whether the key exists. The result ok is false
-// if the key holds another type than a string.
+// lockAt returns the lock or semaphore of a key, without expired holders. A string without a lock record, such
+// as one stored by SET NX, is treated as a lock whose owner is the string's value. found reports whether the
+// key exists; ok is false if it is not a string.
 func (v *View) lockUnder(key []byte) (l lock, found, ok bool) {
 	e := v.find(key)
 	if e == nil {
@@ -89,7 +85,7 @@ func (v *View) lockUnder(key []byte) (l lock, found, ok bool) {
 	return l, true, ok
 }
 
-// lockIn is lockUnder for the record of a key.
+// lockIn is like lockAt for a record that was already looked up.
 func (v *View) lockIn(e *record) (l lock, ok bool) {
 	switch {
 	case !e.isString():
@@ -119,17 +115,16 @@ func (l lock) seal() *lock {
 	return &l
 }
 
-// startDelay starts the lock's delay after an unclean end of a grant. The argument at is the time
-// of that end on the cluster clock, in ms. While a shared lock still has holders, others can share
-// it in spite of the delay.
+// startDelay starts the lock delay after a grant has ended uncleanly at the given cluster clock time. A shared
+// lock that still has holders can be joined during the delay.
 func (l *lock) startDelay(at int64) {
 	if l.delay > 0 {
 		l.delayEnd = max(l.delayEnd, at+min(l.delay, math.MaxInt64-at))
 	}
 }
 
-// freeAt returns the time of the cluster clock at which the key expires, 0 for never. At that time
-// all grants and the delay after them are over.
+// freeAt returns the cluster clock time at which all grants and the lock delay are over and the key expires, or
+// 0 for never.
 func (l *lock) freeAt() int64 {
 	x := l.holders.expiries()
 	switch {
@@ -141,16 +136,14 @@ func (l *lock) freeAt() int64 {
 	return max(l.delayEnd, x.last+min(l.delay, math.MaxInt64-x.last))
 }
 
-// endAt returns the lock as EXPIRE or PERSIST leaves it. For EXPIRE, the argument at is the time of
-// the cluster clock at which all grants expire from now on. For PERSIST it is 0, and the grants
-// never expire.
+// endAt returns the lock after EXPIRE or PERSIST. at is the new expiry of all grants on the cluster clock, or 0
+// for PERSIST.
 //
-// After EXPIRE, a semaphore is kept until that time, even if nobody holds permits, and is no longer
-// permanent. A lock without holders is kept until that time, instead of until the end of its delay.
+// EXPIRE makes a semaphore non-permanent, and keeps it until at even without holders. It keeps a lock without
+// holders until at, instead of until the end of its delay.
 //
-// PERSIST makes a semaphore permanent if EXPIRE was used on it before. Otherwise PERSIST does not
-// change whether the semaphore is permanent. A lock without holders does not change: its key is
-// kept until the delay is over.
+// PERSIST makes a semaphore permanent if it had an expiry from EXPIRE, and otherwise leaves that flag as it is.
+// It does not affect a lock without holders, whose key is kept until the delay is over.
 func (l *lock) endAt(at int64) *lock {
 	c := *l
 	c.holders.editAll(func(h *holder) { h.until = at })
@@ -184,7 +177,7 @@ func (t *Tx) putLock(key []byte, l lock) {
 	t.stage(t.db, key, false, e)
 }
 
-// endGrant removes a holder. If the argument clean is false, the lock's delay starts.
+// endGrant removes a holder. An unclean end starts the lock delay.
 func (t *Tx) endGrant(key []byte, l lock, h *holder, clean bool) {
 	l.holders.remove(h)
 	if !clean {
@@ -242,9 +235,9 @@ func (d *snapshotReader) lock() *lock {
 	return l.seal()
 }
 
-// digestHolders is a limit: if a lock has at most this many holders, the digest covers all of them.
-// If it has more, the digest covers three things: the last holder, which is usually the new one;
-// the number of holders; and the fields that seal computes from all holders.
+// digestHolders is the number of holders up to which the digest covers each of them. Beyond it, the digest
+// covers only the last holder (usually the new one), the number of holders, and the aggregates that seal
+// computes.
 const digestHolders = 16
 
 func (d *digest) lock(l *lock) {

@@ -8,10 +8,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The commands for locks. A key has only one lock, whichever commands clients use for it. If a
-// string was stored with SET NX or by a lock script, these commands treat it as a lock that is
-// held. The fencing token is then the key's token. If LOCK.ACQUIRE has granted a lock, SET NX finds
-// a string under the key, and stores nothing.
+// The lock commands. They interoperate with SET NX and lock scripts: a string stored by those counts as a held
+// lock, with the key's token as its fencing token, and SET NX fails on a key granted by LOCK.ACQUIRE.
 var lockCommands = group("lock",
 	write(lockAcquire, -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
 		"Takes a lock for an owner, or waits for it: the fencing token, the time for which the owner holds the lock, and how often it has to release it; nil if another owner holds it.").
@@ -73,10 +71,8 @@ func parseToken(arg []byte) (token uint64, fault resp.Value) {
 	return token, fault
 }
 
-// findHolder returns the lock of a key, and the holder with a token. If no holder has
-// the token, the holder is nil, and the third result is the reply to the client. The reply is an
-// error if the token is not a number or the key holds another type. Otherwise it is the argument
-// lost: nil or 0, depending on the command.
+// findHolder returns the lock of a key, and its holder with the given token. If there is no such holder, h is
+// nil and none is the reply: an error for an invalid token or a key of the wrong type, and otherwise lost.
 func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, h *holder, none resp.Value) {
 	n, fault := parseToken(token)
 	if fault.IsError() {
@@ -110,8 +106,7 @@ func renewRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	return none, h == nil
 }
 
-// releaseKeys returns the keys after the token. The first key stands before the token, and is left
-// out.
+// releaseKeys returns the additional keys of LOCK.RELEASE, which follow the token.
 func releaseKeys(args [][]byte) [][]byte { return args[min(len(args), 3):] }
 
 func releaseCmd(t *Tx, args [][]byte) resp.Value {
@@ -148,8 +143,8 @@ func undoCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(0)
 }
 
-// release releases a key for the holder with a token. If the holder has acquired a reentrant lock
-// several times, it has to release the lock as many times: only the last release ends the grant.
+// release releases one hold of the grant with the given token. A reentrant lock must be released as many times
+// as it was acquired.
 func (t *Tx) release(key, token []byte) resp.Value {
 	l, h, none := findHolder(&t.View, key, token, resp.Null)
 	if h == nil {
@@ -206,7 +201,8 @@ func forceCmd(t *Tx, args [][]byte) resp.Value {
 	return t.force(args, true)
 }
 
-// force ends the grant that a valid call of LOCK.FORCE names. Its record has the owner only if withOwner is true.
+// force revokes the grant named by a validated LOCK.FORCE call. The audit record includes the owner only if
+// withOwner is true.
 func (t *Tx) force(args [][]byte, withOwner bool) resp.Value {
 	reason, _ := forceReason(args)
 	l, h, _ := findHolder(&t.View, args[1], args[2], resp.Int(0))

@@ -7,11 +7,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// To the state machine, any string is a lock whose owner is its value. Clients must see only those that were used as locks, and
-// a value only if they may read it. The client's node filters the replies, so that they stay the same in the log, and so that
-// leaders of older releases reveal nothing either.
+// The state machine treats any string as a lock whose owner is its value. Clients must see only strings that
+// were used as locks, and their values only with read access to the key. The client's node filters the replies,
+// so that logged replies stay unchanged, and leaders of older releases leak nothing either.
 
-// usedAsLock reports whether a string without a lock record counts as a lock. ifAbsent says that it has a [plainLock].
+// usedAsLock reports whether a string without a lock record counts as a lock. ifAbsent is true if it was stored
+// by SET NX or similar: see [plainLock].
 func usedAsLock(key, value string, ifAbsent bool) bool {
 	return len(value) <= maxOwner && (ifAbsent || strings.HasSuffix(key, ".lock"))
 }
@@ -19,8 +20,9 @@ func usedAsLock(key, value string, ifAbsent bool) bool {
 // errNoLock is the reply to a command that asks for the lock of an ordinary string.
 var errNoLock = resp.Err("WRONGTYPE the key holds an ordinary string, not a lock")
 
-// FilterLocks returns what a client may see of the reply to LOCK.INFO, SEM.INFO, LOCK.LIST, LOCK.TOP or LOCK.AUDIT. mayRead reports
-// whether it may read a key. The reply is not changed: the state may hold it for a retry.
+// FilterLocks redacts a reply to LOCK.INFO, SEM.INFO, LOCK.LIST, LOCK.TOP or LOCK.AUDIT for a client. mayRead
+// reports whether the client may read a key. reply is not modified, because the machine may have cached it for
+// retries.
 func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key string) bool) resp.Value {
 	if reply.IsError() || len(reply.Elems) == 0 {
 		return reply
@@ -33,9 +35,9 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 		text := clientOption(args)
 		return filterList(reply, func(l resp.Value) (resp.Value, bool) {
 			l, ok := listed(l)
-			return l, ok && (text == "" || mentions(l, text)) // or the option would search hidden values
+			return l, ok && (text == "" || mentions(l, text)) // recheck CLIENT, which could otherwise probe hidden values
 		})
-	case "lock.audit": // records of older releases have the value of any string
+	case "lock.audit": // audit records of older releases may contain any string's value
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
 			if !mayRead(a.Field("key").Str) {
 				a = withField(a, "owner", resp.Str(""))
@@ -49,7 +51,8 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 	return errNoLock
 }
 
-// filterLock returns the description of a lock without a value that the client may not read, and false for an ordinary string.
+// filterLock redacts a lock description: it hides the value unless the client may read the key. ok is false if
+// the key is an ordinary string.
 func filterLock(key string, l resp.Value, mayRead func(key string) bool) (_ resp.Value, ok bool) {
 	holders := l.Field("holders").Elems
 	if len(holders) == 0 || l.Field("native").Int == 1 {
@@ -76,7 +79,7 @@ func filterList(list resp.Value, filter func(resp.Value) (_ resp.Value, keep boo
 	return list
 }
 
-// withField returns a copy of a map with another value for a field.
+// withField returns a copy of a map reply with one field replaced.
 func withField(pairs resp.Value, name string, v resp.Value) resp.Value {
 	pairs.Elems = slices.Clone(pairs.Elems)
 	for i := 0; i+1 < len(pairs.Elems); i += 2 {
@@ -97,7 +100,7 @@ func clientOption(args [][]byte) (text string) {
 	return text
 }
 
-// mentions is [concerns] for the description of a lock.
+// replyInvolvesClient is like [involvesClient] for a lock description in a reply.
 func mentions(l resp.Value, text string) bool {
 	return slices.ContainsFunc(slices.Concat(l.Field("holders").Elems, l.Field("queue").Elems), func(c resp.Value) bool {
 		return strings.Contains(c.Field("owner").Str, text) || strings.Contains(c.Field("client").Str, text) || strings.Contains(c.Field("session").Str, text)

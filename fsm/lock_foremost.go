@@ -9,9 +9,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// foremostCmd lists the locks that come first by a measure: HELD for those that are held longest, WAITED for those with the waiter that has
-// waited longest, and WANTED for those with most waiters. Each comes with its measure, so that the locks of several groups can be merged. It
-// looks at all locks, and keeps only the best, so that millions cost no memory.
+// topLocksCmd implements the internal command FOREMOST, which returns the top n locks by hold time (HELD),
+// longest wait (WAITED) or number of waiters (WANTED). Each lock includes its rank, so that results from
+// several groups can be merged. It scans all locks, but uses only O(n) memory.
 func foremostCmd(v *View, args [][]byte) resp.Value {
 	n, ok := parseCount(args[2])
 	if !ok {
@@ -26,7 +26,7 @@ func foremostCmd(v *View, args [][]byte) resp.Value {
 		name string
 	}
 	var best []found
-	least := int64(-1) // locks with a lower rank are not among the best
+	least := int64(-1) // locks ranked below this cannot be in the top n
 	cut := func() {
 		slices.SortFunc(best, func(a, b found) int { return cmp.Or(cmp.Compare(b.rank, a.rank), strings.Compare(a.name, b.name)) })
 		if int64(len(best)) > n {
@@ -74,7 +74,8 @@ func foremostCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// concerns reports whether a client whose owner, address, name or session has this text holds a lock or waits for it.
+// involvesClient reports whether a holder or waiter of a lock has the text client in its owner name, address,
+// connection name or session id.
 func concerns(l *lock, queue []QueuedCall, client string) bool {
 	for h := range l.holders.all {
 		if strings.Contains(h.owner, client) || strings.Contains(h.client, client) || strings.Contains(h.session, client) {

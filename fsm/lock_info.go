@@ -6,13 +6,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// QueuedCall is a call in the queue of a key.
+// QueuedCall is a blocked call in the wait queue of a key.
 type QueuedCall struct {
 	Call BlockingCall
 	Age  int64 // ms since the client sent the call
 }
 
-// wants returns the owner and the session of a waiting client, and what the client waits for.
+// wants returns a waiter's owner, its session, and a description of the grant that it requests.
 func (w QueuedCall) wants() (owner, session, what string) {
 	switch q := w.Call.claim.(type) {
 	case *claim:
@@ -31,8 +31,7 @@ func (w QueuedCall) wants() (owner, session, what string) {
 	return "", "", exclusive.String()
 }
 
-// lockPairs returns what LOCK.INFO and LOCK.LIST both say about a lock or semaphore. The argument e
-// is the record of its key.
+// lockPairs returns the reply fields common to LOCK.INFO and LOCK.LIST. e is the record of the lock's key.
 func (v *View) lockPairs(e *record, l lock) []resp.Value {
 	holders := make([]resp.Value, 0, l.holders.len())
 	for h := range l.holders.all {
@@ -52,7 +51,7 @@ func (v *View) holderPairs(h *holder) resp.Value {
 	)
 }
 
-// heldFor returns for how many ms a holder has had its grant, -1 if unknown.
+// heldFor returns the age of a grant in ms, or -1 if unknown.
 func (v *View) heldFor(h *holder) int64 {
 	if h.since == 0 {
 		return -1
@@ -73,8 +72,8 @@ func infoCmd(v *View, args [][]byte) resp.Value {
 	return resp.Pairs(append(pairs, resp.Str("queue"), v.queue(args[1]))...)
 }
 
-// queue lists the calls that wait for a key. If the command is in a log entry, the reply is nil:
-// all replicas have to compute the same reply, but only the leader knows the queue.
+// queue describes the waiters of a key. Inside a log entry it returns nil, because logged replies must be
+// deterministic and only the leader tracks waiters.
 func (v *View) queue(key []byte) resp.Value {
 	if v.tx != nil || v.m.cfg.Queue == nil {
 		return resp.NullArray
@@ -90,7 +89,7 @@ func (v *View) queue(key []byte) resp.Value {
 	return resp.List(list...)
 }
 
-// lockFilter is the options of LOCK.LIST.
+// lockFilter holds the options of LOCK.LIST.
 type lockFilter struct {
 	scanOptions
 	older int64 // ms, -1 if OLDER was not given
@@ -142,8 +141,8 @@ func (f *lockFilter) listed(v *View, e *record, l *lock) bool {
 	return false
 }
 
-// eachLock calls f for at least count keys from a cursor on, and returns the next cursor, 0 at the end. These keys are locks, or if
-// any is true, all keys: programs may use any string as a lock.
+// eachLock calls f for a page of about count locks, starting at cursor, and returns the next cursor, or 0 at
+// the end. If any is true it visits all keys, because clients may use any string as a lock.
 func (v *View) eachLock(cursor uint64, count int, any bool, f func(name string, e record)) (next uint64) {
 	d := &v.m.ks[v.db]
 	visit := func(name string, e record) {

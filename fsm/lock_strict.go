@@ -7,8 +7,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The internal commands that replace others from feature level 5 on: see [command.Spec.Strict]. The commands that they replace
-// keep their effect, because old logs have them.
+// Stricter variants that replace LOCK.FORCE, LOCK.RENEW and LOCK.RELEASE in the log from feature level 5: see
+// [command.Spec.Strict]. The originals keep their behaviour, because old logs contain them.
 const (
 	lockRevoke = "lock.revoke"
 	lockExtend = "lock.extend"
@@ -17,7 +17,8 @@ const (
 
 func strictForce(bool) string { return lockRevoke }
 
-// strictRenew keeps a user from reading a string by renewing it, which makes it a native lock with the value as its owner.
+// strictRenew stops a user without read access from renewing a plain string, which would turn it into a lock
+// record and expose its value as the owner.
 func strictRenew(mayRead bool) string {
 	if mayRead {
 		return ""
@@ -25,7 +26,7 @@ func strictRenew(mayRead bool) string {
 	return lockExtend
 }
 
-// strictRelease keeps a user from deleting data by guessing its token.
+// strictRelease stops a user without read access from deleting an ordinary string by guessing its token.
 func strictRelease(mayRead bool) string {
 	if mayRead {
 		return ""
@@ -33,7 +34,7 @@ func strictRelease(mayRead bool) string {
 	return lockUnlock
 }
 
-// isData reports whether a key has a string that is no lock.
+// isData reports whether a key holds an ordinary string that is not used as a lock.
 func (v *View) isData(key []byte) bool {
 	e := v.plainString(key)
 	return e != nil && !usedAsLock(string(key), e.str(), e.plain() != nil)
@@ -47,7 +48,7 @@ func (v *View) plainString(key []byte) *record {
 	return nil
 }
 
-// withoutValue returns the holder of a key as EVENTS shows it: without the owner if that is the value of a plain string.
+// withoutValue returns a holder as EVENTS shows it: the owner is blanked if it is the value of a plain string.
 func (v *View) withoutValue(key []byte, h *holder) *holder {
 	if v.plainString(key) == nil {
 		return h
@@ -85,7 +86,7 @@ func extendRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), v.plainString(args[1]) != nil
 }
 
-// withoutData returns the arguments of LOCK.RELEASE without the further keys that have data.
+// withoutData returns the arguments of LOCK.RELEASE without those additional keys that hold ordinary strings.
 func (v *View) withoutData(args [][]byte) [][]byte {
 	return slices.Concat(args[:3], slices.DeleteFunc(slices.Clone(releaseKeys(args)), v.isData))
 }
@@ -112,7 +113,7 @@ func unlockRefuse(v *View, args [][]byte) (resp.Value, bool) {
 // maxOwner is the limit for the name of an owner or a process, in bytes.
 const maxOwner = 4096
 
-// longerThan returns the error for an argument above its limit, else "".
+// longerThan returns an error text if arg exceeds limit bytes, and "" otherwise.
 func longerThan(limit int, what string, arg []byte) string {
 	if len(arg) <= limit {
 		return ""
@@ -120,20 +121,21 @@ func longerThan(limit int, what string, arg []byte) string {
 	return "ERR " + what + " is longer than " + strconv.Itoa(limit) + " bytes"
 }
 
-// claimTooLong checks the owner of LOCK.ACQUIRE, LOCK.MULTI and SEM.ACQUIRE.
+// claimTooLong checks the length of the owner name in LOCK.ACQUIRE, LOCK.MULTI and SEM.ACQUIRE.
 func claimTooLong(args [][]byte) string {
 	at := 2
 	if is(args[0], "LOCK.MULTI") {
 		n, ok := parseCount(args[1])
 		if !ok || n < 1 || n >= int64(len(args)-2) {
-			return "" // the command refuses that
+			return "" // the command itself rejects an invalid numkeys
 		}
 		at += int(n)
 	}
 	return longerThan(maxOwner, "the owner", args[at])
 }
 
-// processTooLong checks the commands that store the name of a process. The others must still find a longer one of an older release.
+// processTooLong checks the length of the process name in commands that store it. Commands that only look a
+// name up must accept the longer names that older releases stored.
 func processTooLong(args [][]byte) string { return longerThan(maxOwner, "the process", args[2]) }
 
 func reasonTooLong(args [][]byte) string { return longerThan(maxMeta, "REASON", args[len(args)-1]) }

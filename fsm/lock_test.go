@@ -13,7 +13,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// grantOf returns the reply for a lock that is granted with the n-th token of the machine.
+// grantOf returns the reply to a successful LOCK.ACQUIRE.
 func grantOf(token uint64, ms, holds int) resp.Value {
 	return resp.List(resp.Int64(int64(token)), resp.Int(ms), resp.Int(holds))
 }
@@ -25,7 +25,7 @@ func TestLocks(t *testing.T) {
 	upgrade := resp.Err("UPGRADE a shared lock is not made exclusive: release it first")
 	for _, tt := range []struct {
 		name  string
-		steps []any // a command followed by its reply, or a number of ms that pass
+		steps []any // a command followed by its expected reply, or a number of ms to advance the clock
 	}{
 		{"one at a time", []any{
 			"LOCK.ACQUIRE k me 1000", grantOf(a, 1000, 1), "LOCK.ACQUIRE k you 1000", resp.NullArray, "SET k you NX", resp.Null, "GET k", resp.Str("me"),
@@ -151,7 +151,7 @@ func TestLockFaults(t *testing.T) {
 	wantReply(t, r.do("LOCK.ACQUIRE", "k", "another", "1000", "SHARED"), errHolders)
 }
 
-// TestLockList checks which strings LOCK.LIST shows as locks.
+// The test checks which keys LOCK.LIST reports for each filter option.
 func TestLockList(t *testing.T) {
 	r := newRig(t)
 	r.do("LOCK.ACQUIRE", "native", "me", "5000")
@@ -181,7 +181,7 @@ func TestLockList(t *testing.T) {
 	}
 }
 
-// TestLockListSkipsOtherKeys: a page has locks, however many other keys there are, also after a restart.
+// A page of LOCK.LIST must be filled with locks however many other keys exist, also after a snapshot restore.
 func TestLockListSkipsOtherKeys(t *testing.T) {
 	r := newRig(t)
 	for i := range 5000 {
@@ -202,8 +202,8 @@ func TestLockListSkipsOtherKeys(t *testing.T) {
 	}
 }
 
-// TestWaitThatHasBecomeWrong checks that a queued call whose arguments have become invalid is
-// served with an error. Otherwise it would block the queue for ever.
+// A queued call whose TTL has become too long while it waited must be served with an error, or it would block
+// the queue forever.
 func TestWaitThatHasBecomeWrong(t *testing.T) {
 	r := newRig(t)
 	longest := strconv.FormatInt(math.MaxInt64/2-testWall-r.clock, 10)
@@ -240,9 +240,8 @@ func TestLockInfo(t *testing.T) {
 		resp.Str("holders"), resp.List(holder("me", firstToken+2, -1, -1, 0, "")), resp.Str("queue"), resp.NullArray))
 }
 
-// TestQueueIsNoPartOfTheState checks that LOCK.INFO shows no queue in the log, because only the
-// leader knows the queue. A pipeline ends where a reply exceeds the limit, and that place has to be
-// the same on all replicas.
+// A logged LOCK.INFO must not show the wait queue, which only the leader tracks. A pipeline is cut where its
+// replies exceed the size limit, and all replicas must cut it at the same call.
 func TestQueueIsNoPartOfTheState(t *testing.T) {
 	r := newRig(t)
 	follower := restored(t, r.m)

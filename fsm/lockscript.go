@@ -7,10 +7,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lockScript is a well-known Lua script for locks, implemented in Go. The field sha is the SHA1 of
-// the Lua text. The Go function gives the same replies and errors as the Lua text. But if the Go
-// function ends with an error, it changes nothing. The Lua text would keep the changes that it made
-// before the error.
+// lockScript is a well-known Lua script for locks, implemented in Go. sha is the SHA1 of the Lua text. The Go
+// function gives the same replies and errors as the Lua text. But if the Go function ends with an error, it
+// changes nothing. The Lua text would keep the changes that it made before the error.
 type lockScript struct {
 	sha  string
 	name string
@@ -47,8 +46,8 @@ func (s *lockScript) run(t *Tx, keys, argv [][]byte) resp.Value {
 	return s.f(&scriptRun{View: &t.View, tx: t, script: s, keys: keys, argv: argv})
 }
 
-// refuse tries the script without changing anything, and returns its reply. The result ok is true
-// if the script would change nothing. Then the call needs no log entry.
+// refuse tries the script without changing anything, and returns its reply. ok is true if the script would
+// change nothing. Then the call needs no log entry.
 func (s *lockScript) refuse(v *View, keys, argv [][]byte) (reply resp.Value, ok bool) {
 	r := &scriptRun{View: v, script: s, keys: keys, argv: argv}
 	reply = s.f(r)
@@ -83,9 +82,8 @@ func (s *scriptRun) fail(fault resp.Value, line int) resp.Value {
 // errScriptArgs is the error of redis.call if an argument is nil.
 var errScriptArgs = resp.Err("ERR Lua redis lib command arguments must be strings or integers")
 
-// get does the same as redis.call("get", KEYS[1]). This call is in line 2 of every script that has
-// it. The result held says whether the key exists. The result own says whether its value is
-// ARGV[1].
+// get does the same as redis.call("get", KEYS[1]). This call is in line 2 of every script that has it. held
+// says whether the key exists. own says whether its value is ARGV[1].
 func (s *scriptRun) get() (held, own bool, fault resp.Value) {
 	key := arg(s.keys, 1)
 	if key == nil {
@@ -191,8 +189,8 @@ func (s *scriptRun) extendOrReplace() resp.Value {
 	return s.pexpire(ttl, 18)
 }
 
-// left returns the remaining time to live of the lock in ms. In the last millisecond this is 0. The
-// result ok is false if the caller does not own the lock, or if the lock does not expire.
+// left returns the remaining TTL of the lock in ms. In the last millisecond this is 0. ok is false if the
+// caller does not own the lock, or if the lock does not expire.
 func (s *scriptRun) left() (ms int64, ok bool, fault resp.Value) {
 	_, own, fault := s.get()
 	if fault.IsError() || !own {
@@ -228,7 +226,7 @@ func (s *scriptRun) deleteOrAbsent() resp.Value {
 	return resp.Int(0)
 }
 
-// touch returns a script that sets the time to live in a line.
+// touch returns a script that sets the TTL in a line.
 func touch(line int) func(*scriptRun) resp.Value {
 	return func(s *scriptRun) resp.Value {
 		_, own, fault := s.get()

@@ -12,9 +12,9 @@ import (
 // of clients with these texts.
 func LockScripts() []string { return slices.Clone(lockTexts) }
 
-// TryLockScript tries a call of EVAL whose script is one of [LockScripts], without changing
-// anything. It returns the reply that the call would get in the current state, and whether the
-// script would change anything. The caller holds off Apply.
+// TryLockScript tries a call of EVAL whose script is one of [LockScripts], without changing anything. It
+// returns the reply that the call would get in the current state, and whether the script would change anything.
+// It must not run concurrently with Apply.
 func (m *Machine) TryLockScript(c command.Call) (reply resp.Value, changes bool) {
 	keys, argv, fault := ScriptArgs(c.Args)
 	if fault.IsError() {

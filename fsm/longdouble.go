@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// INCRBYFLOAT and HINCRBYFLOAT compute with C's long double. On the processors that Redis usually
-// runs on it has a mantissa of 64 bits and an exponent of 15 bits. A big.Float of that precision
-// gives the same results on every processor. With it 0.1 plus 0.2 is 0.3.
+// INCRBYFLOAT and HINCRBYFLOAT compute in C's long double, which on x86 has a 64-bit mantissa and a 15-bit
+// exponent. A big.Float of that precision gives the same results on every CPU; for example, 0.1 + 0.2 prints as
+// 0.3.
 const (
 	longDoubleBits = 64
 	longDoubleMax  = 16384  // exponent of the largest number
@@ -16,8 +16,7 @@ const (
 	longDoubleChars = 5 * 1024
 )
 
-// parseLongDouble reads a number like strtold. It accepts infinity, but no number that is out of
-// range.
+// parseLongDouble parses a number like strtold. It accepts infinity, but no number that is out of range.
 func parseLongDouble[T string | []byte](arg T) (*big.Float, bool) {
 	s := string(arg)
 	if s == "" || len(s) >= longDoubleChars {
@@ -47,7 +46,7 @@ func addLongDouble(a, b *big.Float) (sum *big.Float, ok bool) {
 	return sum, sum.MantExp(nil) <= longDoubleMax
 }
 
-// formatLongDouble formats a number like Redis: with 17 decimals, without zeros at the end.
+// formatLongDouble formats a number as Redis does: 17 decimals, with trailing zeros removed.
 func formatLongDouble(f *big.Float) string { return trimDecimals(f.Text('f', 17)) }
 
 func trimDecimals(s string) string {

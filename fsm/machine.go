@@ -1,10 +1,23 @@
-// Package fsm is the replicated state machine: keys and their types, expiry, the data commands, and
-// the formats of log entries and snapshots. Package cluster/group has a machine for each Raft
-// group.
+// Package fsm is the replicated state machine: the keyspace and its Redis commands, locks, sessions and
+// references, and the formats of log entries, snapshots and backups. Package cluster/group runs one [Machine]
+// per Raft group.
 //
-// The new state and the replies depend only on the old state and the entry. The package uses no
-// clock, network or file, and does not depend on Raft. So two machines that have applied the same
-// entries are equal.
+// Applying an entry is deterministic: the new state and the replies depend only on the old state and the entry.
+// The package never uses a clock, the network, files or Raft.
+//
+// Files are grouped by prefix:
+//
+//	machine*      the Machine, and forks for speculative execution
+//	apply*        executing an entry: deduplication, clocks, transactions, the digest
+//	cmd_*         the command table and the Redis commands
+//	coord_*       locks, semaphores, sessions, references and fencing tokens
+//	script_*      the script cache and the built-in lock scripts
+//	wait*         blocked calls
+//	store_*       the keyspace and its copy-on-write data structures
+//	format_*      encodings: log entries, snapshots and Redis's RDB
+//	everywhere*   local reads and write intents
+//	mirror_*      the change feed, and the commands that copy a value to Redis
+//	backup*, restore*, migration*
 package fsm
 
 import (
@@ -16,106 +29,103 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// ErrDiverged is returned when this replica's state differs from the state that the leader had
-// after the same entry. The replica must stop, because its replies would be wrong.
+// ErrDiverged is returned when this replica's digest differs from the leader's at the same entry. The replica
+// must stop, because its replies would be wrong.
 var ErrDiverged = errors.New("fsm: this replica's state differs from the leader's")
 
-// Config is the configuration of a machine. All functions may be nil.
+// Config configures a machine. All function fields are optional.
 type Config struct {
-	Group string    // name of the group, which a snapshot has to match
+	Group string    // name of the Raft group; snapshots must match it
 	Seed  [2]uint64 // key of the hash that orders the keys: secret, and the same on all replicas
-	Table *Table    // the commands that the group knows
+	Table *Table    // the commands that the group supports
 	// OnPanic is called after a command has panicked. Its changes were dropped.
 	OnPanic func(command string, panicked any)
-	// Events returns the classes of keyspace events that somebody has subscribed to. It is called
-	// once for each entry.
+	// Events returns the classes of keyspace events that have subscribers. It is called once per entry.
 	Events func() EventClass
-	// Changed is called for each key that was stored or deleted, when the command commits. by is the
-	// [command.Call.TrackingID] of the client that has sent the command.
+	// Changed is called on commit for each key that was stored or deleted. by is the [command.Call.Mark] of the
+	// writing client.
 	Changed func(db int, key string, by string)
-	// Swapped is called after SWAPDB with the two databases. It is also called after a database was
-	// emptied: then a and b are both that database.
+	// Swapped is called with the two databases after SWAPDB, and with a == b after a database was flushed.
 	Swapped func(a, b int)
 	// Replaced is called after FLUSHDB, FLUSHALL and SWAPDB if they have changed any key.
 	Replaced func()
-	// Changes, which may be nil, lists the keys that change, for the mirror.
+	// Changes, if not nil, receives the changed keys for the mirror.
 	Changes *Changes
 	// SessionChanged is called for each session that was opened, changed or ended, when the command
 	// commits.
 	SessionChanged func(s Session, ended bool)
-	// Packing returns the largest sizes at which Redis uses compact encodings. Only OBJECT ENCODING
-	// uses it. The default is [DefaultPacking].
+	// EncodingLimits returns the thresholds that OBJECT ENCODING reports by. The default is
+	// [DefaultEncodingLimits].
 	Packing func() *Packing
-	// Queue returns the queue of a key, the oldest call first, for LOCK.INFO.
+	// Queue returns the waiters of a key, oldest first, for LOCK.INFO.
 	Queue func(db int, key string) []QueuedCall
 	// Hottest describes the n keys for which clients have waited longest, for LOCK.TOP.
 	Hottest func(n int) []resp.Value
-	// OpenBackup keeps a backup until it is read, and returns how to read it.
+	// OpenBackup retains a backup until it has been read, and returns a reply that tells the client how to
+	// fetch it.
 	OpenBackup func(b *Backup) resp.Value
-	// Places reads where keys live before and after a move. All replicas must read the same text in the same way.
+	// ParsePlan decodes a migration plan. It must be deterministic across replicas.
 	Places func(text string) (Places, error)
-	// Tag returns the part of a key that the prefixes of covered keys apply to. It must be the same on all replicas. The
-	// default is the whole key.
+	// Tag returns the part of a key that read-everywhere prefixes are matched against. It must be the same on
+	// all replicas. The default is the whole key.
 	Tag func(key []byte) []byte
 }
 
-// Machine is the state machine of one group. Only one goroutine may call Apply. Methods that read
-// may run at the same time as each other, but not as Apply. Where a comment says that the caller
-// holds off Apply, the caller has to make sure that Apply does not run until the method returns.
+// Machine is the state machine of one Raft group. It does no locking of its own: only one goroutine may call
+// Apply, and read methods may run concurrently with each other but not with Apply.
 type Machine struct {
 	cfg Config
 
 	ks         *keyspace
-	scripts    *scripts // known to EVALSHA
+	scripts    *scripts // the script cache of EVALSHA
 	sessions   *dict[sessionState]
-	draining   *dict[string] // the reasons of ended sessions that have grants left, by id: see [Tx.stopSession]
+	draining   *dict[string] // end reason by id of each ended session that still has grants: see [Tx.stopSession]
 	receipts   receipts      // of REF.MERGE
 	journal    *journal
 	audits     []audit        // of LOCK.FORCE, the oldest first
-	moves      *moves         // nil if no keys were ever moved between groups
-	restoring  *stagedRestore // nil unless a restore in place is under way
+	moves      *moves         // nil until the group's first migration
+	restoring  *stagedRestore // nil unless an in-place restore is in progress
 	everywhere everywhere
 	origins    map[uint64]*origin
-	// The field unfinished has requests of which some pieces are still to come, the oldest first. All pieces of a request come in one
-	// term.
+	// partialRequests holds the chunked requests that are still incomplete, oldest first. All chunks of a
+	// request must arrive in one term.
 	unfinished []unfinished
 
-	epoch     uint64     // high bits of fencing tokens, to be raised when a group is restored from a backup
-	counter   uint64     // number of fencing tokens given so far
-	version   uint64     // number of changes of keys so far
+	epoch     uint64     // high bits of fencing tokens; raised by recovery and restore
+	counter   uint64     // low bits of the last fencing token
+	version   uint64     // number of key writes so far
 	deletions *deletions // when keys were deleted, for WATCH
 	clock     int64      // cluster clock, ms; never goes back
-	wall      int64      // time of day, Unix ms; approaches that of the entries, and goes back only by [SetTime]
-	slew      int64      // millionths of a ms by which wall may still be corrected, see advance
-	sweepAt   int64      // clock at which idle origins are looked for next
+	wall      int64      // cluster wall time, Unix ms; see advance. Only [SetTime] moves it back
+	slew      int64      // ns by which wall may still be corrected: see advance
+	sweepAt   int64      // cluster clock of the next sweep for idle proposers
 	index     uint64     // Raft index of the last entry applied
 	term      uint64     // Raft term of the last entry applied
 	sum       digest
 
 	applyingIndex uint64  // index of the entry that is being applied, for cfg.Changes
-	entryWall     int64   // time of day in that entry
+	entryWall     int64   // wall time in the entry being applied
 	released      int64   // grants of ended sessions that this entry has released: see [Tx.drain]
-	intents       Buckets // that this entry has declared
-	missing       Buckets // the intents for lack of which the last call was rolled back
+	intents       Buckets // write intents that this entry has declared
+	missing       Buckets // write intents whose absence rolled back the last call
 	atomic        bool    // a transaction or the effects of a script are being applied: see [Machine.run]
 	forked        bool    // this is a copy of a replica's state
 
-	speculative  bool         // on a fork: calls are executed outside the log
+	speculative  bool         // this is a clone, whose writes are not part of the log
 	cloning      sync.Mutex   // held by clone, because copying a tree also writes to the original
 	recent       []checkpoint // the latest digests, at index modulo recentDigests
 	eventClasses EventClass   // classes of keyspace events that this entry collects
 	events       []Event      // of the last entry
-	scripted     bool         // on a fork: a script has called the command
+	scripted     bool         // on a fork: the current call comes from a script
 	reserved     reservedKeys // keys for which queued calls in this entry could not be served yet
 	tx           Tx
-	room         room   // of strings that the entry has made longer
+	room         room   // spare capacity of the strings that this entry has appended to
 	shared       uint64 // version up to which collections may share tree nodes with others: see [collection]
 
 	expiredKeys int64 // number of expired keys, for INFO
 }
 
-// recentDigests is the number of digests that a machine remembers. Only these can be compared with
-// the leader's.
+// recentDigests is the number of past digests that a machine keeps for comparison with the leader's.
 const recentDigests = 1024
 
 // checkpoint is the digest after an entry.
@@ -130,8 +140,8 @@ func New(cfg Config) *Machine {
 	}
 }
 
-// maxExpiries limits the expired keys that one entry deletes, and so the time that it takes. The
-// leader proposes another entry while expired keys are left.
+// maxExpiries limits the expired keys that one entry deletes, which bounds its apply time. The leader proposes
+// further entries while expired keys remain.
 const maxExpiries = 256
 
 // Apply executes an entry and returns the outcomes of its requests, in order. An error wraps
@@ -147,8 +157,8 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 	m.reserved, m.applyingIndex, m.shared, m.released, m.intents = nil, index, m.version, 0, nil
 	a := applying{Machine: m, outcomes: make([]Outcome, len(e.Requests))}
 	if e.Term != term || e.Epoch != m.epoch {
-		// The leader lost its term, or the group's epoch was raised, before the entry was in the
-		// log. So the entry's clock and the versions in it mean nothing.
+		// The term or epoch changed between proposal and commit, so the entry's timestamp and key versions are
+		// meaningless.
 		m.sum.begin(index, term, m.clock, m.wall)
 		for i := range a.outcomes {
 			a.outcomes[i].Status = Void
@@ -181,8 +191,8 @@ func (m *Machine) check(e *Entry) error {
 	return nil
 }
 
-// Read replies to a reading call from the current state. The caller holds off Apply, and has made
-// sure that the state is recent enough.
+// Read executes a read-only call on the current state. The caller is responsible for the state being fresh
+// enough. It must not run concurrently with Apply.
 func (m *Machine) Read(c command.Call) resp.Value { return m.read(&View{m: m, db: c.DB}, c) }
 
 func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
@@ -201,9 +211,9 @@ func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
 	return cmd.Read(v, c.Args)
 }
 
-// Refuse replies to a call that would change nothing in the current state: a reading call, or a
-// writing call such as SET NX on an existing key. ok is false if the call has to go through the
-// log. The caller holds off Apply.
+// NoOp is the fast path for calls that would not change the current state: reads, and writes such as SET NX on
+// an existing key. It returns the call's reply, or ok == false if the call must go through the log. It must not
+// run concurrently with Apply.
 func (m *Machine) Refuse(c command.Call) (reply resp.Value, ok bool) {
 	cmd := m.cfg.Table.Lookup(c.Args)
 	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.lacks(cmd, c.Args) {
@@ -223,7 +233,7 @@ func (m *Machine) Refuse(c command.Call) (reply resp.Value, ok bool) {
 	return reply, false
 }
 
-// recovered turns the panic of a reading command into an error reply.
+// recovered is deferred to turn a panic in a read command into an error reply.
 func (m *Machine) recovered(cmd *Command, reply *resp.Value) {
 	if p := recover(); p != nil {
 		m.onPanic(cmd.Name, p)
@@ -255,10 +265,9 @@ func (m *Machine) flushDB(db int) {
 
 func (m *Machine) swapDBs(a, b int) {
 	m.version++
-	// A client may watch a key that does not exist. If one SWAPDB creates the key and the next one
-	// removes it, the client's transaction has to fail. So SWAPDB notes a deletion in each database
-	// that gets keys. In a database that gets none it notes nothing, even if the database loses
-	// keys.
+	// A transaction that watches a missing key must fail if one SWAPDB brings the key in and the next takes it
+	// away. So SWAPDB records a deletion in each database that receives keys, and none in a database that only
+	// loses keys.
 	for _, db := range [][2]int{{a, b}, {b, a}} {
 		if m.ks[db[1]].keys.len() > 0 {
 			m.noteDeletions(db[0])
@@ -272,8 +281,7 @@ func (m *Machine) swapDBs(a, b int) {
 	}
 }
 
-// databasesChanged calls Config.Replaced, and lists databases in Config.Changes, because all of their
-// keys may have changed.
+// databasesChanged notifies Config.Replaced and Config.Changes that any key of dbs may have changed.
 func (m *Machine) databasesChanged(dbs ...int) {
 	if m.cfg.Replaced != nil {
 		m.cfg.Replaced()
@@ -297,8 +305,8 @@ func (m *Machine) Digest() uint64 { return m.sum.sum }
 // Clock returns the cluster clock in ms.
 func (m *Machine) Clock() int64 { return m.clock }
 
-// Offset returns the time of day minus the cluster clock, in ms. Add it to a deadline to get a Unix
-// time. It changes whenever the time of day is corrected.
+// Offset returns the wall time minus the cluster clock, in ms. Adding it to a deadline gives a Unix time. It
+// changes whenever the wall time is corrected.
 func (m *Machine) Offset() int64 { return m.wall - m.clock }
 
 // Epoch returns the group's epoch.
@@ -315,7 +323,7 @@ func (m *Machine) NextDeadline() int64 {
 	return d.at
 }
 
-// printable returns the beginning of a call, for error texts.
+// printable returns the first words of a call, truncated for error messages.
 func printable(args [][]byte) string {
 	s := ""
 	for i, a := range args {

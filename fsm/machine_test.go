@@ -74,7 +74,7 @@ func TestIdleOriginIsForgotten(t *testing.T) {
 	r := newRig(t)
 	r.apply(r.request(1, 1, "INCR", "n"))
 	r.clock += OriginIdle + 1
-	r.apply() // like the leader's tick
+	r.apply() // an empty entry, like the leader's clock tick
 	wantStatus(t, r.apply(r.request(2, 1, "INCR", "n"))[0], UnknownOrigin)
 }
 
@@ -150,7 +150,7 @@ func TestKeyExpiresByStampsAlone(t *testing.T) {
 	if got := r.m.NextDeadline(); got != r.clock {
 		t.Fatalf("the next deadline is %d, want %d", got, r.clock)
 	}
-	// A day passes on the wall clock. That does not affect the key.
+	// A one-day jump of the wall clock must not expire the key.
 	e := r.entry()
 	e.Stamp--
 	e.Wall += 86_400_000
@@ -158,7 +158,7 @@ func TestKeyExpiresByStampsAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantReply(t, r.do("EXISTS", "k"), resp.Int(1))
-	r.apply() // stamps are whole milliseconds, so this one may be a fraction too early
+	r.apply() // timestamps are truncated to ms, so the key survives at exactly its deadline
 	wantReply(t, r.do("EXISTS", "k"), resp.Int(1))
 	r.clock++
 	r.apply()
@@ -381,7 +381,7 @@ func TestArgumentsAreNotKept(t *testing.T) {
 	}
 }
 
-// TestRequestStopsWhereReadsDoNotFit checks that a write after that place is not executed.
+// Calls after the read that exceeds the reply limit, including writes, must not be executed.
 func TestRequestStopsWhereReadsDoNotFit(t *testing.T) {
 	r := newRig(t)
 	r.do("SET", "big", strings.Repeat("v", readRoom/2))

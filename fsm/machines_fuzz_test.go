@@ -23,21 +23,20 @@ type fuzzStep struct {
 	digest   uint64
 }
 
-// logWriter writes a log as leaders do. A tape makes its choices. It also applies the log to a
-// machine, because the next entries depend on the state.
+// logWriter generates a log as leaders would, with choices taken from a fuzz tape. It also applies the log to a
+// machine, because later entries depend on the state.
 type logWriter struct {
 	*tape
 	m     *Machine
 	term  uint64
 	stamp int64
-	seq   [3]uint64 // last request of each origin
+	seq   [3]uint64 // last request of each proposer
 	steps []fuzzStep
 }
 
-// entry writes the next entry. Its origins may be known or not. Its requests may be new, repeated,
-// late or early, and acknowledged or not. Its stamp may stand still, advance, jump or go back. Its
-// term may be the current or the previous one, its epoch the right or a wrong one. It may have the
-// digest of an earlier entry.
+// entry generates the next entry. It varies the proposers (known or unknown), the requests (new, duplicate,
+// late, early, acknowledged), the timestamp (still, advancing, jumping, going back), the term and epoch
+// (current or stale), and whether the entry carries a digest to check.
 func (w *logWriter) entry() *Entry {
 	w.stamp += pick[int64](w, 0, 1, 150, 1000, 30_000, -400, OriginIdle+1)
 	if w.oneIn(8) {
@@ -74,9 +73,9 @@ func (w *logWriter) request() Request {
 		return r
 	}
 	switch w.IntN(8) {
-	case 6: // a repetition
+	case 6: // a duplicate
 		r.Seq -= uint64(w.IntN(int(min(r.Seq, 6))))
-	case 7: // later requests overtake it
+	case 7: // out of order: skip some sequence numbers
 		r.Seq += uint64(w.IntN(3))
 	}
 	w.seq[i] = max(w.seq[i], r.Seq)
@@ -133,7 +132,7 @@ func (w *logWriter) read() command.KeyVersion {
 	return r
 }
 
-// write writes a log until the tape ends.
+// write generates and applies entries until the tape ends.
 func (w *logWriter) write(t *testing.T) {
 	for w.more() && len(w.steps) < maxFuzzEntries {
 		s := fuzzStep{entry: w.entry().Append(nil), term: w.term}
@@ -180,10 +179,9 @@ func follow(t *testing.T, who string, m *Machine, steps []fuzzStep) {
 	}
 }
 
-// FuzzMachines checks that machines are equal after the same entries, with the same replies. It
-// compares four machines: one has applied the whole log, of one a snapshot was taken on the way, one
-// was restored from that snapshot, and one had applied only a part of it before. The snapshot is written
-// while the second machine applies further entries, and clients read from this machine all the time.
+// FuzzMachines checks that the same log yields the same state and replies on four machines: one applies the
+// whole log; one takes a snapshot midway, and writes it out while applying further entries and serving reads;
+// one is restored from that snapshot; and one lags and catches up from it.
 func FuzzMachines(f *testing.F) {
 	for i := range uint64(16) {
 		f.Add(randomTape(i, 600), uint8(3*i), uint8(i))
@@ -237,7 +235,7 @@ func FuzzMachines(f *testing.F) {
 	})
 }
 
-// readBeside calls Read and Refuse, which must not change the state.
+// readOutsideLog calls Read and NoOp, which must not change the state.
 func readBeside(m *Machine, i int) {
 	for _, c := range []command.Call{
 		callOf(i%3, "SRANDMEMBER", "a"), callOf(i%3, "RANDOMKEY"), callOf(0, "SET", "b", fmt.Sprint(i), "NX"), callOf(i%3, "HGETALL", "c"),

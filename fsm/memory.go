@@ -5,8 +5,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Memory in bytes, without the texts: how much the heap grows on 64-bit machines. Items, their
-// places in partly filled trees, and the trees themselves count.
+// Heap overhead in bytes on 64-bit platforms, excluding string contents. The figures include the items, their
+// share of partly filled tree nodes, and the trees themselves.
 const (
 	stringBytes         = 80 // a key with a string
 	extrasBytes         = 24
@@ -26,13 +26,13 @@ const (
 	streamBlockBytes    = 104
 	streamGroupBytes    = 400
 	streamConsumerBytes = 200
-	pendingBytes        = 96 // an entry that is pending, in the lists of its group and its consumer
+	pendingBytes        = 96 // a pending stream entry, in the lists of both its group and its consumer
 )
 
-// textBytes returns the memory of a text, which is allocated in units of 8 bytes.
+// textBytes returns the memory of a string's bytes, rounded up to a multiple of 8.
 func textBytes(s string) int64 { return int64(len(s)+7) &^ 7 }
 
-// The memory of the items of dicts.
+// The weight functions estimate the memory of one item of a dict or list.
 
 func keyWeight(n *item[record]) int64      { return n.val.bytes(n.key) }
 func fieldWeight(n *item[string]) int64    { return fieldBytes + textBytes(n.key) + textBytes(n.val) }
@@ -43,7 +43,7 @@ func scriptWeight(n *item[savedScript]) int64 {
 }
 func elementWeight(element string) int64 { return elementBytes + textBytes(element) }
 
-// bytes returns about how much memory the record takes, with its key.
+// bytes estimates the memory of the record, with its key.
 func (e *record) bytes(key string) int64 {
 	n := stringBytes + textBytes(key)
 	if e.more != nil {
@@ -59,7 +59,7 @@ func (e *record) bytes(key string) int64 {
 		n += plainLockBytes
 	}
 	if e.isLock(key) {
-		n += memberBytes // in the names of locks
+		n += memberBytes // its entry in the lock index
 	}
 	if e.isString() {
 		return n + textBytes(e.str())
@@ -72,8 +72,8 @@ func (s set) bytes() int64  { return setBytes + s.dict.bytes }
 func (z zset) bytes() int64 { return zsetBytes + z.scores.bytes }
 func (l list) bytes() int64 { return listBytes + l.listElems.bytes }
 
-// Bytes returns about how much memory the keys, scripts and sessions take. The number is the same
-// on all replicas, and is not computed by the call. The caller holds off Apply.
+// Bytes estimates the memory of all keys, scripts and sessions. The figure is maintained incrementally, and is
+// the same on all replicas. It must not run concurrently with Apply.
 func (m *Machine) Bytes() int64 {
 	n := m.scripts.bySHA.bytes + m.sessions.bytes + m.draining.bytes + m.restoring.bytes()
 	for i := range m.ks {
@@ -82,22 +82,22 @@ func (m *Machine) Bytes() int64 {
 	return n
 }
 
-// Scripts returns the number of scripts that EVALSHA can run. The caller holds off Apply.
+// Scripts returns the number of scripts that EVALSHA can run. It must not run concurrently with Apply.
 func (m *Machine) Scripts() int { return m.scripts.len() }
 
-// DBSize returns the number of keys in a database, and how many of them have a deadline. The caller
-// holds off Apply.
+// DBSize returns the number of keys in a database, and how many of them have a deadline. It must not run
+// concurrently with Apply.
 func (m *Machine) DBSize(db int) (keys, expires int) {
 	d := &m.ks[db]
 	expired := d.countExpired(m.clock)
 	return d.keys.len() - expired, d.keyDeadlines.Len() - expired
 }
 
-// ttlSamples is the number of keys from which INFO estimates the mean time to live.
+// ttlSamples is the number of keys from which INFO estimates the mean TTL.
 const ttlSamples = 16
 
-// meanTTL estimates the mean time to live, in ms, of the keys with a deadline. It uses keys that
-// are evenly spread in the order of their deadlines. It returns 0 if there are none.
+// meanTTL estimates the mean TTL in ms of the keys that have one, from samples spread evenly over the expiry
+// index. It returns 0 if there are no such keys.
 func (d *database) meanTTL(now int64) int64 {
 	expired := d.countExpired(now)
 	n := d.keyDeadlines.Len() - expired
@@ -117,7 +117,7 @@ var memoryCommands = group("server",
 	container("memory", "What is known of the memory that keys take.",
 		read("memory|usage", -3, 2, memoryUsageCmd, "key [SAMPLES count]", "About how many bytes a key takes with its value, or nil.").since("4.0.0").access("RO").complexity("O(N)"),
 	).since("4.0.0"),
-	// Nodes call keyspace for INFO.
+	// KEYSPACE is the internal command behind the keyspace section of INFO.
 	read("keyspace", 1, 0, keyspaceCmd, "", "Of each database that is not empty: its number, keys, keys that expire, and their mean time to live in ms.").
 		flags(command.Internal).scatter(command.AllGroups),
 )

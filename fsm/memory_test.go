@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// recount adds up the memory of a record without using the counter of its object.
+// recount recomputes the memory of a record from its elements, ignoring the cached counters.
 func recount(key string, e *record) int64 {
 	n := stringBytes + textBytes(key)
 	if e.more != nil {
@@ -83,8 +83,7 @@ func TestBytesAreCountedRight(t *testing.T) {
 	}
 }
 
-// TestBytesAreAboutWhatTheHeapGrowsBy compares the constants for the size of values with the real
-// growth of the heap.
+// The test compares the size constants with the measured growth of the heap.
 func TestBytesAreAboutWhatTheHeapGrowsBy(t *testing.T) {
 	for _, args := range [][]string{
 		{"SET"}, {"SET", "NX"}, {"SET", "PX", "1000000"}, {"HSET"}, {"SADD"}, {"RPUSH"}, {"ZADD"}, {"XADD"},
@@ -115,7 +114,7 @@ func TestBytesAreAboutWhatTheHeapGrowsBy(t *testing.T) {
 				}
 				r.run(calls...)
 			}
-			r.do("PERSIST", "nosuch") // acknowledges the other requests
+			r.do("PERSIST", "nosuch") // acknowledges earlier requests, which frees their cached replies
 			heap := int64(heapBytes() - before)
 			if n := r.m.Bytes(); n < heap*3/4 || n > heap*5/4 {
 				t.Errorf("%v with %d elements: counted %d bytes, the heap has %d more", args, elements, n, heap)

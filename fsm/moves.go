@@ -11,37 +11,36 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Places says in which groups keys live before and after a move. Operators begin a move when they change the rules by
-// which keys are placed. Package cluster/route has the only implementation.
+// MigrationPlan maps keys to their groups before and after a migration. An operator starts a migration by
+// changing the placement rules. Package cluster/route has the only implementation.
 type Places interface {
-	// Of returns the group that a key lives in before the move, and the one that it lives in afterwards. If these are two, it
-	// also returns the key's slot.
+	// Of returns the groups that own a key before and after the migration. If they differ, it also returns the
+	// key's slot.
 	Of(key []byte) (from, to string, slot int)
 }
 
-// moves says which keys a group has. A move goes slot by slot: the group closes some slots, and from then on rejects
-// commands for the keys in them that move. It sends these keys to their new groups, which open the slots. Then it deletes
-// its copies. It is immutable: a command replaces it.
+// migration tracks which keys a group owns. A migration proceeds in slot order: the source group closes some
+// slots, and from then on rejects commands on their migrating keys. It sends these keys to their destination
+// groups, which open the slots, and then deletes its own copies. A migration is immutable: commands replace it.
 type moves struct {
-	number uint64 // of the latest move
-	text   string // what Config.Places has parsed
+	number uint64 // number of the latest migration
+	text   string // the encoded plan: see Config.ParsePlan
 	places Places
-	// closed and cleared are slots: the keys that move out of this group are closed in all slots below closed, and
-	// deleted in all slots below cleared.
+	// Outgoing keys are closed in all slots below closed, and deleted in all slots below cleared.
 	closed, cleared int
 	opened          []opened // sorted by group
 }
 
-// opened says up to which slot a group has opened the keys of another one.
+// opened records that the keys coming from a source group are open in all slots below slot.
 type opened struct {
 	from string
 	slot int
 }
 
-// has reports whether the group has a key now, or would have it if it existed.
+// has reports whether group currently owns key, whether or not the key exists.
 func (s *moves) has(group string, key []byte) bool {
 	if s == nil {
-		return true // no move has ever begun
+		return true // there has never been a migration
 	}
 	from, to, slot := s.places.Of(key)
 	switch group {
@@ -62,33 +61,34 @@ func (s *moves) openedFrom(group string) int {
 	return 0
 }
 
-// Elsewhere is what a group returns for a call whose keys live in another group. Nothing was applied then.
+// WrongGroup is the redirect that a group returns for a call on keys that it does not own. The call was not
+// applied.
 type Elsewhere struct {
-	Move   uint64 // the number of the latest move that the group knows
+	Move   uint64 // number of the latest migration that the group has seen
 	Group  string
-	Closed int // the group has closed the keys that leave it, in all slots below
+	Closed int // the group has closed its outgoing keys in all slots below this one
 }
 
 func (e *Elsewhere) Error() string { return "keys are being moved to another group" }
 
-// elsewherePrefix begins the reply that stands for an Elsewhere in the state of a group and between nodes.
+// wrongGroupPrefix starts the error reply that encodes a [WrongGroup], in cached replies and between nodes.
 const elsewherePrefix = "ELSEWHERE "
 
-// Reply returns that reply. No client gets it.
+// Reply encodes the redirect as an error reply. It never reaches a client.
 func (e *Elsewhere) Reply() resp.Value {
 	return resp.Err(fmt.Sprint(elsewherePrefix, e.Move, " ", e.Group, " ", e.Closed))
 }
 
-// Answered returns the replies of a group up to the first call that has none, because it had no room, or because the keys live in
-// another group, which the error says. byScripts says that scripts are among the calls: clients choose the text of their replies, so no
-// text means anything.
+// CompletedReplies returns the replies up to the first call that was not executed, either because of the reply
+// size limit or because of a redirect, which is returned as a [*WrongGroup] error. If byScripts is true,
+// redirects are not recognized, because a script can return any error text.
 func Answered(replies []resp.Value, byScripts bool) ([]resp.Value, error) {
 	for i, v := range replies {
 		switch {
 		case v.Kind == resp.None:
 			return replies[:i], nil
 		case !byScripts && v.Kind == resp.Error && strings.HasPrefix(v.Str, elsewherePrefix):
-			// Nodes before release 0.3.0 do not mark the replies of scripts, so this may be one.
+			// Nodes before release 0.3.0 do not flag script replies, so this may be a script's own error.
 			e := new(Elsewhere)
 			if _, err := fmt.Sscan(v.Str[len(elsewherePrefix):], &e.Move, &e.Group, &e.Closed); err == nil {
 				return replies[:i], e
@@ -98,14 +98,14 @@ func Answered(replies []resp.Value, byScripts bool) ([]resp.Value, error) {
 	return replies, nil
 }
 
-// shows reports whether a key is listed. A key that leaves the group is listed until it is deleted here: until then it may
-// not be listed in its new group.
+// isListed reports whether KEYS and SCAN show a key. An outgoing key is shown until it is deleted here, because
+// its destination may not show it yet.
 func (v *View) shows(key string) bool {
 	return v.m.moves == nil || v.m.moves.has(v.m.cfg.Group, []byte(key)) || v.m.GaveAway([]byte(key))
 }
 
-// lacks reports whether the group does not have all keys of a call. It does not have all keys of a database while any of
-// them are on their way to another group.
+// misrouted reports whether a call needs a key that this group does not own. Whole-database writes count as
+// misrouted while any keys are in transit.
 func (m *Machine) lacks(cmd *Command, args [][]byte) bool {
 	s := m.moves
 	if s == nil {
@@ -119,7 +119,8 @@ func (m *Machine) lacks(cmd *Command, args [][]byte) bool {
 	return slices.ContainsFunc(keys, func(key []byte) bool { return !s.has(m.cfg.Group, key) })
 }
 
-// Lacks returns nil if the group has all keys of calls. The caller holds off Apply.
+// Misrouted returns a redirect if any of the calls needs a key that this group does not own, and nil otherwise.
+// It must not run concurrently with Apply.
 func (m *Machine) Lacks(calls []command.Call) *Elsewhere {
 	if m.moves == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.lacks(m.cfg.Table.Lookup(c.Args), c.Args) }) {
 		return nil
@@ -131,8 +132,8 @@ func (m *Machine) elsewhere() *Elsewhere {
 	return &Elsewhere{m.moves.number, m.cfg.Group, m.moves.closed}
 }
 
-// GaveAway reports whether a key lived in this group, and has moved to another one or is about to. The caller holds off
-// Apply.
+// MigratedOut reports whether a key has migrated out of this group, or is closed and in transit. It must not
+// run concurrently with Apply.
 func (m *Machine) GaveAway(key []byte) bool {
 	if m.moves == nil {
 		return false
@@ -141,15 +142,15 @@ func (m *Machine) GaveAway(key []byte) bool {
 	return from == m.cfg.Group && to != from && slot < m.moves.closed
 }
 
-// MoveState says how far a group is with a move.
+// MigrationState is a group's progress in a migration.
 type MoveState struct {
-	Number  uint64 // of the latest move, 0 if there was none
-	Closed  int    // the slots below are closed for keys that move out of the group
-	Cleared int    // and these keys are deleted in the slots below
-	Text    string // where keys live, as [Places]
+	Number  uint64 // number of the latest migration, 0 if there was none
+	Closed  int    // outgoing keys are closed in all slots below this one
+	Cleared int    // outgoing keys are deleted in all slots below this one
+	Text    string // the encoded [MigrationPlan]
 }
 
-// Moves returns how far the group is with the latest move. The caller holds off Apply.
+// Migration returns the group's progress in the latest migration. It must not run concurrently with Apply.
 func (m *Machine) Moves() (s MoveState) {
 	if m.moves != nil {
 		s = MoveState{m.moves.number, m.moves.closed, m.moves.cleared, m.moves.text}
@@ -157,8 +158,8 @@ func (m *Machine) Moves() (s MoveState) {
 	return s
 }
 
-// ClosedSlots returns, for each group of which this one knows it, a slot below which that group has closed the keys that leave
-// it in the latest move. The caller holds off Apply.
+// ClosedSlots returns a lower bound of [MigrationState.Closed] for this group, and for each group that it has
+// received keys from in the latest migration. It must not run concurrently with Apply.
 func (m *Machine) ClosedSlots() map[string]int {
 	if m.moves == nil {
 		return nil
@@ -176,9 +177,9 @@ type KeyName struct {
 	Key string
 }
 
-// Leaves calls f for the keys that live in this group and move to another one, or have just done so, until f returns
-// false. size is about the memory that the key takes. Node lists that do not exist are included if their resources have
-// receipts: see [Backup.ReceiptChunks].
+// EachOutgoing calls f for each stored key that the migration assigns to another group, until f returns false.
+// size estimates the key's memory. Nonexistent node lists are included if their resources have receipts: see
+// [Backup.ReceiptChunks].
 func (b *Backup) Leaves(f func(k KeyName, to string, slot int, size int64) bool) {
 	if b.m.moves == nil {
 		return
@@ -201,8 +202,9 @@ func (b *Backup) Leaves(f func(k KeyName, to string, slot int, size int64) bool)
 	b.m.receiptsWithoutKey()(visit)
 }
 
-// LeavingBytes returns about how much memory the keys take that would leave this group, by their new groups. It looks at up to sample
-// keys of each database. They are in the order of a keyed hash, so these stand for the others.
+// OutgoingBytes estimates, per destination group, the memory of the keys that a plan would move out of this
+// group. It inspects the first sample keys of each database, which are a random sample because keys are in
+// keyed-hash order.
 func (b *Backup) LeavingBytes(places Places, sample int) map[string]int64 {
 	total := map[string]int64{}
 	var buf []byte
@@ -223,7 +225,7 @@ func (b *Backup) LeavingBytes(places Places, sample int) map[string]int64 {
 	return total
 }
 
-// Strangers returns up to limit keys that the group has stored, and that live in other groups.
+// OrphanedKeys returns up to limit keys that are stored in this group but owned by another.
 func (b *Backup) Strangers(limit int) (list []KeyName) {
 	if b.m.moves == nil {
 		return nil
@@ -244,10 +246,10 @@ func (b *Backup) Strangers(limit int) (list []KeyName) {
 	return list
 }
 
-// MoveLoad is the name of the command that takes the blocks of [Backup.MoveBlocks].
+// MoveLoad is the command that loads a block from [Backup.MigrationBlocks].
 const MoveLoad = "move.load"
 
-// The first release does not know these commands. Nodes propose them only at a feature level at which all nodes do.
+// The migration commands are version-gated: the first release does not support them.
 var moveCommands = group("server",
 	write("move.begin", 3, 0, moveBeginCmd, "number places", "Begins a move of keys between groups.").flags(command.Internal),
 	write("move.close", 3, 0, moveCloseCmd, "number slot", "Closes the keys that leave the group, in all slots below this one. Replies with the highest fencing token so far.").
@@ -268,7 +270,7 @@ var moveCommands = group("server",
 
 var errMove = resp.Err("ERR another move of keys is under way, or the arguments are wrong")
 
-// move returns the present move if it has the number in the first argument.
+// currentMigration returns the current migration, if its number matches the call's first argument.
 func (t *Tx) move(args [][]byte) (s moves, ok bool) {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if t.m.moves == nil || err != nil || t.m.moves.number != n {
@@ -289,13 +291,13 @@ func parseSlot(arg []byte) (slot int, ok bool) {
 	return int(n), ok && n >= 0 && n <= AllSlots
 }
 
-// AllSlots is the slot after the last one.
+// AllSlots is the number of slots, and so the exclusive upper bound of a slot range.
 const AllSlots = 1 << 14
 
 func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if old := t.m.moves; old != nil && old.number >= n {
-		return resp.OK // it has begun already
+		return resp.OK // already started
 	}
 	s := moves{number: n, text: string(args[2])}
 	if err == nil {
@@ -308,8 +310,8 @@ func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// moveSettleCmd tells a group which keys it has after a move that it has not completed: the move was halted, or the group was
-// recovered from a state before its end. In places, no key moves.
+// moveSettleCmd sets a group's key ownership after a migration that it did not complete, because the migration
+// was halted or the group was recovered from an earlier state. The plan in the argument moves no keys.
 func moveSettleCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	s := moves{number: n, text: string(args[2]), closed: AllSlots}
@@ -327,11 +329,11 @@ func moveSettleCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// MoveHalt is the name of the command with which the cancellation of a move begins. It needs feature level 5.
+// MoveHalt is the command that starts the cancellation of a migration. It requires feature level 5.
 const MoveHalt = "move.halt"
 
-// moveHaltCmd gives a move the next number and changes nothing else. That fences the leaders that still work on the move: the
-// group rejects their commands, so its reply stays true.
+// moveHaltCmd increments the migration's number and changes nothing else. This fences leaders that are still
+// working on the migration: the group rejects their commands, so the progress that it reports here is final.
 func moveHaltCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	s, old := moves{text: string(args[2])}, t.m.moves
@@ -340,7 +342,7 @@ func moveHaltCmd(t *Tx, args [][]byte) resp.Value {
 		return errMove
 	case old != nil && old.number+1 >= n:
 		s = *old
-	default: // the move has not begun here
+	default: // the migration never started in this group
 		if s.places, err = t.m.parsePlaces(s.text); err != nil {
 			return errMove
 		}
@@ -386,8 +388,8 @@ func moveOpenCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// moveLoadCmd skips keys that the group has already. They come a second time if the leader of the other group has changed,
-// and may have been changed here since.
+// moveLoadCmd skips keys that this group already serves. They are sent again if the source group changes its
+// leader, and may have been written here meanwhile.
 func moveLoadCmd(t *Tx, args [][]byte) resp.Value {
 	s, ok := t.move(args)
 	if !ok {
@@ -400,7 +402,8 @@ func moveLoadCmd(t *Tx, args [][]byte) resp.Value {
 	return t.load(items, func(key string) bool { return !s.has(t.m.cfg.Group, []byte(key)) }, true)
 }
 
-// moveClearCmd deletes keys without a trace: for clients, they are still there, in another group.
+// moveClearCmd deletes migrated keys without notifications, because for clients they still exist, in another
+// group.
 func moveClearCmd(t *Tx, args [][]byte) resp.Value {
 	s, ok := t.move(args)
 	slot, valid := parseSlot(args[2])
@@ -427,27 +430,27 @@ func moveStateCmd(v *View, _ [][]byte) resp.Value {
 	return resp.List(resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared))
 }
 
-// begins reports whether s belongs to another move than the state before it.
+// begins reports whether s starts a new migration, compared with before.
 func (s *moves) begins(before *moves) bool { return before == nil || s.number != before.number }
 
-// closes reports whether s closes keys that were open in the state before it.
+// closes reports whether s closes keys that were open in before.
 func (s *moves) closes(before *moves) bool {
 	return s.closed > 0 && (s.begins(before) || s.closed > before.closed || s.text != before.text)
 }
 
-// fences reports whether the state before s answers for keys that s does not: those that were closed, or those
-// that are to come, which it takes for deleted.
+// fences reports whether a replica still at before would serve keys wrongly: keys that s has closed, or
+// incoming keys, which it would report as missing.
 func (s *moves) fences(before *moves) bool { return s.begins(before) || s.closes(before) }
 
-// commitMoves applies a change of moves.
+// commitMigration applies the staged migration state.
 func (t *Tx) commitMoves() {
 	m, s := t.m, t.moves
 	closes := s.closes(m.moves)
 	m.moves = s
-	if closes { // a script that has read any of these keys on a copy of the state must not change anything
+	if closes { // invalidate speculative script runs that may have read the closed keys
 		m.version++
 	}
-	if closes && m.cfg.Swapped != nil { // clients that wait for these keys have to wait in another group
+	if closes && m.cfg.Swapped != nil { // wake the clients blocked on these keys, so that they are redirected
 		for db := range Databases {
 			m.cfg.Swapped(db, db)
 		}

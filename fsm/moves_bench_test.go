@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-// BenchmarkMove moves pieces of 3,000 keys between groups with 300,000 keys, as the replicas do it.
+// BenchmarkMigration measures each step of migrating batches of 3,000 keys out of a group with 300,000.
 func BenchmarkMove(b *testing.B) {
 	const all, piece = 300_000, 3000
 	rigs := map[string]*rig{}

@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// testPlaces moves the keys that begin with "m" from the group eu to the group us. The slot of a key is its length.
+// testPlan migrates the keys that start with "m" from group eu to group us. A key's slot is its length.
 type testPlaces struct{}
 
 func (testPlaces) Of(key []byte) (from, to string, slot int) {
@@ -32,7 +32,7 @@ func movesConfig() Config {
 	return c
 }
 
-// movingRig returns a group in which a move has begun.
+// migratingHarness returns a group in which a migration has started.
 func movingRig(t *testing.T, group string) *rig {
 	c := movesConfig()
 	c.Group = group
@@ -58,11 +58,11 @@ func movedMachine(t *testing.T) *Machine {
 	return r.m
 }
 
-// TestKeysLeave moves keys from one machine to another, as a leader does.
+// The test migrates keys from one machine to another, with the commands that a leader would propose.
 func TestKeysLeave(t *testing.T) {
 	from, to := movingRig(t, "eu"), movingRig(t, "us")
 	from.clock = 1000
-	from.m.BeginEpoch(0) // as after a recovery: the tokens of this group are then higher than those of the other group
+	from.m.BeginEpoch(0) // as after a recovery, so that the source's tokens are higher than the destination's
 	from.do("SET", "mine", "1")
 	from.do("SET", "stays", "2")
 	from.do("SET", "m-long", "3")
@@ -115,9 +115,9 @@ func TestKeysLeave(t *testing.T) {
 	is(to, "OK", "MOVE.TOKENS", fmt.Sprint(highest))
 	is(to, "OK", "MOVE.OPEN", "1", "eu", "10")
 	is(to, "1", "GET", "mine")
-	is(to, "", "GET", "m-session") // the session has no part here, so its grant has ended
+	is(to, "", "GET", "m-session") // the session has no sub-session here, so its grant was released
 	is(to, "OK", "SET", "mine", "newer")
-	load() // again, as after a change of leader
+	load() // resend, as after a leader change
 	is(to, "newer", "GET", "mine")
 	if v := to.do("LOCK.CHECK", "m-shared", fmt.Sprint(token)); v.Int != 1 {
 		t.Errorf("the lock is lost: %+v", v)
@@ -139,7 +139,7 @@ func TestKeysLeave(t *testing.T) {
 	}
 }
 
-// TestWaitersHearThatTheirKeysLeave: a blocked call is answered by the entry that closes its key.
+// The entry that closes a key must redirect the calls that are blocked on it.
 func TestWaitersHearThatTheirKeysLeave(t *testing.T) {
 	r := movingRig(t, "eu")
 	call := callOf(0, "BLPOP", "m-list", "0")
@@ -170,12 +170,12 @@ func TestElsewhereIsUnderstood(t *testing.T) {
 	}
 }
 
-// TestHaltFencesMove: after a halt the group rejects the commands of the move, and has the same keys as before.
+// After MOVE.HALT, a group must reject the migration's commands and keep serving the same keys.
 func TestHaltFencesMove(t *testing.T) {
 	from, to := movingRig(t, "eu"), movingRig(t, "us")
 	from.do("MOVE.CLOSE", "1", "10")
 	to.do("MOVE.OPEN", "1", "eu", "5")
-	for range 2 { // again, as after a change of leader
+	for range 2 { // repeat, as after a leader change
 		from.do(MoveHalt, "2", "m to us")
 		if v := to.do(MoveHalt, "2", "m to us"); len(v.Elems) != 2 || v.Elems[0].Str != "eu" || v.Elems[1].Int != 5 {
 			t.Errorf("the halt replies %+v", v)
@@ -196,7 +196,7 @@ func TestHaltFencesMove(t *testing.T) {
 	}
 }
 
-// TestLoadedGrantsAdmitSession: a group without room must not refuse the session of a key that a move has closed and stored.
+// A group that is out of memory must still admit the session of a lock that a migration has already loaded.
 func TestLoadedGrantsAdmitSession(t *testing.T) {
 	from, to := movingRig(t, "eu"), movingRig(t, "us")
 	put := []string{"SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0"}

@@ -21,7 +21,7 @@ func objectEncodingCmd(v *View, args [][]byte) resp.Value {
 		return resp.Null
 	}
 	p, how := v.packing(), e.revision&revisionForm
-	if v.tx != nil && v.m.applyingIndex != 0 { // in the log, where all replicas have to give the same reply
+	if v.tx != nil && v.m.applyingIndex != 0 { // logged replies must be the same on all replicas
 		p, how = &DefaultPacking, storedWhole
 	}
 	if !e.isString() {

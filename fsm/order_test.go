@@ -9,8 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestSmallCollectionsAreListedInOrder checks that small collections are listed like in Redis, in
-// an order that does not depend on the cluster's secret.
+// Small collections must be returned in a fixed order, as in Redis, independent of the cluster's hash seed.
 func TestSmallCollectionsAreListedInOrder(t *testing.T) {
 	r := newRig(t)
 	r.do("HSET", "h", "field0", "0", "field1", "1", "field2", "2")
@@ -34,12 +33,11 @@ func TestSmallCollectionsAreListedInOrder(t *testing.T) {
 	}
 }
 
-// TestScanGivesPartsOfWhatRedisDoesNotPack reads collections of 200 elements by 20, while elements come
-// and go.
+// The test scans collections of 200 elements with COUNT 20, while other elements are added and removed.
 func TestScanGivesPartsOfWhatRedisDoesNotPack(t *testing.T) {
 	for _, c := range []struct {
 		scan, add, remove, name string
-		size                    int // strings for each element
+		size                    int // reply elements per member
 		packed                  bool
 	}{
 		{"SSCAN", "SADD", "SREM", "member%d", 1, false},

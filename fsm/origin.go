@@ -9,25 +9,24 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Limits of what a machine remembers of an origin.
+// Limits on the deduplication state of a proposer.
 const (
-	// MaxUnacked is how many requests of an origin may be unacknowledged. The machine refuses
-	// further requests, so the origin waits before it sends them.
+	// MaxUnacked is the maximum number of unacknowledged requests per proposer. The machine rejects further
+	// requests, so proposers must throttle themselves.
 	MaxUnacked = 1 << 16
-	// OriginIdle is how long, in ms of the cluster clock, a machine remembers an origin after its
-	// last request. Nodes stop retrying most requests long before that. They retry a blocking call
-	// for as long as the client waits.
+	// ProposerIdleTimeout is how long a machine keeps a proposer after its last request, in cluster clock ms.
+	// Nodes give up on most requests much sooner, but retry a blocking call for as long as its client waits.
 	OriginIdle = 10 * 60 * 1000
 )
 
-// origin is one run of a node, as the source of requests, with the replies that it may still need.
+// proposer is the deduplication state for one run of a node: the cached replies to its unacknowledged requests.
 type origin struct {
 	id     uint64
 	node   string
 	seen   int64  // cluster clock of its last request
 	maxSeq uint64 // highest Seq that was executed
-	acked  uint64 // the origin has the replies of all requests with a lower Seq
-	// done has the replies of executed requests by Seq.
+	acked  uint64 // the proposer has received the replies to all requests with a lower Seq
+	// done caches the replies of executed requests, by Seq.
 	done btree.Map[uint64, []resp.Value]
 }
 
@@ -38,32 +37,32 @@ func (o *origin) clone() *origin {
 	return &c
 }
 
-// Status says what became of a request.
+// Status is the result of applying a request.
 type Status byte
 
 const (
-	// Applied: this entry has executed the request.
+	// Applied means that this entry executed the request.
 	Applied Status = iota + 1
-	// Repeated: an earlier entry has executed the request; the replies are those of that time.
+	// Duplicate means that the request was executed before; the replies are the cached ones.
 	Repeated
-	// Void: the entry was proposed in another term or epoch, or the machine lacks earlier pieces of the request; nothing was applied.
+	// Void means not applied: the entry was proposed in another term or epoch, or earlier chunks of the request
+	// are missing.
 	Void
-	// UnknownOrigin: the machine does not know the origin, or has forgotten it; nothing was
-	// applied.
+	// UnknownProposer means not applied: the proposer never registered, or has expired.
 	UnknownOrigin
-	// Stale: the origin has acknowledged the replies of this request earlier; nothing was applied.
+	// Stale means not applied: the proposer has already acknowledged this request.
 	Stale
-	// Conflict: a key in the request's Reads has changed; nothing was applied.
+	// Conflict means not applied: a key in the request's Reads has changed.
 	Conflict
-	// Overrun: the origin has too many unacknowledged requests; nothing was applied.
+	// Overrun means not applied: the proposer has too many unacknowledged requests.
 	Overrun
-	// Waiting: a Wait request could not be served; nothing was applied.
+	// Waiting means not applied: the Wait request is still blocked.
 	Waiting
-	// NoIntent: the request changes covered keys for which the entry declares no intent; nothing was applied.
+	// NoIntent means not applied: the request writes everywhere keys without a write intent.
 	NoIntent
 )
 
-// ack drops the replies of requests below seq, which the origin has.
+// ack drops the cached replies of all requests below seq.
 func (o *origin) ack(seq uint64) {
 	if seq <= o.acked {
 		return
@@ -78,7 +77,7 @@ func (o *origin) ack(seq uint64) {
 	}
 }
 
-// forget drops the replies of these requests, which the origin has.
+// forget drops the cached replies of individually acknowledged requests.
 func (o *origin) forget(seqs []uint64) {
 	for _, seq := range seqs {
 		o.done.Delete(seq)
@@ -98,7 +97,7 @@ func (o *origin) finish(seq uint64, replies []resp.Value) {
 	o.done.Set(seq, replies)
 }
 
-// openOrigin makes an origin known. It may be called again for the same origin.
+// registerProposer registers a proposer. It is idempotent.
 func (m *Machine) openOrigin(r *Request) {
 	if m.origins[r.Origin] == nil {
 		m.origins[r.Origin] = &origin{id: r.Origin, node: r.Node}
@@ -106,7 +105,8 @@ func (m *Machine) openOrigin(r *Request) {
 	m.origins[r.Origin].seen = m.clock
 }
 
-// forgetIdleOrigins does its work at most once a minute of the cluster clock.
+// expireIdleProposers drops proposers that have been idle for [ProposerIdleTimeout]. It sweeps at most once per
+// minute of the cluster clock.
 func (m *Machine) forgetIdleOrigins() {
 	if m.clock < m.sweepAt {
 		return
@@ -119,7 +119,7 @@ func (m *Machine) forgetIdleOrigins() {
 	}
 }
 
-// sortedOrigins returns the origins by id.
+// sortedOrigins returns the proposers by id.
 func (m *Machine) sortedOrigins() []*origin {
 	list := make([]*origin, 0, len(m.origins))
 	for _, o := range m.origins {

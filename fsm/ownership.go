@@ -6,11 +6,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Serves reports whether the group answers for a key, whether or not the key exists. Before its first move, a group accepts
-// every key that is routed to it. The caller holds off Apply.
+// Serves reports whether the group owns a key, whether or not the key exists. Before its first migration, a
+// group accepts every key that is routed to it. It must not run concurrently with Apply.
 func (m *Machine) Serves(key []byte) bool { return m.moves.has(m.cfg.Group, key) }
 
-// Receives reports whether the latest move brings a key to this group. The caller holds off Apply.
+// Receives reports whether the latest migration moves a key into this group. It must not run concurrently with
+// Apply.
 func (m *Machine) Receives(key []byte) bool {
 	if m.moves == nil {
 		return false
@@ -19,8 +20,8 @@ func (m *Machine) Receives(key []byte) bool {
 	return to == m.cfg.Group && from != to
 }
 
-// Ownership returns a checksum that changes whenever [Machine.Serves] may change for any key. It is "" before the group's first
-// move. The caller holds off Apply.
+// Ownership returns a checksum that changes whenever [Machine.Serves] may change for any key. It is "" before
+// the group's first migration. It must not run concurrently with Apply.
 func (m *Machine) Ownership() string {
 	s := m.moves
 	if s == nil {

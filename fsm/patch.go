@@ -2,26 +2,25 @@ package fsm
 
 import "strconv"
 
-// minPatched is the size in bytes of the smallest value for which a difference is sent. Smaller
-// values are sent whole just as fast.
+// minPatched is the size in bytes from which a value is sent as a patch. Smaller values are just as fast to
+// send whole.
 const minPatched = 4 << 10
 
-// maxPatchElements limits how many elements of a collection a difference changes. It is sent as one
-// transaction, and Redis does nothing else while it executes a transaction.
+// maxPatchElements limits the elements that a patch may change, because it runs as one transaction, which
+// blocks the target Redis.
 const maxPatchElements = 16 * buildElements
 
-// minPatchedLife is the shortest remaining time to live, in ms, of an old value for which a
-// difference is sent. If the target's clock is ahead, a value with less time left may have expired
-// there, and the difference would create a value that lacks most of its elements.
+// minPatchedLife is the minimum remaining TTL, in ms, of an old value that may be patched. If the target's
+// clock is ahead, a value closer to expiry may already be gone there, and the patch would create a partial
+// value.
 const minPatchedLife = 60_000
 
-// Patch returns Redis commands that turn the value that the key had before the change c into i.
-// They do not change the deadline, and there are none if only the deadline has changed. ok is false
-// if the old value is unknown, or if sending i whole costs no more.
+// Patch returns Redis commands that turn the key's value before change c into i. They do not set the deadline,
+// and are empty if only the deadline changed. ok is false if the old value is unknown, or if sending i whole is
+// no more expensive.
 //
-// Send the deadline after the commands, in the same transaction, even if it has not changed. If the
-// key has just expired in the target, the commands create a key with only a part of the value. The
-// deadline has already passed, so that setting it deletes this key.
+// Always set the deadline after the commands, in the same transaction. If the key has just expired in the
+// target, the commands create a partial value, which the past deadline then deletes.
 func (i Image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	was := c.atTarget
 	if was == nil || was.kind() != i.kind() ||
@@ -54,8 +53,8 @@ func (i Image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	return commands, p.left >= 0
 }
 
-// PatchDeadline returns the Unix time in ms by which the target has to have executed the commands
-// of [Image.Patch], 0 for no limit. The old value expires in the target at that time.
+// PatchDeadline returns the Unix time in ms at which the old value expires in the target, and by which the
+// commands of [Image.Patch] must therefore have run. 0 means no limit.
 func (i Image) PatchDeadline(c *Change) int64 {
 	if was := c.atTarget; was != nil && was.deadline() != 0 && was.deadline() != i.deadline() {
 		return was.deadline() + i.offset
@@ -63,29 +62,28 @@ func (i Image) PatchDeadline(c *Change) int64 {
 	return 0
 }
 
-// patch collects the commands of a difference. If left is negative, the difference is too long, and
-// the new value is sent whole.
+// patch collects the commands that update a value. If left becomes negative, the patch is too large, and the
+// value is sent whole.
 type patch struct {
 	builder
-	left int // how many more elements the difference may change
+	left int // number of elements that the patch may still change
 }
 
-// alone adds a complete command. The method add, in contrast, collects elements for one command.
+// addCommand adds a complete command, unlike add, which batches elements.
 func (p *patch) alone(command ...any) {
 	p.flush()
 	p.yield(command)
 }
 
-// difference adds the commands that turn the old elements (was) into the new ones (now). It calls
-// set for elements that are new or have another value. After that it removes the elements that the
-// new value lacks, with the command remove: in this order the key never becomes empty, which would
-// delete it. Elements that have not changed are the same items in both.
+// difference adds the commands that turn the dict was into now. It calls set for each new or changed element,
+// and only then deletes the missing ones with the command remove, so that the key never becomes empty and
+// disappears. Unchanged elements share their items in both dicts.
 func difference[V comparable](p *patch, was, now *dict[V], remove string, set func(*item[V])) {
 	if was == now {
 		return
 	}
 	var gone []string
-	compare := func(was, now *item[V]) { // the elements with one hash
+	compare := func(was, now *item[V]) { // compares two collision chains
 		for n := now; n != nil; n = n.next {
 			if old := was.find(n.key); old == nil || old.val != n.val {
 				p.left--
@@ -125,9 +123,8 @@ func difference[V comparable](p *patch, was, now *dict[V], remove string, set fu
 	}
 }
 
-// list adds the commands that turn the old list (was) into the new one (now). They trim the ends of
-// the old list, set the elements that differ, and push the new ones. If no element of the old list
-// has the same number as one of the new list (see the type list), the new list is sent whole.
+// list adds the commands that turn the list was into now: trim the ends, overwrite changed elements, and push
+// new ones. If the lists' tree keys do not overlap (see [list]), the new list is sent whole.
 func (p *patch) list(was, now list) {
 	if was == now {
 		return
@@ -165,8 +162,7 @@ func (p *patch) list(was, now list) {
 	})
 }
 
-// text adds the commands that turn the old string (was) into the new one (now). They overwrite the
-// part that differs, and append. A string that has become shorter is sent whole.
+// text adds the SETRANGE commands that turn the string was into now. A string that has shrunk is sent whole.
 func (p *patch) text(was, now string) {
 	from, to := 0, len(now)
 	if len(was) > to {

@@ -12,8 +12,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// edits are commands that change a value, by the key that has it. {n} stands for a number up to
-// about a thousand, {v} for a text, and {s} for a score.
+// edits lists write commands by value type. {n} stands for a number below 1200, {v} for a string, and {s} for a
+// score.
 var edits = map[string][]string{
 	"hash":   {"HSET h{n} {v}", "HSET h{n} {v} new{n} {v}", "HDEL h{n} new{n}", "HSETNX new{n} {v}"},
 	"set":    {"SADD m{n} new{n}", "SADD {v}", "SREM m{n} new{n}", "SPOP 2"},
@@ -40,11 +40,11 @@ func edit(rnd *rand.Rand, key, form string) []string {
 	return slices.Insert(args, 1, key)
 }
 
-// TestRedisMakesWhatIsBuiltAndPatched executes the commands of Build and Patch on a real server.
-// After each of many changes of large values it has to have the same values as the machine.
+// The test runs the commands from Build and Patch on a real redis-server, which must match the machine after
+// each of many changes to large values.
 func TestRedisMakesWhatIsBuiltAndPatched(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
-	groups := map[string]int{"hash": 2, "set": 1} // of collections whose elements may be in any order
+	groups := map[string]int{"hash": 2, "set": 1} // reply elements per member, for unordered types
 	for key, forms := range edits {
 		t.Run(key, func(t *testing.T) {
 			r, rnd := newRig(t), rand.New(rand.NewPCG(1, 1))
@@ -157,8 +157,8 @@ func BenchmarkPatch(b *testing.B) {
 	}
 }
 
-// TestImagesAreReadBesideEntries is for the race detector. It reads images after it has released
-// the lock under which they were taken.
+// The test is meant for the race detector: it reads images after releasing the lock under which they were
+// taken.
 func TestImagesAreReadBesideEntries(t *testing.T) {
 	r := newRig(t)
 	changes := NewChanges(func(int, string) bool { return true }, 10)

@@ -6,31 +6,31 @@ import (
 	"slices"
 )
 
-// A large request may be written to the log in pieces, in entries that also have other requests. So no entry takes long to send or to
-// write. The machine joins the pieces, and executes the request when it has the last one.
+// A large request may be logged in chunks, interleaved with other requests, so that no entry is slow to
+// replicate or to write. The machine reassembles the chunks, and executes the request with the last one.
 
-// piece is a piece of an encoded request.
+// requestChunk is a fragment of an encoded request.
 type piece struct {
 	whole uint64 // the length of the encoded request
-	from  uint64 // where the piece begins
+	from  uint64 // offset of data in the encoded request
 	data  []byte
 }
 
-// unfinished is a request of which the machine has some pieces, but not the last one.
+// partialRequest is a chunked request whose last chunk has not been applied yet.
 type unfinished struct {
 	origin, seq uint64
-	data        []byte // a copy of the machine shares this memory, and reads only as much as it had when it was made
+	data        []byte // append-only; clones share the array, and read only up to their own length
 	whole       uint64
 }
 
-// maxUnfinished is how many requests the machine keeps pieces of. A leader writes two at once at most: a client's request, and the changes
-// of a script.
+// maxPartialRequests is the number of incomplete requests that the machine keeps. A leader writes at most two
+// concurrently: a client's request and a script's effects.
 const maxUnfinished = 2
 
-// maxAheadBytes limits how much is allocated because of a length alone.
+// maxPreallocBytes limits the buffer allocated up front for a declared request length.
 const maxAheadBytes = 64 << 20
 
-// AppendPiece appends a [Piece] request with some bytes of an encoded request to b.
+// AppendChunk appends to b a [Chunk] request that carries request[from:to].
 func AppendPiece(b, request []byte, from, to int) []byte {
 	d := decoder{b: request}
 	kind, origin, seq := d.byte(), d.uint64(), d.uvarint()
@@ -54,8 +54,8 @@ func (d *decoder) piece(p *piece) {
 	}
 }
 
-// join adds a piece to those before it. It returns the request when the piece was the last one. If pieces before it are missing, because
-// their entries were not written, missing is true.
+// addChunk adds a chunk, and returns the reassembled request if it was the last. missing is true if an earlier
+// chunk never reached the log.
 func (m *Machine) join(r *Request) (whole *Request, missing bool, err error) {
 	i := slices.IndexFunc(m.unfinished, func(u unfinished) bool { return u.origin == r.Origin && u.seq == r.Seq })
 	if r.piece.from == 0 {

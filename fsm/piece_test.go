@@ -8,12 +8,12 @@ import (
 	"phonond/redisproto/command"
 )
 
-// largeRequest returns a request in several pieces.
+// largeRequest returns a SET request split into chunks.
 func largeRequest(seq uint64, value string) (pieces []Request) {
 	return inPieces(10, seq, callOf(0, "SET", "large", value))
 }
 
-// inPieces returns a request in pieces of so many bytes.
+// inChunks returns a request split into chunks of size bytes.
 func inPieces(size int, seq uint64, calls ...command.Call) (pieces []Request) {
 	whole := (&Request{Kind: Run, Origin: testOrigin, Seq: seq, Acked: 1, Calls: calls}).Append(nil)
 	for from := 0; from < len(whole); from += size {
@@ -30,7 +30,7 @@ func pieceEntry() *Entry {
 	return &Entry{Epoch: 1, Term: 8, Stamp: 123458, Wall: testWall, Requests: largeRequest(3, "a long value")[1:3]}
 }
 
-// machineWithPieces returns a machine that has the first two pieces of a request.
+// machineWithChunks returns a machine that has applied the first two chunks of a request.
 func machineWithPieces(t *testing.T) *Machine {
 	r := newRig(t)
 	r.do("SET", "k", "v")
@@ -40,8 +40,8 @@ func machineWithPieces(t *testing.T) *Machine {
 	return r.m
 }
 
-// TestRequestInPieces: a request is executed when its last piece is there, also by a machine that was restored meanwhile, beside other
-// requests, and once.
+// A chunked request must run exactly once, with its last chunk, even if other requests and a snapshot restore
+// come in between.
 func TestRequestInPieces(t *testing.T) {
 	r := newRig(t)
 	value := strings.Repeat("0123456789", 20)
@@ -76,7 +76,7 @@ func TestRequestInPieces(t *testing.T) {
 	}
 }
 
-// TestDigestOfLongStringsInPieces: the digest covers what a large request stores, although it does not hash a long string each time.
+// The digest must cover what a chunked request stores, although it skips the contents of long strings.
 func TestDigestOfLongStringsInPieces(t *testing.T) {
 	digests := map[uint64]bool{}
 	for _, end := range []string{"a", "a", "b"} {
@@ -92,7 +92,7 @@ func TestDigestOfLongStringsInPieces(t *testing.T) {
 	}
 }
 
-// TestPiecesThatAreMissing: a request of which a piece was lost is not executed, and can be sent again from its beginning.
+// A request with a lost chunk must not run, and can be resent from its first chunk.
 func TestPiecesThatAreMissing(t *testing.T) {
 	r := newRig(t)
 	pieces := largeRequest(100, "a long value")

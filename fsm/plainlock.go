@@ -2,11 +2,9 @@ package fsm
 
 import "unique"
 
-// plainLock says which client has stored a string with SET NX, SETNX or a lock script, and when.
-// These commands store only if the key does not exist, so clients can lock with them instead of
-// LOCK.ACQUIRE. But many such strings are no locks, and there may be millions of them. So the
-// struct is small, and all keys of a client share one text with the client's address and name. A
-// stored plainLock is never changed, only replaced.
+// plainLock records which client stored a string with SET NX, SETNX or a lock script, and when. Clients use
+// these commands for locking, but also for millions of keys that are not locks, so the struct is small and
+// interns the client string. A stored plainLock is immutable.
 type plainLock struct {
 	client   unique.Handle[string] // address and name of the client that stored the string
 	since    int64                 // cluster clock in ms when the string was stored
@@ -16,8 +14,7 @@ type plainLock struct {
 // plainLockBytes is the memory of a plainLock.
 const plainLockBytes = 24
 
-// setSigned reports whether a SET has the option NX. If so, the log entry also contains the
-// client's address and name.
+// setSigned reports whether a SET call has NX, in which case it is logged with the client's address and name.
 func setSigned(args [][]byte) bool {
 	for _, a := range args[min(len(args), 3):] {
 		if is(a, "NX") {
@@ -39,10 +36,9 @@ func (t *Tx) setPlainLock(key []byte, s string, deadline int64) {
 	t.stage(t.db, key, false, e)
 }
 
-// plainLockAfter returns the plainLock that a key has after a command has stored the string s or
-// set a deadline. The receiver e is the key's record before the command. The string names the
-// owner. So if the command has changed the string, the old plainLock no longer applies, and the
-// result is nil. If the key had a deadline and gets one again, this counts as a renewal.
+// plainLockAfter returns the key's plainLock after a command stores the string s with the given deadline; e is
+// the record before. The string is the owner, so changing it drops the plainLock. Replacing one deadline with
+// another counts as a renewal.
 func (e *record) plainLockAfter(s string, deadline int64) *plainLock {
 	if e.plain() == nil || e.str() != s {
 		return nil
@@ -55,7 +51,7 @@ func (e *record) plainLockAfter(s string, deadline int64) *plainLock {
 	return &k
 }
 
-// plainHolder returns the holder of a lock that is only a string: LOCK.ACQUIRE has not granted it.
+// plainHolder returns the implicit holder of a string without a lock record.
 func (e *record) plainHolder() holder {
 	h := holder{owner: e.str(), token: e.token, holds: 1, until: e.deadline()}
 	if e.plain() != nil {

@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// from is do for a call that carries a client's address and name.
+// from is like do, but the call carries a client's address and name.
 func (r *rig) from(client string, args ...string) resp.Value {
 	r.t.Helper()
 	c := callOf(0, args...)
@@ -35,8 +35,7 @@ func (r *rig) holderOf(key string) string {
 	return fmt.Sprintf("%s of %q since %d, %d renewals", h.Field("owner").Str, h.Field("client").Str, h.Field("held-ms").Int, h.Field("renewals").Int)
 }
 
-// TestLocksOfOlderClients checks that a lock that was acquired without LOCK.ACQUIRE has the right
-// client and age until it ends.
+// A lock taken with SET NX or a lock script must report the right client, age and renewal count.
 func TestLocksOfOlderClients(t *testing.T) {
 	const (
 		acquire = "EVALSHA 5688a2541c9edd77746bcd2385e65ff3639a664f 1 k me 1000"
@@ -45,7 +44,7 @@ func TestLocksOfOlderClients(t *testing.T) {
 	)
 	for _, tt := range []struct {
 		name  string
-		steps string // each is followed by 100 ms
+		steps string // commands, each followed by a pause of 100 ms
 		want  string
 	}{
 		{"SET NX", "SET k me NX PX 1000", `me of "a" since 100, 0 renewals`},
@@ -75,7 +74,7 @@ func TestLocksOfOlderClients(t *testing.T) {
 			for step := range strings.SplitSeq(tt.steps, ";") {
 				r.from("a", strings.Fields(step)...)
 				r.clock += 100
-				r.do("PERSIST", "nosuch") // moves the clock, which only an entry can do
+				r.do("PERSIST", "nosuch") // only an entry advances the clock
 			}
 			if got := r.holderOf("k"); got != tt.want {
 				t.Errorf("%s, not %s", got, tt.want)
@@ -102,7 +101,7 @@ func BenchmarkIdempotencyKeys(b *testing.B) {
 	}
 }
 
-// BenchmarkPairs takes and releases locks of 256 clients, as libraries for Redis do it.
+// BenchmarkSetNXLockAndRelease acquires and releases locks for 256 clients, as Redis lock libraries do.
 func BenchmarkPairs(b *testing.B) {
 	r := newRig(b)
 	const clients = 256

@@ -5,7 +5,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Nodes ask for the position of a group to find out how old the state of their own replica is.
+// A node queries a group's position to measure how far its own replica lags.
 var positionCommands = group("transactions",
 	read("position", 1, 0, positionCmd, "", "How far a group has come: its epoch, and the index of the last entry.").flags(command.Internal),
 )

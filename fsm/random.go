@@ -7,13 +7,13 @@ import (
 	"phonond/redisproto/command"
 )
 
-// random is the generator of random numbers for SPOP, SRANDMEMBER and similar commands: splitmix64,
-// which gives the same numbers on every machine and with every version of Go.
+// random is the splitmix64 generator behind SPOP, SRANDMEMBER and similar commands. Its output is the same on
+// every platform and Go version.
 type random struct{ state uint64 }
 
-// random returns a generator. In the log its seed is a function of the state, so that all replicas
-// draw the same numbers. No other replica repeats a draw outside the log: a read is answered once,
-// and of a speculative SPOP only the members are logged.
+// random returns a generator. For a logged call the seed derives from the state, so that all replicas make the
+// same choices. Other calls get a fresh seed, because no replica repeats them: a read is answered once, and a
+// speculative SPOP logs only the chosen members.
 func (v *View) random() *random {
 	if v.tx == nil || v.m.speculative {
 		return &random{rand.Uint64()}
@@ -22,14 +22,16 @@ func (v *View) random() *random {
 	return &random{r.next() ^ v.m.index<<20 ^ uint64(v.m.clock)}
 }
 
-// NeedsEvaluation reports whether the leader has to execute the calls of a writing request on a fork, and log their effects.
+// NeedsSpeculation reports whether the leader must execute a write request on a fork, and log its effects
+// instead of its calls.
 func NeedsEvaluation(calls []command.Call) bool {
 	return slices.ContainsFunc(calls, Evaluated) || repeatsDraw(calls)
 }
 
-// repeatsDraw reports whether a random read is followed by another draw. In the log both would have the same seed, because a read
-// does not change the state. Commands that a script may not call stay in the log: their replies, such as fencing tokens, can depend on
-// more than their keys.
+// reusesRandomSeed reports whether a random read is followed by another random command. In the log both would
+// get the same seed, because a read does not change the state. It returns false if any command is barred from
+// scripts: the replies of those, such as fencing tokens, can depend on more than their keys, so they must run
+// in the log.
 func repeatsDraw(calls []command.Call) bool {
 	draws := func(c command.Call) bool { return c.Spec.Has(command.Random) }
 	first := slices.IndexFunc(calls, func(c command.Call) bool { return draws(c) && !c.Spec.Has(command.Write) })
@@ -45,8 +47,7 @@ func (r *random) next() uint64 {
 	return z ^ z>>31
 }
 
-// below returns a number from 0 to n-1. The bias of the remainder is below
-// 2^-32 for every n that memory allows.
+// below returns a number in [0, n). The modulo bias is below 2^-32 for any n that fits in memory.
 func (r *random) below(n int) int { return int(r.next() % uint64(n)) }
 
 // sample returns count different numbers from 0 to n-1 in no particular order. Its cost grows with

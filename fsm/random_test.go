@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// withMembers returns a rig with a set "s" of 500 members. All such rigs have applied the same log.
+// withMembers returns a harness with a set "s" of 500 members. Every call applies the same log.
 func withMembers(t *testing.T) *rig {
 	r, args := newRig(t), []string{"SADD", "s"}
 	for i := range 500 {
@@ -16,7 +16,8 @@ func withMembers(t *testing.T) *rig {
 	return r
 }
 
-// TestReplicasDrawIndependently: replicas with equal states, such as one before and after a restart, do not repeat each other's reads.
+// Replicas with identical state, such as one before and after a restart, must not return the same random
+// members.
 func TestReplicasDrawIndependently(t *testing.T) {
 	a, b := withMembers(t), withMembers(t)
 	call := a.m.cfg.Table.Call("SRANDMEMBER", "s", "-10")
@@ -25,7 +26,7 @@ func TestReplicasDrawIndependently(t *testing.T) {
 	}
 }
 
-// TestLoggedDrawsAreStable: the members are those that release b77a793 draws from this log.
+// The expected members are those that release b77a793 picks for this log.
 func TestLoggedDrawsAreStable(t *testing.T) {
 	r := withMembers(t)
 	read, pop := r.m.cfg.Table.Call("SRANDMEMBER", "s"), r.m.cfg.Table.Call("SPOP", "s")

@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-// TestLongReadsHoldNobodyUp: what takes long is read from a copy of the state, so that entries can be applied meanwhile.
+// A long read must run on a clone of the state, so that it does not block Apply.
 func TestLongReadsHoldNobodyUp(t *testing.T) {
 	commands := DataCommands()
 	r := newRig(t)

@@ -23,15 +23,15 @@ const (
 	maxReceiptExpiries = 1024
 )
 
-// receipt records that REF.MERGE was applied for an owner. It outlives the reference, the session
-// and the completion, so that a retry learns the outcome. It is immutable.
+// receipt records that an owner's REF.MERGE was applied. It outlives the reference, session and completion, so
+// that a retry gets the original outcome. It is immutable.
 type receipt struct {
 	db       int
 	resource resource
 	owner    string
 	at       int64 // cluster clock in ms
 
-	// The first reply.
+	// The fields of the original reply.
 	count         int
 	last          bool
 	modifications int64
@@ -51,8 +51,7 @@ func (a *receipt) bytes() int64 {
 type receipts struct {
 	byName, byAge *btree.BTreeG[*receipt] // nil while there are none
 	bytes         int64
-	// evicted is the cluster clock up to which receipts may be missing although they have not
-	// expired, 0 if none are.
+	// evicted is the cluster clock time up to which unexpired receipts may have been evicted, or 0.
 	evicted int64
 }
 
@@ -63,7 +62,7 @@ func (s *receipts) len() int {
 	return s.byName.Len()
 }
 
-// empty reports whether a snapshot can leave the receipts out.
+// empty reports whether there is no receipt state, so that a snapshot can omit it.
 func (s *receipts) empty() bool { return s.len() == 0 && s.evicted == 0 }
 
 // clone returns a copy in O(1).
@@ -75,7 +74,7 @@ func (s *receipts) clone() receipts {
 	return c
 }
 
-// add stores a receipt, and evicts the oldest ones while there are too many.
+// add stores a receipt, and evicts the oldest while the total exceeds maxReceiptBytes.
 func (s *receipts) add(r *receipt) {
 	if s.byName == nil {
 		options := btree.Options{NoLocks: true}
@@ -117,8 +116,8 @@ func (s *receipts) expire(now int64) {
 	}
 }
 
-// window returns for how many ms into the past no receipt is missing. The cluster clock never runs
-// faster than real time, so a client may compare the result with its own clock.
+// window returns the age in ms up to which no receipt has been dropped. The cluster clock never runs faster
+// than real time, so a client may compare the result with its own clock.
 func (s *receipts) window(now int64) int64 {
 	if s.evicted == 0 {
 		return receiptTTL
@@ -126,7 +125,7 @@ func (s *receipts) window(now int64) int64 {
 	return min(max(now-s.evicted-1, 0), receiptTTL)
 }
 
-// all returns the receipts in the order of their names.
+// all yields the receipts, sorted by database, resource and owner.
 func (s *receipts) all() iter.Seq[*receipt] { return s.from(&receipt{}) }
 
 func (s *receipts) from(first *receipt) iter.Seq[*receipt] {
@@ -166,7 +165,7 @@ func (d *digest) receipts(s *receipts) {
 	d.spill()
 }
 
-// receipt writes a receipt with its age, because the clocks of two groups differ.
+// receipt encodes a receipt with its age instead of its time, because groups have independent clocks.
 func (e *encoder) receipt(r *receipt, now int64) {
 	e.byte(byte(r.db))
 	e.string(string(r.resource))
@@ -211,15 +210,15 @@ func (d *snapshotReader) receipts(m *Machine) {
 	}
 }
 
-// MoveReceipts is the name of the command that takes the chunks of [Backup.ReceiptChunks].
+// MoveReceipts is the command that loads a chunk from [Backup.ReceiptChunks].
 const MoveReceipts = "move.receipts"
 
-// ReceiptChunks returns the receipts that move with some keys, in chunks of about size bytes. A
-// receipt moves with the node list of its resource, whether that key exists or not.
+// ReceiptChunks yields the receipts that migrate with the given keys, in chunks of about size bytes. A receipt
+// migrates with its resource's node list, whether or not that key exists.
 //
-// A chunk begins with the group's [receipts.window], because the new group must not vouch for
-// receipts that this one has evicted. There is no chunk if there is nothing to tell, so a cluster
-// below feature level 5 never proposes the command.
+// Each chunk starts with the source's [receipts.window], so that the destination does not vouch for receipts
+// that the source has evicted. If there is nothing to transfer, no chunk is yielded, so a cluster below feature
+// level 5 never proposes [MoveReceipts].
 func (b *Backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		s, now := &b.m.receipts, b.m.clock
@@ -254,7 +253,7 @@ func (b *Backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 	}
 }
 
-// moveReceiptsCmd may be repeated: a receipt states a fact that stays true.
+// moveReceiptsCmd loads migrated receipts. It is idempotent, because receipts never change.
 func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
 	if _, ok := t.move(args); !ok {
 		return errMove

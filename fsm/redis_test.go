@@ -30,7 +30,7 @@ func connect(t testing.TB, addr string, proto int) redisConn {
 	return redisConn{c}
 }
 
-// must is Do for a connection that has to work.
+// must is like Do, but fails the test on a connection error.
 func (c redisConn) must(t testing.TB, args ...string) resp.Value {
 	t.Helper()
 	v, err := c.Do(args...)
@@ -42,8 +42,8 @@ func (c redisConn) must(t testing.TB, args ...string) resp.Value {
 
 var dataTable = DataCommands()
 
-// unwaiting returns commands by which a real server gives the reply of a blocking command without
-// waiting: the command itself, or a transaction with it.
+// nonBlocking returns the commands that make Redis answer args without blocking: a blocking command is wrapped
+// in MULTI and EXEC.
 func unwaiting(args []string) [][]string {
 	if cmd := dataTable.Lookup(callOf(0, args...).Args); cmd != nil && cmd.Has(command.Blocking) {
 		return [][]string{{"MULTI"}, args, {"EXEC"}}
@@ -51,7 +51,7 @@ func unwaiting(args []string) [][]string {
 	return [][]string{args}
 }
 
-// answered returns the command's reply from the replies to these commands.
+// commandReply extracts the command's own reply from the replies to [nonBlocking].
 func answered(replies []resp.Value) resp.Value {
 	switch {
 	case len(replies) == 1:
@@ -62,7 +62,7 @@ func answered(replies []resp.Value) resp.Value {
 	return replies[2].Elems[0]
 }
 
-// atOnce is must for a command that must not wait.
+// mustNotBlock is like must, but a blocking command returns immediately.
 func (c redisConn) atOnce(t testing.TB, args ...string) resp.Value {
 	t.Helper()
 	replies, err := c.Pipe(unwaiting(args))

@@ -8,22 +8,19 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// resource is the name of something that several processes use at once, such as a cached document.
+// resource names something that several processes use concurrently, such as a cached document.
 //
-// phonon is a Python library that counts references to resources. For a resource R, phonon keeps
-// the hash phonon_R.nodelist, the node list. This hash has a field for each process that uses R.
-// Such a field is a reference. Some versions of phonon count the references in the key
-// phonon_R.refcount instead, so the functions below update this counter, too. If a reference
-// belongs to a session, it is also recorded in the [lock] record of the node list.
+// The key layout comes from phonon, a Python library for distributed reference counting. For a resource R, the
+// hash phonon_R.nodelist (the node list) has one field, or reference, per process that uses R. Some phonon
+// versions count references in phonon_R.refcount instead, so that counter is maintained too. A reference that
+// belongs to a session is also recorded in the node list's [lock] record.
 //
-// A generation begins with the first reference to an unused resource, and ends when the last
-// reference is dropped. REF.RELEASE with COMPLETE ends the generation earlier: the references that
-// are left then belong to the next generation.
+// A generation starts with the first reference to an unused resource, and ends when the last one is released.
+// REF.RELEASE with COMPLETE ends it early; the remaining references then belong to the next generation.
 //
-// During a generation the processes collect data in the key R. This data is the payload. The
-// process that ends the generation has to process the payload, for instance write it to a database.
-// If the reference of this process belongs to a session, the job is stored as a [completion]. So
-// another process can do the job if the first process dies.
+// During a generation, processes accumulate data in the key R: the payload. The process that ends the
+// generation must handle the payload, for example by writing it to a database. If its reference belongs to a
+// session, that job is stored as a [completion], so that another process can take over after a crash.
 type resource string
 
 func (r resource) nodelist() []byte      { return []byte(phononPrefix + string(r) + nodelistSuffix) }
@@ -37,13 +34,12 @@ const (
 	completionsSuffix = ".completions"
 )
 
-// resourceOf returns the resource to which a node list or a hash of completions belongs. The
-// argument suffix is the end of such a key.
+// resourceOf extracts the resource name from a phonon key that ends in suffix.
 func resourceOf(key, suffix string) resource {
 	return resource(strings.TrimSuffix(strings.TrimPrefix(key, phononPrefix), suffix))
 }
 
-// ResourceOf returns the resource whose references a key is about. ok is false for any other key.
+// ResourceOf returns the resource that a phonon bookkeeping key belongs to. ok is false for any other key.
 func ResourceOf(key string) (name string, ok bool) {
 	if !strings.HasPrefix(key, phononPrefix) {
 		return "", false
@@ -71,8 +67,7 @@ func resourceOfNodelist(key string) (r resource, ok bool) {
 	return resourceOf(key, nodelistSuffix), strings.HasPrefix(key, phononPrefix) && strings.HasSuffix(key, nodelistSuffix)
 }
 
-// lockOfMode returns the lock record of a key if this record has the given mode. Otherwise it
-// returns an empty record of that mode.
+// lockOfMode returns the lock record of a key if it has mode m, and otherwise an empty record of that mode.
 func (v *View) lockOfMode(key []byte, m mode) lock {
 	if e := v.find(key); e != nil && e.lock() != nil && e.lock().mode == m {
 		return e.lock().withoutExpired(v)
@@ -82,9 +77,8 @@ func (v *View) lockOfMode(key []byte, m mode) lock {
 
 // putLockedHash stores a hash and its lock record.
 func (t *Tx) putLockedHash(key []byte, h hash, l lock, event string) {
-	// If the hash is empty, setObject deletes the key. For each holder in the key's lock record, that
-	// would add a "forced" event, and count a lost grant in the holder's session, as if a client had
-	// used DEL. So the lock record is removed first.
+	// setObject deletes the key of an empty hash, which would emit a "forced" event and count a lost grant for
+	// each holder, as DEL does. So remove the lock record first.
 	if e := t.find(key); h.len() == 0 && e != nil {
 		bare := *e
 		bare.setLock(nil)
@@ -103,8 +97,7 @@ func (t *Tx) putLockedHash(key []byte, h hash, l lock, event string) {
 	t.stage(t.db, key, false, changed)
 }
 
-// addToCounter adds n to one of phonon's counters, which are strings. If the key holds anything but
-// a number, the key stays as it is.
+// addToCounter adds n to one of phonon's counter keys. A key that does not hold an integer is left unchanged.
 func (t *Tx) addToCounter(key []byte, n int64) {
 	e := t.find(key)
 	if e == nil {
@@ -126,8 +119,7 @@ func (v *View) counter(key []byte) int64 {
 	return n
 }
 
-// reference gives a process a reference to a resource. The argument session is "" for a reference
-// without a session.
+// reference adds a process's reference to a resource. session may be "".
 func (t *Tx) reference(r resource, process, session string) (count int, generation uint64, fault resp.Value) {
 	if session != "" {
 		t.resume(r)
@@ -159,7 +151,7 @@ func (t *Tx) reference(r resource, process, session string) (count int, generati
 	return h.len(), t.find(key).token, fault
 }
 
-// dereferenced describes the reference that was dropped.
+// dereferenced is the result of releasing a reference.
 type dereferenced struct {
 	count         int    // references that are left
 	last          bool   // the generation has ended with this reference
@@ -168,7 +160,7 @@ type dereferenced struct {
 	session       string // the session that the reference belonged to, "" for none
 }
 
-// releaseMode says what a release does to the generation.
+// releaseMode determines how releasing a reference affects the generation.
 type releaseMode byte
 
 const (
@@ -178,13 +170,13 @@ const (
 	releaseDeferEmpty             // defers the completion unless it has a payload
 )
 
-// dereference drops the reference of a process. The result held is false if the process has none.
+// dereference releases a process's reference. held is false if it has none.
 //
-// The generation ends if no reference is left. Then phonon's keys for the resource are deleted. With
-// releaseComplete, if the dropped reference belonged to a session, the generation
-// ends even if other references are left. These then belong to the next generation.
+// Releasing the last reference ends the generation, and deletes the resource's bookkeeping keys. With
+// releaseComplete, a reference that belongs to a session ends the generation even if others remain; those then
+// belong to the next generation.
 //
-// If the reference that ended the generation belonged to a session, a completion is created.
+// If the reference that ends the generation belongs to a session, a completion is created.
 func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d dereferenced, held bool) {
 	key := r.nodelist()
 	h, ok := get[hash](&t.View, key)
@@ -221,7 +213,7 @@ func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d
 	}
 	t.delete(r.timesModified())
 	if d.session == "" {
-		t.setRecordType(r, "") // the payload is the client's business from here on
+		t.setRecordType(r, "") // without a completion, the client is responsible for the payload
 		return d, true
 	}
 	deferred := how == releaseDefer || how == releaseDeferEmpty && t.find([]byte(r)) == nil

@@ -10,9 +10,8 @@ import (
 
 const refAcquire = "ref.acquire"
 
-// The commands for references. Their first argument is the name of a resource. This name is also
-// the key of the payload. The keys of the node list, the counters and the completions are derived
-// from the name.
+// The reference commands. Their first argument is the resource name, which is also the key of the payload. The
+// keys of the node list, counters and completions are derived from it.
 var refCommands = group("reference",
 	write(refAcquire, -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Takes a reference to a resource: how many there are, and the number of their generation.").
@@ -47,8 +46,8 @@ var refCommands = group("reference",
 		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
 )
 
-// refKeys returns the keys that a command uses in addition to its first argument: those of the node
-// list and of the completions. phonon's two counters are left out.
+// refKeys returns the derived keys of a reference command: the node list and the completions. phonon's two
+// counters are omitted.
 func refKeys(args [][]byte) [][]byte {
 	r := resource(args[1])
 	return [][]byte{r.nodelist(), r.completions()}
@@ -69,8 +68,8 @@ func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
 	if refusal, refused := refAcquireRefuse(&t.View, args); refused {
 		return refusal
 	}
-	// A late copy of the call must not bring back a reference that a merge has consumed. This is not in
-	// refAcquireRefuse, because receipts expire by the clock, which stands still without an entry.
+	// A delayed duplicate must not recreate a reference that REF.MERGE has consumed. The check is not in
+	// refAcquireNoOp, because receipts expire by the cluster clock, which advances only with an entry.
 	if t.receipt(resource(args[1]), string(args[2])) != nil {
 		return errMerged
 	}
@@ -138,7 +137,8 @@ func refTouchRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, !has
 }
 
-// parseReleaseMode parses the option of REF.RELEASE in the log, where DEFER is not one: see [command.Spec.Rewrite].
+// parseReleaseMode parses the option of a logged REF.RELEASE. DEFER is invalid here, because it is logged as
+// REF.DEFER: see [command.Spec.Rewrite].
 func parseReleaseMode(args [][]byte) (how releaseMode, ok bool) {
 	if len(args) != 4 {
 		return releasePlain, len(args) < 4
@@ -179,8 +179,8 @@ func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
 	return reply
 }
 
-// releaseReference drops a reference that exists, and returns the reply of REF.RELEASE. If that ends
-// the generation, and no older completion is left, the process becomes the executor.
+// releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that ends the
+// generation and no older completion is pending, the process becomes the executor.
 func (t *Tx) releaseReference(r resource, process string, how releaseMode) (dereferenced, resp.Value) {
 	if waiting, _ := get[hash](&t.View, r.completions()); how == releaseComplete && waiting.len() >= maxCompletions {
 		how = releasePlain
@@ -205,9 +205,8 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 	return resp.List(resp.Int(count), resp.Flag(last), resp.Int64(c.modifications), resp.Int64(int64(c.generation)), right, payload)
 }
 
-// refReleaseRefuse replies to a process that has no reference. Usually the reply is nil. But if the
-// process has ended a generation that is still to be completed, it gets the reply to its release
-// once more, because the first reply may have been lost.
+// refReleaseNoOp replies to a process that has no reference, usually with nil. If the process ended a
+// generation whose completion is still pending, it gets its original reply again, in case that was lost.
 func refReleaseRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	if _, ok := parseReleaseMode(args); !ok {
 		return resp.ErrSyntax, true
@@ -234,11 +233,11 @@ func refReleaseRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, true
 }
 
-// lastClaim is the arguments of REF.WAITLAST, by which a process asks to execute a completion.
+// completionClaim holds the arguments of REF.WAITLAST, with which a process asks to execute a completion.
 type lastClaim struct {
 	resource         resource
 	process, session string
-	wait             int64 // ms, 0 without limit, -1 if the call does not wait
+	wait             int64 // ms; 0 blocks forever, -1 does not block
 }
 
 func parseLastClaim(args [][]byte) (q lastClaim, fault resp.Value) {
@@ -345,8 +344,7 @@ func refYieldCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Flag(t.yieldCompletion(resource(args[1]).completions(), token))
 }
 
-// askAgain adds n to the number of repeated calls (holder.again) of the process that executes the
-// oldest completion. It returns the token of this process.
+// addRepeats adds n to holder.repeats of the oldest completion's executor, and returns the executor's token.
 func (t *Tx) askAgain(r resource, n int64) uint64 {
 	key := r.completions()
 	l := t.lockOfMode(key, completions)

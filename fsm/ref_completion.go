@@ -8,32 +8,33 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The hash of completions has the fields GENERATION.times_modified, .last, .payload and .type for
-// each completion, and these two.
+// The completions hash has the fields GENERATION.times_modified, .last, .payload and .type per completion, plus
+// these two.
 const (
-	// typeField has the type of the payload that is still under the resource's key. A hash with only
-	// this field has no lock record, and is not pending.
+	// typeField holds the type of the current payload, which is still under the resource's key. A hash with
+	// only this field has no lock record, and is not pending.
 	typeField = "type"
-	// deferredField has the generation of the deferred completion.
+	// deferredField holds the generation of the deferred completion.
 	//
-	// A completion is deferred if the last process has released its reference without wanting to
-	// execute it. Any process may still do so. But nobody may ever want to, so it must not pile up: the
-	// next reference dissolves it, as if the two references had overlapped, and without a payload it
-	// expires. Its election makes it an ordinary completion, because it may be stored from then on.
+	// A completion is deferred if the last process released its reference without wanting to execute it. Any
+	// process may still execute it, but none may ever do so. To keep such completions from accumulating, the
+	// next reference folds one back into the resource, as if the two references had overlapped, and one without
+	// a payload expires. Once it has had an executor it is an ordinary completion, because its payload may have
+	// been processed.
 	deferredField = "deferred"
 )
 
 // deferredTTL is how long a deferred completion without a payload waits for an executor, in ms.
 const deferredTTL = 10 * 60 * 1000
 
-// complete creates the completion of a generation. Nobody executes it yet. If the payload key holds
-// a string, the string moves into the completion and the key is deleted.
+// complete creates the completion of a generation, without an executor. A string payload is moved from the
+// resource's key into the completion.
 func (t *Tx) complete(r resource, process string, d dereferenced) {
-	t.undefer(r) // only the latest completion can be dissolved, and the hash must not expire
+	t.undefer(r) // only the latest completion may be deferred, and the hash must not expire
 	key := r.completions()
 	h, ok := get[hash](&t.View, key)
 	if !ok {
-		return // a client uses this key for something else, so there is no place for the completion
+		return // the key holds another type, so the completion cannot be stored
 	}
 	h = h.edit(t)
 	g := strconv.FormatUint(d.generation, 10)
@@ -53,27 +54,25 @@ func (t *Tx) complete(r resource, process string, d dereferenced) {
 	t.putLockedHash(key, h, t.lockOfMode(key, completions), "hset")
 }
 
-// maxCompletions limits the fields of the hash of completions, because finding the oldest
-// completion reads all of them. Each completion has two to four fields. At the limit no process
-// gets a new reference with a session, because dropping this reference could create one more
-// completion.
+// maxCompletions limits the fields of a completions hash (two to four per completion), because finding the
+// oldest completion scans them all. At the limit, new references with a session are rejected, because releasing
+// one could create another completion.
 const maxCompletions = 3000
 
 var errCompletions = resp.Err("ERR too many generations of the resource wait to be completed: see REF.PENDING and REF.WAITLAST")
 
-// completion is the job that remains when a generation has ended: a process has to do whatever the
-// application does with the payload. Only the oldest completion of a resource can be executed, by
-// one process at a time. This process is the executor.
+// completion is the job left over when a generation ends: some process must handle the payload. Only a
+// resource's oldest completion can be executed, by one process at a time: the executor.
 type completion struct {
 	generation    uint64
 	modifications int64  // how often the resource was modified in that generation
 	last          string // the process that had the last reference
 	payload       resp.Value
-	recordType    string // TYPE of REF.MERGE, "" if no merge has named one
+	recordType    string // the TYPE option of REF.MERGE, or ""
 }
 
-// eachGeneration calls f for each completion in a hash of completions until f returns false. prefix
-// begins the names of its fields.
+// eachGeneration calls f for each completion in a completions hash, until f returns false. prefix is the common
+// prefix of the completion's field names.
 func eachGeneration(h hash, f func(generation uint64, prefix string) bool) {
 	for name := range h.each {
 		if prefix, is := strings.CutSuffix(name, ".times_modified"); is {
@@ -102,7 +101,7 @@ func (v *View) hasCompletion(r resource) (found bool) {
 	return found
 }
 
-// oldestCompletion returns the first of [View.completions], and reads only the names of the others.
+// oldestCompletion returns the first element of [View.completions] without decoding the others.
 func (v *View) oldestCompletion(r resource) (c completion, ok bool) {
 	h, _ := get[hash](v, r.completions())
 	oldest, prefix, tie := uint64(0), "", false
@@ -115,7 +114,7 @@ func (v *View) oldestCompletion(r resource) (c completion, ok bool) {
 	switch {
 	case prefix == "":
 		return c, false
-	case tie: // a client has stored fields such as 1.* and 01.*: the sort decides, as on older replicas
+	case tie: // a client has stored fields such as 1.* and 01.*; break the tie by sorting, as older releases do
 		return v.completions(r)[0], true
 	}
 	return readCompletion(h, oldest, prefix), true
@@ -169,12 +168,12 @@ func (t *Tx) yieldCompletion(key []byte, token uint64) bool {
 // putCompletions stores the hash of completions, with the executors in l.
 func (t *Tx) putCompletions(r resource, h hash, l lock, event string) {
 	if h.len() == 1 && h.has([]byte(typeField)) {
-		l = lock{mode: references} // which is not stored without holders
+		l = lock{mode: references} // a references record without holders is not stored
 	}
 	t.putLockedHash(r.completions(), h, l, event)
 }
 
-// setRecordType notes the type of the resource's payload. An empty type removes the note.
+// setRecordType records the type of the resource's payload, or clears it if recordType is empty.
 func (t *Tx) setRecordType(r resource, recordType string) {
 	h, ok := get[hash](&t.View, r.completions())
 	if old, _ := h.field([]byte(typeField)); !ok || old == recordType {
@@ -231,8 +230,8 @@ func (t *Tx) undefer(r resource) (generation string) {
 	return generation
 }
 
-// resume dissolves the deferred completion, if there is one: its payload and its modifications
-// belong to the next generation. If a client has stored another payload meanwhile, the completion stays.
+// resume folds a deferred completion back into the resource: its payload and modification count carry over to
+// the next generation. The completion stays if a client has stored a new payload meanwhile.
 func (t *Tx) resume(r resource) {
 	g := t.undefer(r)
 	if g == "" {
@@ -255,9 +254,9 @@ func (t *Tx) resume(r resource) {
 	}
 }
 
-// withoutMergeFields returns a key as a backup has it, nil to leave it out. A backup may be restored
-// below feature level 5, where old and new nodes would treat types and deferred completions
-// differently. So its records are untyped, and its completions ordinary ones.
+// withoutMergeFields returns a record as it is backed up, or nil to omit it. Payload types are dropped and
+// deferred completions become ordinary ones, because a backup may be restored below feature level 5, where old
+// and new nodes would treat them differently.
 func (m *Machine) withoutMergeFields(key string, e *record) *record {
 	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, completionsSuffix) {
 		return e
@@ -285,7 +284,8 @@ func (m *Machine) withoutMergeFields(key string, e *record) *record {
 	return &plain
 }
 
-// executedBy returns the completion of a generation and its token if a process executes it. Else the token is 0.
+// executedBy returns a generation's completion and the executor's token, if process is executing it. Otherwise
+// token is 0.
 func (v *View) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
 	l := v.lockOfMode(r.completions(), completions)
 	if l.holders.len() == 0 || l.holders.first().owner != process {

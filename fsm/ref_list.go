@@ -8,7 +8,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// refListCmd looks at all keys: the Python clients of phonon keep their node lists in plain hashes.
+// refListCmd implements REF.LIST. It scans all keys, because phonon's Python clients keep node lists in plain
+// hashes, which are not indexed.
 func refListCmd(v *View, args [][]byte) resp.Value {
 	count, fault := countOption(args[1:])
 	if fault.IsError() {

@@ -18,12 +18,12 @@ var (
 	errMerged     = resp.Err("MERGED this process name has merged into the resource: use a new name for each reference")
 )
 
-// merge is the arguments of REF.MERGE, a compare-and-swap of the payload that also releases the
-// reference. The owner's name is the idempotency key: see [receipt].
+// merge holds the arguments of REF.MERGE, a compare-and-swap of the payload that also releases the reference.
+// The owner name is the idempotency key: see [receipt].
 type merge struct {
 	resource   resource
 	owner      string
-	digest     []byte // of the payload that the client has merged its update into, empty for none
+	digest     []byte // SHA-256 of the payload that the client's update is based on; empty if there was none
 	payload    []byte
 	recordType string
 	complete   bool
@@ -55,8 +55,8 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 	return q, errReply
 }
 
-// refused returns the reply to a merge that has no effect. The receipt is checked first, so that a
-// retry is never applied, whatever has happened to the resource since.
+// noOp returns the reply to a merge that would change nothing. It checks the receipt first, so that a retry is
+// never applied twice, whatever has happened to the resource since.
 func (q *merge) refused(v *View) (resp.Value, bool) {
 	if r := v.receipt(q.resource, q.owner); r != nil {
 		c, token := v.executedBy(q.resource, q.owner, r.generation)
@@ -71,7 +71,7 @@ func (q *merge) refused(v *View) (resp.Value, bool) {
 		return errReply, true
 	case !has:
 		return resp.List(resp.Str("noref"), resp.Int64(v.m.receipts.window(v.now()))), true
-	case !ok: // the last release would have no place for the completion
+	case !ok: // the completions key has another type, so the last release could not store a completion
 		return resp.ErrWrongType, true
 	case stored == nil:
 		return changedReply(resp.Null, ""), len(q.digest) > 0

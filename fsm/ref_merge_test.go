@@ -27,7 +27,7 @@ func (r *rig) join(resource, owner string) (generation int64) {
 	return v.Elems[1].Int
 }
 
-// idle lets time pass. The origin is registered again, because it may have expired.
+// idle advances the clock, and registers the proposer again in case it has expired.
 func (r *rig) idle(ms int64) {
 	r.clock += ms
 	r.apply()
@@ -87,7 +87,7 @@ func TestMergeWithCompleteEndsTheGeneration(t *testing.T) {
 	if v.Elems[1].Int != 1 || v.Elems[2].Int != 1 || v.Elems[6].Str != "1" {
 		t.Fatalf("got %s, want a completion with one reference left", show(v))
 	}
-	// The type of the next generation must not keep the finished one pending.
+	// The next generation's payload type must not keep the finished completion pending.
 	r.join("doc", "c")
 	wantOutcome(t, r.do("REF.MERGE", "doc", "b", "", "2", "TYPE", "second"), "merged")
 	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("first"))

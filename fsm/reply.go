@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// score returns a reply of type double, with 17 digits like Redis 7.0.
+// score returns a double reply with 17 significant digits, like Redis 7.0.
 func score(f float64) resp.Value { return resp.Value{Kind: resp.Double, Str: formatScore(f)} }
 
 func formatScore(f float64) string {

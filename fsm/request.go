@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Outcome says what became of a request in an entry.
+// Outcome is the result of one request of an entry.
 type Outcome struct {
 	Status  Status
 	Replies []resp.Value // one for each call, if Status is Applied or Repeated
@@ -16,19 +16,18 @@ type Outcome struct {
 }
 
 const (
-	// readRoom limits the replies to the reading calls of one request, in bytes. The machine has to
-	// remember them like the replies to writing calls. Execution stops at the first reply that
-	// exceeds the limit. That reply and all after it stay zero values, and the origin sends their
-	// calls again in another request.
+	// maxReadReplyBytes limits the total size of the read replies in one request, because they are cached for
+	// deduplication like write replies. Execution stops at the first reply over the limit. That reply and all
+	// later ones stay zero, and the proposer resends their calls in a new request.
 	readRoom = 256 << 10
-	// execRoom is the same limit for a transaction, which cannot be split.
+	// maxExecReplyBytes is the corresponding limit for a transaction, which cannot be split.
 	execRoom = 16 << 20
 )
 
-// errExecRoom is the reply to a reading call that exceeds execRoom.
+// errExecReplyTooLong is the reply to a read that exceeds maxExecReplyBytes.
 var errExecRoom = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
 
-// applying is the machine while it applies one entry.
+// applying is the machine plus the temporary state of the entry being applied.
 type applying struct {
 	*Machine
 	outcomes []Outcome
@@ -95,12 +94,12 @@ func (a *applying) request(i int, r *Request) (err error) {
 		return err
 	}
 	if elsewhere := a.Lacks(r.Calls); elsewhere != nil {
-		if r.Kind == Effects { // the leader runs the scripts again, and finds the same
+		if r.Kind == Effects { // the leader reruns the scripts, and then sees the redirect itself
 			out.Status = Conflict
 			return nil
 		}
 		out.Replies, out.Status = slices.Repeat([]resp.Value{elsewhere.Reply()}, len(r.Calls)), Applied
-		o.finish(r.Seq, out.Replies) // a late copy of the request must not be executed when the keys have come back
+		o.finish(r.Seq, out.Replies) // cache the redirect, so that a delayed duplicate does not run if the keys migrate back
 		return nil
 	}
 	switch {
@@ -125,7 +124,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 	return nil
 }
 
-// checkCommands returns an error if this program does not know the command of a call.
+// checkCommands returns an error if any call uses a command that this release does not support.
 func (m *Machine) checkCommands(calls []command.Call) error {
 	for _, c := range calls {
 		if m.cfg.Table.Lookup(c.Args) == nil {
@@ -154,7 +153,7 @@ func (a *applying) execute(r *Request) Outcome {
 			return Outcome{Status: NoIntent, Missing: a.missing}
 		}
 		if a.missing != nil && r.Kind == Run {
-			break // a waiter was served since the check; the origin sends the remaining calls again
+			break // a waiter served since the up-front check changed the state; the proposer resends the remaining calls
 		}
 		if wrote = wrote || writes; !writes {
 			if room -= reply.Size(); room < 0 {
@@ -184,11 +183,11 @@ func (m *Machine) call(c *command.Call) (reply resp.Value, writes bool) {
 	return reply, cmd.Write != nil
 }
 
-// Knows reports whether the machine knows an origin. The caller holds off Apply.
+// HasProposer reports whether a proposer is registered. It must not run concurrently with Apply.
 func (m *Machine) Knows(origin uint64) bool { return m.origins[origin] != nil }
 
-// Replied returns the replies of a request that was executed, while the machine remembers them. The
-// caller holds off Apply.
+// CachedReplies returns the replies of an executed request, if they are still cached. It must not run
+// concurrently with Apply.
 func (m *Machine) Replied(origin, seq uint64) ([]resp.Value, bool) {
 	if o := m.origins[origin]; o != nil {
 		return o.replies(seq)

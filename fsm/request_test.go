@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// next returns the rig's next request of a kind. Each line is a call.
+// next returns the harness's next request of the given kind, with one call per line.
 func (r *rig) next(kind RequestKind, lines ...string) Request {
 	r.seq++
 	req := Request{Kind: kind, Origin: testOrigin, Seq: r.seq}
@@ -22,7 +22,7 @@ func (r *rig) next(kind RequestKind, lines ...string) Request {
 	return req
 }
 
-// told formats outcomes, one word for each request: its replies, or its status.
+// formatOutcomes returns one string per request: its replies, or its status.
 func told(outcomes []Outcome) (all []string) {
 	for _, o := range outcomes {
 		word := fmt.Sprint("status ", o.Status)
@@ -53,7 +53,7 @@ func TestExecDependsOnWhatWasRead(t *testing.T) {
 	exec := r.next(Exec, "INCR k", "GET k")
 	exec.Reads = []command.KeyVersion{{Key: []byte("k"), Version: r.m.Version(0, []byte("k"))}, {Key: []byte("none")}}
 	r.want(r.apply(exec), ":2 $1 2")
-	r.want(r.apply(exec), ":2 $1 2") // a repetition is not executed again
+	r.want(r.apply(exec), ":2 $1 2") // a duplicate is not executed again
 	late := r.next(Exec, "INCR k")
 	late.Reads = exec.Reads
 	version := r.m.StateVersion()
@@ -63,8 +63,8 @@ func TestExecDependsOnWhatWasRead(t *testing.T) {
 	}
 }
 
-// TestExecSeesWhatIsOnItsWay checks changes that are applied after the transaction was sent, in the
-// same entry or before it. The client has not seen them when it has sent the transaction.
+// A write that is applied after the transaction was sent, in the same entry or an earlier one, must abort the
+// transaction, although its client has not seen that write.
 func TestExecSeesWhatIsOnItsWay(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -183,7 +183,7 @@ func TestWaitIsServedOnce(t *testing.T) {
 	if repeated[0].Status != Repeated {
 		t.Errorf("status %d", repeated[0].Status)
 	}
-	// The snapshot has the replies.
+	// The cached replies survive a snapshot.
 	m, err := Restore(testConfig(), bytes.NewReader(written(t, r.m)))
 	if err != nil {
 		t.Fatal(err)
@@ -193,8 +193,7 @@ func TestWaitIsServedOnce(t *testing.T) {
 	if _, known := r.m.Replied(testOrigin, wait.Seq); !known {
 		t.Error("the reply is not remembered")
 	}
-	// The origin acknowledges the reply with a later Wait request, whatever the outcome of that
-	// request.
+	// A later Wait request acknowledges the reply, whatever its own outcome.
 	later := r.next(Wait, "BLPOP none 0")
 	later.Done = []uint64{wait.Seq}
 	r.want(r.apply(later), nothingYet)

@@ -8,41 +8,44 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// A restore in place is a two-phase commit (ADR 35). A group first stages the backup's items beside its keys. Only a group that
-// has staged all of them deletes a key, and what remains to be done then needs no room and nothing from outside the group.
+// An in-place restore is a two-phase commit (ADR 35). Each group first stages the backup's items alongside its
+// live keys. It deletes keys only after all items are staged, and from then on needs neither extra capacity nor
+// outside input to finish.
 
-// RestorePhase says how far a group is with a restore in place.
+// RestorePhase is a group's progress in an in-place restore.
 type RestorePhase byte
 
-// The phases, in their order.
+// The phases, in order.
 const (
 	RestoreNone     RestorePhase = iota
-	RestoreStaging               // clients notice nothing
+	RestoreStaging               // invisible to clients
 	RestoreFenced                // calls on the keys that will be replaced get [ErrRestoring]
 	RestorePrepared              // all items are staged
 	RestoreApplying              // keys are being replaced; the restore cannot be aborted
 )
 
-// stagedRestore is a group's part of a restore in place. It is immutable: a command replaces it.
+// stagedRestore is a group's state in an in-place restore. It is immutable: commands replace it.
 type stagedRestore struct {
 	RestoreState
 	number uint64 // higher for a later restore
 	block  uint64 // number of the last block that was staged
 	// The staged items, in chunks. Node lists are applied last: see [Tx.restoreReferences].
 	keys, nodelists []string
-	deleted         keyCursor // how far the present keys are deleted
-	// stored is the key of the last item that was applied, if that item was stored. Further parts of its value may follow.
+	deleted         keyCursor // progress of deleting the live keys
+	// stored is the key of the last applied item, or nil if that item was skipped. More fragments of its value
+	// may follow.
 	stored *dbKey
 }
 
-// RestoreState is the restore in place that a group takes part in.
+// RestoreState describes the in-place restore in progress in a group.
 type RestoreState struct {
 	ID     string
-	Prefix string // of the keys that are replaced
+	Prefix string // prefix of the keys to replace
 	Phase  RestorePhase
 }
 
-// Restoring returns the restore in place, or the zero value if there is none. The caller holds off Apply.
+// Restoring returns the in-place restore in progress, or the zero value. It must not run concurrently with
+// Apply.
 func (m *Machine) Restoring() RestoreState {
 	if m.restoring == nil {
 		return RestoreState{}
@@ -50,7 +53,7 @@ func (m *Machine) Restoring() RestoreState {
 	return m.restoring.RestoreState
 }
 
-// The names of the commands. Nodes propose them only at feature level 5.
+// The restore commands. They require feature level 5.
 const (
 	RestoreBegin      = "restore.begin"
 	RestoreStage      = "restore.stage"
@@ -63,7 +66,8 @@ const (
 	RestoreReferences = "restore.references"
 )
 
-// Only the commands that add data are refused when memory or disk space is short, so a restore can always be ended.
+// Only the commands that add data are rejected when memory or disk space is short, so a restore can always be
+// finished or aborted.
 var restoreCommands = group("server",
 	write(RestoreBegin, 4, 0, restoreBeginCmd, "id number prefix", "Begins a restore in place, in place of one with a lower number.").flags(command.Internal),
 	write(RestoreStage, 4, 0, withRestore(restoreStageCmd), "id block items", "Stages the items of a block, unless a block with this number or a higher one is staged. Number 0 is always staged.").
@@ -78,8 +82,8 @@ var restoreCommands = group("server",
 		flags(command.Internal|command.DenyOOM),
 )
 
-// ErrRestoreEnded is the reply to a command of a restore that was cancelled, or that another one has replaced. phononctl knows it by
-// its first words.
+// ErrRestoreEnded is the reply to a command of a restore that was cancelled or superseded. phononctl matches on
+// the start of its text.
 var ErrRestoreEnded = resp.Err("ERR this restore has ended: it was cancelled, or another one has begun since")
 
 func restoreBeginCmd(t *Tx, args [][]byte) resp.Value {
@@ -99,8 +103,8 @@ func restoreBeginCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// withRestore returns the function of a row that changes the restore which its first argument names. f gets a copy, which is
-// stored unless f fails.
+// restoreStepCmd wraps f as a command that updates the restore named by its first argument. f gets a copy of
+// the restore state, which is stored unless f fails.
 func withRestore(f func(t *Tx, s *stagedRestore, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
 	return func(t *Tx, args [][]byte) resp.Value {
 		if t.m.restoring == nil || t.m.restoring.ID != string(args[1]) {
@@ -122,7 +126,8 @@ func restoreTo(phase RestorePhase) func(*Tx, *stagedRestore, [][]byte) resp.Valu
 	}
 }
 
-// restoreStageCmd decodes the items, so that none can fail when it is applied. It replies with the number of keys.
+// restoreStageCmd stages the items of a block, and replies with the number of keys. It decodes them first, so
+// that applying them cannot fail.
 func restoreStageCmd(t *Tx, s *stagedRestore, args [][]byte) resp.Value {
 	block, err := strconv.ParseUint(string(args[2]), 10, 64)
 	items, damaged := splitItems(args[3])
@@ -160,7 +165,7 @@ func withChunk(chunks []string, chunk []byte) []string {
 	if len(chunk) == 0 {
 		return chunks
 	}
-	return append(slices.Clip(chunks), string(chunk)) // earlier states share the array
+	return append(slices.Clip(chunks), string(chunk)) // Clip, because earlier states share the array
 }
 
 func restoreAbortCmd(t *Tx, args [][]byte) resp.Value {
@@ -172,20 +177,20 @@ func restoreAbortCmd(t *Tx, args [][]byte) resp.Value {
 
 func restoreIDCmd(v *View, _ [][]byte) resp.Value { return resp.Str(v.m.Restoring().ID) }
 
-// commitRestore applies a change of the restore.
+// commitRestore applies the staged restore state.
 func (t *Tx) commitRestore() {
 	m, fences := t.m, t.restoring.fences(t.m.restoring)
 	if m.restoring = t.restoring; m.restoring.Phase == RestoreNone {
 		m.restoring = nil
 	}
-	if fences && m.cfg.Swapped != nil { // clients that wait for these keys get their error
+	if fences && m.cfg.Swapped != nil { // wake the clients blocked on these keys, so that they get ErrRestoring
 		for db := range Databases {
 			m.cfg.Swapped(db, db)
 		}
 	}
 }
 
-// bytes returns about how much memory the staged items take.
+// bytes estimates the memory of the staged items.
 func (s *stagedRestore) bytes() (n int64) {
 	if s == nil {
 		return 0

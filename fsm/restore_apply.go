@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// scanStep is how many keys one command of a restore looks at. It bounds how long other requests wait.
+// scanStep is the number of keys that one restore command scans. It bounds the delay for other requests.
 const scanStep = 8192
 
 // keyCursor is a position among the keys of all databases. At the end, db is [Databases].
@@ -35,8 +35,8 @@ func (m *Machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) 
 	return keyCursor{at.db, next}
 }
 
-// keeps reports whether a restore in place leaves a key as it is: clients hold it, or it belongs to a resource to which sessions
-// have references. e is the key's record, or nil.
+// restoreKeeps reports whether an in-place restore leaves a key untouched, because it is held, or belongs to a
+// resource that sessions reference. e is the key's record, or nil.
 func (v *View) keeps(db int, key string, e *record) bool {
 	if e != nil && e.held() {
 		return true
@@ -51,8 +51,8 @@ func (v *View) keeps(db int, key string, e *record) bool {
 	return nodelist != nil && nodelist.lock() != nil
 }
 
-// restoreCompareCmd replies with the next cursor, which is empty at the start and at the end, a database, how many of its keys would
-// be deleted, their memory, and the keys that are held.
+// restoreCompareCmd previews a restore for one page of keys. It replies with the next cursor (empty at the
+// start and the end), the database, the number and memory of the keys that would be deleted, and the held keys.
 func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 	var at keyCursor
 	if len(args[2]) > 0 {
@@ -65,7 +65,7 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
 		switch covered := Restores(prefix, key); {
-		case e.held() && (covered || nodelist): // the payload may have the prefix
+		case e.held() && (covered || nodelist): // a node list is reported regardless, because its payload key may match the prefix
 			held = append(held, key)
 		case covered && !v.keeps(db, key, e):
 			deleted, bytes = deleted+1, bytes+e.bytes(key)
@@ -80,7 +80,8 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 
 var errUnprepared = resp.Err("ERR the group has not staged the whole backup")
 
-// restoreApplyCmd first deletes the present keys, so that the group never has both them and the decoded items.
+// restoreApplyCmd performs one step of a prepared restore. It deletes the live keys first, so that they and the
+// decoded items are never in memory together.
 func restoreApplyCmd(t *Tx, s *stagedRestore, _ [][]byte) resp.Value {
 	if s.Phase < RestorePrepared {
 		return errUnprepared
@@ -104,7 +105,7 @@ func restoreApplyCmd(t *Tx, s *stagedRestore, _ [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-// applyChunks applies about one block's worth of chunks, and returns the others.
+// applyChunks applies about one block's worth of chunks, and returns the rest.
 func (t *Tx) applyChunks(s *stagedRestore, chunks []string) []string {
 	items := []byte(chunks[0])
 	for chunks = chunks[1:]; len(chunks) > 0 && len(items)+len(chunks[0]) <= BackupBlock; chunks = chunks[1:] {
@@ -132,8 +133,8 @@ func (s *stagedRestore) stores(db int, key string) bool {
 	return s.stored != nil && *s.stored == dbKey{db, key}
 }
 
-// restoreKey stores a key of the backup, and reports whether it has. Grants are not restored: their holders have released or lost
-// them since.
+// restoreKey restores one key, and reports whether it stored the key's value. Grants are not restored, because
+// their holders have since released or lost them.
 func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
 	if t.keeps(i.db, i.key, t.find([]byte(i.key))) {
 		return false
@@ -152,7 +153,7 @@ func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
 	case l != nil && l.mode != completions:
 		return false
 	case nodelist:
-		i.record.token = t.newToken() // the old generation may have been stored
+		i.record.token = t.newToken() // new generation: the old one may already have been processed
 	case l != nil:
 		i.record.setLock(lock{mode: completions}.seal())
 		i.sessions = nil
@@ -160,11 +161,12 @@ func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
 	return t.loadKey(i, false)
 }
 
-// restoreReferences handles a resource to which sessions had references when the backup was made. Its other keys are restored
-// already.
+// restoreReferences handles a resource that sessions referenced when the backup was taken. Its other keys have
+// already been restored.
 //
-// The payload may or may not have been stored since. So it becomes a completion of its old generation, which a program skips if it
-// knows that generation, and the next reference begins a new one.
+// The payload may or may not have been processed since. It therefore becomes a completion of its old
+// generation, which an application skips if it has seen that generation. The next reference starts a new
+// generation.
 func (t *Tx) restoreReferences(s *stagedRestore, r resource, nodelist *record) {
 	modifications := int64(0)
 	if s.covers(r.timesModified()) {
@@ -177,7 +179,8 @@ func (t *Tx) restoreReferences(s *stagedRestore, r resource, nodelist *record) {
 	if !s.covers([]byte(r)) {
 		return
 	}
-	// Completions are executed in order. One of this generation or a later one shows that this one has ended by itself.
+	// Completions run in order, so a pending one of this or a later generation proves that this generation has
+	// already ended.
 	if pending := t.completions(r); len(pending) == 0 || pending[len(pending)-1].generation < nodelist.token {
 		t.completeRestored(r, nodelist, modifications)
 	} else if e := t.find([]byte(r)); e != nil && e.isString() && !e.held() {
@@ -193,8 +196,8 @@ func (t *Tx) completeRestored(r resource, nodelist *record, modifications int64)
 	t.complete(r, last, dereferenced{generation: nodelist.token, modifications: modifications})
 }
 
-// restoreReferencesCmd is for a restore into an empty cluster, where references are restored. They go on in a new generation, as after
-// REF.RELEASE with COMPLETE, for the reason that [Tx.restoreReferences] gives.
+// restoreReferencesCmd loads node lists into an empty cluster, where references are restored too. They continue
+// in a new generation, as after REF.RELEASE with COMPLETE: see [Tx.restoreReferences] for the reason.
 func restoreReferencesCmd(t *Tx, args [][]byte) resp.Value {
 	items, err := splitItems(args[1])
 	if err != nil {

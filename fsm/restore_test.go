@@ -29,7 +29,7 @@ func (r *rig) restoreStep(args ...string) int64 {
 	return v.Int
 }
 
-// stage stages each block twice, as a client does that has lost a reply.
+// stage stages each block twice, as a client does after a lost reply.
 func (r *rig) stage(prefix string, blocks []string) {
 	r.t.Helper()
 	r.restoreStep(RestoreBegin, "id", "1", prefix)
@@ -39,7 +39,7 @@ func (r *rig) stage(prefix string, blocks []string) {
 	}
 }
 
-// applyRestore reloads the machine from its snapshot before each step.
+// applyRestore runs a staged restore to its end, reloading the machine from a snapshot before each step.
 func (r *rig) applyRestore() {
 	r.t.Helper()
 	r.restoreStep(RestorePrepare, "id")
@@ -168,7 +168,7 @@ func TestFenceNeedsAnIntentForAllKeys(t *testing.T) {
 	}
 }
 
-// viewsDatabase adds the payload of each generation once, as the manual advises.
+// viewsDatabase models an application database that adds each generation's payload at most once.
 type viewsDatabase struct{ views, generation int64 }
 
 // drain executes all completions of the resource "page".
@@ -228,7 +228,7 @@ func TestReferencesInANewClusterGetANewGeneration(t *testing.T) {
 	generation := old.join("page", "a")
 	old.must("INCRBY page 1")
 	blocks := blocksOf(t, old.m, 1)
-	for _, d := range []*viewsDatabase{{}, {1, generation}} { // the old cluster may have stored it
+	for _, d := range []*viewsDatabase{{}, {1, generation}} { // the old cluster may or may not have processed the payload
 		r := newRig(t)
 		r.must(fmt.Sprint(RaiseTokens, " ", old.m.LastToken()+100))
 		for _, command := range []string{LoadBackup, RestoreReferences} {

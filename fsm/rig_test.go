@@ -17,16 +17,16 @@ func testConfig() Config {
 
 const (
 	testOrigin = 7
-	testWall   = 1_700_000_000_000 // unix ms
+	testWall   = 1_700_000_000_000 // Unix ms
 )
 
-// rig applies commands to a machine as a group's leader does, one command per entry.
+// harness applies commands to a machine as a leader would, one command per entry.
 type rig struct {
 	t       testing.TB
 	m       *Machine
 	seq     uint64
 	clock   int64
-	checked bool // compare the ways in which a command can be executed
+	checked bool // also run reads through the log, and compare the replies
 }
 
 func newRig(t testing.TB) *rig {
@@ -96,7 +96,7 @@ func (r *rig) call(c command.Call) resp.Value {
 	return reply
 }
 
-// unknown returns the reply to a command that has no row.
+// unknown returns the server's reply to a command that is not in the table.
 func (r *rig) unknown(c command.Call) resp.Value {
 	name := strings.ToLower(string(c.Args[0]))
 	switch {
@@ -108,8 +108,8 @@ func (r *rig) unknown(c command.Call) resp.Value {
 	return resp.Err("ERR unknown subcommand '" + string(c.Args[1]) + "'. Try " + strings.ToUpper(name) + " HELP.")
 }
 
-// drawn are the commands whose replies in the log may differ from those of Read and Refuse, because
-// they are random or because only the leader knows them.
+// nondeterministic lists the commands whose logged replies may differ from those of Read and NoOp, because they
+// are random or depend on unreplicated state.
 var drawn = map[string]bool{"object|encoding": true, "randomkey": true, "srandmember": true, "hrandfield": true, "zrandmember": true}
 
 func equal(a, b resp.Value) bool {

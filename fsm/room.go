@@ -2,14 +2,15 @@ package fsm
 
 import "unsafe"
 
-// room is the memory behind long strings that APPEND has made, so that many calls in one entry or script need not copy the string each
-// time. It belongs to one machine: a clone has none, and copies a string before it writes behind it. Strings that were made before
-// share the memory, and never change.
+// appendBuffers tracks the spare capacity behind long strings built by APPEND, so that repeated calls in one
+// entry or script do not copy the string each time. It maps a string's address to all bytes written to that
+// buffer so far.
 //
-// The key is the address of a string, the value all that was written there so far.
+// Earlier strings share the buffer, but their bytes never change. Clones start without buffers, so they copy a
+// string before appending to it.
 type room map[*byte][]byte
 
-// longString is the length from which a string gets room.
+// minAppendBuffer is the length from which APPEND gives a string spare capacity.
 const longString = 1024
 
 // extend returns s followed by more.
@@ -19,7 +20,7 @@ func (m *Machine) extend(s string, more []byte) string {
 	}
 	at := unsafe.StringData(s)
 	b := m.room[at]
-	if len(b) == len(s) { // nobody has written behind s
+	if len(b) == len(s) { // s ends where the buffer ends, so append in place
 		delete(m.room, at)
 	} else {
 		b = make([]byte, len(s), len(s)+len(more))
@@ -33,5 +34,5 @@ func (m *Machine) extend(s string, more []byte) string {
 	return textOf(b)
 }
 
-// textOf returns the string with the memory of b, which must not be changed any more.
+// unsafeString returns a string that aliases b, which must not be modified afterwards.
 func textOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

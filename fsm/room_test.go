@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Many calls that make a long string longer, in one request, must not copy it each time: other clients wait meanwhile.
+// Repeated APPENDs to a long string in one request must not copy it each time, which would stall other clients.
 func TestAppendCopiesOnce(t *testing.T) {
 	r := newRig(t)
 	const size, n = 1 << 20, 500
@@ -30,7 +30,7 @@ func TestAppendCopiesOnce(t *testing.T) {
 	wantReply(t, r.do("GETRANGE", "k", "-12", "-1"), resp.Str("890123456789"))
 }
 
-// Strings that share memory must not see what is written behind the others.
+// Strings that share an append buffer must not see each other's appends.
 func TestAppendLeavesOthers(t *testing.T) {
 	r := newRig(t)
 	long := strings.Repeat("x", longString)

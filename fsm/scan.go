@@ -32,7 +32,7 @@ func keysCmd(v *View, args [][]byte) resp.Value {
 	pattern := string(args[1])
 	all := glob.All(pattern)
 	var names []resp.Value
-	if all { // growing a list of millions step by step would stop the world
+	if all { // preallocate: regrowing a slice of millions of elements would stall the process
 		names = make([]resp.Value, 0, v.m.ks[v.db].keys.len())
 	}
 	for key, e := range v.m.ks[v.db].keys.each {
@@ -65,7 +65,7 @@ func scanReply(next uint64, elems []resp.Value) resp.Value {
 	return resp.List(resp.Str(strconv.FormatUint(next, 10)), resp.List(elems...))
 }
 
-// ParseCursor reads a cursor like C's strtoul. It stops at a zero byte.
+// ParseCursor parses a cursor like C's strtoul. It stops at a NUL byte.
 func ParseCursor(arg []byte) (uint64, bool) {
 	arg, _, _ = bytes.Cut(arg, []byte{0})
 	if len(arg) == 0 {
@@ -120,10 +120,9 @@ func parseScanOptions(args [][]byte, keys bool) (o scanOptions, fault resp.Value
 	return o, resp.Value{}
 }
 
-// scanElements implements HSCAN, SSCAN and ZSCAN. d is nil if the key does not exist. packed says that
-// Redis would store the collection in a compact encoding: then the first call returns all of it, whatever
-// COUNT is. emit appends an element to the reply. A collection that is returned as a whole is in the given
-// order, see [dict.listed].
+// scanElements implements HSCAN, SSCAN and ZSCAN. d is nil if the key does not exist. If packed is true, Redis
+// would use a compact encoding, and the first call returns the whole collection regardless of COUNT. A
+// collection returned whole is sorted by order: see [dict.listed]. emit appends one element to the reply.
 func scanElements[V any](d *dict[V], args [][]byte, packed bool, order func(a, b *item[V]) int,
 	emit func(elems []resp.Value, name string, val V) []resp.Value) resp.Value {
 	cursor, ok := ParseCursor(args[2])

@@ -40,9 +40,8 @@ var scriptCommands = group("scripting",
 	).since("2.6.0"),
 )
 
-// Evaluated reports whether the leader has to run a call's script or function. Then the effects are
-// written to the log instead of the call. The well-known [lockScripts] go into the log as calls,
-// like other commands.
+// IsSpeculative reports whether a call runs a script or function that the leader must execute speculatively,
+// logging its effects instead of the call. The built-in [lockScripts] are logged as ordinary calls.
 func Evaluated(c command.Call) bool {
 	switch {
 	case c.Spec == nil || !c.Spec.RunsScript():
@@ -53,7 +52,7 @@ func Evaluated(c command.Call) bool {
 	return lockScriptOf(c.Args) == nil
 }
 
-// lockScriptOf returns the well-known script of a call of EVAL or EVALSHA, or nil.
+// lockScriptOf returns the built-in script that an EVAL or EVALSHA call runs, or nil.
 func lockScriptOf(args [][]byte) *lockScript {
 	if is(args[0], "EVAL") {
 		return lockScripts[shaOf(args[1])]
@@ -61,8 +60,8 @@ func lockScriptOf(args [][]byte) *lockScript {
 	return lockScripts[string(appendLower(nil, args[1]))]
 }
 
-// lockScriptCalls returns the commands that a well-known script may execute. Those of other scripts are checked by the leader,
-// one by one.
+// lockScriptCalls returns the commands that a built-in script may execute, for ACL checks. For other scripts,
+// the leader checks each command as it runs.
 func lockScriptCalls(args [][]byte) []string {
 	if s := lockScriptOf(args); s != nil {
 		return strings.Fields(s.calls)
@@ -70,10 +69,11 @@ func lockScriptCalls(args [][]byte) []string {
 	return nil
 }
 
-// evaluatedCmd is the function of scripts that the leader runs. It is never called in the log.
+// speculativeCmd is the placeholder handler of script commands that only the leader runs. Such calls never
+// appear in the log.
 func evaluatedCmd(*Tx, [][]byte) resp.Value { return resp.ErrInternal }
 
-// Script returns the text of a script that EVALSHA knows. The caller holds off Apply.
+// Script returns the text of a cached script. It must not run concurrently with Apply.
 func (m *Machine) Script(sha []byte) (text string, ok bool) {
 	return m.scripts.get(appendLower(nil, sha))
 }
@@ -93,7 +93,7 @@ func computeSHA(text []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// lockSHAs has the SHA1 of each of lockTexts, which every replica needs for each call of a lock script.
+// lockSHAs maps each of lockTexts to its SHA1, which saves every replica a hash per EVAL of a lock script.
 var lockSHAs = func() map[string]string {
 	shas := make(map[string]string, len(lockTexts))
 	for _, text := range lockTexts {
@@ -102,7 +102,7 @@ var lockSHAs = func() map[string]string {
 	return shas
 }()
 
-// hasScript reports whether EVALSHA knows the script.
+// hasScript reports whether a script is in the cache, including staged changes.
 func (v *View) hasScript(sha string) bool {
 	if v.tx != nil {
 		for _, s := range v.tx.scripts {
@@ -131,7 +131,7 @@ func evalCmd(t *Tx, args [][]byte) resp.Value {
 	return s.run(t, keys, argv)
 }
 
-// evalRefuse works like [evalshaRefuse], but only if EVALSHA already knows the script.
+// evalNoOp is like [evalshaNoOp], but applies only if the script is already cached.
 func evalRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	sha := shaOf(args[1])
 	if lockScripts[sha] == nil || !v.hasScript(sha) {
@@ -201,7 +201,7 @@ func scriptLoadCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Str(sha)
 }
 
-// scriptLoadRefuse replies to SCRIPT LOAD if the script is already known.
+// scriptLoadNoOp replies to SCRIPT LOAD if the script is already cached.
 func scriptLoadRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	sha := shaOf(args[2])
 	return resp.Str(sha), v.hasScript(sha)
@@ -223,6 +223,6 @@ func scriptFlushCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// scriptKillCmd replies that no script is running, which is always true in the log. Nodes end
-// running scripts themselves, before a call gets here.
+// scriptKillCmd replies NOTBUSY, because no script is ever running inside the state machine. Nodes kill running
+// scripts themselves, before the call gets here.
 func scriptKillCmd(*View, [][]byte) resp.Value { return resp.ErrNotBusy }

@@ -21,7 +21,7 @@ const (
 	rsTouchNX   = "b6b55c439e02c6f52ffb8be7ec8c0d0ac816ea79"
 )
 
-// withScripts returns a machine that knows all lock scripts.
+// withScripts returns a harness with all lock scripts in its script cache.
 func withScripts(t *testing.T) *rig {
 	r := newRig(t)
 	r.m.tx.reset(r.m, 0)
@@ -32,9 +32,8 @@ func withScripts(t *testing.T) *rig {
 	return r
 }
 
-// TestLockScripts checks the reply and the effect of each script, for a key that does not exist,
-// and for one that "me" holds for ever or for 100 s. The expected values are those of the Lua texts
-// on Redis 7.0.15.
+// The test checks each script's reply and effect on a missing key, and on keys that "me" holds forever or for
+// 100 s. The expected values come from running the Lua originals on Redis 7.0.15.
 func TestLockScripts(t *testing.T) {
 	const (
 		gone = -2
@@ -107,7 +106,7 @@ func TestLockScripts(t *testing.T) {
 		r.do("RPUSH", "list", "me")
 		args := append([]string{"EVALSHA", c.sha, "1", c.key}, strings.Split(c.argv, " ")...)
 		version := r.m.version
-		reply := r.do(args...) // do also compares with Refuse
+		reply := r.do(args...) // do also checks the reply against NoOp
 		name := lockScripts[c.sha].name + " " + c.key + " " + c.argv
 		got := strconv.FormatInt(reply.Int, 10)
 		if reply.IsError() {
@@ -152,8 +151,7 @@ func restoredRig(t *testing.T, r *rig) *rig {
 	return &c
 }
 
-// TestLockInItsLastMillisecond checks that a lock whose PTTL is 0 still exists, and that all
-// scripts still accept its owner.
+// A lock whose PTTL is 0 still exists, so every script must still let its owner renew it.
 func TestLockInItsLastMillisecond(t *testing.T) {
 	for _, script := range []string{pyExtendOld, pyExtend, pyReacquire, rsTouch, rsTouchNX} {
 		r := withScripts(t)

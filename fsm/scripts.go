@@ -2,13 +2,13 @@ package fsm
 
 import "github.com/tidwall/btree"
 
-// Limits of the scripts that EVALSHA knows. Beyond them the oldest scripts are forgotten.
+// Limits of the script cache. Beyond them, the oldest scripts are evicted.
 const (
 	maxScripts     = 10_000
 	maxScriptBytes = 32 << 20
 )
 
-// scripts holds the texts of the scripts that EVALSHA knows.
+// scripts is the script cache of EVALSHA.
 type scripts struct {
 	bySHA *dict[savedScript]
 	order btree.Map[uint64, string] // SHA1s, in the order in which the scripts were added
@@ -36,8 +36,7 @@ func (s *scripts) get(sha []byte) (text string, ok bool) {
 	return "", false
 }
 
-// add makes a script known, and reports whether it is new. Beyond the limits it forgets the oldest
-// scripts.
+// add caches a script, evicting the oldest if necessary, and reports whether it is new.
 func (s *scripts) add(sha, text string) bool {
 	if s.bySHA.has([]byte(sha)) {
 		return false

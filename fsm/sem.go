@@ -7,8 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// judgeSemaphore does for semaphores what judge does for locks. A new owner gets its permits if
-// enough of them are free.
+// checkSemaphore is the part of check for semaphores. A new owner is admitted if enough permits are free.
 func (q *claim) judgeSemaphore(l lock, own *holder, found bool) (_ lock, _ *holder, refusal resp.Value, refused bool) {
 	if !found {
 		if q.limit == 0 {
@@ -36,7 +35,7 @@ func (q *claim) judgeSemaphore(l lock, own *holder, found bool) (_ lock, _ *hold
 // inUse returns the number of permits that are held.
 func (l *lock) inUse() int64 { return l.holders.totals().holds }
 
-// SEM.LIMIT key limit
+// semLimitCmd implements SEM.LIMIT key limit.
 func semLimitCmd(t *Tx, args [][]byte) resp.Value {
 	limit, ok := parseInt(args[2])
 	if !ok || limit < 0 || limit > math.MaxInt32 {

@@ -6,41 +6,39 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// sessionState is a session: the lease of a client process on the locks, permits and references
-// that it holds. When the session ends in a group, all that it holds there is released: see
-// [Tx.stopSession]. A stored sessionState is never changed, only replaced.
+// sessionState is a session: a client's lease on the locks, permits and references that it holds. When the
+// session ends in a group, all its grants there are released: see [Tx.stopSession]. A stored sessionState is
+// immutable.
 //
-// The state does not contain the time of the client's last keep-alive. The leader has this time in
-// its memory. If no keep-alive arrives for as long as the session's time to live, the leader
-// proposes an entry that ends the session.
+// Keep-alives are not replicated. The leader tracks them in memory, and proposes the end of a session that has
+// had none for its TTL.
 //
-// A session lives in one group, its home. If it holds keys in another group, it has a part there: a
-// session with the same id. The leader of that group expects keep-alives for the part, too. See
-// package cluster/session.
+// A session lives in its home group. In each other group where it holds keys, it has a sub-session with the
+// same id, which needs its own keep-alives. See package cluster/session.
 type sessionState struct {
-	id     string // the option ID of SESSION.OPEN, or a random text if it was not given; then @ and the home group
+	id     string // "name@homegroup"; name is the ID option of SESSION.OPEN, or random
 	ttl    int64  // ms without a keep-alive after which the session ends
 	name   string // NAME of SESSION.OPEN; not a part of the id
-	meta   string // what the client says about itself
+	meta   string // free-form metadata from the client
 	client string // address and name of the client that opened the session
 	opened int64  // cluster clock, ms
-	bound  string // id of the connection whose end ends the session, "" for none
-	grace  int64  // ms from the end of that connection to the end of the session
+	bound  string // id of the connection whose closing ends the session, or ""
+	grace  int64  // ms from the closing of that connection to the end of the session
 	losses int64  // how many grants the session has lost while it was open; FLUSHDB counts as one loss
-	// The field born distinguishes sessions that have used the same id one after the other: a later
-	// session has a higher number. A part has the same number as its session.
+	// incarnation distinguishes successive sessions with the same id: a later one has a higher number. A
+	// sub-session has the number of its session.
 	born  int64
 	parts []part // in other groups
 }
 
-// part says, in a session's home group, that the session has a part in another group.
+// subSession records, in a session's home group, that the session has a sub-session in another group.
 type part struct {
 	group  string
-	since  int64 // cluster clock in ms when a node last began to open the part, or reported that the part is open
-	opened bool  // the part is known to be open
+	since  int64 // cluster clock in ms when a node last started or finished opening it
+	opened bool  // the sub-session is confirmed open
 }
 
-// Limits of a session's time to live, in ms, and of the text before the @ in its id, in bytes.
+// Limits on a session's TTL, in ms, and on the length of its id before the @, in bytes.
 const (
 	MinSessionTTL  = 1000
 	MaxSessionTTL  = 24 * 60 * 60 * 1000
@@ -69,18 +67,18 @@ func ValidSessionName(s string) bool {
 
 func newSessions(h hasher) *dict[sessionState] { return newDict(h, sessionWeight) }
 
-// Session is what the group's leader needs to know to end a session that gets no more keep-alives.
+// Session holds what the leader needs to expire a session whose keep-alives stop.
 type Session struct {
 	ID  string
 	TTL int64 // ms
 }
 
-// Sessions calls f for every open session until f returns false. The caller holds off Apply.
+// Sessions calls f for every open session until f returns false. It must not run concurrently with Apply.
 func (m *Machine) Sessions(f func(Session) bool) {
 	m.sessions.each(func(id string, s sessionState) bool { return f(Session{id, s.ttl}) })
 }
 
-// SessionCount returns the number of open sessions and parts. The caller holds off Apply.
+// SessionCount returns the number of open sessions and sub-sessions. It must not run concurrently with Apply.
 func (m *Machine) SessionCount() int { return m.sessions.len() }
 
 // session returns the open session with an id, or nil.
@@ -145,7 +143,7 @@ func (s *stagedSessions) latest(id string) *stagedSession {
 
 func (t *Tx) putSession(s sessionState) { t.sessions.add(stagedSession{sessionState: s}) }
 
-// countLoss notes that an open session has lost a grant.
+// countLoss increments the lost-grant counter of a session, if it is open.
 func (t *Tx) countLoss(id string) {
 	if s := t.session(id); s != nil {
 		changed := *s

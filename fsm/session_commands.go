@@ -8,8 +8,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Nodes call these commands. Each call goes to a single group. For a client's command, such as
-// SESSION.OPEN, a node makes one or more of these calls: see package cluster/session.
+// Internal session commands, each addressed to a single group. Package cluster/session implements client
+// commands such as SESSION.OPEN with one or more of them.
 var sessionCommands = group("session",
 	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session; with born, a part of the session with that number. With limit, an older part ends as by SESSION.STOP. Replies OK, 0 if the session was already open, or nil while an ended session with the id has grants.").
 		flags(command.Internal).grows(sessionPutGrows),
@@ -57,9 +57,9 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 	case t.draining(id): // the new session would inherit the grants
 		return resp.NullArray
 	case old == nil:
-	case isPart && old.born > s.born: // the call is for a part of an ended session, and a newer session has the same id
+	case isPart && old.born > s.born: // a late call for an earlier incarnation of the session
 		return ErrNoSession
-	case isPart && old.born < s.born: // a part of an ended session with the same id is left in this group
+	case isPart && old.born < s.born: // a sub-session of an earlier incarnation is left over in this group
 		const reason = "its id is used again"
 		if len(args) == 9 {
 			t.endSession(*old, reason)
@@ -72,7 +72,7 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 		return resp.Err("ERR the session is open, with another time to live")
 	case s.bound == "":
 		return resp.Int(0)
-	default: // the client opens the session again, over another connection
+	default: // the client reopens the session on another connection
 		bound, grace := s.bound, s.grace
 		s = *old
 		s.bound, s.grace = bound, grace
@@ -83,7 +83,8 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// sessionPutGrows admits a session without room if a move has stored its grants here already: their keys are closed until it is open.
+// sessionPutGrows exempts a session from the capacity check if a migration has already loaded its grants here,
+// because their keys stay closed until the session is open.
 func sessionPutGrows(v *View, args [][]byte) bool {
 	for g := range v.m.grantsOf(string(args[1])) {
 		if !v.m.moves.has(v.m.cfg.Group, []byte(g.key)) {
@@ -93,14 +94,12 @@ func sessionPutGrows(v *View, args [][]byte) bool {
 	return true
 }
 
-// partOpenTimeout is the time in ms that a node has for opening a part. After that, another node
-// may try.
+// subSessionOpenTimeout is the time in ms that a node has to open a sub-session, before another node may try.
 const partOpenTimeout = 30_000
 
-// sessionPartCmd is called by a node that needs a part of a session in another group. If the part
-// is already open, the reply is 1. If another node is opening the part, the reply is nil. Otherwise
-// the reply has the data with which the node can open the part. When the node has opened the part,
-// it calls this command again, with the session's number as a third argument.
+// sessionPartCmd coordinates opening a sub-session in another group. It replies 1 if the sub-session is already
+// open, nil if another node is opening it, and otherwise with the data needed to open it. After opening it, the
+// node confirms by calling again with the session's incarnation as a third argument.
 func sessionPartCmd(t *Tx, args [][]byte) resp.Value {
 	if reply, ok := sessionPartRefuse(&t.View, args); ok {
 		return reply
@@ -135,7 +134,7 @@ func sessionPartRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, len(args) == 3 && v.now()-s.parts[at].since < partOpenTimeout
 }
 
-// part returns the index of the part in a group, or -1.
+// subSessionIndex returns the index of the sub-session in the given group, or -1.
 func (s *sessionState) part(group string) int {
 	return slices.IndexFunc(s.parts, func(p part) bool { return p.group == group })
 }
@@ -150,7 +149,7 @@ func sessionBindCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int64(s.grace)
 }
 
-// sessionBindRefuse replies without an entry if the session is already bound to the connection.
+// sessionBindNoOp replies if the session is unknown, or already bound to the connection.
 func sessionBindRefuse(v *View, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil {
@@ -265,12 +264,11 @@ func sessionOwnsCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// sessionsAtOnce limits how many sessions a reply describes, because Apply has to wait while the
-// reply is computed.
+// sessionPageSize limits the sessions in one reply, because computing it blocks Apply.
 const sessionsAtOnce = 1000
 
-// sessionAllCmd describes the sessions whose home is this group. If a session has another home, its
-// part in this group is described only if the part has lost a grant.
+// sessionAllCmd describes a page of the sessions whose home is this group, and of the sub-sessions here that
+// have lost a grant.
 func sessionAllCmd(v *View, args [][]byte) resp.Value {
 	cursor, ok := ParseCursor(args[1])
 	if !ok {

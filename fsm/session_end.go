@@ -6,18 +6,17 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The commands that spread the end of a session over entries. Nodes propose them only from feature
-// level 5 on.
+// The commands that end a session incrementally, over several entries. They require feature level 5.
 const (
 	SessionStop  = "session.stop"
 	SessionDrain = "session.drain"
 )
 
-// DrainLimit is the limit that nodes give to these commands: how many grants of ended sessions one
-// entry releases. It bounds the time for which other requests wait.
+// DrainLimit is the limit argument that nodes pass to SessionStop and SessionDrain: the number of grants that
+// one entry releases. It bounds the delay for other requests.
 const DrainLimit = 200
 
-// grant locates a holder.
+// grant identifies one holder of a key.
 type grant struct {
 	db    int
 	key   string
@@ -37,7 +36,7 @@ func (m *Machine) grantsOf(id string) iter.Seq[grant] {
 	}
 }
 
-// releasable is grantsOf without the keys that are being moved: the group that gets them releases them.
+// releasable is like grantsOf, but skips migrating keys, which their destination group releases.
 func (m *Machine) releasable(s *moves, id string) iter.Seq[grant] {
 	return func(yield func(grant) bool) {
 		for g := range m.grantsOf(id) {
@@ -48,8 +47,8 @@ func (m *Machine) releasable(s *moves, id string) iter.Seq[grant] {
 	}
 }
 
-// SessionKeys calls f with the keys of the first grants that the end of a session releases, at most
-// limit, and returns their number. f may be nil. The caller holds off Apply.
+// SessionKeys calls f, which may be nil, for the keys of the first limit grants that ending a session would
+// release, and returns their number. It must not run concurrently with Apply.
 func (m *Machine) SessionKeys(id string, limit int, f func(db int, key string)) (n int) {
 	for g := range m.releasable(m.moves, id) {
 		if n >= limit {
@@ -62,12 +61,11 @@ func (m *Machine) SessionKeys(id string, limit int, f func(db int, key string)) 
 	return n
 }
 
-// stopSession ends a session, and releases its grants until the entry has released limit. If the
-// argument reason is not empty, the end is unclean, and the delays of the session's locks start.
+// stopSession ends a session, and releases its grants until the entry has released limit grants in total. A
+// non-empty reason marks an unclean end, which starts the lock delays.
 //
-// If grants are left, the session is draining. It is not open, so nobody can keep it alive or acquire
-// anything for it. Its grants stay valid until the leader releases them with [SessionDrain], and its id
-// cannot be used until then.
+// If grants remain, the session is draining: it can no longer be kept alive or acquire anything. Its grants
+// stay valid, and its id cannot be reused, until the leader has released them with [SessionDrain].
 func (t *Tx) stopSession(s sessionState, reason string, limit int64) (left bool) {
 	if left = t.drain(s.id, reason, limit); left {
 		t.drained = &drainChange{id: s.id, reason: reason}
@@ -95,7 +93,7 @@ func (t *Tx) drain(id, reason string, limit int64) (left bool) {
 	return false
 }
 
-// endSession ends a session and releases all its grants at once, as entries below feature level 5 do.
+// endSession ends a session and releases all its grants in one entry, as below feature level 5.
 func (t *Tx) endSession(s sessionState, reason string) {
 	t.releaseAll(t.m.releasable(t.m.moves, s.id), reason)
 	t.removeSession(s, reason)
@@ -107,8 +105,8 @@ func (t *Tx) removeSession(s sessionState, reason string) {
 	t.addLockEvent(sessionEnded, nil, &holder{owner: s.name, session: s.id, client: s.client}, reason)
 }
 
-// endOrphans ends the grants of sessions that are neither open nor draining in this group. There are
-// some if a session has ended while its keys were moved here.
+// endOrphans releases the grants of sessions that are neither open nor draining in this group. They arise when
+// a session ends while its keys are migrating here.
 func (t *Tx) endOrphans() {
 	for db := range Databases {
 		index := t.m.ks[db].sessionKeys
@@ -129,15 +127,15 @@ func (t *Tx) endOrphans() {
 func (t *Tx) releaseAll(grants iter.Seq[grant], reason string) {
 	defer func(db int) { t.db = db }(t.db)
 	last := grant{db: -1}
-	var nodelist lock // of the key of last, before its first release
+	var nodelist lock // lock record of last.key before any release
 	for g := range grants {
 		key := []byte(g.key)
 		t.db = g.db
 		if g.db != last.db || g.key != last.key {
 			last, nodelist = g, t.lockOfMode(key, references)
 		} else if nodelist.holders.byToken(g.token) != nil && t.find(key) == nil {
-			// A client has deleted the field of this reference, and the node list has gone with the
-			// previous one. Released versions fail here, and their logs must have the same effect.
+			// A client deleted this reference's field, and releasing the previous reference deleted the node
+			// list. Released versions fail here, and replaying their logs must have the same effect.
 			panic("fsm: a reference of the session has no node list")
 		}
 		t.releaseGrant(key, g.token, reason, releasePlain)
@@ -168,8 +166,8 @@ func (t *Tx) dropReference(key []byte, l lock, h *holder, reason string, how rel
 	if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.owner, reason, how); held {
 		return
 	}
-	// Another client has deleted the process's field. Delete the holder, too: otherwise the next
-	// process with this name would seem to belong to the session that ends here.
+	// A client has deleted the process's field. Remove the holder too, or the next process with this name would
+	// appear to belong to the ended session.
 	nodes, _ := get[hash](&t.View, key)
 	l.holders.remove(h)
 	t.putLockedHash(key, nodes, l, "hset")
@@ -180,8 +178,8 @@ func (v *View) draining(id string) bool {
 	return v.m.draining.len() > 0 && v.m.draining.has([]byte(id))
 }
 
-// Draining returns up to about limit draining sessions, from a cursor on, and a cursor after the first
-// of them. At the end it starts over, so that each session comes first in turn. The caller holds off Apply.
+// Draining returns about limit draining sessions, starting at cursor, and a cursor just past the first of them.
+// It wraps around, so that the sessions take turns in coming first. It must not run concurrently with Apply.
 func (m *Machine) Draining(cursor uint64, limit int) (ids []string, next uint64) {
 	add := func(id, _ string) { ids = append(ids, id) }
 	m.draining.scan(cursor, limit, add)
@@ -192,10 +190,10 @@ func (m *Machine) Draining(cursor uint64, limit int) (ids []string, next uint64)
 	return ids, m.draining.scan(cursor, 1, func(_, _ string) {})
 }
 
-// newDraining returns an empty map from the ids of draining sessions to the reasons of their ends.
+// newDraining returns an empty map from draining session id to end reason.
 func newDraining(h hasher) *dict[string] { return newDict(h, fieldWeight) }
 
-// drainChange says that a session has begun to drain, or is done.
+// drainChange records that a session has started or finished draining.
 type drainChange struct {
 	id, reason string
 	done       bool

@@ -69,7 +69,7 @@ func TestStopReleasesReferenceWithoutNodeList(t *testing.T) {
 	wantReply(t, r.do("REF.PENDING"), resp.Strs("R"))
 }
 
-// TestDrainLimitIsPerEntry: the limit counts grants, not keys, and covers all sessions that an entry ends.
+// The limit counts grants rather than keys, and is shared by all sessions that an entry ends.
 func TestDrainLimitIsPerEntry(t *testing.T) {
 	r := newRig(t)
 	var stops, drains []string
@@ -107,7 +107,7 @@ func TestDrainingSessionsTakeTurns(t *testing.T) {
 	}
 }
 
-// TestBackupOfDrainingSession: the restored grants belong to an open session, which expires.
+// After a restore, the grants of a draining session must belong to an open session, which then expires.
 func TestBackupOfDrainingSession(t *testing.T) {
 	from, to := sessionWithReferences(t, 5, 5), newRig(t)
 	from.must("SESSION.STOP s@eu expired 2")
@@ -127,8 +127,8 @@ func TestBackupOfDrainingSession(t *testing.T) {
 	wantReply(t, to.do("REF.PENDING"), resp.Strs("R0", "R1", "R2", "R3", "R4"))
 }
 
-// TestKeysMoveWhileSessionDrains: each lock is released by the group that has it, and opening slots
-// does not release all of a draining session at once.
+// Each lock must be released by the group that owns it, and MOVE.OPEN must not release all grants of a draining
+// session in one entry.
 func TestKeysMoveWhileSessionDrains(t *testing.T) {
 	from, to := movingRig(t, "eu"), movingRig(t, "us")
 	from.must(open, "LOCK.MULTI 3 m-1 m-2 stays me 0 SESSION s@eu")
@@ -147,7 +147,7 @@ func TestKeysMoveWhileSessionDrains(t *testing.T) {
 	wantReply(t, to.do(locks...), resp.Int(0))
 }
 
-// TestLossesOfManySessions covers the index of staged sessions.
+// The test uses enough sessions to exercise the index of stagedSessions.
 func TestLossesOfManySessions(t *testing.T) {
 	r := newRig(t)
 	const sessions = 3 * fewKeys

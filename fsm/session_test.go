@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// tokens finds fencing tokens, which are written as #n.
+// tokens matches the fencing tokens of epoch 1, which brief abbreviates as #n.
 var tokens = regexp.MustCompile(`\b2814749767\d{5}\b`)
 
 // brief formats a reply in one line.
@@ -23,8 +23,8 @@ func brief(v resp.Value) string {
 	})
 }
 
-// play executes steps: a command followed by its reply, or a number of ms that pass. In both #n
-// stands for the n-th token of the machine.
+// runSteps runs a scenario. A step is a command followed by its expected reply, or a number of ms to advance
+// the clock. #n stands for the machine's n-th token.
 func play(t *testing.T, steps []any) {
 	t.Helper()
 	r := newRig(t)
@@ -112,15 +112,14 @@ func TestSessions(t *testing.T) {
 		{"a part of an earlier one with its id", []any{
 			"SESSION.PUT s@us 5000 me - cli '' 0 7", "+OK", "LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#1 :-1 :1", "SESSION.PUT s@us 5000 me - cli '' 0 7", ":0", "LOCK.CHECK k #1", ":1",
 			"SESSION.PUT s@us 6000 me - cli '' 0 8", "+OK", "EXISTS k", ":0", "SESSION.ALIVE s@us", "*2 :6000 :0", "LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#2 :-1 :1",
-			"SESSION.PUT s@us 5000 me - cli '' 0 7", nosession, "LOCK.CHECK k #2", ":1", // a late part of the earlier session
+			"SESSION.PUT s@us 5000 me - cli '' 0 7", nosession, "LOCK.CHECK k #2", ":1", // a late call for the earlier incarnation has no effect
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) { play(t, tt.steps) })
 	}
 }
 
-// TestSessionsAreToldOfLosses checks that a session gets an event for each grant that it has lost
-// to others, and for its end.
+// A session must get one event for each grant that another client takes away, and one for its own end.
 func TestSessionsAreToldOfLosses(t *testing.T) {
 	r := newRig(t).hears(EventSession)
 	r.do(strings.Fields(open)...)
@@ -142,8 +141,8 @@ func TestSessionsAreToldOfLosses(t *testing.T) {
 	}
 }
 
-// TestManyLocksExpireAtOnce checks more expired locks than one entry can remove. If another owner
-// acquires one of the rest meanwhile, the session that has lost it must still get its event.
+// More locks expire than one entry removes. If another owner acquires one of the remainder, the original
+// session must still count the loss.
 func TestManyLocksExpireAtOnce(t *testing.T) {
 	r := newRig(t)
 	r.do("SESSION.PUT", "s@eu", "5000", "", "", "", "", "0")
@@ -159,7 +158,7 @@ func TestManyLocksExpireAtOnce(t *testing.T) {
 	wantReply(t, r.do("SESSION.ALIVE", "s@eu"), resp.List(resp.Int(5000), resp.Int(locks)))
 }
 
-// TestAllSessions checks that SESSION.ALL lists sessions a few at a time, without their parts.
+// SESSION.ALL must return sessions in bounded pages, and omit sub-sessions.
 func TestAllSessions(t *testing.T) {
 	r := newRig(t)
 	const sessions = 2*sessionsAtOnce + 10
@@ -195,8 +194,8 @@ func TestSeveralLocksAtOnce(t *testing.T) {
 	})
 }
 
-// TestUndo checks that a grant is undone if its client has disconnected before the reply, unless
-// another call has got the same grant meanwhile.
+// LOCK.UNDO and REF.UNDO release a grant whose client disconnected before the reply, unless another call has
+// returned the same grant meanwhile.
 func TestUndo(t *testing.T) {
 	play(t, []any{
 		open, "+OK", "LOCK.ACQUIRE k me 1000", "*3 :#1 :1000 :1", "LOCK.UNDO k #1", ":0", "EXISTS k", ":0", "LOCK.UNDO k #1", "_",
@@ -240,8 +239,7 @@ func TestSemaphores(t *testing.T) {
 	}
 }
 
-// TestCompletionsThatNobodyExecutes checks the limit of completions, and that references are
-// granted again below it.
+// New references are rejected at the completion limit, and accepted again below it.
 func TestCompletionsThatNobodyExecutes(t *testing.T) {
 	r := newRig(t)
 	n := 0
@@ -265,7 +263,7 @@ func TestCompletionsThatNobodyExecutes(t *testing.T) {
 	}
 }
 
-// TestCompletionsOfWhatIsInUse checks that at this limit REF.RELEASE ignores COMPLETE.
+// At the completion limit, REF.RELEASE must ignore COMPLETE.
 func TestCompletionsOfWhatIsInUse(t *testing.T) {
 	r := newRig(t)
 	r.do(strings.Fields(open)...)

@@ -6,9 +6,8 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// sessionKeys is an index of one database: it lists for each session the grants that the session
-// has. For the empty session id it lists the hashes of completions that no process executes.
-// Snapshots do not contain the index, because it can be computed from the keys.
+// sessionKeys indexes the grants in one database by session. Under the empty session id it lists the completion
+// hashes that have no executor. It is derived from the keys, so snapshots omit it.
 type sessionKeys struct{ tree *btree.BTreeG[sessionKey] }
 
 type sessionKey struct {
@@ -79,7 +78,7 @@ func (o sessionKeys) replace(key string, old, e *record) {
 	})
 }
 
-// abandoned reports whether the key has completions, but no process executes the oldest one.
+// abandoned reports whether the key has completions but no executor.
 func (l *lock) abandoned() bool { return l.mode == completions && l.holders.len() == 0 }
 
 // firstExpiry returns the time of the cluster clock at which the first grant expires. It returns 0

@@ -21,7 +21,7 @@ var setCommands = group("set",
 		flags(command.Fast).since("6.2.0").complexity("O(M*log(N))"),
 	write("spop", -2, 1, spopCmd, "key [count]", "Removes members chosen at random.").
 		flags(command.Fast|command.Random).since("1.0.0").access("RW access delete").effect(spopEffect).complexity("O(M*log(N))"),
-	// setpop replaces an SPOP of a script in the log, with the members that the leader has drawn.
+	// SETPOP is the logged effect of a script's SPOP: it names the members that the leader picked.
 	write("setpop", -3, 1, dropNamed[set]("spop"), "key member [member ...]", "Removes the members that SPOP has drawn.").
 		flags(command.Internal),
 	read("srandmember", -2, 1, srandmemberCmd, "key [count]", "Members of a set chosen at random.").
@@ -45,14 +45,14 @@ var setCommands = group("set",
 	read("sscan", -3, 1, sscanCmd, "key cursor [MATCH pattern] [COUNT count]", "Some members of a set, and the cursor for the next call.").since("2.8.0").complexity("O(M) a call, O(N) in all"),
 )
 
-// set is a set, as a dict of its members.
+// set is the Redis set type: a dict of members.
 type set struct{ *dict[struct{}] }
 
 func (set) kind() kind { return kindSet }
 
 func newSet(h hasher) set { return set{newElements(h, memberWeight)} }
 
-// edit returns a copy for changes: see [collection].
+// edit returns a writable copy: see [collection].
 func (s set) edit(t *Tx) set {
 	if s.dict == nil {
 		return editing(t, newSet(t.m.hasher()))
@@ -123,8 +123,7 @@ func smismemberCmd(s set, args [][]byte) resp.Value {
 	return resp.List(elems...)
 }
 
-// spopEffect returns a SETPOP of the members that SPOP has drawn, because another replica would
-// draw others.
+// spopEffect rewrites SPOP as a SETPOP of the popped members, because replaying SPOP would pick different ones.
 func spopEffect(args [][]byte, reply resp.Value) [][]byte {
 	members := reply.Elems
 	if reply.Kind == resp.Bulk {
@@ -216,7 +215,7 @@ func sscanCmd(v *View, args [][]byte) resp.Value {
 	if !ok {
 		return scanWrongType(args)
 	}
-	order := s.order() // nil unless Redis would pack the set
+	order := s.order() // nil unless Redis would use the intset encoding
 	return scanElements(s.dict, args, order != nil, order, func(elems []resp.Value, member string, _ struct{}) []resp.Value {
 		return append(elems, resp.Str(member))
 	})

@@ -88,7 +88,7 @@ func subtract(sets []set) set {
 	return result
 }
 
-// fork returns a copy that can be changed, and another key can get.
+// fork returns a writable copy that may be stored under another key.
 func (s set) fork() set {
 	if s.len() == 0 {
 		return set{}
@@ -96,7 +96,8 @@ func (s set) fork() set {
 	return set{s.dict.edit(false)}
 }
 
-// filter returns the members that are also in other if both is true, and those that are not if it is false. It may change s.
+// filter returns the intersection of s and other if both is true, and otherwise their difference. It may modify
+// s.
 func (s set) filter(other set, both bool) set {
 	switch {
 	case s.len() == 0 || other.len() == 0 && !both:
@@ -120,7 +121,8 @@ func (s set) filter(other set, both bool) set {
 	return set{s.combine(other.dict, parts{first: !both, both: both})}
 }
 
-// muchLarger reports whether it takes less time to look each member of another set up in this one than to go through both.
+// muchLarger reports whether s is so much larger than other that a lookup per member of other beats merging the
+// two.
 func (s set) muchLarger(other set) bool { return s.len()/16 > other.len() }
 
 // bySize returns the sets from the smallest to the largest.
@@ -162,7 +164,7 @@ func sintercardCmd(v *View, args [][]byte) resp.Value {
 	return resp.Int64(n)
 }
 
-// parseNumKeys reads the number of keys and the keys of SINTERCARD and similar commands.
+// parseNumKeys parses the number of keys and the keys of SINTERCARD and similar commands.
 func parseNumKeys(args [][]byte) (keys, rest [][]byte, fault resp.Value) {
 	n, ok := parseInt(args[0])
 	switch {
@@ -174,7 +176,7 @@ func parseNumKeys(args [][]byte) (keys, rest [][]byte, fault resp.Value) {
 	return args[1 : 1+n], args[1+n:], resp.Value{}
 }
 
-// parseLimitOption reads the option LIMIT of SINTERCARD and ZINTERCARD. It returns 0 for no limit.
+// parseLimitOption parses the option LIMIT of SINTERCARD and ZINTERCARD. It returns 0 for no limit.
 func parseLimitOption(args [][]byte) (limit int64, fault resp.Value) {
 	for i := 0; i < len(args); i += 2 {
 		if i+1 == len(args) || !is(args[i], "LIMIT") {

@@ -11,7 +11,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Sets of all sizes, beside each other, have the union, intersection and difference that maps have, and stay as they were.
+// For sets of very different sizes, the union, intersection and difference must match a map-based model, and
+// leave the inputs unchanged.
 func TestSetAlgebra(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	r := newRig(t)

@@ -5,11 +5,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// SetTime is the name of a command that older releases do not know. A replica of such a release would
-// stop at a log entry with this command. So nodes propose the command only when all nodes know it.
+// SetTime is the command that steps the wall time. It is version-gated: a replica of an older release would
+// halt on it, so nodes propose it only when all nodes support it.
 const SetTime = "time.set"
 
-// SetTimeCommand returns the row of [SetTime], which the system group has, too.
+// SetTimeCommand returns the definition of [SetTime], which the system group also uses.
 func SetTimeCommand() Command {
 	return write(SetTime, 1, 0, setTimeCmd, "", "Sets the group's time of day to that of the entry. Replies with the change in ms.").
 		flags(command.Internal)
@@ -17,8 +17,8 @@ func SetTimeCommand() Command {
 
 var timeCommands = group("server", SetTimeCommand())
 
-// setTimeCmd is the only way in which the time of day goes back. Deadlines are times of the cluster clock,
-// so they stay as they are.
+// setTimeCmd sets the wall time to that of the entry, which is the only way to move it back. Deadlines use the
+// cluster clock, so they are unaffected.
 func setTimeCmd(t *Tx, _ [][]byte) resp.Value {
 	t.settingTime = true
 	return resp.Int64(t.m.entryWall - t.m.wall)

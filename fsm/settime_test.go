@@ -7,14 +7,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestSetTime: the time of day goes back by an hour. Times to live stay as they are, the ids of a stream go on rising, and
-// a command that repeats the change does nothing.
+// When the wall time steps back by an hour, TTLs must be unchanged, stream ids must keep increasing, and
+// repeating the command must do nothing.
 func TestSetTime(t *testing.T) {
 	const hour = 3_600_000
 	r := newRig(t)
 	r.clock += 1000
 	r.apply()
-	r.m.wall += hour // as a leader with a fast clock has left it
+	r.m.wall += hour // as left by a leader with a fast clock
 	r.do("SET", "k", "v", "PX", "60000")
 	was := r.do("PEXPIRETIME", "k").Int
 	r.do("XADD", "s", "*", "f", "v")

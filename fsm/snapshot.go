@@ -12,15 +12,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// SnapshotVersion is the highest format of snapshots. Each version adds fields at the end, and
-// [Snapshot.WriteTo] writes the lowest one that has room for the state, so that older programs can
-// read it. docs/formats.md describes all byte by byte.
+// SnapshotVersion is the latest snapshot format: see docs/formats.md. Each version appends fields, and
+// [Snapshot.WriteTo] uses the lowest version that can represent the state, so that older releases can read it.
 const SnapshotVersion = 4
 
 const snapshotMagic = "PHSN"
 
-// ErrSnapshot is returned when a snapshot is damaged or cut short, belongs to another group, or has
-// a version that this program does not know.
+// ErrSnapshot is returned when a snapshot is corrupt or truncated, belongs to another group, or has an
+// unsupported version.
 var ErrSnapshot = errors.New("fsm: bad snapshot")
 
 // Snapshot is the state of a machine after an entry. Taking it costs O(1). It can be written while
@@ -29,7 +28,7 @@ type Snapshot struct {
 	m *Machine // a copy with only the fields that a snapshot contains
 }
 
-// Snapshot returns the current state. The caller holds off Apply until it returns.
+// Snapshot captures the current state. It must not run concurrently with Apply.
 func (m *Machine) Snapshot() *Snapshot {
 	c := m.clone()
 	c.sum.sum = m.sum.sum
@@ -43,8 +42,8 @@ func (m *Machine) Snapshot() *Snapshot {
 // Index returns the index of the last entry in the snapshot.
 func (s *Snapshot) Index() uint64 { return s.m.index }
 
-// WriteTo writes the snapshot: a header, the versions of deletions, the origins, the scripts, the
-// sessions, the audit trail, the databases, and a checksum of all of it.
+// WriteTo writes the snapshot: header, deletion table, proposers, scripts, sessions, audit records, databases,
+// the fields of later format versions, and a checksum.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	e := newEncoder(w)
 	e.header(s.m)
@@ -94,13 +93,13 @@ func (s *Snapshot) Sum() uint64 {
 	return h.Sum64()
 }
 
-// Restore reads a snapshot into a new machine. It returns a machine only if it could read
-// everything and the checksum is right. The error wraps [ErrSnapshot], or is that of r.
+// Restore builds a machine from a snapshot. It returns one only if the whole snapshot was read and its checksum
+// matches. The error wraps [ErrSnapshot], or comes from r.
 func Restore(cfg Config, r io.Reader) (*Machine, error) { return restore(cfg, r, nil) }
 
-// CatchUp does the same for a replica that has missed entries. The new machine shares with m the keys that
-// are the same, so that both need little more memory than one. m can be read meanwhile, and goes on as
-// before if there is an error. The caller holds off Apply.
+// CatchUp is like [Restore] for a lagging replica. The new machine shares unchanged keys with m, so the two
+// need little more memory than one. m remains readable, and is unaffected by an error. It must not run
+// concurrently with Apply.
 func (m *Machine) CatchUp(r io.Reader) (*Machine, error) { return restore(m.cfg, r, m) }
 
 func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
@@ -157,11 +156,11 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		return nil, d.err
 	}
 	m.recent[m.index%recentDigests] = checkpoint{m.index, m.sum.sum}
-	m.shared = m.version // the earlier machine may have the same collections
+	m.shared = m.version // collections may be shared with the earlier machine
 	return m, nil
 }
 
-// snapshotVersion returns the lowest format version that has room for the state.
+// snapshotVersion returns the lowest format version that can represent the state.
 func (m *Machine) snapshotVersion() byte {
 	if !m.receipts.empty() || m.draining.len() > 0 || m.everywhere.guarded || m.restoring != nil {
 		return 4
@@ -179,8 +178,7 @@ func (e *encoder) header(m *Machine) {
 	e.raw(snapshotMagic)
 	e.byte(m.snapshotVersion())
 	e.string(m.cfg.Group)
-	// The seeds are a secret, so only a hash of them is written. With it the reader checks that its
-	// seeds are the same.
+	// The seed is secret, so write only its hash, which lets the reader verify that it has the same seed.
 	e.uint64(seedMark(m.cfg.Seed))
 	for _, n := range []uint64{m.index, m.term, m.epoch, m.counter, m.version, m.sum.sum} {
 		e.uint64(n)
@@ -223,7 +221,7 @@ func (e *encoder) origins(m *Machine) {
 	}
 }
 
-// These bits are added to the kind of a key that has a lock record, or a [plainLock].
+// Flags in the kind byte of a key that has a lock record or a [plainLock].
 const (
 	lockBit      = 0x80
 	plainLockBit = 0x40
@@ -278,7 +276,7 @@ func (d *snapshotReader) header(m *Machine) (version byte) {
 	return version
 }
 
-// moves writes the moves of keys. Number 0 and no places stand for none.
+// migration encodes the migration state. nil is encoded as number 0 with an empty plan.
 func (e *encoder) moves(s *moves) {
 	if s == nil {
 		s = &moves{}
@@ -388,13 +386,14 @@ func (d *snapshotReader) record(ks *keyspace, number int) {
 	d.add(db, &item[record]{key: key, val: e})
 }
 
-// unchanged returns the next key's item in the earlier state if the snapshot has the same, and skips it there. To find out, it encodes
-// that item. Else it returns nil, also for items that are too large to be compared.
+// unchanged checks whether the snapshot's next key is identical in the earlier state, by encoding the earlier
+// item and comparing bytes. If so, it consumes the key and returns that item. It returns nil otherwise, and for
+// items too large to compare.
 func (d *snapshotReader) unchanged(db int) *item[record] {
 	if d.earlier == nil {
 		return nil
 	}
-	head := d.ahead(1 + binary.MaxVarintLen64) // the kind and the length of the name
+	head := d.ahead(1 + binary.MaxVarintLen64) // the kind byte and the key length
 	if len(head) == 0 {
 		return nil
 	}

@@ -14,8 +14,8 @@ import (
 const (
 	// snapshotBuffer is the number of bytes that are read, written and hashed at a time.
 	snapshotBuffer = 64 << 10
-	// maxSnapshotString limits the length of a string in a snapshot, so that a damaged length cannot cause
-	// a huge allocation.
+	// maxSnapshotString limits the length of a string in a snapshot, so that a corrupt length cannot cause a
+	// huge allocation.
 	maxSnapshotString = 512 << 20
 )
 
@@ -63,7 +63,7 @@ func (e *encoder) uint64(n uint64)  { e.buf = binary.BigEndian.AppendUint64(e.bu
 func (e *encoder) uvarint(n uint64) { e.buf = binary.AppendUvarint(e.buf, n) }
 func (e *encoder) varint(n int64)   { e.buf = binary.AppendVarint(e.buf, n) }
 
-// raw writes bytes without their number, which the reader knows.
+// raw writes bytes without a length prefix.
 func (e *encoder) raw(s string) {
 	for len(s) > snapshotBuffer {
 		e.buf = append(e.buf, s[:snapshotBuffer]...)
@@ -84,13 +84,13 @@ func (e *encoder) value(v resp.Value) { e.string(string(v.AppendBinary(nil))) }
 // snapshotReader reads a snapshot from r and remembers the first error.
 type snapshotReader struct {
 	r   io.Reader
-	h   *xxhash.Digest // of the bytes that have left buf
+	h   *xxhash.Digest // checksum of the bytes already dropped from buf
 	err error
 	buf []byte // bytes read from r
 	pos int    // number of bytes in buf that have been decoded
 
 	earlier *keyspace // see [Machine.CatchUp]; nil if nothing can be shared
-	was     *encoder  // of items in the earlier state
+	was     *encoder  // encodes items of the earlier state for comparison
 }
 
 func newSnapshotReader(r io.Reader) *snapshotReader {
@@ -111,8 +111,8 @@ func (d *snapshotReader) failf(format string, args ...any) {
 	d.fail(fmt.Errorf("%w: %s", ErrSnapshot, fmt.Sprintf(format, args...)))
 }
 
-// ahead returns the next n bytes, at most [snapshotBuffer], without consuming them. It returns
-// fewer only at the end and after an error.
+// peek returns the next n bytes, at most [snapshotBuffer], without consuming them. It returns fewer only at EOF
+// or after an error.
 func (d *snapshotReader) ahead(n int) []byte {
 	if len(d.buf)-d.pos < n && d.err == nil {
 		d.sum()
@@ -173,7 +173,7 @@ func (d *snapshotReader) varint() int64 {
 	return n
 }
 
-// number consumes the bytes of a number, or reports why it is invalid.
+// number consumes a varint of used bytes, or fails if it is truncated, too large or not minimally encoded.
 func (d *snapshotReader) number(used int) {
 	switch {
 	case d.err != nil:
@@ -188,8 +188,8 @@ func (d *snapshotReader) number(used int) {
 	}
 }
 
-// count reads the number of elements that follow. The loops that read them stop at the first error,
-// so a damaged count does no harm.
+// count reads the number of elements that follow. The loops that read them stop at the first error, so a
+// corrupt count does no harm.
 func (d *snapshotReader) count() uint64 {
 	n := d.uvarint()
 	if d.err != nil {
@@ -203,7 +203,7 @@ func (d *snapshotReader) raw(n int) string {
 	if n <= snapshotBuffer {
 		return string(d.take(n))
 	}
-	// Let the slice grow while bytes arrive, because the length may be damaged.
+	// Let the slice grow while bytes arrive, because the length may be corrupt.
 	var b []byte
 	for len(b) < n && d.err == nil {
 		b = append(b, d.take(min(n-len(b), snapshotBuffer))...)
@@ -222,14 +222,14 @@ func (d *snapshotReader) string() string {
 	return d.raw(int(n))
 }
 
-// ordered fails if ok is false: elements of the kind what are not in their order.
+// ordered fails with an out-of-order error about what, unless ok is true.
 func (d *snapshotReader) ordered(ok bool, what string) {
 	if !ok {
 		d.failf("its %ss are out of order", what)
 	}
 }
 
-// trailer compares the checksum. Nothing may follow it.
+// trailer verifies the checksum, and that no data follows it.
 func (d *snapshotReader) trailer() {
 	d.sum()
 	sum := d.h.Sum64()

@@ -14,9 +14,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// FuzzRestore checks Restore with arbitrary bytes. Either it refuses them, at a cost that is
-// proportional to their number, or it returns a consistent machine, which writes the same bytes
-// again. Few mutations have the right checksum, so the test adds one to each input.
+// FuzzRestore feeds arbitrary bytes to Restore. It must either reject them with bounded allocation, or return a
+// consistent machine whose snapshot has the same bytes. Each input is also tried with a valid checksum, which
+// mutations rarely have.
 func FuzzRestore(f *testing.F) {
 	for _, m := range []*Machine{New(testConfig()), sampleMachine(f), played(f, 1, 40)} {
 		b := written(f, m)
@@ -54,7 +54,7 @@ func played(t testing.TB, seed uint64, entries int) *Machine {
 	return m
 }
 
-// checkSound checks that the parts of a machine are consistent.
+// checkInvariants checks that a machine's indexes and counters match its keys.
 func checkSound(t *testing.T, m *Machine) {
 	t.Helper()
 	for db, d := range m.ks {
@@ -110,9 +110,8 @@ func checkSound(t *testing.T, m *Machine) {
 	}
 }
 
-// The test has snapshots with a correct checksum that no machine would write. If a replica restored
-// them, it could for instance count a key twice, and its later snapshots would differ from those of
-// the other replicas.
+// These snapshots have valid checksums, but no machine would write them. A replica that accepted one could, for
+// example, count a key twice and diverge.
 func TestRestoreRefusesWhatNoMachineWrites(t *testing.T) {
 	piece := func(write func(e *encoder)) []byte {
 		e := newEncoder(nil)

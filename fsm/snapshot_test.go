@@ -32,7 +32,7 @@ func restored(t testing.TB, m *Machine) *Machine {
 	return r
 }
 
-// TestCatchUpSharesWhatHasNotChanged: a replica that has missed entries must not need the memory of two states.
+// A lagging replica must not need memory for two full states while it installs a snapshot.
 func TestCatchUpSharesWhatHasNotChanged(t *testing.T) {
 	r := newRig(t)
 	r.do("SET", "kept", "v")
@@ -64,14 +64,14 @@ func TestCatchUpSharesWhatHasNotChanged(t *testing.T) {
 		t.Errorf("%q are shared", got)
 	}
 	wrong := *slow.ks[0].keys.get([]byte("kept"))
-	wrong.val.value = textValue("w") // by a fault of the memory
+	wrong.val.value = textValue("w") // simulate memory corruption
 	slow.ks[0].keys.tree.Set(slow.ks[0].keys.hash.sum([]byte("kept")), &wrong)
 	if got := kept(catchUp()); !slices.Equal(got, []string{"kept-hash"}) {
 		t.Errorf("%q are shared with a replica that is wrong", got)
 	}
 }
 
-// script returns random entries.
+// randomLog returns random encoded entries.
 func script(rnd *rand.Rand, entries int) [][]byte {
 	var log [][]byte
 	seq, clock := uint64(0), int64(1000)
@@ -85,7 +85,7 @@ func script(rnd *rand.Rand, entries int) [][]byte {
 			seq++
 			req := Request{Kind: Run, Origin: testOrigin, Seq: seq, Acked: max(seq, 20) - 19}
 			if rnd.IntN(10) == 0 {
-				req.Seq -= uint64(rnd.IntN(10)) // some requests are repeated, some are stale
+				req.Seq -= uint64(rnd.IntN(10)) // some requests are duplicates, some are stale
 			}
 			for range 1 + rnd.IntN(3) {
 				req.Calls = append(req.Calls, randomCall(rnd))
@@ -197,8 +197,8 @@ func TestSnapshotIsWrittenBesideApply(t *testing.T) {
 	}
 }
 
-// sampleMachine returns a machine with a key of every type, a key with a deadline, a script, and an
-// origin with replies.
+// sampleMachine returns a machine with a key of every type, a key with a deadline, a script, and a proposer
+// with replies.
 func sampleMachine(t testing.TB) *Machine {
 	r := newRig(t)
 	for _, args := range [][]string{
@@ -282,8 +282,8 @@ func TestLongStringsSurviveASnapshot(t *testing.T) {
 	wantReply(t, r.do("GET", "long"), want)
 }
 
-// TestRestoredMachineReapsTheSame checks more expired keys than one entry can delete: a machine
-// that was restored in between has to delete the same keys with the next entry.
+// When more keys have expired than one entry deletes, a machine restored from a snapshot must delete the same
+// ones next.
 func TestRestoredMachineReapsTheSame(t *testing.T) {
 	r := newRig(t)
 	for i := range 2 * maxExpiries {

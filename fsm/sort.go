@@ -81,13 +81,11 @@ func sortDestination(args [][]byte) (keys [][]byte) {
 	return keys
 }
 
-// SortPatterns returns the patterns by which a call of SORT or SORT_RO reads other keys than the
-// one that it names: those of BY and GET with a '*', which stands for an element. The text after
-// "->" is a field of a hash and does not belong to the key. args begin with the name of the
-// command.
+// SortPatterns returns the key patterns through which a SORT or SORT_RO call reads additional keys: the BY and
+// GET patterns that contain '*', without any "->field" suffix. args includes the command name.
 //
-// A router uses the patterns to check that all these keys are in the group of the first key. If it
-// cannot be sure, it refuses the call.
+// The router rejects the call unless the patterns guarantee that all such keys are in the group of the sorted
+// key.
 func SortPatterns(args [][]byte) [][]byte {
 	if len(args) < 2 || !is(args[0], "SORT") && !is(args[0], "SORT_RO") {
 		return nil
@@ -164,8 +162,8 @@ func (v *View) sort(key []byte, o *sortOptions) (elems []string, fault resp.Valu
 	case e.kind() == kindSet:
 		elems = e.obj().(set).members()
 		if (o.store != nil || v.m.scripted) && !sorted {
-			// The reply may list a set in any order, but a stored list has to be the same on all
-			// replicas. So Redis sorts for scripts, too.
+			// A set has no defined order, but a stored list must be the same on all replicas. Like Redis, sort
+			// for STORE and in scripts.
 			sorted, o.alpha, o.by = true, true, nil
 		}
 	case e.kind() == kindList:
@@ -245,7 +243,7 @@ func (a sortItem) compare(b sortItem, alpha bool) int {
 	return 0
 }
 
-// parseSortScore reads a number like strtod, which allows spaces before it. An empty string is 0.
+// parseSortScore parses a number like strtod, which allows spaces before it. An empty string is 0.
 func parseSortScore(s string) (float64, bool) {
 	s, _, _ = strings.Cut(s, "\x00")
 	if s == "" {

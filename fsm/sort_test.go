@@ -9,8 +9,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestKeysOfOptionsAgainstRedis checks the keys of SORT and GEORADIUS with wrong arguments. COMMAND GETKEYS only
-// looks for STORE and STOREDIST.
+// Key extraction for SORT and GEORADIUS must match COMMAND GETKEYS, which looks only for STORE and STOREDIST,
+// even if other arguments are invalid.
 func TestKeysOfOptionsAgainstRedis(t *testing.T) {
 	c := connect(t, proctest.RunRedis(t), 2)
 	for _, line := range []string{
@@ -35,7 +35,7 @@ func TestKeysOfOptionsAgainstRedis(t *testing.T) {
 	}
 }
 
-// TestScriptsSeeSetsInOrder: Redis sorts a set for a script even with BY nosort. The replies are those of Redis 7.0.15.
+// In a script, Redis sorts a set even with BY nosort. The expected replies come from Redis 7.0.15.
 func TestScriptsSeeSetsInOrder(t *testing.T) {
 	r := newRig(t)
 	r.do("SADD", "s", "c", "a", "b", "10", "9")

@@ -4,14 +4,14 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// stream is a stream. Unlike other values it may have no entries.
+// stream is the Redis stream type. Unlike other collections, it may be empty.
 type stream struct{ *streamData }
 
 type streamData struct {
-	n          int      // entries
+	n          int      // number of entries
 	last       streamID // the highest id that any entry ever had, or that XSETID has set
 	maxDeleted streamID // the highest id that XDEL has deleted
-	added      uint64   // entries that were ever added
+	added      uint64   // number of entries ever added
 	blocks     *btree.BTreeG[*streamBlock]
 	groups     *btree.BTreeG[*streamGroup]
 	size       int64 // memory of blocks and groups
@@ -25,7 +25,8 @@ func newTree[T any](before func(a, b T) bool) *btree.BTreeG[T] {
 	return btree.NewBTreeGOptions(before, btree.Options{NoLocks: true, Degree: elementsDegree})
 }
 
-// editTree returns a copy for changes. Copy writes to the original, which others may be reading.
+// editTree returns a writable copy of a tree. It copies the header first, because Copy writes to its receiver,
+// which others may be reading.
 func editTree[T any](tree *btree.BTreeG[T]) *btree.BTreeG[T] {
 	c := *tree
 	return c.Copy()
@@ -44,7 +45,7 @@ func (s stream) bytes() int64 { return streamBytes + s.size }
 
 func (stream) encoding(*Packing) string { return "stream" }
 
-// edit returns a copy for changes.
+// edit returns a writable copy.
 func (s stream) edit() stream {
 	if s.streamData == nil {
 		return newStream()
@@ -54,7 +55,7 @@ func (s stream) edit() stream {
 	return stream{&c}
 }
 
-// addEntry adds an entry behind all others. elems are its names and values in turn.
+// addEntry appends an entry. elems alternates field names and values.
 func addEntry[T string | []byte](s stream, id streamID, elems []T) {
 	tail, some := s.blocks.Max()
 	if some && takesEntry(tail, elems) {
@@ -69,7 +70,7 @@ func addEntry[T string | []byte](s stream, id streamID, elems []T) {
 	s.added++
 }
 
-// replace replaces a block by another one. nil stands for no block.
+// replace replaces a block by another one. nil means no block.
 func (s stream) replace(old, b *streamBlock) {
 	if old != nil {
 		s.n -= old.n
@@ -93,7 +94,7 @@ func (s stream) first() (id streamID) {
 	return id
 }
 
-// blockOf returns the block that has an entry with this id if the stream has such an entry.
+// blockOf returns the only block that could contain id, or nil.
 func (s stream) blockOf(id streamID) (b *streamBlock) {
 	s.blocks.Descend(&streamBlock{first: id}, func(found *streamBlock) bool {
 		b = found

@@ -4,13 +4,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// streamTrim says what XADD and XTRIM remove from the beginning of a stream.
+// streamTrim holds the trimming options of XADD and XTRIM.
 type streamTrim struct {
 	by     trimBy
 	maxLen int64
 	minID  streamID
-	about  bool  // remove only whole blocks
-	limit  int64 // remove at most so many entries, 0 for no limit
+	about  bool  // "~": remove only whole blocks
+	limit  int64 // maximum number of entries to remove, 0 for no limit
 }
 
 type trimBy byte
@@ -24,8 +24,8 @@ const (
 // trimLimit is the limit for ~ without LIMIT: one command removes at most 100 blocks.
 const trimLimit = 100 * blockEntries
 
-// parseOption reads the option at args[i] if it is one of trimming. next is the place behind it, and i
-// if it is another argument.
+// parseOption parses the trimming option at args[i], and returns the index after it. It returns i if args[i] is
+// not a trimming option.
 func (o *streamTrim) parseOption(args [][]byte, i int) (next int, fault resp.Value) {
 	more := len(args) - 1 - i
 	if more == 0 {
@@ -76,7 +76,7 @@ func (o *streamTrim) parseThreshold(byLength bool, arg []byte) (fault resp.Value
 	return fault
 }
 
-// check completes the options. limited says whether LIMIT was given.
+// check validates the options and sets the default limit. limited is true if LIMIT was given.
 func (o *streamTrim) check(limited bool) (fault resp.Value) {
 	switch {
 	case o.limit > 0 && o.by == trimNothing:
@@ -114,15 +114,15 @@ func (s stream) trim(o *streamTrim) (removed int64) {
 	}
 }
 
-// streamAdd is the arguments of XADD.
+// streamAdd holds the parsed arguments of XADD.
 type streamAdd struct {
 	trim     streamTrim
 	noCreate bool
-	auto     bool // the whole id is chosen by XADD
-	autoSeq  bool // the number in the id is chosen by XADD
+	auto     bool // "*": generate the whole id
+	autoSeq  bool // "ms-*": generate the sequence number
 	id       streamID
 	elems    [][]byte
-	at       int // place of the id among the arguments
+	at       int // index of the id in the arguments
 }
 
 func parseStreamAdd(args [][]byte) (a streamAdd, fault resp.Value) {
@@ -173,8 +173,7 @@ var (
 	errStreamOrder = resp.Err("ERR The ID specified in XADD is equal or smaller than the target stream top item")
 )
 
-// choose returns the id of the new entry. Its time is that of the log entry, so that all replicas
-// choose the same.
+// choose returns the id of the new entry. now is the machine's wall time, so all replicas choose the same id.
 func (a *streamAdd) choose(last streamID, now int64) (id streamID, ok bool) {
 	switch {
 	case a.auto:
@@ -219,7 +218,7 @@ func xaddCmd(t *Tx, args [][]byte) resp.Value {
 	return id.reply()
 }
 
-// xaddRefuse replies to an XADD that creates no stream where there is none.
+// xaddNoOp replies to an XADD on a missing key, if the call is invalid or has NOMKSTREAM.
 func xaddRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	if v.find(args[1]) != nil {
 		return reply, false
@@ -231,8 +230,8 @@ func xaddRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.Null, a.noCreate
 }
 
-// xaddEffect replaces the id by the one that was chosen when a script called XADD. The time of the
-// log entry may be another one.
+// xaddEffect rewrites a script's XADD with the id that the leader generated, because the log entry may have a
+// different wall time.
 func xaddEffect(args [][]byte, reply resp.Value) [][]byte {
 	a, fault := parseStreamAdd(args)
 	if fault.IsError() || reply.Kind != resp.Bulk {

@@ -5,41 +5,40 @@ import (
 	"sync/atomic"
 )
 
-// A block ends when it has so many entries, or so many bytes. Redis divides its streams in the same
-// way, which decides what XTRIM with ~ removes.
+// Maximum entries and bytes per stream block. They match Redis's defaults, because block boundaries determine
+// what XTRIM with ~ removes.
 const (
 	blockEntries = 100
 	blockBytes   = 4096
 )
 
-// streamBlock has entries that follow each other in a stream, packed into bytes. It is immutable.
+// streamBlock holds consecutive stream entries in packed form. It is immutable.
 //
-// The bytes begin with the number of fields of the block's first entry, and the names of these
-// fields. Each entry is:
+// The data starts with the field count and field names of the block's first entry. Each entry then has:
 //
-//   - the time of its id minus that of the entry before it;
-//   - the number of its id, minus that of the entry before it if both have the same time;
-//   - 0 if it has the fields whose names are at the beginning, else the number of its fields;
-//   - its values, or its names and values in turn.
+//   - the ms part of its id, as a delta from the previous entry;
+//   - the sequence number, as a delta if the ms part is unchanged;
+//   - 0 if it uses the block's field names, and otherwise its field count;
+//   - its values, or its alternating names and values.
 //
-// The first entry counts from the id first, so both parts of its id are 0. Numbers are uvarints. A
-// text is its length and its bytes.
+// The first entry is relative to the id in first, so both of its deltas are 0. Numbers are uvarints, and
+// strings are length-prefixed.
 type streamBlock struct {
 	first, last streamID
-	n           int // entries, at least one
-	slots       int // entries, with the deleted ones: these count for the limit, as in Redis
+	n           int // number of entries, at least one
+	slots       int // number of entries including deleted ones, which count toward the limit as in Redis
 	data        []byte
-	// used is how many bytes of data's array belong to blocks. It is nil if the array has no room. The
-	// next block may have the same array, with its entry behind data: see [streamBlock.append].
+	// used is the number of bytes of data's array claimed by any version of the block, or nil if the array has
+	// no spare capacity. Versions share the array: see [streamBlock.append].
 	used *atomic.Int64
 }
 
 func (b *streamBlock) before(o *streamBlock) bool { return b.first.before(o.first) }
 
-// bytes returns about how much memory the block takes.
+// bytes estimates the memory of the block.
 func (b *streamBlock) bytes() int64 { return streamBlockBytes + int64(len(b.data)+7)&^7 }
 
-// newStreamBlock returns a block with one entry. elems are its names and values in turn.
+// newStreamBlock returns a block with one entry. elems alternates field names and values.
 func newStreamBlock[T string | []byte](id streamID, elems []T) *streamBlock {
 	data := binary.AppendUvarint(nil, uint64(len(elems)/2))
 	for i := 0; i < len(elems); i += 2 {
@@ -48,7 +47,7 @@ func newStreamBlock[T string | []byte](id streamID, elems []T) *streamBlock {
 	return withEntry(&streamBlock{first: id, last: id, data: data}, id, elems)
 }
 
-// takesEntry reports whether an entry with these names and values still belongs into the block.
+// takesEntry reports whether an entry with these fields still fits in the block.
 func takesEntry[T string | []byte](b *streamBlock, elems []T) bool {
 	size := len(b.data)
 	for _, e := range elems {
@@ -75,7 +74,7 @@ func withEntry[T string | []byte](b *streamBlock, id streamID, elems []T) *strea
 	return b.append(id, entry)
 }
 
-// appendIDAfter appends the difference between two ids that follow each other.
+// appendIDAfter appends id, delta-encoded against the preceding id last.
 func appendIDAfter(dst []byte, last, id streamID) []byte {
 	dst = binary.AppendUvarint(dst, id.ms-last.ms)
 	if id.ms == last.ms {
@@ -84,7 +83,7 @@ func appendIDAfter(dst []byte, last, id streamID) []byte {
 	return binary.AppendUvarint(dst, id.seq)
 }
 
-// hasNamesOf reports whether the names among elems are those at the beginning of the block.
+// hasNamesOf reports whether the field names in elems equal the block's shared field names.
 func hasNamesOf[T string | []byte](b *streamBlock, elems []T) bool {
 	r := blockReader{b: b.data}
 	if r.number() != uint64(len(elems)/2) {
@@ -98,9 +97,8 @@ func hasNamesOf[T string | []byte](b *streamBlock, elems []T) bool {
 	return true
 }
 
-// append returns a block with the bytes of one more entry. It has the same array as b if there is
-// room behind the bytes of b, and no other block has taken it. Another block has done so if it was
-// dropped with its command, or belongs to a copy of the state on which a script was tried.
+// append returns a block with one more encoded entry. It reuses b's array if there is spare capacity that no
+// other version has claimed. A rolled-back command or a speculative script run may have claimed it.
 func (b *streamBlock) append(id streamID, entry []byte) *streamBlock {
 	c, end := *b, len(b.data)+len(entry)
 	if b.used == nil || end > cap(b.data) || !b.used.CompareAndSwap(int64(len(b.data)), int64(end)) {
@@ -115,7 +113,7 @@ func (b *streamBlock) append(id streamID, entry []byte) *streamBlock {
 	return &c
 }
 
-// clipped returns the same block without room for more entries.
+// clipped returns a copy of the block without spare capacity.
 func (b *streamBlock) clipped() *streamBlock {
 	c := *b
 	c.data, c.used = append(make([]byte, 0, len(b.data)), b.data...), nil
@@ -146,15 +144,15 @@ func (b *streamBlock) without(drop func(id streamID) bool) *streamBlock {
 	return c
 }
 
-// streamEntry is an entry as it is in a block.
+// streamEntry is an entry decoded from a block.
 type streamEntry struct {
 	id    streamID
-	names []string // of the block
+	names []string // the block's shared field names
 	own   int      // number of fields if the entry has names of its own, else 0
 	body  []byte   // its values, or its names and values
 }
 
-// elems returns the names and values in turn.
+// elems returns alternating field names and values.
 func (e *streamEntry) elems() []string {
 	r := blockReader{b: e.body}
 	if e.own > 0 {
@@ -171,8 +169,7 @@ func (e *streamEntry) elems() []string {
 	return elems
 }
 
-// blockReader reads the bytes of a block. After the first invalid part bad is set, and nothing more
-// is read.
+// blockReader decodes a block. On invalid data it sets bad and stops.
 type blockReader struct {
 	b     []byte
 	names []string

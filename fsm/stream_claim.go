@@ -8,12 +8,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// streamClaim is the options of XCLAIM.
+// streamClaim holds the options of XCLAIM.
 type streamClaim struct {
 	ids     []streamID
 	minIdle int64
 	at      int64 // delivery time, Unix ms
-	retries int64 // deliveries, -1 to count one more
+	retries int64 // delivery count to set; -1 to increment it
 	force   bool
 	justID  bool
 	last    streamID
@@ -118,7 +118,7 @@ func (s stream) claimed(id streamID, justID bool) resp.Value {
 	return s.entries(id, id, 1, false)[0]
 }
 
-// A call of XAUTOCLAIM looks at so many pending entries for each entry that it may reply.
+// autoclaimScanFactor is the number of pending entries that XAUTOCLAIM scans per entry in its COUNT.
 const autoclaimLooks = 10
 
 func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
@@ -152,11 +152,11 @@ func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(next.reply(), resp.List(claimed...), resp.List(deleted...))
 }
 
-// autoclaim gives idle entries to the consumer that the arguments name. It returns the replies for them,
-// the ids of pending entries that the stream does not have any more, and where to go on.
+// autoclaim transfers idle pending entries to the consumer in args. It returns their replies, the ids of
+// pending entries that were deleted from the stream, and the next cursor.
 func (t *Tx) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, minIdle, count int64, justID bool) (claimed, deleted []resp.Value, next streamID) {
 	var to *streamConsumer
-	more := true // false behind the highest id that there can be
+	more := true // false once the maximum id has been passed
 	for looks := count * autoclaimLooks; more && looks > 0 && count > 0; looks-- {
 		p, some := firstFrom(g.pending, pendingEntry{id: from})
 		if !some {

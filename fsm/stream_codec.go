@@ -2,7 +2,7 @@ package fsm
 
 import "strings"
 
-// encode writes all but the number of entries, which is before it. docs/formats.md describes the bytes.
+// encode writes the stream, except for the entry count, which the caller has written: see docs/formats.md.
 func (s stream) encode(e *encoder) {
 	e.uvarint(s.added)
 	e.streamID(s.last)
@@ -86,7 +86,7 @@ func decodeStream(d *snapshotReader, n uint64) object {
 	return s
 }
 
-// maxSlots limits the number of deleted entries in a block, which comes from elsewhere.
+// maxSlots bounds the deleted-entry count of a decoded block, which is untrusted input.
 const maxSlots = 1 << 31
 
 // readStreamBlock returns a block with these bytes, or nil if they are invalid.
@@ -106,7 +106,7 @@ func readStreamBlock(first streamID, data []byte, deleted uint64) *streamBlock {
 	return b
 }
 
-// addBlock adds a block behind all others. It returns false if its entries do not belong there.
+// addBlock appends a block. It returns false unless the block's ids follow all existing ones.
 func (s stream) addBlock(b *streamBlock) bool {
 	if tail, some := s.blocks.Max(); some && !tail.last.before(b.first) {
 		return false

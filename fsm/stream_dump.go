@@ -13,13 +13,13 @@ type (
 	streamWriter struct{ *rdb.Writer }
 )
 
-// The parts of an entry's flags in a listpack of a stream.
+// Flags of a stream entry in a listpack.
 const (
 	rdbEntryDeleted    = 1
 	rdbEntrySameFields = 2
 )
 
-// appendStreamDump returns the dump of a stream in the format of Redis 7.0, which real servers read,
+// appendStreamDump returns the DUMP payload of a stream in the RDB format of Redis 7.0, which Redis can restore
 // too. Each block becomes a listpack.
 func appendStreamDump(s stream) []byte {
 	w := streamWriter{&rdb.Writer{B: []byte{rdb.Stream2}}}
@@ -40,13 +40,13 @@ func appendStreamDump(s stream) []byte {
 	return w.Seal(rdb.Version)
 }
 
-// appendRawID appends an id in 16 bytes, high bytes first.
+// appendRawID appends an id as 16 big-endian bytes.
 func appendRawID(b []byte, id streamID) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, id.ms), id.seq)
 }
 
-// listpack returns the entries as Redis keeps them. At the beginning are the number of entries, that of
-// the deleted ones, and the names of the fields that most entries have.
+// listpack encodes the block as a Redis stream listpack. Its master entry has the counts of live and deleted
+// entries, and the shared field names.
 func (b *streamBlock) listpack() []byte {
 	r := b.reader()
 	w := rdb.NewListpack()
@@ -102,7 +102,7 @@ func (w streamWriter) streamGroup(g *streamGroup) {
 	}
 }
 
-// stream reads a stream. The types of newer versions have more in them.
+// stream decodes a stream. Newer RDB types have additional fields.
 func (r streamReader) stream(rdbType byte) object {
 	s := newStream()
 	for n := r.Count(); n > 0 && !r.Bad; n-- {
@@ -115,7 +115,7 @@ func (r streamReader) stream(rdbType byte) object {
 	s.last = r.streamID()
 	s.added = n
 	if rdbType != rdb.Stream1 {
-		r.streamID() // the first id, which follows from the entries
+		r.streamID() // skip the first id, which the entries determine
 		s.maxDeleted = r.streamID()
 		s.added, _ = r.Length()
 	}
@@ -147,11 +147,11 @@ func (r streamReader) rawID() streamID {
 	return streamID{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}
 }
 
-// streamBlock reads the elements of a listpack, whose ids count from master. It returns nil if they are
-// invalid.
+// streamBlock converts the elements of a listpack, whose ids are relative to master, to a block. It returns nil
+// if they are invalid.
 func (r streamReader) streamBlock(master streamID, elems []string) *streamBlock {
 	in := listpackReader{elems: elems}
-	in.int() // the number of entries, which follows from them
+	in.int() // skip the entry count, which is recomputed
 	deleted := in.int()
 	names := in.texts(in.int())
 	in.int()
@@ -240,7 +240,7 @@ func (r streamReader) streamGroup(s stream, rdbType byte) *streamGroup {
 		}
 		c := g.newConsumer(name, int64(r.Uint(8)))
 		if rdbType == rdb.Stream3 {
-			r.Uint(8) // when the consumer last got an entry, which Redis 7.0 does not know
+			r.Uint(8) // skip the consumer's active time, which Redis 7.0 does not have
 		}
 		for n := r.Count(); n > 0 && !r.Bad; n-- {
 			p, pending := owned[r.rawID()]

@@ -2,38 +2,36 @@ package fsm
 
 import "github.com/tidwall/btree"
 
-// streamGroup is a consumer group of a stream. It is immutable once it is stored: see
-// [stream.editGroup].
+// streamGroup is a consumer group of a stream. It is immutable once stored: see [streamGroup.edit].
 type streamGroup struct {
 	name      string
 	last      streamID // the last entry that the group has read
-	read      int64    // how many entries it has read since the first one that was ever added, or unknownRead
+	read      int64    // entries-read counter, as in XINFO GROUPS, or unknownRead
 	pending   *btree.BTreeG[pendingEntry]
 	consumers *btree.BTreeG[*streamConsumer]
 	texts     int64 // memory of the consumers without their entries
-	edits     int64 // counts the copies from which this one comes, see [streamGroup.editConsumer]
+	edits     int64 // incremented by each edit: see [streamGroup.editConsumer]
 }
 
-// unknownRead stands for a number of read entries that cannot be known, because entries were deleted
-// or an id was set.
+// unknownRead marks an entries-read counter as unknown, because entries were deleted or the group's id was set.
 const unknownRead = -1
 
 // pendingEntry is an entry that a consumer has read and not acknowledged.
 type pendingEntry struct {
 	id       streamID
 	consumer string
-	at       int64 // time of day of the last delivery, Unix ms
-	count    int64 // deliveries
+	at       int64 // wall time of the last delivery, Unix ms
+	count    int64 // number of deliveries
 }
 
 func (p pendingEntry) before(o pendingEntry) bool { return p.id.before(o.id) }
 
-// streamConsumer is a consumer. It is immutable once its group is stored.
+// streamConsumer is a member of a consumer group. It is immutable once its group is stored.
 type streamConsumer struct {
 	name string
-	seen int64                   // time of day of its last command, Unix ms
+	seen int64                   // wall time of its last command, Unix ms
 	ids  *btree.BTreeG[streamID] // its pending entries
-	edit int64                   // the field edits of the group for which it was copied
+	edit int64                   // value of streamGroup.edits when this copy was made
 }
 
 func (c *streamConsumer) before(o *streamConsumer) bool { return c.name < o.name }
@@ -77,7 +75,7 @@ func newStreamGroup(name string, last streamID, read int64) *streamGroup {
 	}
 }
 
-// edit returns a copy for changes, which [stream.setGroup] stores.
+// edit returns a writable copy, to be stored with [stream.setGroup].
 func (g *streamGroup) edit() *streamGroup {
 	c := *g
 	c.pending, c.consumers = editTree(c.pending), editTree(c.consumers)
@@ -91,8 +89,8 @@ func (g *streamGroup) consumer(name string) *streamConsumer {
 	return c
 }
 
-// editConsumer returns a consumer for changes until the group is stored, or nil if there is none. It
-// copies the consumer unless the group was copied after the last time.
+// editConsumer returns a consumer that is writable until the group is stored, or nil if it does not exist. A
+// consumer is copied at most once per edit of the group.
 func (g *streamGroup) editConsumer(name string) *streamConsumer {
 	c := g.consumer(name)
 	if c == nil || c.edit == g.edits {
@@ -123,7 +121,7 @@ func (g *streamGroup) deleteConsumer(name string) (pending int) {
 	return old.ids.Len()
 }
 
-// deliver makes an entry pending for a consumer that may be changed.
+// deliver makes an entry pending for the consumer to, which must be writable.
 func (g *streamGroup) deliver(p pendingEntry, to *streamConsumer) {
 	p.consumer = to.name
 	if old, replaced := g.pending.Set(p); replaced && old.consumer != to.name {
@@ -132,7 +130,7 @@ func (g *streamGroup) deliver(p pendingEntry, to *streamConsumer) {
 	to.ids.Set(p.id)
 }
 
-// settle removes an entry from the pending ones, and reports whether it was there.
+// ack removes an entry from the pending entries list, and reports whether it was pending.
 func (g *streamGroup) settle(id streamID) bool {
 	old, found := g.pending.Delete(pendingEntry{id: id})
 	if found {
@@ -146,7 +144,8 @@ func (g *streamGroup) takeFrom(p pendingEntry) {
 	g.editConsumer(p.consumer).ids.Delete(p.id)
 }
 
-// hasGaps reports whether entries may be missing from an id on. Only the highest deleted id is known.
+// hasGaps reports whether entries at or after from may have been deleted. Only the highest deleted id is
+// tracked.
 func (s stream) hasGaps(from streamID) bool {
 	return s.n > 0 && s.maxDeleted != streamID{} && !s.maxDeleted.before(s.first()) && !s.maxDeleted.before(from)
 }
@@ -169,7 +168,7 @@ func (s stream) readUntil(id streamID) int64 {
 	return unknownRead
 }
 
-// lag returns how many entries the group has still to read. ok is false if that is unknown.
+// lag returns the number of entries that the group has not read yet. ok is false if it is unknown.
 func (s stream) lag(g *streamGroup) (n int64, ok bool) {
 	read := g.read
 	switch {

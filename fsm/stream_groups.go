@@ -24,7 +24,8 @@ func errNoGroupIn(key, group []byte) resp.Value {
 	return resp.Err("NOGROUP No such consumer group '" + inError(group) + "' for key name '" + inError(key) + "'")
 }
 
-// inError returns an argument as errors repeat it: in one line, and up to the first zero byte.
+// inError sanitizes an argument for an error reply: it truncates at the first NUL byte, and replaces line
+// breaks with spaces.
 func inError(arg []byte) string {
 	arg, _, _ = bytes.Cut(arg, []byte{0})
 	return strings.NewReplacer("\r", " ", "\n", " ").Replace(string(arg))
@@ -82,7 +83,7 @@ func (v *View) streamGroupOf(args [][]byte) (s stream, g *streamGroup, fault res
 	return s, g, fault
 }
 
-// parseGroupID reads the id from which a group reads on. $ is the last one of the stream.
+// parseGroupID parses the id after which a group starts reading. $ means the stream's last id.
 func (s stream) parseGroupID(arg []byte) (id streamID, ok bool) {
 	if string(arg) != "$" {
 		return parseStreamID(arg, 0)
@@ -147,7 +148,7 @@ func xgroupSetidCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// setGroup stores a changed group of a stream, and adds a keyspace event if it has a name.
+// setGroup stores a modified consumer group, and emits a keyspace event unless event is "".
 func (t *Tx) setGroup(key []byte, s stream, g *streamGroup, event string) {
 	s = s.edit()
 	s.setGroup(g)
@@ -200,7 +201,7 @@ func xgroupDelconsumerCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(pending)
 }
 
-// useConsumer returns a consumer for changes, and creates it if there is none.
+// useConsumer returns a writable consumer, creating it if necessary, and updates its seen time.
 func (t *Tx) useConsumer(key []byte, g *streamGroup, name []byte) *streamConsumer {
 	if c := g.editConsumer(string(name)); c != nil {
 		c.seen = t.wallNow()

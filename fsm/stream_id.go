@@ -8,8 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// streamID is the id of an entry in a stream: a Unix time in ms, and a number that tells entries of
-// the same ms apart. Later entries have higher ids.
+// streamID is the id of a stream entry: a Unix time in ms and a sequence number. Ids increase monotonically.
 type streamID struct{ ms, seq uint64 }
 
 var maxStreamID = streamID{math.MaxUint64, math.MaxUint64}
@@ -47,14 +46,13 @@ func (a streamID) String() string {
 
 func (a streamID) reply() resp.Value { return resp.Str(a.String()) }
 
-// parseStreamID reads an id. If the number behind the time is missing, the id gets the number seq.
+// parseStreamID parses an id. seq is the default for a missing sequence number.
 func parseStreamID(arg []byte, seq uint64) (id streamID, ok bool) {
 	id, auto, ok := parseNewID(arg, seq)
 	return id, ok && !auto
 }
 
-// parseNewID reads the id of XADD. auto is true if XADD has to choose the number behind the time, as
-// in 5-*.
+// parseNewID parses the id argument of XADD. auto is true if the sequence number is to be generated, as in 5-*.
 func parseNewID(arg []byte, seq uint64) (id streamID, auto, ok bool) {
 	if len(arg) > 127 {
 		return id, false, false
@@ -72,7 +70,7 @@ func parseNewID(arg []byte, seq uint64) (id streamID, auto, ok bool) {
 	return id, false, ok
 }
 
-// parseUnsigned reads a number of 64 bits like C's strtoull, but without spaces before it.
+// parseUnsigned parses a number of 64 bits like C's strtoull, but without spaces before it.
 func parseUnsigned(s []byte) (uint64, bool) {
 	if n, ok := parseInt(s); ok {
 		return uint64(n), n >= 0
@@ -91,8 +89,8 @@ func parseUnsigned(s []byte) (uint64, bool) {
 	return n, err == nil
 }
 
-// parseStreamRange reads the ends of a range. They may be - and +, and exclude their id if they
-// begin with "(". The result includes both ends.
+// parseStreamRange parses the bounds of an id range, and returns them as inclusive bounds. A bound may be - or
+// +, and is exclusive if prefixed with "(".
 func parseStreamRange(start, end []byte) (from, to streamID, fault resp.Value) {
 	from, beyond, ok := parseStreamEnd(start, 0)
 	if !ok {
@@ -115,7 +113,7 @@ func parseStreamRange(start, end []byte) (from, to streamID, fault resp.Value) {
 	return from, to, fault
 }
 
-// parseStreamEnd reads an end of a range. beyond is true if the range begins or ends beside the id.
+// parseStreamEnd parses one bound of an id range. beyond is true if the bound is exclusive.
 func parseStreamEnd(arg []byte, seq uint64) (id streamID, beyond, ok bool) {
 	switch string(arg) {
 	case "-":

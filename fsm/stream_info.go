@@ -97,8 +97,7 @@ func (s stream) fullGroups(count int64) resp.Value {
 	return resp.List(groups...)
 }
 
-// progress returns how many entries a group has read, and how many it has still to read. They are nil
-// if they are unknown.
+// progress returns a group's entries-read and lag replies, which are nil if unknown.
 func (s stream) progress(g *streamGroup) (read, lag resp.Value) {
 	read, lag = resp.Null, resp.Null
 	if g.read != unknownRead {

@@ -1,8 +1,8 @@
 package fsm
 
-// split divides a stream into parts that [stream.join] puts together again, and calls f for each part
-// until f returns false. Every part but the last has at least size bytes. The last one has the last id
-// and the counts.
+// split splits a stream into fragments that [stream.join] reassembles, and calls f for each until f returns
+// false. Every fragment but the last has at least size bytes. The last carries the stream's last id and
+// counters.
 func (s stream) split(size int64, f func(part object) bool) {
 	p := streamParts{part: newStream(), size: size, yield: f}
 	s.blocks.Scan(func(b *streamBlock) bool {
@@ -38,7 +38,7 @@ type streamParts struct {
 	stopped bool
 }
 
-// next begins a new part if the present one is full. It returns false if no more parts are wanted.
+// next starts a new fragment if the current one is full. It returns false once yield has.
 func (p *streamParts) next() bool {
 	if p.part.bytes() >= p.size {
 		p.stopped = !p.yield(p.part)
@@ -49,7 +49,7 @@ func (p *streamParts) next() bool {
 
 func (p *streamParts) begin(g *streamGroup) { p.group = newStreamGroup(g.name, g.last, g.read) }
 
-// consumer adds a consumer to the part of a group unless it has the consumer already.
+// consumer returns the current fragment's copy of a consumer, adding it if necessary.
 func (p *streamParts) consumer(c *streamConsumer) *streamConsumer {
 	if there := p.group.consumer(c.name); there != nil {
 		return there
@@ -57,7 +57,7 @@ func (p *streamParts) consumer(c *streamConsumer) *streamConsumer {
 	return p.group.newConsumer(c.name, c.seen)
 }
 
-// nextOf does the same as next while a group is being added.
+// nextOf is like next, while consumer group g is being added.
 func (p *streamParts) nextOf(g *streamGroup) bool {
 	if p.part.bytes()+p.group.bytes() < p.size {
 		return true
@@ -67,7 +67,7 @@ func (p *streamParts) nextOf(g *streamGroup) bool {
 	return p.next()
 }
 
-// join returns the stream with a further part. ok is false if the part does not belong there.
+// join returns the stream with a fragment appended. ok is false if the fragment is out of order.
 func (s stream) join(part stream) (joined stream, ok bool) {
 	joined, ok = s.edit(), true
 	part.blocks.Scan(func(b *streamBlock) bool {

@@ -7,11 +7,10 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// stream adds the commands that turn the old stream (was) into the new one (now). They need Redis 7.0.
-// was has no data if the key does not exist in the target.
+// stream adds the commands that turn the stream was into now. They require Redis 7.0. was is the zero stream if
+// the key does not exist in the target.
 //
-// Redis cannot be told of a pending entry that the stream does not have any more, nor when a consumer
-// was last seen.
+// Redis has no commands to set a consumer's seen time, or to make a deleted entry pending.
 func (p *patch) stream(was, now stream) {
 	if was == now {
 		return
@@ -27,7 +26,7 @@ func (p *patch) stream(was, now stream) {
 	}
 	if create && len(added) == 0 {
 		id, _ := streamID{}.next()
-		p.alone("XADD", p.key, "MAXLEN", "0", id.String(), "x", "") // makes an empty stream
+		p.alone("XADD", p.key, "MAXLEN", "0", id.String(), "x", "") // creates an empty stream
 	}
 	if first := now.first(); len(gone) > 0 && (now.n == 0 || gone[0].before(first)) {
 		if now.n == 0 {
@@ -63,7 +62,7 @@ func (p *patch) streamState(now stream) {
 	if (now.maxDeleted != streamID{}) {
 		deleted := now.maxDeleted.String()
 		if now.last.before(now.maxDeleted) {
-			last = deleted // Redis refuses both ids in one command, and takes them one after the other
+			last = deleted // Redis rejects a last id below MAXDELETEDID, so set the two in separate commands
 		}
 		p.alone("XSETID", p.key, last, "ENTRIESADDED", strconv.FormatUint(now.added, 10), "MAXDELETEDID", deleted)
 	}
@@ -72,8 +71,8 @@ func (p *patch) streamState(now stream) {
 	}
 }
 
-// streamDifference returns the entries that only one of two streams has. ok is false if a new entry is
-// not behind all old ones, or if an entry has changed: XADD can make neither.
+// streamDifference returns the entries that were removed and added. ok is false if XADD cannot express the
+// change: an entry was modified, or a new one precedes the old last id.
 func streamDifference(was, now stream) (gone []streamID, added []streamEntry, ok bool) {
 	a, b := newStreamCursor(was), newStreamCursor(now)
 	defer a.blocks.Release()
@@ -104,7 +103,7 @@ type streamCursor struct {
 	blocks btree.IterG[*streamBlock]
 	reader *blockReader
 	entry  streamEntry
-	more   bool // there is an entry
+	more   bool // entry is valid
 }
 
 func newStreamCursor(s stream) *streamCursor {
@@ -166,7 +165,7 @@ func (p *patch) streamGroup(s stream, was, now *streamGroup) {
 		}
 		return p.left >= 0
 	})
-	var last pendingEntry // whose delivery the command that is being built describes
+	var last pendingEntry // the entry whose consumer, time and count the pending XCLAIM uses
 	var claim []any
 	send := func() {
 		if claim != nil {

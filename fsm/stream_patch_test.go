@@ -10,8 +10,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// streamEdits are commands that change a stream. {n} stands for a number up to about a thousand, {c} for
-// a consumer, {g} for a group, and {v} for a text.
+// streamEdits are write commands for a stream. {n} stands for a number below 600, {c} for a consumer, {g} for a
+// group, and {v} for a string.
 var streamEdits = []string{
 	"XADD s 2000-* name {v}", "XADD s 2000-* name {v} other {v}", "XADD s 2000-* name {v}", "XDEL s {n}-0 {n}-1 2000-{n}", "XTRIM s MAXLEN 900",
 	"XREADGROUP GROUP {g} {c} COUNT 30 STREAMS s >", "XREADGROUP GROUP {g} {c} COUNT 30 STREAMS s >", "XREADGROUP GROUP {g} {c} COUNT 3 STREAMS s 0",
@@ -19,11 +19,11 @@ var streamEdits = []string{
 	"XGROUP SETID s {g} {n}", "XGROUP CREATECONSUMER s {g} {c}",
 }
 
-// rareEdits leave little of the stream, or make ids that were used before. After them everything is sent.
+// rareEdits discard most of the stream or reuse ids, which forces a full copy.
 var rareEdits = []string{"XTRIM s MINID {n}", "XTRIM s MAXLEN 0", "XGROUP DESTROY s {g}", "XSETID s 2000-5000", "DEL s"}
 
-// TestRedisFollowsStreams executes the commands of Build and Patch for a stream on a real server. After
-// each change it has to have the same entries, groups and pending entries as the machine.
+// The test runs the commands from Build and Patch on a real redis-server, which must have the machine's
+// entries, groups and pending entries after each change.
 func TestRedisFollowsStreams(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	r, rnd := newRig(t), rand.New(rand.NewPCG(1, 2))
@@ -51,7 +51,7 @@ func TestRedisFollowsStreams(t *testing.T) {
 			r.clock += 3
 			r.do(args...)
 		}
-		for _, name := range names { // removes pending entries that were deleted, of which Redis cannot be told
+		for _, name := range names { // purge deleted entries from the pending lists, which cannot be replicated to Redis
 			r.do("XAUTOCLAIM", "s", "group-"+name, "a", "999999999", "0", "COUNT", "2000")
 		}
 		now, there := r.m.Image(0, "s")

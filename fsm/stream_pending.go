@@ -6,7 +6,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// idle returns for how many ms an entry was not delivered, 0 if the time of day was set back since.
+// idle returns the ms since the entry's last delivery, or 0 if the wall time has stepped back past it.
 func (p pendingEntry) idle(now int64) int64 { return max(now-p.at, 0) }
 
 func xackCmd(t *Tx, args [][]byte) resp.Value {

@@ -6,7 +6,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// reply returns an entry as commands reply it: its id, and a list of its names and values.
+// reply formats an entry as its id and a list of field names and values.
 func (e *streamEntry) reply() resp.Value { return resp.List(e.id.reply(), resp.Strs(e.elems()...)) }
 
 // entries returns the replies for up to count entries between two ids.

@@ -9,12 +9,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// streamRead is the arguments of XREAD or XREADGROUP.
+// streamRead holds the parsed arguments of XREAD or XREADGROUP.
 type streamRead struct {
 	group, consumer []byte // nil for XREAD
 	noAck           bool
 	count           int64
-	timeout         int64    // ms, 0 without limit, -1 if the call does not wait
+	timeout         int64    // ms; 0 blocks forever, -1 does not block
 	keys            [][]byte // keys and ids have the same length
 	ids             [][]byte
 }
@@ -91,9 +91,9 @@ func parseStreamRead(args [][]byte) (r streamRead, fault resp.Value) {
 	return r, fault
 }
 
-// LatestIDs returns a call that replies the last ids of the streams for which a call of XREAD gives $.
-// ok is false if there are none. Such a call may have to be sent again, to the next leader. So $ has to
-// be replaced first, by [WithLatestIDs]: later it would stand for another id.
+// LatestIDs returns an internal call that fetches the last id of each stream for which an XREAD call specifies
+// $. ok is false if there is none. A blocked XREAD may be retried on a new leader, where $ would mean a later
+// id, so it must first be resolved with [WithLatestIDs].
 func (t *Table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
 	r, fault := parseStreamRead(c.Args)
 	if fault.IsError() || r.group != nil {
@@ -104,7 +104,7 @@ func (t *Table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
 		if string(id) == "$" {
 			ask.Args = append(ask.Args, r.keys[i])
 		} else if _, valid := parseStreamID(id, 0); !valid {
-			return ask, false // the call itself finds the first fault
+			return ask, false // let XREAD itself report the first invalid argument
 		}
 	}
 	if len(ask.Args) == 1 {
@@ -114,12 +114,12 @@ func (t *Table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
 	return ask, true
 }
 
-// WithLatestIDs returns a call of XREAD that has ids instead of each $. reply is that of the call that
-// [Table.LatestIDs] has returned.
+// WithLatestIDs returns an XREAD call with each $ replaced by an id. reply is the reply to the call from
+// [Table.LatestIDs].
 func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
 	c.Args = slices.Clone(c.Args)
 	r, _ := parseStreamRead(c.Args)
-	for i, id := range r.ids { // which is a part of c.Args
+	for i, id := range r.ids { // r.ids aliases c.Args
 		if string(id) == "$" && len(reply.Elems) > 0 {
 			r.ids[i], reply.Elems = []byte(reply.Elems[0].Str), reply.Elems[1:]
 		}
@@ -127,7 +127,7 @@ func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
 	return c
 }
 
-// streamLastCmd replies the last ids of streams, and 0-0 for a key that does not exist.
+// streamLastCmd replies with the last id of each stream, or 0-0 for a missing key.
 func streamLastCmd(v *View, args [][]byte) resp.Value {
 	ids := make([]resp.Value, 0, len(args)-1)
 	for _, key := range args[1:] {
@@ -171,7 +171,7 @@ func xreadCmd(v *View, args [][]byte) resp.Value {
 	return streamsReply(found)
 }
 
-// streamsReply returns the reply with keys and their entries in turn.
+// streamsReply builds the XREAD reply from alternating keys and entry lists.
 func streamsReply(found []resp.Value) resp.Value {
 	if len(found) == 0 {
 		return resp.NullArray
@@ -183,12 +183,11 @@ func streamsReply(found []resp.Value) resp.Value {
 type groupRead struct {
 	stream stream
 	group  *streamGroup
-	fresh  bool // entries that the group has not read, and not those that are pending for the consumer
+	fresh  bool // ">": read undelivered entries instead of the consumer's pending ones
 	from   streamID
 }
 
-// ready reports whether there is anything to read. Pending entries are always replied, even if there
-// are none.
+// ready reports whether the read can return without blocking. A read of pending entries never blocks.
 func (g *groupRead) ready() bool {
 	tail, some := g.stream.blocks.Max()
 	return !g.fresh || some && g.group.last.before(tail.last)
@@ -212,7 +211,7 @@ func (v *View) groupReads(r *streamRead) (list []groupRead, fault resp.Value) {
 			if g.from, ok = parseStreamID(r.ids[i], 0); !ok {
 				return nil, errStreamID
 			}
-			g.fresh = g.from == maxStreamID // as in Redis, which keeps > as this id
+			g.fresh = g.from == maxStreamID // Redis represents > as the maximum id
 		}
 		list[i] = g
 	}
@@ -274,8 +273,8 @@ func (t *Tx) readGroup(key []byte, read *groupRead, r *streamRead) (list []resp.
 	return list
 }
 
-// history delivers the pending entries of a consumer above an id once more. For an entry that was
-// deleted, the reply has nil in place of the names and values.
+// history redelivers a consumer's pending entries after an id. A deleted entry is returned with nil in place of
+// its fields.
 func (t *Tx) history(s stream, g *streamGroup, c *streamConsumer, after streamID, count int64) (list []resp.Value) {
 	from, _ := after.next()
 	c.ids.Ascend(from, func(id streamID) bool {

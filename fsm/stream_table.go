@@ -51,11 +51,11 @@ var streamCommands = recent(group("stream",
 		read("xinfo|groups", 3, 2, xinfoGroupsCmd, "key", "Lists the groups of a stream.").since("5.0.0").complexity("O(N)"),
 		read("xinfo|consumers", 4, 2, xinfoConsumersCmd, "key group", "Lists the consumers of a group.").flags(command.Clock).since("5.0.0").complexity("O(N)"),
 	).since("5.0.0"),
-	// Nodes call stream.last before they let an XREAD wait: see [Table.LatestIDs].
+	// Nodes call STREAM.LAST before they block an XREAD: see [Table.LatestIDs].
 	read("stream.last", -2, 1, streamLastCmd, "key [key ...]", "The last ids of streams.").lastKey(-1, 1).flags(command.Internal),
 ))
 
-// blockingRead returns the row of a reading command that may wait. Its keys follow the word STREAMS.
+// blockingRead declares a read command that may block. Its keys follow the keyword STREAMS.
 func blockingRead(name string, arity int, f func(*View, [][]byte) resp.Value, syntax, summary string) Command {
 	return read(name, arity, 0, f, syntax, summary).flags(command.Blocking).keyword("STREAMS", 1)
 }

@@ -13,7 +13,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// checkStream checks that the parts of a stream fit each other.
+// checkStream checks the invariants of a stream.
 func checkStream(t *testing.T, s stream) {
 	t.Helper()
 	entries, size, last := 0, int64(0), streamID{}
@@ -51,7 +51,7 @@ func checkStream(t *testing.T, s stream) {
 	}
 }
 
-// filledStream makes a stream of many entries with groups, by random commands.
+// filledStream creates a large stream with consumer groups, using random commands.
 func filledStream(r *rig, key string, rnd *rand.Rand) {
 	r.do("XGROUP", "CREATE", key, "g", "0", "MKSTREAM")
 	r.do("XGROUP", "CREATE", key, "idle", "5")
@@ -73,15 +73,15 @@ func filledStream(r *rig, key string, rnd *rand.Rand) {
 	r.do("XTRIM", key, "MAXLEN", "600")
 }
 
-// TestStreamsMoveToRedisAndBack has a real server restore the dump of a stream, and restores the dump
-// of that server. All three streams have to be the same, with their groups.
+// Redis restores the machine's dump of a stream, and the machine restores Redis's dump of that. All three
+// streams must be equal, including their consumer groups.
 func TestStreamsMoveToRedisAndBack(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	redis.must(t, "CONFIG", "SET", "sanitize-dump-payload", "yes")
 	r := newRig(t)
 	for seed := range uint64(5) {
 		filledStream(r, "s", rand.New(rand.NewPCG(seed, 0)))
-		r.do("XADD", "s", "1000", "long", string(make([]byte, 16378))) // 16383 bytes with its header, where Redis takes a byte more than needed
+		r.do("XADD", "s", "1000", "long", string(make([]byte, 16378))) // 16383 bytes with its header: the size at which Redis uses an extra back-length byte
 		if v := redis.must(t, "RESTORE", "s", "0", r.do("DUMP", "s").Str, "REPLACE"); v.IsError() {
 			t.Fatalf("Redis does not take the dump: %s", v.Str)
 		}
@@ -101,7 +101,7 @@ func TestStreamsMoveToRedisAndBack(t *testing.T) {
 	}
 }
 
-// without returns a map without these names.
+// without returns a map reply without the named fields.
 func without(v resp.Value, names ...string) resp.Value {
 	var elems []resp.Value
 	for i := 0; i+1 < len(v.Elems); i += 2 {
@@ -113,7 +113,7 @@ func without(v resp.Value, names ...string) resp.Value {
 	return v
 }
 
-// TestStreamsTakeAboutAsMuchMemoryAsInRedis compares small entries, of which a stream usually has most.
+// The test uses small entries, which are typical for streams.
 func TestStreamsTakeAboutAsMuchMemoryAsInRedis(t *testing.T) {
 	const entries, batch = 200_000, 1000
 	redis := connect(t, proctest.RunRedis(t), 2)
@@ -132,7 +132,7 @@ func TestStreamsTakeAboutAsMuchMemoryAsInRedis(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		r.do("DEL", "nosuch") // acknowledges the other requests
+		r.do("DEL", "nosuch") // acknowledges earlier requests, which frees their cached replies
 		ours, theirs := heapBytes()-before, redis.must(t, "MEMORY", "USAGE", "s", "SAMPLES", "0").Int
 		t.Logf("%v: %d bytes, Redis %d", fields, ours, theirs)
 		if float64(ours) > 1.5*float64(theirs) {
@@ -142,8 +142,8 @@ func TestStreamsTakeAboutAsMuchMemoryAsInRedis(t *testing.T) {
 	}
 }
 
-// TestCopiesOfAStreamAreIndependent adds entries to a stream and to copies of it at the same time. They
-// share the memory of the older entries, and the first new entry may use the room behind these.
+// The test appends concurrently to a stream and to forks of it. They share the array of the last block, whose
+// spare capacity only one of them may claim.
 func TestCopiesOfAStreamAreIndependent(t *testing.T) {
 	r := newRig(t)
 	for i := range 250 {
@@ -169,7 +169,7 @@ func TestCopiesOfAStreamAreIndependent(t *testing.T) {
 	}
 }
 
-// TestAutoclaimEndsAtTheHighestID: a client that goes on from each reply comes to an end.
+// A client that follows the cursor of XAUTOCLAIM must reach the end, even at the maximum id.
 func TestAutoclaimEndsAtTheHighestID(t *testing.T) {
 	r := newRig(t)
 	r.do("XADD", "s", maxStreamID.String(), "a", "b")

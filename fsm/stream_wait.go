@@ -5,18 +5,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// hasNews reports whether XREAD with these arguments would find entries.
+// hasNewEntries reports whether XREAD with these arguments would return entries.
 func (v *View) hasNews(args [][]byte) bool {
 	reply := xreadCmd(v, args)
 	return !reply.IsError() && reply.Kind != resp.NilArray
 }
 
-// ReadNow returns the reply that a call gets without a log entry. ok is false if the call has to wait,
-// or needs an entry.
+// ReadNow returns the reply that a blocking call gets without a log entry. ok is false if the call must keep
+// waiting, or needs an entry.
 //
-// A call of XREAD that has just arrived also gets errors. Later it waits even if one of its keys holds
-// something else meanwhile. A call of XREADGROUP gets an error when its stream or group is deleted. The
-// caller holds off Apply, and has made sure that the state is recent enough.
+// XREAD fails only on its first attempt (arrives is true); afterwards it keeps waiting even if a key changes
+// type. XREADGROUP fails when its stream or group is deleted. The caller is responsible for the state being
+// fresh enough. It must not run concurrently with Apply.
 func (m *Machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok bool) {
 	elsewhere := m.Lacks([]command.Call{c.Call})
 	switch {
@@ -39,7 +39,7 @@ func (m *Machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok b
 	return reply, ok
 }
 
-// groupGone returns the error for a waiting XREADGROUP if it has lost a stream or its group.
+// groupGone returns the error for a blocked XREADGROUP whose stream or consumer group was deleted.
 func (m *Machine) groupGone(c *BlockingCall) (reply resp.Value, gone bool) {
 	v := &View{m: m, db: c.DB}
 	for _, key := range c.Keys {

@@ -16,8 +16,8 @@ func (r *rig) specified(line string) command.Call {
 	return r.m.cfg.Table.Call(args...)
 }
 
-// TestDollarBecomesAnID checks that each $ is replaced by the last id that its stream has when the call
-// arrives, also if the stream does not exist yet.
+// Each $ must be replaced by the stream's last id at the time of the call, even if the stream does not exist
+// yet.
 func TestDollarBecomesAnID(t *testing.T) {
 	r := newRig(t)
 	r.do("XADD", "s", "7-1", "a", "b")
@@ -50,8 +50,8 @@ func TestDollarBecomesAnID(t *testing.T) {
 	}
 }
 
-// TestOldReleasesGetNoStreams checks which calls a node has to refuse while others may not know streams,
-// and that snapshots have the format of the first release until there is a stream.
+// Stream commands must require a newer feature level, and snapshots must keep the first release's format as
+// long as there is no stream.
 func TestOldReleasesGetNoStreams(t *testing.T) {
 	r := newRig(t)
 	version := func() byte { return written(t, r.m)[len(snapshotMagic)] }

@@ -63,14 +63,13 @@ func getString(v *View, key []byte) (s string, found, ok bool) {
 	}
 }
 
-// replaceString changes the string under a key, keeps the key's deadline, and adds a keyspace
-// event.
+// replaceString changes the string under a key, keeps the key's deadline, and emits a keyspace event.
 func (t *Tx) replaceString(key []byte, s string, how revision, event string) {
 	t.growString(key, s, how)
 	t.notify(EventString, event, key)
 }
 
-// growString does the same without a keyspace event.
+// growString is like replaceString, but emits no keyspace event.
 func (t *Tx) growString(key []byte, s string, how revision) {
 	t.replace(key, record{value: textValue(s), revision: how})
 }
@@ -86,7 +85,7 @@ func getCmd(v *View, args [][]byte) resp.Value {
 	}
 }
 
-// setAccess returns how SET uses its key, in the words of COMMAND GETKEYSANDFLAGS.
+// setAccess returns the key flags of a SET call, as COMMAND GETKEYSANDFLAGS reports them.
 func setAccess(args [][]byte) string {
 	if hasOption(args[2:], "GET") {
 		return "RW access update"

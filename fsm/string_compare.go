@@ -5,7 +5,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// These commands of newer versions of Redis and of Valkey release a lock without a script.
+// Compare-and-delete commands from newer Redis and Valkey versions, which release a lock without a script.
 var compareCommands = group("string",
 	write("delex", -2, 1, delexCmd, "key [IFEQ value|IFNE value]", "Deletes a key if its string is, or is not, the given one.").
 		flags(command.Fast).since("8.4.0").refuse(delexRefuse).complexity("O(1)"),
@@ -13,7 +13,7 @@ var compareCommands = group("string",
 		flags(command.Fast).refuse(delifeqRefuse).complexity("O(1)"),
 )
 
-// delexCmd deletes the key unless delexRefuse has a reason not to.
+// delexCmd implements DELEX. delexNoOp evaluates the condition.
 func delexCmd(t *Tx, args [][]byte) resp.Value {
 	if reply, ok := delexRefuse(&t.View, args); ok {
 		return reply

@@ -135,8 +135,8 @@ func getrangeCmd(v *View, args [][]byte) resp.Value {
 	if start < 0 && stop < 0 && start > stop || s == "" {
 		return resp.Str("")
 	}
-	// A negative end that lies before the string means its first byte. For lists it means an empty
-	// range.
+	// A negative end before the start of the string clamps to the first byte, whereas for lists it yields an
+	// empty range.
 	if stop < 0 {
 		stop = max(stop+int64(len(s)), 0)
 	}

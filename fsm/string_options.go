@@ -11,21 +11,21 @@ type setOptions struct {
 	nx, xx, get, keepTTL, persist bool
 	expiry                        *expiryOption
 	ttl                           []byte // argument of the expiry option
-	ifeq                          bool   // IFEQ: store only if the present string equals comparison
+	ifeq                          bool   // IFEQ: store only if the current string equals comparison
 	comparison                    []byte
 }
 
-// expiryOption is an option that sets a time to live, such as EX or PXAT.
+// expiryOption is an option that sets a TTL, such as EX or PXAT.
 type expiryOption struct {
 	name     string
 	unit     int64 // ms
-	absolute bool  // a Unix time instead of a time from now
+	absolute bool  // a Unix time instead of a TTL
 }
 
 var expiryOptions = []expiryOption{{"EX", 1000, false}, {"PX", 1, false}, {"EXAT", 1000, true}, {"PXAT", 1, true}}
 
-// parseSetOptions reads the options of SET, or those of GETEX if set is false. ok is false if their
-// syntax is wrong. It does not check the number of the expiry option.
+// parseSetOptions parses the options of SET, or those of GETEX if set is false. ok is false if their syntax is
+// wrong. It does not check the number of the expiry option.
 func parseSetOptions(set bool, args [][]byte) (o setOptions, ok bool) {
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
@@ -83,7 +83,7 @@ func (o *setOptions) deadline(v *View, name string) (at int64, passed bool, faul
 	return at, false, fault
 }
 
-// parseTTL reads a positive time to live in units of unit ms, and returns the deadline.
+// parseTTL parses a positive TTL in units of unit ms, and returns the deadline.
 func (v *View) parseTTL(name string, arg []byte, unit int64) (at int64, fault resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
@@ -95,8 +95,8 @@ func (v *View) parseTTL(name string, arg []byte, unit int64) (at int64, fault re
 	return v.now() + n*unit, resp.Value{}
 }
 
-// parseUnixTime reads a positive Unix time in units of unit ms. It returns the deadline, and
-// whether it has already passed.
+// parseUnixTime parses a positive Unix time in units of unit ms. It returns the deadline, and whether it has
+// already passed.
 func (v *View) parseUnixTime(name string, arg []byte, unit int64) (at int64, passed bool, fault resp.Value) {
 	n, ok := parseInt(arg)
 	switch {

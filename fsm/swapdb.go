@@ -26,7 +26,7 @@ func swapdbCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// parseInt32 reads a number that fits into C's int.
+// parseInt32 parses a number that fits into C's int.
 func parseInt32(arg []byte) (int, bool) {
 	n, ok := parseInt(arg)
 	return int(n), ok && n == int64(int32(n))

@@ -9,26 +9,22 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Command is a row of the command table: the description of a command and its function. Either Read
-// or Write is set. A row with Subs has neither. The functions are only called with a number of
-// arguments that the row's arity allows.
+// Command is an entry of the command table: a spec and its handler. Exactly one of Read and Write is set,
+// unless the command is a container with Subs. Handlers are called only with arguments that satisfy the arity.
 type Command struct {
 	command.Spec
 	// Read computes the reply from the state. It changes nothing.
 	Read func(v *View, args [][]byte) resp.Value
 	// Write stages its changes in t. If it returns an error, they are dropped.
 	Write func(t *Tx, args [][]byte) resp.Value
-	// Refuse, which may be nil, returns the reply of a writing command that would change nothing,
-	// such as SET NX on an existing key. ok is false if the command would change something. The
-	// leader sends this reply without writing to the log.
+	// NoOp, if not nil, is the fast path for a write that would change nothing, such as SET NX on an existing
+	// key. The leader sends its reply without a log entry. ok is false if the command would change the state.
 	Refuse func(v *View, args [][]byte) (reply resp.Value, ok bool)
-	// Grows, which may be nil, reports whether a writing command without the flag DenyOOM would
-	// make the state larger.
+	// Grows, which may be nil, reports whether a write command without the flag DenyOOM would make the state
+	// larger.
 	Grows func(v *View, args [][]byte) bool
-	// Effect, which may be nil, returns the call that replaces a script's call in the log. Other
-	// replicas execute it later, and it must have the same effect there. reply is the reply that
-	// the script has got. The result is nil if the call had no effect. Without Effect the call
-	// itself goes into the log.
+	// Effect, if not nil, rewrites a script's call into a deterministic one for the log, given the reply that
+	// the script got. It returns nil if the call had no effect. Without Effect, the call is logged as it is.
 	Effect func(args [][]byte, reply resp.Value) [][]byte
 	// Subs are the subcommands of a container such as SCRIPT. Their names are
 	// "script|load".
@@ -41,8 +37,8 @@ type Table struct {
 	specs  []*command.Spec
 }
 
-// NewTable joins lists of commands. It panics if a name occurs twice or a row has the wrong number
-// of functions.
+// NewTable builds a table from lists of commands. It panics on a duplicate or overlong name, or if a command
+// does not have exactly one handler.
 func NewTable(lists ...[]Command) *Table {
 	t := &Table{byName: map[string]*Command{}}
 	rows := slices.Concat(lists...)
@@ -71,14 +67,13 @@ func (t *Table) add(c *Command) {
 	}
 }
 
-// Specs returns the descriptions of all commands, including containers, in the order of their rows.
+// Specs returns the specs of all commands, including containers, in declaration order.
 func (t *Table) Specs() []*command.Spec { return t.specs }
 
 // maxName is the length of the longest name, "container|subcommand" included.
 const maxName = 48
 
-// Lookup returns the command that args call, or nil. Upper and lower case are the same. It does not
-// allocate.
+// Lookup returns the command that args invoke, or nil. It ignores case, and does not allocate.
 func (t *Table) Lookup(args [][]byte) *Command {
 	if len(args) == 0 || len(args[0]) > maxName {
 		return nil
@@ -115,7 +110,7 @@ func appendLower(dst, b []byte) []byte {
 	return dst
 }
 
-// DataCommands returns the commands of a region's group.
+// DataCommands returns the command table of the data groups, that is, all but the system group.
 var DataCommands = sync.OnceValue(func() *Table {
 	return NewTable(
 		stringCommands, keyCommands, expireCommands, scanCommands, objectCommands, memoryCommands, serverCommands,
@@ -126,10 +121,10 @@ var DataCommands = sync.OnceValue(func() *Table {
 	)
 })
 
-// Call returns a call of one of these commands, alone.
+// Call returns a one-element batch with a call of a command from [DataCommands].
 func Call(args ...string) []command.Call { return []command.Call{DataCommands().Call(args...)} }
 
-// The functions read and write return rows.
+// read and write declare a read command and a write command.
 
 func read(name string, arity, firstKey int, f func(*View, [][]byte) resp.Value, syntax, summary string) Command {
 	return Command{Read: f, Spec: spec(name, arity, firstKey, command.ReadOnly, syntax, summary)}
@@ -139,7 +134,7 @@ func write(name string, arity, firstKey int, f func(*Tx, [][]byte) resp.Value, s
 	return Command{Write: f, Spec: spec(name, arity, firstKey, command.Write, syntax, summary)}
 }
 
-// container returns the row of a command that only has subcommands.
+// container declares a command that has only subcommands.
 func container(name, summary string, subs ...Command) Command {
 	return Command{Subs: subs, Spec: spec(name, -2, 0, 0, "", summary)}
 }
@@ -151,7 +146,7 @@ func spec(name string, arity, firstKey int, flags command.Flags, syntax, summary
 	}
 }
 
-// These methods set the options of a row. They are chained after read or write.
+// The following methods set the options of a command. They are chained after read or write.
 
 func (c Command) flags(f command.Flags) Command { c.Flags |= f; return c }
 
@@ -159,7 +154,7 @@ func (c Command) lastKey(last, step int) Command { c.LastKey, c.KeyStep = last, 
 
 func (c Command) numKeys(at int) Command { c.NumKeys = at; return c }
 
-// keyword says that the keys follow a word, which is not before the argument from.
+// keyword declares that the keys follow word, which is searched for from argument index from.
 func (c Command) keyword(word string, from int) Command {
 	c.Keyword, c.KeywordFrom, c.KeywordKeys = word, from, streamKeys
 	return c
@@ -167,8 +162,8 @@ func (c Command) keyword(word string, from int) Command {
 
 func (c Command) moreKeys(f func(args [][]byte) [][]byte) Command { c.MoreKeys = f; return c }
 
-// keyOptions are options that a key follows. If one is given several times, only the last key counts, but all of them are listed,
-// because the other arguments are not checked.
+// keyOptions declares options that take a key. If one is repeated, only its last key is used, but all are
+// reported, because key extraction does not validate the other arguments.
 func (c Command) keyOptions(names ...string) Command {
 	c.KeyOptions = names
 	return c.moreKeys(func(args [][]byte) (keys [][]byte) {
@@ -199,8 +194,7 @@ func (c Command) scripting(s command.Scripting) Command { c.Scripting = s; retur
 
 func (c Command) patterns(f func(args [][]byte) [][]byte) Command { c.Patterns = f; return c }
 
-// access says how the command uses its keys, if it does not do what most commands do: first is for
-// the first key, and others for the other keys if that differs.
+// access overrides the default key flags: first applies to the first key, and others, if given, to the rest.
 func (c Command) access(first string, others ...string) Command {
 	c.Access, c.OtherAccess = first, strings.Join(others, "")
 	return c
@@ -237,7 +231,7 @@ func (c Command) effect(f func([][]byte, resp.Value) [][]byte) Command { c.Effec
 
 func (c Command) grows(f func(*View, [][]byte) bool) Command { c.Grows = f; return c }
 
-// group sets the group of rows, which COMMAND DOCS shows.
+// group sets the group that COMMAND DOCS shows for cmds.
 func group(name string, rows ...Command) []Command {
 	for i := range rows {
 		rows[i].Group = name
@@ -246,7 +240,7 @@ func group(name string, rows ...Command) []Command {
 	return rows
 }
 
-// recent marks commands that the first release does not know: see [command.VersionGated].
+// versionGated marks commands that the first release does not support.
 func recent(rows []Command) []Command {
 	for i := range rows {
 		rows[i].Flags |= command.VersionGated

@@ -69,18 +69,18 @@ func TestTableRefusesRowsThatAreDefects(t *testing.T) {
 	}
 }
 
-// flagNames are the flags that Redis has, too.
+// flagNames maps command flags to their names in Redis's COMMAND INFO.
 var flagNames = map[command.Flags]string{
 	command.Write: "write", command.ReadOnly: "readonly", command.DenyOOM: "denyoom", command.Fast: "fast", command.NoScript: "noscript",
 }
 
-// flagsOfOurs reports whether a row has a flag "write" or "readonly" that Redis does not have. The
-// flag says what the command does to the group's state.
+// hasOwnAccessFlags reports whether a command has a "write" or "readonly" flag that it lacks in Redis. Here the
+// flag describes the effect on the replicated state.
 func flagsOfOurs(name string) bool {
 	return strings.HasPrefix(name, "script|") || strings.HasPrefix(name, "eval") || strings.HasPrefix(name, "fcall") || name == "time" || name == "object|help" || name == "pfselftest"
 }
 
-// inRedis7 reports whether the row of a command says that Redis 7.0 has it.
+// inRedis7 reports whether a command with this Since version exists in Redis 7.0.
 func inRedis7(since string) bool {
 	var major, minor int
 	fmt.Sscanf(since, "%d.%d", &major, &minor)

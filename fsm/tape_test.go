@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// chooser makes choices. It is a random number generator or a tape.
+// chooser is a source of choices: a random number generator or a fuzz tape.
 type chooser interface {
 	// IntN returns a number from 0 to n-1.
 	IntN(n int) int
 }
 
-// tape makes choices from the bytes of a fuzz input, so that a small change of the input has a
-// small effect. After its end it always chooses 0.
+// tape derives choices from the bytes of a fuzz input, so that a small mutation has a small effect. Once
+// exhausted, it always returns 0.
 type tape struct{ b []byte }
 
 func (t *tape) more() bool { return len(t.b) > 0 }
@@ -35,7 +35,7 @@ func (t *tape) byte() int {
 	return int(c)
 }
 
-// oneIn returns true for one of n choices, and never after the end of the tape.
+// oneIn returns true with probability 1/n, and false once the tape is exhausted.
 func (t *tape) oneIn(n int) bool { return t.IntN(n) == n-1 }
 
 // randomTape returns random bytes for a tape, as a seed for the fuzzer.
@@ -50,14 +50,13 @@ func randomTape(seed uint64, n int) []byte {
 
 func pick[T any](c chooser, of ...T) T { return of[c.IntN(len(of))] }
 
-// The maximum that decoding may allocate: for each byte of the input an element of the largest kind
-// with room to grow, and a constant.
+// The allocation budget of a decoder: a constant, plus the largest element with growth overhead per input byte.
 const (
 	allocPerByte = 200
 	allocBase    = 1 << 20
 )
 
-// boundedAlloc fails the test if f allocates more than that for an input of n bytes.
+// boundedAlloc fails the test if f exceeds the allocation budget for an input of n bytes.
 func boundedAlloc(t *testing.T, n int, f func()) {
 	t.Helper()
 	before := allocated()

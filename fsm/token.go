@@ -9,40 +9,42 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// This file has the rule for fencing tokens. Each grant of a lock has a higher token than all grants of that lock before, for
-// ever: storage that has seen a token rejects all lower ones.
+// Fencing tokens only ever increase: each grant of a lock has a higher token than all earlier grants of that
+// lock, so storage that has seen a token can reject lower ones.
 //
-// A group counts its tokens. The count is in the low bits of a token, and the group's epoch above them. Deleted and expired
-// keys, FLUSHALL and snapshots do not reset it. These operations make a group go on above tokens that it did not give itself:
+// A token is the group's epoch in the high bits and a counter in the low bits. Deletion, expiry, FLUSHALL and
+// snapshots do not reset the counter. A group skips past tokens issued elsewhere in three cases:
 //
-//   - Keys move to the group. The other group gives no more tokens for them, so its last token is known ([RaiseTokens]).
-//   - The group is recovered. The lost replicas may have given any number of further tokens of their epoch, so the next epoch
-//     begins ([Machine.BeginEpoch]).
-//   - The cluster gets the keys of another one, by a restore or an import. That cluster may have gone on since its last known
-//     token ([TokensSince], [TokensAbove]).
+//   - Migration: the source group issues no more tokens for the keys, so its last token is known
+//     ([RaiseTokens]).
+//   - Recovery: the lost replicas may have issued any token of their epoch, so a new epoch starts
+//     ([Machine.BeginEpoch]).
+//   - Restore or import: the source cluster may have issued tokens beyond its last known one
+//     ([TokensSince], [TokensAbove]).
 //
-// Many clients keep a token as a floating-point number, which is exact up to 2^53. A cluster reaches that after 31 recoveries,
-// or some thousand restores.
+// Many clients hold tokens as floating-point numbers, which are exact up to 2^53. A cluster reaches that after
+// 31 recoveries, or several thousand restores.
 
-// tokenBits is the number of low bits of a token that count grants.
+// tokenBits is the width of the counter in a token.
 const tokenBits = 48
 
-// tokenMargin is how far a cluster with the keys of another one begins above the tokens of that. If clients still use the other
-// cluster, it needs more than three years to give so many tokens, at 10,000 a second.
+// tokenMargin is the gap between the source cluster's last fencing token and our first, after a restore or
+// import. If the source stays in use at 10,000 tokens per second, it takes over three years to close the gap.
 const tokenMargin = 1 << 40
 
-// lastStart is the highest token above which a cluster may begin. So no single operation uses up the tokens.
+// maxStartToken is the highest token that a cluster may start from, so that no single operation exhausts the
+// token space.
 const lastStart = 1 << 62
 
-// TokensSince returns a token that a cluster cannot have exceeded yet, if last was its highest token some time ago. It cannot
-// give a million tokens a second. So a backup may be restored a second time: the tokens of the cluster that was
-// restored first are lower than those of the second one.
+// TokensSince returns an upper bound on the tokens of a cluster whose highest token was last, ago in the past.
+// It assumes fewer than a million tokens per second. Because the bound grows with time, a second restore of a
+// backup starts above all tokens of the first.
 func TokensSince(last uint64, ago time.Duration) uint64 {
 	return last + uint64(max(ago.Microseconds(), 0))
 }
 
-// TokensAbove returns the token above which a cluster begins that gets the keys of another one. last is the highest token of
-// the other cluster.
+// TokensAbove returns the token that a cluster starts above after a restore or import. last is the highest
+// token of the source cluster.
 func TokensAbove(last uint64) (uint64, error) {
 	if last > lastStart-tokenMargin {
 		return 0, fmt.Errorf("the fencing token %d is too high: no cluster can go on above it for long", last)
@@ -50,9 +52,8 @@ func TokensAbove(last uint64) (uint64, error) {
 	return last + tokenMargin, nil
 }
 
-// RaiseTokens is the name of a command that the first release does not know. A replica of that
-// release would stop at a log entry with this command. So nodes propose the command only when all
-// nodes know it.
+// RaiseTokens is the command that raises a group's token counter. It is version-gated: a replica of the first
+// release would halt on it, so nodes propose it only when all nodes support it.
 const RaiseTokens = "move.tokens"
 
 var tokenCommands = group("lock",
@@ -63,11 +64,11 @@ var tokenCommands = group("lock",
 // LastToken returns the highest fencing token so far.
 func (m *Machine) LastToken() uint64 { return m.token(0) }
 
-// token returns the n-th fencing token after those given so far. If the count is full, the tokens of the next epoch follow.
+// token returns the n-th fencing token after the last one issued. The counter overflows into the epoch.
 func (m *Machine) token(n uint64) uint64 { return m.epoch<<tokenBits + m.counter + n }
 
-// goOnAbove makes all later tokens higher than this one, which is not lower than the last one. In a new epoch, the entries in
-// flight are void, and their requests are sent again.
+// advanceTokens makes token the last issued token; it must not be lower than the current one. If the epoch
+// changes, entries in flight become void, and their requests are retried.
 func (m *Machine) goOnAbove(token uint64) {
 	m.epoch, m.counter = token>>tokenBits, token&(1<<tokenBits-1)
 }
@@ -87,7 +88,8 @@ func raiseTokensCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// raiseInEpochCmd must not change: it may be in the logs of nodes of two releases.
+// raiseInEpochCmd implements the legacy TOKEN.RAISE. Its behaviour must not change, because replicas of
+// different releases may apply the same call.
 func raiseInEpochCmd(t *Tx, args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
 	last := t.m.token(t.tokens)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestTokensOfRelease02: nodes of that release propose TOKEN.RAISE, and all replicas have to do the same with it.
+// Nodes of release 0.2 propose TOKEN.RAISE, so every release must apply it in the same way.
 func TestTokensOfRelease02(t *testing.T) {
 	play(t, []any{
 		"LOCK.ACQUIRE a me 5000", "*3 :#1 :5000 :1",
@@ -21,7 +21,8 @@ func TestTokensOfRelease02(t *testing.T) {
 	})
 }
 
-// TestTokensRise: whatever operators do, in any order, each token is above all that clients may have seen.
+// After any sequence of recoveries, migrations and restores, each new token must exceed all that clients may
+// have seen.
 func TestTokensRise(t *testing.T) {
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -37,7 +38,7 @@ func TestTokensRise(t *testing.T) {
 			switch what {
 			case 0:
 				r.m.BeginEpoch(0)
-			case 1: // keys come from a group with later tokens, and the recovered replica has missed that
+			case 1: // the recovered replica missed a migration from a group with higher tokens
 				last += 1 << tokenBits
 				r.m.BeginEpoch(last)
 			case 2: // the tokens of the epoch are used up
@@ -67,7 +68,7 @@ func TestTokensRise(t *testing.T) {
 	}
 }
 
-// TestRestoredTwice: clients use a restored cluster for a while, and then the same backup is restored again.
+// Clients use a restored cluster for a while, and then the same backup is restored again.
 func TestRestoredTwice(t *testing.T) {
 	const backup = 5<<tokenBits + 1000
 	first, err := TokensAbove(TokensSince(backup, time.Hour))
@@ -75,7 +76,7 @@ func TestRestoredTwice(t *testing.T) {
 	if busy := first + 500_000*60; err != nil || err2 != nil || again <= busy {
 		t.Errorf("the tokens begin above %d, after %d was given; %v, %v", again, busy, err, err2)
 	}
-	if early, _ := TokensAbove(TokensSince(backup, -time.Hour)); early <= backup { // one of the clocks is wrong
+	if early, _ := TokensAbove(TokensSince(backup, -time.Hour)); early <= backup { // a negative age means that one of the clocks is wrong
 		t.Errorf("the tokens begin above %d", early)
 	}
 	if token, err := TokensAbove(1<<63 - 1); err == nil {

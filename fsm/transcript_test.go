@@ -16,12 +16,15 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the files in testdata")
 
-// A transcript has lines that begin with "> ". They are commands as typed into redis-cli, and each
-// is followed by the reply as redis-cli prints it to a terminal. Other beginnings have a special
-// meaning. "~> ": the elements of the reply may be in any order, and the transcript has them
-// sorted. "~~> ": the same for pairs of elements. "3> ", "3~> " and so on: the same in RESP3. "!>
-// ": Redis words the reply differently. "$> ": the command is not sent to a real server. "#": a
-// comment.
+// step is one step of a transcript. A line that starts with "> " is a command as typed into redis-cli, and is
+// followed by the reply as redis-cli prints it. Other prefixes are:
+//
+//	~>        the reply is unordered, and is sorted in the transcript
+//	~~>       the same, for pairs of elements
+//	3>, 3~>   the same in RESP3
+//	!>        Redis words the error differently
+//	$>        the command is not sent to Redis
+//	#         a comment
 type step struct {
 	comment string
 	mark    string

@@ -7,19 +7,19 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// treeMap is a copy-on-write B-tree that a command can also change in place, and change back.
+// treeMap is a copy-on-write B-tree that also supports in-place edits with rollback.
 type treeMap[K cmp.Ordered, V any] struct {
 	btree.Map[K, V]
 	undo *undo[K, V] // nil unless a command is changing the tree in place
 }
 
-// undo has what a tree needs to become what it was before a command.
+// undo is the undo log of an in-place edit.
 type undo[K cmp.Ordered, V any] struct {
 	original *treeMap[K, V]
 	replaced []replaced[K, V] // the oldest first
 }
 
-// replaced is what a key of a tree held before a change.
+// replaced is an undo log record: the previous value of a key.
 type replaced[K cmp.Ordered, V any] struct {
 	key   K
 	val   V
@@ -30,10 +30,11 @@ func newTreeMap[K cmp.Ordered, V any](degree int) treeMap[K, V] {
 	return treeMap[K, V]{Map: *btree.NewMap[K, V](degree)}
 }
 
-// edit returns a tree for changes. The original must not be changed any more. Unlike Copy, edit does not write to it, so several
-// goroutines may call edit at once.
+// edit returns a writable tree; the original must not be modified afterwards. Unlike Copy, edit does not write
+// to the original, so it is safe for concurrent use.
 //
-// If take is true, the result takes over the nodes of the original, which cannot even be read until settle has undone the changes.
+// If take is true, the result modifies the original's nodes in place. The original must then not even be read,
+// unless finishEdit rolls the changes back.
 func (tr *treeMap[K, V]) edit(take bool) treeMap[K, V] {
 	if take {
 		return treeMap[K, V]{tr.Map, &undo[K, V]{original: tr}}
@@ -42,8 +43,8 @@ func (tr *treeMap[K, V]) edit(take bool) treeMap[K, V] {
 	return treeMap[K, V]{Map: *c.Copy()}
 }
 
-// settle ends the changes of a tree that has taken over its nodes. If keep is false, it gives them back to the original as they were,
-// and calls undone, which may be nil, for each change that it undoes, the latest first.
+// finishEdit ends an in-place edit. If keep is false, it rolls the changes back, newest first, calls undone
+// (which may be nil) for each, and returns the nodes to the original.
 func (tr *treeMap[K, V]) settle(keep bool, undone func(from, to V)) {
 	u := tr.undo
 	if tr.undo = nil; u == nil || keep {
@@ -63,12 +64,12 @@ func (tr *treeMap[K, V]) settle(keep bool, undone func(from, to V)) {
 	u.original.Map = tr.Map
 }
 
-// note remembers what a key held before a change.
+// note logs the previous value of a key.
 func (u *undo[K, V]) note(key K, old V, found bool) {
 	u.replaced = append(u.replaced, replaced[K, V]{key, old, found})
 }
 
-// The following methods hide those of btree.Map that change it.
+// The following methods shadow the mutators of btree.Map, to maintain the undo log.
 
 func (tr *treeMap[K, V]) Set(key K, val V) (old V, found bool) {
 	if old, found = tr.Map.Set(key, val); tr.undo != nil {

@@ -5,8 +5,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// View is what a reading command sees: one database at the time of the machine's clock. Expired
-// keys are invisible, even if they have not been deleted yet.
+// View is the state as a read command sees it: one database at the current cluster clock. Expired keys are
+// invisible, even if they have not been deleted yet.
 type View struct {
 	m     *Machine
 	db    int
@@ -17,8 +17,8 @@ type View struct {
 // now returns the cluster clock in ms.
 func (v *View) now() int64 { return v.m.clock }
 
-// wallNow returns the cluster's time of day in Unix ms. It is for TIME and for the absolute times of
-// EXPIREAT. Never use it to decide whether something has expired.
+// wallNow returns the cluster wall time in Unix ms, for TIME and absolute times such as EXPIREAT's. Never use
+// it to decide whether something has expired.
 func (v *View) wallNow() int64 { return v.m.wall }
 
 // find returns the record of a key in the selected database, or nil.
@@ -40,8 +40,8 @@ func (v *View) findIn(db int, key []byte) *record {
 	return nil
 }
 
-// lookup returns the item of a key as it was before the command, expired or not, or nil. It
-// remembers the last item, because a command usually changes the key that it has just read.
+// lookup returns a key's item as of the start of the command, even if expired, or nil. It caches the last
+// result, because a command usually writes the key that it has just read.
 func (v *View) lookup(db int, key []byte) *item[record] {
 	t := v.tx
 	switch {
@@ -71,7 +71,8 @@ func get[T object](v *View, key []byte) (obj T, ok bool) {
 	return obj, ok
 }
 
-// with returns the function of a row that reads what the first key holds: T's zero value if there is no such key.
+// with adapts f to a read handler. f gets the value of the first key, or T's zero value if the key does not
+// exist. A key of another type yields WRONGTYPE.
 func with[T object](f func(obj T, args [][]byte) resp.Value) func(*View, [][]byte) resp.Value {
 	return func(v *View, args [][]byte) resp.Value {
 		if obj, ok := get[T](v, args[1]); ok {
@@ -81,7 +82,7 @@ func with[T object](f func(obj T, args [][]byte) resp.Value) func(*View, [][]byt
 	}
 }
 
-// withTx does the same for a row that changes it.
+// withTx is like with for a write handler.
 func withTx[T object](f func(t *Tx, obj T, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
 	return func(t *Tx, args [][]byte) resp.Value {
 		if obj, ok := get[T](&t.View, args[1]); ok {
@@ -91,7 +92,8 @@ func withTx[T object](f func(t *Tx, obj T, args [][]byte) resp.Value) func(*Tx, 
 	}
 }
 
-// dropNamed returns the function of a row that removes the elements which its arguments name. It adds the event if there were any.
+// removeElementsCmd returns the handler of HDEL, SREM and similar commands, which remove the named elements. It
+// emits event if any were removed.
 func dropNamed[T interface {
 	object
 	edit(t *Tx) T
@@ -112,9 +114,8 @@ func dropNamed[T interface {
 	})
 }
 
-// Tx is what a writing command sees: the state with the command's own changes on top. The changes
-// are staged. They are committed together when the command returns, and dropped if it returns an
-// error or panics.
+// Tx is the state as a write command sees it, including its own staged changes. They are committed atomically
+// when the command returns, and dropped if it returns an error or panics.
 type Tx struct {
 	View
 	client  string // address and name of the client, "" if the call does not carry them
@@ -123,10 +124,10 @@ type Tx struct {
 	index   map[dbKey]int // index in keys; nil while there are few
 	flushed [Databases]bool
 	swapped [2]int // the databases of SWAPDB; equal numbers mean that nothing is swapped
-	tokens  uint64 // number of fencing tokens that this command has given
+	tokens  uint64 // number of fencing tokens that this command has issued
 	events  []Event
-	edits   []collection        // what the command has got from edit
-	editSet map[collection]bool // the same, if there are many: see [Tx.edited]
+	edits   []collection        // the collections that the command is editing
+	editSet map[collection]bool // edits as a set, built if there are many: see [Tx.edited]
 	// seen is the result of the last lookup.
 	seen struct {
 		valid bool
@@ -141,17 +142,17 @@ type Tx struct {
 	audits     []audit
 	receipts   []*receipt
 	evicted    int64          // receipts up to this time may be missing, 0 for none
-	moves      *moves         // nil if the command does not change them
-	restoring  *stagedRestore // the same
-	everywhere *everywhere    // the same
-	intents    Buckets        // that the command declares for the rest of the entry
-	quiet      bool           // nobody is told of the changed keys
-	outranked  uint64         // later fencing tokens are above this one
+	moves      *moves         // nil if unchanged
+	restoring  *stagedRestore // nil if unchanged
+	everywhere *everywhere    // nil if unchanged
+	intents    Buckets        // write intents that the command declares for the rest of the entry
+	quiet      bool           // suppress change notifications for deleted keys
+	outranked  uint64         // later fencing tokens must exceed this one
 
-	settingTime bool // the time of day becomes that of the entry
+	settingTime bool // step the wall time to that of the entry
 
-	scripts        []loadedScript // scripts that EVALSHA will know
-	scriptsFlushed bool           // SCRIPT FLUSH: delete all known scripts before adding these
+	scripts        []loadedScript // scripts to add to the cache
+	scriptsFlushed bool           // SCRIPT FLUSH: clear the cache before adding scripts
 }
 
 type loadedScript struct{ sha, text string }
@@ -232,11 +233,11 @@ func (t *Tx) stage(db int, key []byte, gone bool, e record) {
 	t.index[dbKey{db, name}] = len(t.keys) - 1
 }
 
-// putIn stores e under a key in database db. This ends a lock or semaphore under the key.
-// References survive if e is a hash.
+// putIn stores e under a key in database db, which ends any lock or semaphore on the key. References survive if
+// e is a hash.
 //
-// A new key gets a new fencing token. So does a string that had a lock record: with the old token,
-// its holder could release the new value. Any other key keeps its token.
+// A new key gets a new fencing token. So does a string that had a lock record, or its former holder could
+// release the new value. Other keys keep their token.
 func (t *Tx) putIn(db int, key []byte, e record) {
 	has := extras{deadline: e.deadline()}
 	if old := t.findIn(db, key); old != nil {
@@ -276,8 +277,8 @@ func (t *Tx) setString(key []byte, s string, deadline int64) {
 	t.notify(EventString, "set", key)
 }
 
-// setObject stores an object under a key, keeps the key's deadline, and adds a keyspace event. An
-// empty object deletes the key.
+// setObject stores an object under a key, keeps the key's deadline, and emits a keyspace event. An empty object
+// deletes the key.
 func (t *Tx) setObject(key []byte, o object, event string) {
 	class := o.kind().events()
 	if o.len() == 0 {
@@ -289,8 +290,8 @@ func (t *Tx) setObject(key []byte, o object, event string) {
 	t.notify(class, event, key)
 }
 
-// replaceObject stores an object under a key without a deadline, and adds a keyspace event. An
-// empty object deletes the key.
+// replaceObject stores an object under a key without a deadline, and emits a keyspace event. An empty object
+// deletes the key.
 func (t *Tx) replaceObject(key []byte, o object, event string) {
 	if o.len() == 0 {
 		t.delete(key)
@@ -379,18 +380,17 @@ func (t *Tx) flush(db int) {
 	t.seen.valid = false
 }
 
-// loadScript makes a script known to EVALSHA.
+// loadScript stages adding a script to the cache.
 func (t *Tx) loadScript(sha string, text []byte) {
 	if !t.hasScript(sha) {
 		t.scripts = append(t.scripts, loadedScript{sha, string(text)})
 	}
 }
 
-// flushScripts deletes all scripts that EVALSHA knows.
+// flushScripts stages clearing the script cache.
 func (t *Tx) flushScripts() { t.scripts, t.scriptsFlushed = nil, true }
 
-// keepScripts drops all staged changes except scripts: EVALSHA knows a script after EVAL, even if
-// the script has failed.
+// keepScripts drops all staged changes except scripts: as in Redis, EVAL caches a script even if it fails.
 func (t *Tx) keepScripts() {
 	t.settle(false)
 	clear(t.keys)
@@ -403,7 +403,7 @@ func (t *Tx) keepScripts() {
 func (t *Tx) commit() {
 	m, shared := t.m, false
 	if len(t.edits) > 0 {
-		t.settle(len(t.keys) > 0) // a command that stores nothing changes nothing
+		t.settle(len(t.keys) > 0) // roll the edits back if the command stored nothing
 	}
 	if a, b := t.swapped[0], t.swapped[1]; a != b {
 		m.swapDBs(a, b)
@@ -482,8 +482,8 @@ func (t *Tx) commit() {
 	}
 }
 
-// keyChanged reports a key that was stored or deleted to the functions in [Config]. old is its
-// previous item, or nil. by is the mark of the client that has changed the key.
+// keyChanged reports a stored or deleted key to the hooks in [Config]. old is its previous item, or nil. by is
+// the [command.Call.Mark] of the writing client.
 func (m *Machine) keyChanged(db int, key string, old *item[record], gone bool, by string) {
 	if m.cfg.Changed != nil {
 		m.cfg.Changed(db, key, by)
@@ -493,15 +493,15 @@ func (m *Machine) keyChanged(db int, key string, old *item[record], gone bool, b
 	}
 }
 
-// run executes a command. If the command panics, its changes are dropped and the reply is an error,
-// on every replica. Without that, each replica would stop at this entry, and stop there again after
-// every restart. If the command lacks intents, its changes are dropped too, and m.missing lists them.
+// run executes a command. A panic drops the command's changes and yields an error reply on every replica;
+// otherwise all replicas would crash on this entry, again after every restart. Missing write intents also drop
+// the changes, and are listed in m.missing.
 func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	m.missing = nil
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
 	}
-	if !m.atomic && m.fenced(cmd, c) { // an atomic request has passed the fence as a whole
+	if !m.atomic && m.fenced(cmd, c) { // atomic requests are checked against the restore fence as a whole
 		return ErrRestoring
 	}
 	t := &m.tx

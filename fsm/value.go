@@ -2,7 +2,7 @@ package fsm
 
 import "unsafe"
 
-// value is a string or an object. It takes half the memory of a struct that has both.
+// value is a tagged union of a string and an object, half the size of a struct with both.
 type value struct {
 	data unsafe.Pointer // the bytes of the string, or what the object points to
 	size int            // the length of the string, or ^kind of the object
@@ -10,7 +10,8 @@ type value struct {
 
 func textValue(s string) value { return value{unsafe.Pointer(unsafe.StringData(s)), len(s)} }
 
-// objectValue returns the value of an object, which must not be nil. Each type of objects is a struct that has only a pointer.
+// objectValue wraps an object, which must not be nil. Every object type is a struct with a single pointer
+// field.
 func objectValue(o object) value {
 	size := ^int(o.kind())
 	switch o := o.(type) {

@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Nodes call these commands for the transactions of their clients.
+// The internal command with which nodes implement WATCH.
 var versionCommands = group("transactions",
 	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "The versions of keys.").
 		lastKey(-1, 1).flags(command.Internal),
@@ -21,8 +21,8 @@ func keyversionCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(versions...)
 }
 
-// Version returns the version of a key, which every change of the key raises, or 0 if the key does
-// not exist. The caller holds off Apply.
+// Version returns a key's version, which increases with every write to it, or 0 if the key does not exist. It
+// must not run concurrently with Apply.
 func (m *Machine) Version(db int, key []byte) uint64 {
 	if e := (&View{m: m}).findIn(db, key); e != nil {
 		return e.revision.version()
@@ -30,7 +30,8 @@ func (m *Machine) Version(db int, key []byte) uint64 {
 	return 0
 }
 
-// StateVersion returns a number that every change of any key raises. The caller holds off Apply.
+// StateVersion returns a counter that increases with every write to any key. It must not run concurrently with
+// Apply.
 func (m *Machine) StateVersion() uint64 { return m.version }
 
 // readsUnchanged reports whether everything that a request has read is unchanged.
@@ -41,36 +42,34 @@ func (m *Machine) readsUnchanged(r *Request) bool {
 	return !slices.ContainsFunc(r.Reads, func(read command.KeyVersion) bool { return !m.Unchanged(read) })
 }
 
-// absent is a bit that marks a watched key that does not exist. The other bits are the version of
-// the state when the client began to watch. With that version [Machine.Unchanged] also notices a
-// key that was created and deleted since.
+// absentBit marks the watched version of a missing key. The other bits hold the state version at the time of
+// WATCH, which lets [Machine.Unchanged] detect a key that was created and deleted since.
 const absent = 1 << 62
 
-// Outdated is a version that no key has.
+// Outdated is a version that matches no key, so watching it always causes a conflict.
 const Outdated = absent - 1
 
-// deletionNumbers is the size of the table in which a machine remembers when keys were deleted.
-// Keys with the same hash modulo this number share an element. So a transaction may fail because
-// another key was deleted.
+// deletionSlots is the size of the hash table that records when keys were deleted. Keys may share a slot, so a
+// transaction can fail spuriously when another key is deleted.
 const deletionNumbers = 1024
 
-// deletions has the versions of the latest deletions. It is part of the state, because all replicas
-// have to agree on whether a transaction is executed.
+// deletions records the state versions of the latest deletions. It is replicated, because all replicas must
+// agree on whether a transaction runs.
 type deletions struct {
 	byHash     [deletionNumbers]uint64 // by the hash of the key and its database
 	byDatabase [Databases]uint64       // when any key of the database may have been deleted, by FLUSHDB or SWAPDB
 }
 
-// lastDeletion returns the version of the latest deletion of a key, or of a key that shares its
-// element.
+// lastDeletion returns a key's slot in the deletion table: the version at which it, or a colliding key, was
+// last deleted.
 func (m *Machine) lastDeletion(db int, key []byte) *uint64 {
 	return &m.deletions.byHash[(m.hasher().sum(key)+uint64(db))%deletionNumbers]
 }
 
-// noteDeletion notes that the current change deletes a key.
+// noteDeletion records that a key is deleted at the current version.
 func (m *Machine) noteDeletion(db int, key string) { *m.lastDeletion(db, []byte(key)) = m.version }
 
-// noteDeletions notes that the current change may delete any key of a database.
+// noteDeletions records that any key of a database may be deleted at the current version.
 func (m *Machine) noteDeletions(db int) { m.deletions.byDatabase[db] = m.version }
 
 // watchedVersion returns the version of a key in the form that [Machine.Unchanged] expects.
@@ -81,7 +80,7 @@ func (m *Machine) watchedVersion(db int, key []byte) uint64 {
 	return absent | m.version
 }
 
-// Unchanged reports whether a key has not changed since it had this version. The caller holds off
+// Unchanged reports whether a key has not changed since it had this version. It must not run concurrently with
 // Apply.
 func (m *Machine) Unchanged(read command.KeyVersion) bool {
 	if !m.moves.has(m.cfg.Group, read.Key) {

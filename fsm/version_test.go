@@ -7,8 +7,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-// TestWatchedKeyThatCameAndWent watches a key that does not exist. The transaction has to fail if
-// the key was created and deleted since.
+// A transaction that watches a missing key must fail if the key was created and deleted in the meantime.
 func TestWatchedKeyThatCameAndWent(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -7,17 +7,17 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// waiter is a blocking call that has not been served yet. The call is in the entry that is being
-// applied. After this entry the machine forgets the waiter: see [Wait].
+// waiter is a blocking call in the current entry that has not been served yet. The machine forgets it after the
+// entry: see [Wait].
 type waiter struct {
-	at      int // the place of the call's request in the entry
+	at      int // index of the call's request in the entry
 	origin  *origin
 	request *Request
 	call    *BlockingCall
 }
 
-// wait serves a blocking call now if that is possible. Otherwise it keeps the call, because a later
-// request of the same entry may make it possible.
+// wait serves a blocking call if possible, and otherwise queues it, because a later request in the same entry
+// may unblock it.
 func (a *applying) wait(at int, o *origin, r *Request) {
 	a.outcomes[at].Status = Waiting
 	a.waiters = append(a.waiters, waiter{at, o, r, ParseBlocking(r.Calls[0])})
@@ -27,9 +27,8 @@ func (a *applying) wait(at int, o *origin, r *Request) {
 	a.serve()
 }
 
-// serve executes the calls of waiters that can be served, the oldest first. It repeats this until
-// no waiter can be served, because a call such as BLMOVE can make it possible to serve others. If
-// nothing has changed since the last time, serve does nothing.
+// serve executes all waiters that can proceed, oldest first. It repeats until the state stops changing, because
+// a call such as BLMOVE can unblock others.
 func (a *applying) serve() {
 	for len(a.waiters) > 0 && a.served != a.version {
 		a.served = a.version
@@ -38,7 +37,7 @@ func (a *applying) serve() {
 	}
 }
 
-// serveFrom tries to serve waiter i and all younger ones, once each.
+// serveFrom tries waiter i and all newer ones, once each.
 func (a *applying) serveFrom(i int) {
 	for i < len(a.waiters) {
 		w := &a.waiters[i]
@@ -68,18 +67,18 @@ func (a *applying) serveFrom(i int) {
 	}
 }
 
-// keepWaiting keeps younger waiters from overtaking a queued call that was not served.
+// keepWaiting reserves the keys of a blocked queued call, so that newer waiters cannot overtake it.
 func (a *applying) keepWaiting(w *waiter) {
 	if w.call.Queued {
 		a.reserved.add(w.call)
 	}
 }
 
-// Poppable reports whether a key holds a list or a sorted set, so that a pop call can take elements
-// from it. For a stream it returns false: see [Machine.Ready]. The caller holds off Apply.
+// Poppable reports whether a key holds a list or sorted set that a blocked pop could take from. For streams,
+// use [Machine.Ready]. It must not run concurrently with Apply.
 func (m *Machine) Poppable(db int, key string) bool {
 	if !m.moves.has(m.cfg.Group, []byte(key)) || m.fencedKey(db, []byte(key)) {
-		return true // the answer is that the key is elsewhere, or is being restored
+		return true // the waiter must be woken to get its redirect or ErrRestoring
 	}
 	e := (&View{m: m}).findIn(db, []byte(key))
 	return e != nil && (e.kind() == kindList || e.kind() == kindZSet)

@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// zset is a sorted set. Its members are kept twice: by name and in the order of their scores.
+// zset is the Redis sorted set type. Its members are indexed both by name and by score.
 type zset struct{ *zsetElems }
 
 type zsetElems struct {
@@ -54,8 +54,8 @@ func newZSet(h hasher) zset {
 	}}
 }
 
-// zsetOf returns the sorted set of members with these scores, none of which is NaN or -0. To sort all members first takes much less
-// time than to find the place of each.
+// zsetOf builds a sorted set from scores, none of which may be NaN or -0. Sorting and bulk loading is much
+// faster than inserting one by one.
 func zsetOf(scores *dict[float64]) zset {
 	members := make([]zmember, 0, scores.len())
 	for name, score := range scores.each {
@@ -70,7 +70,7 @@ func zsetOf(scores *dict[float64]) zset {
 	return z
 }
 
-// edit returns a copy for changes: see [collection].
+// edit returns a writable copy: see [collection].
 func (z zset) edit(t *Tx) zset {
 	if z.zsetElems == nil {
 		return editing(t, newZSet(t.m.hasher()))
@@ -109,7 +109,7 @@ func (z zset) set(name string, score float64) {
 	z.replace(name, old, found, score)
 }
 
-// replace does what set does if the caller knows whether the member was found, and its old score.
+// replace is like set for a caller that has already looked up the member's old score.
 func (z zset) replace(name string, old float64, found bool, score float64) {
 	if score == 0 {
 		score = 0 // replaces -0, which equals 0 but is printed differently
@@ -144,9 +144,8 @@ func (z zset) at(rank int) zmember {
 	return m
 }
 
-// first returns the lowest rank whose member satisfies f, or the number of members. If a member
-// satisfies f, all later members must satisfy it, too. It takes the square of the logarithm of the
-// number of members.
+// first returns the lowest rank whose member satisfies f, or the number of members if none does. f must be
+// monotonic, as in [sort.Search]. It takes O(log² N).
 func (z zset) first(f func(m zmember) bool) int {
 	return sort.Search(z.len(), func(i int) bool { return f(z.at(i)) })
 }
@@ -156,7 +155,7 @@ func (z zset) rank(m zmember) int {
 	return z.first(func(o zmember) bool { return !o.before(m) })
 }
 
-// ranks is an interval of ranks that includes both ends. It is empty if from > to.
+// ranks is an inclusive range of ranks. It is empty if from > to.
 type ranks struct{ from, to int }
 
 func (r ranks) len() int { return max(r.to-r.from+1, 0) }

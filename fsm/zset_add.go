@@ -37,7 +37,7 @@ func zaddCmd(t *Tx, args [][]byte) resp.Value {
 
 func zincrbyCmd(t *Tx, args [][]byte) resp.Value {
 	o := zaddOptions{incr: true}
-	elems := o.parse(args[2:]) // an option leaves too few arguments, as in Redis
+	elems := o.parse(args[2:]) // as in Redis, an option here consumes an argument, and causes a syntax error
 	if len(elems) != 2 {
 		return resp.ErrSyntax
 	}
@@ -55,8 +55,8 @@ func (t *Tx) zadd(key []byte, o zaddOptions, elems [][]byte) resp.Value {
 	return t.addScores(key, o, scores, elems)
 }
 
-// addScores adds members, or changes their scores. There are equally many elems for each score, and the last of them is the
-// name of the member.
+// addScores adds members or updates their scores. elems has an equal number of arguments per score, the last of
+// which is the member.
 func (t *Tx) addScores(key []byte, o zaddOptions, scores []float64, elems [][]byte) resp.Value {
 	each := len(elems) / len(scores)
 	z, ok := get[zset](&t.View, key)
@@ -149,7 +149,7 @@ func zscanCmd(v *View, args [][]byte) resp.Value {
 	if z.zsetElems == nil {
 		return scanElements[float64](nil, args, false, nil, nil)
 	}
-	// In a compact encoding Redis prints whole numbers as integers.
+	// In the listpack encoding, Redis prints whole numbers as integers.
 	packed := z.encoding(&DefaultPacking) == "listpack"
 	return scanElements(z.scores, args, packed, scoreOrder, func(elems []resp.Value, name string, f float64) []resp.Value {
 		if packed {

@@ -47,7 +47,7 @@ func numberOr0(f float64) float64 {
 	return f
 }
 
-// zcombination is the arguments of ZUNION and similar commands.
+// zcombination holds the parsed arguments of ZUNION and similar commands.
 type zcombination struct {
 	sources    []zsource
 	aggregate  func(a, b float64) float64
@@ -55,10 +55,10 @@ type zcombination struct {
 	limit      int64 // of ZINTERCARD; 0 for none
 }
 
-// zoptions says which options a command accepts.
+// zoptions selects the options that a command accepts.
 type zoptions struct{ weights, scores, limit bool }
 
-// zcombination reads the arguments of the command name, beginning with the number of keys.
+// zcombination parses the arguments of the named command, starting at numkeys.
 func (v *View) zcombination(name string, args [][]byte, has zoptions) (c zcombination, fault resp.Value) {
 	n, ok := parseInt(args[0])
 	switch {
@@ -139,7 +139,7 @@ func zunite(c *zcombination, h hasher) zset {
 			if old := sums.get([]byte(m.name)); old != nil {
 				f = c.aggregate(old.val, f)
 			}
-			sums.set(m.name, f+0) // never -0
+			sums.set(m.name, f+0) // adding 0 turns -0 into 0
 		}
 	}
 	return zsetOf(sums)

@@ -4,7 +4,7 @@ import "phonond/redisproto/resp"
 
 var errLexRange = resp.Err("ERR min or max not valid string range item")
 
-// scoreRange is a range of scores. It does not include an end that is open.
+// scoreRange is a range of scores. An open bound is exclusive.
 type scoreRange struct {
 	low, high         float64
 	lowOpen, highOpen bool
@@ -17,7 +17,7 @@ func parseScoreRange(low, high []byte) (r scoreRange, ok bool) {
 	return r, ok1 && ok2
 }
 
-// parseScoreBound reads a number. With "(" before it the bound is open.
+// parseScoreBound parses a score bound, which is exclusive if prefixed with "(".
 func parseScoreBound(arg []byte) (f float64, open, ok bool) {
 	if len(arg) > 0 && arg[0] == '(' {
 		open, arg = true, arg[1:]
@@ -50,7 +50,7 @@ func parseLexRange(low, high []byte) (r lexRange, ok bool) {
 	return r, ok1 && ok2
 }
 
-// parseLexBound reads "-", "+", "[name" or "(name".
+// parseLexBound parses "-", "+", "[name" or "(name".
 func parseLexBound(arg []byte) (b lexBound, ok bool) {
 	switch s := string(arg); {
 	case s == "-":

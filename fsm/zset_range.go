@@ -2,7 +2,7 @@ package fsm
 
 import "phonond/redisproto/resp"
 
-// rangeBy says what the ends of a range are: ranks, scores or names.
+// rangeBy is the unit of a range's bounds: rank, score or member name.
 type rangeBy byte
 
 const (
@@ -11,7 +11,7 @@ const (
 	byLex
 )
 
-// zrange is the arguments of ZRANGE and similar commands.
+// zrange holds the parsed arguments of ZRANGE and similar commands.
 type zrange struct {
 	by            rangeBy
 	reverse       bool
@@ -60,8 +60,8 @@ func zrangestoreCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(z.len())
 }
 
-// zrangeMembers returns the members that args ask for. args begin with the key. name is "zrange" or
-// "zrangestore" for the commands whose options say whether the ends are ranks, scores or names.
+// zrangeMembers returns the members selected by args, which start at the key. name is "zrange" or "zrangestore"
+// for the two commands that accept BYSCORE, BYLEX and REV, and otherwise "".
 func (v *View) zrangeMembers(r *zrange, args [][]byte, name string) ([]zmember, resp.Value) {
 	if fault := r.parse(args, name); fault.IsError() {
 		return nil, fault
@@ -197,7 +197,7 @@ func (t *Tx) removeRange(by rangeBy, args [][]byte, event string) resp.Value {
 	return resp.Int(len(list))
 }
 
-// removeMembers removes existing members from the sorted set under key, and adds a keyspace event.
+// removeMembers removes existing members from the sorted set under key, and emits a keyspace event.
 func (t *Tx) removeMembers(key []byte, z zset, list []zmember, event string) {
 	if len(list) == 0 {
 		return

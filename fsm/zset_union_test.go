@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The union of large sets has to be in order, and to accept changes.
+// The union of large sets must be correctly ordered, and remain writable.
 func TestLargeUnion(t *testing.T) {
 	r := newRig(t)
 	const n = 3000

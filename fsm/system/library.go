@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Library is a library of functions.
+// Library is a library of Redis functions, as loaded by FUNCTION LOAD.
 type Library struct {
 	Name      string     `json:"name"`
 	Code      []byte     `json:"code"`
@@ -19,16 +19,17 @@ type Function struct {
 	Flags       []string `json:"flags"`
 }
 
-// MaxLibraries bounds the libraries together, in bytes, because every change of the state copies them.
+// MaxLibraries limits the total size of all libraries in bytes, because every state change copies them.
 const MaxLibraries = 1 << 20
 
-// libraryOverhead and functionOverhead are the bytes that a library and a function count besides their texts.
+// libraryOverhead and functionOverhead are the bytes charged per library and per function, in addition to their
+// strings.
 const (
 	libraryOverhead  = 100
 	functionOverhead = 100
 )
 
-// LibrariesSize returns how many of the [MaxLibraries] bytes libraries take.
+// LibrariesSize returns the size of the libraries, as counted against [MaxLibraries].
 func LibrariesSize(list []Library) (size int) {
 	for _, l := range list {
 		size += libraryOverhead + len(l.Name) + len(l.Code)

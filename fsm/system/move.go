@@ -1,46 +1,48 @@
 package system
 
-// Places say where keys live. Their fields are described in [State].
+// KeyPlacement assigns keys to regions. Its fields are described in [State].
 type Places struct {
 	Slots  []Slots `json:"slots"`
 	Rules  []Rule  `json:"rules,omitempty"`
 	Spread []Slots `json:"spread,omitempty"`
 }
 
-// Move is a change of where keys live.
+// Migration is a change of the key placement that is in progress.
 type Move struct {
 	Number uint64 `json:"number"`
-	Places        // after the move
-	// Rollback is set if the move undoes one that was cancelled. Then Places are those of the state. It needs [FeatureMerge].
+	Places        // the placement after the migration
+	// Rollback is set if this migration undoes a cancelled one. KeyPlacement then equals that of the state. It
+	// requires [FeatureMerge].
 	Rollback *Rollback `json:"rollback,omitempty"`
 }
 
-// Rollback takes back a move that was cancelled. Each of its steps is a move with a number of its own, so that the groups reject
-// what is left of the steps before.
+// Rollback undoes a cancelled migration. Each step is a migration with a new number, so that groups reject
+// leftover commands from earlier steps.
 type Rollback struct {
 	Step      RollbackStep `json:"step"`
-	Abandoned Places       `json:"abandoned"` // where the keys were to live
-	// Moved[from][to] is the slot below which the keys had moved from one group to another. It is known after [RollbackHalt].
+	Abandoned Places       `json:"abandoned"` // the target of the cancelled migration
+	// Moved[from][to] is the slot below which keys had already migrated between two groups. It is set after
+	// [RollbackHalt].
 	Moved map[string]map[string]int `json:"moved,omitempty"`
 }
 
-// RollbackStep says how far a rollback is.
+// RollbackStep is the progress of a rollback.
 type RollbackStep string
 
-// The steps, in their order.
+// The steps, in order.
 const (
-	RollbackHalt   RollbackStep = "halt"   // the groups stop the move, and report which keys they have opened
-	RollbackSettle RollbackStep = "settle" // keys that were in transit are served by their old group, and all second copies are deleted
-	RollbackReturn RollbackStep = "return" // the keys that have moved go back
+	RollbackHalt   RollbackStep = "halt"   // groups stop the migration, and report which slots they have opened
+	RollbackSettle RollbackStep = "settle" // keys in transit revert to their source group, and duplicate copies are deleted
+	RollbackReturn RollbackStep = "return" // the keys that had migrated move back
 )
 
-// BeginMove begins a move, or the next step of a rollback.
+// StartMigration starts a migration, or the next step of a rollback.
 func (s *State) BeginMove(to Places, rollback *Rollback) {
 	s.LastMove++
 	s.Move = &Move{Number: s.LastMove, Places: to, Rollback: rollback}
 }
 
-// RollbackStep returns the step of a rollback that the move is, "" for an ordinary move.
+// RollbackStep returns the current rollback step, or "" for an ordinary migration.
 func (m *Move) RollbackStep() RollbackStep {
 	if m.Rollback == nil {
 		return ""
@@ -48,7 +50,7 @@ func (m *Move) RollbackStep() RollbackStep {
 	return m.Rollback.Step
 }
 
-// Destination returns where the move takes keys, or did before it was cancelled.
+// Destination returns the target placement of the migration, or for a rollback that of the cancelled migration.
 func (m *Move) Destination() Places {
 	if m.Rollback != nil {
 		return m.Rollback.Abandoned
@@ -56,10 +58,10 @@ func (m *Move) Destination() Places {
 	return m.Places
 }
 
-// Places returns where keys live, or lived before the present move.
+// KeyPlacement returns the current placement, which during a migration is the old one.
 func (s *State) Places() Places { return Places{s.Slots, s.Rules, s.Spread} }
 
-// EndMove makes the places after the present move those of the state.
+// FinishMigration adopts the migration's placement, and clears the migration.
 func (s *State) EndMove() {
 	s.Slots, s.Rules, s.Spread = s.Move.Slots, s.Move.Rules, s.Move.Spread
 	s.Move = nil

@@ -1,7 +1,9 @@
-// Package system is the state of the system group: the nodes and regions of the cluster, the slots
-// that each region owns, and the nodes that should have replicas of each group. The state is small
-// and rarely written. Every node has a replica and acts on it. The commands here extend those of
-// package fsm. Only nodes send them, from package cluster.
+// Package system defines the cluster metadata that the system Raft group replicates: nodes, regions, key
+// placement, replica assignments, users and shared settings. The state is small and rarely written; every node
+// has a replica and acts on it.
+//
+// The package also defines the fsm commands that update the state. Only nodes send them, from the packages
+// under cluster. It validates changes, but never decides on them.
 package system
 
 import (
@@ -16,21 +18,22 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Features is the highest level of formats and commands that this program supports. A cluster works
-// at the level in its state, which is raised only when all nodes support the new level.
+// Features is the highest feature level that this release supports. A cluster runs at the level in its state,
+// which is raised only when all nodes support the new level.
 const Features = FeatureMerge
 
-// The levels. A new cluster starts at the highest level that all of its nodes support.
+// The feature levels. A new cluster starts at the highest level that all of its nodes support.
 const (
 	FeatureBase   = 1
 	FeatureSpread = 2 // rules may spread keys over the regions, see [State.Spread]
-	// FeatureMembers: replicas may have numbers, and the commands that only newer releases know may be
-	// in the logs of all groups.
+	// FeatureMembers enables membership changes (numbered replicas), and the version-gated commands in all
+	// groups.
 	FeatureMembers = command.LevelVersionGated
-	// FeatureRepair: the logs and the states of all groups may have what release 0.2.0 does not know.
+	// FeatureChunks enables chunked requests, read-everywhere prefixes, and the other log and state formats
+	// that release 0.2.0 does not support.
 	FeatureRepair = 4
-	// FeatureMerge: the logs and the states of all groups may have what release b77a793 does not know, such as
-	// REF.MERGE and its receipts.
+	// FeatureMerge enables REF.MERGE with its receipts, and the other log and state formats that release
+	// b77a793 does not support.
 	FeatureMerge = command.LevelMerge
 )
 
@@ -44,64 +47,61 @@ type State struct {
 	Regions   []Region `json:"regions"`
 	Witnesses []string `json:"witnesses,omitempty"`
 	Nodes     []Node   `json:"nodes"`
-	// Slots says which region has the keys to which no rule applies. A single region may own all
-	// slots.
+	// Slots assigns the keys that match no rule to regions. A single region may own all slots.
 	Slots []Slots `json:"slots"`
 	Rules []Rule  `json:"rules,omitempty"`
-	// Spread says which region has the keys to which a rule without a region applies. It needs
-	// [FeatureSpread].
+	// Spread assigns the keys that match a rule without a region. It requires [FeatureSpread].
 	Spread []Slots `json:"spread,omitempty"`
 	Groups []Group `json:"groups"`
-	// Everywhere has the prefixes of the keys that are read in every region, sorted. It needs [FeatureRepair].
+	// Everywhere lists the read-everywhere prefixes, sorted. It requires [FeatureChunks].
 	Everywhere []string `json:"everywhere,omitempty"`
 	// Settings are the settings that all nodes share, by name.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Users are the rules of the users, by name: see package redisproto/acl. They need [FeatureMembers].
+	// Users maps user names to ACL rules: see package redisproto/acl. It requires [FeatureMembers].
 	Users map[string]string `json:"users,omitempty"`
-	// Libraries are the libraries of functions, sorted by name. They need [FeatureMembers].
+	// Libraries holds the function libraries, sorted by name. It requires [FeatureMembers].
 	Libraries []Library `json:"libraries,omitempty"`
-	// LastNumber is the highest number that a replica was ever given, see [Group.Numbers].
+	// LastNumber is the highest replica number ever assigned: see [Group.Numbers].
 	LastNumber uint64 `json:"last_number,omitempty"`
-	// Void has numbers that no replica may have: when the system group was recovered, the majority that it had lost may have
-	// given them to replicas.
+	// VoidNumbers lists replica numbers that must never be used, because the quorum that was lost before a
+	// recovery of the system group may have assigned them.
 	Void []Numbers `json:"void,omitempty"`
-	// Gone has the seats that were taken from lost and removed nodes, the oldest first. A node with such
-	// a seat must stay off.
+	// Revoked lists the identities of lost and removed nodes, oldest first. A node with such an identity must
+	// not rejoin.
 	Gone []Seat `json:"gone,omitempty"`
-	// Move is set while keys are moved between groups, because operators have changed where keys live.
+	// Migration is set while keys migrate between groups after a placement change.
 	Move *Move `json:"move,omitempty"`
-	// LastMove is the number of the latest move.
+	// LastMigration is the number of the latest migration.
 	LastMove uint64 `json:"last_move,omitempty"`
 }
 
-// Numbers is a range of the numbers of replicas.
+// Numbers is an inclusive range of replica numbers.
 type Numbers struct {
 	First uint64 `json:"first"`
 	Last  uint64 `json:"last"`
 }
 
-// Seat is a data directory that belongs to the cluster.
+// Identity identifies a cluster member: a node id together with one data directory.
 type Seat struct {
 	Node string `json:"node"`
-	Mark string `json:"mark"` // as in [Node.Seat]
+	Mark string `json:"mark"` // see [Node.Identity]
 }
 
-// Region is a region that owns keys, in the group with its name.
+// Region is a region that owns keys. They are stored in the group of the same name.
 type Region struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch"` // to be raised when the region's group is restored from a backup
-	// Removed is set when the region was removed, or became a witness. Its keys stay in the group with its name,
-	// which has another home then.
+	// Removed is set if the region was removed or became a witness. Its keys stay in the group of the same
+	// name, which then has another home.
 	Removed bool `json:"removed,omitempty"`
 }
 
-// Node is a node and its place in the cluster.
+// Node describes a member of the cluster.
 type Node struct {
 	ID     string `json:"id"`
 	Region string `json:"region"`
-	// Seat is a random number that the node has created with its data directory. If a node comes
-	// back with the same id and another number, it has lost its data directory, and with it its
-	// votes.
+	// Identity is a random id that the node generates with its data directory. A node that returns with the
+	// same ID but another Identity has lost its data directory, and with it its Raft votes.
 	Seat string `json:"seat"`
 	// Incarnation counts the node's starts. A description of the node with a higher number is
 	// newer.
@@ -110,7 +110,7 @@ type Node struct {
 	RESPAddr    string `json:"resp_addr"`
 	GossipAddr  string `json:"gossip_addr"`
 	Version     string `json:"version"`
-	// Leaving is set while the node's replicas are moved to other nodes.
+	// Leaving is set while the node's replicas are being moved to other nodes.
 	Leaving bool `json:"leaving,omitempty"`
 }
 
@@ -121,32 +121,32 @@ type Slots struct {
 	Region string `json:"region"`
 }
 
-// Rule assigns the keys with a prefix to a region. Without a region, the owners of the keys' slots
-// in [State.Spread] have them.
+// Rule assigns the keys with a prefix to a region. If Region is empty, they are distributed by slot according
+// to [State.Spread].
 type Rule struct {
 	Prefix string `json:"prefix"`
 	Region string `json:"region"`
 }
 
-// Group says which nodes should have the replicas of a group.
+// Group is the desired replica assignment of a Raft group.
 type Group struct {
 	Name     string   `json:"name"`
 	Home     string   `json:"home"`
 	Voters   []string `json:"voters"`
 	Learners []string `json:"learners,omitempty"`
 	Leaders  []string `json:"leaders"` // the voters that should lead, in order of preference
-	// Numbers has the numbers of the replicas by their nodes: see package cluster/placement. A replica
-	// with which the cluster began has none.
+	// Numbers maps node ids to replica numbers, which tell successive replicas on one node apart. Replicas
+	// created at cluster bootstrap have none.
 	Numbers map[string]uint64 `json:"numbers,omitempty"`
-	// Born is the first number of a replica of the present life of the group, 0 in its first life. A life
-	// ends when the group is recovered without the majority of its voters. Replicas with lower numbers are
-	// from an earlier life: they may have entries that the group does not have, and nobody may use them.
+	// RecoveryGen is the group's recovery generation: the first replica number assigned after its last recovery
+	// without a quorum, or 0 if it was never recovered. Replicas with lower numbers predate the recovery. They
+	// may have entries that the group has lost, and must not be used.
 	Born uint64 `json:"born,omitempty"`
-	// From is the name of the replica of the earlier life from which the group goes on. It is "" when all
-	// nodes have come back, or were removed.
+	// RecoveredFrom names the replica of the previous generation that the group was recovered from. It is
+	// cleared once all nodes have returned or been removed.
 	From string `json:"from,omitempty"`
-	// First has the names of the voters with which the group began, if it was added to a running cluster. It never
-	// changes: each of them begins with the same members, whenever its node gets to know of the group.
+	// InitialVoters names the first voters of a group that was added to a running cluster. It never changes, so
+	// each of them bootstraps with the same Raft configuration, however late its node learns of the group.
 	First []string `json:"first,omitempty"`
 }
 
@@ -160,8 +160,7 @@ func (s *State) NodeIDs() []string {
 	return names(s.Nodes, func(n *Node) string { return n.ID })
 }
 
-// Homes returns the regions in which groups can be at home, in order: all but the witnesses and those that were
-// removed.
+// Homes returns, in order, the regions that can be a group's home: all but witnesses and removed regions.
 func (s *State) Homes() (list []string) {
 	for _, r := range s.Regions {
 		if !r.Removed {
@@ -171,7 +170,7 @@ func (s *State) Homes() (list []string) {
 	return list
 }
 
-// Region returns the region with a name that owns keys, or nil.
+// Region returns the key-owning region with the given name, or nil.
 func (s *State) Region(name string) *Region {
 	return find(s.Regions, func(r *Region) bool { return r.Name == name })
 }
@@ -195,13 +194,13 @@ func find[T any](list []T, is func(*T) bool) *T {
 	return nil
 }
 
-// Newer reports whether this state replaces another one, which may be the same. The state of a later life of the system
-// group is newer, whatever the epochs: the lost majority may have gone on for a while.
+// Newer reports whether s is at least as new as other. A later recovery generation of the system group wins
+// regardless of epochs, because the lost quorum may have kept advancing its epoch.
 func (s *State) Newer(other *State) bool { return !other.Version().After(s.Version()) }
 
-// Version says how new a state is.
+// Version orders states: by recovery generation, then by epoch.
 type Version struct {
-	Life  uint64 `json:"life,omitempty"` // see [State.Life]
+	Life  uint64 `json:"life,omitempty"` // see [State.RecoveryGen]
 	Epoch uint64 `json:"epoch,omitempty"`
 }
 
@@ -213,7 +212,7 @@ func (v Version) After(other Version) bool {
 	return v.Life > other.Life || v.Life == other.Life && v.Epoch > other.Epoch
 }
 
-// Life returns the field Born of the system group.
+// RecoveryGen returns the recovery generation of the system group: see [Group.RecoveryGen].
 func (s *State) Life() uint64 {
 	if g := s.Group("system"); g != nil {
 		return g.Born
@@ -229,9 +228,8 @@ func (g *Group) Replicas() []string {
 // ErrState is returned when a state cannot be decoded or is invalid.
 var ErrState = errors.New("system: not a state this program knows")
 
-// errNotState and errNotNode are the replies to arguments that cannot be decoded. They do not
-// include the error text of encoding/json: replies are part of the digest, and that text may differ
-// between versions of Go.
+// Replies to invalid arguments. Their texts are frozen, because replies are part of the digest. For the same
+// reason they omit the error from encoding/json, which may differ between Go versions.
 var (
 	errNotState = resp.Err("ERR " + ErrState.Error())
 	errNotNode  = resp.Err("ERR not what a node says of itself")
@@ -254,7 +252,7 @@ func Decode(text string) (*State, error) {
 	return s, nil
 }
 
-// Encode returns the state as text.
+// Encode returns the state as JSON.
 func (s *State) Encode() string {
 	text, err := json.Marshal(s)
 	if err != nil {
@@ -299,8 +297,8 @@ func initialize(t *fsm.Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// putNode implements SYS.NODE node, with which a node updates its own description. It refuses nodes
-// that are not in the cluster, and descriptions that are older than the stored one.
+// putNode implements SYS.NODE node, with which a node updates its own description. It rejects non-members, and
+// descriptions older than the stored one.
 func putNode(t *fsm.Tx, args [][]byte) resp.Value {
 	var n Node
 	if err := json.Unmarshal(args[1], &n); err != nil {
@@ -320,7 +318,7 @@ func putNode(t *fsm.Tx, args [][]byte) resp.Value {
 	case n.Incarnation < old.Incarnation:
 		return resp.Err("ERR node " + n.ID + " has been started again since")
 	}
-	n.Leaving = old.Leaving // the node does not know it
+	n.Leaving = old.Leaving // set by the cluster, not by the node
 	if n == *old {
 		return resp.OK
 	}
@@ -332,9 +330,8 @@ func putNode(t *fsm.Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// changeState implements SYS.CHANGE epoch state, which replaces the state that has this epoch. It replies
-// with the new epoch, or 0 if the state has changed since. Nodes propose it only after all of them know
-// it.
+// changeState implements SYS.CHANGE epoch state, a compare-and-swap of the whole state. It replies with the new
+// epoch, or 0 if epoch is stale. Nodes propose it only when all nodes support it.
 func changeState(t *fsm.Tx, args [][]byte) resp.Value {
 	text, _ := t.String(key)
 	old, err := Decode(text)
@@ -353,8 +350,8 @@ func changeState(t *fsm.Tx, args [][]byte) resp.Value {
 	return resp.Int64(int64(s.Epoch))
 }
 
-// putSetting implements SYS.SETTING name value, which changes a setting of all nodes. It replies
-// with the epoch of a state that has the new value.
+// putSetting implements SYS.SETTING name value, which changes a cluster-wide setting. It replies with an epoch
+// at which the new value is in effect.
 func putSetting(t *fsm.Tx, args [][]byte) resp.Value {
 	text, _ := t.String(key)
 	s, err := Decode(text)

@@ -41,7 +41,7 @@ func TestStateSurvivesItsText(t *testing.T) {
 	}
 }
 
-// TestStoredStateIsRead reads a state that has every field.
+// The golden file sets every field of the state.
 func TestStoredStateIsRead(t *testing.T) {
 	text, err := os.ReadFile("testdata/state.json")
 	if err != nil {
@@ -146,7 +146,7 @@ func (g *group) apply(r fsm.Request) fsm.Outcome {
 	return out[0]
 }
 
-// do applies a command. A reply must not have two lines.
+// do applies a command, and fails the test if an error reply contains a line break.
 func (g *group) do(args ...string) resp.Value {
 	g.t.Helper()
 	g.n++
@@ -263,7 +263,7 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// TestLibraries: a state keeps the bytes of libraries, and is refused if two functions would have the same name.
+// Library code must survive encoding byte for byte, and duplicate function names must be rejected.
 func TestLibraries(t *testing.T) {
 	one := Library{Name: "one", Code: []byte("<\xff\x00>"), Functions: []Function{{Name: "f", Description: []byte("\xfe")}, {Name: "g", Flags: []string{"no-writes"}}}}
 	for _, tt := range []struct {
@@ -291,9 +291,8 @@ func TestLibraries(t *testing.T) {
 	}
 }
 
-// FuzzSystem sends arbitrary first states and descriptions of nodes. Nothing may panic. A refused
-// call must not change the state, and an accepted state has to be consistent and survive a
-// snapshot.
+// FuzzSystem sends arbitrary initial states and node descriptions. Nothing may panic, a rejected call must not
+// change the state, and an accepted state must be valid and survive a snapshot.
 func FuzzSystem(f *testing.F) {
 	first := sample().Encode()
 	node, err := json.Marshal(Node{ID: "e1", Region: "east", Seat: "s1", Incarnation: 9, RESPAddr: "127.0.0.1:6379"})
@@ -303,7 +302,7 @@ func FuzzSystem(f *testing.F) {
 	f.Add(first, string(node))
 	f.Add(first, `{"id":"e1","id":"w1","region":"west","seat":"s2","incarnation":18446744073709551615}`)
 	f.Add(strings.Replace(first, `"epoch":3`, `"epoch":3,"epoch":18446744073709551615,"EPOCH":1`, 1), `{"id":"\ud800"}`)
-	f.Add(strings.Replace(first, `"epoch":3`, `"epoch":9223372036854775807`, 1), string(node)) // the last epoch
+	f.Add(strings.Replace(first, `"epoch":3`, `"epoch":9223372036854775807`, 1), string(node)) // the maximum epoch
 	f.Add(strings.Replace(first, `"last":8191`, `"last":-1`, 1), "null")
 	f.Fuzz(func(t *testing.T, first, news string) {
 		g := newGroup(t)

@@ -126,7 +126,7 @@ func (s *State) validateGroups(nodes []string) error {
 	return nil
 }
 
-// Limits of the settings, because every change of the state copies them.
+// Limits on the shared settings, which every state change copies.
 const (
 	maxSettings     = 64
 	maxSettingName  = 64
@@ -182,7 +182,7 @@ func unique(what string, list []string) error {
 	return nil
 }
 
-// known returns an error if the list has a name that is not in there.
+// known returns an error if list has a name that is not in defined.
 func known(what string, there, list []string) error {
 	for _, name := range list {
 		if !slices.Contains(there, name) {
