@@ -1,5 +1,14 @@
 package fsm
 
+import (
+	"math"
+	"strconv"
+	"strings"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
 // The events of locks, permits, references and sessions, as EVENTS prints them.
 const (
 	lockGranted  = "granted"
@@ -97,3 +106,95 @@ func (m *Machine) LockEvents(since uint64, f func(*LockEvent)) {
 
 // LastLockEvent returns the index of the last event. It must not run concurrently with Apply.
 func (m *Machine) LastLockEvent() uint64 { return m.journal.last }
+
+// Internal commands with which nodes implement EVENTS and LOCK.TOP.
+var journalCommands = group("lock",
+	read("told", -4, 0, toldCmd, "key|prefix* since count [milliseconds]", "Lists the lock events of keys after an index, or waits for the next event.").
+		flags(command.Internal|command.Tail),
+	read("foremost", -3, 0, foremostCmd, "HELD|WAITED|WANTED count [client]", "Lists the locks that are held longest, or are waited for longest or by most clients.").
+		flags(command.Internal|command.NeedsEveryKey),
+	read("hottest", 2, 0, hottestCmd, "count", "Lists the keys for which clients have waited longest, as this leader has measured.").
+		flags(command.Internal),
+)
+
+func hottestCmd(v *View, args [][]byte) resp.Value {
+	n, ok := parseCount(args[1])
+	if !ok || v.m.cfg.Hottest == nil {
+		return resp.EmptyArray
+	}
+	return resp.List(v.m.cfg.Hottest(int(min(n, math.MaxInt32)))...)
+}
+
+// compacted is the prefix of the error reply for events that the journal has dropped.
+const compacted = "COMPACTED "
+
+// lockEventsCmd implements the internal command TOLD, which returns the events after an index that match a key
+// pattern. The reply starts with the index of the last event scanned. For the index "$", it has only the index
+// of the latest event.
+func toldCmd(v *View, args [][]byte) resp.Value {
+	j := v.m.journal
+	if is(args[2], "$") {
+		return resp.List(resp.Int64(int64(j.last)))
+	}
+	since, ok := parseInt(args[2])
+	count, ok2 := parseInt(args[3])
+	switch {
+	case !ok || !ok2 || since < 0 || count < 1:
+		return resp.ErrSyntax
+	case since == 0: // start at the oldest retained event
+		since = int64(j.first - 1)
+	case uint64(since) > j.last:
+		return resp.Err("ERR there was no such event: the last one is " + strconv.FormatUint(j.last, 10))
+	case uint64(since) < j.first-1:
+		return resp.Err(compacted + "events up to " + strconv.FormatUint(j.first-1, 10) + " are no more kept: begin with 0, after a look at the locks")
+	}
+	reply := []resp.Value{resp.Null}
+	for i := uint64(since) + 1; i <= j.last && int64(len(reply)) <= count; i++ {
+		since = int64(i)
+		if e := j.at(i); e.About(v.db, string(args[1])) {
+			reply = append(reply, e.reply())
+		}
+	}
+	reply[0] = resp.Int64(since)
+	return resp.List(reply...)
+}
+
+// About reports whether the event matches pattern, which is a key or a prefix followed by "*". Session-end
+// events have no key, and match only "*".
+func (e *LockEvent) About(db int, pattern string) bool {
+	prefix, many := strings.CutSuffix(pattern, "*")
+	switch {
+	case e.Key == "":
+		return pattern == "*"
+	case e.DB != db:
+		return false
+	case many:
+		return strings.HasPrefix(e.Key, prefix)
+	}
+	return e.Key == pattern
+}
+
+func (e *LockEvent) reply() resp.Value {
+	return resp.Pairs(
+		resp.Str("index"), resp.Int64(int64(e.Index)), resp.Str("time-ms"), resp.Int64(e.Wall), resp.Str("event"), resp.Str(e.Event),
+		resp.Str("key"), resp.Str(e.Key), resp.Str("db"), resp.Int(e.DB), resp.Str("owner"), resp.Str(e.Owner),
+		resp.Str("token"), resp.Int64(int64(min(e.Token, math.MaxInt64))), resp.Str("session"), resp.Str(e.Session), resp.Str("reason"), resp.Str(e.Reason),
+	)
+}
+
+// HasLockEvents reports whether a call of the internal command TOLD can return without waiting for a new event.
+// It must not run concurrently with Apply.
+func (m *Machine) HasLockEvents(c command.Call) bool {
+	since, ok := parseInt(c.Args[2])
+	if !ok || uint64(since) > m.journal.last || uint64(since) < m.journal.first-1 {
+		// These calls never block: for the index 0 or "$" the reply gives the index to continue from, and any
+		// other out-of-range index is an error.
+		return true
+	}
+	for i := uint64(since) + 1; i <= m.journal.last; i++ {
+		if m.journal.at(i).About(c.DB, string(c.Args[1])) {
+			return true
+		}
+	}
+	return false
+}

@@ -3,11 +3,13 @@ package fsm
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
@@ -229,4 +231,75 @@ func TestEventsAreOnlyThoseOfTheLastEntryThatWereWanted(t *testing.T) {
 	if got, want := s.events("EVALSHA", rsTouchNX, "1", "k", "me", "5000"), eventLine(0, "set", "k")+"\n"+eventLine(0, "expire", "k"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
+}
+
+// After an election, more keys may have expired than one entry deletes. A command that touches one of the
+// remaining keys must neither duplicate nor drop its "expired" event.
+func TestHiddenKeyExpiresOnce(t *testing.T) {
+	for _, create := range []string{"SET k v PX 20", "SET k v NX PX 20", "LOCK.ACQUIRE k old 20"} {
+		for _, text := range []string{
+			"GET k", "SET k v", "SET k v NX PX 60000", "SET k v XX", "INCR k", "APPEND k v", "RPUSH k v", "HSET k f v",
+			"DEL k", "GETDEL k", "PERSIST k", "PEXPIRE k 60000", "MSET k 1 k 2", "RENAME other k", "COPY other k", "SUNIONSTORE k none",
+			"LOCK.ACQUIRE k new 60000", "SEM.ACQUIRE k new 2 60000", "INCRBYFLOAT k nan",
+		} {
+			r := newRig(t)
+			r.m.cfg.Events = func() EventClass { return EventAll | EventNew }
+			call := func(text string) command.Call { return r.m.cfg.Table.Call(strings.Fields(text)...) }
+			calls := []command.Call{call("SET other v"), call(create)}
+			for i := range maxExpiries {
+				calls = append(calls, call(fmt.Sprintf("SET earlier:%d v PX 10", i)))
+			}
+			r.run(calls...)
+			r.clock += 100
+			expired := 0
+			for _, c := range []command.Call{call(text), call("GET other")} {
+				r.run(c)
+				for _, e := range r.m.TakeEvents() {
+					if e.Name == "expired" && e.Key == "k" {
+						expired++
+					}
+				}
+			}
+			if expired != 1 {
+				t.Errorf("%s, then %s: %d expired events", create, text, expired)
+			}
+		}
+	}
+}
+
+// Each changed key must be reported with the tracking mark of the client whose command changed it. For a served
+// waiter, that is not the client that pushed the element.
+func TestChangesNameTheirClient(t *testing.T) {
+	r := newRig(t)
+	var told []string
+	r.m.cfg.Changed = func(_ int, key string, by string) { told = append(told, key+" by "+by) }
+	r.m.cfg.Replaced = func() { told = append(told, "all") }
+	expect := func(what string, want ...string) {
+		t.Helper()
+		if !slices.Equal(told, want) {
+			t.Errorf("%s: told %q, want %q", what, told, want)
+		}
+		told = nil
+	}
+	marked := func(mark string, args ...string) command.Call {
+		c := callOf(0, args...)
+		c.Client = new(command.Signature("1.2.3.4:5", "", "", mark))
+		return c
+	}
+	r.run(marked("m1", "SET", "k", "1", "PX", "10"), callOf(0, "SET", "l", "1"), marked("m2", "MSET", "a", "1", "b", "1"))
+	expect("writes", "k by m1", "l by ", "a by m2", "b by m2")
+	r.clock += 100
+	r.run(marked("m1", "DEL", "l"))
+	expect("an expired key, then a deleted one", "k by ", "l by m1")
+	r.do("FLUSHDB")
+	expect("a flush", "all")
+	r.do("SWAPDB", "0", "1")
+	expect("a swap of empty databases")
+	r.seq++
+	r.apply(
+		Request{Kind: Wait, Origin: testOrigin, Seq: r.seq, Calls: []command.Call{marked("waiter", "BLPOP", "q", "0")}},
+		Request{Kind: Run, Origin: testOrigin, Seq: r.seq + 1, Calls: []command.Call{marked("pusher", "RPUSH", "q", "1")}},
+	)
+	r.seq++
+	expect("a served waiter", "q by pusher", "q by waiter")
 }
