@@ -55,28 +55,28 @@ func (a *applying) request(i int, r *Request) (err error) {
 		a.sum.brief = true
 		defer func() { a.sum.brief = false }()
 	}
-	if r.Kind == OpenOrigin {
-		a.openOrigin(r)
+	if r.Kind == RegisterProposer {
+		a.registerProposer(r)
 		out.Status = Applied
 		return nil
 	}
-	if r.Kind == Lead {
+	if r.Kind == FromLeader {
 		if err := a.checkCommands(r.Calls); err != nil {
 			return err
 		}
 		*out = a.execute(r)
 		return nil
 	}
-	o := a.origins[r.Origin]
+	o := a.proposers[r.ProposerID]
 	if o == nil {
-		out.Status = UnknownOrigin
+		out.Status = UnknownProposer
 		return nil
 	}
 	o.seen = a.clock
 	o.ack(r.Acked)
 	o.forget(r.Done)
 	if replies, ok := o.replies(r.Seq); ok {
-		*out = Outcome{Status: Repeated, Replies: replies}
+		*out = Outcome{Status: Duplicate, Replies: replies}
 		return nil
 	}
 	switch {
@@ -142,7 +142,7 @@ func (a *applying) execute(r *Request) Outcome {
 	}
 	replies, wrote := make([]resp.Value, len(r.Calls)), false
 	room := int64(readRoom)
-	if r.Kind != Run && r.Kind != Lead {
+	if r.Kind != Run && r.Kind != FromLeader {
 		room = execRoom
 	}
 	for i := range r.Calls {
@@ -184,12 +184,12 @@ func (m *Machine) call(c *command.Call) (reply resp.Value, writes bool) {
 }
 
 // HasProposer reports whether a proposer is registered. It must not run concurrently with Apply.
-func (m *Machine) Knows(origin uint64) bool { return m.origins[origin] != nil }
+func (m *Machine) HasProposer(proposer uint64) bool { return m.proposers[proposer] != nil }
 
 // CachedReplies returns the replies of an executed request, if they are still cached. It must not run
 // concurrently with Apply.
-func (m *Machine) Replied(origin, seq uint64) ([]resp.Value, bool) {
-	if o := m.origins[origin]; o != nil {
+func (m *Machine) CachedReplies(proposer, seq uint64) ([]resp.Value, bool) {
+	if o := m.proposers[proposer]; o != nil {
 		return o.replies(seq)
 	}
 	return nil, false

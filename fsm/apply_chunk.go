@@ -18,9 +18,9 @@ type piece struct {
 
 // partialRequest is a chunked request whose last chunk has not been applied yet.
 type unfinished struct {
-	origin, seq uint64
-	data        []byte // append-only; clones share the array, and read only up to their own length
-	whole       uint64
+	proposer, seq uint64
+	data          []byte // append-only; clones share the array, and read only up to their own length
+	whole         uint64
 }
 
 // maxPartialRequests is the number of incomplete requests that the machine keeps. A leader writes at most two
@@ -33,11 +33,11 @@ const maxAheadBytes = 64 << 20
 // AppendChunk appends to b a [Chunk] request that carries request[from:to].
 func AppendPiece(b, request []byte, from, to int) []byte {
 	d := decoder{b: request}
-	kind, origin, seq := d.byte(), d.uint64(), d.uvarint()
+	kind, proposer, seq := d.byte(), d.uint64(), d.uvarint()
 	if d.err != nil || RequestKind(kind) == Piece {
 		panic("fsm: not a request that has pieces")
 	}
-	p := Request{Kind: Piece, Origin: origin, Seq: seq, piece: piece{uint64(len(request)), uint64(from), request[from:to]}}
+	p := Request{Kind: Piece, ProposerID: proposer, Seq: seq, piece: piece{uint64(len(request)), uint64(from), request[from:to]}}
 	return p.Append(b)
 }
 
@@ -57,7 +57,7 @@ func (d *decoder) piece(p *piece) {
 // addChunk adds a chunk, and returns the reassembled request if it was the last. missing is true if an earlier
 // chunk never reached the log.
 func (m *Machine) join(r *Request) (whole *Request, missing bool, err error) {
-	i := slices.IndexFunc(m.unfinished, func(u unfinished) bool { return u.origin == r.Origin && u.seq == r.Seq })
+	i := slices.IndexFunc(m.unfinished, func(u unfinished) bool { return u.proposer == r.ProposerID && u.seq == r.Seq })
 	if r.piece.from == 0 {
 		if i >= 0 {
 			m.unfinished = slices.Delete(m.unfinished, i, i+1)
@@ -66,7 +66,7 @@ func (m *Machine) join(r *Request) (whole *Request, missing bool, err error) {
 			m.unfinished = m.unfinished[1:]
 		}
 		i = len(m.unfinished)
-		m.unfinished = append(m.unfinished, unfinished{r.Origin, r.Seq, make([]byte, 0, min(r.piece.whole, maxAheadBytes)), r.piece.whole})
+		m.unfinished = append(m.unfinished, unfinished{r.ProposerID, r.Seq, make([]byte, 0, min(r.piece.whole, maxAheadBytes)), r.piece.whole})
 	}
 	if i < 0 || m.unfinished[i].whole != r.piece.whole || uint64(len(m.unfinished[i].data)) != r.piece.from {
 		return nil, true, nil
@@ -80,7 +80,7 @@ func (m *Machine) join(r *Request) (whole *Request, missing bool, err error) {
 	switch {
 	case err != nil:
 		return nil, false, err
-	case len(rest) > 0 || joined.Kind == Piece || joined.Kind == OpenOrigin:
+	case len(rest) > 0 || joined.Kind == Piece || joined.Kind == RegisterProposer:
 		return nil, false, fmt.Errorf("%w: the pieces are no request", ErrEntry)
 	}
 	m.unfinished = slices.Delete(m.unfinished, i, i+1)
@@ -90,7 +90,7 @@ func (m *Machine) join(r *Request) (whole *Request, missing bool, err error) {
 func (e *encoder) unfinished(list []unfinished) {
 	e.uvarint(uint64(len(list)))
 	for _, u := range list {
-		e.uint64(u.origin)
+		e.uint64(u.proposer)
 		e.uvarint(u.seq)
 		e.uvarint(u.whole)
 		e.string(string(u.data))
@@ -103,7 +103,7 @@ func (d *snapshotReader) unfinished() (list []unfinished) {
 		d.failf("it has pieces of %d requests", n)
 	}
 	for range n {
-		u := unfinished{origin: d.uint64(), seq: d.uvarint(), whole: d.uvarint(), data: []byte(d.string())}
+		u := unfinished{proposer: d.uint64(), seq: d.uvarint(), whole: d.uvarint(), data: []byte(d.string())}
 		if d.err == nil && uint64(len(u.data)) >= u.whole {
 			d.failf("a request of %d bytes has pieces with %d", u.whole, len(u.data))
 		}

@@ -15,7 +15,7 @@ func largeRequest(seq uint64, value string) (pieces []Request) {
 
 // inChunks returns a request split into chunks of size bytes.
 func inPieces(size int, seq uint64, calls ...command.Call) (pieces []Request) {
-	whole := (&Request{Kind: Run, Origin: testOrigin, Seq: seq, Acked: 1, Calls: calls}).Append(nil)
+	whole := (&Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: 1, Calls: calls}).Append(nil)
 	for from := 0; from < len(whole); from += size {
 		r, rest, err := DecodeRequest(AppendPiece(nil, whole, from, min(from+size, len(whole))))
 		if err != nil || len(rest) > 0 {
@@ -71,7 +71,7 @@ func TestRequestInPieces(t *testing.T) {
 		t.Errorf("a snapshot has changed since it was taken: %+v", u)
 	}
 	r.do("DEL", "large")
-	if out := r.apply(pieces...); out[len(pieces)-1].Status != Repeated || r.do("EXISTS", "large").Int != 0 {
+	if out := r.apply(pieces...); out[len(pieces)-1].Status != Duplicate || r.do("EXISTS", "large").Int != 0 {
 		t.Errorf("the request was executed twice: %+v", out)
 	}
 }

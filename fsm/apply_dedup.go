@@ -16,11 +16,11 @@ const (
 	MaxUnacked = 1 << 16
 	// ProposerIdleTimeout is how long a machine keeps a proposer after its last request, in cluster clock ms.
 	// Nodes give up on most requests much sooner, but retry a blocking call for as long as its client waits.
-	OriginIdle = 10 * 60 * 1000
+	ProposerIdleTimeout = 10 * 60 * 1000
 )
 
 // proposer is the deduplication state for one run of a node: the cached replies to its unacknowledged requests.
-type origin struct {
+type proposer struct {
 	id     uint64
 	node   string
 	seen   int64  // cluster clock of its last request
@@ -31,7 +31,7 @@ type origin struct {
 }
 
 // clone returns a copy in O(1). The copy can be read while o is changed.
-func (o *origin) clone() *origin {
+func (o *proposer) clone() *proposer {
 	c := *o
 	c.done = *o.done.Copy()
 	return &c
@@ -44,12 +44,12 @@ const (
 	// Applied means that this entry executed the request.
 	Applied Status = iota + 1
 	// Duplicate means that the request was executed before; the replies are the cached ones.
-	Repeated
+	Duplicate
 	// Void means not applied: the entry was proposed in another term or epoch, or earlier chunks of the request
 	// are missing.
 	Void
 	// UnknownProposer means not applied: the proposer never registered, or has expired.
-	UnknownOrigin
+	UnknownProposer
 	// Stale means not applied: the proposer has already acknowledged this request.
 	Stale
 	// Conflict means not applied: a key in the request's Reads has changed.
@@ -63,7 +63,7 @@ const (
 )
 
 // ack drops the cached replies of all requests below seq.
-func (o *origin) ack(seq uint64) {
+func (o *proposer) ack(seq uint64) {
 	if seq <= o.acked {
 		return
 	}
@@ -78,53 +78,53 @@ func (o *origin) ack(seq uint64) {
 }
 
 // forget drops the cached replies of individually acknowledged requests.
-func (o *origin) forget(seqs []uint64) {
+func (o *proposer) forget(seqs []uint64) {
 	for _, seq := range seqs {
 		o.done.Delete(seq)
 	}
 }
 
 // replies returns the replies of an executed request.
-func (o *origin) replies(seq uint64) ([]resp.Value, bool) {
+func (o *proposer) replies(seq uint64) ([]resp.Value, bool) {
 	if seq > o.maxSeq {
 		return nil, false
 	}
 	return o.done.Get(seq)
 }
 
-func (o *origin) finish(seq uint64, replies []resp.Value) {
+func (o *proposer) finish(seq uint64, replies []resp.Value) {
 	o.maxSeq = max(o.maxSeq, seq)
 	o.done.Set(seq, replies)
 }
 
 // registerProposer registers a proposer. It is idempotent.
-func (m *Machine) openOrigin(r *Request) {
-	if m.origins[r.Origin] == nil {
-		m.origins[r.Origin] = &origin{id: r.Origin, node: r.Node}
+func (m *Machine) registerProposer(r *Request) {
+	if m.proposers[r.ProposerID] == nil {
+		m.proposers[r.ProposerID] = &proposer{id: r.ProposerID, node: r.Node}
 	}
-	m.origins[r.Origin].seen = m.clock
+	m.proposers[r.ProposerID].seen = m.clock
 }
 
 // expireIdleProposers drops proposers that have been idle for [ProposerIdleTimeout]. It sweeps at most once per
 // minute of the cluster clock.
-func (m *Machine) forgetIdleOrigins() {
+func (m *Machine) expireIdleProposers() {
 	if m.clock < m.sweepAt {
 		return
 	}
 	m.sweepAt = m.clock + 60_000
-	for id, o := range m.origins {
-		if o.seen+OriginIdle < m.clock {
-			delete(m.origins, id)
+	for id, o := range m.proposers {
+		if o.seen+ProposerIdleTimeout < m.clock {
+			delete(m.proposers, id)
 		}
 	}
 }
 
-// sortedOrigins returns the proposers by id.
-func (m *Machine) sortedOrigins() []*origin {
-	list := make([]*origin, 0, len(m.origins))
-	for _, o := range m.origins {
+// sortedProposers returns the proposers by id.
+func (m *Machine) sortedProposers() []*proposer {
+	list := make([]*proposer, 0, len(m.proposers))
+	for _, o := range m.proposers {
 		list = append(list, o)
 	}
-	slices.SortFunc(list, func(a, b *origin) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(list, func(a, b *proposer) int { return cmp.Compare(a.id, b.id) })
 	return list
 }

@@ -30,7 +30,7 @@ const (
 	digestDeleted
 	digestFlushed
 	digestReply
-	digestOrigin
+	digestRequest
 	digestScript
 	digestScriptsFlushed
 	digestCall
@@ -138,8 +138,8 @@ func (d *digest) reply(v resp.Value) {
 }
 
 func (d *digest) request(r *Request, s Status) {
-	d.buf = append(d.buf, digestOrigin, byte(s))
-	d.buf = binary.BigEndian.AppendUint64(d.buf, r.Origin)
+	d.buf = append(d.buf, digestRequest, byte(s))
+	d.buf = binary.BigEndian.AppendUint64(d.buf, r.ProposerID)
 	d.buf = binary.AppendUvarint(d.buf, r.Seq)
 }
 

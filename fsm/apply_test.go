@@ -15,7 +15,7 @@ import (
 // next returns the harness's next request of the given kind, with one call per line.
 func (r *rig) next(kind RequestKind, lines ...string) Request {
 	r.seq++
-	req := Request{Kind: kind, Origin: testOrigin, Seq: r.seq}
+	req := Request{Kind: kind, ProposerID: testProposer, Seq: r.seq}
 	for _, line := range lines {
 		req.Calls = append(req.Calls, callOf(0, strings.Fields(line)...))
 	}
@@ -26,7 +26,7 @@ func (r *rig) next(kind RequestKind, lines ...string) Request {
 func told(outcomes []Outcome) (all []string) {
 	for _, o := range outcomes {
 		word := fmt.Sprint("status ", o.Status)
-		if o.Status == Applied || o.Status == Repeated {
+		if o.Status == Applied || o.Status == Duplicate {
 			word = ""
 			for _, v := range o.Replies {
 				word += string(codec.AppendReply(nil, v, 3))
@@ -174,13 +174,13 @@ func TestWaitIsServedOnce(t *testing.T) {
 	wait := r.next(Wait, "BLPOP k 0")
 	push := r.next(Run, "RPUSH k a b")
 	stranger := wait
-	stranger.Origin++
-	unknown := fmt.Sprint("status ", UnknownOrigin)
+	stranger.ProposerID++
+	unknown := fmt.Sprint("status ", UnknownProposer)
 	r.want(r.apply(stranger, wait), unknown, nothingYet)
 	r.want(r.apply(wait, push), "*2 $1 k $1 a", ":2")
 	repeated := r.apply(wait)
 	r.want(repeated, "*2 $1 k $1 a")
-	if repeated[0].Status != Repeated {
+	if repeated[0].Status != Duplicate {
 		t.Errorf("status %d", repeated[0].Status)
 	}
 	// The cached replies survive a snapshot.
@@ -190,14 +190,14 @@ func TestWaitIsServedOnce(t *testing.T) {
 	}
 	r.m = m
 	r.want(r.apply(wait), "*2 $1 k $1 a")
-	if _, known := r.m.Replied(testOrigin, wait.Seq); !known {
+	if _, known := r.m.CachedReplies(testProposer, wait.Seq); !known {
 		t.Error("the reply is not remembered")
 	}
 	// A later Wait request acknowledges the reply, whatever its own outcome.
 	later := r.next(Wait, "BLPOP none 0")
 	later.Done = []uint64{wait.Seq}
 	r.want(r.apply(later), nothingYet)
-	if _, known := r.m.Replied(testOrigin, wait.Seq); known {
+	if _, known := r.m.CachedReplies(testProposer, wait.Seq); known {
 		t.Error("the reply is remembered")
 	}
 	if v := r.do("LLEN", "k"); v.Int != 1 {

@@ -67,7 +67,7 @@ func loaded(t *testing.T, m *Machine, size int, ms int64) *rig {
 	c := testConfig()
 	c.Group, c.Seed = "us", [2]uint64{3, 4}
 	r := &rig{t: t, m: New(c), clock: 70}
-	r.apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if reply := r.do(RaiseTokens, fmt.Sprint(m.LastToken())); reply.IsError() {
 		t.Fatal(reply.Str)
 	}

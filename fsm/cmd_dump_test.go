@@ -41,7 +41,7 @@ func TestRestoreReadsWhatDumpWrites(t *testing.T) {
 	cfg := testConfig()
 	cfg.Seed = [2]uint64{3, 4} // another cluster, with a different hash order
 	to.m = New(cfg)
-	to.apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+	to.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	for _, s := range dumpSamples {
 		from.line(s.make)
 		dump := from.do("DUMP", s.key).Str

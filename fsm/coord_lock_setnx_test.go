@@ -109,8 +109,8 @@ func BenchmarkPairs(b *testing.B) {
 	take, drop := r.entry(), r.entry()
 	for i := range clients {
 		key, token := fmt.Sprint("lock:", i), fmt.Sprint("token-", i)
-		take.Requests = append(take.Requests, Request{Kind: Run, Origin: testOrigin, Calls: []command.Call{callOf(0, "SET", key, token, "NX", "PX", "30000")}})
-		drop.Requests = append(drop.Requests, Request{Kind: Run, Origin: testOrigin, Calls: []command.Call{callOf(0, "EVAL", release, "1", key, token)}})
+		take.Requests = append(take.Requests, Request{Kind: Run, ProposerID: testProposer, Calls: []command.Call{callOf(0, "SET", key, token, "NX", "PX", "30000")}})
+		drop.Requests = append(drop.Requests, Request{Kind: Run, ProposerID: testProposer, Calls: []command.Call{callOf(0, "EVAL", release, "1", key, token)}})
 	}
 	b.ReportAllocs()
 	cpu := cpuTime()

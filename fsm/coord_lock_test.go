@@ -246,7 +246,7 @@ func TestQueueIsNoPartOfTheState(t *testing.T) {
 	r := newRig(t)
 	follower := restored(t, r.m)
 	r.m.cfg.Queue = func(int, string) []QueuedCall { return make([]QueuedCall, readRoom/50) }
-	e := r.entry(Request{Kind: Run, Origin: testOrigin, Seq: 1, Calls: []command.Call{
+	e := r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Calls: []command.Call{
 		callOf(0, "SET", "k", "me"), callOf(0, "LOCK.INFO", "k"), callOf(0, "SET", "l", "you"),
 	}})
 	for _, m := range []*Machine{r.m, follower} {

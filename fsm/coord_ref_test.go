@@ -31,7 +31,7 @@ func (r *rig) join(resource, owner string) (generation int64) {
 func (r *rig) idle(ms int64) {
 	r.clock += ms
 	r.apply()
-	r.apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 }
 
 func wantOutcome(t *testing.T, got resp.Value, want string) {

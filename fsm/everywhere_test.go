@@ -39,13 +39,13 @@ func (r *rig) bucketsOf(keys ...string) (s Buckets) {
 
 // applyWith applies requests in an entry that declares intents.
 func (r *rig) applyWith(intents Buckets, reqs ...Request) []Outcome {
-	declare := Request{Kind: Lead, Calls: []command.Call{callOf(0, DeclareIntents, string(intents.Append(nil)))}}
+	declare := Request{Kind: FromLeader, Calls: []command.Call{callOf(0, DeclareIntents, string(intents.Append(nil)))}}
 	return r.apply(append([]Request{declare}, reqs...)...)[1:]
 }
 
 func (r *rig) nextRequest(kind RequestKind, lines ...string) Request {
 	r.seq++
-	return Request{Kind: kind, Origin: testOrigin, Seq: r.seq, Calls: parseCalls(lines...)}
+	return Request{Kind: kind, ProposerID: testProposer, Seq: r.seq, Calls: parseCalls(lines...)}
 }
 
 func TestRequestWithoutIntentChangesNothing(t *testing.T) {
@@ -60,7 +60,7 @@ func TestRequestWithoutIntentChangesNothing(t *testing.T) {
 		{Run, []string{"INCR plain", "MSET c:a 2 c:b 2"}, []string{"c:a", "c:b"}},
 		{Exec, []string{"INCR plain", "LMOVE list c:list LEFT LEFT"}, []string{"c:list"}},
 		{Effects, []string{"INCR plain", "PEXPIRE c:a 1"}, []string{"c:a"}},
-		{Lead, []string{"session.stop s@eu expired 200"}, []string{"c:lock"}},
+		{FromLeader, []string{"session.stop s@eu expired 200"}, []string{"c:lock"}},
 		{Exec, []string{"INCR plain", "session.stop s@eu expired 200"}, []string{"c:lock"}},
 		{Exec, []string{"INCR plain", "FLUSHALL"}, nil},
 		{Run, []string{"SWAPDB 0 1"}, nil},

@@ -36,7 +36,7 @@ const (
 	// Run executes calls in order.
 	Run RequestKind = 1
 	// RegisterProposer registers a proposer id. Requests from unregistered proposers are not executed.
-	OpenOrigin RequestKind = 2
+	RegisterProposer RequestKind = 2
 	// Exec executes calls in order as a transaction: waiters are served only after the last call.
 	Exec RequestKind = 3
 	// Effects carries the writes of calls that include scripts, which the leader has executed speculatively on
@@ -49,7 +49,7 @@ const (
 	Wait RequestKind = 5
 	// FromLeader executes calls that the leader issues itself, such as expiring a session. They have no request
 	// id and are not deduplicated. The leader observes their effect in the state.
-	Lead RequestKind = 6
+	FromLeader RequestKind = 6
 	// Chunk is a fragment of a large request, which is executed once its last chunk is applied. Release 0.2.0
 	// does not support it.
 	Piece RequestKind = 7
@@ -58,13 +58,13 @@ const (
 // Request is a batch of calls from one connection. Its id (ProposerID, Seq) makes retries idempotent: the
 // machine executes a request once, and answers duplicates with the cached replies.
 type Request struct {
-	Kind   RequestKind
-	Origin uint64               // identifies one run of a node, which uses a second id for Wait requests
-	Seq    uint64               // the proposer's sequence number, starting at 1
-	Acked  uint64               // the proposer has received the replies to all requests with a lower Seq
-	Node   string               // for RegisterProposer: the node id
-	Reads  []command.KeyVersion // if one of these keys has changed, the request is not applied
-	Calls  []command.Call
+	Kind       RequestKind
+	ProposerID uint64               // identifies one run of a node, which uses a second id for Wait requests
+	Seq        uint64               // the proposer's sequence number, starting at 1
+	Acked      uint64               // the proposer has received the replies to all requests with a lower Seq
+	Node       string               // for RegisterProposer: the node id
+	Reads      []command.KeyVersion // if one of these keys has changed, the request is not applied
+	Calls      []command.Call
 	// StateVersion is for Effects. If nonzero, the request is applied only if it equals [Machine.StateVersion].
 	// It is used when a script's read set cannot be listed key by key.
 	StateVersion uint64
@@ -110,10 +110,10 @@ func (e *Entry) appendHeader(b []byte, requests int) []byte {
 // Append appends the request's bytes to b. Nodes forward requests in this form.
 func (r *Request) Append(b []byte) []byte {
 	b = append(b, byte(r.Kind))
-	b = binary.BigEndian.AppendUint64(b, r.Origin)
+	b = binary.BigEndian.AppendUint64(b, r.ProposerID)
 	b = binary.AppendUvarint(b, r.Seq)
 	b = binary.AppendUvarint(b, r.Acked)
-	if r.Kind == OpenOrigin {
+	if r.Kind == RegisterProposer {
 		return appendString(b, r.Node)
 	}
 	if r.Kind == Piece {
@@ -320,13 +320,13 @@ func (d *decoder) database(n uint64) int {
 
 func (d *decoder) request(r *Request) {
 	r.Kind = RequestKind(d.byte())
-	r.Origin, r.Seq, r.Acked = d.uint64(), d.uvarint(), d.uvarint()
+	r.ProposerID, r.Seq, r.Acked = d.uint64(), d.uvarint(), d.uvarint()
 	switch r.Kind {
-	case OpenOrigin:
+	case RegisterProposer:
 		r.Node = string(d.bytes())
 	case Piece:
 		d.piece(&r.piece)
-	case Run, Exec, Effects, Wait, Lead:
+	case Run, Exec, Effects, Wait, FromLeader:
 		r.Reads = several(d, minReadVersion, (*decoder).readVersion)
 		r.Calls = d.calls()
 	default:

@@ -22,13 +22,13 @@ func sampleEntry() *Entry {
 	return &Entry{
 		Epoch: 1, Term: 7, Stamp: 123456, Wall: testWall, CheckIndex: 41, CheckDigest: 0xfeedfacecafebeef,
 		Requests: []Request{
-			{Kind: OpenOrigin, Origin: 0x1122334455667788, Node: "eu-1"},
+			{Kind: RegisterProposer, ProposerID: 0x1122334455667788, Node: "eu-1"},
 			{
-				Kind: Run, Origin: 0x1122334455667788, Seq: 3, Acked: 2,
+				Kind: Run, ProposerID: 0x1122334455667788, Seq: 3, Acked: 2,
 				Reads: []command.KeyVersion{{DB: 1, Key: []byte("k"), Version: 300}},
 				Calls: []command.Call{callOf(1, "SET", "k", "v"), callOf(0, "GET", "")},
 			},
-			{Kind: Run, Origin: 1, Seq: 4, Acked: 4},
+			{Kind: Run, ProposerID: 1, Seq: 4, Acked: 4},
 		},
 	}
 }
@@ -39,12 +39,12 @@ func laterEntry() *Entry {
 	taking := callOf(3, "SETNX", "l", "me")
 	taking.Client = new("10.0.0.1:4000 worker")
 	return &Entry{Epoch: 1, Term: 8, Stamp: 123457, Wall: testWall, Requests: []Request{
-		{Kind: Exec, Origin: 5, Seq: 2, Acked: 1, Reads: read, Calls: []command.Call{callOf(2, "INCR", "w"), taking, callOf(0, "GET", "k")}},
+		{Kind: Exec, ProposerID: 5, Seq: 2, Acked: 1, Reads: read, Calls: []command.Call{callOf(2, "INCR", "w"), taking, callOf(0, "GET", "k")}},
 		{
-			Kind: Effects, Origin: 5, Seq: 3, Acked: 2, Reads: read, StateVersion: 700,
+			Kind: Effects, ProposerID: 5, Seq: 3, Acked: 2, Reads: read, StateVersion: 700,
 			Calls: []command.Call{callOf(2, "SREM", "w", "m")}, Replies: []resp.Value{resp.Int(1), resp.List(resp.Str("m"), resp.Null)},
 		},
-		{Kind: Wait, Origin: 6, Seq: 90, Done: []uint64{3, 88}, Calls: []command.Call{callOf(1, "BLPOP", "q", "0")}},
+		{Kind: Wait, ProposerID: 6, Seq: 90, Done: []uint64{3, 88}, Calls: []command.Call{callOf(1, "BLPOP", "q", "0")}},
 	}}
 }
 

@@ -32,9 +32,9 @@ type Snapshot struct {
 func (m *Machine) Snapshot() *Snapshot {
 	c := m.clone()
 	c.sum.sum = m.sum.sum
-	c.origins = make(map[uint64]*origin, len(m.origins))
-	for id, o := range m.origins {
-		c.origins[id] = o.clone()
+	c.proposers = make(map[uint64]*proposer, len(m.proposers))
+	for id, o := range m.proposers {
+		c.proposers[id] = o.clone()
 	}
 	return &Snapshot{c}
 }
@@ -48,7 +48,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	e := newEncoder(w)
 	e.header(s.m)
 	e.deletions(s.m.deletions)
-	e.origins(s.m)
+	e.proposers(s.m)
 	e.uvarint(uint64(s.m.scripts.len()))
 	s.m.scripts.each(func(sha, text string) bool {
 		e.string(sha)
@@ -110,7 +110,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		d.earlier, d.was = earlier.ks, newEncoder(io.Discard)
 	}
 	d.deletions(m.deletions)
-	d.origins(m)
+	d.proposers(m)
 	for range d.count() {
 		sha, text := d.string(), d.string()
 		if !m.scripts.add(sha, text) {
@@ -199,8 +199,8 @@ func (e *encoder) deletions(g *deletions) {
 	}
 }
 
-func (e *encoder) origins(m *Machine) {
-	list := m.sortedOrigins()
+func (e *encoder) proposers(m *Machine) {
+	list := m.sortedProposers()
 	e.uvarint(uint64(len(list)))
 	for _, o := range list {
 		e.uint64(o.id)
@@ -318,10 +318,10 @@ func (d *snapshotReader) deletions(g *deletions) {
 	}
 }
 
-func (d *snapshotReader) origins(m *Machine) {
+func (d *snapshotReader) proposers(m *Machine) {
 	last := uint64(0)
 	for i := range d.count() {
-		o := &origin{id: d.uint64(), node: d.string(), seen: d.varint(), maxSeq: d.uvarint(), acked: d.uvarint()}
+		o := &proposer{id: d.uint64(), node: d.string(), seen: d.varint(), maxSeq: d.uvarint(), acked: d.uvarint()}
 		d.ordered(i == 0 || o.id > last, "origin")
 		last = o.id
 		for range d.count() {
@@ -347,7 +347,7 @@ func (d *snapshotReader) origins(m *Machine) {
 		if d.err != nil {
 			return
 		}
-		m.origins[o.id] = o
+		m.proposers[o.id] = o
 	}
 }
 

@@ -126,11 +126,11 @@ func TestRestoreRefusesWhatNoMachineWrites(t *testing.T) {
 			}
 		})
 	}
-	origins := func(ids, seqs []uint64) []byte {
+	proposers := func(ids, seqs []uint64) []byte {
 		m := New(testConfig())
 		return several(len(ids), func(e *encoder, i int) {
-			m.origins = map[uint64]*origin{ids[i]: {id: ids[i]}}
-			one := piece(func(e *encoder) { e.origins(m) })
+			m.proposers = map[uint64]*proposer{ids[i]: {id: ids[i]}}
+			one := piece(func(e *encoder) { e.proposers(m) })
 			e.buf = append(e.buf, one[1:len(one)-1]...) // without its counts
 			e.buf = append(e.buf, several(len(seqs), func(e *encoder, i int) { e.uvarint(seqs[i]); e.uvarint(0) })...)
 		})
@@ -154,16 +154,16 @@ func TestRestoreRefusesWhatNoMachineWrites(t *testing.T) {
 	empty := written(t, New(testConfig()))
 	header := empty[:len(empty)-8-2-3-Databases]
 	for _, tt := range []struct {
-		what                       string
-		origins, scripts, database []byte
-		ok                         bool
+		what                         string
+		proposers, scripts, database []byte
+		ok                           bool
 	}{
 		{"nothing", none, none, none, true},
-		{"origins", origins([]uint64{1, 2}, []uint64{1, 2}), none, none, true},
-		{"origins out of order", origins([]uint64{2, 1}, nil), none, none, false},
-		{"an origin twice", origins([]uint64{2, 2}, nil), none, none, false},
-		{"requests out of order", origins([]uint64{1}, []uint64{2, 1}), none, none, false},
-		{"a request twice", origins([]uint64{1}, []uint64{2, 2}), none, none, false},
+		{"origins", proposers([]uint64{1, 2}, []uint64{1, 2}), none, none, true},
+		{"origins out of order", proposers([]uint64{2, 1}, nil), none, none, false},
+		{"an origin twice", proposers([]uint64{2, 2}, nil), none, none, false},
+		{"requests out of order", proposers([]uint64{1}, []uint64{2, 1}), none, none, false},
+		{"a request twice", proposers([]uint64{1}, []uint64{2, 2}), none, none, false},
 		{"scripts", none, several(2, func(e *encoder, i int) { e.string(in[i]); e.string("") }), none, true},
 		{"scripts in another order", none, several(2, func(e *encoder, i int) { e.string(out[i]); e.string("") }), none, true},
 		{"a script twice", none, several(2, func(e *encoder, i int) { e.string(twice[i]); e.string("") }), none, false},
@@ -187,7 +187,7 @@ func TestRestoreRefusesWhatNoMachineWrites(t *testing.T) {
 			e.buf = append(e.buf, 0, 0, 0, 0, 1, 1, 1) // a request with one reply
 		}), 3, byte(resp.Integer), 0x80, 0), none, none, false},
 	} {
-		b := slices.Concat(header, tt.origins, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, Databases-1))
+		b := slices.Concat(header, tt.proposers, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, Databases-1))
 		b = binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
 		m, err := Restore(testConfig(), bytes.NewReader(b))
 		if (err == nil) != tt.ok || err != nil && !errors.Is(err, ErrSnapshot) {

@@ -79,11 +79,11 @@ func script(rnd *rand.Rand, entries int) [][]byte {
 		clock += rnd.Int64N(2000)
 		e := &Entry{Epoch: 1, Term: 1, Stamp: clock, Wall: testWall + clock + rnd.Int64N(5000)}
 		if i == 0 {
-			e.Requests = append(e.Requests, Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n"})
+			e.Requests = append(e.Requests, Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n"})
 		}
 		for range 1 + rnd.IntN(8) {
 			seq++
-			req := Request{Kind: Run, Origin: testOrigin, Seq: seq, Acked: max(seq, 20) - 19}
+			req := Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: max(seq, 20) - 19}
 			if rnd.IntN(10) == 0 {
 				req.Seq -= uint64(rnd.IntN(10)) // some requests are duplicates, some are stale
 			}

@@ -16,8 +16,8 @@ func testConfig() Config {
 }
 
 const (
-	testOrigin = 7
-	testWall   = 1_700_000_000_000 // Unix ms
+	testProposer = 7
+	testWall     = 1_700_000_000_000 // Unix ms
 )
 
 // harness applies commands to a machine as a leader would, one command per entry.
@@ -31,7 +31,7 @@ type rig struct {
 
 func newRig(t testing.TB) *rig {
 	r := &rig{t: t, m: New(testConfig()), clock: 1000}
-	r.apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	return r
 }
 
@@ -52,7 +52,7 @@ func (r *rig) apply(reqs ...Request) []Outcome {
 func (r *rig) run(calls ...command.Call) []resp.Value {
 	r.t.Helper()
 	r.seq++
-	out := r.apply(Request{Kind: Run, Origin: testOrigin, Seq: r.seq, Acked: r.seq, Calls: calls})
+	out := r.apply(Request{Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: calls})
 	if out[0].Status != Applied {
 		r.t.Fatalf("%v: status %d", calls, out[0].Status)
 	}

@@ -86,7 +86,7 @@ type Machine struct {
 	moves      *moves         // nil until the group's first migration
 	restoring  *stagedRestore // nil unless an in-place restore is in progress
 	everywhere everywhere
-	origins    map[uint64]*origin
+	proposers  map[uint64]*proposer
 	// partialRequests holds the chunked requests that are still incomplete, oldest first. All chunks of a
 	// request must arrive in one term.
 	unfinished []unfinished
@@ -135,7 +135,7 @@ type checkpoint struct{ index, digest uint64 }
 func New(cfg Config) *Machine {
 	h := hasher{cfg.Seed[0], cfg.Seed[1]}
 	return &Machine{
-		cfg: cfg, ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), draining: newDraining(h), journal: newJournal(0), origins: map[uint64]*origin{},
+		cfg: cfg, ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
 		epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),
 	}
 }
@@ -173,7 +173,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 				return nil, fmt.Errorf("entry %d: %w", index, err)
 			}
 		}
-		m.forgetIdleOrigins()
+		m.expireIdleProposers()
 	}
 	m.index, m.term, m.room = index, term, nil
 	m.sum.end()

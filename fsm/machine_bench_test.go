@@ -51,7 +51,7 @@ func benchListed(b *testing.B, keys int, changes *Changes, call func(rnd *rand.R
 		for range requests {
 			r.seq++
 			e.Requests = append(e.Requests, Request{
-				Kind: Run, Origin: testOrigin, Seq: r.seq, Acked: max(r.seq, 1000) - 999, Calls: []command.Call{call(rnd)},
+				Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: max(r.seq, 1000) - 999, Calls: []command.Call{call(rnd)},
 			})
 		}
 		entries[i] = e.Append(nil)

@@ -38,7 +38,7 @@ type logWriter struct {
 // late, early, acknowledged), the timestamp (still, advancing, jumping, going back), the term and epoch
 // (current or stale), and whether the entry carries a digest to check.
 func (w *logWriter) entry() *Entry {
-	w.stamp += pick[int64](w, 0, 1, 150, 1000, 30_000, -400, OriginIdle+1)
+	w.stamp += pick[int64](w, 0, 1, 150, 1000, 30_000, -400, ProposerIdleTimeout+1)
 	if w.oneIn(8) {
 		w.term++
 	}
@@ -64,9 +64,9 @@ func (w *logWriter) entry() *Entry {
 
 func (w *logWriter) request() Request {
 	i := w.IntN(len(w.seq))
-	r := Request{Kind: Run, Origin: uint64(i), Seq: w.seq[i] + 1}
+	r := Request{Kind: Run, ProposerID: uint64(i), Seq: w.seq[i] + 1}
 	if r.Seq == 1 || w.oneIn(16) {
-		r.Kind, r.Node = OpenOrigin, "n"
+		r.Kind, r.Node = RegisterProposer, "n"
 		if r.Seq == 1 {
 			w.seq[i]++
 		}

@@ -11,7 +11,7 @@ import (
 
 // request returns a request with one call.
 func (r *rig) request(seq, acked uint64, args ...string) Request {
-	return Request{Kind: Run, Origin: testOrigin, Seq: seq, Acked: acked, Calls: []command.Call{callOf(0, args...)}}
+	return Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: acked, Calls: []command.Call{callOf(0, args...)}}
 }
 
 func wantStatus(t *testing.T, got Outcome, want Status) {
@@ -27,7 +27,7 @@ func TestRepeatedRequestGetsTheFirstReplies(t *testing.T) {
 	wantStatus(t, first, Applied)
 	version := r.m.version
 	again := r.apply(r.request(1, 1, "INCR", "n"))[0]
-	wantStatus(t, again, Repeated)
+	wantStatus(t, again, Duplicate)
 	wantReply(t, again.Replies[0], first.Replies[0])
 	if r.m.version != version {
 		t.Fatal("the repetition changed the state")
@@ -39,7 +39,7 @@ func TestRepetitionWithinOneEntry(t *testing.T) {
 	r := newRig(t)
 	out := r.apply(r.request(1, 1, "INCR", "n"), r.request(1, 1, "INCR", "n"))
 	wantStatus(t, out[0], Applied)
-	wantStatus(t, out[1], Repeated)
+	wantStatus(t, out[1], Duplicate)
 }
 
 func TestRequestsOutOfOrderAreAllExecuted(t *testing.T) {
@@ -49,7 +49,7 @@ func TestRequestsOutOfOrderAreAllExecuted(t *testing.T) {
 	}
 	for seq, want := range map[uint64]int{3: 1, 1: 2, 2: 3} {
 		out := r.apply(r.request(seq, 1, "INCR", "n"))[0]
-		wantStatus(t, out, Repeated)
+		wantStatus(t, out, Duplicate)
 		wantReply(t, out.Replies[0], resp.Int(want))
 	}
 }
@@ -58,24 +58,24 @@ func TestAcknowledgedRequestIsStale(t *testing.T) {
 	r := newRig(t)
 	r.apply(r.request(1, 1, "INCR", "n"), r.request(2, 2, "INCR", "n"))
 	wantStatus(t, r.apply(r.request(1, 1, "INCR", "n"))[0], Stale)
-	wantStatus(t, r.apply(r.request(2, 1, "INCR", "n"))[0], Repeated)
+	wantStatus(t, r.apply(r.request(2, 1, "INCR", "n"))[0], Duplicate)
 	wantReply(t, r.do("GET", "n"), resp.Str("2"))
 }
 
 func TestUnknownOriginIsNotExecuted(t *testing.T) {
 	r := newRig(t)
 	req := r.request(1, 1, "INCR", "n")
-	req.Origin++
-	wantStatus(t, r.apply(req)[0], UnknownOrigin)
+	req.ProposerID++
+	wantStatus(t, r.apply(req)[0], UnknownProposer)
 	wantReply(t, r.do("GET", "n"), resp.Null)
 }
 
 func TestIdleOriginIsForgotten(t *testing.T) {
 	r := newRig(t)
 	r.apply(r.request(1, 1, "INCR", "n"))
-	r.clock += OriginIdle + 1
+	r.clock += ProposerIdleTimeout + 1
 	r.apply() // an empty entry, like the leader's clock tick
-	wantStatus(t, r.apply(r.request(2, 1, "INCR", "n"))[0], UnknownOrigin)
+	wantStatus(t, r.apply(r.request(2, 1, "INCR", "n"))[0], UnknownProposer)
 }
 
 func TestOriginWithTooManyUnacknowledgedIsOverrun(t *testing.T) {
@@ -297,7 +297,7 @@ func TestFailedCommandAppliesNothing(t *testing.T) {
 	a, b := newRig(t), newRig(t)
 	a.m, b.m = New(cfg), New(cfg)
 	for _, r := range []*rig{a, b} {
-		r.apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+		r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 		r.do("SET", "k", "v")
 		version, sum := r.m.version, r.m.Snapshot().Sum()
 		wantReply(t, r.do("PANICS", "k"), resp.ErrInternal)
@@ -360,7 +360,7 @@ func TestRequestOfSeveralCallsRunsThemInOrder(t *testing.T) {
 func TestArgumentsAreNotKept(t *testing.T) {
 	r := newRig(t)
 	r.seq++
-	e, err := DecodeEntry(r.entry(Request{Kind: Run, Origin: testOrigin, Seq: 1, Acked: 1, Calls: []command.Call{
+	e, err := DecodeEntry(r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Acked: 1, Calls: []command.Call{
 		callOf(0, "SET", "s", "value"), callOf(0, "HSET", "h", "f", "value"), callOf(0, "RPUSH", "l", "value"),
 		callOf(0, "SADD", "u", "value"), callOf(0, "ZADD", "z", "1", "value"),
 	}}).Append(nil))

@@ -37,7 +37,7 @@ func movingRig(t *testing.T, group string) *rig {
 	c := movesConfig()
 	c.Group = group
 	r := &rig{t: t, m: New(c)}
-	r.apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if v := r.do("MOVE.BEGIN", "1", "m to us"); v.Str != "OK" {
 		t.Fatalf("%+v", v)
 	}
@@ -144,8 +144,8 @@ func TestWaitersHearThatTheirKeysLeave(t *testing.T) {
 	r := movingRig(t, "eu")
 	call := callOf(0, "BLPOP", "m-list", "0")
 	out := r.apply(
-		Request{Kind: Wait, Origin: testOrigin, Seq: 100, Calls: []command.Call{call}},
-		Request{Kind: Run, Origin: testOrigin, Seq: 101, Calls: []command.Call{callOf(0, "MOVE.CLOSE", "1", "100")}},
+		Request{Kind: Wait, ProposerID: testProposer, Seq: 100, Calls: []command.Call{call}},
+		Request{Kind: Run, ProposerID: testProposer, Seq: 101, Calls: []command.Call{callOf(0, "MOVE.CLOSE", "1", "100")}},
 	)
 	if out[0].Status != Applied || !strings.HasPrefix(out[0].Replies[0].Str, "ELSEWHERE ") {
 		t.Errorf("%+v", out[0])
@@ -235,7 +235,7 @@ func BenchmarkMove(b *testing.B) {
 		c := movesConfig()
 		c.Group = group
 		rigs[group] = &rig{t: b, m: New(c)}
-		rigs[group].apply(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+		rigs[group].apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	}
 	from, to := rigs["eu"], rigs["us"]
 	for i := 0; i < all; {

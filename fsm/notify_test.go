@@ -297,8 +297,8 @@ func TestChangesNameTheirClient(t *testing.T) {
 	expect("a swap of empty databases")
 	r.seq++
 	r.apply(
-		Request{Kind: Wait, Origin: testOrigin, Seq: r.seq, Calls: []command.Call{marked("waiter", "BLPOP", "q", "0")}},
-		Request{Kind: Run, Origin: testOrigin, Seq: r.seq + 1, Calls: []command.Call{marked("pusher", "RPUSH", "q", "1")}},
+		Request{Kind: Wait, ProposerID: testProposer, Seq: r.seq, Calls: []command.Call{marked("waiter", "BLPOP", "q", "0")}},
+		Request{Kind: Run, ProposerID: testProposer, Seq: r.seq + 1, Calls: []command.Call{marked("pusher", "RPUSH", "q", "1")}},
 	)
 	r.seq++
 	expect("a served waiter", "q by pusher", "q by waiter")

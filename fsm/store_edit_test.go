@@ -163,7 +163,7 @@ func newEditRig(t *testing.T, seed uint64) *editRig {
 			}
 		}
 	}
-	r.applyBoth(Request{Kind: OpenOrigin, Origin: testOrigin, Node: "n1"})
+	r.applyBoth(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	return r
 }
 
@@ -226,7 +226,7 @@ func TestEditInPlace(t *testing.T) {
 		r := newEditRig(t, seed)
 		for range 40 {
 			r.seq++
-			r.applyBoth(Request{Kind: Run, Origin: testOrigin, Seq: r.seq, Acked: r.seq, Calls: r.calls()})
+			r.applyBoth(Request{Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: r.calls()})
 			r.keep(imagesOf(r.m))
 			if r.rnd.IntN(2) == 0 {
 				r.script()

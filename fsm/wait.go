@@ -10,15 +10,15 @@ import (
 // waiter is a blocking call in the current entry that has not been served yet. The machine forgets it after the
 // entry: see [Wait].
 type waiter struct {
-	at      int // index of the call's request in the entry
-	origin  *origin
-	request *Request
-	call    *BlockingCall
+	at       int // index of the call's request in the entry
+	proposer *proposer
+	request  *Request
+	call     *BlockingCall
 }
 
 // wait serves a blocking call if possible, and otherwise queues it, because a later request in the same entry
 // may unblock it.
-func (a *applying) wait(at int, o *origin, r *Request) {
+func (a *applying) wait(at int, o *proposer, r *Request) {
 	a.outcomes[at].Status = Waiting
 	a.waiters = append(a.waiters, waiter{at, o, r, ParseBlocking(r.Calls[0])})
 	if a.served == a.version { // nothing has changed since the older waiters were tried: try only the new one
@@ -62,7 +62,7 @@ func (a *applying) serveFrom(i int) {
 		out := &a.outcomes[w.at]
 		*out = Outcome{Status: Applied, Replies: []resp.Value{reply}}
 		a.sum.request(w.request, Applied)
-		w.origin.finish(w.request.Seq, out.Replies)
+		w.proposer.finish(w.request.Seq, out.Replies)
 		a.waiters = slices.Delete(a.waiters, i, i+1)
 	}
 }

@@ -208,7 +208,7 @@ func (g *Group) spaceFull() error {
 var ErrNoMemory = errors.New("the leader's memory is full")
 
 // sampleWrite stands for the writes of clients.
-var sampleWrite = proposal{Request: (&fsm.Request{Kind: fsm.Run, Origin: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
+var sampleWrite = proposal{Request: (&fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
 
 // admit returns an error if the disks or this node's memory have no room for a request. Health reports ask it about
 // [sampleWrite], so they cover every check that is added here.

@@ -380,7 +380,7 @@ func TestOnlyFirstEntryOfTermIsEssential(t *testing.T) {
 	for name, data := range map[string][]byte{
 		"first entry": encode(fsm.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
 		"tick":        encode(fsm.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}),
-		"request":     encode(fsm.Entry{Requests: []fsm.Request{{Kind: fsm.Run, Origin: 1, Seq: 1, Calls: oneCall("DEL", "k")}}}),
+		"request":     encode(fsm.Entry{Requests: []fsm.Request{{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: oneCall("DEL", "k")}}}),
 		"corrupt":     []byte("x"),
 	} {
 		if got, want := opensTerm(data), name == "first entry"; got != want {

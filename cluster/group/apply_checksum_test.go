@@ -15,8 +15,8 @@ import (
 // noticed.
 func FuzzDecodeChecked(f *testing.F) {
 	e := &fsm.Entry{Epoch: 1, Term: 7, Stamp: 1000, Requests: []fsm.Request{
-		{Kind: fsm.OpenOrigin, Origin: 1, Node: "n"},
-		{Kind: fsm.Run, Origin: 1, Seq: 1, Calls: []command.Call{{Args: [][]byte{[]byte("SET"), []byte("k"), []byte("v")}}}},
+		{Kind: fsm.RegisterProposer, ProposerID: 1, Node: "n"},
+		{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: []command.Call{{Args: [][]byte{[]byte("SET"), []byte("k"), []byte("v")}}}},
 	}}
 	for i, b := range [][]byte{e.Append(nil), (&fsm.Entry{}).Append(nil), {}, appendChecksum(e.Append(nil)), make([]byte, 40)} {
 		f.Add(b, uint16(10*i), uint32(1)<<i)

@@ -69,8 +69,8 @@ func (r *harness) changeLeaders(rnd *rand.Rand) {
 				if n.IsLeader() {
 					proposerID++
 					id := uint64(1e6 + proposerID)
-					n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: id, Node: n.name})
-					n.submit(fsm.Request{Kind: fsm.Run, Origin: id, Seq: 1, Calls: oneCall("SET", "k", "v", "PX", "1000")})
+					n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: id, Node: n.name})
+					n.submit(fsm.Request{Kind: fsm.Run, ProposerID: id, Seq: 1, Calls: oneCall("SET", "k", "v", "PX", "1000")})
 				}
 			}
 		}

@@ -107,7 +107,7 @@ func (g *Group) enqueue(lead *leadership, c *proposal) {
 
 // declaration returns the request with which an entry declares intents.
 func (g *Group) declaration(buckets fsm.Buckets) *proposal {
-	r := fsm.Request{Kind: fsm.Lead, Calls: []command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}}}
+	r := fsm.Request{Kind: fsm.FromLeader, Calls: []command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}}}
 	return &proposal{Request: r.Append(nil), Done: func([]resp.Value, error) {}}
 }
 

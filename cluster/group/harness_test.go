@@ -254,14 +254,14 @@ func (n *replica) submit(req fsm.Request) <-chan result {
 // request returns the next request of the replica's client.
 func (n *replica) request(calls ...command.Call) fsm.Request {
 	n.proposerState.seq++
-	return fsm.Request{Kind: fsm.Run, Origin: n.proposerState.proposerID, Seq: n.proposerState.seq, Acked: n.proposerState.seq, Calls: calls}
+	return fsm.Request{Kind: fsm.Run, ProposerID: n.proposerState.proposerID, Seq: n.proposerState.seq, Acked: n.proposerState.seq, Calls: calls}
 }
 
 // do executes one command through the log.
 func (n *replica) do(args ...string) (resp.Value, error) {
 	n.harness.t.Helper()
 	if !n.proposerState.opened {
-		if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: n.proposerState.proposerID, Node: n.name}); out.err != nil {
+		if out := <-n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: n.proposerState.proposerID, Node: n.name}); out.err != nil {
 			return resp.Value{}, out.err
 		}
 		n.proposerState.opened = true

@@ -123,8 +123,8 @@ func (r *harness) checkLinearizable(rnd *rand.Rand) {
 // once executes one command with a new origin.
 func (n *replica) once(proposerID int64, args ...string) (resp.Value, error) {
 	id := uint64(1e6 + proposerID)
-	open := n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: id, Node: n.name})
-	run := n.submit(fsm.Request{Kind: fsm.Run, Origin: id, Seq: 1, Calls: oneCall(args...)})
+	open := n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: id, Node: n.name})
+	run := n.submit(fsm.Request{Kind: fsm.Run, ProposerID: id, Seq: 1, Calls: oneCall(args...)})
 	<-open
 	out := <-run
 	if out.err != nil {
@@ -343,4 +343,4 @@ func TestCloseWithRequestsInFlight(t *testing.T) {
 
 // incr returns a request of an origin that the group does not know. An entry with it is applied,
 // and refuses the request.
-var incr = (&fsm.Request{Kind: fsm.Run, Origin: 99, Seq: 1, Calls: oneCall("INCR", "k")}).Append(nil)
+var incr = (&fsm.Request{Kind: fsm.Run, ProposerID: 99, Seq: 1, Calls: oneCall("INCR", "k")}).Append(nil)

@@ -248,9 +248,9 @@ func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets,
 // statusError returns the error for a request's status.
 func statusError(s fsm.Status) error {
 	switch s {
-	case fsm.Applied, fsm.Repeated:
+	case fsm.Applied, fsm.Duplicate:
 		return nil
-	case fsm.UnknownOrigin:
+	case fsm.UnknownProposer:
 		return ErrUnknownProposer
 	case fsm.Conflict:
 		return ErrConflict

@@ -56,7 +56,7 @@ func (g *Group) writeRecovered(choose func(*fsm.Machine) (RecoveryTarget, error)
 	}
 	defer func() { err = errors.Join(err, to.Storage.Close()) }()
 	if to.Calls != nil {
-		e := fsm.Entry{Epoch: m.Epoch(), Term: end.Term, Stamp: m.Clock(), Wall: g.wallAt(m.Clock()), Requests: []fsm.Request{{Kind: fsm.Lead, Calls: to.Calls}}}
+		e := fsm.Entry{Epoch: m.Epoch(), Term: end.Term, Stamp: m.Clock(), Wall: g.wallAt(m.Clock()), Requests: []fsm.Request{{Kind: fsm.FromLeader, Calls: to.Calls}}}
 		end.Index++
 		done, err := m.Apply(end.Index, end.Term, &e)
 		if err != nil {

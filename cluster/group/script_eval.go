@@ -199,7 +199,7 @@ func (g *Group) fork(lead *leadership, batch []*evaluation, timestamp, wall int6
 	for _, e := range batch {
 		t := &evaluated{evaluation: e, lead: lead, speculation: speculation{g: g, fork: fork}}
 		if e.Retry {
-			t.replies, t.replayed = g.machine.Replied(e.Request.Origin, e.Request.Seq)
+			t.replies, t.replayed = g.machine.CachedReplies(e.Request.ProposerID, e.Request.Seq)
 		}
 		b.waiting = append(b.waiting, t)
 	}

@@ -112,10 +112,10 @@ func (n *replica) evaluate(req fsm.Request) <-chan result {
 func (n *replica) evaluateAsOtherProposer(calls ...command.Call) <-chan result {
 	n.harness.t.Helper()
 	const proposerID = 1 << 40
-	if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: proposerID, Node: n.name}); out.err != nil {
+	if out := <-n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: proposerID, Node: n.name}); out.err != nil {
 		n.harness.t.Fatal(out.err)
 	}
-	return n.evaluate(fsm.Request{Kind: fsm.Run, Origin: proposerID, Seq: 1, Acked: 1, Calls: calls})
+	return n.evaluate(fsm.Request{Kind: fsm.Run, ProposerID: proposerID, Seq: 1, Acked: 1, Calls: calls})
 }
 
 // eval runs a script with one key.

@@ -212,7 +212,7 @@ func (t *speculation) effectOf(c command.Call, reply resp.Value) (effect command
 // request encodes the request that applies the effects.
 func (t *speculation) request(of *fsm.Request, replies []resp.Value) []byte {
 	r := fsm.Request{
-		Kind: fsm.Effects, Origin: of.Origin, Seq: of.Seq, Acked: of.Acked,
+		Kind: fsm.Effects, ProposerID: of.ProposerID, Seq: of.Seq, Acked: of.Acked,
 		Reads: append(t.reads, of.Reads...), Calls: t.effects, Replies: replies,
 	}
 	if t.everyKey {

@@ -104,7 +104,7 @@ func (g *Group) drainEverywhere(lead *leadership, ids []string) {
 // proposeForSessions proposes one request with a call for each session, and waits for the outcome. If
 // the given leadership has ended, it proposes nothing.
 func (g *Group) proposeForSessions(lead *leadership, name string, ids []string, args ...string) error {
-	req := fsm.Request{Kind: fsm.Lead}
+	req := fsm.Request{Kind: fsm.FromLeader}
 	for _, id := range ids {
 		req.Calls = append(req.Calls, g.cfg.Machine.Table.Call(append([]string{name, id}, args...)...))
 	}

@@ -44,13 +44,13 @@ func (g *Group) submitWait(wait *Wait) {
 	w := newWaiter(wait)
 	full := g.admit(&proposal{Request: w.request})
 	g.mu.RLock()
-	replies, replied := g.machine.Replied(wait.Origin, wait.Seq)
+	replies, replied := g.machine.CachedReplies(wait.Origin, wait.Seq)
 	errReply := g.machine.Fault(wait.Call)
 	refused := errReply.IsError() || full != nil
 	ready := g.ready(w)
 	// Check the origin now. Otherwise the entry that could serve the call would reject it, and would
 	// serve a younger waiter instead.
-	unknown := !wait.Ended && !g.machine.Knows(wait.Origin)
+	unknown := !wait.Ended && !g.machine.HasProposer(wait.Origin)
 	// Add the waiter to the table before g.mu is released, because no entry can be applied until then.
 	// Otherwise an entry could bring something for the waiter before the table has the waiter.
 	var next followUp
@@ -93,7 +93,7 @@ func (g *Group) replyToEnded(w *waiter, err error) {
 		return
 	}
 	g.mu.RLock()
-	replies, replied := g.machine.Replied(w.id.proposerID, w.id.seq)
+	replies, replied := g.machine.CachedReplies(w.id.proposerID, w.id.seq)
 	errReply := g.machine.Fault(w.call)
 	ready := g.ready(w)
 	var next followUp

@@ -54,7 +54,7 @@ const (
 
 func newWaiter(w *Wait) *waiter {
 	c := w.Call
-	r := fsm.Request{Kind: fsm.Wait, Origin: w.Origin, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
+	r := fsm.Request{Kind: fsm.Wait, ProposerID: w.Origin, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
 	added := &waiter{id: waitID{w.Origin, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
 	if !c.Queued {
 		all, _ := c.Spec.Keys(nil, c.Args)

@@ -43,7 +43,7 @@ type blockedCall struct {
 // registerWaitProposer registers waitProposer with the group.
 func (n *replica) registerWaitProposer() {
 	n.harness.t.Helper()
-	if out := <-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: waitProposer, Node: n.name}); out.err != nil {
+	if out := <-n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: waitProposer, Node: n.name}); out.err != nil {
 		n.harness.t.Fatal(out.err)
 	}
 }
@@ -467,8 +467,8 @@ func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
 				first := n.waitFor(1, "BLPOP", "k", "0")
 				const proposerID = 1 << 42
-				<-n.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: proposerID})
-				push := fsm.Request{Kind: fsm.Run, Origin: proposerID, Seq: 1, Calls: oneCall("RPUSH", "k", "x")}
+				<-n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: proposerID})
+				push := fsm.Request{Kind: fsm.Run, ProposerID: proposerID, Seq: 1, Calls: oneCall("RPUSH", "k", "x")}
 				n.submit(push)
 				time.Sleep(time.Duration(after) * time.Millisecond / 2)
 				r.crash(n.name)

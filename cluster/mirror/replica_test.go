@@ -42,7 +42,7 @@ func (c *cluster) do(db int, args ...string) {
 	}
 	now := time.Now()
 	c.entries = append(c.entries, &fsm.Entry{
-		Epoch: c.epoch, Term: c.term, Stamp: now.Sub(c.began).Milliseconds(), Wall: now.UnixMilli() + c.ahead, Requests: []fsm.Request{{Kind: fsm.Lead, Calls: []command.Call{call}}},
+		Epoch: c.epoch, Term: c.term, Stamp: now.Sub(c.began).Milliseconds(), Wall: now.UnixMilli() + c.ahead, Requests: []fsm.Request{{Kind: fsm.FromLeader, Calls: []command.Call{call}}},
 	})
 }
 

@@ -164,7 +164,7 @@ func (r *Router) assignID(ctx context.Context, q *request) error {
 		return &Error{Group: q.group, Cause: group.ErrBusy}
 	}
 	q.ids = ids
-	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), Origin: proposer, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
+	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), ProposerID: proposer, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
 	q.body = q.decoded.Append(make([]byte, 0, 64*len(q.calls)+32))
 	return nil
 }

@@ -92,7 +92,7 @@ func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name str
 	if ids.registeredAt.After(began) {
 		return
 	}
-	req := fsm.Request{Kind: fsm.OpenOrigin, Origin: ids.proposer, Node: r.peers.Self}
+	req := fsm.Request{Kind: fsm.RegisterProposer, ProposerID: ids.proposer, Node: r.peers.Self}
 	q := &request{group: name, body: req.Append(nil)}
 	if _, err := r.await(ctx, q, r.try(q)); err == nil {
 		ids.registeredAt = time.Now()
@@ -104,5 +104,5 @@ func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name str
 func (r *Router) KeepRegistered(ctx context.Context, group string) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
-	r.registerProposer(ctx, r.requestIDs(group, r.slowProposer), group, time.Now().Add(-fsm.OriginIdle*time.Millisecond/2))
+	r.registerProposer(ctx, r.requestIDs(group, r.slowProposer), group, time.Now().Add(-fsm.ProposerIdleTimeout*time.Millisecond/2))
 }

@@ -94,7 +94,7 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 		done(failed(group.ErrUncertain))
 		return
 	}
-	w := &group.Wait{Origin: req.Origin, Seq: req.Seq, Done: req.Done, Call: fsm.ParseBlocking(req.Calls[0]), Since: since, Ended: ended}
+	w := &group.Wait{Origin: req.ProposerID, Seq: req.Seq, Done: req.Done, Call: fsm.ParseBlocking(req.Calls[0]), Since: since, Ended: ended}
 	ws.add(f.id, remoteWait{g, w})
 	g.Submit(group.Request{Wait: w}, func(res group.Result) {
 		ws.remove(f.id)
@@ -135,7 +135,7 @@ func (wc *waitSources) admit(req *fsm.Request, conn *remoteWaits, frame uint64, 
 	wc.mu.Lock()
 	defer wc.mu.Unlock()
 	now := time.Now()
-	known, ok := wc.byProposer[req.Origin]
+	known, ok := wc.byProposer[req.ProposerID]
 	switch {
 	case ok && known.conn != conn && frame <= known.last:
 		return since, false
@@ -152,6 +152,6 @@ func (wc *waitSources) admit(req *fsm.Request, conn *remoteWaits, frame uint64, 
 		}
 		seq, began = req.Seq, since
 	}
-	wc.byProposer[req.Origin] = waitSource{conn, frame, now, seq, began}
+	wc.byProposer[req.ProposerID] = waitSource{conn, frame, now, seq, began}
 	return since, true
 }

@@ -55,7 +55,7 @@ func bubble(t *testing.T, test func(r *harness)) {
 		for !r.east.IsLeader() {
 			time.Sleep(10 * time.Millisecond)
 		}
-		r.submit(fsm.Request{Kind: fsm.OpenOrigin, Origin: proposer, Node: "x"})
+		r.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: proposer, Node: "x"})
 		r.e, r.x = r.newPeers("e"), r.newPeers("x")
 		r.e.OnNotify = func(in []byte) ([]byte, error) {
 			if string(in) == "garbage" {
@@ -111,7 +111,7 @@ func (r *harness) submit(req fsm.Request) {
 // write applies a command to group east.
 func (r *harness) write(args ...string) {
 	r.seq++
-	r.submit(fsm.Request{Kind: fsm.Run, Origin: proposer, Seq: r.seq, Acked: r.seq, Calls: calls(args...)})
+	r.submit(fsm.Request{Kind: fsm.Run, ProposerID: proposer, Seq: r.seq, Acked: r.seq, Calls: calls(args...)})
 }
 
 func calls(args ...string) []command.Call { return []command.Call{dataTable.Call(args...)} }

@@ -24,7 +24,7 @@ func rawCalls(args ...string) []command.Call {
 }
 
 func waitPayload(seq uint64, args ...string) []byte {
-	req := fsm.Request{Kind: fsm.Wait, Origin: proposer, Seq: seq, Calls: rawCalls(args...)}
+	req := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: seq, Calls: rawCalls(args...)}
 	return req.Append(appendString([]byte{0, 0}, "east"))
 }
 
@@ -33,7 +33,7 @@ func waitPayload(seq uint64, args ...string) []byte {
 func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 	named := func(group string, body []byte) []byte { return append(appendString(nil, group), body...) }
 	request := func(args ...string) []byte {
-		req := fsm.Request{Kind: fsm.Run, Origin: 1, Seq: 1, Acked: 1, Calls: rawCalls(args...)}
+		req := fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: 1, Acked: 1, Calls: rawCalls(args...)}
 		return req.Append(nil)
 	}
 	good := request("SET", "k", "v")
@@ -167,7 +167,7 @@ func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 	frames := uint64(0)
 	begun := func(proposerID, seq uint64, since time.Duration) time.Duration {
 		frames++
-		at, ok := wc.admit(&fsm.Request{Origin: proposerID, Seq: seq}, conn, frames, now.Add(since))
+		at, ok := wc.admit(&fsm.Request{ProposerID: proposerID, Seq: seq}, conn, frames, now.Add(since))
 		if !ok {
 			t.Fatal("a frame of the newest connection is refused")
 		}
@@ -191,14 +191,14 @@ func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 		}
 	}
 	frames = 0
-	if _, ok := wc.admit(&fsm.Request{Origin: 1, Seq: 6}, &remoteWaits{}, frames, now); ok {
+	if _, ok := wc.admit(&fsm.Request{ProposerID: 1, Seq: 6}, &remoteWaits{}, frames, now); ok {
 		t.Error("a frame of an old connection is accepted")
 	}
 }
 
 func TestCanceledWaitLeavesNoState(t *testing.T) {
 	bubble(t, func(r *harness) {
-		req := fsm.Request{Kind: fsm.Wait, Origin: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
+		req := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
 		peer, got := r.x.Peer("e"), make(chan Reply, 1)
 		id := peer.Forward("east", &group.Request{Encoded: req.Append(nil), Wait: &group.Wait{Since: time.Now()}}, func(a Reply) { got <- a })
 		time.Sleep(time.Minute)

@@ -127,7 +127,7 @@ type group struct {
 func newGroup(t *testing.T) *group {
 	g := &group{t: t}
 	g.m = fsm.New(g.config())
-	g.apply(fsm.Request{Kind: fsm.OpenOrigin, Origin: 1, Node: "n"})
+	g.apply(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: 1, Node: "n"})
 	return g
 }
 
@@ -154,7 +154,7 @@ func (g *group) do(args ...string) resp.Value {
 	for _, a := range args {
 		c.Args = append(c.Args, []byte(a))
 	}
-	v := g.apply(fsm.Request{Kind: fsm.Run, Origin: 1, Seq: g.n, Acked: g.n, Calls: []command.Call{c}}).Replies[0]
+	v := g.apply(fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: g.n, Acked: g.n, Calls: []command.Call{c}}).Replies[0]
 	if v.IsError() && strings.ContainsAny(v.Str, "\r\n") {
 		g.t.Fatalf("%q: the error %q", args, v.Str)
 	}

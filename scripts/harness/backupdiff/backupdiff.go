@@ -56,7 +56,7 @@ func Read(file io.Reader) (*Content, error) {
 			c.keys[name{i.DB, string(i.Key)}] = entry{}
 			raw = append(raw, i.Raw...)
 		}
-		e := fsm.Entry{Epoch: m.Epoch(), Term: 1, Stamp: 1, Wall: c.TimeMs, Requests: []fsm.Request{{Kind: fsm.Lead, Calls: []command.Call{table.Call(fsm.LoadBackup, string(raw))}}}}
+		e := fsm.Entry{Epoch: m.Epoch(), Term: 1, Stamp: 1, Wall: c.TimeMs, Requests: []fsm.Request{{Kind: fsm.FromLeader, Calls: []command.Call{table.Call(fsm.LoadBackup, string(raw))}}}}
 		done, err := m.Apply(m.Index()+1, 1, &e)
 		if err == nil && done[0].Replies[0].IsError() {
 			err = errors.New(done[0].Replies[0].Str)

@@ -58,7 +58,7 @@ var errReset = errors.New("connection reset by peer")
 func newServer(seed uint64, d defect) *server {
 	s := &server{defect: d, rng: rand.New(rand.NewPCG(seed, 99)), start: time.Now(), table: fsm.DataCommands(), lua: lua.New(lua.Limits{})}
 	s.rebuild(nil)
-	s.apply(fsm.Request{Kind: fsm.OpenOrigin, Origin: 1, Node: "n"})
+	s.apply(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: 1, Node: "n"})
 	for _, args := range Setup() {
 		s.run(args)
 	}
@@ -96,7 +96,7 @@ func (s *server) run(args []string) resp.Value {
 	if c := s.table.Lookup(call.Args); c != nil && c.Rewrite != nil {
 		call.Args = c.Rewrite(call.Args)
 	}
-	return s.apply(fsm.Request{Kind: fsm.Run, Origin: 1, Seq: seq, Acked: seq, Calls: []command.Call{call}})[0].Replies[0]
+	return s.apply(fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: seq, Acked: seq, Calls: []command.Call{call}})[0].Replies[0]
 }
 
 // script runs a script that is not built in, using the Lua engine.

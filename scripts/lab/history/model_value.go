@@ -64,7 +64,7 @@ func wordSet(words string) map[string]bool {
 func newValueModel(table *fsm.Table, keys []string) *valueModel {
 	v := &valueModel{table: table, done: map[transition]result{}}
 	v.m = fsm.New(fsm.Config{Group: "model", Table: table})
-	v.apply(fsm.Request{Kind: fsm.OpenOrigin, Origin: modelProposer, Node: "model"})
+	v.apply(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: modelProposer, Node: "model"})
 	for _, k := range slices.Sorted(slices.Values(keys)) {
 		v.keys = append(v.keys, []byte(k))
 	}
@@ -210,7 +210,7 @@ func (v *valueModel) state() string {
 // run applies calls as one entry.
 func (v *valueModel) run(calls ...command.Call) []resp.Value {
 	v.seq++
-	out := v.apply(fsm.Request{Kind: fsm.Run, Origin: modelProposer, Seq: v.seq, Acked: v.seq, Calls: calls})
+	out := v.apply(fsm.Request{Kind: fsm.Run, ProposerID: modelProposer, Seq: v.seq, Acked: v.seq, Calls: calls})
 	return out[0].Replies
 }
 

@@ -37,7 +37,7 @@ type result struct {
 func newWriter(g *group.Group) (*writer, error) {
 	w := &writer{g: g, origin: rand.Uint64()}
 	out := make(chan result, 1)
-	w.send(fsm.Request{Kind: fsm.OpenOrigin, Origin: w.origin, Node: "n1"}, time.Now(), out)
+	w.send(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: w.origin, Node: "n1"}, time.Now(), out)
 	return w, (<-out).err
 }
 
@@ -51,7 +51,7 @@ func (w *writer) send(req fsm.Request, since time.Time, out chan<- result) {
 // needed.
 func (w *writer) next(acked uint64, calls ...command.Call) fsm.Request {
 	w.seq++
-	return fsm.Request{Kind: fsm.Run, Origin: w.origin, Seq: w.seq, Acked: acked, Calls: calls}
+	return fsm.Request{Kind: fsm.Run, ProposerID: w.origin, Seq: w.seq, Acked: acked, Calls: calls}
 }
 
 func call(args ...string) command.Call {
