@@ -39,8 +39,8 @@ type applying struct {
 func (a *applying) request(i int, r *Request) (err error) {
 	out := &a.outcomes[i]
 	defer func() { a.sum.request(r, out.Status) }()
-	if r.Kind == Piece {
-		whole, missing, err := a.join(r)
+	if r.Kind == Chunk {
+		whole, missing, err := a.addChunk(r)
 		switch {
 		case err != nil:
 			return err

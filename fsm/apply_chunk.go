@@ -10,14 +10,14 @@ import (
 // replicate or to write. The machine reassembles the chunks, and executes the request with the last one.
 
 // requestChunk is a fragment of an encoded request.
-type piece struct {
+type requestChunk struct {
 	whole uint64 // the length of the encoded request
 	from  uint64 // offset of data in the encoded request
 	data  []byte
 }
 
 // partialRequest is a chunked request whose last chunk has not been applied yet.
-type unfinished struct {
+type partialRequest struct {
 	proposer, seq uint64
 	data          []byte // append-only; clones share the array, and read only up to their own length
 	whole         uint64
@@ -25,30 +25,30 @@ type unfinished struct {
 
 // maxPartialRequests is the number of incomplete requests that the machine keeps. A leader writes at most two
 // concurrently: a client's request and a script's effects.
-const maxUnfinished = 2
+const maxPartialRequests = 2
 
 // maxPreallocBytes limits the buffer allocated up front for a declared request length.
 const maxAheadBytes = 64 << 20
 
 // AppendChunk appends to b a [Chunk] request that carries request[from:to].
-func AppendPiece(b, request []byte, from, to int) []byte {
+func AppendChunk(b, request []byte, from, to int) []byte {
 	d := decoder{b: request}
 	kind, proposer, seq := d.byte(), d.uint64(), d.uvarint()
-	if d.err != nil || RequestKind(kind) == Piece {
+	if d.err != nil || RequestKind(kind) == Chunk {
 		panic("fsm: not a request that has pieces")
 	}
-	p := Request{Kind: Piece, ProposerID: proposer, Seq: seq, piece: piece{uint64(len(request)), uint64(from), request[from:to]}}
+	p := Request{Kind: Chunk, ProposerID: proposer, Seq: seq, chunk: requestChunk{uint64(len(request)), uint64(from), request[from:to]}}
 	return p.Append(b)
 }
 
-func (p *piece) append(b []byte) []byte {
+func (p *requestChunk) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, p.whole)
 	b = binary.AppendUvarint(b, p.from)
 	return appendString(b, p.data)
 }
 
-func (d *decoder) piece(p *piece) {
-	*p = piece{d.uvarint(), d.uvarint(), d.bytes()}
+func (d *decoder) chunk(p *requestChunk) {
+	*p = requestChunk{d.uvarint(), d.uvarint(), d.bytes()}
 	if left := p.whole - p.from; d.err == nil && (p.from > p.whole || uint64(len(p.data)) > left || len(p.data) == 0) {
 		d.fail("a piece from %d with %d bytes of %d", p.from, len(p.data), p.whole)
 	}
@@ -56,23 +56,23 @@ func (d *decoder) piece(p *piece) {
 
 // addChunk adds a chunk, and returns the reassembled request if it was the last. missing is true if an earlier
 // chunk never reached the log.
-func (m *Machine) join(r *Request) (whole *Request, missing bool, err error) {
-	i := slices.IndexFunc(m.unfinished, func(u unfinished) bool { return u.proposer == r.ProposerID && u.seq == r.Seq })
-	if r.piece.from == 0 {
+func (m *Machine) addChunk(r *Request) (whole *Request, missing bool, err error) {
+	i := slices.IndexFunc(m.partialRequests, func(u partialRequest) bool { return u.proposer == r.ProposerID && u.seq == r.Seq })
+	if r.chunk.from == 0 {
 		if i >= 0 {
-			m.unfinished = slices.Delete(m.unfinished, i, i+1)
+			m.partialRequests = slices.Delete(m.partialRequests, i, i+1)
 		}
-		if len(m.unfinished) == maxUnfinished {
-			m.unfinished = m.unfinished[1:]
+		if len(m.partialRequests) == maxPartialRequests {
+			m.partialRequests = m.partialRequests[1:]
 		}
-		i = len(m.unfinished)
-		m.unfinished = append(m.unfinished, unfinished{r.ProposerID, r.Seq, make([]byte, 0, min(r.piece.whole, maxAheadBytes)), r.piece.whole})
+		i = len(m.partialRequests)
+		m.partialRequests = append(m.partialRequests, partialRequest{r.ProposerID, r.Seq, make([]byte, 0, min(r.chunk.whole, maxAheadBytes)), r.chunk.whole})
 	}
-	if i < 0 || m.unfinished[i].whole != r.piece.whole || uint64(len(m.unfinished[i].data)) != r.piece.from {
+	if i < 0 || m.partialRequests[i].whole != r.chunk.whole || uint64(len(m.partialRequests[i].data)) != r.chunk.from {
 		return nil, true, nil
 	}
-	u := &m.unfinished[i]
-	u.data = append(u.data, r.piece.data...)
+	u := &m.partialRequests[i]
+	u.data = append(u.data, r.chunk.data...)
 	if uint64(len(u.data)) < u.whole {
 		return nil, false, nil
 	}
@@ -80,14 +80,14 @@ func (m *Machine) join(r *Request) (whole *Request, missing bool, err error) {
 	switch {
 	case err != nil:
 		return nil, false, err
-	case len(rest) > 0 || joined.Kind == Piece || joined.Kind == RegisterProposer:
+	case len(rest) > 0 || joined.Kind == Chunk || joined.Kind == RegisterProposer:
 		return nil, false, fmt.Errorf("%w: the pieces are no request", ErrEntry)
 	}
-	m.unfinished = slices.Delete(m.unfinished, i, i+1)
+	m.partialRequests = slices.Delete(m.partialRequests, i, i+1)
 	return &joined, false, nil
 }
 
-func (e *encoder) unfinished(list []unfinished) {
+func (e *encoder) partialRequests(list []partialRequest) {
 	e.uvarint(uint64(len(list)))
 	for _, u := range list {
 		e.uint64(u.proposer)
@@ -97,13 +97,13 @@ func (e *encoder) unfinished(list []unfinished) {
 	}
 }
 
-func (d *snapshotReader) unfinished() (list []unfinished) {
+func (d *snapshotReader) partialRequests() (list []partialRequest) {
 	n := d.count()
-	if d.err == nil && (n > maxUnfinished) {
+	if d.err == nil && (n > maxPartialRequests) {
 		d.failf("it has pieces of %d requests", n)
 	}
 	for range n {
-		u := unfinished{proposer: d.uint64(), seq: d.uvarint(), whole: d.uvarint(), data: []byte(d.string())}
+		u := partialRequest{proposer: d.uint64(), seq: d.uvarint(), whole: d.uvarint(), data: []byte(d.string())}
 		if d.err == nil && uint64(len(u.data)) >= u.whole {
 			d.failf("a request of %d bytes has pieces with %d", u.whole, len(u.data))
 		}

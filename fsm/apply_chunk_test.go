@@ -9,29 +9,29 @@ import (
 )
 
 // largeRequest returns a SET request split into chunks.
-func largeRequest(seq uint64, value string) (pieces []Request) {
-	return inPieces(10, seq, callOf(0, "SET", "large", value))
+func largeRequest(seq uint64, value string) (chunks []Request) {
+	return inChunks(10, seq, callOf(0, "SET", "large", value))
 }
 
 // inChunks returns a request split into chunks of size bytes.
-func inPieces(size int, seq uint64, calls ...command.Call) (pieces []Request) {
+func inChunks(size int, seq uint64, calls ...command.Call) (chunks []Request) {
 	whole := (&Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: 1, Calls: calls}).Append(nil)
 	for from := 0; from < len(whole); from += size {
-		r, rest, err := DecodeRequest(AppendPiece(nil, whole, from, min(from+size, len(whole))))
+		r, rest, err := DecodeRequest(AppendChunk(nil, whole, from, min(from+size, len(whole))))
 		if err != nil || len(rest) > 0 {
 			panic("a piece cannot be decoded")
 		}
-		pieces = append(pieces, r)
+		chunks = append(chunks, r)
 	}
-	return pieces
+	return chunks
 }
 
-func pieceEntry() *Entry {
+func chunkEntry() *Entry {
 	return &Entry{Epoch: 1, Term: 8, Stamp: 123458, Wall: testWall, Requests: largeRequest(3, "a long value")[1:3]}
 }
 
 // machineWithChunks returns a machine that has applied the first two chunks of a request.
-func machineWithPieces(t *testing.T) *Machine {
+func machineWithChunks(t *testing.T) *Machine {
 	r := newRig(t)
 	r.do("SET", "k", "v")
 	r.do("everywhere.set", "0", "flags:")
@@ -45,10 +45,10 @@ func machineWithPieces(t *testing.T) *Machine {
 func TestRequestInPieces(t *testing.T) {
 	r := newRig(t)
 	value := strings.Repeat("0123456789", 20)
-	pieces := largeRequest(100, value)
+	chunks := largeRequest(100, value)
 	held := r.m.Snapshot()
-	for i, p := range pieces {
-		last := i == len(pieces)-1
+	for i, p := range chunks {
+		last := i == len(chunks)-1
 		if out := r.apply(p)[0]; out.Status != Applied || (len(out.Replies) == 1) != last {
 			t.Fatalf("piece %d: %+v", i, out)
 		}
@@ -67,11 +67,11 @@ func TestRequestInPieces(t *testing.T) {
 	if got := r.do("GET", "large").Str; got != value {
 		t.Errorf("the value is %q", got)
 	}
-	if u := held.m.unfinished; len(u) != 1 || len(u[0].data) != 40 {
+	if u := held.m.partialRequests; len(u) != 1 || len(u[0].data) != 40 {
 		t.Errorf("a snapshot has changed since it was taken: %+v", u)
 	}
 	r.do("DEL", "large")
-	if out := r.apply(pieces...); out[len(pieces)-1].Status != Duplicate || r.do("EXISTS", "large").Int != 0 {
+	if out := r.apply(chunks...); out[len(chunks)-1].Status != Duplicate || r.do("EXISTS", "large").Int != 0 {
 		t.Errorf("the request was executed twice: %+v", out)
 	}
 }
@@ -81,7 +81,7 @@ func TestDigestOfLongStringsInPieces(t *testing.T) {
 	digests := map[uint64]bool{}
 	for _, end := range []string{"a", "a", "b"} {
 		r := newRig(t)
-		r.apply(inPieces(1000, 100, callOf(0, "APPEND", "k", strings.Repeat("x", 2*spillAt)), callOf(0, "APPEND", "k", end))...)
+		r.apply(inChunks(1000, 100, callOf(0, "APPEND", "k", strings.Repeat("x", 2*spillAt)), callOf(0, "APPEND", "k", end))...)
 		if got := r.do("STRLEN", "k").Int; got != 2*spillAt+1 || r.m.sum.brief {
 			t.Errorf("the string has %d bytes", got)
 		}
@@ -95,23 +95,23 @@ func TestDigestOfLongStringsInPieces(t *testing.T) {
 // A request with a lost chunk must not run, and can be resent from its first chunk.
 func TestPiecesThatAreMissing(t *testing.T) {
 	r := newRig(t)
-	pieces := largeRequest(100, "a long value")
-	rest := pieces[2:]
-	if out := r.apply(slices.Concat(pieces[:1], rest)...); out[len(rest)].Status != Void {
+	chunks := largeRequest(100, "a long value")
+	rest := chunks[2:]
+	if out := r.apply(slices.Concat(chunks[:1], rest)...); out[len(rest)].Status != Void {
 		t.Errorf("%+v", out)
 	}
-	if out := r.apply(append(largeRequest(101, "other"), pieces...)...); out[len(out)-1].Status != Applied || r.do("GET", "large").Str != "a long value" {
+	if out := r.apply(append(largeRequest(101, "other"), chunks...)...); out[len(out)-1].Status != Applied || r.do("GET", "large").Str != "a long value" {
 		t.Errorf("%+v", out)
 	}
 	r.apply(largeRequest(102, "of an earlier term")[:1]...)
 	r.m.term++
-	if out := r.apply(largeRequest(102, "of an earlier term")[1:]...); out[0].Status != Void || len(r.m.unfinished) > 0 {
+	if out := r.apply(largeRequest(102, "of an earlier term")[1:]...); out[0].Status != Void || len(r.m.partialRequests) > 0 {
 		t.Errorf("%+v", out)
 	}
-	for seq := range uint64(maxUnfinished + 3) {
+	for seq := range uint64(maxPartialRequests + 3) {
 		r.apply(largeRequest(200+seq, "never finished")[:1]...)
 	}
-	if n := len(r.m.unfinished); n != maxUnfinished {
+	if n := len(r.m.partialRequests); n != maxPartialRequests {
 		t.Errorf("the machine keeps pieces of %d requests", n)
 	}
 }

@@ -52,7 +52,7 @@ const (
 	FromLeader RequestKind = 6
 	// Chunk is a fragment of a large request, which is executed once its last chunk is applied. Release 0.2.0
 	// does not support it.
-	Piece RequestKind = 7
+	Chunk RequestKind = 7
 )
 
 // Request is a batch of calls from one connection. Its id (ProposerID, Seq) makes retries idempotent: the
@@ -74,7 +74,7 @@ type Request struct {
 	// cumulative Acked, one call that blocks for hours would keep the replies of all later calls cached.
 	Done []uint64
 
-	piece piece // for Chunk, which sets no other field but the id
+	chunk requestChunk // for Chunk, which sets no other field but the id
 }
 
 // Append appends the entry's bytes to b.
@@ -116,8 +116,8 @@ func (r *Request) Append(b []byte) []byte {
 	if r.Kind == RegisterProposer {
 		return appendString(b, r.Node)
 	}
-	if r.Kind == Piece {
-		return r.piece.append(b)
+	if r.Kind == Chunk {
+		return r.chunk.append(b)
 	}
 	b = binary.AppendUvarint(b, uint64(len(r.Reads)))
 	for _, rv := range r.Reads {
@@ -324,8 +324,8 @@ func (d *decoder) request(r *Request) {
 	switch r.Kind {
 	case RegisterProposer:
 		r.Node = string(d.bytes())
-	case Piece:
-		d.piece(&r.piece)
+	case Chunk:
+		d.chunk(&r.chunk)
 	case Run, Exec, Effects, Wait, FromLeader:
 		r.Reads = several(d, minReadVersion, (*decoder).readVersion)
 		r.Calls = d.calls()

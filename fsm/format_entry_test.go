@@ -49,7 +49,7 @@ func laterEntry() *Entry {
 }
 
 func TestEntrySurvivesItsBytes(t *testing.T) {
-	for _, want := range []*Entry{sampleEntry(), laterEntry(), pieceEntry()} {
+	for _, want := range []*Entry{sampleEntry(), laterEntry(), chunkEntry()} {
 		b := want.Append([]byte("before"))
 		got, err := DecodeEntry(b[len("before"):])
 		if err != nil {
@@ -96,7 +96,7 @@ func TestDamagedEntryIsRefused(t *testing.T) {
 			t.Errorf("%s: error %v, want %v", what, err, ErrEntry)
 		}
 	}
-	for _, e := range []*Entry{sampleEntry(), laterEntry(), pieceEntry()} {
+	for _, e := range []*Entry{sampleEntry(), laterEntry(), chunkEntry()} {
 		good := e.Append(nil)
 		for n := range good {
 			if _, err := DecodeEntry(good[:n]); !errors.Is(err, ErrEntry) {
@@ -111,7 +111,7 @@ func TestDamagedEntryIsRefused(t *testing.T) {
 func FuzzDecodeEntry(f *testing.F) {
 	f.Add(sampleEntry().Append(nil))
 	f.Add(laterEntry().Append(nil))
-	f.Add(pieceEntry().Append(nil))
+	f.Add(chunkEntry().Append(nil))
 	for _, b := range script(rand.New(rand.NewPCG(1, 1)), 5) {
 		f.Add(b)
 	}
@@ -179,8 +179,8 @@ func TestFormatsAreTheOnesOnDisk(t *testing.T) {
 		"snapshot-v1.hex": written(t, sampleMachine(t)),
 		"snapshot-v2.hex": written(t, movedMachine(t)),
 		"snapshot-v4.hex": written(t, machineWithReceipts(t)),
-		"entry-piece.hex": pieceEntry().Append(nil),
-		"snapshot-v3.hex": written(t, machineWithPieces(t)),
+		"entry-piece.hex": chunkEntry().Append(nil),
+		"snapshot-v3.hex": written(t, machineWithChunks(t)),
 	} {
 		path := filepath.Join("testdata", name)
 		if *update {
@@ -196,7 +196,7 @@ func TestFormatsAreTheOnesOnDisk(t *testing.T) {
 			t.Errorf("%s is written differently now:\n%s", name, hex.Dump(got))
 		}
 	}
-	for name, same := range map[string]*Machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": movedMachine(t), "snapshot-v3.hex": machineWithPieces(t), "snapshot-v4.hex": machineWithReceipts(t)} {
+	for name, same := range map[string]*Machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": movedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t)} {
 		b := undump(t, filepath.Join("testdata", name))
 		m, err := Restore(movesConfig(), bytes.NewReader(b))
 		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {

@@ -73,7 +73,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		e.moves(s.m.moves)
 	}
 	if s.m.snapshotVersion() > 2 {
-		e.unfinished(s.m.unfinished)
+		e.partialRequests(s.m.partialRequests)
 		e.everywhere(s.m.everywhere.prefixes)
 	}
 	if s.m.snapshotVersion() > 3 {
@@ -140,7 +140,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		m.moves = d.moves(m)
 	}
 	if version > 2 {
-		m.unfinished, m.everywhere.prefixes = d.unfinished(), d.everywhere()
+		m.partialRequests, m.everywhere.prefixes = d.partialRequests(), d.everywhere()
 	}
 	if version > 3 {
 		d.receipts(m)
@@ -165,7 +165,7 @@ func (m *Machine) snapshotVersion() byte {
 	if !m.receipts.empty() || m.draining.len() > 0 || m.everywhere.guarded || m.restoring != nil {
 		return 4
 	}
-	if len(m.unfinished)+len(m.everywhere.prefixes) > 0 {
+	if len(m.partialRequests)+len(m.everywhere.prefixes) > 0 {
 		return 3
 	}
 	if m.moves != nil || slices.ContainsFunc(m.ks[:], func(d database) bool { return d.streams > 0 }) {

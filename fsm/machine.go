@@ -89,7 +89,7 @@ type Machine struct {
 	proposers  map[uint64]*proposer
 	// partialRequests holds the chunked requests that are still incomplete, oldest first. All chunks of a
 	// request must arrive in one term.
-	unfinished []unfinished
+	partialRequests []partialRequest
 
 	epoch     uint64     // high bits of fencing tokens; raised by recovery and restore
 	counter   uint64     // low bits of the last fencing token
@@ -151,7 +151,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 		return nil, err
 	}
 	if term != m.term {
-		m.unfinished = nil
+		m.partialRequests = nil
 	}
 	m.beginEvents()
 	m.reserved, m.applyingIndex, m.shared, m.released, m.intents = nil, index, m.version, 0, nil

@@ -288,7 +288,7 @@ func BenchmarkManyChanges(b *testing.B) {
 			for b.Loop() {
 				r := newRig(b)
 				before := cpuTime()
-				r.apply(inPieces(256<<10, 1, calls...)...)
+				r.apply(inChunks(256<<10, 1, calls...)...)
 				used += cpuTime() - before
 			}
 			b.ReportMetric(used.Seconds()/float64(b.N), "cpu-s/op")

@@ -251,11 +251,11 @@ func BenchmarkMove(b *testing.B) {
 	}
 	from.do("MOVE.CLOSE", "1", "100")
 	content := from.m.Backup()
-	pieces, blocks := make([][]KeyName, all/piece), make([]string, all/piece)
+	chunks, blocks := make([][]KeyName, all/piece), make([]string, all/piece)
 	for i := range all {
-		pieces[i%len(pieces)] = append(pieces[i%len(pieces)], KeyName{0, fmt.Sprint("m:", i)})
+		chunks[i%len(chunks)] = append(chunks[i%len(chunks)], KeyName{0, fmt.Sprint("m:", i)})
 	}
-	for i, keys := range pieces {
+	for i, keys := range chunks {
 		for block := range content.MoveBlocks(BackupBlock, keys) {
 			blocks[i] = string(block)
 		}
@@ -263,20 +263,20 @@ func BenchmarkMove(b *testing.B) {
 	run := func(name string, f func(i int)) {
 		b.Run(name, func(b *testing.B) {
 			for i := 0; b.Loop(); i++ {
-				f(i % len(pieces))
+				f(i % len(chunks))
 			}
 		})
 	}
 	run("look", func(int) { content.Leaves(func(KeyName, string, int, int64) bool { return true }) })
 	run("encode", func(i int) {
-		for range content.MoveBlocks(BackupBlock, pieces[i]) {
+		for range content.MoveBlocks(BackupBlock, chunks[i]) {
 		}
 	})
 	run("load", func(i int) { to.do(MoveLoad, "1", blocks[i]) })
 	run("load and clear", func(i int) {
 		to.do(MoveLoad, "1", blocks[i])
 		args := []string{"MOVE.CLEAR", "1", "0", "0"}
-		for _, k := range pieces[i] {
+		for _, k := range chunks[i] {
 			args = append(args, k.Key)
 		}
 		from.do(args...)

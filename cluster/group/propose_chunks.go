@@ -82,7 +82,7 @@ func (q *queue) nextChunk() *proposal {
 	from, to := l.sent, min(l.sent+q.chunkSize(), len(l.Request))
 	l.sent = to
 	q.bytes -= int64(to - from)
-	chunk := &proposal{Request: fsm.AppendPiece(nil, l.Request, from, to)}
+	chunk := &proposal{Request: fsm.AppendChunk(nil, l.Request, from, to)}
 	if to == len(l.Request) {
 		q.large = q.large[1:]
 		chunk.Calls, chunk.Done, chunk.complete = l.Calls, l.Done, l.proposal
@@ -118,12 +118,12 @@ func (p *proposer) writeLeadingChunks(lead *leadership, timestamp, wall int64, c
 		}
 		complete, from, size := c.Request, 0, p.queue.chunkSize()
 		for ; len(complete)-from > size; from += size {
-			chunk := &proposal{Request: fsm.AppendPiece(nil, complete, from, from+size)}
+			chunk := &proposal{Request: fsm.AppendChunk(nil, complete, from, from+size)}
 			// Raft writes what it gets at once in one go, so it gets one piece after the other. After a failure the last piece is void.
 			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, timestamp, wall, []*proposal{chunk})}, 0).Error() != nil {
 				break
 			}
 		}
-		c.Request = fsm.AppendPiece(nil, complete, from, len(complete))
+		c.Request = fsm.AppendChunk(nil, complete, from, len(complete))
 	}
 }

@@ -73,7 +73,7 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 		r.Request, body, err = fsm.DecodeRequest(body)
 	}
 	calls := r.Calls
-	if err != nil || len(body) > 0 || r.Kind == fsm.FromLeader || r.Kind == fsm.Piece || !p.resolveSpecs(name, calls) {
+	if err != nil || len(body) > 0 || r.Kind == fsm.FromLeader || r.Kind == fsm.Chunk || !p.resolveSpecs(name, calls) {
 		done(failed(ErrRejected))
 		return
 	}
