@@ -80,7 +80,7 @@ func bitfieldCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // bitfieldNoOp replies to a BITFIELD that only reads.
-func bitfieldRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func bitfieldNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	ops, size, fault := parseBitfield(args[2:])
 	switch {
 	case fault.IsError():

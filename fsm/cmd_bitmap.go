@@ -18,7 +18,7 @@ var bitmapCommands = group("bitmap",
 		lastKey(-1, 1).flags(command.DenyOOM).since("2.6.0").access("OW update", "RO access").complexity("O(N)"),
 	write("bitfield", -2, 1, bitfieldCmd, "key [GET encoding offset | [OVERFLOW WRAP|SAT|FAIL] SET encoding offset value | INCRBY encoding offset increment ...]",
 		"Reads and changes integers of any width in a string.").
-		flags(command.DenyOOM).since("3.2.0").refuse(bitfieldRefuse).accessBy(bitfieldAccess).complexity("O(M)"),
+		flags(command.DenyOOM).since("3.2.0").noOp(bitfieldNoOp).accessBy(bitfieldAccess).complexity("O(M)"),
 	read("bitfield_ro", -2, 1, bitfieldROCmd, "key [GET encoding offset [GET encoding offset ...]]", "Reads integers of any width in a string.").
 		flags(command.Fast).since("6.0.0").complexity("O(M)"),
 )

@@ -14,36 +14,36 @@ import (
 // call, and adds it to a log entry only when an element may be available.
 var blockingCommands = append(
 	group("list",
-		blocking("blpop", -3, 1, blpopCmd, bpopRefuse[list], "key [key ...] timeout", "Removes the first element of the first list that has any, or waits for one.").
+		blocking("blpop", -3, 1, blpopCmd, bpopNoOp[list], "key [key ...] timeout", "Removes the first element of the first list that has any, or waits for one.").
 			lastKey(-2, 1).flags(command.NoScript).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("brpop", -3, 1, brpopCmd, bpopRefuse[list], "key [key ...] timeout", "Removes the last element of the first list that has any, or waits for one.").
+		blocking("brpop", -3, 1, brpopCmd, bpopNoOp[list], "key [key ...] timeout", "Removes the last element of the first list that has any, or waits for one.").
 			lastKey(-2, 1).flags(command.NoScript).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("blmove", 6, 1, blmoveCmd, blmoveRefuse, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list's end to another's, or waits for one.").
+		blocking("blmove", 6, 1, blmoveCmd, blmoveNoOp, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list's end to another's, or waits for one.").
 			lastKey(2, 1).flags(command.DenyOOM|command.NoScript).since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		blocking("brpoplpush", 4, 1, brpoplpushCmd, refuseMove, "source destination timeout", "Moves the last element of a list to the head of another, or waits for one.").
+		blocking("brpoplpush", 4, 1, brpoplpushCmd, listMoveNoOp, "source destination timeout", "Moves the last element of a list to the head of another, or waits for one.").
 			lastKey(2, 1).flags(command.DenyOOM|command.NoScript).since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		blocking("blmpop", -5, 0, blmpopCmd, bmpopRefuse[list]("LEFT", "RIGHT"), "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Removes elements from the first list that has any, or waits for one.").
+		blocking("blmpop", -5, 0, blmpopCmd, bmpopNoOp[list]("LEFT", "RIGHT"), "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Removes elements from the first list that has any, or waits for one.").
 			numKeys(2).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	),
 	group("sorted-set",
-		blocking("bzpopmin", -3, 1, bzpopminCmd, bpopRefuse[zset], "key [key ...] timeout", "Removes the member with the lowest score of the first sorted set that has any, or waits for one.").
+		blocking("bzpopmin", -3, 1, bzpopminCmd, bpopNoOp[zset], "key [key ...] timeout", "Removes the member with the lowest score of the first sorted set that has any, or waits for one.").
 			lastKey(-2, 1).flags(command.NoScript|command.Fast).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("bzpopmax", -3, 1, bzpopmaxCmd, bpopRefuse[zset], "key [key ...] timeout", "Removes the member with the highest score of the first sorted set that has any, or waits for one.").
+		blocking("bzpopmax", -3, 1, bzpopmaxCmd, bpopNoOp[zset], "key [key ...] timeout", "Removes the member with the highest score of the first sorted set that has any, or waits for one.").
 			lastKey(-2, 1).flags(command.NoScript|command.Fast).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("bzmpop", -5, 0, bzmpopCmd, bmpopRefuse[zset]("MIN", "MAX"), "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Removes members from the first sorted set that has any, or waits for one.").
+		blocking("bzmpop", -5, 0, bzmpopCmd, bmpopNoOp[zset]("MIN", "MAX"), "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Removes members from the first sorted set that has any, or waits for one.").
 			numKeys(2).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	)...,
 )
 
 // blocking declares a blocking command. f runs only if noOp does not reply to the call.
-func blocking(name string, arity, firstKey int, f func(*Tx, [][]byte) resp.Value, refuse func(*View, [][]byte) (resp.Value, bool), syntax, summary string) Command {
-	unlessRefused := func(t *Tx, args [][]byte) resp.Value {
-		if reply, ok := refuse(&t.View, args); ok {
+func blocking(name string, arity, firstKey int, f func(*Tx, [][]byte) resp.Value, noOp func(*View, [][]byte) (resp.Value, bool), syntax, summary string) Command {
+	unlessNoOp := func(t *Tx, args [][]byte) resp.Value {
+		if reply, ok := noOp(&t.View, args); ok {
 			return reply
 		}
 		return f(t, args)
 	}
-	return write(name, arity, firstKey, unlessRefused, syntax, summary).flags(command.Blocking).refuse(refuse)
+	return write(name, arity, firstKey, unlessNoOp, syntax, summary).flags(command.Blocking).noOp(noOp)
 }
 
 func blpopCmd(t *Tx, args [][]byte) resp.Value { return t.blockingPop(args, left) }
@@ -54,11 +54,11 @@ func (t *Tx) blockingPop(args [][]byte, at end) resp.Value {
 	return resp.List(resp.Str(string(key)), t.popElements(key, l, at, 1)[0])
 }
 
-func bpopRefuse[T object](v *View, args [][]byte) (resp.Value, bool) {
+func bpopNoOp[T object](v *View, args [][]byte) (resp.Value, bool) {
 	if _, fault := BlockTimeout(args); fault.IsError() {
 		return fault, true
 	}
-	return refusePop[T](v, args[1:len(args)-1])
+	return popNoOp[T](v, args[1:len(args)-1])
 }
 
 // firstExisting returns the first of keys that exists, and its value. If none exists, or the first existing key
@@ -77,27 +77,27 @@ func firstFilled[T object](v *View, keys [][]byte) (key []byte, obj T, fault res
 
 // popNoOp is the no-op fast path of commands that pop from the first existing key. ok is true if no key exists,
 // or if the first existing key has another type.
-func refusePop[T object](v *View, keys [][]byte) (reply resp.Value, ok bool) {
+func popNoOp[T object](v *View, keys [][]byte) (reply resp.Value, ok bool) {
 	key, _, fault := firstFilled[T](v, keys)
 	return fault, key == nil
 }
 
 func blmoveCmd(t *Tx, args [][]byte) resp.Value { return lmoveCmd(t, args[:5]) }
 
-func blmoveRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func blmoveNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	_, ok1 := parseEnd(args[3])
 	_, ok2 := parseEnd(args[4])
 	if !ok1 || !ok2 {
 		return resp.ErrSyntax, true
 	}
-	return refuseMove(v, args)
+	return listMoveNoOp(v, args)
 }
 
 func brpoplpushCmd(t *Tx, args [][]byte) resp.Value { return rpoplpushCmd(t, args[:3]) }
 
 // listMoveNoOp replies to BLMOVE or BRPOPLPUSH if the timeout is invalid, or if the source key is missing or
 // not a list.
-func refuseMove(v *View, args [][]byte) (resp.Value, bool) {
+func listMoveNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if _, fault := BlockTimeout(args); fault.IsError() {
 		return fault, true
 	}
@@ -112,13 +112,13 @@ func blmpopCmd(t *Tx, args [][]byte) resp.Value { return lmpopCmd(t, args[1:]) }
 func bzmpopCmd(t *Tx, args [][]byte) resp.Value { return zmpopCmd(t, args[1:]) }
 
 // bmpopNoOp returns the no-op fast path of BLMPOP or BZMPOP. ends are the command's two direction keywords.
-func bmpopRefuse[T object](ends ...string) func(v *View, args [][]byte) (resp.Value, bool) {
+func bmpopNoOp[T object](ends ...string) func(v *View, args [][]byte) (resp.Value, bool) {
 	return func(v *View, args [][]byte) (resp.Value, bool) {
 		keys, fault := parseBlockingPop(args, ends...)
 		if fault.IsError() {
 			return fault, true
 		}
-		return refusePop[T](v, keys)
+		return popNoOp[T](v, keys)
 	}
 }
 

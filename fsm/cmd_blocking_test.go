@@ -93,12 +93,12 @@ func TestCallsThatTakeNothingWriteNothing(t *testing.T) {
 		{"BZMPOP 0 1 x MAX", resp.NullArray},
 		{"BLPOP l x", resp.Err("ERR timeout is not a float or out of range")},
 	} {
-		reply, refused := r.m.Refuse(callOf(0, strings.Fields(tt.call)...))
+		reply, refused := r.m.NoOp(callOf(0, strings.Fields(tt.call)...))
 		if !refused || !equal(reply, tt.want) {
 			t.Errorf("%s: %s, refused %v", tt.call, show(reply), refused)
 		}
 	}
-	if _, refused := r.m.Refuse(callOf(0, "BLPOP", "x", "l", "0")); refused {
+	if _, refused := r.m.NoOp(callOf(0, "BLPOP", "x", "l", "0")); refused {
 		t.Error("a call that would be served is refused")
 	}
 }

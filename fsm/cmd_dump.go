@@ -16,7 +16,7 @@ var dumpCommands = group("generic",
 	read("dump", 2, 1, dumpCmd, "key", "What a key holds, in the form that RESTORE reads.").since("2.6.0").complexity("O(N)"),
 	write("restore", -4, 1, restoreCmd, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 		"Makes a key of what DUMP returned, here or in Redis 7.0.").
-		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").refuse(restoreRefuse).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
+		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").noOp(restoreNoOp).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
 )
 
 // DumpVersion is the format version of DUMP payloads: see docs/formats.md.
@@ -200,7 +200,7 @@ func checkBetween(arg []byte, greatest int64, text string) (fault resp.Value) {
 }
 
 func restoreCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := restoreRefuse(&t.View, args); ok {
+	if reply, ok := restoreNoOp(&t.View, args); ok {
 		return reply
 	}
 	ttl, _ := parseInt(args[2])
@@ -232,7 +232,7 @@ func restoreCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // restoreNoOp replies to a RESTORE that fails regardless of its payload.
-func restoreRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func restoreNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	o, fault := parseRestoreOptions(args[4:])
 	switch {
 	case fault.IsError():

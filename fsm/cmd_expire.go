@@ -10,13 +10,13 @@ import (
 
 var expireCommands = group("generic",
 	write("expire", -3, 1, expireCmd, "key seconds [NX|XX|GT|LT]", "Sets the time to live of a key in seconds.").
-		flags(command.Fast|command.Clock).since("1.0.0").refuse(expireRefuse).access("RW update").effect(expireEffect).complexity("O(1)"),
+		flags(command.Fast|command.Clock).since("1.0.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
 	write("pexpire", -3, 1, pexpireCmd, "key milliseconds [NX|XX|GT|LT]", "Sets the time to live of a key in milliseconds.").
-		flags(command.Fast|command.Clock).since("2.6.0").refuse(expireRefuse).access("RW update").effect(expireEffect).complexity("O(1)"),
+		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
 	write("expireat", -3, 1, expireatCmd, "key unix-time-seconds [NX|XX|GT|LT]", "Sets the unix time at which a key expires, in seconds.").
-		flags(command.Fast|command.Clock).since("1.2.0").refuse(expireRefuse).access("RW update").effect(expireEffect).complexity("O(1)"),
+		flags(command.Fast|command.Clock).since("1.2.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
 	write("pexpireat", -3, 1, pexpireatCmd, "key unix-time-milliseconds [NX|XX|GT|LT]", "Sets the unix time at which a key expires, in milliseconds.").
-		flags(command.Fast|command.Clock).since("2.6.0").refuse(expireRefuse).access("RW update").effect(expireEffect).complexity("O(1)"),
+		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
 	read("ttl", 2, 1, ttlCmd, "key", "The time to live of a key in seconds; -1 for ever, -2 no such key.").
 		flags(command.Fast|command.Clock).since("1.0.0").complexity("O(1)"),
 	read("pttl", 2, 1, pttlCmd, "key", "The time to live of a key in milliseconds; -1 for ever, -2 no such key.").
@@ -88,8 +88,8 @@ func (t *Tx) expire(x expiry, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-// expireRefuse replies to EXPIRE and similar commands if the key does not exist.
-func expireRefuse(v *View, args [][]byte) (resp.Value, bool) {
+// expireNoOp replies to EXPIRE and similar commands if the key does not exist.
+func expireNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), len(args) == 3 && v.find(args[1]) == nil && validInt(args[2])
 }
 

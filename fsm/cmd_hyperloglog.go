@@ -10,13 +10,13 @@ import (
 
 var hyperloglogCommands = recent(group("hyperloglog",
 	write("pfadd", -2, 1, pfaddCmd, "key [element [element ...]]", "Adds elements to a HyperLogLog: 1 if that has changed it.").
-		flags(command.DenyOOM|command.Fast).since("2.8.9").refuse(pfaddRefuse).access("RW insert").complexity("O(M)"),
+		flags(command.DenyOOM|command.Fast).since("2.8.9").noOp(pfaddNoOp).access("RW insert").complexity("O(M)"),
 	read("pfcount", -2, 1, pfcountCmd, "key [key ...]", "About how many different elements one or more HyperLogLogs have together.").
 		lastKey(-1, 1).since("2.8.9").access("RW access").complexity("O(M)"),
 	write("pfmerge", -2, 1, pfmergeCmd, "destkey [sourcekey [sourcekey ...]]", "Adds all elements of HyperLogLogs to another one.").
 		lastKey(-1, 1).flags(command.DenyOOM).since("2.8.9").access("RW access insert", "RO access").complexity("O(M)"),
 	write("pfdebug", 3, 2, pfdebugCmd, "GETREG|DECODE|ENCODING|TODENSE key", "Shows how a HyperLogLog is stored, or stores it in the dense form.").
-		flags(command.DenyOOM|command.Admin).since("2.8.9").refuse(pfdebugRefuse).access("RW access").complexity("O(1)"),
+		flags(command.DenyOOM|command.Admin).since("2.8.9").noOp(pfdebugNoOp).access("RW access").complexity("O(1)"),
 	read("pfselftest", 1, 0, pfselftestCmd, "", "Checks that estimates are as good as they should be.").
 		flags(command.Admin|command.HideAccess).audit(command.AuditNever).since("2.8.9").complexity("O(1)"),
 ))
@@ -71,9 +71,9 @@ func editSketch(s hyperloglog.Sketch) hyperloglog.Sketch {
 	return slices.Clone(s)
 }
 
-// pfaddRefuse replies to a PFADD of elements that change no register, which is the usual case for elements
+// pfaddNoOp replies to a PFADD of elements that change no register, which is the usual case for elements
 // that were added before.
-func pfaddRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func pfaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	s, fault := getSketch(v, args[1])
 	switch {
 	case fault.IsError():
@@ -151,7 +151,7 @@ func pfmergeCmd(t *Tx, args [][]byte) resp.Value {
 // pfdebugCmd handles the PFDEBUG calls that convert a HyperLogLog to the dense encoding. pfdebugNoOp handles
 // all others.
 func pfdebugCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := pfdebugRefuse(&t.View, args); ok {
+	if reply, ok := pfdebugNoOp(&t.View, args); ok {
 		return reply
 	}
 	s, _ := getSketch(&t.View, args[2])
@@ -167,7 +167,7 @@ func pfdebugCmd(t *Tx, args [][]byte) resp.Value {
 
 // pfdebugNoOp replies to a PFDEBUG that leaves the value unchanged. As in Redis, GETREG converts a sparse value
 // to dense.
-func pfdebugRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func pfdebugNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	s, fault := getSketch(v, args[2])
 	switch op := args[1]; {
 	case fault.IsError():

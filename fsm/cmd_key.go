@@ -9,9 +9,9 @@ import (
 
 var keyCommands = group("generic",
 	write("del", -2, 1, delCmd, "key [key ...]", "Deletes keys; how many were there.").
-		lastKey(-1, 1).scatter(command.SplitKeys).since("1.0.0").refuse(delRefuse).access("RM delete").complexity("O(M)"),
+		lastKey(-1, 1).scatter(command.SplitKeys).since("1.0.0").noOp(delNoOp).access("RM delete").complexity("O(M)"),
 	write("unlink", -2, 1, delCmd, "key [key ...]", "Deletes keys; how many were there.").
-		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("4.0.0").refuse(delRefuse).access("RM delete").complexity("O(M)"),
+		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("4.0.0").noOp(delNoOp).access("RM delete").complexity("O(M)"),
 	read("exists", -2, 1, existsCmd, "key [key ...]", "How many of the keys are there.").
 		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("1.0.0").access("RO").complexity("O(M)"),
 	read("touch", -2, 1, existsCmd, "key [key ...]", "How many of the keys are there.").
@@ -51,8 +51,8 @@ func delCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
-// delRefuse replies to a DEL if none of the keys exist.
-func delRefuse(v *View, args [][]byte) (resp.Value, bool) {
+// delNoOp replies to a DEL if none of the keys exist.
+func delNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	for _, key := range args[1:] {
 		if v.find(key) != nil {
 			return resp.Value{}, false

@@ -9,7 +9,7 @@ import (
 
 var streamCommands = recent(group("stream",
 	write("xadd", -5, 1, xaddCmd, "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Adds an entry to a stream; its id.").
-		flags(command.DenyOOM|command.Fast).since("5.0.0").access("RW update").refuse(xaddRefuse).effect(xaddEffect).complexity("O(1)"),
+		flags(command.DenyOOM|command.Fast).since("5.0.0").access("RW update").noOp(xaddNoOp).effect(xaddEffect).complexity("O(1)"),
 	read("xlen", 2, 1, with(xlenCmd), "key", "The number of entries of a stream, 0 if there is none.").
 		flags(command.Fast).since("5.0.0").access("RO").complexity("O(1)"),
 	read("xrange", -4, 1, xrangeCmd, "key start end [COUNT count]", "The entries between two ids.").since("5.0.0").complexity("O(M)"),
@@ -23,11 +23,11 @@ var streamCommands = recent(group("stream",
 
 	blockingRead(xread, -4, xreadCmd, "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "The entries after an id of each stream, or waits for one.").
 		since("5.0.0").complexity("O(M)"),
-	blocking(xreadgroup, -7, 0, xreadgroupCmd, xreadgroupRefuse, "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
+	blocking(xreadgroup, -7, 0, xreadgroupCmd, xreadgroupNoOp, "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
 		"Returns entries that no consumer of the group has got, or waits for one.").
 		keyword("STREAMS", 4).access("RO access").since("5.0.0").complexity("O(M)"),
 	write("xack", -4, 1, xackCmd, "key group id [id ...]", "Removes entries from the pending ones of a group; how many were there.").
-		flags(command.Fast).since("5.0.0").access("RW update").refuse(xackRefuse).complexity("O(M)"),
+		flags(command.Fast).since("5.0.0").access("RW update").noOp(xackNoOp).complexity("O(M)"),
 	read("xpending", -3, 1, xpendingCmd, "key group [[IDLE min-idle-time] start end count [consumer]]", "The entries that consumers have got and not acknowledged.").
 		flags(command.Clock).since("5.0.0").complexity("O(N)"),
 	write("xclaim", -6, 1, xclaimCmd, "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",

@@ -219,7 +219,7 @@ func xaddCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // xaddNoOp replies to an XADD on a missing key, if the call is invalid or has NOMKSTREAM.
-func xaddRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func xaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	if v.find(args[1]) != nil {
 		return reply, false
 	}

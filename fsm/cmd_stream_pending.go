@@ -207,7 +207,7 @@ func firstFrom[T any](tree *btree.BTreeG[T], pivot T) (first T, found bool) {
 func (p pendingEntry) idle(now int64) int64 { return max(now-p.at, 0) }
 
 func xackCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := xackRefuse(&t.View, args); ok {
+	if reply, ok := xackNoOp(&t.View, args); ok {
 		return reply
 	}
 	s, _ := get[stream](&t.View, args[1])
@@ -222,8 +222,8 @@ func xackCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
-// xackRefuse replies to an XACK of entries that are not pending.
-func xackRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+// xackNoOp replies to an XACK of entries that are not pending.
+func xackNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	s, ok := get[stream](v, args[1])
 	if !ok {
 		return resp.ErrWrongType, true

@@ -218,8 +218,8 @@ func (v *View) groupReads(r *streamRead) (list []groupRead, fault resp.Value) {
 	return list, fault
 }
 
-// xreadgroupRefuse replies to an XREADGROUP that fails, or finds nothing new.
-func xreadgroupRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+// xreadgroupNoOp replies to an XREADGROUP that fails, or finds nothing new.
+func xreadgroupNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	r, fault := parseStreamRead(args)
 	if fault.IsError() {
 		return fault, true

@@ -10,9 +10,9 @@ var stringCommands = group("string",
 		flags(command.Fast).since("1.0.0").complexity("O(1)"),
 	write("set", -3, 1, setCmd, "key value [NX|XX|IFEQ comparison-value] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
 		"Sets the string under a key, whatever it held.").
-		flags(command.DenyOOM).since("1.0.0").refuse(setRefuse).signed(setSigned).accessBy(setAccess).complexity("O(1)"),
+		flags(command.DenyOOM).since("1.0.0").noOp(setNoOp).signed(setSigned).accessBy(setAccess).complexity("O(1)"),
 	write("setnx", 3, 1, setnxCmd, "key value", "Sets a string if there is no such key.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").refuse(setnxRefuse).signed(alwaysSigned).access("OW insert").complexity("O(1)"),
+		flags(command.DenyOOM|command.Fast).since("1.0.0").noOp(setnxNoOp).signed(alwaysSigned).access("OW insert").complexity("O(1)"),
 	write("setex", 4, 1, setexCmd, "key seconds value", "Sets a string with a time to live in seconds.").
 		flags(command.DenyOOM).since("2.0.0").access("OW update").complexity("O(1)"),
 	write("psetex", 4, 1, psetexCmd, "key milliseconds value", "Sets a string with a time to live in milliseconds.").
@@ -139,8 +139,8 @@ func setCmd(t *Tx, args [][]byte) resp.Value {
 	return reply
 }
 
-// setRefuse replies to a SET NX on an existing key, and to a SET IFEQ on a key with another value.
-func setRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+// setNoOp replies to a SET NX on an existing key, and to a SET IFEQ on a key with another value.
+func setNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	if len(args) == 3 {
 		return reply, false
 	}
@@ -158,14 +158,14 @@ func setRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 }
 
 func setnxCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := setnxRefuse(&t.View, args); ok {
+	if reply, ok := setnxNoOp(&t.View, args); ok {
 		return reply
 	}
 	t.setPlainLock(args[1], string(args[2]), 0)
 	return resp.Int(1)
 }
 
-func setnxRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func setnxNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), v.find(args[1]) != nil
 }
 

@@ -8,20 +8,20 @@ import (
 // Compare-and-delete commands from newer Redis and Valkey versions, which release a lock without a script.
 var compareCommands = group("string",
 	write("delex", -2, 1, delexCmd, "key [IFEQ value|IFNE value]", "Deletes a key if its string is, or is not, the given one.").
-		flags(command.Fast).since("8.4.0").refuse(delexRefuse).complexity("O(1)"),
+		flags(command.Fast).since("8.4.0").noOp(delexNoOp).complexity("O(1)"),
 	write("delifeq", 3, 1, delifeqCmd, "key value", "Deletes a key if its string is the given one: Valkey's name for DELEX with IFEQ.").
-		flags(command.Fast).refuse(delifeqRefuse).complexity("O(1)"),
+		flags(command.Fast).noOp(delifeqNoOp).complexity("O(1)"),
 )
 
 // delexCmd implements DELEX. delexNoOp evaluates the condition.
 func delexCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := delexRefuse(&t.View, args); ok {
+	if reply, ok := delexNoOp(&t.View, args); ok {
 		return reply
 	}
 	return resp.Flag(t.delete(args[1]))
 }
 
-func delexRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func delexNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	if len(args) != 2 && len(args) != 4 {
 		return resp.ErrArity("delex"), true
 	}
@@ -50,13 +50,13 @@ func delexRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
 }
 
 func delifeqCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := delifeqRefuse(&t.View, args); ok {
+	if reply, ok := delifeqNoOp(&t.View, args); ok {
 		return reply
 	}
 	return resp.Flag(t.delete(args[1]))
 }
 
-func delifeqRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func delifeqNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	s, found, ok := getString(v, args[1])
 	if !ok {
 		return resp.ErrWrongType, true

@@ -68,7 +68,7 @@ func TestConditionsThatDoNotHoldWriteNothing(t *testing.T) {
 	r := newRig(t)
 	r.do("SET", "k", "v")
 	for _, call := range []string{"SET k w IFEQ x", "SET nosuch w IFEQ x", "SET nosuch w XX", "DELEX k IFEQ x", "DELEX k IFNE v", "DELIFEQ k x", "DELIFEQ nosuch x"} {
-		if _, refused := r.m.Refuse(callOf(0, strings.Fields(call)...)); !refused {
+		if _, refused := r.m.NoOp(callOf(0, strings.Fields(call)...)); !refused {
 			t.Errorf("%s would write to the log", call)
 		}
 	}

@@ -19,7 +19,7 @@ type Command struct {
 	Write func(t *Tx, args [][]byte) resp.Value
 	// NoOp, if not nil, is the fast path for a write that would change nothing, such as SET NX on an existing
 	// key. The leader sends its reply without a log entry. ok is false if the command would change the state.
-	Refuse func(v *View, args [][]byte) (reply resp.Value, ok bool)
+	NoOp func(v *View, args [][]byte) (reply resp.Value, ok bool)
 	// Grows, which may be nil, reports whether a write command without the flag DenyOOM would make the state
 	// larger.
 	Grows func(v *View, args [][]byte) bool
@@ -225,7 +225,7 @@ func (c Command) showsOwners() Command { c.ShowsOwners = true; return c }
 
 func (c Command) since(version string) Command { c.Since = version; return c }
 
-func (c Command) refuse(f func(*View, [][]byte) (resp.Value, bool)) Command { c.Refuse = f; return c }
+func (c Command) noOp(f func(*View, [][]byte) (resp.Value, bool)) Command { c.NoOp = f; return c }
 
 func (c Command) effect(f func([][]byte, resp.Value) [][]byte) Command { c.Effect = f; return c }
 

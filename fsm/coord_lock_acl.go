@@ -160,28 +160,28 @@ func (v *View) withoutValue(key []byte, h *holder) *holder {
 }
 
 func revokeCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := revokeRefuse(&t.View, args); ok {
+	if reply, ok := revokeNoOp(&t.View, args); ok {
 		return reply
 	}
 	return t.force(args, t.plainString(args[1]) == nil)
 }
 
-func revokeRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func revokeNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if v.isData(args[1]) {
 		return errNoLock, true
 	}
-	return forceRefuse(v, args)
+	return forceNoOp(v, args)
 }
 
 func extendCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := extendRefuse(&t.View, args); ok {
+	if reply, ok := extendNoOp(&t.View, args); ok {
 		return reply
 	}
 	return renewCmd(t, args)
 }
 
-func extendRefuse(v *View, args [][]byte) (resp.Value, bool) {
-	if reply, ok := renewRefuse(v, args); ok {
+func extendNoOp(v *View, args [][]byte) (resp.Value, bool) {
+	if reply, ok := renewNoOp(v, args); ok {
 		return reply, true
 	}
 	return resp.Int(0), v.plainString(args[1]) != nil
@@ -204,11 +204,11 @@ func unlockCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Null
 }
 
-func unlockRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func unlockNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if args = v.withoutData(args); v.isData(args[1]) {
 		return resp.Null, len(args) == 3
 	}
-	return releaseRefuse(v, args)
+	return releaseNoOp(v, args)
 }
 
 // maxOwner is the limit for the name of an owner or a process, in bytes.

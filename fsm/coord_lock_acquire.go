@@ -276,7 +276,7 @@ func claimCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // claimNoOp replies to a claim that is invalid or cannot be granted.
-func claimRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func claimNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	q, fault := parseClaim(args, longestTTL(v))
 	if fault.IsError() {
 		return fault, true

@@ -13,16 +13,16 @@ import (
 var lockCommands = group("lock",
 	write(lockAcquire, -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
 		"Takes a lock for an owner, or waits for it: the fencing token, the time for which the owner holds the lock, and how often it has to release it; nil if another owner holds it.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
 	write(lockMulti, -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
 		"Takes all of several locks, or none. The reply is that of LOCK.ACQUIRE, with one fencing token for all of them.").
-		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(M*log(N))"),
+		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(M*log(N))"),
 	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps a lock from now on: 1, or 0 if the lock was lost.").
-		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).strict(strictRenew).complexity("O(log(N))"),
+		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).complexity("O(log(N))"),
 	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases a lock, and others with the same token: how often the first one still has to be released, nil if it was lost.").
-		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).refuse(releaseRefuse).strict(strictRelease).complexity("O(log(N))"),
+		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).noOp(releaseNoOp).strict(strictRelease).complexity("O(log(N))"),
 	write(lockUnlock, -3, 1, unlockCmd, "key token [key ...]", "The form that LOCK.RELEASE and SEM.RELEASE have in the log if the user may not read the key: it deletes no data.").
-		flags(command.Internal).moreKeys(releaseKeys).refuse(unlockRefuse),
+		flags(command.Internal).moreKeys(releaseKeys).noOp(unlockNoOp),
 	write("lock.undo", -3, 1, undoCmd, "key token [key ...]", "Undoes a grant whose client had disconnected before the reply, unless another call of the same owner has got the same grant.").
 		flags(command.Internal).moreKeys(releaseKeys),
 	read("lock.check", 3, 1, checkCmd, "key token", "Whether the lock is held with a token.").
@@ -33,11 +33,11 @@ var lockCommands = group("lock",
 		"Some locks and semaphores, and the cursor for the next call.").
 		flags(command.NoScript|command.Clock|command.NeedsEveryKey).scatter(command.AllGroups).join(command.Pages).showsOwners().complexity("O(M) a call, O(N) in all"),
 	write("lock.force", -3, 1, forceCmd, "key token [REASON text]", "Takes a lock from the holder with a token, and keeps a record of that.").
-		flags(command.NoScript|command.Admin).refuse(forceRefuse).signed(alwaysSigned).strict(strictForce).tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
+		flags(command.NoScript|command.Admin).noOp(forceNoOp).signed(alwaysSigned).strict(strictForce).tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
 	write(lockRevoke, -3, 1, revokeCmd, "key token [REASON text]", "The form that LOCK.FORCE has in the log: it refuses an ordinary string, and records no value.").
-		flags(command.Internal).refuse(revokeRefuse).signed(alwaysSigned),
+		flags(command.Internal).noOp(revokeNoOp).signed(alwaysSigned),
 	write(lockExtend, 4, 1, extendCmd, "key token milliseconds", "The form that LOCK.RENEW and SEM.RENEW have in the log if the user may not read the key: it renews only a native lock.").
-		flags(command.Internal|command.Clock).refuse(extendRefuse),
+		flags(command.Internal|command.Clock).noOp(extendNoOp),
 	read("lock.audit", -1, 0, lockAuditCmd, "[COUNT count]", "The locks that LOCK.FORCE has taken away, the latest first.").
 		flags(command.NoScript|command.Admin|command.NeedsEveryKey).audit(command.AuditNever).showsOwners().scatter(command.AllGroups).complexity("O(M)"),
 )
@@ -48,11 +48,11 @@ const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [MET
 var semCommands = group("lock",
 	write(semAcquire, -4, 1, claimCmd, "key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
 		"Takes permits of a semaphore, or waits for them: the fencing token, the time for which the owner holds them, and how many it holds; nil if there are not enough.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).refuse(claimRefuse).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
 	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps permits from now on: 1, or 0 if they were lost.").
-		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).refuse(renewRefuse).strict(strictRenew).complexity("O(log(N))"),
+		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).complexity("O(log(N))"),
 	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token: 0, or nil if they were lost.").
-		flags(command.Fast|command.NoScript|command.LostIsNil).refuse(releaseRefuse).strict(strictRelease).complexity("O(log(N))"),
+		flags(command.Fast|command.NoScript|command.LostIsNil).noOp(releaseNoOp).strict(strictRelease).complexity("O(log(N))"),
 	read("sem.check", 3, 1, checkCmd, "key token", "Whether permits are held with a token.").
 		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
 	write("sem.limit", 3, 1, semLimitCmd, "key limit", "Sets the number of permits for good. 0 deletes the semaphore when nobody holds it.").
@@ -86,7 +86,7 @@ func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, h *holder,
 }
 
 func renewCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := renewRefuse(&t.View, args); ok {
+	if reply, ok := renewNoOp(&t.View, args); ok {
 		return reply
 	}
 	key := args[1]
@@ -98,7 +98,7 @@ func renewCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-func renewRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func renewNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if _, fault := parseLockTTL(args[3], longestTTL(v), false); fault.IsError() {
 		return fault, true
 	}
@@ -161,7 +161,7 @@ func (t *Tx) release(key, token []byte) resp.Value {
 	return resp.Int(0)
 }
 
-func releaseRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func releaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	none := resp.Null
 	for i, key := range slices.Concat(args[1:2], releaseKeys(args)) {
 		_, h, reply := findHolder(v, key, args[2], resp.Null)
@@ -195,7 +195,7 @@ func forceReason(args [][]byte) (reason string, fault resp.Value) {
 }
 
 func forceCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := forceRefuse(&t.View, args); ok {
+	if reply, ok := forceNoOp(&t.View, args); ok {
 		return reply
 	}
 	return t.force(args, true)
@@ -218,7 +218,7 @@ func (t *Tx) force(args [][]byte, withOwner bool) resp.Value {
 	return resp.Int(1)
 }
 
-func forceRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func forceNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if _, fault := forceReason(args); fault.IsError() {
 		return fault, true
 	}

@@ -18,23 +18,23 @@ const refAcquire = "ref.acquire"
 var refCommands = group("reference",
 	write(refAcquire, -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Takes a reference to a resource: how many there are, and the number of their generation.").
-		flags(command.DenyOOM|command.NoScript|command.SessionAware).moreKeys(refKeys).refuse(refAcquireRefuse).signed(alwaysSigned).tooLong(processTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.SessionAware).moreKeys(refKeys).noOp(refAcquireNoOp).signed(alwaysSigned).tooLong(processTooLong).complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Says that a process still has its reference, and that it has modified the resource: the count, how often it was modified, and the generation; nil if it has none.").
-		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).refuse(refTouchRefuse).complexity("O(log(N))"),
+		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).noOp(refTouchNoOp).complexity("O(log(N))"),
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Drops a reference: the count, whether it was the last of its generation, how often the resource was modified, the generation, and for the last one, with a session, the token and the payload of the completion; nil if there was none.").
-		flags(command.NoScript).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
+		flags(command.NoScript).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysSigned).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
 	write("ref.defer", 3, 1, refDeferCmd, "resource process", "The form that REF.RELEASE with DEFER has in the log.").
-		flags(command.Internal).moreKeys(refKeys).refuse(refReleaseRefuse).signed(alwaysSigned),
+		flags(command.Internal).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysSigned),
 	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE]",
 		"Replaces the payload if it has this digest, and drops the reference, exactly once: merged and the reply of REF.RELEASE; changed, the payload and its type; or noref.").
-		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).refuse(refMergeRefuse).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
+		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
 	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Gets the oldest completion that no process executes, or waits for one: how often the resource was modified, the generation, the token and the payload.").
-		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).refuse(refWaitLastRefuse).signed(alwaysSigned).tooLong(processTooLong).complexity("O(C)"),
+		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysSigned).tooLong(processTooLong).complexity("O(C)"),
 	write("ref.done", 3, 1, refDoneCmd, "resource token", "Ends a completion: 1, or 0 if another process has it by now.").
-		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).refuse(refDoneRefuse).complexity("O(C)"),
+		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).noOp(refDoneNoOp).complexity("O(C)"),
 	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Leaves a completion to another process.").
 		flags(command.NoScript).moreKeys(refKeys).complexity("O(1)"),
 	write("ref.undo", 3, 1, refUndoCmd, "resource token", "Undoes the election of an executor that had disconnected before the reply, unless another call of the same process has got the same reply.").
@@ -68,7 +68,7 @@ func refSession(args [][]byte) (id string, fault resp.Value) {
 }
 
 func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refAcquireRefuse(&t.View, args); refused {
+	if refusal, refused := refAcquireNoOp(&t.View, args); refused {
 		return refusal
 	}
 	// A delayed duplicate must not recreate a reference that REF.MERGE has consumed. The check is not in
@@ -84,7 +84,7 @@ func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(resp.Int(count), resp.Int64(int64(generation)))
 }
 
-func refAcquireRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func refAcquireNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	session, fault := refSession(args)
 	switch {
 	case fault.IsError():
@@ -115,7 +115,7 @@ func (v *View) references(r resource, process []byte) (h hash, generation uint64
 }
 
 func refTouchCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refTouchRefuse(&t.View, args); refused {
+	if refusal, refused := refTouchNoOp(&t.View, args); refused {
 		return refusal
 	}
 	r := resource(args[1])
@@ -129,7 +129,7 @@ func refTouchCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(resp.Int(h.len()), resp.Int64(t.counter(r.timesModified())), resp.Int64(int64(generation)))
 }
 
-func refTouchRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func refTouchNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if len(args) > 4 || len(args) == 4 && !is(args[3], "MODIFIED") {
 		return resp.ErrSyntax, true
 	}
@@ -166,7 +166,7 @@ func refReleaseRewrite(args [][]byte) [][]byte {
 }
 
 func refDeferCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refReleaseRefuse(&t.View, args); refused {
+	if refusal, refused := refReleaseNoOp(&t.View, args); refused {
 		return refusal
 	}
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer)
@@ -174,7 +174,7 @@ func refDeferCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refReleaseRefuse(&t.View, args); refused {
+	if refusal, refused := refReleaseNoOp(&t.View, args); refused {
 		return refusal
 	}
 	how, _ := parseReleaseMode(args)
@@ -210,7 +210,7 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 
 // refReleaseNoOp replies to a process that has no reference, usually with nil. If the process ended a
 // generation whose completion is still pending, it gets its original reply again, in case that was lost.
-func refReleaseRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func refReleaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if _, ok := parseReleaseMode(args); !ok {
 		return resp.ErrSyntax, true
 	}
@@ -309,7 +309,7 @@ func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(resp.Int64(c.modifications), resp.Int64(int64(c.generation)), resp.Int64(int64(token)), c.payload)
 }
 
-func refWaitLastRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func refWaitLastNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	q, fault := parseLastClaim(args)
 	if fault.IsError() {
 		return fault, true
@@ -318,7 +318,7 @@ func refWaitLastRefuse(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 func refDoneCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refDoneRefuse(&t.View, args); refused {
+	if refusal, refused := refDoneNoOp(&t.View, args); refused {
 		return refusal
 	}
 	r := resource(args[1])
@@ -330,7 +330,7 @@ func refDoneCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-func refDoneRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func refDoneNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	token, fault := parseToken(args[2])
 	if fault.IsError() {
 		return fault, true

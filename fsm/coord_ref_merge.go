@@ -91,7 +91,7 @@ func changedReply(payload resp.Value, recordType string) resp.Value {
 	return resp.List(resp.Str("changed"), payload, resp.Str(recordType))
 }
 
-func refMergeRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func refMergeNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	q, errReply := parseMerge(args)
 	if errReply.IsError() {
 		return errReply, true
@@ -100,7 +100,7 @@ func refMergeRefuse(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 func refMergeCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refMergeRefuse(&t.View, args); refused {
+	if refusal, refused := refMergeNoOp(&t.View, args); refused {
 		return refusal
 	}
 	q, _ := parseMerge(args)

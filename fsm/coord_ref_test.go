@@ -66,7 +66,7 @@ func TestMergeSwapsThePayloadAndReleases(t *testing.T) {
 	wantReply(t, r.do("REF.PENDING"), resp.List())
 
 	for _, digest := range []string{"", digestOf("0")} {
-		if _, noEntry := r.m.Refuse(callOf(0, "REF.MERGE", "doc", "b", digest, "2")); !noEntry {
+		if _, noEntry := r.m.NoOp(callOf(0, "REF.MERGE", "doc", "b", digest, "2")); !noEntry {
 			t.Errorf("a merge with the wrong digest %q needs a log entry", digest)
 		}
 		wantReply(t, r.do("REF.MERGE", "doc", "b", digest, "2"), changedReply(resp.Str("1"), "sum"))

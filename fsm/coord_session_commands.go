@@ -14,13 +14,13 @@ var sessionCommands = group("session",
 	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session; with born, a part of the session with that number. With limit, an older part ends as by SESSION.STOP. Replies OK, 0 if the session was already open, or nil while an ended session with the id has grants.").
 		flags(command.Internal).grows(sessionPutGrows),
 	write("session.part", -3, 0, sessionPartCmd, "id group [born]", "Registers a part of a session in another group; with born, the number of the session, marks that part as open.").
-		flags(command.Internal).refuse(sessionPartRefuse),
+		flags(command.Internal).noOp(sessionPartNoOp),
 	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
-		flags(command.Internal).refuse(sessionBindRefuse),
+		flags(command.Internal).noOp(sessionBindNoOp),
 	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]", "Ends a session, uncleanly if the reason is not empty. With bound, only if the session is still bound to that connection. Replies with the groups of its parts, or 0 if it has not ended the session.").
-		flags(command.Internal).refuse(sessionEndRefuse).wakes(command.SessionWaiters),
+		flags(command.Internal).noOp(sessionEndNoOp).wakes(command.SessionWaiters),
 	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]", "Ends a session like SESSION.END, but releases grants only until the entry has released limit. Replies whether it has ended the session, whether grants are left, and with the groups of its parts.").
-		flags(command.Internal).refuse(sessionStopRefuse).wakes(command.SessionWaiters),
+		flags(command.Internal).noOp(sessionStopNoOp).wakes(command.SessionWaiters),
 	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit", "Releases further grants of an ended session, until the entry has released limit. Replies whether grants are left.").
 		flags(command.Internal).wakes(command.SessionWaiters),
 	read("session.draining", 2, 0, sessionDrainingCmd, "id", "Whether an ended session has grants left.").
@@ -101,7 +101,7 @@ const partOpenTimeout = 30_000
 // open, nil if another node is opening it, and otherwise with the data needed to open it. After opening it, the
 // node confirms by calling again with the session's incarnation as a third argument.
 func sessionPartCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := sessionPartRefuse(&t.View, args); ok {
+	if reply, ok := sessionPartNoOp(&t.View, args); ok {
 		return reply
 	}
 	s := *t.session(string(args[1]))
@@ -119,7 +119,7 @@ func sessionPartCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(resp.Int64(s.ttl), resp.Str(s.name), resp.Str(s.meta), resp.Str(s.client), resp.Int64(s.born))
 }
 
-func sessionPartRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func sessionPartNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil || len(args) > 3 && string(args[3]) != strconv.FormatInt(s.born, 10) {
 		return ErrNoSession, true
@@ -140,7 +140,7 @@ func (s *sessionState) part(group string) int {
 }
 
 func sessionBindCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := sessionBindRefuse(&t.View, args); ok {
+	if reply, ok := sessionBindNoOp(&t.View, args); ok {
 		return reply
 	}
 	s := *t.session(string(args[1]))
@@ -150,7 +150,7 @@ func sessionBindCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // sessionBindNoOp replies if the session is unknown, or already bound to the connection.
-func sessionBindRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func sessionBindNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil {
 		return ErrNoSession, true
@@ -159,7 +159,7 @@ func sessionBindRefuse(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 func sessionEndCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := sessionEndRefuse(&t.View, args); ok {
+	if reply, ok := sessionEndNoOp(&t.View, args); ok {
 		return reply
 	}
 	s := *t.session(string(args[1]))
@@ -174,13 +174,13 @@ func (s *sessionState) appendPartGroups(list []resp.Value) []resp.Value {
 	return list
 }
 
-func sessionEndRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func sessionEndNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	return resp.Int(0), s == nil || len(args) > 3 && s.bound != string(args[3])
 }
 
 func sessionStopCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := sessionStopRefuse(&t.View, args); ok {
+	if reply, ok := sessionStopNoOp(&t.View, args); ok {
 		return reply
 	}
 	s := *t.session(string(args[1]))
@@ -189,7 +189,7 @@ func sessionStopCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(s.appendPartGroups([]resp.Value{resp.Int(1), resp.Flag(left)})...)
 }
 
-func sessionStopRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func sessionStopNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if _, ok := parseCount(args[3]); !ok {
 		return resp.ErrSyntax, true
 	}

@@ -143,7 +143,7 @@ func TestReplicasThatAppliedTheSameAreEqual(t *testing.T) {
 				outA, outB := applyBytes(t, a, entry), applyBytes(t, b, entry)
 				// Reads that are not in the log must not change the state.
 				b.Read(callOf(0, "SRANDMEMBER", "a"))
-				b.Refuse(callOf(0, "SET", "a", "v", "NX"))
+				b.NoOp(callOf(0, "SET", "a", "v", "NX"))
 				for j := range outA {
 					if outA[j].Status != outB[j].Status || !equal(resp.List(outA[j].Replies...), resp.List(outB[j].Replies...)) {
 						t.Fatalf("entry %d request %d: %v and %v", i, j, outA[j], outB[j])

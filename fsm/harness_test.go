@@ -87,7 +87,7 @@ func (r *rig) call(c command.Call) resp.Value {
 	case cmd.Read != nil:
 		return r.m.Read(c)
 	}
-	refused, ok := r.m.Refuse(c)
+	refused, ok := r.m.NoOp(c)
 	before := r.m.version
 	reply := r.run(c)[0]
 	if ok && (!equal(refused, reply) || r.m.version != before) {

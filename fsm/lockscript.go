@@ -46,9 +46,9 @@ func (s *lockScript) run(t *Tx, keys, argv [][]byte) resp.Value {
 	return s.f(&scriptRun{View: &t.View, tx: t, script: s, keys: keys, argv: argv})
 }
 
-// refuse tries the script without changing anything, and returns its reply. ok is true if the script would
+// noOp tries the script without changing anything, and returns its reply. ok is true if the script would
 // change nothing. Then the call needs no log entry.
-func (s *lockScript) refuse(v *View, keys, argv [][]byte) (reply resp.Value, ok bool) {
+func (s *lockScript) noOp(v *View, keys, argv [][]byte) (reply resp.Value, ok bool) {
 	r := &scriptRun{View: v, script: s, keys: keys, argv: argv}
 	reply = s.f(r)
 	return reply, !r.changes || reply.IsError()

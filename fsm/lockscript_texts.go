@@ -20,7 +20,7 @@ func (m *Machine) TryLockScript(c command.Call) (reply resp.Value, changes bool)
 	if fault.IsError() {
 		return fault, false
 	}
-	reply, refused := lockScripts[shaOf(c.Args[1])].refuse(&View{m: m, db: c.DB}, keys, argv)
+	reply, refused := lockScripts[shaOf(c.Args[1])].noOp(&View{m: m, db: c.DB}, keys, argv)
 	return reply, !refused
 }
 

@@ -214,7 +214,7 @@ func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
 // NoOp is the fast path for calls that would not change the current state: reads, and writes such as SET NX on
 // an existing key. It returns the call's reply, or ok == false if the call must go through the log. It must not
 // run concurrently with Apply.
-func (m *Machine) Refuse(c command.Call) (reply resp.Value, ok bool) {
+func (m *Machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	cmd := m.cfg.Table.Lookup(c.Args)
 	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.lacks(cmd, c.Args) {
 		return reply, false
@@ -227,8 +227,8 @@ func (m *Machine) Refuse(c command.Call) (reply resp.Value, ok bool) {
 		return ErrRestoring, true
 	case cmd.Read != nil:
 		return cmd.Read(v, c.Args), true
-	case cmd.Refuse != nil:
-		return cmd.Refuse(v, c.Args)
+	case cmd.NoOp != nil:
+		return cmd.NoOp(v, c.Args)
 	}
 	return reply, false
 }

@@ -241,6 +241,6 @@ func readBeside(m *Machine, i int) {
 		callOf(i%3, "SRANDMEMBER", "a"), callOf(i%3, "RANDOMKEY"), callOf(0, "SET", "b", fmt.Sprint(i), "NX"), callOf(i%3, "HGETALL", "c"),
 	} {
 		m.Read(c)
-		m.Refuse(c)
+		m.NoOp(c)
 	}
 }

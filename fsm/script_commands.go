@@ -11,10 +11,10 @@ import (
 
 var scriptCommands = group("scripting",
 	write("eval", -3, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script, and makes it known to EVALSHA.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").refuse(evalRefuse).grows(evalGrows).signed(alwaysSigned).calls(lockScriptCalls).
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(evalGrows).signed(alwaysSigned).calls(lockScriptCalls).
 		scripting(command.RunText).complexity("that of its commands"),
 	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that is known by its SHA1.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").refuse(evalshaRefuse).grows(evalshaGrows).signed(alwaysSigned).calls(lockScriptCalls).
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(evalshaGrows).signed(alwaysSigned).calls(lockScriptCalls).
 		scripting(command.RunSHA).complexity("that of its commands"),
 	write("eval_ro", -3, 0, evaluatedCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that changes nothing.").
 		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
@@ -30,7 +30,7 @@ var scriptCommands = group("scripting",
 		scripting(command.RunFunction).complexity("that of its commands"),
 	container("script", "The scripts that EVALSHA knows.",
 		write("script|load", 3, 0, scriptLoadCmd, "script", "Makes a script known to EVALSHA; its SHA1.").
-			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").refuse(scriptLoadRefuse).scripting(command.LoadScript).complexity("O(M)"),
+			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").noOp(scriptLoadNoOp).scripting(command.LoadScript).complexity("O(M)"),
 		read("script|exists", -3, 0, scriptExistsCmd, "sha1 [sha1 ...]", "Which scripts EVALSHA knows.").
 			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").join(command.InAll).complexity("O(M)"),
 		write("script|flush", -2, 0, scriptFlushCmd, "[ASYNC|SYNC]", "Makes EVALSHA forget all scripts.").
@@ -132,12 +132,12 @@ func evalCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // evalNoOp is like [evalshaNoOp], but applies only if the script is already cached.
-func evalRefuse(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func evalNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	sha := shaOf(args[1])
 	if lockScripts[sha] == nil || !v.hasScript(sha) {
 		return reply, false
 	}
-	return refuseScript(v, sha, args)
+	return scriptNoOp(v, sha, args)
 }
 
 func evalshaCmd(t *Tx, args [][]byte) resp.Value {
@@ -163,21 +163,21 @@ func (v *View) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, fault
 	return s, keys, argv, fault
 }
 
-// evalshaRefuse replies to an EVALSHA that fails, or whose script would change nothing, for
+// evalshaNoOp replies to an EVALSHA that fails, or whose script would change nothing, for
 // instance because the lock is held or the token does not match.
-func evalshaRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func evalshaNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if _, _, _, fault := v.evalsha(args); fault.IsError() {
 		return fault, true
 	}
-	return refuseScript(v, string(appendLower(nil, args[1])), args)
+	return scriptNoOp(v, string(appendLower(nil, args[1])), args)
 }
 
-func refuseScript(v *View, sha string, args [][]byte) (reply resp.Value, ok bool) {
+func scriptNoOp(v *View, sha string, args [][]byte) (reply resp.Value, ok bool) {
 	keys, argv, fault := ScriptArgs(args)
 	if fault.IsError() {
 		return fault, true
 	}
-	return lockScripts[sha].refuse(v, keys, argv)
+	return lockScripts[sha].noOp(v, keys, argv)
 }
 
 // ScriptArgs returns the keys and the other arguments of a call of EVAL or a similar command.
@@ -202,7 +202,7 @@ func scriptLoadCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // scriptLoadNoOp replies to SCRIPT LOAD if the script is already cached.
-func scriptLoadRefuse(v *View, args [][]byte) (resp.Value, bool) {
+func scriptLoadNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	sha := shaOf(args[2])
 	return resp.Str(sha), v.hasScript(sha)
 }

@@ -150,7 +150,7 @@ func (m *Machine) Fault(c *BlockingCall) (fault resp.Value) {
 	if v := (&View{m: m, db: c.DB}); c.valid(v) {
 		reply, _ = c.claim.refused(v)
 	} else {
-		reply, _ = m.Refuse(c.Call)
+		reply, _ = m.NoOp(c.Call)
 	}
 	if reply.IsError() {
 		return reply
@@ -174,7 +174,7 @@ func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 		return c.Call, c.grantable(v, reserved)
 	}
 	if c.Grouped {
-		_, refused := xreadgroupRefuse(v, c.Args)
+		_, refused := xreadgroupNoOp(v, c.Args)
 		return c.Call, !refused
 	}
 	for i, key := range c.Keys {

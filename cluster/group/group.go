@@ -403,13 +403,13 @@ func (g *Group) changed(db int, key string, by string) {
 	}
 }
 
-// noOpReplies answers calls that would change nothing: see [fsm.Machine.Refuse]. If one of the calls
+// noOpReplies answers calls that would change nothing: see [fsm.Machine.NoOp]. If one of the calls
 // would change something, or if there are no calls, ok is false.
 func (g *Group) noOpReplies(calls []command.Call) (replies []resp.Value, ok bool) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	for i, c := range calls {
-		reply, ok := g.machine.Refuse(c)
+		reply, ok := g.machine.NoOp(c)
 		if !ok {
 			return nil, false
 		}
