@@ -95,10 +95,10 @@ func parseCount(s []byte) (int64, bool) {
 }
 
 // countOption parses an optional "COUNT n". The default is no limit.
-func countOption(args [][]byte) (count int64, fault resp.Value) {
+func countOption(args [][]byte) (count int64, errReply resp.Value) {
 	switch {
 	case len(args) == 0:
-		return math.MaxInt64, fault
+		return math.MaxInt64, errReply
 	case len(args) != 2 || !is(args[0], "COUNT"):
 		return 0, resp.ErrSyntax
 	}
@@ -106,7 +106,7 @@ func countOption(args [][]byte) (count int64, fault resp.Value) {
 	if !ok {
 		return 0, resp.ErrNotInteger
 	}
-	return count, fault
+	return count, errReply
 }
 
 // parseRange parses a start and a stop index, as in LRANGE.

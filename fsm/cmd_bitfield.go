@@ -51,9 +51,9 @@ func bitfieldAccess(args [][]byte) string {
 }
 
 func bitfieldCmd(t *Tx, args [][]byte) resp.Value {
-	ops, size, fault := parseBitfield(args[2:])
-	if fault.IsError() {
-		return fault
+	ops, size, errReply := parseBitfield(args[2:])
+	if errReply.IsError() {
+		return errReply
 	}
 	s, _, ok := getString(&t.View, args[1])
 	if !ok {
@@ -81,10 +81,10 @@ func bitfieldCmd(t *Tx, args [][]byte) resp.Value {
 
 // bitfieldNoOp replies to a BITFIELD that only reads.
 func bitfieldNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	ops, size, fault := parseBitfield(args[2:])
+	ops, size, errReply := parseBitfield(args[2:])
 	switch {
-	case fault.IsError():
-		return fault, true
+	case errReply.IsError():
+		return errReply, true
 	case size > 0:
 		return resp.Value{}, false
 	}
@@ -92,10 +92,10 @@ func bitfieldNoOp(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 func bitfieldROCmd(v *View, args [][]byte) resp.Value {
-	ops, size, fault := parseBitfield(args[2:])
+	ops, size, errReply := parseBitfield(args[2:])
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case size > 0:
 		return resp.Err("ERR BITFIELD_RO only supports the GET subcommand")
 	}
@@ -120,7 +120,7 @@ func readBitfield(s string, ops []bitfieldOp) resp.Value {
 
 // parseBitfield parses the operations of BITFIELD. size is the number of bytes that the string needs for the
 // writing operations, 0 if there are none.
-func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, fault resp.Value) {
+func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, errReply resp.Value) {
 	rule := overflowWrap
 	for len(args) > 0 {
 		op, n := bitfieldOp{overflow: rule}, 4
@@ -141,8 +141,8 @@ func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, fault resp.Valu
 		default:
 			return nil, 0, resp.ErrSyntax
 		}
-		if op.integer, fault = parseBitInteger(args[1], args[2]); fault.IsError() {
-			return nil, 0, fault
+		if op.integer, errReply = parseBitInteger(args[1], args[2]); errReply.IsError() {
+			return nil, 0, errReply
 		}
 		if op.kind != bitfieldGet {
 			var ok bool
@@ -154,7 +154,7 @@ func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, fault resp.Valu
 		ops = append(ops, op)
 		args = args[n:]
 	}
-	return ops, size, fault
+	return ops, size, errReply
 }
 
 func parseOverflow(arg []byte) (rule overflowRule, ok bool) {
@@ -173,7 +173,7 @@ var errBitfieldType = resp.Err("ERR Invalid bitfield type. Use something like i1
 
 // parseBitInteger parses a type such as i16 or u8, and an offset. The offset is in bits, or in multiples of the
 // type's width if it starts with #.
-func parseBitInteger(kind, at []byte) (n bitInteger, fault resp.Value) {
+func parseBitInteger(kind, at []byte) (n bitInteger, errReply resp.Value) {
 	if len(kind) == 0 || kind[0] != 'i' && kind[0] != 'u' {
 		return n, errBitfieldType
 	}
@@ -192,7 +192,7 @@ func parseBitInteger(kind, at []byte) (n bitInteger, fault resp.Value) {
 	if !ok || n.offset < 0 || n.offset>>3 >= MaxString || n.end() > MaxString {
 		return n, errBitOffset
 	}
-	return n, fault
+	return n, errReply
 }
 
 // getBits returns the bits of an integer. Bits after the end of s are 0.

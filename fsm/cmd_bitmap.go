@@ -230,10 +230,10 @@ func bitposCmd(v *View, args [][]byte) resp.Value {
 	case !found: // a missing key counts as infinitely many zeros
 		return resp.Int64(-bit)
 	}
-	within, endless, fault := parseBitposRange(args[3:], len(s))
+	within, endless, errReply := parseBitposRange(args[3:], len(s))
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case within.from > within.to:
 		return resp.Int(-1)
 	}
@@ -245,7 +245,7 @@ func bitposCmd(v *View, args [][]byte) resp.Value {
 }
 
 // parseBitposRange parses the range of BITPOS in a string of n bytes. endless is set if no end is given.
-func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, fault resp.Value) {
+func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply resp.Value) {
 	if len(args) > 3 {
 		return r, false, resp.ErrSyntax
 	}
@@ -265,7 +265,7 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, fault res
 			return r, false, resp.ErrNotInteger
 		}
 	}
-	return clampBits(start, end, unit, n), len(args) < 2, fault
+	return clampBits(start, end, unit, n), len(args) < 2, errReply
 }
 
 // findBit returns the position of the first bit of a range that is set, or clear if set is false.

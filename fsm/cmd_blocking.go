@@ -55,21 +55,21 @@ func (t *Tx) blockingPop(args [][]byte, at end) resp.Value {
 }
 
 func bpopNoOp[T object](v *View, args [][]byte) (resp.Value, bool) {
-	if _, fault := BlockTimeout(args); fault.IsError() {
-		return fault, true
+	if _, errReply := BlockTimeout(args); errReply.IsError() {
+		return errReply, true
 	}
 	return popNoOp[T](v, args[1:len(args)-1])
 }
 
 // firstExisting returns the first of keys that exists, and its value. If none exists, or the first existing key
 // has another type, key is nil and errReply is the reply for the client.
-func firstFilled[T object](v *View, keys [][]byte) (key []byte, obj T, fault resp.Value) {
+func firstFilled[T object](v *View, keys [][]byte) (key []byte, obj T, errReply resp.Value) {
 	for _, key := range keys {
 		switch obj, ok := get[T](v, key); {
 		case !ok:
 			return nil, obj, resp.ErrWrongType
 		case obj.len() > 0:
-			return key, obj, fault
+			return key, obj, errReply
 		}
 	}
 	return nil, obj, resp.NullArray
@@ -78,8 +78,8 @@ func firstFilled[T object](v *View, keys [][]byte) (key []byte, obj T, fault res
 // popNoOp is the no-op fast path of commands that pop from the first existing key. ok is true if no key exists,
 // or if the first existing key has another type.
 func popNoOp[T object](v *View, keys [][]byte) (reply resp.Value, ok bool) {
-	key, _, fault := firstFilled[T](v, keys)
-	return fault, key == nil
+	key, _, errReply := firstFilled[T](v, keys)
+	return errReply, key == nil
 }
 
 func blmoveCmd(t *Tx, args [][]byte) resp.Value { return lmoveCmd(t, args[:5]) }
@@ -98,8 +98,8 @@ func brpoplpushCmd(t *Tx, args [][]byte) resp.Value { return rpoplpushCmd(t, arg
 // listMoveNoOp replies to BLMOVE or BRPOPLPUSH if the timeout is invalid, or if the source key is missing or
 // not a list.
 func listMoveNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	if _, fault := BlockTimeout(args); fault.IsError() {
-		return fault, true
+	if _, errReply := BlockTimeout(args); errReply.IsError() {
+		return errReply, true
 	}
 	l, ok := get[list](v, args[1])
 	if !ok {
@@ -114,9 +114,9 @@ func bzmpopCmd(t *Tx, args [][]byte) resp.Value { return zmpopCmd(t, args[1:]) }
 // bmpopNoOp returns the no-op fast path of BLMPOP or BZMPOP. ends are the command's two direction keywords.
 func bmpopNoOp[T object](ends ...string) func(v *View, args [][]byte) (resp.Value, bool) {
 	return func(v *View, args [][]byte) (resp.Value, bool) {
-		keys, fault := parseBlockingPop(args, ends...)
-		if fault.IsError() {
-			return fault, true
+		keys, errReply := parseBlockingPop(args, ends...)
+		if errReply.IsError() {
+			return errReply, true
 		}
 		return popNoOp[T](v, keys)
 	}
@@ -124,19 +124,19 @@ func bmpopNoOp[T object](ends ...string) func(v *View, args [][]byte) (resp.Valu
 
 // parseBlockingPop parses the arguments of BLMPOP and BZMPOP, and returns the keys. It checks the
 // timeout last, as Redis does, although the timeout is the first argument.
-func parseBlockingPop(args [][]byte, ends ...string) (keys [][]byte, fault resp.Value) {
-	keys, rest, fault := parsePopKeys(args[2:])
+func parseBlockingPop(args [][]byte, ends ...string) (keys [][]byte, errReply resp.Value) {
+	keys, rest, errReply := parsePopKeys(args[2:])
 	switch {
-	case fault.IsError():
-		return nil, fault
+	case errReply.IsError():
+		return nil, errReply
 	case !is(rest[0], ends[0]) && !is(rest[0], ends[1]):
 		return nil, resp.ErrSyntax
 	}
-	if _, fault = parsePopCount(rest[1:]); fault.IsError() {
-		return nil, fault
+	if _, errReply = parsePopCount(rest[1:]); errReply.IsError() {
+		return nil, errReply
 	}
-	_, fault = BlockTimeout(args)
-	return keys, fault
+	_, errReply = BlockTimeout(args)
+	return keys, errReply
 }
 
 func bzpopminCmd(t *Tx, args [][]byte) resp.Value { return t.blockingZPop(args, left) }
@@ -151,13 +151,13 @@ func (t *Tx) blockingZPop(args [][]byte, at end) resp.Value {
 // BlockTimeout returns the timeout of a blocking call in ms: 0 means block forever, and -1 do not block.
 // Fractions of a millisecond round up, as in Redis. errReply is set if the timeout is invalid. The caller must
 // have checked the command's arity.
-func BlockTimeout(args [][]byte) (ms int64, fault resp.Value) {
+func BlockTimeout(args [][]byte) (ms int64, errReply resp.Value) {
 	if isQueued(nameOf(args)) {
-		return ParseBlocking(command.Call{Args: args}).timeout, fault
+		return ParseBlocking(command.Call{Args: args}).timeout, errReply
 	}
 	if is(args[0], "XREAD") || is(args[0], "XREADGROUP") {
-		r, fault := parseStreamRead(args)
-		return r.timeout, fault
+		r, errReply := parseStreamRead(args)
+		return r.timeout, errReply
 	}
 	at := len(args) - 1
 	if is(args[0], "BLMPOP") || is(args[0], "BZMPOP") {
@@ -171,7 +171,7 @@ func BlockTimeout(args [][]byte) (ms int64, fault resp.Value) {
 	if !ok {
 		return 0, resp.Err("ERR timeout is negative") // Redis also gives this reply if the number is too large
 	}
-	return ms, fault
+	return ms, errReply
 }
 
 // ceilMillis converts seconds to ms, rounding up. ok is false if the result is negative or overflows int64.

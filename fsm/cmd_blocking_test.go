@@ -11,9 +11,9 @@ import (
 
 func TestBlockTimeout(t *testing.T) {
 	for _, tt := range []struct {
-		call  string
-		ms    int64
-		fault string
+		call     string
+		ms       int64
+		errReply string
 	}{
 		{"BLPOP k 0", 0, ""},
 		{"blpop k l 1.5", 1500, ""},
@@ -32,9 +32,9 @@ func TestBlockTimeout(t *testing.T) {
 		{"BLPOP k x", 0, "ERR timeout is not a float or out of range"},
 		{"BLMPOP x 1 k LEFT", 0, "ERR timeout is not a float or out of range"},
 	} {
-		ms, fault := BlockTimeout(callOf(0, strings.Fields(tt.call)...).Args)
-		if ms != tt.ms && tt.fault == "" || fault.Str != tt.fault {
-			t.Errorf("%s: %d ms, %q", tt.call, ms, fault.Str)
+		ms, errReply := BlockTimeout(callOf(0, strings.Fields(tt.call)...).Args)
+		if ms != tt.ms && tt.errReply == "" || errReply.Str != tt.errReply {
+			t.Errorf("%s: %d ms, %q", tt.call, ms, errReply.Str)
 		}
 	}
 }
@@ -93,12 +93,12 @@ func TestCallsThatTakeNothingWriteNothing(t *testing.T) {
 		{"BZMPOP 0 1 x MAX", resp.NullArray},
 		{"BLPOP l x", resp.Err("ERR timeout is not a float or out of range")},
 	} {
-		reply, refused := r.m.NoOp(callOf(0, strings.Fields(tt.call)...))
-		if !refused || !equal(reply, tt.want) {
-			t.Errorf("%s: %s, refused %v", tt.call, show(reply), refused)
+		reply, isNoOp := r.m.NoOp(callOf(0, strings.Fields(tt.call)...))
+		if !isNoOp || !equal(reply, tt.want) {
+			t.Errorf("%s: %s, refused %v", tt.call, show(reply), isNoOp)
 		}
 	}
-	if _, refused := r.m.NoOp(callOf(0, "BLPOP", "x", "l", "0")); refused {
+	if _, isNoOp := r.m.NoOp(callOf(0, "BLPOP", "x", "l", "0")); isNoOp {
 		t.Error("a call that would be served is refused")
 	}
 }

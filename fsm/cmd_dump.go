@@ -61,13 +61,13 @@ func appendDump(v *record) []byte {
 
 // parseDump decodes a DUMP payload from Redis or from any phonond cluster, whose element order may differ.
 // Rejecting invalid input costs time and memory linear in its length.
-func parseDump(b []byte, h hasher) (e record, fault resp.Value) {
+func parseDump(b []byte, h hasher) (e record, errReply resp.Value) {
 	if isRedisDump(b) {
 		var err error
 		if e, err = parseRedisDump(b, h); err != nil {
 			return record{}, errDumpFormat
 		}
-		return e, fault
+		return e, errReply
 	}
 	n := len(b) - dumpTrailer
 	if n < 2 || b[0] != DumpVersion || binary.BigEndian.Uint64(b[n:]) != xxhash.Sum64(b[:n]) {
@@ -78,7 +78,7 @@ func parseDump(b []byte, h hasher) (e record, fault resp.Value) {
 	if rest := d.ahead(1); d.err != nil || len(rest) > 0 || len(e.str()) > max(MaxString, len(b)) {
 		return record{}, errDumpFormat
 	}
-	return e, fault
+	return e, errReply
 }
 
 // dumpedValue reads a value, whose elements may have any order.
@@ -164,7 +164,7 @@ func restoresStream(args [][]byte) bool {
 // restoreOptions are the options of RESTORE. IDLETIME and FREQ are accepted and ignored.
 type restoreOptions struct{ replace, absolute bool }
 
-func parseRestoreOptions(args [][]byte) (o restoreOptions, fault resp.Value) {
+func parseRestoreOptions(args [][]byte) (o restoreOptions, errReply resp.Value) {
 	idle, freq := false, false
 	for i := 0; i < len(args); i++ {
 		switch a, left := args[i], len(args)-1-i; {
@@ -172,31 +172,31 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, fault resp.Value) {
 		case is(a, "IDLETIME") && left >= 1 && !freq:
 			idle = true
 			i++
-			fault = checkBetween(args[i], math.MaxInt64, "ERR Invalid IDLETIME value, must be >= 0")
+			errReply = checkBetween(args[i], math.MaxInt64, "ERR Invalid IDLETIME value, must be >= 0")
 		case is(a, "FREQ") && left >= 1 && !idle:
 			freq = true
 			i++
-			fault = checkBetween(args[i], 255, "ERR Invalid FREQ value, must be >= 0 and <= 255")
+			errReply = checkBetween(args[i], 255, "ERR Invalid FREQ value, must be >= 0 and <= 255")
 		default:
-			fault = resp.ErrSyntax
+			errReply = resp.ErrSyntax
 		}
-		if fault.IsError() {
-			return o, fault
+		if errReply.IsError() {
+			return o, errReply
 		}
 	}
-	return o, fault
+	return o, errReply
 }
 
 // checkBetween returns an error reply unless arg is an integer from 0 to greatest. text is the out-of-range
 // error.
-func checkBetween(arg []byte, greatest int64, text string) (fault resp.Value) {
+func checkBetween(arg []byte, greatest int64, text string) (errReply resp.Value) {
 	switch n, ok := parseInt(arg); {
 	case !ok:
 		return resp.ErrNotInteger
 	case n < 0 || n > greatest:
 		return resp.Err(text)
 	}
-	return fault
+	return errReply
 }
 
 func restoreCmd(t *Tx, args [][]byte) resp.Value {
@@ -204,9 +204,9 @@ func restoreCmd(t *Tx, args [][]byte) resp.Value {
 		return reply
 	}
 	ttl, _ := parseInt(args[2])
-	e, fault := parseDump(args[3], t.m.hasher())
-	if fault.IsError() {
-		return fault
+	e, errReply := parseDump(args[3], t.m.hasher())
+	if errReply.IsError() {
+		return errReply
 	}
 	o, _ := parseRestoreOptions(args[4:])
 	replaced := t.deleteIn(t.db, args[1]) // delete it first, so that the new key gets its own token
@@ -233,10 +233,10 @@ func restoreCmd(t *Tx, args [][]byte) resp.Value {
 
 // restoreNoOp replies to a RESTORE that fails regardless of its payload.
 func restoreNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
-	o, fault := parseRestoreOptions(args[4:])
+	o, errReply := parseRestoreOptions(args[4:])
 	switch {
-	case fault.IsError():
-		return fault, true
+	case errReply.IsError():
+		return errReply, true
 	case !o.replace && v.find(args[1]) != nil:
 		return errBusyKey, true
 	}

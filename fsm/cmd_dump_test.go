@@ -151,14 +151,14 @@ func FuzzRestoreDump(f *testing.F) {
 func tryDump(t *testing.T, b []byte) {
 	h := New(testConfig()).hasher()
 	var e record
-	var fault resp.Value
-	boundedAlloc(t, len(b), func() { e, fault = parseDump(b, h) })
-	if fault.IsError() {
+	var errReply resp.Value
+	boundedAlloc(t, len(b), func() { e, errReply = parseDump(b, h) })
+	if errReply.IsError() {
 		return
 	}
 	dump := appendDump(&e)
-	again, fault := parseDump(dump, h)
-	if fault.IsError() || !bytes.Equal(appendDump(&again), dump) {
-		t.Fatalf("%x: what was read from it is written as %x, and read again: %v", b, dump, fault)
+	again, errReply := parseDump(dump, h)
+	if errReply.IsError() || !bytes.Equal(appendDump(&again), dump) {
+		t.Fatalf("%x: what was read from it is written as %x, and read again: %v", b, dump, errReply)
 	}
 }

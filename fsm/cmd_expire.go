@@ -51,9 +51,9 @@ func pexpireatCmd(t *Tx, args [][]byte) resp.Value {
 func expireEffect(args [][]byte, _ resp.Value) [][]byte { return args[:3] }
 
 func (t *Tx) expire(x expiry, args [][]byte) resp.Value {
-	cond, fault := parseExpireCondition(args[3:])
-	if fault.IsError() {
-		return fault
+	cond, errReply := parseExpireCondition(args[3:])
+	if errReply.IsError() {
+		return errReply
 	}
 	n, ok := parseInt(args[2])
 	if !ok {
@@ -108,7 +108,7 @@ func beforeNUL(arg []byte) string {
 	return string(text)
 }
 
-func parseExpireCondition(args [][]byte) (c expireCondition, fault resp.Value) {
+func parseExpireCondition(args [][]byte) (c expireCondition, errReply resp.Value) {
 	for _, a := range args {
 		if !setFlag(a, toggle{"NX", &c.nx}, toggle{"XX", &c.xx}, toggle{"GT", &c.gt}, toggle{"LT", &c.lt}) {
 			return c, resp.Err("ERR Unsupported option " + beforeNUL(a))

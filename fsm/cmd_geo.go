@@ -40,7 +40,7 @@ var geoCommands = recent(group("geo",
 ))
 
 // parsePoint parses a longitude and a latitude.
-func parsePoint(lon, lat []byte) (p geo.Point, fault resp.Value) {
+func parsePoint(lon, lat []byte) (p geo.Point, errReply resp.Value) {
 	var ok1, ok2 bool
 	p.Lon, ok1 = parseFloat(lon)
 	p.Lat, ok2 = parseFloat(lat)
@@ -50,7 +50,7 @@ func parsePoint(lon, lat []byte) (p geo.Point, fault resp.Value) {
 	case !p.Valid():
 		return p, resp.Err("ERR invalid longitude,latitude pair " + sixDecimals(p.Lon) + "," + sixDecimals(p.Lat))
 	}
-	return p, fault
+	return p, errReply
 }
 
 func sixDecimals(f float64) string {
@@ -88,9 +88,9 @@ func geoaddCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	scores := make([]float64, len(elems)/3)
 	for i := range scores {
-		p, fault := parsePoint(elems[3*i], elems[3*i+1])
-		if fault.IsError() {
-			return fault
+		p, errReply := parsePoint(elems[3*i], elems[3*i+1])
+		if errReply.IsError() {
+			return errReply
 		}
 		scores[i] = p.Score()
 	}

@@ -29,17 +29,17 @@ type geoResult struct {
 }
 
 func geosearchCmd(v *View, args [][]byte) resp.Value {
-	q, fault := v.parseArea(args, 1)
-	if fault.IsError() {
-		return fault
+	q, errReply := v.parseArea(args, 1)
+	if errReply.IsError() {
+		return errReply
 	}
 	return q.reply()
 }
 
 func geosearchstoreCmd(t *Tx, args [][]byte) resp.Value {
-	q, fault := t.parseArea(args, 2)
-	if fault.IsError() {
-		return fault
+	q, errReply := t.parseArea(args, 2)
+	if errReply.IsError() {
+		return errReply
 	}
 	q.store = args[1]
 	return t.storeFound(&q, "geosearchstore")
@@ -56,10 +56,10 @@ func georadiusbymemberCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func (t *Tx) searchRadius(args [][]byte, parse radiusParser) resp.Value {
-	q, fault := parse(&t.View, args, true)
+	q, errReply := parse(&t.View, args, true)
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case q.store == nil:
 		return q.reply()
 	}
@@ -74,9 +74,9 @@ func georadiusbymemberROCmd(v *View, args [][]byte) resp.Value {
 }
 
 func (v *View) readRadius(args [][]byte, parse radiusParser) resp.Value {
-	q, fault := parse(v, args, false)
-	if fault.IsError() {
-		return fault
+	q, errReply := parse(v, args, false)
+	if errReply.IsError() {
+		return errReply
 	}
 	return q.reply()
 }
@@ -152,23 +152,23 @@ func (q *geoSearch) find() []geoResult {
 var errGeoMember = resp.Err("ERR could not decode requested zset member")
 
 // parseRadius parses the arguments of GEORADIUS.
-func (v *View) parseRadius(args [][]byte, mayStore bool) (q geoSearch, fault resp.Value) {
+func (v *View) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[1]); !ok {
 		return q, resp.ErrWrongType
 	}
-	if q.area.Center, fault = parsePoint(args[2], args[3]); fault.IsError() {
-		return q, fault
+	if q.area.Center, errReply = parsePoint(args[2], args[3]); errReply.IsError() {
+		return q, errReply
 	}
-	if fault = q.parseCircle(args[4], args[5]); fault.IsError() {
-		return q, fault
+	if errReply = q.parseCircle(args[4], args[5]); errReply.IsError() {
+		return q, errReply
 	}
 	return q, q.parseRadiusOptions(args[6:], mayStore)
 }
 
 // parseRadiusByMember parses the arguments of GEORADIUSBYMEMBER. As in Redis, the radius and unit are not
 // validated if the key does not exist.
-func (v *View) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, fault resp.Value) {
+func (v *View) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[1]); !ok {
 		return q, resp.ErrWrongType
@@ -177,8 +177,8 @@ func (v *View) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, f
 		if q.area.Center, ok = q.z.point(args[2]); !ok {
 			return q, errGeoMember
 		}
-		if fault = q.parseCircle(args[3], args[4]); fault.IsError() {
-			return q, fault
+		if errReply = q.parseCircle(args[3], args[4]); errReply.IsError() {
+			return q, errReply
 		}
 	}
 	return q, q.parseRadiusOptions(args[5:], mayStore)
@@ -186,10 +186,10 @@ func (v *View) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, f
 
 func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value {
 	for len(args) > 0 {
-		used, fault := q.parseOption(args)
+		used, errReply := q.parseOption(args)
 		switch {
-		case fault.IsError():
-			return fault
+		case errReply.IsError():
+			return errReply
 		case used > 0:
 		case mayStore && (is(args[0], "STORE") || is(args[0], "STOREDIST")) && len(args) > 1:
 			q.store, q.storeDist, used = args[1], is(args[0], "STOREDIST"), 2
@@ -205,7 +205,7 @@ func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value 
 }
 
 // parseArea parses the arguments of GEOSEARCH or GEOSEARCHSTORE. key is the index of the source key in args.
-func (v *View) parseArea(args [][]byte, key int) (q geoSearch, fault resp.Value) {
+func (v *View) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[key]); !ok {
 		return q, resp.ErrWrongType
@@ -215,8 +215,8 @@ func (v *View) parseArea(args [][]byte, key int) (q geoSearch, fault resp.Value)
 	var member, point, circle bool
 	for len(args) > 0 {
 		var used int
-		if used, fault = q.parseOption(args); fault.IsError() {
-			return q, fault
+		if used, errReply = q.parseOption(args); errReply.IsError() {
+			return q, errReply
 		}
 		switch a, left := args[0], len(args)-1; {
 		case used > 0:
@@ -226,21 +226,21 @@ func (v *View) parseArea(args [][]byte, key int) (q geoSearch, fault resp.Value)
 			}
 			member, used = true, 2
 		case is(a, "FROMLONLAT") && left >= 2 && !member:
-			q.area.Center, fault = parsePoint(args[1], args[2])
+			q.area.Center, errReply = parsePoint(args[1], args[2])
 			point, used = true, 3
 		case is(a, "BYRADIUS") && left >= 2 && !q.area.Box:
-			fault = q.parseCircle(args[1], args[2])
+			errReply = q.parseCircle(args[1], args[2])
 			circle, used = true, 3
 		case is(a, "BYBOX") && left >= 3 && !circle:
-			fault = q.parseBox(args[1], args[2], args[3])
+			errReply = q.parseBox(args[1], args[2], args[3])
 			used = 4
 		case is(a, "STOREDIST") && stores:
 			q.storeDist, used = true, 1
 		default:
-			fault = resp.ErrSyntax
+			errReply = resp.ErrSyntax
 		}
-		if fault.IsError() {
-			return q, fault
+		if errReply.IsError() {
+			return q, errReply
 		}
 		args = args[used:]
 	}
@@ -257,7 +257,7 @@ func (v *View) parseArea(args [][]byte, key int) (q geoSearch, fault resp.Value)
 
 // parseOption parses an option common to all geo searches, and returns the number of arguments consumed: 0 for
 // any other option.
-func (q *geoSearch) parseOption(args [][]byte) (used int, fault resp.Value) {
+func (q *geoSearch) parseOption(args [][]byte) (used int, errReply resp.Value) {
 	switch a := args[0]; {
 	case setFlag(a, toggle{"WITHDIST", &q.withDist}, toggle{"WITHHASH", &q.withHash}, toggle{"WITHCOORD", &q.withCoord}, toggle{"ANY", &q.any}):
 	case is(a, "ASC"):
@@ -272,20 +272,20 @@ func (q *geoSearch) parseOption(args [][]byte) (used int, fault resp.Value) {
 		if q.count <= 0 {
 			return 0, resp.Err("ERR COUNT must be > 0")
 		}
-		return 2, fault
+		return 2, errReply
 	default:
-		return 0, fault
+		return 0, errReply
 	}
-	return 1, fault
+	return 1, errReply
 }
 
 func (q *geoSearch) withMore() bool { return q.withDist || q.withHash || q.withCoord }
 
-func (q *geoSearch) checkCount() (fault resp.Value) {
+func (q *geoSearch) checkCount() (errReply resp.Value) {
 	if q.any && q.count == 0 {
 		return resp.Err("ERR the ANY argument requires COUNT argument")
 	}
-	return fault
+	return errReply
 }
 
 func (q *geoSearch) parseCircle(radius, unit []byte) resp.Value {
@@ -304,7 +304,7 @@ type length struct {
 	meters *float64
 }
 
-func (q *geoSearch) parseLengths(unit []byte, lengths ...length) (fault resp.Value) {
+func (q *geoSearch) parseLengths(unit []byte, lengths ...length) (errReply resp.Value) {
 	negative := false
 	for _, l := range lengths {
 		var ok bool
@@ -326,5 +326,5 @@ func (q *geoSearch) parseLengths(unit []byte, lengths ...length) (fault resp.Val
 	for _, l := range lengths {
 		*l.meters *= q.unit
 	}
-	return fault
+	return errReply
 }

@@ -62,21 +62,21 @@ func (h hash) field(name []byte) (string, bool) {
 }
 
 func hsetCmd(t *Tx, args [][]byte) resp.Value {
-	added, fault := t.setFields("hset", args)
-	if fault.IsError() {
-		return fault
+	added, errReply := t.setFields("hset", args)
+	if errReply.IsError() {
+		return errReply
 	}
 	return resp.Int(added)
 }
 
 func hmsetCmd(t *Tx, args [][]byte) resp.Value {
-	if _, fault := t.setFields("hmset", args); fault.IsError() {
-		return fault
+	if _, errReply := t.setFields("hmset", args); errReply.IsError() {
+		return errReply
 	}
 	return resp.OK
 }
 
-func (t *Tx) setFields(name string, args [][]byte) (added int, fault resp.Value) {
+func (t *Tx) setFields(name string, args [][]byte) (added int, errReply resp.Value) {
 	if len(args)%2 != 0 {
 		return 0, resp.ErrArity(name)
 	}
@@ -267,9 +267,9 @@ func hincrbyfloatCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func hrandfieldCmd(v *View, args [][]byte) resp.Value {
-	draw, fault := parseDraw(args, "WITHVALUES")
-	if fault.IsError() {
-		return fault
+	draw, errReply := parseDraw(args, "WITHVALUES")
+	if errReply.IsError() {
+		return errReply
 	}
 	h, ok := get[hash](v, args[1])
 	if !ok {
@@ -287,7 +287,7 @@ type draw struct {
 
 // parseRandomOptions parses the count and the flag that follow the key. option is the flag's name (WITHVALUES
 // or WITHSCORES), or "" if the command has none.
-func parseDraw(args [][]byte, option string) (d draw, fault resp.Value) {
+func parseDraw(args [][]byte, option string) (d draw, errReply resp.Value) {
 	if len(args) == 2 {
 		return draw{one: true, count: 1}, resp.Value{}
 	}

@@ -28,25 +28,25 @@ var (
 
 // getSketch returns the HyperLogLog under a key, or nil if the key does not exist. The result aliases the
 // stored string: see [hyperloglog.View].
-func getSketch(v *View, key []byte) (s hyperloglog.Sketch, fault resp.Value) {
+func getSketch(v *View, key []byte) (s hyperloglog.Sketch, errReply resp.Value) {
 	text, found, ok := getString(v, key)
 	switch {
 	case !ok:
 		return nil, resp.ErrWrongType
 	case !found:
-		return nil, fault
+		return nil, errReply
 	}
 	s, err := hyperloglog.View(text)
 	if err != nil {
 		return nil, errNoSketch
 	}
-	return s, fault
+	return s, errReply
 }
 
 func pfaddCmd(t *Tx, args [][]byte) resp.Value {
-	s, fault := getSketch(&t.View, args[1])
-	if fault.IsError() {
-		return fault
+	s, errReply := getSketch(&t.View, args[1])
+	if errReply.IsError() {
+		return errReply
 	}
 	changed := s == nil
 	s = editSketch(s)
@@ -74,10 +74,10 @@ func editSketch(s hyperloglog.Sketch) hyperloglog.Sketch {
 // pfaddNoOp replies to a PFADD of elements that change no register, which is the usual case for elements
 // that were added before.
 func pfaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
-	s, fault := getSketch(v, args[1])
+	s, errReply := getSketch(v, args[1])
 	switch {
-	case fault.IsError():
-		return fault, true
+	case errReply.IsError():
+		return errReply, true
 	case s == nil:
 		return reply, false
 	}
@@ -96,16 +96,16 @@ func pfaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 // not modify the state.
 func pfcountCmd(v *View, args [][]byte) resp.Value {
 	if len(args) > 2 {
-		values, _, fault := unite(v, args[1:])
-		if fault.IsError() {
-			return fault
+		values, _, errReply := unite(v, args[1:])
+		if errReply.IsError() {
+			return errReply
 		}
 		return resp.Int64(values.Count())
 	}
-	s, fault := getSketch(v, args[1])
+	s, errReply := getSketch(v, args[1])
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case s == nil:
 		return resp.Int(0)
 	}
@@ -118,12 +118,12 @@ func pfcountCmd(v *View, args [][]byte) resp.Value {
 
 // unite returns the union of the HyperLogLogs under some keys, and whether any of them has the dense encoding.
 // Keys that do not exist add nothing.
-func unite(v *View, keys [][]byte) (values hyperloglog.Values, dense bool, fault resp.Value) {
+func unite(v *View, keys [][]byte) (values hyperloglog.Values, dense bool, errReply resp.Value) {
 	for _, key := range keys {
-		s, fault := getSketch(v, key)
+		s, errReply := getSketch(v, key)
 		switch {
-		case fault.IsError():
-			return values, false, fault
+		case errReply.IsError():
+			return values, false, errReply
 		case s == nil:
 			continue
 		case values.Include(s) != nil:
@@ -131,13 +131,13 @@ func unite(v *View, keys [][]byte) (values hyperloglog.Values, dense bool, fault
 		}
 		dense = dense || s.Dense()
 	}
-	return values, dense, fault
+	return values, dense, errReply
 }
 
 func pfmergeCmd(t *Tx, args [][]byte) resp.Value {
-	values, dense, fault := unite(&t.View, args[1:])
-	if fault.IsError() {
-		return fault
+	values, dense, errReply := unite(&t.View, args[1:])
+	if errReply.IsError() {
+		return errReply
 	}
 	s, _ := getSketch(&t.View, args[1])
 	s = editSketch(s)
@@ -168,10 +168,10 @@ func pfdebugCmd(t *Tx, args [][]byte) resp.Value {
 // pfdebugNoOp replies to a PFDEBUG that leaves the value unchanged. As in Redis, GETREG converts a sparse value
 // to dense.
 func pfdebugNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
-	s, fault := getSketch(v, args[2])
+	s, errReply := getSketch(v, args[2])
 	switch op := args[1]; {
-	case fault.IsError():
-		return fault, true
+	case errReply.IsError():
+		return errReply, true
 	case s == nil:
 		return resp.Err("ERR The specified key does not exist"), true
 	case is(op, "ENCODING") && s.Dense():

@@ -120,7 +120,7 @@ func (t *Tx) overwriteIn(db int, key []byte, e record) {
 }
 
 // ParseDB parses the number of a database. fault is the error reply if it is invalid.
-func ParseDB(arg []byte) (db int, fault resp.Value) {
+func ParseDB(arg []byte) (db int, errReply resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
 	case !ok:
@@ -144,10 +144,10 @@ func copyCmd(t *Tx, args [][]byte) resp.Value {
 		case is(args[i], "REPLACE"):
 			replace = true
 		case is(args[i], "DB") && i+1 < len(args):
-			var fault resp.Value
+			var errReply resp.Value
 			i++
-			if db, fault = ParseDB(args[i]); fault.IsError() {
-				return fault
+			if db, errReply = ParseDB(args[i]); errReply.IsError() {
+				return errReply
 			}
 		default:
 			return resp.ErrSyntax
@@ -166,10 +166,10 @@ func copyCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func moveCmd(t *Tx, args [][]byte) resp.Value {
-	db, fault := ParseDB(args[2])
+	db, errReply := ParseDB(args[2])
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case db == t.db:
 		return errSameObject
 	}

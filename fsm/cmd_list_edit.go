@@ -280,17 +280,17 @@ func (t *Tx) moveElement(source, destination []byte, from, to end) resp.Value {
 }
 
 func lmpopCmd(t *Tx, args [][]byte) resp.Value {
-	keys, rest, fault := parsePopKeys(args[1:])
-	if fault.IsError() {
-		return fault
+	keys, rest, errReply := parsePopKeys(args[1:])
+	if errReply.IsError() {
+		return errReply
 	}
 	at, ok := parseEnd(rest[0])
 	if !ok {
 		return resp.ErrSyntax
 	}
-	count, fault := parsePopCount(rest[1:])
-	if fault.IsError() {
-		return fault
+	count, errReply := parsePopCount(rest[1:])
+	if errReply.IsError() {
+		return errReply
 	}
 	for _, key := range keys {
 		l, ok := get[list](&t.View, key)
@@ -306,7 +306,7 @@ func lmpopCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // parsePopKeys parses the number of keys and the keys of LMPOP and ZMPOP. At least one argument follows them.
-func parsePopKeys(args [][]byte) (keys, rest [][]byte, fault resp.Value) {
+func parsePopKeys(args [][]byte) (keys, rest [][]byte, errReply resp.Value) {
 	n, ok := parseInt(args[0])
 	switch {
 	case !ok || n <= 0:
@@ -318,7 +318,7 @@ func parsePopKeys(args [][]byte) (keys, rest [][]byte, fault resp.Value) {
 }
 
 // parsePopCount parses the option COUNT of LMPOP and ZMPOP.
-func parsePopCount(args [][]byte) (count int64, fault resp.Value) {
+func parsePopCount(args [][]byte) (count int64, errReply resp.Value) {
 	count = 1
 	for i := 0; i < len(args); i += 2 {
 		if i > 0 || i+1 == len(args) || !is(args[i], "COUNT") {

@@ -48,9 +48,9 @@ func scanCmd(v *View, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrInvalidCursor
 	}
-	o, fault := parseScanOptions(args[2:], true)
-	if fault.IsError() {
-		return fault
+	o, errReply := parseScanOptions(args[2:], true)
+	if errReply.IsError() {
+		return errReply
 	}
 	var names []resp.Value
 	next := v.m.ks[v.db].keys.scan(cursor, o.count, func(key string, e record) {
@@ -92,7 +92,7 @@ type scanOptions struct {
 
 func (o *scanOptions) matches(s string) bool { return !o.match || glob.Match(o.pattern, s) }
 
-func parseScanOptions(args [][]byte, keys bool) (o scanOptions, fault resp.Value) {
+func parseScanOptions(args [][]byte, keys bool) (o scanOptions, errReply resp.Value) {
 	o.count = 10
 	for i := 0; i < len(args); i += 2 {
 		if i+1 == len(args) {
@@ -132,9 +132,9 @@ func scanElements[V any](d *dict[V], args [][]byte, packed bool, order func(a, b
 	if d == nil {
 		return scanReply(0, nil)
 	}
-	o, fault := parseScanOptions(args[3:], false)
-	if fault.IsError() {
-		return fault
+	o, errReply := parseScanOptions(args[3:], false)
+	if errReply.IsError() {
+		return errReply
 	}
 	var elems []resp.Value
 	show := func(name string, val V) {

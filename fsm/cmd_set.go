@@ -173,9 +173,9 @@ func spopCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func srandmemberCmd(v *View, args [][]byte) resp.Value {
-	draw, fault := parseDraw(args, "")
-	if fault.IsError() {
-		return fault
+	draw, errReply := parseDraw(args, "")
+	if errReply.IsError() {
+		return errReply
 	}
 	s, ok := get[set](v, args[1])
 	if !ok {

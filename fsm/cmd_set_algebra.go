@@ -144,13 +144,13 @@ func eachCommon(sets []set, f func(member string) bool) {
 }
 
 func sintercardCmd(v *View, args [][]byte) resp.Value {
-	keys, rest, fault := parseNumKeys(args[1:])
-	if fault.IsError() {
-		return fault
+	keys, rest, errReply := parseNumKeys(args[1:])
+	if errReply.IsError() {
+		return errReply
 	}
-	limit, fault := parseLimitOption(rest)
-	if fault.IsError() {
-		return fault
+	limit, errReply := parseLimitOption(rest)
+	if errReply.IsError() {
+		return errReply
 	}
 	sets, ok := v.sets(keys)
 	if !ok {
@@ -165,7 +165,7 @@ func sintercardCmd(v *View, args [][]byte) resp.Value {
 }
 
 // parseNumKeys parses the number of keys and the keys of SINTERCARD and similar commands.
-func parseNumKeys(args [][]byte) (keys, rest [][]byte, fault resp.Value) {
+func parseNumKeys(args [][]byte) (keys, rest [][]byte, errReply resp.Value) {
 	n, ok := parseInt(args[0])
 	switch {
 	case !ok || n <= 0:
@@ -177,7 +177,7 @@ func parseNumKeys(args [][]byte) (keys, rest [][]byte, fault resp.Value) {
 }
 
 // parseLimitOption parses the option LIMIT of SINTERCARD and ZINTERCARD. It returns 0 for no limit.
-func parseLimitOption(args [][]byte) (limit int64, fault resp.Value) {
+func parseLimitOption(args [][]byte) (limit int64, errReply resp.Value) {
 	for i := 0; i < len(args); i += 2 {
 		if i+1 == len(args) || !is(args[i], "LIMIT") {
 			return 0, resp.ErrSyntax

@@ -33,7 +33,7 @@ type sortOptions struct {
 // unsorted reports whether the pattern of BY has no '*'. Then the elements are not sorted.
 func (o *sortOptions) unsorted() bool { return o.by != nil && !isSortPattern(o.by) }
 
-func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, fault resp.Value) {
+func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, errReply resp.Value) {
 	o.count = -1
 	for i := 0; i < len(args); i++ {
 		switch a, left := args[i], len(args)-1-i; {
@@ -62,7 +62,7 @@ func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, fault resp.V
 			return o, resp.ErrSyntax
 		}
 	}
-	return o, fault
+	return o, errReply
 }
 
 // sortDestination returns the key of the last STORE among the arguments of SORT. It does not check
@@ -121,9 +121,9 @@ func splitSortPattern(p []byte) (key, field []byte) {
 }
 
 func sortCmd(t *Tx, args [][]byte) resp.Value {
-	o, fault := parseSortOptions(args[2:], false)
-	if fault.IsError() {
-		return fault
+	o, errReply := parseSortOptions(args[2:], false)
+	if errReply.IsError() {
+		return errReply
 	}
 	sorted := t.sortAndGet(args[1], &o)
 	if sorted.IsError() || o.store == nil {
@@ -138,27 +138,27 @@ func sortCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func sortROCmd(v *View, args [][]byte) resp.Value {
-	o, fault := parseSortOptions(args[2:], true)
-	if fault.IsError() {
-		return fault
+	o, errReply := parseSortOptions(args[2:], true)
+	if errReply.IsError() {
+		return errReply
 	}
 	return v.sortAndGet(args[1], &o)
 }
 
 func (v *View) sortAndGet(key []byte, o *sortOptions) resp.Value {
-	elems, fault := v.sort(key, o)
-	if fault.IsError() {
-		return fault
+	elems, errReply := v.sort(key, o)
+	if errReply.IsError() {
+		return errReply
 	}
 	return resp.List(v.sortReply(elems, o)...)
 }
 
 // sort returns the elements under key, in the order and within the limits of the options.
-func (v *View) sort(key []byte, o *sortOptions) (elems []string, fault resp.Value) {
+func (v *View) sort(key []byte, o *sortOptions) (elems []string, errReply resp.Value) {
 	sorted := !o.unsorted()
 	switch e := v.find(key); {
 	case e == nil:
-		return nil, fault
+		return nil, errReply
 	case e.kind() == kindSet:
 		elems = e.obj().(set).members()
 		if (o.store != nil || v.m.scripted) && !sorted {
@@ -175,8 +175,8 @@ func (v *View) sort(key []byte, o *sortOptions) (elems []string, fault resp.Valu
 	}
 	switch {
 	case sorted:
-		if elems, fault = v.sortElements(elems, o); fault.IsError() {
-			return nil, fault
+		if elems, errReply = v.sortElements(elems, o); errReply.IsError() {
+			return nil, errReply
 		}
 	case o.desc && v.find(key).kind() != kindSet:
 		slices.Reverse(elems)
@@ -187,7 +187,7 @@ func (v *View) sort(key []byte, o *sortOptions) (elems []string, fault resp.Valu
 	if o.count >= 0 {
 		to = min(from+min(o.count, n), n)
 	}
-	return elems[from:to], fault
+	return elems[from:to], errReply
 }
 
 // sortItem is an element with its sort key.

@@ -26,10 +26,10 @@ const trimLimit = 100 * blockEntries
 
 // parseOption parses the trimming option at args[i], and returns the index after it. It returns i if args[i] is
 // not a trimming option.
-func (o *streamTrim) parseOption(args [][]byte, i int) (next int, fault resp.Value) {
+func (o *streamTrim) parseOption(args [][]byte, i int) (next int, errReply resp.Value) {
 	more := len(args) - 1 - i
 	if more == 0 {
-		return i, fault
+		return i, errReply
 	}
 	switch {
 	case is(args[i], "MAXLEN"), is(args[i], "MINID"):
@@ -52,19 +52,19 @@ func (o *streamTrim) parseOption(args [][]byte, i int) (next int, fault resp.Val
 			return i, resp.Err("ERR The LIMIT argument must be >= 0.")
 		}
 		o.limit = n
-		return i + 2, fault
+		return i + 2, errReply
 	}
-	return i, fault
+	return i, errReply
 }
 
-func (o *streamTrim) parseThreshold(byLength bool, arg []byte) (fault resp.Value) {
+func (o *streamTrim) parseThreshold(byLength bool, arg []byte) (errReply resp.Value) {
 	ok := false
 	if !byLength {
 		o.by = trimByID
 		if o.minID, ok = parseStreamID(arg, 0); !ok {
 			return errStreamID
 		}
-		return fault
+		return errReply
 	}
 	o.by = trimByLength
 	if o.maxLen, ok = parseInt(arg); !ok {
@@ -73,11 +73,11 @@ func (o *streamTrim) parseThreshold(byLength bool, arg []byte) (fault resp.Value
 	if o.maxLen < 0 {
 		return resp.Err("ERR The MAXLEN argument must be >= 0.")
 	}
-	return fault
+	return errReply
 }
 
 // check validates the options and sets the default limit. limited is true if LIMIT was given.
-func (o *streamTrim) check(limited bool) (fault resp.Value) {
+func (o *streamTrim) check(limited bool) (errReply resp.Value) {
 	switch {
 	case o.limit > 0 && o.by == trimNothing:
 		return resp.Err("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
@@ -86,7 +86,7 @@ func (o *streamTrim) check(limited bool) (fault resp.Value) {
 	case !limited && o.about:
 		o.limit = trimLimit
 	}
-	return fault
+	return errReply
 }
 
 // trim removes entries from the beginning, and returns how many.
@@ -125,7 +125,7 @@ type streamAdd struct {
 	at       int // index of the id in the arguments
 }
 
-func parseStreamAdd(args [][]byte) (a streamAdd, fault resp.Value) {
+func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {
 	limited := false
 	for a.at = 2; a.at < len(args); {
 		arg := args[a.at]
@@ -133,9 +133,9 @@ func parseStreamAdd(args [][]byte) (a streamAdd, fault resp.Value) {
 			a.auto = true
 			break
 		}
-		next, fault := a.trim.parseOption(args, a.at)
-		if fault.IsError() {
-			return a, fault
+		next, errReply := a.trim.parseOption(args, a.at)
+		if errReply.IsError() {
+			return a, errReply
 		}
 		if next > a.at {
 			limited = limited || is(arg, "LIMIT")
@@ -153,8 +153,8 @@ func parseStreamAdd(args [][]byte) (a streamAdd, fault resp.Value) {
 		}
 		break
 	}
-	if fault = a.trim.check(limited); fault.IsError() {
-		return a, fault
+	if errReply = a.trim.check(limited); errReply.IsError() {
+		return a, errReply
 	}
 	if a.at+1 < len(args) {
 		a.elems = args[a.at+1:]
@@ -165,7 +165,7 @@ func parseStreamAdd(args [][]byte) (a streamAdd, fault resp.Value) {
 	case !a.auto && !a.autoSeq && a.id == streamID{}:
 		return a, resp.Err("ERR The ID specified in XADD must be greater than 0-0")
 	}
-	return a, fault
+	return a, errReply
 }
 
 var (
@@ -189,9 +189,9 @@ func (a *streamAdd) choose(last streamID, now int64) (id streamID, ok bool) {
 }
 
 func xaddCmd(t *Tx, args [][]byte) resp.Value {
-	a, fault := parseStreamAdd(args)
-	if fault.IsError() {
-		return fault
+	a, errReply := parseStreamAdd(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	s, ok := get[stream](&t.View, args[1])
 	switch {
@@ -223,9 +223,9 @@ func xaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	if v.find(args[1]) != nil {
 		return reply, false
 	}
-	a, fault := parseStreamAdd(args)
-	if fault.IsError() {
-		return fault, true
+	a, errReply := parseStreamAdd(args)
+	if errReply.IsError() {
+		return errReply, true
 	}
 	return resp.Null, a.noCreate
 }
@@ -233,8 +233,8 @@ func xaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 // xaddEffect rewrites a script's XADD with the id that the leader generated, because the log entry may have a
 // different wall time.
 func xaddEffect(args [][]byte, reply resp.Value) [][]byte {
-	a, fault := parseStreamAdd(args)
-	if fault.IsError() || reply.Kind != resp.Bulk {
+	a, errReply := parseStreamAdd(args)
+	if errReply.IsError() || reply.Kind != resp.Bulk {
 		return nil
 	}
 	call := append([][]byte{}, args...)
@@ -246,18 +246,18 @@ func xtrimCmd(t *Tx, args [][]byte) resp.Value {
 	var o streamTrim
 	limited := false
 	for i := 2; i < len(args); {
-		next, fault := o.parseOption(args, i)
+		next, errReply := o.parseOption(args, i)
 		switch {
-		case fault.IsError():
-			return fault
+		case errReply.IsError():
+			return errReply
 		case next == i:
 			return resp.ErrSyntax
 		}
 		limited = limited || is(args[i], "LIMIT")
 		i = next
 	}
-	if fault := o.check(limited); fault.IsError() {
-		return fault
+	if errReply := o.check(limited); errReply.IsError() {
+		return errReply
 	}
 	if o.by == trimNothing {
 		return resp.Err("ERR syntax error, XTRIM must be called with MAXLEN or MINID")

@@ -91,7 +91,7 @@ func parseUnsigned(s []byte) (uint64, bool) {
 
 // parseStreamRange parses the bounds of an id range, and returns them as inclusive bounds. A bound may be - or
 // +, and is exclusive if prefixed with "(".
-func parseStreamRange(start, end []byte) (from, to streamID, fault resp.Value) {
+func parseStreamRange(start, end []byte) (from, to streamID, errReply resp.Value) {
 	from, beyond, ok := parseStreamEnd(start, 0)
 	if !ok {
 		return from, to, errStreamID
@@ -110,7 +110,7 @@ func parseStreamRange(start, end []byte) (from, to streamID, fault resp.Value) {
 			return from, to, resp.Err("ERR invalid end ID for the interval")
 		}
 	}
-	return from, to, fault
+	return from, to, errReply
 }
 
 // parseStreamEnd parses one bound of an id range. beyond is true if the bound is exclusive.

@@ -20,7 +20,7 @@ type streamClaim struct {
 	last    streamID
 }
 
-func parseStreamClaim(args [][]byte, now int64) (c streamClaim, fault resp.Value) {
+func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Value) {
 	c.at, c.retries = -1, -1
 	ok := false
 	if c.minIdle, ok = parseInt(args[4]); !ok {
@@ -39,7 +39,7 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, fault resp.Value
 		number := func(option string) (n int64) {
 			i++
 			if n, ok = parseInt(args[i]); !ok {
-				fault = resp.Err("ERR Invalid " + option + " option argument for XCLAIM")
+				errReply = resp.Err("ERR Invalid " + option + " option argument for XCLAIM")
 			}
 			return n
 		}
@@ -54,29 +54,29 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, fault resp.Value
 		case is(arg, "LASTID") && more:
 			i++
 			if c.last, ok = parseStreamID(args[i], 0); !ok {
-				fault = errStreamID
+				errReply = errStreamID
 			}
 		default:
-			fault = resp.Err("ERR Unrecognized XCLAIM option '" + inError(arg) + "'")
+			errReply = resp.Err("ERR Unrecognized XCLAIM option '" + inError(arg) + "'")
 		}
-		if fault.IsError() {
-			return c, fault
+		if errReply.IsError() {
+			return c, errReply
 		}
 	}
 	if c.at < 0 || c.at > now {
 		c.at = now
 	}
-	return c, fault
+	return c, errReply
 }
 
 func xclaimCmd(t *Tx, args [][]byte) resp.Value {
-	s, g, fault := t.pendingGroup(args)
-	if fault.IsError() {
-		return fault
+	s, g, errReply := t.pendingGroup(args)
+	if errReply.IsError() {
+		return errReply
 	}
-	o, fault := parseStreamClaim(args, t.wallNow())
-	if fault.IsError() {
-		return fault
+	o, errReply := parseStreamClaim(args, t.wallNow())
+	if errReply.IsError() {
+		return errReply
 	}
 	g = g.edit()
 	if g.last.before(o.last) {
@@ -127,9 +127,9 @@ func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
 	if !ok {
 		return resp.Err("ERR Invalid min-idle-time argument for XAUTOCLAIM")
 	}
-	from, _, fault := parseStreamRange(args[5], []byte("+"))
-	if fault.IsError() {
-		return fault
+	from, _, errReply := parseStreamRange(args[5], []byte("+"))
+	if errReply.IsError() {
+		return errReply
 	}
 	count, justID := int64(100), false
 	for i := 6; i < len(args); i++ {
@@ -145,9 +145,9 @@ func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
 			return resp.ErrSyntax
 		}
 	}
-	s, g, fault := t.pendingGroup(args)
-	if fault.IsError() {
-		return fault
+	s, g, errReply := t.pendingGroup(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	claimed, deleted, next := t.autoclaim(args, s, g.edit(), from, minIdle, count, justID)
 	return resp.List(next.reply(), resp.List(claimed...), resp.List(deleted...))
@@ -245,7 +245,7 @@ func xackNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 }
 
 // pendingGroup returns the stream and group that commands for pending entries name.
-func (v *View) pendingGroup(args [][]byte) (s stream, g *streamGroup, fault resp.Value) {
+func (v *View) pendingGroup(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
 	s, ok := get[stream](v, args[1])
 	if !ok {
 		return s, nil, resp.ErrWrongType
@@ -253,16 +253,16 @@ func (v *View) pendingGroup(args [][]byte) (s stream, g *streamGroup, fault resp
 	if g = s.group(string(args[2])); g == nil {
 		return s, nil, errNoGroup(args[1], args[2])
 	}
-	return s, g, fault
+	return s, g, errReply
 }
 
 func xpendingCmd(v *View, args [][]byte) resp.Value {
 	if len(args) != 3 {
 		return v.listPending(args)
 	}
-	_, g, fault := v.pendingGroup(args)
-	if fault.IsError() {
-		return fault
+	_, g, errReply := v.pendingGroup(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	first, some := g.pending.Min()
 	if !some {
@@ -297,13 +297,13 @@ func (v *View) listPending(args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	from, to, fault := parseStreamRange(rest[0], rest[1])
-	if fault.IsError() {
-		return fault
+	from, to, errReply := parseStreamRange(rest[0], rest[1])
+	if errReply.IsError() {
+		return errReply
 	}
-	_, g, fault := v.pendingGroup(args)
-	if fault.IsError() {
-		return fault
+	_, g, errReply := v.pendingGroup(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	list := []resp.Value{}
 	add := func(p pendingEntry) bool {

@@ -38,9 +38,9 @@ func xrevrangeCmd(v *View, args [][]byte) resp.Value {
 }
 
 func (v *View) streamRange(args [][]byte, start, end []byte, back bool) resp.Value {
-	from, to, fault := parseStreamRange(start, end)
-	if fault.IsError() {
-		return fault
+	from, to, errReply := parseStreamRange(start, end)
+	if errReply.IsError() {
+		return errReply
 	}
 	count := int64(math.MaxInt64)
 	for i := 4; i < len(args); i += 2 {

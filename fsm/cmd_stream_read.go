@@ -40,7 +40,7 @@ func streamKeys(args [][]byte) [][]byte {
 	return nil
 }
 
-func parseStreamRead(args [][]byte) (r streamRead, fault resp.Value) {
+func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 	r.count, r.timeout = math.MaxInt64, -1
 	grouped, list := is(args[0], "XREADGROUP"), false
 	for i := 1; i < len(args) && !list; i++ {
@@ -88,15 +88,15 @@ func parseStreamRead(args [][]byte) (r streamRead, fault resp.Value) {
 	case grouped && r.group == nil:
 		return r, resp.Err("ERR Missing GROUP option for XREADGROUP")
 	}
-	return r, fault
+	return r, errReply
 }
 
 // LatestIDs returns an internal call that fetches the last id of each stream for which an XREAD call specifies
 // $. ok is false if there is none. A blocked XREAD may be retried on a new leader, where $ would mean a later
 // id, so it must first be resolved with [WithLatestIDs].
 func (t *Table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
-	r, fault := parseStreamRead(c.Args)
-	if fault.IsError() || r.group != nil {
+	r, errReply := parseStreamRead(c.Args)
+	if errReply.IsError() || r.group != nil {
 		return ask, false
 	}
 	ask = command.Call{DB: c.DB, Args: [][]byte{[]byte("stream.last")}}
@@ -142,9 +142,9 @@ func streamLastCmd(v *View, args [][]byte) resp.Value {
 }
 
 func xreadCmd(v *View, args [][]byte) resp.Value {
-	r, fault := parseStreamRead(args)
-	if fault.IsError() {
-		return fault
+	r, errReply := parseStreamRead(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	streams, from := make([]stream, len(r.keys)), make([]streamID, len(r.keys))
 	for i, key := range r.keys {
@@ -194,7 +194,7 @@ func (g *groupRead) ready() bool {
 }
 
 // groupReads finds the streams and groups of XREADGROUP.
-func (v *View) groupReads(r *streamRead) (list []groupRead, fault resp.Value) {
+func (v *View) groupReads(r *streamRead) (list []groupRead, errReply resp.Value) {
 	list = make([]groupRead, len(r.keys))
 	for i, key := range r.keys {
 		s, ok := get[stream](v, key)
@@ -215,30 +215,30 @@ func (v *View) groupReads(r *streamRead) (list []groupRead, fault resp.Value) {
 		}
 		list[i] = g
 	}
-	return list, fault
+	return list, errReply
 }
 
 // xreadgroupNoOp replies to an XREADGROUP that fails, or finds nothing new.
 func xreadgroupNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
-	r, fault := parseStreamRead(args)
-	if fault.IsError() {
-		return fault, true
+	r, errReply := parseStreamRead(args)
+	if errReply.IsError() {
+		return errReply, true
 	}
-	reads, fault := v.groupReads(&r)
-	if fault.IsError() {
-		return fault, true
+	reads, errReply := v.groupReads(&r)
+	if errReply.IsError() {
+		return errReply, true
 	}
 	return resp.NullArray, !slices.ContainsFunc(reads, func(g groupRead) bool { return g.ready() })
 }
 
 func xreadgroupCmd(t *Tx, args [][]byte) resp.Value {
-	r, fault := parseStreamRead(args)
-	if fault.IsError() {
-		return fault
+	r, errReply := parseStreamRead(args)
+	if errReply.IsError() {
+		return errReply
 	}
-	reads, fault := t.groupReads(&r)
-	if fault.IsError() {
-		return fault
+	reads, errReply := t.groupReads(&r)
+	if errReply.IsError() {
+		return errReply
 	}
 	var found []resp.Value
 	for i, key := range r.keys {

@@ -37,7 +37,7 @@ type groupOptions struct {
 	read   int64 // ENTRIESREAD
 }
 
-func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, fault resp.Value) {
+func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply resp.Value) {
 	o.read = unknownRead
 	for i := 5; i < len(args); i++ {
 		switch {
@@ -57,11 +57,11 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, fault resp.
 			return o, errGroupSyntax(args)
 		}
 	}
-	return o, fault
+	return o, errReply
 }
 
 // groupStream returns the stream of an XGROUP call for reading.
-func (v *View) groupStream(args [][]byte) (s stream, fault resp.Value) {
+func (v *View) groupStream(args [][]byte) (s stream, errReply resp.Value) {
 	s, ok := get[stream](v, args[2])
 	switch {
 	case !ok:
@@ -69,18 +69,18 @@ func (v *View) groupStream(args [][]byte) (s stream, fault resp.Value) {
 	case s.streamData == nil:
 		return s, resp.Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
 	}
-	return s, fault
+	return s, errReply
 }
 
 // streamGroupOf returns the stream and the group of an XGROUP call for reading.
-func (v *View) streamGroupOf(args [][]byte) (s stream, g *streamGroup, fault resp.Value) {
-	if s, fault = v.groupStream(args); fault.IsError() {
-		return s, nil, fault
+func (v *View) streamGroupOf(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
+	if s, errReply = v.groupStream(args); errReply.IsError() {
+		return s, nil, errReply
 	}
 	if g = s.group(string(args[3])); g == nil {
-		fault = errNoGroupIn(args[2], args[3])
+		errReply = errNoGroupIn(args[2], args[3])
 	}
-	return s, g, fault
+	return s, g, errReply
 }
 
 // parseGroupID parses the id after which a group starts reading. $ means the stream's last id.
@@ -95,13 +95,13 @@ func (s stream) parseGroupID(arg []byte) (id streamID, ok bool) {
 }
 
 func xgroupCreateCmd(t *Tx, args [][]byte) resp.Value {
-	o, fault := parseGroupOptions(args, true)
-	if fault.IsError() {
-		return fault
+	o, errReply := parseGroupOptions(args, true)
+	if errReply.IsError() {
+		return errReply
 	}
-	s, fault := t.groupStream(args)
-	if fault.IsError() && (!o.create || t.find(args[2]) != nil) {
-		return fault
+	s, errReply := t.groupStream(args)
+	if errReply.IsError() && (!o.create || t.find(args[2]) != nil) {
+		return errReply
 	}
 	if len(args) > maxGroupArgs {
 		return errGroupSyntax(args)
@@ -121,13 +121,13 @@ func xgroupCreateCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func xgroupSetidCmd(t *Tx, args [][]byte) resp.Value {
-	o, fault := parseGroupOptions(args, false)
-	if fault.IsError() {
-		return fault
+	o, errReply := parseGroupOptions(args, false)
+	if errReply.IsError() {
+		return errReply
 	}
-	s, g, fault := t.streamGroupOf(args)
-	if fault.IsError() {
-		return fault
+	s, g, errReply := t.streamGroupOf(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	if len(args) != 5 && len(args) != 7 {
 		return errGroupSyntax(args)
@@ -159,9 +159,9 @@ func (t *Tx) setGroup(key []byte, s stream, g *streamGroup, event string) {
 }
 
 func xgroupDestroyCmd(t *Tx, args [][]byte) resp.Value {
-	s, fault := t.groupStream(args)
-	if fault.IsError() {
-		return fault
+	s, errReply := t.groupStream(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	if s.group(string(args[3])) == nil {
 		return resp.Int(0)
@@ -174,9 +174,9 @@ func xgroupDestroyCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func xgroupCreateconsumerCmd(t *Tx, args [][]byte) resp.Value {
-	s, g, fault := t.streamGroupOf(args)
-	if fault.IsError() {
-		return fault
+	s, g, errReply := t.streamGroupOf(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	if g.consumer(string(args[4])) != nil {
 		return resp.Int(0)
@@ -188,9 +188,9 @@ func xgroupCreateconsumerCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func xgroupDelconsumerCmd(t *Tx, args [][]byte) resp.Value {
-	s, g, fault := t.streamGroupOf(args)
-	if fault.IsError() {
-		return fault
+	s, g, errReply := t.streamGroupOf(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	if g.consumer(string(args[4])) == nil {
 		return resp.Int(0)

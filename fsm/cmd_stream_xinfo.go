@@ -10,9 +10,9 @@ import (
 const streamInfoEntries = 10
 
 func xinfoStreamCmd(v *View, args [][]byte) resp.Value {
-	s, fault := v.infoStream(args)
-	if fault.IsError() {
-		return fault
+	s, errReply := v.infoStream(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	count, full := int64(streamInfoEntries), len(args) > 3
 	switch {
@@ -57,7 +57,7 @@ func errInfoSyntax(args [][]byte) resp.Value {
 }
 
 // infoStream returns the stream that a subcommand of XINFO names.
-func (v *View) infoStream(args [][]byte) (s stream, fault resp.Value) {
+func (v *View) infoStream(args [][]byte) (s stream, errReply resp.Value) {
 	s, ok := get[stream](v, args[2])
 	switch {
 	case !ok:
@@ -65,7 +65,7 @@ func (v *View) infoStream(args [][]byte) (s stream, fault resp.Value) {
 	case s.streamData == nil:
 		return s, resp.ErrNoSuchKey
 	}
-	return s, fault
+	return s, errReply
 }
 
 // fullGroups describes all groups with up to count pending entries of each group and consumer.
@@ -110,9 +110,9 @@ func (s stream) progress(g *streamGroup) (read, lag resp.Value) {
 }
 
 func xinfoGroupsCmd(v *View, args [][]byte) resp.Value {
-	s, fault := v.infoStream(args)
-	if fault.IsError() {
-		return fault
+	s, errReply := v.infoStream(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	groups := []resp.Value{}
 	for g := range s.groups.Scan {
@@ -125,9 +125,9 @@ func xinfoGroupsCmd(v *View, args [][]byte) resp.Value {
 }
 
 func xinfoConsumersCmd(v *View, args [][]byte) resp.Value {
-	s, fault := v.infoStream(args)
-	if fault.IsError() {
-		return fault
+	s, errReply := v.infoStream(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	g := s.group(string(args[3]))
 	if g == nil {

@@ -102,9 +102,9 @@ func setCmd(t *Tx, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrSyntax
 	}
-	at, passed, fault := o.deadline(&t.View, "set")
-	if fault.IsError() {
-		return fault
+	at, passed, errReply := o.deadline(&t.View, "set")
+	if errReply.IsError() {
+		return errReply
 	}
 	reply := resp.OK
 	if o.get {
@@ -148,8 +148,8 @@ func setNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	if e := v.find(args[1]); !ok || o.allows(e) || e != nil && !e.isString() && (o.get || o.ifeq) {
 		return reply, false
 	}
-	if _, _, fault := o.deadline(v, "set"); fault.IsError() {
-		return fault, true
+	if _, _, errReply := o.deadline(v, "set"); errReply.IsError() {
+		return errReply, true
 	}
 	if o.get {
 		return getCmd(v, args), true
@@ -173,9 +173,9 @@ func setexCmd(t *Tx, args [][]byte) resp.Value  { return t.setWithTTL("setex", 1
 func psetexCmd(t *Tx, args [][]byte) resp.Value { return t.setWithTTL("psetex", 1, args) }
 
 func (t *Tx) setWithTTL(name string, unit int64, args [][]byte) resp.Value {
-	at, fault := t.parseTTL(name, args[2], unit)
-	if fault.IsError() {
-		return fault
+	at, errReply := t.parseTTL(name, args[2], unit)
+	if errReply.IsError() {
+		return errReply
 	}
 	t.setString(args[1], string(args[3]), at)
 	t.notify(EventGeneric, "expire", args[1])
@@ -207,10 +207,10 @@ func getexCmd(t *Tx, args [][]byte) resp.Value {
 	if old.IsError() || old.Kind == resp.Nil {
 		return old
 	}
-	at, passed, fault := o.deadline(&t.View, "getex")
+	at, passed, errReply := o.deadline(&t.View, "getex")
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case passed:
 		t.delete(args[1])
 	case o.expiry != nil || o.persist:

@@ -8,7 +8,7 @@ import (
 )
 
 func TestConditionsOnValues(t *testing.T) {
-	typeFault := resp.Err("ERR Key should be of string type if conditions are specified")
+	errNotString := resp.Err("ERR Key should be of string type if conditions are specified")
 	r := newRig(t)
 	r.checked = true
 	for _, tt := range []struct {
@@ -42,8 +42,8 @@ func TestConditionsOnValues(t *testing.T) {
 		{"SET k v", resp.OK},
 		{"DELEX k ifne x", resp.Int(1)},
 		{"DELEX k IFNE x", resp.Int(0)},
-		{"DELEX l IFEQ a", typeFault},
-		{"DELEX l IFNE b", typeFault},
+		{"DELEX l IFEQ a", errNotString},
+		{"DELEX l IFNE b", errNotString},
 		{"DELEX l nosuch a", resp.Err("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")},
 		{"DELEX l IFDEQ 0123456789abcdef", resp.Err("ERR syntax error, digests are not supported: use IFEQ or IFNE")},
 		{"DELEX l IFEQ", resp.ErrArity("delex")},
@@ -68,7 +68,7 @@ func TestConditionsThatDoNotHoldWriteNothing(t *testing.T) {
 	r := newRig(t)
 	r.do("SET", "k", "v")
 	for _, call := range []string{"SET k w IFEQ x", "SET nosuch w IFEQ x", "SET nosuch w XX", "DELEX k IFEQ x", "DELEX k IFNE v", "DELIFEQ k x", "DELIFEQ nosuch x"} {
-		if _, refused := r.m.NoOp(callOf(0, strings.Fields(call)...)); !refused {
+		if _, isNoOp := r.m.NoOp(callOf(0, strings.Fields(call)...)); !isNoOp {
 			t.Errorf("%s would write to the log", call)
 		}
 	}

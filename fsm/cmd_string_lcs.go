@@ -22,7 +22,7 @@ type lcsOptions struct {
 	minMatchLen                int64
 }
 
-func parseLCSOptions(args [][]byte) (o lcsOptions, fault resp.Value) {
+func parseLCSOptions(args [][]byte) (o lcsOptions, errReply resp.Value) {
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
 		case setFlag(a, toggle{"IDX", &o.idx}, toggle{"LEN", &o.onlyLen}, toggle{"WITHMATCHLEN", &o.withMatchLen}):
@@ -39,7 +39,7 @@ func parseLCSOptions(args [][]byte) (o lcsOptions, fault resp.Value) {
 	if o.idx && o.onlyLen {
 		return o, resp.Err("ERR If you want both the length and indexes, please just use IDX.")
 	}
-	return o, fault
+	return o, errReply
 }
 
 func lcsCmd(v *View, args [][]byte) resp.Value {
@@ -48,10 +48,10 @@ func lcsCmd(v *View, args [][]byte) resp.Value {
 	if !ok1 || !ok2 {
 		return resp.Err("ERR The specified keys must contain string values")
 	}
-	o, fault := parseLCSOptions(args[3:])
+	o, errReply := parseLCSOptions(args[3:])
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case int64(len(a)+1)*int64(len(b)+1) > maxLCSWork:
 		return resp.Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 	}

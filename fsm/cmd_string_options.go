@@ -72,19 +72,19 @@ func findExpiryOption(arg []byte) *expiryOption {
 
 // deadline returns the deadline that the options set, 0 for none, and whether it has already
 // passed.
-func (o *setOptions) deadline(v *View, name string) (at int64, passed bool, fault resp.Value) {
+func (o *setOptions) deadline(v *View, name string) (at int64, passed bool, errReply resp.Value) {
 	switch {
 	case o.expiry == nil:
 		return 0, false, resp.Value{}
 	case o.expiry.absolute:
 		return v.parseUnixTime(name, o.ttl, o.expiry.unit)
 	}
-	at, fault = v.parseTTL(name, o.ttl, o.expiry.unit)
-	return at, false, fault
+	at, errReply = v.parseTTL(name, o.ttl, o.expiry.unit)
+	return at, false, errReply
 }
 
 // parseTTL parses a positive TTL in units of unit ms, and returns the deadline.
-func (v *View) parseTTL(name string, arg []byte, unit int64) (at int64, fault resp.Value) {
+func (v *View) parseTTL(name string, arg []byte, unit int64) (at int64, errReply resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
 	case !ok:
@@ -97,7 +97,7 @@ func (v *View) parseTTL(name string, arg []byte, unit int64) (at int64, fault re
 
 // parseUnixTime parses a positive Unix time in units of unit ms. It returns the deadline, and whether it has
 // already passed.
-func (v *View) parseUnixTime(name string, arg []byte, unit int64) (at int64, passed bool, fault resp.Value) {
+func (v *View) parseUnixTime(name string, arg []byte, unit int64) (at int64, passed bool, errReply resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
 	case !ok:

@@ -160,9 +160,9 @@ func zscanCmd(v *View, args [][]byte) resp.Value {
 }
 
 func zrandmemberCmd(v *View, args [][]byte) resp.Value {
-	draw, fault := parseDraw(args, "WITHSCORES")
-	if fault.IsError() {
-		return fault
+	draw, errReply := parseDraw(args, "WITHSCORES")
+	if errReply.IsError() {
+		return errReply
 	}
 	z, ok := get[zset](v, args[1])
 	if !ok {

@@ -59,7 +59,7 @@ type zcombination struct {
 type zoptions struct{ weights, scores, limit bool }
 
 // zcombination parses the arguments of the named command, starting at numkeys.
-func (v *View) zcombination(name string, args [][]byte, has zoptions) (c zcombination, fault resp.Value) {
+func (v *View) zcombination(name string, args [][]byte, has zoptions) (c zcombination, errReply resp.Value) {
 	n, ok := parseInt(args[0])
 	switch {
 	case !ok:
@@ -193,9 +193,9 @@ func zdiffCmd(v *View, args [][]byte) resp.Value {
 }
 
 func (v *View) zcombine(name string, op zop, args [][]byte, has zoptions) resp.Value {
-	c, fault := v.zcombination(name, args[1:], has)
-	if fault.IsError() {
-		return fault
+	c, errReply := v.zcombination(name, args[1:], has)
+	if errReply.IsError() {
+		return errReply
 	}
 	z := op(&c, v.m.hasher())
 	return zmembersReply(z.members(ranks{0, z.len() - 1}, false), c.withScores)
@@ -214,9 +214,9 @@ func zdiffstoreCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func (t *Tx) zcombineStore(name string, op zop, args [][]byte, has zoptions) resp.Value {
-	c, fault := t.zcombination(name, args[2:], has)
-	if fault.IsError() {
-		return fault
+	c, errReply := t.zcombination(name, args[2:], has)
+	if errReply.IsError() {
+		return errReply
 	}
 	z := op(&c, t.m.hasher())
 	t.replaceObject(args[1], z, name)
@@ -224,9 +224,9 @@ func (t *Tx) zcombineStore(name string, op zop, args [][]byte, has zoptions) res
 }
 
 func zintercardCmd(v *View, args [][]byte) resp.Value {
-	c, fault := v.zcombination("zintercard", args[1:], zoptions{limit: true})
-	if fault.IsError() {
-		return fault
+	c, errReply := v.zcombination("zintercard", args[1:], zoptions{limit: true})
+	if errReply.IsError() {
+		return errReply
 	}
 	n := int64(0)
 	c.eachCommon(func(string, float64) bool {

@@ -39,9 +39,9 @@ func (t *Tx) popMembers(key []byte, z zset, at end, count int64) []zmember {
 }
 
 func zmpopCmd(t *Tx, args [][]byte) resp.Value {
-	keys, rest, fault := parsePopKeys(args[1:])
-	if fault.IsError() {
-		return fault
+	keys, rest, errReply := parsePopKeys(args[1:])
+	if errReply.IsError() {
+		return errReply
 	}
 	at := left
 	switch {
@@ -50,9 +50,9 @@ func zmpopCmd(t *Tx, args [][]byte) resp.Value {
 	case !is(rest[0], "MIN"):
 		return resp.ErrSyntax
 	}
-	count, fault := parsePopCount(rest[1:])
-	if fault.IsError() {
-		return fault
+	count, errReply := parsePopCount(rest[1:])
+	if errReply.IsError() {
+		return errReply
 	}
 	for _, key := range keys {
 		z, ok := get[zset](&t.View, key)

@@ -42,17 +42,17 @@ func zrevrangebylexCmd(v *View, args [][]byte) resp.Value {
 }
 
 func (v *View) zrange(r zrange, args [][]byte, name string) resp.Value {
-	list, fault := v.zrangeMembers(&r, args[1:], name)
-	if fault.IsError() {
-		return fault
+	list, errReply := v.zrangeMembers(&r, args[1:], name)
+	if errReply.IsError() {
+		return errReply
 	}
 	return zmembersReply(list, r.withScores)
 }
 
 func zrangestoreCmd(t *Tx, args [][]byte) resp.Value {
-	list, fault := t.zrangeMembers(&zrange{}, args[2:], "zrangestore")
-	if fault.IsError() {
-		return fault
+	list, errReply := t.zrangeMembers(&zrange{}, args[2:], "zrangestore")
+	if errReply.IsError() {
+		return errReply
 	}
 	z := newZSet(t.m.hasher())
 	for _, m := range list {
@@ -65,12 +65,12 @@ func zrangestoreCmd(t *Tx, args [][]byte) resp.Value {
 // zrangeMembers returns the members selected by args, which start at the key. name is "zrange" or "zrangestore"
 // for the two commands that accept BYSCORE, BYLEX and REV, and otherwise "".
 func (v *View) zrangeMembers(r *zrange, args [][]byte, name string) ([]zmember, resp.Value) {
-	if fault := r.parse(args, name); fault.IsError() {
-		return nil, fault
+	if errReply := r.parse(args, name); errReply.IsError() {
+		return nil, errReply
 	}
-	find, fault := r.bounds()
-	if fault.IsError() {
-		return nil, fault
+	find, errReply := r.bounds()
+	if errReply.IsError() {
+		return nil, errReply
 	}
 	z, ok := get[zset](v, args[0])
 	if !ok {
@@ -118,7 +118,7 @@ func (r *zrange) parse(args [][]byte, name string) resp.Value {
 }
 
 // bounds reads the ends of the range. It returns a function that finds the range in a sorted set.
-func (r *zrange) bounds() (find func(z zset) ranks, fault resp.Value) {
+func (r *zrange) bounds() (find func(z zset) ranks, errReply resp.Value) {
 	low, high := r.start, r.stop
 	if r.reverse {
 		low, high = high, low
@@ -129,13 +129,13 @@ func (r *zrange) bounds() (find func(z zset) ranks, fault resp.Value) {
 		if !ok {
 			return nil, resp.ErrMinMaxFloat
 		}
-		return b.ranks, fault
+		return b.ranks, errReply
 	case byLex:
 		b, ok := parseLexRange(low, high)
 		if !ok {
 			return nil, errLexRange
 		}
-		return b.ranks, fault
+		return b.ranks, errReply
 	}
 	start, stop, ok := parseRange(r.start, r.stop)
 	if !ok {
@@ -147,7 +147,7 @@ func (r *zrange) bounds() (find func(z zset) ranks, fault resp.Value) {
 			from, to = z.len()-1-to, z.len()-1-from
 		}
 		return ranks{from, to}
-	}, fault
+	}, errReply
 }
 
 func zcountCmd(v *View, args [][]byte) resp.Value {
@@ -186,9 +186,9 @@ func zremrangebylexCmd(t *Tx, args [][]byte) resp.Value {
 
 func (t *Tx) removeRange(by rangeBy, args [][]byte, event string) resp.Value {
 	r := zrange{by: by, start: args[2], stop: args[3]}
-	find, fault := r.bounds()
-	if fault.IsError() {
-		return fault
+	find, errReply := r.bounds()
+	if errReply.IsError() {
+		return errReply
 	}
 	z, ok := get[zset](&t.View, args[1])
 	if !ok {

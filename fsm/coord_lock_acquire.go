@@ -37,7 +37,7 @@ type claim struct {
 }
 
 // parseClaim parses the arguments of a claim. longest is the maximum TTL in ms: see [longestTTL].
-func parseClaim(args [][]byte, longest int64) (q claim, fault resp.Value) {
+func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	q = claim{delay: -1, wait: -1, permits: 1}
 	name, rest := nameOf(args), args[1:]
 	q.semaphore = name == semAcquire
@@ -62,16 +62,16 @@ func parseClaim(args [][]byte, longest int64) (q claim, fault resp.Value) {
 			return q, resp.ErrSyntax
 		}
 		i++
-		if fault = q.option(a, rest[i]); fault.IsError() {
-			return q, fault
+		if errReply = q.option(a, rest[i]); errReply.IsError() {
+			return q, errReply
 		}
 	}
-	q.ttl, fault = parseLockTTL(rest[0], longest, q.session != "")
-	return q, fault
+	q.ttl, errReply = parseLockTTL(rest[0], longest, q.session != "")
+	return q, errReply
 }
 
 // option parses an option that has an argument.
-func (q *claim) option(name, arg []byte) (fault resp.Value) {
+func (q *claim) option(name, arg []byte) (errReply resp.Value) {
 	number := func(low, high int64) (n int64, ok bool) {
 		n, ok = parseInt(arg)
 		return n, ok && n >= low && n <= high
@@ -105,7 +105,7 @@ func (q *claim) option(name, arg []byte) (fault resp.Value) {
 	default:
 		return resp.ErrSyntax
 	}
-	return fault
+	return errReply
 }
 
 // maxTTL limits the sum of the current time and a lock's TTL, in ms, so that no deadline overflows: see
@@ -116,17 +116,17 @@ const maxTTL = math.MaxInt64 / 2
 func longestTTL(v *View) int64 { return maxTTL - max(v.now(), v.wallNow()) }
 
 // parseLockTTL parses a lock's TTL in ms. 0 means no expiry, and is valid only if unlimited is true.
-func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, fault resp.Value) {
+func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, errReply resp.Value) {
 	ms, ok := parseInt(arg)
 	switch {
 	case !ok:
 		return 0, resp.ErrNotInteger
 	case ms == 0 && unlimited:
-		return 0, fault
+		return 0, errReply
 	case ms <= 0 || ms > longest:
 		return 0, errLockTTL
 	}
-	return ms, fault
+	return ms, errReply
 }
 
 func (q *claim) holds(v *View) bool {
@@ -139,17 +139,17 @@ func (q *claim) holds(v *View) bool {
 }
 
 // rejected reports whether the claim cannot be granted in the current state, and if so returns its reply.
-func (q *claim) refused(v *View) (refusal resp.Value, refused bool) {
+func (q *claim) rejected(v *View) (rejection resp.Value, rejected bool) {
 	if q.session != "" && v.session(q.session) == nil {
 		return ErrNoSession, true
 	}
 	held := 0
 	for _, key := range q.keys {
-		_, own, refusal, refused := q.judge(v, key)
-		if refused && (refusal.IsError() || len(q.keys) == 1) {
-			return refusal, true
+		_, own, rejection, rejected := q.check(v, key)
+		if rejected && (rejection.IsError() || len(q.keys) == 1) {
+			return rejection, true
 		}
-		if refused {
+		if rejected {
 			return resp.NullArray, true
 		}
 		if own != nil {
@@ -159,11 +159,11 @@ func (q *claim) refused(v *View) (refusal resp.Value, refused bool) {
 	if held > 0 && held < len(q.keys) {
 		return resp.Err("ERR the owner has some of the locks, and not the others"), true
 	}
-	return refusal, false
+	return rejection, false
 }
 
 // check evaluates the claim against one key. own is the owner's existing grant on the key, or nil.
-func (q *claim) judge(v *View, key []byte) (l lock, own *holder, refusal resp.Value, refused bool) {
+func (q *claim) check(v *View, key []byte) (l lock, own *holder, rejection resp.Value, rejected bool) {
 	l, found, ok := v.lockUnder(key)
 	own = l.holders.byOwner(q.owner, q.session)
 	switch {
@@ -175,7 +175,7 @@ func (q *claim) judge(v *View, key []byte) (l lock, own *holder, refusal resp.Va
 		}
 		return l, own, errSemaphore, true
 	case q.semaphore:
-		return q.judgeSemaphore(l, own, found)
+		return q.checkSemaphore(l, own, found)
 	case !found:
 		l.mode = exclusive
 		if q.shared {
@@ -192,14 +192,14 @@ func (q *claim) judge(v *View, key []byte) (l lock, own *holder, refusal resp.Va
 	case l.holders.len() >= maxHolders:
 		return l, own, errHolders, true
 	}
-	return l, own, refusal, false
+	return l, own, rejection, false
 }
 
 // grant gives the owner the locks or permits that it claims. If the owner already holds them, it
 // gets the same token again.
 func (q *claim) grant(t *Tx) resp.Value {
-	if refusal, refused := q.refused(&t.View); refused {
-		return refusal
+	if rejection, rejected := q.rejected(&t.View); rejected {
+		return rejection
 	}
 	if !q.holds(&t.View) && t.m.reserved.any(t.db, q.keys) {
 		return resp.NullArray // older waiters have priority
@@ -207,7 +207,7 @@ func (q *claim) grant(t *Tx) resp.Value {
 	var h *holder
 	token := uint64(0) // one token for all keys
 	for _, key := range q.keys {
-		l, own, _, _ := q.judge(&t.View, key)
+		l, own, _, _ := q.check(&t.View, key)
 		l.delay = max(l.delay, q.delay)
 		if own != nil {
 			h = q.regrant(t, key, l, own)
@@ -268,24 +268,24 @@ func remaining(v *View, until int64) int64 {
 }
 
 func claimCmd(t *Tx, args [][]byte) resp.Value {
-	q, fault := parseClaim(args, longestTTL(&t.View))
-	if fault.IsError() {
-		return fault
+	q, errReply := parseClaim(args, longestTTL(&t.View))
+	if errReply.IsError() {
+		return errReply
 	}
 	return q.grant(t)
 }
 
 // claimNoOp replies to a claim that is invalid or cannot be granted.
 func claimNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	q, fault := parseClaim(args, longestTTL(v))
-	if fault.IsError() {
-		return fault, true
+	q, errReply := parseClaim(args, longestTTL(v))
+	if errReply.IsError() {
+		return errReply, true
 	}
-	return q.refused(v)
+	return q.rejected(v)
 }
 
 // checkSemaphore is the part of check for semaphores. A new owner is admitted if enough permits are free.
-func (q *claim) judgeSemaphore(l lock, own *holder, found bool) (_ lock, _ *holder, refusal resp.Value, refused bool) {
+func (q *claim) checkSemaphore(l lock, own *holder, found bool) (_ lock, _ *holder, rejection resp.Value, rejected bool) {
 	if !found {
 		if q.limit == 0 {
 			return l, own, resp.Err("ERR there is no such semaphore: LIMIT makes one"), true
@@ -298,7 +298,7 @@ func (q *claim) judgeSemaphore(l lock, own *holder, found bool) (_ lock, _ *hold
 	case own != nil && own.holds != q.permits:
 		return l, own, resp.Err("ERR the owner has another number of permits"), true
 	case own != nil:
-		return l, own, refusal, false
+		return l, own, rejection, false
 	case q.permits > l.limit:
 		return l, own, resp.Err("ERR the semaphore has no more than " + strconv.FormatInt(l.limit, 10) + " permits"), true
 	case q.permits > l.limit-l.inUse():
@@ -306,7 +306,7 @@ func (q *claim) judgeSemaphore(l lock, own *holder, found bool) (_ lock, _ *hold
 	case l.holders.len() >= maxHolders:
 		return l, own, errHolders, true
 	}
-	return l, own, refusal, false
+	return l, own, rejection, false
 }
 
 // inUse returns the number of permits that are held.

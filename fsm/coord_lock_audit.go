@@ -29,9 +29,9 @@ func (m *Machine) audit(list []audit) {
 
 // lockAuditCmd implements LOCK.AUDIT [COUNT n].
 func lockAuditCmd(v *View, args [][]byte) resp.Value {
-	count, fault := countOption(args[1:])
-	if fault.IsError() {
-		return fault
+	count, errReply := countOption(args[1:])
+	if errReply.IsError() {
+		return errReply
 	}
 	list := []resp.Value{}
 	for i := len(v.m.audits) - 1; i >= 0 && int64(len(list)) < count; i-- {

@@ -63,20 +63,20 @@ var semCommands = group("lock",
 
 var errToken = resp.Err("ERR the token is not a number")
 
-func parseToken(arg []byte) (token uint64, fault resp.Value) {
+func parseToken(arg []byte) (token uint64, errReply resp.Value) {
 	token, err := strconv.ParseUint(string(arg), 10, 64)
 	if err != nil {
 		return 0, errToken
 	}
-	return token, fault
+	return token, errReply
 }
 
 // findHolder returns the lock of a key, and its holder with the given token. If there is no such holder, h is
 // nil and none is the reply: an error for an invalid token or a key of the wrong type, and otherwise lost.
 func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, h *holder, none resp.Value) {
-	n, fault := parseToken(token)
-	if fault.IsError() {
-		return l, nil, fault
+	n, errReply := parseToken(token)
+	if errReply.IsError() {
+		return l, nil, errReply
 	}
 	l, _, ok := v.lockUnder(key)
 	if !ok {
@@ -99,8 +99,8 @@ func renewCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func renewNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	if _, fault := parseLockTTL(args[3], longestTTL(v), false); fault.IsError() {
-		return fault, true
+	if _, errReply := parseLockTTL(args[3], longestTTL(v), false); errReply.IsError() {
+		return errReply, true
 	}
 	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
 	return none, h == nil
@@ -184,14 +184,14 @@ func checkCmd(v *View, args [][]byte) resp.Value {
 }
 
 // forceReason returns the text after REASON in a call of LOCK.FORCE.
-func forceReason(args [][]byte) (reason string, fault resp.Value) {
+func forceReason(args [][]byte) (reason string, errReply resp.Value) {
 	switch {
 	case len(args) == 3:
-		return "", fault
+		return "", errReply
 	case len(args) != 5 || !is(args[3], "REASON") || len(args[4]) > maxMeta:
 		return "", resp.ErrSyntax
 	}
-	return string(args[4]), fault
+	return string(args[4]), errReply
 }
 
 func forceCmd(t *Tx, args [][]byte) resp.Value {
@@ -219,8 +219,8 @@ func (t *Tx) force(args [][]byte, withOwner bool) resp.Value {
 }
 
 func forceNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	if _, fault := forceReason(args); fault.IsError() {
-		return fault, true
+	if _, errReply := forceReason(args); errReply.IsError() {
+		return errReply, true
 	}
 	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
 	return none, h == nil

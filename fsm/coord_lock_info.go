@@ -97,7 +97,7 @@ type lockFilter struct {
 	named bool // MATCH was given, even if the pattern is *
 }
 
-func parseLockFilter(args [][]byte) (f lockFilter, fault resp.Value) {
+func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 	f.older = -1
 	var rest [][]byte
 	for i := 0; i < len(args); i++ {
@@ -119,8 +119,8 @@ func parseLockFilter(args [][]byte) (f lockFilter, fault resp.Value) {
 			rest = append(rest, a)
 		}
 	}
-	f.scanOptions, fault = parseScanOptions(rest, false)
-	return f, fault
+	f.scanOptions, errReply = parseScanOptions(rest, false)
+	return f, errReply
 }
 
 // listed reports whether LOCK.LIST shows a key that was found by [View.eachLock].
@@ -162,9 +162,9 @@ func lockListCmd(v *View, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrInvalidCursor
 	}
-	f, fault := parseLockFilter(args[2:])
-	if fault.IsError() {
-		return fault
+	f, errReply := parseLockFilter(args[2:])
+	if errReply.IsError() {
+		return errReply
 	}
 	var list []resp.Value
 	next := v.eachLock(cursor, f.count, f.named, func(name string, e record) {

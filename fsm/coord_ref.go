@@ -120,7 +120,7 @@ func (v *View) counter(key []byte) int64 {
 }
 
 // reference adds a process's reference to a resource. session may be "".
-func (t *Tx) reference(r resource, process, session string) (count int, generation uint64, fault resp.Value) {
+func (t *Tx) reference(r resource, process, session string) (count int, generation uint64, errReply resp.Value) {
 	if session != "" {
 		t.resume(r)
 	}
@@ -148,7 +148,7 @@ func (t *Tx) reference(r resource, process, session string) (count int, generati
 		t.addToCounter(r.refcount(), 1)
 		t.addLockEvent(lockGranted, key, &holder{owner: process, session: session}, "")
 	}
-	return h.len(), t.find(key).token, fault
+	return h.len(), t.find(key).token, errReply
 }
 
 // dereferenced is the result of releasing a reference.

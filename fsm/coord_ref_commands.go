@@ -57,19 +57,19 @@ func refKeys(args [][]byte) [][]byte {
 }
 
 // refSession returns the session in a call of REF.ACQUIRE, "" for none.
-func refSession(args [][]byte) (id string, fault resp.Value) {
+func refSession(args [][]byte) (id string, errReply resp.Value) {
 	switch {
 	case len(args) == 3:
-		return "", fault
+		return "", errReply
 	case len(args) != 5 || !is(args[3], "SESSION"):
 		return "", resp.ErrSyntax
 	}
-	return string(args[4]), fault
+	return string(args[4]), errReply
 }
 
 func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refAcquireNoOp(&t.View, args); refused {
-		return refusal
+	if rejection, rejected := refAcquireNoOp(&t.View, args); rejected {
+		return rejection
 	}
 	// A delayed duplicate must not recreate a reference that REF.MERGE has consumed. The check is not in
 	// refAcquireNoOp, because receipts expire by the cluster clock, which advances only with an entry.
@@ -77,18 +77,18 @@ func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
 		return errMerged
 	}
 	session, _ := refSession(args)
-	count, generation, fault := t.reference(resource(args[1]), string(args[2]), session)
-	if fault.IsError() {
-		return fault
+	count, generation, errReply := t.reference(resource(args[1]), string(args[2]), session)
+	if errReply.IsError() {
+		return errReply
 	}
 	return resp.List(resp.Int(count), resp.Int64(int64(generation)))
 }
 
 func refAcquireNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	session, fault := refSession(args)
+	session, errReply := refSession(args)
 	switch {
-	case fault.IsError():
-		return fault, true
+	case errReply.IsError():
+		return errReply, true
 	case session != "" && v.session(session) == nil:
 		return ErrNoSession, true
 	case session == "":
@@ -102,7 +102,7 @@ func refAcquireNoOp(v *View, args [][]byte) (resp.Value, bool) {
 
 // references returns the node list of a resource, its generation, and whether a process has a
 // reference.
-func (v *View) references(r resource, process []byte) (h hash, generation uint64, has bool, fault resp.Value) {
+func (v *View) references(r resource, process []byte) (h hash, generation uint64, has bool, errReply resp.Value) {
 	h, ok := get[hash](v, r.nodelist())
 	if !ok {
 		return h, 0, false, resp.ErrWrongType
@@ -111,12 +111,12 @@ func (v *View) references(r resource, process []byte) (h hash, generation uint64
 		generation = e.token
 	}
 	_, has = h.field(process)
-	return h, generation, has, fault
+	return h, generation, has, errReply
 }
 
 func refTouchCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refTouchNoOp(&t.View, args); refused {
-		return refusal
+	if rejection, rejected := refTouchNoOp(&t.View, args); rejected {
+		return rejection
 	}
 	r := resource(args[1])
 	h, generation, _, _ := t.references(r, args[2])
@@ -133,9 +133,9 @@ func refTouchNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if len(args) > 4 || len(args) == 4 && !is(args[3], "MODIFIED") {
 		return resp.ErrSyntax, true
 	}
-	_, _, has, fault := v.references(resource(args[1]), args[2])
-	if fault.IsError() {
-		return fault, true
+	_, _, has, errReply := v.references(resource(args[1]), args[2])
+	if errReply.IsError() {
+		return errReply, true
 	}
 	return resp.NullArray, !has
 }
@@ -166,16 +166,16 @@ func refReleaseRewrite(args [][]byte) [][]byte {
 }
 
 func refDeferCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refReleaseNoOp(&t.View, args); refused {
-		return refusal
+	if rejection, rejected := refReleaseNoOp(&t.View, args); rejected {
+		return rejection
 	}
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer)
 	return reply
 }
 
 func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refReleaseNoOp(&t.View, args); refused {
-		return refusal
+	if rejection, rejected := refReleaseNoOp(&t.View, args); rejected {
+		return rejection
 	}
 	how, _ := parseReleaseMode(args)
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how)
@@ -215,10 +215,10 @@ func refReleaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
 		return resp.ErrSyntax, true
 	}
 	r, process := resource(args[1]), string(args[2])
-	h, _, has, fault := v.references(r, args[2])
+	h, _, has, errReply := v.references(r, args[2])
 	switch {
-	case fault.IsError():
-		return fault, true
+	case errReply.IsError():
+		return errReply, true
 	case has:
 		return resp.Value{}, false
 	}
@@ -243,7 +243,7 @@ type lastClaim struct {
 	wait             int64 // ms; 0 blocks forever, -1 does not block
 }
 
-func parseLastClaim(args [][]byte) (q lastClaim, fault resp.Value) {
+func parseLastClaim(args [][]byte) (q lastClaim, errReply resp.Value) {
 	if len(args) < 5 {
 		return q, resp.ErrSyntax
 	}
@@ -267,7 +267,7 @@ func parseLastClaim(args [][]byte) (q lastClaim, fault resp.Value) {
 	if q.session == "" {
 		return q, resp.Err("ERR REF.WAITLAST needs a SESSION: with it another is elected if this one dies")
 	}
-	return q, fault
+	return q, errReply
 }
 
 func (q *lastClaim) holds(v *View) bool {
@@ -275,7 +275,7 @@ func (q *lastClaim) holds(v *View) bool {
 	return l.holders.byOwner(q.process, q.session) != nil
 }
 
-func (q *lastClaim) refused(v *View) (resp.Value, bool) {
+func (q *lastClaim) rejected(v *View) (resp.Value, bool) {
 	if v.session(q.session) == nil {
 		return ErrNoSession, true
 	}
@@ -288,12 +288,12 @@ func (q *lastClaim) refused(v *View) (resp.Value, bool) {
 }
 
 func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
-	q, fault := parseLastClaim(args)
-	if fault.IsError() {
-		return fault
+	q, errReply := parseLastClaim(args)
+	if errReply.IsError() {
+		return errReply
 	}
-	if refusal, refused := q.refused(&t.View); refused {
-		return refusal
+	if rejection, rejected := q.rejected(&t.View); rejected {
+		return rejection
 	}
 	var c completion
 	var token uint64
@@ -310,16 +310,16 @@ func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func refWaitLastNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	q, fault := parseLastClaim(args)
-	if fault.IsError() {
-		return fault, true
+	q, errReply := parseLastClaim(args)
+	if errReply.IsError() {
+		return errReply, true
 	}
-	return q.refused(v)
+	return q.rejected(v)
 }
 
 func refDoneCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refDoneNoOp(&t.View, args); refused {
-		return refusal
+	if rejection, rejected := refDoneNoOp(&t.View, args); rejected {
+		return rejection
 	}
 	r := resource(args[1])
 	key := r.completions()
@@ -331,18 +331,18 @@ func refDoneCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func refDoneNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	token, fault := parseToken(args[2])
-	if fault.IsError() {
-		return fault, true
+	token, errReply := parseToken(args[2])
+	if errReply.IsError() {
+		return errReply, true
 	}
 	l := v.lockOfMode(resource(args[1]).completions(), completions)
 	return resp.Int(0), l.holders.byToken(token) == nil
 }
 
 func refYieldCmd(t *Tx, args [][]byte) resp.Value {
-	token, fault := parseToken(args[2])
-	if fault.IsError() {
-		return fault
+	token, errReply := parseToken(args[2])
+	if errReply.IsError() {
+		return errReply
 	}
 	return resp.Flag(t.yieldCompletion(resource(args[1]).completions(), token))
 }
@@ -358,9 +358,9 @@ func (t *Tx) askAgain(r resource, n int64) uint64 {
 }
 
 func refUndoCmd(t *Tx, args [][]byte) resp.Value {
-	token, fault := parseToken(args[2])
-	if fault.IsError() {
-		return fault
+	token, errReply := parseToken(args[2])
+	if errReply.IsError() {
+		return errReply
 	}
 	r := resource(args[1])
 	l := t.lockOfMode(r.completions(), completions)
@@ -375,18 +375,18 @@ func refUndoCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func refCountCmd(v *View, args [][]byte) resp.Value {
-	h, _, _, fault := v.references(resource(args[1]), nil)
-	if fault.IsError() {
-		return fault
+	h, _, _, errReply := v.references(resource(args[1]), nil)
+	if errReply.IsError() {
+		return errReply
 	}
 	return resp.Int(h.len())
 }
 
 func refInfoCmd(v *View, args [][]byte) resp.Value {
 	r := resource(args[1])
-	h, generation, _, fault := v.references(r, nil)
-	if fault.IsError() {
-		return fault
+	h, generation, _, errReply := v.references(r, nil)
+	if errReply.IsError() {
+		return errReply
 	}
 	known := v.lockOfMode(r.nodelist(), references)
 	var processes, waiting []resp.Value
@@ -419,9 +419,9 @@ func refInfoCmd(v *View, args [][]byte) resp.Value {
 }
 
 func refPendingCmd(v *View, args [][]byte) resp.Value {
-	count, fault := countOption(args[1:])
-	if fault.IsError() {
-		return fault
+	count, errReply := countOption(args[1:])
+	if errReply.IsError() {
+		return errReply
 	}
 	list := []resp.Value{}
 	v.m.ks[v.db].sessionKeys.each("", func(key string, _ uint64) bool {
@@ -436,9 +436,9 @@ func refPendingCmd(v *View, args [][]byte) resp.Value {
 // refListCmd implements REF.LIST. It scans all keys, because phonon's Python clients keep node lists in plain
 // hashes, which are not indexed.
 func refListCmd(v *View, args [][]byte) resp.Value {
-	count, fault := countOption(args[1:])
-	if fault.IsError() {
-		return fault
+	count, errReply := countOption(args[1:])
+	if errReply.IsError() {
+		return errReply
 	}
 	type held struct {
 		name  string

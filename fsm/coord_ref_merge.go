@@ -57,7 +57,7 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 
 // noOp returns the reply to a merge that would change nothing. It checks the receipt first, so that a retry is
 // never applied twice, whatever has happened to the resource since.
-func (q *merge) refused(v *View) (resp.Value, bool) {
+func (q *merge) noOp(v *View) (resp.Value, bool) {
 	if r := v.receipt(q.resource, q.owner); r != nil {
 		c, token := v.executedBy(q.resource, q.owner, r.generation)
 		c.modifications, c.generation = r.modifications, r.generation
@@ -96,12 +96,12 @@ func refMergeNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if errReply.IsError() {
 		return errReply, true
 	}
-	return q.refused(v)
+	return q.noOp(v)
 }
 
 func refMergeCmd(t *Tx, args [][]byte) resp.Value {
-	if refusal, refused := refMergeNoOp(&t.View, args); refused {
-		return refusal
+	if rejection, isNoOp := refMergeNoOp(&t.View, args); isNoOp {
+		return rejection
 	}
 	q, _ := parseMerge(args)
 	r := q.resource

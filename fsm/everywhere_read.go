@@ -15,8 +15,8 @@ type Footprint struct {
 // localRead records every key that a local read looks up, including keys that are not among its arguments.
 type localRead struct {
 	Footprint
-	coverage Coverage
-	refused  bool // a key is not an everywhere key, or belongs to another group
+	coverage   Coverage
+	ineligible bool // a key is not an everywhere key, or belongs to another group
 }
 
 // ReadLocal executes reads on any replica. ok is false if they depend on anything but this group's everywhere
@@ -33,7 +33,7 @@ func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 		if keys, _ := c.Spec.Keys(buf[:0], c.Args); len(keys) == 0 || c.Spec.Has(command.EveryKey) || m.Lacks(calls[i:i+1]) != nil || m.Fenced(c) {
 			return nil, f, false
 		}
-		if replies[i] = m.read(&View{m: m, db: c.DB, local: r}, c); r.refused {
+		if replies[i] = m.read(&View{m: m, db: c.DB, local: r}, c); r.ineligible {
 			return nil, f, false
 		}
 	}
@@ -44,7 +44,7 @@ func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 func (r *localRead) record(m *Machine, key []byte, n *item[record]) {
 	b, covered := r.coverage.bucket(key)
 	if !covered || !m.moves.has(m.cfg.Group, key) {
-		r.refused = true
+		r.ineligible = true
 		return
 	}
 	r.Buckets = r.Buckets.Add(b)

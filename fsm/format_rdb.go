@@ -110,7 +110,7 @@ func DumpLibraries(codes []string) []byte {
 }
 
 // ParseLibraries returns the code of the libraries in the payload of FUNCTION DUMP, which may come from Redis.
-func ParseLibraries(b []byte) (codes []string, fault resp.Value) {
+func ParseLibraries(b []byte) (codes []string, errReply resp.Value) {
 	if !rdb.Sealed(b) {
 		return nil, errDumpChecksum
 	}
@@ -123,5 +123,5 @@ func ParseLibraries(b []byte) (codes []string, fault resp.Value) {
 			return nil, resp.Err("ERR Failed loading library data")
 		}
 	}
-	return codes, fault
+	return codes, errReply
 }

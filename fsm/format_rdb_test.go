@@ -148,9 +148,9 @@ func TestLibrariesGoToRedisAndBack(t *testing.T) {
 		}
 		theirs := redis.must(t, "FUNCTION", "DUMP").Str
 		for _, dump := range []string{string(ours), theirs} {
-			got, fault := ParseLibraries([]byte(dump))
-			if slices.Sort(got); fault.IsError() || !slices.Equal(got, codes[:n]) {
-				t.Errorf("%d libraries: %v, %.100q", n, fault, got)
+			got, errReply := ParseLibraries([]byte(dump))
+			if slices.Sort(got); errReply.IsError() || !slices.Equal(got, codes[:n]) {
+				t.Errorf("%d libraries: %v, %.100q", n, errReply, got)
 			}
 		}
 	}
@@ -165,13 +165,13 @@ func TestDamagedLibraries(t *testing.T) {
 		bad := []byte(dump)
 		bad[at] ^= 0x55
 		for _, b := range []string{string(bad), dump[:at]} {
-			if codes, fault := ParseLibraries([]byte(b)); fault.Str != errDumpChecksum.Str {
-				t.Errorf("%q: %q, %v", b, codes, fault)
+			if codes, errReply := ParseLibraries([]byte(b)); errReply.Str != errDumpChecksum.Str {
+				t.Errorf("%q: %q, %v", b, codes, errReply)
 			}
 		}
 	}
 	for _, bad := range []string{"\xf5", "\xf5\x05a", "\x00\x01v", "\xf5\x01a\x07", "\xf5\xc3\x40\x01", "\xf5\x81\xff\xff\xff\xff\xff\xff\xff\xff"} {
-		if codes, fault := ParseLibraries([]byte(fixed([]byte(bad + "\x0a\x00" + "12345678")))); !fault.IsError() {
+		if codes, errReply := ParseLibraries([]byte(fixed([]byte(bad + "\x0a\x00" + "12345678")))); !errReply.IsError() {
 			t.Errorf("%q: %q", bad, codes)
 		}
 	}

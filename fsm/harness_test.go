@@ -87,11 +87,11 @@ func (r *rig) call(c command.Call) resp.Value {
 	case cmd.Read != nil:
 		return r.m.Read(c)
 	}
-	refused, ok := r.m.NoOp(c)
+	isNoOp, ok := r.m.NoOp(c)
 	before := r.m.version
 	reply := r.run(c)[0]
-	if ok && (!equal(refused, reply) || r.m.version != before) {
-		r.t.Fatalf("%s: refused with %v, but executed with %v", printable(c.Args), refused, reply)
+	if ok && (!equal(isNoOp, reply) || r.m.version != before) {
+		r.t.Fatalf("%s: refused with %v, but executed with %v", printable(c.Args), isNoOp, reply)
 	}
 	return reply
 }

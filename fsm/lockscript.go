@@ -75,8 +75,8 @@ func arg(list [][]byte, i int) []byte {
 
 // fail returns the error that the script ends with if a redis.call in the given line of the Lua
 // text fails.
-func (s *scriptRun) fail(fault resp.Value, line int) resp.Value {
-	return resp.Err(fault.Str + " script: " + s.script.sha + ", on @user_script:" + strconv.Itoa(line) + ".")
+func (s *scriptRun) fail(errReply resp.Value, line int) resp.Value {
+	return resp.Err(errReply.Str + " script: " + s.script.sha + ", on @user_script:" + strconv.Itoa(line) + ".")
 }
 
 // errScriptArgs is the error of redis.call if an argument is nil.
@@ -84,7 +84,7 @@ var errScriptArgs = resp.Err("ERR Lua redis lib command arguments must be string
 
 // get does the same as redis.call("get", KEYS[1]). This call is in line 2 of every script that has it. held
 // says whether the key exists. own says whether its value is ARGV[1].
-func (s *scriptRun) get() (held, own bool, fault resp.Value) {
+func (s *scriptRun) get() (held, own bool, errReply resp.Value) {
 	key := arg(s.keys, 1)
 	if key == nil {
 		return false, false, s.fail(errScriptArgs, 2)
@@ -94,7 +94,7 @@ func (s *scriptRun) get() (held, own bool, fault resp.Value) {
 		return false, false, s.fail(resp.ErrWrongType, 2)
 	}
 	token := arg(s.argv, 1)
-	return held, held && token != nil && value == string(token), fault
+	return held, held && token != nil && value == string(token), errReply
 }
 
 // del runs redis.call("del", KEYS[1]) for a key that exists.
@@ -148,42 +148,42 @@ func (s *scriptRun) acquire() resp.Value {
 }
 
 func (s *scriptRun) release() resp.Value {
-	_, own, fault := s.get()
-	if fault.IsError() || !own {
-		return orZero(fault)
+	_, own, errReply := s.get()
+	if errReply.IsError() || !own {
+		return orZero(errReply)
 	}
 	return s.del()
 }
 
 // orZero returns fault if it is an error, and 0 otherwise.
-func orZero(fault resp.Value) resp.Value {
-	if fault.IsError() {
-		return fault
+func orZero(errReply resp.Value) resp.Value {
+	if errReply.IsError() {
+		return errReply
 	}
 	return resp.Int(0)
 }
 
 func (s *scriptRun) extend() resp.Value {
-	left, ok, fault := s.left()
-	if fault.IsError() || !ok {
-		return orZero(fault)
+	left, ok, errReply := s.left()
+	if errReply.IsError() || !ok {
+		return orZero(errReply)
 	}
-	ttl, fault := s.plus(left, 13)
-	if fault.IsError() {
-		return fault
+	ttl, errReply := s.plus(left, 13)
+	if errReply.IsError() {
+		return errReply
 	}
 	return s.pexpire(ttl, 13)
 }
 
 func (s *scriptRun) extendOrReplace() resp.Value {
-	left, ok, fault := s.left()
-	if fault.IsError() || !ok {
-		return orZero(fault)
+	left, ok, errReply := s.left()
+	if errReply.IsError() || !ok {
+		return orZero(errReply)
 	}
 	ttl := arg(s.argv, 2)
 	if string(arg(s.argv, 3)) == "0" {
-		if ttl, fault = s.plus(left, 16); fault.IsError() {
-			return fault
+		if ttl, errReply = s.plus(left, 16); errReply.IsError() {
+			return errReply
 		}
 	}
 	return s.pexpire(ttl, 18)
@@ -191,33 +191,33 @@ func (s *scriptRun) extendOrReplace() resp.Value {
 
 // left returns the remaining TTL of the lock in ms. In the last millisecond this is 0. ok is false if the
 // caller does not own the lock, or if the lock does not expire.
-func (s *scriptRun) left() (ms int64, ok bool, fault resp.Value) {
-	_, own, fault := s.get()
-	if fault.IsError() || !own {
-		return 0, false, fault
+func (s *scriptRun) left() (ms int64, ok bool, errReply resp.Value) {
+	_, own, errReply := s.get()
+	if errReply.IsError() || !own {
+		return 0, false, errReply
 	}
 	e := s.find(s.keys[0])
-	return e.deadline() - s.now(), e.deadline() != 0, fault
+	return e.deadline() - s.now(), e.deadline() != 0, errReply
 }
 
 // plus adds ARGV[2] to n as Lua does, and returns the sum as an argument for redis.call.
-func (s *scriptRun) plus(n int64, line int) (sum []byte, fault resp.Value) {
+func (s *scriptRun) plus(n int64, line int) (sum []byte, errReply resp.Value) {
 	add := arg(s.argv, 2)
 	what := "string"
 	if add == nil {
 		what = "nil"
 	} else if f, ok := parseLuaNumber(add); ok {
-		return []byte(formatNumber(float64(n) + f)), fault
+		return []byte(formatNumber(float64(n) + f)), errReply
 	}
 	return nil, s.fail(resp.Err("ERR user_script:"+strconv.Itoa(line)+
 		": attempt to perform arithmetic on field '?' (a "+what+" value)"), line)
 }
 
 func (s *scriptRun) deleteOrAbsent() resp.Value {
-	held, own, fault := s.get()
+	held, own, errReply := s.get()
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case own:
 		return s.del()
 	case !held:
@@ -229,19 +229,19 @@ func (s *scriptRun) deleteOrAbsent() resp.Value {
 // touch returns a script that sets the TTL in a line.
 func touch(line int) func(*scriptRun) resp.Value {
 	return func(s *scriptRun) resp.Value {
-		_, own, fault := s.get()
-		if fault.IsError() || !own {
-			return orZero(fault)
+		_, own, errReply := s.get()
+		if errReply.IsError() || !own {
+			return orZero(errReply)
 		}
 		return s.pexpire(arg(s.argv, 2), line)
 	}
 }
 
 func (s *scriptRun) touchOrSet() resp.Value {
-	held, own, fault := s.get()
+	held, own, errReply := s.get()
 	switch {
-	case fault.IsError():
-		return fault
+	case errReply.IsError():
+		return errReply
 	case own:
 		return s.pexpire(arg(s.argv, 2), 3)
 	}
@@ -249,10 +249,10 @@ func (s *scriptRun) touchOrSet() resp.Value {
 	if token == nil || ttl == nil {
 		return s.fail(errScriptArgs, 4)
 	}
-	at, fault := s.parseTTL("set", ttl, 1)
+	at, errReply := s.parseTTL("set", ttl, 1)
 	switch {
-	case fault.IsError():
-		return s.fail(fault, 4)
+	case errReply.IsError():
+		return s.fail(errReply, 4)
 	case held:
 		return resp.Int(0)
 	}

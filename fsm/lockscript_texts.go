@@ -16,12 +16,12 @@ func LockScripts() []string { return slices.Clone(lockTexts) }
 // returns the reply that the call would get in the current state, and whether the script would change anything.
 // It must not run concurrently with Apply.
 func (m *Machine) TryLockScript(c command.Call) (reply resp.Value, changes bool) {
-	keys, argv, fault := ScriptArgs(c.Args)
-	if fault.IsError() {
-		return fault, false
+	keys, argv, errReply := ScriptArgs(c.Args)
+	if errReply.IsError() {
+		return errReply, false
 	}
-	reply, refused := lockScripts[shaOf(c.Args[1])].noOp(&View{m: m, db: c.DB}, keys, argv)
-	return reply, !refused
+	reply, isNoOp := lockScripts[shaOf(c.Args[1])].noOp(&View{m: m, db: c.DB}, keys, argv)
+	return reply, !isNoOp
 }
 
 // lockTexts are the texts of the scripts. Do not edit them: replicas identify a script by its SHA1.

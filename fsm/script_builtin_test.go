@@ -122,7 +122,7 @@ func TestLockScripts(t *testing.T) {
 			t.Errorf("%s: PTTL %d, want %d", name, ttl, c.ttl)
 		}
 		// A call that changes nothing needs no entry.
-		if _, refused := r.m.NoOp(callOf(0, args...)); r.m.version == version && !refused {
+		if _, isNoOp := r.m.NoOp(callOf(0, args...)); r.m.version == version && !isNoOp {
 			t.Errorf("%s: it changed nothing, but is not refused", name)
 		}
 	}

@@ -118,9 +118,9 @@ func (v *View) hasScript(sha string) bool {
 }
 
 func evalCmd(t *Tx, args [][]byte) resp.Value {
-	keys, argv, fault := ScriptArgs(args)
-	if fault.IsError() {
-		return fault
+	keys, argv, errReply := ScriptArgs(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	sha := shaOf(args[1])
 	s := lockScripts[sha]
@@ -141,47 +141,47 @@ func evalNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 }
 
 func evalshaCmd(t *Tx, args [][]byte) resp.Value {
-	s, keys, argv, fault := t.evalsha(args)
-	if fault.IsError() {
-		return fault
+	s, keys, argv, errReply := t.evalsha(args)
+	if errReply.IsError() {
+		return errReply
 	}
 	return s.run(t, keys, argv)
 }
 
 // evalsha returns the lock script that a call of EVALSHA names, with its arguments.
-func (v *View) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, fault resp.Value) {
+func (v *View) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errReply resp.Value) {
 	if len(args[1]) != sha1Hex {
 		return nil, nil, nil, resp.ErrNoScript
 	}
-	if keys, argv, fault = ScriptArgs(args); fault.IsError() {
-		return nil, nil, nil, fault
+	if keys, argv, errReply = ScriptArgs(args); errReply.IsError() {
+		return nil, nil, nil, errReply
 	}
 	sha := string(appendLower(nil, args[1]))
 	if s = lockScripts[sha]; s == nil || !v.hasScript(sha) {
 		return nil, nil, nil, resp.ErrNoScript
 	}
-	return s, keys, argv, fault
+	return s, keys, argv, errReply
 }
 
 // evalshaNoOp replies to an EVALSHA that fails, or whose script would change nothing, for
 // instance because the lock is held or the token does not match.
 func evalshaNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	if _, _, _, fault := v.evalsha(args); fault.IsError() {
-		return fault, true
+	if _, _, _, errReply := v.evalsha(args); errReply.IsError() {
+		return errReply, true
 	}
 	return scriptNoOp(v, string(appendLower(nil, args[1])), args)
 }
 
 func scriptNoOp(v *View, sha string, args [][]byte) (reply resp.Value, ok bool) {
-	keys, argv, fault := ScriptArgs(args)
-	if fault.IsError() {
-		return fault, true
+	keys, argv, errReply := ScriptArgs(args)
+	if errReply.IsError() {
+		return errReply, true
 	}
 	return lockScripts[sha].noOp(v, keys, argv)
 }
 
 // ScriptArgs returns the keys and the other arguments of a call of EVAL or a similar command.
-func ScriptArgs(args [][]byte) (keys, argv [][]byte, fault resp.Value) {
+func ScriptArgs(args [][]byte) (keys, argv [][]byte, errReply resp.Value) {
 	n, ok := parseInt(args[2])
 	switch rest := args[3:]; {
 	case !ok:
@@ -191,7 +191,7 @@ func ScriptArgs(args [][]byte) (keys, argv [][]byte, fault resp.Value) {
 	case n < 0:
 		return nil, nil, resp.Err("ERR Number of keys can't be negative")
 	default:
-		return rest[:n], rest[n:], fault
+		return rest[:n], rest[n:], errReply
 	}
 }
 

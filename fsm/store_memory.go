@@ -188,8 +188,8 @@ func evalshaGrows(v *View, args [][]byte) bool {
 
 func scriptGrows(v *View, sha string, args [][]byte) bool {
 	s := lockScripts[sha]
-	keys, argv, fault := ScriptArgs(args)
-	if s == nil || fault.IsError() {
+	keys, argv, errReply := ScriptArgs(args)
+	if s == nil || errReply.IsError() {
 		return false
 	}
 	r := &scriptRun{View: v, script: s, keys: keys, argv: argv}

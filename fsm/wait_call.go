@@ -43,7 +43,7 @@ type claimArgs interface {
 	// holds reports whether the client already holds the requested grant.
 	holds(v *View) bool
 	// rejected reports whether the call cannot be granted in the current state, and if so returns its reply.
-	refused(v *View) (refusal resp.Value, refused bool)
+	rejected(v *View) (rejection resp.Value, rejected bool)
 }
 
 const (
@@ -68,19 +68,19 @@ func ParseBlocking(call command.Call) *BlockingCall {
 	switch name := nameOf(call.Args); name {
 	case lockAcquire, lockMulti, semAcquire:
 		c.Queued = true
-		if q, fault := parseClaim(call.Args, maxTTL); !fault.IsError() {
+		if q, errReply := parseClaim(call.Args, maxTTL); !errReply.IsError() {
 			c.claim, c.Keys, c.Shared, c.timeout, c.ttl = &q, q.keys, q.shared, q.wait, q.ttl
 			c.Session, c.Identity = q.session, identity(q.session, q.owner)
 		}
 	case refWaitLast:
 		c.Queued = true
-		if q, fault := parseLastClaim(call.Args); !fault.IsError() {
+		if q, errReply := parseLastClaim(call.Args); !errReply.IsError() {
 			c.claim, c.Keys, c.timeout = &q, [][]byte{q.resource.completions()}, q.wait
 			c.Session, c.Identity = q.session, identity(q.session, q.process)
 		}
 	case xread, xreadgroup:
 		c.kind = kindStream
-		if r, fault := parseStreamRead(call.Args); !fault.IsError() {
+		if r, errReply := parseStreamRead(call.Args); !errReply.IsError() {
 			c.Reads, c.Grouped, c.Group = name == xread, name == xreadgroup, string(r.group)
 			c.Keys, c.first = r.keys, len(call.Args)-2*len(r.keys)
 		}
@@ -122,7 +122,7 @@ func SessionOf(c command.Call) string {
 	case isQueued(name):
 		return ParseBlocking(c).Session
 	case name == refAcquire:
-		if id, fault := refSession(c.Args); !fault.IsError() {
+		if id, errReply := refSession(c.Args); !errReply.IsError() {
 			return id
 		}
 	}
@@ -145,17 +145,17 @@ func (m *Machine) Holds(c *BlockingCall) bool {
 
 // ErrorReply returns the error reply that a call would get if it ran now, or the zero Value if it would not
 // fail. It must not run concurrently with Apply.
-func (m *Machine) Fault(c *BlockingCall) (fault resp.Value) {
+func (m *Machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	var reply resp.Value
 	if v := (&View{m: m, db: c.DB}); c.valid(v) {
-		reply, _ = c.claim.refused(v)
+		reply, _ = c.claim.rejected(v)
 	} else {
 		reply, _ = m.NoOp(c.Call)
 	}
 	if reply.IsError() {
 		return reply
 	}
-	return fault
+	return errReply
 }
 
 // valid reports whether c is a queued call with valid arguments. Its TTL can become invalid while it waits,
@@ -174,8 +174,8 @@ func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 		return c.Call, c.grantable(v, reserved)
 	}
 	if c.Grouped {
-		_, refused := xreadgroupNoOp(v, c.Args)
-		return c.Call, !refused
+		_, rejected := xreadgroupNoOp(v, c.Args)
+		return c.Call, !rejected
 	}
 	for i, key := range c.Keys {
 		if e := v.find(key); e != nil && e.kind() == c.kind && (!c.Reads || v.hasNews(c.withKey(i))) {
@@ -190,7 +190,7 @@ func (c *BlockingCall) grantable(v *View, reserved reservedKeys) bool {
 	if !c.valid(v) {
 		return true // it completes with an error
 	}
-	if refusal, refused := c.claim.refused(v); refused && !refusal.IsError() {
+	if rejection, rejected := c.claim.rejected(v); rejected && !rejection.IsError() {
 		return false
 	}
 	return c.claim.holds(v) || !reserved.any(c.DB, c.Keys)

@@ -45,7 +45,7 @@ func (g *Group) submitWait(wait *Wait) {
 	full := g.admit(&proposal{Request: w.request})
 	g.mu.RLock()
 	replies, replied := g.machine.CachedReplies(wait.Origin, wait.Seq)
-	errReply := g.machine.Fault(wait.Call)
+	errReply := g.machine.ErrorReply(wait.Call)
 	refused := errReply.IsError() || full != nil
 	ready := g.ready(w)
 	// Check the origin now. Otherwise the entry that could serve the call would reject it, and would
@@ -94,7 +94,7 @@ func (g *Group) replyToEnded(w *waiter, err error) {
 	}
 	g.mu.RLock()
 	replies, replied := g.machine.CachedReplies(w.id.proposerID, w.id.seq)
-	errReply := g.machine.Fault(w.call)
+	errReply := g.machine.ErrorReply(w.call)
 	ready := g.ready(w)
 	var next followUp
 	if !replied && ready {
