@@ -93,12 +93,12 @@ func (a *applying) request(i int, r *Request) (err error) {
 	if err := a.checkCommands(r.Calls); err != nil {
 		return err
 	}
-	if elsewhere := a.Lacks(r.Calls); elsewhere != nil {
+	if redirect := a.Misrouted(r.Calls); redirect != nil {
 		if r.Kind == Effects { // the leader reruns the scripts, and then sees the redirect itself
 			out.Status = Conflict
 			return nil
 		}
-		out.Replies, out.Status = slices.Repeat([]resp.Value{elsewhere.Reply()}, len(r.Calls)), Applied
+		out.Replies, out.Status = slices.Repeat([]resp.Value{redirect.Reply()}, len(r.Calls)), Applied
 		o.finish(r.Seq, out.Replies) // cache the redirect, so that a delayed duplicate does not run if the keys migrate back
 		return nil
 	}

@@ -30,7 +30,7 @@ func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 	replies = make([]resp.Value, len(calls))
 	var buf [8][]byte
 	for i, c := range calls {
-		if keys, _ := c.Spec.Keys(buf[:0], c.Args); len(keys) == 0 || c.Spec.Has(command.EveryKey) || m.Lacks(calls[i:i+1]) != nil || m.Fenced(c) {
+		if keys, _ := c.Spec.Keys(buf[:0], c.Args); len(keys) == 0 || c.Spec.Has(command.EveryKey) || m.Misrouted(calls[i:i+1]) != nil || m.Fenced(c) {
 			return nil, f, false
 		}
 		if replies[i] = m.read(&View{m: m, db: c.DB, local: r}, c); r.ineligible {

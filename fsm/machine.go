@@ -202,8 +202,8 @@ func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
 		return resp.ErrInternal
 	case !cmd.ArityOK(len(c.Args)):
 		return resp.ErrArity(cmd.Name)
-	case m.lacks(cmd, c.Args):
-		return m.elsewhere().Reply()
+	case m.misrouted(cmd, c.Args):
+		return m.wrongGroup().Reply()
 	case m.fenced(cmd, &c):
 		return ErrRestoring
 	}
@@ -216,7 +216,7 @@ func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
 // run concurrently with Apply.
 func (m *Machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	cmd := m.cfg.Table.Lookup(c.Args)
-	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.lacks(cmd, c.Args) {
+	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.misrouted(cmd, c.Args) {
 		return reply, false
 	}
 	ok = true

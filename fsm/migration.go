@@ -65,34 +65,34 @@ func (s *moves) openedFrom(group string) int {
 
 // WrongGroup is the redirect that a group returns for a call on keys that it does not own. The call was not
 // applied.
-type Elsewhere struct {
+type WrongGroup struct {
 	Move   uint64 // number of the latest migration that the group has seen
 	Group  string
 	Closed int // the group has closed its outgoing keys in all slots below this one
 }
 
-func (e *Elsewhere) Error() string { return "keys are being moved to another group" }
+func (e *WrongGroup) Error() string { return "keys are being moved to another group" }
 
 // wrongGroupPrefix starts the error reply that encodes a [WrongGroup], in cached replies and between nodes.
-const elsewherePrefix = "ELSEWHERE "
+const wrongGroupPrefix = "ELSEWHERE "
 
 // Reply encodes the redirect as an error reply. It never reaches a client.
-func (e *Elsewhere) Reply() resp.Value {
-	return resp.Err(fmt.Sprint(elsewherePrefix, e.Move, " ", e.Group, " ", e.Closed))
+func (e *WrongGroup) Reply() resp.Value {
+	return resp.Err(fmt.Sprint(wrongGroupPrefix, e.Move, " ", e.Group, " ", e.Closed))
 }
 
 // CompletedReplies returns the replies up to the first call that was not executed, either because of the reply
 // size limit or because of a redirect, which is returned as a [*WrongGroup] error. If byScripts is true,
 // redirects are not recognized, because a script can return any error text.
-func Answered(replies []resp.Value, byScripts bool) ([]resp.Value, error) {
+func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error) {
 	for i, v := range replies {
 		switch {
 		case v.Kind == resp.None:
 			return replies[:i], nil
-		case !byScripts && v.Kind == resp.Error && strings.HasPrefix(v.Str, elsewherePrefix):
+		case !byScripts && v.Kind == resp.Error && strings.HasPrefix(v.Str, wrongGroupPrefix):
 			// Nodes before release 0.3.0 do not flag script replies, so this may be a script's own error.
-			e := new(Elsewhere)
-			if _, err := fmt.Sscan(v.Str[len(elsewherePrefix):], &e.Move, &e.Group, &e.Closed); err == nil {
+			e := new(WrongGroup)
+			if _, err := fmt.Sscan(v.Str[len(wrongGroupPrefix):], &e.Move, &e.Group, &e.Closed); err == nil {
 				return replies[:i], e
 			}
 		}
@@ -108,7 +108,7 @@ func (v *View) shows(key string) bool {
 
 // misrouted reports whether a call needs a key that this group does not own. Whole-database writes count as
 // misrouted while any keys are in transit.
-func (m *Machine) lacks(cmd *Command, args [][]byte) bool {
+func (m *Machine) misrouted(cmd *Command, args [][]byte) bool {
 	s := m.moves
 	if s == nil {
 		return false
@@ -123,15 +123,15 @@ func (m *Machine) lacks(cmd *Command, args [][]byte) bool {
 
 // Misrouted returns a redirect if any of the calls needs a key that this group does not own, and nil otherwise.
 // It must not run concurrently with Apply.
-func (m *Machine) Lacks(calls []command.Call) *Elsewhere {
-	if m.moves == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.lacks(m.cfg.Table.Lookup(c.Args), c.Args) }) {
+func (m *Machine) Misrouted(calls []command.Call) *WrongGroup {
+	if m.moves == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.misrouted(m.cfg.Table.Lookup(c.Args), c.Args) }) {
 		return nil
 	}
-	return m.elsewhere()
+	return m.wrongGroup()
 }
 
-func (m *Machine) elsewhere() *Elsewhere {
-	return &Elsewhere{m.moves.number, m.cfg.Group, m.moves.closed}
+func (m *Machine) wrongGroup() *WrongGroup {
+	return &WrongGroup{m.moves.number, m.cfg.Group, m.moves.closed}
 }
 
 // MigratedOut reports whether a key has migrated out of this group, or is closed and in transit. It must not

@@ -157,12 +157,12 @@ func TestWaitersHearThatTheirKeysLeave(t *testing.T) {
 
 func TestElsewhereIsUnderstood(t *testing.T) {
 	m := movedMachine(t)
-	want := Elsewhere{1, m.cfg.Group, 5}
-	replies, err := Answered([]resp.Value{resp.OK, m.elsewhere().Reply(), resp.OK}, false)
-	if e, ok := errors.AsType[*Elsewhere](err); !ok || *e != want || len(replies) != 1 {
+	want := WrongGroup{1, m.cfg.Group, 5}
+	replies, err := CompletedReplies([]resp.Value{resp.OK, m.wrongGroup().Reply(), resp.OK}, false)
+	if e, ok := errors.AsType[*WrongGroup](err); !ok || *e != want || len(replies) != 1 {
 		t.Errorf("%v, %+v, want %+v", replies, e, want)
 	}
-	if replies, err := Answered([]resp.Value{resp.Err("ERR ELSEWHERE")}, false); err != nil || len(replies) != 1 {
+	if replies, err := CompletedReplies([]resp.Value{resp.Err("ERR ELSEWHERE")}, false); err != nil || len(replies) != 1 {
 		t.Error("another error is taken for it")
 	}
 	if _, err := Restore(testConfig(), bytes.NewReader(written(t, m))); !errors.Is(err, ErrSnapshot) {

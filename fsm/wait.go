@@ -48,8 +48,8 @@ func (a *applying) serveFrom(i int) {
 			continue
 		}
 		var reply resp.Value
-		if elsewhere := a.Lacks([]command.Call{w.call.Call}); elsewhere != nil {
-			reply = elsewhere.Reply()
+		if redirect := a.Misrouted([]command.Call{w.call.Call}); redirect != nil {
+			reply = redirect.Reply()
 		} else {
 			reply, _ = a.call(&c)
 			if a.missing != nil {
@@ -97,10 +97,10 @@ func (v *View) hasNews(args [][]byte) bool {
 // type. XREADGROUP fails when its stream or group is deleted. The caller is responsible for the state being
 // fresh enough. It must not run concurrently with Apply.
 func (m *Machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok bool) {
-	elsewhere := m.Lacks([]command.Call{c.Call})
+	redirect := m.Misrouted([]command.Call{c.Call})
 	switch {
-	case elsewhere != nil && c.Grouped:
-		return elsewhere.Reply(), true
+	case redirect != nil && c.Grouped:
+		return redirect.Reply(), true
 	case c.Grouped && m.Fenced(c.Call):
 		return ErrRestoring, true
 	case c.Grouped:

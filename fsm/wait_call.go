@@ -166,7 +166,7 @@ func (c *BlockingCall) valid(v *View) bool { return c.claim != nil && c.ttl <= l
 // and XREADGROUP that is the call itself. Other calls are narrowed to their first ready key, because an earlier
 // key of another type would cause an error.
 func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute command.Call, ok bool) {
-	if m.Lacks([]command.Call{c.Call}) != nil || m.Fenced(c.Call) {
+	if m.Misrouted([]command.Call{c.Call}) != nil || m.Fenced(c.Call) {
 		return c.Call, true
 	}
 	v := &View{m: m, db: c.DB}

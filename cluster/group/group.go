@@ -344,7 +344,7 @@ func (g *Group) readFrom(calls []command.Call, f func(m *fsm.Machine)) {
 // has another epoch, is older than the entry least, or lacks keys of the calls or is restoring them.
 func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
 	g.readFrom(calls, func(m *fsm.Machine) {
-		if m.Epoch() != epoch || m.Index() < least || m.Lacks(calls) != nil || m.Fenced(calls...) {
+		if m.Epoch() != epoch || m.Index() < least || m.Misrouted(calls) != nil || m.Fenced(calls...) {
 			return
 		}
 		for _, c := range calls {

@@ -73,7 +73,7 @@ func (g *Group) Script(c command.Call, wait bool) (sha, text string, known bool)
 func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []command.KeyVersion) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
-	if n.machine.Lacks([]command.Call{n.call}) != nil || n.machine.Fenced(n.call) {
+	if n.machine.Misrouted([]command.Call{n.call}) != nil || n.machine.Fenced(n.call) {
 		return reply, false, false, nil // the evaluation has the right reply
 	}
 	if reply, changes = n.machine.TryLockScript(n.call); reply.IsError() {

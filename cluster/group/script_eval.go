@@ -102,10 +102,10 @@ func (g *Group) admitNonScripts(calls []command.Call) error {
 type evaluated struct {
 	*evaluation
 	speculation
-	lead     *leadership    // the leadership during which the scripts ran
-	redirect *fsm.Elsewhere // not nil if the group does not have all keys
-	pristine bool           // no script before this request had changed the fork
-	replayed bool           // an earlier attempt was applied, and its replies are in the field replies
+	lead     *leadership     // the leadership during which the scripts ran
+	redirect *fsm.WrongGroup // not nil if the group does not have all keys
+	pristine bool            // no script before this request had changed the fork
+	replayed bool            // an earlier attempt was applied, and its replies are in the field replies
 	replies  []resp.Value
 	err      error
 }
@@ -123,7 +123,7 @@ func (g *Group) try(t *evaluated) {
 			return
 		}
 	}
-	if t.redirect = t.fork.Lacks(t.Request.Calls); t.redirect != nil {
+	if t.redirect = t.fork.Misrouted(t.Request.Calls); t.redirect != nil {
 		if !t.Retry {
 			t.err = t.redirect
 		}

@@ -413,7 +413,7 @@ func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 	if s.g.cfg.WrongGroup != nil {
 		what = s.g.cfg.WrongGroup(&c)
 	}
-	lacks := s.fork.Lacks([]command.Call{c}) != nil
+	lacks := s.fork.Misrouted([]command.Call{c}) != nil
 	// After a move, the state knows better than this node which of the named keys the group has.
 	sure := s.fork.Moves().Number > 0 && c.Spec.Scatter != command.AllGroups && c.Spec.Patterns == nil
 	switch {

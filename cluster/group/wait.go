@@ -124,7 +124,7 @@ func (g *Group) ready(w *waiter) bool {
 	if !w.call.Queued || g.machine.Holds(w.call) {
 		return true
 	}
-	if g.machine.Lacks([]command.Call{w.call.Call}) != nil {
+	if g.machine.Misrouted([]command.Call{w.call.Call}) != nil {
 		return true // the answer is where the key is: its queue is there, too
 	}
 	if g.machine.Fenced(w.call.Call) {

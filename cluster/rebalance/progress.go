@@ -55,7 +55,7 @@ func (m *Moves) askLeaders(ctx context.Context, move uint64) Progress {
 func (m *Moves) Answers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// the slots that groups have closed, as far as the replicas here know
-		"move-closed": rpc.JSON(func(struct{}) ([]fsm.Elsewhere, error) { return m.closedHere(), nil }),
+		"move-closed": rpc.JSON(func(struct{}) ([]fsm.WrongGroup, error) { return m.closedHere(), nil }),
 		// why this node does not get on with a move
 		"move-stalls": rpc.JSON(func(move uint64) ([]string, error) { return m.stallsHere(move), nil }),
 		// how many bytes would leave a group
@@ -77,7 +77,7 @@ func (m *Moves) followProgress() {
 			m.Tasks.Go(func() { // a node that does not answer must not delay the next round
 				ctx, cancel := context.WithTimeout(m.Tasks.Ctx, rpc.Timeout)
 				defer cancel()
-				closed, _ := rpc.CallJSON[[]fsm.Elsewhere](ctx, m.Peers, node, "move-closed", nil)
+				closed, _ := rpc.CallJSON[[]fsm.WrongGroup](ctx, m.Peers, node, "move-closed", nil)
 				for i := range closed {
 					m.Table.Load().Progress().Record(&closed[i])
 				}
@@ -86,14 +86,14 @@ func (m *Moves) followProgress() {
 	}
 }
 
-func (m *Moves) closedHere() (list []fsm.Elsewhere) {
+func (m *Moves) closedHere() (list []fsm.WrongGroup) {
 	for name, g := range m.Groups() {
 		if name == placement.System {
 			continue
 		}
 		g.View(func(machine *fsm.Machine) {
 			for group, slot := range machine.ClosedSlots() {
-				list = append(list, fsm.Elsewhere{Move: machine.Moves().Number, Group: group, Closed: slot})
+				list = append(list, fsm.WrongGroup{Move: machine.Moves().Number, Group: group, Closed: slot})
 			}
 		})
 	}

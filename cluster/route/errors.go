@@ -56,7 +56,7 @@ const reconnectHint = "-READONLY You can't write against a read only replica"
 // were certainly not applied. TIMEOUT, after which no library repeats a request, stands for
 // requests that may have been applied.
 func (e *Error) Reply() resp.Value {
-	_, moving := errors.AsType[*fsm.Elsewhere](e.Cause)
+	_, moving := errors.AsType[*fsm.WrongGroup](e.Cause)
 	switch {
 	case errors.Is(e.Cause, rpc.ErrTooLarge) && e.Request == 0:
 		return resp.Err(fmt.Sprintf("ERR the replies are larger than %d MiB together, too much for one answer of another node: read less at a time, or ask the leader of group %s", rpc.MaxReply>>20, e.Group))
@@ -151,7 +151,7 @@ var errOutcomes = []struct {
 
 // classify returns the verdict on the error of an attempt.
 func classify(err error) outcome {
-	if _, elsewhere := errors.AsType[*fsm.Elsewhere](err); elsewhere {
+	if _, elsewhere := errors.AsType[*fsm.WrongGroup](err); elsewhere {
 		return completed
 	}
 	for _, v := range errOutcomes {

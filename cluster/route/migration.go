@@ -65,7 +65,7 @@ func (p *Progress) Move() uint64 {
 }
 
 // Record notes which slots a group has closed, and reports whether that is news.
-func (p *Progress) Record(e *fsm.Elsewhere) bool {
+func (p *Progress) Record(e *fsm.WrongGroup) bool {
 	for p != nil && p.first <= e.Move && e.Move <= p.move {
 		old := p.closed.Load()
 		if (*old)[e.Group] >= e.Closed {
@@ -151,7 +151,7 @@ type redirects struct {
 }
 
 // note notes that a group does not have the keys of some calls.
-func (d *redirects) note(table *Table, redirect *fsm.Elsewhere) {
+func (d *redirects) note(table *Table, redirect *fsm.WrongGroup) {
 	d.learned = table.progress.Record(redirect) || d.learned
 	d.redirect = true
 }
@@ -197,7 +197,7 @@ func (p *pipeline) awaitMigration() {
 		p.retry = append(p.retry, p.next)
 	}
 	for _, i := range p.retry {
-		p.fail(i, &Error{Cause: &fsm.Elsewhere{}})
+		p.fail(i, &Error{Cause: &fsm.WrongGroup{}})
 	}
 	p.retry = nil
 }

@@ -233,7 +233,7 @@ func (p *pipeline) handleResult(q *request) {
 	if len(rest) == 0 {
 		return
 	}
-	if redirect, ok := errors.AsType[*fsm.Elsewhere](q.err); ok {
+	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
 		p.redirects.note(p.cfg.Table(), redirect)
 		p.retry = append(p.retry, rest...)
 		return

@@ -34,7 +34,7 @@ type request struct {
 	maybeApplied bool        // an attempt may have been applied
 
 	replies []resp.Value // to the first calls
-	err     error        // why the others have none: an [Error] or [fsm.Elsewhere], or nil if their replies had no room
+	err     error        // why the others have none: an [Error] or [fsm.WrongGroup], or nil if their replies had no room
 }
 
 // Run executes calls of one group in order, as one request, and returns their replies. Calls that
@@ -234,7 +234,7 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 	case len(got.Replies) != len(q.calls):
 		return nil, group.ErrUncertain // not an answer to this
 	}
-	return fsm.Answered(got.Replies, got.Scripted)
+	return fsm.CompletedReplies(got.Replies, got.Scripted)
 }
 
 // noteLeader notes which node leads the group, as far as an answer shows it.

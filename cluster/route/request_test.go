@@ -192,9 +192,9 @@ func TestSplitKeysTimeoutExcludesEarlierSlowCalls(t *testing.T) {
 		if slotOf(Tag([]byte(first))) > slotOf(Tag([]byte(last))) {
 			first, last = last, first
 		}
-		progress.Record(&fsm.Elsewhere{Move: 1, Group: "east", Closed: int(slotOf(Tag([]byte(first)))) + 1})
+		progress.Record(&fsm.WrongGroup{Move: 1, Group: "east", Closed: int(slotOf(Tag([]byte(first)))) + 1})
 		time.AfterFunc(2*splitTimeout+splitTimeout/2, func() {
-			progress.Record(&fsm.Elsewhere{Move: 1, Group: "east", Closed: fsm.AllSlots})
+			progress.Record(&fsm.WrongGroup{Move: 1, Group: "east", Closed: fsm.AllSlots})
 		})
 		replies := r.nodes["w"].Do(context.Background(), calls([]string{"EVAL", "sleep 2s", "1", last}, []string{"RENAME", first, last}))
 		if replies[0].Str != "OK" || replies[1].Str != "ERR no such key" {

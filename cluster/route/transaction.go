@@ -52,7 +52,7 @@ func (p *pipeline) dispatchUnit(table *Table) {
 
 // handleUnitResult does for a unit what settle does for the calls of a request.
 func (p *pipeline) handleUnitResult(q *request) {
-	if redirect, ok := errors.AsType[*fsm.Elsewhere](q.err); ok {
+	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
 		p.redirects.note(p.cfg.Table(), redirect)
 		p.retry = append(p.retry, 0)
 	} else if q.err != nil {
