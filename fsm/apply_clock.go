@@ -90,7 +90,7 @@ func (m *Machine) expireKey(db int, key string) {
 	m.sum.deleted(db, key)
 	m.keyChanged(db, key, n, true, "")
 	m.expiredKeys++
-	if m.eventClasses&EventExpired != 0 && m.moves.has(m.cfg.Group, []byte(key)) {
+	if m.eventClasses&EventExpired != 0 && m.migration.has(m.cfg.Group, []byte(key)) {
 		m.events = append(m.events, Event{EventExpired, "expired", db, key})
 	}
 }

@@ -142,7 +142,7 @@ type Tx struct {
 	audits     []audit
 	receipts   []*receipt
 	evicted    int64          // receipts up to this time may be missing, 0 for none
-	moves      *moves         // nil if unchanged
+	migration  *migration     // nil if unchanged
 	restoring  *stagedRestore // nil if unchanged
 	everywhere *everywhere    // nil if unchanged
 	intents    Buckets        // write intents that the command declares for the rest of the entry
@@ -185,7 +185,7 @@ func (t *Tx) reset(m *Machine, db int) {
 	t.scripts, t.scriptsFlushed = nil, false
 	t.sessions, t.drained, t.lockEvents, t.audits = stagedSessions{}, nil, nil, nil
 	t.receipts, t.evicted = nil, 0
-	t.moves, t.everywhere, t.intents, t.quiet, t.outranked = nil, nil, nil, false, 0
+	t.migration, t.everywhere, t.intents, t.quiet, t.outranked = nil, nil, nil, false, 0
 	t.restoring, t.settingTime = nil, false
 	clear(t.edits)
 	t.edits, t.editSet = t.edits[:0], nil
@@ -395,7 +395,7 @@ func (t *Tx) keepScripts() {
 	t.settle(false)
 	clear(t.keys)
 	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [Databases]bool{}, 0, nil
-	t.sessions, t.drained, t.lockEvents, t.audits, t.moves = stagedSessions{}, nil, nil, nil, nil
+	t.sessions, t.drained, t.lockEvents, t.audits, t.migration = stagedSessions{}, nil, nil, nil, nil
 	t.receipts, t.evicted = nil, 0
 }
 
@@ -446,8 +446,8 @@ func (t *Tx) commit() {
 	if len(t.receipts) > 0 || t.evicted != 0 {
 		t.commitReceipts()
 	}
-	if t.moves != nil {
-		t.commitMoves()
+	if t.migration != nil {
+		t.commitMigration()
 	}
 	if t.restoring != nil {
 		t.commitRestore()

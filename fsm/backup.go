@@ -63,9 +63,9 @@ func (b *Backup) Blocks(size int) iter.Seq[Block] {
 
 // MigrationBlocks yields the given keys in blocks of about size bytes, for [MoveLoad] in another group of the
 // same cluster. Holders keep their sessions.
-func (b *Backup) MoveBlocks(size int, keys []KeyName) iter.Seq[Block] {
+func (b *Backup) MigrationBlocks(size int, keys []KeyName) iter.Seq[Block] {
 	return func(yield func(Block) bool) {
-		w := blockWriter{Backup: b, size: size, yield: yield, moves: true}
+		w := blockWriter{Backup: b, size: size, yield: yield, migrating: true}
 		w.items = newEncoder(&w.item)
 		for _, k := range keys {
 			if n := b.m.ks[k.DB].keys.get([]byte(k.Key)); n != nil && !b.m.expired(&n.val) {
@@ -100,10 +100,10 @@ func (b *Backup) Sessions(keys []KeyName) (ids []string) {
 // blockWriter packs items into blocks. An item is a key, or a continuation of the previous key's value.
 type blockWriter struct {
 	*Backup
-	size    int
-	yield   func(Block) bool
-	moves   bool // see [Backup.MigrationBlocks]
-	stopped bool // yield has returned false
+	size      int
+	yield     func(Block) bool
+	migrating bool // see [Backup.MigrationBlocks]
+	stopped   bool // yield has returned false
 
 	block []byte
 	begun bool         // an item is being encoded
@@ -121,7 +121,7 @@ const (
 )
 
 func (w *blockWriter) key(db int, key string, v *record) {
-	if !w.moves {
+	if !w.migrating {
 		if v = w.m.withoutMergeFields(key, v); v == nil {
 			return
 		}
@@ -150,7 +150,7 @@ func (w *blockWriter) key(db int, key string, v *record) {
 	}
 	if v.plain() != nil {
 		k := *v.plain()
-		if w.moves {
+		if w.migrating {
 			k.since = w.m.ago(k.since)
 		}
 		w.items.plainLock(&k)
@@ -215,7 +215,7 @@ func (w *blockWriter) lock(l *lock) {
 		if h.until != 0 {
 			h.until = timeLeft(h.until, w.m.clock)
 		}
-		if w.moves {
+		if w.migrating {
 			h.since = w.m.ago(h.since)
 			return
 		}

@@ -262,7 +262,7 @@ func loadBackupCmd(t *Tx, args [][]byte) resp.Value {
 
 // load stores the items whose keys satisfy wanted. If migrating is true, they come from another group of this
 // cluster, and holders keep their sessions.
-func (t *Tx) load(items []byte, wanted func(key string) bool, moves bool) resp.Value {
+func (t *Tx) load(items []byte, wanted func(key string) bool, migrating bool) resp.Value {
 	keys := 0
 	back := t.db
 	defer func() { t.db = back }()
@@ -281,7 +281,7 @@ func (t *Tx) load(items []byte, wanted func(key string) bool, moves bool) resp.V
 			}
 			continue
 		}
-		if t.loadKey(&i, moves) {
+		if t.loadKey(&i, migrating) {
 			keys++
 		}
 	}
@@ -289,7 +289,7 @@ func (t *Tx) load(items []byte, wanted func(key string) bool, moves bool) resp.V
 }
 
 // loadKey stores a key. It returns false if the key has expired since the backup was taken.
-func (t *Tx) loadKey(i *backupItem, moves bool) bool {
+func (t *Tx) loadKey(i *backupItem, migrating bool) bool {
 	e := i.record
 	has := e.extras()
 	switch {
@@ -303,10 +303,10 @@ func (t *Tx) loadKey(i *backupItem, moves bool) bool {
 		}
 	}
 	if has.plain != nil {
-		has.plain = &plainLock{client: has.plain.client, since: t.heldSince(has.plain.since, moves), renewals: has.plain.renewals}
+		has.plain = &plainLock{client: has.plain.client, since: t.heldSince(has.plain.since, migrating), renewals: has.plain.renewals}
 	}
 	if has.lock != nil {
-		has.lock = t.loadLock(has.lock, i.sessions, moves)
+		has.lock = t.loadLock(has.lock, i.sessions, migrating)
 		if e.isString() {
 			has.deadline = has.lock.freeAt()
 		}
@@ -318,9 +318,9 @@ func (t *Tx) loadKey(i *backupItem, moves bool) bool {
 
 // heldSince returns the acquisition time of a loaded lock. After a restore that is now. A migrated lock keeps
 // its age, which is given by ago: see [Machine.ago].
-func (t *Tx) heldSince(ago int64, moves bool) int64 {
+func (t *Tx) heldSince(ago int64, migrating bool) int64 {
 	switch {
-	case !moves:
+	case !migrating:
 		return t.now()
 	case ago == 0:
 		return 0
@@ -331,7 +331,7 @@ func (t *Tx) heldSince(ago int64, moves bool) int64 {
 // loadLock rebases a lock record's remaining TTLs on the current time, and opens the sessions of its holders in
 // this group. No client can keep these sessions alive, so they expire after their TTL. If migrating is true,
 // holders keep their original sessions.
-func (t *Tx) loadLock(l *lock, sessions []sessionState, moves bool) *lock {
+func (t *Tx) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 	for _, s := range sessions {
 		s.id += "@" + t.m.cfg.Group
 		if t.session(s.id) == nil {
@@ -344,11 +344,11 @@ func (t *Tx) loadLock(l *lock, sessions []sessionState, moves bool) *lock {
 		c.delayEnd += t.now()
 	}
 	c.holders.editAll(func(h *holder) {
-		h.since = t.heldSince(h.since, moves)
+		h.since = t.heldSince(h.since, migrating)
 		if h.until != 0 {
 			h.until += t.now()
 		}
-		if h.session != "" && !moves {
+		if h.session != "" && !migrating {
 			h.session += "@" + t.m.cfg.Group
 		}
 	})

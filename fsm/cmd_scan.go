@@ -36,7 +36,7 @@ func keysCmd(v *View, args [][]byte) resp.Value {
 		names = make([]resp.Value, 0, v.m.ks[v.db].keys.len())
 	}
 	for key, e := range v.m.ks[v.db].keys.each {
-		if !v.m.expired(&e) && v.shows(key) && (all || glob.Match(pattern, key)) {
+		if !v.m.expired(&e) && v.isListed(key) && (all || glob.Match(pattern, key)) {
 			names = append(names, resp.Str(key))
 		}
 	}
@@ -54,7 +54,7 @@ func scanCmd(v *View, args [][]byte) resp.Value {
 	}
 	var names []resp.Value
 	next := v.m.ks[v.db].keys.scan(cursor, o.count, func(key string, e record) {
-		if !v.m.expired(&e) && v.shows(key) && o.matches(key) && (o.kind == "" || e.kind().String() == o.kind) {
+		if !v.m.expired(&e) && v.isListed(key) && o.matches(key) && (o.kind == "" || e.kind().String() == o.kind) {
 			names = append(names, resp.Str(key))
 		}
 	})

@@ -83,7 +83,7 @@ func (m *Machine) watchedVersion(db int, key []byte) uint64 {
 // Unchanged reports whether a key has not changed since it had this version. It must not run concurrently with
 // Apply.
 func (m *Machine) Unchanged(read command.KeyVersion) bool {
-	if !m.moves.has(m.cfg.Group, read.Key) {
+	if !m.migration.has(m.cfg.Group, read.Key) {
 		return false
 	}
 	version := m.Version(read.DB, read.Key)

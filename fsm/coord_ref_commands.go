@@ -446,7 +446,7 @@ func refListCmd(v *View, args [][]byte) resp.Value {
 	}
 	var all []held
 	v.m.ks[v.db].keys.each(func(key string, e record) bool {
-		if strings.HasPrefix(key, phononPrefix) && strings.HasSuffix(key, nodelistSuffix) && !e.isString() && !v.m.expired(&e) && v.shows(key) {
+		if strings.HasPrefix(key, phononPrefix) && strings.HasSuffix(key, nodelistSuffix) && !e.isString() && !v.m.expired(&e) && v.isListed(key) {
 			all = append(all, held{string(resourceOf(key, nodelistSuffix)), e.obj().len()})
 		}
 		return true

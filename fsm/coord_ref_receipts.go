@@ -255,8 +255,8 @@ func (b *Backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 
 // moveReceiptsCmd loads migrated receipts. It is idempotent, because receipts never change.
 func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
-	if _, ok := t.move(args); !ok {
-		return errMove
+	if _, ok := t.currentMigration(args); !ok {
+		return errMigration
 	}
 	d := newSnapshotReader(bytes.NewReader(args[2]))
 	if window := d.varint(); window < receiptTTL {
@@ -266,7 +266,7 @@ func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
 		t.receipts = append(t.receipts, d.receipt(t.now()))
 	}
 	if d.err != nil {
-		return errMove
+		return errMigration
 	}
 	return resp.OK
 }

@@ -209,10 +209,10 @@ func TestEvictedReceiptsShortenTheWindow(t *testing.T) {
 	wantReply(t, r.do("REF.MERGE", "doc", first, "", "1"), noref(31_000-1))
 }
 
-// resourcePlaces moves every key from eu to us, in slot 0.
-type resourcePlaces struct{}
+// resourcePlan moves every key from eu to us, in slot 0.
+type resourcePlan struct{}
 
-func (resourcePlaces) Of([]byte) (from, to string, slot int) { return "eu", "us", 0 }
+func (resourcePlan) Of([]byte) (from, to string, slot int) { return "eu", "us", 0 }
 
 func TestReceiptsMoveWithTheirResource(t *testing.T) {
 	from, to := newRig(t), newRig(t)
@@ -229,15 +229,15 @@ func TestReceiptsMoveWithTheirResource(t *testing.T) {
 	}
 
 	for _, r := range []*rig{from, to} {
-		r.m.cfg.Places = func(string) (Places, error) { return resourcePlaces{}, nil }
+		r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return resourcePlan{}, nil }
 		r.do("MOVE.BEGIN", "1", "all to us")
 	}
 	from.do("MOVE.CLOSE", "1", "1")
 	var keys []KeyName
-	from.m.Backup().Leaves(func(k KeyName, _ string, _ int, _ int64) bool { keys = append(keys, k); return true })
+	from.m.Backup().EachOutgoing(func(k KeyName, _ string, _ int, _ int64) bool { keys = append(keys, k); return true })
 	for chunk := range from.m.Backup().ReceiptChunks(100, keys) {
 		wantReply(t, to.do(MoveReceipts, "1", chunk), resp.OK)
-		wantReply(t, to.do(MoveReceipts, "1", chunk[:len(chunk)-1]), errMove)
+		wantReply(t, to.do(MoveReceipts, "1", chunk[:len(chunk)-1]), errMigration)
 	}
 	to.do("MOVE.OPEN", "1", "eu", "1")
 	for i, args := range retries {

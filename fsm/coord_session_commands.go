@@ -87,7 +87,7 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 // because their keys stay closed until the session is open.
 func sessionPutGrows(v *View, args [][]byte) bool {
 	for g := range v.m.grantsOf(string(args[1])) {
-		if !v.m.moves.has(v.m.cfg.Group, []byte(g.key)) {
+		if !v.m.migration.has(v.m.cfg.Group, []byte(g.key)) {
 			return false
 		}
 	}

@@ -37,7 +37,7 @@ func (m *Machine) grantsOf(id string) iter.Seq[grant] {
 }
 
 // releasable is like grantsOf, but skips migrating keys, which their destination group releases.
-func (m *Machine) releasable(s *moves, id string) iter.Seq[grant] {
+func (m *Machine) releasable(s *migration, id string) iter.Seq[grant] {
 	return func(yield func(grant) bool) {
 		for g := range m.grantsOf(id) {
 			if s.has(m.cfg.Group, []byte(g.key)) && !yield(g) {
@@ -50,7 +50,7 @@ func (m *Machine) releasable(s *moves, id string) iter.Seq[grant] {
 // SessionKeys calls f, which may be nil, for the keys of the first limit grants that ending a session would
 // release, and returns their number. It must not run concurrently with Apply.
 func (m *Machine) SessionKeys(id string, limit int, f func(db int, key string)) (n int) {
-	for g := range m.releasable(m.moves, id) {
+	for g := range m.releasable(m.migration, id) {
 		if n >= limit {
 			break
 		}
@@ -82,7 +82,7 @@ func (t *Tx) drain(id, reason string, limit int64) (left bool) {
 		how = releaseDeferEmpty
 	}
 	defer func(db int) { t.db = db }(t.db)
-	for g := range t.m.releasable(t.m.moves, id) {
+	for g := range t.m.releasable(t.m.migration, id) {
 		if t.m.released >= limit {
 			return true
 		}
@@ -95,7 +95,7 @@ func (t *Tx) drain(id, reason string, limit int64) (left bool) {
 
 // endSession ends a session and releases all its grants in one entry, as below feature level 5.
 func (t *Tx) endSession(s sessionState, reason string) {
-	t.releaseAll(t.m.releasable(t.m.moves, s.id), reason)
+	t.releaseAll(t.m.releasable(t.m.migration, s.id), reason)
 	t.removeSession(s, reason)
 }
 
@@ -116,7 +116,7 @@ func (t *Tx) endOrphans() {
 			}
 			t.releaseAll(func(yield func(grant) bool) {
 				index.each(id, func(key string, token uint64) bool {
-					return !t.moves.has(t.m.cfg.Group, []byte(key)) || yield(grant{db, key, token})
+					return !t.migration.has(t.m.cfg.Group, []byte(key)) || yield(grant{db, key, token})
 				})
 			}, "its session has ended")
 		})

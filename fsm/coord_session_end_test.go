@@ -130,14 +130,14 @@ func TestBackupOfDrainingSession(t *testing.T) {
 // Each lock must be released by the group that owns it, and MOVE.OPEN must not release all grants of a draining
 // session in one entry.
 func TestKeysMoveWhileSessionDrains(t *testing.T) {
-	from, to := movingRig(t, "eu"), movingRig(t, "us")
+	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.must(open, "LOCK.MULTI 3 m-1 m-2 stays me 0 SESSION s@eu")
 	to.must("MOVE.OPEN 1 eu 3")
 	to.must(open, "LOCK.MULTI 2 m1 m2 me 0 SESSION s@eu", "SESSION.STOP s@eu expired 0")
 	from.must("SESSION.STOP s@eu expired 0", "MOVE.CLOSE 1 4")
 	wantReply(t, from.must("SESSION.DRAIN s@eu 1"), resp.Int(0))
 	wantReply(t, from.do("EXISTS", "stays"), resp.Int(0))
-	for block := range from.m.Backup().MoveBlocks(BackupBlock, []KeyName{{0, "m-1"}, {0, "m-2"}}) {
+	for block := range from.m.Backup().MigrationBlocks(BackupBlock, []KeyName{{0, "m-1"}, {0, "m-2"}}) {
 		wantReply(t, to.do(MoveLoad, "1", string(block)), resp.Int(2))
 	}
 	locks := strings.Fields("EXISTS m1 m2 m-1 m-2")

@@ -38,7 +38,7 @@ func (t *Tx) missingIntents() (missing Buckets) {
 	switch {
 	case m.intents.Covers(AllKeys):
 		return nil
-	case t.swapped[0] != t.swapped[1], slices.Contains(t.flushed[:], true), t.everywhere != nil, t.moves != nil && t.moves.fences(m.moves),
+	case t.swapped[0] != t.swapped[1], slices.Contains(t.flushed[:], true), t.everywhere != nil, t.migration != nil && t.migration.fences(m.migration),
 		t.restoring != nil && t.restoring.fences(m.restoring):
 		return Buckets{AllKeys}
 	}
@@ -46,7 +46,7 @@ func (t *Tx) missingIntents() (missing Buckets) {
 	for i := range t.keys {
 		key := []byte(t.keys[i].key)
 		// No replica serves reads of a key in mid-migration, so such a key needs no intent.
-		if b, covered := c.bucket(key); covered && !m.intents.Has(b) && m.moves.has(m.cfg.Group, key) {
+		if b, covered := c.bucket(key); covered && !m.intents.Has(b) && m.migration.has(m.cfg.Group, key) {
 			missing = missing.Add(b)
 		}
 	}

@@ -43,7 +43,7 @@ func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 // record adds a key lookup to the footprint. n is nil if the key does not exist.
 func (r *localRead) record(m *Machine, key []byte, n *item[record]) {
 	b, covered := r.coverage.bucket(key)
-	if !covered || !m.moves.has(m.cfg.Group, key) {
+	if !covered || !m.migration.has(m.cfg.Group, key) {
 		r.ineligible = true
 		return
 	}

@@ -135,7 +135,7 @@ func TestLocalReadRecordsEveryLookup(t *testing.T) {
 // A replica that is unaware of a migration would report the incoming keys as missing.
 func TestBeginOfAMoveNeedsAllIntents(t *testing.T) {
 	r := guardedRig(t)
-	r.m.cfg.Places = func(string) (Places, error) { return nil, nil }
+	r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return nil, nil }
 	begin, version := r.nextRequest(Run, "move.begin 1 places"), r.m.StateVersion()
 	if out := r.apply(begin)[0]; !slices.Equal(out.Missing, Buckets{AllKeys}) {
 		t.Fatalf("outcome: %+v", out)

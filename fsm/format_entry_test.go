@@ -177,7 +177,7 @@ func TestFormatsAreTheOnesOnDisk(t *testing.T) {
 		"entry-v1.hex":    sampleEntry().Append(nil),
 		"entry-later.hex": laterEntry().Append(nil),
 		"snapshot-v1.hex": written(t, sampleMachine(t)),
-		"snapshot-v2.hex": written(t, movedMachine(t)),
+		"snapshot-v2.hex": written(t, migratedMachine(t)),
 		"snapshot-v4.hex": written(t, machineWithReceipts(t)),
 		"entry-piece.hex": chunkEntry().Append(nil),
 		"snapshot-v3.hex": written(t, machineWithChunks(t)),
@@ -196,9 +196,9 @@ func TestFormatsAreTheOnesOnDisk(t *testing.T) {
 			t.Errorf("%s is written differently now:\n%s", name, hex.Dump(got))
 		}
 	}
-	for name, same := range map[string]*Machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": movedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t)} {
+	for name, same := range map[string]*Machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t)} {
 		b := undump(t, filepath.Join("testdata", name))
-		m, err := Restore(movesConfig(), bytes.NewReader(b))
+		m, err := Restore(migrationConfig(), bytes.NewReader(b))
 		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {
 			t.Fatalf("%s on disk is not read: %v", name, err)
 		}

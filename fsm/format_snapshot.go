@@ -70,7 +70,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		})
 	}
 	if s.m.snapshotVersion() > 1 {
-		e.moves(s.m.moves)
+		e.migration(s.m.migration)
 	}
 	if s.m.snapshotVersion() > 2 {
 		e.partialRequests(s.m.partialRequests)
@@ -137,7 +137,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		}
 	}
 	if version > 1 {
-		m.moves = d.moves(m)
+		m.migration = d.migration(m)
 	}
 	if version > 2 {
 		m.partialRequests, m.everywhere.prefixes = d.partialRequests(), d.everywhere()
@@ -168,7 +168,7 @@ func (m *Machine) snapshotVersion() byte {
 	if len(m.partialRequests)+len(m.everywhere.prefixes) > 0 {
 		return 3
 	}
-	if m.moves != nil || slices.ContainsFunc(m.ks[:], func(d database) bool { return d.streams > 0 }) {
+	if m.migration != nil || slices.ContainsFunc(m.ks[:], func(d database) bool { return d.streams > 0 }) {
 		return 2
 	}
 	return 1
@@ -277,9 +277,9 @@ func (d *snapshotReader) header(m *Machine) (version byte) {
 }
 
 // migration encodes the migration state. nil is encoded as number 0 with an empty plan.
-func (e *encoder) moves(s *moves) {
+func (e *encoder) migration(s *migration) {
 	if s == nil {
-		s = &moves{}
+		s = &migration{}
 	}
 	e.uvarint(s.number)
 	e.string(s.text)
@@ -292,8 +292,8 @@ func (e *encoder) moves(s *moves) {
 	}
 }
 
-func (d *snapshotReader) moves(m *Machine) *moves {
-	s := &moves{number: d.uvarint(), text: d.string(), closed: int(d.uvarint()), cleared: int(d.uvarint())}
+func (d *snapshotReader) migration(m *Machine) *migration {
+	s := &migration{number: d.uvarint(), text: d.string(), closed: int(d.uvarint()), cleared: int(d.uvarint())}
 	for range d.count() {
 		s.opened = append(s.opened, opened{d.string(), int(d.uvarint())})
 		if d.err != nil {
@@ -304,7 +304,7 @@ func (d *snapshotReader) moves(m *Machine) *moves {
 		return nil
 	}
 	var err error
-	if s.places, err = m.parsePlaces(s.text); err != nil {
+	if s.plan, err = m.parsePlan(s.text); err != nil {
 		d.failf("it has places that this program does not know: %v", err)
 	}
 	return s

@@ -65,7 +65,7 @@ type Config struct {
 	// fetch it.
 	OpenBackup func(b *Backup) resp.Value
 	// ParsePlan decodes a migration plan. It must be deterministic across replicas.
-	Places func(text string) (Places, error)
+	ParsePlan func(text string) (MigrationPlan, error)
 	// Tag returns the part of a key that read-everywhere prefixes are matched against. It must be the same on
 	// all replicas. The default is the whole key.
 	Tag func(key []byte) []byte
@@ -83,7 +83,7 @@ type Machine struct {
 	receipts   receipts      // of REF.MERGE
 	journal    *journal
 	audits     []audit        // of LOCK.FORCE, the oldest first
-	moves      *moves         // nil until the group's first migration
+	migration  *migration     // nil until the group's first migration
 	restoring  *stagedRestore // nil unless an in-place restore is in progress
 	everywhere everywhere
 	proposers  map[uint64]*proposer

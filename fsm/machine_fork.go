@@ -94,7 +94,7 @@ func (m *Machine) clone() *Machine {
 	return &Machine{
 		cfg: m.cfg, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), journal: newJournal(m.journal.last), audits: m.audits,
 		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew,
-		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, moves: m.moves, restoring: m.restoring,
+		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, migration: m.migration, restoring: m.restoring,
 		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), shared: m.shared, forked: true,
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 // MigrationPlan maps keys to their groups before and after a migration. An operator starts a migration by
 // changing the placement rules. Package cluster/route has the only implementation.
-type Places interface {
+type MigrationPlan interface {
 	// Of returns the groups that own a key before and after the migration. If they differ, it also returns the
 	// key's slot.
 	Of(key []byte) (from, to string, slot int)
@@ -24,10 +24,10 @@ type Places interface {
 // migration tracks which keys a group owns. A migration proceeds in slot order: the source group closes some
 // slots, and from then on rejects commands on their migrating keys. It sends these keys to their destination
 // groups, which open the slots, and then deletes its own copies. A migration is immutable: commands replace it.
-type moves struct {
+type migration struct {
 	number uint64 // number of the latest migration
 	text   string // the encoded plan: see Config.ParsePlan
-	places Places
+	plan   MigrationPlan
 	// Outgoing keys are closed in all slots below closed, and deleted in all slots below cleared.
 	closed, cleared int
 	opened          []opened // sorted by group
@@ -40,11 +40,11 @@ type opened struct {
 }
 
 // has reports whether group currently owns key, whether or not the key exists.
-func (s *moves) has(group string, key []byte) bool {
+func (s *migration) has(group string, key []byte) bool {
 	if s == nil {
 		return true // there has never been a migration
 	}
-	from, to, slot := s.places.Of(key)
+	from, to, slot := s.plan.Of(key)
 	switch group {
 	case from:
 		return to == group || slot >= s.closed
@@ -54,7 +54,7 @@ func (s *moves) has(group string, key []byte) bool {
 	return false
 }
 
-func (s *moves) openedFrom(group string) int {
+func (s *migration) openedFrom(group string) int {
 	for _, o := range s.opened {
 		if o.from == group {
 			return o.slot
@@ -102,14 +102,14 @@ func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error
 
 // isListed reports whether KEYS and SCAN show a key. An outgoing key is shown until it is deleted here, because
 // its destination may not show it yet.
-func (v *View) shows(key string) bool {
-	return v.m.moves == nil || v.m.moves.has(v.m.cfg.Group, []byte(key)) || v.m.GaveAway([]byte(key))
+func (v *View) isListed(key string) bool {
+	return v.m.migration == nil || v.m.migration.has(v.m.cfg.Group, []byte(key)) || v.m.MigratedOut([]byte(key))
 }
 
 // misrouted reports whether a call needs a key that this group does not own. Whole-database writes count as
 // misrouted while any keys are in transit.
 func (m *Machine) misrouted(cmd *Command, args [][]byte) bool {
-	s := m.moves
+	s := m.migration
 	if s == nil {
 		return false
 	}
@@ -124,28 +124,28 @@ func (m *Machine) misrouted(cmd *Command, args [][]byte) bool {
 // Misrouted returns a redirect if any of the calls needs a key that this group does not own, and nil otherwise.
 // It must not run concurrently with Apply.
 func (m *Machine) Misrouted(calls []command.Call) *WrongGroup {
-	if m.moves == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.misrouted(m.cfg.Table.Lookup(c.Args), c.Args) }) {
+	if m.migration == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.misrouted(m.cfg.Table.Lookup(c.Args), c.Args) }) {
 		return nil
 	}
 	return m.wrongGroup()
 }
 
 func (m *Machine) wrongGroup() *WrongGroup {
-	return &WrongGroup{m.moves.number, m.cfg.Group, m.moves.closed}
+	return &WrongGroup{m.migration.number, m.cfg.Group, m.migration.closed}
 }
 
 // MigratedOut reports whether a key has migrated out of this group, or is closed and in transit. It must not
 // run concurrently with Apply.
-func (m *Machine) GaveAway(key []byte) bool {
-	if m.moves == nil {
+func (m *Machine) MigratedOut(key []byte) bool {
+	if m.migration == nil {
 		return false
 	}
-	from, to, slot := m.moves.places.Of(key)
-	return from == m.cfg.Group && to != from && slot < m.moves.closed
+	from, to, slot := m.migration.plan.Of(key)
+	return from == m.cfg.Group && to != from && slot < m.migration.closed
 }
 
 // MigrationState is a group's progress in a migration.
-type MoveState struct {
+type MigrationState struct {
 	Number  uint64 // number of the latest migration, 0 if there was none
 	Closed  int    // outgoing keys are closed in all slots below this one
 	Cleared int    // outgoing keys are deleted in all slots below this one
@@ -153,9 +153,9 @@ type MoveState struct {
 }
 
 // Migration returns the group's progress in the latest migration. It must not run concurrently with Apply.
-func (m *Machine) Moves() (s MoveState) {
-	if m.moves != nil {
-		s = MoveState{m.moves.number, m.moves.closed, m.moves.cleared, m.moves.text}
+func (m *Machine) Migration() (s MigrationState) {
+	if m.migration != nil {
+		s = MigrationState{m.migration.number, m.migration.closed, m.migration.cleared, m.migration.text}
 	}
 	return s
 }
@@ -163,11 +163,11 @@ func (m *Machine) Moves() (s MoveState) {
 // ClosedSlots returns a lower bound of [MigrationState.Closed] for this group, and for each group that it has
 // received keys from in the latest migration. It must not run concurrently with Apply.
 func (m *Machine) ClosedSlots() map[string]int {
-	if m.moves == nil {
+	if m.migration == nil {
 		return nil
 	}
-	closed := map[string]int{m.cfg.Group: m.moves.closed}
-	for _, o := range m.moves.opened {
+	closed := map[string]int{m.cfg.Group: m.migration.closed}
+	for _, o := range m.migration.opened {
 		closed[o.from] = o.slot
 	}
 	return closed
@@ -182,15 +182,15 @@ type KeyName struct {
 // EachOutgoing calls f for each stored key that the migration assigns to another group, until f returns false.
 // size estimates the key's memory. Nonexistent node lists are included if their resources have receipts: see
 // [Backup.ReceiptChunks].
-func (b *Backup) Leaves(f func(k KeyName, to string, slot int, size int64) bool) {
-	if b.m.moves == nil {
+func (b *Backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64) bool) {
+	if b.m.migration == nil {
 		return
 	}
 	var buf []byte
 	on := true
 	visit := func(k KeyName, size int64) bool {
 		buf = append(buf[:0], k.Key...)
-		if from, to, slot := b.m.moves.places.Of(buf); from == b.m.cfg.Group && to != from {
+		if from, to, slot := b.m.migration.plan.Of(buf); from == b.m.cfg.Group && to != from {
 			on = f(k, to, slot, size)
 		}
 		return on
@@ -207,7 +207,7 @@ func (b *Backup) Leaves(f func(k KeyName, to string, slot int, size int64) bool)
 // OutgoingBytes estimates, per destination group, the memory of the keys that a plan would move out of this
 // group. It inspects the first sample keys of each database, which are a random sample because keys are in
 // keyed-hash order.
-func (b *Backup) LeavingBytes(places Places, sample int) map[string]int64 {
+func (b *Backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int64 {
 	total := map[string]int64{}
 	var buf []byte
 	for db := range b.m.ks {
@@ -228,15 +228,15 @@ func (b *Backup) LeavingBytes(places Places, sample int) map[string]int64 {
 }
 
 // OrphanedKeys returns up to limit keys that are stored in this group but owned by another.
-func (b *Backup) Strangers(limit int) (list []KeyName) {
-	if b.m.moves == nil {
+func (b *Backup) OrphanedKeys(limit int) (list []KeyName) {
+	if b.m.migration == nil {
 		return nil
 	}
 	var buf []byte
 	for db := range b.m.ks {
 		b.m.ks[db].keys.each(func(key string, _ record) bool {
 			buf = append(buf[:0], key...)
-			if !b.m.moves.has(b.m.cfg.Group, buf) {
+			if !b.m.migration.has(b.m.cfg.Group, buf) {
 				list = append(list, KeyName{db, key})
 			}
 			return len(list) < limit
@@ -252,7 +252,7 @@ func (b *Backup) Strangers(limit int) (list []KeyName) {
 const MoveLoad = "move.load"
 
 // The migration commands are version-gated: the first release does not support them.
-var moveCommands = group("server",
+var migrationCommands = group("server",
 	write("move.begin", 3, 0, moveBeginCmd, "number places", "Begins a move of keys between groups.").flags(command.Internal),
 	write("move.close", 3, 0, moveCloseCmd, "number slot", "Closes the keys that leave the group, in all slots below this one. Replies with the highest fencing token so far.").
 		flags(command.Internal),
@@ -270,22 +270,22 @@ var moveCommands = group("server",
 		flags(command.Internal),
 )
 
-var errMove = resp.Err("ERR another move of keys is under way, or the arguments are wrong")
+var errMigration = resp.Err("ERR another move of keys is under way, or the arguments are wrong")
 
 // currentMigration returns the current migration, if its number matches the call's first argument.
-func (t *Tx) move(args [][]byte) (s moves, ok bool) {
+func (t *Tx) currentMigration(args [][]byte) (s migration, ok bool) {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	if t.m.moves == nil || err != nil || t.m.moves.number != n {
+	if t.m.migration == nil || err != nil || t.m.migration.number != n {
 		return s, false
 	}
-	return *t.m.moves, true
+	return *t.m.migration, true
 }
 
-func (m *Machine) parsePlaces(text string) (Places, error) {
-	if m.cfg.Places == nil {
+func (m *Machine) parsePlan(text string) (MigrationPlan, error) {
+	if m.cfg.ParsePlan == nil {
 		return nil, errors.New("no keys move here")
 	}
-	return m.cfg.Places(text)
+	return m.cfg.ParsePlan(text)
 }
 
 func parseSlot(arg []byte) (slot int, ok bool) {
@@ -298,17 +298,17 @@ const AllSlots = 1 << 14
 
 func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	if old := t.m.moves; old != nil && old.number >= n {
+	if old := t.m.migration; old != nil && old.number >= n {
 		return resp.OK // already started
 	}
-	s := moves{number: n, text: string(args[2])}
+	s := migration{number: n, text: string(args[2])}
 	if err == nil {
-		s.places, err = t.m.parsePlaces(s.text)
+		s.plan, err = t.m.parsePlan(s.text)
 	}
 	if err != nil {
-		return errMove
+		return errMigration
 	}
-	t.moves = &s
+	t.migration = &s
 	return resp.OK
 }
 
@@ -316,16 +316,16 @@ func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
 // was halted or the group was recovered from an earlier state. The plan in the argument moves no keys.
 func moveSettleCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	s := moves{number: n, text: string(args[2]), closed: AllSlots}
+	s := migration{number: n, text: string(args[2]), closed: AllSlots}
 	if err == nil {
-		s.places, err = t.m.parsePlaces(s.text)
+		s.plan, err = t.m.parsePlan(s.text)
 	}
-	old := t.m.moves
+	old := t.m.migration
 	if err != nil || old != nil && old.number > n {
-		return errMove
+		return errMigration
 	}
 	if old == nil || old.number != n || old.text != s.text {
-		t.moves = &s
+		t.migration = &s
 		t.endOrphans()
 	}
 	return resp.OK
@@ -338,20 +338,20 @@ const MoveHalt = "move.halt"
 // working on the migration: the group rejects their commands, so the progress that it reports here is final.
 func moveHaltCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	s, old := moves{text: string(args[2])}, t.m.moves
+	s, old := migration{text: string(args[2])}, t.m.migration
 	switch {
 	case err != nil, old != nil && old.number > n:
-		return errMove
+		return errMigration
 	case old != nil && old.number+1 >= n:
 		s = *old
 	default: // the migration never started in this group
-		if s.places, err = t.m.parsePlaces(s.text); err != nil {
-			return errMove
+		if s.plan, err = t.m.parsePlan(s.text); err != nil {
+			return errMigration
 		}
 	}
 	if s.number != n {
 		s.number = n
-		t.moves = &s
+		t.migration = &s
 	}
 	var list []resp.Value
 	for _, o := range s.opened {
@@ -361,30 +361,30 @@ func moveHaltCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func moveCloseCmd(t *Tx, args [][]byte) resp.Value {
-	s, ok := t.move(args)
+	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[2])
 	if !ok || !valid {
-		return errMove
+		return errMigration
 	}
 	if slot > s.closed {
 		s.closed = slot
-		t.moves = &s
+		t.migration = &s
 	}
 	return resp.Int64(int64(t.m.LastToken()))
 }
 
 func moveOpenCmd(t *Tx, args [][]byte) resp.Value {
-	s, ok := t.move(args)
+	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[3])
 	if !ok || !valid {
-		return errMove
+		return errMigration
 	}
 	from := string(args[2])
 	if slot > s.openedFrom(from) {
 		s.opened = slices.DeleteFunc(slices.Clone(s.opened), func(o opened) bool { return o.from == from })
 		s.opened = append(s.opened, opened{from, slot})
 		slices.SortFunc(s.opened, func(a, b opened) int { return strings.Compare(a.from, b.from) })
-		t.moves = &s
+		t.migration = &s
 		t.endOrphans()
 	}
 	return resp.OK
@@ -393,9 +393,9 @@ func moveOpenCmd(t *Tx, args [][]byte) resp.Value {
 // moveLoadCmd skips keys that this group already serves. They are sent again if the source group changes its
 // leader, and may have been written here meanwhile.
 func moveLoadCmd(t *Tx, args [][]byte) resp.Value {
-	s, ok := t.move(args)
+	s, ok := t.currentMigration(args)
 	if !ok {
-		return errMove
+		return errMigration
 	}
 	items, err := Block(args[2]).content()
 	if err != nil {
@@ -407,11 +407,11 @@ func moveLoadCmd(t *Tx, args [][]byte) resp.Value {
 // moveClearCmd deletes migrated keys without notifications, because for clients they still exist, in another
 // group.
 func moveClearCmd(t *Tx, args [][]byte) resp.Value {
-	s, ok := t.move(args)
+	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[2])
 	db, known := parseInt(args[3])
 	if !ok || !valid || slot > s.closed || !known || db < 0 || db >= Databases {
-		return errMove
+		return errMigration
 	}
 	t.quiet = true
 	t.expect(len(args) - 4)
@@ -422,33 +422,33 @@ func moveClearCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	if slot > s.cleared {
 		s.cleared = slot
-		t.moves = &s
+		t.migration = &s
 	}
 	return resp.OK
 }
 
 func moveStateCmd(v *View, _ [][]byte) resp.Value {
-	s := v.m.Moves()
+	s := v.m.Migration()
 	return resp.List(resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared))
 }
 
 // begins reports whether s starts a new migration, compared with before.
-func (s *moves) begins(before *moves) bool { return before == nil || s.number != before.number }
+func (s *migration) begins(before *migration) bool { return before == nil || s.number != before.number }
 
 // closes reports whether s closes keys that were open in before.
-func (s *moves) closes(before *moves) bool {
+func (s *migration) closes(before *migration) bool {
 	return s.closed > 0 && (s.begins(before) || s.closed > before.closed || s.text != before.text)
 }
 
 // fences reports whether a replica still at before would serve keys wrongly: keys that s has closed, or
 // incoming keys, which it would report as missing.
-func (s *moves) fences(before *moves) bool { return s.begins(before) || s.closes(before) }
+func (s *migration) fences(before *migration) bool { return s.begins(before) || s.closes(before) }
 
 // commitMigration applies the staged migration state.
-func (t *Tx) commitMoves() {
-	m, s := t.m, t.moves
-	closes := s.closes(m.moves)
-	m.moves = s
+func (t *Tx) commitMigration() {
+	m, s := t.m, t.migration
+	closes := s.closes(m.migration)
+	m.migration = s
 	if closes { // invalidate speculative script runs that may have read the closed keys
 		m.version++
 	}
@@ -461,22 +461,22 @@ func (t *Tx) commitMoves() {
 
 // Serves reports whether the group owns a key, whether or not the key exists. Before its first migration, a
 // group accepts every key that is routed to it. It must not run concurrently with Apply.
-func (m *Machine) Serves(key []byte) bool { return m.moves.has(m.cfg.Group, key) }
+func (m *Machine) Serves(key []byte) bool { return m.migration.has(m.cfg.Group, key) }
 
 // Receives reports whether the latest migration moves a key into this group. It must not run concurrently with
 // Apply.
 func (m *Machine) Receives(key []byte) bool {
-	if m.moves == nil {
+	if m.migration == nil {
 		return false
 	}
-	from, to, _ := m.moves.places.Of(key)
+	from, to, _ := m.migration.plan.Of(key)
 	return to == m.cfg.Group && from != to
 }
 
 // Ownership returns a checksum that changes whenever [Machine.Serves] may change for any key. It is "" before
 // the group's first migration. It must not run concurrently with Apply.
 func (m *Machine) Ownership() string {
-	s := m.moves
+	s := m.migration
 	if s == nil {
 		return ""
 	}

@@ -12,29 +12,29 @@ import (
 )
 
 // testPlan migrates the keys that start with "m" from group eu to group us. A key's slot is its length.
-type testPlaces struct{}
+type testPlan struct{}
 
-func (testPlaces) Of(key []byte) (from, to string, slot int) {
+func (testPlan) Of(key []byte) (from, to string, slot int) {
 	if key[0] == 'm' {
 		return "eu", "us", len(key)
 	}
 	return "eu", "eu", len(key)
 }
 
-func movesConfig() Config {
+func migrationConfig() Config {
 	c := testConfig()
-	c.Places = func(text string) (Places, error) {
+	c.ParsePlan = func(text string) (MigrationPlan, error) {
 		if text != "m to us" {
 			return nil, errors.New("unknown")
 		}
-		return testPlaces{}, nil
+		return testPlan{}, nil
 	}
 	return c
 }
 
 // migratingHarness returns a group in which a migration has started.
-func movingRig(t *testing.T, group string) *rig {
-	c := movesConfig()
+func migratingHarness(t *testing.T, group string) *rig {
+	c := migrationConfig()
 	c.Group = group
 	r := &rig{t: t, m: New(c)}
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
@@ -44,8 +44,8 @@ func movingRig(t *testing.T, group string) *rig {
 	return r
 }
 
-func movedMachine(t *testing.T) *Machine {
-	r := movingRig(t, testConfig().Group)
+func migratedMachine(t *testing.T) *Machine {
+	r := migratingHarness(t, testConfig().Group)
 	r.do("MOVE.CLOSE", "1", "5")
 	r.do("MOVE.CLEAR", "1", "4", "0")
 	r.do("MOVE.OPEN", "1", "us", "3")
@@ -60,7 +60,7 @@ func movedMachine(t *testing.T) *Machine {
 
 // The test migrates keys from one machine to another, with the commands that a leader would propose.
 func TestKeysLeave(t *testing.T) {
-	from, to := movingRig(t, "eu"), movingRig(t, "us")
+	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.clock = 1000
 	from.m.BeginEpoch(0) // as after a recovery, so that the source's tokens are higher than the destination's
 	from.do("SET", "mine", "1")
@@ -90,7 +90,7 @@ func TestKeysLeave(t *testing.T) {
 	}
 
 	content, keys := from.m.Backup(), []KeyName{}
-	content.Leaves(func(k KeyName, group string, slot int, _ int64) bool {
+	content.EachOutgoing(func(k KeyName, group string, slot int, _ int64) bool {
 		if group != "us" || slot != len(k.Key) {
 			t.Errorf("%+v goes to %s, slot %d", k, group, slot)
 		}
@@ -101,7 +101,7 @@ func TestKeysLeave(t *testing.T) {
 		t.Errorf("keys %v, sessions %v", keys, ids)
 	}
 	load := func() {
-		for block := range content.MoveBlocks(64, keys) {
+		for block := range content.MigrationBlocks(64, keys) {
 			if v := to.do(MoveLoad, "1", string(block)); v.IsError() {
 				t.Fatalf("%+v", v)
 			}
@@ -141,7 +141,7 @@ func TestKeysLeave(t *testing.T) {
 
 // The entry that closes a key must redirect the calls that are blocked on it.
 func TestWaitersHearThatTheirKeysLeave(t *testing.T) {
-	r := movingRig(t, "eu")
+	r := migratingHarness(t, "eu")
 	call := callOf(0, "BLPOP", "m-list", "0")
 	out := r.apply(
 		Request{Kind: Wait, ProposerID: testProposer, Seq: 100, Calls: []command.Call{call}},
@@ -156,7 +156,7 @@ func TestWaitersHearThatTheirKeysLeave(t *testing.T) {
 }
 
 func TestElsewhereIsUnderstood(t *testing.T) {
-	m := movedMachine(t)
+	m := migratedMachine(t)
 	want := WrongGroup{1, m.cfg.Group, 5}
 	replies, err := CompletedReplies([]resp.Value{resp.OK, m.wrongGroup().Reply(), resp.OK}, false)
 	if e, ok := errors.AsType[*WrongGroup](err); !ok || *e != want || len(replies) != 1 {
@@ -172,7 +172,7 @@ func TestElsewhereIsUnderstood(t *testing.T) {
 
 // After MOVE.HALT, a group must reject the migration's commands and keep serving the same keys.
 func TestHaltFencesMove(t *testing.T) {
-	from, to := movingRig(t, "eu"), movingRig(t, "us")
+	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.do("MOVE.CLOSE", "1", "10")
 	to.do("MOVE.OPEN", "1", "eu", "5")
 	for range 2 { // repeat, as after a leader change
@@ -182,7 +182,7 @@ func TestHaltFencesMove(t *testing.T) {
 		}
 	}
 	for _, late := range []resp.Value{from.do("MOVE.CLOSE", "1", "20"), from.do("MOVE.CLEAR", "1", "10", "0"), to.do("MOVE.OPEN", "1", "eu", "10"), to.do(MoveHalt, "1", "m to us")} {
-		if late.Str != errMove.Str {
+		if late.Str != errMigration.Str {
 			t.Errorf("a late command gets %+v", late)
 		}
 	}
@@ -191,21 +191,21 @@ func TestHaltFencesMove(t *testing.T) {
 			t.Errorf("%s is served by the old and the new group: %v, want %v", key, got, want)
 		}
 	}
-	if v := to.do(MoveHalt, "4", "m to us"); v.IsError() || len(v.Elems) != 0 || to.m.Moves().Number != 4 {
-		t.Errorf("the halt of a move that has not begun: %+v, %+v", v, to.m.Moves())
+	if v := to.do(MoveHalt, "4", "m to us"); v.IsError() || len(v.Elems) != 0 || to.m.Migration().Number != 4 {
+		t.Errorf("the halt of a move that has not begun: %+v, %+v", v, to.m.Migration())
 	}
 }
 
 // A group that is out of memory must still admit the session of a lock that a migration has already loaded.
 func TestLoadedGrantsAdmitSession(t *testing.T) {
-	from, to := movingRig(t, "eu"), movingRig(t, "us")
+	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	put := []string{"SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0"}
 	from.do(put...)
 	from.do("LOCK.ACQUIRE", "m-lock", "me", "0", "SESSION", "s@eu")
 	if !to.m.Grows(DataCommands().Call(put...)) {
 		t.Error("a new session needs no room")
 	}
-	for block := range from.m.Backup().MoveBlocks(64, []KeyName{{0, "m-lock"}}) {
+	for block := range from.m.Backup().MigrationBlocks(64, []KeyName{{0, "m-lock"}}) {
 		to.do(MoveLoad, "1", string(block))
 	}
 	if to.m.Grows(DataCommands().Call(put...)) {
@@ -214,15 +214,15 @@ func TestLoadedGrantsAdmitSession(t *testing.T) {
 }
 
 func TestLeavingBytes(t *testing.T) {
-	r := movingRig(t, "eu")
+	r := migratingHarness(t, "eu")
 	for i := range 2000 {
 		r.do("SET", fmt.Sprintf("%c%04d", "ms"[i%2], i), "value")
 	}
 	want := r.m.Bytes() / 2
-	if got := r.m.Backup().LeavingBytes(testPlaces{}, 2000); len(got) != 1 || got["us"] != want {
+	if got := r.m.Backup().OutgoingBytes(testPlan{}, 2000); len(got) != 1 || got["us"] != want {
 		t.Errorf("%v, want %d", got, want)
 	}
-	if got := r.m.Backup().LeavingBytes(testPlaces{}, 500)["us"]; got < want*8/10 || got > want*12/10 {
+	if got := r.m.Backup().OutgoingBytes(testPlan{}, 500)["us"]; got < want*8/10 || got > want*12/10 {
 		t.Errorf("from a sample: %d, want about %d", got, want)
 	}
 }
@@ -232,7 +232,7 @@ func BenchmarkMove(b *testing.B) {
 	const all, piece = 300_000, 3000
 	rigs := map[string]*rig{}
 	for _, group := range []string{"eu", "us"} {
-		c := movesConfig()
+		c := migrationConfig()
 		c.Group = group
 		rigs[group] = &rig{t: b, m: New(c)}
 		rigs[group].apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
@@ -256,7 +256,7 @@ func BenchmarkMove(b *testing.B) {
 		chunks[i%len(chunks)] = append(chunks[i%len(chunks)], KeyName{0, fmt.Sprint("m:", i)})
 	}
 	for i, keys := range chunks {
-		for block := range content.MoveBlocks(BackupBlock, keys) {
+		for block := range content.MigrationBlocks(BackupBlock, keys) {
 			blocks[i] = string(block)
 		}
 	}
@@ -267,9 +267,9 @@ func BenchmarkMove(b *testing.B) {
 			}
 		})
 	}
-	run("look", func(int) { content.Leaves(func(KeyName, string, int, int64) bool { return true }) })
+	run("look", func(int) { content.EachOutgoing(func(KeyName, string, int, int64) bool { return true }) })
 	run("encode", func(i int) {
-		for range content.MoveBlocks(BackupBlock, chunks[i]) {
+		for range content.MigrationBlocks(BackupBlock, chunks[i]) {
 		}
 	})
 	run("load", func(i int) { to.do(MoveLoad, "1", blocks[i]) })

@@ -264,7 +264,7 @@ func (s *stagedRestore) fences(before *stagedRestore) bool {
 // RestoreCovers reports whether an in-place restore of prefix replaces key. A resource's completions and
 // modification count are restored with its payload. Its references are not, because those without a session are
 // indistinguishable from stale ones.
-func Restores(prefix, key string) bool {
+func RestoreCovers(prefix, key string) bool {
 	if strings.HasPrefix(key, prefix) {
 		return true
 	}
@@ -272,7 +272,7 @@ func Restores(prefix, key string) bool {
 	return ok && strings.HasPrefix(name, prefix) && (strings.HasSuffix(key, completionsSuffix) || strings.HasSuffix(key, ".times_modified"))
 }
 
-func (s *stagedRestore) covers(key []byte) bool { return Restores(s.Prefix, string(key)) }
+func (s *stagedRestore) covers(key []byte) bool { return RestoreCovers(s.Prefix, string(key)) }
 
 // Fenced reports whether an in-place restore rejects any of the calls. It must not run concurrently with Apply.
 func (m *Machine) Fenced(calls ...command.Call) bool {

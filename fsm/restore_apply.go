@@ -64,7 +64,7 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 	at = v.m.scanKeys(at, func(db int, key string, e *record) {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
-		switch covered := Restores(prefix, key); {
+		switch covered := RestoreCovers(prefix, key); {
 		case e.held() && (covered || nodelist): // a node list is reported regardless, because its payload key may match the prefix
 			held = append(held, key)
 		case covered && !v.keeps(db, key, e):
@@ -90,7 +90,7 @@ func restoreApplyCmd(t *Tx, s *stagedRestore, _ [][]byte) resp.Value {
 	switch {
 	case s.deleted.db < Databases:
 		s.deleted = t.m.scanKeys(s.deleted, func(db int, key string, e *record) {
-			if t.db = db; Restores(s.Prefix, key) && !t.keeps(db, key, e) {
+			if t.db = db; RestoreCovers(s.Prefix, key) && !t.keeps(db, key, e) {
 				t.delete([]byte(key))
 			}
 		})

@@ -77,7 +77,7 @@ func (a *applying) keepWaiting(w *waiter) {
 // Poppable reports whether a key holds a list or sorted set that a blocked pop could take from. For streams,
 // use [Machine.Ready]. It must not run concurrently with Apply.
 func (m *Machine) Poppable(db int, key string) bool {
-	if !m.moves.has(m.cfg.Group, []byte(key)) || m.fencedKey(db, []byte(key)) {
+	if !m.migration.has(m.cfg.Group, []byte(key)) || m.fencedKey(db, []byte(key)) {
 		return true // the waiter must be woken to get its redirect or ErrRestoring
 	}
 	e := (&View{m: m}).findIn(db, []byte(key))

@@ -363,7 +363,7 @@ func (g *Group) HasApplied(epoch, index uint64) (reached bool) {
 
 // KnowsMigration reports whether this replica has heard of a move of keys, or of a later one.
 func (g *Group) KnowsMigration(number uint64) (knows bool) {
-	g.View(func(m *fsm.Machine) { knows = m.Moves().Number >= number })
+	g.View(func(m *fsm.Machine) { knows = m.Migration().Number >= number })
 	return knows
 }
 

@@ -415,7 +415,7 @@ func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 	}
 	lacks := s.fork.Misrouted([]command.Call{c}) != nil
 	// After a move, the state knows better than this node which of the named keys the group has.
-	sure := s.fork.Moves().Number > 0 && c.Spec.Scatter != command.AllGroups && c.Spec.Patterns == nil
+	sure := s.fork.Migration().Number > 0 && c.Spec.Scatter != command.AllGroups && c.Spec.Patterns == nil
 	switch {
 	case what != "" && (lacks || !sure):
 		return resp.Err(errScriptForeign + what)

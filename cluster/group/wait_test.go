@@ -588,7 +588,7 @@ func (incomingKeys) Of([]byte) (from, to string, slot int) { return "us", "eu", 
 func TestKeysThatMoveHaveNoQueue(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) {
-			c.Machine.Places = func(string) (fsm.Places, error) { return incomingKeys{}, nil }
+			c.Machine.ParsePlan = func(string) (fsm.MigrationPlan, error) { return incomingKeys{}, nil }
 		}
 		r.openAll()
 		n := r.leader()

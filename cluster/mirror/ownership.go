@@ -123,7 +123,7 @@ func (c *copier) isExtra(m *fsm.Machine, db int, key string) bool {
 	if _, toCopy := payload(m, db, key); toCopy {
 		return false
 	}
-	if m.Moves().Number == 0 {
+	if m.Migration().Number == 0 {
 		return c.mirror.cfg.Layout.Owner([]byte(key)) == c.group
 	}
 	return m.Serves([]byte(key))

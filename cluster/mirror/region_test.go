@@ -18,7 +18,7 @@ import (
 // places says where the keys "moves.N" live before and after a move. N is their slot. All other keys live in east.
 type places struct{ from, to string }
 
-func parsePlaces(text string) (fsm.Places, error) {
+func parsePlaces(text string) (fsm.MigrationPlan, error) {
 	from, to, _ := strings.Cut(text, ">")
 	return places{from, to}, nil
 }
@@ -106,13 +106,13 @@ func move(number string, from, to *replica, end int) {
 	from.View(func(m *fsm.Machine) { state = m.Backup() })
 	var keys []fsm.KeyName
 	remove := []string{"move.clear", number, slot, "0"}
-	state.Leaves(func(k fsm.KeyName, _ string, slot int, _ int64) bool {
+	state.EachOutgoing(func(k fsm.KeyName, _ string, slot int, _ int64) bool {
 		if slot < end {
 			keys, remove = append(keys, k), append(remove, k.Key)
 		}
 		return true
 	})
-	for block := range state.MoveBlocks(fsm.BackupBlock, keys) {
+	for block := range state.MigrationBlocks(fsm.BackupBlock, keys) {
 		to.c.do(0, fsm.MoveLoad, number, string(block))
 	}
 	to.c.do(0, "move.open", number, from.Name(), slot)

@@ -83,7 +83,7 @@ func (m *Moves) sizesHere(q sizesQuery) (map[string]int64, error) {
 	}
 	var content *fsm.Backup
 	g.View(func(machine *fsm.Machine) { content = machine.Backup() })
-	return content.LeavingBytes(places, sizesSample), nil
+	return content.OutgoingBytes(places, sizesSample), nil
 }
 
 // largePiece is the size from which a piece may not fit on a disk that is not low yet.

@@ -36,7 +36,7 @@ type mover struct {
 	from   *group.Group
 	move   uint64 // its number
 	text   string // where keys live before and after the move
-	places fsm.Places
+	places fsm.MigrationPlan
 	// returning is set if the keys go back after a cancel. They do so without the room and the copies that a move waits for,
 	// or there would be no way out of such a wait.
 	returning bool
@@ -118,10 +118,10 @@ func (m *mover) others() []string {
 }
 
 // progress returns how far the group is with this move.
-func (m *mover) progress() (s fsm.MoveState) {
-	m.from.View(func(machine *fsm.Machine) { s = machine.Moves() })
+func (m *mover) progress() (s fsm.MigrationState) {
+	m.from.View(func(machine *fsm.Machine) { s = machine.Migration() })
 	if s.Number != m.move {
-		return fsm.MoveState{}
+		return fsm.MigrationState{}
 	}
 	return s
 }
@@ -173,7 +173,7 @@ func (m *mover) look(from int) {
 	m.forget() // before the state is read, so that no change is missing in both
 	m.keys, m.known = map[int][]leavingKey{}, fsm.AllSlots
 	total := 0
-	m.content().Leaves(func(k fsm.KeyName, to string, slot int, size int64) bool {
+	m.content().EachOutgoing(func(k fsm.KeyName, to string, slot int, size int64) bool {
 		if slot < from || slot >= m.known {
 			return true
 		}
@@ -188,7 +188,7 @@ func (m *mover) look(from int) {
 }
 
 // piece moves the keys of the next slots.
-func (m *mover) piece(at fsm.MoveState) error {
+func (m *mover) piece(at fsm.MigrationState) error {
 	resumed := at.Closed > at.Cleared // clients wait for the closed keys, so nothing may hold them up, and no others join them
 	end, size, to := at.Cleared, int64(0), map[string]int64{}
 	for end < m.known && (end < at.Closed || !resumed && size < pieceBytes) {
@@ -267,7 +267,7 @@ func (m *mover) leaving(from, end int) map[string][]fsm.KeyName {
 
 // load stores keys in their new group, where they stay invisible until their slots are opened.
 func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
-	for block := range state.MoveBlocks(fsm.BackupBlock/4, keys) {
+	for block := range state.MigrationBlocks(fsm.BackupBlock/4, keys) {
 		c := command.Call{Args: [][]byte{[]byte(fsm.MoveLoad), []byte(m.number()), slices.Clone(block)}}
 		c.Spec = &fsm.DataCommands().Lookup(c.Args).Spec
 		if _, err := m.send(to, c); err != nil {

@@ -97,7 +97,7 @@ func textOf(s *system.State) string {
 }
 
 // ParsePlaces reads the text by which groups know a move.
-func ParsePlaces(text string) (fsm.Places, error) {
+func ParsePlaces(text string) (fsm.MigrationPlan, error) {
 	var t placesText
 	if err := json.Unmarshal([]byte(text), &t); err != nil {
 		return nil, err

@@ -93,7 +93,7 @@ func (m *Moves) closedHere() (list []fsm.WrongGroup) {
 		}
 		g.View(func(machine *fsm.Machine) {
 			for group, slot := range machine.ClosedSlots() {
-				list = append(list, fsm.WrongGroup{Move: machine.Moves().Number, Group: group, Closed: slot})
+				list = append(list, fsm.WrongGroup{Move: machine.Migration().Number, Group: group, Closed: slot})
 			}
 		})
 	}

@@ -39,8 +39,8 @@ func (m *Moves) halt(s *system.State) (*system.Rollback, error) {
 // settleHalted has the group serve the keys that it had closed and no other group had opened. It deletes the copies of keys that other
 // groups have: else one that a client deletes there would be back after the rollback.
 func (m *mover) settleHalted(r *system.Rollback) error {
-	var at fsm.MoveState
-	m.from.View(func(machine *fsm.Machine) { at = machine.Moves() })
+	var at fsm.MigrationState
+	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
 	if at.Number < m.move {
 		opened := map[string]int64{}
 		for to, slot := range r.Moved[m.from.Name()] {
@@ -55,20 +55,20 @@ func (m *mover) settleHalted(r *system.Rollback) error {
 
 // settle tells the group where keys live, and deletes those that it has stored and does not own.
 func (m *mover) settle() error {
-	var at fsm.MoveState
-	m.from.View(func(machine *fsm.Machine) { at = machine.Moves() })
+	var at fsm.MigrationState
+	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
 	if at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
 		return nil
 	}
 	if err := m.tell(m.from.Name(), "move.settle", m.number(), m.text); err != nil {
 		return err
 	}
-	m.from.View(func(machine *fsm.Machine) { at = machine.Moves() })
+	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
 	if at.Number != m.move || at.Text != m.text {
 		return errors.New("another node leads the group")
 	}
 	for {
-		strangers, slot := m.content().Strangers(knownKeys), "0"
+		strangers, slot := m.content().OrphanedKeys(knownKeys), "0"
 		if len(strangers) < knownKeys {
 			slot = strconv.Itoa(fsm.AllSlots)
 		}

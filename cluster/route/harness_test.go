@@ -138,7 +138,7 @@ func (r *harness) group(host *simnet.Host, name string) *group.Group {
 	g, err := group.Open(group.Config{
 		Name: name, Node: id, Storage: storage.Memory(), Stream: soloStream{ln},
 		Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}},
-		Machine: fsm.Config{Group: name, Seed: [2]uint64{1, 2}, Table: dataTable, Places: func(string) (fsm.Places, error) { return toWest{r.table.Load()}, nil }},
+		Machine: fsm.Config{Group: name, Seed: [2]uint64{1, 2}, Table: dataTable, ParsePlan: func(string) (fsm.MigrationPlan, error) { return toWest{r.table.Load()}, nil }},
 		Timing:  group.DefaultTiming(), Limits: group.DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
 		Space: func() storage.Space {
 			return storage.Space{Level: storage.Level(r.level.Load()), Free: 7 << 20, Room: 6 << 20}

@@ -17,7 +17,7 @@ type Places struct {
 	Return bool
 }
 
-// Of implements [fsm.Places].
+// Of implements [fsm.MigrationPlan].
 func (p Places) Of(key []byte) (from, to string, slot int) {
 	tag := Tag(key)
 	if from, to = p.Before.place(tag), p.After.place(tag); from == to {

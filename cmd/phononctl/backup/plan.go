@@ -46,7 +46,7 @@ func (j *Job) newPlan(prefix string, inPlace bool) *plan {
 // sends reports whether the cluster needs an item of the backup. A node list says whether its resource's key is a payload.
 func (p *plan) sends(i fsm.BackupItem) bool {
 	name, _ := fsm.ResourceOf(string(i.Key))
-	return fsm.Restores(p.prefix, string(i.Key)) || i.Nodelist() && strings.HasPrefix(name, p.prefix)
+	return fsm.RestoreCovers(p.prefix, string(i.Key)) || i.Nodelist() && strings.HasPrefix(name, p.prefix)
 }
 
 // stores reports whether a restore in place stores a key that it is sent, and notes updates that it skips.
@@ -57,7 +57,7 @@ func (p *plan) stores(i fsm.BackupItem) bool {
 		name = key
 	}
 	grant := i.Lock && (!ofResource || i.Nodelist())
-	if grant || !fsm.Restores(p.prefix, key) {
+	if grant || !fsm.RestoreCovers(p.prefix, key) {
 		return false
 	}
 	held, inUse := p.held[fsm.KeyName{DB: i.DB, Key: key}], p.inUse[fsm.KeyName{DB: i.DB, Key: name}]
