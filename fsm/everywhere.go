@@ -68,41 +68,43 @@ func everywhereSetCmd(t *Tx, args [][]byte) resp.Value {
 
 // EverywhereKeys is the set of keys under a read-everywhere prefix. It is immutable, and may be used
 // concurrently with Apply.
-type Coverage struct {
+type EverywhereKeys struct {
 	everywhere
 	tag  func(key []byte) []byte
 	hash hasher
 }
 
 // EverywhereKeys returns the current set of everywhere keys. It must not run concurrently with Apply.
-func (m *Machine) Coverage() Coverage { return Coverage{m.everywhere, m.cfg.Tag, m.hasher()} }
+func (m *Machine) EverywhereKeys() EverywhereKeys {
+	return EverywhereKeys{m.everywhere, m.cfg.Tag, m.hasher()}
+}
 
 // Empty reports whether there are no read-everywhere prefixes.
-func (c *Coverage) Empty() bool { return len(c.prefixes) == 0 }
+func (c *EverywhereKeys) Empty() bool { return len(c.prefixes) == 0 }
 
 // Guarded reports whether there are everywhere keys and writes to them need a write intent. Only then may
 // replicas read them locally.
-func (c *Coverage) Guarded() bool { return c.guarded }
+func (c *EverywhereKeys) Guarded() bool { return c.guarded }
 
 // Equal reports whether c and o have the same prefixes and the same guard.
-func (c *Coverage) Equal(o *Coverage) bool {
+func (c *EverywhereKeys) Equal(o *EverywhereKeys) bool {
 	return c.guarded == o.guarded && slices.Equal(c.prefixes, o.prefixes)
 }
 
 // Guards reports whether c is the result of [GuardEverywhere] with these prefixes.
-func (c *Coverage) Guards(prefixes []string) bool {
+func (c *EverywhereKeys) Guards(prefixes []string) bool {
 	return (c.guarded || c.Empty()) && slices.EqualFunc(c.prefixes, prefixes, func(p everywherePrefix, s string) bool { return p.prefix == s })
 }
 
 // Contains reports whether key is an everywhere key.
-func (c *Coverage) Covers(key []byte) bool {
+func (c *EverywhereKeys) Contains(key []byte) bool {
 	_, covered := c.bucket(key)
 	return covered
 }
 
 // bucket returns the bucket of an everywhere key. Keys with the same tag share a bucket, so a command's key
 // arguments also predict the related keys that it writes, such as a resource's node list.
-func (c *Coverage) bucket(key []byte) (b Bucket, covered bool) {
+func (c *EverywhereKeys) bucket(key []byte) (b Bucket, covered bool) {
 	if c.tag != nil {
 		key = c.tag(key)
 	}

@@ -42,7 +42,7 @@ func (t *Tx) missingIntents() (missing Buckets) {
 		t.restoring != nil && t.restoring.fences(m.restoring):
 		return Buckets{AllKeys}
 	}
-	c := m.Coverage()
+	c := m.EverywhereKeys()
 	for i := range t.keys {
 		key := []byte(t.keys[i].key)
 		// No replica serves reads of a key in mid-migration, so such a key needs no intent.
@@ -60,7 +60,7 @@ func (m *Machine) missingForRequest(calls []command.Call) (missing Buckets) {
 	if !m.checksIntents() || len(calls) < 2 || m.intents.Covers(AllKeys) {
 		return nil
 	}
-	c, keyless := m.Coverage(), false
+	c, keyless := m.EverywhereKeys(), false
 	var buf [8][]byte
 	for _, call := range calls {
 		cmd := m.cfg.Table.Lookup(call.Args)
@@ -94,7 +94,7 @@ func (m *Machine) dryRun(calls []command.Call) (missing Buckets) {
 	return missing
 }
 
-func (c *Coverage) addKeys(s Buckets, keys [][]byte) Buckets {
+func (c *EverywhereKeys) addKeys(s Buckets, keys [][]byte) Buckets {
 	for _, key := range keys {
 		if b, covered := c.bucket(key); covered {
 			s = s.Add(b)
@@ -104,7 +104,7 @@ func (c *Coverage) addKeys(s Buckets, keys [][]byte) Buckets {
 }
 
 // Predict returns the buckets that calls are likely to write. A misprediction costs a retry, but is safe.
-func (c *Coverage) Predict(calls []command.Call) (s Buckets) {
+func (c *EverywhereKeys) Predict(calls []command.Call) (s Buckets) {
 	var buf [8][]byte
 	for _, call := range calls {
 		switch {
@@ -122,7 +122,7 @@ func (c *Coverage) Predict(calls []command.Call) (s Buckets) {
 // SessionBuckets returns the buckets of the everywhere keys that the next entry would release by ending or
 // draining a session. It must not run concurrently with Apply.
 func (m *Machine) SessionBuckets(id string) (s Buckets) {
-	if c := m.Coverage(); !c.Empty() {
+	if c := m.EverywhereKeys(); !c.Empty() {
 		m.SessionKeys(id, DrainLimit, func(_ int, key string) { s = c.addKeys(s, [][]byte{[]byte(key)}) })
 	}
 	return s

@@ -15,7 +15,7 @@ type Footprint struct {
 // localRead records every key that a local read looks up, including keys that are not among its arguments.
 type localRead struct {
 	Footprint
-	coverage   Coverage
+	keys       EverywhereKeys
 	ineligible bool // a key is not an everywhere key, or belongs to another group
 }
 
@@ -23,8 +23,8 @@ type localRead struct {
 // keys. The replies are linearizable if the replica's read lease covers the footprint. It must not run
 // concurrently with Apply.
 func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footprint, ok bool) {
-	r := &localRead{Footprint: Footprint{Index: m.index}, coverage: m.Coverage()}
-	if !r.coverage.guarded {
+	r := &localRead{Footprint: Footprint{Index: m.index}, keys: m.EverywhereKeys()}
+	if !r.keys.guarded {
 		return nil, f, false
 	}
 	replies = make([]resp.Value, len(calls))
@@ -42,7 +42,7 @@ func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 
 // record adds a key lookup to the footprint. n is nil if the key does not exist.
 func (r *localRead) record(m *Machine, key []byte, n *item[record]) {
-	b, covered := r.coverage.bucket(key)
+	b, covered := r.keys.bucket(key)
 	if !covered || !m.migration.has(m.cfg.Group, key) {
 		r.ineligible = true
 		return

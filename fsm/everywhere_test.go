@@ -30,7 +30,7 @@ func guardedRig(t *testing.T, setup ...string) *rig {
 }
 
 func (r *rig) bucketsOf(keys ...string) (s Buckets) {
-	c := r.m.Coverage()
+	c := r.m.EverywhereKeys()
 	for _, key := range keys {
 		s = c.addKeys(s, [][]byte{[]byte(key)})
 	}
@@ -102,7 +102,7 @@ func TestReleasedPrefixesNeedNoIntent(t *testing.T) {
 	r := newRig(t)
 	r.do("everywhere.set", "0", "c:")
 	wantReply(t, r.do("SET", "c:a", "1"), resp.OK)
-	c := r.m.Coverage()
+	c := r.m.EverywhereKeys()
 	if _, _, ok := r.m.ReadLocal(parseCalls("GET c:a")); ok || c.Guards([]string{"c:"}) {
 		t.Error("the prefix counts as guarded")
 	}

@@ -18,15 +18,15 @@ import (
 type leaseholder struct {
 	id       uint64
 	lease    everywhere.Lease
-	coverage atomic.Pointer[fsm.Coverage] // as in the state, nil if it is empty
-	renew    chan struct{}                // has a token when the lease should be renewed at once
+	coverage atomic.Pointer[fsm.EverywhereKeys] // as in the state, nil if it is empty
+	renew    chan struct{}                      // has a token when the lease should be renewed at once
 }
 
 func (h *leaseholder) init() { h.id, h.renew = rand.Uint64(), make(chan struct{}, 1) }
 
 // follow is called under the group's lock after the state has changed.
 func (h *leaseholder) follow(m *fsm.Machine) {
-	switch c, old := m.Coverage(), h.coverage.Load(); {
+	switch c, old := m.EverywhereKeys(), h.coverage.Load(); {
 	case c.Empty():
 		if old != nil {
 			h.coverage.Store(nil)
@@ -57,8 +57,8 @@ func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []re
 // SetEverywhere returns the command that makes the group cover the keys with these prefixes and no others, or nil
 // if it does.
 func (g *Group) SetEverywhere(prefixes []string) []string {
-	var c fsm.Coverage
-	g.View(func(m *fsm.Machine) { c = m.Coverage() })
+	var c fsm.EverywhereKeys
+	g.View(func(m *fsm.Machine) { c = m.EverywhereKeys() })
 	if c.Guards(prefixes) {
 		return nil
 	}

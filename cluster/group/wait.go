@@ -242,7 +242,7 @@ func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 // awaitsOrdinaryKey reports whether a waiter waits for a key that others can change without an intent.
 func (g *Group) awaitsOrdinaryKey(w *waiter) bool {
 	c := g.holder.coverage.Load()
-	return c != nil && slices.ContainsFunc(w.call.Keys, func(key []byte) bool { return !c.Covers(key) })
+	return c != nil && slices.ContainsFunc(w.call.Keys, func(key []byte) bool { return !c.Contains(key) })
 }
 
 // entryDone handles the outcome of an entry that contained the call of a waiter.
