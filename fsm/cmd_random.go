@@ -24,8 +24,8 @@ func (v *View) random() *random {
 
 // NeedsSpeculation reports whether the leader must execute a write request on a fork, and log its effects
 // instead of its calls.
-func NeedsEvaluation(calls []command.Call) bool {
-	return slices.ContainsFunc(calls, Evaluated) || repeatsDraw(calls)
+func NeedsSpeculation(calls []command.Call) bool {
+	return slices.ContainsFunc(calls, IsSpeculative) || repeatsDraw(calls)
 }
 
 // reusesRandomSeed reports whether a random read is followed by another random command. In the log both would

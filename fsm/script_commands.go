@@ -16,16 +16,16 @@ var scriptCommands = group("scripting",
 	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that is known by its SHA1.").
 		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(evalshaGrows).signed(alwaysSigned).calls(lockScriptCalls).
 		scripting(command.RunSHA).complexity("that of its commands"),
-	write("eval_ro", -3, 0, evaluatedCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that changes nothing.").
+	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that changes nothing.").
 		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
 		scripting(command.RunText).complexity("that of its commands"),
-	write("evalsha_ro", -3, 0, evaluatedCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that is known by its SHA1 and changes nothing.").
+	write("evalsha_ro", -3, 0, speculativeCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that is known by its SHA1 and changes nothing.").
 		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
 		scripting(command.RunSHA).complexity("that of its commands"),
-	write("fcall", -3, 0, evaluatedCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function.").
+	write("fcall", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function.").
 		numKeys(2).flags(command.NoScript|command.HideAccess).since("7.0.0").signed(alwaysSigned).
 		scripting(command.RunFunction).complexity("that of its commands"),
-	write("fcall_ro", -3, 0, evaluatedCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function that changes nothing.").
+	write("fcall_ro", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function that changes nothing.").
 		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
 		scripting(command.RunFunction).complexity("that of its commands"),
 	container("script", "The scripts that EVALSHA knows.",
@@ -42,7 +42,7 @@ var scriptCommands = group("scripting",
 
 // IsSpeculative reports whether a call runs a script or function that the leader must execute speculatively,
 // logging its effects instead of the call. The built-in [lockScripts] are logged as ordinary calls.
-func Evaluated(c command.Call) bool {
+func IsSpeculative(c command.Call) bool {
 	switch {
 	case c.Spec == nil || !c.Spec.RunsScript():
 		return false
@@ -71,7 +71,7 @@ func lockScriptCalls(args [][]byte) []string {
 
 // speculativeCmd is the placeholder handler of script commands that only the leader runs. Such calls never
 // appear in the log.
-func evaluatedCmd(*Tx, [][]byte) resp.Value { return resp.ErrInternal }
+func speculativeCmd(*Tx, [][]byte) resp.Value { return resp.ErrInternal }
 
 // Script returns the text of a cached script. It must not run concurrently with Apply.
 func (m *Machine) Script(sha []byte) (text string, ok bool) {
@@ -125,7 +125,7 @@ func evalCmd(t *Tx, args [][]byte) resp.Value {
 	sha := shaOf(args[1])
 	s := lockScripts[sha]
 	if s == nil {
-		return evaluatedCmd(t, args)
+		return speculativeCmd(t, args)
 	}
 	t.loadScript(sha, args[1])
 	return s.run(t, keys, argv)

@@ -92,7 +92,7 @@ func (g *Group) admitNonScripts(calls []command.Call) error {
 	}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	if slices.ContainsFunc(calls, func(c command.Call) bool { return !fsm.Evaluated(c) && g.machine.Grows(c) }) {
+	if slices.ContainsFunc(calls, func(c command.Call) bool { return !fsm.IsSpeculative(c) && g.machine.Grows(c) }) {
 		return ErrNoMemory
 	}
 	return nil

@@ -78,7 +78,7 @@ func TestFunctionNamedLikeAScript(t *testing.T) {
 		if out := <-n.evaluate(f); out.err != nil || out.replies[0].Str != errNoFunction.Str {
 			t.Errorf("%+v", out)
 		}
-		if !fsm.Evaluated(f.Calls[0]) {
+		if !fsm.IsSpeculative(f.Calls[0]) {
 			t.Error("the function would go into the log as a call")
 		}
 	})

@@ -101,7 +101,7 @@ func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 		switch {
 		case c.Spec.Scripting == command.RunFunction:
 			replies[i] = t.function(c)
-		case fsm.Evaluated(c):
+		case fsm.IsSpeculative(c):
 			replies[i] = t.script(c)
 		default:
 			replies[i] = t.call(c)

@@ -50,7 +50,7 @@ func (g *Group) Submit(r Request, done func(Result)) {
 		g.submitWait(r.Wait)
 	case r.Encoded == nil:
 		g.submitRead(r.Calls, clock, done)
-	case fsm.NeedsEvaluation(r.Calls):
+	case fsm.NeedsSpeculation(r.Calls):
 		g.submitScript(&evaluation{Request: r.Request, Retry: r.Retry, Done: func(replies []resp.Value, err error) {
 			done(Result{Replies: replies, Err: err, Scripted: true})
 		}})

@@ -61,7 +61,7 @@ func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
 // builtinCall returns the call of a known lock script that does the same as the script of a call. The group has to have the
 // client's script already: after the first EVAL, clients use EVALSHA.
 func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
-	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" || !fsm.Evaluated(*c) {
+	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" || !fsm.IsSpeculative(*c) {
 		return like, false
 	}
 	owner, _ := r.owner(r.cfg.Table(), c)
