@@ -148,7 +148,7 @@ func hvalsCmd(h hash, _ [][]byte) resp.Value {
 func (h hash) fields(k resp.Kind, emit func(elems []resp.Value, name, value string) []resp.Value) resp.Value {
 	reply := resp.Value{Kind: k, Elems: make([]resp.Value, 0, 2*h.len())}
 	switch {
-	case int64(h.len()) > DefaultPacking.HashEntries:
+	case int64(h.len()) > DefaultEncodingLimits.HashEntries:
 		for name, value := range h.each {
 			reply.Elems = emit(reply.Elems, name, value)
 		}
@@ -177,12 +177,12 @@ func hscanCmd(v *View, args [][]byte) resp.Value {
 	if !ok {
 		return scanWrongType(args)
 	}
-	return scanElements(h.dict, args, h.dict != nil && h.encoding(&DefaultPacking) == "listpack", byName, func(elems []resp.Value, name, value string) []resp.Value {
+	return scanElements(h.dict, args, h.dict != nil && h.encoding(&DefaultEncodingLimits) == "listpack", byName, func(elems []resp.Value, name, value string) []resp.Value {
 		return append(elems, resp.Str(name), resp.Str(value))
 	})
 }
 
-func (h hash) encoding(p *Packing) string {
+func (h hash) encoding(p *EncodingLimits) string {
 	if int64(h.len()) > p.HashEntries {
 		return "hashtable"
 	}

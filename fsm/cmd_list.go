@@ -154,7 +154,7 @@ func (l list) eachBack(from int, f func(i int, element string) bool) {
 	l.tree.Descend(l.head+int64(from), func(n int64, element string) bool { return f(int(n-l.head), element) })
 }
 
-func (list) encoding(*Packing) string { return "quicklist" }
+func (list) encoding(*EncodingLimits) string { return "quicklist" }
 
 func (l list) encode(e *encoder) {
 	l.each(0, func(_ int, element string) bool {

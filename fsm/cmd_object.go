@@ -21,9 +21,9 @@ func objectEncodingCmd(v *View, args [][]byte) resp.Value {
 	if e == nil {
 		return resp.Null
 	}
-	p, how := v.packing(), e.revision&revisionForm
+	p, how := v.encodingLimits(), e.revision&revisionForm
 	if v.tx != nil && v.m.applyingIndex != 0 { // logged replies must be the same on all replicas
-		p, how = &DefaultPacking, storedWhole
+		p, how = &DefaultEncodingLimits, storedWhole
 	}
 	if !e.isString() {
 		return resp.Str(e.obj().encoding(p))
@@ -71,7 +71,7 @@ func helpReply(name string, lines ...string) resp.Value {
 }
 
 // EncodingLimits holds Redis's size thresholds for storing collections in a compact encoding.
-type Packing struct {
+type EncodingLimits struct {
 	HashEntries, HashValue int64 // hash-max-listpack-entries, and hash-max-listpack-value in bytes
 	SetEntries             int64 // set-max-intset-entries
 	ZSetEntries, ZSetValue int64 // zset-max-listpack-entries, and zset-max-listpack-value in bytes
@@ -79,11 +79,11 @@ type Packing struct {
 
 // DefaultEncodingLimits holds Redis's defaults. The order of elements in replies always follows these, whatever
 // is configured, so that all replicas agree.
-var DefaultPacking = Packing{HashEntries: 512, HashValue: 64, SetEntries: 512, ZSetEntries: 128, ZSetValue: 64}
+var DefaultEncodingLimits = EncodingLimits{HashEntries: 512, HashValue: 64, SetEntries: 512, ZSetEntries: 128, ZSetValue: 64}
 
 // FixedEncodingLimits are the thresholds that cannot be configured, because replies depend on them and all
 // replicas must agree.
-var FixedSizes = []struct {
+var FixedEncodingLimits = []struct {
 	Name  string
 	Value int
 }{
@@ -93,11 +93,11 @@ var FixedSizes = []struct {
 }
 
 // encodingLimits returns the thresholds that OBJECT ENCODING uses.
-func (v *View) packing() *Packing {
-	if v.m.cfg.Packing == nil {
-		return &DefaultPacking
+func (v *View) encodingLimits() *EncodingLimits {
+	if v.m.cfg.EncodingLimits == nil {
+		return &DefaultEncodingLimits
 	}
-	return v.m.cfg.Packing()
+	return v.m.cfg.EncodingLimits()
 }
 
 // revision is the version of a key. Its top two bits record how a string was written, because OBJECT ENCODING

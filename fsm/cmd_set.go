@@ -101,7 +101,7 @@ func (s set) reply() resp.Value {
 // order returns the order in which members are listed: by value for a set of integers, nil (by
 // hash) for other sets.
 func (s set) order() func(a, b *item[struct{}]) int {
-	if s.dict == nil || s.encoding(&DefaultPacking) != "intset" {
+	if s.dict == nil || s.encoding(&DefaultEncodingLimits) != "intset" {
 		return nil
 	}
 	return func(a, b *item[struct{}]) int {
@@ -221,7 +221,7 @@ func sscanCmd(v *View, args [][]byte) resp.Value {
 	})
 }
 
-func (s set) encoding(p *Packing) string {
+func (s set) encoding(p *EncodingLimits) string {
 	if int64(s.len()) > p.SetEntries {
 		return "hashtable"
 	}

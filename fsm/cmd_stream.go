@@ -101,7 +101,7 @@ func (s stream) len() int {
 
 func (s stream) bytes() int64 { return streamBytes + s.size }
 
-func (stream) encoding(*Packing) string { return "stream" }
+func (stream) encoding(*EncodingLimits) string { return "stream" }
 
 // edit returns a writable copy.
 func (s stream) edit() stream {

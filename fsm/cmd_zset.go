@@ -267,7 +267,7 @@ func (z zset) members(r ranks, reverse bool) []zmember {
 	return list
 }
 
-func (z zset) encoding(p *Packing) string {
+func (z zset) encoding(p *EncodingLimits) string {
 	if int64(z.len()) > p.ZSetEntries {
 		return "skiplist"
 	}

@@ -150,7 +150,7 @@ func zscanCmd(v *View, args [][]byte) resp.Value {
 		return scanElements[float64](nil, args, false, nil, nil)
 	}
 	// In the listpack encoding, Redis prints whole numbers as integers.
-	packed := z.encoding(&DefaultPacking) == "listpack"
+	packed := z.encoding(&DefaultEncodingLimits) == "listpack"
 	return scanElements(z.scores, args, packed, scoreOrder, func(elems []resp.Value, name string, f float64) []resp.Value {
 		if packed {
 			return append(elems, resp.Str(name), resp.Str(formatNumber(f)))

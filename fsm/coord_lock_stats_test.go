@@ -53,13 +53,13 @@ func TestCensus(t *testing.T) {
 	)
 	r.clock += 5000 // the first grant expires
 	r.run(callOf(0, "SET", "other", "text"))
-	var c Census
+	var c LockStats
 	for db := range Databases {
 		for cursor, more := uint64(0), true; more; more = cursor != 0 {
 			cursor = c.Count(r.m, db, cursor, 2)
 		}
 	}
-	if want := (Census{Locks: 3, Longest: 5000}); c != want {
+	if want := (LockStats{Locks: 3, Longest: 5000}); c != want {
 		t.Errorf("%+v, want %+v", c, want)
 	}
 }

@@ -56,7 +56,7 @@ type Config struct {
 	SessionChanged func(s Session, ended bool)
 	// EncodingLimits returns the thresholds that OBJECT ENCODING reports by. The default is
 	// [DefaultEncodingLimits].
-	Packing func() *Packing
+	EncodingLimits func() *EncodingLimits
 	// Queue returns the waiters of a key, oldest first, for LOCK.INFO.
 	Queue func(db int, key string) []QueuedCall
 	// Hottest describes the n keys for which clients have waited longest, for LOCK.TOP.

@@ -142,7 +142,7 @@ func (c *Changes) Since() uint64 {
 // Enable it only when the target has the current value of every unlisted key. Disable it before writing
 // anything to the target other than keys returned by Take. It is disabled automatically when the list is reset,
 // and when a change with All is taken.
-func (c *Changes) Keep(on bool) {
+func (c *Changes) KeepOldValues(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.keeping = on; !on {

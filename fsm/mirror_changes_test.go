@@ -40,7 +40,7 @@ func (c *copier) take(n int) {
 	c.busy = true
 	if c.changes.Since() > c.cursor {
 		c.gaps++
-		c.changes.Keep(false)
+		c.changes.KeepOldValues(false)
 		c.changes.Done(c.m.StateVersion())
 		for db := range Databases {
 			c.readAll(db)
@@ -115,7 +115,7 @@ func (c *copier) write() {
 		step()
 	}
 	c.busy, c.steps, c.cursor = false, nil, c.reading
-	c.changes.Keep(true)
+	c.changes.KeepOldValues(true)
 }
 
 // giveUp requeues the taken changes, as after a failed write.
@@ -314,7 +314,7 @@ func TestChangesRememberWhatTheTargetHas(t *testing.T) {
 		want bool
 	}{
 		{"it is off", func() { r.do("SET", "k", large) }, false},
-		{"it is on", func() { c.Keep(true); r.do("APPEND", "k", "1"); r.do("APPEND", "k", "2") }, true},
+		{"it is on", func() { c.KeepOldValues(true); r.do("APPEND", "k", "1"); r.do("APPEND", "k", "2") }, true},
 		{"again", func() { r.do("APPEND", "k", "3") }, true},
 		{"what was taken comes back", func() { r.do("APPEND", "k", "4"); list := c.Take(1); r.do("APPEND", "k", "5"); c.Return(list) }, false},
 		{"then it got there", func() { r.do("APPEND", "k", "6") }, true},
@@ -359,7 +359,7 @@ func TestChangesOfDeadlinesHaveTheirTime(t *testing.T) {
 		{[]string{"PERSIST", "k"}, true},
 	} {
 		c.Take(1)
-		c.Keep(true)
+		c.KeepOldValues(true)
 		before, _ := r.m.Image(0, "k")
 		r.do(tt.args...)
 		change, want := c.Take(1), int64(0)

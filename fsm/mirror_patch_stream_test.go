@@ -59,7 +59,7 @@ func TestRedisFollowsStreams(t *testing.T) {
 			continue
 		}
 		change := changes.Take(1)
-		changes.Keep(true)
+		changes.KeepOldValues(true)
 		commands, ok := now.Patch(&change[0], "s")
 		if ok {
 			patched++

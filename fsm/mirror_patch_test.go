@@ -59,7 +59,7 @@ func TestRedisMakesWhatIsBuiltAndPatched(t *testing.T) {
 			patched := 0
 			for step := range 300 {
 				change := changes.Take(1)
-				changes.Keep(true)
+				changes.KeepOldValues(true)
 				now, _ := r.m.Image(0, key)
 				commands, ok := now.Patch(&change[0], key)
 				if ok {
@@ -143,7 +143,7 @@ func BenchmarkPatch(b *testing.B) {
 				r.do("HSET", "h", fmt.Sprint("field:", i), "1")
 			}
 			changes.Take(1)
-			changes.Keep(true)
+			changes.KeepOldValues(true)
 			r.do("HINCRBY", "h", "field:77", "1")
 			change := changes.Take(1)
 			i, _ := r.m.Image(0, "h")
@@ -183,7 +183,7 @@ func TestImagesAreReadBesideEntries(t *testing.T) {
 			images[i], _ = r.m.Image(0, list[i].Key)
 		}
 		mu.RUnlock()
-		changes.Keep(true)
+		changes.KeepOldValues(true)
 		for i := range list {
 			if _, ok := images[i].Patch(&list[i], "k"); !ok {
 				for range images[i].Build("k") {

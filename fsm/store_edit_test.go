@@ -172,7 +172,7 @@ func (r *editRig) applyBoth(reqs ...Request) {
 	r.t.Helper()
 	e := r.entry(reqs...)
 	for _, m := range []*Machine{r.copies, r.m} {
-		m.cfg.Changes.Keep(true)
+		m.cfg.Changes.KeepOldValues(true)
 		if _, err := m.Apply(m.Index()+1, 1, e); err != nil {
 			r.t.Fatal(err)
 		}

@@ -76,7 +76,7 @@ type object interface {
 	// encode writes the elements to a snapshot. The caller has written their count.
 	encode(e *encoder)
 	// encoding returns the reply of OBJECT ENCODING.
-	encoding(p *Packing) string
+	encoding(p *EncodingLimits) string
 }
 
 // kind is the type of a value. The numbers are part of the snapshot format.

@@ -62,9 +62,9 @@ func (s *SharedSettings) WantedEvents() fsm.EventClass {
 }
 
 // Packing returns the encoding limits for this node's state machines.
-func (s *SharedSettings) Packing() *fsm.Packing {
+func (s *SharedSettings) Packing() *fsm.EncodingLimits {
 	e := &s.encoding
-	return &fsm.Packing{
+	return &fsm.EncodingLimits{
 		HashEntries: e.hashEntries.Load(), HashValue: e.hashValue.Load(), SetEntries: e.setEntries.Load(),
 		ZSetEntries: e.zsetEntries.Load(), ZSetValue: e.zsetValue.Load(),
 	}
@@ -84,7 +84,7 @@ type encodingParam struct {
 }
 
 func (e *encodingLimits) params() []encodingParam {
-	d := &fsm.DefaultPacking
+	d := &fsm.DefaultEncodingLimits
 	return []encodingParam{
 		{redisproto.Number("hash-max-listpack-entries", &e.hashEntries, 0, math.MaxInt64), "hash-max-ziplist-entries", d.HashEntries},
 		{redisproto.Bytes("hash-max-listpack-value", &e.hashValue, 0, math.MaxInt64), "hash-max-ziplist-value", d.HashValue},
@@ -134,7 +134,7 @@ func (p ConfigParams) Settings() []redisproto.Setting {
 
 // encoding returns the encoding limits under their current and their Redis 6 names. Setting one affects all nodes.
 func (p ConfigParams) encoding() (list []redisproto.Setting) {
-	for _, size := range fsm.FixedSizes {
+	for _, size := range fsm.FixedEncodingLimits {
 		list = append(list, redisproto.SingleValue(size.Name, strconv.Itoa(size.Value)))
 	}
 	for i, param := range p.Shared.encoding.params() {

@@ -22,7 +22,7 @@ type census struct {
 }
 
 type censusResult struct {
-	fsm.Census
+	fsm.LockStats
 	at time.Time
 }
 
@@ -31,13 +31,13 @@ const censusMaxAge = 5 * time.Minute
 
 // Census returns the last census of the group, nil if there is none yet, or this replica does not lead. A census is taken
 // only after somebody has asked for it, because it looks at every lock.
-func (g *Group) Census() *fsm.Census {
+func (g *Group) Census() *fsm.LockStats {
 	signal(g.census.wanted)
 	last := g.census.last.Load()
 	if !g.IsLeader() || last == nil || time.Since(last.at) > censusMaxAge {
 		return nil
 	}
-	return &last.Census
+	return &last.LockStats
 }
 
 // takeCensus takes a census when one is wanted, until the group stops.

@@ -85,7 +85,7 @@ func (c *copier) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := c.serve(ctx)
-		c.changes.Keep(false)
+		c.changes.KeepOldValues(false)
 		if ctx.Err() != nil {
 			return
 		}
@@ -149,7 +149,7 @@ func (c *copier) checkCluster() error {
 // standBy waits until the cursor names this node as the writer, or this node can take over. It
 // returns nil when the caller has to look at the cursor again.
 func (c *copier) standBy(ctx context.Context) error {
-	c.changes.Keep(false)
+	c.changes.KeepOldValues(false)
 	conn := c.conn
 	first, last, since := conn.cursor.version, conn.cursor, time.Now()
 	defer c.update(func(n *condition) { n.unattended = time.Time{} })

@@ -76,7 +76,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		}
 		// Drop the old values from which differences are computed: the target may not have them any
 		// more.
-		c.changes.Keep(false)
+		c.changes.KeepOldValues(false)
 		c.changes.Return(back)
 		if errors.Is(err, errFull) {
 			return false, errors.Join(err, c.freeMemory(ctx))

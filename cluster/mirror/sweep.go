@@ -33,12 +33,12 @@ func (c *copier) resume() {
 		for _, s := range c.sweeps {
 			s.scanFrom = "0" // the server may have restarted, which makes its SCAN cursors invalid
 		}
-		c.changes.Keep(len(c.sweeps) == 0)
+		c.changes.KeepOldValues(len(c.sweeps) == 0)
 		return
 	}
 	c.written, c.sweeps, c.life = at, nil, life
 	c.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
-	c.changes.Keep(true)
+	c.changes.KeepOldValues(true)
 	c.source.View(func(m *fsm.Machine) {
 		c.epoch, c.offset = m.Epoch(), at.offset
 		if !sameLife(at.life, life) || at.epoch != c.epoch || at.version == 0 || at.choice != c.conn.choice {
@@ -93,7 +93,7 @@ func (c *copier) addSweep(s sweep) {
 	if _, ok := c.mirror.cfg.Target.database(s.db); !ok {
 		return
 	}
-	c.changes.Keep(false)
+	c.changes.KeepOldValues(false)
 	for _, o := range c.sweeps {
 		if o.db == s.db && o.readFrom == 0 && o.scanFrom == "0" {
 			o.newerThan, o.withDeadline, o.findExtra = min(o.newerThan, s.newerThan), o.withDeadline && s.withDeadline, o.findExtra || s.findExtra
@@ -121,7 +121,7 @@ func (c *copier) sweep(ctx context.Context) error {
 		return nil
 	}
 	if c.sweeps = c.sweeps[1:]; len(c.sweeps) == 0 {
-		c.changes.Keep(true)
+		c.changes.KeepOldValues(true)
 		c.update(func(n *condition) { n.resyncs++ })
 	}
 	return nil
