@@ -75,7 +75,7 @@ func (n *Node) setScripts(conf *group.Config) {
 	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.CheckScriptCall(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
 	conf.CanDrain = n.drains
-	conf.CheckFeatureLevel, conf.CanChunk = n.refuseRecent, func() bool { return n.supports(system.FeatureRepair) }
+	conf.CheckFeatureLevel, conf.CanChunk = n.refuseRecent, func() bool { return n.supports(system.FeatureChunks) }
 }
 
 // timers measures the writes of a group for the metrics, and for the judgement on this node's disk.

@@ -59,7 +59,7 @@ func (c *Commands) readIn(options [][]byte, prefix, where string) resp.Value {
 		return resp.ErrSyntax
 	}
 	_, after, err := c.State.Compare(c.Peers.Ctx, dry, func(_, s *system.State) error {
-		if err := metadata.CheckFeatureLevel(s, system.FeatureRepair); err != nil {
+		if err := metadata.CheckFeatureLevel(s, system.FeatureChunks); err != nil {
 			return err
 		}
 		return metadata.ReadIn(s, prefix, where)

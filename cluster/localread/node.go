@@ -35,7 +35,7 @@ const pollInterval = time.Second
 func New(n Node) *Reads {
 	r := &Reads{
 		Node: n, Position: n.Peers.Commands.Call("position"),
-		Enabled: func() bool { return n.Peers.Started() && !n.Restoring() && n.supports(system.FeatureRepair) },
+		Enabled: func() bool { return n.Peers.Started() && !n.Restoring() && n.supports(system.FeatureChunks) },
 		Replica: func(group string) Replica {
 			if g := n.Peers.Groups()[group]; g != nil {
 				return g

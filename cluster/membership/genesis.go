@@ -81,7 +81,7 @@ func placeKeys(s *system.State, conf *config.Config) {
 		}
 	}
 	if slices.Sort(s.Everywhere); len(s.Everywhere) > 0 { // older programs refuse the configuration
-		s.Features = system.FeatureRepair
+		s.Features = system.FeatureChunks
 	}
 }
 

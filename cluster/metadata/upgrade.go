@@ -12,12 +12,12 @@ import (
 )
 
 // UpgradeHeldSetting is the setting of the system group that keeps an upgrade open while it is not empty. Nodes of every release store
-// it, but only those that support [system.FeatureRepair] obey it.
+// it, but only those that support [system.FeatureChunks] obey it.
 const UpgradeHeldSetting = "upgrade-held"
 
 // releases has the oldest release that works at each feature level before the highest one.
 var releases = map[int]string{
-	system.FeatureBase: "0.1.0", system.FeatureSpread: "0.2.0", system.FeatureMembers: "0.2.0", system.FeatureRepair: "b77a793",
+	system.FeatureBase: "0.1.0", system.FeatureSpread: "0.2.0", system.FeatureMembers: "0.2.0", system.FeatureChunks: "b77a793",
 }
 
 // RollbackRelease returns the oldest release that all nodes could go back to, "" if that is the present one.
@@ -68,7 +68,7 @@ func (l FeatureLevels) CheckHold(s *system.State) error {
 	}
 	var deaf []string // they raise the level if they lead the system group
 	for _, node := range s.Nodes {
-		if level := l[node.ID]; level > s.Features && level < system.FeatureRepair {
+		if level := l[node.ID]; level > s.Features && level < system.FeatureChunks {
 			deaf = append(deaf, node.ID)
 		}
 	}
@@ -101,7 +101,7 @@ func RequiredFeatureLevel(command string) int {
 	case "move.tokens", "backup.load": // release 0.2.0 knows them
 		return system.FeatureMembers
 	}
-	return system.FeatureRepair
+	return system.FeatureChunks
 }
 
 // Warning says what an operator should know of an upgrade that is under way, "" for nothing.

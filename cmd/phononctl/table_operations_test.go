@@ -107,7 +107,7 @@ var operations = []operation{
 		outcome: func(*scene, client.Status) outcome { return forward },
 	},
 	{
-		name: "upgrade", regions: topology(2, 2, 2), goal: placement.GoalRegion, level: system.FeatureRepair, first: "east-1", target: "west-1", otherRegion: "west",
+		name: "upgrade", regions: topology(2, 2, 2), goal: placement.GoalRegion, level: system.FeatureChunks, first: "east-1", target: "west-1", otherRegion: "west",
 		waitsFor: []faultKind{partition}, waitsWith: "run an older release or do not answer",
 		prepare: prepareKeys,
 		run: func(ctx context.Context, s *scene) {

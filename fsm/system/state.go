@@ -31,7 +31,7 @@ const (
 	FeatureMembers = command.LevelVersionGated
 	// FeatureChunks enables chunked requests, read-everywhere prefixes, and the other log and state formats
 	// that release 0.2.0 does not support.
-	FeatureRepair = 4
+	FeatureChunks = 4
 	// FeatureMerge enables REF.MERGE with its receipts, and the other log and state formats that release
 	// b77a793 does not support.
 	FeatureMerge = command.LevelMerge

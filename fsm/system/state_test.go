@@ -61,7 +61,7 @@ func TestStoredRollbackIsRead(t *testing.T) {
 	if err != nil || s.Encode()+"\n" != string(text) || s.Move.RollbackStep() != RollbackReturn {
 		t.Fatalf("%v: %s became %+v", err, text, s)
 	}
-	s.Features = FeatureRepair
+	s.Features = FeatureChunks
 	if _, err := Decode(s.Encode()); err == nil {
 		t.Error("a rollback is accepted at a level whose nodes would ignore it")
 	}

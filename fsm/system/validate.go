@@ -50,7 +50,7 @@ func (s *State) validate() error {
 	if s.LastMove > 0 && s.Features < FeatureMembers {
 		return fmt.Errorf("keys move at feature level %d, which does not support it", s.Features)
 	}
-	if len(s.Everywhere) > 0 && s.Features < FeatureRepair {
+	if len(s.Everywhere) > 0 && s.Features < FeatureChunks {
 		return fmt.Errorf("keys are read in every region at feature level %d, which does not support it", s.Features)
 	}
 	regions := names(s.Regions, func(r *Region) string { return r.Name })

@@ -208,7 +208,7 @@ func TestCancelMoveWithLostTarget(t *testing.T) {
 
 // TestCancelMoveNeedsFeatureLevel: nodes of the last release would not understand a rollback.
 func TestCancelMoveNeedsFeatureLevel(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureRepair }, func(t *testing.T, c *Cluster) {
+	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		r := &moveRig{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()
 		r.must("PHONON.UPGRADE", "HOLD")

@@ -403,7 +403,7 @@ func TestReleasedCommandsRestoreInPlace(t *testing.T) {
 }
 
 func TestRestoreInPlaceDuringAHeldUpgrade(t *testing.T) {
-	for _, level := range []int{system.FeatureMembers, system.FeatureRepair} {
+	for _, level := range []int{system.FeatureMembers, system.FeatureChunks} {
 		bubbleOf(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
 			admin := c.Client("solo-1")
 			defer admin.Close()

@@ -172,7 +172,7 @@ func TestLargeSessionDrainsDespite(t *testing.T) {
 
 // TestLargeSessionEndsAtOnceDuringUpgrade: nodes of the last release do not know the commands that drain.
 func TestLargeSessionEndsAtOnceDuringUpgrade(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureRepair }, func(t *testing.T, c *Cluster) {
+	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
 		if v := admin.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
@@ -184,7 +184,7 @@ func TestLargeSessionEndsAtOnceDuringUpgrade(t *testing.T) {
 		if !s.released() {
 			t.Error("the session is draining")
 		}
-		if level := admin.Do("PHONON.STATUS").Field("features").Int; level != system.FeatureRepair {
+		if level := admin.Do("PHONON.STATUS").Field("features").Int; level != system.FeatureChunks {
 			t.Fatalf("feature level %d", level)
 		}
 		s.finish()

@@ -11,7 +11,7 @@ import (
 // TestHeldUpgrade: a cluster that has just been upgraded does nothing that its old release cannot read until the operator ends
 // the upgrade, whoever leads, also after a restart. What is refused meanwhile names the command that ends it.
 func TestHeldUpgrade(t *testing.T) {
-	for _, old := range []int{system.FeatureBase, system.FeatureMembers, system.FeatureRepair} {
+	for _, old := range []int{system.FeatureBase, system.FeatureMembers, system.FeatureChunks} {
 		bubbleOf(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
 			defer client.Close()

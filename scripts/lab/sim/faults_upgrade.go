@@ -19,7 +19,7 @@ type upgrade struct {
 }
 
 // heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 and b77a793.
-var heldLevels = []int{system.FeatureMembers, system.FeatureRepair}
+var heldLevels = []int{system.FeatureMembers, system.FeatureChunks}
 
 // holdUpgrade holds the upgrade, unless it has already finished.
 func (r *run) holdUpgrade() {

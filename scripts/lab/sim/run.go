@@ -103,7 +103,7 @@ func newRun(t *testing.T, o Options) *run {
 	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.leaderReturnDelay
 	r.cluster.Configure = func(c *config.Config) {
 		c.DefaultPlacement, c.Reads = p.keys, p.reads
-		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureRepair { // older releases lack read-everywhere rules
+		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureChunks { // older releases lack read-everywhere rules
 			for _, prefix := range p.everywhere {
 				c.PlacementRules = append(c.PlacementRules, placement.Rule{Prefix: prefix, Region: placement.Everywhere})
 			}

@@ -152,7 +152,7 @@ func (r *rolling) awaitEnd(ctx context.Context) error {
 
 // checkFeatureGated returns an error if an upgraded node accepts a feature of level 4 although the cluster is below that.
 func checkFeatureGated(n *proctest.Node) error {
-	if v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureRepair {
+	if v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureChunks {
 		return err
 	}
 	switch _, err := proctest.Call(n.RESP, "PHONON.PLACE", "PREFIX", "config:", "everywhere"); {

@@ -53,7 +53,7 @@ func (s *serializable) place(ctx context.Context) error {
 		if err != nil && !strings.Contains(v.Str, "unknown command") {
 			return err
 		}
-		if v.Field("features").Int < system.FeatureRepair {
+		if v.Field("features").Int < system.FeatureChunks {
 			fmt.Printf("%d nodes: the release has no everywhere rule, so the prefix gets it after the upgrade\n", len(s.cluster.Nodes()))
 			return nil
 		}
