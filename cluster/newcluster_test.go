@@ -49,7 +49,7 @@ func unstarted(t *testing.T, id, region string) *Node {
 }
 
 func seat(id, region string) system.Node {
-	return system.Node{ID: id, Region: region, Seat: "seat of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
+	return system.Node{ID: id, Region: region, Identity: "seat of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
 }
 
 // three are the nodes in the configuration of unstarted.

@@ -306,7 +306,7 @@ func (n *Node) setState(s *system.State) error {
 	n.scripts.Follow(s.Libraries)
 	n.invalidateReplicas(s)
 	n.restoring.Set(s.Settings[backup.Setting] != "")
-	n.membership.Positions.Forget(s.Gone)
+	n.membership.Positions.Forget(s.Revoked)
 	n.clock.Clocks.SetNodes(s.NodeIDs())
 	n.state.Store(s)
 	n.table.Store(table)

@@ -44,7 +44,7 @@ func (n *Node) openData() error {
 	}
 	n.log = n.log.With("node", id.Node)
 	n.self = system.Node{
-		ID: id.Node, Region: id.Region, Seat: id.Seat, Incarnation: id.Incarnation, Version: n.cfg.Version,
+		ID: id.Node, Region: id.Region, Identity: id.Seat, Incarnation: id.Incarnation, Version: n.cfg.Version,
 		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
 	}
 	n.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
@@ -67,7 +67,7 @@ func (n *Node) openMembership(id membership.Identity) error {
 			}
 		},
 	}
-	positions, err := membership.OpenPositions(n.cfg.Config.DataDir, n.self.Seat)
+	positions, err := membership.OpenPositions(n.cfg.Config.DataDir, n.self.Identity)
 	n.membership = &membership.Membership{
 		Config: n.cfg.Config, Level: n.cfg.Level, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime,
 		Tasks: &n.tasks, Book: n.book, Clocks: n.clock.Clocks, Positions: positions, State: &n.state,

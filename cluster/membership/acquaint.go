@@ -77,7 +77,7 @@ func (m *Membership) catchUp(with statement) {
 		return
 	}
 	for _, node := range s.Nodes {
-		if addr, ok := m.Book.Addr(node.ID); ok && node.Seat == with.Seat {
+		if addr, ok := m.Book.Addr(node.ID); ok && node.Identity == with.Seat {
 			m.Tasks.Go(func() { m.Greet(m.Tasks.Ctx, addr) })
 		}
 	}

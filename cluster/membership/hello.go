@@ -156,7 +156,7 @@ func (m *Membership) answer(h hello) hello {
 	if h.Cluster == a.Cluster && state.Version().After(h.Version) {
 		a.Latest = state
 	}
-	if seat := state.Node(h.Node.ID); h.Cluster == a.Cluster && (seat == nil || seat.Seat != h.Node.Seat) && !Gone(state, h.Node) {
+	if seat := state.Node(h.Node.ID); h.Cluster == a.Cluster && (seat == nil || seat.Identity != h.Node.Identity) && !Gone(state, h.Node) {
 		latest, err := m.newerState() // the node may have got its seat a moment ago
 		if err != nil {
 			a.Wait = err.Error()
@@ -174,7 +174,7 @@ func (m *Membership) answer(h hello) hello {
 	case Gone(state, h.Node):
 		a.Replaced = true
 		a.Refused = fmt.Sprintf("node %s was removed from the cluster, or got a newer data directory while this one did not answer: leave it off, or remove its data_dir, so that it joins as a new node", h.Node.ID)
-	case seat != nil && seat.Seat == h.Node.Seat:
+	case seat != nil && seat.Identity == h.Node.Identity:
 		m.Learn(h.Node)
 		if a.Genesis = g.forNode(state, h.Node.ID); a.Genesis == nil {
 			a.Wait = "this node does not know how the groups began, ask another one"

@@ -35,7 +35,7 @@ func unstarted(t *testing.T, self system.Node) *Membership {
 	if err != nil {
 		t.Fatal(err)
 	}
-	positions, err := OpenPositions(t.TempDir(), self.Seat)
+	positions, err := OpenPositions(t.TempDir(), self.Identity)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func made(t *testing.T) *Genesis {
 }
 
 func seat(id, region string) system.Node {
-	return system.Node{ID: id, Region: region, Seat: "seat of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
+	return system.Node{ID: id, Region: region, Identity: "seat of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
 }
 
 // three are the nodes in the configuration of unstarted.
@@ -80,7 +80,7 @@ func TestDecide(t *testing.T) {
 		{"another has the cluster, others are missing", three[2], []hello{{Node: three[0], Genesis: cluster}}, []string{"e2:7379"}, true, ""},
 		{"another has the cluster", three[0], []hello{all[0], {Node: three[1], Genesis: cluster}, all[2]}, nil, true, ""},
 		{"refused", three[0], []hello{all[0], {Node: three[1], Refused: "no seat"}, all[2]}, nil, false, "no seat"},
-		{"two with one id", three[0], []hello{all[0], {Node: seat("e2", "east")}, {Node: system.Node{ID: "e2", Region: "west", Seat: "another"}}}, nil, false, "two nodes have the id e2"},
+		{"two with one id", three[0], []hello{all[0], {Node: seat("e2", "east")}, {Node: system.Node{ID: "e2", Region: "west", Identity: "another"}}}, nil, false, "two nodes have the id e2"},
 		{"two addresses of one node", three[0], append([]hello{all[1]}, all...), nil, true, ""},
 		{"not listed", seat("x9", "west"), all, nil, false, "none of the configured regions lists this node"},
 	} {
@@ -142,7 +142,7 @@ func TestAnswer(t *testing.T) {
 		{"of another cluster", true, hello{Node: three[1], Cluster: "ffff"}, "data directory of another cluster", false},
 		{"without a seat that this starting node knows", true, hello{Node: seat("x9", "west"), Cluster: cluster.State.ID}, "", false},
 		{"for a cluster with another name", true, hello{Node: seat("x9", "west"), Settings: map[string]string{"cluster.name": "other"}}, "cluster.name of node x9 says other", false},
-		{"with another seat than this starting node knows", true, hello{Node: system.Node{ID: "e2", Region: "east", Seat: "new"}, Cluster: cluster.State.ID}, "", false},
+		{"with another seat than this starting node knows", true, hello{Node: system.Node{ID: "e2", Region: "east", Identity: "new"}, Cluster: cluster.State.ID}, "", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := unstarted(t, seat("e1", "east"))
@@ -252,10 +252,10 @@ func TestRemovedNodeAnswersItsClients(t *testing.T) {
 			n, peer := unstarted(t, seat("e1", "east")), unstarted(t, seat("e2", "east"))
 			cluster := made(t)
 			later := cluster.State
-			later.Gone = []system.Seat{{Node: n.Self().ID, Mark: n.Self().Seat}}
+			later.Revoked = []system.Identity{{Node: n.Self().ID, DirID: n.Self().Identity}}
 			later.Nodes = slices.DeleteFunc(slices.Clone(three), func(o system.Node) bool { return o.ID == n.Self().ID })
 			if tc.replaced {
-				later.Nodes = append(later.Nodes, system.Node{ID: n.Self().ID, Region: "east", Seat: "another"})
+				later.Nodes = append(later.Nodes, system.Node{ID: n.Self().ID, Region: "east", Identity: "another"})
 			}
 			for _, node := range []*Membership{n, peer} {
 				node.Genesis.Store(cluster)

@@ -37,7 +37,7 @@ func (m *Membership) Find(ctx context.Context) (*Genesis, transport.ClusterID, e
 	if err != nil {
 		return nil, id, err
 	}
-	if seat := g.State.Node(m.Self().ID); seat == nil || seat.Seat != m.Self().Seat {
+	if seat := g.State.Node(m.Self().ID); seat == nil || seat.Identity != m.Self().Identity {
 		return nil, id, fmt.Errorf("%s describes a cluster that this node does not belong to: the files in the data directory come from two directories", genesisFile)
 	}
 	return g, id, nil

@@ -21,7 +21,7 @@ var ErrLeft = errors.New("this node has left the cluster, or was removed: it can
 
 // Gone reports whether a seat was taken from its node.
 func Gone(s *system.State, node system.Node) bool {
-	return slices.Contains(s.Gone, system.Seat{Node: node.ID, Mark: node.Seat})
+	return slices.Contains(s.Revoked, system.Identity{Node: node.ID, DirID: node.Identity})
 }
 
 // moved reports whether a node that leaves has no replica of a region's group any more, and no vote in

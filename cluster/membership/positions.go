@@ -98,14 +98,14 @@ func (p *Positions) note(s statement) {
 
 // Forget drops the positions of seats that were taken from their nodes. Each lost disk and each removed node
 // leaves one, and every hello has all positions.
-func (p *Positions) Forget(seats []system.Seat) {
+func (p *Positions) Forget(seats []system.Identity) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.gone = make(map[string]bool, len(seats))
 	for _, s := range seats {
-		p.gone[s.Mark] = true
-		if _, known := p.known[s.Mark]; known {
-			delete(p.known, s.Mark)
+		p.gone[s.DirID] = true
+		if _, known := p.known[s.DirID]; known {
+			delete(p.known, s.DirID)
 			p.unsaved = true
 		}
 	}

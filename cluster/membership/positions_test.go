@@ -105,7 +105,7 @@ func TestPositionsOfGoneSeats(t *testing.T) {
 		if err := p.hear("n2", said); err != nil {
 			t.Fatal(err)
 		}
-		p.Forget([]system.Seat{{Node: "n3", Mark: "lost"}})
+		p.Forget([]system.Identity{{Node: "n3", DirID: "lost"}})
 		if all := p.all(); len(all) != 1 || all["kept"]["eu"].Index != 8 {
 			t.Errorf("%v", all)
 		}

@@ -13,7 +13,7 @@ func TestSystemGoesOnFromTheLatestState(t *testing.T) {
 	at := func(epoch, born uint64, voters ...string) *system.State {
 		s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: epoch, Goal: "node", LastNumber: 9}
 		for _, id := range []string{"a1", "a2", "a3"} {
-			s.Nodes = append(s.Nodes, system.Node{ID: id, Region: "a", Seat: "disk of " + id, Incarnation: 1})
+			s.Nodes = append(s.Nodes, system.Node{ID: id, Region: "a", Identity: "disk of " + id, Incarnation: 1})
 		}
 		s.Regions, s.Slots = []system.Region{{Name: "a", Epoch: 1}}, []system.Slots{{Last: 16383, Region: "a"}}
 		for _, name := range []string{"system", "a"} {

@@ -62,9 +62,9 @@ func (m *Membership) giveSeat(a *hello, h hello) bool {
 		switch old := s.Node(node.ID); {
 		case old == nil:
 			return metadata.Join(s, node, m.Config.Mirror.Has)
-		case old.Seat == node.Seat:
+		case old.Identity == node.Identity:
 			return nil
-		case old.Seat != lost:
+		case old.Identity != lost:
 			return errTaken
 		}
 		return metadata.Replace(s, node)
@@ -85,11 +85,11 @@ func (m *Membership) giveSeat(a *hello, h hello) bool {
 // may need it, lostSeat completes the answer and returns false.
 func (m *Membership) lostSeat(ctx context.Context, a *hello, state *system.State, node system.Node) (seat string, free bool) {
 	old := state.Node(node.ID)
-	if old == nil || old.Seat == node.Seat {
+	if old == nil || old.Identity == node.Identity {
 		return "", true
 	}
 	m.Learn(*old) // it may have joined a moment ago
-	if addr, up := m.upWith(node.ID, old.Seat); up {
+	if addr, up := m.upWith(node.ID, old.Identity); up {
 		a.Refused = fmt.Sprintf("node %s is up at %s with its data directory: give the new node another id", node.ID, addr)
 		return "", false
 	}
@@ -97,7 +97,7 @@ func (m *Membership) lostSeat(ctx context.Context, a *hello, state *system.State
 		a.Wait = fmt.Sprintf("group %s has no leader, and may need the data directory that node %s had to get one: start the node with that directory, or first another node of the group", group, node.ID)
 		return "", false
 	}
-	return old.Seat, true
+	return old.Identity, true
 }
 
 // Needing returns the name of a group that has no leader and in which a node may have a vote, "" if there
@@ -130,7 +130,7 @@ func (m *Membership) newerState() (*system.State, error) {
 // upWith reports whether a node answers that has the data directory with this mark.
 func (m *Membership) upWith(id, mark string) (addr string, up bool) {
 	if id == m.Self().ID {
-		return m.Self().ClusterAddr, m.Self().Seat == mark
+		return m.Self().ClusterAddr, m.Self().Identity == mark
 	}
 	addr, ok := m.Book.Addr(id)
 	if !ok {
@@ -139,5 +139,5 @@ func (m *Membership) upWith(id, mark string) (addr string, up bool) {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, aliveTimeout)
 	defer cancel()
 	h, err := m.Greet(ctx, addr)
-	return addr, err == nil && h.Node.ID == id && h.Node.Seat == mark
+	return addr, err == nil && h.Node.ID == id && h.Node.Identity == mark
 }

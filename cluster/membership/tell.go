@@ -63,7 +63,7 @@ func (m *Membership) tell(ctx context.Context, told map[string]reach) {
 	}
 	m.Positions.told(now)
 	state := m.State.Load()
-	text, err := json.Marshal(statement{m.Self().Seat, now, state.Version()})
+	text, err := json.Marshal(statement{m.Self().Identity, now, state.Version()})
 	if err != nil {
 		panic(err) // this type can always be encoded
 	}

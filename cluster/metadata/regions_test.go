@@ -185,7 +185,7 @@ func TestRegionsStayConsistent(t *testing.T) {
 				err = Survive(next, []string{"node", "region"}[rnd.IntN(2)], noMirrors)
 			case 5, 6:
 				id := fmt.Sprint(region, step+3)
-				err = Join(next, system.Node{ID: id, Region: region, Seat: id}, noMirrors)
+				err = Join(next, system.Node{ID: id, Region: region, Identity: id}, noMirrors)
 			case 7:
 				i := slices.IndexFunc(next.Nodes, func(n system.Node) bool { return n.Leaving })
 				if i < 0 {

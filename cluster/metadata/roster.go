@@ -163,8 +163,8 @@ func unknown(s *system.State, id string) error {
 
 // retire notes that a seat must not be used again.
 func retire(s *system.State, n system.Node) {
-	s.Gone = append(slices.Clone(s.Gone), system.Seat{Node: n.ID, Mark: n.Seat})
-	s.Gone = s.Gone[max(len(s.Gone)-maxGone, 0):]
+	s.Revoked = append(slices.Clone(s.Revoked), system.Identity{Node: n.ID, DirID: n.Identity})
+	s.Revoked = s.Revoked[max(len(s.Revoked)-maxGone, 0):]
 }
 
 // number gives a node's replica of a group a number that no replica has had.

@@ -15,7 +15,7 @@ import (
 func noMirrors(string) bool { return false }
 
 func node(id string) system.Node {
-	return system.Node{ID: id, Region: id[:1], Seat: "disk of " + id, Incarnation: 3}
+	return system.Node{ID: id, Region: id[:1], Identity: "disk of " + id, Incarnation: 3}
 }
 
 // made returns the state of a new cluster with the given nodes. The first letter of a node is its region.
@@ -83,7 +83,7 @@ func TestChanges(t *testing.T) {
 			Adopt(s, map[string]Members{"a": {[]string{"a2", "a3", "a4#3"}, nil}})
 			return Stay(s, "a1", noMirrors)
 		}, "a2 a3 a4#3 / a1#4"},
-		{"a lost disk", func() error { n := node("a2"); n.Seat = "new"; return Replace(s, n) }, "a2#7 a3 a4#3 / a1#4"},
+		{"a lost disk", func() error { n := node("a2"); n.Identity = "new"; return Replace(s, n) }, "a2#7 a3 a4#3 / a1#4"},
 		{"a lost node", func() error { return Remove(s, "a3", noMirrors) }, "a1#4 a2#7 a4#3 / "},
 	} {
 		if err := tt.change(); err != nil {
@@ -97,9 +97,9 @@ func TestChanges(t *testing.T) {
 	if a2, a4 := s.Node("a2").Incarnation, s.Node("a4").Incarnation; a4 < 1<<32 || a2 < a4+1<<32 {
 		t.Errorf("a4 and the new disk of a2 count from %d and %d", a4, a2)
 	}
-	want := []system.Seat{{Node: "a2", Mark: "disk of a2"}, {Node: "a3", Mark: "disk of a3"}}
-	if !slices.Equal(s.Gone, want) {
-		t.Errorf("gone are %v, want %v", s.Gone, want)
+	want := []system.Identity{{Node: "a2", DirID: "disk of a2"}, {Node: "a3", DirID: "disk of a3"}}
+	if !slices.Equal(s.Revoked, want) {
+		t.Errorf("gone are %v, want %v", s.Revoked, want)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestRefusals(t *testing.T) {
 		{Remove(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
 		{Stay(s, "a1", noMirrors), "node a1 is not leaving"},
 		{Leave(made(t, "a1"), "a1", noMirrors), "no other node would be left to keep the data"},
-		{Replace(s, system.Node{ID: "a1", Region: "b", Seat: "new"}), "node a1 is in region a, not b"},
+		{Replace(s, system.Node{ID: "a1", Region: "b", Identity: "new"}), "node a1 is in region a, not b"},
 	} {
 		if !errors.Is(tt.err, ErrRefused) || !strings.Contains(tt.err.Error(), tt.says) {
 			t.Errorf("%v, want %q", tt.err, tt.says)
@@ -220,7 +220,7 @@ func TestAdoptLostReplica(t *testing.T) {
 	s := made(t, "a1", "a2", "a3")
 	now := map[string]Members{"a": {[]string{"a1", "a2", "a3"}, nil}}
 	n := node("a2")
-	n.Seat = "new"
+	n.Identity = "new"
 	if err := Replace(s, n); err != nil {
 		t.Fatal(err)
 	}

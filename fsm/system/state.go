@@ -68,7 +68,7 @@ type State struct {
 	Void []Numbers `json:"void,omitempty"`
 	// Revoked lists the identities of lost and removed nodes, oldest first. A node with such an identity must
 	// not rejoin.
-	Gone []Seat `json:"gone,omitempty"`
+	Revoked []Identity `json:"gone,omitempty"`
 	// Migration is set while keys migrate between groups after a placement change.
 	Move *Move `json:"move,omitempty"`
 	// LastMigration is the number of the latest migration.
@@ -82,9 +82,9 @@ type Numbers struct {
 }
 
 // Identity identifies a cluster member: a node id together with one data directory.
-type Seat struct {
-	Node string `json:"node"`
-	Mark string `json:"mark"` // see [Node.Identity]
+type Identity struct {
+	Node  string `json:"node"`
+	DirID string `json:"mark"` // see [Node.Identity]
 }
 
 // Region is a region that owns keys. They are stored in the group of the same name.
@@ -102,7 +102,7 @@ type Node struct {
 	Region string `json:"region"`
 	// Identity is a random id that the node generates with its data directory. A node that returns with the
 	// same ID but another Identity has lost its data directory, and with it its Raft votes.
-	Seat string `json:"seat"`
+	Identity string `json:"seat"`
 	// Incarnation counts the node's starts. A description of the node with a higher number is
 	// newer.
 	Incarnation uint64 `json:"incarnation"`
@@ -313,7 +313,7 @@ func putNode(t *fsm.Tx, args [][]byte) resp.Value {
 	switch {
 	case old == nil:
 		return resp.Err("ERR node " + strconv.Quote(n.ID) + " has no seat in this cluster")
-	case old.Seat != n.Seat || old.Region != n.Region:
+	case old.Identity != n.Identity || old.Region != n.Region:
 		return resp.Err("ERR node " + n.ID + " has its seat in region " + old.Region + ", with another data directory")
 	case n.Incarnation < old.Incarnation:
 		return resp.Err("ERR node " + n.ID + " has been started again since")

@@ -21,8 +21,8 @@ func sample() *State {
 		Features: 1, Name: "prod", ID: strings.Repeat("ab", 16), Epoch: 3, Goal: "region",
 		Regions: []Region{{Name: "east", Epoch: 1}, {Name: "west", Epoch: 2}}, Witnesses: []string{"north"},
 		Nodes: []Node{
-			{ID: "e1", Region: "east", Seat: "s1", Incarnation: 1, ClusterAddr: "127.0.0.1:1"},
-			{ID: "w1", Region: "west", Seat: "s2"}, {ID: "n1", Region: "north"},
+			{ID: "e1", Region: "east", Identity: "s1", Incarnation: 1, ClusterAddr: "127.0.0.1:1"},
+			{ID: "w1", Region: "west", Identity: "s2"}, {ID: "n1", Region: "north"},
 		},
 		Slots: []Slots{{0, 8191, "east"}, {8192, 16383, "west"}}, Rules: []Rule{{"eu:", "west"}},
 		Groups: []Group{
@@ -295,7 +295,7 @@ func TestLibraries(t *testing.T) {
 // change the state, and an accepted state must be valid and survive a snapshot.
 func FuzzSystem(f *testing.F) {
 	first := sample().Encode()
-	node, err := json.Marshal(Node{ID: "e1", Region: "east", Seat: "s1", Incarnation: 9, RESPAddr: "127.0.0.1:6379"})
+	node, err := json.Marshal(Node{ID: "e1", Region: "east", Identity: "s1", Incarnation: 9, RESPAddr: "127.0.0.1:6379"})
 	if err != nil {
 		f.Fatal(err)
 	}
