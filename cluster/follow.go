@@ -45,7 +45,7 @@ func (n *Node) follow(text resp.Value) {
 		if err = n.setState(s); err == nil && n.isRunning() {
 			n.replicas.RetireOutdated(s)
 		}
-		if s.Epoch != old.Epoch || s.Life() != old.Life() {
+		if s.Epoch != old.Epoch || s.RecoveryGen() != old.RecoveryGen() {
 			n.membership.KeepState(s)
 		}
 	}

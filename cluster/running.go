@@ -108,7 +108,7 @@ func (n *Node) votersOf(group string) []string {
 
 func (n *Node) lifeOf(group string) uint64 {
 	if g := n.state.Load().Group(group); g != nil {
-		return g.Born
+		return g.RecoveryGen
 	}
 	return 0
 }

@@ -81,8 +81,8 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 // whyNoLeader says what to do about a group without a leader.
 func whyNoLeader(state *system.State, groups []health.GroupView, g *health.GroupView) string {
 	hasData := slices.ContainsFunc(g.Replicas, func(r health.ReplicaView) bool { return r.Answered && r.LastLog > 0 })
-	if from := state.Group(g.Name); from != nil && from.From != "" && !hasData {
-		if node := placement.ReplicaNode(from.From); slices.Contains(g.Quiet, node) {
+	if from := state.Group(g.Name); from != nil && from.RecoveredFrom != "" && !hasData {
+		if node := placement.ReplicaNode(from.RecoveredFrom); slices.Contains(g.Quiet, node) {
 			return fmt.Sprintf("it was recovered from the replica of node %s, which no other node has copied yet; start %s again, with the old data directory, or check the network if it runs; if it is lost, restore a backup", node, node)
 		}
 		return "it was recovered a moment ago, and is about to elect one"

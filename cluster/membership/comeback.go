@@ -19,7 +19,7 @@ type returning struct {
 // just started may end itself.
 func (b *returning) look(m *Membership) {
 	s := m.State.Load()
-	if !slices.ContainsFunc(s.Groups, func(g system.Group) bool { return g.From != "" }) {
+	if !slices.ContainsFunc(s.Groups, func(g system.Group) bool { return g.RecoveredFrom != "" }) {
 		*b = returning{}
 		return
 	}
@@ -32,12 +32,12 @@ func (b *returning) look(m *Membership) {
 	lives := map[string]uint64{} // of the groups that have gone on
 	for _, r := range slices.Concat(slices.Collect(maps.Values(answers))...) {
 		if spec := s.Group(r.Group); spec != nil && r.Serving {
-			lives[r.Group] = spec.Born
+			lives[r.Group] = spec.RecoveryGen
 		}
 	}
 	if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
 		for _, g := range s.Groups {
-			if born, leads := lives[g.Name]; g.From != "" && (!leads || born != g.Born) {
+			if born, leads := lives[g.Name]; g.RecoveredFrom != "" && (!leads || born != g.RecoveryGen) {
 				return fmt.Errorf("group %s has not gone on yet", g.Name)
 			}
 		}

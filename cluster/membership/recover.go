@@ -19,7 +19,7 @@ import (
 )
 
 // This file brings back a group that has lost the majority of its voters. The group goes on from one of the
-// replicas that are left, in a new life: see system.Group.Born.
+// replicas that are left, in a new life: see system.Group.RecoveryGen.
 
 // end is where the log of a replica ends.
 type end struct {

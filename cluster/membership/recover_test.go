@@ -19,7 +19,7 @@ func TestSystemGoesOnFromTheLatestState(t *testing.T) {
 		for _, name := range []string{"system", "a"} {
 			s.Groups = append(s.Groups, system.Group{Name: name, Home: "a", Voters: voters, Leaders: voters})
 		}
-		s.Group("system").Born = born
+		s.Group("system").RecoveryGen = born
 		return s
 	}
 	for _, c := range []struct {

@@ -38,9 +38,9 @@ func Recover(s *system.State, name, from string, up []string, mirrors Mirrors) e
 		void := system.Numbers{First: s.LastNumber + 1}
 		s.LastNumber += lifeNumbers + rand.Uint64N(lifeNumbers) // on two sides of a cut, two lives must not have the same number
 		void.Last = s.LastNumber
-		s.Void = append(s.Void, void)
+		s.VoidNumbers = append(s.VoidNumbers, void)
 	}
-	g.Born, g.From = s.LastNumber+1, from
+	g.RecoveryGen, g.RecoveredFrom = s.LastNumber+1, from
 	for _, node := range g.Replicas() {
 		number(s, g, node)
 	}
@@ -56,7 +56,7 @@ func Return(s *system.State, up []string, mirrors Mirrors) error {
 	absent := func(n system.Node) bool { return !slices.Contains(up, n.ID) }
 	if !slices.ContainsFunc(s.Nodes, absent) {
 		for _, name := range recovered {
-			s.Group(name).From = ""
+			s.Group(name).RecoveredFrom = ""
 		}
 		return plan(s, mirrors, recovered...)
 	}
@@ -76,7 +76,7 @@ func Return(s *system.State, up []string, mirrors Mirrors) error {
 // recovering returns the groups whose recovery is not complete, and the nodes that have got replicas of them since it began.
 func recovering(s *system.State) (names, members []string) {
 	for _, g := range s.Groups {
-		if g.From != "" {
+		if g.RecoveredFrom != "" {
 			names, members = append(names, g.Name), append(members, g.Replicas()...)
 		}
 	}
@@ -110,5 +110,5 @@ func Awaits(s *system.State, node string, mirrors Mirrors) string {
 func Outdated(s *system.State, group, replica string) bool {
 	g, number := s.Group(group), placement.ReplicaNumber(replica)
 	void := func(n system.Numbers) bool { return n.First <= number && number <= n.Last }
-	return g != nil && (number < g.Born || slices.ContainsFunc(s.Void, void))
+	return g != nil && (number < g.RecoveryGen || slices.ContainsFunc(s.VoidNumbers, void))
 }

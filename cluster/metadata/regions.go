@@ -36,7 +36,7 @@ func AddRegion(s *system.State, name string, up []string, mirrors Mirrors) error
 	g := s.Group(name)
 	var ready []string
 	for _, node := range g.Voters {
-		g.First = append(g.First, placement.ReplicaName(node, g.Numbers[node]))
+		g.InitialVoters = append(g.InitialVoters, placement.ReplicaName(node, g.Numbers[node]))
 		if slices.Contains(up, node) {
 			ready = append(ready, node)
 		}

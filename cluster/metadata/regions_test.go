@@ -50,8 +50,8 @@ func TestRegions(t *testing.T) {
 			t.Errorf("%s: %s, want %s", tt.what, got, tt.want)
 		}
 	}
-	if g := s.Group("c"); len(g.First) != 3 || describe(g) != "c1#6 c2#8 c3#10 / b1#1" && len(g.Voters) != 3 {
-		t.Errorf("group c has %s, and began with %v", describe(g), g.First)
+	if g := s.Group("c"); len(g.InitialVoters) != 3 || describe(g) != "c1#6 c2#8 c3#10 / b1#1" && len(g.Voters) != 3 {
+		t.Errorf("group c has %s, and began with %v", describe(g), g.InitialVoters)
 	}
 
 	for _, tt := range []struct {

@@ -107,7 +107,7 @@ type Members struct{ Voters, Learners []string }
 func Adopt(s *system.State, members map[string]Members) {
 	s.Groups = slices.Clone(s.Groups)
 	for i := range s.Groups {
-		if now, known := members[s.Groups[i].Name]; known && s.Groups[i].From == "" {
+		if now, known := members[s.Groups[i].Name]; known && s.Groups[i].RecoveredFrom == "" {
 			take(s, &s.Groups[i], now)
 		}
 	}
@@ -232,7 +232,7 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	}
 	had := g.Replicas()
 	g.Voters, g.Learners, g.Leaders = next.Voters, next.Learners, next.Leaders
-	if first := placement.ReplicaNode(g.From); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
+	if first := placement.ReplicaNode(g.RecoveredFrom); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
 		g.Learners = append(slices.Clone(g.Learners), first) // which may be the only one that has the data
 	}
 	now := g.Replicas()

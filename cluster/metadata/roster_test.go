@@ -197,7 +197,7 @@ func TestRecover(t *testing.T) {
 			}
 		}
 	}
-	if a := s.Group("a"); a.From != "" || !Outdated(s, "a", "b2") || Outdated(s, "a", fmt.Sprint("a1#", a.Numbers["a1"])) {
+	if a := s.Group("a"); a.RecoveredFrom != "" || !Outdated(s, "a", "b2") || Outdated(s, "a", fmt.Sprint("a1#", a.Numbers["a1"])) {
 		t.Errorf("%+v", a)
 	}
 }
@@ -209,7 +209,7 @@ func TestTheOnlyDataStays(t *testing.T) {
 		t.Fatal(err)
 	}
 	valid(t, s)
-	if a := s.Group("a"); !slices.Contains(a.Learners, "b2") || a.Numbers["b2"] < a.Born {
+	if a := s.Group("a"); !slices.Contains(a.Learners, "b2") || a.Numbers["b2"] < a.RecoveryGen {
 		t.Errorf("%+v", a)
 	}
 }

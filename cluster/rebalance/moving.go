@@ -159,7 +159,7 @@ func (m *Moves) settle(s *system.State) {
 	settled.Move = &system.Move{Places: s.Places()}
 	text := textOf(&settled)
 	for name, g := range m.Groups() {
-		if spec := s.Group(name); name == placement.System || spec == nil || spec.Born == 0 || !g.IsLeader() {
+		if spec := s.Group(name); name == placement.System || spec == nil || spec.RecoveryGen == 0 || !g.IsLeader() {
 			continue
 		}
 		one := mover{Moves: m, from: g, move: s.LastMove, text: text}

@@ -114,7 +114,7 @@ func (m *Manager) Open(g *membership.Genesis, target *mirror.Target, table *atom
 			return fmt.Errorf("%s lists group %q, which does not exist in this cluster: %s", membership.IdentityFile, dir, storage.DamageAdvice)
 		case current == nil:
 			continue // Run opens it once this node's metadata includes the group
-		case metadata.Outdated(state, name, replica) && current.From != replica:
+		case metadata.Outdated(state, name, replica) && current.RecoveredFrom != replica:
 			m.identity.Drop(dir) // the group was recovered while this node was down
 			continue
 		}
@@ -171,8 +171,8 @@ func bootstrapServers(spec system.Group, replica string) (servers []raft.Server)
 	case placement.ReplicaNumber(replica) == 0:
 		add(raft.Voter, spec.Voters)
 		add(raft.Nonvoter, spec.Learners)
-	case slices.Contains(spec.First, replica):
-		add(raft.Voter, spec.First)
+	case slices.Contains(spec.InitialVoters, replica):
+		add(raft.Voter, spec.InitialVoters)
 	}
 	return servers
 }

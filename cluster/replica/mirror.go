@@ -50,7 +50,7 @@ func (s mirrorSource) SinceLeader() time.Duration {
 func (s mirrorSource) Life() uint64 {
 	state := s.manager.State.Load()
 	if g := state.Group(s.Name()); g != nil && !metadata.Outdated(state, s.Name(), s.Replica()) {
-		return g.Born
+		return g.RecoveryGen
 	}
 	return placement.ReplicaNumber(s.Replica())
 }

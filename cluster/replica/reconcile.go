@@ -53,7 +53,7 @@ func (m *Manager) reconcile(s *system.State, spec system.Group, removedAt map[st
 	old := set.retired[spec.Name]
 	switch local := set.active[spec.Name]; {
 	case old != nil && !metadata.Outdated(s, spec.Name, old.Replica()): // s predates the recovery; the next pass reads newer metadata
-	case old != nil && wanted && old.Replica() == spec.From:
+	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:
 		m.recoverFrom(old, func(*fsm.Machine) (*system.Group, []command.Call, error) { return &spec, nil, nil })
 	case old != nil:
 		m.close(old)
@@ -191,7 +191,7 @@ func (m *Manager) deleteDropped() {
 // fullyReplicated reports whether a group has a leader and all its assigned replicas, on nodes that are up.
 func (m *Manager) fullyReplicated(name string) bool {
 	spec := m.State.Load().Group(name)
-	if spec == nil || spec.From != "" {
+	if spec == nil || spec.RecoveredFrom != "" {
 		return spec == nil
 	}
 	for _, g := range m.Survey.Groups() {

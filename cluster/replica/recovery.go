@@ -16,7 +16,7 @@ import (
 )
 
 // This file replaces the replicas of a group that was recovered after losing quorum. Each recovery starts a new recovery
-// generation: see system.Group.Born.
+// generation: see system.Group.RecoveryGen.
 
 // RetireOutdated takes the replicas of earlier recovery generations out of service.
 func (m *Manager) RetireOutdated(s *system.State) {

@@ -27,7 +27,7 @@ type Config struct {
 	Table func() *Table
 	// Regions returns the names of the region groups, in order.
 	Regions func() []string
-	// Generation returns the first number of a replica of the present life of a group, see system.Group.Born.
+	// Generation returns the first number of a replica of the present life of a group, see system.Group.RecoveryGen.
 	Generation func(group string) uint64
 	// Replicas returns the nodes with a replica of a group, voters first.
 	Replicas func(group string) []string

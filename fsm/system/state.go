@@ -65,7 +65,7 @@ type State struct {
 	LastNumber uint64 `json:"last_number,omitempty"`
 	// VoidNumbers lists replica numbers that must never be used, because the quorum that was lost before a
 	// recovery of the system group may have assigned them.
-	Void []Numbers `json:"void,omitempty"`
+	VoidNumbers []Numbers `json:"void,omitempty"`
 	// Revoked lists the identities of lost and removed nodes, oldest first. A node with such an identity must
 	// not rejoin.
 	Revoked []Identity `json:"gone,omitempty"`
@@ -141,13 +141,13 @@ type Group struct {
 	// RecoveryGen is the group's recovery generation: the first replica number assigned after its last recovery
 	// without a quorum, or 0 if it was never recovered. Replicas with lower numbers predate the recovery. They
 	// may have entries that the group has lost, and must not be used.
-	Born uint64 `json:"born,omitempty"`
+	RecoveryGen uint64 `json:"born,omitempty"`
 	// RecoveredFrom names the replica of the previous generation that the group was recovered from. It is
 	// cleared once all nodes have returned or been removed.
-	From string `json:"from,omitempty"`
+	RecoveredFrom string `json:"from,omitempty"`
 	// InitialVoters names the first voters of a group that was added to a running cluster. It never changes, so
 	// each of them bootstraps with the same Raft configuration, however late its node learns of the group.
-	First []string `json:"first,omitempty"`
+	InitialVoters []string `json:"first,omitempty"`
 }
 
 // RegionNames returns the names of the regions that own keys, in order. These are also the names of their groups.
@@ -200,22 +200,22 @@ func (s *State) Newer(other *State) bool { return !other.Version().After(s.Versi
 
 // Version orders states: by recovery generation, then by epoch.
 type Version struct {
-	Life  uint64 `json:"life,omitempty"` // see [State.RecoveryGen]
-	Epoch uint64 `json:"epoch,omitempty"`
+	RecoveryGen uint64 `json:"life,omitempty"` // see [State.RecoveryGen]
+	Epoch       uint64 `json:"epoch,omitempty"`
 }
 
 // Version returns the version of this state.
-func (s *State) Version() Version { return Version{s.Life(), s.Epoch} }
+func (s *State) Version() Version { return Version{s.RecoveryGen(), s.Epoch} }
 
 // After reports whether a version is newer than another one.
 func (v Version) After(other Version) bool {
-	return v.Life > other.Life || v.Life == other.Life && v.Epoch > other.Epoch
+	return v.RecoveryGen > other.RecoveryGen || v.RecoveryGen == other.RecoveryGen && v.Epoch > other.Epoch
 }
 
 // RecoveryGen returns the recovery generation of the system group: see [Group.RecoveryGen].
-func (s *State) Life() uint64 {
+func (s *State) RecoveryGen() uint64 {
 	if g := s.Group("system"); g != nil {
-		return g.Born
+		return g.RecoveryGen
 	}
 	return 0
 }

@@ -116,8 +116,8 @@ func (s *State) validateGroups(nodes []string) error {
 				return fmt.Errorf("group %q: replica %d of node %q is unknown", g.Name, number, node)
 			}
 		}
-		if g.Born > s.LastNumber {
-			return fmt.Errorf("group %q begins with replica %d, which does not exist", g.Name, g.Born)
+		if g.RecoveryGen > s.LastNumber {
+			return fmt.Errorf("group %q begins with replica %d, which does not exist", g.Name, g.RecoveryGen)
 		}
 		if err := errors.Join(unique("replica", replicas), known("node", nodes, replicas), known("voter", g.Voters, g.Leaders)); err != nil {
 			return fmt.Errorf("group %q: %w", g.Name, err)

@@ -30,7 +30,7 @@ func begin(s *system.State, r InPlace) error {
 // lastRecovery returns a number that each recovery of a group raises.
 func lastRecovery(s *system.State) (n uint64) {
 	for _, g := range s.Groups {
-		n = max(n, g.Born)
+		n = max(n, g.RecoveryGen)
 	}
 	return n
 }
