@@ -74,7 +74,7 @@ func (n *Node) refreshState() {
 // the given state.
 func (n *Node) invalidateReplicas(s *system.State) {
 	old := n.state.Load()
-	if old != nil && (backup.Active(s.Settings) != backup.Active(old.Settings) || s.LastMove != old.LastMove || (s.Move == nil) != (old.Move == nil)) {
+	if old != nil && (backup.Active(s.Settings) != backup.Active(old.Settings) || s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
 		n.near.Invalidate()
 	}
 }

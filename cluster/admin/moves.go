@@ -70,12 +70,12 @@ func blockingGroups(groups []health.GroupView) string {
 
 // moveWarnings says what holds up the present move of keys, and how to go on or back.
 func (c *Commands) moveWarnings(state *system.State, groups []health.GroupView) []string {
-	if state.Move == nil {
+	if state.Migration == nil {
 		return nil
 	}
 	what, back := "the move of keys", ""
 	switch {
-	case state.Move.Rollback != nil:
+	case state.Migration.Rollback != nil:
 		what = "the rollback of the cancelled move of keys"
 	case state.Features >= system.FeatureMerge:
 		back = `; "phononctl place --cancel" moves the keys back`
@@ -90,10 +90,10 @@ func (c *Commands) moveWarnings(state *system.State, groups []health.GroupView) 
 	for _, g := range groups {
 		leaders = append(leaders, g.Leader)
 	}
-	if reasons := c.Moves.Stalls(state.Move.Number, leaders); len(reasons) > 0 {
+	if reasons := c.Moves.Stalls(state.Migration.Number, leaders); len(reasons) > 0 {
 		return []string{fmt.Sprintf("%s is stalled: %s. It goes on by itself when that is fixed%s", what, strings.Join(reasons, "; "), back)}
 	}
-	if state.Move.Rollback != nil {
+	if state.Migration.Rollback != nil {
 		return []string{"the keys of a cancelled move are being moved back; phononctl place --list says how far they are"}
 	}
 	return []string{"keys are being moved to other regions; phononctl place --list says how far they are"}

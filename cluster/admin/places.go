@@ -84,7 +84,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		if backup.Active(s.Settings) {
 			return errors.New("a backup is being restored: wait until it is complete")
 		}
-		if err := change(s); err != nil || s.LastMove == before.LastMove {
+		if err := change(s); err != nil || s.LastMigration == before.LastMigration {
 			return err
 		}
 		if err := metadata.CheckFeatureLevel(s, system.FeatureMembers); err != nil { // older nodes do not know the commands of the check
@@ -98,7 +98,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		return resp.Err("ERR " + metadata.Reason(err))
 	}
 	lines := metadata.Moves(before, after)
-	if after.Move != nil {
+	if after.Migration != nil {
 		lines = append(lines, partedBy(after))
 	}
 	if after.Settings[metadata.MovesPaused] != "" {
@@ -110,10 +110,10 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 // partedBy says what a change of where keys live means for commands with several keys.
 func partedBy(after *system.State) string {
 	var regions []string
-	for _, r := range slices.Concat(after.Move.Slots, after.Move.Spread) {
+	for _, r := range slices.Concat(after.Migration.Slots, after.Migration.Spread) {
 		regions = append(regions, r.Region)
 	}
-	for _, r := range after.Move.Rules {
+	for _, r := range after.Migration.Rules {
 		if r.Region != "" {
 			regions = append(regions, r.Region)
 		}
@@ -128,16 +128,16 @@ func partedBy(after *system.State) string {
 func (c *Commands) listPlaces([][]byte) resp.Value {
 	s := c.latest() // a backup relies on it: on a node that has not heard of a move, no key would be on its way
 	paused := s.Settings[metadata.MovesPaused] != ""
-	places, percent, at := s.Places(), 100, rebalance.Progress{Still: true}
-	if s.Move != nil {
-		at = c.Moves.Progress(s.Move.Number)
-		places, percent, at.Still = s.Move.Places, min(99, 100*at.Least/fsm.AllSlots), at.Still && paused
-		if step := s.Move.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these
+	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Still: true}
+	if s.Migration != nil {
+		at = c.Moves.Progress(s.Migration.Number)
+		places, percent, at.Still = s.Migration.KeyPlacement, min(99, 100*at.Least/fsm.AllSlots), at.Still && paused
+		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these
 			percent, at.Still = 0, false
 		}
 	}
-	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMove, "slots", at.Slots, "still", at.Still,
-		"cancelled", s.Move != nil && s.Move.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...))
+	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMigration, "slots", at.Slots, "still", at.Still,
+		"cancelled", s.Migration != nil && s.Migration.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...))
 }
 
 // latest returns the latest state of the group system, or the one that this node uses if that has no leader.
@@ -151,7 +151,7 @@ func (c *Commands) latest() *system.State {
 }
 
 // listRules returns the rules, and where the keys without a rule live as the rule for an empty prefix.
-func listRules(s *system.State, p system.Places) resp.Value {
+func listRules(s *system.State, p system.KeyPlacement) resp.Value {
 	home := func(name string) string {
 		if g := s.Group(name); g != nil {
 			return g.Home

@@ -62,11 +62,11 @@ func (c *Commands) status([][]byte) resp.Value {
 
 // placesAfter returns a state in which keys live where they will when the present move is done.
 func placesAfter(state *system.State) *system.State {
-	if state.Move == nil {
+	if state.Migration == nil {
 		return state
 	}
 	moved := *state
-	moved.EndMove()
+	moved.FinishMigration()
 	return &moved
 }
 

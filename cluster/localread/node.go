@@ -54,10 +54,10 @@ func New(n Node) *Reads {
 		Everywhere: n.readEverywhere,
 		Move: func() (uint64, bool) {
 			s := n.State.Load()
-			if s.Move == nil {
-				return s.LastMove, false
+			if s.Migration == nil {
+				return s.LastMigration, false
 			}
-			return s.Move.Number, true
+			return s.Migration.Number, true
 		},
 		Spec: func(args [][]byte) *command.Spec {
 			if c := n.Peers.Commands.Lookup(args); c != nil {

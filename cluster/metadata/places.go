@@ -55,7 +55,7 @@ func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
 		return refuse("an empty prefix would take every key: phononctl place --default says where the keys without a rule live")
 	case where == Default && i < 0 && slices.Contains(s.Everywhere, prefix):
 		return ReadIn(s, prefix, Home)
-	case where == Default && i < 0 && s.Move != nil:
+	case where == Default && i < 0 && s.Migration != nil:
 		return errMoving
 	case where == Default && i < 0:
 		return refuse("there is no rule for %q", prefix)
@@ -83,7 +83,7 @@ func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
 
 // PlaceDefault changes where the keys without a rule live, and begins their move.
 func PlaceDefault(s *system.State, where placement.Default, mirrors Mirrors) error {
-	if s.Move != nil {
+	if s.Migration != nil {
 		return errMoving
 	}
 	to := clonePlaces(s)
@@ -102,42 +102,42 @@ func PlaceDefault(s *system.State, where placement.Default, mirrors Mirrors) err
 	return begin(s, to)
 }
 
-func clonePlaces(s *system.State) system.Places {
-	to := s.Places()
+func clonePlaces(s *system.State) system.KeyPlacement {
+	to := s.KeyPlacement()
 	to.Rules = slices.Clone(to.Rules)
 	return to
 }
 
 // begin begins a move.
-func begin(s *system.State, to system.Places) error {
-	if s.Move != nil {
+func begin(s *system.State, to system.KeyPlacement) error {
+	if s.Migration != nil {
 		return errMoving
 	}
 	if !slices.ContainsFunc(to.Rules, func(r system.Rule) bool { return r.Region == "" }) {
 		to.Spread = nil
 	}
-	from := s.Places()
+	from := s.KeyPlacement()
 	byPrefix := func(a, b system.Rule) int { return strings.Compare(a.Prefix, b.Prefix) }
 	slices.SortFunc(to.Rules, byPrefix)
 	if slices.Equal(from.Slots, to.Slots) && slices.Equal(from.Spread, to.Spread) && slices.Equal(slices.SortedFunc(slices.Values(from.Rules), byPrefix), to.Rules) {
 		return refuse("these keys live there already")
 	}
-	s.BeginMove(to, nil)
+	s.StartMigration(to, nil)
 	return nil
 }
 
 // CancelMove begins the rollback of the present move, unless that has begun. It also ends a pause, which would hold up the rollback.
 func CancelMove(s *system.State, mirrors Mirrors) error {
-	if s.Move == nil {
+	if s.Migration == nil {
 		return refuse("no keys are being moved: phononctl place --list says where they live. To undo a move that has ended, place the keys again")
 	}
 	if s.Settings[MovesPaused] != "" {
 		s.Settings[MovesPaused] = ""
 	}
-	if s.Move.Rollback != nil {
+	if s.Migration.Rollback != nil {
 		return nil
 	}
-	s.BeginMove(s.Places(), &system.Rollback{Step: system.RollbackHalt, Abandoned: s.Move.Places})
+	s.StartMigration(s.KeyPlacement(), &system.Rollback{Step: system.RollbackHalt, Abandoned: s.Migration.KeyPlacement})
 	owner, primary := s.Group(CommonOwner(s)), s.Group(placement.System).Home
 	if owner == nil || owner.Home == primary {
 		return nil

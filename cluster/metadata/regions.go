@@ -125,9 +125,9 @@ func Primary(s *system.State, name string, mirrors Mirrors) error {
 	}
 	s.Groups = slices.Clone(s.Groups)
 	s.Group(placement.System).Home = name
-	to := s.Places()
-	if s.Move != nil { // the keys have to be in the primary region when they have moved
-		to = s.Move.Places
+	to := s.KeyPlacement()
+	if s.Migration != nil { // the keys have to be in the primary region when they have moved
+		to = s.Migration.KeyPlacement
 	}
 	if owner := commonOwner(to); owner != "" {
 		s.Group(owner).Home = name
@@ -137,9 +137,9 @@ func Primary(s *system.State, name string, mirrors Mirrors) error {
 
 // CommonOwner returns the group that has all keys that no rule places, or "" if they are spread. It is at home in the
 // primary region, like the system group.
-func CommonOwner(s *system.State) string { return commonOwner(s.Places()) }
+func CommonOwner(s *system.State) string { return commonOwner(s.KeyPlacement()) }
 
-func commonOwner(p system.Places) string {
+func commonOwner(p system.KeyPlacement) string {
 	owner := p.Slots[0].Region
 	if slices.ContainsFunc(p.Slots, func(r system.Slots) bool { return r.Region != owner }) {
 		return ""
@@ -158,11 +158,11 @@ func ownsKeys(s *system.State, name string) bool {
 	owns := func(ranges []system.Slots) bool {
 		return slices.ContainsFunc(ranges, func(o system.Slots) bool { return o.Region == name })
 	}
-	places := []system.Places{s.Places()}
-	if s.Move != nil {
-		places = append(places, s.Move.Destination())
+	places := []system.KeyPlacement{s.KeyPlacement()}
+	if s.Migration != nil {
+		places = append(places, s.Migration.Destination())
 	}
-	return slices.ContainsFunc(places, func(p system.Places) bool {
+	return slices.ContainsFunc(places, func(p system.KeyPlacement) bool {
 		return owns(p.Slots) || owns(p.Spread) || slices.ContainsFunc(p.Rules, func(rule system.Rule) bool { return rule.Region == name })
 	})
 }

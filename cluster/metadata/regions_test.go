@@ -100,7 +100,7 @@ func TestThePrimaryRegionChangesWhileKeysMove(t *testing.T) {
 		if err := Primary(s, primary, noMirrors); err != nil {
 			t.Fatal(err)
 		}
-		s.EndMove()
+		s.FinishMigration()
 		valid(t, s)
 		if owner := CommonOwner(s); where == placement.DefaultPrimary && s.Group(owner).Home != primary {
 			t.Errorf("the keys are in region %s, and the primary region is %s", s.Group(owner).Home, primary)
@@ -115,7 +115,7 @@ func TestPlace(t *testing.T) {
 		return func() error {
 			err := Place(s, prefix, where, noMirrors)
 			if err == nil {
-				s.EndMove()
+				s.FinishMigration()
 			}
 			return err
 		}

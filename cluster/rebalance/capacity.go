@@ -20,7 +20,7 @@ func (m *Moves) Check(ctx context.Context, s *system.State) error {
 	if down := m.askLeaders(ctx, 0).Unreachable; len(down) > 0 {
 		return fmt.Errorf("a move needs all groups, and group %s has no leader that can be reached: see phononctl status", strings.Join(down, ", "))
 	}
-	before, err := newTable(0, s.Places())
+	before, err := newTable(0, s.KeyPlacement())
 	if err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ func (m *mover) run() error {
 
 // superseded reports whether the move was cancelled, or the node stops.
 func (m *mover) superseded() bool {
-	return m.State.Load().LastMove != m.move || m.Tasks.Ctx.Err() != nil
+	return m.State.Load().LastMigration != m.move || m.Tasks.Ctx.Err() != nil
 }
 
 // number returns the number of the move for commands.

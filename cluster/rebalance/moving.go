@@ -49,38 +49,38 @@ const migrationPollInterval = time.Second
 func (m *Moves) Run() {
 	m.Tasks.Go(m.followProgress)
 	known := uint64(0)
-	for m.Tasks.Pause(migrationPollInterval, m.State.Load().Move != nil) {
+	for m.Tasks.Pause(migrationPollInterval, m.State.Load().Migration != nil) {
 		s := m.State.Load()
-		if s.Move == nil {
+		if s.Migration == nil {
 			m.settle(s)
 			continue
 		}
-		if known != s.Move.Number {
+		if known != s.Migration.Number {
 			m.State.Propagate(m.Tasks.Ctx, s.Epoch) // until then, other nodes would not look for keys in their new group
-			known = s.Move.Number
+			known = s.Migration.Number
 		}
 		var moving sync.WaitGroup
 		groups := m.Groups()
 		for name, g := range groups {
 			if name != placement.System && g.IsLeader() {
-				moving.Go(func() { m.noteResult(name, s.Move.Number, m.work(s, g)) })
+				moving.Go(func() { m.noteResult(name, s.Migration.Number, m.work(s, g)) })
 			}
 		}
 		moving.Wait()
 		if g := groups[placement.System]; g != nil && g.IsLeader() {
-			m.noteResult(placement.System, s.Move.Number, m.advance(s))
+			m.noteResult(placement.System, s.Migration.Number, m.advance(s))
 		}
 	}
 }
 
 // work does the part of the present move that is up to the leader of a group.
 func (m *Moves) work(s *system.State, g *group.Group) error {
-	one := mover{Moves: m, from: g, move: s.Move.Number, text: textOf(s)}
-	switch s.Move.RollbackStep() {
+	one := mover{Moves: m, from: g, move: s.Migration.Number, text: textOf(s)}
+	switch s.Migration.RollbackStep() {
 	case system.RollbackHalt:
 		return nil
 	case system.RollbackSettle:
-		return one.settleHalted(s.Move.Rollback)
+		return one.settleHalted(s.Migration.Rollback)
 	case system.RollbackReturn:
 		one.returning = true
 	}
@@ -91,31 +91,31 @@ func (m *Moves) work(s *system.State, g *group.Group) error {
 // leader of the system group.
 func (m *Moves) advance(s *system.State) (err error) {
 	var next *system.Rollback
-	if s.Move.RollbackStep() == system.RollbackHalt {
+	if s.Migration.RollbackStep() == system.RollbackHalt {
 		if next, err = m.halt(s); err != nil {
 			return err
 		}
-	} else if m.Progress(s.Move.Number).Least < fsm.AllSlots {
+	} else if m.Progress(s.Migration.Number).Least < fsm.AllSlots {
 		return nil
 	}
-	if r := s.Move.Rollback; s.Move.RollbackStep() == system.RollbackSettle && len(r.Moved) > 0 {
+	if r := s.Migration.Rollback; s.Migration.RollbackStep() == system.RollbackSettle && len(r.Moved) > 0 {
 		next = &system.Rollback{Step: system.RollbackReturn, Abandoned: r.Abandoned, Moved: r.Moved}
 	}
 	ended := false
 	if _, err := m.State.Change(m.Tasks.Ctx, func(now *system.State) error {
 		switch ended = false; {
-		case now.Move == nil || now.Move.Number != s.Move.Number:
+		case now.Migration == nil || now.Migration.Number != s.Migration.Number:
 		case next != nil:
-			now.BeginMove(now.Places(), next)
+			now.StartMigration(now.KeyPlacement(), next)
 		default:
-			now.EndMove()
+			now.FinishMigration()
 			ended = true
 		}
 		return nil
 	}); err != nil || !ended {
 		return err
 	}
-	m.Log.Info("keys have moved", "move", s.Move.Number, "cancelled", s.Move.Rollback != nil)
+	m.Log.Info("keys have moved", "move", s.Migration.Number, "cancelled", s.Migration.Rollback != nil)
 	m.Ended()
 	return nil
 }
@@ -152,17 +152,17 @@ func forEach(names []string, f func(name string) error) error {
 
 // settle ends the latest move in the groups that this node leads, and that were recovered from a state before its end.
 func (m *Moves) settle(s *system.State) {
-	if s.LastMove == 0 {
+	if s.LastMigration == 0 {
 		return
 	}
 	settled := *s
-	settled.Move = &system.Move{Places: s.Places()}
+	settled.Migration = &system.Migration{KeyPlacement: s.KeyPlacement()}
 	text := textOf(&settled)
 	for name, g := range m.Groups() {
 		if spec := s.Group(name); name == placement.System || spec == nil || spec.RecoveryGen == 0 || !g.IsLeader() {
 			continue
 		}
-		one := mover{Moves: m, from: g, move: s.LastMove, text: text}
+		one := mover{Moves: m, from: g, move: s.LastMigration, text: text}
 		if err := one.settle(); err != nil && m.Tasks.Ctx.Err() == nil {
 			m.Log.Warn("a recovered group does not know yet which keys it has", "group", name, "error", err)
 		}

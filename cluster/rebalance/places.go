@@ -24,12 +24,12 @@ func Table(s *system.State, now *route.Table) (*route.Table, error) {
 }
 
 func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
-	if s.Move == nil {
-		table, err := newTable(s.Epoch, s.Places())
+	if s.Migration == nil {
+		table, err := newTable(s.Epoch, s.KeyPlacement())
 		if err != nil {
 			return nil, err
 		}
-		return table.AfterMigration(s.LastMove), nil
+		return table.AfterMigration(s.LastMigration), nil
 	}
 	places, err := describe(s).places(s.Epoch)
 	if err != nil {
@@ -41,13 +41,13 @@ func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
 		}
 		return route.NewProgress(number)
 	}
-	if n := s.Move.Number; s.Move.RollbackStep() == system.RollbackHalt && (now == nil || now.Progress().Move() != n) {
+	if n := s.Migration.Number; s.Migration.RollbackStep() == system.RollbackHalt && (now == nil || now.Progress().Move() != n) {
 		return places.During(progress(n - 1).Halt()), nil
 	}
-	return places.During(progress(s.Move.Number)), nil
+	return places.During(progress(s.Migration.Number)), nil
 }
 
-func newTable(epoch uint64, p system.Places) (*route.Table, error) {
+func newTable(epoch uint64, p system.KeyPlacement) (*route.Table, error) {
 	ranges := func(list []system.Slots) (ranges []placement.Range) {
 		for _, r := range list {
 			ranges = append(ranges, placement.Range(r))
@@ -63,8 +63,8 @@ func newTable(epoch uint64, p system.Places) (*route.Table, error) {
 
 // placesText is the text by which groups know a move. It stays in their logs and snapshots.
 type placesText struct {
-	Before system.Places `json:"before"`
-	After  system.Places `json:"after"`
+	Before system.KeyPlacement `json:"before"`
+	After  system.KeyPlacement `json:"after"`
 	// Halted and Return are set during a rollback: see [route.Places].
 	Halted map[string]map[string]int `json:"halted,omitzero"`
 	Return bool                      `json:"return,omitempty"`
@@ -72,8 +72,8 @@ type placesText struct {
 
 // describe returns the places of the present move.
 func describe(s *system.State) placesText {
-	t := placesText{Before: s.Places(), After: s.Move.Destination()}
-	if r := s.Move.Rollback; r != nil && r.Step != system.RollbackHalt {
+	t := placesText{Before: s.KeyPlacement(), After: s.Migration.Destination()}
+	if r := s.Migration.Rollback; r != nil && r.Step != system.RollbackHalt {
 		t.Halted, t.Return = map[string]map[string]int{}, r.Step == system.RollbackReturn
 		maps.Copy(t.Halted, r.Moved) // which is nil if no key had moved
 	}

@@ -108,7 +108,7 @@ type stall struct {
 
 // noteResult records the result of an attempt to get on with a move as the leader of a group. It logs an error once.
 func (m *Moves) noteResult(group string, move uint64, err error) {
-	if err == nil || m.Tasks.Ctx.Err() != nil || m.State.Load().LastMove != move {
+	if err == nil || m.Tasks.Ctx.Err() != nil || m.State.Load().LastMigration != move {
 		m.stalls.Delete(group)
 		return
 	}

@@ -19,7 +19,7 @@ func (m *Moves) halt(s *system.State) (*system.Rollback, error) {
 	}
 	var mu sync.Mutex
 	moved := map[string]map[string]int{}
-	call := []string{fsm.MoveHalt, strconv.FormatUint(s.Move.Number, 10), textOf(s)}
+	call := []string{fsm.MoveHalt, strconv.FormatUint(s.Migration.Number, 10), textOf(s)}
 	err = forEach(table.Owners(s.RegionNames()), func(to string) error {
 		opened, err := m.send(to, fsm.DataCommands().Call(call...))
 		mu.Lock()
@@ -33,7 +33,7 @@ func (m *Moves) halt(s *system.State) (*system.Rollback, error) {
 		}
 		return err
 	})
-	return &system.Rollback{Step: system.RollbackSettle, Abandoned: s.Move.Rollback.Abandoned, Moved: moved}, err
+	return &system.Rollback{Step: system.RollbackSettle, Abandoned: s.Migration.Rollback.Abandoned, Moved: moved}, err
 }
 
 // settleHalted has the group serve the keys that it had closed and no other group had opened. It deletes the copies of keys that other

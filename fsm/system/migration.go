@@ -1,16 +1,16 @@
 package system
 
 // KeyPlacement assigns keys to regions. Its fields are described in [State].
-type Places struct {
+type KeyPlacement struct {
 	Slots  []Slots `json:"slots"`
 	Rules  []Rule  `json:"rules,omitempty"`
 	Spread []Slots `json:"spread,omitempty"`
 }
 
 // Migration is a change of the key placement that is in progress.
-type Move struct {
-	Number uint64 `json:"number"`
-	Places        // the placement after the migration
+type Migration struct {
+	Number       uint64 `json:"number"`
+	KeyPlacement        // the placement after the migration
 	// Rollback is set if this migration undoes a cancelled one. KeyPlacement then equals that of the state. It
 	// requires [FeatureMerge].
 	Rollback *Rollback `json:"rollback,omitempty"`
@@ -20,7 +20,7 @@ type Move struct {
 // leftover commands from earlier steps.
 type Rollback struct {
 	Step      RollbackStep `json:"step"`
-	Abandoned Places       `json:"abandoned"` // the target of the cancelled migration
+	Abandoned KeyPlacement `json:"abandoned"` // the target of the cancelled migration
 	// Moved[from][to] is the slot below which keys had already migrated between two groups. It is set after
 	// [RollbackHalt].
 	Moved map[string]map[string]int `json:"moved,omitempty"`
@@ -37,13 +37,13 @@ const (
 )
 
 // StartMigration starts a migration, or the next step of a rollback.
-func (s *State) BeginMove(to Places, rollback *Rollback) {
-	s.LastMove++
-	s.Move = &Move{Number: s.LastMove, Places: to, Rollback: rollback}
+func (s *State) StartMigration(to KeyPlacement, rollback *Rollback) {
+	s.LastMigration++
+	s.Migration = &Migration{Number: s.LastMigration, KeyPlacement: to, Rollback: rollback}
 }
 
 // RollbackStep returns the current rollback step, or "" for an ordinary migration.
-func (m *Move) RollbackStep() RollbackStep {
+func (m *Migration) RollbackStep() RollbackStep {
 	if m.Rollback == nil {
 		return ""
 	}
@@ -51,18 +51,18 @@ func (m *Move) RollbackStep() RollbackStep {
 }
 
 // Destination returns the target placement of the migration, or for a rollback that of the cancelled migration.
-func (m *Move) Destination() Places {
+func (m *Migration) Destination() KeyPlacement {
 	if m.Rollback != nil {
 		return m.Rollback.Abandoned
 	}
-	return m.Places
+	return m.KeyPlacement
 }
 
 // KeyPlacement returns the current placement, which during a migration is the old one.
-func (s *State) Places() Places { return Places{s.Slots, s.Rules, s.Spread} }
+func (s *State) KeyPlacement() KeyPlacement { return KeyPlacement{s.Slots, s.Rules, s.Spread} }
 
 // FinishMigration adopts the migration's placement, and clears the migration.
-func (s *State) EndMove() {
-	s.Slots, s.Rules, s.Spread = s.Move.Slots, s.Move.Rules, s.Move.Spread
-	s.Move = nil
+func (s *State) FinishMigration() {
+	s.Slots, s.Rules, s.Spread = s.Migration.Slots, s.Migration.Rules, s.Migration.Spread
+	s.Migration = nil
 }

@@ -70,9 +70,9 @@ type State struct {
 	// not rejoin.
 	Revoked []Identity `json:"gone,omitempty"`
 	// Migration is set while keys migrate between groups after a placement change.
-	Move *Move `json:"move,omitempty"`
+	Migration *Migration `json:"move,omitempty"`
 	// LastMigration is the number of the latest migration.
-	LastMove uint64 `json:"last_move,omitempty"`
+	LastMigration uint64 `json:"last_move,omitempty"`
 }
 
 // Numbers is an inclusive range of replica numbers.

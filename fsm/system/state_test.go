@@ -58,7 +58,7 @@ func TestStoredRollbackIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, err := Decode(string(text))
-	if err != nil || s.Encode()+"\n" != string(text) || s.Move.RollbackStep() != RollbackReturn {
+	if err != nil || s.Encode()+"\n" != string(text) || s.Migration.RollbackStep() != RollbackReturn {
 		t.Fatalf("%v: %s became %+v", err, text, s)
 	}
 	s.Features = FeatureChunks

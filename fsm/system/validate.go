@@ -47,16 +47,16 @@ func (s *State) validate() error {
 	if len(s.Libraries) > 0 && s.Features < FeatureMembers {
 		return fmt.Errorf("there are functions at feature level %d, which does not support them", s.Features)
 	}
-	if s.LastMove > 0 && s.Features < FeatureMembers {
+	if s.LastMigration > 0 && s.Features < FeatureMembers {
 		return fmt.Errorf("keys move at feature level %d, which does not support it", s.Features)
 	}
 	if len(s.Everywhere) > 0 && s.Features < FeatureChunks {
 		return fmt.Errorf("keys are read in every region at feature level %d, which does not support it", s.Features)
 	}
 	regions := names(s.Regions, func(r *Region) string { return r.Name })
-	places := s.Places().validate(regions)
-	if places == nil && s.Move != nil {
-		places = errors.Join(s.Move.validate(regions), s.Move.Rollback.validate(s.Features, regions))
+	places := s.KeyPlacement().validate(regions)
+	if places == nil && s.Migration != nil {
+		places = errors.Join(s.Migration.validate(regions), s.Migration.Rollback.validate(s.Features, regions))
 	}
 	nodes := names(s.Nodes, func(n *Node) string { return n.ID })
 	groups := names(s.Groups, func(g *Group) string { return g.Name })
@@ -68,7 +68,7 @@ func (s *State) validate() error {
 	)
 }
 
-func (p Places) validate(regions []string) error {
+func (p KeyPlacement) validate(regions []string) error {
 	ruled := regions
 	var spread error
 	if p.Spread != nil {

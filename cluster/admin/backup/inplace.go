@@ -20,7 +20,7 @@ func begin(s *system.State, r InPlace) error {
 	if err := metadata.CheckFeatureLevel(s, system.FeatureMerge); err != nil {
 		return fmt.Errorf("a backup cannot be restored in place during an upgrade: %w", err)
 	}
-	if s.Move != nil {
+	if s.Migration != nil {
 		return errMoving
 	}
 	r.Recovery = lastRecovery(s)

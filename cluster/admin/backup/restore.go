@@ -53,7 +53,7 @@ func (c *Commands) mayLoad(token uint64) resp.Value {
 		return resp.Err("ERR " + err.Error())
 	}
 	s := c.State.Load()
-	if s.Move != nil {
+	if s.Migration != nil {
 		return refusal(errMoving)
 	}
 	if err := metadata.CheckFeatureLevel(s, metadata.RequiredFeatureLevel(fsm.LoadBackup)); err != nil {
