@@ -335,7 +335,7 @@ func (t *Tx) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 	for _, s := range sessions {
 		s.id += "@" + t.m.cfg.Group
 		if t.session(s.id) == nil {
-			s.opened, s.born = t.now(), int64(t.m.epoch<<tokenBits|t.m.index)
+			s.opened, s.incarnation = t.now(), int64(t.m.epoch<<tokenBits|t.m.index)
 			t.putSession(s)
 		}
 	}

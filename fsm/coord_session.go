@@ -27,12 +27,12 @@ type sessionState struct {
 	losses int64  // how many grants the session has lost while it was open; FLUSHDB counts as one loss
 	// incarnation distinguishes successive sessions with the same id: a later one has a higher number. A
 	// sub-session has the number of its session.
-	born  int64
-	parts []part // in other groups
+	incarnation int64
+	subSessions []subSession // in other groups
 }
 
 // subSession records, in a session's home group, that the session has a sub-session in another group.
-type part struct {
+type subSession struct {
 	group  string
 	since  int64 // cluster clock in ms when a node last started or finished opening it
 	opened bool  // the sub-session is confirmed open
@@ -175,7 +175,7 @@ const sessionBytes = 240
 func sessionWeight(n *item[sessionState]) int64 {
 	s := &n.val
 	total := sessionBytes + 2*textBytes(s.id) + textBytes(s.name) + textBytes(s.meta) + textBytes(s.client) + textBytes(s.bound)
-	for _, p := range s.parts {
+	for _, p := range s.subSessions {
 		total += 40 + textBytes(p.group)
 	}
 	return total
@@ -187,11 +187,11 @@ func (e *encoder) session(s *sessionState) {
 	for _, text := range []string{s.name, s.meta, s.client, s.bound} {
 		e.string(text)
 	}
-	for _, n := range []int64{s.opened, s.grace, s.losses, s.born} {
+	for _, n := range []int64{s.opened, s.grace, s.losses, s.incarnation} {
 		e.varint(n)
 	}
-	e.uvarint(uint64(len(s.parts)))
-	for _, p := range s.parts {
+	e.uvarint(uint64(len(s.subSessions)))
+	for _, p := range s.subSessions {
 		e.string(p.group)
 		e.varint(p.since)
 		e.byte(byte(resp.Flag(p.opened).Int))
@@ -201,10 +201,10 @@ func (e *encoder) session(s *sessionState) {
 func (d *snapshotReader) session() sessionState {
 	s := sessionState{
 		id: d.string(), ttl: d.varint(), name: d.string(), meta: d.string(), client: d.string(), bound: d.string(),
-		opened: d.varint(), grace: d.varint(), losses: d.varint(), born: d.varint(),
+		opened: d.varint(), grace: d.varint(), losses: d.varint(), incarnation: d.varint(),
 	}
 	for range d.count() {
-		s.parts = append(s.parts, part{d.string(), d.varint(), d.byte() == 1})
+		s.subSessions = append(s.subSessions, subSession{d.string(), d.varint(), d.byte() == 1})
 		if d.err != nil {
 			break
 		}
@@ -218,13 +218,13 @@ func (d *digest) session(s *sessionState, gone bool) {
 	if gone {
 		return
 	}
-	for _, n := range []int64{s.ttl, s.opened, s.grace, s.losses, s.born} {
+	for _, n := range []int64{s.ttl, s.opened, s.grace, s.losses, s.incarnation} {
 		d.number(uint64(n))
 	}
 	for _, text := range []string{s.name, s.meta, s.client, s.bound} {
 		d.string(text)
 	}
-	for _, p := range s.parts {
+	for _, p := range s.subSessions {
 		d.string(p.group)
 		d.number(uint64(p.since))
 		d.buf = append(d.buf, byte(resp.Flag(p.opened).Int))

@@ -45,11 +45,11 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	s := sessionState{
 		id: id, ttl: ttl, name: string(args[3]), meta: string(args[4]), client: string(args[5]), bound: string(args[6]), grace: grace, opened: t.now(),
-		born: int64(t.m.epoch<<48 | t.m.index),
+		incarnation: int64(t.m.epoch<<48 | t.m.index),
 	}
-	old, isPart := t.session(id), len(args) > 8
-	if isPart {
-		if s.born, ok = parseInt(args[8]); !ok {
+	old, isSubSession := t.session(id), len(args) > 8
+	if isSubSession {
+		if s.incarnation, ok = parseInt(args[8]); !ok {
 			return resp.ErrSyntax
 		}
 	}
@@ -57,9 +57,9 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 	case t.draining(id): // the new session would inherit the grants
 		return resp.NullArray
 	case old == nil:
-	case isPart && old.born > s.born: // a late call for an earlier incarnation of the session
+	case isSubSession && old.incarnation > s.incarnation: // a late call for an earlier incarnation of the session
 		return ErrNoSession
-	case isPart && old.born < s.born: // a sub-session of an earlier incarnation is left over in this group
+	case isSubSession && old.incarnation < s.incarnation: // a sub-session of an earlier incarnation is left over in this group
 		const reason = "its id is used again"
 		if len(args) == 9 {
 			t.endSession(*old, reason)
@@ -95,7 +95,7 @@ func sessionPutGrows(v *View, args [][]byte) bool {
 }
 
 // subSessionOpenTimeout is the time in ms that a node has to open a sub-session, before another node may try.
-const partOpenTimeout = 30_000
+const subSessionOpenTimeout = 30_000
 
 // sessionPartCmd coordinates opening a sub-session in another group. It replies 1 if the sub-session is already
 // open, nil if another node is opening it, and otherwise with the data needed to open it. After opening it, the
@@ -105,38 +105,38 @@ func sessionPartCmd(t *Tx, args [][]byte) resp.Value {
 		return reply
 	}
 	s := *t.session(string(args[1]))
-	s.parts = slices.Clone(s.parts)
-	at := s.part(string(args[2]))
+	s.subSessions = slices.Clone(s.subSessions)
+	at := s.subSessionIndex(string(args[2]))
 	if at < 0 {
-		s.parts = append(s.parts, part{group: string(args[2])})
-		at = len(s.parts) - 1
+		s.subSessions = append(s.subSessions, subSession{group: string(args[2])})
+		at = len(s.subSessions) - 1
 	}
-	s.parts[at].since, s.parts[at].opened = t.now(), len(args) > 3
+	s.subSessions[at].since, s.subSessions[at].opened = t.now(), len(args) > 3
 	t.putSession(s)
-	if s.parts[at].opened {
+	if s.subSessions[at].opened {
 		return resp.Int(1)
 	}
-	return resp.List(resp.Int64(s.ttl), resp.Str(s.name), resp.Str(s.meta), resp.Str(s.client), resp.Int64(s.born))
+	return resp.List(resp.Int64(s.ttl), resp.Str(s.name), resp.Str(s.meta), resp.Str(s.client), resp.Int64(s.incarnation))
 }
 
 func sessionPartNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
-	if s == nil || len(args) > 3 && string(args[3]) != strconv.FormatInt(s.born, 10) {
+	if s == nil || len(args) > 3 && string(args[3]) != strconv.FormatInt(s.incarnation, 10) {
 		return ErrNoSession, true
 	}
-	at := s.part(string(args[2]))
+	at := s.subSessionIndex(string(args[2]))
 	switch {
 	case at < 0:
 		return resp.Value{}, false
-	case s.parts[at].opened:
+	case s.subSessions[at].opened:
 		return resp.Int(1), true
 	}
-	return resp.NullArray, len(args) == 3 && v.now()-s.parts[at].since < partOpenTimeout
+	return resp.NullArray, len(args) == 3 && v.now()-s.subSessions[at].since < subSessionOpenTimeout
 }
 
 // subSessionIndex returns the index of the sub-session in the given group, or -1.
-func (s *sessionState) part(group string) int {
-	return slices.IndexFunc(s.parts, func(p part) bool { return p.group == group })
+func (s *sessionState) subSessionIndex(group string) int {
+	return slices.IndexFunc(s.subSessions, func(p subSession) bool { return p.group == group })
 }
 
 func sessionBindCmd(t *Tx, args [][]byte) resp.Value {
@@ -164,11 +164,11 @@ func sessionEndCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	s := *t.session(string(args[1]))
 	t.endSession(s, string(args[2]))
-	return resp.List(s.appendPartGroups([]resp.Value{})...)
+	return resp.List(s.appendSubSessionGroups([]resp.Value{})...)
 }
 
-func (s *sessionState) appendPartGroups(list []resp.Value) []resp.Value {
-	for _, p := range s.parts {
+func (s *sessionState) appendSubSessionGroups(list []resp.Value) []resp.Value {
+	for _, p := range s.subSessions {
 		list = append(list, resp.Str(p.group))
 	}
 	return list
@@ -186,7 +186,7 @@ func sessionStopCmd(t *Tx, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
 	limit, _ := parseCount(args[3])
 	left := t.stopSession(s, string(args[2]), limit)
-	return resp.List(s.appendPartGroups([]resp.Value{resp.Int(1), resp.Flag(left)})...)
+	return resp.List(s.appendSubSessionGroups([]resp.Value{resp.Int(1), resp.Flag(left)})...)
 }
 
 func sessionStopNoOp(v *View, args [][]byte) (resp.Value, bool) {
@@ -224,7 +224,7 @@ func sessionAliveCmd(v *View, args [][]byte) resp.Value {
 		return ErrNoSession
 	}
 	reply := []resp.Value{resp.Int64(s.ttl), resp.Int64(s.losses)}
-	for _, p := range s.parts {
+	for _, p := range s.subSessions {
 		reply = append(reply, resp.List(resp.Str(p.group), resp.Flag(p.opened)))
 	}
 	return resp.List(reply...)
@@ -238,7 +238,7 @@ func sessionShowCmd(v *View, args [][]byte) resp.Value {
 }
 
 func (v *View) sessionPairs(s *sessionState) resp.Value {
-	groups := s.appendPartGroups([]resp.Value{resp.Str(SessionGroup(s.id))})
+	groups := s.appendSubSessionGroups([]resp.Value{resp.Str(SessionGroup(s.id))})
 	return resp.Pairs(
 		resp.Str("id"), resp.Str(s.id), resp.Str("name"), resp.Str(s.name), resp.Str("meta"), resp.Str(s.meta), resp.Str("ttl-ms"), resp.Int64(s.ttl),
 		resp.Str("open-ms"), resp.Int64(v.now()-s.opened), resp.Str("client"), resp.Str(s.client), resp.Str("conn"), resp.Flag(s.bound != ""),
@@ -265,7 +265,7 @@ func sessionOwnsCmd(v *View, args [][]byte) resp.Value {
 }
 
 // sessionPageSize limits the sessions in one reply, because computing it blocks Apply.
-const sessionsAtOnce = 1000
+const sessionPageSize = 1000
 
 // sessionAllCmd describes a page of the sessions whose home is this group, and of the sub-sessions here that
 // have lost a grant.
@@ -275,7 +275,7 @@ func sessionAllCmd(v *View, args [][]byte) resp.Value {
 		return resp.ErrInvalidCursor
 	}
 	list := []resp.Value{resp.Null}
-	next := v.m.sessions.scan(cursor, sessionsAtOnce, func(id string, s sessionState) {
+	next := v.m.sessions.scan(cursor, sessionPageSize, func(id string, s sessionState) {
 		if SessionGroup(id) == v.m.cfg.Group || s.losses > 0 {
 			list = append(list, v.sessionPairs(&s))
 		}

@@ -161,7 +161,7 @@ func TestManyLocksExpireAtOnce(t *testing.T) {
 // SESSION.ALL must return sessions in bounded pages, and omit sub-sessions.
 func TestAllSessions(t *testing.T) {
 	r := newRig(t)
-	const sessions = 2*sessionsAtOnce + 10
+	const sessions = 2*sessionPageSize + 10
 	for i := range sessions {
 		r.do("SESSION.PUT", fmt.Sprintf("s%d@eu", i), "5000", "", "", "", "", "0")
 		r.do("SESSION.PUT", fmt.Sprintf("s%d@us", i), "5000", "", "", "", "", "0", "1")
@@ -169,7 +169,7 @@ func TestAllSessions(t *testing.T) {
 	seen := map[string]bool{}
 	for cursor := "0"; ; {
 		v := r.do("SESSION.ALL", cursor)
-		if len(v.Elems) > sessionsAtOnce+1 {
+		if len(v.Elems) > sessionPageSize+1 {
 			t.Fatalf("%d at once", len(v.Elems)-1)
 		}
 		for _, s := range v.Elems[1:] {
