@@ -19,13 +19,13 @@ const (
 	// maxReadReplyBytes limits the total size of the read replies in one request, because they are cached for
 	// deduplication like write replies. Execution stops at the first reply over the limit. That reply and all
 	// later ones stay zero, and the proposer resends their calls in a new request.
-	readRoom = 256 << 10
+	maxReadReplyBytes = 256 << 10
 	// maxExecReplyBytes is the corresponding limit for a transaction, which cannot be split.
-	execRoom = 16 << 20
+	maxExecReplyBytes = 16 << 20
 )
 
 // errExecReplyTooLong is the reply to a read that exceeds maxExecReplyBytes.
-var errExecRoom = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
+var errExecReplyTooLong = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
 
 // applying is the machine plus the temporary state of the entry being applied.
 type applying struct {
@@ -52,8 +52,8 @@ func (a *applying) request(i int, r *Request) (err error) {
 			return nil
 		}
 		r = whole
-		a.sum.brief = true
-		defer func() { a.sum.brief = false }()
+		a.sum.skipLongStrings = true
+		defer func() { a.sum.skipLongStrings = false }()
 	}
 	if r.Kind == RegisterProposer {
 		a.registerProposer(r)
@@ -141,9 +141,9 @@ func (a *applying) execute(r *Request) Outcome {
 		return Outcome{Status: NoIntent, Missing: missing}
 	}
 	replies, wrote := make([]resp.Value, len(r.Calls)), false
-	room := int64(readRoom)
+	budget := int64(maxReadReplyBytes)
 	if r.Kind != Run && r.Kind != FromLeader {
-		room = execRoom
+		budget = maxExecReplyBytes
 	}
 	for i := range r.Calls {
 		a.atomic = r.Kind == Exec || r.Kind == Effects
@@ -156,11 +156,11 @@ func (a *applying) execute(r *Request) Outcome {
 			break // a waiter served since the up-front check changed the state; the proposer resends the remaining calls
 		}
 		if wrote = wrote || writes; !writes {
-			if room -= reply.Size(); room < 0 {
+			if budget -= reply.Size(); budget < 0 {
 				if r.Kind == Run {
 					break
 				}
-				reply = errExecRoom
+				reply = errExecReplyTooLong
 			}
 		}
 		replies[i] = reply

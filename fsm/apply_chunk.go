@@ -28,7 +28,7 @@ type partialRequest struct {
 const maxPartialRequests = 2
 
 // maxPreallocBytes limits the buffer allocated up front for a declared request length.
-const maxAheadBytes = 64 << 20
+const maxPreallocBytes = 64 << 20
 
 // AppendChunk appends to b a [Chunk] request that carries request[from:to].
 func AppendChunk(b, request []byte, from, to int) []byte {
@@ -66,7 +66,7 @@ func (m *Machine) addChunk(r *Request) (whole *Request, missing bool, err error)
 			m.partialRequests = m.partialRequests[1:]
 		}
 		i = len(m.partialRequests)
-		m.partialRequests = append(m.partialRequests, partialRequest{r.ProposerID, r.Seq, make([]byte, 0, min(r.chunk.whole, maxAheadBytes)), r.chunk.whole})
+		m.partialRequests = append(m.partialRequests, partialRequest{r.ProposerID, r.Seq, make([]byte, 0, min(r.chunk.whole, maxPreallocBytes)), r.chunk.whole})
 	}
 	if i < 0 || m.partialRequests[i].whole != r.chunk.whole || uint64(len(m.partialRequests[i].data)) != r.chunk.from {
 		return nil, true, nil

@@ -82,7 +82,7 @@ func TestDigestOfLongStringsInPieces(t *testing.T) {
 	for _, end := range []string{"a", "a", "b"} {
 		r := newRig(t)
 		r.apply(inChunks(1000, 100, callOf(0, "APPEND", "k", strings.Repeat("x", 2*spillAt)), callOf(0, "APPEND", "k", end))...)
-		if got := r.do("STRLEN", "k").Int; got != 2*spillAt+1 || r.m.sum.brief {
+		if got := r.do("STRLEN", "k").Int; got != 2*spillAt+1 || r.m.sum.skipLongStrings {
 			t.Errorf("the string has %d bytes", got)
 		}
 		digests[r.m.Digest()] = true

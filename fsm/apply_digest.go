@@ -16,9 +16,9 @@ type digest struct {
 	// skipLongStrings is set while a chunked request runs. Such a request may modify a long string many times,
 	// and rehashing it each time would take seconds. Only its length is hashed instead; the calls, which are
 	// hashed too, determine its content.
-	brief bool
-	h     *xxhash.Digest
-	buf   []byte
+	skipLongStrings bool
+	h               *xxhash.Digest
+	buf             []byte
 }
 
 func newDigest() digest { return digest{h: xxhash.New()} }
@@ -104,7 +104,7 @@ func (d *digest) stored(db int, key string, e *record) {
 	switch {
 	case !e.isString():
 		d.buf = binary.AppendUvarint(d.buf, uint64(e.obj().len()))
-	case d.brief && len(e.str()) > spillAt:
+	case d.skipLongStrings && len(e.str()) > spillAt:
 		d.buf = binary.AppendUvarint(d.buf, uint64(len(e.str())))
 	default:
 		d.string(e.str())

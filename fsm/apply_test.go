@@ -102,7 +102,7 @@ func TestExecBoundsItsReplies(t *testing.T) {
 	for _, v := range replies {
 		size += v.Size()
 	}
-	if size > execRoom+1<<20 || !equal(replies[39], errExecRoom) || !equal(replies[40], resp.OK) {
+	if size > maxExecReplyBytes+1<<20 || !equal(replies[39], errExecReplyTooLong) || !equal(replies[40], resp.OK) {
 		t.Errorf("%d bytes of replies, the last of them %s and %s", size, show(replies[39]), show(replies[40]))
 	}
 }

@@ -28,7 +28,7 @@ func (v *View) find(key []byte) *record { return v.findIn(v.db, key) }
 func (v *View) findIn(db int, key []byte) *record {
 	if v.tx != nil {
 		if c := v.tx.staged(db, key); c != nil {
-			if c.gone {
+			if c.deleted {
 				return nil
 			}
 			return &c.record
@@ -94,7 +94,7 @@ func withTx[T object](f func(t *Tx, obj T, args [][]byte) resp.Value) func(*Tx, 
 
 // removeElementsCmd returns the handler of HDEL, SREM and similar commands, which remove the named elements. It
 // emits event if any were removed.
-func dropNamed[T interface {
+func removeElementsCmd[T interface {
 	object
 	edit(t *Tx) T
 	delete(name []byte) bool
@@ -147,7 +147,7 @@ type Tx struct {
 	everywhere *everywhere    // nil if unchanged
 	intents    Buckets        // write intents that the command declares for the rest of the entry
 	quiet      bool           // suppress change notifications for deleted keys
-	outranked  uint64         // later fencing tokens must exceed this one
+	minToken   uint64         // later fencing tokens must exceed this one
 
 	settingTime bool // step the wall time to that of the entry
 
@@ -160,9 +160,9 @@ type loadedScript struct{ sha, text string }
 // stagedKey is a key that a command has stored or deleted.
 type stagedKey struct {
 	dbKey
-	old    *item[record] // the item before the command, expired or not
-	gone   bool          // the key is deleted
-	record record
+	old     *item[record] // the item before the command, expired or not
+	deleted bool          // the key is deleted
+	record  record
 }
 
 type dbKey struct {
@@ -185,7 +185,7 @@ func (t *Tx) reset(m *Machine, db int) {
 	t.scripts, t.scriptsFlushed = nil, false
 	t.sessions, t.drained, t.lockEvents, t.audits = stagedSessions{}, nil, nil, nil
 	t.receipts, t.evicted = nil, 0
-	t.migration, t.everywhere, t.intents, t.quiet, t.outranked = nil, nil, nil, false, 0
+	t.migration, t.everywhere, t.intents, t.quiet, t.minToken = nil, nil, nil, false, 0
 	t.restoring, t.settingTime = nil, false
 	clear(t.edits)
 	t.edits, t.editSet = t.edits[:0], nil
@@ -209,7 +209,7 @@ func (t *Tx) staged(db int, key []byte) *stagedKey {
 
 func (t *Tx) stage(db int, key []byte, gone bool, e record) {
 	if c := t.staged(db, key); c != nil {
-		c.gone, c.record = gone, e
+		c.deleted, c.record = gone, e
 		return
 	}
 	old := t.lookup(db, key)
@@ -392,7 +392,7 @@ func (t *Tx) flushScripts() { t.scripts, t.scriptsFlushed = nil, true }
 
 // keepScripts drops all staged changes except scripts: as in Redis, EVAL caches a script even if it fails.
 func (t *Tx) keepScripts() {
-	t.settle(false)
+	t.finishEdit(false)
 	clear(t.keys)
 	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [Databases]bool{}, 0, nil
 	t.sessions, t.drained, t.lockEvents, t.audits, t.migration = stagedSessions{}, nil, nil, nil, nil
@@ -403,7 +403,7 @@ func (t *Tx) keepScripts() {
 func (t *Tx) commit() {
 	m, shared := t.m, false
 	if len(t.edits) > 0 {
-		t.settle(len(t.keys) > 0) // roll the edits back if the command stored nothing
+		t.finishEdit(len(t.keys) > 0) // roll the edits back if the command stored nothing
 	}
 	if a, b := t.swapped[0], t.swapped[1]; a != b {
 		m.swapDBs(a, b)
@@ -417,7 +417,7 @@ func (t *Tx) commit() {
 		c := &t.keys[i]
 		d := &m.ks[c.db]
 		m.version++
-		if c.gone {
+		if c.deleted {
 			if c.old != nil {
 				m.noteDeletion(c.db, c.key)
 				d.drop(c.old)
@@ -435,7 +435,7 @@ func (t *Tx) commit() {
 		m.keyChanged(c.db, c.key, c.old, false, t.mark)
 	}
 	if shared {
-		m.shared = m.version
+		m.sharedVersion = m.version
 	}
 	if t.drained != nil {
 		t.commitDrained()
@@ -458,8 +458,8 @@ func (t *Tx) commit() {
 	if t.intents != nil {
 		m.intents = t.intents
 	}
-	if t.outranked > 0 && t.outranked > m.LastToken() {
-		m.goOnAbove(t.outranked)
+	if t.minToken > 0 && t.minToken > m.LastToken() {
+		m.advanceTokens(t.minToken)
 	}
 	if len(t.lockEvents) > 0 {
 		m.journal.add(t.lockEvents)
@@ -509,7 +509,7 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	t.client, t.mark = c.Sender(), c.TrackingID()
 	defer func() {
 		if p := recover(); p != nil {
-			t.settle(false)
+			t.finishEdit(false)
 			m.onPanic(cmd.Name, p)
 			reply = resp.ErrInternal
 		}
@@ -522,7 +522,7 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	}
 	if m.checksIntents() {
 		if m.missing = t.missingIntents(); m.missing != nil {
-			t.settle(false)
+			t.finishEdit(false)
 			return errNoIntent
 		}
 	}

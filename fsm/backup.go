@@ -115,7 +115,7 @@ type blockWriter struct {
 const (
 	// ttlBit marks a deadline that is stored as a remaining TTL. The TTL restarts on load, so that no other
 	// client gets the lock too early. Other deadlines are stored as wall-clock times.
-	leftBit = 0x20
+	ttlBit = 0x20
 	// moreBit marks an item that continues the value of its key.
 	moreBit = 0x10
 )
@@ -137,7 +137,7 @@ func (w *blockWriter) key(db int, key string, v *record) {
 	switch {
 	case deadline == 0:
 	case v.held() && v.isString():
-		k |= leftBit
+		k |= ttlBit
 		deadline = timeLeft(deadline, w.m.clock)
 	default:
 		deadline = (&View{m: w.m}).unixTimeOf(deadline)

@@ -116,10 +116,10 @@ func splitItems(rest []byte) (list []BackupItem, err error) {
 			return nil, fmt.Errorf("%w: the key of item %d is cut short", ErrBlock, len(list))
 		}
 		ends := int64(0)
-		if item[0]&(moreBit|leftBit) == 0 {
+		if item[0]&(moreBit|ttlBit) == 0 {
 			ends, _ = binary.Varint(item[2+m+int(size):])
 		}
-		list = append(list, BackupItem{Ends: ends, DB: int(item[1]), Key: item[2+m : 2+m+int(size)], More: item[0]&moreBit != 0, Lock: item[0]&lockBit != 0, Held: item[0]&(lockBit|leftBit) != 0, Raw: rest[:end]})
+		list = append(list, BackupItem{Ends: ends, DB: int(item[1]), Key: item[2+m : 2+m+int(size)], More: item[0]&moreBit != 0, Lock: item[0]&lockBit != 0, Held: item[0]&(lockBit|ttlBit) != 0, Raw: rest[:end]})
 		rest = rest[end:]
 	}
 	return list, nil
@@ -198,7 +198,7 @@ type backupItem struct {
 	db     int
 	key    string
 	more   bool // the item continues the value of the key
-	left   bool // the deadline is a remaining TTL
+	isTTL  bool // the deadline is a remaining TTL
 	record record
 	// sessions are the holders' sessions. Their ids lack the "@group" suffix.
 	sessions []sessionState
@@ -208,7 +208,7 @@ type backupItem struct {
 func backupItems(b []byte, h hasher) iter.Seq2[backupItem, error] {
 	return func(yield func(backupItem, error) bool) {
 		d := newSnapshotReader(bytes.NewReader(b))
-		for len(d.ahead(1)) > 0 {
+		for len(d.peek(1)) > 0 {
 			item := d.backupItem(h)
 			if d.err != nil {
 				yield(item, fmt.Errorf("%w: key %q: %w", ErrBlock, item.key, d.err))
@@ -224,8 +224,8 @@ func backupItems(b []byte, h hasher) iter.Seq2[backupItem, error] {
 func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
 	d.uvarint() // the length of the item
 	b := d.byte()
-	i.more, i.left = b&moreBit != 0, b&leftBit != 0
-	k := kind(b &^ (lockBit | plainLockBit | leftBit | moreBit))
+	i.more, i.isTTL = b&moreBit != 0, b&ttlBit != 0
+	k := kind(b &^ (lockBit | plainLockBit | ttlBit | moreBit))
 	i.db = int(d.byte())
 	i.key = d.string()
 	if i.db >= Databases {
@@ -294,7 +294,7 @@ func (t *Tx) loadKey(i *backupItem, migrating bool) bool {
 	has := e.extras()
 	switch {
 	case has.deadline == 0:
-	case i.left:
+	case i.isTTL:
 		has.deadline += t.now()
 	default:
 		passed := false

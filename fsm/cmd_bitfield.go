@@ -63,14 +63,14 @@ func bitfieldCmd(t *Tx, args [][]byte) resp.Value {
 		return readBitfield(s, ops)
 	}
 	// The string grows to its new size even when no operation changes a bit.
-	b := grown(s, int(size))
+	b := zeroExtend(s, int(size))
 	replies := make([]resp.Value, len(ops))
 	written := false
 	for i, op := range ops {
 		replies[i] = op.apply(b)
 		written = written || op.kind != bitfieldGet && replies[i].Kind != resp.Nil
 	}
-	if text := textOf(b); text != s {
+	if text := unsafeString(b); text != s {
 		t.growString(args[1], text, editedInPlace)
 		if written {
 			t.notify(EventString, "setbit", args[1])

@@ -55,17 +55,17 @@ func setbitCmd(t *Tx, args [][]byte) resp.Value {
 	if i < len(s) && was == (on == 1) {
 		return resp.Flag(was)
 	}
-	b := grown(s, i+1)
+	b := zeroExtend(s, i+1)
 	b[i] &^= mask
 	if on == 1 {
 		b[i] |= mask
 	}
-	t.replaceString(args[1], textOf(b), editedInPlace, "setbit")
+	t.replaceString(args[1], unsafeString(b), editedInPlace, "setbit")
 	return resp.Flag(was)
 }
 
 // zeroExtend returns a copy of s, padded with zeros to at least n bytes.
-func grown(s string, n int) []byte {
+func zeroExtend(s string, n int) []byte {
 	b := make([]byte, max(len(s), n))
 	copy(b, s)
 	return b
@@ -110,7 +110,7 @@ func bitopCmd(t *Tx, args [][]byte) resp.Value {
 		t.delete(args[2])
 		return resp.Int(0)
 	}
-	result := grown(sources[0], longest)
+	result := zeroExtend(sources[0], longest)
 	if combine == nil {
 		for i := range result {
 			result[i] = ^result[i]

@@ -50,7 +50,7 @@ func blpopCmd(t *Tx, args [][]byte) resp.Value { return t.blockingPop(args, left
 func brpopCmd(t *Tx, args [][]byte) resp.Value { return t.blockingPop(args, right) }
 
 func (t *Tx) blockingPop(args [][]byte, at end) resp.Value {
-	key, l, _ := firstFilled[list](&t.View, args[1:len(args)-1])
+	key, l, _ := firstExisting[list](&t.View, args[1:len(args)-1])
 	return resp.List(resp.Str(string(key)), t.popElements(key, l, at, 1)[0])
 }
 
@@ -63,7 +63,7 @@ func bpopNoOp[T object](v *View, args [][]byte) (resp.Value, bool) {
 
 // firstExisting returns the first of keys that exists, and its value. If none exists, or the first existing key
 // has another type, key is nil and errReply is the reply for the client.
-func firstFilled[T object](v *View, keys [][]byte) (key []byte, obj T, errReply resp.Value) {
+func firstExisting[T object](v *View, keys [][]byte) (key []byte, obj T, errReply resp.Value) {
 	for _, key := range keys {
 		switch obj, ok := get[T](v, key); {
 		case !ok:
@@ -78,7 +78,7 @@ func firstFilled[T object](v *View, keys [][]byte) (key []byte, obj T, errReply 
 // popNoOp is the no-op fast path of commands that pop from the first existing key. ok is true if no key exists,
 // or if the first existing key has another type.
 func popNoOp[T object](v *View, keys [][]byte) (reply resp.Value, ok bool) {
-	key, _, errReply := firstFilled[T](v, keys)
+	key, _, errReply := firstExisting[T](v, keys)
 	return errReply, key == nil
 }
 
@@ -143,7 +143,7 @@ func bzpopminCmd(t *Tx, args [][]byte) resp.Value { return t.blockingZPop(args, 
 func bzpopmaxCmd(t *Tx, args [][]byte) resp.Value { return t.blockingZPop(args, right) }
 
 func (t *Tx) blockingZPop(args [][]byte, at end) resp.Value {
-	key, z, _ := firstFilled[zset](&t.View, args[1:len(args)-1])
+	key, z, _ := firstExisting[zset](&t.View, args[1:len(args)-1])
 	m := t.popMembers(key, z, at, 1)[0]
 	return resp.List(resp.Str(string(key)), resp.Str(m.name), score(m.score))
 }
@@ -247,7 +247,7 @@ func undoQueued(args [][]byte, reply resp.Value) [][]byte {
 	case *claim:
 		undo := [][]byte{[]byte("LOCK.UNDO"), q.keys[0], strconv.AppendInt(nil, reply.Elems[0].Int, 10)}
 		return append(undo, q.keys[1:]...)
-	case *lastClaim:
+	case *completionClaim:
 		return [][]byte{[]byte("REF.UNDO"), []byte(q.resource), strconv.AppendInt(nil, reply.Elems[2].Int, 10)}
 	}
 	return nil

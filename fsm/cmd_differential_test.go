@@ -294,7 +294,7 @@ var freeOrder = map[string]int{
 	"srandmember": 1, "hrandfield": 1, "zrandmember": 1, "scan": 1, "sscan": 1, "hscan": 2, "zscan": 2,
 }
 
-func draws(rnd chooser, form string) []string {
+func randomArgs(rnd chooser, form string) []string {
 	var args []string
 	for _, word := range strings.Fields(form) {
 		if strings.HasPrefix(word, "(") {
@@ -345,7 +345,7 @@ func TestRandomCommandsAnswerAsRedis(t *testing.T) {
 					redis.must(t, "FLUSHALL")
 					r.do("FLUSHALL")
 				}
-				args := draws(rnd, forms[rnd.IntN(len(forms))])
+				args := randomArgs(rnd, forms[rnd.IntN(len(forms))])
 				want := redis.atOnce(t, args...)
 				got := onWire(t, r.do(args...), proto)
 				if !alike(args, got, want) {
@@ -403,13 +403,13 @@ func alike(args []string, got, want resp.Value) bool {
 		}
 	}
 	if group, ok := freeOrder[name]; ok {
-		if drawn[name] && len(args) == 2 {
+		if nondeterministic[name] && len(args) == 2 {
 			return got.Kind == want.Kind
 		}
 		if strings.HasSuffix(name, "scan") && len(want.Elems) == 2 && len(got.Elems) == 2 {
 			got, want = got.Elems[1], want.Elems[1]
 		}
-		if drawn[name] && len(args) > 3 && len(want.Elems) > 0 && want.Elems[0].Kind != resp.Array {
+		if nondeterministic[name] && len(args) > 3 && len(want.Elems) > 0 && want.Elems[0].Kind != resp.Array {
 			group = 2 // RESP3 has pairs
 		}
 		got, want = sorted(got, group), sorted(want, group)

@@ -75,7 +75,7 @@ func parseDump(b []byte, h hasher) (e record, errReply resp.Value) {
 	}
 	d := newSnapshotReader(bytes.NewReader(b[1:n]))
 	e.value = d.dumpedValue(kind(d.byte()), h)
-	if rest := d.ahead(1); d.err != nil || len(rest) > 0 || len(e.str()) > max(MaxString, len(b)) {
+	if rest := d.peek(1); d.err != nil || len(rest) > 0 || len(e.str()) > max(MaxString, len(b)) {
 		return record{}, errDumpFormat
 	}
 	return e, errReply

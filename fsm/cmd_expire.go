@@ -90,11 +90,11 @@ func (t *Tx) expire(x expiry, args [][]byte) resp.Value {
 
 // expireNoOp replies to EXPIRE and similar commands if the key does not exist.
 func expireNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	return resp.Int(0), len(args) == 3 && v.find(args[1]) == nil && validInt(args[2])
+	return resp.Int(0), len(args) == 3 && v.find(args[1]) == nil && isInt32(args[2])
 }
 
 // isInt32 reports whether arg is a 32-bit integer, which cannot overflow in EXPIRE and its variants.
-func validInt(arg []byte) bool {
+func isInt32(arg []byte) bool {
 	n, ok := parseInt(arg)
 	return ok && n == int64(int32(n))
 }

@@ -26,7 +26,7 @@ func FuzzCommands(f *testing.F) {
 		proto := choose.IntN(2)
 		commands := [][]string{{"FLUSHALL"}, {"SCRIPT", "FLUSH"}}
 		for choose.more() && len(commands) < maxFuzzCommands {
-			commands = append(commands, draws(choose, pick(choose, all...)))
+			commands = append(commands, randomArgs(choose, pick(choose, all...)))
 		}
 		var sent [][]string
 		for _, args := range commands {

@@ -18,7 +18,7 @@ const (
 )
 
 // Points are members of sorted sets. Their scores are those of [geo.Point.Score], so commands for sorted sets work, too.
-var geoCommands = recent(group("geo",
+var geoCommands = versionGated(group("geo",
 	write("geoadd", -5, 1, geoaddCmd, "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Adds points to a sorted set, or moves them.").
 		flags(command.DenyOOM).since("3.2.0").access("RW update").complexity("O(M*log(N))"),
 	read("geodist", -4, 1, geodistCmd, "key member1 member2 "+geoUnit, "The distance between two points, or nil.").since("3.2.0").complexity("O(1)"),

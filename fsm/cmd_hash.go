@@ -20,7 +20,7 @@ var hashCommands = group("hash",
 	read("hmget", -3, 1, with(hmgetCmd), "key field [field ...]", "The values of several fields of a hash.").
 		flags(command.Fast).since("2.0.0").complexity("O(M*log(N))"),
 	read("hgetall", 2, 1, with(hgetallCmd), "key", "All fields of a hash with their values.").since("2.0.0").complexity("O(N)"),
-	write("hdel", -3, 1, dropNamed[hash]("hdel"), "key field [field ...]", "Deletes fields of a hash; how many were there.").
+	write("hdel", -3, 1, removeElementsCmd[hash]("hdel"), "key field [field ...]", "Deletes fields of a hash; how many were there.").
 		flags(command.Fast).since("2.0.0").access("RW delete").complexity("O(M*log(N))"),
 	read("hexists", 3, 1, with(hexistsCmd), "key field", "Whether a hash has a field.").
 		flags(command.Fast).since("2.0.0").access("RO").complexity("O(log(N))"),
@@ -51,7 +51,7 @@ func (h hash) edit(t *Tx) hash {
 	if h.dict == nil {
 		return editing(t, newHash(t.m.hasher()))
 	}
-	return editing(t, hash{h.dict.edit(t.mayTake(h))})
+	return editing(t, hash{h.dict.edit(t.canEditInPlace(h))})
 }
 
 func (h hash) field(name []byte) (string, bool) {
@@ -267,7 +267,7 @@ func hincrbyfloatCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func hrandfieldCmd(v *View, args [][]byte) resp.Value {
-	draw, errReply := parseDraw(args, "WITHVALUES")
+	randomOptions, errReply := parseRandomOptions(args, "WITHVALUES")
 	if errReply.IsError() {
 		return errReply
 	}
@@ -275,11 +275,11 @@ func hrandfieldCmd(v *View, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return drawElements(v, h.dict, draw, func(value string) resp.Value { return resp.Str(value) })
+	return randomElements(v, h.dict, randomOptions, func(value string) resp.Value { return resp.Str(value) })
 }
 
 // randomOptions holds the options of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
-type draw struct {
+type randomOptions struct {
 	one    bool  // no count was given: the reply is one element, not a list
 	count  int64 // negative: elements may occur more than once
 	values bool  // WITHVALUES or WITHSCORES
@@ -287,9 +287,9 @@ type draw struct {
 
 // parseRandomOptions parses the count and the flag that follow the key. option is the flag's name (WITHVALUES
 // or WITHSCORES), or "" if the command has none.
-func parseDraw(args [][]byte, option string) (d draw, errReply resp.Value) {
+func parseRandomOptions(args [][]byte, option string) (d randomOptions, errReply resp.Value) {
 	if len(args) == 2 {
-		return draw{one: true, count: 1}, resp.Value{}
+		return randomOptions{one: true, count: 1}, resp.Value{}
 	}
 	n, ok := parseInt(args[2])
 	switch {
@@ -298,25 +298,25 @@ func parseDraw(args [][]byte, option string) (d draw, errReply resp.Value) {
 	case !ok:
 		return d, resp.ErrNotInteger
 	case n == math.MinInt64:
-		return d, errDrawRange
+		return d, errRandomRange
 	case len(args) == 3:
-		return draw{count: n}, resp.Value{}
+		return randomOptions{count: n}, resp.Value{}
 	case len(args) > 4 || !is(args[3], option):
 		return d, resp.ErrSyntax
 	case n < -math.MaxInt64/2 || n > math.MaxInt64/2:
 		return d, resp.Err("ERR value is out of range")
 	}
-	return draw{count: n, values: true}, resp.Value{}
+	return randomOptions{count: n, values: true}, resp.Value{}
 }
 
 var (
-	errDrawRange = resp.Err("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
+	errRandomRange = resp.Err("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
 	// errRandomTooMany is the reply to a large negative count, which would otherwise allow an unbounded reply.
-	errDrawTooMany = resp.Err("ERR value is out of range, the reply would be too large")
+	errRandomTooMany = resp.Err("ERR value is out of range, the reply would be too large")
 )
 
-// drawElements replies with random elements of a dict, which is nil if the key does not exist.
-func drawElements[V any](v *View, d *dict[V], want draw, value func(V) resp.Value) resp.Value {
+// randomElements replies with random elements of a dict, which is nil if the key does not exist.
+func randomElements[V any](v *View, d *dict[V], want randomOptions, value func(V) resp.Value) resp.Value {
 	if d == nil {
 		if want.one {
 			return resp.Null
@@ -340,11 +340,11 @@ func drawElements[V any](v *View, d *dict[V], want draw, value func(V) resp.Valu
 	}
 	switch {
 	case want.count < -maxRandom:
-		return errDrawTooMany
+		return errRandomTooMany
 	case want.count < 0:
 		for range -want.count {
 			if add(d.at(r.next())); bytes > maxRandomBytes {
-				return errDrawTooMany
+				return errRandomTooMany
 			}
 		}
 	default:

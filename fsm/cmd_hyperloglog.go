@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-var hyperloglogCommands = recent(group("hyperloglog",
+var hyperloglogCommands = versionGated(group("hyperloglog",
 	write("pfadd", -2, 1, pfaddCmd, "key [element [element ...]]", "Adds elements to a HyperLogLog: 1 if that has changed it.").
 		flags(command.DenyOOM|command.Fast).since("2.8.9").noOp(pfaddNoOp).access("RW insert").complexity("O(M)"),
 	read("pfcount", -2, 1, pfcountCmd, "key [key ...]", "About how many different elements one or more HyperLogLogs have together.").
@@ -96,7 +96,7 @@ func pfaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 // not modify the state.
 func pfcountCmd(v *View, args [][]byte) resp.Value {
 	if len(args) > 2 {
-		values, _, errReply := unite(v, args[1:])
+		values, _, errReply := unionSketches(v, args[1:])
 		if errReply.IsError() {
 			return errReply
 		}
@@ -116,9 +116,9 @@ func pfcountCmd(v *View, args [][]byte) resp.Value {
 	return resp.Int64(n)
 }
 
-// unite returns the union of the HyperLogLogs under some keys, and whether any of them has the dense encoding.
+// unionSketches returns the union of the HyperLogLogs under some keys, and whether any of them has the dense encoding.
 // Keys that do not exist add nothing.
-func unite(v *View, keys [][]byte) (values hyperloglog.Values, dense bool, errReply resp.Value) {
+func unionSketches(v *View, keys [][]byte) (values hyperloglog.Values, dense bool, errReply resp.Value) {
 	for _, key := range keys {
 		s, errReply := getSketch(v, key)
 		switch {
@@ -135,7 +135,7 @@ func unite(v *View, keys [][]byte) (values hyperloglog.Values, dense bool, errRe
 }
 
 func pfmergeCmd(t *Tx, args [][]byte) resp.Value {
-	values, dense, errReply := unite(&t.View, args[1:])
+	values, dense, errReply := unionSketches(&t.View, args[1:])
 	if errReply.IsError() {
 		return errReply
 	}

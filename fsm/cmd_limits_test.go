@@ -41,7 +41,7 @@ func TestRandomDrawsHaveAGreatestSize(t *testing.T) {
 		{"SRANDMEMBER", "s", "-9223372036854775807"},
 		{"SRANDMEMBER", "long", "-1000"},
 	} {
-		wantReply(t, r.do(args...), errDrawTooMany)
+		wantReply(t, r.do(args...), errRandomTooMany)
 	}
 	wantReply(t, r.do("SRANDMEMBER", "s", "9223372036854775807"), resp.Strs("m"))
 }

@@ -64,11 +64,11 @@ func (l list) edit(t *Tx) list {
 		return editing(t, newList())
 	}
 	c := *l.listElems
-	c.tree = l.tree.edit(t.mayTake(l))
+	c.tree = l.tree.edit(t.canEditInPlace(l))
 	return editing(t, list{&c})
 }
 
-func (l list) settle(keep bool) { l.tree.settle(keep, nil) }
+func (l list) finishEdit(keep bool) { l.tree.finishEdit(keep, nil) }
 
 // end selects the left or right end of a list.
 type end bool
@@ -179,12 +179,12 @@ func rpushCmd(t *Tx, args [][]byte) resp.Value  { return t.push(args, right, fal
 func lpushxCmd(t *Tx, args [][]byte) resp.Value { return t.push(args, left, true) }
 func rpushxCmd(t *Tx, args [][]byte) resp.Value { return t.push(args, right, true) }
 
-func (t *Tx) push(args [][]byte, at end, onlyIfThere bool) resp.Value {
+func (t *Tx) push(args [][]byte, at end, onlyIfExists bool) resp.Value {
 	l, ok := get[list](&t.View, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case onlyIfThere && l.len() == 0:
+	case onlyIfExists && l.len() == 0:
 		return resp.Int(0)
 	}
 	l = l.edit(t)

@@ -25,17 +25,17 @@ func (v *View) random() *random {
 // NeedsSpeculation reports whether the leader must execute a write request on a fork, and log its effects
 // instead of its calls.
 func NeedsSpeculation(calls []command.Call) bool {
-	return slices.ContainsFunc(calls, IsSpeculative) || repeatsDraw(calls)
+	return slices.ContainsFunc(calls, IsSpeculative) || reusesRandomSeed(calls)
 }
 
 // reusesRandomSeed reports whether a random read is followed by another random command. In the log both would
 // get the same seed, because a read does not change the state. It returns false if any command is barred from
 // scripts: the replies of those, such as fencing tokens, can depend on more than their keys, so they must run
 // in the log.
-func repeatsDraw(calls []command.Call) bool {
-	draws := func(c command.Call) bool { return c.Spec.Has(command.Random) }
-	first := slices.IndexFunc(calls, func(c command.Call) bool { return draws(c) && !c.Spec.Has(command.Write) })
-	return first >= 0 && slices.ContainsFunc(calls[first+1:], draws) &&
+func reusesRandomSeed(calls []command.Call) bool {
+	isRandom := func(c command.Call) bool { return c.Spec.Has(command.Random) }
+	first := slices.IndexFunc(calls, func(c command.Call) bool { return isRandom(c) && !c.Spec.Has(command.Write) })
+	return first >= 0 && slices.ContainsFunc(calls[first+1:], isRandom) &&
 		!slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Has(command.NoScript) || c.Spec.Has(command.Internal) })
 }
 

@@ -10,7 +10,7 @@ import (
 var setCommands = group("set",
 	write("sadd", -3, 1, withTx(saddCmd), "key member [member ...]", "Adds members to a set; how many were new.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").access("RW insert").complexity("O(M*log(N))"),
-	write("srem", -3, 1, dropNamed[set]("srem"), "key member [member ...]", "Removes members from a set; how many were there.").
+	write("srem", -3, 1, removeElementsCmd[set]("srem"), "key member [member ...]", "Removes members from a set; how many were there.").
 		flags(command.Fast).since("1.0.0").access("RW delete").complexity("O(M*log(N))"),
 	read("smembers", 2, 1, with(smembersCmd), "key", "All members of a set.").since("1.0.0").complexity("O(N)"),
 	read("scard", 2, 1, with(scardCmd), "key", "How many members a set has.").
@@ -22,7 +22,7 @@ var setCommands = group("set",
 	write("spop", -2, 1, spopCmd, "key [count]", "Removes members chosen at random.").
 		flags(command.Fast|command.Random).since("1.0.0").access("RW access delete").effect(spopEffect).complexity("O(M*log(N))"),
 	// SETPOP is the logged effect of a script's SPOP: it names the members that the leader picked.
-	write("setpop", -3, 1, dropNamed[set]("spop"), "key member [member ...]", "Removes the members that SPOP has drawn.").
+	write("setpop", -3, 1, removeElementsCmd[set]("spop"), "key member [member ...]", "Removes the members that SPOP has drawn.").
 		flags(command.Internal),
 	read("srandmember", -2, 1, srandmemberCmd, "key [count]", "Members of a set chosen at random.").
 		flags(command.Random).since("1.0.0").complexity("O(M*log(N))"),
@@ -57,7 +57,7 @@ func (s set) edit(t *Tx) set {
 	if s.dict == nil {
 		return editing(t, newSet(t.m.hasher()))
 	}
-	return editing(t, set{s.dict.edit(t.mayTake(s))})
+	return editing(t, set{s.dict.edit(t.canEditInPlace(s))})
 }
 
 func (s set) add(member string) bool { return s.set(member, struct{}{}) }
@@ -173,7 +173,7 @@ func spopCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func srandmemberCmd(v *View, args [][]byte) resp.Value {
-	draw, errReply := parseDraw(args, "")
+	options, errReply := parseRandomOptions(args, "")
 	if errReply.IsError() {
 		return errReply
 	}
@@ -181,7 +181,7 @@ func srandmemberCmd(v *View, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return drawElements(v, s.dict, draw, func(struct{}) resp.Value { return resp.Null })
+	return randomElements(v, s.dict, options, func(struct{}) resp.Value { return resp.Null })
 }
 
 func smoveCmd(t *Tx, args [][]byte) resp.Value {

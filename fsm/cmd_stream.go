@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-var streamCommands = recent(group("stream",
+var streamCommands = versionGated(group("stream",
 	write("xadd", -5, 1, xaddCmd, "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Adds an entry to a stream; its id.").
 		flags(command.DenyOOM|command.Fast).since("5.0.0").access("RW update").noOp(xaddNoOp).effect(xaddEffect).complexity("O(1)"),
 	read("xlen", 2, 1, with(xlenCmd), "key", "The number of entries of a stream, 0 if there is none.").

@@ -6,11 +6,11 @@ import (
 
 // streamTrim holds the trimming options of XADD and XTRIM.
 type streamTrim struct {
-	by     trimBy
-	maxLen int64
-	minID  streamID
-	about  bool  // "~": remove only whole blocks
-	limit  int64 // maximum number of entries to remove, 0 for no limit
+	by          trimBy
+	maxLen      int64
+	minID       streamID
+	approximate bool  // "~": remove only whole blocks
+	limit       int64 // maximum number of entries to remove, 0 for no limit
 }
 
 type trimBy byte
@@ -39,7 +39,7 @@ func (o *streamTrim) parseOption(args [][]byte, i int) (next int, errReply resp.
 		byLength := is(args[i], "MAXLEN")
 		i++
 		if s := string(args[i]); more >= 2 && (s == "~" || s == "=") {
-			o.about = s == "~"
+			o.approximate = s == "~"
 			i++
 		}
 		return i + 1, o.parseThreshold(byLength, args[i])
@@ -81,9 +81,9 @@ func (o *streamTrim) check(limited bool) (errReply resp.Value) {
 	switch {
 	case o.limit > 0 && o.by == trimNothing:
 		return resp.Err("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
-	case limited && !o.about:
+	case limited && !o.approximate:
 		return resp.Err("ERR syntax error, LIMIT cannot be used without the special ~ option")
-	case !limited && o.about:
+	case !limited && o.approximate:
 		o.limit = trimLimit
 	}
 	return errReply
@@ -101,7 +101,7 @@ func (s stream) trim(o *streamTrim) (removed int64) {
 			removed += int64(b.n)
 			continue
 		}
-		if o.about {
+		if o.approximate {
 			return removed
 		}
 		left := int64(s.n) - o.maxLen

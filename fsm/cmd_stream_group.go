@@ -131,7 +131,7 @@ func (g *streamGroup) deliver(p pendingEntry, to *streamConsumer) {
 }
 
 // ack removes an entry from the pending entries list, and reports whether it was pending.
-func (g *streamGroup) settle(id streamID) bool {
+func (g *streamGroup) ack(id streamID) bool {
 	old, found := g.pending.Delete(pendingEntry{id: id})
 	if found {
 		g.takeFrom(old)

@@ -88,7 +88,7 @@ func xclaimCmd(t *Tx, args [][]byte) resp.Value {
 		p, pending := g.pending.Get(pendingEntry{id: id})
 		switch {
 		case !s.has(id):
-			g.settle(id)
+			g.ack(id)
 			continue
 		case !pending && !o.force, pending && o.minIdle > 0 && p.idle(t.wallNow()) < o.minIdle:
 			continue
@@ -120,7 +120,7 @@ func (s stream) claimed(id streamID, justID bool) resp.Value {
 }
 
 // autoclaimScanFactor is the number of pending entries that XAUTOCLAIM scans per entry in its COUNT.
-const autoclaimLooks = 10
+const autoclaimScanFactor = 10
 
 func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
 	minIdle, ok := parseInt(args[4])
@@ -158,14 +158,14 @@ func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
 func (t *Tx) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, minIdle, count int64, justID bool) (claimed, deleted []resp.Value, next streamID) {
 	var to *streamConsumer
 	more := true // false once the maximum id has been passed
-	for looks := count * autoclaimLooks; more && looks > 0 && count > 0; looks-- {
+	for looks := count * autoclaimScanFactor; more && looks > 0 && count > 0; looks-- {
 		p, some := firstFrom(g.pending, pendingEntry{id: from})
 		if !some {
 			break
 		}
 		from, more = p.id.next()
 		if !s.has(p.id) {
-			g.settle(p.id)
+			g.ack(p.id)
 			deleted = append(deleted, p.id.reply())
 			count--
 			continue
@@ -214,7 +214,7 @@ func xackCmd(t *Tx, args [][]byte) resp.Value {
 	ids, _ := parseStreamIDs(args[3:])
 	g, n := s.group(string(args[2])).edit(), 0
 	for _, id := range ids {
-		if g.settle(id) {
+		if g.ack(id) {
 			n++
 		}
 	}

@@ -120,7 +120,7 @@ func setrangeCmd(t *Tx, args [][]byte) resp.Value {
 	b := make([]byte, max(len(s), int(offset)+len(part)))
 	copy(b, s)
 	copy(b[offset:], part)
-	t.replaceString(args[1], textOf(b), editedInPlace, "setrange")
+	t.replaceString(args[1], unsafeString(b), editedInPlace, "setrange")
 	return resp.Int(len(b))
 }
 
@@ -154,31 +154,31 @@ func getrangeCmd(v *View, args [][]byte) resp.Value {
 //
 // Earlier strings share the buffer, but their bytes never change. Clones start without buffers, so they copy a
 // string before appending to it.
-type room map[*byte][]byte
+type appendBuffers map[*byte][]byte
 
 // minAppendBuffer is the length from which APPEND gives a string spare capacity.
-const longString = 1024
+const minAppendBuffer = 1024
 
 // extend returns s followed by more.
 func (m *Machine) extend(s string, more []byte) string {
-	if len(s) < longString {
+	if len(s) < minAppendBuffer {
 		return s + string(more)
 	}
 	at := unsafe.StringData(s)
-	b := m.room[at]
+	b := m.appendBuffers[at]
 	if len(b) == len(s) { // s ends where the buffer ends, so append in place
-		delete(m.room, at)
+		delete(m.appendBuffers, at)
 	} else {
 		b = make([]byte, len(s), len(s)+len(more))
 		copy(b, s)
 	}
 	b = append(b, more...)
-	if m.room == nil {
-		m.room = room{}
+	if m.appendBuffers == nil {
+		m.appendBuffers = appendBuffers{}
 	}
-	m.room[unsafe.SliceData(b)] = b
-	return textOf(b)
+	m.appendBuffers[unsafe.SliceData(b)] = b
+	return unsafeString(b)
 }
 
 // unsafeString returns a string that aliases b, which must not be modified afterwards.
-func textOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -33,7 +33,7 @@ func TestAppendCopiesOnce(t *testing.T) {
 // Strings that share an append buffer must not see each other's appends.
 func TestAppendLeavesOthers(t *testing.T) {
 	r := newRig(t)
-	long := strings.Repeat("x", longString)
+	long := strings.Repeat("x", minAppendBuffer)
 	replies := r.run(callOf(0, "APPEND", "k", long), callOf(0, "APPEND", "k", "1"), callOf(0, "APPEND", "k", "2"),
 		callOf(0, "COPY", "k", "copy"), callOf(0, "GET", "k"), callOf(0, "APPEND", "k", "3"), callOf(0, "APPEND", "copy", "4"),
 		callOf(0, "APPEND", "k", "5"), callOf(0, "APPEND", "copy", "6"), callOf(0, "GET", "k"), callOf(0, "GET", "copy"))

@@ -41,10 +41,10 @@ type Table struct {
 // does not have exactly one handler.
 func NewTable(lists ...[]Command) *Table {
 	t := &Table{byName: map[string]*Command{}}
-	rows := slices.Concat(lists...)
-	for i := range rows {
-		t.add(&rows[i])
-		t.specs = append(t.specs, &rows[i].Spec)
+	cmds := slices.Concat(lists...)
+	for i := range cmds {
+		t.add(&cmds[i])
+		t.specs = append(t.specs, &cmds[i].Spec)
 	}
 	return t
 }
@@ -232,19 +232,19 @@ func (c Command) effect(f func([][]byte, resp.Value) [][]byte) Command { c.Effec
 func (c Command) grows(f func(*View, [][]byte) bool) Command { c.Grows = f; return c }
 
 // group sets the group that COMMAND DOCS shows for cmds.
-func group(name string, rows ...Command) []Command {
-	for i := range rows {
-		rows[i].Group = name
-		group(name, rows[i].Subs...)
+func group(name string, cmds ...Command) []Command {
+	for i := range cmds {
+		cmds[i].Group = name
+		group(name, cmds[i].Subs...)
 	}
-	return rows
+	return cmds
 }
 
 // versionGated marks commands that the first release does not support.
-func recent(rows []Command) []Command {
-	for i := range rows {
-		rows[i].Flags |= command.VersionGated
-		recent(rows[i].Subs)
+func versionGated(cmds []Command) []Command {
+	for i := range cmds {
+		cmds[i].Flags |= command.VersionGated
+		versionGated(cmds[i].Subs)
 	}
-	return rows
+	return cmds
 }

@@ -44,26 +44,26 @@ func (m *Machine) readsUnchanged(r *Request) bool {
 
 // absentBit marks the watched version of a missing key. The other bits hold the state version at the time of
 // WATCH, which lets [Machine.Unchanged] detect a key that was created and deleted since.
-const absent = 1 << 62
+const absentBit = 1 << 62
 
 // Outdated is a version that matches no key, so watching it always causes a conflict.
-const Outdated = absent - 1
+const Outdated = absentBit - 1
 
 // deletionSlots is the size of the hash table that records when keys were deleted. Keys may share a slot, so a
 // transaction can fail spuriously when another key is deleted.
-const deletionNumbers = 1024
+const deletionSlots = 1024
 
 // deletions records the state versions of the latest deletions. It is replicated, because all replicas must
 // agree on whether a transaction runs.
 type deletions struct {
-	byHash     [deletionNumbers]uint64 // by the hash of the key and its database
-	byDatabase [Databases]uint64       // when any key of the database may have been deleted, by FLUSHDB or SWAPDB
+	byHash     [deletionSlots]uint64 // by the hash of the key and its database
+	byDatabase [Databases]uint64     // when any key of the database may have been deleted, by FLUSHDB or SWAPDB
 }
 
 // lastDeletion returns a key's slot in the deletion table: the version at which it, or a colliding key, was
 // last deleted.
 func (m *Machine) lastDeletion(db int, key []byte) *uint64 {
-	return &m.deletions.byHash[(m.hasher().sum(key)+uint64(db))%deletionNumbers]
+	return &m.deletions.byHash[(m.hasher().sum(key)+uint64(db))%deletionSlots]
 }
 
 // noteDeletion records that a key is deleted at the current version.
@@ -77,7 +77,7 @@ func (m *Machine) watchedVersion(db int, key []byte) uint64 {
 	if version := m.Version(db, key); version != 0 {
 		return version
 	}
-	return absent | m.version
+	return absentBit | m.version
 }
 
 // Unchanged reports whether a key has not changed since it had this version. It must not run concurrently with
@@ -87,7 +87,7 @@ func (m *Machine) Unchanged(read command.KeyVersion) bool {
 		return false
 	}
 	version := m.Version(read.DB, read.Key)
-	if since := read.Version &^ absent; since != read.Version {
+	if since := read.Version &^ absentBit; since != read.Version {
 		return version == 0 && max(*m.lastDeletion(read.DB, read.Key), m.deletions.byDatabase[read.DB]) <= since
 	}
 	return version == read.Version

@@ -23,7 +23,7 @@ var zsetCommands = group("sorted-set",
 		flags(command.DenyOOM|command.Fast).since("1.2.0").access("RW update").complexity("O(M*log(N))"),
 	write("zincrby", 4, 1, zincrbyCmd, "key increment member", "Adds to the score of a member.").
 		flags(command.DenyOOM|command.Fast).since("1.2.0").complexity("O(log(N))"),
-	write("zrem", -3, 1, dropNamed[zset]("zrem"), "key member [member ...]", "Removes members from a sorted set; how many were there.").
+	write("zrem", -3, 1, removeElementsCmd[zset]("zrem"), "key member [member ...]", "Removes members from a sorted set; how many were there.").
 		flags(command.Fast).since("1.2.0").access("RW delete").complexity("O(M*log(N))"),
 	read("zscore", 3, 1, with(zscoreCmd), "key member", "The score of a member, or nil.").
 		flags(command.Fast).since("1.2.0").complexity("O(log(N))"),
@@ -146,15 +146,15 @@ func (z zset) edit(t *Tx) zset {
 	if z.zsetElems == nil {
 		return editing(t, newZSet(t.m.hasher()))
 	}
-	take, order := t.mayTake(z), z.order
+	take, order := t.canEditInPlace(z), z.order
 	if !take {
 		order = editTree(order)
 	}
 	return editing(t, zset{&zsetElems{z.scores.edit(take), order}})
 }
 
-func (z zset) settle(keep bool) {
-	z.scores.tree.settle(keep, func(from, to *item[float64]) {
+func (z zset) finishEdit(keep bool) {
+	z.scores.tree.finishEdit(keep, func(from, to *item[float64]) {
 		for ; from != nil; from = from.next {
 			z.order.Delete(zmember{from.val, from.key})
 		}

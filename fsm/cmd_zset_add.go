@@ -160,7 +160,7 @@ func zscanCmd(v *View, args [][]byte) resp.Value {
 }
 
 func zrandmemberCmd(v *View, args [][]byte) resp.Value {
-	draw, errReply := parseDraw(args, "WITHSCORES")
+	options, errReply := parseRandomOptions(args, "WITHSCORES")
 	if errReply.IsError() {
 		return errReply
 	}
@@ -169,7 +169,7 @@ func zrandmemberCmd(v *View, args [][]byte) resp.Value {
 		return resp.ErrWrongType
 	}
 	if z.zsetElems == nil {
-		return drawElements[float64](v, nil, draw, score)
+		return randomElements[float64](v, nil, options, score)
 	}
-	return drawElements(v, z.scores, draw, score)
+	return randomElements(v, z.scores, options, score)
 }

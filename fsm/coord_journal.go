@@ -109,9 +109,9 @@ func (m *Machine) LastLockEvent() uint64 { return m.journal.last }
 
 // Internal commands with which nodes implement EVENTS and LOCK.TOP.
 var journalCommands = group("lock",
-	read("told", -4, 0, toldCmd, "key|prefix* since count [milliseconds]", "Lists the lock events of keys after an index, or waits for the next event.").
+	read("told", -4, 0, lockEventsCmd, "key|prefix* since count [milliseconds]", "Lists the lock events of keys after an index, or waits for the next event.").
 		flags(command.Internal|command.Tail),
-	read("foremost", -3, 0, foremostCmd, "HELD|WAITED|WANTED count [client]", "Lists the locks that are held longest, or are waited for longest or by most clients.").
+	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client]", "Lists the locks that are held longest, or are waited for longest or by most clients.").
 		flags(command.Internal|command.NeedsEveryKey),
 	read("hottest", 2, 0, hottestCmd, "count", "Lists the keys for which clients have waited longest, as this leader has measured.").
 		flags(command.Internal),
@@ -131,7 +131,7 @@ const compacted = "COMPACTED "
 // lockEventsCmd implements the internal command TOLD, which returns the events after an index that match a key
 // pattern. The reply starts with the index of the last event scanned. For the index "$", it has only the index
 // of the latest event.
-func toldCmd(v *View, args [][]byte) resp.Value {
+func lockEventsCmd(v *View, args [][]byte) resp.Value {
 	j := v.m.journal
 	if is(args[2], "$") {
 		return resp.List(resp.Int64(int64(j.last)))

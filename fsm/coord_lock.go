@@ -62,7 +62,7 @@ type holder struct {
 	// repeats counts the later calls by the same owner that returned this grant again. LOCK.UNDO and REF.UNDO,
 	// which compensate for a client that disconnected before its reply, decrement it, and release the grant
 	// only if it is 0.
-	again int64
+	repeats int64
 }
 
 // maxHolders limits the holders of a key, because DEL, EXPIRE and migration process all of them in one entry.
@@ -76,7 +76,7 @@ func (l *lock) isSemaphore() bool { return l.mode == semaphore }
 // lockAt returns the lock or semaphore of a key, without expired holders. A string without a lock record, such
 // as one stored by SET NX, is treated as a lock whose owner is the string's value. found reports whether the
 // key exists; ok is false if it is not a string.
-func (v *View) lockUnder(key []byte) (l lock, found, ok bool) {
+func (v *View) lockAt(key []byte) (l lock, found, ok bool) {
 	e := v.find(key)
 	if e == nil {
 		return l, false, true
@@ -208,7 +208,7 @@ func (e *encoder) lock(l *lock) {
 		e.string(h.meta)
 		e.string(h.session)
 		e.string(h.client)
-		e.varint(h.again)
+		e.varint(h.repeats)
 	}
 }
 
@@ -219,7 +219,7 @@ func (d *snapshotReader) lock() *lock {
 	for range d.count() {
 		h := &holder{
 			owner: d.string(), token: d.uvarint(), holds: d.varint(), since: d.varint(), until: d.varint(), renewals: d.varint(),
-			meta: d.string(), session: d.string(), client: d.string(), again: d.varint(),
+			meta: d.string(), session: d.string(), client: d.string(), repeats: d.varint(),
 		}
 		d.ordered(h.token > last, "holder")
 		if d.err != nil {
@@ -260,7 +260,7 @@ func (d *digest) lock(l *lock) {
 
 func (d *digest) holder(h *holder) {
 	d.string(h.owner)
-	for _, n := range []uint64{h.token, uint64(h.holds), uint64(h.since), uint64(h.until), uint64(h.renewals), uint64(h.again)} {
+	for _, n := range []uint64{h.token, uint64(h.holds), uint64(h.since), uint64(h.until), uint64(h.renewals), uint64(h.repeats)} {
 		d.number(n)
 	}
 	d.string(h.meta)

@@ -36,7 +36,7 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 		text := clientOption(args)
 		return filterList(reply, func(l resp.Value) (resp.Value, bool) {
 			l, ok := listed(l)
-			return l, ok && (text == "" || mentions(l, text)) // recheck CLIENT, which could otherwise probe hidden values
+			return l, ok && (text == "" || replyInvolvesClient(l, text)) // recheck CLIENT, which could otherwise probe hidden values
 		})
 	case "lock.audit": // audit records of older releases may contain any string's value
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
@@ -102,7 +102,7 @@ func clientOption(args [][]byte) (text string) {
 }
 
 // replyInvolvesClient is like [involvesClient] for a lock description in a reply.
-func mentions(l resp.Value, text string) bool {
+func replyInvolvesClient(l resp.Value, text string) bool {
 	return slices.ContainsFunc(slices.Concat(l.Field("holders").Elems, l.Field("queue").Elems), func(c resp.Value) bool {
 		return strings.Contains(c.Field("owner").Str, text) || strings.Contains(c.Field("client").Str, text) || strings.Contains(c.Field("session").Str, text)
 	})

@@ -131,7 +131,7 @@ func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, errReply
 
 func (q *claim) holds(v *View) bool {
 	for _, key := range q.keys {
-		if l, _, _ := v.lockUnder(key); l.holders.byOwner(q.owner, q.session) == nil {
+		if l, _, _ := v.lockAt(key); l.holders.byOwner(q.owner, q.session) == nil {
 			return false
 		}
 	}
@@ -164,7 +164,7 @@ func (q *claim) rejected(v *View) (rejection resp.Value, rejected bool) {
 
 // check evaluates the claim against one key. own is the owner's existing grant on the key, or nil.
 func (q *claim) check(v *View, key []byte) (l lock, own *holder, rejection resp.Value, rejected bool) {
-	l, found, ok := v.lockUnder(key)
+	l, found, ok := v.lockAt(key)
 	own = l.holders.byOwner(q.owner, q.session)
 	switch {
 	case !ok:
@@ -238,7 +238,7 @@ func (q *claim) regrant(t *Tx, key []byte, l lock, own *holder) *holder {
 		l.mode = shared
 	}
 	h := l.holders.edit(own, func(h *holder) {
-		h.again++
+		h.repeats++
 		if q.reentrant {
 			h.holds++
 		}
@@ -318,7 +318,7 @@ func semLimitCmd(t *Tx, args [][]byte) resp.Value {
 	if !ok || limit < 0 || limit > math.MaxInt32 {
 		return errLimit
 	}
-	l, found, ok := t.lockUnder(args[1])
+	l, found, ok := t.lockAt(args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType

@@ -78,7 +78,7 @@ func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, h *holder,
 	if errReply.IsError() {
 		return l, nil, errReply
 	}
-	l, _, ok := v.lockUnder(key)
+	l, _, ok := v.lockAt(key)
 	if !ok {
 		return l, nil, resp.ErrWrongType
 	}
@@ -131,9 +131,9 @@ func undoCmd(t *Tx, args [][]byte) resp.Value {
 		}
 		switch {
 		case h.holds > 1 && !l.isSemaphore(): // acquired several times: undo only the last acquisition
-			l.holders.edit(h, func(h *holder) { h.holds, h.again = h.holds-1, max(h.again-1, 0) })
-		case h.again > 0:
-			l.holders.edit(h, func(h *holder) { h.again-- })
+			l.holders.edit(h, func(h *holder) { h.holds, h.repeats = h.holds-1, max(h.repeats-1, 0) })
+		case h.repeats > 0:
+			l.holders.edit(h, func(h *holder) { h.repeats-- })
 		default:
 			t.release(key, args[2])
 			continue

@@ -25,7 +25,7 @@ func (w QueuedCall) wants() (owner, session, what string) {
 			what = exclusive.String()
 		}
 		return q.owner, q.session, what
-	case *lastClaim:
+	case *completionClaim:
 		return q.process, q.session, completions.String()
 	}
 	return "", "", exclusive.String()
@@ -61,7 +61,7 @@ func (v *View) heldFor(h *holder) int64 {
 
 // infoCmd implements LOCK.INFO and SEM.INFO.
 func infoCmd(v *View, args [][]byte) resp.Value {
-	l, found, ok := v.lockUnder(args[1])
+	l, found, ok := v.lockAt(args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType

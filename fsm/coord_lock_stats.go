@@ -12,7 +12,7 @@ import (
 // topLocksCmd implements the internal command FOREMOST, which returns the top n locks by hold time (HELD),
 // longest wait (WAITED) or number of waiters (WANTED). Each lock includes its rank, so that results from
 // several groups can be merged. It scans all locks, but uses only O(n) memory.
-func foremostCmd(v *View, args [][]byte) resp.Value {
+func topLocksCmd(v *View, args [][]byte) resp.Value {
 	n, ok := parseCount(args[2])
 	if !ok {
 		return resp.ErrNotInteger
@@ -56,7 +56,7 @@ func foremostCmd(v *View, args [][]byte) resp.Value {
 		default:
 			rank = int64(len(queue))
 		}
-		if rank < least || client != "" && !concerns(&l, queue, client) {
+		if rank < least || client != "" && !involvesClient(&l, queue, client) {
 			return
 		}
 		if best = append(best, found{rank, name}); int64(len(best)) > 2*n+1000 {
@@ -67,7 +67,7 @@ func foremostCmd(v *View, args [][]byte) resp.Value {
 	list := make([]resp.Value, len(best))
 	for i, f := range best {
 		key := []byte(f.name)
-		l, _, _ := v.lockUnder(key)
+		l, _, _ := v.lockAt(key)
 		pairs := append([]resp.Value{resp.Str("rank"), resp.Int64(f.rank), resp.Str("key"), resp.Str(f.name)}, v.lockPairs(v.find(key), l)...)
 		list[i] = resp.Pairs(append(pairs, resp.Str("queue"), v.queue(key))...)
 	}
@@ -76,7 +76,7 @@ func foremostCmd(v *View, args [][]byte) resp.Value {
 
 // involvesClient reports whether a holder or waiter of a lock has the text client in its owner name, address,
 // connection name or session id.
-func concerns(l *lock, queue []QueuedCall, client string) bool {
+func involvesClient(l *lock, queue []QueuedCall, client string) bool {
 	for h := range l.holders.all {
 		if strings.Contains(h.owner, client) || strings.Contains(h.client, client) || strings.Contains(h.session, client) {
 			return true
@@ -107,7 +107,7 @@ func (c *LockStats) Count(m *Machine, db int, cursor uint64, locks int) (next ui
 			c.Completions += len(v.completions(resourceOf(name, completionsSuffix)))
 			return
 		}
-		l, _, _ := v.lockUnder([]byte(name))
+		l, _, _ := v.lockAt([]byte(name))
 		if l.holders.len() == 0 || !filter.listed(v, &e, &l) {
 			return
 		}

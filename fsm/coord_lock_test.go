@@ -245,7 +245,7 @@ func TestLockInfo(t *testing.T) {
 func TestQueueIsNoPartOfTheState(t *testing.T) {
 	r := newRig(t)
 	follower := restored(t, r.m)
-	r.m.cfg.Queue = func(int, string) []QueuedCall { return make([]QueuedCall, readRoom/50) }
+	r.m.cfg.Queue = func(int, string) []QueuedCall { return make([]QueuedCall, maxReadReplyBytes/50) }
 	e := r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Calls: []command.Call{
 		callOf(0, "SET", "k", "me"), callOf(0, "LOCK.INFO", "k"), callOf(0, "SET", "l", "you"),
 	}})

@@ -237,17 +237,17 @@ func refReleaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 // completionClaim holds the arguments of REF.WAITLAST, with which a process asks to execute a completion.
-type lastClaim struct {
+type completionClaim struct {
 	resource         resource
 	process, session string
 	wait             int64 // ms; 0 blocks forever, -1 does not block
 }
 
-func parseLastClaim(args [][]byte) (q lastClaim, errReply resp.Value) {
+func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value) {
 	if len(args) < 5 {
 		return q, resp.ErrSyntax
 	}
-	q = lastClaim{resource: resource(args[1]), process: string(args[2]), wait: -1}
+	q = completionClaim{resource: resource(args[1]), process: string(args[2]), wait: -1}
 	for i := 3; i < len(args); i += 2 {
 		switch {
 		case i+1 == len(args):
@@ -270,12 +270,12 @@ func parseLastClaim(args [][]byte) (q lastClaim, errReply resp.Value) {
 	return q, errReply
 }
 
-func (q *lastClaim) holds(v *View) bool {
+func (q *completionClaim) holds(v *View) bool {
 	l := v.lockOfMode(q.resource.completions(), completions)
 	return l.holders.byOwner(q.process, q.session) != nil
 }
 
-func (q *lastClaim) rejected(v *View) (resp.Value, bool) {
+func (q *completionClaim) rejected(v *View) (resp.Value, bool) {
 	if v.session(q.session) == nil {
 		return ErrNoSession, true
 	}
@@ -288,7 +288,7 @@ func (q *lastClaim) rejected(v *View) (resp.Value, bool) {
 }
 
 func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
-	q, errReply := parseLastClaim(args)
+	q, errReply := parseCompletionClaim(args)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -300,7 +300,7 @@ func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
 	switch {
 	case q.holds(&t.View):
 		c, _ = t.oldestCompletion(q.resource)
-		token = t.askAgain(q.resource, 1)
+		token = t.addRepeats(q.resource, 1)
 	case t.m.reserved.any(t.db, [][]byte{q.resource.completions()}):
 		return resp.NullArray
 	default:
@@ -310,7 +310,7 @@ func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func refWaitLastNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	q, errReply := parseLastClaim(args)
+	q, errReply := parseCompletionClaim(args)
 	if errReply.IsError() {
 		return errReply, true
 	}
@@ -348,11 +348,11 @@ func refYieldCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // addRepeats adds n to holder.repeats of the oldest completion's executor, and returns the executor's token.
-func (t *Tx) askAgain(r resource, n int64) uint64 {
+func (t *Tx) addRepeats(r resource, n int64) uint64 {
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
 	h, _ := get[hash](&t.View, key)
-	l.holders.edit(l.holders.first(), func(h *holder) { h.again += n })
+	l.holders.edit(l.holders.first(), func(h *holder) { h.repeats += n })
 	t.putLockedHash(key, h, l, "hset")
 	return l.holders.first().token
 }
@@ -367,8 +367,8 @@ func refUndoCmd(t *Tx, args [][]byte) resp.Value {
 	switch {
 	case l.holders.byToken(token) == nil:
 		return resp.Int(0)
-	case l.holders.first().again > 0:
-		t.askAgain(r, -1)
+	case l.holders.first().repeats > 0:
+		t.addRepeats(r, -1)
 		return resp.Int(1)
 	}
 	return refYieldCmd(t, args)

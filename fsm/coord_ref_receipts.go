@@ -262,7 +262,7 @@ func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
 	if window := d.varint(); window < receiptTTL {
 		t.evicted = max(t.now()-window-1, 1)
 	}
-	for d.err == nil && len(d.ahead(1)) > 0 {
+	for d.err == nil && len(d.peek(1)) > 0 {
 		t.receipts = append(t.receipts, d.receipt(t.now()))
 	}
 	if d.err != nil {

@@ -85,7 +85,7 @@ func (m *Machine) SessionCount() int { return m.sessions.len() }
 func (v *View) session(id string) *sessionState {
 	if v.tx != nil {
 		if c := v.tx.sessions.latest(id); c != nil {
-			if c.gone {
+			if c.ended {
 				return nil
 			}
 			return &c.sessionState
@@ -103,7 +103,7 @@ func (v *View) session(id string) *sessionState {
 // stagedSession is a session that a command has opened, changed or ended.
 type stagedSession struct {
 	sessionState
-	gone bool
+	ended bool
 }
 
 // stagedSessions are the changes of sessions by one command, in order.
@@ -157,14 +157,14 @@ func (t *Tx) commitSessions() {
 	m := t.m
 	for i := range t.sessions.list {
 		c := &t.sessions.list[i]
-		m.sum.session(&c.sessionState, c.gone)
-		if c.gone {
+		m.sum.session(&c.sessionState, c.ended)
+		if c.ended {
 			m.sessions.delete([]byte(c.id))
 		} else {
 			m.sessions.set(c.id, c.sessionState)
 		}
 		if m.cfg.SessionChanged != nil {
-			m.cfg.SessionChanged(Session{c.id, c.ttl}, c.gone)
+			m.cfg.SessionChanged(Session{c.id, c.ttl}, c.ended)
 		}
 	}
 }

@@ -100,7 +100,7 @@ func (t *Tx) endSession(s sessionState, reason string) {
 }
 
 func (t *Tx) removeSession(s sessionState, reason string) {
-	t.sessions.add(stagedSession{sessionState: s, gone: true})
+	t.sessions.add(stagedSession{sessionState: s, ended: true})
 	t.notify(EventSession, "ended", []byte(s.id))
 	t.addLockEvent(sessionEnded, nil, &holder{owner: s.name, session: s.id, client: s.client}, reason)
 }

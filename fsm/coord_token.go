@@ -34,7 +34,7 @@ const tokenMargin = 1 << 40
 
 // maxStartToken is the highest token that a cluster may start from, so that no single operation exhausts the
 // token space.
-const lastStart = 1 << 62
+const maxStartToken = 1 << 62
 
 // TokensSince returns an upper bound on the tokens of a cluster whose highest token was last, ago in the past.
 // It assumes fewer than a million tokens per second. Because the bound grows with time, a second restore of a
@@ -46,7 +46,7 @@ func TokensSince(last uint64, ago time.Duration) uint64 {
 // TokensAbove returns the token that a cluster starts above after a restore or import. last is the highest
 // token of the source cluster.
 func TokensAbove(last uint64) (uint64, error) {
-	if last > lastStart-tokenMargin {
+	if last > maxStartToken-tokenMargin {
 		return 0, fmt.Errorf("the fencing token %d is too high: no cluster can go on above it for long", last)
 	}
 	return last + tokenMargin, nil
@@ -69,7 +69,7 @@ func (m *Machine) token(n uint64) uint64 { return m.epoch<<tokenBits + m.counter
 
 // advanceTokens makes token the last issued token; it must not be lower than the current one. If the epoch
 // changes, entries in flight become void, and their requests are retried.
-func (m *Machine) goOnAbove(token uint64) {
+func (m *Machine) advanceTokens(token uint64) {
 	m.epoch, m.counter = token>>tokenBits, token&(1<<tokenBits-1)
 }
 
@@ -84,7 +84,7 @@ func raiseTokensCmd(t *Tx, args [][]byte) resp.Value {
 	if err != nil {
 		return errToken
 	}
-	t.outranked = token
+	t.minToken = token
 	return resp.OK
 }
 
@@ -118,7 +118,7 @@ func raiseInEpochCmd(t *Tx, args [][]byte) resp.Value {
 // The other replicas receive the result as a snapshot. It must not run concurrently with Apply.
 func (m *Machine) BeginEpoch(known uint64) {
 	next := max(known, m.LastToken())>>tokenBits + 1
-	m.goOnAbove(next << tokenBits)
+	m.advanceTokens(next << tokenBits)
 	if m.Restoring().Phase < RestorePrepared { // staged blocks may be missing
 		m.restoring = nil
 	}
@@ -131,7 +131,7 @@ func (m *Machine) BeginEpoch(known uint64) {
 		}
 		for _, key := range locks {
 			m.tx.reset(m, db)
-			m.tx.outdate([]byte(key))
+			m.tx.reissueTokens([]byte(key))
 			m.tx.commit()
 		}
 	}
@@ -151,7 +151,7 @@ func (m *Machine) BeginEpoch(known uint64) {
 // Each grant still excludes other clients until its holder must have noticed the loss: until its TTL runs out,
 // or its session would have expired without a keep-alive. A SET NX lock stays with its holder, which does not
 // use the token.
-func (t *Tx) outdate(key []byte) {
+func (t *Tx) reissueTokens(key []byte) {
 	e := t.find(key)
 	switch {
 	case e == nil: // it has expired

@@ -179,7 +179,7 @@ func DecodeEntry(b []byte) (*Entry, error) {
 		Epoch: d.uvarint(), Term: d.uvarint(), Stamp: d.varint(), Wall: d.varint(),
 		CheckIndex: d.uvarint(), CheckDigest: d.uint64(),
 	}
-	e.Requests = several(&d, minRequest, (*decoder).request)
+	e.Requests = decodeSlice(&d, minRequest, (*decoder).request)
 	if d.err == nil && len(d.b) > 0 {
 		d.fail("%d bytes too many", len(d.b))
 	}
@@ -273,7 +273,7 @@ const (
 
 // maxPrealloc limits the elements allocated up front for a decoded count. Longer slices grow as elements are
 // decoded, so a corrupt count cannot cause a huge allocation.
-const maxAhead = 1024
+const maxPrealloc = 1024
 
 // count reads the number of elements that follow. least is the minimum size of an element in bytes.
 func (d *decoder) count(least int) int {
@@ -286,12 +286,12 @@ func (d *decoder) count(least int) int {
 }
 
 // decodeSlice reads a count and that many elements. It returns nil if the count is 0.
-func several[T any](d *decoder, least int, read func(*decoder, *T)) []T {
+func decodeSlice[T any](d *decoder, least int, read func(*decoder, *T)) []T {
 	n := d.count(least)
 	if n == 0 {
 		return nil
 	}
-	all := make([]T, min(n, maxAhead))
+	all := make([]T, min(n, maxPrealloc))
 	for i := 0; i < n && d.err == nil; i++ {
 		if i == len(all) {
 			all = append(all, *new(T))
@@ -327,7 +327,7 @@ func (d *decoder) request(r *Request) {
 	case Chunk:
 		d.chunk(&r.chunk)
 	case Run, Exec, Effects, Wait, FromLeader:
-		r.Reads = several(d, minReadVersion, (*decoder).readVersion)
+		r.Reads = decodeSlice(d, minReadVersion, (*decoder).readVersion)
 		r.Calls = d.calls()
 	default:
 		d.fail("request of unknown kind %d", r.Kind)
@@ -335,9 +335,9 @@ func (d *decoder) request(r *Request) {
 	switch r.Kind {
 	case Effects:
 		r.StateVersion = d.uvarint()
-		r.Replies = several(d, minReply, (*decoder).reply)
+		r.Replies = decodeSlice(d, minReply, (*decoder).reply)
 	case Wait:
-		r.Done = several(d, minNumber, (*decoder).number)
+		r.Done = decodeSlice(d, minNumber, (*decoder).number)
 		if d.err == nil && len(r.Calls) != 1 {
 			d.fail("a Wait request has %d calls instead of one", len(r.Calls))
 		}
@@ -359,7 +359,7 @@ func (d *decoder) readVersion(r *command.KeyVersion) {
 	*r = command.KeyVersion{DB: d.db(), Key: d.bytes(), Version: d.uvarint()}
 }
 
-func (d *decoder) calls() []command.Call { return several(d, minCall, (*decoder).call) }
+func (d *decoder) calls() []command.Call { return decodeSlice(d, minCall, (*decoder).call) }
 
 func (d *decoder) call(c *command.Call) {
 	db := d.uvarint()
@@ -372,8 +372,8 @@ func (d *decoder) call(c *command.Call) {
 // strings reads the arguments of a call. Short argument lists are carved from a shared slab.
 func (d *decoder) strings() [][]byte {
 	n := d.count(minString)
-	if n > maxAhead {
-		args := make([][]byte, 0, maxAhead)
+	if n > maxPrealloc {
+		args := make([][]byte, 0, maxPrealloc)
 		for len(args) < n && d.err == nil {
 			args = append(args, d.bytes())
 		}

@@ -156,7 +156,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		return nil, d.err
 	}
 	m.recent[m.index%recentDigests] = checkpoint{m.index, m.sum.sum}
-	m.shared = m.version // collections may be shared with the earlier machine
+	m.sharedVersion = m.version // collections may be shared with the earlier machine
 	return m, nil
 }
 
@@ -179,7 +179,7 @@ func (e *encoder) header(m *Machine) {
 	e.byte(m.snapshotVersion())
 	e.string(m.cfg.Group)
 	// The seed is secret, so write only its hash, which lets the reader verify that it has the same seed.
-	e.uint64(seedMark(m.cfg.Seed))
+	e.uint64(seedHash(m.cfg.Seed))
 	for _, n := range []uint64{m.index, m.term, m.epoch, m.counter, m.version, m.sum.sum} {
 		e.uint64(n)
 	}
@@ -188,8 +188,8 @@ func (e *encoder) header(m *Machine) {
 	}
 }
 
-// seedMark returns a hash of the seeds.
-func seedMark(seed [2]uint64) uint64 { return hasher{seed[0], seed[1]}.sum([]byte(snapshotMagic)) }
+// seedHash returns a hash of the seeds.
+func seedHash(seed [2]uint64) uint64 { return hasher{seed[0], seed[1]}.sum([]byte(snapshotMagic)) }
 
 func (e *encoder) deletions(g *deletions) {
 	for _, numbers := range [][]uint64{g.byDatabase[:], g.byHash[:]} {
@@ -264,7 +264,7 @@ func (d *snapshotReader) header(m *Machine) (version byte) {
 	if name := d.string(); d.err == nil && name != m.cfg.Group {
 		d.failf("it belongs to group %q, not to %q", name, m.cfg.Group)
 	}
-	if mark := d.uint64(); d.err == nil && mark != seedMark(m.cfg.Seed) {
+	if mark := d.uint64(); d.err == nil && mark != seedHash(m.cfg.Seed) {
 		d.failf("it belongs to another cluster")
 	}
 	for _, p := range []*uint64{&m.index, &m.term, &m.epoch, &m.counter, &m.version, &m.sum.sum} {
@@ -393,7 +393,7 @@ func (d *snapshotReader) unchanged(db int) *item[record] {
 	if d.earlier == nil {
 		return nil
 	}
-	head := d.ahead(1 + binary.MaxVarintLen64) // the kind byte and the key length
+	head := d.peek(1 + binary.MaxVarintLen64) // the kind byte and the key length
 	if len(head) == 0 {
 		return nil
 	}
@@ -402,7 +402,7 @@ func (d *snapshotReader) unchanged(db int) *item[record] {
 		return nil
 	}
 	name, end := 1+used, 1+used+int(length)
-	b := d.ahead(end)
+	b := d.peek(end)
 	if len(b) < end {
 		return nil
 	}
@@ -412,7 +412,7 @@ func (d *snapshotReader) unchanged(db int) *item[record] {
 	}
 	d.was.buf = d.was.buf[:0]
 	d.was.record(old.key, &old.val)
-	if n := len(d.was.buf); n > snapshotBuffer || !bytes.Equal(d.ahead(n), d.was.buf) {
+	if n := len(d.was.buf); n > snapshotBuffer || !bytes.Equal(d.peek(n), d.was.buf) {
 		return nil
 	}
 	d.pos += len(d.was.buf)

@@ -113,7 +113,7 @@ func (d *snapshotReader) failf(format string, args ...any) {
 
 // peek returns the next n bytes, at most [snapshotBuffer], without consuming them. It returns fewer only at EOF
 // or after an error.
-func (d *snapshotReader) ahead(n int) []byte {
+func (d *snapshotReader) peek(n int) []byte {
 	if len(d.buf)-d.pos < n && d.err == nil {
 		d.sum()
 		got, err := io.ReadAtLeast(d.r, d.buf[len(d.buf):cap(d.buf)], n-len(d.buf))
@@ -135,7 +135,7 @@ func (d *snapshotReader) sum() {
 // take consumes and returns exactly n bytes, at most [snapshotBuffer], or nil. They are valid until
 // the next call.
 func (d *snapshotReader) take(n int) []byte {
-	b := d.ahead(n)
+	b := d.peek(n)
 	if d.err != nil {
 		return nil
 	}
@@ -162,13 +162,13 @@ func (d *snapshotReader) uint64() uint64 {
 }
 
 func (d *snapshotReader) uvarint() uint64 {
-	n, used := binary.Uvarint(d.ahead(binary.MaxVarintLen64))
+	n, used := binary.Uvarint(d.peek(binary.MaxVarintLen64))
 	d.number(used)
 	return n
 }
 
 func (d *snapshotReader) varint() int64 {
-	n, used := binary.Varint(d.ahead(binary.MaxVarintLen64))
+	n, used := binary.Varint(d.peek(binary.MaxVarintLen64))
 	d.number(used)
 	return n
 }
@@ -236,7 +236,7 @@ func (d *snapshotReader) trailer() {
 	if got := d.uint64(); d.err == nil && got != sum {
 		d.failf("its checksum is wrong")
 	}
-	if rest := d.ahead(1); d.err == nil && len(rest) > 0 {
+	if rest := d.peek(1); d.err == nil && len(rest) > 0 {
 		d.failf("it has bytes after its end")
 	}
 }

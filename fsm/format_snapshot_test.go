@@ -97,8 +97,8 @@ func script(rnd *rand.Rand, entries int) [][]byte {
 	return log
 }
 
-// drawForms are commands with random replies.
-var drawForms = []string{
+// randomForms are commands with random replies.
+var randomForms = []string{
 	"SPOP key", "SPOP key count", "SRANDMEMBER key count", "HRANDFIELD key count", "ZRANDMEMBER key count", "RANDOMKEY",
 	"SET key value PX ttl", "SET key value EX 1", "PEXPIRE key 500", "FLUSHDB", "TIME",
 }
@@ -110,9 +110,9 @@ func randomCall(rnd chooser) command.Call {
 	for {
 		all := forms
 		if rnd.IntN(8) == 0 {
-			all = drawForms
+			all = randomForms
 		}
-		c := callOf(rnd.IntN(3), draws(rnd, all[rnd.IntN(len(all))])...)
+		c := callOf(rnd.IntN(3), randomArgs(rnd, all[rnd.IntN(len(all))])...)
 		if testTable.Lookup(c.Args) != nil {
 			return c
 		}
@@ -267,9 +267,9 @@ func (w *failingWriter) Write(b []byte) (int, error) {
 
 func TestWriteToReportsTheWritersError(t *testing.T) {
 	s := filled(t, 10_000).m.Snapshot()
-	for _, room := range []int{0, snapshotBuffer, 3 * snapshotBuffer} {
-		if _, err := s.WriteTo(&failingWriter{room}); !errors.Is(err, errDisk) {
-			t.Errorf("room for %d bytes: error %v, want %v", room, err, errDisk)
+	for _, capacity := range []int{0, snapshotBuffer, 3 * snapshotBuffer} {
+		if _, err := s.WriteTo(&failingWriter{capacity}); !errors.Is(err, errDisk) {
+			t.Errorf("room for %d bytes: error %v, want %v", capacity, err, errDisk)
 		}
 	}
 }

@@ -78,7 +78,7 @@ func (r *rig) call(c command.Call) resp.Value {
 		return r.unknown(c)
 	case !cmd.ArityOK(len(c.Args)):
 		return resp.ErrArity(cmd.Name)
-	case cmd.Read != nil && r.checked && !drawn[cmd.Name]:
+	case cmd.Read != nil && r.checked && !nondeterministic[cmd.Name]:
 		reply := r.m.Read(c)
 		if logged := r.run(c)[0]; !equal(logged, reply) {
 			r.t.Fatalf("%s: read beside the log %v, in the log %v", printable(c.Args), reply, logged)
@@ -110,7 +110,7 @@ func (r *rig) unknown(c command.Call) resp.Value {
 
 // nondeterministic lists the commands whose logged replies may differ from those of Read and NoOp, because they
 // are random or depend on unreplicated state.
-var drawn = map[string]bool{"object|encoding": true, "randomkey": true, "srandmember": true, "hrandfield": true, "zrandmember": true}
+var nondeterministic = map[string]bool{"object|encoding": true, "randomkey": true, "srandmember": true, "hrandfield": true, "zrandmember": true}
 
 func equal(a, b resp.Value) bool {
 	return string(a.AppendBinary(nil)) == string(b.AppendBinary(nil))

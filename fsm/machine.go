@@ -111,16 +111,16 @@ type Machine struct {
 	atomic        bool    // a transaction or the effects of a script are being applied: see [Machine.run]
 	forked        bool    // this is a copy of a replica's state
 
-	speculative  bool         // this is a clone, whose writes are not part of the log
-	cloning      sync.Mutex   // held by clone, because copying a tree also writes to the original
-	recent       []checkpoint // the latest digests, at index modulo recentDigests
-	eventClasses EventClass   // classes of keyspace events that this entry collects
-	events       []Event      // of the last entry
-	scripted     bool         // on a fork: the current call comes from a script
-	reserved     reservedKeys // keys for which queued calls in this entry could not be served yet
-	tx           Tx
-	room         room   // spare capacity of the strings that this entry has appended to
-	shared       uint64 // version up to which collections may share tree nodes with others: see [collection]
+	speculative   bool         // this is a clone, whose writes are not part of the log
+	cloning       sync.Mutex   // held by clone, because copying a tree also writes to the original
+	recent        []checkpoint // the latest digests, at index modulo recentDigests
+	eventClasses  EventClass   // classes of keyspace events that this entry collects
+	events        []Event      // of the last entry
+	scripted      bool         // on a fork: the current call comes from a script
+	reserved      reservedKeys // keys for which queued calls in this entry could not be served yet
+	tx            Tx
+	appendBuffers appendBuffers // spare capacity of the strings that this entry has appended to
+	sharedVersion uint64        // version up to which collections may share tree nodes with others: see [collection]
 
 	expiredKeys int64 // number of expired keys, for INFO
 }
@@ -154,7 +154,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 		m.partialRequests = nil
 	}
 	m.beginEvents()
-	m.reserved, m.applyingIndex, m.shared, m.released, m.intents = nil, index, m.version, 0, nil
+	m.reserved, m.applyingIndex, m.sharedVersion, m.released, m.intents = nil, index, m.version, 0, nil
 	a := applying{Machine: m, outcomes: make([]Outcome, len(e.Requests))}
 	if e.Term != term || e.Epoch != m.epoch {
 		// The term or epoch changed between proposal and commit, so the entry's timestamp and key versions are
@@ -175,7 +175,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 		}
 		m.expireIdleProposers()
 	}
-	m.index, m.term, m.room = index, term, nil
+	m.index, m.term, m.appendBuffers = index, term, nil
 	m.sum.end()
 	m.recent[index%recentDigests] = checkpoint{index, m.sum.sum}
 	return a.outcomes, nil

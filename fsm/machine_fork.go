@@ -48,29 +48,29 @@ func (m *Machine) try(c command.Call, scripted bool) resp.Value {
 }
 
 // longReadElements is the number of elements that a read may visit while it blocks Apply.
-const many = 1000
+const longReadElements = 1000
 
 // Reader returns, in O(1), the machine on which to run the given reads. If they may take long, it returns a
 // clone and true, and the caller can let Apply continue while it reads.
-func (m *Machine) Reader(calls []command.Call) (from *Machine, apart bool) {
+func (m *Machine) Reader(calls []command.Call) (from *Machine, cloned bool) {
 	for i := range calls {
-		if m.readsMany(&calls[i]) {
+		if m.isLongRead(&calls[i]) {
 			return m.clone(), true
 		}
 	}
 	return m, false
 }
 
-func (m *Machine) readsMany(c *command.Call) bool {
+func (m *Machine) isLongRead(c *command.Call) bool {
 	switch {
-	case len(c.Args) > many:
+	case len(c.Args) > longReadElements:
 		return true
 	case c.Spec.Has(command.Fast):
 		return false
 	case c.Spec.Name == sessionOwns:
-		return len(c.Args) > 1 && m.SessionKeys(string(c.Args[1]), many+1, nil) > many
+		return len(c.Args) > 1 && m.SessionKeys(string(c.Args[1]), longReadElements+1, nil) > longReadElements
 	case c.Spec.Has(command.EveryKey), c.Spec.Has(command.NeedsEveryKey):
-		return m.ks[c.DB].keys.len() > many
+		return m.ks[c.DB].keys.len() > longReadElements
 	}
 	n, v := 0, View{m: m, db: c.DB}
 	var buf [8][]byte
@@ -82,7 +82,7 @@ func (m *Machine) readsMany(c *command.Call) bool {
 			n += e.lock().holders.len()
 		}
 	}
-	return n > many
+	return n > longReadElements
 }
 
 // clone returns an O(1) copy of the state without its proposers. It is safe for concurrent use.
@@ -90,11 +90,11 @@ func (m *Machine) clone() *Machine {
 	m.cloning.Lock()
 	defer m.cloning.Unlock()
 	deletions := *m.deletions
-	m.shared = m.version
+	m.sharedVersion = m.version
 	return &Machine{
 		cfg: m.cfg, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), journal: newJournal(m.journal.last), audits: m.audits,
 		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew,
 		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, migration: m.migration, restoring: m.restoring,
-		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), shared: m.shared, forked: true,
+		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), sharedVersion: m.sharedVersion, forked: true,
 	}
 }

@@ -124,21 +124,21 @@ func TestLongReadsHoldNobodyUp(t *testing.T) {
 	}
 	check := func(want bool, calls ...command.Call) {
 		for _, c := range calls {
-			from, apart := r.m.Reader([]command.Call{commands.Call("GET", "h"), c})
+			from, cloned := r.m.Reader([]command.Call{commands.Call("GET", "h"), c})
 			before := fmt.Sprint(from.Read(c))
-			if apart {
+			if cloned {
 				r.do("SET", "another", "x")
 				r.do("HSET", "h", "another", "x")
 				r.do("RPUSH", "l", "another")
 			}
-			if after := fmt.Sprint(from.Read(c)); apart != want || after != before {
-				t.Errorf("%s: apart is %t, and later the reply is another: %t", c.Args, apart, after != before)
+			if after := fmt.Sprint(from.Read(c)); cloned != want || after != before {
+				t.Errorf("%s: apart is %t, and later the reply is another: %t", c.Args, cloned, after != before)
 			}
 		}
 	}
 	fill(5)
 	check(false, commands.Call("KEYS", "*"), commands.Call("HGETALL", "h"))
-	fill(many)
+	fill(longReadElements)
 	check(true, commands.Call("KEYS", "*"), commands.Call("HGETALL", "h"), commands.Call("LRANGE", "l", "0", "-1"), commands.Call("SCAN", "0", "COUNT", "9999"))
 	check(false, commands.Call("GET", "key1"), commands.Call("HGET", "h", "1"), commands.Call("LLEN", "l"))
 }

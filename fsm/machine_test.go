@@ -384,9 +384,9 @@ func TestArgumentsAreNotKept(t *testing.T) {
 // Calls after the read that exceeds the reply limit, including writes, must not be executed.
 func TestRequestStopsWhereReadsDoNotFit(t *testing.T) {
 	r := newRig(t)
-	r.do("SET", "big", strings.Repeat("v", readRoom/2))
+	r.do("SET", "big", strings.Repeat("v", maxReadReplyBytes/2))
 	replies := r.run(callOf(0, "INCR", "n"), callOf(0, "GET", "big"), callOf(0, "GET", "big"), callOf(0, "INCR", "n"))
-	if replies[0].Int != 1 || len(replies[1].Str) != readRoom/2 || replies[2].Kind != resp.None || replies[3].Kind != resp.None {
+	if replies[0].Int != 1 || len(replies[1].Str) != maxReadReplyBytes/2 || replies[2].Kind != resp.None || replies[3].Kind != resp.None {
 		t.Fatalf("kinds %d %d %d %d", replies[0].Kind, replies[1].Kind, replies[2].Kind, replies[3].Kind)
 	}
 	wantReply(t, r.do("GET", "n"), resp.Str("1"))

@@ -84,7 +84,7 @@ func (c *Changes) Return(list []Change) {
 }
 
 // maxDoneBatch limits the changes that one call of Done removes, because holding the mutex blocks Apply.
-const doneAtOnce = 4096
+const maxDoneBatch = 4096
 
 // Done discards the changes up to version, which another node has already copied to the target. They are also
 // ignored if the machine applies their entries later, as after a restart. If more is true, call Done again to
@@ -95,7 +95,7 @@ func (c *Changes) Done(version uint64) (more bool) {
 	c.copied = max(c.copied, version)
 	n := 0
 	for k := c.oldest(); k != nil && k.Version <= version; k = c.oldest() {
-		if n++; n > doneAtOnce {
+		if n++; n > maxDoneBatch {
 			c.missing = max(c.missing, k.Version-1)
 			return true
 		}

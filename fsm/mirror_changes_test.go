@@ -277,16 +277,16 @@ func TestChangesAreListedOnceInTheOrderOfTheLast(t *testing.T) {
 // One call of Done must remove a bounded number of changes, because it blocks Apply.
 func TestManyChangesAreForgottenBitByBit(t *testing.T) {
 	r := newRig(t)
-	c := NewChanges(func(int, string) bool { return true }, 3*doneAtOnce)
+	c := NewChanges(func(int, string) bool { return true }, 3*maxDoneBatch)
 	r.m.cfg.Changes = c
-	for i := range 2*doneAtOnce + 1 {
+	for i := range 2*maxDoneBatch + 1 {
 		r.do("SET", fmt.Sprint(i), "1")
 	}
 	for _, want := range []struct {
 		more  bool
 		left  int
 		since uint64
-	}{{true, doneAtOnce + 1, doneAtOnce}, {true, 1, 2 * doneAtOnce}, {false, 0, 2*doneAtOnce + 1}} {
+	}{{true, maxDoneBatch + 1, maxDoneBatch}, {true, 1, 2 * maxDoneBatch}, {false, 0, 2*maxDoneBatch + 1}} {
 		if more := c.Done(r.m.StateVersion()); more != want.more || c.Len() != want.left || c.Since() != want.since {
 			t.Errorf("more %v, %d left since %d, not %+v", more, c.Len(), c.Since(), want)
 		}

@@ -75,7 +75,7 @@ type patch struct {
 }
 
 // addCommand adds a complete command, unlike add, which batches elements.
-func (p *patch) alone(command ...any) {
+func (p *patch) addCommand(command ...any) {
 	p.flush()
 	p.yield(command)
 }
@@ -103,7 +103,7 @@ func difference[V comparable](p *patch, was, now *dict[V], remove string, set fu
 		}
 	}
 	a, b := was.tree.Iter(), now.tree.Iter()
-	for _, in := range differingSpans(&was.tree.Map, &now.tree.Map) {
+	for _, in := range diffSpans(&was.tree.Map, &now.tree.Map) {
 		old, more := a.Seek(in.from) && a.Key() <= in.to, b.Seek(in.from) && b.Key() <= in.to
 		for (old || more) && p.left >= 0 {
 			at, with := !more || old && a.Key() <= b.Key(), !old || more && b.Key() <= a.Key()
@@ -141,15 +141,15 @@ func (p *patch) list(was, now list) {
 		return
 	}
 	if int(to-from) < was.len() {
-		p.alone("LTRIM", p.key, strconv.FormatInt(from-was.head, 10), strconv.FormatInt(to-was.head-1, 10))
+		p.addCommand("LTRIM", p.key, strconv.FormatInt(from-was.head, 10), strconv.FormatInt(to-was.head-1, 10))
 	}
 	a, b := was.tree.Iter(), now.tree.Iter()
-	for _, in := range differingSpans(&was.tree.Map, &now.tree.Map) {
+	for _, in := range diffSpans(&was.tree.Map, &now.tree.Map) {
 		at := max(in.from, from)
 		for more := at < to && a.Seek(at) && b.Seek(at); more && at < min(in.to+1, to) && p.left >= 0; at++ {
 			if a.Value() != b.Value() {
 				p.left -= 1 + now.len()/buildElements // LSET walks through the list to find the element
-				p.alone("LSET", p.key, strconv.FormatInt(at-from, 10), b.Value())
+				p.addCommand("LSET", p.key, strconv.FormatInt(at-from, 10), b.Value())
 			}
 			more = a.Next() && b.Next()
 		}
@@ -184,7 +184,7 @@ func (p *patch) text(was, now string) {
 		return
 	}
 	for ; from < to; from += buildString {
-		p.alone("SETRANGE", p.key, strconv.Itoa(from), now[from:min(from+buildString, to)])
+		p.addCommand("SETRANGE", p.key, strconv.Itoa(from), now[from:min(from+buildString, to)])
 	}
 }
 
@@ -196,7 +196,7 @@ type span[K int64 | uint64] struct{ from, to K }
 // It skips nodes that the trees share. A modified value shares almost all nodes with its old version, whereas
 // comparing 100,000 elements one by one takes milliseconds. Package btree does not expose its nodes, so
 // diffSpans reads their private fields by reflection.
-func differingSpans[K int64 | uint64, V any](a, b *btree.Map[K, V]) []span[K] {
+func diffSpans[K int64 | uint64, V any](a, b *btree.Map[K, V]) []span[K] {
 	first, _, _ := a.Min()
 	last, _, _ := a.Max()
 	other, _, some := b.Min()
@@ -205,7 +205,7 @@ func differingSpans[K int64 | uint64, V any](a, b *btree.Map[K, V]) []span[K] {
 		return []span[K]{{min(first, other), max(last, end)}}
 	}
 	var c comparison[K]
-	c.nodes(reflect.ValueOf(a).Elem().FieldByName("root"), reflect.ValueOf(b).Elem().FieldByName("root"), span[K]{min(first, other), max(last, end)})
+	c.compareNodes(reflect.ValueOf(a).Elem().FieldByName("root"), reflect.ValueOf(b).Elem().FieldByName("root"), span[K]{min(first, other), max(last, end)})
 	return c.spans
 }
 
@@ -213,25 +213,25 @@ func differingSpans[K int64 | uint64, V any](a, b *btree.Map[K, V]) []span[K] {
 type comparison[K int64 | uint64] struct{ spans []span[K] }
 
 // compareNodes compares two pointers to tree nodes that both cover the span in.
-func (c *comparison[K]) nodes(a, b reflect.Value, in span[K]) {
+func (c *comparison[K]) compareNodes(a, b reflect.Value, in span[K]) {
 	if a.Pointer() == b.Pointer() {
 		return
 	}
 	x, y := a.Elem().FieldByName("items"), b.Elem().FieldByName("items")
-	under, besides := a.Elem().FieldByName("children"), b.Elem().FieldByName("children")
-	if under.IsNil() || besides.IsNil() || !sameKeys(x, y) {
+	under, otherChildren := a.Elem().FieldByName("children"), b.Elem().FieldByName("children")
+	if under.IsNil() || otherChildren.IsNil() || !sameKeys(x, y) {
 		c.spans = append(c.spans, in)
 		return
 	}
 	for i := range x.Len() {
 		key := keyOf[K](x.Index(i))
-		c.nodes(under.Elem().Index(i), besides.Elem().Index(i), span[K]{in.from, key - 1})
+		c.compareNodes(under.Elem().Index(i), otherChildren.Elem().Index(i), span[K]{in.from, key - 1})
 		if !x.Index(i).FieldByName("value").Equal(y.Index(i).FieldByName("value")) {
 			c.spans = append(c.spans, span[K]{key, key})
 		}
 		in.from = key + 1
 	}
-	c.nodes(under.Elem().Index(x.Len()), besides.Elem().Index(x.Len()), in)
+	c.compareNodes(under.Elem().Index(x.Len()), otherChildren.Elem().Index(x.Len()), in)
 }
 
 func sameKeys(x, y reflect.Value) bool {

@@ -26,14 +26,14 @@ func (p *patch) stream(was, now stream) {
 	}
 	if create && len(added) == 0 {
 		id, _ := streamID{}.next()
-		p.alone("XADD", p.key, "MAXLEN", "0", id.String(), "x", "") // creates an empty stream
+		p.addCommand("XADD", p.key, "MAXLEN", "0", id.String(), "x", "") // creates an empty stream
 	}
 	if first := now.first(); len(gone) > 0 && (now.n == 0 || gone[0].before(first)) {
 		if now.n == 0 {
-			p.alone("XTRIM", p.key, "MAXLEN", "0")
+			p.addCommand("XTRIM", p.key, "MAXLEN", "0")
 			gone = nil
 		} else {
-			p.alone("XTRIM", p.key, "MINID", first.String())
+			p.addCommand("XTRIM", p.key, "MINID", first.String())
 			gone = slices.DeleteFunc(gone, func(id streamID) bool { return id.before(first) })
 		}
 		p.left--
@@ -50,7 +50,7 @@ func (p *patch) stream(was, now stream) {
 		if p.left--; p.left < 0 || p.stopped {
 			return
 		}
-		p.alone(command...)
+		p.addCommand(command...)
 	}
 	p.streamState(now)
 	p.streamGroups(was, now)
@@ -64,10 +64,10 @@ func (p *patch) streamState(now stream) {
 		if now.last.before(now.maxDeleted) {
 			last = deleted // Redis rejects a last id below MAXDELETEDID, so set the two in separate commands
 		}
-		p.alone("XSETID", p.key, last, "ENTRIESADDED", strconv.FormatUint(now.added, 10), "MAXDELETEDID", deleted)
+		p.addCommand("XSETID", p.key, last, "ENTRIESADDED", strconv.FormatUint(now.added, 10), "MAXDELETEDID", deleted)
 	}
 	if now.maxDeleted == (streamID{}) || last != now.last.String() {
-		p.alone("XSETID", p.key, now.last.String(), "ENTRIESADDED", strconv.FormatUint(now.added, 10))
+		p.addCommand("XSETID", p.key, now.last.String(), "ENTRIESADDED", strconv.FormatUint(now.added, 10))
 	}
 }
 
@@ -144,7 +144,7 @@ func (p *patch) streamGroups(was, now stream) {
 	})
 	for g := range was.groups.Scan {
 		if now.group(g.name) == nil {
-			p.alone("XGROUP", "DESTROY", p.key, g.name)
+			p.addCommand("XGROUP", "DESTROY", p.key, g.name)
 		}
 	}
 }
@@ -153,14 +153,14 @@ func (p *patch) streamGroups(was, now stream) {
 func (p *patch) streamGroup(s stream, was, now *streamGroup) {
 	read := strconv.FormatInt(now.read, 10)
 	if was == nil {
-		p.alone("XGROUP", "CREATE", p.key, now.name, now.last.String(), "ENTRIESREAD", read)
+		p.addCommand("XGROUP", "CREATE", p.key, now.name, now.last.String(), "ENTRIESREAD", read)
 		was = newStreamGroup(now.name, now.last, now.read)
 	} else if was.last != now.last || was.read != now.read {
-		p.alone("XGROUP", "SETID", p.key, now.name, now.last.String(), "ENTRIESREAD", read)
+		p.addCommand("XGROUP", "SETID", p.key, now.name, now.last.String(), "ENTRIESREAD", read)
 	}
 	now.consumers.Scan(func(c *streamConsumer) bool {
 		if was.consumer(c.name) == nil {
-			p.alone("XGROUP", "CREATECONSUMER", p.key, now.name, c.name)
+			p.addCommand("XGROUP", "CREATECONSUMER", p.key, now.name, c.name)
 			p.left--
 		}
 		return p.left >= 0
@@ -169,7 +169,7 @@ func (p *patch) streamGroup(s stream, was, now *streamGroup) {
 	var claim []any
 	send := func() {
 		if claim != nil {
-			p.alone(append(claim, "TIME", strconv.FormatInt(last.at, 10), "RETRYCOUNT", strconv.FormatInt(last.count, 10), "FORCE", "JUSTID")...)
+			p.addCommand(append(claim, "TIME", strconv.FormatInt(last.at, 10), "RETRYCOUNT", strconv.FormatInt(last.count, 10), "FORCE", "JUSTID")...)
 		}
 		claim = nil
 	}
@@ -190,14 +190,14 @@ func (p *patch) streamGroup(s stream, was, now *streamGroup) {
 	send()
 	was.pending.Scan(func(e pendingEntry) bool {
 		if _, still := now.pending.Get(e); !still {
-			p.alone("XACK", p.key, now.name, e.id.String())
+			p.addCommand("XACK", p.key, now.name, e.id.String())
 			p.left--
 		}
 		return p.left >= 0
 	})
 	for c := range was.consumers.Scan {
 		if now.consumer(c.name) == nil {
-			p.alone("XGROUP", "DELCONSUMER", p.key, now.name, c.name)
+			p.addCommand("XGROUP", "DELCONSUMER", p.key, now.name, c.name)
 		}
 	}
 }

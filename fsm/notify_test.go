@@ -124,7 +124,7 @@ func TestRandomCommandsTellTheEventsOfRedis(t *testing.T) {
 			redis.do(t, "FLUSHALL")
 			r.do("FLUSHALL")
 		}
-		args := draws(rnd, forms[rnd.IntN(len(forms))])
+		args := randomArgs(rnd, forms[rnd.IntN(len(forms))])
 		reply, want := redis.do(t, args...)
 		before := r.m.StateVersion()
 		got := r.events(args...)

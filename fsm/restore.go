@@ -71,11 +71,11 @@ const (
 // finished or aborted.
 var restoreCommands = group("server",
 	write(RestoreBegin, 4, 0, restoreBeginCmd, "id number prefix", "Begins a restore in place, in place of one with a lower number.").flags(command.Internal),
-	write(RestoreStage, 4, 0, withRestore(restoreStageCmd), "id block items", "Stages the items of a block, unless a block with this number or a higher one is staged. Number 0 is always staged.").
+	write(RestoreStage, 4, 0, restoreStepCmd(restoreStageCmd), "id block items", "Stages the items of a block, unless a block with this number or a higher one is staged. Number 0 is always staged.").
 		flags(command.Internal|command.DenyOOM),
-	write(RestoreFence, 2, 0, withRestore(restoreTo(RestoreFenced)), "id", "Rejects calls on the keys that the restore replaces.").flags(command.Internal),
-	write(RestorePrepare, 2, 0, withRestore(restoreTo(RestorePrepared)), "id", "Says that all items are staged.").flags(command.Internal),
-	write(RestoreApply, 2, 0, withRestore(restoreApplyCmd), "id", "Replaces some keys. Replies 1 if more are left.").flags(command.Internal),
+	write(RestoreFence, 2, 0, restoreStepCmd(restoreTo(RestoreFenced)), "id", "Rejects calls on the keys that the restore replaces.").flags(command.Internal),
+	write(RestorePrepare, 2, 0, restoreStepCmd(restoreTo(RestorePrepared)), "id", "Says that all items are staged.").flags(command.Internal),
+	write(RestoreApply, 2, 0, restoreStepCmd(restoreApplyCmd), "id", "Replaces some keys. Replies 1 if more are left.").flags(command.Internal),
 	write(RestoreAbort, 2, 0, restoreAbortCmd, "id", "Drops what is staged, unless a key has been replaced.").flags(command.Internal),
 	read(RestoreID, 1, 0, restoreIDCmd, "", "The id of the restore in place, empty if there is none.").flags(command.Internal),
 	read(RestoreCompare, 3, 0, restoreCompareCmd, "prefix cursor", "Counts some of the keys that a restore in place would delete, and names the held ones.").flags(command.Internal),
@@ -106,7 +106,7 @@ func restoreBeginCmd(t *Tx, args [][]byte) resp.Value {
 
 // restoreStepCmd wraps f as a command that updates the restore named by its first argument. f gets a copy of
 // the restore state, which is stored unless f fails.
-func withRestore(f func(t *Tx, s *stagedRestore, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
+func restoreStepCmd(f func(t *Tx, s *stagedRestore, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
 	return func(t *Tx, args [][]byte) resp.Value {
 		if t.m.restoring == nil || t.m.restoring.ID != string(args[1]) {
 			return ErrRestoreEnded

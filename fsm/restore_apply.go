@@ -37,7 +37,7 @@ func (m *Machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) 
 
 // restoreKeeps reports whether an in-place restore leaves a key untouched, because it is held, or belongs to a
 // resource that sessions reference. e is the key's record, or nil.
-func (v *View) keeps(db int, key string, e *record) bool {
+func (v *View) restoreKeeps(db int, key string, e *record) bool {
 	if e != nil && e.held() {
 		return true
 	}
@@ -67,7 +67,7 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 		switch covered := RestoreCovers(prefix, key); {
 		case e.held() && (covered || nodelist): // a node list is reported regardless, because its payload key may match the prefix
 			held = append(held, key)
-		case covered && !v.keeps(db, key, e):
+		case covered && !v.restoreKeeps(db, key, e):
 			deleted, bytes = deleted+1, bytes+e.bytes(key)
 		}
 	})
@@ -90,7 +90,7 @@ func restoreApplyCmd(t *Tx, s *stagedRestore, _ [][]byte) resp.Value {
 	switch {
 	case s.deleted.db < Databases:
 		s.deleted = t.m.scanKeys(s.deleted, func(db int, key string, e *record) {
-			if t.db = db; RestoreCovers(s.Prefix, key) && !t.keeps(db, key, e) {
+			if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {
 				t.delete([]byte(key))
 			}
 		})
@@ -136,7 +136,7 @@ func (s *stagedRestore) stores(db int, key string) bool {
 // restoreKey restores one key, and reports whether it stored the key's value. Grants are not restored, because
 // their holders have since released or lost them.
 func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
-	if t.keeps(i.db, i.key, t.find([]byte(i.key))) {
+	if t.restoreKeeps(i.db, i.key, t.find([]byte(i.key))) {
 		return false
 	}
 	r, nodelist := resourceOfNodelist(i.key)

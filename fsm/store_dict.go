@@ -77,7 +77,7 @@ func (d *dict[V]) edit(take bool) *dict[V] {
 }
 
 // finishEdit commits or rolls back an edit: see [treeMap.finishEdit].
-func (d *dict[V]) settle(keep bool) { d.tree.settle(keep, nil) }
+func (d *dict[V]) finishEdit(keep bool) { d.tree.finishEdit(keep, nil) }
 
 // get returns the item of a key, or nil.
 func (d *dict[V]) get(key []byte) *item[V] {

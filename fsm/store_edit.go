@@ -45,7 +45,7 @@ func (tr *treeMap[K, V]) edit(take bool) treeMap[K, V] {
 
 // finishEdit ends an in-place edit. If keep is false, it rolls the changes back, newest first, calls undone
 // (which may be nil) for each, and returns the nodes to the original.
-func (tr *treeMap[K, V]) settle(keep bool, undone func(from, to V)) {
+func (tr *treeMap[K, V]) finishEdit(keep bool, undone func(from, to V)) {
 	u := tr.undo
 	if tr.undo = nil; u == nil || keep {
 		return
@@ -120,15 +120,15 @@ func (tr *treeMap[K, V]) PopMax() (key K, old V, found bool) {
 type collection interface {
 	object
 	// finishEdit ends an edit. If keep is false, the original is rolled back.
-	settle(keep bool)
+	finishEdit(keep bool)
 }
 
 // owns reports whether the tree nodes of e's collection are reachable only through its key.
-func (m *Machine) owns(e *record) bool { return e.revision.version() > m.shared }
+func (m *Machine) owns(e *record) bool { return e.revision.version() > m.sharedVersion }
 
 // canEditInPlace reports whether edit may reuse the nodes of c. It can tell only for the most recently
 // looked-up key, and returns false for all others.
-func (t *Tx) mayTake(c collection) bool {
+func (t *Tx) canEditInPlace(c collection) bool {
 	n := t.seen.item
 	return t.seen.valid && n != nil && n.val.obj() == c && t.m.owns(&n.val)
 }
@@ -140,9 +140,9 @@ func editing[T collection](t *Tx, c T) T {
 }
 
 // finishEdit commits or rolls back all of the command's edits.
-func (t *Tx) settle(keep bool) {
+func (t *Tx) finishEdit(keep bool) {
 	for _, c := range t.edits {
-		c.settle(keep)
+		c.finishEdit(keep)
 	}
 }
 

@@ -159,7 +159,7 @@ func newEditRig(t *testing.T, seed uint64) *editRig {
 				changes.Done(m.version - 1)
 			}
 			if m == r.copies {
-				m.shared = math.MaxUint64
+				m.sharedVersion = math.MaxUint64
 			}
 		}
 	}

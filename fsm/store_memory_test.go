@@ -63,7 +63,7 @@ func TestBytesAreCountedRight(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 0))
 	for n := range 20 {
 		for range 200 {
-			r.do(draws(rnd, forms[rnd.IntN(len(forms))])...)
+			r.do(randomArgs(rnd, forms[rnd.IntN(len(forms))])...)
 		}
 		checkSound(t, r.m)
 		c := restored(t, r.m)

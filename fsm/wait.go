@@ -85,7 +85,7 @@ func (m *Machine) Poppable(db int, key string) bool {
 }
 
 // hasNewEntries reports whether XREAD with these arguments would return entries.
-func (v *View) hasNews(args [][]byte) bool {
+func (v *View) hasNewEntries(args [][]byte) bool {
 	reply := xreadCmd(v, args)
 	return !reply.IsError() && reply.Kind != resp.NilArray
 }

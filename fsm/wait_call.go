@@ -74,7 +74,7 @@ func ParseBlocking(call command.Call) *BlockingCall {
 		}
 	case refWaitLast:
 		c.Queued = true
-		if q, errReply := parseLastClaim(call.Args); !errReply.IsError() {
+		if q, errReply := parseCompletionClaim(call.Args); !errReply.IsError() {
 			c.claim, c.Keys, c.timeout = &q, [][]byte{q.resource.completions()}, q.wait
 			c.Session, c.Identity = q.session, identity(q.session, q.process)
 		}
@@ -178,7 +178,7 @@ func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 		return c.Call, !rejected
 	}
 	for i, key := range c.Keys {
-		if e := v.find(key); e != nil && e.kind() == c.kind && (!c.Reads || v.hasNews(c.withKey(i))) {
+		if e := v.find(key); e != nil && e.kind() == c.kind && (!c.Reads || v.hasNewEntries(c.withKey(i))) {
 			return command.Call{Spec: c.Spec, DB: c.DB, Args: c.withKey(i), Client: c.Client}, true
 		}
 	}
