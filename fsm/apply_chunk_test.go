@@ -32,7 +32,7 @@ func chunkEntry() *Entry {
 
 // machineWithChunks returns a machine that has applied the first two chunks of a request.
 func machineWithChunks(t *testing.T) *Machine {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v")
 	r.do("everywhere.set", "0", "flags:")
 	r.do("everywhere.set", "0", "config:")
@@ -43,7 +43,7 @@ func machineWithChunks(t *testing.T) *Machine {
 // A chunked request must run exactly once, with its last chunk, even if other requests and a snapshot restore
 // come in between.
 func TestRequestInPieces(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	value := strings.Repeat("0123456789", 20)
 	chunks := largeRequest(100, value)
 	held := r.m.Snapshot()
@@ -80,7 +80,7 @@ func TestRequestInPieces(t *testing.T) {
 func TestDigestOfLongStringsInPieces(t *testing.T) {
 	digests := map[uint64]bool{}
 	for _, end := range []string{"a", "a", "b"} {
-		r := newRig(t)
+		r := newHarness(t)
 		r.apply(inChunks(1000, 100, callOf(0, "APPEND", "k", strings.Repeat("x", 2*spillAt)), callOf(0, "APPEND", "k", end))...)
 		if got := r.do("STRLEN", "k").Int; got != 2*spillAt+1 || r.m.sum.skipLongStrings {
 			t.Errorf("the string has %d bytes", got)
@@ -94,7 +94,7 @@ func TestDigestOfLongStringsInPieces(t *testing.T) {
 
 // A request with a lost chunk must not run, and can be resent from its first chunk.
 func TestPiecesThatAreMissing(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	chunks := largeRequest(100, "a long value")
 	rest := chunks[2:]
 	if out := r.apply(slices.Concat(chunks[:1], rest)...); out[len(rest)].Status != Void {

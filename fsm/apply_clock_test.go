@@ -11,7 +11,7 @@ import (
 // repeating the command must do nothing.
 func TestSetTime(t *testing.T) {
 	const hour = 3_600_000
-	r := newRig(t)
+	r := newHarness(t)
 	r.clock += 1000
 	r.apply()
 	r.m.wall += hour // as left by a leader with a fast clock

@@ -13,7 +13,7 @@ import (
 )
 
 // next returns the harness's next request of the given kind, with one call per line.
-func (r *rig) next(kind RequestKind, lines ...string) Request {
+func (r *harness) next(kind RequestKind, lines ...string) Request {
 	r.seq++
 	req := Request{Kind: kind, ProposerID: testProposer, Seq: r.seq}
 	for _, line := range lines {
@@ -23,7 +23,7 @@ func (r *rig) next(kind RequestKind, lines ...string) Request {
 }
 
 // formatOutcomes returns one string per request: its replies, or its status.
-func told(outcomes []Outcome) (all []string) {
+func formatOutcomes(outcomes []Outcome) (all []string) {
 	for _, o := range outcomes {
 		word := fmt.Sprint("status ", o.Status)
 		if o.Status == Applied || o.Status == Duplicate {
@@ -38,17 +38,17 @@ func told(outcomes []Outcome) (all []string) {
 	return all
 }
 
-func (r *rig) want(outcomes []Outcome, want ...string) {
+func (r *harness) want(outcomes []Outcome, want ...string) {
 	r.t.Helper()
-	if got := told(outcomes); !reflect.DeepEqual(got, want) {
+	if got := formatOutcomes(outcomes); !reflect.DeepEqual(got, want) {
 		r.t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-var nothingYet = fmt.Sprint("status ", Waiting)
+var stillWaiting = fmt.Sprint("status ", Waiting)
 
 func TestExecDependsOnWhatWasRead(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "1")
 	exec := r.next(Exec, "INCR k", "GET k")
 	exec.Reads = []command.KeyVersion{{Key: []byte("k"), Version: r.m.Version(0, []byte("k"))}, {Key: []byte("none")}}
@@ -75,7 +75,7 @@ func TestExecSeesWhatIsOnItsWay(t *testing.T) {
 		{"it comes and goes", nil, []string{"SET k v", "DEL k"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			watched := command.KeyVersion{Key: []byte("k"), Version: uint64(r.do("KEYVERSION", "k").Elems[0].Int)}
 			for _, line := range tt.before {
 				r.do(strings.Fields(line)...)
@@ -84,14 +84,14 @@ func TestExecSeesWhatIsOnItsWay(t *testing.T) {
 			exec.Reads = []command.KeyVersion{watched}
 			outcomes := r.apply(onTheirWay, exec)
 			if outcomes[1].Status != Conflict {
-				t.Errorf("got %q, want a conflict", told(outcomes))
+				t.Errorf("got %q, want a conflict", formatOutcomes(outcomes))
 			}
 		})
 	}
 }
 
 func TestExecBoundsItsReplies(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", strings.Repeat("x", 1<<20))
 	exec := r.next(Exec)
 	for range 40 {
@@ -108,7 +108,7 @@ func TestExecBoundsItsReplies(t *testing.T) {
 }
 
 func TestEffectsDependOnWhatScriptsRead(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "1")
 	effects := r.next(Effects, "SET k 2")
 	effects.Replies = []resp.Value{resp.Str("found out")}
@@ -131,9 +131,9 @@ func TestWaitersInAnEntry(t *testing.T) {
 		want     []string
 	}{
 		{"what is there", "RPUSH k a", []string{"W BLPOP k 0"}, []string{"*2 $1 k $1 a"}},
-		{"nothing", "", []string{"W BLPOP k 0"}, []string{nothingYet}},
+		{"nothing", "", []string{"W BLPOP k 0"}, []string{stillWaiting}},
 		{"first come, first served", "", []string{"W BLPOP k 0", "W BRPOP k 0", "W BLPOP k 0", "R RPUSH k a b"},
-			[]string{"*2 $1 k $1 a", "*2 $1 k $1 b", nothingYet, ":2"}},
+			[]string{"*2 $1 k $1 a", "*2 $1 k $1 b", stillWaiting, ":2"}},
 		{"between two calls", "", []string{"W BLPOP k 0", "R RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
 			[]string{"*2 $1 k $1 a", ":1 _ :1 :1"}},
 		{"not within a transaction", "", []string{"W BLPOP k 0", "X RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
@@ -148,13 +148,13 @@ func TestWaitersInAnEntry(t *testing.T) {
 			[]string{"*2 $1 c $1 x", "$1 x", "$1 x", ":1"}},
 		{"round and round", "", []string{"W BLMOVE a b LEFT LEFT 0", "W BLMOVE b a LEFT LEFT 0", "R RPUSH a x; LLEN a"},
 			[]string{"$1 x", "$1 x", ":1 :1"}},
-		{"who comes behind", "", []string{"R RPUSH k a", "W BLPOP k 0", "W BLPOP k 0"}, []string{":1", "*2 $1 k $1 a", nothingYet}},
-		{"another database", "", []string{"W BLPOP k 0", "R MOVE k 1; SWAPDB 0 1"}, []string{nothingYet, ":0 +OK"}},
+		{"who comes behind", "", []string{"R RPUSH k a", "W BLPOP k 0", "W BLPOP k 0"}, []string{":1", "*2 $1 k $1 a", stillWaiting}},
+		{"another database", "", []string{"W BLPOP k 0", "R MOVE k 1; SWAPDB 0 1"}, []string{stillWaiting, ":0 +OK"}},
 		{"where it goes is no list", "SET to v", []string{"W BLMOVE k to LEFT LEFT 0", "R RPUSH k a; LLEN k"},
 			[]string{"-WRONGTYPE Operation against a key holding the wrong kind of value", ":1 :1"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			if tt.make != "" {
 				r.line(tt.make)
 			}
@@ -164,19 +164,19 @@ func TestWaitersInAnEntry(t *testing.T) {
 				reqs = append(reqs, r.next(kind, strings.Split(text[2:], "; ")...))
 			}
 			r.want(r.apply(reqs...), tt.want...)
-			checkSound(t, r.m)
+			checkInvariants(t, r.m)
 		})
 	}
 }
 
 func TestWaitIsServedOnce(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	wait := r.next(Wait, "BLPOP k 0")
 	push := r.next(Run, "RPUSH k a b")
 	stranger := wait
 	stranger.ProposerID++
 	unknown := fmt.Sprint("status ", UnknownProposer)
-	r.want(r.apply(stranger, wait), unknown, nothingYet)
+	r.want(r.apply(stranger, wait), unknown, stillWaiting)
 	r.want(r.apply(wait, push), "*2 $1 k $1 a", ":2")
 	repeated := r.apply(wait)
 	r.want(repeated, "*2 $1 k $1 a")
@@ -184,7 +184,7 @@ func TestWaitIsServedOnce(t *testing.T) {
 		t.Errorf("status %d", repeated[0].Status)
 	}
 	// The cached replies survive a snapshot.
-	m, err := Restore(testConfig(), bytes.NewReader(written(t, r.m)))
+	m, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +196,7 @@ func TestWaitIsServedOnce(t *testing.T) {
 	// A later Wait request acknowledges the reply, whatever its own outcome.
 	later := r.next(Wait, "BLPOP none 0")
 	later.Done = []uint64{wait.Seq}
-	r.want(r.apply(later), nothingYet)
+	r.want(r.apply(later), stillWaiting)
 	if _, known := r.m.CachedReplies(testProposer, wait.Seq); known {
 		t.Error("the reply is remembered")
 	}
@@ -207,7 +207,7 @@ func TestWaitIsServedOnce(t *testing.T) {
 
 func TestForkIsWhatTheNextEntryFinds(t *testing.T) {
 	for _, ahead := range []int64{0, 1, 700, 40_000} {
-		r := newRig(t)
+		r := newHarness(t)
 		for i := range 2 * maxExpiries {
 			r.do("SET", fmt.Sprint("k", i), "v", "PX", "500")
 		}
@@ -227,7 +227,7 @@ func TestForkIsWhatTheNextEntryFinds(t *testing.T) {
 }
 
 func TestScriptsAreForgottenInTheOrderInWhichTheyCame(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	big := strings.Repeat("x", maxScriptBytes/4)
 	var shas []string
 	for i := range 4 {
@@ -235,7 +235,7 @@ func TestScriptsAreForgottenInTheOrderInWhichTheyCame(t *testing.T) {
 		shas = append(shas, shaOf([]byte(text)))
 		r.do("SCRIPT", "LOAD", text)
 		if i == 1 { // the order has to survive a snapshot
-			m, err := Restore(testConfig(), bytes.NewReader(written(t, r.m)))
+			m, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -247,7 +247,7 @@ func TestScriptsAreForgottenInTheOrderInWhichTheyCame(t *testing.T) {
 			t.Errorf("script %d is known: %v", i, known)
 		}
 	}
-	r = newRig(t)
+	r = newHarness(t)
 	for i := range maxScripts + 3 {
 		r.m.scripts.add(fmt.Sprintf("%040d", i), "x")
 	}

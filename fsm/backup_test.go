@@ -14,8 +14,8 @@ import (
 
 // populatedHarness returns a machine with values of all types except streams, some larger than a small block,
 // and with every kind of holder.
-func everything(t *testing.T) *rig {
-	r := newRig(t)
+func populatedHarness(t *testing.T) *harness {
+	r := newHarness(t)
 	r.do("SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0")
 	many := func(name string, args ...string) []string {
 		for i := range 300 {
@@ -46,7 +46,7 @@ func everything(t *testing.T) *rig {
 }
 
 // addStreams adds streams, which the first release does not support.
-func addStreams(r *rig) {
+func addStreams(r *harness) {
 	r.do("XGROUP", "CREATE", "bare", "group", "0", "MKSTREAM")
 	for i := range 300 {
 		r.do("XADD", "stream", "*", "number", fmt.Sprint(i))
@@ -63,10 +63,10 @@ func addStreams(r *rig) {
 
 // loaded loads a backup of m, ms after it was taken, into an empty machine with another group name and hash
 // seed.
-func loaded(t *testing.T, m *Machine, size int, ms int64) *rig {
+func loaded(t *testing.T, m *Machine, size int, ms int64) *harness {
 	c := testConfig()
 	c.Group, c.Seed = "us", [2]uint64{3, 4}
-	r := &rig{t: t, m: New(c), clock: 70}
+	r := &harness{t: t, m: New(c), clock: 70}
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if reply := r.do(RaiseTokens, fmt.Sprint(m.LastToken())); reply.IsError() {
 		t.Fatal(reply.Str)
@@ -91,12 +91,12 @@ func loaded(t *testing.T, m *Machine, size int, ms int64) *rig {
 
 // Backups with several block sizes must all reproduce the keys of the source machine.
 func TestBackupIsWhole(t *testing.T) {
-	from := everything(t)
+	from := populatedHarness(t)
 	addStreams(from)
 	from.apply()
 	for _, size := range []int{1, 1000, BackupBlock} {
 		to := loaded(t, from.m, size, 0)
-		checkSound(t, to.m)
+		checkInvariants(t, to.m)
 		for db := range Databases {
 			if got, want := to.call(callOf(db, "DBSIZE")), from.call(callOf(db, "DBSIZE")); !equal(got, want) {
 				t.Errorf("blocks of %d bytes: database %d has %s keys, want %s", size, db, show(got), show(want))
@@ -147,7 +147,7 @@ func sameValue(a, b Image) bool {
 // After a restore, grants last for their remaining TTL, however old the backup is. Other keys expire at their
 // original wall-clock time.
 func TestHoldersKeepWhatTheyHave(t *testing.T) {
-	from := everything(t)
+	from := populatedHarness(t)
 	from.apply()
 	const day = 24 * 60 * 60 * 1000
 	to := loaded(t, from.m, BackupBlock, day)
@@ -191,7 +191,7 @@ func TestHoldersKeepWhatTheyHave(t *testing.T) {
 
 // Changing any byte of a block, or truncating it anywhere, must be detected.
 func TestDamagedBlocks(t *testing.T) {
-	from := newRig(t)
+	from := newHarness(t)
 	from.do("SET", "k", "v")
 	from.do("RPUSH", "l", "a", "b")
 	for block := range from.m.Backup().Blocks(BackupBlock) {
@@ -217,7 +217,7 @@ func TestDamagedBlocks(t *testing.T) {
 
 // The golden file pins the backup format, which later releases must be able to read.
 func TestBackupFormat(t *testing.T) {
-	from := everything(t)
+	from := populatedHarness(t)
 	from.apply()
 	const path = "testdata/backup-v1.hex"
 	if *update {
@@ -268,7 +268,7 @@ func BenchmarkLoadBackup(b *testing.B) {
 	}
 	b.ResetTimer()
 	for n := 0; n < b.N; n += 20_000 {
-		to := newRig(b)
+		to := newHarness(b)
 		to.run(command.Call{Args: [][]byte{[]byte(LoadBackup), raw}})
 	}
 }

@@ -54,7 +54,7 @@ func TestUndoPutsBackWhatACallTook(t *testing.T) {
 		{"ZADD k 1.5 a inf b 0.1 c", "BZMPOP 0 1 k MIN COUNT 2", "ZADD k 0.10000000000000001 c 1.5 a"},
 		{"ZADD k 1.5 a inf b 0.1 c", "BZMPOP 0 1 x MIN COUNT 2", ""},
 	} {
-		r := newRig(t)
+		r := newHarness(t)
 		r.line(tt.make)
 		before := r.do("DUMP", "k")
 		args := callOf(0, strings.Fields(tt.call)...).Args
@@ -77,7 +77,7 @@ func TestUndoPutsBackWhatACallTook(t *testing.T) {
 }
 
 func TestCallsThatTakeNothingWriteNothing(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "s", "v")
 	r.do("RPUSH", "l", "a")
 	for _, tt := range []struct {
@@ -104,18 +104,18 @@ func TestCallsThatTakeNothingWriteNothing(t *testing.T) {
 }
 
 func TestSwapdbSwapsDatabasesAndTellsOfIt(t *testing.T) {
-	r := newRig(t)
-	var told [][2]int
-	r.m.cfg.Swapped = func(a, b int) { told = append(told, [2]int{a, b}) }
+	r := newHarness(t)
+	var reported [][2]int
+	r.m.cfg.Swapped = func(a, b int) { reported = append(reported, [2]int{a, b}) }
 	r.do("SET", "k", "v", "EX", "10")
 	r.do("SWAPDB", "0", "5")
 	wantReply(t, r.do("EXISTS", "k"), resp.Int(0))
 	wantReply(t, r.call(callOf(5, "TTL", "k")), resp.Int(10))
 	r.do("SWAPDB", "3", "3")
-	if !slices.Equal(told, [][2]int{{0, 5}}) {
-		t.Errorf("told of %v", told)
+	if !slices.Equal(reported, [][2]int{{0, 5}}) {
+		t.Errorf("told of %v", reported)
 	}
-	checkSound(t, r.m)
+	checkInvariants(t, r.m)
 }
 
 func TestSortPatterns(t *testing.T) {

@@ -335,7 +335,7 @@ func randomArgs(rnd chooser, form string) []string {
 func TestRandomCommandsAnswerAsRedis(t *testing.T) {
 	for proto, seed := range map[int]uint64{2: 1, 3: 2} {
 		t.Run(fmt.Sprintf("RESP%d", proto), func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			redis := connect(t, proctest.RunRedis(t), proto)
 			rnd := rand.New(rand.NewPCG(seed, 0))
 			bad := 0
@@ -346,9 +346,9 @@ func TestRandomCommandsAnswerAsRedis(t *testing.T) {
 					r.do("FLUSHALL")
 				}
 				args := randomArgs(rnd, forms[rnd.IntN(len(forms))])
-				want := redis.atOnce(t, args...)
+				want := redis.mustNotBlock(t, args...)
 				got := onWire(t, r.do(args...), proto)
-				if !alike(args, got, want) {
+				if !equivalent(args, got, want) {
 					bad++
 					t.Errorf("%q\ngot  %s\nwant %s", args, show(got), show(want))
 				}
@@ -358,7 +358,7 @@ func TestRandomCommandsAnswerAsRedis(t *testing.T) {
 }
 
 // withoutTimes zeroes the delivery and idle times in a stream reply.
-func timeless(v resp.Value) resp.Value {
+func withoutTimes(v resp.Value) resp.Value {
 	v.Elems = slices.Clone(v.Elems)
 	n := len(v.Elems)
 	for i := range v.Elems {
@@ -366,13 +366,13 @@ func timeless(v resp.Value) resp.Value {
 		if v.Elems[i].Kind == resp.Integer && (delivery || i > 0 && slices.Contains([]string{"idle", "seen-time"}, v.Elems[i-1].Str)) {
 			v.Elems[i] = resp.Int(0)
 		}
-		v.Elems[i] = timeless(v.Elems[i])
+		v.Elems[i] = withoutTimes(v.Elems[i])
 	}
 	return v
 }
 
 // equivalent compares two replies, ignoring the differences that the command allows.
-func alike(args []string, got, want resp.Value) bool {
+func equivalent(args []string, got, want resp.Value) bool {
 	name := strings.ToLower(args[0])
 	switch name {
 	case "pttl", "pexpiretime":
@@ -382,7 +382,7 @@ func alike(args []string, got, want resp.Value) bool {
 	case "ttl", "expiretime":
 		return max(got.Int, want.Int)-min(got.Int, want.Int) < 2
 	case "xinfo", "xpending":
-		got, want = timeless(got), timeless(want)
+		got, want = withoutTimes(got), withoutTimes(want)
 	case "memory":
 		if want.Kind == resp.Integer {
 			return got.Kind == want.Kind

@@ -27,7 +27,7 @@ var dumpSamples = []struct{ key, make, read string }{
 	{"stream", "XADD stream 5-1 f v g 1", "XRANGE stream - +"},
 }
 
-func (r *rig) line(line string) resp.Value {
+func (r *harness) line(line string) resp.Value {
 	r.t.Helper()
 	args, err := splitArgs(line)
 	if err != nil {
@@ -37,7 +37,7 @@ func (r *rig) line(line string) resp.Value {
 }
 
 func TestRestoreReadsWhatDumpWrites(t *testing.T) {
-	from, to := newRig(t), newRig(t)
+	from, to := newHarness(t), newHarness(t)
 	cfg := testConfig()
 	cfg.Seed = [2]uint64{3, 4} // another cluster, with a different hash order
 	to.m = New(cfg)
@@ -58,7 +58,7 @@ func TestRestoreReadsWhatDumpWrites(t *testing.T) {
 }
 
 func TestRestoreSetsDeadlines(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v")
 	dump := r.do("DUMP", "k").Str
 	unix := int64(testWall + r.clock)
@@ -79,7 +79,7 @@ func TestRestoreSetsDeadlines(t *testing.T) {
 
 // The test pins DUMP format version 1, which later releases must be able to read.
 func TestDumpFormat(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for _, tt := range []struct{ make, dump string }{
 		{"SET k v", "01000176"},
 		{"RPUSH k a bc", "0101020161026263"},
@@ -100,7 +100,7 @@ func TestDumpFormat(t *testing.T) {
 func sealed(b []byte) []byte { return binary.BigEndian.AppendUint64(bytes.Clone(b), xxhash.Sum64(b)) }
 
 func TestRestoreRefusesWhatNoDumpIs(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v")
 	good := r.do("DUMP", "k").Str
 	for i := range good {
@@ -132,7 +132,7 @@ func TestRestoreRefusesWhatNoDumpIs(t *testing.T) {
 // create a key that survives another DUMP and RESTORE. Each input is also tried with a valid checksum, which
 // mutations rarely have.
 func FuzzRestoreDump(f *testing.F) {
-	r := newRig(f)
+	r := newHarness(f)
 	for _, s := range dumpSamples {
 		r.line(s.make)
 		dump := r.do("DUMP", s.key).Str
@@ -144,7 +144,7 @@ func FuzzRestoreDump(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		tryDump(t, b)
 		tryDump(t, sealed(b))
-		tryDump(t, []byte(fixed(append(bytes.Clone(b), rdb.Version, 0, 0, 0, 0, 0, 0, 0, 0, 0))))
+		tryDump(t, []byte(withRDBChecksum(append(bytes.Clone(b), rdb.Version, 0, 0, 0, 0, 0, 0, 0, 0, 0))))
 	})
 }
 

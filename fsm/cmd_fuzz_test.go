@@ -30,19 +30,19 @@ func FuzzCommands(f *testing.F) {
 		}
 		var sent [][]string
 		for _, args := range commands {
-			sent = append(sent, unwaiting(args)...)
+			sent = append(sent, nonBlocking(args)...)
 		}
 		replies, err := conns[proto].Pipe(sent)
 		if err != nil {
 			t.Fatalf("%q: %v", commands, err)
 		}
-		r := newRig(t)
+		r := newHarness(t)
 		for i, args := range commands {
 			r.clock = time.Now().UnixMilli() - testWall // keep the wall time in step with Redis
-			n := len(unwaiting(args))
-			got, want := onWire(t, r.do(args...), proto+2), answered(replies[:n])
+			n := len(nonBlocking(args))
+			got, want := onWire(t, r.do(args...), proto+2), commandReply(replies[:n])
 			replies = replies[n:]
-			if !alike(args, got, want) {
+			if !equivalent(args, got, want) {
 				t.Fatalf("%q\nafter %q\ngot  %s\nwant %s", args, commands[2:max(i, 2)], show(got), show(want))
 			}
 		}

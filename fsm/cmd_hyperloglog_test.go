@@ -15,7 +15,7 @@ import (
 func TestSketchesAreThoseOfRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	for seed := range uint64(12) {
-		r := newRig(t)
+		r := newHarness(t)
 		redis.must(t, "FLUSHALL")
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		keys := []string{"a", "b", "c"}
@@ -66,7 +66,7 @@ func TestSketchesAreThoseOfRedis(t *testing.T) {
 // A reader that holds a HyperLogLog, such as a snapshot being written, must not see later writes.
 func TestSketchesAreCopiedForChanges(t *testing.T) {
 	for _, elements := range []int{20, 5000} { // sparse and dense
-		r := newRig(t)
+		r := newHarness(t)
 		add := func(key, prefix string) {
 			args := []string{"PFADD", key}
 			for i := range elements {

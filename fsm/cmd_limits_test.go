@@ -9,7 +9,7 @@ import (
 )
 
 func TestStringsHaveAGreatestLength(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	wantReply(t, r.do("SETRANGE", "k", fmt.Sprint(MaxString-1), "x"), resp.Int(MaxString))
 	wantReply(t, r.do("SETRANGE", "k", fmt.Sprint(MaxString), "x"), resp.ErrStringTooLong)
 	wantReply(t, r.do("SETRANGE", "k", "9223372036854775807", "x"), resp.ErrStringTooLong)
@@ -20,7 +20,7 @@ func TestStringsHaveAGreatestLength(t *testing.T) {
 
 // RESTORE must accept every string that SET can store, even one longer than MaxString.
 func TestLongStringIsRestored(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	long := strings.Repeat("x", MaxString+1)
 	wantReply(t, r.do("SET", "k", long), resp.OK)
 	wantReply(t, r.do("RESTORE", "other", "0", r.do("DUMP", "k").Str), resp.OK)
@@ -30,7 +30,7 @@ func TestLongStringIsRestored(t *testing.T) {
 }
 
 func TestRandomDrawsHaveAGreatestSize(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SADD", "s", "m")
 	r.do("SADD", "long", strings.Repeat("m", 1<<20))
 	if n := len(r.do("SRANDMEMBER", "s", fmt.Sprint(-maxRandom)).Elems); n != maxRandom {
@@ -47,7 +47,7 @@ func TestRandomDrawsHaveAGreatestSize(t *testing.T) {
 }
 
 func TestSRandMemberVariesBetweenReads(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for i := range 100 {
 		r.do("SADD", "s", fmt.Sprint(i))
 	}
@@ -70,7 +70,7 @@ func TestSRandMemberVariesBetweenReads(t *testing.T) {
 }
 
 func TestScanVisitsEveryKeyThatStays(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	const keys = 3000
 	for i := range keys {
 		r.do("SET", benchKey(i), "v")
@@ -128,7 +128,7 @@ func TestEqualHashesShareAPlace(t *testing.T) {
 
 // An offset near 2^63 must be rejected too, although the end of the field overflows int64.
 func TestBitsHaveAGreatestOffset(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	last := 8*MaxString - 1
 	wantReply(t, r.do("SETBIT", "k", fmt.Sprint(last), "1"), resp.Int(0))
 	wantReply(t, r.do("STRLEN", "k"), resp.Int(MaxString))
@@ -143,7 +143,7 @@ func TestBitsHaveAGreatestOffset(t *testing.T) {
 }
 
 func TestLCSHasAGreatestCost(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "a", strings.Repeat("ab", 1000))
 	r.do("SET", "b", strings.Repeat("b", 8000))
 	wantReply(t, r.do("LCS", "a", "b", "LEN"), resp.Int(1000))

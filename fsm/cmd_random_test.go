@@ -7,8 +7,8 @@ import (
 )
 
 // withMembers returns a harness with a set "s" of 500 members. Every call applies the same log.
-func withMembers(t *testing.T) *rig {
-	r, args := newRig(t), []string{"SADD", "s"}
+func withMembers(t *testing.T) *harness {
+	r, args := newHarness(t), []string{"SADD", "s"}
 	for i := range 500 {
 		args = append(args, fmt.Sprint(i))
 	}

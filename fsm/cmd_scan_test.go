@@ -11,7 +11,7 @@ import (
 
 // Small collections must be returned in a fixed order, as in Redis, independent of the cluster's hash seed.
 func TestSmallCollectionsAreListedInOrder(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("HSET", "h", "field0", "0", "field1", "1", "field2", "2")
 	r.do("SADD", "s", "10", "9", "-1", "100")
 	r.do("ZADD", "z", "3", "a", "1", "c", "2", "b", "1", "d")
@@ -46,7 +46,7 @@ func TestScanGivesPartsOfWhatRedisDoesNotPack(t *testing.T) {
 		{"HSCAN", "HSET", "HDEL", "field%d", 2, true},
 		{"HSCAN", "HSET", "HDEL", strings.Repeat("x", 65) + "%d", 2, false},
 	} {
-		r := newRig(t)
+		r := newHarness(t)
 		add := func(n int) {
 			args := []string{c.add, "k", fmt.Sprint(n), fmt.Sprintf(c.name, n)}
 			if c.add == "HSET" {

@@ -15,7 +15,7 @@ import (
 // leave the inputs unchanged.
 func TestSetAlgebra(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
-	r := newRig(t)
+	r := newHarness(t)
 	for range 300 {
 		names, models := []string{}, []map[string]bool{}
 		for i := range 1 + rnd.IntN(4) {
@@ -59,7 +59,7 @@ func TestSetAlgebra(t *testing.T) {
 	}
 }
 
-func wantMembers(t *testing.T, r *rig, want map[string]bool, call ...string) {
+func wantMembers(t *testing.T, r *harness, want map[string]bool, call ...string) {
 	t.Helper()
 	var got []string
 	for _, e := range r.do(call...).Elems {

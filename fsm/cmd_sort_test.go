@@ -37,7 +37,7 @@ func TestKeysOfOptionsAgainstRedis(t *testing.T) {
 
 // In a script, Redis sorts a set even with BY nosort. The expected replies come from Redis 7.0.15.
 func TestScriptsSeeSetsInOrder(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SADD", "s", "c", "a", "b", "10", "9")
 	f := r.m.Fork(0, 0)
 	for line, want := range map[string]string{

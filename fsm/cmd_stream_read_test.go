@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-func (r *rig) specified(line string) command.Call {
+func (r *harness) callWithSpec(line string) command.Call {
 	r.t.Helper()
 	args, err := splitArgs(line)
 	if err != nil {
@@ -19,7 +19,7 @@ func (r *rig) specified(line string) command.Call {
 // Each $ must be replaced by the stream's last id at the time of the call, even if the stream does not exist
 // yet.
 func TestDollarBecomesAnID(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("XADD", "s", "7-1", "a", "b")
 	r.do("SET", "text", "v")
 	for line, want := range map[string]string{
@@ -32,7 +32,7 @@ func TestDollarBecomesAnID(t *testing.T) {
 		"XREAD BLOCK 0 STREAMS text $":                  "WRONGTYPE Operation against a key holding the wrong kind of value",
 		"XREAD COUNT 2 BLOCK 0 STREAMS streams s 0-0 $": "XREAD COUNT 2 BLOCK 0 STREAMS streams s 0-0 7-1",
 	} {
-		call, got := r.specified(line), ""
+		call, got := r.callWithSpec(line), ""
 		if ask, ok := r.m.cfg.Table.LatestIDs(call); ok {
 			if reply := r.m.Read(ask); reply.IsError() {
 				got = reply.Str
@@ -53,8 +53,8 @@ func TestDollarBecomesAnID(t *testing.T) {
 // Stream commands must require a newer feature level, and snapshots must keep the first release's format as
 // long as there is no stream.
 func TestOldReleasesGetNoStreams(t *testing.T) {
-	r := newRig(t)
-	version := func() byte { return written(t, r.m)[len(snapshotMagic)] }
+	r := newHarness(t)
+	version := func() byte { return snapshotBytes(t, r.m)[len(snapshotMagic)] }
 	r.do("SET", "text", "v")
 	if version() != 1 {
 		t.Errorf("without streams a snapshot has version %d", version())

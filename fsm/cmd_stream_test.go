@@ -52,7 +52,7 @@ func checkStream(t *testing.T, s stream) {
 }
 
 // filledStream creates a large stream with consumer groups, using random commands.
-func filledStream(r *rig, key string, rnd *rand.Rand) {
+func filledStream(r *harness, key string, rnd *rand.Rand) {
 	r.do("XGROUP", "CREATE", key, "g", "0", "MKSTREAM")
 	r.do("XGROUP", "CREATE", key, "idle", "5")
 	for i := range 700 {
@@ -78,7 +78,7 @@ func filledStream(r *rig, key string, rnd *rand.Rand) {
 func TestStreamsMoveToRedisAndBack(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	redis.must(t, "CONFIG", "SET", "sanitize-dump-payload", "yes")
-	r := newRig(t)
+	r := newHarness(t)
 	for seed := range uint64(5) {
 		filledStream(r, "s", rand.New(rand.NewPCG(seed, 0)))
 		r.do("XADD", "s", "1000", "long", string(make([]byte, 16378))) // 16383 bytes with its header: the size at which Redis uses an extra back-length byte
@@ -118,7 +118,7 @@ func TestStreamsTakeAboutAsMuchMemoryAsInRedis(t *testing.T) {
 	const entries, batch = 200_000, 1000
 	redis := connect(t, proctest.RunRedis(t), 2)
 	for _, fields := range [][]string{{"n", "12345"}, {"user", "someone", "action", "login", "ms", "17"}} {
-		r := newRig(t)
+		r := newHarness(t)
 		redis.must(t, "FLUSHALL")
 		before := heapBytes()
 		for i := range entries / batch {
@@ -145,7 +145,7 @@ func TestStreamsTakeAboutAsMuchMemoryAsInRedis(t *testing.T) {
 // The test appends concurrently to a stream and to forks of it. They share the array of the last block, whose
 // spare capacity only one of them may claim.
 func TestCopiesOfAStreamAreIndependent(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for i := range 250 {
 		r.do("XADD", "s", fmt.Sprint(i+1), "number", fmt.Sprint(i))
 		var forks [2]*Machine
@@ -171,7 +171,7 @@ func TestCopiesOfAStreamAreIndependent(t *testing.T) {
 
 // A client that follows the cursor of XAUTOCLAIM must reach the end, even at the maximum id.
 func TestAutoclaimEndsAtTheHighestID(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("XADD", "s", maxStreamID.String(), "a", "b")
 	r.do("XGROUP", "CREATE", "s", "g", "0")
 	r.do("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")

@@ -9,7 +9,7 @@ import (
 
 func TestConditionsOnValues(t *testing.T) {
 	errNotString := resp.Err("ERR Key should be of string type if conditions are specified")
-	r := newRig(t)
+	r := newHarness(t)
 	r.checked = true
 	for _, tt := range []struct {
 		call string
@@ -65,7 +65,7 @@ func TestConditionsOnValues(t *testing.T) {
 }
 
 func TestConditionsThatDoNotHoldWriteNothing(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v")
 	for _, call := range []string{"SET k w IFEQ x", "SET nosuch w IFEQ x", "SET nosuch w XX", "DELEX k IFEQ x", "DELEX k IFNE v", "DELIFEQ k x", "DELIFEQ nosuch x"} {
 		if _, isNoOp := r.m.NoOp(callOf(0, strings.Fields(call)...)); !isNoOp {

@@ -76,7 +76,7 @@ var flagNames = map[command.Flags]string{
 
 // hasOwnAccessFlags reports whether a command has a "write" or "readonly" flag that it lacks in Redis. Here the
 // flag describes the effect on the replicated state.
-func flagsOfOurs(name string) bool {
+func hasOwnAccessFlags(name string) bool {
 	return strings.HasPrefix(name, "script|") || strings.HasPrefix(name, "eval") || strings.HasPrefix(name, "fcall") || name == "time" || name == "object|help" || name == "pfselftest"
 }
 
@@ -113,7 +113,7 @@ func TestRowsSayWhatRedisSays(t *testing.T) {
 			for _, f := range info[2].Elems {
 				want = want || f.Str == name
 			}
-			if (flag == command.Write || flag == command.ReadOnly) && flagsOfOurs(cmd.Name) {
+			if (flag == command.Write || flag == command.ReadOnly) && hasOwnAccessFlags(cmd.Name) {
 				continue
 			}
 			if cmd.Has(flag) != want {

@@ -76,9 +76,9 @@ func readTranscript(t testing.TB, path string) []step {
 func TestTranscriptsOnMachine(t *testing.T) {
 	for _, path := range transcripts(t) {
 		t.Run(filepath.Base(path), func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			r.checked = true
-			playTranscript(t, path, *update, func(s *step, args []string) resp.Value {
+			runTranscript(t, path, *update, func(s *step, args []string) resp.Value {
 				return onWire(t, r.do(args...), s.proto())
 			})
 		})
@@ -92,11 +92,11 @@ func TestTranscriptsOnRedis(t *testing.T) {
 			conns := map[int]redisConn{2: connect(t, addr, 2), 3: connect(t, addr, 3)}
 			conns[2].must(t, "FLUSHALL")
 			conns[2].must(t, "SCRIPT", "FLUSH")
-			playTranscript(t, path, false, func(s *step, args []string) resp.Value {
+			runTranscript(t, path, false, func(s *step, args []string) resp.Value {
 				if s.has("$") {
 					return resp.Value{}
 				}
-				return conns[s.proto()].atOnce(t, args...)
+				return conns[s.proto()].mustNotBlock(t, args...)
 			})
 		})
 	}
@@ -111,8 +111,8 @@ func transcripts(t *testing.T) []string {
 	return paths
 }
 
-// playTranscript compares the replies of do with the file, or rewrites the file.
-func playTranscript(t *testing.T, path string, rewrite bool, do func(s *step, args []string) resp.Value) {
+// runTranscript compares the replies of do with the file, or rewrites the file.
+func runTranscript(t *testing.T, path string, rewrite bool, do func(s *step, args []string) resp.Value) {
 	t.Helper()
 	var out strings.Builder
 	for _, s := range readTranscript(t, path) {

@@ -27,14 +27,14 @@ func TestWatchedKeyThatCameAndWent(t *testing.T) {
 		{"others changed places", []command.Call{callOf(2, "SET", "k", "v"), callOf(0, "SWAPDB", "2", "3")}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			r.do("SET", "third", "v")
 			watched := command.KeyVersion{Key: []byte("k"), Version: uint64(r.do("KEYVERSION", "k").Elems[0].Int)}
 			r.run(tt.calls...)
 			if got := r.m.Unchanged(watched); got != tt.same {
 				t.Errorf("unchanged: %v", got)
 			}
-			m, err := Restore(testConfig(), bytes.NewReader(written(t, r.m)))
+			m, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
 			if err != nil {
 				t.Fatal(err)
 			}

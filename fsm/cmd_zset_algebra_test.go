@@ -10,7 +10,7 @@ import (
 
 // The union of large sets must be correctly ordered, and remain writable.
 func TestLargeUnion(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	const n = 3000
 	z, s := []string{"ZADD", "z", "-0", "zero"}, []string{"SADD", "s"}
 	for i := range n {

@@ -15,7 +15,7 @@ import (
 
 // must applies command lines in one entry, fails the test on an error or a nil array, and returns the last
 // reply.
-func (r *rig) must(lines ...string) resp.Value {
+func (r *harness) must(lines ...string) resp.Value {
 	r.t.Helper()
 	calls := make([]command.Call, len(lines))
 	for i, line := range lines {
@@ -32,9 +32,9 @@ func (r *rig) must(lines ...string) resp.Value {
 var holderCycles = []struct {
 	name    string
 	acquire string // format string that takes the owner number and the session number
-	rest    func(r *rig, owner int, token string)
+	rest    func(r *harness, owner int, token string)
 }{
-	{"reference", "REF.ACQUIRE R owner-%d SESSION s%d@eu", func(r *rig, owner int, _ string) {
+	{"reference", "REF.ACQUIRE R owner-%d SESSION s%d@eu", func(r *harness, owner int, _ string) {
 		if token := r.run(callOf(0, "REF.RELEASE", "R", fmt.Sprint("owner-", owner)))[0].Elems[4]; token.Kind == resp.Integer {
 			r.run(callOf(0, "REF.DONE", "R", tok(uint64(token.Int))))
 		}
@@ -43,14 +43,14 @@ var holderCycles = []struct {
 	{"shared", "LOCK.ACQUIRE k owner-%d 60000 SHARED SESSION s%d@eu", renewAndRelease},
 }
 
-func renewAndRelease(r *rig, _ int, token string) {
+func renewAndRelease(r *harness, _ int, token string) {
 	r.run(callOf(0, "LOCK.RENEW", "k", token, "70000"))
 	r.run(callOf(0, "LOCK.RELEASE", "k", token))
 }
 
 // holderCycle returns a function that runs one cycle on a key with n-1 other holders, each in its own session.
 func holderCycle(t testing.TB, kind, n int) (cycle func()) {
-	r, c := newRig(t), holderCycles[kind]
+	r, c := newHarness(t), holderCycles[kind]
 	for i := range n {
 		if r.must(fmt.Sprintf("SESSION.PUT s%d@eu 5000 - - - - 0", i)); i > 0 {
 			r.must(fmt.Sprintf(c.acquire, i, i))
@@ -109,8 +109,8 @@ func TestHolderChangeDoesNotCopyOtherHolders(t *testing.T) {
 
 // sessionWithReferences returns a machine with references to total resources. The session s@eu has
 // the first n, and another session the rest.
-func sessionWithReferences(t testing.TB, n, total int) *rig {
-	r := newRig(t)
+func sessionWithReferences(t testing.TB, n, total int) *harness {
+	r := newHarness(t)
 	r.must(open, openOther)
 	for i := 0; i < total; {
 		var lines []string
@@ -127,9 +127,9 @@ func sessionWithReferences(t testing.TB, n, total int) *rig {
 }
 
 // sessionEnds end the session s@eu in one entry, as below feature level 5, and incrementally, as from level 5.
-var sessionEnds = map[string]func(r *rig){
-	"at-once": func(r *rig) { r.must(endIt) },
-	"spread": func(r *rig) {
+var sessionEnds = map[string]func(r *harness){
+	"at-once": func(r *harness) { r.must(endSession) },
+	"spread": func(r *harness) {
 		for left := r.must(fmt.Sprint("SESSION.STOP s@eu expired ", DrainLimit)).Elems[1]; left.Int == 1; {
 			left = r.must(fmt.Sprint("SESSION.DRAIN s@eu ", DrainLimit))
 		}

@@ -16,7 +16,7 @@ import (
 func TestHoldersMatchRelease(t *testing.T) {
 	for seed, want := range []uint64{0x891e96b4edc0c41c, 0x356354036f7cc9f6, 0xb354c5fcaf481c89} {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 57))
-		r, sum := newRig(t), xxhash.New()
+		r, sum := newHarness(t), xxhash.New()
 		var tokens []int64
 		most := 0
 		for step := range 8000 {
@@ -90,8 +90,8 @@ func TestHoldersMatchRelease(t *testing.T) {
 // Released versions fail to end a session if a client has deleted the field of one of its references, and
 // releasing another reference then deletes the node list. Replicas must reproduce that failure.
 func TestSessionEndWithoutNodeListMatchesRelease(t *testing.T) {
-	play(t, []any{
+	runSteps(t, []any{
 		open, "+OK", "REF.ACQUIRE R a SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R b SESSION s@eu", "*2 :2 :#2", "HDEL phonon_R.nodelist b", ":1",
-		endIt, "-" + resp.ErrInternal.Str, "REF.COUNT R", ":1",
+		endSession, "-" + resp.ErrInternal.Str, "REF.COUNT R", ":1",
 	})
 }

@@ -53,8 +53,8 @@ type journal struct {
 // newJournal returns an empty journal whose next event has the index last+1.
 func newJournal(last uint64) *journal { return &journal{last: last, base: last, first: last + 1} }
 
-func (j *journal) add(told []LockEvent) {
-	for _, e := range told {
+func (j *journal) add(events []LockEvent) {
+	for _, e := range events {
 		if j.last-j.first+1 == journalSize {
 			j.drop()
 		}

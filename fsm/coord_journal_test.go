@@ -20,7 +20,7 @@ func TestJournalForgets(t *testing.T) {
 		{"one that is too long", strings.Repeat("o", journalBytes), 1, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			for i := range tt.grants {
 				v := r.do("LOCK.ACQUIRE", "k", tt.owner, "1000")
 				r.do("LOCK.RELEASE", "k", fmt.Sprint(v.Elems[0].Int))

@@ -155,9 +155,9 @@ func (t *Tx) release(key, token []byte) resp.Value {
 		t.putLock(key, l)
 		return resp.Int64(h.holds)
 	}
-	told := t.withoutValue(key, h)
+	shown := t.withoutValue(key, h)
 	t.endGrant(key, l, h, true)
-	t.addLockEvent(lockReleased, key, told, "")
+	t.addLockEvent(lockReleased, key, shown, "")
 	return resp.Int(0)
 }
 
@@ -211,9 +211,9 @@ func (t *Tx) force(args [][]byte, withOwner bool) resp.Value {
 		a.owner = h.owner[:min(len(h.owner), maxMeta)]
 	}
 	t.audits = append(t.audits, a)
-	told := t.withoutValue(args[1], h)
+	shown := t.withoutValue(args[1], h)
 	t.endGrant(args[1], l, h, false)
-	t.addLockEvent(lockForced, args[1], told, reason)
+	t.addLockEvent(lockForced, args[1], shown, reason)
 	t.countLoss(h.session)
 	return resp.Int(1)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // from is like do, but the call carries a client's address and name.
-func (r *rig) from(client string, args ...string) resp.Value {
+func (r *harness) from(client string, args ...string) resp.Value {
 	r.t.Helper()
 	c := callOf(0, args...)
 	if cmd := r.m.cfg.Table.Lookup(c.Args); cmd != nil && cmd.Signed != nil && cmd.Signed(c.Args) {
@@ -21,7 +21,7 @@ func (r *rig) from(client string, args ...string) resp.Value {
 }
 
 // holderOf returns the owner of a lock, its client, its age and the number of its renewals.
-func (r *rig) holderOf(key string) string {
+func (r *harness) holderOf(key string) string {
 	r.t.Helper()
 	v := r.do("LOCK.INFO", key)
 	if v.Kind == resp.Null.Kind {
@@ -67,7 +67,7 @@ func TestLocksOfOlderClients(t *testing.T) {
 		{"a client that says who it is", "SET k me NX CLIENT b", "nobody"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			for sha, s := range lockScripts {
 				r.m.scripts.add(sha, s.name)
 			}
@@ -90,7 +90,7 @@ func TestLocksOfOlderClients(t *testing.T) {
 func BenchmarkIdempotencyKeys(b *testing.B) {
 	for _, option := range []string{"GET", "NX"} {
 		b.Run(option, func(b *testing.B) {
-			r := newRig(b)
+			r := newHarness(b)
 			c := callOf(0, "SET", "", "1", option)
 			c.Client = new("10.1.2.3:40000 worker")
 			for i := range b.N {
@@ -103,7 +103,7 @@ func BenchmarkIdempotencyKeys(b *testing.B) {
 
 // BenchmarkSetNXLockAndRelease acquires and releases locks for 256 clients, as Redis lock libraries do.
 func BenchmarkPairs(b *testing.B) {
-	r := newRig(b)
+	r := newHarness(b)
 	const clients = 256
 	release := lockTexts[1]
 	take, drop := r.entry(), r.entry()

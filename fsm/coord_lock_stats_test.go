@@ -7,7 +7,7 @@ import (
 )
 
 func TestForemostLocks(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for i := range 5 {
 		r.do("LOCK.ACQUIRE", fmt.Sprint("lock:", i), fmt.Sprint("owner-", i), "100000")
 		r.clock += 1000
@@ -42,7 +42,7 @@ func TestForemostLocks(t *testing.T) {
 }
 
 func TestCensus(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.run(
 		callOf(0, "SET", "a.lock", "me", "NX", "PX", "60000"), // a lock as the phonon library takes it
 		callOf(0, "SET", "plain", "text"),

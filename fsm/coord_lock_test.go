@@ -95,7 +95,7 @@ func TestLocks(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			r.checked = true
 			for i := 0; i < len(tt.steps); i++ {
 				switch s := tt.steps[i].(type) {
@@ -107,7 +107,7 @@ func TestLocks(t *testing.T) {
 					if got, want := r.do(strings.Fields(s)...), tt.steps[i].(resp.Value); !equal(got, want) {
 						t.Fatalf("%s: %s, want %s", s, show(got), show(want))
 					}
-					checkSound(t, r.m)
+					checkInvariants(t, r.m)
 					if c := restored(t, r.m); c.Bytes() != r.m.Bytes() {
 						t.Fatalf("%s: %d bytes, restored %d", s, r.m.Bytes(), c.Bytes())
 					}
@@ -120,7 +120,7 @@ func TestLocks(t *testing.T) {
 func tok(n uint64) string { return strconv.FormatUint(n, 10) }
 
 func TestLockFaults(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("RPUSH", "list", "a")
 	long := strings.Repeat("m", maxMeta+1)
 	for _, tt := range []struct{ call, want string }{
@@ -153,7 +153,7 @@ func TestLockFaults(t *testing.T) {
 
 // The test checks which keys LOCK.LIST reports for each filter option.
 func TestLockList(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("LOCK.ACQUIRE", "native", "me", "5000")
 	r.do("SEM.LIMIT", "permits", "3")
 	r.do("SET", "a.lock", "you")
@@ -183,7 +183,7 @@ func TestLockList(t *testing.T) {
 
 // A page of LOCK.LIST must be filled with locks however many other keys exist, also after a snapshot restore.
 func TestLockListSkipsOtherKeys(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for i := range 5000 {
 		r.do("SET", strconv.Itoa(i), "x")
 	}
@@ -191,7 +191,7 @@ func TestLockListSkipsOtherKeys(t *testing.T) {
 	r.do("SET", "b.lock", "me")
 	r.do("LOCK.ACQUIRE", "native", "me", "5000")
 	r.do("DEL", "a.lock")
-	restored, err := Restore(testConfig(), bytes.NewReader(written(t, r.m)))
+	restored, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestLockListSkipsOtherKeys(t *testing.T) {
 // A queued call whose TTL has become too long while it waited must be served with an error, or it would block
 // the queue forever.
 func TestWaitThatHasBecomeWrong(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	longest := strconv.FormatInt(math.MaxInt64/2-testWall-r.clock, 10)
 	r.do("LOCK.ACQUIRE", "k", "me", "50")
 	wait := ParseBlocking(callOf(0, "LOCK.ACQUIRE", "k", "you", longest, "WAIT", "0"))
@@ -220,7 +220,7 @@ func TestWaitThatHasBecomeWrong(t *testing.T) {
 }
 
 func TestLockInfo(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	wantReply(t, r.do("LOCK.INFO", "k"), resp.Null)
 	r.do("LOCK.ACQUIRE", "k", "me", "1000", "SHARED", "META", "pid 7", "DELAY", "50")
 	r.clock += 100
@@ -243,7 +243,7 @@ func TestLockInfo(t *testing.T) {
 // A logged LOCK.INFO must not show the wait queue, which only the leader tracks. A pipeline is cut where its
 // replies exceed the size limit, and all replicas must cut it at the same call.
 func TestQueueIsNoPartOfTheState(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	follower := restored(t, r.m)
 	r.m.cfg.Queue = func(int, string) []QueuedCall { return make([]QueuedCall, maxReadReplyBytes/50) }
 	e := r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Calls: []command.Call{

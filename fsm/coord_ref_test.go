@@ -17,7 +17,7 @@ func digestOf(payload string) string {
 }
 
 // join gives an owner a reference in a session of its own, which is named after it.
-func (r *rig) join(resource, owner string) (generation int64) {
+func (r *harness) join(resource, owner string) (generation int64) {
 	r.t.Helper()
 	r.do("SESSION.PUT", owner+"@eu", "5000", owner, "", "client", "", "0")
 	v := r.do("REF.ACQUIRE", resource, owner, "SESSION", owner+"@eu")
@@ -28,7 +28,7 @@ func (r *rig) join(resource, owner string) (generation int64) {
 }
 
 // idle advances the clock, and registers the proposer again in case it has expired.
-func (r *rig) idle(ms int64) {
+func (r *harness) idle(ms int64) {
 	r.clock += ms
 	r.apply()
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
@@ -44,7 +44,7 @@ func wantOutcome(t *testing.T, got resp.Value, want string) {
 func noref(window int64) resp.Value { return resp.List(resp.Str("noref"), resp.Int64(window)) }
 
 func machineWithReceipts(t *testing.T) *Machine {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	r.join("doc", "b")
 	r.join("other", "c")
@@ -57,7 +57,7 @@ func machineWithReceipts(t *testing.T) *Machine {
 }
 
 func TestMergeSwapsThePayloadAndReleases(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	generation := r.join("doc", "a")
 	r.join("doc", "b")
 	wantReply(t, r.do("REF.MERGE", "doc", "a", digestOf("gone"), "1"), changedReply(resp.Null, ""))
@@ -80,7 +80,7 @@ func TestMergeSwapsThePayloadAndReleases(t *testing.T) {
 }
 
 func TestMergeWithCompleteEndsTheGeneration(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	r.join("doc", "b")
 	v := r.do("REF.MERGE", "doc", "a", "", "1", "COMPLETE", "TYPE", "first")
@@ -98,17 +98,17 @@ func TestMergeWithCompleteEndsTheGeneration(t *testing.T) {
 }
 
 func TestRepeatedMergeIsNotAppliedAgain(t *testing.T) {
-	for name, meanwhile := range map[string]func(r *rig){
-		"nothing":           func(*rig) {},
-		"session ends":      func(r *rig) { r.do("SESSION.END", "a@eu", "its time is over") },
-		"node list deleted": func(r *rig) { r.do("DEL", "phonon_doc.nodelist") },
-		"FLUSHALL":          func(r *rig) { r.do("FLUSHALL") },
-		"snapshot":          func(r *rig) { r.m = restored(r.t, r.m) },
-		"reference is back": func(r *rig) { r.do("HSET", "phonon_doc.nodelist", "a", "1"); r.do("DEL", "doc") },
-		"ten minutes":       func(r *rig) { r.idle(receiptTTL) },
+	for name, meanwhile := range map[string]func(r *harness){
+		"nothing":           func(*harness) {},
+		"session ends":      func(r *harness) { r.do("SESSION.END", "a@eu", "its time is over") },
+		"node list deleted": func(r *harness) { r.do("DEL", "phonon_doc.nodelist") },
+		"FLUSHALL":          func(r *harness) { r.do("FLUSHALL") },
+		"snapshot":          func(r *harness) { r.m = restored(r.t, r.m) },
+		"reference is back": func(r *harness) { r.do("HSET", "phonon_doc.nodelist", "a", "1"); r.do("DEL", "doc") },
+		"ten minutes":       func(r *harness) { r.idle(receiptTTL) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
+			r := newHarness(t)
 			r.join("doc", "a")
 			r.join("doc", "b")
 			first := r.do("REF.MERGE", "doc", "a", "", "1")
@@ -126,7 +126,7 @@ func TestRepeatedMergeIsNotAppliedAgain(t *testing.T) {
 }
 
 func TestRepeatedMergeReturnsTheTokenOnlyToTheExecutor(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	first := r.do("REF.MERGE", "doc", "a", "", "1")
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), first)
@@ -135,7 +135,7 @@ func TestRepeatedMergeReturnsTheTokenOnlyToTheExecutor(t *testing.T) {
 }
 
 func TestMergeWithoutReferenceStoresNothing(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("SESSION.END", "a@eu", "its time is over")
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(receiptTTL))
@@ -143,7 +143,7 @@ func TestMergeWithoutReferenceStoresNothing(t *testing.T) {
 }
 
 func TestBadMergeKeepsTheReference(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for _, name := range []string{"doc", "hash", "lock", "taken"} {
 		r.join(name, "a")
 	}
@@ -170,7 +170,7 @@ func TestBadMergeKeepsTheReference(t *testing.T) {
 }
 
 func TestReceiptsExpire(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("REF.MERGE", "doc", "a", "", "1")
 	if v := r.m.snapshotVersion(); v != 4 {
@@ -185,7 +185,7 @@ func TestReceiptsExpire(t *testing.T) {
 }
 
 // overflowReceipts merges once a second until the first receipt is evicted. It returns the first owner.
-func overflowReceipts(r *rig, resource string) (first string) {
+func overflowReceipts(r *harness, resource string) (first string) {
 	long := strings.Repeat("x", 1<<20)
 	for i := range maxReceiptBytes >> 20 {
 		owner := fmt.Sprint(i, long)
@@ -198,7 +198,7 @@ func overflowReceipts(r *rig, resource string) (first string) {
 }
 
 func TestEvictedReceiptsShortenTheWindow(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	first := overflowReceipts(r, "doc")
 	if r.m.receipts.bytes > maxReceiptBytes {
 		t.Errorf("receipts take %d bytes", r.m.receipts.bytes)
@@ -215,7 +215,7 @@ type resourcePlan struct{}
 func (resourcePlan) Of([]byte) (from, to string, slot int) { return "eu", "us", 0 }
 
 func TestReceiptsMoveWithTheirResource(t *testing.T) {
-	from, to := newRig(t), newRig(t)
+	from, to := newHarness(t), newHarness(t)
 	to.m.cfg.Group, to.clock = "us", 500_000
 	evicted := overflowReceipts(from, "large")
 	from.join("finished", "a")
@@ -228,7 +228,7 @@ func TestReceiptsMoveWithTheirResource(t *testing.T) {
 		want = append(want, from.do(args...))
 	}
 
-	for _, r := range []*rig{from, to} {
+	for _, r := range []*harness{from, to} {
 		r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return resourcePlan{}, nil }
 		r.do("MOVE.BEGIN", "1", "all to us")
 	}
@@ -246,7 +246,7 @@ func TestReceiptsMoveWithTheirResource(t *testing.T) {
 }
 
 func TestMoveWithoutReceiptsNeedsNoNewCommand(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	for chunk := range r.m.Backup().ReceiptChunks(100, []KeyName{{0, "phonon_doc.nodelist"}}) {
 		t.Errorf("got the chunk %q, which a released node cannot apply", chunk)
@@ -254,7 +254,7 @@ func TestMoveWithoutReceiptsNeedsNoNewCommand(t *testing.T) {
 }
 
 func TestDeferredCompletionsDoNotPileUp(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	const releases = maxCompletions
 	for range releases {
 		r.join("doc", "a")
@@ -274,14 +274,14 @@ func TestDeferredCompletionsDoNotPileUp(t *testing.T) {
 
 // An older node forwards REF.RELEASE with DEFER unchecked, and older replicas apply it as a syntax error.
 func TestDeferOptionInTheLogIsASyntaxError(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	wantReply(t, r.do("REF.RELEASE", "doc", "a", "DEFER"), resp.ErrSyntax)
 	wantReply(t, r.do("REF.COUNT", "doc"), resp.Int(1))
 }
 
 func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for _, name := range []string{"left", "taken"} {
 		r.join(name, "a")
 		r.do("REF.DEFER", name, "a")
@@ -293,7 +293,7 @@ func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
 
 // A completion that had an executor may have been stored, so its payload must not return to the resource.
 func TestElectedCompletionIsNotDissolved(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("SET", "doc", "1")
 	r.do("REF.DEFER", "doc", "a")
@@ -304,7 +304,7 @@ func TestElectedCompletionIsNotDissolved(t *testing.T) {
 }
 
 func TestDissolvedCompletionKeepsTypeAndOverwritesNothing(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	r.join("doc", "b")
 	r.do("REF.MERGE", "doc", "a", "", "1", "TYPE", "sum")
@@ -320,7 +320,7 @@ func TestDissolvedCompletionKeepsTypeAndOverwritesNothing(t *testing.T) {
 }
 
 func TestBackupHasNoFieldsOfLevel5(t *testing.T) {
-	from, to := newRig(t), newRig(t)
+	from, to := newHarness(t), newHarness(t)
 	for _, name := range []string{"open", "deferred"} {
 		from.join(name, "a")
 		from.join(name, "b")
@@ -342,7 +342,7 @@ func TestBackupHasNoFieldsOfLevel5(t *testing.T) {
 }
 
 func TestReferencesAreListed(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for _, process := range []string{"p", "q"} {
 		r.do("REF.ACQUIRE", "totals", process)
 	}

@@ -17,7 +17,7 @@ func TestSessionDrains(t *testing.T) {
 	for name, steps := range map[string][]any{
 		"within the limit": {"SESSION.STOP s@eu '' 3", "*2 :1 :0", "EXISTS a b c", ":0", "SESSION.DRAINING s@eu", ":0", "SESSION.STOP s@eu '' 3", "*2 :0 :0"},
 		"clean end": {
-			"SESSION.STOP s@eu '' 1", "*2 :1 :1", "EXISTS a b c", ":2", "SESSION.DRAINING s@eu", ":1", "SESSION.STOP s@eu again 9", "*2 :0 :1", endIt, ":0",
+			"SESSION.STOP s@eu '' 1", "*2 :1 :1", "EXISTS a b c", ":2", "SESSION.DRAINING s@eu", ":1", "SESSION.STOP s@eu again 9", "*2 :0 :1", endSession, ":0",
 			"SESSION.DRAIN s@eu 1", ":1", "EXISTS a b c", ":1", "SESSION.DRAIN s@eu 1", ":0", "EXISTS a b c", ":0", "SESSION.DRAINING s@eu", ":0",
 		},
 		"unclean end starts delays": {"SESSION.STOP s@eu expired 1", "*2 :1 :1", 100, "SESSION.DRAIN s@eu 9", ":0", "PTTL a", ":400", "PTTL c", ":500", "LOCK.CHECK c #3", ":0"},
@@ -35,12 +35,12 @@ func TestSessionDrains(t *testing.T) {
 		"keys are deleted":       {"SESSION.STOP s@eu '' 1", "*2 :1 :1", "FLUSHALL", "+OK", "SESSION.DRAIN s@eu 0", ":0", open, "+OK"},
 		"bad limit":              {"SESSION.STOP s@eu '' -1", "-ERR syntax error", "SESSION.DRAIN s@eu x", "-ERR syntax error", "SESSION.ALIVE s@eu", "*2 :5000 :0"},
 	} {
-		t.Run(name, func(t *testing.T) { play(t, slices.Concat(threeLocks, steps)) })
+		t.Run(name, func(t *testing.T) { runSteps(t, slices.Concat(threeLocks, steps)) })
 	}
 }
 
 func TestDrainingSessionIsNotElected(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.must(open, "REF.ACQUIRE R me SESSION s@eu", "SESSION.STOP s@eu expired 0")
 	if reply := r.do("REF.MERGE", "R", "me", "", "payload"); reply.Elems[0].Str != "merged" || reply.Elems[5].Kind != resp.Nil {
 		t.Errorf("REF.MERGE: %s", show(reply))
@@ -50,7 +50,7 @@ func TestDrainingSessionIsNotElected(t *testing.T) {
 
 func TestCleanStopDefersCompletionsWithoutPayload(t *testing.T) {
 	for reason, want := range map[string]resp.Value{"": resp.Strs("full"), "expired": resp.Strs("empty", "full")} {
-		r := newRig(t)
+		r := newHarness(t)
 		r.must(open, "REF.ACQUIRE empty me SESSION s@eu", "REF.ACQUIRE full me SESSION s@eu", "SET full payload")
 		r.do("SESSION.STOP", "s@eu", reason, "0")
 		r.m = restored(t, r.m)
@@ -63,7 +63,7 @@ func TestCleanStopDefersCompletionsWithoutPayload(t *testing.T) {
 }
 
 func TestStopReleasesReferenceWithoutNodeList(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.must(open, "REF.ACQUIRE R a SESSION s@eu", "REF.ACQUIRE R b SESSION s@eu", "HDEL phonon_R.nodelist b", "SESSION.STOP s@eu expired 9")
 	wantReply(t, r.do("SESSION.OWNS", "s@eu"), resp.List())
 	wantReply(t, r.do("REF.PENDING"), resp.Strs("R"))
@@ -71,7 +71,7 @@ func TestStopReleasesReferenceWithoutNodeList(t *testing.T) {
 
 // The limit counts grants rather than keys, and is shared by all sessions that an entry ends.
 func TestDrainLimitIsPerEntry(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	var stops, drains []string
 	for s := range 10 {
 		r.must(fmt.Sprintf("SESSION.PUT s%d@eu 5000 - - - - 0", s))
@@ -83,7 +83,7 @@ func TestDrainLimitIsPerEntry(t *testing.T) {
 	for i, entry := range [][]string{stops, drains, drains} {
 		r.must(entry...)
 		wantReply(t, r.do("REF.COUNT", "R"), resp.Int(200-100*i))
-		checkSound(t, r.m)
+		checkInvariants(t, r.m)
 	}
 	if ids, _ := r.m.Draining(0, 10); len(ids) > 0 || r.m.snapshotVersion() != 1 {
 		t.Errorf("%v are draining; snapshot version %d", ids, r.m.snapshotVersion())
@@ -91,7 +91,7 @@ func TestDrainLimitIsPerEntry(t *testing.T) {
 }
 
 func TestDrainingSessionsTakeTurns(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for s := range 3 {
 		id := fmt.Sprintf("s%d@eu", s)
 		r.must("SESSION.PUT "+id+" 5000 - - - - 0", "REF.ACQUIRE R "+id+" SESSION "+id, "SESSION.STOP "+id+" expired 0")
@@ -109,7 +109,7 @@ func TestDrainingSessionsTakeTurns(t *testing.T) {
 
 // After a restore, the grants of a draining session must belong to an open session, which then expires.
 func TestBackupOfDrainingSession(t *testing.T) {
-	from, to := sessionWithReferences(t, 5, 5), newRig(t)
+	from, to := sessionWithReferences(t, 5, 5), newHarness(t)
 	from.must("SESSION.STOP s@eu expired 2")
 	for block := range from.m.Backup().Blocks(BackupBlock) {
 		items, err := block.content()
@@ -149,7 +149,7 @@ func TestKeysMoveWhileSessionDrains(t *testing.T) {
 
 // The test uses enough sessions to exercise the index of stagedSessions.
 func TestLossesOfManySessions(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	const sessions = 3 * fewKeys
 	for i := range 2 * sessions {
 		r.must(fmt.Sprintf("SESSION.PUT s%d@eu 5000 - - - - 0", i%sessions), fmt.Sprintf("LOCK.ACQUIRE k o%d 0 SHARED SESSION s%d@eu", i, i%sessions))

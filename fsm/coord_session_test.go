@@ -25,9 +25,9 @@ func brief(v resp.Value) string {
 
 // runSteps runs a scenario. A step is a command followed by its expected reply, or a number of ms to advance
 // the clock. #n stands for the machine's n-th token.
-func play(t *testing.T, steps []any) {
+func runSteps(t *testing.T, steps []any) {
 	t.Helper()
-	r := newRig(t)
+	r := newHarness(t)
 	r.checked = true
 	number := regexp.MustCompile(`#\d+`)
 	for i := 0; i < len(steps); i++ {
@@ -49,7 +49,7 @@ func play(t *testing.T, steps []any) {
 		if got, want := brief(r.from("cli", args...)), steps[i].(string); got != want {
 			t.Fatalf("%s:\n got %s\nwant %s", line, got, want)
 		}
-		checkSound(t, r.m)
+		checkInvariants(t, r.m)
 		if c := restored(t, r.m); c.Bytes() != r.m.Bytes() || c.SessionCount() != r.m.SessionCount() || c.LastLockEvent() != r.m.LastLockEvent() {
 			t.Fatalf("%s: the restored machine differs", line)
 		}
@@ -57,10 +57,10 @@ func play(t *testing.T, steps []any) {
 }
 
 const (
-	nosession = "-NOSESSION the session is not known, or has ended"
-	open      = "SESSION.PUT s@eu 5000 me - cli - 0"
-	openOther = "SESSION.PUT o@eu 5000 you - cli - 0"
-	endIt     = "SESSION.END s@eu expired"
+	nosession  = "-NOSESSION the session is not known, or has ended"
+	open       = "SESSION.PUT s@eu 5000 me - cli - 0"
+	openOther  = "SESSION.PUT o@eu 5000 you - cli - 0"
+	endSession = "SESSION.END s@eu expired"
 )
 
 func TestSessions(t *testing.T) {
@@ -75,16 +75,16 @@ func TestSessions(t *testing.T) {
 		}},
 		{"its locks end with it", []any{
 			open, "+OK", "LOCK.ACQUIRE k me 0 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE l me 1000 SESSION s@eu", "*3 :#2 :1000 :1", "LOCK.ACQUIRE m me 1000", "*3 :#3 :1000 :1",
-			"LOCK.ACQUIRE k you 10", "_", "GET k", "$2 me", endIt, "*0", "LOCK.CHECK k #1", ":0", "EXISTS k l m", ":1", "LOCK.ACQUIRE k you 10", "*3 :#4 :10 :1",
+			"LOCK.ACQUIRE k you 10", "_", "GET k", "$2 me", endSession, "*0", "LOCK.CHECK k #1", ":0", "EXISTS k l m", ":1", "LOCK.ACQUIRE k you 10", "*3 :#4 :10 :1",
 			"LOCK.ACQUIRE l me 0 SESSION s@eu", nosession, "LOCK.ACQUIRE l me 0", "-ERR invalid expire time in lock command: it has to be at least 1 ms, or 0 with a session",
 		}},
 		{"what is shared stays with others", []any{
 			open, "+OK", "LOCK.ACQUIRE k me 0 SHARED SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE k you 5000 SHARED", "*3 :#2 :5000 :1", "PTTL k", ":-1",
-			endIt, "*0", "PTTL k", ":5000", "GET k", "$3 you", "LOCK.CHECK k #2", ":1",
+			endSession, "*0", "PTTL k", ":5000", "GET k", "$3 you", "LOCK.CHECK k #2", ":1",
 		}},
 		{"a delay when it is lost, none when it is closed", []any{
 			open, "+OK", openOther, "+OK", "LOCK.ACQUIRE k me 0 DELAY 300 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE l you 0 DELAY 300 SESSION o@eu", "*3 :#2 :-1 :1",
-			endIt, "*0", "SESSION.END o@eu ''", "*0", "LOCK.ACQUIRE l he 10", "*3 :#3 :10 :1", "LOCK.ACQUIRE k he 10", "_", 301, "LOCK.ACQUIRE k he 10", "*3 :#4 :10 :1",
+			endSession, "*0", "SESSION.END o@eu ''", "*0", "LOCK.ACQUIRE l he 10", "*3 :#3 :10 :1", "LOCK.ACQUIRE k he 10", "_", 301, "LOCK.ACQUIRE k he 10", "*3 :#4 :10 :1",
 		}},
 		{"another session's owner is another owner", []any{
 			open, "+OK", openOther, "+OK", "LOCK.ACQUIRE k me 0 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE k me 0 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE k me 0 SESSION o@eu", "_", "LOCK.ACQUIRE k me 10", "_",
@@ -93,7 +93,7 @@ func TestSessions(t *testing.T) {
 			open, "+OK", "LOCK.ACQUIRE a me 100 SESSION s@eu", "*3 :#1 :100 :1", "LOCK.ACQUIRE b me 0 SESSION s@eu", "*3 :#2 :-1 :1", "LOCK.ACQUIRE c me 0 SESSION s@eu", "*3 :#3 :-1 :1", "LOCK.ACQUIRE d me 0 SESSION s@eu", "*3 :#4 :-1 :1",
 			"SESSION.ALIVE s@eu", "*2 :5000 :0", 101, "SESSION.ALIVE s@eu", "*2 :5000 :1", "LOCK.FORCE b #2 REASON stuck", ":1", "SESSION.ALIVE s@eu", "*2 :5000 :2",
 			"DEL c", ":1", "SESSION.ALIVE s@eu", "*2 :5000 :3", "LOCK.RELEASE d #4", ":0", "SESSION.ALIVE s@eu", "*2 :5000 :3", "LOCK.ACQUIRE e me 0 SESSION s@eu", "*3 :#5 :-1 :1",
-			"SWAPDB 0 1", "+OK", "SESSION.ALIVE s@eu", "*2 :5000 :3", "FLUSHALL", "+OK", "SESSION.ALIVE s@eu", "*2 :5000 :4", endIt, "*0",
+			"SWAPDB 0 1", "+OK", "SESSION.ALIVE s@eu", "*2 :5000 :3", "FLUSHALL", "+OK", "SESSION.ALIVE s@eu", "*2 :5000 :4", endSession, "*0",
 		}},
 		{"an audit trail", []any{
 			"LOCK.ACQUIRE k me 100", "*3 :#1 :100 :1", "LOCK.FORCE k #1 REASON stuck", ":1",
@@ -115,13 +115,13 @@ func TestSessions(t *testing.T) {
 			"SESSION.PUT s@us 5000 me - cli '' 0 7", nosession, "LOCK.CHECK k #2", ":1", // a late call for the earlier incarnation has no effect
 		}},
 	} {
-		t.Run(tt.name, func(t *testing.T) { play(t, tt.steps) })
+		t.Run(tt.name, func(t *testing.T) { runSteps(t, tt.steps) })
 	}
 }
 
 // A session must get one event for each grant that another client takes away, and one for its own end.
 func TestSessionsAreToldOfLosses(t *testing.T) {
-	r := newRig(t).hears(EventSession)
+	r := newHarness(t).subscribe(EventSession)
 	r.do(strings.Fields(open)...)
 	for _, key := range []string{"a", "b", "c"} {
 		r.do("LOCK.ACQUIRE", key, "me", "0", "SESSION", "s@eu")
@@ -133,7 +133,7 @@ func TestSessionsAreToldOfLosses(t *testing.T) {
 		{"SET plain v", ""},
 		{"DEL b", `0 lost "s@eu"`},
 		{"LOCK.RELEASE c " + tok(1<<48+3), ""},
-		{endIt, `0 ended "s@eu"`},
+		{endSession, `0 ended "s@eu"`},
 	} {
 		if got := r.events(strings.Fields(tt.command)...); got != tt.want {
 			t.Errorf("%s: told %q, want %q", tt.command, got, tt.want)
@@ -144,7 +144,7 @@ func TestSessionsAreToldOfLosses(t *testing.T) {
 // More locks expire than one entry removes. If another owner acquires one of the remainder, the original
 // session must still count the loss.
 func TestManyLocksExpireAtOnce(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SESSION.PUT", "s@eu", "5000", "", "", "", "", "0")
 	const locks = maxExpiries + 10
 	for i := range locks {
@@ -160,7 +160,7 @@ func TestManyLocksExpireAtOnce(t *testing.T) {
 
 // SESSION.ALL must return sessions in bounded pages, and omit sub-sessions.
 func TestAllSessions(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	const sessions = 2*sessionPageSize + 10
 	for i := range sessions {
 		r.do("SESSION.PUT", fmt.Sprintf("s%d@eu", i), "5000", "", "", "", "", "0")
@@ -185,7 +185,7 @@ func TestAllSessions(t *testing.T) {
 }
 
 func TestSeveralLocksAtOnce(t *testing.T) {
-	play(t, []any{
+	runSteps(t, []any{
 		"LOCK.MULTI 2 a b me 1000", "*3 :#1 :1000 :1", "LOCK.CHECK a #1", ":1", "LOCK.CHECK b #1", ":1", "LOCK.MULTI 2 b c you 1000", "_", "EXISTS c", ":0",
 		"LOCK.MULTI 2 a b me 1000", "*3 :#1 :1000 :1", "LOCK.MULTI 2 b c me 1000", "-ERR the owner has some of the locks, and not the others",
 		"LOCK.RELEASE a #1 b", ":0", "EXISTS a b", ":0", "LOCK.RELEASE a #1 b", "_", "LOCK.MULTI 2 b c you 1000", "*3 :#2 :1000 :1", "LOCK.ACQUIRE c he 10", "_",
@@ -197,13 +197,13 @@ func TestSeveralLocksAtOnce(t *testing.T) {
 // LOCK.UNDO and REF.UNDO release a grant whose client disconnected before the reply, unless another call has
 // returned the same grant meanwhile.
 func TestUndo(t *testing.T) {
-	play(t, []any{
+	runSteps(t, []any{
 		open, "+OK", "LOCK.ACQUIRE k me 1000", "*3 :#1 :1000 :1", "LOCK.UNDO k #1", ":0", "EXISTS k", ":0", "LOCK.UNDO k #1", "_",
 		"LOCK.ACQUIRE k me 1000", "*3 :#2 :1000 :1", "LOCK.ACQUIRE k me 1000", "*3 :#2 :1000 :1", "LOCK.UNDO k #2", ":0", "LOCK.CHECK k #2", ":1", "LOCK.UNDO k #2", ":0", "LOCK.CHECK k #2", ":0",
 		"LOCK.ACQUIRE k me 1000 REENTRANT", "*3 :#3 :1000 :1", "LOCK.ACQUIRE k me 1000 REENTRANT", "*3 :#3 :1000 :2", "LOCK.UNDO k #3", ":0", "LOCK.RELEASE k #3", ":0",
 		"LOCK.MULTI 2 a b me 1000", "*3 :#4 :1000 :1", "LOCK.UNDO a #4 b", ":0", "EXISTS a b", ":0",
 		"SEM.ACQUIRE s me 1000 LIMIT 3 PERMITS 2", "*3 :#5 :1000 :2", "SEM.ACQUIRE s me 1000 PERMITS 2", "*3 :#5 :1000 :2", "LOCK.UNDO s #5", ":0", "SEM.CHECK s #5", ":1", "LOCK.UNDO s #5", ":0", "SEM.CHECK s #5", ":0",
-		"REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#7", endIt, "*0", openOther, "+OK", "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#7 :#10 _", "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#7 :#10 _",
+		"REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#7", endSession, "*0", openOther, "+OK", "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#7 :#10 _", "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#7 :#10 _",
 		"REF.UNDO R #10", ":1", "REF.PENDING", "*0", "REF.UNDO R #10", ":1", "REF.PENDING", "*1 $1 R", "REF.UNDO R #10", ":0",
 	})
 }
@@ -232,16 +232,16 @@ func TestSemaphores(t *testing.T) {
 			"SEM.ACQUIRE k a 1000 LIMIT 3", "-ERR the key is a lock, not a semaphore", "SEM.LIMIT k 3", "-ERR the key is a lock, not a semaphore", "SEM.ACQUIRE s b 1000 SHARED", "-ERR syntax error", "SEM.ACQUIRE s b 1000 LIMIT 0", "-ERR LIMIT and PERMITS are numbers from 1 to 2147483647",
 		}},
 		{"permits end with the session", []any{
-			open, "+OK", "SEM.ACQUIRE s a 0 LIMIT 2 SESSION s@eu", "*3 :#1 :-1 :1", "SEM.ACQUIRE s b 0 SESSION s@eu", "*3 :#2 :-1 :1", "SEM.ACQUIRE s c 10", "_", endIt, "*0", "EXISTS s", ":0", "SEM.ACQUIRE s c 10 LIMIT 2", "*3 :#3 :10 :1",
+			open, "+OK", "SEM.ACQUIRE s a 0 LIMIT 2 SESSION s@eu", "*3 :#1 :-1 :1", "SEM.ACQUIRE s b 0 SESSION s@eu", "*3 :#2 :-1 :1", "SEM.ACQUIRE s c 10", "_", endSession, "*0", "EXISTS s", ":0", "SEM.ACQUIRE s c 10 LIMIT 2", "*3 :#3 :10 :1",
 		}},
 	} {
-		t.Run(tt.name, func(t *testing.T) { play(t, tt.steps) })
+		t.Run(tt.name, func(t *testing.T) { runSteps(t, tt.steps) })
 	}
 }
 
 // New references are rejected at the completion limit, and accepted again below it.
 func TestCompletionsThatNobodyExecutes(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	n := 0
 	for ; n < 2*maxCompletions; n++ {
 		r.do("SESSION.PUT", "s@eu", "5000", "", "", "", "", "0")
@@ -265,7 +265,7 @@ func TestCompletionsThatNobodyExecutes(t *testing.T) {
 
 // At the completion limit, REF.RELEASE must ignore COMPLETE.
 func TestCompletionsOfWhatIsInUse(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do(strings.Fields(open)...)
 	const more = 10
 	for i := range maxCompletions/2 + more {
@@ -299,12 +299,12 @@ func TestReferences(t *testing.T) {
 			"REF.RELEASE R p", "*6 :0 :1 :0 :#2 :#6 $7 payload", "KEYS *", "*1 $20 phonon_R.completions", "REF.PENDING", "*0", "REF.DONE R 1", ":0", "REF.DONE R #6", ":1", "REF.DONE R #6", ":0", "KEYS *", "*0",
 		}},
 		{"the last one dies", []any{
-			open, "+OK", openOther, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "SET R payload", "+OK", "REF.WAITLAST R q SESSION o@eu", "_", endIt, "*0", "EXISTS R phonon_R.nodelist phonon_R.refcount", ":0", "REF.PENDING", "*1 $1 R",
+			open, "+OK", openOther, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "SET R payload", "+OK", "REF.WAITLAST R q SESSION o@eu", "_", endSession, "*0", "EXISTS R phonon_R.nodelist phonon_R.refcount", ":0", "REF.PENDING", "*1 $1 R",
 			"REF.WAITLAST R q SESSION s@eu", nosession, "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#2 :#6 $7 payload", "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#2 :#6 $7 payload", "REF.PENDING", "*0", "REF.DONE R #6", ":1",
 		}},
 		{"who completes dies", []any{
 			open, "+OK", openOther, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "SET R one", "+OK", "REF.RELEASE R p", "*6 :0 :1 :0 :#2 :#6 $3 one",
-			"REF.ACQUIRE R q SESSION o@eu", "*2 :1 :#8", "SET R two", "+OK", "REF.RELEASE R q", "*6 :0 :1 :0 :#8 _ _", "REF.WAITLAST R q SESSION o@eu", "_", endIt, "*0", "REF.DONE R #6", ":0",
+			"REF.ACQUIRE R q SESSION o@eu", "*2 :1 :#8", "SET R two", "+OK", "REF.RELEASE R q", "*6 :0 :1 :0 :#8 _ _", "REF.WAITLAST R q SESSION o@eu", "_", endSession, "*0", "REF.DONE R #6", ":0",
 			"REF.WAITLAST R q SESSION o@eu", "*4 :0 :#2 :#11 $3 one", "REF.DONE R #11", ":1", "REF.PENDING", "*1 $1 R", "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#8 :#12 $3 two", "REF.DONE R #12", ":1", "KEYS *", "*0",
 		}},
 		{"one ends the generation of all", []any{
@@ -314,18 +314,18 @@ func TestReferences(t *testing.T) {
 			"REF.DONE R #9", ":1", "REF.WAITLAST R q SESSION s@eu", "*4 :0 :#7 :#11 $3 two",
 		}},
 		{"a crash is no release for others", []any{
-			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "HSET phonon_R.nodelist py 1", ":1", "INCRBY phonon_R.refcount 1", ":2", endIt, "*0", "REF.COUNT R", ":1", "GET phonon_R.refcount", "$1 1", "REF.PENDING", "*0",
+			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "HSET phonon_R.nodelist py 1", ":1", "INCRBY phonon_R.refcount 1", ":2", endSession, "*0", "REF.COUNT R", ":1", "GET phonon_R.refcount", "$1 1", "REF.PENDING", "*0",
 		}},
 		{"references that go with the node list", []any{
 			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE Q p SESSION s@eu", "*2 :1 :#5", "REF.RELEASE Q p", "*6 :0 :1 :0 :#5 :#8 _", "SESSION.ALIVE s@eu", "*2 :5000 :0",
-			"DEL R phonon_R.nodelist phonon_R.times_modified", ":1", "SESSION.ALIVE s@eu", "*2 :5000 :1", "REF.COUNT R", ":0", endIt, "*0", "REF.PENDING", "*1 $1 Q",
+			"DEL R phonon_R.nodelist phonon_R.times_modified", ":1", "SESSION.ALIVE s@eu", "*2 :5000 :1", "REF.COUNT R", ":0", endSession, "*0", "REF.PENDING", "*1 $1 Q",
 		}},
 		{"a reference that another client removed", []any{
-			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "HSET phonon_R.nodelist py 1", ":1", "HDEL phonon_R.nodelist p", ":1", endIt, "*0", "REF.COUNT R", ":1",
+			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "HSET phonon_R.nodelist py 1", ":1", "HDEL phonon_R.nodelist p", ":1", endSession, "*0", "REF.COUNT R", ":1",
 			"HSET phonon_R.nodelist p 1", ":1", "HDEL phonon_R.nodelist py", ":1", "REF.RELEASE R p", "*6 :0 :1 :0 :#2 _ _", "REF.PENDING", "*0", "EXISTS phonon_R.completions", ":0",
 		}},
 		{"a process that is started again has the new session", []any{
-			open, "+OK", openOther, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R p SESSION o@eu", "*2 :1 :#2", endIt, "*0", "REF.COUNT R", ":1", "SESSION.END o@eu expired", "*0", "REF.COUNT R", ":0", "REF.PENDING", "*1 $1 R",
+			open, "+OK", openOther, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R p SESSION o@eu", "*2 :1 :#2", endSession, "*0", "REF.COUNT R", ":1", "SESSION.END o@eu expired", "*0", "REF.COUNT R", ":0", "REF.PENDING", "*1 $1 R",
 		}},
 		{"faults", []any{
 			"SET phonon_R.nodelist x", "+OK", "REF.ACQUIRE R p", "-WRONGTYPE Operation against a key holding the wrong kind of value", "REF.RELEASE R p", "-WRONGTYPE Operation against a key holding the wrong kind of value",
@@ -333,6 +333,6 @@ func TestReferences(t *testing.T) {
 			"REF.DONE Q x", "-ERR the token is not a number", "REF.PENDING COUNT x", "-ERR value is not an integer or out of range",
 		}},
 	} {
-		t.Run(tt.name, func(t *testing.T) { play(t, tt.steps) })
+		t.Run(tt.name, func(t *testing.T) { runSteps(t, tt.steps) })
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // Nodes of release 0.2 propose TOKEN.RAISE, so every release must apply it in the same way.
 func TestTokensOfRelease02(t *testing.T) {
-	play(t, []any{
+	runSteps(t, []any{
 		"LOCK.ACQUIRE a me 5000", "*3 :#1 :5000 :1",
 		"TOKEN.RAISE #500", ":#500",
 		"LOCK.ACQUIRE b me 5000", "*3 :#501 :5000 :1",
@@ -29,7 +29,7 @@ func TestTokensOfRelease02(t *testing.T) {
 func TestTokensRise(t *testing.T) {
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		r, last := newRig(t), uint64(0)
+		r, last := newHarness(t), uint64(0)
 		above := func(token uint64) {
 			t.Helper()
 			if v := r.do(RaiseTokens, tok(token)); v.Str != "OK" {
@@ -52,7 +52,7 @@ func TestTokensRise(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				r = newRig(t)
+				r = newHarness(t)
 				above(token)
 			case 4:
 				above(1) // a lower token changes nothing
@@ -90,7 +90,7 @@ func TestRestoredTwice(t *testing.T) {
 // After a group is recovered, no earlier token is valid. Each lock still excludes other clients until its
 // holder must have noticed the loss.
 func TestNewEpochEndsGrants(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.clock = 1000
 	r.do("SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0")
 	grants := map[string]string{}

@@ -18,8 +18,8 @@ func parseCalls(lines ...string) (calls []command.Call) {
 }
 
 // guardedHarness runs the setup commands, and then makes "c:" a read-everywhere prefix.
-func guardedRig(t *testing.T, setup ...string) *rig {
-	r := newRig(t)
+func guardedHarness(t *testing.T, setup ...string) *harness {
+	r := newHarness(t)
 	for _, c := range parseCalls(setup...) {
 		if reply := r.call(c); reply.IsError() {
 			t.Fatalf("%s: %s", printable(c.Args), reply.Str)
@@ -29,7 +29,7 @@ func guardedRig(t *testing.T, setup ...string) *rig {
 	return r
 }
 
-func (r *rig) bucketsOf(keys ...string) (s Buckets) {
+func (r *harness) bucketsOf(keys ...string) (s Buckets) {
 	c := r.m.EverywhereKeys()
 	for _, key := range keys {
 		s = c.addKeys(s, [][]byte{[]byte(key)})
@@ -38,12 +38,12 @@ func (r *rig) bucketsOf(keys ...string) (s Buckets) {
 }
 
 // applyWith applies requests in an entry that declares intents.
-func (r *rig) applyWith(intents Buckets, reqs ...Request) []Outcome {
+func (r *harness) applyWith(intents Buckets, reqs ...Request) []Outcome {
 	declare := Request{Kind: FromLeader, Calls: []command.Call{callOf(0, DeclareIntents, string(intents.Append(nil)))}}
 	return r.apply(append([]Request{declare}, reqs...)...)[1:]
 }
 
-func (r *rig) nextRequest(kind RequestKind, lines ...string) Request {
+func (r *harness) nextRequest(kind RequestKind, lines ...string) Request {
 	r.seq++
 	return Request{Kind: kind, ProposerID: testProposer, Seq: r.seq, Calls: parseCalls(lines...)}
 }
@@ -67,7 +67,7 @@ func TestRequestWithoutIntentChangesNothing(t *testing.T) {
 		{Run, []string{GuardEverywhere}, nil},
 	} {
 		t.Run(strings.Join(tc.calls, ","), func(t *testing.T) {
-			r := guardedRig(t, setup...)
+			r := guardedHarness(t, setup...)
 			want := Buckets{AllKeys}
 			if tc.keys != nil {
 				want = r.bucketsOf(tc.keys...)
@@ -87,7 +87,7 @@ func TestRequestWithoutIntentChangesNothing(t *testing.T) {
 }
 
 func TestWaiterWithoutIntentIsNotServed(t *testing.T) {
-	r := guardedRig(t)
+	r := guardedHarness(t)
 	wait := r.nextRequest(Wait, "BLMOVE list c:list LEFT LEFT 0")
 	out := r.apply(wait, r.nextRequest(Run, "RPUSH list a"))
 	if out[0].Status != NoIntent || out[1].Status != Applied {
@@ -99,7 +99,7 @@ func TestWaiterWithoutIntentIsNotServed(t *testing.T) {
 // Logs written by release b77a793 must keep their effect, and the prefixes that they set must not be read
 // locally.
 func TestReleasedPrefixesNeedNoIntent(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("everywhere.set", "0", "c:")
 	wantReply(t, r.do("SET", "c:a", "1"), resp.OK)
 	c := r.m.EverywhereKeys()
@@ -109,9 +109,9 @@ func TestReleasedPrefixesNeedNoIntent(t *testing.T) {
 }
 
 func TestGuardSurvivesASnapshot(t *testing.T) {
-	r := guardedRig(t)
+	r := guardedHarness(t)
 	var err error
-	if r.m, err = Restore(testConfig(), bytes.NewReader(written(t, r.m))); err != nil {
+	if r.m, err = Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m))); err != nil {
 		t.Fatal(err)
 	}
 	if out := r.apply(r.nextRequest(Run, "SET c:a 1"))[0]; out.Status != NoIntent {
@@ -120,7 +120,7 @@ func TestGuardSurvivesASnapshot(t *testing.T) {
 }
 
 func TestLocalReadRecordsEveryLookup(t *testing.T) {
-	r := guardedRig(t, "RPUSH c:ids 1", "SET c:name:1 x PX 5000", "SET c:later x PX 9000", "SET plain:1 y")
+	r := guardedHarness(t, "RPUSH c:ids 1", "SET c:name:1 x PX 5000", "SET c:later x PX 9000", "SET plain:1 y")
 	_, f, ok := r.m.ReadLocal(parseCalls("SORT_RO c:ids GET c:name:*", "MGET c:later c:missing"))
 	if want := r.bucketsOf("c:ids", "c:name:1", "c:later", "c:missing"); !ok || !slices.Equal(f.Buckets, want) || f.Deadline != r.clock+5000 {
 		t.Errorf("footprint %+v, %t; want the buckets %v", f, ok, want)
@@ -134,7 +134,7 @@ func TestLocalReadRecordsEveryLookup(t *testing.T) {
 
 // A replica that is unaware of a migration would report the incoming keys as missing.
 func TestBeginOfAMoveNeedsAllIntents(t *testing.T) {
-	r := guardedRig(t)
+	r := guardedHarness(t)
 	r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return nil, nil }
 	begin, version := r.nextRequest(Run, "move.begin 1 places"), r.m.StateVersion()
 	if out := r.apply(begin)[0]; !slices.Equal(out.Missing, Buckets{AllKeys}) {

@@ -112,10 +112,10 @@ func FuzzDecodeEntry(f *testing.F) {
 	f.Add(sampleEntry().Append(nil))
 	f.Add(laterEntry().Append(nil))
 	f.Add(chunkEntry().Append(nil))
-	for _, b := range script(rand.New(rand.NewPCG(1, 1)), 5) {
+	for _, b := range randomLog(rand.New(rand.NewPCG(1, 1)), 5) {
 		f.Add(b)
 	}
-	for _, b := range lyingEntries(64) {
+	for _, b := range oversizedCountEntries(64) {
 		f.Add(b)
 	}
 	table := DataCommands()
@@ -145,7 +145,7 @@ func FuzzDecodeEntry(f *testing.F) {
 
 // oversizedCountEntries returns entries in which one count (of requests, reads, calls or arguments) is as large
 // as the remaining length permits, followed by garbage.
-func lyingEntries(bytesBehind int) map[string][]byte {
+func oversizedCountEntries(bytesBehind int) map[string][]byte {
 	behind := bytes.Repeat([]byte{0xff}, bytesBehind)
 	head := (&Entry{Epoch: 1}).appendHeader(nil, 1)
 	run := (&Request{Kind: Run}).Append(head)
@@ -162,7 +162,7 @@ func lyingEntries(bytesBehind int) map[string][]byte {
 // A corrupt count must not cause a large allocation, because requests from other nodes are decoded before any
 // validation.
 func TestCountsThatLieAreCheap(t *testing.T) {
-	for what, b := range lyingEntries(1 << 20) {
+	for what, b := range oversizedCountEntries(1 << 20) {
 		var err error
 		boundedAlloc(t, 0, func() { _, err = DecodeEntry(b) })
 		if !errors.Is(err, ErrEntry) {
@@ -176,11 +176,11 @@ func TestFormatsAreTheOnesOnDisk(t *testing.T) {
 	for name, got := range map[string][]byte{
 		"entry-v1.hex":    sampleEntry().Append(nil),
 		"entry-later.hex": laterEntry().Append(nil),
-		"snapshot-v1.hex": written(t, sampleMachine(t)),
-		"snapshot-v2.hex": written(t, migratedMachine(t)),
-		"snapshot-v4.hex": written(t, machineWithReceipts(t)),
+		"snapshot-v1.hex": snapshotBytes(t, sampleMachine(t)),
+		"snapshot-v2.hex": snapshotBytes(t, migratedMachine(t)),
+		"snapshot-v4.hex": snapshotBytes(t, machineWithReceipts(t)),
 		"entry-piece.hex": chunkEntry().Append(nil),
-		"snapshot-v3.hex": written(t, machineWithChunks(t)),
+		"snapshot-v3.hex": snapshotBytes(t, machineWithChunks(t)),
 	} {
 		path := filepath.Join("testdata", name)
 		if *update {

@@ -16,7 +16,7 @@ import (
 // RESTORE must accept the dumps of a real redis-server, for every type and encoding.
 func TestRestoreTakesDumpsOfRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
-	r := newRig(t)
+	r := newHarness(t)
 	set := func(args ...string) { redis.must(t, args...) }
 	for i, s := range []string{"", "v", "12", "-300", "70000", "9223372036854775807", "1.5", strings.Repeat("ab", 500), strings.Repeat("x", 20000)} {
 		set("SET", fmt.Sprint("string", i), s)
@@ -46,14 +46,14 @@ func TestRestoreTakesDumpsOfRedis(t *testing.T) {
 			"string": {"GET", e.Str}, "list": {"LRANGE", e.Str, "0", "-1"}, "hash": {"HGETALL", e.Str}, "set": {"SMEMBERS", e.Str},
 			"zset": {"ZRANGE", e.Str, "0", "-1", "WITHSCORES"},
 		}[redis.must(t, "TYPE", e.Str).Str]
-		if want, got := redis.must(t, show...), onWire(t, r.do(show...), 2); !alike(show, got, want) {
+		if want, got := redis.must(t, show...), onWire(t, r.do(show...), 2); !equivalent(show, got, want) {
 			t.Errorf("%s: %.300s, not %.300s", e.Str, cliText(got, ""), cliText(want, ""))
 		}
 		// A corrupt or truncated dump must not make RESTORE panic.
 		for at := 0; at < len(dump); at += 1 + len(dump)/50 {
 			bad := []byte(dump)
 			bad[at] ^= 0x55
-			for _, b := range []string{string(bad), dump[:at], fixed(bad)} {
+			for _, b := range []string{string(bad), dump[:at], withRDBChecksum(bad)} {
 				if v := r.do("RESTORE", "other", "0", b, "REPLACE"); !v.IsError() && len(b) < len(dump) {
 					t.Errorf("%s: %d bytes of %d are taken", e.Str, len(b), len(dump))
 				}
@@ -66,7 +66,7 @@ func TestRestoreTakesDumpsOfRedis(t *testing.T) {
 }
 
 // withRDBChecksum returns a Redis dump with its checksum recomputed.
-func fixed(b []byte) string {
+func withRDBChecksum(b []byte) string {
 	n := len(b) - rdb.TrailerLen
 	w := rdb.Writer{B: b[:n]}
 	return string(w.Seal(binary.LittleEndian.Uint16(b[n:])))
@@ -83,7 +83,7 @@ func TestStreamsOfNewerRedis(t *testing.T) {
 		"000000000000040168010181ffffffffffffffff0100000000000000010000000000000001000000000000000001000100000000000000010000000000000001046c617465060681ffffff" +
 		"ffffffffff000000412c32020270310102693181000001a2a1566a7d00027032010a616e6f746865722d696481000001a2a1566a830002010e00d7dc4bb0042a9649"
 	const plain = "1b0110000000000000000100000000000000011d1d0000000a0001010001010181610200010201000100018162020401ff010101010100000100406440640000000e003b7fe50fe839e2ad"
-	r := newRig(t)
+	r := newHarness(t)
 	restore := func(key, text string, rdbType byte) {
 		dump, err := hex.DecodeString(text)
 		if err != nil {
@@ -171,7 +171,7 @@ func TestDamagedLibraries(t *testing.T) {
 		}
 	}
 	for _, bad := range []string{"\xf5", "\xf5\x05a", "\x00\x01v", "\xf5\x01a\x07", "\xf5\xc3\x40\x01", "\xf5\x81\xff\xff\xff\xff\xff\xff\xff\xff"} {
-		if codes, errReply := ParseLibraries([]byte(fixed([]byte(bad + "\x0a\x00" + "12345678")))); !errReply.IsError() {
+		if codes, errReply := ParseLibraries([]byte(withRDBChecksum([]byte(bad + "\x0a\x00" + "12345678")))); !errReply.IsError() {
 			t.Errorf("%q: %q", bad, codes)
 		}
 	}

@@ -18,8 +18,8 @@ import (
 // consistent machine whose snapshot has the same bytes. Each input is also tried with a valid checksum, which
 // mutations rarely have.
 func FuzzRestore(f *testing.F) {
-	for _, m := range []*Machine{New(testConfig()), sampleMachine(f), played(f, 1, 40)} {
-		b := written(f, m)
+	for _, m := range []*Machine{New(testConfig()), sampleMachine(f), randomMachine(f, 1, 40)} {
+		b := snapshotBytes(f, m)
 		f.Add(b[:len(b)-8])
 	}
 	f.Add([]byte("PHSN\x01\x02eu"))
@@ -39,23 +39,23 @@ func tryRestore(t *testing.T, b []byte) {
 		}
 		return
 	}
-	checkSound(t, m)
-	if again := written(t, m); !bytes.Equal(again, b) {
+	checkInvariants(t, m)
+	if again := snapshotBytes(t, m); !bytes.Equal(again, b) {
 		t.Fatalf("restored from\n%x\nit writes\n%x", b, again)
 	}
 }
 
-// played returns a machine that has applied random entries.
-func played(t testing.TB, seed uint64, entries int) *Machine {
+// randomMachine returns a machine that has applied random entries.
+func randomMachine(t testing.TB, seed uint64, entries int) *Machine {
 	m := New(testConfig())
-	for _, entry := range script(rand.New(rand.NewPCG(seed, 1)), entries) {
+	for _, entry := range randomLog(rand.New(rand.NewPCG(seed, 1)), entries) {
 		applyBytes(t, m, entry)
 	}
 	return m
 }
 
 // checkInvariants checks that a machine's indexes and counters match its keys.
-func checkSound(t *testing.T, m *Machine) {
+func checkInvariants(t *testing.T, m *Machine) {
 	t.Helper()
 	for db, d := range m.ks {
 		keys, due, streams, locks, bytes := 0, 0, 0, 0, int64(0)
@@ -151,7 +151,7 @@ func TestRestoreRefusesWhatNoMachineWrites(t *testing.T) {
 	}
 	score := make([]byte, 8)
 	none := []byte{0}
-	empty := written(t, New(testConfig()))
+	empty := snapshotBytes(t, New(testConfig()))
 	header := empty[:len(empty)-8-2-3-Databases]
 	for _, tt := range []struct {
 		what                         string
@@ -192,8 +192,8 @@ func TestRestoreRefusesWhatNoMachineWrites(t *testing.T) {
 		m, err := Restore(testConfig(), bytes.NewReader(b))
 		if (err == nil) != tt.ok || err != nil && !errors.Is(err, ErrSnapshot) {
 			t.Errorf("%s: error %v", tt.what, err)
-		} else if tt.ok && !bytes.Equal(written(t, m), b) {
-			t.Errorf("%s: %x is written as %x", tt.what, b, written(t, m))
+		} else if tt.ok && !bytes.Equal(snapshotBytes(t, m), b) {
+			t.Errorf("%s: %x is written as %x", tt.what, b, snapshotBytes(t, m))
 		}
 	}
 }

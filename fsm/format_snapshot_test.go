@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func written(t testing.TB, m *Machine) []byte {
+func snapshotBytes(t testing.TB, m *Machine) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	n, err := m.Snapshot().WriteTo(&b)
@@ -25,7 +25,7 @@ func written(t testing.TB, m *Machine) []byte {
 // restored writes a snapshot of a machine and restores it.
 func restored(t testing.TB, m *Machine) *Machine {
 	t.Helper()
-	r, err := Restore(testConfig(), bytes.NewReader(written(t, m)))
+	r, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, m)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func restored(t testing.TB, m *Machine) *Machine {
 
 // A lagging replica must not need memory for two full states while it installs a snapshot.
 func TestCatchUpSharesWhatHasNotChanged(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "kept", "v")
 	r.do("HSET", "kept-hash", "f", "v")
 	r.do("SET", "changed", "v")
@@ -51,11 +51,11 @@ func TestCatchUpSharesWhatHasNotChanged(t *testing.T) {
 		return list
 	}
 	catchUp := func() *Machine {
-		m, err := slow.CatchUp(bytes.NewReader(written(t, r.m)))
+		m, err := slow.CatchUp(bytes.NewReader(snapshotBytes(t, r.m)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !bytes.Equal(written(t, m), written(t, r.m)) {
+		if !bytes.Equal(snapshotBytes(t, m), snapshotBytes(t, r.m)) {
 			t.Errorf("the states differ")
 		}
 		return m
@@ -72,7 +72,7 @@ func TestCatchUpSharesWhatHasNotChanged(t *testing.T) {
 }
 
 // randomLog returns random encoded entries.
-func script(rnd *rand.Rand, entries int) [][]byte {
+func randomLog(rnd *rand.Rand, entries int) [][]byte {
 	var log [][]byte
 	seq, clock := uint64(0), int64(1000)
 	for i := range entries {
@@ -135,7 +135,7 @@ func applyBytes(t testing.TB, m *Machine, b []byte) []Outcome {
 func TestReplicasThatAppliedTheSameAreEqual(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			log := script(rand.New(rand.NewPCG(seed, 1)), 600)
+			log := randomLog(rand.New(rand.NewPCG(seed, 1)), 600)
 			a, b := New(testConfig()), New(testConfig())
 			var held *Snapshot
 			var heldSum uint64
@@ -163,7 +163,7 @@ func TestReplicasThatAppliedTheSameAreEqual(t *testing.T) {
 			if a.Snapshot().Sum() != b.Snapshot().Sum() {
 				t.Fatal("the sums differ")
 			}
-			if !bytes.Equal(written(t, a), written(t, restored(t, a))) {
+			if !bytes.Equal(snapshotBytes(t, a), snapshotBytes(t, restored(t, a))) {
 				t.Fatal("a restored machine writes another snapshot")
 			}
 			if held.Sum() != heldSum {
@@ -174,7 +174,7 @@ func TestReplicasThatAppliedTheSameAreEqual(t *testing.T) {
 }
 
 func TestSnapshotIsWrittenBesideApply(t *testing.T) {
-	log := script(rand.New(rand.NewPCG(9, 9)), 1000)
+	log := randomLog(rand.New(rand.NewPCG(9, 9)), 1000)
 	m := New(testConfig())
 	for _, entry := range log[:500] {
 		applyBytes(t, m, entry)
@@ -200,7 +200,7 @@ func TestSnapshotIsWrittenBesideApply(t *testing.T) {
 // sampleMachine returns a machine with a key of every type, a key with a deadline, a script, and a proposer
 // with replies.
 func sampleMachine(t testing.TB) *Machine {
-	r := newRig(t)
+	r := newHarness(t)
 	for _, args := range [][]string{
 		{"SET", "string", "value"}, {"SET", "lock", "owner", "PX", "30000"}, {"HSET", "hash", "f", "v", "g", "w"},
 		{"RPUSH", "list", "a", "b"}, {"SADD", "set", "m", "n"}, {"ZADD", "zset", "1.5", "m", "-inf", "n"},
@@ -216,7 +216,7 @@ func sampleMachine(t testing.TB) *Machine {
 }
 
 func TestRestoreRefusesWhatIsNotASnapshotOfTheGroup(t *testing.T) {
-	good := written(t, sampleMachine(t))
+	good := snapshotBytes(t, sampleMachine(t))
 	restore := func(b []byte, change func(c *Config)) error {
 		cfg := testConfig()
 		change(&cfg)
@@ -275,7 +275,7 @@ func TestWriteToReportsTheWritersError(t *testing.T) {
 }
 
 func TestLongStringsSurviveASnapshot(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SETRANGE", "long", fmt.Sprint(3*snapshotBuffer+17), "x")
 	want := r.do("GET", "long")
 	r.m = restored(t, r.m)
@@ -285,7 +285,7 @@ func TestLongStringsSurviveASnapshot(t *testing.T) {
 // When more keys have expired than one entry deletes, a machine restored from a snapshot must delete the same
 // ones next.
 func TestRestoredMachineReapsTheSame(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for i := range 2 * maxExpiries {
 		r.do("LOCK.ACQUIRE", fmt.Sprint("k", i), "me", "100", "DELAY", "50")
 	}

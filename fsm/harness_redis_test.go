@@ -44,7 +44,7 @@ var dataTable = DataCommands()
 
 // nonBlocking returns the commands that make Redis answer args without blocking: a blocking command is wrapped
 // in MULTI and EXEC.
-func unwaiting(args []string) [][]string {
+func nonBlocking(args []string) [][]string {
 	if cmd := dataTable.Lookup(callOf(0, args...).Args); cmd != nil && cmd.Has(command.Blocking) {
 		return [][]string{{"MULTI"}, args, {"EXEC"}}
 	}
@@ -52,7 +52,7 @@ func unwaiting(args []string) [][]string {
 }
 
 // commandReply extracts the command's own reply from the replies to [nonBlocking].
-func answered(replies []resp.Value) resp.Value {
+func commandReply(replies []resp.Value) resp.Value {
 	switch {
 	case len(replies) == 1:
 		return replies[0]
@@ -63,13 +63,13 @@ func answered(replies []resp.Value) resp.Value {
 }
 
 // mustNotBlock is like must, but a blocking command returns immediately.
-func (c redisConn) atOnce(t testing.TB, args ...string) resp.Value {
+func (c redisConn) mustNotBlock(t testing.TB, args ...string) resp.Value {
 	t.Helper()
-	replies, err := c.Pipe(unwaiting(args))
+	replies, err := c.Pipe(nonBlocking(args))
 	if err != nil {
 		t.Fatalf("%q: %v", args, err)
 	}
-	return answered(replies)
+	return commandReply(replies)
 }
 
 // onWire returns v as a client with this version of the protocol reads it.

@@ -21,7 +21,7 @@ const (
 )
 
 // harness applies commands to a machine as a leader would, one command per entry.
-type rig struct {
+type harness struct {
 	t       testing.TB
 	m       *Machine
 	seq     uint64
@@ -29,17 +29,17 @@ type rig struct {
 	checked bool // also run reads through the log, and compare the replies
 }
 
-func newRig(t testing.TB) *rig {
-	r := &rig{t: t, m: New(testConfig()), clock: 1000}
+func newHarness(t testing.TB) *harness {
+	r := &harness{t: t, m: New(testConfig()), clock: 1000}
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	return r
 }
 
-func (r *rig) entry(reqs ...Request) *Entry {
+func (r *harness) entry(reqs ...Request) *Entry {
 	return &Entry{Epoch: r.m.Epoch(), Term: 1, Stamp: r.clock, Wall: testWall + r.clock, Requests: reqs}
 }
 
-func (r *rig) apply(reqs ...Request) []Outcome {
+func (r *harness) apply(reqs ...Request) []Outcome {
 	r.t.Helper()
 	out, err := r.m.Apply(r.m.Index()+1, 1, r.entry(reqs...))
 	if err != nil {
@@ -49,7 +49,7 @@ func (r *rig) apply(reqs ...Request) []Outcome {
 }
 
 // run applies calls as one request and returns the replies.
-func (r *rig) run(calls ...command.Call) []resp.Value {
+func (r *harness) run(calls ...command.Call) []resp.Value {
 	r.t.Helper()
 	r.seq++
 	out := r.apply(Request{Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: calls})
@@ -68,9 +68,9 @@ func callOf(db int, args ...string) command.Call {
 }
 
 // do executes a command in database 0 and returns the reply that a server would send.
-func (r *rig) do(args ...string) resp.Value { r.t.Helper(); return r.call(callOf(0, args...)) }
+func (r *harness) do(args ...string) resp.Value { r.t.Helper(); return r.call(callOf(0, args...)) }
 
-func (r *rig) call(c command.Call) resp.Value {
+func (r *harness) call(c command.Call) resp.Value {
 	r.t.Helper()
 	cmd := r.m.cfg.Table.Lookup(c.Args)
 	switch {
@@ -97,7 +97,7 @@ func (r *rig) call(c command.Call) resp.Value {
 }
 
 // unknown returns the server's reply to a command that is not in the table.
-func (r *rig) unknown(c command.Call) resp.Value {
+func (r *harness) unknown(c command.Call) resp.Value {
 	name := strings.ToLower(string(c.Args[0]))
 	switch {
 	case r.m.cfg.Table.byName[name] == nil:

@@ -17,8 +17,8 @@ import (
 const benchKeys = 1_000_000
 
 // filled returns a machine with n string keys. Keys and values have 16 bytes.
-func filled(b testing.TB, keys int) *rig {
-	r := newRig(b)
+func filled(b testing.TB, keys int) *harness {
+	r := newHarness(b)
 	const batch = 1000
 	for n := 0; n < keys; n += batch {
 		calls := make([]command.Call, batch)
@@ -286,7 +286,7 @@ func BenchmarkManyChanges(b *testing.B) {
 			b.ReportAllocs()
 			used := time.Duration(0)
 			for b.Loop() {
-				r := newRig(b)
+				r := newHarness(b)
 				before := cpuTime()
 				r.apply(inChunks(256<<10, 1, calls...)...)
 				used += cpuTime() - before

@@ -20,7 +20,7 @@ var everyType = []command.Call{
 }
 
 func TestForkLeavesTheMachineAsItIs(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.run(everyType...)
 	sum, digest := r.m.Snapshot().Sum(), r.m.Digest()
 	f := r.m.Fork(0, 0)
@@ -38,7 +38,7 @@ func TestForkLeavesTheMachineAsItIs(t *testing.T) {
 }
 
 func TestForkAnswersAsTheMachineWould(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.run(everyType...)
 	f := r.m.Fork(0, 0)
 	for i := range 3 {
@@ -53,7 +53,7 @@ func TestForkAnswersAsTheMachineWould(t *testing.T) {
 }
 
 func TestForkHasTheTimeItIsGiven(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v", "PX", "100")
 	at, wall := r.m.Clock(), r.m.wall
 	for _, c := range []struct{ passed, want int64 }{{-1, 100}, {0, 100}, {99, 1}, {100, 0}, {101, -2}} {
@@ -68,7 +68,7 @@ func TestForkHasTheTimeItIsGiven(t *testing.T) {
 
 // The test is meant for the race detector.
 func TestForksRunBesideApply(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.run(everyType...)
 	var apply sync.RWMutex // held by Apply, like the lock of a group
 	var forks sync.WaitGroup
@@ -92,13 +92,13 @@ func TestForksRunBesideApply(t *testing.T) {
 		apply.Unlock()
 	}
 	forks.Wait()
-	checkSound(t, r.m)
+	checkInvariants(t, r.m)
 }
 
 func BenchmarkFork(b *testing.B) {
 	for _, databases := range []int{1, Databases} {
 		b.Run(fmt.Sprintf("databases=%d", databases), func(b *testing.B) {
-			r := newRig(b)
+			r := newHarness(b)
 			for db := range databases {
 				r.run(callOf(db, "SET", "k", "v"))
 			}
@@ -113,7 +113,7 @@ func BenchmarkFork(b *testing.B) {
 // A long read must run on a clone of the state, so that it does not block Apply.
 func TestLongReadsHoldNobodyUp(t *testing.T) {
 	commands := DataCommands()
-	r := newRig(t)
+	r := newHarness(t)
 	fill := func(n int) {
 		for i := range n {
 			name := strconv.Itoa(i)

@@ -199,7 +199,7 @@ func FuzzMachines(f *testing.F) {
 		follow(t, "second", second, w.steps[:taken])
 		s := second.Snapshot()
 		for i := range w.steps[taken:writing] {
-			readBeside(second, i)
+			readOutsideLog(second, i)
 			follow(t, "second", second, w.steps[taken+i:taken+i+1])
 		}
 		var b bytes.Buffer
@@ -210,25 +210,25 @@ func FuzzMachines(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkSound(t, third)
+		checkInvariants(t, third)
 		slow := New(cfg)
 		follow(t, "slow", slow, w.steps[:taken/2])
-		before := written(t, slow)
+		before := snapshotBytes(t, slow)
 		fourth, err := slow.CatchUp(&b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkSound(t, fourth)
+		checkInvariants(t, fourth)
 		follow(t, "second", second, w.steps[writing:])
 		follow(t, "third", third, w.steps[taken:])
 		follow(t, "fourth", fourth, w.steps[taken:])
-		if after := written(t, slow); !bytes.Equal(before, after) {
+		if after := snapshotBytes(t, slow); !bytes.Equal(before, after) {
 			t.Fatalf("a machine that shares its items with another has changed with it from\n%x\nto\n%x", before, after)
 		}
-		checkSound(t, w.m)
-		first := written(t, w.m)
+		checkInvariants(t, w.m)
+		first := snapshotBytes(t, w.m)
 		for who, m := range map[string]*Machine{"second": second, "third": third, "fourth": fourth} {
-			if got := written(t, m); !bytes.Equal(got, first) {
+			if got := snapshotBytes(t, m); !bytes.Equal(got, first) {
 				t.Fatalf("the %s machine has the state\n%x\nthe first\n%x", who, got, first)
 			}
 		}
@@ -236,7 +236,7 @@ func FuzzMachines(f *testing.F) {
 }
 
 // readOutsideLog calls Read and NoOp, which must not change the state.
-func readBeside(m *Machine, i int) {
+func readOutsideLog(m *Machine, i int) {
 	for _, c := range []command.Call{
 		callOf(i%3, "SRANDMEMBER", "a"), callOf(i%3, "RANDOMKEY"), callOf(0, "SET", "b", fmt.Sprint(i), "NX"), callOf(i%3, "HGETALL", "c"),
 	} {

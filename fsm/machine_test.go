@@ -10,7 +10,7 @@ import (
 )
 
 // request returns a request with one call.
-func (r *rig) request(seq, acked uint64, args ...string) Request {
+func (r *harness) request(seq, acked uint64, args ...string) Request {
 	return Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: acked, Calls: []command.Call{callOf(0, args...)}}
 }
 
@@ -22,7 +22,7 @@ func wantStatus(t *testing.T, got Outcome, want Status) {
 }
 
 func TestRepeatedRequestGetsTheFirstReplies(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	first := r.apply(r.request(1, 1, "INCR", "n"))[0]
 	wantStatus(t, first, Applied)
 	version := r.m.version
@@ -36,14 +36,14 @@ func TestRepeatedRequestGetsTheFirstReplies(t *testing.T) {
 }
 
 func TestRepetitionWithinOneEntry(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	out := r.apply(r.request(1, 1, "INCR", "n"), r.request(1, 1, "INCR", "n"))
 	wantStatus(t, out[0], Applied)
 	wantStatus(t, out[1], Duplicate)
 }
 
 func TestRequestsOutOfOrderAreAllExecuted(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for _, seq := range []uint64{3, 1, 2} {
 		wantStatus(t, r.apply(r.request(seq, 1, "INCR", "n"))[0], Applied)
 	}
@@ -55,7 +55,7 @@ func TestRequestsOutOfOrderAreAllExecuted(t *testing.T) {
 }
 
 func TestAcknowledgedRequestIsStale(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.apply(r.request(1, 1, "INCR", "n"), r.request(2, 2, "INCR", "n"))
 	wantStatus(t, r.apply(r.request(1, 1, "INCR", "n"))[0], Stale)
 	wantStatus(t, r.apply(r.request(2, 1, "INCR", "n"))[0], Duplicate)
@@ -63,7 +63,7 @@ func TestAcknowledgedRequestIsStale(t *testing.T) {
 }
 
 func TestUnknownOriginIsNotExecuted(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	req := r.request(1, 1, "INCR", "n")
 	req.ProposerID++
 	wantStatus(t, r.apply(req)[0], UnknownProposer)
@@ -71,7 +71,7 @@ func TestUnknownOriginIsNotExecuted(t *testing.T) {
 }
 
 func TestIdleOriginIsForgotten(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.apply(r.request(1, 1, "INCR", "n"))
 	r.clock += ProposerIdleTimeout + 1
 	r.apply() // an empty entry, like the leader's clock tick
@@ -79,7 +79,7 @@ func TestIdleOriginIsForgotten(t *testing.T) {
 }
 
 func TestOriginWithTooManyUnacknowledgedIsOverrun(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	reqs := make([]Request, MaxUnacked)
 	for i := range reqs {
 		reqs[i] = r.request(uint64(i+1), 1, "GET", "n")
@@ -90,7 +90,7 @@ func TestOriginWithTooManyUnacknowledgedIsOverrun(t *testing.T) {
 }
 
 func TestEntryOfAnotherTermOrEpochIsVoid(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	clock := r.m.Clock()
 	r.clock += 1000
 	for _, e := range []*Entry{
@@ -110,7 +110,7 @@ func TestEntryOfAnotherTermOrEpochIsVoid(t *testing.T) {
 }
 
 func TestChangedReadVersionIsAConflict(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v")
 	read := command.KeyVersion{DB: 0, Key: []byte("k"), Version: r.m.version}
 	absent := command.KeyVersion{DB: 0, Key: []byte("absent")}
@@ -140,7 +140,7 @@ func TestChangedReadVersionIsAConflict(t *testing.T) {
 }
 
 func TestKeyExpiresByStampsAlone(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v", "PX", "100")
 	r.clock += 99
 	r.apply()
@@ -169,7 +169,7 @@ func TestKeyExpiresByStampsAlone(t *testing.T) {
 }
 
 func TestClockNeverGoesBack(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v", "PX", "100")
 	before := r.m.Clock()
 	r.clock -= 500
@@ -180,7 +180,7 @@ func TestClockNeverGoesBack(t *testing.T) {
 }
 
 func TestExpiredKeysAreHiddenBeforeTheyAreRemoved(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	const keys = 3 * maxExpiries
 	var calls []command.Call
 	for i := range keys {
@@ -206,7 +206,7 @@ func TestExpiredKeysAreHiddenBeforeTheyAreRemoved(t *testing.T) {
 }
 
 func TestWallSlewsAndOnlyANewTermMovesItAhead(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	apply := func(term uint64, passed, ahead int64) int64 {
 		t.Helper()
 		r.clock += passed
@@ -237,7 +237,7 @@ func TestWallSlewsAndOnlyANewTermMovesItAhead(t *testing.T) {
 }
 
 func TestTokensGrowForEver(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	last := uint64(0)
 	take := func(what string) {
 		t.Helper()
@@ -273,8 +273,8 @@ func TestTokensGrowForEver(t *testing.T) {
 	take("after a raised epoch")
 }
 
-// faulty are commands that fail after they have staged changes.
-var faulty = []Command{
+// failingCommands are commands that fail after they have staged changes.
+var failingCommands = []Command{
 	write("panics", 2, 1, func(t *Tx, args [][]byte) resp.Value {
 		t.setString(args[1], "half done", 0)
 		t.flush(3)
@@ -291,12 +291,12 @@ var faulty = []Command{
 
 func TestFailedCommandAppliesNothing(t *testing.T) {
 	cfg := testConfig()
-	cfg.Table = NewTable(stringCommands, scriptCommands, faulty)
-	var told []string
-	cfg.OnPanic = func(name string, _ any) { told = append(told, name) }
-	a, b := newRig(t), newRig(t)
+	cfg.Table = NewTable(stringCommands, scriptCommands, failingCommands)
+	var reported []string
+	cfg.OnPanic = func(name string, _ any) { reported = append(reported, name) }
+	a, b := newHarness(t), newHarness(t)
 	a.m, b.m = New(cfg), New(cfg)
-	for _, r := range []*rig{a, b} {
+	for _, r := range []*harness{a, b} {
 		r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 		r.do("SET", "k", "v")
 		version, sum := r.m.version, r.m.Snapshot().Sum()
@@ -315,13 +315,13 @@ func TestFailedCommandAppliesNothing(t *testing.T) {
 	if a.m.Digest() != b.m.Digest() {
 		t.Fatal("the digests differ")
 	}
-	if len(told) != 4 {
-		t.Fatalf("OnPanic was told of %v", told)
+	if len(reported) != 4 {
+		t.Fatalf("OnPanic was told of %v", reported)
 	}
 }
 
 func TestLeadersDigestIsChecked(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", "v")
 	e := r.entry()
 	e.CheckIndex, e.CheckDigest = r.m.Index(), r.m.Digest()
@@ -335,7 +335,7 @@ func TestLeadersDigestIsChecked(t *testing.T) {
 }
 
 func TestDigestTellsLogsApartWhoseStatesLookAlike(t *testing.T) {
-	a, b := newRig(t), newRig(t)
+	a, b := newHarness(t), newHarness(t)
 	a.do("HSET", "h", "f", "one")
 	b.do("HSET", "h", "f", "two")
 	if a.m.Digest() == b.m.Digest() {
@@ -344,7 +344,7 @@ func TestDigestTellsLogsApartWhoseStatesLookAlike(t *testing.T) {
 }
 
 func TestUnknownCommandStopsTheReplica(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	_, err := r.m.Apply(r.m.Index()+1, 1, r.entry(r.request(1, 1, "FROMTHEFUTURE", "k")))
 	if !errors.Is(err, ErrEntry) {
 		t.Fatalf("error %v, want %v", err, ErrEntry)
@@ -352,13 +352,13 @@ func TestUnknownCommandStopsTheReplica(t *testing.T) {
 }
 
 func TestRequestOfSeveralCallsRunsThemInOrder(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	replies := r.run(callOf(1, "SET", "k", "v"), callOf(1, "GET", "k"), callOf(0, "GET", "k"), callOf(1, "INCR", "k"))
 	wantReply(t, resp.List(replies...), resp.List(resp.OK, resp.Str("v"), resp.Null, resp.ErrNotInteger))
 }
 
 func TestArgumentsAreNotKept(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.seq++
 	e, err := DecodeEntry(r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Acked: 1, Calls: []command.Call{
 		callOf(0, "SET", "s", "value"), callOf(0, "HSET", "h", "f", "value"), callOf(0, "RPUSH", "l", "value"),
@@ -383,7 +383,7 @@ func TestArgumentsAreNotKept(t *testing.T) {
 
 // Calls after the read that exceeds the reply limit, including writes, must not be executed.
 func TestRequestStopsWhereReadsDoNotFit(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "big", strings.Repeat("v", maxReadReplyBytes/2))
 	replies := r.run(callOf(0, "INCR", "n"), callOf(0, "GET", "big"), callOf(0, "GET", "big"), callOf(0, "INCR", "n"))
 	if replies[0].Int != 1 || len(replies[1].Str) != maxReadReplyBytes/2 || replies[2].Kind != resp.None || replies[3].Kind != resp.None {

@@ -33,10 +33,10 @@ func migrationConfig() Config {
 }
 
 // migratingHarness returns a group in which a migration has started.
-func migratingHarness(t *testing.T, group string) *rig {
+func migratingHarness(t *testing.T, group string) *harness {
 	c := migrationConfig()
 	c.Group = group
-	r := &rig{t: t, m: New(c)}
+	r := &harness{t: t, m: New(c)}
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if v := r.do("MOVE.BEGIN", "1", "m to us"); v.Str != "OK" {
 		t.Fatalf("%+v", v)
@@ -72,7 +72,7 @@ func TestKeysLeave(t *testing.T) {
 	token := from.do("LOCK.ACQUIRE", "m-shared", "me", "60000", "SHARED").Elems[0].Int
 	watched := from.do("KEYVERSION", "mine").Elems[0].Int
 
-	is := func(r *rig, want string, args ...string) {
+	is := func(r *harness, want string, args ...string) {
 		t.Helper()
 		if got := fmt.Sprint(r.do(args...).Str); got != want {
 			t.Errorf("%s: %v: %q, want %q", r.m.cfg.Group, args, got, want)
@@ -165,7 +165,7 @@ func TestElsewhereIsUnderstood(t *testing.T) {
 	if replies, err := CompletedReplies([]resp.Value{resp.Err("ERR ELSEWHERE")}, false); err != nil || len(replies) != 1 {
 		t.Error("another error is taken for it")
 	}
-	if _, err := Restore(testConfig(), bytes.NewReader(written(t, m))); !errors.Is(err, ErrSnapshot) {
+	if _, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, m))); !errors.Is(err, ErrSnapshot) {
 		t.Errorf("a machine without places reads the snapshot: %v", err)
 	}
 }
@@ -230,14 +230,14 @@ func TestLeavingBytes(t *testing.T) {
 // BenchmarkMigration measures each step of migrating batches of 3,000 keys out of a group with 300,000.
 func BenchmarkMove(b *testing.B) {
 	const all, piece = 300_000, 3000
-	rigs := map[string]*rig{}
+	harnesses := map[string]*harness{}
 	for _, group := range []string{"eu", "us"} {
 		c := migrationConfig()
 		c.Group = group
-		rigs[group] = &rig{t: b, m: New(c)}
-		rigs[group].apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+		harnesses[group] = &harness{t: b, m: New(c)}
+		harnesses[group].apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	}
-	from, to := rigs["eu"], rigs["us"]
+	from, to := harnesses["eu"], harnesses["us"]
 	for i := 0; i < all; {
 		var calls []command.Call
 		for range 1000 {
@@ -246,7 +246,7 @@ func BenchmarkMove(b *testing.B) {
 		}
 		from.run(calls...)
 	}
-	for _, r := range rigs {
+	for _, r := range harnesses {
 		r.do("MOVE.BEGIN", "1", "m to us")
 	}
 	from.do("MOVE.CLOSE", "1", "100")

@@ -16,7 +16,7 @@ type copier struct {
 	t       *testing.T
 	m       *Machine
 	changes *Changes
-	target  *rig
+	target  *harness
 	at      map[dbKey]string // deadline and held flag of each key in the target
 
 	busy  bool // the following changes were taken but not yet written
@@ -161,7 +161,7 @@ func elements(i Image) string {
 }
 
 // indirectWrites are calls that change keys which are not among their arguments.
-var byTheWay = []string{
+var indirectWrites = []string{
 	"SESSION.PUT s@eu 1000 n m c b 0", "SESSION.PUT t@eu 1000 n m c b 0", "SESSION.END s@eu x", "SESSION.END t@eu x",
 	"LOCK.ACQUIRE a me 300 SESSION s@eu", "LOCK.ACQUIRE b me 300 SHARED", "LOCK.ACQUIRE b you 700 SHARED SESSION t@eu",
 	"SEM.ACQUIRE c me 500 LIMIT 3", "SEM.ACQUIRE c you 900 LIMIT 3 SESSION s@eu", "REF.ACQUIRE d p SESSION s@eu", "REF.ACQUIRE e q SESSION t@eu",
@@ -183,11 +183,11 @@ func FuzzChanges(f *testing.F) {
 		cfg := testConfig()
 		cfg.Changes = changes
 		w := &logWriter{tape: &tape{program}, m: New(cfg), term: 1, stamp: 1000}
-		c := &copier{t: t, m: w.m, changes: changes, target: newRig(t), at: map[dbKey]string{}}
+		c := &copier{t: t, m: w.m, changes: changes, target: newHarness(t), at: map[dbKey]string{}}
 		for w.more() {
 			e := w.entry()
 			if r := &e.Requests[len(e.Requests)-1]; w.oneIn(3) && r.Kind != Wait {
-				r.Calls = append(r.Calls, callOf(w.IntN(2), strings.Fields(pick(w, byTheWay...))...))
+				r.Calls = append(r.Calls, callOf(w.IntN(2), strings.Fields(pick(w, indirectWrites...))...))
 			}
 			s := fuzzStep{entry: e.Append(nil), term: w.term}
 			s.outcomes = applied(t, w.m, &s)
@@ -230,7 +230,7 @@ func listed(c *Changes) string {
 }
 
 func TestChangesAreListedOnceInTheOrderOfTheLast(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	c := NewChanges(func(_ int, key string) bool { return key != "unwanted" }, 4)
 	r.m.cfg.Changes = c
 	var first, second []Change
@@ -276,7 +276,7 @@ func TestChangesAreListedOnceInTheOrderOfTheLast(t *testing.T) {
 
 // One call of Done must remove a bounded number of changes, because it blocks Apply.
 func TestManyChangesAreForgottenBitByBit(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 3*maxDoneBatch)
 	r.m.cfg.Changes = c
 	for i := range 2*maxDoneBatch + 1 {
@@ -294,7 +294,7 @@ func TestManyChangesAreForgottenBitByBit(t *testing.T) {
 }
 
 func TestChangesRememberWhatTheTargetHas(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c
 	large := strings.Repeat("x", minPatched)
@@ -344,7 +344,7 @@ func TestChangesRememberWhatTheTargetHas(t *testing.T) {
 
 // A patch is valid only until the old value expires in the target.
 func TestChangesOfDeadlinesHaveTheirTime(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c
 	r.do("SET", "k", strings.Repeat("x", minPatched))
@@ -390,7 +390,7 @@ func TestDeletionsAreReported(t *testing.T) {
 	}{
 		{"SET k w", false, false}, {"DEL other", false, false}, {"DEL k", true, false}, {"FLUSHDB", true, true}, {"SWAPDB 0 5", true, true}, {"SWAPDB 5 6", false, false},
 	} {
-		r := newRig(t)
+		r := newHarness(t)
 		r.do("SET", "k", "v")
 		since := r.m.StateVersion()
 		r.do(strings.Fields(tt.call)...)

@@ -26,7 +26,7 @@ var rareEdits = []string{"XTRIM s MINID {n}", "XTRIM s MAXLEN 0", "XGROUP DESTRO
 // entries, groups and pending entries after each change.
 func TestRedisFollowsStreams(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
-	r, rnd := newRig(t), rand.New(rand.NewPCG(1, 2))
+	r, rnd := newHarness(t), rand.New(rand.NewPCG(1, 2))
 	changes := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = changes
 	patched, names := 0, []string{"a", "b", "c"}
@@ -73,8 +73,8 @@ func TestRedisFollowsStreams(t *testing.T) {
 			}
 		}
 		full := []string{"XINFO", "STREAM", "s", "FULL", "COUNT", "0"}
-		got := cliText(without(timeless(redis.must(t, full...)), "radix-tree-keys", "radix-tree-nodes"), "")
-		if want := cliText(without(timeless(onWire(t, r.do(full...), 2)), "radix-tree-keys", "radix-tree-nodes"), ""); got != want {
+		got := cliText(without(withoutTimes(redis.must(t, full...)), "radix-tree-keys", "radix-tree-nodes"), "")
+		if want := cliText(without(withoutTimes(onWire(t, r.do(full...), 2)), "radix-tree-keys", "radix-tree-nodes"), ""); got != want {
 			at := 0
 			for at < min(len(got), len(want)) && got[at] == want[at] {
 				at++

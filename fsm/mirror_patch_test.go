@@ -47,7 +47,7 @@ func TestRedisMakesWhatIsBuiltAndPatched(t *testing.T) {
 	groups := map[string]int{"hash": 2, "set": 1} // reply elements per member, for unordered types
 	for key, forms := range edits {
 		t.Run(key, func(t *testing.T) {
-			r, rnd := newRig(t), rand.New(rand.NewPCG(1, 1))
+			r, rnd := newHarness(t), rand.New(rand.NewPCG(1, 1))
 			changes := NewChanges(func(int, string) bool { return true }, 10)
 			r.m.cfg.Changes = changes
 			for i := range 1000 {
@@ -120,7 +120,7 @@ func texts(t *testing.T, command []any) (args []string) {
 }
 
 func TestLongStringIsBuiltInParts(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.do("SET", "k", strings.Repeat("x", 2*buildString+1))
 	i, _ := r.m.Image(0, "k")
 	var got []string
@@ -136,7 +136,7 @@ func TestLongStringIsBuiltInParts(t *testing.T) {
 func BenchmarkPatch(b *testing.B) {
 	for _, fields := range []int{1000, 100_000} {
 		b.Run(fmt.Sprint("fields=", fields), func(b *testing.B) {
-			r := newRig(b)
+			r := newHarness(b)
 			changes := NewChanges(func(int, string) bool { return true }, 10)
 			r.m.cfg.Changes = changes
 			for i := range fields {
@@ -160,7 +160,7 @@ func BenchmarkPatch(b *testing.B) {
 // The test is meant for the race detector: it reads images after releasing the lock under which they were
 // taken.
 func TestImagesAreReadBesideEntries(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	changes := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = changes
 	var mu sync.RWMutex

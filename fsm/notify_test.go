@@ -15,13 +15,13 @@ import (
 )
 
 // subscribe makes the machine collect the events of the given classes.
-func (r *rig) hears(c EventClass) *rig {
+func (r *harness) subscribe(c EventClass) *harness {
 	r.m.cfg.Events = func() EventClass { return c }
 	return r
 }
 
 // events executes a command and returns its events, one per line.
-func (r *rig) events(c ...string) string {
+func (r *harness) events(c ...string) string {
 	r.t.Helper()
 	r.m.TakeEvents()
 	r.do(c...)
@@ -79,7 +79,7 @@ func watchEvents(t *testing.T) *eventStream {
 // do executes a command and returns the reply and the events, one per line.
 func (s *eventStream) do(t *testing.T, args ...string) (resp.Value, string) {
 	t.Helper()
-	sent := unwaiting(args)
+	sent := nonBlocking(args)
 	replies, err := s.commands.Pipe(append(sent, []string{"PUBLISH", "done", ""}))
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func (s *eventStream) do(t *testing.T, args ...string) (resp.Value, string) {
 			t.Fatal(err)
 		}
 		if m.Elems[0].Str == "message" {
-			return answered(replies[:len(sent)]), strings.Join(lines, "\n")
+			return commandReply(replies[:len(sent)]), strings.Join(lines, "\n")
 		}
 		db, name, _ := strings.Cut(strings.TrimPrefix(m.Elems[2].Str, "__keyevent@"), "__:")
 		n, _ := strconv.Atoi(db)
@@ -101,7 +101,7 @@ func (s *eventStream) do(t *testing.T, args ...string) (resp.Value, string) {
 
 // A BITFIELD that changes no value must not emit an event, even though the string grows.
 func TestBitfieldThatFailsTellsNothing(t *testing.T) {
-	r, redis := newRig(t).hears(EventAll|EventNew), watchEvents(t)
+	r, redis := newHarness(t).subscribe(EventAll|EventNew), watchEvents(t)
 	for _, c := range [][]string{
 		{"BITFIELD", "b", "OVERFLOW", "FAIL", "INCRBY", "u2", "0", "4"},
 		{"BITFIELD", "c", "OVERFLOW", "FAIL", "INCRBY", "u2", "0", "4", "SET", "u2", "2", "1"},
@@ -114,7 +114,7 @@ func TestBitfieldThatFailsTellsNothing(t *testing.T) {
 }
 
 func TestRandomCommandsTellTheEventsOfRedis(t *testing.T) {
-	r := newRig(t).hears(EventAll | EventNew)
+	r := newHarness(t).subscribe(EventAll | EventNew)
 	redis := watchEvents(t)
 	rnd := rand.New(rand.NewPCG(3, 0))
 	bad := 0
@@ -161,12 +161,12 @@ func TestDialoguesTellTheEventsOfRedis(t *testing.T) {
 		{{"EVAL", acquireText, "1", "lock", "me", "5000"}, {"EVAL", acquireText, "1", "lock", "you", "5000"}, {"EVAL", releaseText, "1", "lock", "me"}},
 		{{"EVAL", acquireText, "1", "lock", "me", ""}, {"EVAL", acquireText, "1", "lock", "me", ""}, {"EVAL", acquireText, "1", "other", "me", "0"}},
 	} {
-		r := newRig(t).hears(EventAll | EventNew)
+		r := newHarness(t).subscribe(EventAll | EventNew)
 		redis.do(t, "FLUSHALL")
 		var got, want []string
 		for _, args := range dialogue {
-			_, told := redis.do(t, args...)
-			got, want = append(got, r.events(args...)), append(want, told)
+			_, reported := redis.do(t, args...)
+			got, want = append(got, r.events(args...)), append(want, reported)
 		}
 		if g, w := trimmed(got), trimmed(want); g != w {
 			t.Errorf("%q\ngot\n%s\nwant\n%s", dialogue, g, w)
@@ -180,7 +180,7 @@ func trimmed(lists []string) string {
 }
 
 func TestEventsOfExpiry(t *testing.T) {
-	r := newRig(t).hears(EventAll | EventNew)
+	r := newHarness(t).subscribe(EventAll | EventNew)
 	for i := range maxExpiries + 2 {
 		r.do("SET", benchKey(i), "v", "PX", "10")
 	}
@@ -205,11 +205,11 @@ func TestEventsOfExpiry(t *testing.T) {
 }
 
 func TestEventsAreOnlyThoseOfTheLastEntryThatWereWanted(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	if got := r.events("SET", "k", "v"); got != "" {
 		t.Errorf("nobody listens, but it tells of %s", got)
 	}
-	r.hears(EventGeneric | KeyspaceChannel)
+	r.subscribe(EventGeneric | KeyspaceChannel)
 	if got, want := r.events("SET", "k", "v", "EX", "100"), eventLine(0, "expire", "k"); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -218,7 +218,7 @@ func TestEventsAreOnlyThoseOfTheLastEntryThatWereWanted(t *testing.T) {
 	if got := r.m.TakeEvents(); got != nil {
 		t.Errorf("events of an entry before: %v", got)
 	}
-	r.hears(EventAll | EventNew)
+	r.subscribe(EventAll | EventNew)
 	out := r.run(callOf(0, "SET", "a", "v"), callOf(2, "RPUSH", "b", "v"), callOf(0, "LPUSH", "a", "v"))
 	if !out[2].IsError() {
 		t.Fatalf("got %s, want an error", show(out[2]))
@@ -227,7 +227,7 @@ func TestEventsAreOnlyThoseOfTheLastEntryThatWereWanted(t *testing.T) {
 	if got := eventLines(r.m.TakeEvents()); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	s := withScripts(t).hears(EventAll)
+	s := withScripts(t).subscribe(EventAll)
 	if got, want := s.events("EVALSHA", rsTouchNX, "1", "k", "me", "5000"), eventLine(0, "set", "k")+"\n"+eventLine(0, "expire", "k"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -242,7 +242,7 @@ func TestHiddenKeyExpiresOnce(t *testing.T) {
 			"DEL k", "GETDEL k", "PERSIST k", "PEXPIRE k 60000", "MSET k 1 k 2", "RENAME other k", "COPY other k", "SUNIONSTORE k none",
 			"LOCK.ACQUIRE k new 60000", "SEM.ACQUIRE k new 2 60000", "INCRBYFLOAT k nan",
 		} {
-			r := newRig(t)
+			r := newHarness(t)
 			r.m.cfg.Events = func() EventClass { return EventAll | EventNew }
 			call := func(text string) command.Call { return r.m.cfg.Table.Call(strings.Fields(text)...) }
 			calls := []command.Call{call("SET other v"), call(create)}
@@ -270,16 +270,16 @@ func TestHiddenKeyExpiresOnce(t *testing.T) {
 // Each changed key must be reported with the tracking mark of the client whose command changed it. For a served
 // waiter, that is not the client that pushed the element.
 func TestChangesNameTheirClient(t *testing.T) {
-	r := newRig(t)
-	var told []string
-	r.m.cfg.Changed = func(_ int, key string, by string) { told = append(told, key+" by "+by) }
-	r.m.cfg.Replaced = func() { told = append(told, "all") }
+	r := newHarness(t)
+	var reported []string
+	r.m.cfg.Changed = func(_ int, key string, by string) { reported = append(reported, key+" by "+by) }
+	r.m.cfg.Replaced = func() { reported = append(reported, "all") }
 	expect := func(what string, want ...string) {
 		t.Helper()
-		if !slices.Equal(told, want) {
-			t.Errorf("%s: told %q, want %q", what, told, want)
+		if !slices.Equal(reported, want) {
+			t.Errorf("%s: told %q, want %q", what, reported, want)
 		}
-		told = nil
+		reported = nil
 	}
 	marked := func(mark string, args ...string) command.Call {
 		c := callOf(0, args...)

@@ -20,7 +20,7 @@ func blocksOf(t testing.TB, m *Machine, size int) (blocks []string) {
 	return blocks
 }
 
-func (r *rig) restoreStep(args ...string) int64 {
+func (r *harness) restoreStep(args ...string) int64 {
 	r.t.Helper()
 	v := r.do(args...)
 	if v.IsError() {
@@ -30,7 +30,7 @@ func (r *rig) restoreStep(args ...string) int64 {
 }
 
 // stage stages each block twice, as a client does after a lost reply.
-func (r *rig) stage(prefix string, blocks []string) {
+func (r *harness) stage(prefix string, blocks []string) {
 	r.t.Helper()
 	r.restoreStep(RestoreBegin, "id", "1", prefix)
 	for i, b := range blocks {
@@ -40,7 +40,7 @@ func (r *rig) stage(prefix string, blocks []string) {
 }
 
 // applyRestore runs a staged restore to its end, reloading the machine from a snapshot before each step.
-func (r *rig) applyRestore() {
+func (r *harness) applyRestore() {
 	r.t.Helper()
 	r.restoreStep(RestorePrepare, "id")
 	for more := true; more; more = r.restoreStep(RestoreApply, "id") == 1 {
@@ -55,7 +55,7 @@ func (r *rig) applyRestore() {
 }
 
 func TestRestoreReplacesKeysWithThePrefix(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	long := strings.Repeat("x", 3*BackupBlock)
 	r.must("SET p:long "+long, "RPUSH p:list a b c", "SET p:held "+long, "SET other old", "LOCK.ACQUIRE p:released me 60000")
 	blocks := blocksOf(t, r.m, BackupBlock)
@@ -75,7 +75,7 @@ func TestRestoreReplacesKeysWithThePrefix(t *testing.T) {
 }
 
 func TestRestoreDeletesNothingBeforeItIsPrepared(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.must("SET k old")
 	blocks := blocksOf(t, r.m, BackupBlock)
 	r.must("SET k new")
@@ -102,7 +102,7 @@ func TestRestoreDeletesNothingBeforeItIsPrepared(t *testing.T) {
 
 func TestRecoveryDropsAnUnpreparedRestore(t *testing.T) {
 	for step, kept := range map[string]bool{RestoreFence: false, RestorePrepare: true} {
-		r := newRig(t)
+		r := newHarness(t)
 		r.stage("", nil)
 		r.restoreStep(step, "id")
 		if r.m.BeginEpoch(0); r.do(RestorePrepare, "id").IsError() == kept {
@@ -112,7 +112,7 @@ func TestRecoveryDropsAnUnpreparedRestore(t *testing.T) {
 }
 
 func TestPrefixRestoresCompletionsAndLimits(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.join("other", "a")
 	for _, name := range []string{"p:done", "p:open"} {
 		r.must("SET "+name+" payload", "REF.ACQUIRE "+name+" a SESSION a@eu", "REF.TOUCH "+name+" a MODIFIED")
@@ -134,7 +134,7 @@ func TestPrefixRestoresCompletionsAndLimits(t *testing.T) {
 }
 
 func TestFenceRejectsOnlyWhatIsReplaced(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.must("SET p:k 1", "SET other 1", "SET p:plain me NX PX 60000")
 	token := r.must("LOCK.ACQUIRE p:lock me 60000").Elems[0].Int
 	r.stage("p:", nil)
@@ -161,7 +161,7 @@ func TestFenceRejectsOnlyWhatIsReplaced(t *testing.T) {
 }
 
 func TestFenceNeedsAnIntentForAllKeys(t *testing.T) {
-	r := guardedRig(t)
+	r := guardedHarness(t)
 	r.stage("", nil)
 	if out := r.apply(r.next(Run, RestoreFence+" id"))[0]; out.Status != NoIntent || !out.Missing.Covers(AllKeys) {
 		t.Errorf("%+v", out)
@@ -172,7 +172,7 @@ func TestFenceNeedsAnIntentForAllKeys(t *testing.T) {
 type viewsDatabase struct{ views, generation int64 }
 
 // drain executes all completions of the resource "page".
-func (d *viewsDatabase) drain(r *rig) {
+func (d *viewsDatabase) drain(r *harness) {
 	r.t.Helper()
 	r.do("SESSION.PUT", "executor@eu", "5000", "executor", "", "client", "", "0")
 	for {
@@ -188,19 +188,24 @@ func (d *viewsDatabase) drain(r *rig) {
 }
 
 func TestRestoredUpdatesAreStoredOnce(t *testing.T) {
-	end := func(r *rig, owner string) { r.restoreStep("SESSION.END", owner+"@eu", "") }
+	end := func(r *harness, owner string) { r.restoreStep("SESSION.END", owner+"@eu", "") }
 	for name, c := range map[string]struct {
-		since func(r *rig, d *viewsDatabase)
+		since func(r *harness, d *viewsDatabase)
 		want  int64
 	}{
-		"stored since the backup": {func(r *rig, d *viewsDatabase) { end(r, "a"); d.drain(r) }, 101},
-		"lost by FLUSHALL":        {func(r *rig, _ *viewsDatabase) { r.must("FLUSHALL") }, 101},
-		"pending with more":       {func(r *rig, _ *viewsDatabase) { r.must("INCRBY page 10"); end(r, "a") }, 111},
-		"still in use":            {func(r *rig, _ *viewsDatabase) { r.must("INCRBY page 10") }, 111},
-		"a later one is in use":   {func(r *rig, d *viewsDatabase) { end(r, "a"); d.drain(r); r.join("page", "a"); r.must("INCRBY page 10") }, 111},
+		"stored since the backup": {func(r *harness, d *viewsDatabase) { end(r, "a"); d.drain(r) }, 101},
+		"lost by FLUSHALL":        {func(r *harness, _ *viewsDatabase) { r.must("FLUSHALL") }, 101},
+		"pending with more":       {func(r *harness, _ *viewsDatabase) { r.must("INCRBY page 10"); end(r, "a") }, 111},
+		"still in use":            {func(r *harness, _ *viewsDatabase) { r.must("INCRBY page 10") }, 111},
+		"a later one is in use": {func(r *harness, d *viewsDatabase) {
+			end(r, "a")
+			d.drain(r)
+			r.join("page", "a")
+			r.must("INCRBY page 10")
+		}, 111},
 	} {
 		for _, prefix := range []string{"", "page", "phonon_"} {
-			r, d := newRig(t), &viewsDatabase{}
+			r, d := newHarness(t), &viewsDatabase{}
 			r.join("page", "a")
 			r.must("INCRBY page 1")
 			blocks := blocksOf(t, r.m, 1)
@@ -224,12 +229,12 @@ func TestRestoredUpdatesAreStoredOnce(t *testing.T) {
 }
 
 func TestReferencesInANewClusterGetANewGeneration(t *testing.T) {
-	old := newRig(t)
+	old := newHarness(t)
 	generation := old.join("page", "a")
 	old.must("INCRBY page 1")
 	blocks := blocksOf(t, old.m, 1)
 	for _, d := range []*viewsDatabase{{}, {1, generation}} { // the old cluster may or may not have processed the payload
-		r := newRig(t)
+		r := newHarness(t)
 		r.must(fmt.Sprint(RaiseTokens, " ", old.m.LastToken()+100))
 		for _, command := range []string{LoadBackup, RestoreReferences} {
 			for _, b := range blocks {
@@ -249,7 +254,7 @@ func TestReferencesInANewClusterGetANewGeneration(t *testing.T) {
 }
 
 func TestRestoredNodelistWithoutSessionsGetsANewGeneration(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	generation := r.must("REF.ACQUIRE page a").Elems[1].Int
 	r.stage("", blocksOf(t, r.m, BackupBlock))
 	r.applyRestore()

@@ -22,8 +22,8 @@ const (
 )
 
 // withScripts returns a harness with all lock scripts in its script cache.
-func withScripts(t *testing.T) *rig {
-	r := newRig(t)
+func withScripts(t *testing.T) *harness {
+	r := newHarness(t)
 	r.m.tx.reset(r.m, 0)
 	for sha := range lockScripts {
 		r.m.tx.loadScript(sha, []byte("text"))
@@ -142,10 +142,10 @@ func TestScriptCacheIsPartOfTheState(t *testing.T) {
 		t.Fatal("the digest does not cover the scripts")
 	}
 	wantReply(t, r.do("EVALSHA", pyAcquire, "1", "k", "me", "100"), resp.ErrNoScript)
-	wantReply(t, restoredRig(t, r).do("EVALSHA", pyAcquire, "1", "k", "me", "100"), resp.ErrNoScript)
+	wantReply(t, restoredHarness(t, r).do("EVALSHA", pyAcquire, "1", "k", "me", "100"), resp.ErrNoScript)
 }
 
-func restoredRig(t *testing.T, r *rig) *rig {
+func restoredHarness(t *testing.T, r *harness) *harness {
 	c := *r
 	c.m = restored(t, r.m)
 	return &c

@@ -137,18 +137,18 @@ type kept struct {
 
 // editHarness applies the same entries to two machines: one edits collections in place, the other always copies
 // them.
-type editRig struct {
-	*rig
+type editHarness struct {
+	*harness
 	rnd    *rand.Rand
 	copies *Machine
 	kept   []kept
 }
 
-func newEditRig(t *testing.T, seed uint64) *editRig {
+func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	cfg := testConfig()
 	cfg.Table = NewTable(keyCommands, expireCommands, hashCommands, listCommands, setCommands, zsetCommands, swapdbCommands,
 		[]Command{write("spoil", 3, 1, spoil, "", "")})
-	r := &editRig{rig: newRig(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: New(cfg)}
+	r := &editHarness{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: New(cfg)}
 	r.m = New(cfg)
 	for _, m := range []*Machine{r.m, r.copies} {
 		changes, n := NewChanges(func(int, string) bool { return true }, 1000), 0
@@ -168,7 +168,7 @@ func newEditRig(t *testing.T, seed uint64) *editRig {
 }
 
 // applyBoth applies an entry to both machines and compares them.
-func (r *editRig) applyBoth(reqs ...Request) {
+func (r *editHarness) applyBoth(reqs ...Request) {
 	r.t.Helper()
 	e := r.entry(reqs...)
 	for _, m := range []*Machine{r.copies, r.m} {
@@ -196,9 +196,9 @@ func describe(reqs []Request) string {
 	return b.String()
 }
 
-func (r *editRig) keep(read func() string) { r.kept = append(r.kept, kept{read, read()}) }
+func (r *editHarness) keep(read func() string) { r.kept = append(r.kept, kept{read, read()}) }
 
-func (r *editRig) calls() []command.Call {
+func (r *editHarness) calls() []command.Call {
 	calls := make([]command.Call, 1+r.rnd.IntN(40))
 	for i := range calls {
 		calls[i] = changeOf(r.rnd)
@@ -207,7 +207,7 @@ func (r *editRig) calls() []command.Call {
 }
 
 // script runs calls on a fork, as a Lua script would, and retains copies of the fork.
-func (r *editRig) script() {
+func (r *editHarness) script() {
 	fork := r.m.Fork(r.clock, testWall+r.clock)
 	for _, c := range r.calls() {
 		if r.rnd.IntN(8) == 0 {
@@ -223,7 +223,7 @@ func (r *editRig) script() {
 // after a failed command.
 func TestEditInPlace(t *testing.T) {
 	for seed := range uint64(10) {
-		r := newEditRig(t, seed)
+		r := newEditHarness(t, seed)
 		for range 40 {
 			r.seq++
 			r.applyBoth(Request{Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: r.calls()})
@@ -237,7 +237,7 @@ func TestEditInPlace(t *testing.T) {
 				t.Fatalf("seed %d: a copy of the state held\n%sand now\n%s", seed, k.held, now)
 			}
 		}
-		checkSound(t, r.m)
+		checkInvariants(t, r.m)
 	}
 }
 
@@ -246,7 +246,7 @@ func TestEditInPlace(t *testing.T) {
 func TestEditCopiesOnce(t *testing.T) {
 	const n = 20_000
 	for _, args := range [][]string{{"ZADD", "k", "1"}, {"HSET", "k", "field"}, {"SADD", "k"}, {"RPUSH", "k"}} {
-		r := newRig(t)
+		r := newHarness(t)
 		calls := make([]command.Call, 0, 2*n)
 		for i := range n {
 			calls = append(calls, callOf(0, append(args, benchKey(i))...), callOf(0, "EXPIRE", "k", "1000"))

@@ -59,15 +59,15 @@ func recount(key string, e *record) int64 {
 }
 
 func TestBytesAreCountedRight(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	rnd := rand.New(rand.NewPCG(5, 0))
 	for n := range 20 {
 		for range 200 {
 			r.do(randomArgs(rnd, forms[rnd.IntN(len(forms))])...)
 		}
-		checkSound(t, r.m)
+		checkInvariants(t, r.m)
 		c := restored(t, r.m)
-		checkSound(t, c)
+		checkInvariants(t, c)
 		f := r.m.Fork(0, 0)
 		if r.m.Bytes() == 0 || c.Bytes() != r.m.Bytes() || f.Bytes() != r.m.Bytes() {
 			t.Fatalf("round %d: %d bytes, restored %d, forked %d", n, r.m.Bytes(), c.Bytes(), f.Bytes())
@@ -93,7 +93,7 @@ func TestBytesAreAboutWhatTheHeapGrowsBy(t *testing.T) {
 			if name == "SET" && elements > 1 {
 				continue
 			}
-			r := newRig(t)
+			r := newHarness(t)
 			r.do("PERSIST", "nosuch")
 			before := heapBytes()
 			for key := range 20_000 / elements {
@@ -125,7 +125,7 @@ func TestBytesAreAboutWhatTheHeapGrowsBy(t *testing.T) {
 }
 
 func TestMemoryUsageIsOfOneKey(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	empty := r.m.Bytes()
 	for _, args := range [][]string{
 		{"SET", "k", "v"}, {"SET", "k", "v", "EX", "9"}, {"HSET", "k", "field", "value"}, {"SADD", "k", "a", "b"},
@@ -140,7 +140,7 @@ func TestMemoryUsageIsOfOneKey(t *testing.T) {
 }
 
 func TestKeyspaceCountsEachDatabase(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	r.run(callOf(0, "SET", "a", "v"), callOf(0, "SET", "b", "v", "PX", "100"), callOf(0, "SET", "c", "v", "PX", "300"),
 		callOf(9, "SET", "a", "v"), callOf(9, "PEXPIRE", "a", "1"))
 	row := func(n ...int) resp.Value {
@@ -159,7 +159,7 @@ func TestKeyspaceCountsEachDatabase(t *testing.T) {
 }
 
 func TestMeanTimeToLiveIsOfAllThatWillExpire(t *testing.T) {
-	r := newRig(t)
+	r := newHarness(t)
 	for i := range 1000 {
 		r.do("SET", benchKey(i), "v", "PX", fmt.Sprint(1000+i))
 	}
