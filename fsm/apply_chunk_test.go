@@ -42,7 +42,7 @@ func machineWithChunks(t *testing.T) *Machine {
 
 // A chunked request must run exactly once, with its last chunk, even if other requests and a snapshot restore
 // come in between.
-func TestRequestInPieces(t *testing.T) {
+func TestChunkedRequestRunsOnceAfterLastChunk(t *testing.T) {
 	r := newHarness(t)
 	value := strings.Repeat("0123456789", 20)
 	chunks := largeRequest(100, value)
@@ -77,7 +77,7 @@ func TestRequestInPieces(t *testing.T) {
 }
 
 // The digest must cover what a chunked request stores, although it skips the contents of long strings.
-func TestDigestOfLongStringsInPieces(t *testing.T) {
+func TestDigestCoversLongStringsInChunkedRequest(t *testing.T) {
 	digests := map[uint64]bool{}
 	for _, end := range []string{"a", "a", "b"} {
 		r := newHarness(t)
@@ -93,7 +93,7 @@ func TestDigestOfLongStringsInPieces(t *testing.T) {
 }
 
 // A request with a lost chunk must not run, and can be resent from its first chunk.
-func TestPiecesThatAreMissing(t *testing.T) {
+func TestRequestWithMissingChunkIsNotExecuted(t *testing.T) {
 	r := newHarness(t)
 	chunks := largeRequest(100, "a long value")
 	rest := chunks[2:]

@@ -9,7 +9,7 @@ import (
 
 // When the wall time steps back by an hour, TTLs must be unchanged, stream ids must keep increasing, and
 // repeating the command must do nothing.
-func TestSetTime(t *testing.T) {
+func TestWallTimeStepBackKeepsTTLsAndStreamOrder(t *testing.T) {
 	const hour = 3_600_000
 	r := newHarness(t)
 	r.clock += 1000

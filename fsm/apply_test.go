@@ -47,7 +47,7 @@ func (r *harness) want(outcomes []Outcome, want ...string) {
 
 var stillWaiting = fmt.Sprint("status ", Waiting)
 
-func TestExecDependsOnWhatWasRead(t *testing.T) {
+func TestExecFailsIfWatchedKeyChanged(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "1")
 	exec := r.next(Exec, "INCR k", "GET k")
@@ -65,7 +65,7 @@ func TestExecDependsOnWhatWasRead(t *testing.T) {
 
 // A write that is applied after the transaction was sent, in the same entry or an earlier one, must abort the
 // transaction, although its client has not seen that write.
-func TestExecSeesWhatIsOnItsWay(t *testing.T) {
+func TestExecConflictsWithInFlightWrites(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		before []string // applied before the transaction is sent
@@ -90,7 +90,7 @@ func TestExecSeesWhatIsOnItsWay(t *testing.T) {
 	}
 }
 
-func TestExecBoundsItsReplies(t *testing.T) {
+func TestExecLimitsReplySize(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", strings.Repeat("x", 1<<20))
 	exec := r.next(Exec)
@@ -107,7 +107,7 @@ func TestExecBoundsItsReplies(t *testing.T) {
 	}
 }
 
-func TestEffectsDependOnWhatScriptsRead(t *testing.T) {
+func TestScriptEffectsConflictIfStateChanged(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "1")
 	effects := r.next(Effects, "SET k 2")
@@ -123,7 +123,7 @@ func TestEffectsDependOnWhatScriptsRead(t *testing.T) {
 	}
 }
 
-func TestWaitersInAnEntry(t *testing.T) {
+func TestBlockedCallsAreServedWithinEntry(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		make     string
@@ -169,7 +169,7 @@ func TestWaitersInAnEntry(t *testing.T) {
 	}
 }
 
-func TestWaitIsServedOnce(t *testing.T) {
+func TestBlockedCallIsServedOnce(t *testing.T) {
 	r := newHarness(t)
 	wait := r.next(Wait, "BLPOP k 0")
 	push := r.next(Run, "RPUSH k a b")
@@ -205,7 +205,7 @@ func TestWaitIsServedOnce(t *testing.T) {
 	}
 }
 
-func TestForkIsWhatTheNextEntryFinds(t *testing.T) {
+func TestForkMatchesStateSeenByNextEntry(t *testing.T) {
 	for _, ahead := range []int64{0, 1, 700, 40_000} {
 		r := newHarness(t)
 		for i := range 2 * maxExpiries {
@@ -226,7 +226,7 @@ func TestForkIsWhatTheNextEntryFinds(t *testing.T) {
 	}
 }
 
-func TestScriptsAreForgottenInTheOrderInWhichTheyCame(t *testing.T) {
+func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 	r := newHarness(t)
 	big := strings.Repeat("x", maxScriptBytes/4)
 	var shas []string

@@ -90,7 +90,7 @@ func loaded(t *testing.T, m *Machine, size int, ms int64) *harness {
 }
 
 // Backups with several block sizes must all reproduce the keys of the source machine.
-func TestBackupIsWhole(t *testing.T) {
+func TestBackupRoundTripPreservesAllKeys(t *testing.T) {
 	from := populatedHarness(t)
 	addStreams(from)
 	from.apply()
@@ -146,7 +146,7 @@ func sameValue(a, b Image) bool {
 
 // After a restore, grants last for their remaining TTL, however old the backup is. Other keys expire at their
 // original wall-clock time.
-func TestHoldersKeepWhatTheyHave(t *testing.T) {
+func TestLoadedBackupKeepsGrantsForRemainingTTL(t *testing.T) {
 	from := populatedHarness(t)
 	from.apply()
 	const day = 24 * 60 * 60 * 1000
@@ -190,7 +190,7 @@ func TestHoldersKeepWhatTheyHave(t *testing.T) {
 }
 
 // Changing any byte of a block, or truncating it anywhere, must be detected.
-func TestDamagedBlocks(t *testing.T) {
+func TestCorruptBackupBlockIsRejected(t *testing.T) {
 	from := newHarness(t)
 	from.do("SET", "k", "v")
 	from.do("RPUSH", "l", "a", "b")
@@ -216,7 +216,7 @@ func TestDamagedBlocks(t *testing.T) {
 }
 
 // The golden file pins the backup format, which later releases must be able to read.
-func TestBackupFormat(t *testing.T) {
+func TestBackupBlockMatchesGoldenFile(t *testing.T) {
 	from := populatedHarness(t)
 	from.apply()
 	const path = "testdata/backup-v1.hex"

@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestBlockTimeout(t *testing.T) {
+func TestBlockTimeoutParsesSeconds(t *testing.T) {
 	for _, tt := range []struct {
 		call     string
 		ms       int64
@@ -39,7 +39,7 @@ func TestBlockTimeout(t *testing.T) {
 	}
 }
 
-func TestUndoPutsBackWhatACallTook(t *testing.T) {
+func TestUndoRestoresPoppedElements(t *testing.T) {
 	for _, tt := range []struct{ make, call, undo string }{
 		{"RPUSH k a b c", "BLPOP x k 0", "LPUSH k a"},
 		{"RPUSH k a b c", "BRPOP x k 0", "RPUSH k c"},
@@ -76,7 +76,7 @@ func TestUndoPutsBackWhatACallTook(t *testing.T) {
 	}
 }
 
-func TestCallsThatTakeNothingWriteNothing(t *testing.T) {
+func TestBlockingPopWithoutElementsIsNoOp(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "s", "v")
 	r.do("RPUSH", "l", "a")
@@ -103,7 +103,7 @@ func TestCallsThatTakeNothingWriteNothing(t *testing.T) {
 	}
 }
 
-func TestSwapdbSwapsDatabasesAndTellsOfIt(t *testing.T) {
+func TestSwapDBSwapsKeysAndCallsHook(t *testing.T) {
 	r := newHarness(t)
 	var reported [][2]int
 	r.m.cfg.Swapped = func(a, b int) { reported = append(reported, [2]int{a, b}) }
@@ -118,7 +118,7 @@ func TestSwapdbSwapsDatabasesAndTellsOfIt(t *testing.T) {
 	checkInvariants(t, r.m)
 }
 
-func TestSortPatterns(t *testing.T) {
+func TestSortPatternsListsByAndGetPatterns(t *testing.T) {
 	for call, want := range map[string]string{
 		"SORT k":                               "",
 		"SORT k BY nosort GET # GET x":         "",

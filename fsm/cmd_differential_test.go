@@ -332,7 +332,7 @@ func randomArgs(rnd chooser, form string) []string {
 	return args
 }
 
-func TestRandomCommandsAnswerAsRedis(t *testing.T) {
+func TestRandomCommandRepliesMatchRedis(t *testing.T) {
 	for proto, seed := range map[int]uint64{2: 1, 3: 2} {
 		t.Run(fmt.Sprintf("RESP%d", proto), func(t *testing.T) {
 			r := newHarness(t)

@@ -36,7 +36,7 @@ func (r *harness) line(line string) resp.Value {
 	return r.do(args...)
 }
 
-func TestRestoreReadsWhatDumpWrites(t *testing.T) {
+func TestDumpRestoreRoundTrip(t *testing.T) {
 	from, to := newHarness(t), newHarness(t)
 	cfg := testConfig()
 	cfg.Seed = [2]uint64{3, 4} // another cluster, with a different hash order
@@ -57,7 +57,7 @@ func TestRestoreReadsWhatDumpWrites(t *testing.T) {
 	}
 }
 
-func TestRestoreSetsDeadlines(t *testing.T) {
+func TestRestoreSetsTTL(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v")
 	dump := r.do("DUMP", "k").Str
@@ -78,7 +78,7 @@ func TestRestoreSetsDeadlines(t *testing.T) {
 }
 
 // The test pins DUMP format version 1, which later releases must be able to read.
-func TestDumpFormat(t *testing.T) {
+func TestDumpMatchesVersion1Format(t *testing.T) {
 	r := newHarness(t)
 	for _, tt := range []struct{ make, dump string }{
 		{"SET k v", "01000176"},
@@ -99,7 +99,7 @@ func TestDumpFormat(t *testing.T) {
 // sealed returns b followed by the checksum of a dump.
 func sealed(b []byte) []byte { return binary.BigEndian.AppendUint64(bytes.Clone(b), xxhash.Sum64(b)) }
 
-func TestRestoreRefusesWhatNoDumpIs(t *testing.T) {
+func TestRestoreRejectsMalformedDumps(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v")
 	good := r.do("DUMP", "k").Str

@@ -70,7 +70,7 @@ func (e *earth) options() []string {
 
 // The test searches areas of all sizes across the globe, and expects results in Redis's order. Stored distances
 // may differ in their last digits, because Redis's sine is not always correctly rounded.
-func TestSearchesForPointsAgainstRedis(t *testing.T) {
+func TestGeoSearchMatchesRedis(t *testing.T) {
 	r, redis, e := newHarness(t), connect(t, proctest.RunRedis(t), 2), earth{Rand: rand.New(rand.NewPCG(1, 2))}
 	all, differ := 0, 0
 	for range 3000 {

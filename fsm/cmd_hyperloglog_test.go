@@ -12,7 +12,7 @@ import (
 
 // The test compares the stored strings byte for byte while random elements grow them from empty to dense.
 // Single-key PFCOUNT comes last, because it modifies the string in Redis.
-func TestSketchesAreThoseOfRedis(t *testing.T) {
+func TestHyperLogLogBytesMatchRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	for seed := range uint64(12) {
 		r := newHarness(t)
@@ -64,7 +64,7 @@ func TestSketchesAreThoseOfRedis(t *testing.T) {
 }
 
 // A reader that holds a HyperLogLog, such as a snapshot being written, must not see later writes.
-func TestSketchesAreCopiedForChanges(t *testing.T) {
+func TestHyperLogLogIsCopiedOnWrite(t *testing.T) {
 	for _, elements := range []int{20, 5000} { // sparse and dense
 		r := newHarness(t)
 		add := func(key, prefix string) {

@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestStringsHaveAGreatestLength(t *testing.T) {
+func TestStringGrowthIsLimitedToMaxString(t *testing.T) {
 	r := newHarness(t)
 	wantReply(t, r.do("SETRANGE", "k", fmt.Sprint(MaxString-1), "x"), resp.Int(MaxString))
 	wantReply(t, r.do("SETRANGE", "k", fmt.Sprint(MaxString), "x"), resp.ErrStringTooLong)
@@ -19,7 +19,7 @@ func TestStringsHaveAGreatestLength(t *testing.T) {
 }
 
 // RESTORE must accept every string that SET can store, even one longer than MaxString.
-func TestLongStringIsRestored(t *testing.T) {
+func TestRestoreAcceptsStringLongerThanMaxString(t *testing.T) {
 	r := newHarness(t)
 	long := strings.Repeat("x", MaxString+1)
 	wantReply(t, r.do("SET", "k", long), resp.OK)
@@ -29,7 +29,7 @@ func TestLongStringIsRestored(t *testing.T) {
 	}
 }
 
-func TestRandomDrawsHaveAGreatestSize(t *testing.T) {
+func TestSRandMemberLimitsReplySize(t *testing.T) {
 	r := newHarness(t)
 	r.do("SADD", "s", "m")
 	r.do("SADD", "long", strings.Repeat("m", 1<<20))
@@ -69,7 +69,7 @@ func TestSRandMemberVariesBetweenReads(t *testing.T) {
 	}
 }
 
-func TestScanVisitsEveryKeyThatStays(t *testing.T) {
+func TestScanVisitsStableKeysExactlyOnce(t *testing.T) {
 	r := newHarness(t)
 	const keys = 3000
 	for i := range keys {
@@ -92,7 +92,7 @@ func TestScanVisitsEveryKeyThatStays(t *testing.T) {
 	}
 }
 
-func TestEqualHashesShareAPlace(t *testing.T) {
+func TestDictHandlesHashCollisions(t *testing.T) {
 	d := newDict(hasher{1, 2}, func(n *item[int]) int64 { return int64(len(n.key) + n.val) })
 	h := d.hash.sum([]byte("a"))
 	// 48-bit collisions are impractical to find, so build a collision chain by hand.
@@ -127,7 +127,7 @@ func TestEqualHashesShareAPlace(t *testing.T) {
 }
 
 // An offset near 2^63 must be rejected too, although the end of the field overflows int64.
-func TestBitsHaveAGreatestOffset(t *testing.T) {
+func TestBitOffsetBeyondMaxStringIsRejected(t *testing.T) {
 	r := newHarness(t)
 	last := 8*MaxString - 1
 	wantReply(t, r.do("SETBIT", "k", fmt.Sprint(last), "1"), resp.Int(0))
@@ -142,7 +142,7 @@ func TestBitsHaveAGreatestOffset(t *testing.T) {
 	}
 }
 
-func TestLCSHasAGreatestCost(t *testing.T) {
+func TestLCSRejectsOversizedInput(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "a", strings.Repeat("ab", 1000))
 	r.do("SET", "b", strings.Repeat("b", 8000))

@@ -18,7 +18,7 @@ func withMembers(t *testing.T) *harness {
 
 // Replicas with identical state, such as one before and after a restart, must not return the same random
 // members.
-func TestReplicasDrawIndependently(t *testing.T) {
+func TestSRandMemberDiffersBetweenReplicas(t *testing.T) {
 	a, b := withMembers(t), withMembers(t)
 	call := a.m.cfg.Table.Call("SRANDMEMBER", "s", "-10")
 	if got := show(a.m.Read(call)); got == show(b.m.Read(call)) {
@@ -27,7 +27,7 @@ func TestReplicasDrawIndependently(t *testing.T) {
 }
 
 // The expected members are those that release b77a793 picks for this log.
-func TestLoggedDrawsAreStable(t *testing.T) {
+func TestLoggedRandomChoicesMatchPreviousRelease(t *testing.T) {
 	r := withMembers(t)
 	read, pop := r.m.cfg.Table.Call("SRANDMEMBER", "s"), r.m.cfg.Table.Call("SPOP", "s")
 	r.m.Read(read)

@@ -34,7 +34,7 @@ func TestSmallCollectionsAreListedInOrder(t *testing.T) {
 }
 
 // The test scans collections of 200 elements with COUNT 20, while other elements are added and removed.
-func TestScanGivesPartsOfWhatRedisDoesNotPack(t *testing.T) {
+func TestScanPaginatesOnlyNonCompactEncodings(t *testing.T) {
 	for _, c := range []struct {
 		scan, add, remove, name string
 		size                    int // reply elements per member

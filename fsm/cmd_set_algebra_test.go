@@ -13,7 +13,7 @@ import (
 
 // For sets of very different sizes, the union, intersection and difference must match a map-based model, and
 // leave the inputs unchanged.
-func TestSetAlgebra(t *testing.T) {
+func TestSetUnionInterDiffMatchMapModel(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	r := newHarness(t)
 	for range 300 {
@@ -72,7 +72,7 @@ func wantMembers(t *testing.T, r *harness, want map[string]bool, call ...string)
 }
 
 // Items with the same hash form chains, which are combined by key.
-func TestCombineChains(t *testing.T) {
+func TestCombineChainsMergesCollidingKeys(t *testing.T) {
 	chain := func(keys string) (first *item[string]) {
 		for _, key := range slices.Backward(strings.Split(keys, "")) {
 			first = &item[string]{key, keys, first}

@@ -11,7 +11,7 @@ import (
 
 // Key extraction for SORT and GEORADIUS must match COMMAND GETKEYS, which looks only for STORE and STOREDIST,
 // even if other arguments are invalid.
-func TestKeysOfOptionsAgainstRedis(t *testing.T) {
+func TestSortAndGeoRadiusKeysMatchRedis(t *testing.T) {
 	c := connect(t, proctest.RunRedis(t), 2)
 	for _, line := range []string{
 		"sort k", "sort k store d", "sort k STORE", "sort k store d store e", "sort k store d store", "sort k nosuch store d",
@@ -36,7 +36,7 @@ func TestKeysOfOptionsAgainstRedis(t *testing.T) {
 }
 
 // In a script, Redis sorts a set even with BY nosort. The expected replies come from Redis 7.0.15.
-func TestScriptsSeeSetsInOrder(t *testing.T) {
+func TestSortByNosortInScriptSortsSets(t *testing.T) {
 	r := newHarness(t)
 	r.do("SADD", "s", "c", "a", "b", "10", "9")
 	f := r.m.Fork(0, 0)

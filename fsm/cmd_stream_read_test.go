@@ -18,7 +18,7 @@ func (r *harness) callWithSpec(line string) command.Call {
 
 // Each $ must be replaced by the stream's last id at the time of the call, even if the stream does not exist
 // yet.
-func TestDollarBecomesAnID(t *testing.T) {
+func TestXReadDollarResolvesToLastID(t *testing.T) {
 	r := newHarness(t)
 	r.do("XADD", "s", "7-1", "a", "b")
 	r.do("SET", "text", "v")
@@ -52,7 +52,7 @@ func TestDollarBecomesAnID(t *testing.T) {
 
 // Stream commands must require a newer feature level, and snapshots must keep the first release's format as
 // long as there is no stream.
-func TestOldReleasesGetNoStreams(t *testing.T) {
+func TestStreamsAreVersionGated(t *testing.T) {
 	r := newHarness(t)
 	version := func() byte { return snapshotBytes(t, r.m)[len(snapshotMagic)] }
 	r.do("SET", "text", "v")

@@ -75,7 +75,7 @@ func filledStream(r *harness, key string, rnd *rand.Rand) {
 
 // Redis restores the machine's dump of a stream, and the machine restores Redis's dump of that. All three
 // streams must be equal, including their consumer groups.
-func TestStreamsMoveToRedisAndBack(t *testing.T) {
+func TestStreamDumpRoundTripsThroughRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	redis.must(t, "CONFIG", "SET", "sanitize-dump-payload", "yes")
 	r := newHarness(t)

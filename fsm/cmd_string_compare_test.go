@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestConditionsOnValues(t *testing.T) {
+func TestSetIfEqAndDelExCompareValues(t *testing.T) {
 	errNotString := resp.Err("ERR Key should be of string type if conditions are specified")
 	r := newHarness(t)
 	r.checked = true
@@ -64,7 +64,7 @@ func TestConditionsOnValues(t *testing.T) {
 	}
 }
 
-func TestConditionsThatDoNotHoldWriteNothing(t *testing.T) {
+func TestFailedConditionalWriteIsNoOp(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v")
 	for _, call := range []string{"SET k w IFEQ x", "SET nosuch w IFEQ x", "SET nosuch w XX", "DELEX k IFEQ x", "DELEX k IFNE v", "DELIFEQ k x", "DELIFEQ nosuch x"} {

@@ -10,7 +10,7 @@ import (
 )
 
 // Repeated APPENDs to a long string in one request must not copy it each time, which would stall other clients.
-func TestAppendCopiesOnce(t *testing.T) {
+func TestRepeatedAppendCopiesStringOnce(t *testing.T) {
 	r := newHarness(t)
 	const size, n = 1 << 20, 500
 	r.do("SET", "k", strings.Repeat("x", size))
@@ -31,7 +31,7 @@ func TestAppendCopiesOnce(t *testing.T) {
 }
 
 // Strings that share an append buffer must not see each other's appends.
-func TestAppendLeavesOthers(t *testing.T) {
+func TestAppendDoesNotAffectStringsSharingBuffer(t *testing.T) {
 	r := newHarness(t)
 	long := strings.Repeat("x", minAppendBuffer)
 	replies := r.run(callOf(0, "APPEND", "k", long), callOf(0, "APPEND", "k", "1"), callOf(0, "APPEND", "k", "2"),

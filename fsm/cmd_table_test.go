@@ -10,7 +10,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-func TestLookup(t *testing.T) {
+func TestTableLookupIgnoresCaseAndFindsSubcommands(t *testing.T) {
 	table := DataCommands()
 	for _, c := range []struct {
 		args string
@@ -42,14 +42,14 @@ func TestLookup(t *testing.T) {
 	}
 }
 
-func TestTablesAreIndependent(t *testing.T) {
+func TestCommandTableListsSubcommandsOnce(t *testing.T) {
 	a, b := DataCommands(), DataCommands()
 	if x, y := len(a.byName["script"].Subcommands), len(b.byName["script"].Subcommands); x != y || x != len(b.byName["script"].Subs) {
 		t.Fatalf("%d and %d subcommands", x, y)
 	}
 }
 
-func TestTableRefusesRowsThatAreDefects(t *testing.T) {
+func TestNewTablePanicsOnInvalidCommand(t *testing.T) {
 	row := read("x", 1, 0, timeCmd, "", "")
 	neither := row
 	neither.Read = nil
@@ -87,7 +87,7 @@ func inRedis7(since string) bool {
 	return since != "" && (major < 7 || major == 7 && minor == 0)
 }
 
-func TestRowsSayWhatRedisSays(t *testing.T) {
+func TestCommandSpecsMatchRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 3)
 	for _, cmd := range DataCommands().byName {
 		if cmd.Has(command.Internal) {

@@ -8,7 +8,7 @@ import (
 )
 
 // A transaction that watches a missing key must fail if the key was created and deleted in the meantime.
-func TestWatchedKeyThatCameAndWent(t *testing.T) {
+func TestWatchDetectsKeyCreatedAndDeleted(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		calls []command.Call

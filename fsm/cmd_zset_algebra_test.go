@@ -9,7 +9,7 @@ import (
 )
 
 // The union of large sets must be correctly ordered, and remain writable.
-func TestLargeUnion(t *testing.T) {
+func TestLargeZUnionStoreIsSortedAndWritable(t *testing.T) {
 	r := newHarness(t)
 	const n = 3000
 	z, s := []string{"ZADD", "z", "-0", "zero"}, []string{"SADD", "s"}

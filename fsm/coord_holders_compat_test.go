@@ -13,7 +13,7 @@ import (
 
 // The test replays a random log with up to hundreds of holders per key. Replies, digests, events, snapshots and
 // backups must match the checksums from release b77a793, whose nodes may share a group with this release.
-func TestHoldersMatchRelease(t *testing.T) {
+func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 	for seed, want := range []uint64{0x891e96b4edc0c41c, 0x356354036f7cc9f6, 0xb354c5fcaf481c89} {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 57))
 		r, sum := newHarness(t), xxhash.New()
@@ -89,7 +89,7 @@ func TestHoldersMatchRelease(t *testing.T) {
 
 // Released versions fail to end a session if a client has deleted the field of one of its references, and
 // releasing another reference then deletes the node list. Replicas must reproduce that failure.
-func TestSessionEndWithoutNodeListMatchesRelease(t *testing.T) {
+func TestSessionEndWithDeletedNodeListFailsAsInPreviousRelease(t *testing.T) {
 	runSteps(t, []any{
 		open, "+OK", "REF.ACQUIRE R a SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R b SESSION s@eu", "*2 :2 :#2", "HDEL phonon_R.nodelist b", ":1",
 		endSession, "-" + resp.ErrInternal.Str, "REF.COUNT R", ":1",

@@ -10,7 +10,7 @@ import (
 
 // The test applies the same random updates to a holder set and to a plain slice. It also rechecks earlier
 // versions of the set, which updates must not affect.
-func TestHoldersMatchSlice(t *testing.T) {
+func TestHolderSetMatchesSliceModel(t *testing.T) {
 	type version struct {
 		set  holders
 		list []*holder

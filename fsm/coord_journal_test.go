@@ -9,7 +9,7 @@ import (
 )
 
 // The journal must drop its oldest events when it exceeds either the count limit or the byte limit.
-func TestJournalForgets(t *testing.T) {
+func TestLockJournalDropsOldestEvents(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
 		owner        string

@@ -36,7 +36,7 @@ func (r *harness) holderOf(key string) string {
 }
 
 // A lock taken with SET NX or a lock script must report the right client, age and renewal count.
-func TestLocksOfOlderClients(t *testing.T) {
+func TestSetNXLockTracksClientAgeAndRenewals(t *testing.T) {
 	const (
 		acquire = "EVALSHA 5688a2541c9edd77746bcd2385e65ff3639a664f 1 k me 1000"
 		extend  = "EVALSHA 4a484ac024e9b025224cd9f8e1d59dbf3c15d00d 1 k me 1000"
@@ -102,7 +102,7 @@ func BenchmarkIdempotencyKeys(b *testing.B) {
 }
 
 // BenchmarkSetNXLockAndRelease acquires and releases locks for 256 clients, as Redis lock libraries do.
-func BenchmarkPairs(b *testing.B) {
+func BenchmarkSetNXLockAndRelease(b *testing.B) {
 	r := newHarness(b)
 	const clients = 256
 	release := lockTexts[1]

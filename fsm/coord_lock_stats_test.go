@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestForemostLocks(t *testing.T) {
+func TestTopLocksRanksByHoldTimeWaitTimeAndWaiters(t *testing.T) {
 	r := newHarness(t)
 	for i := range 5 {
 		r.do("LOCK.ACQUIRE", fmt.Sprint("lock:", i), fmt.Sprint("owner-", i), "100000")
@@ -41,7 +41,7 @@ func TestForemostLocks(t *testing.T) {
 	}
 }
 
-func TestCensus(t *testing.T) {
+func TestLockStatsCountsHeldLocks(t *testing.T) {
 	r := newHarness(t)
 	r.run(
 		callOf(0, "SET", "a.lock", "me", "NX", "PX", "60000"), // a lock as the phonon library takes it

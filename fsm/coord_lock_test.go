@@ -20,7 +20,7 @@ func grantOf(token uint64, ms, holds int) resp.Value {
 
 const firstToken = 1<<48 + 1
 
-func TestLocks(t *testing.T) {
+func TestLockAcquireRenewAndRelease(t *testing.T) {
 	const a, b = firstToken, firstToken + 1
 	upgrade := resp.Err("UPGRADE a shared lock is not made exclusive: release it first")
 	for _, tt := range []struct {
@@ -119,7 +119,7 @@ func TestLocks(t *testing.T) {
 
 func tok(n uint64) string { return strconv.FormatUint(n, 10) }
 
-func TestLockFaults(t *testing.T) {
+func TestLockCommandsRejectInvalidArguments(t *testing.T) {
 	r := newHarness(t)
 	r.do("RPUSH", "list", "a")
 	long := strings.Repeat("m", maxMeta+1)
@@ -152,7 +152,7 @@ func TestLockFaults(t *testing.T) {
 }
 
 // The test checks which keys LOCK.LIST reports for each filter option.
-func TestLockList(t *testing.T) {
+func TestLockListAppliesFilters(t *testing.T) {
 	r := newHarness(t)
 	r.do("LOCK.ACQUIRE", "native", "me", "5000")
 	r.do("SEM.LIMIT", "permits", "3")
@@ -182,7 +182,7 @@ func TestLockList(t *testing.T) {
 }
 
 // A page of LOCK.LIST must be filled with locks however many other keys exist, also after a snapshot restore.
-func TestLockListSkipsOtherKeys(t *testing.T) {
+func TestLockListPageSkipsNonLockKeys(t *testing.T) {
 	r := newHarness(t)
 	for i := range 5000 {
 		r.do("SET", strconv.Itoa(i), "x")
@@ -204,7 +204,7 @@ func TestLockListSkipsOtherKeys(t *testing.T) {
 
 // A queued call whose TTL has become too long while it waited must be served with an error, or it would block
 // the queue forever.
-func TestWaitThatHasBecomeWrong(t *testing.T) {
+func TestQueuedAcquireWithOverflowingTTLBecomesReady(t *testing.T) {
 	r := newHarness(t)
 	longest := strconv.FormatInt(math.MaxInt64/2-testWall-r.clock, 10)
 	r.do("LOCK.ACQUIRE", "k", "me", "50")
@@ -219,7 +219,7 @@ func TestWaitThatHasBecomeWrong(t *testing.T) {
 	}
 }
 
-func TestLockInfo(t *testing.T) {
+func TestLockInfoDescribesHolders(t *testing.T) {
 	r := newHarness(t)
 	wantReply(t, r.do("LOCK.INFO", "k"), resp.Null)
 	r.do("LOCK.ACQUIRE", "k", "me", "1000", "SHARED", "META", "pid 7", "DELAY", "50")
@@ -242,7 +242,7 @@ func TestLockInfo(t *testing.T) {
 
 // A logged LOCK.INFO must not show the wait queue, which only the leader tracks. A pipeline is cut where its
 // replies exceed the size limit, and all replicas must cut it at the same call.
-func TestQueueIsNoPartOfTheState(t *testing.T) {
+func TestLockWaitQueueDoesNotAffectDigest(t *testing.T) {
 	r := newHarness(t)
 	follower := restored(t, r.m)
 	r.m.cfg.Queue = func(int, string) []QueuedCall { return make([]QueuedCall, maxReadReplyBytes/50) }

@@ -56,7 +56,7 @@ func machineWithReceipts(t *testing.T) *Machine {
 	return r.m
 }
 
-func TestMergeSwapsThePayloadAndReleases(t *testing.T) {
+func TestRefMergeSwapsPayloadAndReleasesReference(t *testing.T) {
 	r := newHarness(t)
 	generation := r.join("doc", "a")
 	r.join("doc", "b")
@@ -79,7 +79,7 @@ func TestMergeSwapsThePayloadAndReleases(t *testing.T) {
 	wantReply(t, r.do("DBSIZE"), resp.Int(0))
 }
 
-func TestMergeWithCompleteEndsTheGeneration(t *testing.T) {
+func TestRefMergeWithCompleteEndsGeneration(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.join("doc", "b")
@@ -97,7 +97,7 @@ func TestMergeWithCompleteEndsTheGeneration(t *testing.T) {
 	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("second"))
 }
 
-func TestRepeatedMergeIsNotAppliedAgain(t *testing.T) {
+func TestRefMergeRetryIsIdempotent(t *testing.T) {
 	for name, meanwhile := range map[string]func(r *harness){
 		"nothing":           func(*harness) {},
 		"session ends":      func(r *harness) { r.do("SESSION.END", "a@eu", "its time is over") },
@@ -125,7 +125,7 @@ func TestRepeatedMergeIsNotAppliedAgain(t *testing.T) {
 	}
 }
 
-func TestRepeatedMergeReturnsTheTokenOnlyToTheExecutor(t *testing.T) {
+func TestRefMergeRetryReturnsTokenOnlyToExecutor(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	first := r.do("REF.MERGE", "doc", "a", "", "1")
@@ -134,7 +134,7 @@ func TestRepeatedMergeReturnsTheTokenOnlyToTheExecutor(t *testing.T) {
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), resp.List(append(first.Elems[:5:5], resp.Null, resp.Null)...))
 }
 
-func TestMergeWithoutReferenceStoresNothing(t *testing.T) {
+func TestRefMergeWithoutReferenceStoresNothing(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("SESSION.END", "a@eu", "its time is over")
@@ -142,7 +142,7 @@ func TestMergeWithoutReferenceStoresNothing(t *testing.T) {
 	wantReply(t, r.do("GET", "doc"), resp.Null)
 }
 
-func TestBadMergeKeepsTheReference(t *testing.T) {
+func TestInvalidRefMergeKeepsReference(t *testing.T) {
 	r := newHarness(t)
 	for _, name := range []string{"doc", "hash", "lock", "taken"} {
 		r.join(name, "a")
@@ -169,7 +169,7 @@ func TestBadMergeKeepsTheReference(t *testing.T) {
 	}
 }
 
-func TestReceiptsExpire(t *testing.T) {
+func TestMergeReceiptsExpire(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("REF.MERGE", "doc", "a", "", "1")
@@ -197,7 +197,7 @@ func overflowReceipts(r *harness, resource string) (first string) {
 	return "0" + long
 }
 
-func TestEvictedReceiptsShortenTheWindow(t *testing.T) {
+func TestEvictedReceiptsShortenMergeRetryWindow(t *testing.T) {
 	r := newHarness(t)
 	first := overflowReceipts(r, "doc")
 	if r.m.receipts.bytes > maxReceiptBytes {
@@ -214,7 +214,7 @@ type resourcePlan struct{}
 
 func (resourcePlan) Of([]byte) (from, to string, slot int) { return "eu", "us", 0 }
 
-func TestReceiptsMoveWithTheirResource(t *testing.T) {
+func TestMergeReceiptsMigrateWithResource(t *testing.T) {
 	from, to := newHarness(t), newHarness(t)
 	to.m.cfg.Group, to.clock = "us", 500_000
 	evicted := overflowReceipts(from, "large")
@@ -245,7 +245,7 @@ func TestReceiptsMoveWithTheirResource(t *testing.T) {
 	}
 }
 
-func TestMoveWithoutReceiptsNeedsNoNewCommand(t *testing.T) {
+func TestReceiptChunksIsEmptyWithoutReceipts(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	for chunk := range r.m.Backup().ReceiptChunks(100, []KeyName{{0, "phonon_doc.nodelist"}}) {
@@ -253,7 +253,7 @@ func TestMoveWithoutReceiptsNeedsNoNewCommand(t *testing.T) {
 	}
 }
 
-func TestDeferredCompletionsDoNotPileUp(t *testing.T) {
+func TestDeferredCompletionsDoNotAccumulate(t *testing.T) {
 	r := newHarness(t)
 	const releases = maxCompletions
 	for range releases {
@@ -292,7 +292,7 @@ func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
 }
 
 // A completion that had an executor may have been stored, so its payload must not return to the resource.
-func TestElectedCompletionIsNotDissolved(t *testing.T) {
+func TestNewReferenceKeepsCompletionThatHadExecutor(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("SET", "doc", "1")
@@ -303,7 +303,7 @@ func TestElectedCompletionIsNotDissolved(t *testing.T) {
 	wantReply(t, r.do("REF.PENDING"), resp.Strs("doc"))
 }
 
-func TestDissolvedCompletionKeepsTypeAndOverwritesNothing(t *testing.T) {
+func TestResumedCompletionKeepsTypeAndNewerPayload(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.join("doc", "b")
@@ -319,7 +319,7 @@ func TestDissolvedCompletionKeepsTypeAndOverwritesNothing(t *testing.T) {
 	wantReply(t, r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "d@eu").Elems[3], resp.Str("1"))
 }
 
-func TestBackupHasNoFieldsOfLevel5(t *testing.T) {
+func TestBackupOmitsFeatureLevel5Fields(t *testing.T) {
 	from, to := newHarness(t), newHarness(t)
 	for _, name := range []string{"open", "deferred"} {
 		from.join(name, "a")
@@ -341,7 +341,7 @@ func TestBackupHasNoFieldsOfLevel5(t *testing.T) {
 	wantReply(t, to.do("REF.PENDING"), resp.Strs("deferred", "empty"))
 }
 
-func TestReferencesAreListed(t *testing.T) {
+func TestRefListOrdersResourcesByCount(t *testing.T) {
 	r := newHarness(t)
 	for _, process := range []string{"p", "q"} {
 		r.do("REF.ACQUIRE", "totals", process)

@@ -63,7 +63,7 @@ const (
 	endSession = "SESSION.END s@eu expired"
 )
 
-func TestSessions(t *testing.T) {
+func TestSessionLifecycle(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		steps []any
@@ -120,7 +120,7 @@ func TestSessions(t *testing.T) {
 }
 
 // A session must get one event for each grant that another client takes away, and one for its own end.
-func TestSessionsAreToldOfLosses(t *testing.T) {
+func TestSessionGetsEventForEachLostGrant(t *testing.T) {
 	r := newHarness(t).subscribe(EventSession)
 	r.do(strings.Fields(open)...)
 	for _, key := range []string{"a", "b", "c"} {
@@ -143,7 +143,7 @@ func TestSessionsAreToldOfLosses(t *testing.T) {
 
 // More locks expire than one entry removes. If another owner acquires one of the remainder, the original
 // session must still count the loss.
-func TestManyLocksExpireAtOnce(t *testing.T) {
+func TestMassLockExpiryCountsEveryLostGrant(t *testing.T) {
 	r := newHarness(t)
 	r.do("SESSION.PUT", "s@eu", "5000", "", "", "", "", "0")
 	const locks = maxExpiries + 10
@@ -159,7 +159,7 @@ func TestManyLocksExpireAtOnce(t *testing.T) {
 }
 
 // SESSION.ALL must return sessions in bounded pages, and omit sub-sessions.
-func TestAllSessions(t *testing.T) {
+func TestSessionAllPaginatesAndOmitsSubSessions(t *testing.T) {
 	r := newHarness(t)
 	const sessions = 2*sessionPageSize + 10
 	for i := range sessions {
@@ -184,7 +184,7 @@ func TestAllSessions(t *testing.T) {
 	}
 }
 
-func TestSeveralLocksAtOnce(t *testing.T) {
+func TestLockMultiIsAllOrNothing(t *testing.T) {
 	runSteps(t, []any{
 		"LOCK.MULTI 2 a b me 1000", "*3 :#1 :1000 :1", "LOCK.CHECK a #1", ":1", "LOCK.CHECK b #1", ":1", "LOCK.MULTI 2 b c you 1000", "_", "EXISTS c", ":0",
 		"LOCK.MULTI 2 a b me 1000", "*3 :#1 :1000 :1", "LOCK.MULTI 2 b c me 1000", "-ERR the owner has some of the locks, and not the others",
@@ -196,7 +196,7 @@ func TestSeveralLocksAtOnce(t *testing.T) {
 
 // LOCK.UNDO and REF.UNDO release a grant whose client disconnected before the reply, unless another call has
 // returned the same grant meanwhile.
-func TestUndo(t *testing.T) {
+func TestUndoReleasesGrantUnlessReacquired(t *testing.T) {
 	runSteps(t, []any{
 		open, "+OK", "LOCK.ACQUIRE k me 1000", "*3 :#1 :1000 :1", "LOCK.UNDO k #1", ":0", "EXISTS k", ":0", "LOCK.UNDO k #1", "_",
 		"LOCK.ACQUIRE k me 1000", "*3 :#2 :1000 :1", "LOCK.ACQUIRE k me 1000", "*3 :#2 :1000 :1", "LOCK.UNDO k #2", ":0", "LOCK.CHECK k #2", ":1", "LOCK.UNDO k #2", ":0", "LOCK.CHECK k #2", ":0",
@@ -208,7 +208,7 @@ func TestUndo(t *testing.T) {
 	})
 }
 
-func TestSemaphores(t *testing.T) {
+func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		steps []any
@@ -240,7 +240,7 @@ func TestSemaphores(t *testing.T) {
 }
 
 // New references are rejected at the completion limit, and accepted again below it.
-func TestCompletionsThatNobodyExecutes(t *testing.T) {
+func TestRefAcquireFailsAtCompletionLimit(t *testing.T) {
 	r := newHarness(t)
 	n := 0
 	for ; n < 2*maxCompletions; n++ {
@@ -264,7 +264,7 @@ func TestCompletionsThatNobodyExecutes(t *testing.T) {
 }
 
 // At the completion limit, REF.RELEASE must ignore COMPLETE.
-func TestCompletionsOfWhatIsInUse(t *testing.T) {
+func TestRefReleaseIgnoresCompleteAtCompletionLimit(t *testing.T) {
 	r := newHarness(t)
 	r.do(strings.Fields(open)...)
 	const more = 10
@@ -281,7 +281,7 @@ func TestCompletionsOfWhatIsInUse(t *testing.T) {
 	wantReply(t, r.do("REF.COUNT", "R"), resp.Int(1))
 }
 
-func TestReferences(t *testing.T) {
+func TestReferenceCountingAndCompletions(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		steps []any

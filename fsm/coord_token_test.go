@@ -10,7 +10,7 @@ import (
 )
 
 // Nodes of release 0.2 propose TOKEN.RAISE, so every release must apply it in the same way.
-func TestTokensOfRelease02(t *testing.T) {
+func TestLegacyTokenRaiseKeepsItsBehaviour(t *testing.T) {
 	runSteps(t, []any{
 		"LOCK.ACQUIRE a me 5000", "*3 :#1 :5000 :1",
 		"TOKEN.RAISE #500", ":#500",
@@ -26,7 +26,7 @@ func TestTokensOfRelease02(t *testing.T) {
 
 // After any sequence of recoveries, migrations and restores, each new token must exceed all that clients may
 // have seen.
-func TestTokensRise(t *testing.T) {
+func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		r, last := newHarness(t), uint64(0)
@@ -72,7 +72,7 @@ func TestTokensRise(t *testing.T) {
 }
 
 // Clients use a restored cluster for a while, and then the same backup is restored again.
-func TestRestoredTwice(t *testing.T) {
+func TestSecondRestoreOfBackupGetsHigherTokens(t *testing.T) {
 	const backup = 5<<tokenBits + 1000
 	first, err := TokensAbove(TokensSince(backup, time.Hour))
 	again, err2 := TokensAbove(TokensSince(backup, time.Hour+time.Minute))
@@ -89,7 +89,7 @@ func TestRestoredTwice(t *testing.T) {
 
 // After a group is recovered, no earlier token is valid. Each lock still excludes other clients until its
 // holder must have noticed the loss.
-func TestNewEpochEndsGrants(t *testing.T) {
+func TestNewEpochInvalidatesFencingTokens(t *testing.T) {
 	r := newHarness(t)
 	r.clock = 1000
 	r.do("SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0")

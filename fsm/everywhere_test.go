@@ -48,7 +48,7 @@ func (r *harness) nextRequest(kind RequestKind, lines ...string) Request {
 	return Request{Kind: kind, ProposerID: testProposer, Seq: r.seq, Calls: parseCalls(lines...)}
 }
 
-func TestRequestWithoutIntentChangesNothing(t *testing.T) {
+func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s@eu 60000 n m c - 0", "LOCK.ACQUIRE c:lock me 0 SESSION s@eu"}
 	for _, tc := range []struct {
 		kind  RequestKind
@@ -86,7 +86,7 @@ func TestRequestWithoutIntentChangesNothing(t *testing.T) {
 	}
 }
 
-func TestWaiterWithoutIntentIsNotServed(t *testing.T) {
+func TestWaiterWithoutWriteIntentIsNotServed(t *testing.T) {
 	r := guardedHarness(t)
 	wait := r.nextRequest(Wait, "BLMOVE list c:list LEFT LEFT 0")
 	out := r.apply(wait, r.nextRequest(Run, "RPUSH list a"))
@@ -98,7 +98,7 @@ func TestWaiterWithoutIntentIsNotServed(t *testing.T) {
 
 // Logs written by release b77a793 must keep their effect, and the prefixes that they set must not be read
 // locally.
-func TestReleasedPrefixesNeedNoIntent(t *testing.T) {
+func TestLegacyEverywherePrefixesNeedNoWriteIntent(t *testing.T) {
 	r := newHarness(t)
 	r.do("everywhere.set", "0", "c:")
 	wantReply(t, r.do("SET", "c:a", "1"), resp.OK)
@@ -108,7 +108,7 @@ func TestReleasedPrefixesNeedNoIntent(t *testing.T) {
 	}
 }
 
-func TestGuardSurvivesASnapshot(t *testing.T) {
+func TestWriteIntentCheckSurvivesSnapshot(t *testing.T) {
 	r := guardedHarness(t)
 	var err error
 	if r.m, err = Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m))); err != nil {
@@ -133,7 +133,7 @@ func TestLocalReadRecordsEveryLookup(t *testing.T) {
 }
 
 // A replica that is unaware of a migration would report the incoming keys as missing.
-func TestBeginOfAMoveNeedsAllIntents(t *testing.T) {
+func TestMigrationStartNeedsWriteIntentForAllKeys(t *testing.T) {
 	r := guardedHarness(t)
 	r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return nil, nil }
 	begin, version := r.nextRequest(Run, "move.begin 1 places"), r.m.StateVersion()

@@ -48,7 +48,7 @@ func laterEntry() *Entry {
 	}}
 }
 
-func TestEntrySurvivesItsBytes(t *testing.T) {
+func TestEntryEncodingRoundTrip(t *testing.T) {
 	for _, want := range []*Entry{sampleEntry(), laterEntry(), chunkEntry()} {
 		b := want.Append([]byte("before"))
 		got, err := DecodeEntry(b[len("before"):])
@@ -61,7 +61,7 @@ func TestEntrySurvivesItsBytes(t *testing.T) {
 	}
 }
 
-func TestRequestsAndCallsAreReadFromTheFrontOfBytes(t *testing.T) {
+func TestDecodeRequestAndCallsReturnTrailingBytes(t *testing.T) {
 	want := sampleEntry().Requests[1]
 	got, rest, err := DecodeRequest(append(want.Append(nil), "rest"...))
 	if err != nil || string(rest) != "rest" || !reflect.DeepEqual(got, want) {
@@ -73,7 +73,7 @@ func TestRequestsAndCallsAreReadFromTheFrontOfBytes(t *testing.T) {
 	}
 }
 
-func TestEntryOfEncodedRequestsIsTheSame(t *testing.T) {
+func TestAppendEncodedMatchesAppend(t *testing.T) {
 	e := sampleEntry()
 	var encoded [][]byte
 	for i := range e.Requests {
@@ -84,7 +84,7 @@ func TestEntryOfEncodedRequestsIsTheSame(t *testing.T) {
 	}
 }
 
-func TestDamagedEntryIsRefused(t *testing.T) {
+func TestCorruptEntryIsRejected(t *testing.T) {
 	good := sampleEntry().Append(nil)
 	for what, b := range map[string][]byte{
 		"nothing":         {},
@@ -161,7 +161,7 @@ func oversizedCountEntries(bytesBehind int) map[string][]byte {
 
 // A corrupt count must not cause a large allocation, because requests from other nodes are decoded before any
 // validation.
-func TestCountsThatLieAreCheap(t *testing.T) {
+func TestOversizedCountDoesNotCauseLargeAllocation(t *testing.T) {
 	for what, b := range oversizedCountEntries(1 << 20) {
 		var err error
 		boundedAlloc(t, 0, func() { _, err = DecodeEntry(b) })
@@ -172,7 +172,7 @@ func TestCountsThatLieAreCheap(t *testing.T) {
 }
 
 // The golden files were written by releases. Every later release must be able to read their logs and snapshots.
-func TestFormatsAreTheOnesOnDisk(t *testing.T) {
+func TestEntriesAndSnapshotsMatchGoldenFiles(t *testing.T) {
 	for name, got := range map[string][]byte{
 		"entry-v1.hex":    sampleEntry().Append(nil),
 		"entry-later.hex": laterEntry().Append(nil),

@@ -14,7 +14,7 @@ import (
 )
 
 // RESTORE must accept the dumps of a real redis-server, for every type and encoding.
-func TestRestoreTakesDumpsOfRedis(t *testing.T) {
+func TestRestoreAcceptsRedisDumps(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	r := newHarness(t)
 	set := func(args ...string) { redis.must(t, args...) }
@@ -74,7 +74,7 @@ func withRDBChecksum(b []byte) string {
 
 // The payloads were dumped by Redis 8.8.0. In the first stream, two pending entries of group g and one of group
 // h have no consumer because of XNACK, and two producers used idempotency ids.
-func TestStreamsOfNewerRedis(t *testing.T) {
+func TestRestoreAcceptsRedis8StreamDumps(t *testing.T) {
 	const nacked = "1b011000000000000000010000000000000001c34075408907890000002f0007014000078166020001020100200106827631030401034015200b0032200b0002600102827633600b000320" +
 		"0102827634600b0004200102827635600b0005200102827636600b0ff47c6a56a1a201000009dfff028276372014030001f482e002142072006720190438030601ff0781000001a2a1566a" +
 		"83000101020208030167050581ffffffffffffffff0400000000000000010000000000000001000000000000000001000000000000000300000000000000037a6a56a1a201000001000000" +
@@ -135,7 +135,7 @@ func textsIn(v resp.Value) string {
 
 // Redis must restore the output of DumpLibraries, and ParseLibraries must read what Redis dumps, including
 // compressed payloads.
-func TestLibrariesGoToRedisAndBack(t *testing.T) {
+func TestFunctionDumpRoundTripsThroughRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	var codes []string
 	for i, length := range []int{0, 10, 5000, 20000, 100000} {
@@ -159,7 +159,7 @@ func TestLibrariesGoToRedisAndBack(t *testing.T) {
 	}
 }
 
-func TestDamagedLibraries(t *testing.T) {
+func TestCorruptFunctionDumpIsRejected(t *testing.T) {
 	dump := string(DumpLibraries([]string{"#!lua name=a\n"}))
 	for at := range dump {
 		bad := []byte(dump)

@@ -112,7 +112,7 @@ func checkInvariants(t *testing.T, m *Machine) {
 
 // These snapshots have valid checksums, but no machine would write them. A replica that accepted one could, for
 // example, count a key twice and diverge.
-func TestRestoreRefusesWhatNoMachineWrites(t *testing.T) {
+func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 	piece := func(write func(e *encoder)) []byte {
 		e := newEncoder(nil)
 		write(e)

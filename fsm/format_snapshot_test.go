@@ -33,7 +33,7 @@ func restored(t testing.TB, m *Machine) *Machine {
 }
 
 // A lagging replica must not need memory for two full states while it installs a snapshot.
-func TestCatchUpSharesWhatHasNotChanged(t *testing.T) {
+func TestCatchUpSharesUnchangedKeys(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "kept", "v")
 	r.do("HSET", "kept-hash", "f", "v")
@@ -132,7 +132,7 @@ func applyBytes(t testing.TB, m *Machine, b []byte) []Outcome {
 	return out
 }
 
-func TestReplicasThatAppliedTheSameAreEqual(t *testing.T) {
+func TestSameLogYieldsSameState(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			log := randomLog(rand.New(rand.NewPCG(seed, 1)), 600)
@@ -173,7 +173,7 @@ func TestReplicasThatAppliedTheSameAreEqual(t *testing.T) {
 	}
 }
 
-func TestSnapshotIsWrittenBesideApply(t *testing.T) {
+func TestSnapshotIsStableDuringApply(t *testing.T) {
 	log := randomLog(rand.New(rand.NewPCG(9, 9)), 1000)
 	m := New(testConfig())
 	for _, entry := range log[:500] {
@@ -215,7 +215,7 @@ func sampleMachine(t testing.TB) *Machine {
 	return r.m
 }
 
-func TestRestoreRefusesWhatIsNotASnapshotOfTheGroup(t *testing.T) {
+func TestRestoreRejectsCorruptOrForeignSnapshot(t *testing.T) {
 	good := snapshotBytes(t, sampleMachine(t))
 	restore := func(b []byte, change func(c *Config)) error {
 		cfg := testConfig()
@@ -284,7 +284,7 @@ func TestLongStringsSurviveASnapshot(t *testing.T) {
 
 // When more keys have expired than one entry deletes, a machine restored from a snapshot must delete the same
 // ones next.
-func TestRestoredMachineReapsTheSame(t *testing.T) {
+func TestRestoredMachineExpiresKeysInSameOrder(t *testing.T) {
 	r := newHarness(t)
 	for i := range 2 * maxExpiries {
 		r.do("LOCK.ACQUIRE", fmt.Sprint("k", i), "me", "100", "DELAY", "50")

@@ -35,12 +35,12 @@ func benchKey(n int) string { return fmt.Sprintf("key:%012d", n) }
 // benchApply measures the cost of a call in entries of 64 requests with one call each. It includes
 // decoding the entry, the digest, and storing the replies.
 func benchApply(b *testing.B, keys int, call func(rnd *rand.Rand) command.Call) {
-	benchListed(b, keys, nil, call)
+	benchApplyWithChanges(b, keys, nil, call)
 }
 
 // benchApplyWithChanges is benchApply with an optional change feed, which is drained every few thousand
 // changes.
-func benchListed(b *testing.B, keys int, changes *Changes, call func(rnd *rand.Rand) command.Call) {
+func benchApplyWithChanges(b *testing.B, keys int, changes *Changes, call func(rnd *rand.Rand) command.Call) {
 	r := filled(b, keys)
 	r.m.cfg.Changes = changes
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -76,13 +76,13 @@ func benchListed(b *testing.B, keys int, changes *Changes, call func(rnd *rand.R
 
 // BenchmarkApplyWithChangeFeed measures the overhead of [Changes]: with no feed, with a feed that tracks no
 // key, and with a feed that tracks all keys and is drained periodically.
-func BenchmarkApplyListed(b *testing.B) {
+func BenchmarkApplyWithChangeFeed(b *testing.B) {
 	const keys = benchKeys / 10
 	for name, changes := range map[string]*Changes{
 		"none": nil, "unwanted": NewChanges(func(int, string) bool { return false }, keys), "wanted": NewChanges(func(int, string) bool { return true }, keys),
 	} {
 		b.Run(name, func(b *testing.B) {
-			benchListed(b, keys, changes, func(rnd *rand.Rand) command.Call {
+			benchApplyWithChanges(b, keys, changes, func(rnd *rand.Rand) command.Call {
 				return callOf(0, "SET", benchKey(rnd.IntN(keys)), "fedcba9876543210")
 			})
 		})

@@ -19,7 +19,7 @@ var everyType = []command.Call{
 	callOf(1, "SET", "passing", "value"), callOf(1, "DEL", "passing"),
 }
 
-func TestForkLeavesTheMachineAsItIs(t *testing.T) {
+func TestWritesToForkDoNotAffectMachine(t *testing.T) {
 	r := newHarness(t)
 	r.run(everyType...)
 	sum, digest := r.m.Snapshot().Sum(), r.m.Digest()
@@ -37,7 +37,7 @@ func TestForkLeavesTheMachineAsItIs(t *testing.T) {
 	wantReply(t, r.do("INCR", "string"), resp.Int(2))
 }
 
-func TestForkAnswersAsTheMachineWould(t *testing.T) {
+func TestForkRepliesMatchMachine(t *testing.T) {
 	r := newHarness(t)
 	r.run(everyType...)
 	f := r.m.Fork(0, 0)
@@ -52,7 +52,7 @@ func TestForkAnswersAsTheMachineWould(t *testing.T) {
 	}
 }
 
-func TestForkHasTheTimeItIsGiven(t *testing.T) {
+func TestForkAdvancesToGivenTimestamp(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v", "PX", "100")
 	at, wall := r.m.Clock(), r.m.wall
@@ -67,7 +67,7 @@ func TestForkHasTheTimeItIsGiven(t *testing.T) {
 }
 
 // The test is meant for the race detector.
-func TestForksRunBesideApply(t *testing.T) {
+func TestForksRunConcurrentlyWithApply(t *testing.T) {
 	r := newHarness(t)
 	r.run(everyType...)
 	var apply sync.RWMutex // held by Apply, like the lock of a group
@@ -111,7 +111,7 @@ func BenchmarkFork(b *testing.B) {
 }
 
 // A long read must run on a clone of the state, so that it does not block Apply.
-func TestLongReadsHoldNobodyUp(t *testing.T) {
+func TestLongReadsUseCloneOfState(t *testing.T) {
 	commands := DataCommands()
 	r := newHarness(t)
 	fill := func(n int) {

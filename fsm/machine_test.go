@@ -21,7 +21,7 @@ func wantStatus(t *testing.T, got Outcome, want Status) {
 	}
 }
 
-func TestRepeatedRequestGetsTheFirstReplies(t *testing.T) {
+func TestDuplicateRequestGetsCachedReplies(t *testing.T) {
 	r := newHarness(t)
 	first := r.apply(r.request(1, 1, "INCR", "n"))[0]
 	wantStatus(t, first, Applied)
@@ -35,7 +35,7 @@ func TestRepeatedRequestGetsTheFirstReplies(t *testing.T) {
 	wantReply(t, r.do("GET", "n"), resp.Str("1"))
 }
 
-func TestRepetitionWithinOneEntry(t *testing.T) {
+func TestDuplicateRequestInSameEntryRunsOnce(t *testing.T) {
 	r := newHarness(t)
 	out := r.apply(r.request(1, 1, "INCR", "n"), r.request(1, 1, "INCR", "n"))
 	wantStatus(t, out[0], Applied)
@@ -62,7 +62,7 @@ func TestAcknowledgedRequestIsStale(t *testing.T) {
 	wantReply(t, r.do("GET", "n"), resp.Str("2"))
 }
 
-func TestUnknownOriginIsNotExecuted(t *testing.T) {
+func TestRequestFromUnknownProposerIsNotExecuted(t *testing.T) {
 	r := newHarness(t)
 	req := r.request(1, 1, "INCR", "n")
 	req.ProposerID++
@@ -70,7 +70,7 @@ func TestUnknownOriginIsNotExecuted(t *testing.T) {
 	wantReply(t, r.do("GET", "n"), resp.Null)
 }
 
-func TestIdleOriginIsForgotten(t *testing.T) {
+func TestIdleProposerExpires(t *testing.T) {
 	r := newHarness(t)
 	r.apply(r.request(1, 1, "INCR", "n"))
 	r.clock += ProposerIdleTimeout + 1
@@ -78,7 +78,7 @@ func TestIdleOriginIsForgotten(t *testing.T) {
 	wantStatus(t, r.apply(r.request(2, 1, "INCR", "n"))[0], UnknownProposer)
 }
 
-func TestOriginWithTooManyUnacknowledgedIsOverrun(t *testing.T) {
+func TestTooManyUnackedRequestsAreRejected(t *testing.T) {
 	r := newHarness(t)
 	reqs := make([]Request, MaxUnacked)
 	for i := range reqs {
@@ -89,7 +89,7 @@ func TestOriginWithTooManyUnacknowledgedIsOverrun(t *testing.T) {
 	wantStatus(t, r.apply(r.request(MaxUnacked+1, 2, "INCR", "n"))[0], Applied)
 }
 
-func TestEntryOfAnotherTermOrEpochIsVoid(t *testing.T) {
+func TestEntryFromOtherTermOrEpochIsIgnored(t *testing.T) {
 	r := newHarness(t)
 	clock := r.m.Clock()
 	r.clock += 1000
@@ -139,7 +139,7 @@ func TestChangedReadVersionIsAConflict(t *testing.T) {
 	}
 }
 
-func TestKeyExpiresByStampsAlone(t *testing.T) {
+func TestKeyExpiryDependsOnlyOnEntryTimestamps(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v", "PX", "100")
 	r.clock += 99
@@ -205,7 +205,7 @@ func TestExpiredKeysAreHiddenBeforeTheyAreRemoved(t *testing.T) {
 	}
 }
 
-func TestWallSlewsAndOnlyANewTermMovesItAhead(t *testing.T) {
+func TestWallTimeSlewsAndJumpsOnlyInNewTerm(t *testing.T) {
 	r := newHarness(t)
 	apply := func(term uint64, passed, ahead int64) int64 {
 		t.Helper()
@@ -236,7 +236,7 @@ func TestWallSlewsAndOnlyANewTermMovesItAhead(t *testing.T) {
 	}
 }
 
-func TestTokensGrowForEver(t *testing.T) {
+func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 	r := newHarness(t)
 	last := uint64(0)
 	take := func(what string) {
@@ -320,7 +320,7 @@ func TestFailedCommandAppliesNothing(t *testing.T) {
 	}
 }
 
-func TestLeadersDigestIsChecked(t *testing.T) {
+func TestApplyDetectsDigestMismatchWithLeader(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v")
 	e := r.entry()
@@ -334,7 +334,7 @@ func TestLeadersDigestIsChecked(t *testing.T) {
 	}
 }
 
-func TestDigestTellsLogsApartWhoseStatesLookAlike(t *testing.T) {
+func TestDigestCoversCallArguments(t *testing.T) {
 	a, b := newHarness(t), newHarness(t)
 	a.do("HSET", "h", "f", "one")
 	b.do("HSET", "h", "f", "two")
@@ -351,13 +351,13 @@ func TestUnknownCommandStopsTheReplica(t *testing.T) {
 	}
 }
 
-func TestRequestOfSeveralCallsRunsThemInOrder(t *testing.T) {
+func TestRequestRunsCallsInOrder(t *testing.T) {
 	r := newHarness(t)
 	replies := r.run(callOf(1, "SET", "k", "v"), callOf(1, "GET", "k"), callOf(0, "GET", "k"), callOf(1, "INCR", "k"))
 	wantReply(t, resp.List(replies...), resp.List(resp.OK, resp.Str("v"), resp.Null, resp.ErrNotInteger))
 }
 
-func TestArgumentsAreNotKept(t *testing.T) {
+func TestStateDoesNotAliasEntryBuffer(t *testing.T) {
 	r := newHarness(t)
 	r.seq++
 	e, err := DecodeEntry(r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Acked: 1, Calls: []command.Call{
@@ -382,7 +382,7 @@ func TestArgumentsAreNotKept(t *testing.T) {
 }
 
 // Calls after the read that exceeds the reply limit, including writes, must not be executed.
-func TestRequestStopsWhereReadsDoNotFit(t *testing.T) {
+func TestPipelineStopsAtReadReplyLimit(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "big", strings.Repeat("v", maxReadReplyBytes/2))
 	replies := r.run(callOf(0, "INCR", "n"), callOf(0, "GET", "big"), callOf(0, "GET", "big"), callOf(0, "INCR", "n"))

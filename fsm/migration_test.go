@@ -59,7 +59,7 @@ func migratedMachine(t *testing.T) *Machine {
 }
 
 // The test migrates keys from one machine to another, with the commands that a leader would propose.
-func TestKeysLeave(t *testing.T) {
+func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.clock = 1000
 	from.m.BeginEpoch(0) // as after a recovery, so that the source's tokens are higher than the destination's
@@ -140,7 +140,7 @@ func TestKeysLeave(t *testing.T) {
 }
 
 // The entry that closes a key must redirect the calls that are blocked on it.
-func TestWaitersHearThatTheirKeysLeave(t *testing.T) {
+func TestMigrationRedirectsBlockedCalls(t *testing.T) {
 	r := migratingHarness(t, "eu")
 	call := callOf(0, "BLPOP", "m-list", "0")
 	out := r.apply(
@@ -155,7 +155,7 @@ func TestWaitersHearThatTheirKeysLeave(t *testing.T) {
 	}
 }
 
-func TestElsewhereIsUnderstood(t *testing.T) {
+func TestCompletedRepliesParsesWrongGroupRedirect(t *testing.T) {
 	m := migratedMachine(t)
 	want := WrongGroup{1, m.cfg.Group, 5}
 	replies, err := CompletedReplies([]resp.Value{resp.OK, m.wrongGroup().Reply(), resp.OK}, false)
@@ -171,7 +171,7 @@ func TestElsewhereIsUnderstood(t *testing.T) {
 }
 
 // After MOVE.HALT, a group must reject the migration's commands and keep serving the same keys.
-func TestHaltFencesMove(t *testing.T) {
+func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.do("MOVE.CLOSE", "1", "10")
 	to.do("MOVE.OPEN", "1", "eu", "5")
@@ -197,7 +197,7 @@ func TestHaltFencesMove(t *testing.T) {
 }
 
 // A group that is out of memory must still admit the session of a lock that a migration has already loaded.
-func TestLoadedGrantsAdmitSession(t *testing.T) {
+func TestFullGroupAdmitsSessionOfMigratedLock(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	put := []string{"SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0"}
 	from.do(put...)
@@ -213,7 +213,7 @@ func TestLoadedGrantsAdmitSession(t *testing.T) {
 	}
 }
 
-func TestLeavingBytes(t *testing.T) {
+func TestOutgoingBytesEstimatesMigrationSize(t *testing.T) {
 	r := migratingHarness(t, "eu")
 	for i := range 2000 {
 		r.do("SET", fmt.Sprintf("%c%04d", "ms"[i%2], i), "value")
@@ -228,7 +228,7 @@ func TestLeavingBytes(t *testing.T) {
 }
 
 // BenchmarkMigration measures each step of migrating batches of 3,000 keys out of a group with 300,000.
-func BenchmarkMove(b *testing.B) {
+func BenchmarkMigration(b *testing.B) {
 	const all, piece = 300_000, 3000
 	harnesses := map[string]*harness{}
 	for _, group := range []string{"eu", "us"} {

@@ -229,7 +229,7 @@ func listed(c *Changes) string {
 	return strings.Join(text, " ")
 }
 
-func TestChangesAreListedOnceInTheOrderOfTheLast(t *testing.T) {
+func TestChangesListsEachKeyOnceByLastWrite(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(_ int, key string) bool { return key != "unwanted" }, 4)
 	r.m.cfg.Changes = c
@@ -275,7 +275,7 @@ func TestChangesAreListedOnceInTheOrderOfTheLast(t *testing.T) {
 }
 
 // One call of Done must remove a bounded number of changes, because it blocks Apply.
-func TestManyChangesAreForgottenBitByBit(t *testing.T) {
+func TestChangesDoneRemovesBoundedBatches(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 3*maxDoneBatch)
 	r.m.cfg.Changes = c
@@ -293,7 +293,7 @@ func TestManyChangesAreForgottenBitByBit(t *testing.T) {
 	}
 }
 
-func TestChangesRememberWhatTheTargetHas(t *testing.T) {
+func TestChangesKeepsOldValuesForPatching(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c
@@ -343,7 +343,7 @@ func TestChangesRememberWhatTheTargetHas(t *testing.T) {
 }
 
 // A patch is valid only until the old value expires in the target.
-func TestChangesOfDeadlinesHaveTheirTime(t *testing.T) {
+func TestPatchDeadlineIsExpiryOfOldValue(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c
@@ -373,7 +373,7 @@ func TestChangesOfDeadlinesHaveTheirTime(t *testing.T) {
 }
 
 // Recording a change must not allocate if the key is untracked or already listed.
-func TestUnwantedChangesCostNothing(t *testing.T) {
+func TestUntrackedKeyChangeDoesNotAllocate(t *testing.T) {
 	m, old := New(testConfig()), &item[record]{}
 	c := NewChanges(func(_ int, key string) bool { return key == "wanted" }, 10)
 	c.add(m, 0, "wanted", old)
@@ -383,7 +383,7 @@ func TestUnwantedChangesCostNothing(t *testing.T) {
 }
 
 // DeletedSince and ReplacedSince must report every deletion, including SWAPDB with an empty database.
-func TestDeletionsAreReported(t *testing.T) {
+func TestDeletedSinceReportsEveryDeletion(t *testing.T) {
 	for _, tt := range []struct {
 		call           string
 		gone, replaced bool

@@ -42,7 +42,7 @@ func edit(rnd *rand.Rand, key, form string) []string {
 
 // The test runs the commands from Build and Patch on a real redis-server, which must match the machine after
 // each of many changes to large values.
-func TestRedisMakesWhatIsBuiltAndPatched(t *testing.T) {
+func TestBuildAndPatchReproduceValuesInRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	groups := map[string]int{"hash": 2, "set": 1} // reply elements per member, for unordered types
 	for key, forms := range edits {
@@ -119,7 +119,7 @@ func texts(t *testing.T, command []any) (args []string) {
 	return args
 }
 
-func TestLongStringIsBuiltInParts(t *testing.T) {
+func TestBuildSplitsLongStringIntoAppends(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", strings.Repeat("x", 2*buildString+1))
 	i, _ := r.m.Image(0, "k")
@@ -159,7 +159,7 @@ func BenchmarkPatch(b *testing.B) {
 
 // The test is meant for the race detector: it reads images after releasing the lock under which they were
 // taken.
-func TestImagesAreReadBesideEntries(t *testing.T) {
+func TestImagesAreReadableDuringApply(t *testing.T) {
 	r := newHarness(t)
 	changes := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = changes

@@ -38,7 +38,7 @@ func eventLines(events []Event) string {
 
 func eventLine(db int, name, key string) string { return fmt.Sprintf("%d %s %q", db, name, key) }
 
-func TestEventClassesAreWrittenAsRedisDoes(t *testing.T) {
+func TestEventClassStringMatchesRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	const letters = "KEg$lshzxetdmnAAAgq\x00"
 	rnd := rand.New(rand.NewPCG(1, 0))
@@ -100,7 +100,7 @@ func (s *eventStream) do(t *testing.T, args ...string) (resp.Value, string) {
 }
 
 // A BITFIELD that changes no value must not emit an event, even though the string grows.
-func TestBitfieldThatFailsTellsNothing(t *testing.T) {
+func TestFailedBitfieldEmitsNoKeyspaceEvent(t *testing.T) {
 	r, redis := newHarness(t).subscribe(EventAll|EventNew), watchEvents(t)
 	for _, c := range [][]string{
 		{"BITFIELD", "b", "OVERFLOW", "FAIL", "INCRBY", "u2", "0", "4"},
@@ -113,7 +113,7 @@ func TestBitfieldThatFailsTellsNothing(t *testing.T) {
 	}
 }
 
-func TestRandomCommandsTellTheEventsOfRedis(t *testing.T) {
+func TestRandomCommandKeyspaceEventsMatchRedis(t *testing.T) {
 	r := newHarness(t).subscribe(EventAll | EventNew)
 	redis := watchEvents(t)
 	rnd := rand.New(rand.NewPCG(3, 0))
@@ -148,7 +148,7 @@ const (
 
 // The test covers cases that random commands do not reach. Redis reports an expired key at the latest when the
 // key is next read.
-func TestDialoguesTellTheEventsOfRedis(t *testing.T) {
+func TestEdgeCaseKeyspaceEventsMatchRedis(t *testing.T) {
 	redis := watchEvents(t)
 	for _, dialogue := range [][][]string{
 		{{"SET", "k", "v", "PXAT", "1"}, {"SET", "k", "w", "EX", "100"}, {"SET", "k", "w", "EXAT", "1", "GET"}, {"EXISTS", "k"}},
@@ -179,7 +179,7 @@ func trimmed(lists []string) string {
 	return strings.Join(strings.Fields(strings.Join(lists, "\n")), " ")
 }
 
-func TestEventsOfExpiry(t *testing.T) {
+func TestExpiredKeysEmitKeyspaceEventsInOrder(t *testing.T) {
 	r := newHarness(t).subscribe(EventAll | EventNew)
 	for i := range maxExpiries + 2 {
 		r.do("SET", benchKey(i), "v", "PX", "10")
@@ -204,7 +204,7 @@ func TestEventsOfExpiry(t *testing.T) {
 	}
 }
 
-func TestEventsAreOnlyThoseOfTheLastEntryThatWereWanted(t *testing.T) {
+func TestTakeEventsReturnsSubscribedEventsOfLastEntry(t *testing.T) {
 	r := newHarness(t)
 	if got := r.events("SET", "k", "v"); got != "" {
 		t.Errorf("nobody listens, but it tells of %s", got)
@@ -235,7 +235,7 @@ func TestEventsAreOnlyThoseOfTheLastEntryThatWereWanted(t *testing.T) {
 
 // After an election, more keys may have expired than one entry deletes. A command that touches one of the
 // remaining keys must neither duplicate nor drop its "expired" event.
-func TestHiddenKeyExpiresOnce(t *testing.T) {
+func TestLazilyExpiredKeyEmitsOneEvent(t *testing.T) {
 	for _, create := range []string{"SET k v PX 20", "SET k v NX PX 20", "LOCK.ACQUIRE k old 20"} {
 		for _, text := range []string{
 			"GET k", "SET k v", "SET k v NX PX 60000", "SET k v XX", "INCR k", "APPEND k v", "RPUSH k v", "HSET k f v",
@@ -269,7 +269,7 @@ func TestHiddenKeyExpiresOnce(t *testing.T) {
 
 // Each changed key must be reported with the tracking mark of the client whose command changed it. For a served
 // waiter, that is not the client that pushed the element.
-func TestChangesNameTheirClient(t *testing.T) {
+func TestChangedHookReportsWritingClient(t *testing.T) {
 	r := newHarness(t)
 	var reported []string
 	r.m.cfg.Changed = func(_ int, key string, by string) { reported = append(reported, key+" by "+by) }

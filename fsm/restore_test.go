@@ -100,7 +100,7 @@ func TestRestoreDeletesNothingBeforeItIsPrepared(t *testing.T) {
 	}
 }
 
-func TestRecoveryDropsAnUnpreparedRestore(t *testing.T) {
+func TestRecoveryAbortsUnpreparedRestore(t *testing.T) {
 	for step, kept := range map[string]bool{RestoreFence: false, RestorePrepare: true} {
 		r := newHarness(t)
 		r.stage("", nil)
@@ -111,7 +111,7 @@ func TestRecoveryDropsAnUnpreparedRestore(t *testing.T) {
 	}
 }
 
-func TestPrefixRestoresCompletionsAndLimits(t *testing.T) {
+func TestPrefixRestoreKeepsCompletionsAndSemaphoreLimits(t *testing.T) {
 	r := newHarness(t)
 	r.join("other", "a")
 	for _, name := range []string{"p:done", "p:open"} {
@@ -133,7 +133,7 @@ func TestPrefixRestoresCompletionsAndLimits(t *testing.T) {
 	}
 }
 
-func TestFenceRejectsOnlyWhatIsReplaced(t *testing.T) {
+func TestRestoreFenceRejectsOnlyAffectedKeys(t *testing.T) {
 	r := newHarness(t)
 	r.must("SET p:k 1", "SET other 1", "SET p:plain me NX PX 60000")
 	token := r.must("LOCK.ACQUIRE p:lock me 60000").Elems[0].Int
@@ -160,7 +160,7 @@ func TestFenceRejectsOnlyWhatIsReplaced(t *testing.T) {
 	wantReply(t, r.do("KEYS", "*"), ErrRestoring)
 }
 
-func TestFenceNeedsAnIntentForAllKeys(t *testing.T) {
+func TestRestoreFenceNeedsWriteIntentForAllKeys(t *testing.T) {
 	r := guardedHarness(t)
 	r.stage("", nil)
 	if out := r.apply(r.next(Run, RestoreFence+" id"))[0]; out.Status != NoIntent || !out.Missing.Covers(AllKeys) {
@@ -187,7 +187,7 @@ func (d *viewsDatabase) drain(r *harness) {
 	}
 }
 
-func TestRestoredUpdatesAreStoredOnce(t *testing.T) {
+func TestRestoredPayloadIsProcessedExactlyOnce(t *testing.T) {
 	end := func(r *harness, owner string) { r.restoreStep("SESSION.END", owner+"@eu", "") }
 	for name, c := range map[string]struct {
 		since func(r *harness, d *viewsDatabase)
@@ -228,7 +228,7 @@ func TestRestoredUpdatesAreStoredOnce(t *testing.T) {
 	}
 }
 
-func TestReferencesInANewClusterGetANewGeneration(t *testing.T) {
+func TestReferencesRestoredIntoNewClusterStartNewGeneration(t *testing.T) {
 	old := newHarness(t)
 	generation := old.join("page", "a")
 	old.must("INCRBY page 1")

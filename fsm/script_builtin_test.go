@@ -34,7 +34,7 @@ func withScripts(t *testing.T) *harness {
 
 // The test checks each script's reply and effect on a missing key, and on keys that "me" holds forever or for
 // 100 s. The expected values come from running the Lua originals on Redis 7.0.15.
-func TestLockScripts(t *testing.T) {
+func TestBuiltinLockScriptsMatchLuaOriginals(t *testing.T) {
 	const (
 		gone = -2
 		ever = -1
@@ -128,7 +128,7 @@ func TestLockScripts(t *testing.T) {
 	}
 }
 
-func TestScriptCacheIsPartOfTheState(t *testing.T) {
+func TestScriptCacheSurvivesSnapshot(t *testing.T) {
 	r := withScripts(t)
 	sum := r.m.Snapshot().Sum()
 	r.m = restored(t, r.m)
@@ -152,7 +152,7 @@ func restoredHarness(t *testing.T, r *harness) *harness {
 }
 
 // A lock whose PTTL is 0 still exists, so every script must still let its owner renew it.
-func TestLockInItsLastMillisecond(t *testing.T) {
+func TestLockScriptsRenewLockWithZeroPTTL(t *testing.T) {
 	for _, script := range []string{pyExtendOld, pyExtend, pyReacquire, rsTouch, rsTouchNX} {
 		r := withScripts(t)
 		r.do("SET", "held", "me", "PX", "1000")

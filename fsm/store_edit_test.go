@@ -221,7 +221,7 @@ func (r *editHarness) script() {
 
 // In-place edits must be indistinguishable from copy-on-write: for other keys, for copies of the state, and
 // after a failed command.
-func TestEditInPlace(t *testing.T) {
+func TestInPlaceEditsAreInvisibleToCopies(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newEditHarness(t, seed)
 		for range 40 {
@@ -243,7 +243,7 @@ func TestEditInPlace(t *testing.T) {
 
 // Repeated writes to a collection in one request must not copy its tree nodes each time, which would stall
 // other clients.
-func TestEditCopiesOnce(t *testing.T) {
+func TestRepeatedEditsCopyTreeNodesOnce(t *testing.T) {
 	const n = 20_000
 	for _, args := range [][]string{{"ZADD", "k", "1"}, {"HSET", "k", "field"}, {"SADD", "k"}, {"RPUSH", "k"}} {
 		r := newHarness(t)

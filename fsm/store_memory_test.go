@@ -58,7 +58,7 @@ func recount(key string, e *record) int64 {
 	return n
 }
 
-func TestBytesAreCountedRight(t *testing.T) {
+func TestMemoryAccountingMatchesRecount(t *testing.T) {
 	r := newHarness(t)
 	rnd := rand.New(rand.NewPCG(5, 0))
 	for n := range 20 {
@@ -84,7 +84,7 @@ func TestBytesAreCountedRight(t *testing.T) {
 }
 
 // The test compares the size constants with the measured growth of the heap.
-func TestBytesAreAboutWhatTheHeapGrowsBy(t *testing.T) {
+func TestMemoryEstimateMatchesHeapGrowth(t *testing.T) {
 	for _, args := range [][]string{
 		{"SET"}, {"SET", "NX"}, {"SET", "PX", "1000000"}, {"HSET"}, {"SADD"}, {"RPUSH"}, {"ZADD"}, {"XADD"},
 	} {
@@ -124,7 +124,7 @@ func TestBytesAreAboutWhatTheHeapGrowsBy(t *testing.T) {
 	}
 }
 
-func TestMemoryUsageIsOfOneKey(t *testing.T) {
+func TestMemoryUsageReportsSizeOfKey(t *testing.T) {
 	r := newHarness(t)
 	empty := r.m.Bytes()
 	for _, args := range [][]string{
@@ -158,7 +158,7 @@ func TestKeyspaceCountsEachDatabase(t *testing.T) {
 	wantReply(t, r.do("KEYSPACE"), resp.EmptyArray)
 }
 
-func TestMeanTimeToLiveIsOfAllThatWillExpire(t *testing.T) {
+func TestMeanTTLSamplesAllExpiringKeys(t *testing.T) {
 	r := newHarness(t)
 	for i := range 1000 {
 		r.do("SET", benchKey(i), "v", "PX", fmt.Sprint(1000+i))
