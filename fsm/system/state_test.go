@@ -33,7 +33,7 @@ func sample() *State {
 	}
 }
 
-func TestStateSurvivesItsText(t *testing.T) {
+func TestStateEncodingRoundTrip(t *testing.T) {
 	text := sample().Encode()
 	s, err := Decode(text)
 	if err != nil || s.Encode() != text {
@@ -42,7 +42,7 @@ func TestStateSurvivesItsText(t *testing.T) {
 }
 
 // The golden file sets every field of the state.
-func TestStoredStateIsRead(t *testing.T) {
+func TestDecodeReadsGoldenState(t *testing.T) {
 	text, err := os.ReadFile("testdata/state.json")
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestStoredStateIsRead(t *testing.T) {
 	}
 }
 
-func TestStoredRollbackIsRead(t *testing.T) {
+func TestDecodeReadsGoldenRollback(t *testing.T) {
 	text, err := os.ReadFile("testdata/rollback.json")
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestStoredRollbackIsRead(t *testing.T) {
 	}
 }
 
-func TestStatesThatContradictThemselvesAreRefused(t *testing.T) {
+func TestDecodeRejectsInconsistentState(t *testing.T) {
 	for what, spoil := range map[string]func(*State){
 		"a newer level":            func(s *State) { s.Features = Features + 1 },
 		"no level":                 func(s *State) { s.Features = 0 },
@@ -170,7 +170,7 @@ func (g *group) state() *State {
 	return s
 }
 
-func TestTheFirstStateStays(t *testing.T) {
+func TestSysInitKeepsExistingState(t *testing.T) {
 	g := newGroup(t)
 	if v := g.do("SYS.STATE"); v.Kind != resp.Nil {
 		t.Fatalf("before the first: %v", v)
@@ -195,10 +195,10 @@ func TestTheFirstStateStays(t *testing.T) {
 	}
 }
 
-func TestNewsOfNodes(t *testing.T) {
+func TestSysNodeAcceptsOnlyNewerDescriptionOfMember(t *testing.T) {
 	for what, c := range map[string]struct {
-		news string
-		want string // the beginning of the reply
+		description string
+		want        string // the beginning of the reply
 	}{
 		"an address":         {`{"id":"e1","region":"east","seat":"s1","incarnation":2,"resp_addr":"a:1"}`, "OK"},
 		"nothing new":        {`{"id":"w1","region":"west","seat":"s2"}`, "OK"},
@@ -212,7 +212,7 @@ func TestNewsOfNodes(t *testing.T) {
 	} {
 		g := newGroup(t)
 		g.do("SYS.INIT", sample().Encode())
-		if v := g.do("SYS.NODE", c.news); !strings.HasPrefix(v.Str, c.want) {
+		if v := g.do("SYS.NODE", c.description); !strings.HasPrefix(v.Str, c.want) {
 			t.Errorf("%s: %q", what, v.Str)
 		}
 		wantEpoch := uint64(3)
@@ -225,7 +225,7 @@ func TestNewsOfNodes(t *testing.T) {
 	}
 }
 
-func TestSettings(t *testing.T) {
+func TestSysSettingStoresValuesWithinLimits(t *testing.T) {
 	g := newGroup(t)
 	if v := g.do("SYS.SETTING", "a", "1"); !v.IsError() {
 		t.Fatalf("before the first state: %v", v)
@@ -264,7 +264,7 @@ func TestSettings(t *testing.T) {
 }
 
 // Library code must survive encoding byte for byte, and duplicate function names must be rejected.
-func TestLibraries(t *testing.T) {
+func TestFunctionLibrariesAreValidatedAndPreserved(t *testing.T) {
 	one := Library{Name: "one", Code: []byte("<\xff\x00>"), Functions: []Function{{Name: "f", Description: []byte("\xfe")}, {Name: "g", Flags: []string{"no-writes"}}}}
 	for _, tt := range []struct {
 		libraries []Library
@@ -304,7 +304,7 @@ func FuzzSystem(f *testing.F) {
 	f.Add(strings.Replace(first, `"epoch":3`, `"epoch":3,"epoch":18446744073709551615,"EPOCH":1`, 1), `{"id":"\ud800"}`)
 	f.Add(strings.Replace(first, `"epoch":3`, `"epoch":9223372036854775807`, 1), string(node)) // the maximum epoch
 	f.Add(strings.Replace(first, `"last":8191`, `"last":-1`, 1), "null")
-	f.Fuzz(func(t *testing.T, first, news string) {
+	f.Fuzz(func(t *testing.T, first, description string) {
 		g := newGroup(t)
 		if v := g.do("SYS.INIT", first); v.IsError() {
 			if g.do("SYS.STATE").Kind != resp.Nil || g.do("SYS.INIT", sample().Encode()).IsError() {
@@ -315,10 +315,10 @@ func FuzzSystem(f *testing.F) {
 		if v := g.do("SYS.INIT", before.Encode()); v.IsError() {
 			t.Fatalf("%q is not taken a second time: %v", first, v)
 		}
-		refused := g.do("SYS.NODE", news).IsError()
+		refused := g.do("SYS.NODE", description).IsError()
 		after := g.state()
 		if after.Epoch < before.Epoch || after.Encode() != before.Encode() && (refused || after.Epoch != before.Epoch+1) {
-			t.Fatalf("%q made\n%s\nof\n%s", news, after.Encode(), before.Encode())
+			t.Fatalf("%q made\n%s\nof\n%s", description, after.Encode(), before.Encode())
 		}
 		var b bytes.Buffer
 		if _, err := g.m.Snapshot().WriteTo(&b); err != nil {

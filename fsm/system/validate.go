@@ -183,9 +183,9 @@ func unique(what string, list []string) error {
 }
 
 // known returns an error if list has a name that is not in defined.
-func known(what string, there, list []string) error {
+func known(what string, defined, list []string) error {
 	for _, name := range list {
-		if !slices.Contains(there, name) {
+		if !slices.Contains(defined, name) {
 			return fmt.Errorf("there is no %s %q", what, name)
 		}
 	}
