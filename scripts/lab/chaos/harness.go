@@ -296,12 +296,12 @@ func (r *harness) close() {
 	r.stop()
 	for node, d := range r.disks {
 		if err := d.Close(); err != nil {
-			fmt.Fprintf(os.Stderr, "torture: cannot remove the disk of %s: %v\n", node, err)
+			fmt.Fprintf(os.Stderr, "chaos: cannot remove the disk of %s: %v\n", node, err)
 		}
 	}
 	if r.network != nil {
 		if err := r.network.Close(); err != nil {
-			fmt.Fprintln(os.Stderr, "torture: remove namespaces:", err)
+			fmt.Fprintln(os.Stderr, "chaos: remove namespaces:", err)
 		}
 	}
 	if r.dir != "" && !r.o.keep && r.violated.Err() == nil {

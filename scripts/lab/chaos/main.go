@@ -73,7 +73,7 @@ func Run(ctx context.Context, args []string) error {
 	fmt.Print(r.report())
 	if r.violated.Err() != nil {
 		if err := r.keepEvidence(); err != nil {
-			fmt.Fprintln(os.Stderr, "torture: copy the nodes' data:", err)
+			fmt.Fprintln(os.Stderr, "chaos: copy the nodes' data:", err)
 		}
 		return fmt.Errorf("%w: seed %d, logs and data are in %s", errViolated, o.seed, r.dir)
 	}

@@ -87,7 +87,7 @@ func (r *harness) round(ctx context.Context, n int, plan []planned) *window {
 
 	kind := title(plan)
 	if len(plan) > 1 {
-		kind = "several at once"
+		kind = "combined"
 	}
 	r.stats.begin(kind)
 	r.logf("round %d: %s", n, title(plan))

@@ -57,7 +57,7 @@ func TestCheckMergeHistories(t *testing.T) {
 			1 10-11 REF.MERGE R a - e1 = ?
 			1 20-21 REF.MERGE R a - e1 = [noref 600000]
 			9 900-901 GET R = e1`},
-		{name: "merged despite a refusal", violation: "e1 was reported as not merged", text: `
+		{name: "merged despite a rejection", violation: "e1 was reported as not merged", text: `
 			1 10-11 REF.MERGE R a - e1 = !
 			9 900-901 GET R = e1`},
 		{name: "noref after the receipt was evicted", text: `

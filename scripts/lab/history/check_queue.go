@@ -383,8 +383,8 @@ func (m *matching) place(i int) bool {
 
 // timedOut reports whether op blocked without a result until after the faults had ended.
 func (j *queueChecker) timedOut(op *Op) bool {
-	vain := op.Outcome == Answered && isNil(op.Reply) || op.Disconnected
-	return j.c.o.Stable > 0 && vain && op.Return >= j.c.o.Stable && j.c.has(op.Args, command.Blocking)
+	timedOut := op.Outcome == Answered && isNil(op.Reply) || op.Disconnected
+	return j.c.o.Stable > 0 && timedOut && op.Return >= j.c.o.Stable && j.c.has(op.Args, command.Blocking)
 }
 
 // checkStarvation reports an element that stayed available, after the faults had ended, while op was blocked on

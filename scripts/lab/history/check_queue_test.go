@@ -122,21 +122,21 @@ func TestCheckBlockingQueueHistories(t *testing.T) {
 
 // parseWait parses one operation.
 func parseWait(t *testing.T, line string) Op {
-	asked, told, _ := strings.Cut(strings.TrimSpace(line), "=")
-	told = strings.TrimSpace(told)
+	asked, reply, _ := strings.Cut(strings.TrimSpace(line), "=")
+	reply = strings.TrimSpace(reply)
 	v := resp.Value{Kind: resp.Array}
-	for w := range strings.FieldsSeq(told) {
+	for w := range strings.FieldsSeq(reply) {
 		v.Elems = append(v.Elems, resp.Str(w))
 	}
 	op := parse(t, asked+"= OK")[0]
 	switch {
-	case told == "gone":
+	case reply == "gone":
 		op.Outcome, op.Disconnected, op.Err = Unknown, true, "closed"
-	case told == "?":
+	case reply == "?":
 		op.Outcome, op.Err = Unknown, "broken"
-	case told == "!":
+	case reply == "!":
 		op.Outcome = Rejected
-	case told == "nil":
+	case reply == "nil":
 		op.Reply = resp.NullArray
 	case moves(op.Args):
 		op.Reply = v.Elems[0]

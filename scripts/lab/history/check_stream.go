@@ -141,8 +141,8 @@ func (j *streamChecker) checkLength(op *Op) {
 
 // checkComplete checks that the reply to XRANGE or XREAD omits no entry.
 func (j *streamChecker) checkComplete(op *Op) {
-	answered, vain := op.Outcome == Answered && !op.Reply.IsError(), j.timedOut(op)
-	if !answered && !vain {
+	answered, timedOut := op.Outcome == Answered && !op.Reply.IsError(), j.timedOut(op)
+	if !answered && !timedOut {
 		return
 	}
 	after, limit := parseID(op.Args[len(op.Args)-1]), math.MaxInt
@@ -159,7 +159,7 @@ func (j *streamChecker) checkComplete(op *Op) {
 		case slices.ContainsFunc(list, func(s shownEntry) bool { return s.id == e.id }):
 		case answered && e.presentBy < op.Call:
 			j.wrong(e, "present with id %s, but missing from a later reply: %s", e.id, op)
-		case vain && op.Return-max(e.presentBy, op.Call, j.c.o.Stable) > j.c.o.WakeWithin:
+		case timedOut && op.Return-max(e.presentBy, op.Call, j.c.o.Stable) > j.c.o.WakeWithin:
 			j.wrong(e, "available for %v while this operation stayed blocked: %s", (op.Return - e.presentBy).Round(time.Millisecond), op)
 		}
 	}

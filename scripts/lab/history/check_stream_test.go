@@ -216,19 +216,19 @@ func TestStreamCheckerAllowsEntriesLostInRecovery(t *testing.T) {
 // parseStreamOps parses operations whose replies may contain stream entries.
 func parseStreamOps(t *testing.T, text string) (ops []Op) {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
-		asked, told, _ := strings.Cut(strings.TrimSpace(line), " =")
-		told = strings.TrimSpace(told)
-		op := parse(t, asked+" = "+cmp.Or(told, "[]"))[0]
+		asked, reply, _ := strings.Cut(strings.TrimSpace(line), " =")
+		reply = strings.TrimSpace(reply)
+		op := parse(t, asked+" = "+cmp.Or(reply, "[]"))[0]
 		name := strings.ToLower(op.Args[0])
 		switch {
-		case op.Outcome != Answered, name == "xadd", name == "xack", name == "xlen", name == "xgroup", told == "nil":
-			if word, _, _ := strings.Cut(told, " "); word == "ERR" {
-				op.Reply = resp.Err(told)
+		case op.Outcome != Answered, name == "xadd", name == "xack", name == "xlen", name == "xgroup", reply == "nil":
+			if word, _, _ := strings.Cut(reply, " "); word == "ERR" {
+				op.Reply = resp.Err(reply)
 			}
-		case strings.HasPrefix(told, "NOGROUP"):
-			op.Reply = resp.Err(told)
+		case strings.HasPrefix(reply, "NOGROUP"):
+			op.Reply = resp.Err(reply)
 		default:
-			op.Reply = entriesReply(name, strings.Fields(told))
+			op.Reply = entriesReply(name, strings.Fields(reply))
 		}
 		ops = append(ops, op)
 	}

@@ -33,31 +33,31 @@ const oneAttempt = time.Second
 func (r *Recovery) Adjust(ops []Op) []Op {
 	var kept []Op
 	for _, op := range ops {
-		whole, apart := r.Rejoined[op.Node]
-		if apart && op.Outcome == Answered && op.Call > max(r.Partitioned, r.LastElection)+oneAttempt && op.Return < r.Healed && op.Return-op.Call < oneAttempt {
+		rejoined, lost := r.Rejoined[op.Node]
+		if lost && op.Outcome == Answered && op.Call > max(r.Partitioned, r.LastElection)+oneAttempt && op.Return < r.Healed && op.Return-op.Call < oneAttempt {
 			if isMerge(op.Args) || isReference(op.Args) { // the client may have acted on this reply later, in the recovered state
 				op.Outcome, op.OriginalReply, op.Reply = Rejected, op.Reply, resp.Value{}
 				kept = append(kept, op)
 			}
 			continue
 		}
-		if apart && op.Err != "" && op.Call < r.Healed {
+		if lost && op.Err != "" && op.Call < r.Healed {
 			op.Return = op.Call // the node may have been down, so the long wait is no violation
 		}
 		until := r.Partitioned
-		if apart {
-			until = whole
+		if lost {
+			until = rejoined
 		}
-		settled := op.Return // when the command had taken full effect
+		finished := op.Return // when the command had taken full effect
 		if op.Outcome != Answered {
-			settled += subSessionTimeout
+			finished += subSessionTimeout
 		}
-		doubtful := op.Call <= until && settled >= r.LossFrom
-		if doubtful && op.Outcome == Answered {
+		inLossWindow := op.Call <= until && finished >= r.LossFrom
+		if inLossWindow && op.Outcome == Answered {
 			op.Outcome, op.MaybeLost, op.OriginalReply, op.Reply = Unknown, true, op.Reply, resp.Value{}
 		}
 		kept = append(kept, op)
-		if id := sessionOf(op.Args); id != "" && doubtful {
+		if id := sessionOf(op.Args); id != "" && inLossWindow {
 			kept = append(kept, Op{Client: op.Client, Node: op.Node, Args: []string{"SESSION.CLOSE", id}, Call: op.Call, Return: op.Call, Outcome: Unknown, MaybeLost: true})
 		}
 	}

@@ -70,7 +70,7 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 
 // checkFencing checks that a recovered group issues higher fencing tokens than the partitioned region that
 // keeps serving. It acquires the same lock on both sides.
-func (r *run) checkFencing(recovered, apart string) {
+func (r *run) checkFencing(recovered, partitioned string) {
 	token := func(node string) int64 {
 		v, err := r.reply(node, "LOCK.ACQUIRE", "fence", node, "1")
 		if err != nil || len(v.Elems) == 0 {
@@ -78,9 +78,9 @@ func (r *run) checkFencing(recovered, apart string) {
 		}
 		return v.Elems[0].Int
 	}
-	now, old := token(recovered), token(apart)
+	now, old := token(recovered), token(partitioned)
 	if now > 0 && now <= old {
-		r.monitor.violation("partitioned node %s issued fencing token %d, not below the recovered node %s's token %d", apart, old, recovered, now)
+		r.monitor.violation("partitioned node %s issued fencing token %d, not below the recovered node %s's token %d", partitioned, old, recovered, now)
 	}
 }
 

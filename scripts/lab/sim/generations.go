@@ -49,10 +49,10 @@ func (l *generations) of(group, replica string) generation {
 
 // regionLost is called before a region is taken away, groupRecovered before a group is recovered without it,
 // regionReturning before it is brought back, and regionRejoined when all nodes know the recovered groups.
-func (w *monitor) regionLost(apart []string) {
+func (w *monitor) regionLost(lost []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.generations.lost, w.generations.before = apart, maps.Clone(w.generations.current)
+	w.generations.lost, w.generations.before = lost, maps.Clone(w.generations.current)
 }
 
 func (w *monitor) groupRecovered(group string) {

@@ -155,14 +155,14 @@ func (r *run) simulate() {
 	watching.Go(func() { r.monitor.poll(r.cluster, stopMonitor) })
 	r.startClients(&clients)
 	r.nemesis.run()
-	whole := r.heal()
+	available := r.heal()
 	r.healed = r.monitor.now()
-	if whole {
+	if available {
 		time.Sleep(coolDown)
 	}
 	close(r.ended)
 	clients.Wait()
-	if whole {
+	if available {
 		time.Sleep(requeueWithin)
 		if err := r.suite.FinalReads(1); err != nil {
 			r.monitor.violation("%v", err)
@@ -377,12 +377,12 @@ func (r *run) onFatal(name string, err error) {
 	r.cluster.Net.Crash(name)
 	r.restarting.Go(func() {
 		n.mu.Lock()
-		excused, up := n.mayExit(err), n.up
+		expected, up := n.mayExit(err), n.up
 		n.mu.Unlock()
 		if !up {
 			return // the node was being stopped anyway
 		}
-		if !excused {
+		if !expected {
 			r.monitor.violation("unexpected fatal error on node %s: %v", name, err)
 		}
 		r.crash(name)

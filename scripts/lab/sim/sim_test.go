@@ -57,11 +57,11 @@ func TestSeeds(t *testing.T) {
 	total := tally{faults: map[string]int{}}
 	jobs := make(chan uint64)
 	var workers sync.WaitGroup
-	atOnce := runtime.GOMAXPROCS(0)
+	parallel := runtime.GOMAXPROCS(0)
 	if *inTurn {
-		atOnce = 1
+		parallel = 1
 	}
-	for range atOnce {
+	for range parallel {
 		workers.Go(func() {
 			for seed := range jobs {
 				total.add(runSeed(t.Context(), seed))
@@ -78,7 +78,7 @@ func TestSeeds(t *testing.T) {
 	}
 	close(jobs)
 	workers.Wait()
-	fmt.Printf("%s\nwall time %v on %d CPUs\n", total.String(), time.Since(start).Round(time.Second), atOnce)
+	fmt.Printf("%s\nwall time %v on %d CPUs\n", total.String(), time.Since(start).Round(time.Second), parallel)
 	for _, text := range total.violations {
 		t.Error(text)
 	}

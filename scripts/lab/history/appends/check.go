@@ -77,23 +77,23 @@ func (t *txn) dropReads(of func(key string) bool) {
 func (w *Workload) allowRecovery(r history.Recovery) {
 	// A node may forward reads to a neighbour, so the lost region serves the old state until its last node has
 	// rejoined.
-	whole := r.Partitioned
+	rejoined := r.Partitioned
 	for _, at := range r.Rejoined {
-		whole = max(whole, at)
+		rejoined = max(rejoined, at)
 	}
 	r.Rejoined = maps.Clone(r.Rejoined)
 	for node := range r.Rejoined {
-		r.Rejoined[node] = whole
+		r.Rejoined[node] = rejoined
 	}
 	// mayBeLost reports whether t, if it took effect at time at, may have executed in the lost state.
 	mayBeLost := func(t *txn, at time.Duration) bool {
 		if t.cause != nil {
 			t = t.cause
 		}
-		_, apart := r.Rejoined[t.Node]
+		_, lost := r.Rejoined[t.Node]
 		// A request sent over the partitioned link may reach the old leader after the link heals.
-		late := t.Outcome == history.Unknown && t.Call <= r.Healed && at >= r.Healed && at <= whole
-		return late || at >= r.LossFrom && (t.Call <= r.Partitioned || apart && t.Call <= whole)
+		late := t.Outcome == history.Unknown && t.Call <= r.Healed && at >= r.Healed && at <= rejoined
+		return late || at >= r.LossFrom && (t.Call <= r.Partitioned || lost && t.Call <= rejoined)
 	}
 	lostKeys := map[string]bool{}
 	for _, t := range w.txns {

@@ -18,7 +18,7 @@ func add(key string, value int) serial.Op { return serial.Op{Key: key, Value: va
 func read(key string, list ...int) serial.Op { return serial.Op{Key: key, List: list} }
 
 func TestCheckAllowsOnlyLossAnnouncedByRecovery(t *testing.T) {
-	recovery := history.Recovery{LossFrom: 10 * time.Second, Partitioned: 12 * time.Second, Healed: 30 * time.Second, Rejoined: map[string]time.Duration{"apart": 35 * time.Second}}
+	recovery := history.Recovery{LossFrom: 10 * time.Second, Partitioned: 12 * time.Second, Healed: 30 * time.Second, Rejoined: map[string]time.Duration{"lost": 35 * time.Second}}
 	announced := at(11, "kept", add("x", 1))
 	announced.Notices = []serial.Notice{{At: announced.Return}}
 	timedOut := func(revealed time.Duration) *txn {
@@ -35,13 +35,13 @@ func TestCheckAllowsOnlyLossAnnouncedByRecovery(t *testing.T) {
 		"revealed after the return":           {[]*txn{timedOut(36), at(40, "kept", read("x"))}, false},
 		"write in the window is lost":         {[]*txn{announced, at(11, "kept", read("x", 1)), at(40, "kept", read("x"))}, true},
 		"write in the window survives":        {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x", 1))}, true},
-		"lost region has its own order":       {[]*txn{at(20, "apart", add("x", 1), read("x", 1)), at(20, "kept", add("x", 2)), at(40, "apart", read("x", 2))}, true},
+		"lost region has its own order":       {[]*txn{at(20, "lost", add("x", 1), read("x", 1)), at(20, "kept", add("x", 2)), at(40, "lost", read("x", 2))}, true},
 		"earlier write is lost":               {[]*txn{at(9, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
 		"later write is lost":                 {[]*txn{at(20, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
 		"half a transaction survives":         {[]*txn{at(11, "kept", add("x", 1), add("y", 2)), at(40, "kept", read("x", 1)), at(41, "kept", read("y"))}, false},
 		"lost write comes back":               {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x")), at(41, "kept", read("x", 1))}, false},
-		"write in the lost region is visible": {[]*txn{at(20, "apart", add("x", 1)), at(40, "kept", read("x", 1))}, false},
-		"old state after the return":          {[]*txn{at(20, "kept", add("x", 1)), at(40, "apart", read("x"))}, false},
+		"write in the lost region is visible": {[]*txn{at(20, "lost", add("x", 1)), at(40, "kept", read("x", 1))}, false},
+		"old state after the return":          {[]*txn{at(20, "kept", add("x", 1)), at(40, "lost", read("x"))}, false},
 	} {
 		w := &Workload{txns: c.txns}
 		if got := w.Check(CheckOptions{Recoveries: []history.Recovery{recovery}}).Violations; c.valid != (len(got) == 0) {

@@ -1,22 +1,25 @@
 package defects
 
-// Regular expressions for the texts of violations.
+// Regular expressions for classes of violations.
 const (
-	unexplained = `no order of the operations explains|not strictly serializable|` + miscounted // no correct cluster gives such replies
-	differ      = `has the digest|this replica's state differs`
-	forgotten   = `this is an old copy of the node's data directory` // a node finds out that it has lost entries
-	miscounted  = `elements were lost, delivered twice, made up or kept back`
-	// miscountedEvents: the payloads of REF.MERGE do not have each event once.
-	miscountedEvents = `event \S+ was (merged twice|reported as not merged|acknowledged)`
-	// unserializable: a stale read, or a cycle of transactions.
-	unserializable = `answers with the old value|` + unexplained
+	// anomaly: clients got replies that no correct cluster gives.
+	anomaly      = `not linearizable|not strictly serializable|` + queueAnomaly
+	queueAnomaly = `queue anomalies`
+	// mergeAnomaly: an event of REF.MERGE is not in exactly one payload.
+	mergeAnomaly = `event \S+ was (merged twice|reported as not merged|acknowledged)`
+	// staleOrAnomaly also accepts a stale read of an everywhere key.
+	staleOrAnomaly = `stale read: |` + anomaly
+	// diverged: the simulation or the product has found replicas with different digests.
+	diverged = `diverged at index|this replica's state differs`
+	// lostEntries: a node has noticed that its log lacks entries that it had acknowledged.
+	lostEntries = `this is an old copy of the node's data directory`
 )
 
-// All has mistakes that are easily made in such a system. Some of them are known from others.
+// All lists the defects. They are typical bugs of such systems; some are known from other projects.
 var All = []Defect{
 	{
-		Name: "dedup-off", What: "a request that is sent again is executed again",
-		Sign: unexplained,
+		Name: "dedup-off", What: "a retried request is executed again",
+		Sign: anomaly,
 		File: "fsm/request.go",
 		Edits: []Edit{{
 			"if replies, ok := o.replies(r.Seq); ok {",
@@ -25,8 +28,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "dedup-not-in-snapshot", What: "a snapshot misses the table of requests that were executed",
-		Sign: unexplained + `|` + differ,
+		Name: "dedup-not-in-snapshot", What: "snapshots omit the deduplication table",
+		Sign: anomaly + `|` + diverged,
 		File: "fsm/snapshot.go",
 		Edits: []Edit{
 			{"e.uvarint(uint64(o.done.Len()))", "e.uvarint(0)"},
@@ -35,8 +38,8 @@ var All = []Defect{
 		MaxSeeds: 200,
 	},
 	{
-		Name: "new-id", What: "a forwarder tries again with a new request id",
-		Sign: unexplained,
+		Name: "new-id", What: "a forwarding node retries with a new request id",
+		Sign: anomaly,
 		File: "cluster/route/request.go",
 		Edits: []Edit{{
 			"		a := r.try(q)\n",
@@ -49,8 +52,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "read-without-barrier", What: "a leader answers reads without asking anybody",
-		Sign: `violated`,
+		Name: "read-without-barrier", What: "a leader serves reads without a ReadIndex round",
+		Sign: staleOrAnomaly,
 		File: "cluster/group/read.go",
 		Edits: []Edit{{
 			"	next := g.nextDeadline.Load()\n",
@@ -59,8 +62,8 @@ var All = []Defect{
 		Chaos: []string{"-short", "-duration=20m", "-nemeses=pause-leader"},
 	},
 	{
-		Name: "vote-in-two-writes", What: "a vote is stored as two values, one after the other",
-		Sign: `votes for`,
+		Name: "vote-in-two-writes", What: "a vote's term and candidate are stored non-atomically",
+		Sign: `voted for`,
 		File: "cluster/group/store.go",
 		Edits: []Edit{
 			{"	if string(key) == keyVoteTerm {\n", "	if false {\n"},
@@ -71,8 +74,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "wall-stamps", What: "entries are stamped with the leader's own wall clock",
-		Sign: unexplained,
+		Name: "wall-stamps", What: "entries are timestamped with the leader's wall clock instead of the cluster clock",
+		Sign: anomaly,
 		File: "cluster/group/propose.go",
 		Edits: []Edit{{
 			"Stamp: stamp,",
@@ -81,8 +84,8 @@ var All = []Defect{
 		MaxSeeds: 100,
 	},
 	{
-		Name: "local-expiry", What: "every replica lets keys expire by its own clock instead of that in the log",
-		Sign: unexplained + `|` + differ,
+		Name: "local-expiry", What: "each replica expires keys by its own clock instead of the log's",
+		Sign: anomaly + `|` + diverged,
 		File: "fsm/clock.go",
 		Edits: []Edit{
 			{"import \"github.com/tidwall/btree\"\n", "import (\n	\"time\"\n\n	\"github.com/tidwall/btree\"\n)\n"},
@@ -91,8 +94,8 @@ var All = []Defect{
 		MaxSeeds: 100,
 	},
 	{
-		Name: "map-order", What: "a command goes through a Go map",
-		Sign: unexplained + `|` + differ,
+		Name: "map-order", What: "a command depends on Go's map iteration order",
+		Sign: anomaly + `|` + diverged,
 		File: "fsm/list.go",
 		Edits: []Edit{{
 			"	for _, element := range args[2:] {\n		l.push(at, string(element))\n	}\n",
@@ -101,8 +104,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "uncertain-is-refused", What: "a write whose fate is not known is reported as not applied",
-		Sign: unexplained,
+		Name: "uncertain-is-refused", What: "a write with an unknown outcome is reported as not applied",
+		Sign: anomaly,
 		File: "cluster/group/propose.go",
 		Edits: []Edit{{
 			"	if err := raftError(f.Error()); err != nil {\n		g.lostLead(lead)\n",
@@ -111,8 +114,8 @@ var All = []Defect{
 		MaxSeeds: 100,
 	},
 	{
-		Name: "failed-write-goes-on", What: "a write to the disk that failed counts as done",
-		Sign: unexplained + `|log not found|takes entry|` + forgotten,
+		Name: "failed-write-goes-on", What: "a failed disk write is treated as successful",
+		Sign: anomaly + `|log not found|deleted committed entry|` + lostEntries,
 		File: "cluster/group/store.go",
 		Edits: []Edit{{
 			"	err := w.tryWrite(what, f)\n	if err != nil {\n		w.failed(what, err)\n	}\n	return err\n",
@@ -121,15 +124,15 @@ var All = []Defect{
 		MaxSeeds: 100,
 	},
 	{
-		Name: "leader-not-waited-for", What: "a leader answers before an entry is on its own disk",
-		Sign:     unexplained + `|was committed and is in no snapshot|` + differ + `|` + forgotten,
+		Name: "leader-not-waited-for", What: "a leader replies before the entry is on its own disk",
+		Sign:     anomaly + `|deleted committed entry|` + diverged + `|` + lostEntries,
 		File:     "cluster/group/machine.go",
 		Edits:    []Edit{{"	g.asyncLog.awaitCommitted(l.Index)\n", ""}},
 		MaxSeeds: 200,
 	},
 	{
 		Name: "no-first-entry", What: "a new leader serves before an entry of its term is applied",
-		Sign: unexplained,
+		Sign: anomaly,
 		File: "cluster/group/leader.go",
 		Edits: []Edit{{
 			"		if err := f.Error(); err != nil {\n			return // the leadership is lost again\n		}\n		if done, ok := f.Response().(applied); !ok || done.void {\n			return\n		}\n",
@@ -138,15 +141,15 @@ var All = []Defect{
 		MaxSeeds: 200,
 	},
 	{
-		Name: "replica-without-number", What: "a node with an empty disk votes in the place of the replica that it has lost",
-		Sign:     unexplained + `|goes back from term|votes for|` + differ,
+		Name: "replica-without-number", What: "a node with an empty disk votes under the identity of its lost replica",
+		Sign:     anomaly + `|regressed from term|voted for|` + diverged,
 		File:     "cluster/placement/names.go",
 		Edits:    []Edit{{"	if number == 0 {\n", "	if number < 1<<63 {\n"}},
 		MaxSeeds: 200,
 	},
 	{
-		Name: "clock-leaps", What: "a new leader puts the clock two seconds ahead",
-		Sign: unexplained,
+		Name: "clock-leaps", What: "a new leader advances the cluster clock by two seconds",
+		Sign: anomaly,
 		File: "cluster/group/leader.go",
 		Edits: []Edit{{
 			"		clock, start := g.agreeClock()\n",
@@ -155,8 +158,8 @@ var All = []Defect{
 		MaxSeeds: 200,
 	},
 	{
-		Name: "refused-on-retry", What: "a request that may have been applied is answered from the state it made itself",
-		Sign: unexplained,
+		Name: "refused-on-retry", What: "a retry of a possibly applied request takes the no-op fast path",
+		Sign: anomaly,
 		File: "cluster/route/request.go",
 		Edits: []Edit{{
 			"if _, ok := g.Refuse(q.calls); !ok || q.maybe || len(q.watched) > 0 {",
@@ -165,8 +168,8 @@ var All = []Defect{
 		MaxSeeds: 300,
 	},
 	{
-		Name: "watch-ignored", What: "EXEC does not look at what was watched",
-		Sign: unexplained,
+		Name: "watch-ignored", What: "EXEC ignores WATCH",
+		Sign: anomaly,
 		File: "fsm/version.go",
 		Edits: []Edit{{
 			"return !slices.ContainsFunc(r.Reads, func(read command.KeyVersion) bool { return !m.Unchanged(read) })",
@@ -175,8 +178,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "script-stops-halfway", What: "a disk without room stops scripts that have written",
-		Sign: unexplained,
+		Name: "script-stops-halfway", What: "a full disk aborts scripts that have already written",
+		Sign: anomaly,
 		File: "cluster/group/trial.go",
 		Edits: []Edit{{
 			"	if cmd.Has(command.DenyOOM) && !s.wrote {",
@@ -185,8 +188,8 @@ var All = []Defect{
 		MaxSeeds: 200,
 	},
 	{
-		Name: "wait-with-new-id", What: "a blocking pop that is sent again is another",
-		Sign: miscounted,
+		Name: "wait-with-new-id", What: "a retried blocking pop gets a new id",
+		Sign: queueAnomaly,
 		File: "cluster/route/request.go",
 		Edits: []Edit{{
 			"			q.wait.ended = q.wait.client.Err() != nil\n",
@@ -195,8 +198,8 @@ var All = []Defect{
 		MaxSeeds: 200,
 	},
 	{
-		Name: "not-offered", What: "who comes to wait is not offered what is there",
-		Sign: miscounted,
+		Name: "not-offered", What: "a new waiter is not served an element that is already available",
+		Sign: queueAnomaly,
 		File: "cluster/group/wait.go",
 		Edits: []Edit{{
 			"	case ready:\n		g.queue.addOffers(w.keys...)\n",
@@ -205,8 +208,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "group-goes-back", What: "XCLAIM without LASTID takes a group back to its beginning",
-		Sign: miscounted,
+		Name: "group-goes-back", What: "XCLAIM without LASTID rewinds the consumer group",
+		Sign: queueAnomaly,
 		File: "fsm/stream_claim.go",
 		Edits: []Edit{{
 			"	if g.last.before(o.last) {\n",
@@ -215,8 +218,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "caches-not-warned", What: "clients with caches are not told that their node hears nothing of a group",
-		Sign: `still keeps the value`,
+		Name: "caches-not-warned", What: "tracking clients are not invalidated when their node loses a group's change feed",
+		Sign: `stale cache`,
 		File: "cluster/hearing.go",
 		Edits: []Edit{{
 			"			h.warned[name], missed = time.Now(), true\n",
@@ -225,8 +228,8 @@ var All = []Defect{
 		Faults: "cut", MaxSeeds: 50,
 	},
 	{
-		Name: "release-any-token", What: "a release frees whatever lock is there",
-		Sign: unexplained,
+		Name: "release-any-token", What: "LOCK.RELEASE ignores the fencing token",
+		Sign: anomaly,
 		File: "fsm/lock_commands.go",
 		Edits: []Edit{{
 			"	return l, l.holders.byToken(n), lost\n",
@@ -235,8 +238,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "sessions-without-grace", What: "a new leader ends sessions of which it has not heard at once",
-		Sign: unexplained + `|the session has ended before`,
+		Name: "sessions-without-grace", What: "a new leader expires sessions without waiting for their TTL",
+		Sign: anomaly + `|session expired early`,
 		File: "cluster/group/keeper.go",
 		Edits: []Edit{{
 			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(s)\n",
@@ -245,8 +248,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "permits-outlive-sessions", What: "the end of a session forgets its permits",
-		Sign: unexplained,
+		Name: "permits-outlive-sessions", What: "the end of a session does not release its permits",
+		Sign: anomaly,
 		File: "fsm/session_end.go",
 		Edits: []Edit{{
 			"	if e == nil || e.lock() == nil {\n		return\n	}\n	l := e.lock()",
@@ -255,8 +258,8 @@ var All = []Defect{
 		MaxSeeds: 100,
 	},
 	{
-		Name: "asked-again-is-new", What: "an owner that asks again for its lock gets another grant",
-		Sign: unexplained,
+		Name: "asked-again-is-new", What: "an owner that reacquires its lock gets a new token",
+		Sign: anomaly,
 		File: "fsm/claim.go",
 		Edits: []Edit{{
 			"		h.again++\n",
@@ -265,8 +268,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "permits-for-who-waits", What: "who waits for permits is given them however many are left",
-		Sign: unexplained,
+		Name: "permits-for-who-waits", What: "a blocking SEM.ACQUIRE ignores the limit",
+		Sign: anomaly,
 		File: "fsm/sem.go",
 		Edits: []Edit{{
 			"	case q.permits > l.limit-l.inUse():\n",
@@ -275,8 +278,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "undo-uncounted", What: "a lock is given back for a client that was gone, though it was told of it elsewhere",
-		Sign: unexplained,
+		Name: "undo-uncounted", What: "a disconnected client's grant is released although a retry has delivered it",
+		Sign: anomaly,
 		File: "fsm/lock_commands.go",
 		Edits: []Edit{{
 			"		case h.again > 0:\n			l.holders.edit(h, func(h *holder) { h.again-- })\n",
@@ -285,8 +288,8 @@ var All = []Defect{
 		MaxSeeds: 300,
 	},
 	{
-		Name: "crash-completes-nothing", What: "nothing is left to be done for references that are lost with a session",
-		Sign: unexplained,
+		Name: "crash-completes-nothing", What: "references lost with an expired session leave no completion",
+		Sign: anomaly,
 		File: "fsm/ref.go",
 		Edits: []Edit{{
 			"	t.complete(r, process, d)\n",
@@ -295,8 +298,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "two-executors", What: "who waits to complete references is not told that another does",
-		Sign: unexplained,
+		Name: "two-executors", What: "REF.WAITLAST ignores the current executor",
+		Sign: anomaly,
 		File: "fsm/ref_commands.go",
 		Edits: []Edit{{
 			"	free := l.holders.len() == 0 && v.hasCompletion(q.resource)\n",
@@ -305,7 +308,7 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "closed-keys-served", What: "a group answers for keys that it has sent to another one",
+		Name: "closed-keys-served", What: "a group serves keys that it has migrated to another group",
 		File: "fsm/moves.go",
 		Edits: []Edit{{
 			"		return to == group || slot >= s.closed\n",
@@ -314,7 +317,7 @@ var All = []Defect{
 		Faults: "place", MaxSeeds: 50,
 	},
 	{
-		Name: "tokens-start-again", What: "the fencing tokens of moved keys do not go on above the old ones",
+		Name: "tokens-start-again", What: "fencing tokens of migrated keys restart below the old ones",
 		File: "fsm/token.go",
 		Edits: []Edit{{
 			"	t.outranked = token\n",
@@ -323,7 +326,7 @@ var All = []Defect{
 		Faults: "place", MaxSeeds: 50,
 	},
 	{
-		Name: "tokens-of-the-old-life", What: "the fencing tokens of a recovered group do not go on above those from before",
+		Name: "tokens-of-the-old-life", What: "fencing tokens of a recovered group restart below the old ones",
 		File: "cluster/group/successor.go",
 		Edits: []Edit{{
 			"	m.BeginEpoch(to.Token)\n",
@@ -332,7 +335,7 @@ var All = []Defect{
 		Faults: "recover", MaxSeeds: 50,
 	},
 	{
-		Name: "old-life-goes-on", What: "a node that comes back serves the old state of recovered groups",
+		Name: "old-life-goes-on", What: "a rejoining node serves the state from before the recovery",
 		File: "cluster/running.go",
 		Edits: []Edit{{
 			"		if roster.Outdated(s, name, g.Replica()) {\n",
@@ -341,7 +344,7 @@ var All = []Defect{
 		Faults: "recover", MaxSeeds: 50,
 	},
 	{
-		Name: "empty-replica-wins", What: "a replica is taken for outdated by a state from before the recovery",
+		Name: "empty-replica-wins", What: "cluster metadata from before a recovery makes a node discard a recovered replica",
 		File: "cluster/replicas.go",
 		Edits: []Edit{{
 			"	case old != nil && !roster.Outdated(s, spec.Name, old.Replica()):",
@@ -350,8 +353,8 @@ var All = []Defect{
 		Faults: "recover", MaxSeeds: 200,
 	},
 	{
-		Name: "damage-stays", What: "a restore in place does not delete the keys that are there",
-		Sign: `after the restore clients see`,
+		Name: "damage-stays", What: "an in-place restore does not delete the existing keys",
+		Sign: `restored keys differ from the backup`,
 		File: "fsm/restore_apply.go",
 		Edits: []Edit{{
 			"if t.db = db; Restores(s.Prefix, key) && !t.keeps(db, key, e) {",
@@ -360,8 +363,8 @@ var All = []Defect{
 		Faults: "restore", MaxSeeds: 20,
 	},
 	{
-		Name: "may-always-restart", What: "the cluster says that it needs none of its nodes",
-		Sign: `could be restarted, as the cluster said`,
+		Name: "may-always-restart", What: "may-restart approves every node",
+		Sign: `may-restart approved`,
 		File: "cluster/health/health.go",
 		Edits: []Edit{{
 			"		if !r.Voter || r.away {\n",
@@ -370,8 +373,8 @@ var All = []Defect{
 		Faults: "may-restart", MaxSeeds: 20,
 	},
 	{
-		Name: "time-stays-wrong", What: "the command that sets the time of day only says what it would do",
-		Sign: `the time of day cannot be set`,
+		Name: "time-stays-wrong", What: "PHONON.CLOCK SET always does a dry run",
+		Sign: `cannot correct the cluster wall time`,
 		File: "cluster/admin/clock.go",
 		Edits: []Edit{{
 			"	if !dry {\n",
@@ -380,8 +383,8 @@ var All = []Defect{
 		Faults: "clock-set", MaxSeeds: 20,
 	},
 	{
-		Name: "hold-is-ignored", What: "an upgrade ends although an operator holds it open",
-		Sign: `was held open, and has ended`,
+		Name: "hold-is-ignored", What: "an upgrade finishes although it is held",
+		Sign: `held upgrade finished on its own`,
 		File: "cluster/metadata/upgrade.go",
 		Edits: []Edit{{
 			`s.Settings[Setting] != "" && s.Features < system.Features`,
@@ -390,8 +393,8 @@ var All = []Defect{
 		Faults: "upgrade-hold", MaxSeeds: 20,
 	},
 	{
-		Name: "expired-not-offered", What: "a lock that nobody releases is not offered to who waits for it",
-		Sign: unexplained,
+		Name: "expired-not-offered", What: "an expired lock is not granted to its waiters",
+		Sign: anomaly,
 		File: "cluster/group/waitqueues.go",
 		Edits: []Edit{{
 			"t.pops[k] != nil || t.streams[k] != nil || t.queued[k] != nil {",
@@ -400,8 +403,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "near-lacks-own-writes", What: "a replica near a client answers although it may lack what the client has written",
-		Sign: `to a connection that has written`,
+		Name: "near-lacks-own-writes", What: "a local read may miss the connection's own writes",
+		Sign: `read-your-writes violated`,
 		File: "cluster/localread/near.go",
 		Edits: []Edit{{
 			"return p.index >= seen.index && (recent || seen.asked > barrier)",
@@ -410,8 +413,8 @@ var All = []Defect{
 		MaxSeeds: 20,
 	},
 	{
-		Name: "near-goes-back", What: "a replica near a client answers although the client has seen a later state",
-		Sign: `answers a connection with value`,
+		Name: "near-goes-back", What: "local reads of one connection are not monotonic",
+		Sign: `non-monotonic read`,
 		File: "cluster/localread/near.go",
 		Edits: []Edit{
 			{"return p.index >= seen.index && ", "return "},
@@ -420,8 +423,8 @@ var All = []Defect{
 		MaxSeeds: 50,
 	},
 	{
-		Name: "near-too-old", What: "a replica near a client answers however old its state is",
-		Sign: `after the write of value`,
+		Name: "near-too-old", What: "local reads ignore the staleness bound",
+		Sign: `staleness bound exceeded`,
 		File: "cluster/localread/near.go",
 		Edits: []Edit{
 			{"ok && age <= r.MaxAge && c.accepts", "ok && c.accepts"},
@@ -430,8 +433,8 @@ var All = []Defect{
 		Faults: "region-cut", MaxSeeds: 50,
 	},
 	{
-		Name: "no-intent", What: "the leader proposes a write without waiting for its intent",
-		Sign: unserializable,
+		Name: "no-intent", What: "the leader proposes a write without waiting for its write intent",
+		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/intent.go",
 		Edits: []Edit{
 			{"closed, ready := l.closed, l.ready(i.seq, l.uptime())", "closed, ready := l.closed, true"},
@@ -440,8 +443,8 @@ var All = []Defect{
 		Workload: "order", MaxSeeds: 20,
 	},
 	{
-		Name: "no-intent-check", What: "the state machine commits an unpredicted change without an intent",
-		Sign: unserializable,
+		Name: "no-intent-check", What: "the state machine commits an unpredicted change without a write intent",
+		Sign: staleOrAnomaly,
 		File: "fsm/intent.go",
 		Edits: []Edit{
 			{"return m.everywhere.guarded && !m.forked", "return false"},
@@ -449,8 +452,8 @@ var All = []Defect{
 		Workload: "order", MaxSeeds: 100,
 	},
 	{
-		Name: "intent-closed-early", What: "an intent is closed when its write is proposed, not when it is applied",
-		Sign: unserializable,
+		Name: "intent-closed-early", What: "a write intent is closed when its write is proposed instead of applied",
+		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/intent.go",
 		Edits: []Edit{
 			{"\t\tl.buckets[name].entries--\n", "\t\t_ = name\n"},
@@ -460,8 +463,8 @@ var All = []Defect{
 		Workload: "order", MaxSeeds: 20,
 	},
 	{
-		Name: "lease-checked-before", What: "a replica checks its lease before the read arrives, and uses the result for some time",
-		Sign: unserializable,
+		Name: "lease-checked-before", What: "a replica checks its lease at renewal instead of at each read",
+		Sign: staleOrAnomaly,
 		File: "cluster/group/everywhere.go",
 		Edits: []Edit{
 			{"\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)", "\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(time.Duration(g.holder.checked.Load()), f)"},
@@ -471,8 +474,8 @@ var All = []Defect{
 		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
 	},
 	{
-		Name: "two-step-transaction", What: "a transaction is applied in two entries",
-		Sign: unserializable,
+		Name: "two-step-transaction", What: "a transaction is applied as two log entries",
+		Sign: staleOrAnomaly,
 		File: "cluster/route/exec.go",
 		Edits: []Edit{
 			{"	\"slices\"\n", "	\"slices\"\n	\"time\"\n"},
@@ -493,8 +496,8 @@ var All = []Defect{
 		Workload: "order", MaxSeeds: 20,
 	},
 	{
-		Name: "everywhere-new-leader", What: "a new leader does not wait out the leases of the earlier one",
-		Sign: unserializable,
+		Name: "everywhere-new-leader", What: "a new leader does not wait for its predecessor's leases to expire",
+		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/ledger.go",
 		Edits: []Edit{
 			{"earlier: uptime() + Length + Length/drift,", "earlier: 0,"},
@@ -502,8 +505,8 @@ var All = []Defect{
 		Faults: "region-cut,cut,transfer", Workload: "order", MaxSeeds: 200,
 	},
 	{
-		Name: "everywhere-late-lease", What: "a replica counts its lease from the response",
-		Sign: unserializable,
+		Name: "everywhere-late-lease", What: "a replica starts its lease at the response instead of the request",
+		Sign: staleOrAnomaly,
 		File: "cluster/group/everywhere.go",
 		Edits: []Edit{
 			{"g.holder.lease.Take(grant, asked)", "g.holder.lease.Take(grant, max(asked, g.cfg.Uptime()))"},
@@ -511,8 +514,8 @@ var All = []Defect{
 		Faults: "slow-replies,cut,region-cut", Workload: "order", MaxSeeds: 400,
 	},
 	{
-		Name: "everywhere-missed-intent", What: "a replica that has missed announcements reads before it has caught up",
-		Sign: unserializable,
+		Name: "everywhere-missed-intent", What: "a replica that missed write intents serves reads before it has caught up",
+		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/lease.go",
 		Edits: []Edit{
 			{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"},
@@ -520,8 +523,8 @@ var All = []Defect{
 		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
 	},
 	{
-		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a holder before its lease expires",
-		Sign: unserializable,
+		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a lease holder before its lease expires",
+		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/ledger.go",
 		Edits: []Edit{
 			{"return now < h.until && ", "return now+Length/2 < h.until && "},
@@ -529,8 +532,8 @@ var All = []Defect{
 		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
 	},
 	{
-		Name: "everywhere-first-key", What: "a replica checks only the first key of a read",
-		Sign: unserializable,
+		Name: "everywhere-first-key", What: "a replica checks only the first key of a read for write intents",
+		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/lease.go",
 		Edits: []Edit{
 			{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"},
@@ -538,8 +541,8 @@ var All = []Defect{
 		Workload: "order", MaxSeeds: 400,
 	},
 	{
-		Name: "everywhere-expiry", What: "a replica reads a key that may have expired at the leader",
-		Sign: unserializable,
+		Name: "everywhere-expiry", What: "a replica serves a key that may have expired on the leader",
+		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/lease.go",
 		Edits: []Edit{
 			{"if f.Deadline != 0 && ", "if false && "},
@@ -547,15 +550,15 @@ var All = []Defect{
 		Workload: "order", MaxSeeds: 100,
 	},
 	{
-		Name: "everywhere-tracked", What: "a client with CLIENT TRACKING gets what a replica near it has",
-		Sign:     `still keeps the value`,
+		Name: "everywhere-tracked", What: "reads of a tracking client are served locally",
+		Sign:     `stale cache`,
 		File:     "redisproto/near.go",
 		Edits:    []Edit{{"	case c.tracked != nil:\n", "	case c.tracked != nil && c.near.from != nil:\n"}},
 		MaxSeeds: 200,
 	},
 	{
-		Name: "everywhere-no-margin", What: "the clocks of a leader and a replica run further apart than a lease allows for",
-		Sign: unserializable,
+		Name: "everywhere-no-margin", What: "leases have a negative margin for clock drift",
+		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/everywhere.go",
 		Edits: []Edit{
 			{"const drift = 50", "const drift = -10"},
@@ -564,21 +567,21 @@ var All = []Defect{
 	},
 	{
 		Name: "no-receipt", What: "REF.MERGE writes no receipt",
-		Sign:     miscountedEvents,
+		Sign:     mergeAnomaly,
 		File:     "fsm/receipts.go",
 		Edits:    []Edit{{"	for _, r := range t.receipts {\n", "	for _, r := range t.receipts[:0] {\n"}},
 		MaxSeeds: 5,
 	},
 	{
-		Name: "receipts-stay", What: "receipts do not move with their resource",
-		Sign:   miscountedEvents,
+		Name: "receipts-stay", What: "receipts do not migrate with their resource",
+		Sign:   mergeAnomaly,
 		File:   "cluster/rebalance/mover.go",
 		Edits:  []Edit{{"state.ReceiptChunks(fsm.BackupBlock/4, keys)", "state.ReceiptChunks(fsm.BackupBlock/4, nil)"}},
 		Faults: "place", MaxSeeds: 50,
 	},
 	{
-		Name: "receipts-not-in-snapshot", What: "a snapshot misses the receipts",
-		Sign:   miscountedEvents + `|` + differ,
+		Name: "receipts-not-in-snapshot", What: "snapshots omit the receipts",
+		Sign:   mergeAnomaly + `|` + diverged,
 		File:   "fsm/snapshot.go",
 		Edits:  []Edit{{"if !m.receipts.empty() || ", "if "}},
 		Faults: "crash-all", MaxSeeds: 20,
