@@ -78,7 +78,7 @@ func (s *injection) others(not *supervisor) (list []*supervisor) {
 	return list
 }
 
-// between returns the directions from each node of one list to each node of another.
+// between returns the directed links from every node in from to every node in to.
 func between(from, to []*supervisor) (list []direction) {
 	for _, a := range from {
 		for _, b := range to {

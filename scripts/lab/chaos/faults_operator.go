@@ -119,7 +119,7 @@ func (s *injection) deleteAndRestore(ctx context.Context) error {
 	})
 }
 
-// ask sends a command to a random node.
+// ask sends a command to a random node, which may be down.
 func (s *injection) ask(args ...string) error {
 	_, err := s.anyNode().node.Call(args...)
 	return err

@@ -20,7 +20,7 @@ func (r *harness) progress() string {
 	return fmt.Sprintf("%d operations, %d checked, availability %s, %d terms, %d digests compared", m.ops, m.totals.Ops, share(served, seconds), terms, compared)
 }
 
-// report returns the report on the whole run.
+// report returns the final report of the run.
 func (r *harness) report() string {
 	served, seconds := r.stats.availability()
 	terms, compared := r.safety.Counts()

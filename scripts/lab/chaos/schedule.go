@@ -154,7 +154,7 @@ func (s *schedule) next() []planned {
 	return plan
 }
 
-// title returns the names of the faults.
+// title joins the names of the planned faults.
 func title(plan []planned) string {
 	var names []string
 	for _, p := range plan {

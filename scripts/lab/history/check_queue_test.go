@@ -10,11 +10,7 @@ import (
 
 // queueHistories are histories with blocking pops. The faults end at 1000 ms. A reply is a list of words,
 // "nil", "gone" for a client that disconnected, "?" or "!".
-var queueHistories = []struct {
-	name string
-	good bool
-	text string
-}{
+var queueHistories = []example{
 	{"delivered once", true, `
 		1 0-10 RPUSH {q}l a = 1
 		2 0-20 BLPOP {q}l 0 = {q}l a`},
@@ -120,7 +116,7 @@ func TestCheckBlockingQueueHistories(t *testing.T) {
 	}
 }
 
-// parseWait parses one operation.
+// parseWait parses one line of queueHistories.
 func parseWait(t *testing.T, line string) Op {
 	asked, reply, _ := strings.Cut(strings.TrimSpace(line), "=")
 	reply = strings.TrimSpace(reply)

@@ -77,7 +77,7 @@ func (c *checker) checkSessions(ops []Op) map[string]sessionBounds {
 		if s.id != "" {
 			known[s.id] = c.checkSession(s)
 		} else if s.maybeLostID != "" {
-			known[s.maybeLostID] = sessionBounds{until: Never, ops: s.ops} // it has no bounds, but its client may close it
+			known[s.maybeLostID] = sessionBounds{until: Never, ops: s.ops} // unbounded, but its client may close it
 		}
 	}
 	return known

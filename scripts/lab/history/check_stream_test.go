@@ -12,11 +12,7 @@ import (
 
 // streamHistories are histories of stream s with consumer group g. The faults end at 1000 ms. An entry in a
 // reply is written as id:value. Most invalid histories differ from a neighbouring valid one in one place.
-var streamHistories = []struct {
-	name string
-	good bool
-	text string
-}{
+var streamHistories = []example{
 	{"present at the end", true, `
 		1 0-10 XADD s * v a = 1-1
 		3 2000-2001 XRANGE s - + = 1-1:a`},

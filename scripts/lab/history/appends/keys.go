@@ -73,7 +73,7 @@ func (c *cell) some(rng *rand.Rand, n int) (keys []key) {
 	return keys
 }
 
-// together returns those of the keys that a transaction can use together.
+// together returns a subset of keys that one transaction can use: those of one tag if the cell is split.
 func (c *cell) together(rng *rand.Rand, keys []key) []key {
 	if !c.split.Load() {
 		return keys
@@ -115,7 +115,7 @@ func (k key) parse(v resp.Value) (list []int) {
 	return list
 }
 
-// step is a command with its meaning for the checker.
+// step is one command of a transaction, and the reads or the append that it stands for.
 type step struct {
 	args  []string
 	keys  []key // the keys it reads, or the key it appends to

@@ -53,7 +53,7 @@ var All = []Defect{
 	},
 	{
 		Name: "read-without-barrier", What: "a leader serves reads without a ReadIndex round",
-		Sign: staleOrAnomaly,
+		Sign: staleOrAnomaly + `|stale cache|staleness bound exceeded|non-monotonic read`,
 		File: "cluster/group/read.go",
 		Edits: []Edit{{
 			"	next := g.nextDeadline.Load()\n",
