@@ -9,61 +9,64 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// readAttempts is the number of times that a command that changes nothing is sent if its reply is lost. The next
-// attempt uses a new connection, perhaps to another node.
+// readAttempts is how many times a read-only command is sent if its reply is lost. A retry uses a new
+// connection, possibly to another node.
 const readAttempts = 2
 
-// Member is a node as the other nodes see it.
+// Member describes a node of the cluster.
 type Member struct {
 	ID          string `json:"id"`
 	Region      string `json:"region"`
-	Status      string `json:"status"` // alive, suspect (it does not answer the node that was asked), dead or unknown
+	Status      string `json:"status"` // alive, suspect (unresponsive to the reporting node), dead or unknown
 	ClusterAddr string `json:"cluster_addr"`
 	RespAddr    string `json:"resp_addr"`
 	GossipAddr  string `json:"gossip_addr"`
 	Version     string `json:"version"`
-	Incarnation int64  `json:"incarnation"` // counts the node's starts
-	Self        bool   `json:"self"`        // the node that answered
+	Incarnation int64  `json:"incarnation"` // number of times the node has started
+	Self        bool   `json:"self"`        // this is the reporting node
 }
 
-// Region is a region and its group.
+// Region describes a region and its Raft group.
 type Region struct {
 	Name   string `json:"name"`
-	Goal   string `json:"goal"`   // node or region
-	Epoch  uint64 `json:"epoch"`  // increased when the group is restored on other nodes
+	Goal   string `json:"goal"`   // survival goal: node or region
+	Epoch  uint64 `json:"epoch"`  // incremented when the group is recovered
 	Slots  string `json:"slots"`  // such as "0-8191"
-	Leader string `json:"leader"` // a node's id; empty while there is no leader
+	Leader string `json:"leader"` // node id; empty if there is no leader
 	Nodes  int    `json:"nodes"`
-	// Home is the region whose nodes should lead the group. It is another one if the region was removed, or is not the
-	// primary region any more.
+	// Home is the region whose nodes should lead the group. It differs from Name if the region was removed or
+	// has ceased to be the primary region.
 	Home string `json:"home,omitempty"`
 	// Witness is true for a region that only votes: it has no group and no keys.
 	Witness bool `json:"witness,omitempty"`
-	// RoundTrips has the times of a request to each other region and its reply, such as "us-west-1=70ms,eu-west-1=81ms".
+	// RoundTrips lists the round-trip times to the other regions, such as "us-west-1=70ms,eu-west-1=81ms".
 	RoundTrips string `json:"round_trips,omitempty"`
-	// FromAfar is the share of the commands for the group's keys that came from other regions than its home since the nodes
+	// FromAfar is the share of the group's commands that came from outside its home region since the nodes
 	// started, such as "12%".
 	FromAfar string `json:"from_afar,omitempty"`
-	// NearReads is how many reads replicas near the clients of this region have answered, for clients that accept old replies since
-	// READONLY. NearAge is how old these replies were on average, such as "350ms".
+	// NearReads counts the READONLY reads that local replicas served to this region's clients. NearAge is their
+	// average staleness, such as "350ms".
 	NearReads int64  `json:"near_reads,omitempty"`
 	NearAge   string `json:"near_age,omitempty"`
-	// EverywhereReads is how many reads replicas near the clients of this region have answered, for keys that are read in every region.
+	// EverywhereReads counts the reads of read-everywhere keys that local replicas served to this region's
+	// clients.
 	EverywhereReads int64 `json:"everywhere_reads,omitempty"`
-	// Wanted has the prefixes of keys that are used mostly from this region, and live in another one, separated by spaces.
+	// Wanted lists, separated by spaces, the key prefixes that are used mostly from this region but placed in
+	// another.
 	Wanted string `json:"wanted,omitempty"`
-	// WantedEverywhere has the prefixes of keys that live in this region, and are read from others far more often than written.
+	// WantedEverywhere lists the key prefixes that are placed in this region and read from others far more
+	// often than they are written.
 	WantedEverywhere string `json:"wanted_everywhere,omitempty"`
 }
 
-// ReadsNear returns how many reads replicas near the clients of the region have answered, of both kinds.
+// ReadsNear returns the total number of local reads: NearReads plus EverywhereReads.
 func (r Region) ReadsNear() int64 { return r.NearReads + r.EverywhereReads }
 
 // Group is a Raft group: "system", or one named after a region.
 type Group struct {
 	Group        string    `json:"group"`
 	Epoch        uint64    `json:"epoch"`
-	Leader       string    `json:"leader"` // a node's id; empty while there is no leader
+	Leader       string    `json:"leader"` // node id; empty if there is no leader
 	LeaderRegion string    `json:"leader_region"`
 	HomeRegion   string    `json:"home_region"` // where the leader should be
 	Term         uint64    `json:"term"`
@@ -78,8 +81,8 @@ type Replica struct {
 	State       string `json:"state"`    // leader, follower, candidate, unreachable, ...
 	LastLog     uint64 `json:"last_log"`
 	Applied     uint64 `json:"applied"`
-	Lag         int64  `json:"lag"`             // number of the leader's entries that its log lacks; -1 if unknown
-	LastContact int64  `json:"last_contact_ms"` // time since the last message of the leader; -1 if unknown
+	Lag         int64  `json:"lag"`             // entries behind the leader; -1 if unknown
+	LastContact int64  `json:"last_contact_ms"` // milliseconds since the leader's last message; -1 if unknown
 }
 
 // Status is one node's view of itself and the cluster.
@@ -90,52 +93,54 @@ type Status struct {
 	ClusterID string `json:"cluster_id"`
 	Version   string `json:"version"`
 	Goal      string `json:"goal"`
-	// DefaultPlacement says where keys live that match no rule: "primary", in the first region, or "spread", over all
-	// regions. PlacementRules has the form PREFIX=REGION;PREFIX=REGION. Nodes of release 0.1.0 report neither; their
-	// clusters spread keys.
+	// DefaultPlacement is the placement of keys that match no rule: "primary" (the first region) or "spread"
+	// (all regions). PlacementRules has the form PREFIX=REGION;PREFIX=REGION. Release 0.1.0 reports neither,
+	// and always spreads keys.
 	DefaultPlacement string   `json:"default_placement,omitempty"`
 	PlacementRules   string   `json:"placement_rules,omitempty"`
-	WitnessRegions   string   `json:"witness_regions,omitempty"` // separated by commas; Regions does not count them
+	WitnessRegions   string   `json:"witness_regions,omitempty"` // comma-separated; not counted in Regions
 	UptimeSeconds    int64    `json:"uptime_seconds"`
 	Regions          int      `json:"regions"`
 	Nodes            int      `json:"nodes"`
 	Groups           int      `json:"groups"`
-	Healthy          bool     `json:"healthy"`                  // every group can be read and written
-	LastBackup       int64    `json:"last_backup,omitempty"`    // Unix time in seconds of the last good backup, 0 if there is none
-	BackTo           string   `json:"back_to,omitempty"`        // the older release that all nodes could go back to during an upgrade
-	MembersPaused    bool     `json:"members_paused,omitempty"` // replicas stay where they are
+	Healthy          bool     `json:"healthy"`                  // every group is readable and writable
+	LastBackup       int64    `json:"last_backup,omitempty"`    // Unix seconds of the last successful backup; 0 if none
+	BackTo           string   `json:"back_to,omitempty"`        // during an upgrade, the release to which rollback is still possible
+	MembersPaused    bool     `json:"members_paused,omitempty"` // automatic membership changes are paused
 	Warnings         []string `json:"warnings"`
-	// Health judges each group. Nodes of release 0.2.0 and earlier do not report it.
+	// Health has the health of each group. Release 0.2.0 and earlier do not report it.
 	Health []GroupHealth `json:"health,omitempty"`
 }
 
-// GroupHealth says what a group can do, and which of its nodes it can spare.
+// GroupHealth describes a group's availability and fault tolerance.
 type GroupHealth struct {
 	Group    string `json:"group"`
 	Readable bool   `json:"readable"`
 	Writable bool   `json:"writable"`
-	Why      string `json:"why,omitempty"` // why it cannot be read or written
-	// Spare is how many more of its voters may fail until it cannot be written. It is below 0 if that is so already.
+	Why      string `json:"why,omitempty"` // why the group is not readable or writable
+	// Spare is how many more voters may fail before the group loses quorum. It is negative if quorum is already
+	// lost.
 	Spare    int             `json:"spare"`
-	Needed   []NeededNode    `json:"needed,omitempty"` // the nodes that must not stop now
+	Needed   []NeededNode    `json:"needed,omitempty"` // nodes that must not be stopped now
 	Replicas []ReplicaHealth `json:"replicas"`
 }
 
-// NeededNode is a node that a group cannot spare.
+// NeededNode is a node without which a group would become unavailable.
 type NeededNode struct {
 	Node string `json:"node"`
 	Why  string `json:"why"`
 }
 
-// ReplicaHealth says whether a replica can be relied on.
+// ReplicaHealth describes whether a replica counts toward quorum.
 type ReplicaHealth struct {
 	Node    string `json:"node"`
 	Voter   bool   `json:"voter"`
-	Lacks   int64  `json:"lacks"`             // how many entries of the leader's log it lacks
-	Trouble string `json:"trouble,omitempty"` // why it does not count for writes
+	Lacks   int64  `json:"lacks"`             // entries behind the leader
+	Trouble string `json:"trouble,omitempty"` // why it cannot acknowledge writes
 }
 
-// Needs returns the reasons why a node should not be stopped or restarted now, one for each group that would stop.
+// Needs returns the reasons why node should not be stopped now, one for each group that would become
+// unavailable.
 func (s Status) Needs(node string) (why []string) {
 	for _, g := range s.Health {
 		for _, n := range g.Needed {
@@ -147,34 +152,36 @@ func (s Status) Needs(node string) (why []string) {
 	return why
 }
 
-// Upgrade says how far an upgrade of the cluster is.
+// Upgrade is the state of a rolling upgrade.
 type Upgrade struct {
-	BackTo string   `json:"back_to"` // the oldest release that all nodes could go back to, "" if that is the present one
-	Held   bool     `json:"held"`    // an operator keeps the way back open
-	Behind []string `json:"behind"`  // the nodes that run an older release or do not answer
+	BackTo string   `json:"back_to"` // the oldest release to which rollback is possible; "" if none
+	Held   bool     `json:"held"`    // an operator is holding the upgrade to keep rollback possible
+	Behind []string `json:"behind"`  // nodes that run an older release or are unreachable
 }
 
-// Places says where keys live.
+// Places holds the placement rules and the progress of key migration.
 type Places struct {
-	Rules []Place `json:"rules"` // the last one is for keys to which no other applies, and has no prefix
-	// MovedPercent says how far the present move of keys is, 100 if there is none. It is unknown, and 0, while a group is Unreachable.
+	Rules []Place `json:"rules"` // the last one is the default, and has no prefix
+	// MovedPercent is the progress of the current migration, or 100 if there is none. It is 0 (unknown) while
+	// any group is Unreachable.
 	MovedPercent int  `json:"moved_percent"`
 	Paused       bool `json:"paused"`
-	// Move is the number of the latest move, and Slots says how far it is. While both stay the same and Still is true, no
-	// key leaves its region.
+	// Move numbers the latest migration, and Slots is its progress. While both are unchanged and Still is true,
+	// no key changes region.
 	Move  uint64 `json:"move"`
 	Slots int    `json:"slots"`
 	Still bool   `json:"still"`
-	// Cancelled is true while the keys of a cancelled move go back. MovedPercent is about that then.
+	// Cancelled is true while a cancelled migration is being reverted. MovedPercent then refers to the
+	// reversal.
 	Cancelled bool `json:"cancelled"`
-	// Unreachable has the groups that did not say how far they are with the present move.
+	// Unreachable lists the groups that did not report their migration progress.
 	Unreachable []string `json:"unreachable"`
 }
 
-// Place says where the keys with a prefix live.
+// Place is a placement rule for the keys with a prefix.
 type Place struct {
 	Prefix string `json:"prefix"`
-	Region string `json:"region"` // or "spread" for all regions, or "everywhere" if they are read in every region
+	Region string `json:"region"` // a region, "spread" (all regions), or "everywhere" (readable in every region)
 }
 
 // Digest is the checksum of a replica's state after a log entry. Two replicas of a
@@ -186,49 +193,50 @@ type Digest struct {
 	Digest string `json:"digest"` // 16 hexadecimal digits
 }
 
-// Remains is what is left of a group that has lost the majority of its voters.
+// Remains describes the surviving replicas of a group that has lost quorum.
 type Remains struct {
 	Group string `json:"group"`
-	// From is the name of the replica with the latest entries, from which the group would go on.
+	// From names the most up-to-date replica, from which the group would be recovered.
 	From string `json:"from"`
-	// Wall is a Unix time in ms, 0 if nothing was written. Writes that were acknowledged later may be lost.
+	// Wall is the time of the last surviving write in Unix milliseconds, or 0 if there is none. Writes
+	// acknowledged after it may be lost.
 	Wall     int64     `json:"wall"`
-	Replicas []Remnant `json:"replicas"` // the one with the latest entries first
-	Silent   []string  `json:"silent"`   // the nodes that do not answer
-	// First is the group that has to be recovered before this one, "" if there is none.
+	Replicas []Remnant `json:"replicas"` // most up-to-date first
+	Silent   []string  `json:"silent"`   // unreachable nodes
+	// First names a group that must be recovered before this one, or is "".
 	First string `json:"first,omitempty"`
-	// Shortage says which nodes lack the memory or the disk space for a copy of the group, "" if none does.
+	// Shortage describes the nodes with too little memory or disk space for a replica of the group, or is "".
 	Shortage string `json:"shortage,omitempty"`
 }
 
-// Remnant is a replica of such a group.
+// Remnant is a surviving replica of a group that has lost quorum.
 type Remnant struct {
 	Node    string `json:"node"`
 	Replica string `json:"replica"`
 	Term    uint64 `json:"term"`  // of its last entry
 	Index   uint64 `json:"index"` // of its last entry
-	Wall    int64  `json:"wall"`  // when its last entry was made, as Unix time in ms; this can be wrong by half a second
+	Wall    int64  `json:"wall"`  // creation of its last entry, in Unix milliseconds; accurate to half a second
 }
 
-// Clocks compares the clocks of the nodes, and the time of day in the groups, with the median of the nodes' clocks.
+// Clocks compares each node's clock and each group's wall time with the median of the node clocks.
 type Clocks struct {
-	// Agreed is true if more than half of the clocks agree. The groups follow them then.
+	// Agreed is true if a majority of the clocks agree, in which case the groups follow them.
 	Agreed bool        `json:"agreed"`
-	Time   string      `json:"time"` // the median, as in RFC 3339
+	Time   string      `json:"time"` // the median, in RFC 3339 format
 	Nodes  []NodeClock `json:"nodes"`
-	Groups []GroupTime `json:"groups"` // those that have a leader
+	Groups []GroupTime `json:"groups"` // only groups with a leader
 }
 
-// NodeClock is the clock of a node.
+// NodeClock is the offset of a node's clock from the median.
 type NodeClock struct {
 	Node    string `json:"node"`
-	Known   bool   `json:"known"`    // false if the node does not answer, or runs a release that does not report its clock
-	AheadMs int64  `json:"ahead_ms"` // below 0 if it is behind
-	ErrorMs int64  `json:"error_ms"` // how far AheadMs may be wrong
+	Known   bool   `json:"known"`    // false if the node is unreachable or its release does not report its clock
+	AheadMs int64  `json:"ahead_ms"` // negative if behind
+	ErrorMs int64  `json:"error_ms"` // uncertainty of AheadMs
 	Wrong   bool   `json:"wrong"`
 }
 
-// GroupTime is the time of day in a group.
+// GroupTime is the offset of a group's wall time from the median.
 type GroupTime struct {
 	Group   string `json:"group"`
 	Leader  string `json:"leader"`
@@ -236,17 +244,17 @@ type GroupTime struct {
 	Wrong   bool   `json:"wrong"`
 }
 
-// TimeChange is a correction of the time of day in a group.
+// TimeChange is a correction of a group's wall time.
 type TimeChange struct {
 	Group    string `json:"group"`
-	MovedMs  int64  `json:"moved_ms"`      // below 0 if the time goes back
-	Expiring int64  `json:"expiring_keys"` // the keys with a time to live
+	MovedMs  int64  `json:"moved_ms"`      // negative if the time moves back
+	Expiring int64  `json:"expiring_keys"` // number of keys with a TTL
 }
 
-// Admin has the functions for operators. Redis clients get the same from the commands PHONON.*, LOCK.* and SESSION.*.
+// Admin is the administration API. It wraps the PHONON.*, LOCK.* and SESSION.* commands.
 type Admin struct{ c *Client }
 
-// Admin returns the functions for operators.
+// Admin returns the administration API.
 func (c *Client) Admin() Admin { return Admin{c} }
 
 // Members lists the nodes.
@@ -264,14 +272,14 @@ func (a Admin) Groups(ctx context.Context) ([]Group, error) {
 	return readAs[[]Group](ctx, a.c, "PHONON.GROUPS")
 }
 
-// Status returns the view of one node: the one that the client is connected to.
+// Status returns the cluster status as seen by the connected node.
 func (a Admin) Status(ctx context.Context) (Status, error) {
 	var s Status
 	v, err := a.c.read(ctx, "PHONON.STATUS")
 	if err != nil {
 		return s, err
 	}
-	// The reply is a mapping, or a list with one mapping.
+	// The reply is a map, or an array of one map.
 	if list, ok := v.([]any); ok && len(list) == 1 {
 		v = list[0]
 	}
@@ -279,7 +287,7 @@ func (a Admin) Status(ctx context.Context) (Status, error) {
 	return s, err
 }
 
-// Digest lists the digests of a group's replicas; of all groups if group is empty.
+// Digest returns the state digests of a group's replicas, or of all groups if group is empty.
 func (a Admin) Digest(ctx context.Context, group string) ([]Digest, error) {
 	args := []any{"PHONON.DIGEST"}
 	if group != "" {
@@ -288,8 +296,8 @@ func (a Admin) Digest(ctx context.Context, group string) ([]Digest, error) {
 	return readAs[[]Digest](ctx, a.c, args...)
 }
 
-// TransferLeader makes another voter the leader of a group: the given node, or the voter that the cluster prefers if
-// node is empty.
+// TransferLeader transfers the leadership of a group to node, or to the cluster's preferred voter if node is
+// empty.
 func (a Admin) TransferLeader(ctx context.Context, group, node string) error {
 	args := []any{"PHONON.TRANSFER-LEADER", group}
 	if node != "" {
@@ -299,8 +307,8 @@ func (a Admin) TransferLeader(ctx context.Context, group, node string) error {
 	return err
 }
 
-// Upgrade sends a subcommand of PHONON.UPGRADE: STATUS, HOLD, which keeps the way back to the old release open, or FINISH,
-// after which no node can go back.
+// Upgrade runs a subcommand of PHONON.UPGRADE: STATUS; HOLD, which keeps rollback possible; or FINISH, which
+// makes the upgrade irreversible.
 func (a Admin) Upgrade(ctx context.Context, verb string) (u Upgrade, err error) {
 	ask := a.c.Do
 	if verb == "STATUS" {
@@ -313,18 +321,18 @@ func (a Admin) Upgrade(ctx context.Context, verb string) (u Upgrade, err error) 
 	return u, err
 }
 
-// Places lists the rules by which keys are placed.
+// Places returns the placement rules and the progress of key migration.
 func (a Admin) Places(ctx context.Context) (Places, error) {
 	return readAs[Places](ctx, a.c, "PHONON.PLACE", "LIST")
 }
 
-// Remains returns what is left of a group that has no leader. It changes nothing.
+// Remains describes the surviving replicas of a leaderless group. It changes nothing.
 func (a Admin) Remains(ctx context.Context, group string) (Remains, error) {
 	return readAs[Remains](ctx, a.c, "PHONON.RECOVER", group)
 }
 
-// Recover has a group go on from a replica, without the majority of its voters: from [Remains.From]. What only the lost
-// voters had is lost. It is refused if another replica has later entries.
+// Recover restarts a group that has lost quorum from the replica from, normally [Remains.From]. Writes that
+// only the lost voters had are lost. It fails if another replica is more up to date.
 func (a Admin) Recover(ctx context.Context, group, from string) error {
 	_, err := a.c.Do(ctx, "PHONON.RECOVER", group, "FROM", from)
 	return err
@@ -335,16 +343,17 @@ func (a Admin) Clocks(ctx context.Context) (Clocks, error) {
 	return readAs[Clocks](ctx, a.c, "PHONON.CLOCK")
 }
 
-// SetTime corrects the time of day in all groups where it is wrong. With dry, it only returns what it would change.
+// SetTime corrects the wall time of every group in which it is wrong. If dry is set, it only returns the
+// changes.
 func (a Admin) SetTime(ctx context.Context, dry bool) ([]TimeChange, error) {
 	args := []any{"PHONON.CLOCK", "SET"}
 	if dry {
 		args = append(args, "DRYRUN")
 	}
-	return readAs[[]TimeChange](ctx, a.c, args...) // it may be sent twice: the second one finds nothing wrong
+	return readAs[[]TimeChange](ctx, a.c, args...) // idempotent: a retry finds nothing to correct
 }
 
-// readAs reads a mapping, or a list of mappings.
+// readAs sends a read-only command and decodes its reply into a T.
 func readAs[T any](ctx context.Context, c *Client, args ...any) (all T, err error) {
 	v, err := c.read(ctx, args...)
 	if err == nil {
@@ -353,7 +362,7 @@ func readAs[T any](ctx context.Context, c *Client, args ...any) (all T, err erro
 	return all, err
 }
 
-// read sends a command that changes nothing, and repeats it if the reply was lost.
+// read sends a read-only command, retrying if the reply is lost.
 func (c *Client) read(ctx context.Context, args ...any) (v any, err error) {
 	for range readAttempts {
 		v, err = c.Do(ctx, args...)

@@ -2,19 +2,19 @@ package client
 
 import "context"
 
-// NodeHistory is what a node has measured in the last hour, and what happened there.
+// NodeHistory holds a node's metrics and events of the last hour.
 type NodeHistory struct {
 	Node   string    `json:"node"`
 	Region string    `json:"region"`
-	From   int64     `json:"from"` // Unix time in seconds of the first value of each measure
+	From   int64     `json:"from"` // Unix seconds of the first value in each series
 	Step   int64     `json:"step"` // the time between two values, in seconds
 	Series []Measure `json:"series"`
 	Events []Event   `json:"events"`
 }
 
-// Measure has the values of one measure, the oldest first. A value is -1 if there was nothing to measure.
+// Measure is a time series, oldest value first. -1 means no data.
 type Measure struct {
-	What   string  `json:"what"`  // as in the table of docs/operate.md
+	What   string  `json:"what"`  // the name of the series
 	Group  string  `json:"group"` // "" if it is about the whole node
 	Values []int64 `json:"values"`
 }
@@ -24,16 +24,16 @@ type Event struct {
 	At    int64  `json:"at"` // Unix time in ms
 	What  string `json:"what"`
 	Group string `json:"group"` // "" if it is about the whole node
-	Who   string `json:"who"`   // the user, for what an operator did
-	Node  string `json:"node"`  // the node that it is about, "" if that is the one that tells it
+	Who   string `json:"who"`   // the user, for operator actions
+	Node  string `json:"node"`  // the affected node; "" for the reporting node
 
-	// Entries of the audit log have the client's address, and an outcome: "ok", "denied", "reply 0", or "error" with the first word
-	// of the error.
+	// Audit log entries have the client's address and an outcome: "ok", "denied", "reply 0", or "error"
+	// followed by the error prefix.
 	Client  string `json:"client"`
 	Outcome string `json:"outcome"`
 }
 
-// History returns the last hour of each node that answers, or what came after a Unix time in seconds.
+// History returns each reachable node's history after since, in Unix seconds, going back at most an hour.
 func (a Admin) History(ctx context.Context, since int64) ([]NodeHistory, error) {
 	return readAs[[]NodeHistory](ctx, a.c, "PHONON.HISTORY", "SINCE", since)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// LockInfo is a lock or a semaphore as operators see it.
+// LockInfo describes a lock or semaphore.
 type LockInfo struct {
 	Key     string   `json:"key"`
 	Mode    string   `json:"mode"` // exclusive, shared or semaphore
@@ -24,8 +24,8 @@ type LockInfo struct {
 	Queue   []InLine `json:"queue"` // the oldest waiter first
 }
 
-// Holder is an owner that holds a lock or permits. Of a lock that was taken by SET NX only the owner is known, which is
-// the value of the key.
+// Holder is an owner of a lock or of permits. For a lock taken with SET NX, only Owner (the key's value) is
+// known.
 type Holder struct {
 	Owner     string `json:"owner"`
 	Token     uint64 `json:"token"`
@@ -38,7 +38,7 @@ type Holder struct {
 	Renewals  int64  `json:"renewals"`
 }
 
-// InLine is a waiter.
+// InLine is a client waiting for a lock or permits.
 type InLine struct {
 	Owner   string `json:"owner"`
 	Mode    string `json:"mode"`
@@ -47,7 +47,7 @@ type InLine struct {
 	Session string `json:"session"`
 }
 
-// SessionInfo is a session as operators see it.
+// SessionInfo describes a session.
 type SessionInfo struct {
 	ID     string   `json:"id"`
 	Name   string   `json:"name"`
@@ -56,11 +56,11 @@ type SessionInfo struct {
 	OpenMs int64    `json:"open_ms"`
 	Client string   `json:"client"`
 	Conn   bool     `json:"conn"`   // a node renews the session while a connection is open
-	Losses int64    `json:"losses"` // number of locks and the like that the session has lost
-	Groups []string `json:"groups"` // the groups that have a part of the session
+	Losses int64    `json:"losses"` // number of grants that the session has lost
+	Groups []string `json:"groups"` // groups that have a sub-session
 }
 
-// ReferenceInfo is a resource with its references as operators see it.
+// ReferenceInfo describes a resource and its references.
 type ReferenceInfo struct {
 	Count         int64             `json:"count"`
 	Generation    uint64            `json:"generation"`
@@ -69,7 +69,7 @@ type ReferenceInfo struct {
 	Completions   []CompletionInfo  `json:"completions"`
 }
 
-// ReferenceHolder is a process that has a reference. Those of phonon's Python clients have no session.
+// ReferenceHolder is a process that holds a reference. Clients of the Python library phonon have no session.
 type ReferenceHolder struct {
 	Process string `json:"process"`
 	Session string `json:"session"`
@@ -85,7 +85,7 @@ type CompletionInfo struct {
 	Token      uint64 `json:"token"`
 }
 
-// Audit is a lock that was taken by force.
+// Audit records a forced release of a lock (LOCK.FORCE).
 type Audit struct {
 	TimeMs int64  `json:"time_ms"` // unix time
 	Key    string `json:"key"`
@@ -94,7 +94,7 @@ type Audit struct {
 	Token  uint64 `json:"token"`
 	Holder string `json:"holder"` // the client of the owner
 	Reason string `json:"reason"`
-	Client string `json:"client"` // the client that took the lock
+	Client string `json:"client"` // the client that forced the release
 }
 
 // LockFilter selects locks.
@@ -102,13 +102,13 @@ type LockFilter struct {
 	Match string        // a pattern as in KEYS; empty: locks of the LOCK and SEM commands, and *.lock
 	Older time.Duration // held for at least this time
 	NoTTL bool          // only locks that do not expire
-	// Client is a part of the owner, the address and name, or the session of a client. Only the locks that such clients hold
-	// or wait for are listed, each only with these clients.
+	// Client is a substring of an owner, client address and name, or session. If set, only locks that matching
+	// clients hold or wait for are listed, showing only those clients.
 	Client string
-	Most   int // how many locks are listed at most, 0 for all. The others are not looked for.
+	Most   int // stop scanning after this many locks; 0 for no limit
 }
 
-// only returns the locks that the clients of the filter hold or wait for, without other clients.
+// only applies f.Client to locks.
 func (f LockFilter) only(locks []LockInfo) []LockInfo {
 	if f.Client == "" {
 		return locks
@@ -131,8 +131,7 @@ func (l LockInfo) lastToken() (token uint64) {
 	return token
 }
 
-// Locks lists locks and semaphores. A lock whose key moves to another group may be listed by both groups: only the later
-// grant counts.
+// Locks lists locks and semaphores. If two groups report a migrating lock, the later grant wins.
 func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 	args := []any{"LOCK.LIST", "0", "COUNT", lockPageSize}
 	if f.Match != "" {
@@ -166,10 +165,10 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 	}
 }
 
-// lockPageSize is how many keys one LOCK.LIST looks at.
+// lockPageSize is how many keys one LOCK.LIST scans.
 const lockPageSize = 20_000
 
-// lockPage sends LOCK.LIST once. It returns the cursor for the next time, "0" at the end.
+// lockPage sends one LOCK.LIST, and returns its locks and the next cursor, "0" at the end.
 func (a Admin) lockPage(ctx context.Context, args []any) (list []LockInfo, next string, err error) {
 	v, err := a.c.read(ctx, args...)
 	if err != nil {
@@ -187,8 +186,9 @@ func (a Admin) lockPage(ctx context.Context, args []any) (list []LockInfo, next 
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// LockNames returns up to count keys that begin with prefix, of the locks that [Admin.Locks] lists without a pattern. It
-// reads no more than it needs. With an error, such as at the deadline of ctx, it returns those that it has found.
+// LockNames returns up to count keys that start with prefix, among the locks that [Admin.Locks] lists without a
+// pattern. It stops scanning once it has enough. On error, such as a context deadline, it also returns the
+// names found so far.
 func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names []string, err error) {
 	args := []any{"LOCK.LIST", "0", "COUNT", lockPageSize}
 	if prefix != "" {
@@ -197,7 +197,7 @@ func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names [
 	for {
 		list, next, err := a.lockPage(ctx, args)
 		for _, l := range list {
-			if l.Native || strings.HasSuffix(l.Key, ".lock") { // with a pattern, the node lists strings of SET NX, too
+			if l.Native || strings.HasSuffix(l.Key, ".lock") { // with a pattern, the node also lists SET NX strings
 				names = append(names, l.Key)
 			}
 		}
@@ -207,33 +207,33 @@ func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names [
 	}
 }
 
-// The measures by which [Admin.Foremost] sorts.
+// Sort orders for [Admin.Foremost].
 const (
-	LongestHeld   = "HELD"   // held for the longest time
-	LongestWaited = "WAITED" // with the client that has waited longest
-	MostWanted    = "WANTED" // with most waiting clients
+	LongestHeld   = "HELD"   // longest held first
+	LongestWaited = "WAITED" // longest-waiting client first
+	MostWanted    = "WANTED" // most waiters first
 )
 
-// Foremost lists the locks and semaphores that come first by a measure, at most count. If holder is not "", it lists only those that a
-// client holds or waits for whose owner, address, name or session contains this text.
+// Foremost lists the top count locks and semaphores in the order by. A nonempty holder restricts them to those
+// held or awaited by a client whose owner, address, name or session contains it.
 func (a Admin) Foremost(ctx context.Context, by string, count int, holder string) ([]LockInfo, error) {
 	return readAs[[]LockInfo](ctx, a.c, "LOCK.TOP", "COUNT", count, "BY", by, "CLIENT", holder)
 }
 
-// Lock describes a lock or semaphore. The error is [redis.Nil] if nobody has it.
+// Lock describes a lock or semaphore. It returns [redis.Nil] if it is not held.
 func (a Admin) Lock(ctx context.Context, key string) (LockInfo, error) {
 	l, err := readOne[LockInfo](ctx, a.c, "LOCK.INFO", key)
 	l.Key = key
 	return l, err
 }
 
-// ForceLock takes a lock from the holder with the given token. It returns false if there is no such holder.
+// ForceLock forcibly releases the grant with the given token. It returns false if there is no such grant.
 func (a Admin) ForceLock(ctx context.Context, key string, token uint64, reason string) (bool, error) {
 	n, err := number(a.c.Do(ctx, "LOCK.FORCE", key, strconv.FormatUint(token, 10), "REASON", reason))
 	return n == 1, err
 }
 
-// Audits lists the locks that were taken by force, the latest first.
+// Audits lists the forced releases, newest first.
 func (a Admin) Audits(ctx context.Context) ([]Audit, error) {
 	return readAs[[]Audit](ctx, a.c, "LOCK.AUDIT")
 }
@@ -243,22 +243,22 @@ func (a Admin) Sessions(ctx context.Context) ([]SessionInfo, error) {
 	return readAs[[]SessionInfo](ctx, a.c, "SESSION.LIST")
 }
 
-// CloseSession ends a session. It returns false if the session does not exist.
+// CloseSession closes a session. It returns false if the session does not exist.
 func (a Admin) CloseSession(ctx context.Context, id string) (bool, error) {
 	n, err := number(a.c.Do(ctx, "SESSION.CLOSE", id))
 	return n == 1, err
 }
 
-// Resource is a resource that processes have references to.
+// Resource is a resource and its reference count.
 type Resource struct {
 	Resource   string `json:"resource"`
 	References int64  `json:"references"`
 }
 
-// Resources lists up to count resources that processes have references to, those with most references first.
+// Resources lists up to count referenced resources, most references first.
 func (a Admin) Resources(ctx context.Context, count int) ([]Resource, error) {
 	list, err := readAs[[]Resource](ctx, a.c, "REF.LIST", "COUNT", count)
-	slices.SortStableFunc(list, func(x, y Resource) int { return cmp.Compare(y.References, x.References) }) // each group has sorted its own
+	slices.SortStableFunc(list, func(x, y Resource) int { return cmp.Compare(y.References, x.References) }) // the reply is sorted only within each group
 	return list[:min(count, len(list))], err
 }
 
@@ -267,7 +267,7 @@ func (a Admin) References(ctx context.Context, resource string) (ReferenceInfo, 
 	return readOne[ReferenceInfo](ctx, a.c, "REF.INFO", resource)
 }
 
-// Pending lists the resources with completions that no process executes.
+// Pending lists the resources with completions that have no executor.
 func (a Admin) Pending(ctx context.Context) (list []string, err error) {
 	v, err := a.c.read(ctx, "REF.PENDING")
 	if err != nil {
@@ -276,7 +276,7 @@ func (a Admin) Pending(ctx context.Context) (list []string, err error) {
 	return list, decode(reflect.ValueOf(&list).Elem(), v)
 }
 
-// readOne reads a mapping.
+// readOne is like readAs, but returns [redis.Nil] for a nil reply.
 func readOne[T any](ctx context.Context, c *Client, args ...any) (one T, err error) {
 	v, err := c.read(ctx, args...)
 	if err != nil {

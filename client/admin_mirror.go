@@ -2,16 +2,16 @@ package client
 
 import "context"
 
-// MirrorStatus is a node's report on how it copies a group to the Redis of its region, the target.
+// MirrorStatus is a node's report on mirroring a group to its region's Redis, the target.
 type MirrorStatus struct {
 	Region string `json:"region"`
 	Node   string `json:"node"`
 	Group  string `json:"group"`
 	Target string `json:"target"` // host:port
 	Role   string `json:"role"`   // writer or standby
-	// State is ok, resync, stale, unreachable, incomplete, full, refused or error. It is off if the node's
-	// configuration has no mirror, and unknown if the node does not answer. In that case only
-	// Region, Node and Error are set.
+	// State is ok, resync, stale, unreachable, incomplete, full, refused or error; off if the node has no
+	// mirror configured; or unknown if the node is unreachable, in which case only Region, Node and Error are
+	// set.
 	State      string `json:"state"`
 	Writer     string `json:"writer"` // the node that copies, according to the target
 	LagEntries uint64 `json:"lag_entries"`
@@ -40,10 +40,10 @@ type MirrorComparison struct {
 	Examples  []string `json:"examples"`
 	Error     string   `json:"error"` // why the comparison ended early
 	TookMs    int64    `json:"took_ms"`
-	// Uncovered counts the payloads of referenced resources that the mirror's settings leave out, other than by exclude.
-	// Nodes of release b77a793 and older ones report none.
+	// Uncovered counts the payloads of referenced resources that the mirror's settings omit, other than by
+	// exclude. Release b77a793 and earlier report 0.
 	Uncovered         uint64   `json:"uncovered"`
-	UncoveredExamples []string `json:"uncovered_examples"` // some of them, with what to do
+	UncoveredExamples []string `json:"uncovered_examples"` // examples, with advice
 }
 
 // Mirror returns the status of the mirrors by region, node and group. An empty region stands for all regions.

@@ -7,8 +7,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestAdminDecodesAndSendsMirrorCommands checks how Admin decodes the status and the comparison of a mirror, and that it sends the
-// commands that start a comparison or a resync.
+// Admin decodes mirror status and comparisons, and sends the verify and resync commands.
 func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 	replies := map[string]any{
 		"PHONON.MIRROR STATUS": l{

@@ -13,8 +13,7 @@ import (
 type m = clienttest.Map
 type l = []any
 
-// views has the replies of the fake node, by command. A client has to ignore fields that it does not know, such as
-// shoe_size.
+// views holds the fake node's replies by command. The client must ignore unknown fields such as shoe_size.
 var views = map[string]any{
 	"PHONON.MEMBERS": l{
 		m{"id", "a1", "region", "a", "status", "alive", "cluster_addr", "h1:7379", "resp_addr", "h1:6379", "gossip_addr", "h1:7946",
@@ -38,7 +37,7 @@ var views = map[string]any{
 	"PHONON.TRANSFER-LEADER a stuck": clienttest.Error("TRYAGAIN a transfer is under way"),
 }
 
-// TestAdminDecodesRESP2AndRESP3 checks how Admin decodes the replies of both versions of the protocol.
+// Every Admin query decodes to the same structs from RESP2 and RESP3.
 func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 	for name, options := range map[string][]clienttest.Option{"RESP3": nil, "RESP2": {clienttest.RESP2()}} {
 		t.Run(name, func(t *testing.T) {
@@ -66,7 +65,7 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 					Replicas: []ReplicaHealth{{Node: "a1", Voter: true}, {"a2", true, 7, "does not answer"}}}},
 			})
 			if why := status.Needs("a1"); len(why) != 1 || why[0] != "it leads" || status.Needs("a2") != nil {
-				t.Errorf("a1 is needed because %q", why)
+				t.Errorf("Needs(a1) = %q, want [\"it leads\"] and no reasons for a2", why)
 			}
 			digests, err := admin.Digest(ctx, "a")
 			check(t, err, digests, []Digest{{"a", "a1", 90, "00000000000000ff"}})
@@ -101,15 +100,15 @@ func TestStatusAcceptsSingleElementArray(t *testing.T) {
 	}
 }
 
-// TestAdminReportsMalformedReplies checks that the error for a malformed reply says what is wrong with it.
+// The error for a malformed reply says what is wrong with it.
 func TestAdminReportsMalformedReplies(t *testing.T) {
 	for says, reply := range map[string]any{
 		"string instead of an array":              "PONG",
-		"string instead of a mapping":             l{"id", "a1"},
-		"3 elements are no pairs":                 l{l{"id", "a1", "region"}},
-		"int64 for the name of a field":           l{l{1, "a1"}},
+		"string instead of a map":                 l{"id", "a1"},
+		"map reply has odd length 3":              l{l{"id", "a1", "region"}},
+		"field name has type int64":               l{l{1, "a1"}},
 		"incarnation: client: unexpected reply":   l{m{"incarnation", "three"}},
-		`"maybe" is no bool`:                      l{m{"self", "maybe"}},
+		`"maybe" is not a valid bool`:             l{m{"self", "maybe"}},
 		"id: client: unexpected reply: []interfa": l{m{"id", l{"a"}}},
 	} {
 		node := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": reply})
@@ -120,8 +119,7 @@ func TestAdminReportsMalformedReplies(t *testing.T) {
 	}
 }
 
-// TestAdminRetriesOnlyReadsAfterLostReply checks that the client repeats a read whose reply was lost, but not a
-// command that changes something.
+// A read whose reply was lost is retried; a command with side effects is not.
 func TestAdminRetriesOnlyReadsAfterLostReply(t *testing.T) {
 	node := clienttest.Start(t, views, clienttest.Drop("PHONON.REGIONS", 1), clienttest.Drop("PHONON.TRANSFER-LEADER", 1))
 	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
@@ -129,14 +127,14 @@ func TestAdminRetriesOnlyReadsAfterLostReply(t *testing.T) {
 		t.Errorf("got %v, %v", regions, err)
 	}
 	if err := admin.TransferLeader(t.Context(), "a", ""); !errors.Is(err, ErrUnknownOutcome) {
-		t.Errorf("an action whose answer was lost: %v", err)
+		t.Errorf("TransferLeader with a lost reply = %v, want ErrUnknownOutcome", err)
 	}
 	if got := strings.Join(node.Received(), ", "); got != "PHONON.REGIONS, PHONON.REGIONS, PHONON.TRANSFER-LEADER a" {
 		t.Errorf("sent: %s", got)
 	}
 }
 
-// TestLockNamesFiltersByLiteralPrefix: the prefix is no pattern, strings that are no locks do not count, and what was found before an error is returned.
+// The prefix is matched literally, plain strings are skipped, and names found before an error are returned.
 func TestLockNamesFiltersByLiteralPrefix(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		`LOCK.LIST 0 COUNT 20000 MATCH a\**`: l{"7", l{m{"key", "a*text", "native", 0}, m{"key", "a*1", "native", 1}}},

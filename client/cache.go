@@ -15,50 +15,49 @@ import (
 )
 
 var (
-	// ErrRecord is returned when an update cannot become part of a record: the record is too large, is of another
-	// type, or cannot be encoded or decoded without loss. The update was not merged.
+	// ErrRecord is returned when an update cannot be merged because the record is too large, has another type,
+	// or cannot be encoded or decoded without loss.
 	ErrRecord = errors.New("client: invalid record")
-	// ErrPending is returned when a completion was not executed in time. It is safe in the cluster, and this process or
-	// another one executes it later.
-	ErrPending = errors.New("client: the completion is pending")
+	// ErrPending is returned when a completion was not executed in time. It is durable in the cluster, and this
+	// or another process will execute it later.
+	ErrPending = errors.New("client: completion pending")
 )
 
-// Update has the functions by which a cache handles updates of type T. Several goroutines may call them at the same time.
+// Update holds the callbacks of a [Cache] for records of type T. They may be called concurrently.
 type Update[T any] struct {
-	// Merge returns the record before with the update from added. It must change neither argument.
+	// Merge returns the result of applying the update from to the record before. It must not modify either
+	// argument.
 	Merge func(before, from T) T
-	// Execute stores the complete record. It is called when no process has a reference to the resource any more, or
-	// when an update expires after [CacheOptions.Hard]. [Completion] says how to store each record exactly once. The
-	// name is the one given to [Cache.Set]. After an error Execute is called again later, in this process or another
-	// one.
+	// Execute stores a finished record; name is the one passed to [Cache.Set]. It is called when the last
+	// reference to the resource is released, or when an update expires after [CacheOptions.Hard]. If it fails,
+	// this or another process calls it again later. See [Completion] for how to store each record exactly once.
 	Execute func(ctx context.Context, name string, c Completion, record T) error
-	// Encode and Decode convert a record for the other processes. Default: JSON. Then [Cache.Set] refuses an update
-	// of which JSON would lose a part, such as an unexported field.
+	// Encode and Decode serialize a record. The default is JSON, in which case [Cache.Set] rejects an update
+	// that would not survive a round trip, such as one with an unexported field.
 	Encode func(T) ([]byte, error)
 	Decode func([]byte) (T, error)
 }
 
-// CacheOptions limit a cache. All fields are optional.
+// CacheOptions configures a [Cache]. All fields are optional.
 type CacheOptions struct {
-	// Prefix precedes the names in the keys of the cluster. Caches for different kinds of records need different
-	// prefixes, and no prefix may begin with another one. Default [DefaultPrefix].
+	// Prefix is prepended to names to form cluster keys. Caches of different record types need different
+	// prefixes, none of which may be a prefix of another. Default [DefaultPrefix].
 	Prefix string
-	// Type names the kind of record. A cache takes over the records of dead processes only if they have its Prefix and
-	// Type. It also refuses to merge into a record of another type, unless it has a Prefix of its own and no Type.
-	// Default: the name of T, without its package. Set it to the old name when you rename T.
+	// Type names the record type. A cache takes over a dead process's records only if Prefix and Type match. It
+	// does not merge into a record of another type, unless Prefix is set and Type is not. Default: the name of
+	// T without its package; set Type to the old name when you rename T.
 	Type string
-	// Size is the number of updates that this process keeps. For one more, the least recently used update is expired.
-	// Default [DefaultCacheSize].
+	// Size is the maximum number of cached updates. Adding another expires the least recently used one. Default
+	// [DefaultCacheSize].
 	Size int
-	// Soft is the time after which an unused update expires. Default [DefaultSoftSession].
+	// Soft is the idle time after which an update expires. Default [DefaultSoftSession].
 	Soft time.Duration
-	// Hard is the time after which an update expires even if it is in use. The record is then executed even if other
-	// processes have references; otherwise a record that is always in use would never be executed. Default
+	// Hard is the age at which an update expires even if in use. The record is then executed even if other
+	// processes hold references, so that a constantly used record is still stored. Default
 	// [DefaultHardSession].
 	Hard time.Duration
-	// OnError is called if an update could not be expired, or a record not be executed, in the background. Both are
-	// retried. It is called with an empty name if the process ends while the cache has updates. Default: log a warning
-	// with [slog].
+	// OnError is called when a background expiry or execution fails; both are retried. It is called with an
+	// empty name if the process ends while updates are cached. Default: log a warning with [slog].
 	OnError func(name string, err error)
 }
 
@@ -70,38 +69,39 @@ const (
 	DefaultHardSession = 5 * time.Minute
 )
 
-// Cache collects updates of many resources in this process, and merges them with the updates of other processes. Each
-// resource has one record in the cluster. When an update expires here, the cache merges it into the record and releases
-// its reference to the resource. The process that releases the last reference executes the record, once for each
-// generation of references.
+// Cache is a write-back cache that merges updates across processes. Each resource has one record in the
+// cluster. When a cached update expires, the cache merges it into that record and releases its reference to the
+// resource. The process that releases the last reference executes the record, once per generation of
+// references.
 //
-// Updates that have not expired exist only in this process, and are lost if it dies. If the updates come from a stream,
-// keep the position of the stream in the record, so that both are stored in one step. If only the session is lost,
-// [Cache.All] returns the remaining updates, which can be added to the cache of a new [Process].
+// Unexpired updates exist only in this process and are lost if it dies. If updates come from a stream, keep the
+// stream position in the record, so that both are stored atomically. If only the session is lost, [Cache.All]
+// returns the remaining updates, which can be added to the cache of a new [Process].
 //
-// Each update is merged exactly once. After a lost reply the cache asks the cluster what has happened, and does not
-// change the update until it knows. [Cache.Unknown] returns the updates for which it could not find out.
+// Each update is merged exactly once. After a lost reply, the cache freezes the update until it has learned the
+// outcome from the cluster. [Cache.Unknown] returns the updates whose outcome it could not determine.
 //
-// A Cache is safe for use by many goroutines.
+// A Cache is safe for concurrent use.
 type Cache[T any] struct {
 	p *Process
 	u Update[T]
 	o CacheOptions
 
 	recordType string
-	check      func(T) error // refuses a record that Encode would change
-	executions atomic.Int64  // calls of Update.Execute that have ended
+	check      func(T) error // rejects a record that Encode would not preserve
+	executions atomic.Int64  // finished calls of Update.Execute
 
 	mu      sync.Mutex
 	entries map[string]*cached[T]
-	unknown []*cached[T] // removed from entries, because their receipts may have expired
-	// pending has, by resource, the latest generation that this cache has ended and that is not known to be stored.
+	unknown []*cached[T] // removed from entries because their receipts may have expired
+	// pending maps a resource to the latest generation that this cache completed and that is not known to be
+	// stored.
 	pending map[string]uint64
 	closed  bool
 	adding  int                // number of entries that are being added
 	order   *list.List         // of *cached, the most recently used first
-	stop    context.CancelFunc // keeps the background from expiring further updates
-	work    context.Context    // of updates that the background is expiring
+	stop    context.CancelFunc // stops background expiry
+	work    context.Context    // context of background expiries in progress
 	abort   context.CancelFunc
 }
 
@@ -113,23 +113,23 @@ type cached[T any] struct {
 	began   time.Time
 	touched time.Time
 	place   *list.Element
-	// flushing is not nil while the update is being merged, and is closed afterwards, whether that succeeded or not.
+	// flushing is non-nil while the update is being merged, and is closed when that attempt ends.
 	flushing chan struct{}
 	doubt    doubt
-	// withheld is set while the last call of [Cache.All] after the end of the process has left the update out.
+	// withheld is set if the process has ended and the last call of [Cache.All] omitted the update.
 	withheld bool
 }
 
-// frozen reports whether the record must not change any more, because it is being merged or may have been.
+// frozen reports whether the update must not change, because a merge is in progress or in doubt.
 func (e *cached[T]) frozen() bool { return e.flushing != nil || e.doubt.exists() }
 
-// NewCache makes a cache for updates of a process. Errors wrap [ErrConfig].
+// NewCache returns a cache whose references belong to p. Errors wrap [ErrConfig].
 func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error) {
 	if u.Merge == nil || u.Execute == nil {
-		return nil, fmt.Errorf("%w: a cache needs Merge and Execute", ErrConfig)
+		return nil, fmt.Errorf("%w: Update.Merge and Update.Execute are required", ErrConfig)
 	}
 	if (u.Encode == nil) != (u.Decode == nil) {
-		return nil, fmt.Errorf("%w: a cache needs Encode and Decode, or neither", ErrConfig)
+		return nil, fmt.Errorf("%w: set both Update.Encode and Update.Decode, or neither", ErrConfig)
 	}
 	check := func(T) error { return nil }
 	if u.Encode == nil {
@@ -174,8 +174,8 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 	return c, nil
 }
 
-// Set merges an update into this process's update of a resource. For a new resource it first acquires a reference, and
-// expires another update if the cache is full. After an error the update is not in the cache.
+// Set merges update into the cached update for name. For a new name it first acquires a reference, and expires
+// another update if the cache is full. If Set fails, update was not cached.
 func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 	if err := c.check(update); err != nil {
 		return recordError(c.o.Prefix+name, err)
@@ -191,14 +191,14 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 			}
 		default:
 			if failed := c.flush(ctx, []*cached[T]{obstacle}); len(failed) > 0 {
-				return withOutcome(ErrNotApplied, fmt.Errorf("%s has to expire before: %w", obstacle.name, failed[0].err))
+				return withOutcome(ErrNotApplied, fmt.Errorf("expire %s first: %w", obstacle.name, failed[0].err))
 			}
 		}
 	}
 }
 
-// tryMerge merges an update into the entry of its name. If it cannot, it returns the entry that has to expire first, or
-// else reserves room for [Cache.add].
+// tryMerge merges update into the entry for name. Failing that, it returns an entry that must expire first, or
+// reserves a slot for [Cache.add].
 func (c *Cache[T]) tryMerge(name string, update T) (merged bool, obstacle *cached[T], err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -221,7 +221,8 @@ func (c *Cache[T]) tryMerge(name string, update T) (merged bool, obstacle *cache
 	}
 }
 
-// evictionCandidate returns the entry to expire before another one can be added, nil if there is room. c.mu must be held.
+// evictionCandidate returns the entry to expire before adding another, or nil if the cache is not full. c.mu
+// must be held.
 func (c *Cache[T]) evictionCandidate() *cached[T] {
 	if c.order.Len() == 0 || c.order.Len()+c.adding < c.o.Size {
 		return nil
@@ -251,7 +252,7 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	if err == nil && !added {
 		_, err = ref.Release(ctx, nil)
 	}
-	if isUnavailable(err) { // whatever became of the reference, the update is not in the cache
+	if isUnavailable(err) { // whether or not the reference was acquired, the update is not cached
 		err = withOutcome(ErrNotApplied, err)
 	}
 	return added, err
@@ -263,8 +264,7 @@ func (c *Cache[T]) touch(e *cached[T]) {
 	c.order.MoveToFront(e.place)
 }
 
-// Get returns this process's update of a resource, without those that have expired, and counts as a use of it. The
-// caller must not change the record.
+// Get returns the cached, unexpired update for name and marks it as used. The caller must not modify it.
 func (c *Cache[T]) Get(name string) (record T, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -275,16 +275,17 @@ func (c *Cache[T]) Get(name string) (record T, ok bool) {
 	return record, false
 }
 
-// All yields the updates of this process that are certainly not merged, in no order.
+// All yields, in no particular order, the cached updates that are certainly unmerged.
 //
-// After the process has ended, the cache sends none of them, so they can be added to another cache. All then first asks
-// the cluster about merges whose reply was lost, for at most [Config.Timeout]. [Cache.Unknown] yields those that remain.
+// Once the process has ended, the cache never sends these, so they can be added to another cache. All then
+// first spends up to [Config.Timeout] resolving merges whose reply was lost; [Cache.Unknown] yields the
+// unresolved ones.
 func (c *Cache[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		ended := c.p.Err() != nil
 		if ended {
 			ctx, cancel := context.WithTimeout(context.Background(), c.p.c.timeout)
-			c.flush(ctx, c.selectEntries((*cached[T]).frozen)) // the outcome shows in the entries
+			c.flush(ctx, c.selectEntries((*cached[T]).frozen)) // the outcomes are recorded in the entries
 			cancel()
 		}
 		c.yieldEntries(yield, func(e *cached[T]) bool {
@@ -294,9 +295,9 @@ func (c *Cache[T]) All() iter.Seq2[string, T] {
 	}
 }
 
-// Unknown yields the updates that may have been merged or not. A later flush finds out for those that are still in the
-// cache. It cannot for an update whose receipt has expired, at most ten minutes after the merge: that one leaves the
-// cache, is reported with [ErrUnknownOutcome], and stays here.
+// Unknown yields the updates that may or may not have been merged. A later flush resolves those that are still
+// cached. An update whose receipt has expired, at most ten minutes after the merge, can never be resolved: it
+// is removed from the cache, reported with [ErrUnknownOutcome], and still yielded here.
 func (c *Cache[T]) Unknown() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		c.yieldEntries(yield, func(e *cached[T]) bool { return e.frozen() || e.withheld }, &c.unknown)
@@ -325,8 +326,9 @@ func (c *Cache[T]) yieldEntries(yield func(string, T) bool, f func(*cached[T]) b
 	}
 }
 
-// Pop removes an update that cannot be merged, and returns it. ok is false if there is none, or if it may have been merged.
-// If its reference was the last one, Pop executes the record without it, and returns the error of that.
+// Pop removes and returns the update for name without merging it. ok is false if there is none or it may have
+// been merged. If its reference was the last, Pop executes the record without the update and returns any error
+// from that.
 func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err error) {
 	c.mu.Lock()
 	e := c.entries[name]
@@ -345,16 +347,16 @@ func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err
 	return e.record, true, err
 }
 
-// Len returns the number of updates in this process.
+// Len returns the number of cached updates.
 func (c *Cache[T]) Len() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.order.Len()
 }
 
-// Expire merges this process's update of a resource into the shared record, and releases the reference. If that was the
-// last reference, it executes the record. After an error, an update that was not merged stays in the cache; the next
-// Expire or the background tries again. Without an update Expire does nothing.
+// Expire merges the cached update for name, if any, into the shared record and releases its reference. If that
+// was the last reference, it executes the record. An update that fails to merge stays cached, and is retried by
+// the next Expire or in the background.
 func (c *Cache[T]) Expire(ctx context.Context, name string) error {
 	c.mu.Lock()
 	e := c.entries[name]
@@ -372,10 +374,10 @@ func (c *Cache[T]) Expire(ctx context.Context, name string) error {
 	return nil
 }
 
-// ExpireAll expires all updates of this process, in pipelines. If it returns nil, all are merged, and each record whose
-// last reference this cache has released is stored. It continues after an error, and returns all errors. If the cluster
-// or another executor makes no progress, it gives up after once or twice the longer of [Config.Timeout] and the
-// session's TTL.
+// ExpireAll expires all cached updates, using pipelines. If it returns nil, all are merged and every record
+// whose last reference this cache released is stored. It continues past errors and returns all of them. If the
+// cluster or another executor stalls, it gives up after one to two times the longer of [Config.Timeout] and the
+// session TTL.
 func (c *Cache[T]) ExpireAll(ctx context.Context) error {
 	failed := c.flush(ctx, c.selectEntries(func(*cached[T]) bool { return true }))
 	reported := map[string]bool{}
@@ -388,9 +390,9 @@ func (c *Cache[T]) ExpireAll(ctx context.Context) error {
 // name returns the name of a resource without the cache's prefix.
 func (c *Cache[T]) name(resource string) string { return strings.TrimPrefix(resource, c.o.Prefix) }
 
-// Close expires all updates and stops the background work of the cache. It waits for running executions like [Cache.ExpireAll].
-// After an error, [Cache.All] and [Cache.Unknown] yield the updates that are left, and Close may be called again. The
-// process stays open, and goes on executing records that other processes have left.
+// Close stops background expiry and expires all updates, waiting for executions as [Cache.ExpireAll] does. If
+// it fails, [Cache.All] and [Cache.Unknown] yield the remaining updates, and Close may be called again. The
+// process stays open and keeps executing records abandoned by other processes.
 func (c *Cache[T]) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// flushBatch is how many updates share a pipeline. Set waits for a name only while its batch is merged.
+// flushBatch is the number of updates per pipeline. Set blocks on a name only while its batch is being merged.
 const flushBatch = 1000
 
-// flushDepth is how many batches are flushed at a time, so that the cluster works on one while the
-// client encodes or executes another.
+// flushDepth is the number of concurrent batches, so that the cluster works on one while the client encodes or
+// executes another.
 const flushDepth = 2
 
-// takeoverBatch is how many records of dead processes a cache takes at a time. It is small, so that
-// the surviving processes share them.
+// takeoverBatch is how many abandoned records a cache claims at a time. It is small so that the surviving
+// processes share the work.
 const takeoverBatch = 100
 
 // failure is the error for one update.
@@ -68,8 +68,8 @@ func (c *Cache[T]) selectEntries(f func(*cached[T]) bool) (entries []*cached[T])
 	return entries
 }
 
-// flush merges entries into their records, and executes the records whose last reference that
-// releases. A record that waits behind an older one, or whose execution fails, stays in c.pending.
+// flush merges entries into their records, and executes each record whose last reference it releases. A record
+// that is queued behind an older one or fails to execute stays in c.pending.
 func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) (failed failures) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -78,7 +78,7 @@ func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) (failed fail
 	forEach(len(batches), flushDepth, func(i int) {
 		var stalled error
 		if results[i], stalled = c.flushBatch(ctx, batches[i]); stalled != nil {
-			stop(stalled) // the remaining batches fail at once
+			stop(stalled) // fail the remaining batches immediately
 		}
 	})
 	return slices.Concat(results...)
@@ -95,7 +95,7 @@ func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed f
 			merges[i].options = append(merges[i].options, "COMPLETE")
 		}
 	}
-	panicked := true // in a function of Update; the program may recover
+	panicked := true // in an Update callback; the caller may recover
 	defer func() {
 		for _, m := range merges {
 			if m.merged || m.expired {
@@ -103,7 +103,7 @@ func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed f
 			}
 		}
 		if panicked {
-			c.p.scheduleOrphanScan() // gives back the completions that were not executed
+			c.p.scheduleOrphanScan() // yields the completions that were not executed
 		}
 	}()
 	func() {
@@ -157,8 +157,8 @@ func (c *Cache[T]) selectPending(f func(name string) bool) (all []Completion) {
 	return all
 }
 
-// finishPending executes the pending completions of the names for which f is true, or waits until
-// other goroutines or processes have. It gives up when no execution has ended for [Process.stallTimeout].
+// finishPending executes the pending completions whose names satisfy f, or waits for other goroutines or
+// processes to. It gives up if no execution finishes for [Process.stallTimeout].
 func (c *Cache[T]) finishPending(ctx context.Context, f func(name string) bool) (failed failures) {
 	pending := c.selectPending(f)
 	if len(pending) == 0 {
@@ -170,14 +170,14 @@ func (c *Cache[T]) finishPending(ctx context.Context, f func(name string) bool) 
 		for seen := c.executions.Load(); pause(waiting, c.p.stallTimeout()); {
 			before := seen
 			if seen = c.executions.Load(); seen == before {
-				cancel(fmt.Errorf("no execution has ended for %v", c.p.stallTimeout()))
+				cancel(fmt.Errorf("no completion has finished for %v", c.p.stallTimeout()))
 			}
 		}
 	}()
 	return c.noteExecutions(pending, c.p.awaitTurn(ctx, waiting, pending, c.handler()))
 }
 
-// prunePending forgets the pending completions that are done.
+// prunePending removes the finished completions from c.pending.
 func (c *Cache[T]) prunePending(ctx context.Context) {
 	for batch := range slices.Chunk(c.selectPending(func(string) bool { return true }), flushBatch) {
 		for i, t := range c.p.inspect(ctx, resourcesOf(batch)) {
@@ -188,10 +188,10 @@ func (c *Cache[T]) prunePending(ctx context.Context) {
 	}
 }
 
-// claim reserves entries for a flush, and returns those that are still in the cache. It first waits
-// until no other flush has any of them, so that two flushes never wait for each other.
+// claim reserves the entries of batch that are still cached, and returns them. It first waits until no other
+// flush holds any of them, so that flushes cannot deadlock.
 //
-// After the process has ended, it reserves only entries in doubt: the others belong to [Cache.All].
+// Once the process has ended, it reserves only entries in doubt; the others belong to [Cache.All].
 func (c *Cache[T]) claim(ctx context.Context, batch []*cached[T]) (claimed []*cached[T], failed failures) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -234,7 +234,7 @@ func (c *Cache[T]) unclaim(batch []*cached[T], merges []*merge) {
 		close(e.flushing)
 		e.flushing, e.doubt = nil, m.doubt
 		if !m.merged && !m.expired {
-			c.order.MoveToFront(e.place) // an update that cannot be merged must not block each eviction
+			c.order.MoveToFront(e.place) // an unmergeable update must not block every eviction
 			continue
 		}
 		delete(c.entries, e.name)
@@ -242,7 +242,7 @@ func (c *Cache[T]) unclaim(batch []*cached[T], merges []*merge) {
 		switch {
 		case m.expired:
 			c.unknown = append(c.unknown, e)
-		case m.last != nil: // in the same step, so that another flush finds the update in one of the two
+		case m.last != nil: // under the same lock, so that a concurrent flush finds the update in entries or pending
 			c.pending[m.last.Resource] = max(c.pending[m.last.Resource], m.last.Generation)
 		}
 	}
@@ -254,8 +254,8 @@ func (c *Cache[T]) handler() completionHandler {
 	return completionHandler{wants: wants, accepts: c.accepts, f: c.execute, batch: takeoverBatch}
 }
 
-// execute calls Update.Execute for a completion. Without a payload there is no record: the last
-// reference has ended with a session that merged nothing.
+// execute calls Update.Execute for a completion. A nil payload means that no record exists: the last reference
+// belonged to a session that ended without merging.
 func (c *Cache[T]) execute(ctx context.Context, done Completion) error {
 	if done.Payload == nil {
 		return nil
@@ -271,7 +271,7 @@ func (c *Cache[T]) execute(ctx context.Context, done Completion) error {
 	return c.u.Execute(ctx, c.name(done.Resource), done, record)
 }
 
-// expireInTime expires updates after the times Soft and Hard, and retries those in doubt, until ctx ends.
+// expireInTime expires updates by Soft and Hard, and retries those in doubt, until ctx is done.
 func (c *Cache[T]) expireInTime(ctx context.Context) {
 	for pruned := time.Now(); pause(ctx, max(min(c.o.Soft, c.o.Hard)/4, time.Millisecond)); {
 		c.report(c.expireDue())
@@ -284,7 +284,7 @@ func (c *Cache[T]) expireInTime(ctx context.Context) {
 	left, closed := c.order.Len(), c.closed
 	c.mu.Unlock()
 	if left > 0 && !closed {
-		c.o.OnError("", fmt.Errorf("%d updates are not merged, and Cache.All returns them: %w", left, c.p.Err()))
+		c.o.OnError("", fmt.Errorf("%d updates were not merged (retrieve them with Cache.All): %w", left, c.p.Err()))
 	}
 }
 
@@ -295,7 +295,7 @@ func (c *Cache[T]) expireDue() failures {
 	}))
 }
 
-// report passes the failures of the background on, unless they are those of the process's end.
+// report passes background failures to OnError, unless the process has ended or the cache was aborted.
 func (c *Cache[T]) report(failed failures) {
 	for _, f := range failed {
 		if c.work.Err() == nil {

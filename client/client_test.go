@@ -40,8 +40,8 @@ func unusedAddr(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// staticServer starts a server that sends text to each new connection, and then keeps the connection open without sending
-// more. It returns the address.
+// staticServer starts a server that writes text to each connection and then stays silent. It returns the
+// address.
 func staticServer(t *testing.T, text string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -68,7 +68,7 @@ func staticServer(t *testing.T, text string) string {
 	return ln.Addr().String()
 }
 
-// testTimeout is how long a client waits for a node that will answer. Nothing that works takes so long, even on a busy machine.
+// testTimeout is long enough for any operation that should succeed, even on a busy machine.
 const testTimeout = time.Minute
 
 // timeLimit starts a clock, and returns a function that fails the test if more than limit has passed. The limit is for an
@@ -97,7 +97,7 @@ func open(t *testing.T, cfg Config) *Client {
 	return c
 }
 
-// TestClientPrefersOwnRegion checks that a client prefers the nodes of its own region to those of Addrs and of other regions.
+// A client prefers its own region to Addrs and to other regions.
 func TestClientPrefersOwnRegion(t *testing.T) {
 	regions := map[string][]string{
 		"a": {namedNode(t, "a"), namedNode(t, "a")},
@@ -112,8 +112,7 @@ func TestClientPrefersOwnRegion(t *testing.T) {
 	}
 }
 
-// TestDialSkipsUnhealthyNodes checks that a client connects to another region if the node of its own region
-// does not answer the first PING as it should.
+// A client fails over to another region if its own node does not answer the initial PING correctly.
 func TestDialSkipsUnhealthyNodes(t *testing.T) {
 	for name, bad := range map[string]string{
 		"not there":        unusedAddr(t),
@@ -188,7 +187,7 @@ func TestDialOrderIsShuffledPerClient(t *testing.T) {
 		first[d.addrs[0]] = true
 	}
 	if len(first) != 2 {
-		t.Errorf("all clients begin with %v", first)
+		t.Errorf("all clients dial the same node first: %v", first)
 	}
 }
 
@@ -202,7 +201,7 @@ func TestAddrsAreDialedInOrder(t *testing.T) {
 
 func TestNewRejectsInvalidConfig(t *testing.T) {
 	for says, cfg := range map[string]Config{
-		"no node is named":            {},
+		"no addresses in":             {},
 		`region "b" is not in`:        {Regions: map[string][]string{"a": {"h:1"}}, Region: "b"},
 		`"h" is not host:port`:        {Addrs: []string{"h"}},
 		"513 addresses, at most 512 ": {Addrs: manyAddrs(513)},
@@ -220,8 +219,7 @@ func manyAddrs(n int) (addrs []string) {
 	return addrs
 }
 
-// TestDoClassifiesErrorsByOutcome checks which errors wrap ErrNotApplied and which wrap ErrUnknownOutcome. An error of
-// the command itself, such as WRONGTYPE, wraps neither.
+// Errors wrap ErrNotApplied or ErrUnknownOutcome. A command's own error, such as WRONGTYPE, wraps neither.
 func TestDoClassifiesErrorsByOutcome(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		"NIL":  nil,
@@ -274,8 +272,7 @@ func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-// TestCallsEndWithTheirContext checks that a call returns as soon as its context is cancelled, although the context has
-// no deadline.
+// A call returns as soon as its context is cancelled, even without a deadline.
 func TestCallsEndWithTheirContext(t *testing.T) {
 	c := open(t, Config{Addrs: []string{staticServer(t, "+PONG\r\n")}, Timeout: 2 * testTimeout}) // answers only the first PING of a connection
 	ctx, cancel := context.WithCancel(t.Context())
@@ -296,7 +293,7 @@ func TestOpenProcessFailsOnShortTTLOrNoNode(t *testing.T) {
 	}
 }
 
-// TestMillisecondsRoundsAwayFromZero checks that durations are rounded away from 0.
+// A nonzero duration never becomes 0 ms.
 func TestMillisecondsRoundsAwayFromZero(t *testing.T) {
 	for d, want := range map[time.Duration]int64{
 		0: 0, 1: 1, time.Millisecond: 1, time.Millisecond + 1: 2, time.Second: 1000, -1: -1, -time.Second: -1000, math.MaxInt64: math.MaxInt64/1_000_000 + 1,
@@ -323,7 +320,7 @@ func TestClientAuthenticatesInRESP2AndRESP3(t *testing.T) {
 		}
 		none := open(t, Config{Addrs: []string{addr}})
 		if _, err := none.Do(t.Context(), "WHO"); err == nil {
-			t.Errorf("%s: no password, yet an answer", name)
+			t.Errorf("%s: command without a password succeeded", name)
 		}
 	}
 }
@@ -356,6 +353,6 @@ func TestClientVerifiesServerCertificate(t *testing.T) {
 	}
 	strange := open(t, Config{Addrs: []string{node.Addr}, TLS: &tls.Config{RootCAs: x509.NewCertPool()}})
 	if _, err := strange.Do(t.Context(), "WHO"); !errors.As(err, new(*tls.CertificateVerificationError)) {
-		t.Errorf("a server nobody vouches for: %v", err)
+		t.Errorf("dial with an untrusted certificate = %v, want a verification error", err)
 	}
 }

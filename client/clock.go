@@ -5,18 +5,17 @@ import (
 	"time"
 )
 
-// now returns a time that includes the time for which the machine was suspended, like the time of the cluster. The
-// monotonic clock of [time.Now] stops meanwhile. Compare the result only with other results of now.
+// now returns a monotonic time that, like the cluster's clock and unlike [time.Now], keeps running while the
+// machine is suspended. Compare the result only with other results of now.
 func (c *Client) now() time.Time { return time.Now().Add(c.asleep()) }
 
-// until returns the time that is left until now returns t.
+// until is [time.Until] on the clock of now.
 func (c *Client) until(t time.Time) time.Duration { return t.Sub(c.now()) }
 
-// clockPollInterval is the longest time after a suspension until at notices that the time has come. Timers stop during a
-// suspension, too.
+// clockPollInterval bounds how late [Client.at] fires after a suspension, during which timers stop.
 const clockPollInterval = 500 * time.Millisecond
 
-// at calls f when now reaches t, unless stop is called before.
+// at calls f when [Client.now] reaches t, unless stop is called first.
 func (c *Client) at(t time.Time, f func()) (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	var look func()

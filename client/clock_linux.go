@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// minSuspension is the shortest suspension that counts. Below it, a difference may come from reading the clocks one after the
-// other.
+// minSuspension is the shortest detectable suspension. Smaller differences may come from reading the clocks one
+// after the other.
 const minSuspension = 5 * time.Millisecond
 
 var slept atomic.Int64
@@ -18,7 +18,7 @@ func asleep() time.Duration {
 	for {
 		before, boot, after := clock(unix.CLOCK_MONOTONIC), clock(unix.CLOCK_BOOTTIME), clock(unix.CLOCK_MONOTONIC)
 		if after-before > minSuspension/2 {
-			continue // this process was interrupted between the readings
+			continue // preempted between the readings
 		}
 		if last := slept.Load(); int64(boot-before) < last+int64(minSuspension) || slept.CompareAndSwap(last, int64(boot-before)) {
 			return time.Duration(slept.Load())

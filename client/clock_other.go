@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// leap is the least difference between two readings of the clocks that counts as a suspension.
+// minSuspension is the smallest jump between the clocks that counts as a suspension.
 const leap = 100 * time.Millisecond
 
 var sleeps struct {
@@ -16,9 +16,9 @@ var sleeps struct {
 	ahead, total time.Duration
 }
 
-// asleep returns the total time that the machine has been suspended since the first call: the time by which the wall
-// clock has advanced further than the monotonic clock, which stops during a suspension. Setting the wall clock forward
-// counts as a suspension, too. Locks may then be given up too early, but never too late.
+// asleep returns the total time the machine has been suspended since the first call, measured as the wall
+// clock's gain on the monotonic clock. Stepping the wall clock forward counts too, so locks may be given up
+// early but never late.
 func asleep() time.Duration {
 	sleeps.Lock()
 	defer sleeps.Unlock()

@@ -6,32 +6,32 @@ import (
 	"time"
 )
 
-// Completion is the work to do after the last reference of a generation was released.
+// Completion is the work to be done once the last reference of a generation is released.
 //
-// One process at a time executes a completion; those of one resource are executed in the order of their generations. If
-// the process dies after it has stored the result and before the cluster knows, another process executes the completion
-// again. To count each result exactly once, store Generation with the result, and skip a completion whose Generation is
-// not larger than the stored one.
+// One process at a time executes a completion, and a resource's completions run in generation order. Execution
+// is at least once: if a process dies after storing the result but before reporting it, another executes the
+// completion again. For exactly-once results, store Generation with the result and skip any completion whose
+// Generation is not larger.
 type Completion struct {
 	// Resource is the name of the resource.
 	Resource string
-	// Generation is the number of the generation. Each generation of a resource has a larger number than the one before.
+	// Generation increases with each generation of the resource.
 	Generation uint64
-	// Token identifies this execution. Each later execution has a larger token.
+	// Token is the fencing token of this execution. Later executions have larger tokens.
 	Token uint64
 	// TimesModified is the number of calls of [Reference.Modified].
 	TimesModified int64
-	// Payload is the value of the key with the resource's name, nil if the key did not exist. The key is deleted, so
-	// that the next generation starts without a payload.
+	// Payload is the value of the key named Resource, or nil if it did not exist. The key is deleted, so the
+	// next generation starts without a payload.
 	Payload []byte
 }
 
-// Complete executes a completion. After an error, this process or another one executes the completion later. ctx ends
-// if the session of this process is lost, because another process may then execute the completion.
+// Complete executes a completion. If it fails, this or another process retries later. ctx is cancelled if the
+// session is lost, since another process may then execute the completion.
 type Complete func(ctx context.Context, c Completion) error
 
-// executeAll executes completions for which this process has the tokens, and returns the error of each.
-// It then reports them to the cluster in one pipeline: as done, or after an error as left to others.
+// executeAll executes completions whose tokens this process holds, and returns an error for each. It reports
+// them in one pipeline: REF.DONE on success, REF.YIELD on failure.
 func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) []error {
 	inner, cancel := p.withProcess(ctx)
 	defer cancel()
@@ -56,9 +56,9 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 	return errs
 }
 
-// awaitTurn handles completions that wait behind older ones of their resources, and returns the error
-// of each. It executes the older ones that have no executor, and returns when each of the given ones
-// is done, by this process or another, or when waiting ends. Executions get ctx.
+// awaitTurn waits for completions that are queued behind older ones, executing any that have no executor, and
+// returns an error for each. It returns once all are done, by any process, or when waiting is cancelled.
+// Executions get ctx.
 func (p *Process) awaitTurn(ctx, waiting context.Context, all []Completion, h completionHandler) []error {
 	waiting, cancel := p.withProcess(waiting)
 	defer cancel()

@@ -12,16 +12,16 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// dedicatedConn is a connection for one command at a time. A command that waits blocks no other one, and is cancelled by closing
-// the connection.
+// dedicatedConn is a connection outside the pool, for one command at a time. A command that blocks on it delays
+// no other, and is cancelled by closing the connection.
 type dedicatedConn struct {
 	redis *redis.Client
 	mu    sync.Mutex
 	conn  net.Conn
-	over  bool // the command is cancelled: close a connection that is still being opened
+	over  bool // cancelled: close a connection that is still being dialed
 }
 
-// newDedicatedConn returns a line. When it connects, each node has the given time to answer. The first connection tries the
+// newDedicatedConn returns a connection that dials with the per-node timeout each. Its first dial tries the
 // first skip nodes last.
 func (c *Client) newDedicatedConn(each time.Duration, skip int) *dedicatedConn {
 	l := &dedicatedConn{}
@@ -46,8 +46,8 @@ func (c *Client) newDedicatedConn(each time.Duration, skip int) *dedicatedConn {
 	return l
 }
 
-// do sends a command, and returns the reply. If ctx ends before, the outcome is unknown, and the line cannot be used
-// any more.
+// do sends a command and returns the reply. If ctx is done first, the outcome is unknown and the connection is
+// unusable.
 func (l *dedicatedConn) do(ctx context.Context, args ...any) (any, error) {
 	if ctx.Err() != nil {
 		return nil, notSent(ctx)
@@ -71,13 +71,12 @@ func (l *dedicatedConn) close() {
 	l.redis.Close()
 }
 
-// pollInterval is the interval at which stand asks for the grant while a repeated request waits.
+// pollInterval is how often waitForGrant polls while a resent request is queued.
 const pollInterval = time.Second
 
-// waitForGrant sends a command with WAIT, and returns when the cluster serves it. If the connection breaks meanwhile, stand
-// sends the command again over another node. The cluster may then serve the first request, and leaders of earlier
-// releases do not answer the second one in that case. So stand also asks regularly, without WAIT, whether the owner has
-// the grant.
+// waitForGrant sends an acquire command with WAIT and blocks until it is granted. If the connection breaks, it
+// resends the command through another node. The cluster may then grant the first request, in which case leaders
+// of earlier releases never answer the second; so waitForGrant also polls without WAIT.
 func (p *Process) waitForGrant(ctx context.Context, args ...any) (any, error) {
 	wait := func() (any, error) {
 		return p.noteUnknownOutcome(p.c.wait(ctx, append(slices.Clip(args), "WAIT", 0)...))
@@ -96,14 +95,14 @@ func (p *Process) waitForGrant(ctx context.Context, args ...any) (any, error) {
 	})
 }
 
-// connPool holds the lines that are free.
+// connPool holds idle dedicated connections.
 type connPool struct {
 	mu     sync.Mutex
 	free   []*dedicatedConn
 	closed bool
 }
 
-// wait sends a command that may take long over its own line.
+// wait sends a blocking command over a dedicated connection.
 func (c *Client) wait(ctx context.Context, args ...any) (any, error) {
 	c.connPool.mu.Lock()
 	var l *dedicatedConn

@@ -18,14 +18,14 @@ import (
 	"time"
 )
 
-// failureBackoff is the time for which a node that failed is tried after all others. So a region that is down costs one
-// time-out, not one for every connection.
+// failureBackoff is how long a failed node is tried last, so that an unreachable region costs one timeout
+// rather than one per connection.
 const failureBackoff = 5 * time.Second
 
 // maxProbe is the longest reply to the first PING of a connection, in bytes.
 const maxProbe = 1024
 
-// Attempt is one node that could not be reached.
+// Attempt is a failed attempt to connect to a node.
 type Attempt struct {
 	Addr string
 	Err  error
@@ -92,7 +92,7 @@ func newDialer(cfg Config) (*dialer, error) {
 	}
 	switch n := len(d.addrs); {
 	case n == 0:
-		return nil, fmt.Errorf("%w: no node is named in Regions or Addrs", ErrConfig)
+		return nil, fmt.Errorf("%w: no addresses in Regions or Addrs", ErrConfig)
 	case n > MaxAddrs:
 		return nil, fmt.Errorf("%w: %d addresses, at most %d are supported", ErrConfig, n, MaxAddrs)
 	}
@@ -141,13 +141,14 @@ func (d *dialer) note(addr string, err error) {
 	}
 }
 
-// dial is the Dialer of go-redis. It ignores the address, and connects to the first node that answers.
+// dial is go-redis's Dialer. It ignores the address and connects to the first node that responds.
 func (d *dialer) dial(ctx context.Context, network, _ string) (net.Conn, error) {
 	return d.dialWithin(ctx, network, d.timeout, 0)
 }
 
-// awaitNode waits until a node answers, unless one has before. If nothing listens at any address for the dial timeout,
-// it gives up early: the addresses are probably wrong. It bypasses go-redis, which logs each failed dial.
+// awaitNode blocks until some node has responded at least once. It gives up early if nothing listens at any
+// address for the dial timeout, since the addresses are probably wrong. It bypasses go-redis, which logs every
+// failed dial.
 func (d *dialer) awaitNode(ctx context.Context) error {
 	var last error
 	for wait, began := retryEvery, time.Now(); !d.reached.Load(); wait = min(2*wait, retryMax/2) {
@@ -174,7 +175,8 @@ func (e *DialError) nothingListens() bool {
 	})
 }
 
-// dialWithin connects to the first node that answers within the time for each. It tries the first skip nodes last.
+// dialWithin connects to the first node that responds within the per-node timeout each. It tries the first skip
+// nodes last.
 func (d *dialer) dialWithin(ctx context.Context, network string, each time.Duration, skip int) (net.Conn, error) {
 	var failed DialError
 	order := d.order(time.Now())
@@ -199,8 +201,8 @@ func (d *dialer) dialWithin(ctx context.Context, network string, each time.Durat
 	return nil, &failed
 }
 
-// open connects to one node and waits for its reply to a PING. Once go-redis has the connection, it is too late to choose
-// another node instead of one that hangs or refuses commands.
+// open connects to one node and checks it with a PING. Once go-redis has the connection, it is too late to skip
+// a hung or unready node.
 func (d *dialer) open(ctx context.Context, network, addr string, limit time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -237,13 +239,13 @@ func (d *dialer) greet(ctx context.Context, conn net.Conn, addr string) (net.Con
 	return conn, probe(conn)
 }
 
-// pingError is an error reply to the first PING.
+// pingError is an error reply to the initial PING.
 type pingError string
 
 func (r pingError) Error() string { return string(r) }
 
-// probe sends a PING and reads the reply. NOAUTH counts as a good reply, since the password follows later. Any other
-// error is a reason to use another node: it is loading, serves only its own machine, or has too many clients.
+// probe sends a PING and reads the reply. NOAUTH counts as success, since authentication follows. Any other
+// error (loading, protected mode, too many clients) means that another node should be used.
 func probe(conn io.ReadWriter) error {
 	if _, err := io.WriteString(conn, "*1\r\n$4\r\nPING\r\n"); err != nil {
 		return err
@@ -251,7 +253,7 @@ func probe(conn io.ReadWriter) error {
 	line := make([]byte, 0, maxProbe)
 	for !bytes.HasSuffix(line, []byte("\r\n")) {
 		if len(line) == cap(line) {
-			return fmt.Errorf("the reply to PING is not of the Redis protocol: %.20q", line)
+			return fmt.Errorf("reply to PING is not valid RESP: %.20q", line)
 		}
 		n, err := conn.Read(line[len(line):cap(line)])
 		if line = line[:len(line)+n]; err != nil && n == 0 {
@@ -264,6 +266,6 @@ func probe(conn io.ReadWriter) error {
 	case reply[:min(1, len(reply))] == "-":
 		return pingError(reply[1:])
 	default:
-		return fmt.Errorf("the reply to PING is not of the Redis protocol: %.20q", reply)
+		return fmt.Errorf("reply to PING is not valid RESP: %.20q", reply)
 	}
 }

@@ -13,23 +13,22 @@ import (
 	"time"
 )
 
-// A connection does not show whether a node hangs or only has nothing to send: the machine of a stopped process still
-// acknowledges packets. So the client watches for reads that wait, and then sends the node a PING over another
-// connection. If the node does not answer the PING either, the client closes all connections to it, and their users
-// turn to another node.
+// A silent connection does not reveal whether its node is hung or has nothing to send: the kernel of a stopped
+// process still acknowledges packets. So when a read stalls, the client pings the node over another connection.
+// If that fails too, it closes all connections to the node, and their users fail over.
 
 const (
-	// stallScanInterval is the interval at which the client looks for reads that have waited since the look before.
+	// stallScanInterval is the interval between scans for reads that have been blocked since the previous scan.
 	stallScanInterval = 500 * time.Millisecond
-	// checkEvery is the pause before the next PING to a node that has answered one while reads wait.
+	// checkEvery is the interval between pings to a responsive node with stalled reads.
 	checkEvery = time.Second
 )
 
-// minPingTimeout is the least time that a node gets to answer the PING, since it may be busy.
+// minPingTimeout allows for a busy node.
 const minPingTimeout = time.Second
 
-// errHangs is the error of a read from a node that hangs.
-var errHangs = errors.New("the node does not answer a PING either")
+// errHangs is the read error for a hung node.
+var errHangs = errors.New("node is unresponsive: no reply to the command or to a PING")
 
 // conn is a connection that is closed when its node hangs.
 type conn struct {
@@ -38,7 +37,7 @@ type conn struct {
 	node  *node
 	addr  string
 	reads atomic.Uint64 // odd during a read
-	seen  uint64        // reads at the last look of the guard
+	seen  uint64        // value of reads at the previous scan
 	hangs atomic.Bool
 }
 
@@ -73,10 +72,10 @@ func (c *conn) Close() error {
 // node is a node with open connections.
 type node struct {
 	conns map[*conn]struct{}
-	end   context.CancelFunc // ends its watch
+	end   context.CancelFunc // stops its watch goroutine
 }
 
-// guard returns a connection to use in place of raw, which is closed if the node hangs.
+// guard wraps raw so that it is closed if the node hangs.
 func (d *dialer) guard(raw net.Conn, addr string) net.Conn {
 	d.mu.Lock()
 	n := d.nodes[addr]
@@ -96,7 +95,7 @@ func (d *dialer) guard(raw net.Conn, addr string) net.Conn {
 	return c
 }
 
-// watch sends a PING to the node whenever a read waits, until ctx ends.
+// watch pings the node whenever a read stalls, until ctx is done.
 func (d *dialer) watch(ctx context.Context, n *node, addr string) {
 	var probe net.Conn // kept from one check to the next
 	defer func() {
@@ -118,7 +117,7 @@ func (d *dialer) watch(ctx context.Context, n *node, addr string) {
 	}
 }
 
-// stalled reports whether a read has been waiting since the last call.
+// stalled reports whether a read has been blocked since the previous call.
 func (d *dialer) stalled(n *node) (stalled bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -153,10 +152,11 @@ func (d *dialer) check(ctx context.Context, probing net.Conn, addr string) (net.
 	}
 }
 
-// answered reports whether the node may still serve its open connections, although a new one failed with this error.
+// answered reports whether a dial error leaves it plausible that the node still serves its existing
+// connections.
 func answered(err error) bool {
 	return errors.As(err, new(pingError)) || errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.AlertError)) ||
-		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) // of this process, or machine
+		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) // local file descriptor limits
 }
 
 // abandon closes all connections to a node that hangs.

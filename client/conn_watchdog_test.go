@@ -41,8 +41,8 @@ func received(t *testing.T, n *clienttest.Node, text string) {
 	}
 }
 
-// TestLockFailsOverWhenNodeHangs checks that Lock repeats its request over another node. The owner must be
-// the same in both requests, because the cluster may have granted the lock to the first request.
+// Lock resends its request to another node with the same owner, because the first request may have been
+// granted.
 func TestLockFailsOverWhenNodeHangs(t *testing.T) {
 	t.Parallel()
 	first, second := lockNode(t, clienttest.Never{}), lockNode(t, []any{7, -1, 1})
@@ -63,7 +63,7 @@ func TestLockFailsOverWhenNodeHangs(t *testing.T) {
 		return strings.Fields(n.Received()[at])[2]
 	}
 	if l.Token() != 7 || owner(first) != owner(second) {
-		t.Errorf("token %d, asked for by %s and %s", l.Token(), owner(first), owner(second))
+		t.Errorf("token %d, owners %s and %s; want 7 and equal owners", l.Token(), owner(first), owner(second))
 	}
 }
 
@@ -77,8 +77,7 @@ func process(t *testing.T, c *Client, o ProcessOptions) *Process {
 	return p
 }
 
-// TestUnlockFailsOverWhenNodeHangs checks that Unlock and Close send their commands to another node if the first one
-// hangs.
+// Unlock and Close send their commands to another node if the first one hangs.
 func TestUnlockFailsOverWhenNodeHangs(t *testing.T) {
 	t.Parallel()
 	first, second := lockNode(t, []any{7, -1, 1}), lockNode(t, nil)
@@ -100,7 +99,7 @@ func TestUnlockFailsOverWhenNodeHangs(t *testing.T) {
 	received(t, second, "SESSION.CLOSE session")
 }
 
-// TestBlockingCommandFailsWhenNodeHangs checks that a blocking command without a time-out fails when its node hangs.
+// A blocking command without a timeout must not block forever on a hung node.
 func TestBlockingCommandFailsWhenNodeHangs(t *testing.T) {
 	t.Parallel()
 	node := clienttest.Start(t, map[string]any{"BLPOP": clienttest.Never{}})
@@ -120,8 +119,7 @@ func TestBlockingCommandFailsWhenNodeHangs(t *testing.T) {
 	}
 }
 
-// TestBlockingCommandWaitsWhileNodeAnswersPings checks that the client goes on waiting for the reply to a blocking command while the node
-// answers each PING.
+// A silent connection is kept as long as the node answers pings.
 func TestBlockingCommandWaitsWhileNodeAnswersPings(t *testing.T) {
 	t.Parallel()
 	node := clienttest.Start(t, map[string]any{"BLPOP": clienttest.Never{}})

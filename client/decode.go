@@ -9,12 +9,13 @@ import (
 	"time"
 )
 
-// errBadReply is returned for a reply of an unexpected form: the server is no phonond, or its version is too different.
+// errBadReply is returned for a reply of unexpected shape: the server is not phonond, or its version is
+// incompatible.
 var errBadReply = errors.New("client: unexpected reply")
 
-// decode stores a reply in a struct, slice or scalar. A mapping may be a map of RESP3 or a flat array of RESP2. Its
-// keys are the json names of the struct's fields; some commands use - instead of _. Unknown keys and missing fields are
-// ignored, so that versions may differ.
+// decode stores a reply in a struct, slice or scalar. Structs come from RESP3 maps or flat RESP2 arrays, keyed
+// by the fields' json names with - and _ equivalent. Unknown and missing fields are ignored for compatibility
+// across versions.
 func decode(dst reflect.Value, src any) error {
 	switch dst.Kind() {
 	case reflect.Struct:
@@ -48,7 +49,7 @@ func decodeStruct(dst reflect.Value, src any) error {
 	set := func(key, value any) error {
 		name, ok := key.(string)
 		if !ok {
-			return fmt.Errorf("%w: %T for the name of a field", errBadReply, key)
+			return fmt.Errorf("%w: field name has type %T", errBadReply, key)
 		}
 		f, known := fields[strings.ReplaceAll(name, "-", "_")]
 		if !known {
@@ -69,7 +70,7 @@ func decodeStruct(dst reflect.Value, src any) error {
 		return nil
 	case []any:
 		if len(m)%2 != 0 {
-			return fmt.Errorf("%w: %d elements are no pairs", errBadReply, len(m))
+			return fmt.Errorf("%w: map reply has odd length %d", errBadReply, len(m))
 		}
 		for i := 0; i < len(m); i += 2 {
 			if err := set(m[i], m[i+1]); err != nil {
@@ -78,7 +79,7 @@ func decodeStruct(dst reflect.Value, src any) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("%w: %T instead of a mapping", errBadReply, src)
+	return fmt.Errorf("%w: %T instead of a map", errBadReply, src)
 }
 
 // decodeScalar stores a string, a number or a boolean. RESP2 has no booleans, and a number may come as text.
@@ -89,9 +90,9 @@ func decodeScalar(dst reflect.Value, src any) error {
 		return nil
 	case string, int64, bool:
 	default:
-		return fmt.Errorf("%w: %T instead of one value", errBadReply, src)
+		return fmt.Errorf("%w: %T instead of a scalar", errBadReply, src)
 	}
-	wrong := func() error { return fmt.Errorf("%w: %.40q is no %s", errBadReply, text, dst.Kind()) }
+	wrong := func() error { return fmt.Errorf("%w: %.40q is not a valid %s", errBadReply, text, dst.Kind()) }
 	switch dst.Kind() {
 	case reflect.String:
 		dst.SetString(text)
@@ -154,7 +155,7 @@ func scalar[T any](v any, err error) (one T, _ error) {
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// milliseconds converts a time for a command. It rounds away from 0, because 0 has another meaning.
+// milliseconds converts a duration for a command. It rounds away from 0, which has a special meaning.
 func milliseconds(d time.Duration) int64 {
 	ms := d.Milliseconds()
 	switch {

@@ -12,8 +12,8 @@ import (
 	"phonond/client"
 )
 
-// The candidates of an election wait for the same lock. The holder of the lock is the leader, and other programs find
-// its address in the Meta of the lock. When the leader stops or dies, the next candidate gets the lock.
+// Candidates wait for the same lock. Its holder is the leader, and others read the leader's address from the
+// lock's Meta. When the leader stops or dies, the next candidate gets the lock.
 func ExampleProcess_WithLock_election() {
 	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
 	if err != nil {
@@ -23,8 +23,8 @@ func ExampleProcess_WithLock_election() {
 	ctx := context.Background()
 
 	lead := func(ctx context.Context, l *client.Lock) error {
-		// ctx ends when another process may have become the leader. Send l.Token() with each write that only the leader
-		// may do, so that the storage can reject the writes of earlier leaders.
+		// ctx is cancelled when another process may have become the leader. Send l.Token() with each
+		// leader-only write, so that the storage can reject writes of earlier leaders.
 		info, err := c.Admin().Lock(ctx, l.Key())
 		if err != nil {
 			return err
@@ -51,7 +51,7 @@ func ExampleProcess_WithLock_election() {
 	// the leader is at 10.0.0.7:8080
 }
 
-// When the session of a program is lost, the program opens another process and waits for its lock again.
+// After losing its session, a client opens a new process and waits for its lock again.
 func ExampleClient_OpenProcess_goOn() {
 	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
 	if err != nil {
@@ -62,7 +62,7 @@ func ExampleClient_OpenProcess_goOn() {
 
 	attempt := 0
 	work := func(ctx context.Context, l *client.Lock) error {
-		if attempt++; attempt == 1 { // end the session as an operator can; a long network failure ends it, too
+		if attempt++; attempt == 1 { // close the session, as an operator or a long partition would
 			sessions, err := c.Admin().Sessions(ctx)
 			if err != nil {
 				log.Fatal(err)

@@ -29,7 +29,7 @@ func Example() {
 
 	err = p.WithLock(ctx, "User.123.lock", func(ctx context.Context, l *client.Lock) error {
 		fmt.Println("locked, with a token:", l.Token() > 0)
-		return ctx.Err() // ctx ends if the lock is lost
+		return ctx.Err() // ctx is cancelled if the lock is lost
 	})
 	fmt.Println(err)
 	// Output:

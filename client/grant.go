@@ -11,10 +11,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// grant is what a process holds with one token: a lock, several locks, or permits.
+// grant is a lock, set of locks or number of permits that a process holds under one fencing token.
 type grant struct {
 	p          *Process
-	kind       string // of commands: LOCK or SEM
+	kind       string // command prefix: LOCK or SEM
 	keys       []string
 	owner      string
 	token      uint64
@@ -23,20 +23,19 @@ type grant struct {
 	unregister func() // see [Process.registerOwner]
 
 	renewing  sync.Mutex
-	stopTimer func() // stops the alarm for the end of the grant's own TTL; nil without a TTL
+	stopTimer func() // cancels the timer of the grant's own TTL; nil without a TTL
 }
 
-// Token returns the fencing token. It is larger than the tokens of all earlier grants of the key. Send it with each
-// write to the storage that the lock protects. The storage should reject a token that is smaller than the largest that
-// it has seen. This is needed because a process that was suspended continues for a moment before it notices that its
-// lock is lost.
+// Token returns the fencing token, which is larger than that of every earlier grant of the key. Send it with
+// each write to the protected storage, which should reject tokens below the highest it has seen: a suspended
+// process keeps running for a moment before it notices that its lock is lost.
 func (g *grant) Token() uint64 { return g.token }
 
-// Context ends when the grant is lost, or when no node has confirmed it in time. Its cause then wraps [ErrLost] or
-// [ErrSessionLost]. After a release the cause is [context.Canceled].
+// Context is cancelled when the grant is lost or not confirmed in time, with a cause that wraps [ErrLost] or
+// [ErrSessionLost]. After a release, the cause is [context.Canceled].
 func (g *grant) Context() context.Context { return g.ctx }
 
-// Key returns the key; of several keys, the first.
+// Key returns the key, or the first of several.
 func (g *grant) Key() string { return g.keys[0] }
 
 // claim is a request for a grant.
@@ -60,7 +59,8 @@ func (q *claim) args(session, owner string) []any {
 	return append(append(args, owner, milliseconds(q.ttl), "SESSION", session), q.options...)
 }
 
-// acquire gets a grant. If others hold it, acquire waits until ctx ends; without wait it returns ErrNotAcquired.
+// acquire obtains a grant. If others hold it, acquire blocks until ctx is done, or returns ErrNotAcquired if
+// wait is false.
 func (p *Process) acquire(ctx context.Context, q claim, wait bool) (*grant, error) {
 	g := &grant{p: p, kind: q.kind, keys: q.keys, owner: p.o.Name + "/" + randomID()}
 	g.unregister = p.registerOwner(g.owner)
@@ -94,13 +94,13 @@ func (p *Process) acquire(ctx context.Context, q claim, wait bool) (*grant, erro
 	return g, nil
 }
 
-// claim sends the command. It returns the time of sending, or zero if the command waited for others. The command can be
-// repeated safely: the owner gets the same grant again.
+// claim sends the acquire command, which is idempotent per owner. It returns the send time, or the zero time if
+// the command had to queue.
 func (p *Process) claim(ctx context.Context, q claim, owner string, wait bool) (reply []int64, sent time.Time, err error) {
 	reply, err = inSession(p, ctx, owner, func(asking context.Context, session string) ([]int64, error) {
 		args := q.args(session, owner)
 		limit := asking
-		if !wait { // a caller who does not wait for others should not wait long for the cluster either
+		if !wait { // a non-blocking caller should not wait long for the cluster either
 			short, cancel := context.WithTimeout(asking, p.c.timeout)
 			defer cancel()
 			limit = short
@@ -118,8 +118,8 @@ func (p *Process) claim(ctx context.Context, q claim, owner string, wait bool) (
 	return reply, sent, err
 }
 
-// limit ends the grant after its own TTL, counted from the time at which it was requested. If the command waited for
-// others, the start of the TTL is unknown, so limit renews the grant.
+// limit expires the grant ttl after it was requested. If the request had to queue, the start of the TTL is
+// unknown, so limit renews the grant.
 func (g *grant) limit(ctx context.Context, ttl time.Duration, sent time.Time) error {
 	if sent.IsZero() {
 		return g.renew(ctx, ttl)
@@ -130,13 +130,13 @@ func (g *grant) limit(ctx context.Context, ttl time.Duration, sent time.Time) er
 	return nil
 }
 
-// setExpiry ends the grant when its TTL is over. g.renewing must be held.
+// setExpiry schedules the loss of the grant at the end of its TTL. g.renewing must be held.
 func (g *grant) setExpiry(ttl time.Duration, sent time.Time) {
 	if g.stopTimer != nil {
 		g.stopTimer()
 	}
 	g.stopTimer = g.p.c.at(sent.Add(validFor(ttl)), func() {
-		g.lose(fmt.Errorf("%w: the time of %s is over", ErrLost, g.keys[0]))
+		g.lose(fmt.Errorf("%w: the TTL of %s expired", ErrLost, g.keys[0]))
 	})
 }
 
@@ -151,10 +151,10 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 	for _, key := range g.keys {
 		n, err := number(g.p.c.doRetrying(asking, g.kind+".RENEW", key, decimal(g.token), milliseconds(ttl)))
 		if err == nil && n == 0 {
-			g.lose(fmt.Errorf("%w: %s was taken away, or its time is over", ErrLost, key))
+			g.lose(fmt.Errorf("%w: %s was revoked or expired", ErrLost, key))
 		}
 		if isUnavailable(err) {
-			g.p.scheduleOrphanScan() // the cluster may have renewed the grant, although this process assumes that it has not
+			g.p.scheduleOrphanScan() // the cluster may have renewed a grant that this process will let expire
 		}
 		if ended := g.ended(); ended != nil {
 			return ended
@@ -167,7 +167,7 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 	return nil
 }
 
-// lose ends the grant for the given reason.
+// lose marks the grant as lost, with the cause why.
 func (g *grant) lose(why error) {
 	g.end(why)
 	if g.forget() {
@@ -184,7 +184,7 @@ func (g *grant) forget() bool {
 	return held
 }
 
-// ended returns the error for using a grant that has ended, nil if the grant has not ended.
+// ended returns why the grant is not held any more, or nil if it is.
 func (g *grant) ended() error {
 	why := context.Cause(g.ctx)
 	if why == context.Canceled {
@@ -193,7 +193,7 @@ func (g *grant) ended() error {
 	return why
 }
 
-// release releases the grant, even if ctx has ended. If the grant was lost before, it returns the reason.
+// release releases the grant, even if ctx is done. If the grant was already lost, it returns the cause.
 func (g *grant) release(ctx context.Context) error {
 	if !g.forget() {
 		return g.ended()
@@ -212,7 +212,7 @@ func (g *grant) release(ctx context.Context) error {
 	for _, k := range g.keys[1:] {
 		args = append(args, k)
 	}
-	// The release can be repeated safely: because of the token it cannot release a newer grant.
+	// The release is idempotent: the token keeps it from releasing a newer grant.
 	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()
 	var sent atomic.Int32
@@ -223,7 +223,7 @@ func (g *grant) release(ctx context.Context) error {
 	case errors.Is(err, redis.Nil): // an earlier attempt has released it
 		return nil
 	case isUnavailable(err):
-		g.p.scheduleOrphanScan() // the background releases the grant as soon as the cluster answers
+		g.p.scheduleOrphanScan() // reconcile releases the grant once the cluster responds
 	}
 	return err
 }

@@ -8,16 +8,15 @@ import (
 	"time"
 )
 
-// LockOptions says how to acquire a lock. The zero value means an exclusive lock that is held until it is released or
-// the session ends. Times are rounded up to milliseconds.
+// LockOptions configures a lock. The zero value is an exclusive lock held until it is released or the session
+// ends. Durations are rounded up to milliseconds.
 type LockOptions struct {
-	// Shared lets others hold the lock at the same time, if they use Shared, too.
+	// Shared acquires the lock in shared mode, together with other Shared holders.
 	Shared bool
-	// TTL is the longest time for which the lock is held; [Lock.Renew] starts it again. Default 0: until the session
-	// ends.
+	// TTL limits how long the lock is held; [Lock.Renew] restarts it. Default 0: until the session ends.
 	TTL time.Duration
-	// Delay is the time for which nobody gets the lock after it was lost rather than released, so that the holder can
-	// notice the loss. Default 0.
+	// Delay keeps the lock unavailable for this long after it is lost rather than released, so that the holder
+	// can notice. Default 0.
 	Delay time.Duration
 	// Meta is shown to operators, at most 4096 bytes.
 	Meta string
@@ -40,23 +39,23 @@ func (o LockOptions) args() []any {
 // Lock is a lock that this process holds, or several locks with one token.
 type Lock struct{ *grant }
 
-// Lock waits for a lock and acquires it. Waiters get the lock in the order of arrival. It is the same lock that Redis
-// clients take with SET NX. Like a [sync.Mutex], it cannot be acquired again while this process holds it.
+// Lock blocks until it acquires the lock at key. Waiters are served in FIFO order. It is the same lock that
+// Redis clients take with SET NX. Like a [sync.Mutex], it is not reentrant.
 //
-// If ctx ends before, Lock returns its error at once, and a lock that the cluster grants later is released in the
-// background. While no node answers, Lock goes on waiting until the session is lost.
+// If ctx is done first, Lock returns its error immediately, and a grant that arrives later is released in the
+// background. While no node is reachable, Lock keeps waiting until the session is lost.
 func (p *Process) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	return p.lock(ctx, []string{key}, o, true)
 }
 
-// TryLock acquires a lock like [Process.Lock], but returns [ErrNotAcquired] at once if the lock is not free.
+// TryLock is like [Process.Lock], but returns [ErrNotAcquired] instead of waiting.
 func (p *Process) TryLock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	return p.lock(ctx, []string{key}, o, false)
 }
 
-// LockAll waits until all keys are free, and acquires them in one step with one token. So callers with several keys
-// cannot deadlock. All keys must live in one region, otherwise the cluster answers CROSSSLOT. Keys with the same text
-// in {braces} always live in one region; so do all keys of a cluster that does not spread them or place them by rules.
+// LockAll blocks until all keys are free and acquires them atomically under one token, so callers cannot
+// deadlock. The keys must be in one region, or the cluster replies CROSSSLOT. That always holds for keys with
+// the same {hash tag}, and for all keys if the cluster neither spreads keys nor has placement rules.
 func (p *Process) LockAll(ctx context.Context, keys []string, o LockOptions) (*Lock, error) {
 	return p.lock(ctx, keys, o, true)
 }
@@ -73,10 +72,10 @@ func (p *Process) lock(ctx context.Context, keys []string, o LockOptions, wait b
 	return &Lock{g}, nil
 }
 
-// WithLock waits for the lock, calls f, and releases the lock, even if f panics. The context of f ends when the lock is
-// lost. WithLock returns the error of f. If the lock was lost before f returned, the error also wraps [ErrLost] or
-// [ErrSessionLost]. At most one LockOptions may be given. If it has a TTL and f needs more time, f has to call
-// [Lock.Renew].
+// WithLock acquires the lock, calls f, and releases the lock, even if f panics. f's context is cancelled if the
+// lock is lost. WithLock returns f's error, which also wraps [ErrLost] or [ErrSessionLost] if the lock was lost
+// before f returned. At most one LockOptions may be given; if it has a TTL, f must call [Lock.Renew] to run
+// longer.
 func (p *Process) WithLock(ctx context.Context, key string, f func(ctx context.Context, l *Lock) error, options ...LockOptions) (err error) {
 	var o LockOptions
 	switch len(options) {
@@ -107,51 +106,51 @@ func (p *Process) WithLock(ctx context.Context, key string, f func(ctx context.C
 	return f(inner, l)
 }
 
-// Unlock releases the lock. If ctx has ended, Unlock still tries for up to five seconds. If no node answers in that
-// time or within [Config.Timeout], Unlock returns an error, and the lock is released in the background.
+// Unlock releases the lock. If ctx is done, it still tries for up to five seconds. If no node responds in that
+// time or within [Config.Timeout], it returns an error and the lock is released in the background.
 //
-// An error that wraps [ErrLost] or [ErrSessionLost] means that the lock was lost before, so that another process may
-// have held it. Unlocking twice returns [ErrLost], too.
+// An error that wraps [ErrLost] or [ErrSessionLost] means that the lock was already lost, so another process
+// may have held it. A second Unlock also returns [ErrLost].
 func (l *Lock) Unlock(ctx context.Context) error { return l.release(ctx) }
 
-// Renew sets the time for which the lock is still held to ttl, at least 1 ms. The lock still ends with the session. If
-// the lock was lost, the error wraps [ErrLost].
+// Renew resets the lock's TTL to ttl, at least 1 ms. The lock is still released when the session ends. If the
+// lock was lost, the error wraps [ErrLost].
 func (l *Lock) Renew(ctx context.Context, ttl time.Duration) error { return l.renew(ctx, ttl) }
 
-// RWLock is a lock that readers share.
+// RWLock is a reader/writer lock.
 type RWLock struct {
 	p   *Process
 	key string
 }
 
-// RWLock returns the lock for readers and writers under a key. Readers that arrive after a waiting writer wait behind it.
+// RWLock returns the reader/writer lock at key. Readers that arrive after a waiting writer queue behind it.
 func (p *Process) RWLock(key string) RWLock { return RWLock{p, key} }
 
-// RLock waits for the lock and shares it with other readers.
+// RLock blocks until it acquires the lock in shared mode.
 func (rw RWLock) RLock(ctx context.Context) (*Lock, error) {
 	return rw.p.Lock(ctx, rw.key, LockOptions{Shared: true})
 }
 
-// Lock waits for the lock and holds it exclusively.
+// Lock blocks until it acquires the lock exclusively.
 func (rw RWLock) Lock(ctx context.Context) (*Lock, error) {
 	return rw.p.Lock(ctx, rw.key, LockOptions{})
 }
 
-// Semaphore is a number of permits that processes share.
+// Semaphore is a counting semaphore shared by processes.
 type Semaphore struct {
 	p     *Process
 	key   string
 	limit int
 }
 
-// Semaphore returns the semaphore under a key. The limit is its number of permits, at least 1. All users of the
-// semaphore have to give the same limit: the cluster refuses another limit while permits are held.
+// Semaphore returns the semaphore at key with limit permits, at least 1. All users must pass the same limit:
+// the cluster rejects a different one while permits are held.
 func (p *Process) Semaphore(key string, limit int) Semaphore { return Semaphore{p, key, limit} }
 
 // Permits are permits of a semaphore that this process holds.
 type Permits struct{ *grant }
 
-// Acquire waits for n permits and acquires them. Waiters are served in the order of arrival. Its errors are those of
+// Acquire blocks until it acquires n permits. Waiters are served in FIFO order. Its errors are those of
 // [Process.Lock].
 func (s Semaphore) Acquire(ctx context.Context, n int) (*Permits, error) {
 	return s.acquire(ctx, n, true)

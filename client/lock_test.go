@@ -12,7 +12,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestWithLockTakesOptions checks that WithLock accepts one LockOptions and sends them, and refuses two.
+// WithLock sends a single LockOptions to the node, and rejects two.
 func TestWithLockTakesOptions(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		"SESSION.OPEN": "session", "SESSION.CLOSE": 1, "LOCK.ACQUIRE": []any{7, -1, 1}, "LOCK.RELEASE": 0, "LOCK.RENEW": 1,
@@ -27,11 +27,11 @@ func TestWithLockTakesOptions(t *testing.T) {
 		t.Errorf("sent: %q", node.Received())
 	}
 	if err := p.WithLock(t.Context(), "k", f, LockOptions{}, LockOptions{}); !errors.Is(err, ErrConfig) {
-		t.Errorf("two options: %v", err)
+		t.Errorf("WithLock with two options = %v, want ErrConfig", err)
 	}
 }
 
-// TestBlockingAcquireIsNotResentAfterDisconnect checks that wait does not repeat a command whose connection broke.
+// Client.wait leaves retrying to its caller.
 func TestBlockingAcquireIsNotResentAfterDisconnect(t *testing.T) {
 	node := clienttest.Start(t, nil, clienttest.Drop("LOCK.ACQUIRE", 1))
 	c := open(t, Config{Addrs: []string{node.Addr}})
@@ -40,9 +40,8 @@ func TestBlockingAcquireIsNotResentAfterDisconnect(t *testing.T) {
 	}
 }
 
-// TestLockIsLostIfTTLPassesDuringSuspend checks that a lock counts as lost if the time to live of the lock or its
-// session has passed while the machine was suspended. Go's monotonic clock stops meanwhile, but the clock of the
-// cluster goes on.
+// Go's monotonic clock stops during a suspension, but the cluster's does not. The client must notice that the
+// TTL of the lock or session has passed.
 func TestLockIsLostIfTTLPassesDuringSuspend(t *testing.T) {
 	for what, o := range map[string]LockOptions{"session": {}, "lock": {TTL: time.Minute}} {
 		t.Run(what, func(t *testing.T) {
@@ -63,7 +62,7 @@ func TestLockIsLostIfTTLPassesDuringSuspend(t *testing.T) {
 			select {
 			case <-l.Context().Done():
 			case <-time.After(testTimeout):
-				t.Error("the lock is trusted an hour later")
+				t.Error("lock context is still live after a one-hour suspension")
 			}
 		})
 	}

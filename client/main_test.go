@@ -38,7 +38,7 @@ func check(err error) {
 	}
 }
 
-// TestExamplesAreSelfContained: go doc makes a whole program of an example only if it needs nothing from other files.
+// go doc turns an example into a runnable program only if it uses nothing from other files.
 func TestExamplesAreSelfContained(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	check(err)

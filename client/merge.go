@@ -16,18 +16,18 @@ import (
 
 // This file is the client's side of REF.MERGE: docs/commands.md describes the command.
 
-// doubt is what has to be remembered of a merge from one flush to the next. The zero value means
-// that the merge was certainly not applied.
+// doubt records, across flushes, that a merge may have been applied. The zero value means that it certainly was
+// not.
 type doubt struct {
 	// since is when the first attempt that may have been applied was sent, in the time of [Client.now].
 	since time.Time
-	// emulated says that this attempt has used [Client.emulateMerge], whose receipts REF.MERGE does not see.
+	// emulated is set if that attempt used [Client.emulateMerge], whose receipts REF.MERGE does not see.
 	emulated bool
 }
 
 func (d doubt) exists() bool { return !d.since.IsZero() }
 
-// merge is an update on its way into the record of a resource.
+// merge is an update being merged into a resource's record.
 type merge struct {
 	ref     *Reference
 	options []any // of REF.MERGE
@@ -45,20 +45,20 @@ type merge struct {
 	merged   bool
 	expired  bool // the receipt may have expired, so the outcome will never be known
 	err      error
-	last     *Completion // if the merge has ended the generation
+	last     *Completion // set if the merge completed the generation
 
 	hasReceiptKey bool // it was merged by [Client.emulateMerge]
 }
 
-// fail records the error of an attempt. Unless the cluster may answer a retry, the merge is finished.
+// fail records an attempt's error, and finishes the merge unless the error is retryable.
 func (m *merge) fail(err error) {
 	m.err, m.finished = err, !isUnavailable(err) || errors.Is(err, redis.ErrClosed)
 }
 
-// mergeAll merges updates in pipelines, until all are finished, ctx ends, or none has finished
-// for [Process.stallTimeout]. In the last two cases it returns the reason.
+// mergeAll merges updates in pipelines until all have finished. It returns an error if ctx is done or no merge
+// finishes for [Process.stallTimeout].
 //
-// When the process has ended, it goes on only with merges in doubt: receipts outlive the session.
+// Once the process has ended, it continues only with merges in doubt, since receipts outlive the session.
 func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -93,8 +93,8 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 	return err
 }
 
-// failure returns the error of a merge that has not succeeded. It wraps ErrUnknownOutcome if and only
-// if some attempt may have been applied, whatever the last one says.
+// failure returns the error of an unsuccessful merge. It wraps ErrUnknownOutcome exactly if any attempt, not
+// just the last, may have been applied.
 func (m *merge) failure(stopped, processErr error) error {
 	err := m.err
 	if !m.finished {
@@ -108,8 +108,8 @@ func (m *merge) failure(stopped, processErr error) error {
 	return withOutcome(ErrNotApplied, err)
 }
 
-// reacquire acquires references that the cluster has removed. The owner keeps its name, so an
-// earlier attempt that arrives late and this one cannot both be applied.
+// reacquire reacquires the references that the cluster has removed. The owner name is reused, so that a delayed
+// attempt and the next one cannot both be applied.
 func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 	var lost []*merge
 	var commands [][]any
@@ -125,7 +125,7 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 		case err == nil, redis.HasErrorPrefix(err, "MERGED"):
 			m.noRef = false
 		case errors.Is(p.orLost(session, err), ErrSessionLost):
-			m.noRef, m.noSession = false, true // the next merge finds out about earlier attempts
+			m.noRef, m.noSession = false, true // the next attempt resolves the earlier ones
 		default:
 			m.fail(err)
 		}
@@ -180,7 +180,7 @@ type attempt struct {
 	*merge
 	payload  []byte
 	emulated bool
-	risky    bool // the node may close the connection for the payload's size, so it gets a pipeline of its own
+	risky    bool // the payload may exceed the node's limit and close the connection, so it gets its own pipeline
 }
 
 // sendAttempts sends attempts that are all emulated, or all not, and records their outcomes.
@@ -236,7 +236,8 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 			m.expired = true
 			return fmt.Errorf("the update was sent %v ago, and its receipt may have expired", age.Round(time.Second))
 		}
-		// While the session exists, a delayed REF.ACQUIRE could bring the reference back for a delayed attempt.
+		// While the session exists, a delayed REF.ACQUIRE could restore the reference and let a delayed attempt
+		// succeed.
 		if m.noRef = true; m.noSession {
 			m.doubt = doubt{}
 		}
@@ -265,8 +266,8 @@ const (
 	defaultMaxBulk = 16 << 20
 )
 
-// checkSize refuses a payload above the nodes' limit, for which a node would close the connection.
-// risky is true if the limit is not known, because the user may not ask for it.
+// checkSize rejects a payload above the nodes' limit, which would make a node close the connection. risky is
+// set if the limit is unknown because the user may not run CONFIG GET.
 func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error) {
 	if size <= minMaxBulk {
 		return false, nil

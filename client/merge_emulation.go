@@ -12,14 +12,13 @@ import (
 
 // This file emulates REF.MERGE for clusters that do not have it yet.
 
-// needsUpgrade reports whether a node has refused a call because it, or another node, runs a
-// release without it.
+// needsUpgrade reports whether a call was rejected because some node's release does not support it.
 func needsUpgrade(err error) bool {
 	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
 }
 
-// supportsMerge reports whether REF.MERGE can be used. It probes until the answer is yes, which is
-// final. So no update has attempts of both kinds in doubt.
+// supportsMerge reports whether REF.MERGE is available. It probes until the answer is yes, which is final, so
+// no update has both emulated and real attempts in doubt.
 func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, error) {
 	if c.hasMerge.Load() {
 		return true, nil
@@ -40,8 +39,8 @@ func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, erro
 // emulatedReceiptTTL is the lifetime of the key that stands in for a receipt.
 const emulatedReceiptTTL = 10 * time.Minute
 
-// receiptKey returns that key. Its hash tag places it in the group of the resource. The result is ""
-// if no tag can do that.
+// receiptKey returns the key of the emulated receipt, with a hash tag that places it in the resource's group,
+// or "" if no tag can.
 func (r *Reference) receiptKey() string {
 	_, rest, _ := strings.Cut(r.resource, "{")
 	switch {
@@ -53,13 +52,13 @@ func (r *Reference) receiptKey() string {
 	return "phonon_{" + r.resource + "}.receipt." + r.owner
 }
 
-// emulateMerge does what REF.MERGE does with a transaction, and replies alike. Because the node list
-// is watched, the transaction is applied only while the reference exists, even if it arrives late.
+// emulateMerge emulates REF.MERGE with a transaction and returns the same replies. It watches the node list, so
+// even a delayed transaction applies only while the reference exists.
 //
-// If there is no receipt key, or the user may not use it, noref vouches for no time at all: a lost
-// reply then ends as an unknown outcome.
+// Without a usable receipt key, the noref reply has a receipt window of 0, so a lost reply ends as an unknown
+// outcome.
 func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
-	// The call may go on after ctx has ended, so it must not read a.merge.
+	// The call may outlive ctx, so it must not read a.merge.
 	resource, owner, receipt, expected := a.ref.resource, a.ref.owner, a.ref.receiptKey(), digest(a.stored)
 	nodelist := "phonon_" + resource + ".nodelist"
 	release := []any{"REF.RELEASE", resource, owner}
@@ -78,7 +77,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 		committing := false
 		err := c.redis.Watch(ctx, func(tx *redis.Tx) error {
 			pipe := tx.Pipeline()
-			// The receipt is read last, so that it shows a late transaction that has removed the reference.
+			// Read the receipt last, so that it reflects a delayed transaction that removed the reference.
 			held, stored, applied := pipe.HExists(ctx, nodelist, owner), pipe.Do(ctx, "GET", resource), pipe.Get(ctx, receipt)
 			pipe.Exec(ctx)
 			errs, window := []error{held.Err(), stored.Err()}, time.Duration(0)

@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// refusing returns a client for which nothing listens.
+// refusing returns a client whose dials all fail with ECONNREFUSED.
 func refusing(t *testing.T) *Client {
 	c, err := New(Config{Addrs: []string{"node:6379"}, Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
@@ -51,7 +51,7 @@ func TestRetryKeepsAnUnknownOutcome(t *testing.T) {
 	})
 }
 
-// dialLog counts what go-redis logs about connections to refusing.
+// dialLog counts go-redis's log lines about dials of the refusing client.
 type dialLog struct{ connPool atomic.Int32 }
 
 func (l *dialLog) Printf(_ context.Context, _ string, args ...any) {

@@ -17,7 +17,7 @@ type result struct {
 	err   error
 }
 
-// pipeline sends commands in one round trip, once. It returns as soon as ctx ends.
+// pipeline sends commands in one round trip, without retrying. It returns as soon as ctx is done.
 func (c *Client) pipeline(ctx context.Context, commands [][]any) []result {
 	if len(commands) == 0 {
 		return nil
@@ -67,12 +67,12 @@ func (c *Client) pipelineRetrying(ctx context.Context, commands [][]any) []resul
 	return results
 }
 
-// maxPipelineBytes bounds the payloads that a pipeline sends or gets, unless it has only one.
+// maxPipelineBytes limits the total payload size of a pipeline with more than one command.
 const maxPipelineBytes = 4 << 20
 
-// window is how many commands whose replies may carry payloads share a pipeline. Their sizes are not
-// known beforehand, and a node disconnects a client with too many unread replies. So the window shrinks
-// after a broken pipeline, and follows the sizes seen. The zero value is the largest window.
+// window is the adaptive pipeline length for commands whose replies carry payloads. Payload sizes are unknown
+// in advance, and a node disconnects a client with too much unread output, so the window shrinks after a broken
+// pipeline and follows the observed sizes. The zero value is the largest window.
 type window struct{ shift atomic.Int32 }
 
 const maxWindowShift = 10

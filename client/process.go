@@ -18,13 +18,13 @@ const (
 )
 
 var (
-	// ErrSessionLost is returned when the session of a process has ended, or was not confirmed in time. It is also the
-	// cause with which the contexts of the process end.
-	ErrSessionLost = errors.New("client: the session is lost")
-	// ErrLost is returned when a single lock, permits or a reference is lost: its TTL is over, or a command such as
-	// LOCK.FORCE or DEL has removed it.
-	ErrLost = errors.New("client: what was held is lost")
-	// ErrNotAcquired is returned by calls that do not wait, when others hold the lock or the permits.
+	// ErrSessionLost is returned when a process's session has ended or was not confirmed in time. It is also
+	// the cancellation cause of the process's contexts.
+	ErrSessionLost = errors.New("client: session lost")
+	// ErrLost is returned when a lock, permits or a reference is lost, because its TTL expired or a command
+	// such as LOCK.FORCE or DEL removed it.
+	ErrLost = errors.New("client: lock, permits or reference lost")
+	// ErrNotAcquired is returned by non-blocking calls when others hold the lock or permits.
 	ErrNotAcquired = errors.New("client: not acquired: held by others")
 	// ErrClosed is returned after a process or a cache was closed.
 	ErrClosed = errors.New("client: closed")
@@ -35,38 +35,37 @@ type ProcessOptions struct {
 	// Name is shown to operators, at most 256 bytes. The owner of a lock is the name, a slash and a random part.
 	// Default: random.
 	Name string
-	// TTL is the time after which the cluster releases all that the process holds, if it does not hear from the
-	// process. The client renews the session three times in that time. From [MinSessionTTL] to [MaxSessionTTL], default
+	// TTL is how long after the last heartbeat the cluster releases everything that the process holds. The
+	// client sends three heartbeats per TTL. From [MinSessionTTL] to [MaxSessionTTL]; default
 	// [DefaultSessionTTL].
 	TTL time.Duration
 	// Meta is shown to operators, at most 4096 bytes.
 	Meta string
-	// OnJeopardy is called with true when no node has confirmed the session for half of its TTL, and with false when a
-	// node confirms it again. Meanwhile the process still holds its locks, but should start no long work.
+	// OnJeopardy is called with true when the session has been unconfirmed for half its TTL, and with false
+	// once it is confirmed again. Meanwhile the process still holds its locks, but should not start long work.
 	OnJeopardy func(inJeopardy bool)
-	// OnLost is called once if the session is lost while the process holds anything. All contexts have ended before.
-	// The error wraps [ErrSessionLost]. The process cannot be used any more: open a new one.
+	// OnLost is called once if the session is lost while the process holds anything, after all its contexts are
+	// cancelled. The error wraps [ErrSessionLost]. The process is then unusable: open a new one.
 	OnLost func(error)
 }
 
-// Process is a session in the cluster that holds locks, permits and references for this program. The client renews the
-// session in the background. When the session ends, for whatever reason, the cluster releases all that it holds in one
-// step.
+// Process is a cluster session that holds locks, permits and references. The client renews it in the
+// background. When the session ends, for any reason, the cluster releases everything it holds.
 //
-// If no node can be reached, the session is lost after its TTL at the latest. [Process.Context] then ends, and the
-// program has to open another process. This also holds if the cluster answers again a moment later, because others may
-// hold the locks by then. A process that holds nothing opens another session by itself as soon as the cluster answers.
-// It then waits again for the locks that it was waiting for, at the end of their queues.
+// If no node is reachable, the session is lost within its TTL. [Process.Context] is then cancelled and the
+// caller must open a new process, even if the cluster responds a moment later, because others may hold the
+// locks by then. A process that holds nothing instead opens a new session automatically, and rejoins the back
+// of any queues that it was waiting in.
 //
-// A Process is safe for use by many goroutines. In addition to the client's pool it has one connection, another one
-// after it has first held something, and one for each lock that it waits for.
+// A Process is safe for concurrent use. Besides the client's pool, it uses one connection for heartbeats,
+// another once it has held anything, and one per lock that it is waiting for.
 type Process struct {
 	c    *Client
 	o    ProcessOptions
-	ctx  context.Context // ends when the session is lost
+	ctx  context.Context // cancelled when the session is lost
 	end  context.CancelCauseFunc
 	done sync.WaitGroup
-	// renewNow has an element when the session is to be renewed at once, and proven has one after a renewal was confirmed.
+	// renewNow requests an immediate heartbeat; confirmed signals a successful one.
 	renewNow, confirmed chan struct{}
 	listening           sync.Once
 	warned              sync.Once // see [Process.warnRefused]
@@ -75,26 +74,26 @@ type Process struct {
 	session    session
 	valid      bool      // the session is known to last until validUntil
 	validUntil time.Time // in the time of [Client.now]
-	stopTimer  func()    // stops the alarm for validUntil
-	losses     int64     // the cluster's counter of losses at the last comparison
+	stopTimer  func()    // cancels the timer for validUntil
+	losses     int64     // the cluster's loss counter at the last reconcile
 	held       map[*grant]struct{}
-	// busy has the owners that this process uses: true if the owner holds something, false if its request is in progress.
+	// busy has the registered owners: true if the owner holds a grant, false while its request is in flight.
 	busy          map[string]bool
-	orphansUntil  time.Time // look for strays until then: see losses.go
-	scanScheduled bool      // the next look for strays is scheduled
+	orphansUntil  time.Time // scan for orphans until then; see session_reconcile.go
+	scanScheduled bool      // an orphan scan is scheduled
 	handlers      []completionHandler
 }
 
-// OpenProcess opens a session and renews it until [Process.Close]. ctx limits only the opening, which takes
-// [Config.Timeout] at most, or [Config.DialTimeout] if the client has never reached a node and nothing listens at any
-// address. If no node answers, the error wraps [ErrNotApplied] or [ErrUnknownOutcome]; if an option is invalid,
-// [ErrConfig].
+// OpenProcess opens a session and renews it until [Process.Close]. ctx applies only to opening, which takes at
+// most [Config.Timeout], or [Config.DialTimeout] if the client has never connected and nothing listens at any
+// address. The error wraps [ErrNotApplied] or [ErrUnknownOutcome] if no node responds, and [ErrConfig] for an
+// invalid option.
 func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, error) {
 	if o.TTL == 0 {
 		o.TTL = DefaultSessionTTL
 	}
 	if o.TTL < MinSessionTTL || o.TTL > MaxSessionTTL {
-		return nil, fmt.Errorf("%w: TTL is %v, and has to be from %v to %v", ErrConfig, o.TTL, MinSessionTTL, MaxSessionTTL)
+		return nil, fmt.Errorf("%w: TTL is %v, must be from %v to %v", ErrConfig, o.TTL, MinSessionTTL, MaxSessionTTL)
 	}
 	if o.Name == "" {
 		o.Name = randomID()
@@ -131,17 +130,17 @@ func (p *Process) ID() string { return p.current().id }
 // Name returns the name of the process.
 func (p *Process) Name() string { return p.o.Name }
 
-// Context ends when the session is lost (its cause wraps [ErrSessionLost]) or the process is
-// closed ([ErrClosed]).
+// Context is cancelled when the session is lost, with a cause that wraps [ErrSessionLost], or when the process
+// is closed ([ErrClosed]).
 func (p *Process) Context() context.Context { return p.ctx }
 
-// Err returns the reason why the process has ended, nil if it has not ended.
+// Err returns why the process has ended, or nil if it has not.
 func (p *Process) Err() error { return context.Cause(p.ctx) }
 
-// Close ends all contexts of the process, waits for its background work such as a [Complete], and closes the session,
-// so that the cluster releases all that it holds. If ctx has ended, Close still tries for up to five seconds. If the
-// cluster does not answer in that time, within [Config.Timeout] or before the session expires, Close returns an error,
-// and the session expires by itself. Closing a process twice is safe. A [Complete] must not call Close.
+// Close cancels the process's contexts, waits for background work such as a [Complete], and closes the session,
+// which releases everything it holds. If ctx is done, Close still tries for up to five seconds. If the cluster
+// does not respond in that time, within [Config.Timeout], or before the session expires, Close returns an error
+// and the session is left to expire. Close is idempotent. A [Complete] must not call it.
 func (p *Process) Close(ctx context.Context) error {
 	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()
@@ -158,7 +157,7 @@ func (p *Process) Close(ctx context.Context) error {
 	case <-over:
 	case <-ctx.Done():
 	}
-	// The session expires about then in any case.
+	// Waiting longer is pointless: the session expires by then.
 	ctx, cancel = context.WithTimeout(ctx, max(p.left(), time.Second))
 	defer cancel()
 	_, err := p.c.doRetrying(ctx, "SESSION.CLOSE", p.ID())
@@ -174,13 +173,13 @@ func (p *Process) start(f func()) {
 	}
 }
 
-// drift is the divisor of a TTL that gives the reserve for clocks of different speed: 1 %.
+// drift sets the safety margin for clock rate differences: TTL/drift, or 1 %.
 const drift = 100
 
 // validFor returns the time for which a grant with this TTL is certainly held.
 func validFor(ttl time.Duration) time.Duration { return ttl - ttl/drift }
 
-// runCallbacks calls OnJeopardy and OnLost. It has its own goroutine, so that these functions may take long and may close the
+// runCallbacks calls OnJeopardy and OnLost. It runs in its own goroutine, so they may block or close the
 // process.
 func (p *Process) runCallbacks() {
 	for jeopardy := false; ; {
@@ -207,17 +206,17 @@ func (p *Process) runCallbacks() {
 	}
 }
 
-// The session is renewed after the beats-th part of its TTL. A renewal without a reply is cancelled after the
-// patience-th part. This leaves time for two more, over new connections and perhaps to other nodes.
+// A heartbeat is sent every TTL/heartbeatsPerTTL and times out after TTL/heartbeatTimeoutDivisor. That leaves
+// time for two retries over new connections, possibly to other nodes.
 const (
 	heartbeatsPerTTL        = 3
 	heartbeatTimeoutDivisor = 6
 	minHeartbeatTimeout     = 250 * time.Millisecond // longer than a slow round trip
-	heartbeatBackoff        = 50 * time.Millisecond  // the first pause after a failed renewal; each further pause is twice as long
+	heartbeatBackoff        = 50 * time.Millisecond  // initial delay after a failed heartbeat; doubles each time
 )
 
-// keepAlive renews the session until the process ends. It has its own connection, because all connections of the pool
-// may be waiting for replies.
+// keepAlive sends heartbeats until the process ends. It uses a dedicated connection, because the pool may be
+// exhausted.
 func (p *Process) keepAlive() {
 	limit := max(p.o.TTL/heartbeatTimeoutDivisor, minHeartbeatTimeout)
 	each := max(limit/2, minHeartbeatTimeout) // time for each node when connecting
@@ -245,7 +244,7 @@ func (p *Process) keepAlive() {
 		if isUnavailable(err) {
 			l.close()
 			failed++
-			skip := 0 // the first node may be cut off from the cluster: start with another node every second time
+			skip := 0 // the first node may be partitioned, so every second attempt starts with another
 			if failed%2 == 1 {
 				skip = (failed + 1) / 2
 			}
@@ -255,8 +254,8 @@ func (p *Process) keepAlive() {
 	}
 }
 
-// heartbeat renews the session once. If the cluster reports losses, beat finds out which grants are lost. Only then does the
-// reply prove that the process holds the rest.
+// heartbeat renews the session once. If the cluster reports losses, it reconciles first: only then does the
+// reply confirm the remaining grants.
 func (p *Process) heartbeat(l *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
@@ -283,18 +282,18 @@ func (p *Process) heartbeat(l *dedicatedConn, limit time.Duration) error {
 	return nil
 }
 
-// withProcess returns a context that ends with ctx and with the process.
+// withProcess returns a child of ctx that is also cancelled when the process ends.
 func (p *Process) withProcess(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(p.ctx, func() { cancel(p.Err()) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// stallTimeout is how long a call waits without progress. While the session lasts, an outage may still end well.
+// stallTimeout is how long a call waits without progress. An outage shorter than the session TTL is survivable.
 func (p *Process) stallTimeout() time.Duration { return max(p.c.timeout, p.o.TTL) }
 
-// failure returns the error for a request that has failed with err: if the process has ended, the reason for that; if
-// ctx has ended, the error of ctx with err.
+// failure returns the error for a request that failed with err: the process's error if it has ended, or ctx's
+// error together with err if ctx is done.
 func (p *Process) failure(ctx context.Context, err error) error {
 	ended := ctx.Err()
 	switch {
@@ -308,7 +307,7 @@ func (p *Process) failure(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %v", ended, err) // err says what the request was waiting for
 }
 
-// signal puts an element into a channel with a capacity of 1, unless it has one.
+// signal does a non-blocking send on c, which must have capacity 1.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

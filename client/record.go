@@ -10,7 +10,7 @@ import (
 
 const (
 	goTypePrefix = "go:"
-	// pythonPrefix begins the resources of phonon's and the Python package's updates.
+	// pythonPrefix is the resource prefix of updates from phonon and the Python client.
 	pythonPrefix = "phonon_Update."
 	// maxRecordType is the length of the longest TYPE that REF.MERGE takes.
 	maxRecordType = 256
@@ -29,8 +29,8 @@ func recordTypeOf[T any](o CacheOptions) string {
 	return name
 }
 
-// owns reports whether a record is of this cache's type. Records of earlier releases have none:
-// then the prefix decides, except that the default one does not claim the records of Python.
+// owns reports whether a record has this cache's type. Records of earlier releases are untyped and matched by
+// prefix alone, except that the default prefix does not claim Python's records.
 func (c *Cache[T]) owns(resource, recordType string) bool {
 	if recordType != "" {
 		return recordType == c.recordType
@@ -43,8 +43,8 @@ func (c *Cache[T]) shares(recordType string) bool {
 	return recordType == "" || recordType == c.recordType || c.o.Prefix != DefaultPrefix && c.o.Type == ""
 }
 
-// accepts reports whether the cache may execute the oldest completion of a resource: it is its own,
-// or it blocks one that is.
+// accepts reports whether the cache may execute a resource's oldest completion: either it owns it, or it blocks
+// one that the cache owns.
 func (c *Cache[T]) accepts(resource string, pending []pendingCompletion) bool {
 	own := func(p pendingCompletion) bool { return c.owns(resource, p.Type) }
 	typed := func(p pendingCompletion) bool { return p.Type == c.recordType }
@@ -67,7 +67,7 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (encod
 	if err = c.check(record); err == nil {
 		encoded, err = c.u.Encode(record)
 	}
-	if err == nil { // a record that nobody can decode would block its resource
+	if err == nil { // an undecodable record would block its resource
 		_, err = c.u.Decode(slices.Clone(encoded))
 	}
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"unicode/utf8"
 )
 
-// checkJSON returns an error if encoding/json would refuse a record, or silently lose a part of it.
+// checkJSON returns an error if encoding/json would reject a record or silently lose part of it.
 func checkJSON[T any](record T) error { return checkValue(reflect.ValueOf(&record).Elem(), false, 0) }
 
 // maxDepth stops the check of a cyclic value.
@@ -26,7 +26,7 @@ var marshalers = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeF
 // are decoded as float64.
 func checkValue(v reflect.Value, untyped bool, depth int) error {
 	if depth > maxDepth {
-		return errors.New("it contains itself")
+		return errors.New("the value contains itself")
 	}
 	if !v.IsValid() {
 		return nil
@@ -112,7 +112,7 @@ func jsonFieldsOf(t reflect.Type) []jsonField {
 	return fields
 }
 
-// appendFields appends the fields of the last struct in path, which has those that embed it.
+// appendFields appends the fields of the last struct in path. The earlier ones are the structs that embed it.
 func appendFields(fields []jsonField, index []int, path ...reflect.Type) []jsonField {
 	t := path[len(path)-1]
 	_, protobuf := reflect.PointerTo(t).MethodByName("ProtoReflect") // its unexported fields are caches

@@ -93,7 +93,7 @@ func TestRecordTypeIncludesGoTypeAndPrefix(t *testing.T) {
 		}
 	}
 	if long := recordTypeOf[views](CacheOptions{Prefix: strings.Repeat("p", 300)}); len(long) > maxRecordType {
-		t.Errorf("a type of %d bytes", len(long))
+		t.Errorf("record type has %d bytes, more than maxRecordType", len(long))
 	}
 }
 

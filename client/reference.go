@@ -9,11 +9,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Reference is a reference to a resource. The cluster counts the references of all processes, also those of phonon's
-// Python clients. A reference ends with its process at the latest.
+// Reference is a counted reference to a resource, released at the latest when its process ends. The count
+// includes clients of the Python library phonon.
 //
-// phonon's Python clients remove references that were not used for half an hour. If such clients use the same resource,
-// call [Reference.TimesModified] regularly to keep a reference for longer.
+// Those clients remove references that have been unused for half an hour. If they share the resource, call
+// [Reference.TimesModified] periodically to keep a reference longer.
 type Reference struct {
 	p          *Process
 	resource   string
@@ -23,9 +23,9 @@ type Reference struct {
 	released   atomic.Bool
 }
 
-// Reference acquires a reference to a resource. The key with the name of the resource may hold its payload, the data
-// that the processes share. A process may have several references to a resource; each counts, and has to be released.
-// The errors are those of [Process.Lock].
+// Reference acquires a reference to a resource. The key named resource may hold its payload, the data that the
+// processes share. A process may hold several references to a resource; each counts and must be released. The
+// errors are those of [Process.Lock].
 func (p *Process) Reference(ctx context.Context, resource string) (*Reference, error) {
 	r := &Reference{p: p, resource: resource, owner: p.o.Name + "/" + randomID()}
 	r.unregister = p.registerOwner(r.owner)
@@ -36,7 +36,7 @@ func (p *Process) Reference(ctx context.Context, resource string) (*Reference, e
 	return r, nil
 }
 
-// take acquires the reference. It may be repeated safely: the owner gets the same reference again.
+// take acquires the reference. It is idempotent per owner.
 func (r *Reference) take(ctx context.Context) error {
 	reply, err := inSession(r.p, ctx, r.owner, func(asking context.Context, session string) ([]int64, error) {
 		return retry(asking, func() ([]int64, error) {
@@ -56,8 +56,8 @@ func (r *Reference) take(ctx context.Context) error {
 // Resource returns the name of the resource.
 func (r *Reference) Resource() string { return r.resource }
 
-// Generation returns the number of the generation to which the reference belongs. A new generation with a larger number
-// begins when a resource without references gets one.
+// Generation returns the reference's generation. A new, higher generation starts whenever an unreferenced
+// resource gets a reference.
 func (r *Reference) Generation() uint64 { return r.generation }
 
 // Count returns the number of references to the resource.
@@ -66,20 +66,19 @@ func (r *Reference) Count(ctx context.Context) (int, error) {
 	return int(n), err
 }
 
-// Lock waits for the lock of the resource. phonon's Python clients use the same lock.
+// Lock acquires the resource's lock, the same one that the Python library phonon uses.
 func (r *Reference) Lock(ctx context.Context) (*Lock, error) {
 	return r.p.Lock(ctx, r.resource+".lock", LockOptions{})
 }
 
-// Modified increments the number of modifications of the resource, and returns it. After an error that wraps
-// [ErrUnknownOutcome] the modification may have been counted. An error that wraps [ErrLost] means that the reference
-// does not exist any more.
+// Modified increments and returns the resource's modification count. After [ErrUnknownOutcome], the increment
+// may have been applied. [ErrLost] means that the reference is gone.
 func (r *Reference) Modified(ctx context.Context) (int64, error) {
 	return r.touch(r.p.c.doCancelable(ctx, "REF.TOUCH", r.resource, r.owner, "MODIFIED"))
 }
 
-// TimesModified returns the number of modifications of the resource in this generation. An error that wraps [ErrLost]
-// means that the reference does not exist any more.
+// TimesModified returns the resource's modification count in this generation. [ErrLost] means that the
+// reference is gone.
 func (r *Reference) TimesModified(ctx context.Context) (int64, error) {
 	return r.touch(r.p.c.doRetrying(ctx, "REF.TOUCH", r.resource, r.owner))
 }
@@ -97,13 +96,13 @@ func (r *Reference) touch(v any, err error) (int64, error) {
 	return reply[1], nil
 }
 
-// Release releases the reference, even if ctx has ended. If it was the last reference to the resource, Release calls
-// complete, and returns true with the error of complete. If older completions of the resource are not done yet, Release
-// waits for them, and executes those that have no executor; meanwhile another process may execute this one.
+// Release releases the reference, even if ctx is done. If it was the last one, Release calls complete and
+// returns true with its error. It first waits for the resource's older completions, executing those that have
+// no executor; meanwhile another process may execute this one.
 //
-// If complete is nil, the completion is deferred. A process that uses [Process.OnCompletion] executes it, unless the
-// resource gets another reference first: the payload then belongs to the new generation. Releasing a reference twice
-// does nothing.
+// If complete is nil, the completion is deferred to a process that uses [Process.OnCompletion]. If the resource
+// gets a new reference first, the payload carries over to the new generation instead. A second Release does
+// nothing.
 func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, err error) {
 	if r.released.Swap(true) {
 		return false, nil
@@ -124,7 +123,7 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 	return true, r.p.executeAll(ctx, []Completion{c}, complete)[0]
 }
 
-// abandon releases a reference, and leaves a completion to other processes.
+// abandon releases a reference and leaves any completion to other processes.
 func (p *Process) abandon(ctx context.Context, resource, owner string) (last bool, err error) {
 	c, last, err := p.dereference(ctx, resource, owner, "DEFER")
 	if needsUpgrade(err) || redis.HasErrorPrefix(err, "syntax error") {
@@ -143,7 +142,7 @@ func (p *Process) dereference(ctx context.Context, resource, owner string, optio
 	if err := p.Err(); err != nil {
 		return c, false, err
 	}
-	// The command may be repeated safely: the last owner gets the same reply again.
+	// The command is idempotent: the last owner gets the same reply again.
 	reply, err := p.c.doRetrying(ctx, append([]any{"REF.RELEASE", resource, owner}, options...)...)
 	switch {
 	case errors.Is(err, redis.Nil):

@@ -11,14 +11,14 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// The first and the longest pause between two attempts. Each pause is twice as long as the one before.
+// The initial and maximum delay of the exponential backoff.
 const (
 	retryEvery = 50 * time.Millisecond
 	retryMax   = time.Second
 )
 
-// isUnavailable reports whether an error means that the cluster has not answered. The command may then be repeated, if it
-// may take effect twice.
+// isUnavailable reports whether err means that the cluster gave no definite reply. An idempotent command may
+// then be retried.
 func isUnavailable(err error) bool {
 	return errors.Is(err, ErrNotApplied) || errors.Is(err, ErrUnknownOutcome)
 }
@@ -28,7 +28,7 @@ func notSent(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", ErrNotApplied, context.Cause(ctx))
 }
 
-// causeError hides what an error says about the outcome of a command.
+// causeError wraps an error but hides its ErrNotApplied or ErrUnknownOutcome.
 type causeError struct{ err error }
 
 func (e causeError) Error() string      { return e.err.Error() }
@@ -37,8 +37,8 @@ func (e causeError) Is(target error) bool {
 	return target != ErrNotApplied && target != ErrUnknownOutcome && errors.Is(e.err, target)
 }
 
-// withOutcome returns an error that matches exactly one of ErrNotApplied and ErrUnknownOutcome: the given outcome. It
-// is for an operation of several commands, whose outcome may differ from that of its last command.
+// withOutcome wraps err so that it matches outcome (ErrNotApplied or ErrUnknownOutcome) and not the other. The
+// outcome of a multi-command operation may differ from that of its last command.
 func withOutcome(outcome, err error) error {
 	if errors.Is(err, outcome) {
 		return err
@@ -46,8 +46,8 @@ func withOutcome(outcome, err error) error {
 	return fmt.Errorf("%w: %w", outcome, causeError{err})
 }
 
-// retry calls f until the cluster answers or ctx ends. f must be safe to repeat. If it gives up, the outcome is unknown
-// if that of any attempt was.
+// retry calls f, which must be idempotent, until the cluster replies or ctx is done. On failure, the outcome is
+// unknown if that of any attempt was.
 func retry[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	outcome := ErrNotApplied
 	for wait := retryEvery; ; wait = min(2*wait, retryMax) {
@@ -64,8 +64,8 @@ func retry[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	}
 }
 
-// runCancelable calls f and returns as soon as ctx ends; go-redis by itself returns only at the deadline of ctx. If ctx ends
-// first, f runs on in the background, and its outcome is unknown.
+// runCancelable calls f but returns as soon as ctx is done; go-redis honours only deadlines. f then keeps
+// running in the background, and its outcome is unknown.
 func runCancelable[T any](ctx context.Context, f func() (T, error)) (none T, _ error) {
 	if ctx.Err() != nil {
 		return none, notSent(ctx)
@@ -87,17 +87,16 @@ func runCancelable[T any](ctx context.Context, f func() (T, error)) (none T, _ e
 	}
 }
 
-// doCancelable sends a command, and returns as soon as ctx ends.
+// doCancelable is like Do, but returns as soon as ctx is cancelled.
 func (c *Client) doCancelable(ctx context.Context, args ...any) (any, error) {
 	return runCancelable(ctx, func() (any, error) { return c.Do(ctx, args...) })
 }
 
-// hedgeDelay is the time that a node has to answer before doHedged asks another node, too.
+// hedgeDelay is how long doHedged waits before also trying another node.
 const hedgeDelay = time.Second
 
-// doHedged sends a command, and if there is no reply after hedgeDelay, sends it to another node, too. It returns the first
-// reply, and adds the number of attempts to sent. Use it only for commands that may be repeated, and may be applied
-// late.
+// doHedged sends a command and, after hedgeDelay without a reply, also sends it to another node. It returns the
+// first reply and adds the number of attempts to sent. The command must be idempotent and safe to apply late.
 func (c *Client) doHedged(ctx context.Context, sent *atomic.Int32, args ...any) (any, error) {
 	sent.Add(1)
 	if len(c.dialer.addrs) == 1 {
@@ -114,8 +113,7 @@ func (c *Client) doHedged(ctx context.Context, sent *atomic.Int32, args ...any) 
 	})
 }
 
-// race calls functions at the same time, and returns the result of the first that returns. The context of the others
-// ends then.
+// race runs the functions concurrently, returns the first result, and cancels the others.
 func race(ctx context.Context, all ...func(ctx context.Context) (any, error)) (any, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -134,14 +132,14 @@ func race(ctx context.Context, all ...func(ctx context.Context) (any, error)) (a
 	return first.v, first.err
 }
 
-// doRetrying sends a command until the cluster answers, ctx ends, or [Config.Timeout] is over. Use it only for commands
-// that may be repeated, and may be applied late.
+// doRetrying retries a command until the cluster replies, ctx is done, or [Config.Timeout] elapses. The command
+// must be idempotent and safe to apply late.
 func (c *Client) doRetrying(ctx context.Context, args ...any) (any, error) {
 	var sent atomic.Int32
 	return c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) { return c.doHedged(ctx, &sent, args...) })
 }
 
-// retryWithTimeout calls f until the cluster answers, ctx ends, or [Config.Timeout] is over. f must be safe to repeat.
+// retryWithTimeout is retry, limited to [Config.Timeout].
 func (c *Client) retryWithTimeout(ctx context.Context, f func(ctx context.Context) (any, error)) (any, error) {
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -149,10 +147,10 @@ func (c *Client) retryWithTimeout(ctx context.Context, f func(ctx context.Contex
 	return v, endedBy(ctx, err)
 }
 
-// gracePeriod is the longest time for releasing something after the caller's context has ended.
+// gracePeriod is how long a release keeps trying after the caller's context is done.
 const gracePeriod = 5 * time.Second
 
-// withGracePeriod returns a context that ends gracePeriod after ctx.
+// withGracePeriod returns a context that is cancelled gracePeriod after ctx.
 func withGracePeriod(ctx context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -169,7 +167,7 @@ func endedBy(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", ctx.Err(), err)
 }
 
-// pause waits for d. It returns false if ctx ends before.
+// pause sleeps for d. It returns false if ctx is done first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -9,16 +9,16 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// session is the session of a process. If it is lost while the process holds nothing, the process opens another one.
+// session is a process's current session. If it is lost while the process holds nothing, the process opens
+// another.
 type session struct {
 	id  string
-	ctx context.Context // ends when another session replaces this one, and with the process
+	ctx context.Context // cancelled when the session is replaced or the process ends
 	end context.CancelFunc
-	// lease ends as soon as the session is not known to exist. A later confirmation replaces it.
+	// lease is cancelled as soon as the session is unconfirmed. A later confirmation replaces it.
 	lease    context.Context
 	endLease context.CancelFunc
-	// over is set when the cluster reports that the session has ended. Replies that arrive later do not prove the
-	// opposite.
+	// over is set once the cluster reports that the session has ended. Delayed confirmations are then ignored.
 	over bool
 }
 
@@ -30,18 +30,18 @@ func (p *Process) current() session {
 
 // openSession opens a session. The session lasts at least for its TTL from sent.
 func (p *Process) openSession(do func(args ...any) (any, error)) (id string, sent time.Time, err error) {
-	// The client chooses the id, so that a repeated request does not open a second session. The session begins at the
-	// earliest with the first request.
+	// The client chooses the id, so that a retry does not open a second session. The TTL starts no earlier than
+	// the first request.
 	sent = p.c.now()
 	id, err = text(do("SESSION.OPEN", milliseconds(p.o.TTL), "ID", randomID(), "NAME", p.o.Name, "META", p.o.Meta))
-	for err == nil && p.c.now().Sub(sent) > p.o.TTL/heartbeatsPerTTL { // the opening took so long that much of the TTL may be over
+	for err == nil && p.c.now().Sub(sent) > p.o.TTL/heartbeatsPerTTL { // opening was so slow that much of the TTL may have elapsed
 		sent = p.c.now()
 		_, err = do("SESSION.KEEPALIVE", id)
 	}
 	return id, sent, err
 }
 
-// begin replaces the session of the process by one that was just opened.
+// begin installs a newly opened session.
 func (p *Process) begin(id string, sent time.Time) {
 	p.mu.Lock()
 	if p.session.end != nil {
@@ -54,15 +54,14 @@ func (p *Process) begin(id string, sent time.Time) {
 	p.confirm(sent)
 }
 
-// needsNewSession reports whether the process needs another session: its session is lost or unconfirmed, and the process holds
-// nothing.
+// needsNewSession reports whether the session is lost or unconfirmed while the process holds nothing.
 func (p *Process) needsNewSession() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.ctx.Err() == nil && !p.isConfirmed() && !p.holds()
 }
 
-// reopenSession opens another session in place of a spent one.
+// reopenSession replaces the session with a new one.
 func (p *Process) reopenSession(l *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
@@ -72,12 +71,12 @@ func (p *Process) reopenSession(l *dedicatedConn, limit time.Duration) error {
 	}
 	old := p.ID()
 	p.begin(id, sent)
-	// The old session may still exist, and may have strays.
+	// The old session may still exist and hold orphans.
 	p.start(func() { p.c.doRetrying(p.ctx, "SESSION.CLOSE", old) })
 	return nil
 }
 
-// confirm records that a node has confirmed the session. Its TTL counts from the time at which the request was sent.
+// confirm extends the session's validity to one TTL after sent, the send time of a successful request.
 func (p *Process) confirm(sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,8 +101,8 @@ func (p *Process) left() time.Duration {
 	return p.c.until(p.validUntil)
 }
 
-// expire is called at the time until which the session was known to last. If no node has confirmed the session since,
-// and the process holds anything, it ends the process.
+// expire runs when the session's validity, until, is reached. Unless it has been extended since, expire ends
+// the process if that holds anything.
 func (p *Process) expire(until time.Time) {
 	p.mu.Lock()
 	over := p.validUntil.Equal(until)
@@ -114,7 +113,7 @@ func (p *Process) expire(until time.Time) {
 	lost := over && p.holds()
 	p.mu.Unlock()
 	if lost {
-		p.end(fmt.Errorf("%w: nobody has confirmed it for %v", ErrSessionLost, p.o.TTL))
+		p.end(fmt.Errorf("%w: not confirmed by any node for %v", ErrSessionLost, p.o.TTL))
 	}
 }
 
@@ -153,7 +152,8 @@ func (p *Process) orLost(id string, err error) error {
 	return err
 }
 
-// keep records that an owner holds something in a session. It returns false if the session is not known to exist.
+// keep records that owner holds a grant in session id. It returns false if that session is not current and
+// confirmed.
 func (p *Process) keep(owner, id string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -164,8 +164,8 @@ func (p *Process) keep(owner, id string) bool {
 	return true
 }
 
-// inSession calls ask, which acquires something for an owner in the current session. ask must be safe to repeat. If the
-// session is lost before the acquisition is complete, inSession calls ask again with the next session.
+// inSession calls ask, which must be idempotent, to acquire a grant for owner in the current session. If the
+// session is lost before that completes, it retries in the next session.
 func inSession[T any](p *Process, ctx context.Context, owner string, ask func(ctx context.Context, id string) (T, error)) (none T, _ error) {
 	asking, cancel := p.withProcess(ctx)
 	defer cancel()

@@ -12,18 +12,18 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// This process and the cluster may disagree about what the session holds.
+// The process and the cluster may disagree about what the session holds.
 //
-// The session may have lost something. The cluster then sends a message on the session's channel, and increases a
-// counter that each SESSION.KEEPALIVE returns, in case the message is not received.
+// The session may have lost a grant. The cluster then publishes on the session's channel and, in case that is
+// missed, increments a counter that SESSION.KEEPALIVE returns.
 //
-// Or the session holds something that this process does not know: a stray. This happens if the reply to an acquisition
-// came too late, or if a release did not arrive.
+// Or the session may hold an orphan, a grant unknown to the process, because an acquire's reply came too late
+// or a release never arrived.
 //
-// In both cases compare reads from the cluster what the session holds.
+// In both cases, reconcile reads the session's grants from the cluster.
 
-// listen subscribes to the session's channel until the process ends. Each message triggers a SESSION.KEEPALIVE, which
-// finds the losses. So does each new subscription, because messages may have been missed before it.
+// listen subscribes to the session's channel until the process ends. Each message triggers a SESSION.KEEPALIVE,
+// which detects losses. So does each resubscription, since messages may have been missed.
 func (p *Process) listen() {
 	for wait := time.Duration(0); pause(p.ctx, wait); wait = jitter(time.Second) {
 		session := p.current()
@@ -55,7 +55,7 @@ func (p *Process) receiveLosses(sub *redis.PubSub) {
 	}
 }
 
-// owned is something that the session holds according to the cluster.
+// owned is a grant that the cluster lists for the session.
 type owned struct {
 	Key   string `json:"key"`
 	Mode  string `json:"mode"`
@@ -63,7 +63,7 @@ type owned struct {
 	Token uint64 `json:"token"`
 }
 
-// reconcile reads from the cluster what the session holds. It ends the grants that are missing there, and releases strays.
+// reconcile reads the session's grants from the cluster, marks the missing ones as lost, and releases orphans.
 func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
@@ -95,7 +95,7 @@ func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 	for _, g := range held {
 		for _, key := range g.keys {
 			if !owns[grantOf{key, g.token}] {
-				g.lose(fmt.Errorf("%w: %s was taken away", ErrLost, key))
+				g.lose(fmt.Errorf("%w: %s was revoked", ErrLost, key))
 				break
 			}
 		}
@@ -107,15 +107,15 @@ func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 }
 
 const (
-	// orphanWindow is the time for which strays may appear after a request with an unknown outcome. A node cancels a
-	// request after a minute at the latest, but a node that was suspended may apply it later.
+	// orphanWindow is how long after a request with unknown outcome an orphan may appear. Nodes cancel requests
+	// within a minute, but a suspended node may apply one later.
 	orphanWindow = 10 * time.Minute
-	// orphanScanDelay is the time before the first look for strays, in which the cluster may clean up by itself. It also
-	// limits how often callers that cancel their requests cause such looks.
+	// orphanScanDelay delays the first scan, giving the cluster time to clean up by itself. It also rate-limits
+	// scans caused by cancelled requests.
 	orphanScanDelay = 100 * time.Millisecond
 )
 
-// noteUnknownOutcome starts looking for strays if the outcome of an acquisition is unknown. It returns its arguments.
+// noteUnknownOutcome schedules an orphan scan if err is ErrUnknownOutcome. It returns its arguments.
 func (p *Process) noteUnknownOutcome(v any, err error) (any, error) {
 	if errors.Is(err, ErrUnknownOutcome) {
 		p.scheduleOrphanScan()
@@ -123,7 +123,8 @@ func (p *Process) noteUnknownOutcome(v any, err error) (any, error) {
 	return v, err
 }
 
-// scheduleOrphanScan starts looking for strays. Call it when the outcome of an acquisition or a release is unknown.
+// scheduleOrphanScan makes heartbeats look for orphans during the next orphanWindow. Call it when the outcome
+// of an acquire or release is unknown.
 func (p *Process) scheduleOrphanScan() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -140,7 +141,7 @@ func (p *Process) scheduleOrphanScan() {
 	})
 }
 
-// releaseOrphan releases something that the session holds, unless this process knows its owner.
+// releaseOrphan releases a grant unless its owner is registered in this process.
 func (p *Process) releaseOrphan(o owned) {
 	p.mu.Lock()
 	_, known := p.busy[o.Owner]
@@ -168,8 +169,8 @@ func resourceOf(key, suffix string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(key, "phonon_"), suffix)
 }
 
-// registerOwner records an owner, whose name is used only once, so that what it acquires is no stray. Call over after the
-// release, or if nothing was acquired.
+// registerOwner registers a single-use owner name, so that its grants are not treated as orphans. Call the
+// returned function after the release, or if nothing was acquired.
 func (p *Process) registerOwner(owner string) (over func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -26,9 +26,9 @@ type pendingCompletion struct {
 	Type       string `json:"type"`
 }
 
-// OnCompletion calls f for completions that no process executes, for example because their process has died, if wants
-// accepts the resource. It looks for them about twice in the TTL of the session until the process ends, and executes
-// one at a time. A process that holds nothing else goes on in a new session after it has lost one.
+// OnCompletion calls f for completions that have no executor, for example because their process died, if wants
+// accepts the resource. It polls about twice per session TTL until the process ends, and executes one at a
+// time. If the process holds nothing else, it continues in a new session after losing one.
 func (p *Process) OnCompletion(wants func(resource string) bool, f Complete) {
 	p.addHandler(completionHandler{wants: wants, f: f, batch: 1})
 }
@@ -77,7 +77,7 @@ func (p *Process) takeOverPending() (progress bool) {
 	return progress
 }
 
-// warnRefused logs the first error that the next round will not cure, such as a missing permission.
+// warnRefused logs the first permanent error, such as a missing permission.
 func (p *Process) warnRefused(err error) {
 	if err != nil && !isUnavailable(err) && !errors.Is(err, ErrSessionLost) {
 		p.warned.Do(func() { slog.Warn("phonond: cannot take over the completions of other processes", "error", err) })
@@ -97,13 +97,13 @@ func (t *takeover) done(generation uint64) bool {
 	return t.err == nil && (t.executed >= generation || len(t.pending) == 0 || t.pending[0].Generation > generation)
 }
 
-// errGenerationChanged makes a process give back a completion that it has not inspected.
+// errGenerationChanged makes a process yield a completion other than the one it inspected.
 var errGenerationChanged = errors.New("client: the oldest completion has changed")
 
 // takeOver executes the oldest completion of each resource, if it has no executor and the handler accepts it.
 //
-// The right to execute does not count as something that the process holds: if the session is lost, only
-// the context of the execution ends, and the process goes on with another session.
+// The executor role does not count as something that the process holds: losing the session cancels only the
+// execution, and the process continues in a new session.
 func (p *Process) takeOver(ctx context.Context, resources []string, h completionHandler) []takeover {
 	s, executor := p.current(), p.o.Name+"/"+randomID()
 	defer p.registerOwner(executor)()
@@ -166,7 +166,7 @@ func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 			Completions []pendingCompletion `json:"completions"`
 		}
 		switch {
-		case redis.HasErrorPrefix(r.err, "NOPERM"): // a user made for an earlier release: assume an untyped completion
+		case redis.HasErrorPrefix(r.err, "NOPERM"): // a user set up for an earlier release: assume an untyped completion
 			all[i].pending = make([]pendingCompletion, 1)
 		case r.err != nil:
 			all[i].err = r.err

@@ -1,5 +1,5 @@
-// Package clienttest has a fake node for the tests of client and phononctl. It speaks versions 2 and 3 of the Redis
-// protocol, sends the replies that the test has set, and keeps no data.
+// Package clienttest provides a fake node for testing clients such as package client and phononctl. It speaks
+// RESP2 and RESP3, returns canned replies, and stores no data.
 package clienttest
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Map is a mapping reply: name, value, name, value, in this order.
+// Map is a map reply: alternating names and values.
 type Map []any
 
 // Status is a simple string, such as OK.
@@ -21,7 +21,7 @@ type Status string
 // Error is an error reply, with its prefix such as "ERR ".
 type Error string
 
-// Never stands for no reply, as of a command that waits for ever.
+// Never is the absence of a reply, as for a command that blocks forever.
 type Never struct{}
 
 // Error replies of a real server.
@@ -48,20 +48,20 @@ type Node struct {
 // Option changes how a node behaves.
 type Option func(*Node)
 
-// RESP2 makes a node without the command HELLO.
+// RESP2 makes the node reject HELLO, so that clients fall back to RESP2.
 func RESP2() Option { return func(n *Node) { n.resp3 = false } }
 
 // Password makes a node require a password.
 func Password(password string) Option { return func(n *Node) { n.password = password } }
 
-// Drop makes a node close the connection without a reply, the first times that it receives the command.
+// Drop makes the node close the connection without replying for the first times calls of command.
 func Drop(command string, times int) Option {
 	return func(n *Node) { n.drop[strings.ToUpper(command)] = times }
 }
 
-// Start runs a node on a free port of 127.0.0.1 until the test ends. The keys of replies are commands, with their
-// arguments separated by single spaces, or without arguments. A reply is a string, int, bool, Status, Error, nil,
-// []any, Map or Never, or a function that gets the command and returns one of these.
+// Start runs a node on a free port of 127.0.0.1 until the test ends. replies is keyed by command name,
+// optionally followed by space-separated arguments. A reply is a string, int, bool, Status, Error, nil, []any,
+// Map or Never, or a func(args []string) any that returns one of these.
 func Start(t testing.TB, replies map[string]any, options ...Option) *Node {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -97,15 +97,14 @@ func Serve(t testing.TB, ln net.Listener, replies map[string]any, options ...Opt
 	return n
 }
 
-// Received returns the commands that the node has received, without those that open a connection.
+// Received returns the commands received so far, excluding connection setup.
 func (n *Node) Received() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return append([]string(nil), n.received...)
 }
 
-// Hang makes the node accept connections without ever answering, like a node whose process was suspended, until the
-// test ends.
+// Hang makes the node accept connections but never reply, like a suspended process, until the test ends.
 func (n *Node) Hang() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -231,7 +230,7 @@ func appendReply(b []byte, v any, proto int) []byte {
 		}
 		return appendAll(redcon.AppendArray(b, len(v)), v, proto)
 	}
-	panic(fmt.Sprintf("clienttest: no reply can be a %T", v))
+	panic(fmt.Sprintf("clienttest: unsupported reply type %T", v))
 }
 
 func appendAll(b []byte, all []any, proto int) []byte {

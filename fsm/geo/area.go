@@ -2,7 +2,7 @@ package geo
 
 import "math"
 
-// Area is a circle, or a box whose sides go from north to south and from west to east. All lengths are in meters.
+// Area is a circle or an axis-aligned box. Lengths are in meters.
 type Area struct {
 	Center        Point
 	Radius        float64 // of a circle
@@ -33,8 +33,8 @@ func (a *Area) Has(p Point) (distance float64, ok bool) {
 	return distance, distance <= a.Radius
 }
 
-// Ranges returns ranges of scores that contain all points of the area. They are those of the cell with the center and of its
-// neighbours, as far as these may have a part in the area. The results of a search are in this order.
+// Ranges returns score ranges that cover the area: those of the center's cell and of the neighbours that may
+// overlap the area. Search results follow this order.
 func (a *Area) Ranges() []Range {
 	level := a.level()
 	center := cellOf(a.Center, level)
@@ -58,7 +58,7 @@ func (a *Area) level() int {
 	if radius == 0 {
 		return finest
 	}
-	const half = 20037726.37 // the half of the equator
+	const half = 20037726.37 // half the length of the equator
 	level := -1
 	for ; radius < half; radius *= 2 {
 		level++
@@ -73,10 +73,10 @@ func (a *Area) level() int {
 	return min(max(level, 1), finest)
 }
 
-// bounds are the degrees between which an area lies.
+// bounds is a bounding box in degrees.
 type bounds struct{ west, east, south, north float64 }
 
-// bounds is for areas that are smaller than a quarter of the earth.
+// bounds returns the bounding box of an area smaller than a quarter of the earth.
 func (a *Area) bounds() bounds {
 	w, h := a.Radius, a.Radius
 	if a.Box {

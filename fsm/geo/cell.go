@@ -1,8 +1,8 @@
-// Package geo computes with places on the earth as Redis does: their cells in a grid, and their distances.
+// Package geo implements Redis's geohash scores and distances for the GEO commands of package fsm.
 //
-// Replicas store the results, so these have to be the same on every processor. Some processors round a product and a sum
-// in one step, and the compiler may use that. It does not where a product is converted to float64, or where the code says
-// math.FMA. Products with a power of 2 are exact in any case. The sines of package math do not have this property.
+// Replicas store the results, so they must be identical on every CPU. The compiler may fuse a multiply and an
+// add on some CPUs, so every inexact product is explicitly converted to float64 or computed with math.FMA. The
+// trigonometric functions of package math are not reproducible in this way, and are not used.
 package geo
 
 import "math"
@@ -13,7 +13,7 @@ type Point struct{ Lon, Lat float64 }
 // axis is a range of degrees that is divided into equal parts.
 type axis struct{ min, max float64 }
 
-// The grid covers these degrees. It ends before the poles, as the maps of the web do.
+// The grid's extent. Like Web Mercator, it excludes the poles.
 var (
 	longitudes = axis{-180, 180}
 	latitudes  = axis{-85.05112878, 85.05112878}
@@ -24,8 +24,8 @@ func (p Point) Valid() bool { return longitudes.has(p.Lon) && latitudes.has(p.La
 
 func (a axis) has(degrees float64) bool { return degrees >= a.min && degrees <= a.max }
 
-// part returns the number of the part that contains the degrees, if there are 1<<level parts. The number of a.max is
-// 1<<level, which is one too many: scores in Redis have it, too.
+// part returns the index of the interval that contains degrees, out of 1<<level. a.max maps to 1<<level, one
+// past the end, as in Redis.
 func (a axis) part(degrees float64, level int) uint32 {
 	return uint32((degrees - a.min) / (a.max - a.min) * float64(uint64(1)<<level))
 }
@@ -56,11 +56,11 @@ func cellOf(p Point, level int) cell {
 	return cell{longitudes.part(p.Lon, level), latitudes.part(p.Lat, level), level}
 }
 
-// number returns the number of a cell. Its bits are those of lon and lat by turns. So the cells that a cell contains have
-// successive numbers.
+// number returns the cell's Morton code, which interleaves the bits of lon and lat. The subcells of a cell thus
+// have consecutive codes.
 func (c cell) number() uint64 { return spread(c.lat) | spread(c.lon)<<1 }
 
-// next returns a neighbour. At the end of an axis the other end follows.
+// next returns a neighbour, wrapping around at the ends of the axes.
 func (c cell) next(lon, lat int) cell {
 	last := uint32(1)<<c.level - 1
 	if lon != 0 {
@@ -84,14 +84,14 @@ func (c cell) scores() Range {
 // Score returns the score that a member at this point has in a sorted set.
 func (p Point) Score() float64 { return float64(cellOf(p, finest).number()) }
 
-// At returns the point that a score stands for: the middle of a cell. Any number has a point.
+// At returns the center of the cell that score encodes. Every score decodes to a valid point.
 func At(score float64) Point {
 	n := toUint64(score)
 	return Point{longitudes.middle(gather(n>>1), finest), latitudes.middle(gather(n), finest)}
 }
 
-// toUint64 converts a score as the processors do on which Redis mostly runs. In Go, the result for numbers that do not
-// fit depends on the processor.
+// toUint64 converts a score as Redis does on amd64. Go's own conversion of out-of-range values depends on the
+// CPU.
 func toUint64(f float64) uint64 {
 	const half = 1 << 63
 	switch {
@@ -127,8 +127,8 @@ func gather(b uint64) uint32 {
 	return uint32(b | b>>16)
 }
 
-// Geohash returns the point's text on geohash.org. That grid reaches to the poles. Its cells have 55 bits, but a score has only
-// 52, so the last letter is always the first one of the alphabet.
+// Geohash returns the standard 11-character geohash, whose grid includes the poles. That takes 55 bits and a
+// score has only 52, so the last character is always '0'.
 func (p Point) Geohash() string {
 	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
 	n := cell{lon: longitudes.part(p.Lon, finest), lat: axis{-90, 90}.part(p.Lat, finest)}.number()

@@ -41,7 +41,7 @@ func angles(limit float64) (list []float64) {
 	return list
 }
 
-// TestSineAndCosineAreCorrectlyRounded: other processors then have the same ones.
+// Correct rounding makes the results identical on every CPU.
 func TestSineAndCosineAreCorrectlyRounded(t *testing.T) {
 	const most = 0.5001 // units of the last bit
 	for _, x := range angles(math.Pi) {
@@ -62,7 +62,7 @@ func TestSineAndCosineAreCorrectlyRounded(t *testing.T) {
 	}
 }
 
-// TestArcsineIsCorrectlyRounded looks whether the sines on both sides of a result are on both sides of the argument.
+// The sines half an ULP below and above each result must bracket the argument.
 func TestArcsineIsCorrectlyRounded(t *testing.T) {
 	for _, y := range angles(1) {
 		x, want := arcsine(y), new(big.Float).SetFloat64(y)
@@ -101,7 +101,7 @@ func TestScoreAndGeohashOfKnownPoints(t *testing.T) {
 	}
 }
 
-// TestAnyScoreDecodesToValidPoint: members of a sorted set may have scores that no GEOADD gives.
+// A sorted set may contain scores that GEOADD never produces.
 func TestAnyScoreDecodesToValidPoint(t *testing.T) {
 	for _, score := range []float64{-1, -1e300, 1e300, math.Inf(1), math.Inf(-1), 1 << 60, 1 << 63, 1<<64 - 1<<11, 0.5} {
 		if p := At(score); !p.Valid() {
@@ -118,8 +118,7 @@ func randomArea(rnd *rand.Rand, most float64) Area {
 	return a
 }
 
-// TestScoreRangesCoverSearchArea leaves out areas that reach over a pole, and points at 180 degrees: like Redis, a search may miss
-// some of these.
+// Areas that cross a pole and points at 180 degrees are skipped: as in Redis, a search may miss some of those.
 func TestScoreRangesCoverSearchArea(t *testing.T) {
 	rnd, inside := rand.New(rand.NewPCG(5, 6)), 0
 	for range 20_000 {
@@ -147,7 +146,7 @@ func TestScoreRangesCoverSearchArea(t *testing.T) {
 	}
 }
 
-// TestSmallAreasScanSmallScoreRanges: a search reads all members in the ranges.
+// A search reads every member in the ranges, so they must be tight.
 func TestSmallAreasScanSmallScoreRanges(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
 	for range 1000 {

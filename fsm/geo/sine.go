@@ -5,9 +5,9 @@ import (
 	"sort"
 )
 
-// doubleDouble is a number with twice the usual precision: the sum of high and of a low part, which is smaller than the last bit of
-// high. With it, the sines below are rounded only once, at the end. So nearly all of them are equal to those of Redis, whose C
-// library is as precise.
+// doubleDouble is a number with twice the precision of a float64: high + low, where low is below one ULP of
+// high. It lets the functions below round only once, so that they nearly always match the C library that Redis
+// uses.
 type doubleDouble struct{ high, low float64 }
 
 // sum returns the exact sum.
@@ -43,7 +43,7 @@ func (a doubleDouble) root() doubleDouble {
 	return sum(r, (math.FMA(-r, r, a.high)+a.low)/(2*r))
 }
 
-// sinCos is an angle by its sine and cosine.
+// sinCos represents an angle by its sine and cosine.
 type sinCos struct{ sin, cos doubleDouble }
 
 // plus returns the sum of two angles.
@@ -51,10 +51,10 @@ func (a sinCos) plus(b sinCos) sinCos {
 	return sinCos{a.sin.times(b.cos).plus(a.cos.times(b.sin)), a.cos.times(b.cos).minus(a.sin.times(b.sin))}
 }
 
-// sinCosTable has the multiples of 1/perRadian radians, from 0 to a right angle.
+// sinCosTable holds the multiples of 1/perRadian radians from 0 to pi/2.
 var sinCosTable = func() (all [102]sinCos) {
-	// The series for sine and cosine: each term is the one before it, times the angle, divided by 1, 2, 3 and so on. Here the
-	// divisors are whole numbers that a float64 can hold.
+	// Taylor series of sine and cosine at 1/perRadian. Every divisor is an integer that a float64 represents
+	// exactly.
 	one, divisor := sinCos{cos: doubleDouble{high: 1}}, 1.0
 	for i := 1; i <= 16; i++ {
 		divisor *= float64(i * perRadian)
@@ -84,7 +84,7 @@ const (
 	pi3 = -2.9947698097183397e-33
 )
 
-// sinCosOf returns an angle from 0 to pi.
+// sinCosOf returns the sine and cosine of an angle from 0 to pi.
 func sinCosOf(angle float64) sinCos {
 	if angle <= math.Pi/2 {
 		return sinCosAcute(doubleDouble{high: angle})
@@ -96,12 +96,12 @@ func sinCosOf(angle float64) sinCos {
 	return t
 }
 
-// sinCosAcute returns an angle from 0 to a right angle: the nearest one in turns, and what is left.
+// sinCosAcute is sinCosOf for 0 to pi/2. It adds the remainder to the nearest table entry.
 func sinCosAcute(angle doubleDouble) sinCos {
 	i := math.Round(angle.high * perRadian)
 	x := sum(angle.high-i/perRadian, angle.low)
 	xx := product(x.high, x.high)
-	// The first terms of the series for sine and cosine. Those after the second are so small that they need no precision.
+	// Leading Taylor terms of sine and cosine. Terms after the second are too small to need extra precision.
 	sin := float64(x.high * xx.high * math.FMA(xx.high, math.FMA(xx.high, -1./5040, 1./120), -1./6))
 	cos := float64(xx.high * xx.high * math.FMA(xx.high, math.FMA(xx.high, 1./40320, -1./720), 1./24))
 	cos = math.FMA(-x.high, x.low, math.FMA(-.5, xx.low, cos))

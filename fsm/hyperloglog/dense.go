@@ -1,8 +1,6 @@
 package hyperloglog
 
-// The dense encoding has registers of six bits, one behind the other. The first register is in the lowest
-// bits of the first byte. A register that does not fit into the rest of a byte continues in the lowest bits
-// of the next one.
+// The dense encoding packs 6-bit registers, least significant bits first. A register may straddle two bytes.
 const (
 	registerBits = 6
 	registerMask = 1<<registerBits - 1

@@ -5,11 +5,11 @@ import "math"
 // histogram says how many registers have each value.
 type histogram [1 << registerBits]int
 
-// estimate returns about how many different elements there were. The formula is that of Otmar Ertl, "New
-// cardinality estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284), algorithm 6.
+// estimate returns the estimated cardinality, by algorithm 6 of Otmar Ertl, "New cardinality estimation
+// algorithms for HyperLogLog sketches" (arXiv:1702.01284).
 //
-// All replicas have to compute the same number. So no product is added to a sum without a conversion
-// between them: some processors would otherwise round only once.
+// All replicas must compute the same number, so products are converted to float64 before they are added. That
+// prevents fused multiply-add on some CPUs.
 func (h *histogram) estimate() int64 {
 	const m = float64(Registers)
 	full := float64(h[valueBits+1])
@@ -18,8 +18,8 @@ func (h *histogram) estimate() int64 {
 		z = (z + float64(h[value])) / 2
 	}
 	z += float64(m * sigma(float64(h[0])/m))
-	if z == 0 { // only a forged sketch has no register with a possible value
-		return math.MinInt64 // which Redis makes of an infinite number
+	if z == 0 { // only in a forged sketch, where every register is out of range
+		return math.MinInt64 // Redis's conversion of infinity
 	}
 	return int64(math.Round(m * m / (2 * math.Ln2) / z))
 }

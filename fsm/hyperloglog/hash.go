@@ -11,10 +11,10 @@ const (
 	valueBits = 64 - indexBits
 )
 
-// place returns the register of an element, and the least value that it has with this element.
+// place returns an element's register and the minimum value that it gives that register.
 func place(element []byte) (index int, value byte) {
 	h := hash(element)
-	// The bit behind the others bounds the value of a hash that ends in zeros only.
+	// The sentinel bit bounds the value if all other bits are zero.
 	rest := h>>indexBits | 1<<valueBits
 	return int(h & (Registers - 1)), byte(bits.TrailingZeros64(rest) + 1)
 }

@@ -1,11 +1,10 @@
-// Package hyperloglog estimates how many different elements were added to a set, from at most 12 KB.
+// Package hyperloglog implements the HyperLogLog cardinality estimator, in at most 12 KB, for the PF commands
+// of package fsm.
 //
-// The estimate comes from 16384 registers. The hash of an element chooses a register. The longer the
-// run of zeros at the end of the rest of the hash, the larger is the value that the register gets, and
-// it keeps the largest one. Large values are rare, so they show that there were many elements.
+// An element's hash selects one of 16384 registers, which keeps the longest run of trailing zeros seen in the
+// rest of the hash. Long runs are rare, so they indicate many elements.
 //
-// A [Sketch] has the format of Redis, byte for byte. So a Redis can go on with a sketch of phonond, and
-// phonond with one of Redis.
+// A [Sketch] is byte-for-byte compatible with Redis, so sketches can be copied in either direction.
 package hyperloglog
 
 import (
@@ -15,12 +14,10 @@ import (
 	"unsafe"
 )
 
-// Sketch is the string that Redis stores for a HyperLogLog: a header, and the registers in one of two
-// encodings.
+// Sketch is Redis's HyperLogLog string: a header, then the registers in the dense or sparse encoding.
 //
-// The header has the letters HYLL, one byte for the encoding, three unused bytes, and the last estimate
-// as a little-endian number of 64 bits. The highest bit of that number is set if a register has changed
-// since the estimate was made.
+// The header is "HYLL", an encoding byte, three unused bytes, and the cached estimate as a little-endian 64-bit
+// number, whose top bit is set if it is stale.
 type Sketch []byte
 
 const (
@@ -36,7 +33,7 @@ const (
 const Registers = 1 << indexBits
 
 var (
-	// ErrNotSketch is returned for a string that is no sketch.
+	// ErrNotSketch is returned for a string that is not a sketch.
 	ErrNotSketch = errors.New("not a sketch")
 	// ErrCorrupt is returned for a sketch whose registers cannot be read.
 	ErrCorrupt = errors.New("corrupt sketch")
@@ -51,8 +48,8 @@ func New() Sketch {
 	return appendRun(s, run{0, Registers})
 }
 
-// View returns the sketch in a string. It does not look at the registers of a sparse sketch. The sketch has the memory of
-// the string: clone it before you change it.
+// View returns text as a sketch, without validating sparse registers. The sketch aliases the string: clone it
+// before modifying it.
 func View(text string) (Sketch, error) {
 	if len(text) < headerSize || !strings.HasPrefix(text, magic) || text[encodingAt] > sparse ||
 		text[encodingAt] == dense && len(text) != denseSize {
@@ -61,18 +58,18 @@ func View(text string) (Sketch, error) {
 	return unsafe.Slice(unsafe.StringData(text), len(text)), nil
 }
 
-// Text returns the string for a sketch. The string may have the memory of the sketch, which must not be changed any more.
+// Text returns the sketch as a string, which may alias it. The sketch must not be modified afterwards.
 func (s Sketch) Text() string {
 	if s.Dense() {
 		return unsafe.String(unsafe.SliceData(s), len(s))
 	}
-	return string(s) // without the room for more runs
+	return string(s) // copy, to drop the spare capacity
 }
 
 // Dense reports whether the sketch has the dense encoding.
 func (s Sketch) Dense() bool { return s[encodingAt] == dense }
 
-// invalidateCache notes that the estimate in the header is outdated.
+// invalidateCache marks the cached estimate as stale.
 func (s Sketch) invalidateCache() { s[headerSize-1] |= outdated }
 
 // Has reports whether adding an element would change nothing.
@@ -152,8 +149,7 @@ func (s *Sketch) ToDense() error {
 	return nil
 }
 
-// Count returns about how many different elements were added. It takes the estimate from the header if
-// that is not outdated.
+// Count returns the estimated cardinality, from the header's cache if that is fresh.
 func (s Sketch) Count() (int64, error) {
 	if s[headerSize-1]&outdated == 0 {
 		return int64(binary.LittleEndian.Uint64(s[estimateAt:])), nil

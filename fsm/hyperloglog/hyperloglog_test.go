@@ -13,8 +13,7 @@ func TestSelfTestPasses(t *testing.T) {
 	}
 }
 
-// TestSketchBecomesDenseAtSparseLimit: a sketch becomes dense when it would need more than MaxSparse bytes, or has a value that
-// only the dense encoding has.
+// A sketch becomes dense when it would exceed MaxSparse bytes or a value does not fit the sparse encoding.
 func TestSketchBecomesDenseAtSparseLimit(t *testing.T) {
 	s, before := New(), 0
 	for i := 0; !s.Dense(); i++ {
@@ -24,7 +23,7 @@ func TestSketchBecomesDenseAtSparseLimit(t *testing.T) {
 		}
 	}
 	if before > MaxSparse || before < MaxSparse-4 || len(s) != denseSize {
-		t.Errorf("from %d bytes it has grown to %d", before, len(s))
+		t.Errorf("sketch went from %d sparse bytes to %d, want about MaxSparse and denseSize", before, len(s))
 	}
 	for value, dense := range map[byte]bool{maxSparseValue: false, maxSparseValue + 1: true} {
 		s := New()
@@ -43,8 +42,7 @@ func TestViewRejectsNonSketchStrings(t *testing.T) {
 	}
 }
 
-// FuzzSketch executes everything on a string that may be damaged. What changes a sketch has to leave one that is
-// whole, if it was whole before.
+// FuzzSketch runs every operation on a possibly corrupt string. A valid sketch must stay valid.
 func FuzzSketch(f *testing.F) {
 	grown := New()
 	for i := range 300 {
@@ -76,7 +74,7 @@ func FuzzSketch(f *testing.F) {
 			t.Fatal(err)
 		}
 		if whole != (s.ToDense() == nil) {
-			t.Fatalf("whole was %v", whole)
+			t.Fatalf("ToDense disagrees with Include on validity (valid = %v)", whole)
 		}
 	})
 }

@@ -9,8 +9,8 @@ import (
 // The last check of SelfTest is made with this number of elements.
 const selfTestElements = 100_000
 
-// SelfTest checks that registers keep their values, that both encodings give the same estimates, and that
-// these are good enough. It does the same each time.
+// SelfTest checks that registers keep their values and that both encodings give the same, accurate estimates.
+// It is deterministic.
 func SelfTest() error {
 	if err := testRegisters(); err != nil {
 		return err

@@ -117,11 +117,10 @@ func (s *Sketch) replace(p position, index int, value byte) bool {
 	return true
 }
 
-// joinSteps is how many steps join makes. It makes as many as Redis, because more steps would lead to other
-// bytes.
+// joinSteps is the number of runs that join examines. It must match Redis's for the bytes to be identical.
 const joinSteps = 5
 
-// join makes one run of neighbours with the same value, from the run at a place on. Runs of zeros are left as they are.
+// join merges adjacent runs with the same nonzero value, starting at offset at.
 func (s *Sketch) join(at int) {
 	for range joinSteps {
 		b := (*s)[at:]

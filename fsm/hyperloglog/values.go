@@ -1,7 +1,6 @@
 package hyperloglog
 
-// Values are the values of all registers. Those of the union of several sets are the largest ones that the
-// sets have.
+// Values holds one value per register. A union of sketches has the maximum of each register.
 type Values [Registers]byte
 
 // Include adds the set of a sketch to the union.
@@ -30,7 +29,7 @@ func (v *Values) Include(s Sketch) error {
 	return nil
 }
 
-// Count returns about how many different elements the sets have together.
+// Count returns the estimated cardinality of the union.
 func (v *Values) Count() int64 {
 	var h histogram
 	for _, value := range v {

@@ -28,7 +28,7 @@ var (
 	ignoreName   = vm.Const("ignore_error_stats_update")
 )
 
-// replyBytes is the memory of an element of a reply, including spare room in its list.
+// replyBytes is the memory charged per reply element, including spare slice capacity.
 const replyBytes = 160
 
 // reply converts a script's result to the reply of EVAL.

@@ -1,6 +1,6 @@
-// Package lua runs the scripts of EVAL and the functions of FCALL like Redis 7.0, with limits on their steps, memory and time.
-// A script acts on the state machine only through a [Host]. The package vm implements the language,
-// and lib the libraries that do not depend on Redis.
+// Package lua runs EVAL scripts and FCALL functions like Redis 7.0, with limits on steps, memory and time. Only
+// a group's leader runs them, and a script reaches the state machine only through a [Host]. Package vm
+// implements the language, and package lib the libraries that do not depend on Redis.
 package lua
 
 import (
@@ -63,8 +63,7 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Engine runs scripts. Several goroutines may use it at once. It keeps compiled scripts and
-// prepared interpreter states.
+// Engine runs scripts, caching compiled scripts and interpreter states. It is safe for concurrent use.
 type Engine struct {
 	limits  Limits
 	runs    sync.Pool // of *run
@@ -114,12 +113,11 @@ var (
 	argvName = vm.Const("ARGV")
 )
 
-// Run runs a script. sha is the SHA1 of its text, by which the engine may have it compiled. When
-// ctx ends, the script ends, too, with the context's cause as its error. The script cannot prevent
-// this. A panic of the host is passed on.
+// Run runs a script; sha is the SHA1 of text, and keys the compilation cache. Cancelling ctx aborts the script
+// with the context's cause, which the script cannot catch. Panics of the host propagate.
 //
-// The result whole is false if the context or one of the [Limits] has ended the script. Then the host has
-// to undo what the script has done.
+// completed is false if ctx or one of the [Limits] aborted the script. The host must then roll back its
+// effects.
 func (e *Engine) Run(ctx context.Context, host Host, sha, text string, keys, argv [][]byte) (reply resp.Value, completed bool) {
 	s := e.script(sha, text)
 	if s.errReply.IsError() {

@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/splitargs"
 )
 
-// Library is a compiled library of functions. Several goroutines may use it at once.
+// Library is a compiled function library. It is safe for concurrent use.
 type Library struct{ program *vm.Proto }
 
 // Function is a function as its library has registered it.
@@ -24,8 +24,8 @@ type Function struct {
 
 var functionFlags = []string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 
-// maxLoadSteps are the steps that a library may take to register its functions. They are few, because each call of a function
-// takes them again.
+// maxLoadSteps limits the steps for registering a library's functions. It is low because every FCALL reloads
+// the library.
 const maxLoadSteps = 100_000
 
 // The global variables that a library has while it is loaded, and those of its functions.
@@ -62,8 +62,8 @@ var validName = regexp.MustCompile(`^[a-zA-Z0-9_]+$`)
 // errLibraryName is Redis's text for the invalid name of a library or of a function.
 const errLibraryName = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long"
 
-// LibraryName returns the name in the first line of a library, "#!lua name=...". fault is an error reply if Redis would not
-// accept the line.
+// LibraryName parses a library's first line, "#!lua name=...". It returns an error reply if Redis would reject
+// the line.
 func LibraryName(code string) (name string, errReply resp.Value) {
 	if !strings.HasPrefix(code, "#!") {
 		return "", resp.Err("ERR Missing library metadata")
@@ -123,8 +123,8 @@ func (e *Engine) Functions(ctx context.Context, host Host, l *Library) (list []F
 	return list, errReply
 }
 
-// Call calls a function of a library. It loads the library before, so that nothing of an earlier call is left in its variables:
-// the calls of a function have different nodes, and several of them may run at once. The result whole is that of [Engine.Run].
+// Call calls a function of a library. It reloads the library first, so that no state survives between calls,
+// which may run concurrently or on different nodes. completed is as for [Engine.Run].
 func (e *Engine) Call(ctx context.Context, host Host, l *Library, name string, keys, argv [][]byte) (reply resp.Value, completed bool) {
 	r := e.begin(ctx, host, e.limits.Steps)
 	st := r.state

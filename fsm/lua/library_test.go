@@ -45,7 +45,7 @@ func load(e *Engine, host Host, code string) (l *Library, reply resp.Value) {
 	return l, listed(functions)
 }
 
-// loadOnRedis loads a library on a real server, and returns the same.
+// loadOnRedis is like load, but on a real redis-server.
 func loadOnRedis(server realRedis, code string) resp.Value {
 	server.do("FUNCTION", "FLUSH")
 	if v := server.do("FUNCTION", "LOAD", code); v.IsError() {
@@ -56,7 +56,7 @@ func loadOnRedis(server realRedis, code string) resp.Value {
 	return functions
 }
 
-// wire returns a reply as a client of RESP2 gets it, in a form that shows all types.
+// wire round-trips a reply through RESP2, and returns it in RESP3 so that all types are visible.
 func wire(t *testing.T, v resp.Value) string {
 	t.Helper()
 	got, err := respclient.Read(bufio.NewReader(strings.NewReader(string(codec.AppendReply(nil, v, 2)))))
@@ -146,8 +146,8 @@ func TestFunctionCallsMatchRedis(t *testing.T) {
 	}
 }
 
-// TestFunctionCallsShareNoState: the variables of a library are new in each call, and a script that runs in the same state gets its
-// own global variables.
+// A library's variables are reset for each call, and a script that reuses the interpreter state gets its own
+// globals.
 func TestFunctionCallsShareNoState(t *testing.T) {
 	e, host := New(Limits{}), realRedis{}
 	l, v := load(e, host, "#!lua name=lib\nlocal n = 0\nredis.register_function('f', function() n = n + 1; return n end)")
@@ -156,7 +156,7 @@ func TestFunctionCallsShareNoState(t *testing.T) {
 	}
 	for range 3 {
 		if v, _ := e.Call(context.Background(), host, l, "f", nil, nil); v.Int != 1 {
-			t.Errorf("a call finds the variables of another one: %v", v)
+			t.Errorf("FCALL = %v, want 1: state leaked from an earlier call", v)
 		}
 		if v := runScript(e, host, "return KEYS[2] .. type(redis.debug)"); v.Str != "k2function" {
 			t.Errorf("a script after a function: %v", v)
@@ -164,7 +164,7 @@ func TestFunctionCallsShareNoState(t *testing.T) {
 	}
 }
 
-// TestRunawayLibrariesHitLimits: a library cannot take more time or memory than a script, neither while it is loaded nor later.
+// The limits of scripts also apply to a library, both when it is loaded and when it is called.
 func TestRunawayLibrariesHitLimits(t *testing.T) {
 	e, host := New(Limits{Steps: 200_000, Memory: 1 << 20}), realRedis{}
 	for _, body := range []string{

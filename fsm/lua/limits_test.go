@@ -16,15 +16,14 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// echo is a host without a state.
+// echo is a stateless host that replies with a command's last argument.
 type echo struct{}
 
 func (echo) Call(args [][]byte) resp.Value               { return resp.Str(string(args[len(args)-1])) }
 func (echo) Allowed(args [][]byte) (allowed, known bool) { return true, true }
 func (echo) Log(int, string)                             {}
 
-// TestRunawayScriptsHitLimits runs scripts that would use all memory or time. Each has to end with an error,
-// soon, and without using much memory.
+// Each script would use unbounded memory or time, and must fail quickly with bounded memory.
 func TestRunawayScriptsHitLimits(t *testing.T) {
 	e := New(Limits{Steps: 10_000_000})
 	for name, script := range map[string]string{
@@ -109,8 +108,7 @@ func TestRunawayScriptsHitLimits(t *testing.T) {
 	}
 }
 
-// TestStepLimitIsDeterministic runs a script that exceeds its steps. It has to stop at the same place every
-// time.
+// A script that exceeds the step limit stops at the same point every time.
 func TestStepLimitIsDeterministic(t *testing.T) {
 	e := New(Limits{Steps: 100_000})
 	script := `local n = 0 while true do n = n + 1 if n % 100 == 0 then redis.call('echo', n) end end`
@@ -122,7 +120,7 @@ func TestStepLimitIsDeterministic(t *testing.T) {
 		}
 	}
 	if counts[0] == 0 || counts[0] != counts[1] || counts[1] != counts[2] {
-		t.Errorf("commands before the end: %v", counts)
+		t.Errorf("commands run before the step limit = %v, want equal nonzero counts", counts)
 	}
 }
 
@@ -136,7 +134,7 @@ func (c counter) Call(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// TestKillCannotBeCaught checks that a script can be ended from outside, even if it catches all errors.
+// Cancelling the context aborts a script even if it catches all errors.
 func TestKillCannotBeCaught(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	killed := errors.New("Script killed by user with SCRIPT KILL...")
@@ -158,7 +156,7 @@ func (h hook) Call(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// TestScriptsCannotAffectLaterScripts runs scripts that try to affect later scripts, followed by such a later script.
+// After each attempt to modify shared state, a probe script must see no change.
 func TestScriptsCannotAffectLaterScripts(t *testing.T) {
 	e := New(Limits{})
 	probe := `local n = 0
@@ -261,7 +259,7 @@ func FuzzCmsgpack(f *testing.F) {
 	})
 }
 
-// TestRunReportsAbortByLimit: the host has to undo what a script has done that has met a limit, and only that.
+// Run reports an abort, which makes the host roll back, only if a limit was hit.
 func TestRunReportsAbortByLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // on a busy machine, 50 ms can pass before a script has begun
 		e := New(Limits{Steps: 100_000, Memory: 1 << 20, Time: 50 * time.Millisecond})
@@ -273,7 +271,7 @@ func TestRunReportsAbortByLimit(t *testing.T) {
 			`redis.call('x') return pcall(function() while true do redis.call('x') end end)`: false,
 		} {
 			if reply, completed := e.Run(context.Background(), echo{}, shaOf(script), script, nil, nil); completed != want {
-				t.Errorf("%s: whole %v, %q", script, completed, reply.Str)
+				t.Errorf("%s: completed = %v, %q", script, completed, reply.Str)
 			}
 		}
 		slow := hook{call: func() { time.Sleep(60 * time.Millisecond) }}
@@ -283,7 +281,7 @@ func TestRunReportsAbortByLimit(t *testing.T) {
 	})
 }
 
-// manyKeys has 400,000 keys, which a script can list and delete.
+// manyKeys is a host with 400,000 keys that a script can list and delete.
 type manyKeys struct {
 	echo
 	deleted *int

@@ -75,7 +75,7 @@ func errorHandler(st *vm.State, args []vm.Value) []vm.Value {
 	return st.Return(vm.TableValue(t))
 }
 
-// The functions of the table "redis", by who may call them.
+// functions is a set of functions of the table "redis", grouped below by who may call them.
 type functions map[string]func(r *run, args []vm.Value) []vm.Value
 
 var (
@@ -118,7 +118,7 @@ func redisLibrary(all ...functions) *vm.Table {
 	return t
 }
 
-// withReplFlags adds the numbers for redis.set_repl.
+// withReplFlags adds the constants for redis.set_repl.
 func withReplFlags(t *vm.Table) *vm.Table {
 	for name, n := range map[string]int{
 		"REPL_NONE": 0, "REPL_AOF": replAOF, "REPL_SLAVE": replReplica, "REPL_REPLICA": replReplica, "REPL_ALL": replAOF | replReplica,
@@ -136,8 +136,7 @@ const (
 // raise raises an error as the functions of the table "redis" do: with a table.
 func (r *run) raise(text string) { r.state.Throw(vm.TableValue(r.errorTable(text))) }
 
-// arguments converts the arguments of redis.call to those of a command. fault is the error text if
-// they are invalid.
+// arguments converts the arguments of redis.call to a command, or returns an error text.
 func arguments(args []vm.Value) (command [][]byte, errText string) {
 	if len(args) == 0 {
 		return nil, "Please specify at least one argument for this redis lib call"
@@ -224,7 +223,8 @@ func (r *run) statusReply(args []vm.Value) []vm.Value {
 	return r.state.Return(r.field(okName, args[0]))
 }
 
-// log writes to the server's log. A library is loaded again for each call of its functions: what it says then is known.
+// log implements redis.log. It is silent while a library is reloaded for a call, since FUNCTION LOAD has logged
+// those messages.
 func (r *run) log(args []vm.Value) []vm.Value {
 	if len(args) < 2 {
 		r.raise("redis.log() requires two arguments or more.")

@@ -66,7 +66,7 @@ func shaOf(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// run runs a script with two keys and three arguments.
+// runScript runs a script with two keys and three arguments.
 func runScript(e *Engine, host Host, script string) resp.Value {
 	reply, _ := e.Run(context.Background(), host, shaOf(script), script,
 		[][]byte{[]byte("k1"), []byte("k2")}, [][]byte{[]byte("10"), []byte("b"), []byte("\x00\xff")})

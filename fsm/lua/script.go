@@ -20,7 +20,7 @@ type Flags struct {
 	AllowCrossSlotKey bool
 }
 
-// script is a compiled script, or the error that it has caused.
+// script is a compiled script, or its compilation error.
 type script struct {
 	sha      string
 	size     int
@@ -30,18 +30,16 @@ type script struct {
 	errReply resp.Value
 }
 
-// The names of Redis for scripts and libraries in error texts.
+// Redis's chunk names for scripts and libraries, as shown in errors.
 const (
 	sourceName  = "@user_script"
 	libraryName = "@user_function"
 )
 
-// Compile compiles a script and keeps it under its SHA1. fault is an error reply if the script
-// cannot run.
+// Compile compiles a script and caches it under its SHA1. It returns an error reply if the script is invalid.
 func (e *Engine) Compile(sha, text string) (errReply resp.Value) { return e.script(sha, text).errReply }
 
-// Flags returns the flags in a script's first line. fault is an error reply if Redis would not
-// accept the line.
+// Flags parses a script's shebang line. It returns an error reply if Redis would reject the line.
 func (e *Engine) Flags(text string) (flags Flags, errReply resp.Value) {
 	flags, _, errReply = shebang(text)
 	return flags, errReply
@@ -79,8 +77,7 @@ func (e *Engine) compile(sha, text string) *script {
 	return s
 }
 
-// NormalForm returns a description of what a script does, which is equal for all texts that do the same.
-// It is "" if the script is too complex, or has flags in its first line. See [vm.NormalForm].
+// NormalForm returns the script's [vm.NormalForm], or "" if it has none or starts with a shebang line.
 func (e *Engine) NormalForm(sha, text string) string { return e.script(sha, text).form }
 
 // shebang reads the flags in the first line. body is the text without that line, but with its line
@@ -129,7 +126,7 @@ func shebang(text string) (flags Flags, body string, errReply resp.Value) {
 	return flags, text[end:], errReply
 }
 
-// cache keeps the compiled scripts that were used last.
+// cache is an LRU cache of compiled scripts.
 type cache struct {
 	mu    sync.Mutex
 	limit int // total bytes of the texts

@@ -1,5 +1,5 @@
-// Package rdb reads and writes the format in which Redis dumps values: a byte for the type, the value, two bytes for the
-// version of the format, and a CRC64. Numbers have the low byte first. See rdb.h and listpack.c of Redis 7.0.
+// Package rdb reads and writes Redis's DUMP format, for package fsm and phononctl: a type byte, the value, a
+// two-byte format version and a CRC64, little-endian. See rdb.h and listpack.c in Redis 7.0.
 package rdb
 
 import (
@@ -14,7 +14,7 @@ const (
 	OldVersion = 6  // of Redis 2.6
 )
 
-// TrailerLen is the length of the version and the checksum behind a value.
+// TrailerLen is the length of the version and checksum that follow a value.
 const TrailerLen = 2 + 8
 
 // The types of values. All versions of Redis read the types below ZSet.

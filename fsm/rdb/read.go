@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// Reader reads the parts of a value. After the first invalid part Bad is set, and it reads zeros.
+// Reader decodes a value. Errors are sticky: once Bad is set, it returns zero values.
 type Reader struct {
 	B   []byte // what is not yet read
 	Bad bool
@@ -53,7 +53,7 @@ func (r *Reader) Length() (n uint64, encoded bool) {
 	return binary.BigEndian.Uint64(b[:]), false
 }
 
-// Count reads the number of elements that follow. Each takes at least one byte.
+// Count reads an element count, and checks it against the remaining bytes.
 func (r *Reader) Count() uint64 {
 	n, encoded := r.Length()
 	if encoded || n > uint64(len(r.B)) {
@@ -121,7 +121,7 @@ func (r *Reader) lzf(b []byte, n uint64) []byte {
 	return out
 }
 
-// Texts reads a count, and then count times group strings.
+// Texts reads a count n, and then n*group strings.
 func (r *Reader) Texts(group int) (list []string) {
 	for n := r.Count() * uint64(group); n > 0 && !r.Bad; n-- {
 		list = append(list, r.Text())

@@ -2,12 +2,11 @@ package rdb
 
 import "encoding/binary"
 
-// OlderStream returns the dump of a value without its trailer. A stream of Redis 8.6 or later gets the form
-// of Redis 7.2, which phonond reads. All other values stay as they are, and so do streams that cannot be read.
+// OlderStream returns a dump without its trailer, converting a stream of Redis 8.6 or later to the 7.2 format
+// that phonond reads. Other values and unparsable streams are unchanged.
 //
-// Two things are new in Redis 8.6 and 8.8. The ids by which a producer avoids to add an entry twice are left
-// out. An entry that its consumer has given back, by XNACK, belongs to no consumer. It goes to the first one
-// of the group, so that XAUTOCLAIM finds it.
+// The conversion drops the ids for idempotent producers. Entries released by XNACK have no consumer, and are
+// assigned to the group's first one so that XAUTOCLAIM finds them.
 func OlderStream(dump []byte) []byte {
 	value := dump[:max(len(dump)-TrailerLen, 0)]
 	if len(value) == 0 || value[0] != stream4 && value[0] != stream5 {
@@ -29,14 +28,14 @@ type streamCopier struct {
 	Writer
 }
 
-// copy copies what read reads.
+// copy copies the bytes that read consumes.
 func (s *streamCopier) copy(read func()) {
 	from := s.Reader.B
 	read()
 	s.Writer.B = append(s.Writer.B, from[:len(from)-len(s.Reader.B)]...)
 }
 
-// repeat copies a count, and calls f so many times.
+// repeat copies a count n, and calls f n times.
 func (s *streamCopier) repeat(f func()) {
 	n := uint64(0)
 	s.copy(func() { n = s.Count() })
@@ -100,5 +99,5 @@ func (s *streamCopier) group(nacks bool) {
 	}
 }
 
-// ids reads a count and so many ids.
+// ids reads a count and that many raw ids.
 func (s *streamCopier) ids() []byte { return s.Bytes(s.Count() * rawID) }

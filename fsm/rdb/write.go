@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// Writer writes the parts of a value after B. See [Reader].
+// Writer encodes a value by appending to B. See [Reader].
 type Writer struct{ B []byte }
 
 func (w *Writer) Length(n uint64) {
@@ -55,7 +55,7 @@ func (w *ListpackWriter) Int(n int64) {
 	w.end(at)
 }
 
-// text writes a string. Numbers among the strings take a little more room than in Redis.
+// Text writes a string. Unlike Redis, it does not encode numeric strings as integers.
 func (w *ListpackWriter) Text(s []byte) {
 	at := len(w.b)
 	switch n := len(s); {
@@ -70,7 +70,7 @@ func (w *ListpackWriter) Text(s []byte) {
 	w.end(at)
 }
 
-// end writes the length of the element that begins at a place, so that it can be found from behind.
+// end appends the back-length of the element that starts at offset at, which allows reverse traversal.
 func (w *ListpackWriter) end(at int) {
 	size := len(w.b) - at
 	for i := backBytes(size) - 1; i >= 0; i-- {
@@ -83,8 +83,8 @@ func (w *ListpackWriter) end(at int) {
 	w.N++
 }
 
-// backBytes returns how many bytes Redis takes for the length of an element that is behind the element.
-// From the second byte on, it takes one more byte for the highest number than it would need.
+// backBytes returns the size of an element's back-length. Like Redis, it uses one byte more than necessary for
+// the largest length of each multi-byte size.
 func backBytes(size int) int {
 	switch {
 	case size < 1<<7:

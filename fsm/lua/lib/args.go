@@ -109,7 +109,7 @@ type buffer struct {
 	cap int
 }
 
-// grow makes room for n more bytes.
+// grow ensures capacity for n more bytes.
 func (b *buffer) grow(n int) {
 	if need := len(b.b) + n; need > b.cap {
 		size := max(need, b.cap+min(b.cap, max(b.cap/4, 1<<20)), 64)

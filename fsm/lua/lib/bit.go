@@ -7,7 +7,7 @@ import (
 	"phonond/fsm/lua/vm"
 )
 
-// Bit returns the library bit.
+// Bit returns the "bit" library.
 func Bit() *vm.Table {
 	t := vm.NewShared()
 	unary := map[string]func(uint32) uint32{

@@ -27,7 +27,7 @@ var cjsonDefaults = cjsonSettings{
 // null stands for null in JSON.
 var null = &vm.Userdata{Name: "null"}
 
-// CJSON returns the library cjson.
+// CJSON returns the "cjson" library.
 func CJSON() *vm.Table {
 	t := vm.NewShared()
 	define(t, map[string]native{

@@ -7,7 +7,7 @@ import (
 	"phonond/fsm/lua/vm"
 )
 
-// CMsgpack returns the library cmsgpack.
+// CMsgpack returns the "cmsgpack" library.
 func CMsgpack() *vm.Table {
 	t := vm.NewShared()
 	define(t, map[string]native{

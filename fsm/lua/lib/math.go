@@ -6,7 +6,7 @@ import (
 	"phonond/fsm/lua/vm"
 )
 
-// Math returns the library math.
+// Math returns the "math" library.
 func Math() *vm.Table {
 	t := vm.NewShared()
 	for name, f := range map[string]func(float64) float64{
@@ -25,7 +25,7 @@ func Math() *vm.Table {
 		"atan2": math.Atan2, "fmod": fmod, "mod": fmod, "pow": math.Pow,
 	} {
 		t.Define(name, vm.NativeValue(func(st *vm.State, args []vm.Value) []vm.Value {
-			b := number(st, args, 2) // checked first, as error texts show
+			b := number(st, args, 2) // checked first, so that errors match Redis's
 			return st.Return(vm.Num(f(number(st, args, 1), b)))
 		}))
 	}
@@ -68,7 +68,7 @@ func sqrt(f float64) float64 {
 	return math.Sqrt(f)
 }
 
-// fmod returns this NaN, too, if the operands are numbers.
+// fmod returns amd64's negative NaN if the result, but neither operand, is NaN.
 func fmod(a, b float64) float64 {
 	switch f := math.Mod(a, b); {
 	case a != a:

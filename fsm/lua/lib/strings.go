@@ -2,7 +2,7 @@ package lib
 
 import "phonond/fsm/lua/vm"
 
-// String returns the library string.
+// String returns the "string" library.
 func String() *vm.Table {
 	t := vm.NewShared()
 	define(t, map[string]native{

@@ -8,7 +8,7 @@ import (
 	"phonond/fsm/lua/vm"
 )
 
-// Struct returns the library struct.
+// Struct returns the "struct" library.
 func Struct() *vm.Table {
 	t := vm.NewShared()
 	define(t, map[string]native{"pack": structPack, "unpack": structUnpack, "size": structSize})
@@ -227,7 +227,7 @@ func structUnpack(st *vm.State, args []vm.Value) []vm.Value {
 	return st.ReturnAll(append(vs, vm.Int(pos+1)))
 }
 
-// counted reads a string whose length is the previous value.
+// counted pops the previous value and returns it as the length of a "c0" string.
 func (l *layout) counted(vs *[]vm.Value, data string, pos int) int {
 	n := len(*vs)
 	if n == 0 {

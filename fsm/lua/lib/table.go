@@ -2,7 +2,7 @@ package lib
 
 import "phonond/fsm/lua/vm"
 
-// Table returns the library table.
+// Table returns the "table" library.
 func Table() *vm.Table {
 	t := vm.NewShared()
 	define(t, map[string]native{

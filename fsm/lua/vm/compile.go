@@ -87,7 +87,7 @@ func compile(source string, f *function) *Proto {
 	return p
 }
 
-// down is called for each level of the tree, and limits their number.
+// down enters a level of the tree, counting its cost and the maximum depth.
 func (c *compiler) down() {
 	c.cost++
 	if c.depth++; c.depth > c.most {

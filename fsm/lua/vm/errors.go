@@ -26,13 +26,13 @@ func (e *Error) Error() string {
 	return s
 }
 
-// Abort ends a run. Scripts cannot catch it.
+// Abort is an error that terminates a run. Scripts cannot catch it.
 type Abort struct {
 	Reason string
 	At     Position
 }
 
-// abort ends the run.
+// abort terminates the run with an [*Abort].
 func (st *State) abort(reason string) { panic(&Abort{reason, st.raised()}) }
 
 func (a *Abort) Error() string { return a.Reason }

@@ -7,22 +7,23 @@ import (
 	"strings"
 )
 
-// Limits of the scripts that [NormalForm] analyses. Lock scripts are far smaller. Without limits the
-// analysis could take exponential time, since each statement may double the number of paths through
-// a script, and the length of values.
+// Limits of [NormalForm], far above any lock script. The analysis could otherwise take exponential time, since
+// each statement may double the number of paths and the length of values.
 const (
 	formBytes = 4 << 10
 	formSteps = 200
 	formWork  = 2_000 // number of statements on all paths, plus the bytes of computed values
 )
 
-// NormalForm returns a description of what a script does: the commands that it calls, the conditions
-// between them, and the value that it returns. Scripts with the same form have the same effects and
-// replies as long as no command fails. Spelling, names of variables and the order of independent
-// conditions make no difference.
+// NormalForm executes a script symbolically and returns a canonical description of its commands, conditions and
+// return value. Scripts with equal normal forms have the same effects and replies as long as no command fails,
+// whatever their formatting, variable names or order of independent conditions.
 //
-// Form only supports scripts that call commands with keys, arguments and constants, compare values,
-// and add numbers. For other scripts it returns "".
+// The leader uses it to replace a client's lock script with a built-in one. Hashes or normalized tokens would
+// miss libraries such as redis-semaphore and rueidis, which spell the same script differently.
+//
+// It returns "" unless the script only calls commands with keys, arguments and constants, compares values and
+// adds numbers.
 func NormalForm(text string) (form string) {
 	if len(text) > formBytes {
 		return ""
@@ -39,10 +40,10 @@ func NormalForm(text string) (form string) {
 	return f.block(body, &path{}, func(*path) *step { return f.step("return nil", nil, nil) }).String()
 }
 
-// unsupported is the panic value for a script that has no form.
+// unsupported is the panic value for a script that has no normal form.
 type unsupported struct{}
 
-// analyzer computes the form of a script.
+// analyzer computes the normal form of a script.
 type analyzer struct{ steps, work int }
 
 // spend stops the analysis if it takes too much work.
@@ -59,8 +60,8 @@ func (f *analyzer) step(what string, next, no *step) *step {
 	return &step{what, next, no}
 }
 
-// The analysis follows every path through a script. then analyses the rest of a script, and with
-// the rest after a value was computed.
+// The analysis follows every path through a script, in continuation-passing style. A then continues after a
+// statement, and a with continues after an expression with its value.
 type (
 	then func(p *path) *step
 	with func(p *path, v string) *step

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// step is a step of a form. A command has the next step in next. A condition has the next steps in
-// next, if it is true, and in no, if it is false. A return has neither.
+// step is a node of a normal form. A command continues at next. A condition continues at next if true and at no
+// if false. A return has neither.
 type step struct {
 	what     string
 	next, no *step
@@ -22,8 +22,7 @@ func (s *step) String() string {
 	return s.what
 }
 
-// path is what is known at one point of one path through a script. It is immutable: clone it to
-// change it.
+// path is the symbolic state at one point of one execution path. Clone it before modifying it.
 type path struct {
 	vars    map[*variable]string // what variables hold
 	decided map[string]bool      // outcomes of conditions on this path

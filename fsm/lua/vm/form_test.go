@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestEquivalentScriptsHaveEqualNormalForms checks which scripts have the same form, and which only look similar.
+// Equivalent spellings share a normal form; scripts that only look similar do not.
 func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 	const release = `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
 	for _, same := range [][]string{
@@ -38,7 +38,7 @@ func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 	} {
 		first := NormalForm(same[0])
 		if first == "" {
-			t.Errorf("%s has no form", same[0])
+			t.Errorf("%s has no normal form", same[0])
 		}
 		for _, text := range same[1:] {
 			if got := NormalForm(text); got != first {
@@ -46,7 +46,7 @@ func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 			}
 		}
 		if same[0] != release && first == NormalForm(release) {
-			t.Errorf("%s is taken for a release", same[0])
+			t.Errorf("%s has the normal form of the release script", same[0])
 		}
 	}
 	for _, text := range []string{
@@ -54,12 +54,12 @@ func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 		`local function get() return 1 end return get()`, `return redis.call(ARGV[1], KEYS[1])`, `return redis.call("get", unpack(KEYS))`, `return KEYS[ARGV[1]]`, `return -ARGV[1]`,
 	} {
 		if form := NormalForm(text); form != "" {
-			t.Errorf("%s has the form %s", text, form)
+			t.Errorf("%s has the normal form %s, want none", text, form)
 		}
 	}
 }
 
-// TestNormalFormBoundsExponentialScripts checks a short script whose values and paths double with each statement.
+// Each script is short, but its values or paths double with every statement.
 func TestNormalFormBoundsExponentialScripts(t *testing.T) {
 	for name, text := range map[string]string{
 		"a sum":           "local a = ARGV[1] " + strings.Repeat("a = a + a ", 22) + "return a",

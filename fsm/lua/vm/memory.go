@@ -6,7 +6,7 @@ import "strconv"
 // much of that is still reachable. Freeing memory is left to Go's garbage collector.
 type memory struct {
 	limit  int
-	used   int // reachable bytes at the last survey, plus all that was allocated since
+	used   int // reachable bytes at the last measurement, plus all allocated since
 	pinned int // bytes that libraries hold outside of the stack
 	epoch  uint32
 }
@@ -19,15 +19,15 @@ const (
 
 func (m *memory) reset(limit int) { m.limit, m.used, m.pinned = limit, 0, 0 }
 
-// Charge counts n bytes that are about to be allocated. It ends the run if they exceed the limit.
+// Charge accounts for n bytes about to be allocated, and aborts the run if they exceed the limit.
 func (st *State) Charge(n int) {
 	if st.used += n; st.used > st.limit {
 		st.measure(n)
 	}
 }
 
-// measure measures the reachable memory. It ends the run unless at least a quarter of the limit is
-// free after that, because otherwise the next survey would follow too soon.
+// measure computes the reachable memory. It aborts the run unless a quarter of the limit is free, because the
+// next measurement would otherwise follow too soon.
 func (st *State) measure(n int) {
 	if n > st.limit {
 		st.outOfMemory()
@@ -152,6 +152,5 @@ func (w *walker) contents(v Value) {
 	}
 }
 
-// Used returns about how many bytes the run uses. The number includes garbage since the last
-// survey.
+// Used returns the approximate memory use of the run, including garbage since the last measurement.
 func (st *State) Used() int { return st.used }

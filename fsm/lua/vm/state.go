@@ -121,8 +121,7 @@ func (st *State) Reset() {
 	st.ctx, st.Host = nil, nil
 }
 
-// Spend counts n steps of a library's work. It ends the run if no steps are left or the time is
-// over.
+// Spend charges n steps for a library's work, and aborts the run if the step or time limit is exceeded.
 func (st *State) Spend(n int) {
 	if st.fuel -= int64(n); st.fuel < 0 {
 		st.refuel()
@@ -141,8 +140,8 @@ func (st *State) refuel() {
 	st.CheckTime()
 }
 
-// CheckTime ends the run if its context has ended or its time is over. Libraries call it after work
-// that has taken time but no steps.
+// CheckTime aborts the run if its context is done or its time limit is exceeded. Libraries call it after work
+// that costs time but no steps.
 func (st *State) CheckTime() {
 	if err := context.Cause(st.ctx); err != nil {
 		st.abort(err.Error())

@@ -1,12 +1,9 @@
-// Package vm implements the language Lua 5.1 for untrusted scripts: parser, values and evaluator.
-// It counts every step and charges all memory before it is allocated, and nothing that a script
-// does outlives its run. The libraries are in other packages, and use [State]. This package imports
-// none of ours.
+// Package vm implements Lua 5.1 for untrusted scripts: parser, values and evaluator. It meters every step and
+// every allocation, and no state outlives a run. Packages lua and lib build on [State]; vm imports no other
+// package of this module.
 //
-// The results of scripts depend on the order of iteration over tables, the length of tables with
-// holes, the conversions between numbers and strings, and the texts of errors. So these are the
-// same as in the reference implementation, Lua 5.1 in C. There are no coroutines, weak tables or
-// finalizers.
+// Table iteration order, the length of tables with holes, number/string conversions and error texts affect
+// results, so they match the reference implementation in C. There are no coroutines, weak tables or finalizers.
 package vm
 
 import "math"
