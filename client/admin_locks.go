@@ -269,11 +269,7 @@ func (a Admin) References(ctx context.Context, resource string) (ReferenceInfo, 
 
 // Pending lists the resources with completions that have no executor.
 func (a Admin) Pending(ctx context.Context) (list []string, err error) {
-	v, err := a.c.read(ctx, "REF.PENDING")
-	if err != nil {
-		return nil, err
-	}
-	return list, decode(reflect.ValueOf(&list).Elem(), v)
+	return readAs[[]string](ctx, a.c, "REF.PENDING")
 }
 
 // readOne is like readAs, but returns [redis.Nil] for a nil reply.

@@ -8,7 +8,7 @@ import (
 )
 
 // minSuspension is the smallest jump between the clocks that counts as a suspension.
-const leap = 100 * time.Millisecond
+const minSuspension = 100 * time.Millisecond
 
 var sleeps struct {
 	sync.Mutex
@@ -27,7 +27,7 @@ func asleep() time.Duration {
 		sleeps.began = now
 	}
 	ahead := now.Round(0).Sub(sleeps.began.Round(0)) - now.Sub(sleeps.began)
-	if ahead-sleeps.ahead > leap {
+	if ahead-sleeps.ahead > minSuspension {
 		sleeps.total += ahead - sleeps.ahead
 	}
 	sleeps.ahead = ahead

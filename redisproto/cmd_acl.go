@@ -48,7 +48,7 @@ func aclSetUser(c *Client, args [][]byte) resp.Value {
 	}
 	rules, err := acl.Join(words)
 	if err != nil {
-		return resp.Err("ERR " + oneLine.Replace(err.Error()))
+		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
 	if name == defaultUser && len(c.srv.users.Load().passwords) > 0 && slices.ContainsFunc(rules, func(r string) bool { return strings.EqualFold(r, "nopass") }) {
 		return resp.Err("ERR cannot set nopass on the default user while resp.password is configured: remove resp.password first")
@@ -89,9 +89,9 @@ func (c *Client) changeUsers(change func(users map[string]string) error) resp.Va
 	case errors.As(err, &rule) && strings.IndexAny(rule.Rule, "#!") == 0: // as in Redis, the client gets its own hash back
 		return resp.Err("ERR Error in ACL SETUSER modifier " + quoted([]byte(rule.Rule)) + ": " + rule.Err.Error())
 	case rule != nil:
-		return resp.Err("ERR Error in ACL SETUSER modifier " + oneLine.Replace(rule.Error()))
+		return resp.Err("ERR Error in ACL SETUSER modifier " + resp.OneLine(rule.Error()))
 	case err != nil:
-		return resp.Err("ERR " + oneLine.Replace(err.Error()))
+		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
 	return resp.OK
 }

@@ -233,11 +233,11 @@ func yesNo(arg []byte, yes, no string) (value, ok bool) {
 func clientReply(c *Client, args [][]byte) resp.Value {
 	switch strings.ToLower(string(args[2])) {
 	case "on":
-		c.mute(false)
+		c.drop.all = false
 		c.drop.this = false
 		return resp.OK
 	case "off":
-		c.mute(true)
+		c.drop.all = true
 		return resp.Value{}
 	case "skip":
 		c.drop.next = !c.drop.all

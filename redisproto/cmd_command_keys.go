@@ -85,8 +85,7 @@ func keySpecs(s *command.Spec) []resp.Value {
 
 // keysUnknown returns the specification of keys that have no fixed position, such as those matching a pattern.
 func keysUnknown(flags string) resp.Value {
-	unknown := resp.Pairs(resp.Str("type"), resp.Str("unknown"), resp.Str("spec"), resp.Pairs())
-	return resp.Pairs(resp.Str("flags"), flagSet(flags), resp.Str("begin_search"), unknown, resp.Str("find_keys"), unknown)
+	return keysFrom(flags, "unknown", resp.Pairs(), "unknown", resp.Pairs())
 }
 
 func keyRange(flags string, begin, last, step int) resp.Value {
@@ -100,13 +99,8 @@ func lastKey(last, step int) resp.Value {
 // keysAfterWord returns the specification of keys that fill the first half of the arguments after a keyword, as
 // in XREAD.
 func keysAfterWord(flags, word string, from int) resp.Value {
-	return resp.Pairs(
-		resp.Str("flags"), flagSet(flags),
-		resp.Str("begin_search"), resp.Pairs(resp.Str("type"), resp.Str("keyword"),
-			resp.Str("spec"), resp.Pairs(resp.Str("keyword"), resp.Str(word), resp.Str("startfrom"), resp.Int(from))),
-		resp.Str("find_keys"), resp.Pairs(resp.Str("type"), resp.Str("range"), resp.Str("spec"), resp.Pairs(
-			resp.Str("lastkey"), resp.Int(-1), resp.Str("keystep"), resp.Int(1), resp.Str("limit"), resp.Int(2))),
-	)
+	begin := resp.Pairs(resp.Str("keyword"), resp.Str(word), resp.Str("startfrom"), resp.Int(from))
+	return keysFrom(flags, "keyword", begin, "range", resp.Fields("lastkey", -1, "keystep", 1, "limit", 2))
 }
 
 func keySpec(flags string, begin int, kind string, find resp.Value) resp.Value {

@@ -43,7 +43,7 @@ func configSet(c *Client, args [][]byte) resp.Value {
 	}
 	seen := map[string]bool{}
 	failed := func(name, why string) resp.Value {
-		return resp.Err("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + oneLine.Replace(why))
+		return resp.Err("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + resp.OneLine(why))
 	}
 	// As in Redis, check all names first, then the values.
 	for i := 2; i < len(args); i += 2 {

@@ -175,7 +175,7 @@ func reset(c *Client, _ [][]byte) resp.Value {
 		c.db, c.proto, c.name = 0, 2, ""
 		c.noTouch = false
 	})
-	c.mute(false)
+	c.drop.all = false
 	return resp.Status("RESET")
 }
 

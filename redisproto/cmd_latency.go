@@ -223,7 +223,7 @@ func (s *commandStats) histogram() resp.Value {
 	for i := range s.buckets {
 		if n := s.buckets[i].Load(); n > 0 {
 			seen += n
-			pairs = append(pairs, resp.Int64(bucketTop(i).Microseconds()), resp.Int64(seen))
+			pairs = append(pairs, resp.Int64(LatencyBucketBound(i).Microseconds()), resp.Int64(seen))
 		}
 	}
 	return resp.Pairs(resp.Str("calls"), resp.Int64(s.calls.Load()), resp.Str("histogram_usec"), resp.Pairs(pairs...))

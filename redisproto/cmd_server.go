@@ -136,7 +136,7 @@ func debugCmd(c *Client, args [][]byte) resp.Value {
 		}
 		return resp.List(lines...)
 	}
-	return resp.Err("ERR unknown subcommand or wrong number of arguments for " + quoted(echo(args[1], maxEcho)) + ". Try DEBUG HELP.")
+	return errSubcommand([][]byte{args[0], echo(args[1], maxEcho)})
 }
 
 // local reports whether the client is on this machine.

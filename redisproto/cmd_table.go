@@ -2,6 +2,7 @@ package redisproto
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -176,12 +177,7 @@ func (t *table) all() (list []*entry) {
 
 // sorted returns the subcommands, sorted by name.
 func (e *entry) sorted() []*entry {
-	subs := make([]*entry, 0, len(e.subs))
-	for _, sub := range e.subs {
-		subs = append(subs, sub)
-	}
-	slices.SortFunc(subs, func(a, b *entry) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
-	return subs
+	return slices.SortedFunc(maps.Values(e.subs), func(a, b *entry) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
 }
 
 // lower returns name in lower case. It uses the memory of buf. For a name longer than any

@@ -2,6 +2,7 @@ package redisproto
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 	"time"
 
@@ -116,9 +117,7 @@ func watch(c *Client, args [][]byte) resp.Value {
 		c.watched.seen = fresh
 		return resp.OK
 	}
-	for k := range fresh {
-		c.watched.seen[k] = struct{}{}
-	}
+	maps.Copy(c.watched.seen, fresh)
 	return resp.OK
 }
 

@@ -234,12 +234,6 @@ func (c *Client) forgetUser() {
 	}
 }
 
-// mute turns replies off or on.
-func (c *Client) mute(off bool) {
-	c.drop.all = off
-	c.wire.muted = off
-}
-
 // infoLine returns the client's line in CLIENT LIST. Fields for unsupported features have Redis's idle values.
 func (c *Client) infoLine(now time.Time) string {
 	c.mu.Lock()

@@ -417,7 +417,7 @@ func unknown(e *entry, args [][]byte) resp.Value {
 			room -= b.Len() - n
 		}
 	}
-	return resp.Err(oneLine.Replace(b.String()))
+	return resp.Err(resp.OneLine(b.String()))
 }
 
 // errSubcommand is the error for a subcommand with too many arguments.
@@ -435,8 +435,5 @@ func echo(arg []byte, limit int) []byte {
 	return arg[:min(len(arg), limit)]
 }
 
-// oneLine replaces line ends by spaces: an error reply is a single line.
-var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
-
 // quoted returns an argument in quotes, for an error reply.
-func quoted(arg []byte) string { return "'" + oneLine.Replace(string(echo(arg, len(arg)))) + "'" }
+func quoted(arg []byte) string { return "'" + resp.OneLine(string(echo(arg, len(arg)))) + "'" }

@@ -7,9 +7,12 @@ import (
 	"time"
 )
 
-// endSilent sets only TCP keepalive, because TCP_USER_TIMEOUT is specific to Linux.
-func endSilent(conn net.Conn, _, idle, interval time.Duration, count int) {
+// setPeerTimeout sets only TCP keepalive, because TCP_USER_TIMEOUT is specific to Linux.
+func setPeerTimeout(conn net.Conn, _, idle, interval time.Duration, count int) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: idle, Interval: interval, Count: count})
 	}
 }
+
+// cork does nothing, because only Linux has the option.
+func cork(net.Conn) {}

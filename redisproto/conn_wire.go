@@ -38,7 +38,6 @@ type wire struct {
 	handshakeTimeout time.Duration // time-out of the TLS handshake
 
 	held          atomic.Int64 // size of the read buffer, as counted in Server.buffers
-	muted         bool         // the client has turned replies off
 	handshakeDone bool
 	timed         bool         // the read deadline is that of the idle time-out
 	ahead         []byte       // bytes received while a command was blocked; see readAhead
@@ -188,7 +187,7 @@ func (w *wire) sendProtocolError(err error) (linger bool) {
 		w.client.srv.warnForeignProtocol(w.client)
 		return false
 	}
-	if !w.muted && !w.client.drop.this {
+	if !w.client.drop.all && !w.client.drop.this {
 		text := "ERR " + err.Error()
 		if err == codec.ErrTooBigQuery {
 			text += fmt.Sprintf(": client-query-buffer-limit is %d", w.in.Query)
@@ -213,5 +212,47 @@ func (w *wire) linger() {
 		if _, err := io.CopyN(io.Discard, w.Conn, lingerStep); err != nil {
 			return
 		}
+	}
+}
+
+const (
+	minAhead = 512
+	// maxAhead limits the bytes read from a client while its command is blocked. Beyond that, a disconnect is
+	// noticed only after the command returns.
+	maxAhead = 64 << 10
+)
+
+// readAhead reads into w.ahead in the background while a command is blocked, and calls gone if the client
+// disconnects. The caller must call stop, which waits for the goroutine. The idle timeout is suspended
+// meanwhile.
+func (w *wire) readAhead(gone func()) (stop func()) {
+	w.readBy(time.Time{})
+	done := make(chan struct{})
+	w.client.srv.wg.Go(func() {
+		defer close(done)
+		for len(w.ahead) < maxAhead {
+			if len(w.ahead) == cap(w.ahead) {
+				grown := make([]byte, len(w.ahead), max(minAhead, 2*cap(w.ahead)))
+				copy(grown, w.ahead)
+				w.ahead = grown
+			}
+			n, err := w.Conn.Read(w.ahead[len(w.ahead):cap(w.ahead)])
+			w.ahead = w.ahead[:len(w.ahead)+n]
+			w.stats.InputBytes.Add(int64(n))
+			if errors.Is(err, os.ErrDeadlineExceeded) {
+				return
+			}
+			if err != nil {
+				gone()
+				return
+			}
+		}
+	})
+	return func() {
+		// A concurrent call of drain may replace this deadline by a later one, at most
+		// drainWindow away.
+		w.Conn.SetReadDeadline(time.Unix(1, 0))
+		<-done
+		w.readBy(time.Time{})
 	}
 }

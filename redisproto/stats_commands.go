@@ -51,7 +51,7 @@ func bucketOf(took time.Duration) int {
 }
 
 // LatencyBucketBound returns the upper bound of bucket i of [Server.LatencyHistogram].
-func bucketTop(i int) time.Duration { return 1024 << i }
+func LatencyBucketBound(i int) time.Duration { return 1024 << i }
 
 func (m *meter) init(t *table) {
 	m.commands, m.errors = map[*command.Spec]*commandStats{}, map[string]int64{}
@@ -214,7 +214,7 @@ const (
 func CommandBounds() []time.Duration {
 	var list []time.Duration
 	for i := firstBound; i <= lastBound; i += 2 {
-		list = append(list, bucketTop(i))
+		list = append(list, LatencyBucketBound(i))
 	}
 	return list
 }
@@ -233,9 +233,6 @@ func (s *Server) LatencyHistogram() []int64 {
 	}
 	return counts
 }
-
-// LatencyBucketBound returns the longest time of the calls that a number in [Server.LatencyHistogram] counts.
-func LatencyBucketBound(i int) time.Duration { return bucketTop(i) }
 
 // CommandCounts returns the counters of all commands that this node's clients have sent, sorted by name.
 func (s *Server) CommandCounts() []CommandCounts {
@@ -310,8 +307,8 @@ func (s *commandStats) percentile(part float64) float64 {
 	seen := int64(0)
 	for i := range s.buckets {
 		if seen += s.buckets[i].Load(); float64(seen) >= part*float64(total) {
-			return float64(bucketTop(i)) / 1000
+			return float64(LatencyBucketBound(i)) / 1000
 		}
 	}
-	return float64(bucketTop(latencyBuckets-1)) / 1000
+	return float64(LatencyBucketBound(latencyBuckets-1)) / 1000
 }

@@ -64,13 +64,13 @@ func (r *run) tableReply(t *vm.Table, depth int) resp.Value {
 		return resp.Err(oneLine(cString(s)))
 	}
 	if s, ok := t.Get(okName).Text(); ok {
-		return resp.Status(lineBreaks.Replace(cString(s)))
+		return resp.Status(resp.OneLine(cString(s)))
 	}
 	if f, ok := t.Get(doubleName).Number(); ok {
 		return resp.Value{Kind: resp.Double, Str: vm.FormatG(f, 17)}
 	}
 	if s, ok := t.Get(bigName).Text(); ok {
-		return resp.Value{Kind: resp.BigNumber, Str: lineBreaks.Replace(s)}
+		return resp.Value{Kind: resp.BigNumber, Str: resp.OneLine(s)}
 	}
 	if v := t.Get(verbatimName).Table(); v != nil {
 		if _, ok := v.Get(formatName).Text(); ok {
@@ -249,7 +249,5 @@ func cString(s string) string {
 	return s
 }
 
-var lineBreaks = strings.NewReplacer("\r", " ", "\n", " ")
-
 // oneLine returns a text in the form of an error reply, which cannot have line breaks.
-func oneLine(s string) string { return lineBreaks.Replace(strings.Trim(s, "\r\n")) }
+func oneLine(s string) string { return resp.OneLine(strings.Trim(s, "\r\n")) }

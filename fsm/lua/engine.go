@@ -4,6 +4,7 @@
 package lua
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -45,22 +46,13 @@ var DefaultLimits = Limits{
 }
 
 func (l Limits) withDefaults() Limits {
-	if l.Steps <= 0 {
-		l.Steps = DefaultLimits.Steps
+	return Limits{
+		Steps:  cmp.Or(max(l.Steps, 0), DefaultLimits.Steps),
+		Memory: cmp.Or(max(l.Memory, 0), DefaultLimits.Memory),
+		Time:   cmp.Or(max(l.Time, 0), DefaultLimits.Time),
+		Source: cmp.Or(max(l.Source, 0), DefaultLimits.Source),
+		Cached: cmp.Or(max(l.Cached, 0), DefaultLimits.Cached),
 	}
-	if l.Memory <= 0 {
-		l.Memory = DefaultLimits.Memory
-	}
-	if l.Time <= 0 {
-		l.Time = DefaultLimits.Time
-	}
-	if l.Source <= 0 {
-		l.Source = DefaultLimits.Source
-	}
-	if l.Cached <= 0 {
-		l.Cached = DefaultLimits.Cached
-	}
-	return l
 }
 
 // Engine runs scripts, caching compiled scripts and interpreter states. It is safe for concurrent use.

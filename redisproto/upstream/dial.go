@@ -1,7 +1,5 @@
-// Package upstream keeps the error that a Redis server sends before it closes a connection. A
-// server that accepts no more clients, or none from other machines, sends an error at once and
-// closes the connection, without waiting for a command. A client that is just sending a command
-// would otherwise only see that the connection is broken.
+// Package upstream has the helpers that the mirror and phononctl share for talking to another Redis server: reading and
+// comparing values over RESP2, and reporting why the server closed a connection. It never writes data itself.
 package upstream
 
 import (
@@ -31,8 +29,9 @@ func (e *Error) Is(target error) bool { return errors.Is(e.Err, target) }
 // Dialer opens connections.
 type Dialer = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// WithCloseReason returns a dialer whose connections fail with an [Error] if the server has sent a
-// reason.
+// WithCloseReason wraps dial so that its connections fail with an [Error] if the server sent an error before closing. A
+// server at maxclients or in protected mode does that without waiting for a command, and a client that is writing would
+// otherwise see only a broken connection.
 func WithCloseReason(dial Dialer) Dialer {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		raw, err := dial(ctx, network, addr)

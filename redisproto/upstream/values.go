@@ -1,9 +1,5 @@
 package upstream
 
-// This part has what the two programs that copy keys to or from a Redis share: the mirror, and phononctl import and
-// export. It knows which commands read a value, what their replies contain, and whether two values are equal. The clients
-// must use version 2 of the protocol.
-
 import (
 	"errors"
 	"slices"

@@ -69,7 +69,7 @@ func baseAssert(st *vm.State, args []vm.Value) []vm.Value {
 	if !args[0].Truth() {
 		st.Errorf("%s", optText(st, args, 2, "assertion failed!"))
 	}
-	return st.ReturnAll(args)
+	return st.Return(args...)
 }
 
 func baseError(st *vm.State, args []vm.Value) []vm.Value {
@@ -198,7 +198,7 @@ func xpcall(st *vm.State, args []vm.Value) []vm.Value {
 
 // prepend returns v followed by the results of a call.
 func prepend(st *vm.State, v vm.Value, rets []vm.Value) []vm.Value {
-	return st.ReturnAll(append([]vm.Value{v}, rets...))
+	return st.Return(append([]vm.Value{v}, rets...)...)
 }
 
 func rawEqual(st *vm.State, args []vm.Value) []vm.Value {
@@ -234,7 +234,7 @@ func baseSelect(st *vm.State, args []vm.Value) []vm.Value {
 	if i < 1 {
 		st.ArgError(1, "index out of range")
 	}
-	return st.ReturnAll(args[i:])
+	return st.Return(args[i:]...)
 }
 
 func toString(st *vm.State, args []vm.Value) []vm.Value {
@@ -345,5 +345,5 @@ func unpack(st *vm.State, args []vm.Value) []vm.Value {
 	for j := range vs {
 		vs[j] = t.GetInt(i + j)
 	}
-	return st.ReturnAll(vs)
+	return st.Return(vs...)
 }

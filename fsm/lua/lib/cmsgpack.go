@@ -200,7 +200,7 @@ func msgpackUnpack(st *vm.State, args []vm.Value, limit, offset int64) []vm.Valu
 			vs[0] = vm.Int(len(s) - len(d.s))
 		}
 	}
-	return st.ReturnAll(vs)
+	return st.Return(vs...)
 }
 
 // take returns the next n bytes.

@@ -355,9 +355,9 @@ func findOrMatch(st *vm.State, args []vm.Value, find bool) []vm.Value {
 		m.level = 0
 		if end := m.match(start, 0); end >= 0 {
 			if find {
-				return st.ReturnAll(append([]vm.Value{vm.Int(start + 1), vm.Int(end)}, m.all(0, 0, false)...))
+				return st.Return(append([]vm.Value{vm.Int(start + 1), vm.Int(end)}, m.all(0, 0, false)...)...)
 			}
-			return st.ReturnAll(m.all(start, end, true))
+			return st.Return(m.all(start, end, true)...)
 		}
 		if start++; anchor || start > len(s) {
 			return st.Return(vm.Nil)
@@ -386,7 +386,7 @@ func gmatch(st *vm.State, args []vm.Value) []vm.Value {
 				if at = end; end == start {
 					at++
 				}
-				return st.ReturnAll(m.all(start, end, true))
+				return st.Return(m.all(start, end, true)...)
 			}
 		}
 		return st.Return()

@@ -49,7 +49,7 @@ func stringByte(st *vm.State, args []vm.Value) []vm.Value {
 	for i := range vs {
 		vs[i] = vm.Int(int(s[int(from)-1+i]))
 	}
-	return st.ReturnAll(vs)
+	return st.Return(vs...)
 }
 
 func stringChar(st *vm.State, args []vm.Value) []vm.Value {

@@ -3,6 +3,7 @@ package lib
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"strings"
 
 	"phonond/fsm/lua/vm"
@@ -156,7 +157,7 @@ func (l *layout) putInt(b *buffer, v uint64, size int) {
 		v >>= 8
 	}
 	if l.order == binary.BigEndian {
-		reverseBytes(b.b[from:])
+		slices.Reverse(b.b[from:])
 	}
 }
 
@@ -166,12 +167,6 @@ func float64Bits(f float64) uint64 {
 		return math.Float64bits(f)&(1<<63) | 0x7ff8<<48
 	}
 	return math.Float64bits(f)
-}
-
-func reverseBytes(b []byte) {
-	for i, j := 0, len(b)-1; i < j; i, j = i+1, j-1 {
-		b[i], b[j] = b[j], b[i]
-	}
 }
 
 func structUnpack(st *vm.State, args []vm.Value) []vm.Value {
@@ -224,7 +219,7 @@ func structUnpack(st *vm.State, args []vm.Value) []vm.Value {
 		}
 		pos += size
 	}
-	return st.ReturnAll(append(vs, vm.Int(pos+1)))
+	return st.Return(append(vs, vm.Int(pos+1))...)
 }
 
 // counted pops the previous value and returns it as the length of a "c0" string.
@@ -248,7 +243,7 @@ func (l *layout) counted(vs *[]vm.Value, data string, pos int) int {
 func (l *layout) bits(s string) (v uint64) {
 	b := []byte(s)
 	if l.order == binary.BigEndian {
-		reverseBytes(b)
+		slices.Reverse(b)
 	}
 	for i := min(len(b), 8) - 1; i >= 0; i-- {
 		v = v<<8 | uint64(b[i])

@@ -271,7 +271,7 @@ func (c *compiler) returns(s *returnStmt) exec {
 		}
 		if multi := c.multi(s.values[0]); multi != nil {
 			return func(fr *frame) signal {
-				fr.st.ReturnAll(multi(fr))
+				fr.st.Return(multi(fr)...)
 				return returned
 			}
 		}

@@ -178,12 +178,6 @@ func (st *State) Return(vs ...Value) []Value {
 	return st.ret
 }
 
-// ReturnAll is like Return for a slice, which may be part of the stack.
-func (st *State) ReturnAll(vs []Value) []Value {
-	st.ret = append(st.ret[:0], vs...)
-	return st.ret
-}
-
 // Mark is a height of the stack.
 type Mark = mark
 
