@@ -128,7 +128,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 func (m *Machine) checkCommands(calls []command.Call) error {
 	for _, c := range calls {
 		if m.cfg.Table.Lookup(c.Args) == nil {
-			return fmt.Errorf("%w: command %q is unknown to this program", ErrEntry, printable(c.Args))
+			return fmt.Errorf("%w: unknown command %q", ErrEntry, printable(c.Args))
 		}
 	}
 	return nil

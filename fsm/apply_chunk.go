@@ -35,7 +35,7 @@ func AppendChunk(b, request []byte, from, to int) []byte {
 	d := decoder{b: request}
 	kind, proposer, seq := d.byte(), d.uint64(), d.uvarint()
 	if d.err != nil || RequestKind(kind) == Chunk {
-		panic("fsm: not a request that has pieces")
+		panic("fsm: AppendChunk: request is malformed or already a chunk")
 	}
 	p := Request{Kind: Chunk, ProposerID: proposer, Seq: seq, chunk: requestChunk{uint64(len(request)), uint64(from), request[from:to]}}
 	return p.Append(b)
@@ -50,7 +50,7 @@ func (p *requestChunk) append(b []byte) []byte {
 func (d *decoder) chunk(p *requestChunk) {
 	*p = requestChunk{d.uvarint(), d.uvarint(), d.bytes()}
 	if left := p.whole - p.from; d.err == nil && (p.from > p.whole || uint64(len(p.data)) > left || len(p.data) == 0) {
-		d.fail("a piece from %d with %d bytes of %d", p.from, len(p.data), p.whole)
+		d.fail("invalid chunk: offset %d, length %d, request length %d", p.from, len(p.data), p.whole)
 	}
 }
 
@@ -81,7 +81,7 @@ func (m *Machine) addChunk(r *Request) (whole *Request, missing bool, err error)
 	case err != nil:
 		return nil, false, err
 	case len(rest) > 0 || joined.Kind == Chunk || joined.Kind == RegisterProposer:
-		return nil, false, fmt.Errorf("%w: the pieces are no request", ErrEntry)
+		return nil, false, fmt.Errorf("%w: reassembled chunks are not a valid request", ErrEntry)
 	}
 	m.partialRequests = slices.Delete(m.partialRequests, i, i+1)
 	return &joined, false, nil
@@ -100,12 +100,12 @@ func (e *encoder) partialRequests(list []partialRequest) {
 func (d *snapshotReader) partialRequests() (list []partialRequest) {
 	n := d.count()
 	if d.err == nil && (n > maxPartialRequests) {
-		d.failf("it has pieces of %d requests", n)
+		d.failf("too many partial requests: %d", n)
 	}
 	for range n {
 		u := partialRequest{proposer: d.uint64(), seq: d.uvarint(), whole: d.uvarint(), data: []byte(d.string())}
 		if d.err == nil && uint64(len(u.data)) >= u.whole {
-			d.failf("a request of %d bytes has pieces with %d", u.whole, len(u.data))
+			d.failf("partial request of %d bytes already has %d", u.whole, len(u.data))
 		}
 		if d.err != nil {
 			return nil

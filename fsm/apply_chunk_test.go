@@ -19,7 +19,7 @@ func inChunks(size int, seq uint64, calls ...command.Call) (chunks []Request) {
 	for from := 0; from < len(whole); from += size {
 		r, rest, err := DecodeRequest(AppendChunk(nil, whole, from, min(from+size, len(whole))))
 		if err != nil || len(rest) > 0 {
-			panic("a piece cannot be decoded")
+			panic("cannot decode chunk")
 		}
 		chunks = append(chunks, r)
 	}
@@ -50,7 +50,7 @@ func TestChunkedRequestRunsOnceAfterLastChunk(t *testing.T) {
 	for i, p := range chunks {
 		last := i == len(chunks)-1
 		if out := r.apply(p)[0]; out.Status != Applied || (len(out.Replies) == 1) != last {
-			t.Fatalf("piece %d: %+v", i, out)
+			t.Fatalf("chunk %d: outcome %+v, want Applied, with a reply only for the last chunk", i, out)
 		}
 		switch {
 		case i == 3:
@@ -61,18 +61,18 @@ func TestChunkedRequestRunsOnceAfterLastChunk(t *testing.T) {
 			r.do("INCR", "between")
 		}
 		if found := r.do("EXISTS", "large").Int == 1; found != last {
-			t.Fatalf("after piece %d the key exists: %t", i, found)
+			t.Fatalf("after chunk %d: key exists = %t, want it only after the last chunk", i, found)
 		}
 	}
 	if got := r.do("GET", "large").Str; got != value {
-		t.Errorf("the value is %q", got)
+		t.Errorf("GET large = %q, want the reassembled value", got)
 	}
 	if u := held.m.partialRequests; len(u) != 1 || len(u[0].data) != 40 {
-		t.Errorf("a snapshot has changed since it was taken: %+v", u)
+		t.Errorf("later chunks modified an earlier snapshot: %+v", u)
 	}
 	r.do("DEL", "large")
 	if out := r.apply(chunks...); out[len(chunks)-1].Status != Duplicate || r.do("EXISTS", "large").Int != 0 {
-		t.Errorf("the request was executed twice: %+v", out)
+		t.Errorf("resent chunks: outcomes %+v, want Duplicate", out)
 	}
 }
 
@@ -83,12 +83,12 @@ func TestDigestCoversLongStringsInChunkedRequest(t *testing.T) {
 		r := newHarness(t)
 		r.apply(inChunks(1000, 100, callOf(0, "APPEND", "k", strings.Repeat("x", 2*spillAt)), callOf(0, "APPEND", "k", end))...)
 		if got := r.do("STRLEN", "k").Int; got != 2*spillAt+1 || r.m.sum.skipLongStrings {
-			t.Errorf("the string has %d bytes", got)
+			t.Errorf("STRLEN k = %d is wrong, or skipLongStrings is still set", got)
 		}
 		digests[r.m.Digest()] = true
 	}
 	if len(digests) != 2 {
-		t.Errorf("%d digests of two states", len(digests))
+		t.Errorf("got %d distinct digests for two distinct states", len(digests))
 	}
 }
 
@@ -98,20 +98,20 @@ func TestRequestWithMissingChunkIsNotExecuted(t *testing.T) {
 	chunks := largeRequest(100, "a long value")
 	rest := chunks[2:]
 	if out := r.apply(slices.Concat(chunks[:1], rest)...); out[len(rest)].Status != Void {
-		t.Errorf("%+v", out)
+		t.Errorf("after a missing chunk: outcomes %+v, want Void", out)
 	}
 	if out := r.apply(append(largeRequest(101, "other"), chunks...)...); out[len(out)-1].Status != Applied || r.do("GET", "large").Str != "a long value" {
-		t.Errorf("%+v", out)
+		t.Errorf("after resending all chunks: outcomes %+v, want Applied", out)
 	}
 	r.apply(largeRequest(102, "of an earlier term")[:1]...)
 	r.m.term++
 	if out := r.apply(largeRequest(102, "of an earlier term")[1:]...); out[0].Status != Void || len(r.m.partialRequests) > 0 {
-		t.Errorf("%+v", out)
+		t.Errorf("chunks from two terms: outcomes %+v, want Void", out)
 	}
 	for seq := range uint64(maxPartialRequests + 3) {
 		r.apply(largeRequest(200+seq, "never finished")[:1]...)
 	}
 	if n := len(r.m.partialRequests); n != maxPartialRequests {
-		t.Errorf("the machine keeps pieces of %d requests", n)
+		t.Errorf("machine keeps %d partial requests, want maxPartialRequests", n)
 	}
 }

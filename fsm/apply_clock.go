@@ -158,7 +158,7 @@ const SetTime = "time.set"
 
 // SetTimeCommand returns the definition of [SetTime], which the system group also uses.
 func SetTimeCommand() Command {
-	return write(SetTime, 1, 0, setTimeCmd, "", "Sets the group's time of day to that of the entry. Replies with the change in ms.").
+	return write(SetTime, 1, 0, setTimeCmd, "", "Sets the group's wall time to the wall time in the entry. Replies with the change in ms.").
 		flags(command.Internal)
 }
 

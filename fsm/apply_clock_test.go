@@ -23,29 +23,29 @@ func TestWallTimeStepBackKeepsTTLsAndStreamOrder(t *testing.T) {
 	last := r.do("XADD", "s", "*", "f", "v").Str
 
 	if v := r.do(SetTime); v.Int != -hour {
-		t.Errorf("the time was moved by %s", show(v))
+		t.Errorf("TIME.SET = %s, want minus one hour", show(v))
 	}
 	if r.m.wall != testWall+r.clock {
-		t.Errorf("the time of day is %d, want %d", r.m.wall, testWall+r.clock)
+		t.Errorf("wall time = %d, want %d", r.m.wall, testWall+r.clock)
 	}
 	if v := r.do(SetTime); v.Int != 0 {
-		t.Errorf("the second command moved the time by %s", show(v))
+		t.Errorf("second TIME.SET = %s, want 0", show(v))
 	}
 	if left, at := r.do("PTTL", "k").Int, r.do("PEXPIRETIME", "k").Int; left != 60_000 || at != was-hour {
-		t.Errorf("%d ms are left, until %d", left, at)
+		t.Errorf("PTTL = %d, PEXPIRETIME = %d; want the same TTL, expiring an hour earlier", left, at)
 	}
 	if id := r.do("XADD", "s", "*", "f", "v").Str; id != fmt.Sprint(last[:13], "-", "2") {
-		t.Errorf("the id %s follows %s", id, last)
+		t.Errorf("XADD id = %s, want the successor of %s", id, last)
 	}
 	if v := r.do("XPENDING", "s", "g", "-", "+", "10"); v.Elems[0].Elems[2].Int != 0 {
-		t.Errorf("the entry is idle for %s", show(v))
+		t.Errorf("XPENDING = %s, want idle time 0", show(v))
 	}
 	r.clock += 60_001
 	if v := r.do("GET", "k"); v.Kind != resp.Bulk {
-		t.Errorf("before the entry: %s", show(v))
+		t.Errorf("GET k before the clock advanced = %s, want the value", show(v))
 	}
 	r.apply()
 	if v := r.do("GET", "k"); v.Kind != resp.Nil {
-		t.Errorf("after its time to live: %s", show(v))
+		t.Errorf("GET k after its TTL = %s, want nil", show(v))
 	}
 }

@@ -59,7 +59,7 @@ func TestExecFailsIfWatchedKeyChanged(t *testing.T) {
 	version := r.m.StateVersion()
 	r.want(r.apply(late), fmt.Sprint("status ", Conflict))
 	if r.m.StateVersion() != version {
-		t.Error("a conflict has changed something")
+		t.Error("aborted transaction changed the state")
 	}
 }
 
@@ -71,8 +71,8 @@ func TestExecConflictsWithInFlightWrites(t *testing.T) {
 		before []string // applied before the transaction is sent
 		on     []string // in flight when the transaction is sent
 	}{
-		{"it came and goes", []string{"SET k v"}, []string{"DEL k"}},
-		{"it comes and goes", nil, []string{"SET k v", "DEL k"}},
+		{"created earlier, deletion in flight", []string{"SET k v"}, []string{"DEL k"}},
+		{"creation and deletion in flight", nil, []string{"SET k v", "DEL k"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newHarness(t)
@@ -103,7 +103,7 @@ func TestExecLimitsReplySize(t *testing.T) {
 		size += v.Size()
 	}
 	if size > maxExecReplyBytes+1<<20 || !equal(replies[39], errExecReplyTooLong) || !equal(replies[40], resp.OK) {
-		t.Errorf("%d bytes of replies, the last of them %s and %s", size, show(replies[39]), show(replies[40]))
+		t.Errorf("replies take %d bytes and end with %s, %s; want a size error, then OK", size, show(replies[39]), show(replies[40]))
 	}
 }
 
@@ -119,7 +119,7 @@ func TestScriptEffectsConflictIfStateChanged(t *testing.T) {
 	r.want(r.apply(other, effects), fmt.Sprint("status ", Conflict), "$9 found out")
 	r.want(r.apply(effects), "$9 found out")
 	if v := r.do("GET", "k"); v.Str != "2" {
-		t.Errorf("k is %q", v.Str)
+		t.Errorf("GET k = %q, want 2", v.Str)
 	}
 }
 
@@ -130,27 +130,27 @@ func TestBlockedCallsAreServedWithinEntry(t *testing.T) {
 		requests []string // W: Wait, R: Run, X: Exec, E: Effects; each call ends with ;
 		want     []string
 	}{
-		{"what is there", "RPUSH k a", []string{"W BLPOP k 0"}, []string{"*2 $1 k $1 a"}},
-		{"nothing", "", []string{"W BLPOP k 0"}, []string{stillWaiting}},
+		{"element already present", "RPUSH k a", []string{"W BLPOP k 0"}, []string{"*2 $1 k $1 a"}},
+		{"no element", "", []string{"W BLPOP k 0"}, []string{stillWaiting}},
 		{"first come, first served", "", []string{"W BLPOP k 0", "W BRPOP k 0", "W BLPOP k 0", "R RPUSH k a b"},
 			[]string{"*2 $1 k $1 a", "*2 $1 k $1 b", stillWaiting, ":2"}},
-		{"between two calls", "", []string{"W BLPOP k 0", "R RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
+		{"served between pipelined calls", "", []string{"W BLPOP k 0", "R RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
 			[]string{"*2 $1 k $1 a", ":1 _ :1 :1"}},
 		{"not within a transaction", "", []string{"W BLPOP k 0", "X RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
 			[]string{"*2 $1 k $1 b", ":1 $1 a :1 :1"}},
 		{"not within effects", "", []string{"W BLPOP k 0", "E RPUSH k a; LPOP k; RPUSH k b"}, []string{"*2 $1 k $1 b", ""}},
-		{"the first key that has any", "", []string{"W BLPOP a b c 0", "X RPUSH c 3; RPUSH b 2"}, []string{"*2 $1 b $1 2", ":1 :1"}},
-		{"the wrong type is not for them", "SET s v", []string{"W BLPOP s k 0", "R ZADD k 1 m", "R DEL k; RPUSH k a"},
+		{"first non-empty key", "", []string{"W BLPOP a b c 0", "X RPUSH c 3; RPUSH b 2"}, []string{"*2 $1 b $1 2", ":1 :1"}},
+		{"keys of other types are skipped", "SET s v", []string{"W BLPOP s k 0", "R ZADD k 1 m", "R DEL k; RPUSH k a"},
 			[]string{"*2 $1 k $1 a", ":1", ":1 :1"}},
 		{"a sorted set", "", []string{"W BZPOPMIN k 0", "W BZMPOP 0 2 j k MAX COUNT 2", "R ZADD k 1 a 2 b 3 c"},
 			[]string{"*3 $1 k $1 a ,1", "*2 $1 k *2 *2 $1 c ,3 *2 $1 b ,2", ":3"}},
-		{"a chain", "", []string{"W BLPOP c 0", "W BLMOVE b c LEFT LEFT 0", "W BRPOPLPUSH a b 0", "R RPUSH a x"},
+		{"chain of moves", "", []string{"W BLPOP c 0", "W BLMOVE b c LEFT LEFT 0", "W BRPOPLPUSH a b 0", "R RPUSH a x"},
 			[]string{"*2 $1 c $1 x", "$1 x", "$1 x", ":1"}},
-		{"round and round", "", []string{"W BLMOVE a b LEFT LEFT 0", "W BLMOVE b a LEFT LEFT 0", "R RPUSH a x; LLEN a"},
+		{"cycle of moves", "", []string{"W BLMOVE a b LEFT LEFT 0", "W BLMOVE b a LEFT LEFT 0", "R RPUSH a x; LLEN a"},
 			[]string{"$1 x", "$1 x", ":1 :1"}},
-		{"who comes behind", "", []string{"R RPUSH k a", "W BLPOP k 0", "W BLPOP k 0"}, []string{":1", "*2 $1 k $1 a", stillWaiting}},
+		{"waiters after the push", "", []string{"R RPUSH k a", "W BLPOP k 0", "W BLPOP k 0"}, []string{":1", "*2 $1 k $1 a", stillWaiting}},
 		{"another database", "", []string{"W BLPOP k 0", "R MOVE k 1; SWAPDB 0 1"}, []string{stillWaiting, ":0 +OK"}},
-		{"where it goes is no list", "SET to v", []string{"W BLMOVE k to LEFT LEFT 0", "R RPUSH k a; LLEN k"},
+		{"destination is not a list", "SET to v", []string{"W BLMOVE k to LEFT LEFT 0", "R RPUSH k a; LLEN k"},
 			[]string{"-WRONGTYPE Operation against a key holding the wrong kind of value", ":1 :1"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -181,7 +181,7 @@ func TestBlockedCallIsServedOnce(t *testing.T) {
 	repeated := r.apply(wait)
 	r.want(repeated, "*2 $1 k $1 a")
 	if repeated[0].Status != Duplicate {
-		t.Errorf("status %d", repeated[0].Status)
+		t.Errorf("status = %d, want Duplicate", repeated[0].Status)
 	}
 	// The cached replies survive a snapshot.
 	m, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
@@ -191,17 +191,17 @@ func TestBlockedCallIsServedOnce(t *testing.T) {
 	r.m = m
 	r.want(r.apply(wait), "*2 $1 k $1 a")
 	if _, known := r.m.CachedReplies(testProposer, wait.Seq); !known {
-		t.Error("the reply is not remembered")
+		t.Error("reply is not cached after a snapshot restore")
 	}
 	// A later Wait request acknowledges the reply, whatever its own outcome.
 	later := r.next(Wait, "BLPOP none 0")
 	later.Done = []uint64{wait.Seq}
 	r.want(r.apply(later), stillWaiting)
 	if _, known := r.m.CachedReplies(testProposer, wait.Seq); known {
-		t.Error("the reply is remembered")
+		t.Error("reply is still cached after its acknowledgement")
 	}
 	if v := r.do("LLEN", "k"); v.Int != 1 {
-		t.Errorf("%d elements are left", v.Int)
+		t.Errorf("LLEN k = %d, want 1", v.Int)
 	}
 }
 
@@ -221,7 +221,7 @@ func TestForkMatchesStateSeenByNextEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		if f.StateVersion() != r.m.StateVersion() || f.clock != r.m.clock || f.wall != r.m.wall {
-			t.Errorf("changes %d and %d, clocks %d and %d, walls %d and %d", f.StateVersion(), r.m.StateVersion(), f.clock, r.m.clock, f.wall, r.m.wall)
+			t.Errorf("fork and machine differ: versions %d and %d, clocks %d and %d, wall times %d and %d", f.StateVersion(), r.m.StateVersion(), f.clock, r.m.clock, f.wall, r.m.wall)
 		}
 	}
 }
@@ -244,7 +244,7 @@ func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 	}
 	for i, sha := range shas {
 		if _, known := r.m.Script([]byte(sha)); known != (i > 0) {
-			t.Errorf("script %d is known: %v", i, known)
+			t.Errorf("script %d cached = %v, want only the oldest evicted", i, known)
 		}
 	}
 	r = newHarness(t)
@@ -252,6 +252,6 @@ func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 		r.m.scripts.add(fmt.Sprintf("%040d", i), "x")
 	}
 	if n := r.m.scripts.len(); n != maxScripts || r.m.scripts.bySHA.has([]byte(fmt.Sprintf("%040d", 2))) {
-		t.Errorf("%d are known", n)
+		t.Errorf("%d scripts are cached, want the newest maxScripts", n)
 	}
 }

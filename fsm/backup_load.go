@@ -23,7 +23,7 @@ const OpenBackup = "backup.open"
 const LoadBackup = "backup.load"
 
 var backupCommands = group("server",
-	read(OpenBackup, 1, 0, openBackupCmd, "", "Keeps the present content of the group until it is read. Replies how to read it.").
+	read(OpenBackup, 1, 0, openBackupCmd, "", "Takes a backup of the group, keeps it until it is read, and replies with how to fetch it.").
 		flags(command.Internal|command.Clock),
 	write(LoadBackup, 2, 0, loadBackupCmd, "items", "Stores the keys of a backup, and opens the sessions of their holders. Replies with the number of keys.").
 		flags(command.Internal|command.DenyOOM),
@@ -40,7 +40,7 @@ func openBackupCmd(v *View, _ [][]byte) resp.Value {
 }
 
 // ErrBlock is returned for a block that is corrupt or has an unsupported format.
-var ErrBlock = errors.New("fsm: bad block of a backup")
+var ErrBlock = errors.New("fsm: invalid backup block")
 
 // BackupItem is an item of a block: a key, or a continuation of a key's value.
 type BackupItem struct {
@@ -74,7 +74,7 @@ func (b Block) Memory() (sizes []int64, err error) {
 		sizes = append(sizes, item.record.bytes(item.key))
 	}
 	if len(sizes) != countItems(content) {
-		return nil, fmt.Errorf("%w: the length of an item is wrong", ErrBlock)
+		return nil, fmt.Errorf("%w: item length does not match its contents", ErrBlock)
 	}
 	return sizes, nil
 }
@@ -84,9 +84,9 @@ func (b Block) content() ([]byte, error) {
 	n := len(b) - blockTrailer
 	switch {
 	case n < 1 || binary.BigEndian.Uint64(b[n:]) != xxhash.Sum64(b[:n]):
-		return nil, fmt.Errorf("%w: its checksum is wrong", ErrBlock)
+		return nil, fmt.Errorf("%w: checksum mismatch", ErrBlock)
 	case b[0] != BackupVersion:
-		return nil, fmt.Errorf("%w: it has format version %d, this program knows %d", ErrBlock, b[0], BackupVersion)
+		return nil, fmt.Errorf("%w: unsupported format version %d, want %d", ErrBlock, b[0], BackupVersion)
 	}
 	return b[1:n], nil
 }
@@ -104,7 +104,7 @@ func splitItems(rest []byte) (list []BackupItem, err error) {
 	for len(rest) > 0 {
 		length, used := binary.Uvarint(rest)
 		if used <= 0 || length > uint64(len(rest)-used) {
-			return nil, fmt.Errorf("%w: item %d is cut short", ErrBlock, len(list))
+			return nil, fmt.Errorf("%w: item %d is truncated", ErrBlock, len(list))
 		}
 		end := used + int(length)
 		item := rest[used:end]
@@ -113,7 +113,7 @@ func splitItems(rest []byte) (list []BackupItem, err error) {
 		}
 		size, m := binary.Uvarint(item[2:])
 		if m <= 0 || size > uint64(len(item)-2-m) {
-			return nil, fmt.Errorf("%w: the key of item %d is cut short", ErrBlock, len(list))
+			return nil, fmt.Errorf("%w: key of item %d is truncated", ErrBlock, len(list))
 		}
 		ends := int64(0)
 		if item[0]&(moreBit|ttlBit) == 0 {
@@ -229,7 +229,7 @@ func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
 	i.db = int(d.byte())
 	i.key = d.string()
 	if i.db >= Databases {
-		d.failf("there is no database %d", i.db)
+		d.failf("database %d out of range", i.db)
 	}
 	if !i.more {
 		var has extras

@@ -166,11 +166,11 @@ func TestLoadedBackupKeepsGrantsForRemainingTTL(t *testing.T) {
 		}
 	}
 	if n := to.m.SessionCount(); n != 1 {
-		t.Errorf("%d sessions, want 1 for the holders of the lost one", n)
+		t.Errorf("got %d sessions, want 1 that replaces the backed-up session", n)
 	}
 	to.m.Sessions(func(s Session) bool {
 		if s.TTL != 5000 || SessionGroup(s.ID) != "us" {
-			t.Errorf("the holders have session %+v", s)
+			t.Errorf("restored session = %+v, want TTL 5000 in group us", s)
 		}
 		wantReply(t, to.do("SESSION.END", s.ID, "expired"), resp.List())
 		return true
@@ -185,7 +185,7 @@ func TestLoadedBackupKeepsGrantsForRemainingTTL(t *testing.T) {
 	to.clock += 20_100
 	to.apply()
 	if got := brief(to.from("cli", "LOCK.ACQUIRE", "timed", "other", "1000")); !strings.HasPrefix(got, "*3 :#") {
-		t.Errorf("a lock whose time has passed is still held: %s", got)
+		t.Errorf("LOCK.ACQUIRE after the restored TTL = %s, want a grant", got)
 	}
 }
 
@@ -197,21 +197,21 @@ func TestCorruptBackupBlockIsRejected(t *testing.T) {
 	for block := range from.m.Backup().Blocks(BackupBlock) {
 		var c BackupCounts
 		if err := block.Count(&c); err != nil || c.Keys != 2 {
-			t.Fatalf("%+v, %v", c, err)
+			t.Fatalf("Count = %+v, %v, want 2 keys", c, err)
 		}
 		for i := range block {
 			bad := append(Block(nil), block...)
 			bad[i]++
 			if _, err := bad.Items(); !errors.Is(err, ErrBlock) {
-				t.Errorf("byte %d was changed: %v", i, err)
+				t.Errorf("byte %d corrupted: error %v, want ErrBlock", i, err)
 			}
 			if err := block[:i].Count(&c); !errors.Is(err, ErrBlock) {
-				t.Errorf("cut off after %d bytes: %v", i, err)
+				t.Errorf("truncated to %d bytes: error %v, want ErrBlock", i, err)
 			}
 		}
 	}
 	if reply := from.run(command.Call{Args: [][]byte{[]byte(LoadBackup), []byte("\x05junk")}})[0]; !reply.IsError() {
-		t.Errorf("junk was loaded: %s", show(reply))
+		t.Errorf("loading garbage = %s, want an error", show(reply))
 	}
 }
 
@@ -237,7 +237,7 @@ func TestBackupBlockMatchesGoldenFile(t *testing.T) {
 			t.Error("the block differs from testdata/backup-v1.hex")
 		}
 		if err := block.Count(&got); err != nil || got != want {
-			t.Errorf("%+v, %v, want %+v", got, err, want)
+			t.Errorf("Count = %+v, %v, want %+v", got, err, want)
 		}
 	}
 }

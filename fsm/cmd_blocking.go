@@ -14,23 +14,23 @@ import (
 // call, and adds it to a log entry only when an element may be available.
 var blockingCommands = append(
 	group("list",
-		blocking("blpop", -3, 1, blpopCmd, bpopNoOp[list], "key [key ...] timeout", "Removes the first element of the first list that has any, or waits for one.").
+		blocking("blpop", -3, 1, blpopCmd, bpopNoOp[list], "key [key ...] timeout", "Pops the first element of the first non-empty list, or blocks until one is available.").
 			lastKey(-2, 1).flags(command.NoScript).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("brpop", -3, 1, brpopCmd, bpopNoOp[list], "key [key ...] timeout", "Removes the last element of the first list that has any, or waits for one.").
+		blocking("brpop", -3, 1, brpopCmd, bpopNoOp[list], "key [key ...] timeout", "Pops the last element of the first non-empty list, or blocks until one is available.").
 			lastKey(-2, 1).flags(command.NoScript).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("blmove", 6, 1, blmoveCmd, blmoveNoOp, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list's end to another's, or waits for one.").
+		blocking("blmove", 6, 1, blmoveCmd, blmoveNoOp, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list to another, or blocks until one is available.").
 			lastKey(2, 1).flags(command.DenyOOM|command.NoScript).since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		blocking("brpoplpush", 4, 1, brpoplpushCmd, listMoveNoOp, "source destination timeout", "Moves the last element of a list to the head of another, or waits for one.").
+		blocking("brpoplpush", 4, 1, brpoplpushCmd, listMoveNoOp, "source destination timeout", "Moves the last element of a list to the head of another, or blocks until one is available.").
 			lastKey(2, 1).flags(command.DenyOOM|command.NoScript).since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		blocking("blmpop", -5, 0, blmpopCmd, bmpopNoOp[list]("LEFT", "RIGHT"), "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Removes elements from the first list that has any, or waits for one.").
+		blocking("blmpop", -5, 0, blmpopCmd, bmpopNoOp[list]("LEFT", "RIGHT"), "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list, or blocks until one is available.").
 			numKeys(2).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	),
 	group("sorted-set",
-		blocking("bzpopmin", -3, 1, bzpopminCmd, bpopNoOp[zset], "key [key ...] timeout", "Removes the member with the lowest score of the first sorted set that has any, or waits for one.").
+		blocking("bzpopmin", -3, 1, bzpopminCmd, bpopNoOp[zset], "key [key ...] timeout", "Pops the lowest-scored member of the first non-empty sorted set, or blocks until one is available.").
 			lastKey(-2, 1).flags(command.NoScript|command.Fast).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("bzpopmax", -3, 1, bzpopmaxCmd, bpopNoOp[zset], "key [key ...] timeout", "Removes the member with the highest score of the first sorted set that has any, or waits for one.").
+		blocking("bzpopmax", -3, 1, bzpopmaxCmd, bpopNoOp[zset], "key [key ...] timeout", "Pops the highest-scored member of the first non-empty sorted set, or blocks until one is available.").
 			lastKey(-2, 1).flags(command.NoScript|command.Fast).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("bzmpop", -5, 0, bzmpopCmd, bmpopNoOp[zset]("MIN", "MAX"), "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Removes members from the first sorted set that has any, or waits for one.").
+		blocking("bzmpop", -5, 0, bzmpopCmd, bmpopNoOp[zset]("MIN", "MAX"), "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first non-empty sorted set, or blocks until one is available.").
 			numKeys(2).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	)...,
 )

@@ -34,7 +34,7 @@ func TestBlockTimeoutParsesSeconds(t *testing.T) {
 	} {
 		ms, errReply := BlockTimeout(callOf(0, strings.Fields(tt.call)...).Args)
 		if ms != tt.ms && tt.errReply == "" || errReply.Str != tt.errReply {
-			t.Errorf("%s: %d ms, %q", tt.call, ms, errReply.Str)
+			t.Errorf("BlockTimeout(%s) = %d ms, %q, which is not the expected result", tt.call, ms, errReply.Str)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func TestUndoRestoresPoppedElements(t *testing.T) {
 		}
 	}
 	if DataCommands().Undo(callOf(0, "BLPOP", "k", "0").Args, resp.NullArray) != nil {
-		t.Error("nothing was taken, and it is put back")
+		t.Error("Undo returned a call for a pop that timed out")
 	}
 }
 
@@ -95,11 +95,11 @@ func TestBlockingPopWithoutElementsIsNoOp(t *testing.T) {
 	} {
 		reply, isNoOp := r.m.NoOp(callOf(0, strings.Fields(tt.call)...))
 		if !isNoOp || !equal(reply, tt.want) {
-			t.Errorf("%s: %s, refused %v", tt.call, show(reply), isNoOp)
+			t.Errorf("NoOp(%s) = %s, %v, want the timeout or error reply", tt.call, show(reply), isNoOp)
 		}
 	}
 	if _, isNoOp := r.m.NoOp(callOf(0, "BLPOP", "x", "l", "0")); isNoOp {
-		t.Error("a call that would be served is refused")
+		t.Error("BLPOP on a non-empty list took the no-op fast path")
 	}
 }
 
@@ -113,7 +113,7 @@ func TestSwapDBSwapsKeysAndCallsHook(t *testing.T) {
 	wantReply(t, r.call(callOf(5, "TTL", "k")), resp.Int(10))
 	r.do("SWAPDB", "3", "3")
 	if !slices.Equal(reported, [][2]int{{0, 5}}) {
-		t.Errorf("told of %v", reported)
+		t.Errorf("Swapped was called with %v, want [[0 5]]", reported)
 	}
 	checkInvariants(t, r.m)
 }
@@ -133,7 +133,7 @@ func TestSortPatternsListsByAndGetPatterns(t *testing.T) {
 			got = append(got, string(p))
 		}
 		if strings.Join(got, " ") != want {
-			t.Errorf("%s: %q", call, got)
+			t.Errorf("SortPatterns(%s) = %q, which is not the expected list", call, got)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func TestSortDestinationIsAKey(t *testing.T) {
 			got = append(got, string(k))
 		}
 		if !ok || strings.Join(got, " ") != want {
-			t.Errorf("%s: %q", call, got)
+			t.Errorf("Keys(%s) = %q, which is not the expected list", call, got)
 		}
 	}
 }

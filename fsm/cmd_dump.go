@@ -13,9 +13,9 @@ import (
 )
 
 var dumpCommands = group("generic",
-	read("dump", 2, 1, dumpCmd, "key", "What a key holds, in the form that RESTORE reads.").since("2.6.0").complexity("O(N)"),
+	read("dump", 2, 1, dumpCmd, "key", "Returns a serialized value that RESTORE accepts.").since("2.6.0").complexity("O(N)"),
 	write("restore", -4, 1, restoreCmd, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-		"Makes a key of what DUMP returned, here or in Redis 7.0.").
+		"Creates a key from the output of DUMP, from phonond or Redis 7.0.").
 		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").noOp(restoreNoOp).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
 )
 
@@ -123,7 +123,7 @@ func (d *snapshotReader) dumpedObject(k kind, h hasher) object {
 			return true
 		})
 	}
-	d.failf("a value of kind %d cannot have %d elements", k, n)
+	d.failf("invalid value: kind %d with %d elements", k, n)
 	return nil
 }
 

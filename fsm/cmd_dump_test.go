@@ -159,6 +159,6 @@ func tryDump(t *testing.T, b []byte) {
 	dump := appendDump(&e)
 	again, errReply := parseDump(dump, h)
 	if errReply.IsError() || !bytes.Equal(appendDump(&again), dump) {
-		t.Fatalf("%x: what was read from it is written as %x, and read again: %v", b, dump, errReply)
+		t.Fatalf("dump %x re-encodes as %x, which does not round-trip: %v", b, dump, errReply)
 	}
 }

@@ -13,19 +13,19 @@ var expireCommands = group("generic",
 		flags(command.Fast|command.Clock).since("1.0.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
 	write("pexpire", -3, 1, pexpireCmd, "key milliseconds [NX|XX|GT|LT]", "Sets the time to live of a key in milliseconds.").
 		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
-	write("expireat", -3, 1, expireatCmd, "key unix-time-seconds [NX|XX|GT|LT]", "Sets the unix time at which a key expires, in seconds.").
+	write("expireat", -3, 1, expireatCmd, "key unix-time-seconds [NX|XX|GT|LT]", "Sets the Unix time at which a key expires, in seconds.").
 		flags(command.Fast|command.Clock).since("1.2.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
-	write("pexpireat", -3, 1, pexpireatCmd, "key unix-time-milliseconds [NX|XX|GT|LT]", "Sets the unix time at which a key expires, in milliseconds.").
+	write("pexpireat", -3, 1, pexpireatCmd, "key unix-time-milliseconds [NX|XX|GT|LT]", "Sets the Unix time at which a key expires, in milliseconds.").
 		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
-	read("ttl", 2, 1, ttlCmd, "key", "The time to live of a key in seconds; -1 for ever, -2 no such key.").
+	read("ttl", 2, 1, ttlCmd, "key", "Returns the time to live of a key in seconds: -1 if it has none, -2 if the key does not exist.").
 		flags(command.Fast|command.Clock).since("1.0.0").complexity("O(1)"),
-	read("pttl", 2, 1, pttlCmd, "key", "The time to live of a key in milliseconds; -1 for ever, -2 no such key.").
+	read("pttl", 2, 1, pttlCmd, "key", "Returns the time to live of a key in milliseconds: -1 if it has none, -2 if the key does not exist.").
 		flags(command.Fast|command.Clock).since("2.6.0").complexity("O(1)"),
-	read("expiretime", 2, 1, expiretimeCmd, "key", "The unix time at which a key expires, in seconds; -1 never, -2 no such key.").
+	read("expiretime", 2, 1, expiretimeCmd, "key", "Returns the Unix time in seconds at which a key expires: -1 if never, -2 if the key does not exist.").
 		flags(command.Fast).since("7.0.0").complexity("O(1)"),
-	read("pexpiretime", 2, 1, pexpiretimeCmd, "key", "The unix time at which a key expires, in milliseconds; -1 never, -2 no such key.").
+	read("pexpiretime", 2, 1, pexpiretimeCmd, "key", "Returns the Unix time in milliseconds at which a key expires: -1 if never, -2 if the key does not exist.").
 		flags(command.Fast).since("7.0.0").complexity("O(1)"),
-	write("persist", 2, 1, persistCmd, "key", "Makes a key stay for ever.").
+	write("persist", 2, 1, persistCmd, "key", "Removes the time to live of a key.").
 		flags(command.Fast).since("2.2.0").access("RW update").complexity("O(1)"),
 )
 

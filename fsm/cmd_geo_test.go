@@ -99,7 +99,7 @@ func TestGeoSearchMatchesRedis(t *testing.T) {
 			differ++
 			a, _ := parseFloat(got.Elems[i].Str)
 			if b, _ := parseFloat(want.Elems[i].Str); math.Abs(a-b) > 1e-9*b {
-				t.Fatalf("%q: a distance is %v, want %v", area, a, b)
+				t.Fatalf("%q: stored distance = %v, want %v", area, a, b)
 			}
 		}
 	}

@@ -73,7 +73,7 @@ func TestHyperLogLogIsCopiedOnWrite(t *testing.T) {
 				args = append(args, fmt.Sprint(prefix, i))
 			}
 			if got := r.do(args...); got.Int != 1 {
-				t.Fatalf("PFADD: %s", show(got))
+				t.Fatalf("PFADD = %s, want 1", show(got))
 			}
 		}
 		add("k", "a")
@@ -83,7 +83,7 @@ func TestHyperLogLogIsCopiedOnWrite(t *testing.T) {
 			before := strings.Clone(read)
 			change()
 			if read != before || r.do("GET", "k").Str == before {
-				t.Errorf("%d elements: the old value has changed, or the new one has not", elements)
+				t.Errorf("%d elements: write modified the previously read value, or did not change the key", elements)
 			}
 		}
 	}

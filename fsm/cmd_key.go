@@ -8,36 +8,36 @@ import (
 )
 
 var keyCommands = group("generic",
-	write("del", -2, 1, delCmd, "key [key ...]", "Deletes keys; how many were there.").
+	write("del", -2, 1, delCmd, "key [key ...]", "Deletes keys, and returns the number deleted.").
 		lastKey(-1, 1).scatter(command.SplitKeys).since("1.0.0").noOp(delNoOp).access("RM delete").complexity("O(M)"),
-	write("unlink", -2, 1, delCmd, "key [key ...]", "Deletes keys; how many were there.").
+	write("unlink", -2, 1, delCmd, "key [key ...]", "Deletes keys, and returns the number deleted.").
 		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("4.0.0").noOp(delNoOp).access("RM delete").complexity("O(M)"),
-	read("exists", -2, 1, existsCmd, "key [key ...]", "How many of the keys are there.").
+	read("exists", -2, 1, existsCmd, "key [key ...]", "Counts how many of the keys exist.").
 		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("1.0.0").access("RO").complexity("O(M)"),
-	read("touch", -2, 1, existsCmd, "key [key ...]", "How many of the keys are there.").
+	read("touch", -2, 1, existsCmd, "key [key ...]", "Counts how many of the keys exist.").
 		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("3.2.1").access("RO").complexity("O(M)"),
-	read("type", 2, 1, typeCmd, "key", "The type of what a key holds.").
+	read("type", 2, 1, typeCmd, "key", "Returns the type of a key's value.").
 		flags(command.Fast).since("1.0.0").access("RO").complexity("O(1)"),
-	write("rename", 3, 1, renameCmd, "key newkey", "Renames a key and overwrites the one that had the name.").
+	write("rename", 3, 1, renameCmd, "key newkey", "Renames a key, overwriting the destination.").
 		lastKey(2, 1).since("1.0.0").access("RW access delete", "OW update").complexity("O(1)"),
-	write("renamenx", 3, 1, renamenxCmd, "key newkey", "Renames a key if none has the new name.").
+	write("renamenx", 3, 1, renamenxCmd, "key newkey", "Renames a key if the destination does not exist.").
 		lastKey(2, 1).flags(command.Fast).since("1.0.0").access("RW access delete", "OW insert").complexity("O(1)"),
-	write("copy", -3, 1, copyCmd, "source destination [DB destination-db] [REPLACE]", "Copies what a key holds to another.").
+	write("copy", -3, 1, copyCmd, "source destination [DB destination-db] [REPLACE]", "Copies the value of a key to another key.").
 		lastKey(2, 1).flags(command.DenyOOM|command.EveryKey).since("6.2.0").access("RO access", "OW update").wakes(command.EveryDatabase).complexity("O(M)"),
 	write("move", 3, 1, moveCmd, "key db", "Moves a key to another database.").
 		flags(command.Fast|command.EveryKey).since("1.0.0").wakes(command.EveryDatabase).complexity("O(1)"),
-	read("randomkey", 1, 0, randomkeyCmd, "", "The name of any key.").
+	read("randomkey", 1, 0, randomkeyCmd, "", "Returns a random key.").
 		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey|command.Random).join(command.AnyOne).complexity("O(log(N))"),
 )
 
 var serverCommands = group("server",
-	read("dbsize", 1, 0, dbsizeCmd, "", "How many keys the database has.").
+	read("dbsize", 1, 0, dbsizeCmd, "", "Returns the number of keys in the database.").
 		flags(command.Fast|command.EveryKey).scatter(command.AllGroups).since("1.0.0").categories("keyspace").complexity("O(1)"),
 	write("flushdb", -1, 0, flushdbCmd, "[ASYNC|SYNC]", "Deletes all keys of the database.").
 		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
 	write("flushall", -1, 0, flushallCmd, "[ASYNC|SYNC]", "Deletes all keys of all databases.").
 		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
-	read("time", 1, 0, timeCmd, "", "The cluster's time of day: unix seconds, and microseconds of the second.").
+	read("time", 1, 0, timeCmd, "", "Returns the cluster's wall-clock time, in Unix seconds and microseconds.").
 		flags(command.Fast|command.Clock|command.HideAccess).since("2.6.0").complexity("O(1)"),
 )
 
@@ -240,7 +240,7 @@ func randomkeyCmd(v *View, _ [][]byte) resp.Value {
 }
 
 var swapdbCommands = group("server",
-	write("swapdb", 3, 0, swapdbCmd, "index1 index2", "Exchanges two databases.").
+	write("swapdb", 3, 0, swapdbCmd, "index1 index2", "Swaps two databases.").
 		flags(command.Fast|command.EveryKey|command.NeedsEveryKey).scatter(command.AllGroups).since("4.0.0").categories("keyspace", "dangerous").wakes(command.AllWaiters).showArgs().complexity("O(1)"),
 )
 

@@ -25,7 +25,7 @@ func TestRestoreAcceptsStringLongerThanMaxString(t *testing.T) {
 	wantReply(t, r.do("SET", "k", long), resp.OK)
 	wantReply(t, r.do("RESTORE", "other", "0", r.do("DUMP", "k").Str), resp.OK)
 	if got := r.do("GET", "other").Str; got != long {
-		t.Errorf("%d bytes came back of %d", len(got), len(long))
+		t.Errorf("restored string has %d bytes, want %d", len(got), len(long))
 	}
 }
 
@@ -56,7 +56,7 @@ func TestSRandMemberVariesBetweenReads(t *testing.T) {
 		seen[r.do("SRANDMEMBER", "s").Str] = true
 	}
 	if len(seen) < 50 {
-		t.Fatalf("200 draws from 100 members gave %d different ones", len(seen))
+		t.Fatalf("200 SRANDMEMBER calls on 100 members returned only %d distinct ones", len(seen))
 	}
 	for range 20 {
 		some := map[string]bool{}
@@ -87,7 +87,7 @@ func TestScanVisitsStableKeysExactlyOnce(t *testing.T) {
 	}
 	for i := range keys {
 		if seen[benchKey(i)] != 1 {
-			t.Fatalf("%s was visited %d times", benchKey(i), seen[benchKey(i)])
+			t.Fatalf("SCAN returned %s %d times, want once", benchKey(i), seen[benchKey(i)])
 		}
 	}
 }
@@ -103,13 +103,13 @@ func TestDictHandlesHashCollisions(t *testing.T) {
 	d.tree.Set(h, chain)
 	d.n, d.bytes = 3, 3+1+2+3
 	if !d.delete([]byte("a")) || d.has([]byte("a")) || d.len() != 2 {
-		t.Fatal("a is still there")
+		t.Fatal("colliding key a was not deleted")
 	}
 	if !d.set("a", 9) || d.set("a", 10) || d.get([]byte("a")).val != 10 || d.len() != 3 {
-		t.Fatal("a is not there again")
+		t.Fatal("colliding key a was not reinserted")
 	}
 	if d.bytes != 3+10+2+3 {
-		t.Fatalf("it counts %d bytes", d.bytes)
+		t.Fatalf("dict size = %d bytes, want 18", d.bytes)
 	}
 	var names []string
 	d.each(func(key string, _ int) bool {
@@ -117,11 +117,11 @@ func TestDictHandlesHashCollisions(t *testing.T) {
 		return true
 	})
 	if got := strings.Join(names, ""); got != "abc" {
-		t.Fatalf("the order is %q", got)
+		t.Fatalf("iteration order = %q, want abc", got)
 	}
 	for count := range 4 {
 		if n := len(d.sample(&random{7}, count)); n != count {
-			t.Fatalf("%d of %d drawn", n, count)
+			t.Fatalf("sample returned %d items, want %d", n, count)
 		}
 	}
 }

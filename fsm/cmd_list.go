@@ -6,34 +6,34 @@ import (
 )
 
 var listCommands = group("list",
-	write("lpush", -3, 1, lpushCmd, "key element [element ...]", "Puts elements at the head of a list; its new length.").
+	write("lpush", -3, 1, lpushCmd, "key element [element ...]", "Prepends elements to a list, and returns its new length.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").access("RW insert").complexity("O(M)"),
-	write("rpush", -3, 1, rpushCmd, "key element [element ...]", "Puts elements at the tail of a list; its new length.").
+	write("rpush", -3, 1, rpushCmd, "key element [element ...]", "Appends elements to a list, and returns its new length.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").access("RW insert").complexity("O(M)"),
-	write("lpushx", -3, 1, lpushxCmd, "key element [element ...]", "Puts elements at the head of a list that is there.").
+	write("lpushx", -3, 1, lpushxCmd, "key element [element ...]", "Prepends elements to a list if it exists.").
 		flags(command.DenyOOM|command.Fast).since("2.2.0").access("RW insert").complexity("O(M)"),
-	write("rpushx", -3, 1, rpushxCmd, "key element [element ...]", "Puts elements at the tail of a list that is there.").
+	write("rpushx", -3, 1, rpushxCmd, "key element [element ...]", "Appends elements to a list if it exists.").
 		flags(command.DenyOOM|command.Fast).since("2.2.0").access("RW insert").complexity("O(M)"),
-	write("lpop", -2, 1, lpopCmd, "key [count]", "Removes elements from the head of a list.").
+	write("lpop", -2, 1, lpopCmd, "key [count]", "Removes and returns elements from the head of a list.").
 		flags(command.Fast).since("1.0.0").access("RW access delete").complexity("O(M*log(N))"),
-	write("rpop", -2, 1, rpopCmd, "key [count]", "Removes elements from the tail of a list.").
+	write("rpop", -2, 1, rpopCmd, "key [count]", "Removes and returns elements from the tail of a list.").
 		flags(command.Fast).since("1.0.0").access("RW access delete").complexity("O(M*log(N))"),
-	read("lrange", 4, 1, lrangeCmd, "key start stop", "The elements of part of a list.").since("1.0.0").complexity("O(N)"),
-	read("llen", 2, 1, with(llenCmd), "key", "The length of a list, 0 if there is none.").
+	read("lrange", 4, 1, lrangeCmd, "key start stop", "Returns a range of elements of a list.").since("1.0.0").complexity("O(N)"),
+	read("llen", 2, 1, with(llenCmd), "key", "Returns the length of a list, or 0 if it does not exist.").
 		flags(command.Fast).since("1.0.0").access("RO").complexity("O(1)"),
-	read("lindex", 3, 1, with(lindexCmd), "key index", "The element at a position of a list, or nil.").since("1.0.0").complexity("O(N)"),
+	read("lindex", 3, 1, with(lindexCmd), "key index", "Returns the element at a position of a list, or nil.").since("1.0.0").complexity("O(N)"),
 	write("lset", 4, 1, withTx(lsetCmd), "key index element", "Replaces the element at a position of a list.").
 		flags(command.DenyOOM).since("1.0.0").access("RW update").complexity("O(N)"),
-	write("lrem", 4, 1, lremCmd, "key count element", "Removes elements that are equal to one; how many.").since("1.0.0").access("RW delete").complexity("O(N)"),
-	write("linsert", 5, 1, linsertCmd, "key BEFORE|AFTER pivot element", "Puts an element next to another; the new length.").
+	write("lrem", 4, 1, lremCmd, "key count element", "Removes occurrences of an element from a list, and returns the number removed.").since("1.0.0").access("RW delete").complexity("O(N)"),
+	write("linsert", 5, 1, linsertCmd, "key BEFORE|AFTER pivot element", "Inserts an element before or after a pivot, and returns the new length.").
 		flags(command.DenyOOM).since("2.2.0").access("RW insert").complexity("O(N)"),
-	write("ltrim", 4, 1, ltrimCmd, "key start stop", "Removes all elements but those of a part of a list.").since("1.0.0").access("RW delete").complexity("O(N)"),
-	read("lpos", -3, 1, lposCmd, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", "The positions of elements that are equal to one.").since("6.0.6").complexity("O(N)"),
-	write("lmove", 5, 1, lmoveCmd, "source destination LEFT|RIGHT LEFT|RIGHT", "Moves an element from one list's end to another's.").
+	write("ltrim", 4, 1, ltrimCmd, "key start stop", "Trims a list to a range of elements.").since("1.0.0").access("RW delete").complexity("O(N)"),
+	read("lpos", -3, 1, lposCmd, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", "Returns the indexes of matching elements in a list.").since("6.0.6").complexity("O(N)"),
+	write("lmove", 5, 1, lmoveCmd, "source destination LEFT|RIGHT LEFT|RIGHT", "Moves an element from one list to another.").
 		lastKey(2, 1).flags(command.DenyOOM).since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
 	write("rpoplpush", 3, 1, rpoplpushCmd, "source destination", "Moves the last element of a list to the head of another.").
 		lastKey(2, 1).flags(command.DenyOOM).since("1.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-	write("lmpop", -4, 0, lmpopCmd, "numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Removes elements from the first list that has any.").
+	write("lmpop", -4, 0, lmpopCmd, "numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list.").
 		numKeys(1).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 )
 

@@ -7,11 +7,11 @@ import (
 )
 
 var objectCommands = group("generic",
-	container("object", "What is known of how a key's value is kept.",
-		read("object|encoding", 3, 2, objectEncodingCmd, "key", "How Redis would keep the value.").since("2.2.3").access("RO").complexity("O(1)"),
-		read("object|refcount", 3, 2, objectRefcountCmd, "key", "Always 1.").since("2.2.3").access("RO").complexity("O(1)"),
-		read("object|idletime", 3, 2, objectIdletimeCmd, "key", "Always 0: reads leave no trace in the state.").since("2.2.3").access("RO").complexity("O(1)"),
-		read("object|freq", 3, 2, objectFreqCmd, "key", "An error: reads are not counted.").since("4.0.0").access("RO").complexity("O(1)"),
+	container("object", "Inspects the internal representation of a value.",
+		read("object|encoding", 3, 2, objectEncodingCmd, "key", "Returns the encoding that Redis would use for the value.").since("2.2.3").access("RO").complexity("O(1)"),
+		read("object|refcount", 3, 2, objectRefcountCmd, "key", "Always returns 1.").since("2.2.3").access("RO").complexity("O(1)"),
+		read("object|idletime", 3, 2, objectIdletimeCmd, "key", "Always returns 0, because accesses are not tracked.").since("2.2.3").access("RO").complexity("O(1)"),
+		read("object|freq", 3, 2, objectFreqCmd, "key", "Always returns an error, because access frequency is not tracked.").since("4.0.0").access("RO").complexity("O(1)"),
 		read("object|help", 2, 0, objectHelpCmd, "", "Lists the subcommands.").flags(command.Loading|command.Stale|command.HideAccess).since("6.2.0").complexity("O(1)"),
 	).since("2.2.3"),
 )

@@ -22,7 +22,7 @@ func TestSRandMemberDiffersBetweenReplicas(t *testing.T) {
 	a, b := withMembers(t), withMembers(t)
 	call := a.m.cfg.Table.Call("SRANDMEMBER", "s", "-10")
 	if got := show(a.m.Read(call)); got == show(b.m.Read(call)) {
-		t.Errorf("both replicas drew %s", got)
+		t.Errorf("both replicas returned the same random members %s", got)
 	}
 }
 
@@ -37,6 +37,6 @@ func TestLoggedRandomChoicesMatchPreviousRelease(t *testing.T) {
 		got = append(got, v.Str)
 	}
 	if want := []string{"367", "367", "367", "290", "164"}; !slices.Equal(got, want) {
-		t.Errorf("drew %q, want %q", got, want)
+		t.Errorf("random members = %q, want %q", got, want)
 	}
 }

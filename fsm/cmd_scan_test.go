@@ -28,7 +28,7 @@ func TestSmallCollectionsAreListedInOrder(t *testing.T) {
 		{[]string{"ZSCAN", "z", "0"}, []string{"0", "c", "1", "d", "1", "b", "2", "a", "3"}},
 	} {
 		if got := strs(r.do(c.args...)); !slices.Equal(got, c.want) {
-			t.Errorf("%q: %q, not %q", c.args, got, c.want)
+			t.Errorf("%q = %q, want %q", c.args, got, c.want)
 		}
 	}
 }
@@ -63,7 +63,7 @@ func TestScanPaginatesOnlyNonCompactEncodings(t *testing.T) {
 		for calls == 0 || cursor != "0" {
 			reply := strs(r.do(c.scan, "k", cursor, "COUNT", "20"))
 			if n := (len(reply) - 1) / c.size; !c.packed && n > 21 || c.packed && n != 200 {
-				t.Fatalf("%s %s: %d elements at once", c.scan, c.name, n)
+				t.Fatalf("%s %s: unexpected page size %d", c.scan, c.name, n)
 			}
 			for i := 1; i < len(reply); i += c.size {
 				seen[reply[i]]++
@@ -74,7 +74,7 @@ func TestScanPaginatesOnlyNonCompactEncodings(t *testing.T) {
 		}
 		for i := range 200 {
 			if name := fmt.Sprintf(c.name, i); seen[name] != 1 {
-				t.Errorf("%s: %s was seen %d times", c.scan, name, seen[name])
+				t.Errorf("%s returned %s %d times, want once", c.scan, name, seen[name])
 			}
 		}
 	}

@@ -50,7 +50,7 @@ func TestSetUnionInterDiffMatchMapModel(t *testing.T) {
 				bytes += result.weight(n)
 			}
 			if result.len() != len(want) || result.dict.bytes != bytes {
-				t.Fatalf("%s: %d members with %d bytes, not %d with %d", op, result.len(), result.dict.bytes, len(want), bytes)
+				t.Fatalf("%s: got %d members in %d bytes, want %d in %d", op, result.len(), result.dict.bytes, len(want), bytes)
 			}
 		}
 		for i, name := range names {
@@ -67,7 +67,7 @@ func wantMembers(t *testing.T, r *harness, want map[string]bool, call ...string)
 	}
 	slices.Sort(got)
 	if w := slices.Sorted(maps.Keys(want)); !slices.Equal(got, w) {
-		t.Fatalf("%s: %d members, not %d", strings.Join(call, " "), len(got), len(w))
+		t.Fatalf("%s: members differ from the model (got %d, want %d)", strings.Join(call, " "), len(got), len(w))
 	}
 }
 
@@ -91,7 +91,7 @@ func TestCombineChainsMergesCollidingKeys(t *testing.T) {
 			got += n.key
 		}
 		if got != c.want || common != "bd" {
-			t.Errorf("%+v: %q, not %q; in both: %q", c.keep, got, c.want, common)
+			t.Errorf("combineChains(%+v) = %q, want %q; common keys %q", c.keep, got, c.want, common)
 		}
 	}
 }

@@ -8,53 +8,53 @@ import (
 )
 
 var streamCommands = versionGated(group("stream",
-	write("xadd", -5, 1, xaddCmd, "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Adds an entry to a stream; its id.").
+	write("xadd", -5, 1, xaddCmd, "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Appends an entry to a stream, and returns its id.").
 		flags(command.DenyOOM|command.Fast).since("5.0.0").access("RW update").noOp(xaddNoOp).effect(xaddEffect).complexity("O(1)"),
-	read("xlen", 2, 1, with(xlenCmd), "key", "The number of entries of a stream, 0 if there is none.").
+	read("xlen", 2, 1, with(xlenCmd), "key", "Returns the number of entries in a stream, or 0 if it does not exist.").
 		flags(command.Fast).since("5.0.0").access("RO").complexity("O(1)"),
-	read("xrange", -4, 1, xrangeCmd, "key start end [COUNT count]", "The entries between two ids.").since("5.0.0").complexity("O(M)"),
-	read("xrevrange", -4, 1, xrevrangeCmd, "key end start [COUNT count]", "The entries between two ids, the last one first.").since("5.0.0").complexity("O(M)"),
-	write("xdel", -3, 1, withTx(xdelCmd), "key id [id ...]", "Deletes entries; how many were there.").
+	read("xrange", -4, 1, xrangeCmd, "key start end [COUNT count]", "Returns the entries between two ids.").since("5.0.0").complexity("O(M)"),
+	read("xrevrange", -4, 1, xrevrangeCmd, "key end start [COUNT count]", "Returns the entries between two ids, in reverse order.").since("5.0.0").complexity("O(M)"),
+	write("xdel", -3, 1, withTx(xdelCmd), "key id [id ...]", "Deletes stream entries, and returns the number deleted.").
 		flags(command.Fast).since("5.0.0").access("RW delete").complexity("O(M)"),
-	write("xtrim", -4, 1, xtrimCmd, "key MAXLEN|MINID [=|~] threshold [LIMIT count]", "Removes the oldest entries; how many.").
+	write("xtrim", -4, 1, xtrimCmd, "key MAXLEN|MINID [=|~] threshold [LIMIT count]", "Removes the oldest entries of a stream, and returns the number removed.").
 		since("5.0.0").access("RW delete").complexity("O(M)"),
 	write("xsetid", -3, 1, xsetidCmd, "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "Sets the last id of a stream.").
 		flags(command.DenyOOM|command.Fast).since("5.0.0").access("RW update").complexity("O(1)"),
 
-	blockingRead(xread, -4, xreadCmd, "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "The entries after an id of each stream, or waits for one.").
+	blockingRead(xread, -4, xreadCmd, "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries after an id in each stream, or blocks until there is one.").
 		since("5.0.0").complexity("O(M)"),
 	blocking(xreadgroup, -7, 0, xreadgroupCmd, xreadgroupNoOp, "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
-		"Returns entries that no consumer of the group has got, or waits for one.").
+		"Returns entries not yet delivered to the consumer group, or blocks until there is one.").
 		keyword("STREAMS", 4).access("RO access").since("5.0.0").complexity("O(M)"),
-	write("xack", -4, 1, xackCmd, "key group id [id ...]", "Removes entries from the pending ones of a group; how many were there.").
+	write("xack", -4, 1, xackCmd, "key group id [id ...]", "Acknowledges pending entries of a consumer group, and returns their number.").
 		flags(command.Fast).since("5.0.0").access("RW update").noOp(xackNoOp).complexity("O(M)"),
-	read("xpending", -3, 1, xpendingCmd, "key group [[IDLE min-idle-time] start end count [consumer]]", "The entries that consumers have got and not acknowledged.").
+	read("xpending", -3, 1, xpendingCmd, "key group [[IDLE min-idle-time] start end count [consumer]]", "Returns the entries that were delivered but not acknowledged.").
 		flags(command.Clock).since("5.0.0").complexity("O(N)"),
 	write("xclaim", -6, 1, xclaimCmd, "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-		"Gives pending entries to another consumer.").
+		"Transfers pending entries to another consumer.").
 		flags(command.Fast).since("5.0.0").access("RW update").complexity("O(M*log(N))"),
-	write("xautoclaim", -6, 1, xautoclaimCmd, "key group consumer min-idle-time start [COUNT count] [JUSTID]", "Gives pending entries that are idle to another consumer.").
+	write("xautoclaim", -6, 1, xautoclaimCmd, "key group consumer min-idle-time start [COUNT count] [JUSTID]", "Transfers idle pending entries to another consumer.").
 		flags(command.Fast).since("6.2.0").access("RW delete").complexity("O(M*log(N))"),
 
-	container("xgroup", "The consumer groups of a stream.",
-		write("xgroup|create", -5, 2, xgroupCreateCmd, "key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]", "Creates a group.").
+	container("xgroup", "Manages the consumer groups of a stream.",
+		write("xgroup|create", -5, 2, xgroupCreateCmd, "key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]", "Creates a consumer group.").
 			flags(command.DenyOOM).since("5.0.0").access("RW insert").complexity("O(1)"),
-		write("xgroup|setid", -5, 2, xgroupSetidCmd, "key group id|$ [ENTRIESREAD entries-read]", "Sets the id after which a group reads on.").
+		write("xgroup|setid", -5, 2, xgroupSetidCmd, "key group id|$ [ENTRIESREAD entries-read]", "Sets the last delivered id of a consumer group.").
 			since("5.0.0").access("RW update").complexity("O(1)"),
-		write("xgroup|destroy", 4, 2, xgroupDestroyCmd, "key group", "Deletes a group; 1 if it was there.").
+		write("xgroup|destroy", 4, 2, xgroupDestroyCmd, "key group", "Deletes a consumer group, and returns 1 if it existed.").
 			since("5.0.0").access("RW delete").complexity("O(N)"),
-		write("xgroup|createconsumer", 5, 2, xgroupCreateconsumerCmd, "key group consumer", "Creates a consumer; 1 if it was not there.").
+		write("xgroup|createconsumer", 5, 2, xgroupCreateconsumerCmd, "key group consumer", "Creates a consumer, and returns 1 if it is new.").
 			flags(command.DenyOOM).since("6.2.0").access("RW insert").complexity("O(1)"),
-		write("xgroup|delconsumer", 5, 2, xgroupDelconsumerCmd, "key group consumer", "Deletes a consumer; how many entries were pending for it.").
+		write("xgroup|delconsumer", 5, 2, xgroupDelconsumerCmd, "key group consumer", "Deletes a consumer, and returns its number of pending entries.").
 			since("5.0.0").access("RW delete").complexity("O(N)"),
 	).since("5.0.0"),
-	container("xinfo", "What is known of a stream.",
+	container("xinfo", "Inspects a stream.",
 		read("xinfo|stream", -3, 2, xinfoStreamCmd, "key [FULL [COUNT count]]", "Describes a stream.").since("5.0.0").complexity("O(1)"),
 		read("xinfo|groups", 3, 2, xinfoGroupsCmd, "key", "Lists the groups of a stream.").since("5.0.0").complexity("O(N)"),
 		read("xinfo|consumers", 4, 2, xinfoConsumersCmd, "key group", "Lists the consumers of a group.").flags(command.Clock).since("5.0.0").complexity("O(N)"),
 	).since("5.0.0"),
 	// Nodes call STREAM.LAST before they block an XREAD: see [Table.LatestIDs].
-	read("stream.last", -2, 1, streamLastCmd, "key [key ...]", "The last ids of streams.").lastKey(-1, 1).flags(command.Internal),
+	read("stream.last", -2, 1, streamLastCmd, "key [key ...]", "Returns the last ids of streams.").lastKey(-1, 1).flags(command.Internal),
 ))
 
 // blockingRead declares a read command that may block. Its keys follow the keyword STREAMS.

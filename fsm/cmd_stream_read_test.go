@@ -57,12 +57,12 @@ func TestStreamsAreVersionGated(t *testing.T) {
 	version := func() byte { return snapshotBytes(t, r.m)[len(snapshotMagic)] }
 	r.do("SET", "text", "v")
 	if version() != 1 {
-		t.Errorf("without streams a snapshot has version %d", version())
+		t.Errorf("snapshot version without streams = %d, want 1", version())
 	}
 	text := r.do("DUMP", "text").Str
 	r.do("XADD", "s", "7-1", "a", "b")
 	if version() != 2 {
-		t.Errorf("with a stream a snapshot has version %d", version())
+		t.Errorf("snapshot version with a stream = %d, want 2", version())
 	}
 	for _, tt := range []struct {
 		args  []string
@@ -72,11 +72,11 @@ func TestStreamsAreVersionGated(t *testing.T) {
 		{[]string{"RESTORE", "k", "0", text}, false}, {[]string{"RESTORE", "k", "0", r.do("DUMP", "s").Str}, true}, {[]string{"RESTORE", "k", "0", ""}, false},
 	} {
 		if c := r.m.cfg.Table.Call(tt.args...); (c.Spec.Level(c.Args) == command.LevelVersionGated) != tt.needs {
-			t.Errorf("%.40q needs streams: %v", tt.args, !tt.needs)
+			t.Errorf("%.40q: version-gated = %v, want the opposite", tt.args, !tt.needs)
 		}
 	}
 	r.do("DEL", "s")
 	if version() != 1 {
-		t.Errorf("after the last stream a snapshot has version %d", version())
+		t.Errorf("snapshot version after deleting the last stream = %d, want 1", version())
 	}
 }

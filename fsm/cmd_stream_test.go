@@ -20,13 +20,13 @@ func checkStream(t *testing.T, s stream) {
 	s.blocks.Scan(func(b *streamBlock) bool {
 		again := readStreamBlock(b.first, b.data, uint64(b.slots-b.n))
 		if again == nil || again.n != b.n || again.last != b.last || entries > 0 && !last.before(b.first) {
-			t.Fatalf("the block from %s to %s is damaged", b.first, b.last)
+			t.Fatalf("block %s to %s is corrupt", b.first, b.last)
 		}
 		entries, size, last = entries+b.n, size+b.bytes(), b.last
 		return true
 	})
 	if entries != s.n || s.last.before(last) {
-		t.Fatalf("there are %d entries up to %s, the stream counts %d up to %s", entries, last, s.n, s.last)
+		t.Fatalf("blocks hold %d entries up to %s, but the stream records %d up to %s", entries, last, s.n, s.last)
 	}
 	s.groups.Scan(func(g *streamGroup) bool {
 		size += g.bytes()
@@ -47,7 +47,7 @@ func checkStream(t *testing.T, s stream) {
 		return true
 	})
 	if size != s.size {
-		t.Fatalf("a stream takes %d bytes and counts %d", size, s.size)
+		t.Fatalf("stream takes %d bytes, but its counter says %d", size, s.size)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestStreamDumpRoundTripsThroughRedis(t *testing.T) {
 		filledStream(r, "s", rand.New(rand.NewPCG(seed, 0)))
 		r.do("XADD", "s", "1000", "long", string(make([]byte, 16378))) // 16383 bytes with its header: the size at which Redis uses an extra back-length byte
 		if v := redis.must(t, "RESTORE", "s", "0", r.do("DUMP", "s").Str, "REPLACE"); v.IsError() {
-			t.Fatalf("Redis does not take the dump: %s", v.Str)
+			t.Fatalf("Redis rejected the dump: %s", v.Str)
 		}
 		back := redis.must(t, "DUMP", "s").Str
 		if v := r.do("RESTORE", "copy", "0", back, "REPLACE"); v.IsError() {
@@ -92,10 +92,10 @@ func TestStreamDumpRoundTripsThroughRedis(t *testing.T) {
 		full := func(key string) []string { return []string{"XINFO", "STREAM", key, "FULL", "COUNT", "0"} }
 		want := cliText(without(onWire(t, r.do(full("s")...), 2), "radix-tree-nodes"), "")
 		if got := cliText(without(redis.must(t, full("s")...), "radix-tree-nodes"), ""); got != want {
-			t.Fatalf("Redis has %.3000s\nnot %.3000s", got, want)
+			t.Fatalf("stream in Redis: %.3000s\nwant %.3000s", got, want)
 		}
 		if got := cliText(without(onWire(t, r.do(full("copy")...), 2), "radix-tree-nodes"), ""); got != want {
-			t.Fatalf("the copy of the copy is %.3000s\nnot %.3000s", got, want)
+			t.Fatalf("stream after the round trip: %.3000s\nwant %.3000s", got, want)
 		}
 		r.do("DEL", "s")
 	}
@@ -157,15 +157,15 @@ func TestCopiesOfAStreamAreIndependent(t *testing.T) {
 		done.Wait()
 		for n, fork := range forks {
 			if last := fork.Try(callOf(0, "XREVRANGE", "s", "+", "-", "COUNT", "1")).Elems[0]; last.Elems[1].Elems[1].Str != fmt.Sprint(n) {
-				t.Fatalf("entry %d of copy %d is %s", i, n, show(last))
+				t.Fatalf("step %d: last entry of fork %d = %s, want the fork's own entry", i, n, show(last))
 			}
 		}
 		if last := r.do("XREVRANGE", "s", "+", "-", "COUNT", "1").Elems[0]; last.Elems[1].Elems[1].Str != fmt.Sprint(i) {
-			t.Fatalf("entry %d is %s", i, show(last))
+			t.Fatalf("step %d: last entry = %s, want the machine's own entry", i, show(last))
 		}
 	}
 	if n := r.do("XLEN", "s").Int; n != 250 {
-		t.Errorf("there are %d entries", n)
+		t.Errorf("XLEN s = %d, want 250", n)
 	}
 }
 
@@ -178,7 +178,7 @@ func TestAutoclaimEndsAtTheHighestID(t *testing.T) {
 	for _, count := range []string{"1", "100"} {
 		v := r.do("XAUTOCLAIM", "s", "g", "d", "0", "0", "COUNT", count, "JUSTID")
 		if next, claimed := v.Elems[0].Str, v.Elems[1].Elems; next != "0-0" || len(claimed) != 1 {
-			t.Errorf("with COUNT %s %d entries were claimed, and the next id is %s", count, len(claimed), next)
+			t.Errorf("COUNT %s: claimed %d entries with cursor %s, want 1 and 0-0", count, len(claimed), next)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestRepeatedAppendCopiesStringOnce(t *testing.T) {
 	r.run(calls...)
 	runtime.ReadMemStats(&after)
 	if took := after.TotalAlloc - before.TotalAlloc; took > 20*size {
-		t.Errorf("%d calls took %d MiB", len(calls), took>>20)
+		t.Errorf("%d APPEND calls allocated %d MiB, want at most 20", len(calls), took>>20)
 	}
 	wantReply(t, r.do("STRLEN", "k"), resp.Int(size+10*n))
 	wantReply(t, r.do("GETRANGE", "k", "-12", "-1"), resp.Str("890123456789"))

@@ -38,14 +38,14 @@ func TestTableLookupIgnoresCaseAndFindsSubcommands(t *testing.T) {
 	}
 	args := callOf(0, "Script", "Load").Args
 	if n := testing.AllocsPerRun(100, func() { table.Lookup(args) }); n != 0 {
-		t.Errorf("a lookup allocates %v times", n)
+		t.Errorf("Lookup allocates %v times, want 0", n)
 	}
 }
 
 func TestCommandTableListsSubcommandsOnce(t *testing.T) {
 	a, b := DataCommands(), DataCommands()
 	if x, y := len(a.byName["script"].Subcommands), len(b.byName["script"].Subcommands); x != y || x != len(b.byName["script"].Subs) {
-		t.Fatalf("%d and %d subcommands", x, y)
+		t.Fatalf("SCRIPT has %d and %d subcommand specs, want one per subcommand", x, y)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestNewTablePanicsOnInvalidCommand(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%s: no panic", what)
+					t.Errorf("%s: NewTable did not panic", what)
 				}
 			}()
 			NewTable(list)
@@ -102,7 +102,7 @@ func TestCommandSpecsMatchRedis(t *testing.T) {
 			continue
 		}
 		if len(info) == 0 || len(docs) == 0 {
-			t.Errorf("%s: Redis does not know it", cmd.Name)
+			t.Errorf("%s: not a Redis command", cmd.Name)
 			continue
 		}
 		if int64(cmd.Arity) != info[1].Int {
@@ -122,7 +122,7 @@ func TestCommandSpecsMatchRedis(t *testing.T) {
 		}
 		for i, n := range []int{cmd.FirstKey, cmd.LastKey, cmd.KeyStep} {
 			if int64(n) != info[3+i].Int {
-				t.Errorf("%s: first key, last key, step: %d at %d, want %d", cmd.Name, n, i, info[3+i].Int)
+				t.Errorf("%s: got %d in field %d of (first key, last key, step), want %d", cmd.Name, n, i, info[3+i].Int)
 			}
 		}
 		of := map[string]resp.Value{}
@@ -133,7 +133,7 @@ func TestCommandSpecsMatchRedis(t *testing.T) {
 			t.Errorf("%s: since %q in group %q, want %q in %q", cmd.Name, cmd.Since, cmd.Group, of["since"].Str, of["group"].Str)
 		}
 		if cmd.Summary == "" || !strings.HasSuffix(cmd.Summary, ".") {
-			t.Errorf("%s: summary %q is no sentence", cmd.Name, cmd.Summary)
+			t.Errorf("%s: summary %q does not end with a period", cmd.Name, cmd.Summary)
 		}
 	}
 }

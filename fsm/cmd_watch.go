@@ -9,7 +9,7 @@ import (
 
 // The internal command with which nodes implement WATCH.
 var versionCommands = group("transactions",
-	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "The versions of keys.").
+	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "Returns the versions of keys.").
 		lastKey(-1, 1).flags(command.Internal),
 )
 
@@ -95,7 +95,7 @@ func (m *Machine) Unchanged(read command.KeyVersion) bool {
 
 // A node queries a group's position to measure how far its own replica lags.
 var positionCommands = group("transactions",
-	read("position", 1, 0, positionCmd, "", "How far a group has come: its epoch, and the index of the last entry.").flags(command.Internal),
+	read("position", 1, 0, positionCmd, "", "Returns the group's epoch and the index of its last applied entry.").flags(command.Internal),
 )
 
 func positionCmd(v *View, _ [][]byte) resp.Value {

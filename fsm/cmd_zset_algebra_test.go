@@ -26,12 +26,12 @@ func TestLargeZUnionStoreIsSortedAndWritable(t *testing.T) {
 	count, u := 0, r.m.ks[0].keys.get([]byte("u")).val.obj().(zset)
 	for m := range u.each {
 		if f, ok := u.score([]byte(m.name)); count > 0 && !last.before(m) || !ok || f != m.score || f == 0 && math.Signbit(f) {
-			t.Fatalf("%v after %v", m, last)
+			t.Fatalf("member %v after %v is out of order or has a wrong score", m, last)
 		}
 		last = m
 		count++
 	}
 	if count != u.len() || count != n+1+n/2 {
-		t.Errorf("%d members, %d by name", count, u.len())
+		t.Errorf("wrong size: %d members in the score index, %d in the name index", count, u.len())
 	}
 }

@@ -64,7 +64,7 @@ func TestHolderSetMatchesSliceModel(t *testing.T) {
 			}
 		}
 		if most <= fewHolders {
-			t.Errorf("seed %d never needs an index", seed)
+			t.Errorf("seed %d never exceeds fewHolders, so the index is untested", seed)
 		}
 	}
 }

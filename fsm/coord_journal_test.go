@@ -15,9 +15,9 @@ func TestLockJournalDropsOldestEvents(t *testing.T) {
 		owner        string
 		grants, kept int
 	}{
-		{"many", "o", journalSize, journalSize},
+		{"too many events", "o", journalSize, journalSize},
 		{"long names", strings.Repeat("o", journalBytes/4), 10, 3},
-		{"one that is too long", strings.Repeat("o", journalBytes), 1, 0},
+		{"one oversized event", strings.Repeat("o", journalBytes), 1, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newHarness(t)
@@ -26,7 +26,7 @@ func TestLockJournalDropsOldestEvents(t *testing.T) {
 				r.do("LOCK.RELEASE", "k", fmt.Sprint(v.Elems[0].Int))
 				if i == 0 && tt.kept > 0 {
 					if v := r.do("TOLD", "k", "0", "10"); len(v.Elems) != 3 {
-						t.Fatalf("%d events", len(v.Elems)-1)
+						t.Fatalf("got %d events, want 2", len(v.Elems)-1)
 					}
 				}
 			}
@@ -39,13 +39,13 @@ func TestLockJournalDropsOldestEvents(t *testing.T) {
 				bytes += r.m.journal.kept[i].bytes()
 			}
 			if bytes != r.m.journal.bytes || bytes > journalBytes {
-				t.Errorf("it keeps %d bytes and counts %d", bytes, r.m.journal.bytes)
+				t.Errorf("journal holds %d bytes, and its counter says %d", bytes, r.m.journal.bytes)
 			}
 			if v := r.do("TOLD", "k", fmt.Sprint(last-tt.kept-1), "10"); !strings.HasPrefix(v.Str, compacted) {
-				t.Errorf("from one that is not kept: %s", show(v))
+				t.Errorf("reading from a dropped event = %s, want COMPACTED", show(v))
 			}
 			if v := r.do("TOLD", "k", fmt.Sprint(last-tt.kept), "10"); v.Kind != resp.Array {
-				t.Errorf("from the oldest: %s", show(v))
+				t.Errorf("reading from the oldest event = %s, want a list", show(v))
 			}
 		})
 	}

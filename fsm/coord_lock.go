@@ -230,7 +230,7 @@ func (d *snapshotReader) lock() *lock {
 	}
 	l.holders = holdersOf(list...)
 	if d.err == nil && (l.mode >= modes || l.delay < 0 || l.holders.len() > maxHolders || l.holders.len() > 1 && l.mode == exclusive) {
-		d.failf("a key has an invalid lock record")
+		d.failf("invalid lock record")
 	}
 	return l.seal()
 }

@@ -12,33 +12,33 @@ import (
 // lock, with the key's token as its fencing token, and SET NX fails on a key granted by LOCK.ACQUIRE.
 var lockCommands = group("lock",
 	write(lockAcquire, -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
-		"Takes a lock for an owner, or waits for it: the fencing token, the time for which the owner holds the lock, and how often it has to release it; nil if another owner holds it.").
+		"Acquires a lock, or waits for it. Returns the fencing token, the remaining time to live and the hold count, or nil if another owner holds it.").
 		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
 	write(lockMulti, -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
-		"Takes all of several locks, or none. The reply is that of LOCK.ACQUIRE, with one fencing token for all of them.").
+		"Acquires several locks atomically. Replies like LOCK.ACQUIRE, with one fencing token for all of them.").
 		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(M*log(N))"),
-	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps a lock from now on: 1, or 0 if the lock was lost.").
+	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Resets the time to live of a held lock. Returns 1, or 0 if the lock was lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).complexity("O(log(N))"),
-	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases a lock, and others with the same token: how often the first one still has to be released, nil if it was lost.").
+	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases one or more locks with the same token. Returns the remaining hold count of the first, or nil if it was lost.").
 		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).noOp(releaseNoOp).strict(strictRelease).complexity("O(log(N))"),
-	write(lockUnlock, -3, 1, unlockCmd, "key token [key ...]", "The form that LOCK.RELEASE and SEM.RELEASE have in the log if the user may not read the key: it deletes no data.").
+	write(lockUnlock, -3, 1, unlockCmd, "key token [key ...]", "Replaces LOCK.RELEASE and SEM.RELEASE in the log if the user may not read the key. Never deletes an ordinary string.").
 		flags(command.Internal).moreKeys(releaseKeys).noOp(unlockNoOp),
-	write("lock.undo", -3, 1, undoCmd, "key token [key ...]", "Undoes a grant whose client had disconnected before the reply, unless another call of the same owner has got the same grant.").
+	write("lock.undo", -3, 1, undoCmd, "key token [key ...]", "Releases a grant whose client disconnected before the reply, unless another call of the same owner has returned it.").
 		flags(command.Internal).moreKeys(releaseKeys),
-	read("lock.check", 3, 1, checkCmd, "key token", "Whether the lock is held with a token.").
+	read("lock.check", 3, 1, checkCmd, "key token", "Reports whether a lock is held with the given token.").
 		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
-	read("lock.info", 2, 1, infoCmd, "key", "Who holds a lock, until when, and who waits for it.").
+	read("lock.info", 2, 1, infoCmd, "key", "Returns the holders of a lock, their expiry times, and its waiters.").
 		flags(command.NoScript|command.Clock).showsOwners().complexity("O(N)"),
 	read("lock.list", -2, 0, lockListCmd, "cursor [MATCH pattern] [COUNT count] [OLDER milliseconds] [NOTTL]",
-		"Some locks and semaphores, and the cursor for the next call.").
+		"Iterates over locks and semaphores with a cursor.").
 		flags(command.NoScript|command.Clock|command.NeedsEveryKey).scatter(command.AllGroups).join(command.Pages).showsOwners().complexity("O(M) a call, O(N) in all"),
-	write("lock.force", -3, 1, forceCmd, "key token [REASON text]", "Takes a lock from the holder with a token, and keeps a record of that.").
+	write("lock.force", -3, 1, forceCmd, "key token [REASON text]", "Revokes the grant with the given token, and writes an audit record.").
 		flags(command.NoScript|command.Admin).noOp(forceNoOp).signed(alwaysSigned).strict(strictForce).tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
-	write(lockRevoke, -3, 1, revokeCmd, "key token [REASON text]", "The form that LOCK.FORCE has in the log: it refuses an ordinary string, and records no value.").
+	write(lockRevoke, -3, 1, revokeCmd, "key token [REASON text]", "Replaces LOCK.FORCE in the log. Rejects an ordinary string, and records no value.").
 		flags(command.Internal).noOp(revokeNoOp).signed(alwaysSigned),
-	write(lockExtend, 4, 1, extendCmd, "key token milliseconds", "The form that LOCK.RENEW and SEM.RENEW have in the log if the user may not read the key: it renews only a native lock.").
+	write(lockExtend, 4, 1, extendCmd, "key token milliseconds", "Replaces LOCK.RENEW and SEM.RENEW in the log if the user may not read the key. Renews only keys with a lock record.").
 		flags(command.Internal|command.Clock).noOp(extendNoOp),
-	read("lock.audit", -1, 0, lockAuditCmd, "[COUNT count]", "The locks that LOCK.FORCE has taken away, the latest first.").
+	read("lock.audit", -1, 0, lockAuditCmd, "[COUNT count]", "Returns the locks revoked by LOCK.FORCE, newest first.").
 		flags(command.NoScript|command.Admin|command.NeedsEveryKey).audit(command.AuditNever).showsOwners().scatter(command.AllGroups).complexity("O(M)"),
 )
 
@@ -47,17 +47,17 @@ const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [MET
 // The commands for semaphores.
 var semCommands = group("lock",
 	write(semAcquire, -4, 1, claimCmd, "key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
-		"Takes permits of a semaphore, or waits for them: the fencing token, the time for which the owner holds them, and how many it holds; nil if there are not enough.").
+		"Acquires permits of a semaphore, or waits for them. Returns the fencing token, the remaining time to live and the number of permits, or nil if too few are free.").
 		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
-	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Sets how long the holder keeps permits from now on: 1, or 0 if they were lost.").
+	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Resets the time to live of held permits. Returns 1, or 0 if they were lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).complexity("O(log(N))"),
-	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token: 0, or nil if they were lost.").
+	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token. Returns 0, or nil if they were lost.").
 		flags(command.Fast|command.NoScript|command.LostIsNil).noOp(releaseNoOp).strict(strictRelease).complexity("O(log(N))"),
-	read("sem.check", 3, 1, checkCmd, "key token", "Whether permits are held with a token.").
+	read("sem.check", 3, 1, checkCmd, "key token", "Reports whether permits are held with the given token.").
 		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
-	write("sem.limit", 3, 1, semLimitCmd, "key limit", "Sets the number of permits for good. 0 deletes the semaphore when nobody holds it.").
+	write("sem.limit", 3, 1, semLimitCmd, "key limit", "Sets the number of permits permanently. A limit of 0 deletes the semaphore once it has no holders.").
 		flags(command.DenyOOM|command.NoScript).complexity("O(log(N))"),
-	read("sem.info", 2, 1, infoCmd, "key", "Who holds permits of a semaphore, until when, and who waits for them.").
+	read("sem.info", 2, 1, infoCmd, "key", "Returns the holders of a semaphore, their expiry times, and its waiters.").
 		flags(command.NoScript|command.Clock).showsOwners().complexity("O(N)"),
 )
 

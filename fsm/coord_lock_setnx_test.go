@@ -29,7 +29,7 @@ func (r *harness) holderOf(key string) string {
 	}
 	holders := v.Field("holders").Elems
 	if len(holders) != 1 {
-		r.t.Fatalf("%d have %s", len(holders), key)
+		r.t.Fatalf("got %d holders of %s, want 1", len(holders), key)
 	}
 	h := holders[0]
 	return fmt.Sprintf("%s of %q since %d, %d renewals", h.Field("owner").Str, h.Field("client").Str, h.Field("held-ms").Int, h.Field("renewals").Int)
@@ -48,23 +48,23 @@ func TestSetNXLockTracksClientAgeAndRenewals(t *testing.T) {
 		want  string
 	}{
 		{"SET NX", "SET k me NX PX 1000", `me of "a" since 100, 0 renewals`},
-		{"of another", "SET k me NX PX 1000; SET k you NX", `me of "a" since 200, 0 renewals`},
-		{"without a time", "SET k me nx", `me of "a" since 100, 0 renewals`},
+		{"already held", "SET k me NX PX 1000; SET k you NX", `me of "a" since 200, 0 renewals`},
+		{"without a TTL", "SET k me nx", `me of "a" since 100, 0 renewals`},
 		{"SETNX, then EXPIRE", "SETNX k me; EXPIRE k 10", `me of "a" since 200, 0 renewals`},
-		{"several", "MSETNX k me l me", `me of "a" since 100, 0 renewals`},
+		{"MSETNX", "MSETNX k me l me", `me of "a" since 100, 0 renewals`},
 		{"redis-py's script", acquire, `me of "a" since 100, 0 renewals`},
 		{"redsync's script", touch, `me of "a" since 100, 0 renewals`},
 		{"extended by a script", acquire + ";" + extend + ";" + touch, `me of "a" since 300, 2 renewals`},
 		{"extended by PEXPIRE", "SET k me NX PX 1000; PEXPIRE k 2000; PEXPIREAT k 1800000000000", `me of "a" since 300, 2 renewals`},
 		{"extended by SET XX", "SET k me NX PX 1000; SET k me XX PX 1000", `me of "a" since 200, 1 renewals`},
-		{"for ever", "SET k me NX PX 1000; PERSIST k", `me of "a" since 200, 0 renewals`},
+		{"PERSIST", "SET k me NX PX 1000; PERSIST k", `me of "a" since 200, 0 renewals`},
 		{"replaced", "SET k me NX PX 1000; SET k you XX PX 1000", `you of "" since -1, 0 renewals`},
 		{"expired and taken again", "SET k me NX PX 50; SET k you NX", `you of "a" since 100, 0 renewals`},
 		{"released and taken again", "SET k me NX; DEL k; SET k me NX", `me of "a" since 100, 0 renewals`},
-		{"under another name", "SET l me NX; RENAME l k", `me of "" since -1, 0 renewals`},
+		{"renamed", "SET l me NX; RENAME l k", `me of "" since -1, 0 renewals`},
 		{"renewed by its token", "SET k me NX PX 1000; LOCK.RENEW k " + tok(firstToken) + " 1000", `me of "a" since 200, 1 renewals`},
-		{"plainly stored", "SET k me PX 1000", `me of "" since -1, 0 renewals`},
-		{"a client that says who it is", "SET k me NX CLIENT b", "nobody"},
+		{"SET without NX", "SET k me PX 1000", `me of "" since -1, 0 renewals`},
+		{"CLIENT is not an option", "SET k me NX CLIENT b", "nobody"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newHarness(t)
@@ -77,7 +77,7 @@ func TestSetNXLockTracksClientAgeAndRenewals(t *testing.T) {
 				r.do("PERSIST", "nosuch") // only an entry advances the clock
 			}
 			if got := r.holderOf("k"); got != tt.want {
-				t.Errorf("%s, not %s", got, tt.want)
+				t.Errorf("holder = %s, want %s", got, tt.want)
 			}
 			was := r.do("LOCK.LIST", "0", "MATCH", "*")
 			r.m = restored(t, r.m)

@@ -60,6 +60,6 @@ func TestLockStatsCountsHeldLocks(t *testing.T) {
 		}
 	}
 	if want := (LockStats{Locks: 3, Longest: 5000}); c != want {
-		t.Errorf("%+v, want %+v", c, want)
+		t.Errorf("LockStats = %+v, want %+v", c, want)
 	}
 }

@@ -27,21 +27,21 @@ func TestLockAcquireRenewAndRelease(t *testing.T) {
 		name  string
 		steps []any // a command followed by its expected reply, or a number of ms to advance the clock
 	}{
-		{"one at a time", []any{
+		{"exclusive", []any{
 			"LOCK.ACQUIRE k me 1000", grantOf(a, 1000, 1), "LOCK.ACQUIRE k you 1000", resp.NullArray, "SET k you NX", resp.Null, "GET k", resp.Str("me"),
 			"PTTL k", resp.Int(1000), "LOCK.CHECK k " + tok(a), resp.Int(1), "LOCK.CHECK k " + tok(b), resp.Int(0),
 			"LOCK.RELEASE k " + tok(b), resp.Null, "LOCK.RELEASE k " + tok(a), resp.Int(0), "EXISTS k", resp.Int(0),
 			"LOCK.ACQUIRE k you 500", grantOf(b, 500, 1), "LOCK.RELEASE k " + tok(a), resp.Null, "GET k", resp.Str("you"),
 		}},
-		{"asked for again", []any{
+		{"reacquired by its owner", []any{
 			"LOCK.ACQUIRE k me 1000", grantOf(a, 1000, 1), 400, "LOCK.ACQUIRE k me 1000", grantOf(a, 1000, 1), "LOCK.ACQUIRE k me 10", grantOf(a, 1000, 1),
 			"LOCK.RELEASE k " + tok(a), resp.Int(0), "LOCK.RELEASE k " + tok(a), resp.Null,
 		}},
-		{"counted", []any{
+		{"reentrant", []any{
 			"LOCK.ACQUIRE k me 1000 REENTRANT", grantOf(a, 1000, 1), "LOCK.ACQUIRE k me 1000 reentrant", grantOf(a, 1000, 2),
 			"LOCK.ACQUIRE k me 1000", grantOf(a, 1000, 2), "LOCK.RELEASE k " + tok(a), resp.Int(1), "GET k", resp.Str("me"), "LOCK.RELEASE k " + tok(a), resp.Int(0),
 		}},
-		{"its time", []any{
+		{"expiry and renewal", []any{
 			"LOCK.ACQUIRE k me 1000", grantOf(a, 1000, 1), 1000, "LOCK.CHECK k " + tok(a), resp.Int(1), 1, "LOCK.CHECK k " + tok(a), resp.Int(0),
 			"LOCK.RENEW k " + tok(a) + " 1000", resp.Int(0), "LOCK.ACQUIRE k me 1000", grantOf(b, 1000, 1), 999, "LOCK.RENEW k " + tok(b) + " 5000", resp.Int(1),
 			4000, "LOCK.CHECK k " + tok(b), resp.Int(1), "PTTL k", resp.Int(1000), "LOCK.RENEW k " + tok(b) + " 10", resp.Int(1), "PTTL k", resp.Int(10),
@@ -52,35 +52,35 @@ func TestLockAcquireRenewAndRelease(t *testing.T) {
 			"LOCK.ACQUIRE k me 10 SHARED", grantOf(b+1, 10, 1), "LOCK.RELEASE k " + tok(b), resp.Int(0), "GET k", resp.Str("me"), "PTTL k", resp.Int(10),
 			"LOCK.RELEASE k " + tok(b+1), resp.Int(0), "EXISTS k", resp.Int(0), "LOCK.ACQUIRE k me 1000", grantOf(b+2, 1000, 1),
 		}},
-		{"made shared", []any{
+		{"downgrade to shared", []any{
 			"LOCK.ACQUIRE k me 1000", grantOf(a, 1000, 1), "LOCK.ACQUIRE k you 1000 SHARED", resp.NullArray, "LOCK.ACQUIRE k me 1000 SHARED", grantOf(a, 1000, 1),
 			"LOCK.ACQUIRE k you 1000 SHARED", grantOf(b, 1000, 1), "LOCK.CHECK k " + tok(a), resp.Int(1),
 		}},
-		{"read by who writes", []any{
+		{"reentrant shared hold on an exclusive lock", []any{
 			"LOCK.ACQUIRE k me 1000 REENTRANT", grantOf(a, 1000, 1), "LOCK.ACQUIRE k me 1000 SHARED REENTRANT", grantOf(a, 1000, 2), "LOCK.ACQUIRE k you 1000 SHARED", resp.NullArray,
 			"LOCK.RELEASE k " + tok(a), resp.Int(1), "LOCK.ACQUIRE k you 1000 SHARED", resp.NullArray, "LOCK.RELEASE k " + tok(a), resp.Int(0), "LOCK.ACQUIRE k you 1000 SHARED", grantOf(b, 1000, 1),
 		}},
-		{"a delay after it is lost", []any{
+		{"delay after expiry", []any{
 			"LOCK.ACQUIRE k me 1000 DELAY 500", grantOf(a, 1000, 1), 1001, "LOCK.CHECK k " + tok(a), resp.Int(0), "LOCK.RENEW k " + tok(a) + " 10", resp.Int(0),
 			"LOCK.ACQUIRE k me 10", resp.NullArray, "LOCK.ACQUIRE k you 10 SHARED", resp.NullArray, "SET k you NX", resp.Null, 499, "SET k you NX", resp.Null, 1, "LOCK.ACQUIRE k you 10", grantOf(b, 10, 1),
 		}},
-		{"a delay although others still had it", []any{
+		{"delay after one shared holder expires", []any{
 			"LOCK.ACQUIRE k me 100 SHARED DELAY 500", grantOf(a, 100, 1), "LOCK.ACQUIRE k you 5000 SHARED", grantOf(b, 5000, 1), 101,
 			"LOCK.RELEASE k " + tok(b), resp.Int(0), "LOCK.ACQUIRE k he 10", resp.NullArray, "PTTL k", resp.Int(499), 500, "LOCK.ACQUIRE k he 10", grantOf(b+1, 10, 1),
 		}},
-		{"none after it is released", []any{
+		{"no delay after release", []any{
 			"LOCK.ACQUIRE k me 1000 DELAY 500", grantOf(a, 1000, 1), "LOCK.RELEASE k " + tok(a), resp.Int(0), "LOCK.ACQUIRE k you 10", grantOf(b, 10, 1),
 		}},
-		{"taken by force", []any{
+		{"LOCK.FORCE", []any{
 			"LOCK.ACQUIRE k me 1000 DELAY 500", grantOf(a, 1000, 1), "LOCK.FORCE k " + tok(b), resp.Int(0), "LOCK.FORCE k " + tok(a), resp.Int(1),
 			"LOCK.CHECK k " + tok(a), resp.Int(0), "LOCK.ACQUIRE k you 10", resp.NullArray, "PTTL k", resp.Int(500), 501, "LOCK.ACQUIRE k you 10 DELAY 0", grantOf(b, 10, 1),
 			"LOCK.FORCE k " + tok(b), resp.Int(1), "EXISTS k", resp.Int(0),
 		}},
-		{"of another client's", []any{
+		{"lock taken with SET NX", []any{
 			"SET k me NX PX 1000", resp.OK, "LOCK.ACQUIRE k you 10", resp.NullArray, "LOCK.CHECK k " + tok(a), resp.Int(1), "LOCK.ACQUIRE k me 2000", grantOf(a, 2000, 1), "PTTL k", resp.Int(2000),
 			"LOCK.RELEASE k " + tok(a), resp.Int(0), "SET k me NX", resp.OK, "LOCK.ACQUIRE k me 10", grantOf(b, -1, 1), "LOCK.FORCE k " + tok(b), resp.Int(1), "EXISTS k", resp.Int(0),
 		}},
-		{"for other clients", []any{
+		{"Redis commands on a lock", []any{
 			"LOCK.ACQUIRE k me 1000 DELAY 100", grantOf(a, 1000, 1), "PEXPIRE k 2000", resp.Int(1), "PTTL k", resp.Int(2100), "LOCK.ACQUIRE k me 10", grantOf(a, 2000, 1),
 			"PERSIST k", resp.Int(1), "LOCK.ACQUIRE k me 10", grantOf(a, -1, 1), "LOCK.RENEW k " + tok(a) + " 50", resp.Int(1), 51, "LOCK.CHECK k " + tok(a), resp.Int(0),
 			"DEL k", resp.Int(1), "LOCK.ACQUIRE k you 10", grantOf(b, 10, 1), "SET k other", resp.OK, "LOCK.ACQUIRE k you 10", resp.NullArray,
@@ -89,7 +89,7 @@ func TestLockAcquireRenewAndRelease(t *testing.T) {
 			"LOCK.ACQUIRE k me 1000", grantOf(a, 1000, 1), "SET k you PX 1000", resp.OK, "LOCK.CHECK k " + tok(a), resp.Int(0), "LOCK.RELEASE k " + tok(a), resp.Null,
 			"GET k", resp.Str("you"), "LOCK.CHECK k " + tok(b), resp.Int(1), "LOCK.ACQUIRE k you 1000", grantOf(b, 1000, 1), "APPEND k r", resp.Int(4), "LOCK.CHECK k " + tok(b), resp.Int(0),
 		}},
-		{"under another name", []any{
+		{"renamed", []any{
 			"LOCK.ACQUIRE k me 1000 SHARED", grantOf(a, 1000, 1), "RENAME k l", resp.OK, "LOCK.CHECK l " + tok(a), resp.Int(0), "LOCK.CHECK l " + tok(b), resp.Int(1),
 			"LOCK.ACQUIRE l you 10 SHARED", resp.NullArray,
 		}},
@@ -109,7 +109,7 @@ func TestLockAcquireRenewAndRelease(t *testing.T) {
 					}
 					checkInvariants(t, r.m)
 					if c := restored(t, r.m); c.Bytes() != r.m.Bytes() {
-						t.Fatalf("%s: %d bytes, restored %d", s, r.m.Bytes(), c.Bytes())
+						t.Fatalf("%s: machine takes %d bytes, but %d after a snapshot restore", s, r.m.Bytes(), c.Bytes())
 					}
 				}
 			}
@@ -197,7 +197,7 @@ func TestLockListPageSkipsNonLockKeys(t *testing.T) {
 	}
 	for _, m := range []*Machine{r.m, restored} {
 		if page := m.Read(callOf(0, "LOCK.LIST", "0")); page.Elems[0].Str != "0" || len(page.Elems[1].Elems) != 2 {
-			t.Errorf("%+v", page)
+			t.Errorf("LOCK.LIST = %+v, want one page with 2 locks", page)
 		}
 	}
 }
@@ -210,12 +210,12 @@ func TestQueuedAcquireWithOverflowingTTLBecomesReady(t *testing.T) {
 	r.do("LOCK.ACQUIRE", "k", "me", "50")
 	wait := ParseBlocking(callOf(0, "LOCK.ACQUIRE", "k", "you", longest, "WAIT", "0"))
 	if r.m.Ready(wait) {
-		t.Fatal("it is ready while another has the lock")
+		t.Fatal("waiter is ready while another owner holds the lock")
 	}
 	r.clock += 10
 	r.apply()
 	if !r.m.Ready(wait) {
-		t.Error("it waits on, and cannot be granted")
+		t.Error("waiter with an invalid TTL is still blocked")
 	}
 }
 
@@ -255,6 +255,6 @@ func TestLockWaitQueueDoesNotAffectDigest(t *testing.T) {
 		}
 	}
 	if r.m.Digest() != follower.Digest() {
-		t.Error("the leader differs from who follows")
+		t.Error("leader and follower have different digests")
 	}
 }

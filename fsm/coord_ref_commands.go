@@ -17,35 +17,35 @@ const refAcquire = "ref.acquire"
 // keys of the node list, counters and completions are derived from it.
 var refCommands = group("reference",
 	write(refAcquire, -3, 1, refAcquireCmd, "resource process [SESSION id]",
-		"Takes a reference to a resource: how many there are, and the number of their generation.").
+		"Acquires a reference to a resource. Returns the reference count and the generation.").
 		flags(command.DenyOOM|command.NoScript|command.SessionAware).moreKeys(refKeys).noOp(refAcquireNoOp).signed(alwaysSigned).tooLong(processTooLong).complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
-		"Says that a process still has its reference, and that it has modified the resource: the count, how often it was modified, and the generation; nil if it has none.").
+		"Refreshes a reference, and optionally marks the resource as modified. Returns the reference count, the modification count and the generation, or nil if the process has no reference.").
 		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).noOp(refTouchNoOp).complexity("O(log(N))"),
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
-		"Drops a reference: the count, whether it was the last of its generation, how often the resource was modified, the generation, and for the last one, with a session, the token and the payload of the completion; nil if there was none.").
+		"Releases a reference. Returns the reference count, whether the generation ended, the modification count, the generation, and the completion's token and payload if the caller must execute it. Returns nil if the process has no reference.").
 		flags(command.NoScript).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysSigned).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
-	write("ref.defer", 3, 1, refDeferCmd, "resource process", "The form that REF.RELEASE with DEFER has in the log.").
+	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
 		flags(command.Internal).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysSigned),
 	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE]",
-		"Replaces the payload if it has this digest, and drops the reference, exactly once: merged and the reply of REF.RELEASE; changed, the payload and its type; or noref.").
+		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
 		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
 	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
-		"Gets the oldest completion that no process executes, or waits for one: how often the resource was modified, the generation, the token and the payload.").
+		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
 		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysSigned).tooLong(processTooLong).complexity("O(C)"),
-	write("ref.done", 3, 1, refDoneCmd, "resource token", "Ends a completion: 1, or 0 if another process has it by now.").
+	write("ref.done", 3, 1, refDoneCmd, "resource token", "Marks a completion as done. Returns 1, or 0 if the token no longer holds it.").
 		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).noOp(refDoneNoOp).complexity("O(C)"),
-	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Leaves a completion to another process.").
+	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Gives up a completion, so that another process can execute it.").
 		flags(command.NoScript).moreKeys(refKeys).complexity("O(1)"),
-	write("ref.undo", 3, 1, refUndoCmd, "resource token", "Undoes the election of an executor that had disconnected before the reply, unless another call of the same process has got the same reply.").
+	write("ref.undo", 3, 1, refUndoCmd, "resource token", "Gives up a completion whose executor disconnected before the reply, unless another call of the same process has returned it.").
 		flags(command.Internal).moreKeys(refKeys),
-	read("ref.count", 2, 1, refCountCmd, "resource", "How many references there are.").
+	read("ref.count", 2, 1, refCountCmd, "resource", "Returns the number of references to a resource.").
 		flags(command.Fast|command.NoScript).moreKeys(refKeys).complexity("O(1)"),
-	read("ref.info", 2, 1, refInfoCmd, "resource", "Who has references to a resource, and the completions that are left.").
+	read("ref.info", 2, 1, refInfoCmd, "resource", "Returns the references to a resource, and its outstanding completions.").
 		flags(command.NoScript|command.Clock).moreKeys(refKeys).complexity("O(N+C*log(C))"),
-	read("ref.list", -1, 0, refListCmd, "[COUNT count]", "Resources that processes have references to, and how many there are.").
+	read("ref.list", -1, 0, refListCmd, "[COUNT count]", "Lists the referenced resources, with their reference counts.").
 		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(N)"),
-	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]", "Resources with completions that no process executes.").
+	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]", "Lists the resources whose completions have no executor.").
 		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
 )
 

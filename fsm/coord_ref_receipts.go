@@ -184,7 +184,7 @@ func (d *snapshotReader) receipt(now int64) *receipt {
 		count: int(d.uvarint()), last: d.byte() == 1, modifications: d.varint(), generation: d.uvarint(),
 	}
 	if r.db >= Databases {
-		d.failf("there is no database %d", r.db)
+		d.failf("database %d out of range", r.db)
 	}
 	return r
 }

@@ -119,7 +119,7 @@ func TestRefMergeRetryIsIdempotent(t *testing.T) {
 			wantReply(t, r.do("REF.MERGE", "doc", "a", digestOf("1"), "2"), first)
 			wantReply(t, r.do("REF.ACQUIRE", "doc", "a"), errMerged)
 			if r.m.version != version {
-				t.Error("a retry has changed a key")
+				t.Error("retry changed the state")
 			}
 		})
 	}
@@ -174,13 +174,13 @@ func TestMergeReceiptsExpire(t *testing.T) {
 	r.join("doc", "a")
 	r.do("REF.MERGE", "doc", "a", "", "1")
 	if v := r.m.snapshotVersion(); v != 4 {
-		t.Errorf("snapshot version with a receipt is %d", v)
+		t.Errorf("snapshot version with a receipt = %d, want 4", v)
 	}
 	r.idle(receiptTTL + 1)
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(receiptTTL))
 	r.join("doc", "a")
 	if v := r.m.snapshotVersion(); v != 1 || r.m.receipts.bytes != 0 {
-		t.Errorf("without receipts: snapshot version %d, %d bytes", v, r.m.receipts.bytes)
+		t.Errorf("after expiry: snapshot version %d, %d receipt bytes; want 1 and 0", v, r.m.receipts.bytes)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestEvictedReceiptsShortenMergeRetryWindow(t *testing.T) {
 	r := newHarness(t)
 	first := overflowReceipts(r, "doc")
 	if r.m.receipts.bytes > maxReceiptBytes {
-		t.Errorf("receipts take %d bytes", r.m.receipts.bytes)
+		t.Errorf("receipts take %d bytes, want at most maxReceiptBytes", r.m.receipts.bytes)
 	}
 	// The first merge was 31 s ago: the window must end just after it.
 	wantReply(t, r.do("REF.MERGE", "doc", first, "", "1"), noref(31_000-1))
@@ -249,7 +249,7 @@ func TestReceiptChunksIsEmptyWithoutReceipts(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	for chunk := range r.m.Backup().ReceiptChunks(100, []KeyName{{0, "phonon_doc.nodelist"}}) {
-		t.Errorf("got the chunk %q, which a released node cannot apply", chunk)
+		t.Errorf("got chunk %q, want none: older releases cannot apply it", chunk)
 	}
 }
 

@@ -11,27 +11,27 @@ import (
 // Internal session commands, each addressed to a single group. Package cluster/session implements client
 // commands such as SESSION.OPEN with one or more of them.
 var sessionCommands = group("session",
-	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session; with born, a part of the session with that number. With limit, an older part ends as by SESSION.STOP. Replies OK, 0 if the session was already open, or nil while an ended session with the id has grants.").
+	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session, or with born a sub-session of that incarnation. With limit, a sub-session of an earlier incarnation ends as by SESSION.STOP. Replies OK, 0 if already open, or nil while an ended session with this id is draining.").
 		flags(command.Internal).grows(sessionPutGrows),
-	write("session.part", -3, 0, sessionPartCmd, "id group [born]", "Registers a part of a session in another group; with born, the number of the session, marks that part as open.").
+	write("session.part", -3, 0, sessionPartCmd, "id group [born]", "Registers a sub-session in another group. With born, the session's incarnation, confirms that it is open.").
 		flags(command.Internal).noOp(sessionPartNoOp),
 	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
 		flags(command.Internal).noOp(sessionBindNoOp),
-	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]", "Ends a session, uncleanly if the reason is not empty. With bound, only if the session is still bound to that connection. Replies with the groups of its parts, or 0 if it has not ended the session.").
+	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]", "Ends a session, uncleanly if reason is not empty. With bound, only if it is still bound to that connection. Replies with the groups of its sub-sessions, or 0 if it did not end the session.").
 		flags(command.Internal).noOp(sessionEndNoOp).wakes(command.SessionWaiters),
-	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]", "Ends a session like SESSION.END, but releases grants only until the entry has released limit. Replies whether it has ended the session, whether grants are left, and with the groups of its parts.").
+	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]", "Like SESSION.END, but releases at most limit grants per entry. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions.").
 		flags(command.Internal).noOp(sessionStopNoOp).wakes(command.SessionWaiters),
-	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit", "Releases further grants of an ended session, until the entry has released limit. Replies whether grants are left.").
+	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit", "Releases more grants of an ended session, at most limit per entry. Replies whether grants remain.").
 		flags(command.Internal).wakes(command.SessionWaiters),
-	read("session.draining", 2, 0, sessionDrainingCmd, "id", "Whether an ended session has grants left.").
+	read("session.draining", 2, 0, sessionDrainingCmd, "id", "Reports whether an ended session has grants left.").
 		flags(command.Internal),
-	read("session.alive", 2, 0, sessionAliveCmd, "id", "Keeps a session alive. Replies with its time to live, how many grants it has lost, the groups of its parts, and whether each part is known to be open.").
+	read("session.alive", 2, 0, sessionAliveCmd, "id", "Keeps a session alive. Replies with its TTL, its number of lost grants, and the group and open flag of each sub-session.").
 		flags(command.Internal|command.KeepAlive),
 	read("session.show", 2, 0, sessionShowCmd, "id", "Describes a session.").
 		flags(command.Internal|command.Clock),
 	read(sessionOwns, 2, 0, sessionOwnsCmd, "id", "Lists what a session holds in this group.").
 		flags(command.Internal),
-	read("session.all", 2, 0, sessionAllCmd, "cursor", "Describes some of the sessions that live in this group, and of the parts that have lost a grant, after the next cursor, which is 0 at the end.").
+	read("session.all", 2, 0, sessionAllCmd, "cursor", "Returns the next cursor (0 at the end), and a page of this group's sessions and of the sub-sessions that have lost a grant.").
 		flags(command.Internal|command.Clock).scatter(command.AllGroups),
 )
 

@@ -136,7 +136,7 @@ func (t *Tx) releaseAll(grants iter.Seq[grant], reason string) {
 		} else if nodelist.holders.byToken(g.token) != nil && t.find(key) == nil {
 			// A client deleted this reference's field, and releasing the previous reference deleted the node
 			// list. Released versions fail here, and replaying their logs must have the same effect.
-			panic("fsm: a reference of the session has no node list")
+			panic("fsm: session holds a reference whose node list was deleted")
 		}
 		t.releaseGrant(key, g.token, reason, releasePlain)
 	}

@@ -30,10 +30,10 @@ func TestStoppedSessionReleasesGrantsIncrementally(t *testing.T) {
 			"SESSION.STOP s@eu '' 1", "*2 :1 :1", open, "_", "SESSION.DRAIN s@eu 9", ":0", open, "+OK", "SESSION.OWNS s@eu", "*0",
 			"LOCK.ACQUIRE c me 0 SESSION s@eu", "*3 :#4 :-1 :1", "SESSION.DRAIN s@eu 9", ":0", "LOCK.CHECK c #4", ":1",
 		},
-		"newer part replaces it": {open + " 9000000000000000000 1", "_", "EXISTS a b c", ":3", "LOCK.CHECK a #1", ":0", "LOCK.CHECK b #2", ":1", "SESSION.DRAIN s@eu 9", ":0", open + " 9000000000000000000 1", "+OK"},
-		"bound":                  {"SESSION.STOP s@eu gone 9 other", "*2 :0 :0", "SESSION.PART s@eu us", "*5 :5000 $2 me $1 - $3 cli :#1", "SESSION.STOP s@eu gone 9 -", "*3 :1 :0 $2 us"},
-		"keys are deleted":       {"SESSION.STOP s@eu '' 1", "*2 :1 :1", "FLUSHALL", "+OK", "SESSION.DRAIN s@eu 0", ":0", open, "+OK"},
-		"bad limit":              {"SESSION.STOP s@eu '' -1", "-ERR syntax error", "SESSION.DRAIN s@eu x", "-ERR syntax error", "SESSION.ALIVE s@eu", "*2 :5000 :0"},
+		"newer sub-session replaces it": {open + " 9000000000000000000 1", "_", "EXISTS a b c", ":3", "LOCK.CHECK a #1", ":0", "LOCK.CHECK b #2", ":1", "SESSION.DRAIN s@eu 9", ":0", open + " 9000000000000000000 1", "+OK"},
+		"bound":                         {"SESSION.STOP s@eu gone 9 other", "*2 :0 :0", "SESSION.PART s@eu us", "*5 :5000 $2 me $1 - $3 cli :#1", "SESSION.STOP s@eu gone 9 -", "*3 :1 :0 $2 us"},
+		"keys are deleted":              {"SESSION.STOP s@eu '' 1", "*2 :1 :1", "FLUSHALL", "+OK", "SESSION.DRAIN s@eu 0", ":0", open, "+OK"},
+		"bad limit":                     {"SESSION.STOP s@eu '' -1", "-ERR syntax error", "SESSION.DRAIN s@eu x", "-ERR syntax error", "SESSION.ALIVE s@eu", "*2 :5000 :0"},
 	} {
 		t.Run(name, func(t *testing.T) { runSteps(t, slices.Concat(threeLocks, steps)) })
 	}
@@ -43,7 +43,7 @@ func TestDrainingSessionDoesNotExecuteCompletion(t *testing.T) {
 	r := newHarness(t)
 	r.must(open, "REF.ACQUIRE R me SESSION s@eu", "SESSION.STOP s@eu expired 0")
 	if reply := r.do("REF.MERGE", "R", "me", "", "payload"); reply.Elems[0].Str != "merged" || reply.Elems[5].Kind != resp.Nil {
-		t.Errorf("REF.MERGE: %s", show(reply))
+		t.Errorf("REF.MERGE = %s, want merged without an executor token", show(reply))
 	}
 	wantReply(t, r.do("REF.PENDING"), resp.Strs("R"))
 }
@@ -86,7 +86,7 @@ func TestSessionDrainLimitAppliesPerEntry(t *testing.T) {
 		checkInvariants(t, r.m)
 	}
 	if ids, _ := r.m.Draining(0, 10); len(ids) > 0 || r.m.snapshotVersion() != 1 {
-		t.Errorf("%v are draining; snapshot version %d", ids, r.m.snapshotVersion())
+		t.Errorf("draining sessions %v, snapshot version %d; want none and 1", ids, r.m.snapshotVersion())
 	}
 }
 
@@ -103,7 +103,7 @@ func TestEndedSessionsDrainRoundRobin(t *testing.T) {
 		first[ids[0]]++
 	}
 	if got := fmt.Sprint(first); got != "map[s0@eu:2 s1@eu:2 s2@eu:2]" {
-		t.Errorf("came first: %s", got)
+		t.Errorf("times that each session came first = %s, want 2 each", got)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestBackupKeepsGrantsOfDrainingSession(t *testing.T) {
 	var sessions []Session
 	to.m.Sessions(func(s Session) bool { sessions = append(sessions, s); return true })
 	if len(sessions) != 1 || sessions[0].TTL != MinSessionTTL {
-		t.Fatalf("sessions: %v", sessions)
+		t.Fatalf("restored sessions = %v, want one with MinSessionTTL", sessions)
 	}
 	to.must("SESSION.STOP " + sessions[0].ID + " expired 9")
 	wantReply(t, to.do("REF.PENDING"), resp.Strs("R0", "R1", "R2", "R3", "R4"))

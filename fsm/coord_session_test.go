@@ -51,7 +51,7 @@ func runSteps(t *testing.T, steps []any) {
 		}
 		checkInvariants(t, r.m)
 		if c := restored(t, r.m); c.Bytes() != r.m.Bytes() || c.SessionCount() != r.m.SessionCount() || c.LastLockEvent() != r.m.LastLockEvent() {
-			t.Fatalf("%s: the restored machine differs", line)
+			t.Fatalf("%s: machine differs after a snapshot restore", line)
 		}
 	}
 }
@@ -73,23 +73,23 @@ func TestSessionLifecycle(t *testing.T) {
 			"SESSION.ALIVE s@eu", "*2 :5000 :0", "SESSION.ALIVE o@eu", nosession, "SESSION.PUT s@eu 10 - - - - 0", "-ERR syntax error", "SESSION.PUT s 5000 - - - - 0", "-ERR syntax error",
 			"SESSION.END s@eu -", "*0", "SESSION.END s@eu -", ":0", "SESSION.ALIVE s@eu", nosession,
 		}},
-		{"its locks end with it", []any{
+		{"end releases its locks", []any{
 			open, "+OK", "LOCK.ACQUIRE k me 0 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE l me 1000 SESSION s@eu", "*3 :#2 :1000 :1", "LOCK.ACQUIRE m me 1000", "*3 :#3 :1000 :1",
 			"LOCK.ACQUIRE k you 10", "_", "GET k", "$2 me", endSession, "*0", "LOCK.CHECK k #1", ":0", "EXISTS k l m", ":1", "LOCK.ACQUIRE k you 10", "*3 :#4 :10 :1",
 			"LOCK.ACQUIRE l me 0 SESSION s@eu", nosession, "LOCK.ACQUIRE l me 0", "-ERR invalid expire time in lock command: it has to be at least 1 ms, or 0 with a session",
 		}},
-		{"what is shared stays with others", []any{
+		{"other holders keep a shared lock", []any{
 			open, "+OK", "LOCK.ACQUIRE k me 0 SHARED SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE k you 5000 SHARED", "*3 :#2 :5000 :1", "PTTL k", ":-1",
 			endSession, "*0", "PTTL k", ":5000", "GET k", "$3 you", "LOCK.CHECK k #2", ":1",
 		}},
-		{"a delay when it is lost, none when it is closed", []any{
+		{"lock delay after expiry but not after close", []any{
 			open, "+OK", openOther, "+OK", "LOCK.ACQUIRE k me 0 DELAY 300 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE l you 0 DELAY 300 SESSION o@eu", "*3 :#2 :-1 :1",
 			endSession, "*0", "SESSION.END o@eu ''", "*0", "LOCK.ACQUIRE l he 10", "*3 :#3 :10 :1", "LOCK.ACQUIRE k he 10", "_", 301, "LOCK.ACQUIRE k he 10", "*3 :#4 :10 :1",
 		}},
-		{"another session's owner is another owner", []any{
+		{"owner names are scoped by session", []any{
 			open, "+OK", openOther, "+OK", "LOCK.ACQUIRE k me 0 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE k me 0 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE k me 0 SESSION o@eu", "_", "LOCK.ACQUIRE k me 10", "_",
 		}},
-		{"it counts what it loses", []any{
+		{"lost grants are counted", []any{
 			open, "+OK", "LOCK.ACQUIRE a me 100 SESSION s@eu", "*3 :#1 :100 :1", "LOCK.ACQUIRE b me 0 SESSION s@eu", "*3 :#2 :-1 :1", "LOCK.ACQUIRE c me 0 SESSION s@eu", "*3 :#3 :-1 :1", "LOCK.ACQUIRE d me 0 SESSION s@eu", "*3 :#4 :-1 :1",
 			"SESSION.ALIVE s@eu", "*2 :5000 :0", 101, "SESSION.ALIVE s@eu", "*2 :5000 :1", "LOCK.FORCE b #2 REASON stuck", ":1", "SESSION.ALIVE s@eu", "*2 :5000 :2",
 			"DEL c", ":1", "SESSION.ALIVE s@eu", "*2 :5000 :3", "LOCK.RELEASE d #4", ":0", "SESSION.ALIVE s@eu", "*2 :5000 :3", "LOCK.ACQUIRE e me 0 SESSION s@eu", "*3 :#5 :-1 :1",
@@ -100,7 +100,7 @@ func TestSessionLifecycle(t *testing.T) {
 			"LOCK.AUDIT", "*1 %8 $7 time-ms :1700000001000 $3 key $1 k $2 db :0 $5 owner $2 me $5 token $15 #1 $6 holder $3 cli $6 reason $5 stuck $6 client $3 cli", "LOCK.AUDIT COUNT 0", "*0",
 			"LOCK.FORCE k #1 REASON", "-ERR syntax error", "LOCK.AUDIT COUNT x", "-ERR value is not an integer or out of range",
 		}},
-		{"parts", []any{
+		{"sub-sessions", []any{
 			open, "+OK", "SESSION.PART s@eu us", "*5 :5000 $2 me $1 - $3 cli :#1", "SESSION.PART s@eu us", "_", "SESSION.ALIVE s@eu", "*3 :5000 :0 *2 $2 us :0",
 			"SESSION.PART s@eu us 7", nosession, "SESSION.PART s@eu us #1", ":1", "SESSION.PART s@eu us", ":1", "SESSION.ALIVE s@eu", "*3 :5000 :0 *2 $2 us :1", "SESSION.PART s@eu as", "*5 :5000 $2 me $1 - $3 cli :#1",
 			30_000, "SESSION.PART s@eu as", "*5 :5000 $2 me $1 - $3 cli :#1", "SESSION.PART o@eu as", nosession,
@@ -109,7 +109,7 @@ func TestSessionLifecycle(t *testing.T) {
 			"SESSION.PUT s@eu 5000 me - cli c1 200", "+OK", "SESSION.BIND s@eu c2", ":200", "SESSION.BIND s@eu c2", ":200", "SESSION.END s@eu gone c1", ":0", "SESSION.END s@eu gone c2", "*0", "SESSION.BIND s@eu c2", nosession,
 			"SESSION.PUT s@eu 5000 me - cli c1 200", "+OK", "SESSION.PUT s@eu 5000 me - cli c2 200", ":0", "SESSION.END s@eu gone c1", ":0", "SESSION.END s@eu gone c2", "*0",
 		}},
-		{"a part of an earlier one with its id", []any{
+		{"sub-session of an earlier incarnation", []any{
 			"SESSION.PUT s@us 5000 me - cli '' 0 7", "+OK", "LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#1 :-1 :1", "SESSION.PUT s@us 5000 me - cli '' 0 7", ":0", "LOCK.CHECK k #1", ":1",
 			"SESSION.PUT s@us 6000 me - cli '' 0 8", "+OK", "EXISTS k", ":0", "SESSION.ALIVE s@us", "*2 :6000 :0", "LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#2 :-1 :1",
 			"SESSION.PUT s@us 5000 me - cli '' 0 7", nosession, "LOCK.CHECK k #2", ":1", // a late call for the earlier incarnation has no effect
@@ -136,7 +136,7 @@ func TestSessionGetsEventForEachLostGrant(t *testing.T) {
 		{endSession, `0 ended "s@eu"`},
 	} {
 		if got := r.events(strings.Fields(tt.command)...); got != tt.want {
-			t.Errorf("%s: told %q, want %q", tt.command, got, tt.want)
+			t.Errorf("%s: events %q, want %q", tt.command, got, tt.want)
 		}
 	}
 }
@@ -152,7 +152,7 @@ func TestMassLockExpiryCountsEveryLostGrant(t *testing.T) {
 	}
 	r.clock += 1000
 	if v := r.run(callOf(0, "LOCK.ACQUIRE", "k0000", "you", "60000"))[0]; v.Kind != resp.Array {
-		t.Fatalf("a lock that has expired: %s", show(v))
+		t.Fatalf("acquiring an expired lock = %s, want a grant", show(v))
 	}
 	r.apply()
 	wantReply(t, r.do("SESSION.ALIVE", "s@eu"), resp.List(resp.Int(5000), resp.Int(locks)))
@@ -170,7 +170,7 @@ func TestSessionAllPaginatesAndOmitsSubSessions(t *testing.T) {
 	for cursor := "0"; ; {
 		v := r.do("SESSION.ALL", cursor)
 		if len(v.Elems) > sessionPageSize+1 {
-			t.Fatalf("%d at once", len(v.Elems)-1)
+			t.Fatalf("page has %d sessions, want at most sessionPageSize", len(v.Elems)-1)
 		}
 		for _, s := range v.Elems[1:] {
 			seen[s.Elems[1].Str] = true
@@ -180,7 +180,7 @@ func TestSessionAllPaginatesAndOmitsSubSessions(t *testing.T) {
 		}
 	}
 	if len(seen) != sessions || !seen["s0@eu"] {
-		t.Errorf("%d of %d sessions", len(seen), sessions)
+		t.Errorf("listed %d sessions, want %d", len(seen), sessions)
 	}
 }
 
@@ -219,7 +219,7 @@ func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 			"SEM.ACQUIRE s c 1000 PERMITS 4", "-ERR the semaphore has no more than 3 permits", "SEM.RELEASE s #2", ":0", "SEM.ACQUIRE s c 1000 PERMITS 2", "*3 :#3 :1000 :2", "SEM.RELEASE s #2", "_",
 			"SEM.CHECK s #3", ":1", "SEM.RENEW s #3 50", ":1", 51, "SEM.CHECK s #3", ":0", "SEM.CHECK s #1", ":1", "SEM.ACQUIRE s d 10 PERMITS 2", "*3 :#4 :10 :2", 1000, "EXISTS s", ":0",
 		}},
-		{"a limit for good", []any{
+		{"permanent limit", []any{
 			"SEM.LIMIT s 2", ":1", "SEM.ACQUIRE s a 1000 PERMITS 2", "*3 :#1 :1000 :2", "SEM.LIMIT s 1", ":1", "SEM.ACQUIRE s b 1000", "_", "SEM.RELEASE s #1", ":0", "EXISTS s", ":1",
 			"SEM.ACQUIRE s b 1000", "*3 :#2 :1000 :1", "SEM.LIMIT s 0", ":1", "SEM.RELEASE s #2", ":0", "EXISTS s", ":0", "SEM.LIMIT s 0", ":1", "SEM.LIMIT s -1", "-ERR LIMIT and PERMITS are numbers from 1 to 2147483647",
 		}},
@@ -227,7 +227,7 @@ func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 			"SEM.LIMIT s 2", ":1", "PEXPIRE s 500", ":1", "PTTL s", ":500", "SEM.ACQUIRE s a 100", "*3 :#1 :100 :1", "SEM.RELEASE s #1", ":0", "PTTL s", ":500", "PERSIST s", ":1", 501, "PTTL s", ":-1",
 			"SEM.ACQUIRE s a 100", "*3 :#2 :100 :1", "PEXPIRE s 500", ":1", 501, "EXISTS s", ":0",
 		}},
-		{"no lock", []any{
+		{"locks and semaphores do not mix", []any{
 			"SEM.ACQUIRE s a 1000 LIMIT 3", "*3 :#1 :1000 :1", "LOCK.ACQUIRE s b 1000", "-ERR the key is a semaphore, not a lock", "SET s x NX", "_", "LOCK.ACQUIRE k b 1000", "*3 :#2 :1000 :1",
 			"SEM.ACQUIRE k a 1000 LIMIT 3", "-ERR the key is a lock, not a semaphore", "SEM.LIMIT k 3", "-ERR the key is a lock, not a semaphore", "SEM.ACQUIRE s b 1000 SHARED", "-ERR syntax error", "SEM.ACQUIRE s b 1000 LIMIT 0", "-ERR LIMIT and PERMITS are numbers from 1 to 2147483647",
 		}},
@@ -252,14 +252,14 @@ func TestRefAcquireFailsAtCompletionLimit(t *testing.T) {
 		r.do("SESSION.END", "s@eu", "expired")
 	}
 	if n != maxCompletions/2 {
-		t.Fatalf("%d completions", n)
+		t.Fatalf("limit reached at %d completions, want maxCompletions/2", n)
 	}
 	wantReply(t, r.do("REF.COUNT", "R"), resp.Int(0))
 	r.do("REF.ACQUIRE", "R", "other") // cannot create a completion
 	v := r.do("REF.WAITLAST", "R", "p", "SESSION", "s@eu")
 	r.do("REF.DONE", "R", tok(uint64(v.Elems[2].Int)))
 	if v := r.do("REF.ACQUIRE", "R", "p", "SESSION", "s@eu"); v.Kind != resp.Array {
-		t.Errorf("with room: %s", show(v))
+		t.Errorf("REF.ACQUIRE below the limit = %s, want success", show(v))
 	}
 }
 
@@ -276,7 +276,7 @@ func TestRefReleaseIgnoresCompleteAtCompletionLimit(t *testing.T) {
 		last += int(r.do("REF.RELEASE", "R", strconv.Itoa(i), "COMPLETE").Elems[1].Int)
 	}
 	if last != maxCompletions/2 {
-		t.Errorf("%d completions", last)
+		t.Errorf("created %d completions, want maxCompletions/2", last)
 	}
 	wantReply(t, r.do("REF.COUNT", "R"), resp.Int(1))
 }
@@ -286,37 +286,37 @@ func TestReferenceCountingAndCompletions(t *testing.T) {
 		name  string
 		steps []any
 	}{
-		{"one count with phonon's clients", []any{
+		{"count is shared with phonon clients", []any{
 			"HSET phonon_R.nodelist py 1", ":1", "INCRBY phonon_R.refcount 1", ":1", "REF.ACQUIRE R go", "*2 :2 :#1", "REF.ACQUIRE R go", "*2 :2 :#1", "HLEN phonon_R.nodelist", ":2", "GET phonon_R.refcount", "$1 2",
 			"REF.COUNT R", ":2", "REF.TOUCH R go MODIFIED", "*3 :2 :1 :#1", "REF.TOUCH R he", "_", "REF.RELEASE R go", "*6 :1 :0 :1 :#1 _ _", "REF.RELEASE R go", "_",
 			"HDEL phonon_R.nodelist py", ":1", "INCRBY phonon_R.refcount -1", ":0", "REF.COUNT R", ":0",
 		}},
-		{"the last one, without a session", []any{
+		{"last release without a session", []any{
 			"REF.ACQUIRE R p", "*2 :1 :#1", "SET R payload", "+OK", "REF.TOUCH R p MODIFIED", "*3 :1 :1 :#1", "REF.RELEASE R p", "*6 :0 :1 :1 :#1 _ _", "KEYS *", "*1 $1 R", "REF.ACQUIRE R p", "*2 :1 :#5",
 		}},
-		{"the last one completes", []any{
+		{"last holder executes the completion", []any{
 			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R q", "*2 :2 :#2", "SET R payload", "+OK", "REF.RELEASE R q", "*6 :1 :0 :0 :#2 _ _", "REF.RELEASE R p", "*6 :0 :1 :0 :#2 :#6 $7 payload",
 			"REF.RELEASE R p", "*6 :0 :1 :0 :#2 :#6 $7 payload", "KEYS *", "*1 $20 phonon_R.completions", "REF.PENDING", "*0", "REF.DONE R 1", ":0", "REF.DONE R #6", ":1", "REF.DONE R #6", ":0", "KEYS *", "*0",
 		}},
-		{"the last one dies", []any{
+		{"last holder crashes", []any{
 			open, "+OK", openOther, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "SET R payload", "+OK", "REF.WAITLAST R q SESSION o@eu", "_", endSession, "*0", "EXISTS R phonon_R.nodelist phonon_R.refcount", ":0", "REF.PENDING", "*1 $1 R",
 			"REF.WAITLAST R q SESSION s@eu", nosession, "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#2 :#6 $7 payload", "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#2 :#6 $7 payload", "REF.PENDING", "*0", "REF.DONE R #6", ":1",
 		}},
-		{"who completes dies", []any{
+		{"executor crashes", []any{
 			open, "+OK", openOther, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "SET R one", "+OK", "REF.RELEASE R p", "*6 :0 :1 :0 :#2 :#6 $3 one",
 			"REF.ACQUIRE R q SESSION o@eu", "*2 :1 :#8", "SET R two", "+OK", "REF.RELEASE R q", "*6 :0 :1 :0 :#8 _ _", "REF.WAITLAST R q SESSION o@eu", "_", endSession, "*0", "REF.DONE R #6", ":0",
 			"REF.WAITLAST R q SESSION o@eu", "*4 :0 :#2 :#11 $3 one", "REF.DONE R #11", ":1", "REF.PENDING", "*1 $1 R", "REF.WAITLAST R q SESSION o@eu", "*4 :0 :#8 :#12 $3 two", "REF.DONE R #12", ":1", "KEYS *", "*0",
 		}},
-		{"one ends the generation of all", []any{
+		{"COMPLETE ends the generation early", []any{
 			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R q SESSION s@eu", "*2 :2 :#2", "REF.ACQUIRE R old", "*2 :3 :#2", "SET R one", "+OK", "REF.TOUCH R p MODIFIED", "*3 :3 :1 :#2",
 			"REF.RELEASE R old COMPLETE", "*6 :2 :0 :1 :#2 _ _", "REF.RELEASE R p COMPLETE", "*6 :1 :1 :1 :#2 :#9 $3 one", "REF.RELEASE R p COMPLETE", "*6 :1 :1 :1 :#2 :#9 $3 one",
 			"GET R", "_", "GET phonon_R.refcount", "$1 1", "REF.TOUCH R q", "*3 :1 :0 :#7", "SET R two", "+OK", "REF.RELEASE R q", "*6 :0 :1 :0 :#7 _ _",
 			"REF.DONE R #9", ":1", "REF.WAITLAST R q SESSION s@eu", "*4 :0 :#7 :#11 $3 two",
 		}},
-		{"a crash is no release for others", []any{
+		{"crash leaves other references", []any{
 			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "HSET phonon_R.nodelist py 1", ":1", "INCRBY phonon_R.refcount 1", ":2", endSession, "*0", "REF.COUNT R", ":1", "GET phonon_R.refcount", "$1 1", "REF.PENDING", "*0",
 		}},
-		{"references that go with the node list", []any{
+		{"deleting the node list drops references", []any{
 			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE Q p SESSION s@eu", "*2 :1 :#5", "REF.RELEASE Q p", "*6 :0 :1 :0 :#5 :#8 _", "SESSION.ALIVE s@eu", "*2 :5000 :0",
 			"DEL R phonon_R.nodelist phonon_R.times_modified", ":1", "SESSION.ALIVE s@eu", "*2 :5000 :1", "REF.COUNT R", ":0", endSession, "*0", "REF.PENDING", "*1 $1 Q",
 		}},
@@ -324,10 +324,10 @@ func TestReferenceCountingAndCompletions(t *testing.T) {
 			open, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "HSET phonon_R.nodelist py 1", ":1", "HDEL phonon_R.nodelist p", ":1", endSession, "*0", "REF.COUNT R", ":1",
 			"HSET phonon_R.nodelist p 1", ":1", "HDEL phonon_R.nodelist py", ":1", "REF.RELEASE R p", "*6 :0 :1 :0 :#2 _ _", "REF.PENDING", "*0", "EXISTS phonon_R.completions", ":0",
 		}},
-		{"a process that is started again has the new session", []any{
+		{"restarted process moves to its new session", []any{
 			open, "+OK", openOther, "+OK", "REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R p SESSION o@eu", "*2 :1 :#2", endSession, "*0", "REF.COUNT R", ":1", "SESSION.END o@eu expired", "*0", "REF.COUNT R", ":0", "REF.PENDING", "*1 $1 R",
 		}},
-		{"faults", []any{
+		{"errors", []any{
 			"SET phonon_R.nodelist x", "+OK", "REF.ACQUIRE R p", "-WRONGTYPE Operation against a key holding the wrong kind of value", "REF.RELEASE R p", "-WRONGTYPE Operation against a key holding the wrong kind of value",
 			"REF.ACQUIRE Q p SESSION s@eu", nosession, "REF.ACQUIRE Q p SESSION", "-ERR syntax error", "REF.TOUCH Q p OFTEN", "-ERR syntax error", "REF.RELEASE Q p OFTEN", "-ERR syntax error", "REF.WAITLAST Q p WAIT 10", "-ERR REF.WAITLAST needs a SESSION: with it another is elected if this one dies",
 			"REF.DONE Q x", "-ERR the token is not a number", "REF.PENDING COUNT x", "-ERR value is not an integer or out of range",

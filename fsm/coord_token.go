@@ -47,7 +47,7 @@ func TokensSince(last uint64, ago time.Duration) uint64 {
 // token of the source cluster.
 func TokensAbove(last uint64) (uint64, error) {
 	if last > maxStartToken-tokenMargin {
-		return 0, fmt.Errorf("the fencing token %d is too high: no cluster can go on above it for long", last)
+		return 0, fmt.Errorf("fencing token %d is too high: too few tokens would remain above it", last)
 	}
 	return last + tokenMargin, nil
 }
@@ -58,7 +58,7 @@ const RaiseTokens = "move.tokens"
 
 var tokenCommands = group("lock",
 	write(RaiseTokens, 2, 0, raiseTokensCmd, "token", "Makes all later fencing tokens of the group higher than this one.").flags(command.Internal),
-	write("token.raise", 2, 0, raiseInEpochCmd, "token", "Does the same within the epoch of the group. Only nodes of release 0.2 propose it.").flags(command.Internal),
+	write("token.raise", 2, 0, raiseInEpochCmd, "token", "Raises the token counter within the group's epoch. Only nodes of release 0.2 propose it.").flags(command.Internal),
 )
 
 // LastToken returns the highest fencing token so far.

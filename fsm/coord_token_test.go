@@ -60,13 +60,13 @@ func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 			for range 3 {
 				got := uint64(r.do("LOCK.ACQUIRE", tok(last), "me", "1000").Elems[0].Int)
 				if got <= last {
-					t.Fatalf("seed %d: token %d after %d, after operation %d", seed, got, last, what)
+					t.Fatalf("seed %d: token %d is not above %d after operation %d", seed, got, last, what)
 				}
 				last = got
 			}
 		}
 		if want := uint64(1) << 54; last > want {
-			t.Errorf("seed %d: 30 operations have used the tokens up to %d", seed, last)
+			t.Errorf("seed %d: 30 operations raised the token to %d, want at most 2^54", seed, last)
 		}
 	}
 }
@@ -77,13 +77,13 @@ func TestSecondRestoreOfBackupGetsHigherTokens(t *testing.T) {
 	first, err := TokensAbove(TokensSince(backup, time.Hour))
 	again, err2 := TokensAbove(TokensSince(backup, time.Hour+time.Minute))
 	if busy := first + 500_000*60; err != nil || err2 != nil || again <= busy {
-		t.Errorf("the tokens begin above %d, after %d was given; %v, %v", again, busy, err, err2)
+		t.Errorf("second restore starts at token %d, want above %d; errors %v, %v", again, busy, err, err2)
 	}
 	if early, _ := TokensAbove(TokensSince(backup, -time.Hour)); early <= backup { // a negative age means that one of the clocks is wrong
-		t.Errorf("the tokens begin above %d", early)
+		t.Errorf("with a negative backup age, restore starts at token %d, want above the backup's", early)
 	}
 	if token, err := TokensAbove(1<<63 - 1); err == nil {
-		t.Errorf("a cluster begins above %d, and has no tokens left", token)
+		t.Errorf("TokensAbove(MaxInt64) = %d, want an error", token)
 	}
 }
 
@@ -116,11 +116,11 @@ func TestNewEpochInvalidatesFencingTokens(t *testing.T) {
 	}
 	wantReply(t, r.do("LOCK.ACQUIRE", "timed", "other", "1000"), resp.NullArray)
 	if v := r.do("LOCK.ACQUIRE", "timed", "me", "1000"); len(v.Elems) != 3 || tok(uint64(v.Elems[0].Int)) == grants["timed"] {
-		t.Errorf("the holder of a lock asks for it again: %v", v)
+		t.Errorf("reacquiring after recovery = %v, want a new token", v)
 	}
 	wantReply(t, r.do("GET", "plain"), resp.Str("random"))
 	if v := r.do("SESSION.ALIVE", "s@eu"); len(v.Elems) < 2 || v.Elems[1].Int == 0 {
-		t.Errorf("the session is not told of its loss: %v", v)
+		t.Errorf("SESSION.ALIVE = %v, want a nonzero loss count", v)
 	}
 	for _, step := range []struct {
 		clock int64
@@ -137,7 +137,7 @@ func TestNewEpochInvalidatesFencingTokens(t *testing.T) {
 		r.apply()
 		for _, key := range []string{"brief", "session", "permits", "timed"} {
 			if held := r.do("EXISTS", key).Int == 1; held != slices.Contains(step.held, key) {
-				t.Errorf("%s is held at %d: %v", key, step.clock, held)
+				t.Errorf("%s at clock %d: held = %v, want the opposite", key, step.clock, held)
 			}
 		}
 	}

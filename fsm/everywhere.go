@@ -27,9 +27,9 @@ type everywherePrefix struct {
 const GuardEverywhere = "everywhere.guard"
 
 var everywhereCommands = group("server",
-	write(GuardEverywhere, -1, 0, everywhereGuardCmd, "[prefix ...]", "Sets the prefixes of the keys that are read in every region. Their changes need an intent.").flags(command.Internal),
-	write(DeclareIntents, 2, 0, declareIntentsCmd, "buckets", "Declares the intents that all leaseholders have acknowledged, for the rest of the entry.").flags(command.Internal),
-	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]", "Sets these prefixes in the logs of release b77a793.").flags(command.Internal),
+	write(GuardEverywhere, -1, 0, everywhereGuardCmd, "[prefix ...]", "Sets the read-everywhere prefixes. Writes to their keys then need a write intent.").flags(command.Internal),
+	write(DeclareIntents, 2, 0, declareIntentsCmd, "buckets", "Declares the write intents that all leaseholders have acknowledged, for the rest of the entry.").flags(command.Internal),
+	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]", "Sets the read-everywhere prefixes without write intents, as release b77a793 does.").flags(command.Internal),
 )
 
 func everywhereGuardCmd(t *Tx, args [][]byte) resp.Value {
@@ -139,7 +139,7 @@ func (e *encoder) guarded(m *Machine) { e.byte(byte(resp.Flag(m.everywhere.guard
 func (d *snapshotReader) guarded(m *Machine) {
 	flag := d.byte()
 	if d.err == nil && (flag > 1 || flag == 1 && len(m.everywhere.prefixes) == 0) {
-		d.failf("it has guard flag %d with %d prefixes", flag, len(m.everywhere.prefixes))
+		d.failf("invalid guard flag %d with %d read-everywhere prefixes", flag, len(m.everywhere.prefixes))
 	}
 	m.everywhere.guarded = flag == 1
 }

@@ -80,7 +80,7 @@ func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 			}
 			wantReply(t, r.do("LRANGE", "c:list", "0", "-1"), resp.Strs("a", "b"))
 			if out = r.applyWith(want, req)[0]; out.Status != Applied || slices.ContainsFunc(out.Replies, resp.Value.IsError) {
-				t.Errorf("with the intents: %+v", out)
+				t.Errorf("outcome with write intents = %+v, want Applied", out)
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func TestWaiterWithoutWriteIntentIsNotServed(t *testing.T) {
 	wait := r.nextRequest(Wait, "BLMOVE list c:list LEFT LEFT 0")
 	out := r.apply(wait, r.nextRequest(Run, "RPUSH list a"))
 	if out[0].Status != NoIntent || out[1].Status != Applied {
-		t.Fatalf("outcomes: %+v", out)
+		t.Fatalf("outcomes = %+v, want NoIntent and Applied", out)
 	}
 	wantReply(t, r.applyWith(out[0].Missing, wait)[0].Replies[0], resp.Str("a"))
 }
@@ -104,7 +104,7 @@ func TestLegacyEverywherePrefixesNeedNoWriteIntent(t *testing.T) {
 	wantReply(t, r.do("SET", "c:a", "1"), resp.OK)
 	c := r.m.EverywhereKeys()
 	if _, _, ok := r.m.ReadLocal(parseCalls("GET c:a")); ok || c.Guards([]string{"c:"}) {
-		t.Error("the prefix counts as guarded")
+		t.Error("legacy prefix is treated as guarded")
 	}
 }
 
@@ -115,7 +115,7 @@ func TestWriteIntentCheckSurvivesSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out := r.apply(r.nextRequest(Run, "SET c:a 1"))[0]; out.Status != NoIntent {
-		t.Errorf("outcome: %+v", out)
+		t.Errorf("outcome = %+v, want NoIntent", out)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestLocalReadRecordsEveryLookup(t *testing.T) {
 	}
 	for _, line := range []string{"GET plain:1", "MGET c:later absent", "SORT_RO c:ids GET plain:*", "SORT_RO c:ids BY absent:*", "KEYS c:*", "DBSIZE"} {
 		if _, _, ok := r.m.ReadLocal(parseCalls(line)); ok {
-			t.Errorf("%s is answered locally", line)
+			t.Errorf("%s was served as a local read", line)
 		}
 	}
 }
@@ -138,11 +138,11 @@ func TestMigrationStartNeedsWriteIntentForAllKeys(t *testing.T) {
 	r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return nil, nil }
 	begin, version := r.nextRequest(Run, "move.begin 1 places"), r.m.StateVersion()
 	if out := r.apply(begin)[0]; !slices.Equal(out.Missing, Buckets{AllKeys}) {
-		t.Fatalf("outcome: %+v", out)
+		t.Fatalf("outcome = %+v, want a missing intent for AllKeys", out)
 	}
 	wantReply(t, r.applyWith(Buckets{AllKeys}, begin)[0].Replies[0], resp.OK)
 	wantReply(t, r.do("move.begin", "1", "places"), resp.OK) // a duplicate changes nothing, so it needs no intent
 	if r.m.StateVersion() != version {
-		t.Error("the begin of a move has changed the version of the state")
+		t.Error("starting a migration changed the state version")
 	}
 }

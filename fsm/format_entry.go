@@ -173,7 +173,7 @@ func appendString[T string | []byte](b []byte, s T) []byte {
 func DecodeEntry(b []byte) (*Entry, error) {
 	d := decoder{b: b}
 	if v := d.byte(); d.err == nil && v != EntryVersion {
-		return nil, fmt.Errorf("%w: it has format version %d, this program knows %d", ErrEntry, v, EntryVersion)
+		return nil, fmt.Errorf("%w: unsupported format version %d, want %d", ErrEntry, v, EntryVersion)
 	}
 	e := &Entry{
 		Epoch: d.uvarint(), Term: d.uvarint(), Stamp: d.varint(), Wall: d.varint(),
@@ -181,7 +181,7 @@ func DecodeEntry(b []byte) (*Entry, error) {
 	}
 	e.Requests = decodeSlice(&d, minRequest, (*decoder).request)
 	if d.err == nil && len(d.b) > 0 {
-		d.fail("%d bytes too many", len(d.b))
+		d.fail("%d trailing bytes", len(d.b))
 	}
 	if d.err != nil {
 		return nil, d.err
@@ -222,7 +222,7 @@ func (d *decoder) fail(format string, args ...any) {
 
 func (d *decoder) byte() byte {
 	if len(d.b) == 0 {
-		d.fail("it ends too early")
+		d.fail("unexpected end of data")
 		return 0
 	}
 	c := d.b[0]
@@ -233,7 +233,7 @@ func (d *decoder) byte() byte {
 func (d *decoder) uvarint() uint64 {
 	n, used := binary.Uvarint(d.b)
 	if used <= 0 {
-		d.fail("bad number")
+		d.fail("invalid varint")
 		return 0
 	}
 	d.b = d.b[used:]
@@ -243,7 +243,7 @@ func (d *decoder) uvarint() uint64 {
 func (d *decoder) varint() int64 {
 	n, used := binary.Varint(d.b)
 	if used <= 0 {
-		d.fail("bad number")
+		d.fail("invalid varint")
 		return 0
 	}
 	d.b = d.b[used:]
@@ -252,7 +252,7 @@ func (d *decoder) varint() int64 {
 
 func (d *decoder) uint64() uint64 {
 	if len(d.b) < 8 {
-		d.fail("it ends too early")
+		d.fail("unexpected end of data")
 		return 0
 	}
 	n := binary.BigEndian.Uint64(d.b)
@@ -279,7 +279,7 @@ const maxPrealloc = 1024
 func (d *decoder) count(least int) int {
 	n, left := d.uvarint(), uint64(len(d.b))
 	if n > left || n*uint64(least) > left {
-		d.fail("count %d with %d bytes left", n, len(d.b))
+		d.fail("count %d exceeds the remaining %d bytes", n, len(d.b))
 		return 0
 	}
 	return int(n)
@@ -312,7 +312,7 @@ func (d *decoder) db() int { return d.database(d.uvarint()) }
 
 func (d *decoder) database(n uint64) int {
 	if n >= Databases {
-		d.fail("database %d", n)
+		d.fail("database %d out of range", n)
 		return 0
 	}
 	return int(n)
@@ -330,7 +330,7 @@ func (d *decoder) request(r *Request) {
 		r.Reads = decodeSlice(d, minReadVersion, (*decoder).readVersion)
 		r.Calls = d.calls()
 	default:
-		d.fail("request of unknown kind %d", r.Kind)
+		d.fail("unknown request kind %d", r.Kind)
 	}
 	switch r.Kind {
 	case Effects:
@@ -339,7 +339,7 @@ func (d *decoder) request(r *Request) {
 	case Wait:
 		r.Done = decodeSlice(d, minNumber, (*decoder).number)
 		if d.err == nil && len(r.Calls) != 1 {
-			d.fail("a Wait request has %d calls instead of one", len(r.Calls))
+			d.fail("Wait request has %d calls, want 1", len(r.Calls))
 		}
 	}
 }
@@ -347,7 +347,7 @@ func (d *decoder) request(r *Request) {
 func (d *decoder) reply(v *resp.Value) {
 	reply, rest, err := resp.DecodeBinary(d.b)
 	if err != nil {
-		d.fail("bad reply")
+		d.fail("malformed reply")
 		return
 	}
 	*v, d.b = reply, rest

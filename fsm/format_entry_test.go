@@ -80,7 +80,7 @@ func TestAppendEncodedMatchesAppend(t *testing.T) {
 		encoded = append(encoded, e.Requests[i].Append(nil))
 	}
 	if !bytes.Equal(e.AppendEncoded(nil, encoded...), e.Append(nil)) {
-		t.Fatal("the bytes differ")
+		t.Fatal("AppendEncoded and Append produce different bytes")
 	}
 }
 
@@ -100,7 +100,7 @@ func TestCorruptEntryIsRejected(t *testing.T) {
 		good := e.Append(nil)
 		for n := range good {
 			if _, err := DecodeEntry(good[:n]); !errors.Is(err, ErrEntry) {
-				t.Fatalf("cut at %d: error %v", n, err)
+				t.Fatalf("truncated to %d bytes: error %v, want ErrEntry", n, err)
 			}
 		}
 	}
@@ -125,13 +125,13 @@ func FuzzDecodeEntry(f *testing.F) {
 		boundedAlloc(t, len(b), func() { e, err = DecodeEntry(b) })
 		if err != nil {
 			if !errors.Is(err, ErrEntry) || e != nil {
-				t.Fatalf("entry %v, error %v", e, err)
+				t.Fatalf("DecodeEntry = %v, %v, want nil and ErrEntry", e, err)
 			}
 			return
 		}
 		again, err := DecodeEntry(e.Append(nil))
 		if err != nil || !reflect.DeepEqual(again, e) {
-			t.Fatalf("%+v became %+v: %v", e, again, err)
+			t.Fatalf("round trip of %+v = %+v, %v", e, again, err)
 		}
 		cfg := testConfig()
 		cfg.Table = table
@@ -166,7 +166,7 @@ func TestOversizedCountDoesNotCauseLargeAllocation(t *testing.T) {
 		var err error
 		boundedAlloc(t, 0, func() { _, err = DecodeEntry(b) })
 		if !errors.Is(err, ErrEntry) {
-			t.Errorf("%s: error %v", what, err)
+			t.Errorf("%s: error %v, want ErrEntry", what, err)
 		}
 	}
 }
@@ -193,14 +193,14 @@ func TestEntriesAndSnapshotsMatchGoldenFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		if hex.Dump(got) != string(want) {
-			t.Errorf("%s is written differently now:\n%s", name, hex.Dump(got))
+			t.Errorf("encoding differs from golden file %s:\n%s", name, hex.Dump(got))
 		}
 	}
 	for name, same := range map[string]*Machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t)} {
 		b := undump(t, filepath.Join("testdata", name))
 		m, err := Restore(migrationConfig(), bytes.NewReader(b))
 		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {
-			t.Fatalf("%s on disk is not read: %v", name, err)
+			t.Fatalf("golden file %s does not restore to the expected state: %v", name, err)
 		}
 	}
 }

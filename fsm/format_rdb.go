@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-var errRedisDump = errors.New("fsm: not a value that Redis has dumped")
+var errRedisDump = errors.New("fsm: invalid Redis DUMP payload")
 
 // isRedisDump reports whether b has a value followed by a valid Redis DUMP trailer.
 func isRedisDump(b []byte) bool { return len(b) > rdb.TrailerLen && rdb.Sealed(b) }

@@ -47,7 +47,7 @@ func TestRestoreAcceptsRedisDumps(t *testing.T) {
 			"zset": {"ZRANGE", e.Str, "0", "-1", "WITHSCORES"},
 		}[redis.must(t, "TYPE", e.Str).Str]
 		if want, got := redis.must(t, show...), onWire(t, r.do(show...), 2); !equivalent(show, got, want) {
-			t.Errorf("%s: %.300s, not %.300s", e.Str, cliText(got, ""), cliText(want, ""))
+			t.Errorf("%s = %.300s, want %.300s", e.Str, cliText(got, ""), cliText(want, ""))
 		}
 		// A corrupt or truncated dump must not make RESTORE panic.
 		for at := 0; at < len(dump); at += 1 + len(dump)/50 {
@@ -55,13 +55,13 @@ func TestRestoreAcceptsRedisDumps(t *testing.T) {
 			bad[at] ^= 0x55
 			for _, b := range []string{string(bad), dump[:at], withRDBChecksum(bad)} {
 				if v := r.do("RESTORE", "other", "0", b, "REPLACE"); !v.IsError() && len(b) < len(dump) {
-					t.Errorf("%s: %d bytes of %d are taken", e.Str, len(b), len(dump))
+					t.Errorf("%s: RESTORE accepted a dump truncated to %d of %d bytes", e.Str, len(b), len(dump))
 				}
 			}
 		}
 	}
 	if v := r.do("RESTORE", "k", "0", "\x00\x01v\x0b\x00"+"12345678"); v.Kind != resp.Error {
-		t.Errorf("a dump with a wrong sum: %+v", v)
+		t.Errorf("RESTORE with a wrong checksum = %+v, want an error", v)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestRestoreAcceptsRedis8StreamDumps(t *testing.T) {
 		"XADD 8.6 1-1 a b": errStreamOrder.Str,
 	} {
 		if got := textsIn(r.do(strings.Fields(line)...)); got != want {
-			t.Errorf("%s: %s, not %s", line, got, want)
+			t.Errorf("%s = %s, want %s", line, got, want)
 		}
 	}
 	dump, _ := hex.DecodeString(nacked)
@@ -144,18 +144,18 @@ func TestFunctionDumpRoundTripsThroughRedis(t *testing.T) {
 	for n := range len(codes) + 1 {
 		ours := DumpLibraries(codes[:n])
 		if v := redis.must(t, "FUNCTION", "RESTORE", string(ours), "FLUSH"); v.IsError() {
-			t.Fatalf("Redis refuses %d libraries: %s", n, v.Str)
+			t.Fatalf("Redis rejected a dump of %d libraries: %s", n, v.Str)
 		}
 		theirs := redis.must(t, "FUNCTION", "DUMP").Str
 		for _, dump := range []string{string(ours), theirs} {
 			got, errReply := ParseLibraries([]byte(dump))
 			if slices.Sort(got); errReply.IsError() || !slices.Equal(got, codes[:n]) {
-				t.Errorf("%d libraries: %v, %.100q", n, errReply, got)
+				t.Errorf("ParseLibraries of %d libraries: error %v, sources %.100q", n, errReply, got)
 			}
 		}
 	}
 	if dump := redis.must(t, "FUNCTION", "DUMP").Str; len(dump) > 50000 {
-		t.Errorf("Redis has compressed nothing: the dump has %d bytes", len(dump))
+		t.Errorf("Redis's dump has %d bytes, so compression was not tested", len(dump))
 	}
 }
 
@@ -166,13 +166,13 @@ func TestCorruptFunctionDumpIsRejected(t *testing.T) {
 		bad[at] ^= 0x55
 		for _, b := range []string{string(bad), dump[:at]} {
 			if codes, errReply := ParseLibraries([]byte(b)); errReply.Str != errDumpChecksum.Str {
-				t.Errorf("%q: %q, %v", b, codes, errReply)
+				t.Errorf("ParseLibraries(%q) = %q, %v, want a checksum error", b, codes, errReply)
 			}
 		}
 	}
 	for _, bad := range []string{"\xf5", "\xf5\x05a", "\x00\x01v", "\xf5\x01a\x07", "\xf5\xc3\x40\x01", "\xf5\x81\xff\xff\xff\xff\xff\xff\xff\xff"} {
 		if codes, errReply := ParseLibraries([]byte(withRDBChecksum([]byte(bad + "\x0a\x00" + "12345678")))); !errReply.IsError() {
-			t.Errorf("%q: %q", bad, codes)
+			t.Errorf("ParseLibraries(%q) = %q, want an error", bad, codes)
 		}
 	}
 }

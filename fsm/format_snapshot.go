@@ -114,7 +114,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 	for range d.count() {
 		sha, text := d.string(), d.string()
 		if !m.scripts.add(sha, text) {
-			d.failf("script %s occurs twice", sha)
+			d.failf("duplicate script %s", sha)
 		}
 		if d.err != nil {
 			return nil, d.err
@@ -149,7 +149,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		m.restoring = d.restoring()
 	}
 	if d.err == nil && version != m.snapshotVersion() {
-		d.failf("it has format version %d, which is not that of its content", version)
+		d.failf("format version %d does not match the contents", version)
 	}
 	d.trailer()
 	if d.err != nil {
@@ -256,16 +256,16 @@ func (e *encoder) record(key string, v *record) {
 
 func (d *snapshotReader) header(m *Machine) (version byte) {
 	if magic := d.raw(len(snapshotMagic)); d.err == nil && magic != snapshotMagic {
-		d.failf("it does not start with %q", snapshotMagic)
+		d.failf("missing magic bytes %q", snapshotMagic)
 	}
 	if version = d.byte(); d.err == nil && (version < 1 || version > SnapshotVersion) {
-		d.failf("it has format version %d, this program knows %d", version, SnapshotVersion)
+		d.failf("unsupported format version %d, this release supports up to %d", version, SnapshotVersion)
 	}
 	if name := d.string(); d.err == nil && name != m.cfg.Group {
-		d.failf("it belongs to group %q, not to %q", name, m.cfg.Group)
+		d.failf("belongs to group %q, want %q", name, m.cfg.Group)
 	}
 	if mark := d.uint64(); d.err == nil && mark != seedHash(m.cfg.Seed) {
-		d.failf("it belongs to another cluster")
+		d.failf("belongs to another cluster")
 	}
 	for _, p := range []*uint64{&m.index, &m.term, &m.epoch, &m.counter, &m.version, &m.sum.sum} {
 		*p = d.uint64()
@@ -305,7 +305,7 @@ func (d *snapshotReader) migration(m *Machine) *migration {
 	}
 	var err error
 	if s.plan, err = m.parsePlan(s.text); err != nil {
-		d.failf("it has places that this program does not know: %v", err)
+		d.failf("parse migration plan: %v", err)
 	}
 	return s
 }
@@ -322,7 +322,7 @@ func (d *snapshotReader) proposers(m *Machine) {
 	last := uint64(0)
 	for i := range d.count() {
 		o := &proposer{id: d.uint64(), node: d.string(), seen: d.varint(), maxSeq: d.uvarint(), acked: d.uvarint()}
-		d.ordered(i == 0 || o.id > last, "origin")
+		d.ordered(i == 0 || o.id > last, "proposer")
 		last = o.id
 		for range d.count() {
 			seq := d.uvarint()
@@ -332,7 +332,7 @@ func (d *snapshotReader) proposers(m *Machine) {
 			for range d.count() {
 				v, rest, err := resp.DecodeBinary([]byte(d.string()))
 				if d.err == nil && (err != nil || len(rest) > 0) {
-					d.failf("a reply of origin %x is malformed", o.id)
+					d.failf("malformed cached reply of proposer %x", o.id)
 				}
 				if d.err != nil {
 					return
@@ -443,7 +443,7 @@ func (d *snapshotReader) object(k kind, h hasher) object {
 	case k == kindStream:
 		return decodeStream(d, n)
 	case n == 0:
-		d.failf("a value of kind %d is empty", k)
+		d.failf("empty collection of kind %d", k)
 		return nil
 	}
 	switch k {

@@ -102,7 +102,7 @@ func (d *snapshotReader) fail(err error) {
 		return
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = fmt.Errorf("%w: it is cut short", ErrSnapshot)
+		err = fmt.Errorf("%w: truncated", ErrSnapshot)
 	}
 	d.err = err
 }
@@ -180,9 +180,9 @@ func (d *snapshotReader) number(used int) {
 	case used == 0:
 		d.fail(io.ErrUnexpectedEOF)
 	case used < 0:
-		d.failf("a number has more than 64 bits")
+		d.failf("varint overflows 64 bits")
 	case used > 1 && d.buf[d.pos+used-1] == 0:
-		d.failf("a number is not in its shortest form")
+		d.failf("varint is not minimally encoded")
 	default:
 		d.pos += used
 	}
@@ -214,7 +214,7 @@ func (d *snapshotReader) raw(n int) string {
 func (d *snapshotReader) string() string {
 	n := d.uvarint()
 	if n > maxSnapshotString {
-		d.failf("a string has a length of %d bytes", n)
+		d.failf("string length %d exceeds the limit", n)
 	}
 	if d.err != nil {
 		return ""
@@ -225,7 +225,7 @@ func (d *snapshotReader) string() string {
 // ordered fails with an out-of-order error about what, unless ok is true.
 func (d *snapshotReader) ordered(ok bool, what string) {
 	if !ok {
-		d.failf("its %ss are out of order", what)
+		d.failf("%ss are out of order", what)
 	}
 }
 
@@ -234,9 +234,9 @@ func (d *snapshotReader) trailer() {
 	d.sum()
 	sum := d.h.Sum64()
 	if got := d.uint64(); d.err == nil && got != sum {
-		d.failf("its checksum is wrong")
+		d.failf("checksum mismatch")
 	}
 	if rest := d.peek(1); d.err == nil && len(rest) > 0 {
-		d.failf("it has bytes after its end")
+		d.failf("trailing bytes after the checksum")
 	}
 }

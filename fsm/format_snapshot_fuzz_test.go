@@ -35,13 +35,13 @@ func tryRestore(t *testing.T, b []byte) {
 	boundedAlloc(t, len(b), func() { m, err = Restore(testConfig(), bytes.NewReader(b)) })
 	if err != nil {
 		if !errors.Is(err, ErrSnapshot) || m != nil {
-			t.Fatalf("machine %p, error %v", m, err)
+			t.Fatalf("Restore = %p, %v, want nil and ErrSnapshot", m, err)
 		}
 		return
 	}
 	checkInvariants(t, m)
 	if again := snapshotBytes(t, m); !bytes.Equal(again, b) {
-		t.Fatalf("restored from\n%x\nit writes\n%x", b, again)
+		t.Fatalf("snapshot\n%x\nre-encodes as\n%x", b, again)
 	}
 }
 
@@ -65,7 +65,7 @@ func checkInvariants(t *testing.T, m *Machine) {
 			if e.lock() != nil || e.isString() && strings.HasSuffix(key, ".lock") {
 				locks++
 				if d.locks.get([]byte(key)) == nil {
-					t.Fatalf("database %d: %q is not among the locks", db, key)
+					t.Fatalf("database %d: %q is missing from the lock index", db, key)
 				}
 			}
 			if e.deadline() != 0 {
@@ -76,21 +76,21 @@ func checkInvariants(t *testing.T, m *Machine) {
 				checkStream(t, s)
 			}
 			if n := d.keys.get([]byte(key)); n == nil || n.key != key {
-				t.Fatalf("database %d: key %q is not found where it is", db, key)
+				t.Fatalf("database %d: lookup of stored key %q fails", db, key)
 			}
 			return true
 		})
 		if keys != d.keys.len() || due != d.keyDeadlines.Len() {
-			t.Fatalf("database %d has %d keys and counts %d, has %d deadlines and keeps %d", db, keys, d.keys.len(), due, d.keyDeadlines.Len())
+			t.Fatalf("database %d has %d keys (counter: %d) and %d deadlines (index: %d)", db, keys, d.keys.len(), due, d.keyDeadlines.Len())
 		}
 		if locks != d.locks.len() {
-			t.Fatalf("database %d has %d locks and counts %d", db, locks, d.locks.len())
+			t.Fatalf("database %d has %d locks, but %d in its index", db, locks, d.locks.len())
 		}
 		if streams != d.streams {
-			t.Fatalf("database %d has %d streams and counts %d", db, streams, d.streams)
+			t.Fatalf("database %d has %d streams, but its counter says %d", db, streams, d.streams)
 		}
 		if bytes != d.keys.bytes {
-			t.Fatalf("database %d takes %d bytes and counts %d", db, bytes, d.keys.bytes)
+			t.Fatalf("database %d takes %d bytes, but its counter says %d", db, bytes, d.keys.bytes)
 		}
 		held := database{holderDeadlines: newDeadlines(), sessionKeys: newSessionKeys()}
 		d.keys.each(func(key string, e record) bool {
@@ -98,12 +98,12 @@ func checkInvariants(t *testing.T, m *Machine) {
 			return true
 		})
 		if !slices.Equal(held.holderDeadlines.Items(), d.holderDeadlines.Items()) || !slices.Equal(held.sessionKeys.tree.Items(), d.sessionKeys.tree.Items()) {
-			t.Fatalf("database %d: holders %v and lapses %v are kept, and there are %v and %v",
+			t.Fatalf("database %d: session index %v and holder deadlines %v, want %v and %v",
 				db, d.sessionKeys.tree.Items(), d.holderDeadlines.Items(), held.sessionKeys.tree.Items(), held.holderDeadlines.Items())
 		}
 		d.keyDeadlines.Scan(func(next deadline) bool {
 			if n := d.keys.get([]byte(next.key)); n == nil || n.val.deadline() != next.at {
-				t.Fatalf("database %d: key %q does not expire at %d", db, next.key, next.at)
+				t.Fatalf("database %d: expiry index lists key %q with wrong deadline %d", db, next.key, next.at)
 			}
 			return true
 		})
@@ -191,9 +191,9 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		b = binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
 		m, err := Restore(testConfig(), bytes.NewReader(b))
 		if (err == nil) != tt.ok || err != nil && !errors.Is(err, ErrSnapshot) {
-			t.Errorf("%s: error %v", tt.what, err)
+			t.Errorf("%s: unexpected result of Restore: error %v", tt.what, err)
 		} else if tt.ok && !bytes.Equal(snapshotBytes(t, m), b) {
-			t.Errorf("%s: %x is written as %x", tt.what, b, snapshotBytes(t, m))
+			t.Errorf("%s: %x re-encodes as %x", tt.what, b, snapshotBytes(t, m))
 		}
 	}
 }

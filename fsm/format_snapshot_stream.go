@@ -62,7 +62,7 @@ func decodeStream(d *snapshotReader, n uint64) object {
 			return nil
 		}
 		if b := readStreamBlock(first, []byte(data), deleted); b == nil || !s.addBlock(b) {
-			d.failf("a block of a stream is damaged, or not in its order")
+			d.failf("stream block is corrupt or out of order")
 			return nil
 		}
 	}
@@ -72,13 +72,13 @@ func decodeStream(d *snapshotReader, n uint64) object {
 			return nil
 		}
 		if last, some := s.groups.Max(); some && !last.before(g) {
-			d.failf("the groups of a stream are out of order")
+			d.failf("consumer groups are out of order")
 			return nil
 		}
 		s.setGroup(g)
 	}
 	if tail, some := s.blocks.Max(); d.err == nil && (uint64(s.n) != n || some && s.last.before(tail.last)) {
-		d.failf("a stream has %d entries and counts %d, or its last id is too low", s.n, n)
+		d.failf("stream has %d entries, want %d, or its last id is too low", s.n, n)
 	}
 	if d.err != nil {
 		return nil
@@ -124,7 +124,7 @@ func (d *snapshotReader) streamGroup() *streamGroup {
 			return nil
 		}
 		if n := len(consumers); n > 0 && strings.Compare(consumers[n-1].name, name) >= 0 {
-			d.failf("the consumers of a group are out of order")
+			d.failf("stream consumers are out of order")
 			return nil
 		}
 		consumers = append(consumers, g.newConsumer(name, seen))
@@ -138,7 +138,7 @@ func (d *snapshotReader) streamGroup() *streamGroup {
 			return nil
 		}
 		if i > 0 && !last.before(p.id) || at >= uint64(len(consumers)) {
-			d.failf("a pending entry is out of order, or belongs to no consumer")
+			d.failf("pending stream entry is out of order or has no consumer")
 			return nil
 		}
 		last = p.id

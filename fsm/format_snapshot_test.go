@@ -56,18 +56,18 @@ func TestCatchUpSharesUnchangedKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(snapshotBytes(t, m), snapshotBytes(t, r.m)) {
-			t.Errorf("the states differ")
+			t.Errorf("state after CatchUp differs from the snapshot's")
 		}
 		return m
 	}
 	if got := kept(catchUp()); !slices.Equal(got, []string{"kept", "kept-hash"}) {
-		t.Errorf("%q are shared", got)
+		t.Errorf("shared keys = %q, want kept and kept-hash", got)
 	}
 	wrong := *slow.ks[0].keys.get([]byte("kept"))
 	wrong.val.value = textValue("w") // simulate memory corruption
 	slow.ks[0].keys.tree.Set(slow.ks[0].keys.hash.sum([]byte("kept")), &wrong)
 	if got := kept(catchUp()); !slices.Equal(got, []string{"kept-hash"}) {
-		t.Errorf("%q are shared with a replica that is wrong", got)
+		t.Errorf("keys shared with a corrupt replica = %q, want only kept-hash", got)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestSameLogYieldsSameState(t *testing.T) {
 				b.NoOp(callOf(0, "SET", "a", "v", "NX"))
 				for j := range outA {
 					if outA[j].Status != outB[j].Status || !equal(resp.List(outA[j].Replies...), resp.List(outB[j].Replies...)) {
-						t.Fatalf("entry %d request %d: %v and %v", i, j, outA[j], outB[j])
+						t.Fatalf("entry %d, request %d: replicas disagree: %v and %v", i, j, outA[j], outB[j])
 					}
 				}
 				if a.Digest() != b.Digest() {
@@ -161,13 +161,13 @@ func TestSameLogYieldsSameState(t *testing.T) {
 				}
 			}
 			if a.Snapshot().Sum() != b.Snapshot().Sum() {
-				t.Fatal("the sums differ")
+				t.Fatal("replicas have different state checksums")
 			}
 			if !bytes.Equal(snapshotBytes(t, a), snapshotBytes(t, restored(t, a))) {
-				t.Fatal("a restored machine writes another snapshot")
+				t.Fatal("snapshot of a restored machine differs from the original")
 			}
 			if held.Sum() != heldSum {
-				t.Fatal("a snapshot changed while the machine went on")
+				t.Fatal("later entries modified a snapshot")
 			}
 		})
 	}
@@ -193,7 +193,7 @@ func TestSnapshotIsStableDuringApply(t *testing.T) {
 		applyBytes(t, m, entry)
 	}
 	if got := <-done; got != want {
-		t.Fatal("the snapshot changed")
+		t.Fatal("concurrent Apply modified a snapshot")
 	}
 }
 
@@ -222,7 +222,7 @@ func TestRestoreRejectsCorruptOrForeignSnapshot(t *testing.T) {
 		change(&cfg)
 		m, err := Restore(cfg, bytes.NewReader(b))
 		if (m == nil) != (err != nil) {
-			t.Fatalf("machine %p with error %v", m, err)
+			t.Fatalf("Restore = %p, %v, want exactly one of machine and error", m, err)
 		}
 		return err
 	}
@@ -243,12 +243,12 @@ func TestRestoreRejectsCorruptOrForeignSnapshot(t *testing.T) {
 	}
 	for n := range good {
 		if err := restore(good[:n], same); !errors.Is(err, ErrSnapshot) {
-			t.Fatalf("cut at %d: error %v", n, err)
+			t.Fatalf("truncated to %d bytes: error %v, want ErrSnapshot", n, err)
 		}
 		bad := bytes.Clone(good)
 		bad[n] ^= 0x10
 		if err := restore(bad, same); !errors.Is(err, ErrSnapshot) {
-			t.Fatalf("byte %d changed: error %v", n, err)
+			t.Fatalf("byte %d corrupted: error %v, want ErrSnapshot", n, err)
 		}
 	}
 }
@@ -269,7 +269,7 @@ func TestWriteToReportsTheWritersError(t *testing.T) {
 	s := filled(t, 10_000).m.Snapshot()
 	for _, capacity := range []int{0, snapshotBuffer, 3 * snapshotBuffer} {
 		if _, err := s.WriteTo(&failingWriter{capacity}); !errors.Is(err, errDisk) {
-			t.Errorf("room for %d bytes: error %v, want %v", capacity, err, errDisk)
+			t.Errorf("writer that fails after %d bytes: error %v, want %v", capacity, err, errDisk)
 		}
 	}
 }
@@ -299,7 +299,7 @@ func TestRestoredMachineExpiresKeysInSameOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.m.Digest() != c.Digest() {
-			t.Fatalf("they differ: %d keys are left here, %d in the one that was restored", r.m.ks[0].keys.len(), c.ks[0].keys.len())
+			t.Fatalf("digests differ, with %d keys left in the original and %d in the restored machine", r.m.ks[0].keys.len(), c.ks[0].keys.len())
 		}
 	}
 }

@@ -62,7 +62,7 @@ func boundedAlloc(t *testing.T, n int, f func()) {
 	before := allocated()
 	f()
 	if used := allocated() - before; used > allocBase+allocPerByte*uint64(n) {
-		t.Fatalf("%d bytes made it allocate %d", n, used)
+		t.Fatalf("decoding %d bytes allocated %d, which exceeds the budget", n, used)
 	}
 }
 

@@ -54,7 +54,7 @@ func (r *harness) run(calls ...command.Call) []resp.Value {
 	r.seq++
 	out := r.apply(Request{Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: calls})
 	if out[0].Status != Applied {
-		r.t.Fatalf("%v: status %d", calls, out[0].Status)
+		r.t.Fatalf("%v: status %d, want Applied", calls, out[0].Status)
 	}
 	return out[0].Replies
 }
@@ -81,7 +81,7 @@ func (r *harness) call(c command.Call) resp.Value {
 	case cmd.Read != nil && r.checked && !nondeterministic[cmd.Name]:
 		reply := r.m.Read(c)
 		if logged := r.run(c)[0]; !equal(logged, reply) {
-			r.t.Fatalf("%s: read beside the log %v, in the log %v", printable(c.Args), reply, logged)
+			r.t.Fatalf("%s: Read replied %v, but the logged call %v", printable(c.Args), reply, logged)
 		}
 		return reply
 	case cmd.Read != nil:
@@ -91,7 +91,7 @@ func (r *harness) call(c command.Call) resp.Value {
 	before := r.m.version
 	reply := r.run(c)[0]
 	if ok && (!equal(isNoOp, reply) || r.m.version != before) {
-		r.t.Fatalf("%s: refused with %v, but executed with %v", printable(c.Args), isNoOp, reply)
+		r.t.Fatalf("%s: NoOp replied %v, but the logged call replied %v or changed the state", printable(c.Args), isNoOp, reply)
 	}
 	return reply
 }

@@ -32,7 +32,7 @@ func TestWritesToForkDoNotAffectMachine(t *testing.T) {
 	f.Try(callOf(0, "FLUSHALL"))
 	wantReply(t, f.Try(callOf(0, "DBSIZE")), resp.Int(0))
 	if r.m.Snapshot().Sum() != sum || r.m.Digest() != digest {
-		t.Fatal("what was done to the fork changed the machine")
+		t.Fatal("writes to the fork changed the machine")
 	}
 	wantReply(t, r.do("INCR", "string"), resp.Int(2))
 }
@@ -46,7 +46,7 @@ func TestForkRepliesMatchMachine(t *testing.T) {
 			tried := f.Try(c)
 			wantReply(t, tried, r.call(c))
 			if i == 0 && f.Try(callOf(0, "NOSUCH")).Str != resp.ErrInternal.Str {
-				t.Fatal("an unknown command was answered")
+				t.Fatal("unknown command on a fork did not return ErrInternal")
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func TestForkAdvancesToGivenTimestamp(t *testing.T) {
 		f := r.m.Fork(at+c.passed, wall+c.passed)
 		wantReply(t, f.Try(callOf(0, "PTTL", "k")), resp.Int64(c.want))
 		if want := wall + max(c.passed, 0); f.wall != want {
-			t.Fatalf("after %d ms the time of day is %d, want %d", c.passed, f.wall, want)
+			t.Fatalf("wall time after %d ms = %d, want %d", c.passed, f.wall, want)
 		}
 	}
 	wantReply(t, r.do("PTTL", "k"), resp.Int(100))
@@ -132,7 +132,7 @@ func TestLongReadsUseCloneOfState(t *testing.T) {
 				r.do("RPUSH", "l", "another")
 			}
 			if after := fmt.Sprint(from.Read(c)); cloned != want || after != before {
-				t.Errorf("%s: apart is %t, and later the reply is another: %t", c.Args, cloned, after != before)
+				t.Errorf("%s: unexpected result: cloned = %t, reply changed by later writes = %t", c.Args, cloned, after != before)
 			}
 		}
 	}

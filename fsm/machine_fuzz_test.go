@@ -155,7 +155,7 @@ func applied(t *testing.T, m *Machine, s *fuzzStep) string {
 		t.Fatal(err)
 	}
 	if m.counter < counter || m.clock < clock {
-		t.Fatalf("entry %d: the tokens went from %d to %d, the clock from %d to %d", m.index, counter, m.counter, clock, m.clock)
+		t.Fatalf("entry %d went backwards: token counter %d to %d, clock %d to %d", m.index, counter, m.counter, clock, m.clock)
 	}
 	var b []byte
 	for _, o := range outcomes {
@@ -173,7 +173,7 @@ func follow(t *testing.T, who string, m *Machine, steps []fuzzStep) {
 	for i := range steps {
 		s := &steps[i]
 		if got := applied(t, m, s); got != s.outcomes || m.Digest() != s.digest {
-			t.Fatalf("the %s machine answers entry %d\n%q\nwith digest %x, the first\n%q\nwith digest %x",
+			t.Fatalf("%s machine, entry %d: replies\n%q\nand digest %x, want\n%q\nand %x",
 				who, m.index, got, m.Digest(), s.outcomes, s.digest)
 		}
 	}
@@ -223,13 +223,13 @@ func FuzzMachines(f *testing.F) {
 		follow(t, "third", third, w.steps[taken:])
 		follow(t, "fourth", fourth, w.steps[taken:])
 		if after := snapshotBytes(t, slow); !bytes.Equal(before, after) {
-			t.Fatalf("a machine that shares its items with another has changed with it from\n%x\nto\n%x", before, after)
+			t.Fatalf("writes after CatchUp changed the earlier machine from\n%x\nto\n%x", before, after)
 		}
 		checkInvariants(t, w.m)
 		first := snapshotBytes(t, w.m)
 		for who, m := range map[string]*Machine{"second": second, "third": third, "fourth": fourth} {
 			if got := snapshotBytes(t, m); !bytes.Equal(got, first) {
-				t.Fatalf("the %s machine has the state\n%x\nthe first\n%x", who, got, first)
+				t.Fatalf("state of the %s machine:\n%x\nwant\n%x", who, got, first)
 			}
 		}
 	})

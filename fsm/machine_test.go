@@ -30,7 +30,7 @@ func TestDuplicateRequestGetsCachedReplies(t *testing.T) {
 	wantStatus(t, again, Duplicate)
 	wantReply(t, again.Replies[0], first.Replies[0])
 	if r.m.version != version {
-		t.Fatal("the repetition changed the state")
+		t.Fatal("duplicate request changed the state")
 	}
 	wantReply(t, r.do("GET", "n"), resp.Str("1"))
 }
@@ -104,7 +104,7 @@ func TestEntryFromOtherTermOrEpochIsIgnored(t *testing.T) {
 		wantStatus(t, out[0], Void)
 	}
 	if r.m.Clock() != clock || r.m.version != 0 {
-		t.Fatal("a void entry changed the state")
+		t.Fatal("entry from another term or epoch changed the state")
 	}
 	wantStatus(t, r.apply(r.request(1, 1, "INCR", "n"))[0], Applied)
 }
@@ -123,8 +123,8 @@ func TestChangedReadVersionIsAConflict(t *testing.T) {
 		{"nothing changed", nil, []command.KeyVersion{read, absent}, Applied},
 		{"another key changed", []string{"SET", "o", "v"}, []command.KeyVersion{read}, Applied},
 		{"the key was set to the same", []string{"SET", "k", "v"}, []command.KeyVersion{read}, Conflict},
-		{"the absent key came", []string{"SET", "absent", "v"}, []command.KeyVersion{absent}, Conflict},
-		{"it went again", []string{"DEL", "absent"}, []command.KeyVersion{absent}, Applied},
+		{"the missing key was created", []string{"SET", "absent", "v"}, []command.KeyVersion{absent}, Conflict},
+		{"it was deleted again", []string{"DEL", "absent"}, []command.KeyVersion{absent}, Applied},
 		{"all were flushed", []string{"FLUSHALL"}, []command.KeyVersion{read}, Conflict},
 	} {
 		if c.before != nil {
@@ -231,7 +231,7 @@ func TestWallTimeSlewsAndJumpsOnlyInNewTerm(t *testing.T) {
 		{"no time passed", 3, 0, -3_600_000, 0},
 	} {
 		if got := apply(c.term, c.passed, c.ahead); got < c.want-1 || got > c.want+1 {
-			t.Errorf("%s: the wall moved by %d, want %d", c.what, got, c.want)
+			t.Errorf("%s: wall time advanced by %d, want %d", c.what, got, c.want)
 		}
 	}
 }
@@ -244,7 +244,7 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 		r.do("SET", "lock", "owner", "NX", "PX", "100")
 		e := (&View{m: r.m}).find([]byte("lock"))
 		if e.token <= last {
-			t.Fatalf("%s: token %d after %d", what, e.token, last)
+			t.Fatalf("%s: token %d is not above %d", what, e.token, last)
 		}
 		if e.token>>48 != r.m.Epoch() {
 			t.Fatalf("%s: token %x does not start with the epoch", what, e.token)
@@ -252,7 +252,7 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 		last = e.token
 		r.do("SET", "lock", "same", "KEEPTTL")
 		if e = (&View{m: r.m}).find([]byte("lock")); e.token != last {
-			t.Fatalf("%s: a change gave another token", what)
+			t.Fatalf("%s: overwriting the value changed its token", what)
 		}
 	}
 	take("at first")
@@ -306,17 +306,17 @@ func TestFailedCommandAppliesNothing(t *testing.T) {
 		wantReply(t, r.do("GET", "k"), resp.Str("v"))
 		wantReply(t, r.do("GET", "new"), resp.Null)
 		if r.m.version != version || r.m.counter != 1 || r.m.scripts.len() != 0 {
-			t.Fatal("something was applied")
+			t.Fatal("failed commands changed the state")
 		}
 		if r.m.Snapshot().Sum() == sum {
-			t.Fatal("the sum does not depend on the index")
+			t.Fatal("snapshot checksum does not cover the entry index")
 		}
 	}
 	if a.m.Digest() != b.m.Digest() {
-		t.Fatal("the digests differ")
+		t.Fatal("replicas have different digests")
 	}
 	if len(reported) != 4 {
-		t.Fatalf("OnPanic was told of %v", reported)
+		t.Fatalf("OnPanic was called for %v, want 4 calls", reported)
 	}
 }
 
@@ -339,7 +339,7 @@ func TestDigestCoversCallArguments(t *testing.T) {
 	a.do("HSET", "h", "f", "one")
 	b.do("HSET", "h", "f", "two")
 	if a.m.Digest() == b.m.Digest() {
-		t.Fatal("equal digests")
+		t.Fatal("different logs have the same digest")
 	}
 }
 
@@ -387,7 +387,7 @@ func TestPipelineStopsAtReadReplyLimit(t *testing.T) {
 	r.do("SET", "big", strings.Repeat("v", maxReadReplyBytes/2))
 	replies := r.run(callOf(0, "INCR", "n"), callOf(0, "GET", "big"), callOf(0, "GET", "big"), callOf(0, "INCR", "n"))
 	if replies[0].Int != 1 || len(replies[1].Str) != maxReadReplyBytes/2 || replies[2].Kind != resp.None || replies[3].Kind != resp.None {
-		t.Fatalf("kinds %d %d %d %d", replies[0].Kind, replies[1].Kind, replies[2].Kind, replies[3].Kind)
+		t.Fatalf("reply kinds = %d %d %d %d, want two replies and two unexecuted calls", replies[0].Kind, replies[1].Kind, replies[2].Kind, replies[3].Kind)
 	}
 	wantReply(t, r.do("GET", "n"), resp.Str("1"))
 }

@@ -71,7 +71,7 @@ type WrongGroup struct {
 	Closed int // the group has closed its outgoing keys in all slots below this one
 }
 
-func (e *WrongGroup) Error() string { return "keys are being moved to another group" }
+func (e *WrongGroup) Error() string { return "keys are migrating to another group" }
 
 // wrongGroupPrefix starts the error reply that encodes a [WrongGroup], in cached replies and between nodes.
 const wrongGroupPrefix = "ELSEWHERE "
@@ -253,20 +253,20 @@ const MoveLoad = "move.load"
 
 // The migration commands are version-gated: the first release does not support them.
 var migrationCommands = group("server",
-	write("move.begin", 3, 0, moveBeginCmd, "number places", "Begins a move of keys between groups.").flags(command.Internal),
-	write("move.close", 3, 0, moveCloseCmd, "number slot", "Closes the keys that leave the group, in all slots below this one. Replies with the highest fencing token so far.").
+	write("move.begin", 3, 0, moveBeginCmd, "number places", "Starts a migration of keys between groups.").flags(command.Internal),
+	write("move.close", 3, 0, moveCloseCmd, "number slot", "Closes the outgoing keys in all slots below the given one. Replies with the highest fencing token so far.").
 		flags(command.Internal),
-	write("move.room", 1, 0, func(*Tx, [][]byte) resp.Value { return resp.OK }, "", "Fails if the group has no room for more keys.").
+	write("move.room", 1, 0, func(*Tx, [][]byte) resp.Value { return resp.OK }, "", "Fails if the group has no capacity for more keys.").
 		flags(command.Internal|command.DenyOOM),
-	write(MoveLoad, 3, 0, moveLoadCmd, "number block", "Stores keys that come from another group.").flags(command.Internal),
-	write(MoveReceipts, 3, 0, moveReceiptsCmd, "number chunk", "Stores receipts of REF.MERGE that come from another group.").flags(command.Internal),
-	write("move.open", 4, 0, moveOpenCmd, "number group slot", "Opens the keys that come from a group, in all slots below this one.").flags(command.Internal),
-	write("move.clear", -4, 0, moveClearCmd, "number slot database [key ...]", "Deletes keys that have left the group. With slot, which may be 0, no others are left in the slots below.").
+	write(MoveLoad, 3, 0, moveLoadCmd, "number block", "Stores keys migrated from another group.").flags(command.Internal),
+	write(MoveReceipts, 3, 0, moveReceiptsCmd, "number chunk", "Stores REF.MERGE receipts migrated from another group.").flags(command.Internal),
+	write("move.open", 4, 0, moveOpenCmd, "number group slot", "Opens the keys incoming from a group, in all slots below the given one.").flags(command.Internal),
+	write("move.clear", -4, 0, moveClearCmd, "number slot database [key ...]", "Deletes migrated keys. A nonzero slot declares that none remain in the slots below it.").
 		flags(command.Internal),
-	write("move.settle", 3, 0, moveSettleCmd, "number places", "Ends a move in a group that has missed a part of it. Its keys that live elsewhere are then to be deleted.").flags(command.Internal),
-	write(MoveHalt, 3, 0, moveHaltCmd, "number places", "Stops the move before this one where it is. Replies with the groups whose keys are open here, each with the slot below which they are.").
+	write("move.settle", 3, 0, moveSettleCmd, "number places", "Finishes a migration in a group that missed part of it. Keys owned by other groups must then be deleted.").flags(command.Internal),
+	write(MoveHalt, 3, 0, moveHaltCmd, "number places", "Halts the previous migration. Replies with each source group and the slot below which its keys are open here.").
 		flags(command.Internal),
-	read("move.state", 1, 0, moveStateCmd, "", "How far the group is: the number of the latest move, and the slots below which keys are closed, and deleted.").
+	read("move.state", 1, 0, moveStateCmd, "", "Returns the number of the latest migration, and the slots below which outgoing keys are closed and deleted.").
 		flags(command.Internal),
 )
 
@@ -283,7 +283,7 @@ func (t *Tx) currentMigration(args [][]byte) (s migration, ok bool) {
 
 func (m *Machine) parsePlan(text string) (MigrationPlan, error) {
 	if m.cfg.ParsePlan == nil {
-		return nil, errors.New("no keys move here")
+		return nil, errors.New("this group does not support migration")
 	}
 	return m.cfg.ParsePlan(text)
 }

@@ -39,7 +39,7 @@ func migratingHarness(t *testing.T, group string) *harness {
 	r := &harness{t: t, m: New(c)}
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if v := r.do("MOVE.BEGIN", "1", "m to us"); v.Str != "OK" {
-		t.Fatalf("%+v", v)
+		t.Fatalf("MOVE.BEGIN = %+v, want OK", v)
 	}
 	return r
 }
@@ -86,31 +86,31 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	is(from, "ELSEWHERE 1 eu 10", "FLUSHALL")
 	is(from, "2", "GET", "stays")
 	if from.m.Unchanged(command.KeyVersion{Key: []byte("mine"), Version: uint64(watched)}) {
-		t.Error("a key that has left counts as unchanged")
+		t.Error("WATCH treats a migrated key as unchanged")
 	}
 
 	content, keys := from.m.Backup(), []KeyName{}
 	content.EachOutgoing(func(k KeyName, group string, slot int, _ int64) bool {
 		if group != "us" || slot != len(k.Key) {
-			t.Errorf("%+v goes to %s, slot %d", k, group, slot)
+			t.Errorf("key %+v has wrong destination %s or slot %d", k, group, slot)
 		}
 		keys = append(keys, k)
 		return true
 	})
 	if ids := content.Sessions(keys); len(keys) != 5 || len(ids) != 1 || ids[0] != "s@eu" {
-		t.Errorf("keys %v, sessions %v", keys, ids)
+		t.Errorf("outgoing keys %v with sessions %v, want 5 keys and s@eu", keys, ids)
 	}
 	load := func() {
 		for block := range content.MigrationBlocks(64, keys) {
 			if v := to.do(MoveLoad, "1", string(block)); v.IsError() {
-				t.Fatalf("%+v", v)
+				t.Fatalf("MOVE.LOAD failed: %+v", v)
 			}
 		}
 	}
 	load()
 	is(to, "ELSEWHERE 1 us 0", "GET", "mine") // not open yet
 	if v := to.do("KEYS", "*"); len(v.Elems) != 0 {
-		t.Errorf("keys on their way are listed: %+v", v)
+		t.Errorf("KEYS lists keys that are still in transit: %+v", v)
 	}
 	is(to, "OK", "MOVE.TOKENS", fmt.Sprint(highest))
 	is(to, "OK", "MOVE.OPEN", "1", "eu", "10")
@@ -120,10 +120,10 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	load() // resend, as after a leader change
 	is(to, "newer", "GET", "mine")
 	if v := to.do("LOCK.CHECK", "m-shared", fmt.Sprint(token)); v.Int != 1 {
-		t.Errorf("the lock is lost: %+v", v)
+		t.Errorf("LOCK.CHECK after the migration = %+v, want 1", v)
 	}
 	if v := to.do("LOCK.INFO", "m-shared").Field("holders").Elems[0].Field("held-ms"); v.Int < 20_000 || v.Int > 21_000 {
-		t.Errorf("after the move, the lock seems to be held for %d ms", v.Int)
+		t.Errorf("held-ms after the migration = %d, want about 20000", v.Int)
 	}
 	if v := to.do("LOCK.ACQUIRE", "m-new", "me", "60000"); len(v.Elems) != 3 || v.Elems[0].Int <= highest {
 		t.Errorf("token %+v is not above %d", v, highest)
@@ -132,10 +132,10 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	from.do("MOVE.CLEAR", "1", "0", "0", "mine", "m-long", "m-lock", "m-session", "m-shared", "stays")
 	is(from, "OK", "MOVE.CLEAR", "1", "10", "0")
 	if v := from.do("DBSIZE"); v.Int != 1 {
-		t.Errorf("%d keys are left", v.Int)
+		t.Errorf("DBSIZE of the source = %d, want 1", v.Int)
 	}
 	if v := from.do("MOVE.STATE"); v.Elems[1].Int != 10 || v.Elems[2].Int != 10 {
-		t.Errorf("%+v", v)
+		t.Errorf("MOVE.STATE = %+v, want closed and cleared up to slot 10", v)
 	}
 }
 
@@ -148,10 +148,10 @@ func TestMigrationRedirectsBlockedCalls(t *testing.T) {
 		Request{Kind: Run, ProposerID: testProposer, Seq: 101, Calls: []command.Call{callOf(0, "MOVE.CLOSE", "1", "100")}},
 	)
 	if out[0].Status != Applied || !strings.HasPrefix(out[0].Replies[0].Str, "ELSEWHERE ") {
-		t.Errorf("%+v", out[0])
+		t.Errorf("outcome of the blocked call = %+v, want a wrong-group redirect", out[0])
 	}
 	if !r.m.Ready(ParseBlocking(call)) || !r.m.Poppable(0, "m-list") {
-		t.Error("the leader would leave the client waiting")
+		t.Error("call blocked on a closed key is not reported as ready")
 	}
 }
 
@@ -160,13 +160,13 @@ func TestCompletedRepliesParsesWrongGroupRedirect(t *testing.T) {
 	want := WrongGroup{1, m.cfg.Group, 5}
 	replies, err := CompletedReplies([]resp.Value{resp.OK, m.wrongGroup().Reply(), resp.OK}, false)
 	if e, ok := errors.AsType[*WrongGroup](err); !ok || *e != want || len(replies) != 1 {
-		t.Errorf("%v, %+v, want %+v", replies, e, want)
+		t.Errorf("CompletedReplies = %v, %+v, want one reply and %+v", replies, e, want)
 	}
 	if replies, err := CompletedReplies([]resp.Value{resp.Err("ERR ELSEWHERE")}, false); err != nil || len(replies) != 1 {
-		t.Error("another error is taken for it")
+		t.Error("ordinary error was parsed as a redirect")
 	}
 	if _, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, m))); !errors.Is(err, ErrSnapshot) {
-		t.Errorf("a machine without places reads the snapshot: %v", err)
+		t.Errorf("Restore without ParsePlan: error %v, want ErrSnapshot", err)
 	}
 }
 
@@ -178,12 +178,12 @@ func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 	for range 2 { // repeat, as after a leader change
 		from.do(MoveHalt, "2", "m to us")
 		if v := to.do(MoveHalt, "2", "m to us"); len(v.Elems) != 2 || v.Elems[0].Str != "eu" || v.Elems[1].Int != 5 {
-			t.Errorf("the halt replies %+v", v)
+			t.Errorf("MOVE.HALT = %+v, want eu and slot 5", v)
 		}
 	}
 	for _, late := range []resp.Value{from.do("MOVE.CLOSE", "1", "20"), from.do("MOVE.CLEAR", "1", "10", "0"), to.do("MOVE.OPEN", "1", "eu", "10"), to.do(MoveHalt, "1", "m to us")} {
 		if late.Str != errMigration.Str {
-			t.Errorf("a late command gets %+v", late)
+			t.Errorf("command of the halted migration = %+v, want errMigration", late)
 		}
 	}
 	for key, want := range map[string][2]bool{"mine": {false, true}, "m-closed": {false, false}, "m-still-here": {true, false}} {
@@ -192,7 +192,7 @@ func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 		}
 	}
 	if v := to.do(MoveHalt, "4", "m to us"); v.IsError() || len(v.Elems) != 0 || to.m.Migration().Number != 4 {
-		t.Errorf("the halt of a move that has not begun: %+v, %+v", v, to.m.Migration())
+		t.Errorf("halting an unstarted migration = %+v with state %+v, want an empty list and number 4", v, to.m.Migration())
 	}
 }
 
@@ -203,13 +203,13 @@ func TestFullGroupAdmitsSessionOfMigratedLock(t *testing.T) {
 	from.do(put...)
 	from.do("LOCK.ACQUIRE", "m-lock", "me", "0", "SESSION", "s@eu")
 	if !to.m.Grows(DataCommands().Call(put...)) {
-		t.Error("a new session needs no room")
+		t.Error("Grows = false for a new session")
 	}
 	for block := range from.m.Backup().MigrationBlocks(64, []KeyName{{0, "m-lock"}}) {
 		to.do(MoveLoad, "1", string(block))
 	}
 	if to.m.Grows(DataCommands().Call(put...)) {
-		t.Error("the session of a loaded lock needs room")
+		t.Error("Grows = true for the session of a migrated lock")
 	}
 }
 
@@ -220,10 +220,10 @@ func TestOutgoingBytesEstimatesMigrationSize(t *testing.T) {
 	}
 	want := r.m.Bytes() / 2
 	if got := r.m.Backup().OutgoingBytes(testPlan{}, 2000); len(got) != 1 || got["us"] != want {
-		t.Errorf("%v, want %d", got, want)
+		t.Errorf("OutgoingBytes = %v, want %d for us", got, want)
 	}
 	if got := r.m.Backup().OutgoingBytes(testPlan{}, 500)["us"]; got < want*8/10 || got > want*12/10 {
-		t.Errorf("from a sample: %d, want about %d", got, want)
+		t.Errorf("sampled OutgoingBytes = %d, want about %d", got, want)
 	}
 }
 

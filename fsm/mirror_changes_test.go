@@ -140,11 +140,11 @@ func (c *copier) compare() {
 			}
 		})
 		if n, _ := c.target.m.DBSize(db); n != c.m.ks[db].keys.len()-c.m.ks[db].countExpired(c.m.clock) {
-			c.t.Fatalf("database %d has %d keys in the copy", db, n)
+			c.t.Fatalf("database %d: copy has the wrong number of keys: %d", db, n)
 		}
 	}
 	if keys != len(c.at) {
-		c.t.Fatalf("%d keys, and %d in the copy", keys, len(c.at))
+		c.t.Fatalf("source has %d keys, copy has %d", keys, len(c.at))
 	}
 }
 
@@ -209,10 +209,10 @@ func FuzzChanges(f *testing.F) {
 			t.Fatalf("copied up to version %d of %d", c.cursor, w.m.StateVersion())
 		}
 		if n := changes.Len(); n != 0 {
-			t.Fatalf("%d changes are left", n)
+			t.Fatalf("%d changes are left, want 0", n)
 		}
 		if limit == 0 && c.gaps > 0 {
-			t.Fatal("changes were not known that nobody has forgotten")
+			t.Fatal("change feed had a gap without reaching its limit")
 		}
 		c.compare()
 	})
@@ -264,13 +264,13 @@ func TestChangesListsEachKeyOnceByLastWrite(t *testing.T) {
 		step.do()
 		since := c.Since()
 		if got := listed(c); got != step.want || since != step.since {
-			t.Fatalf("step %d: %q since %d, not %q since %d", i, got, since, step.want, step.since)
+			t.Fatalf("step %d: changes %q since %d, want %q since %d", i, got, since, step.want, step.since)
 		}
 	}
 	select {
 	case <-c.Wait():
 	default:
-		t.Error("nobody was told")
+		t.Error("Wait channel was not signalled")
 	}
 }
 
@@ -288,7 +288,7 @@ func TestChangesDoneRemovesBoundedBatches(t *testing.T) {
 		since uint64
 	}{{true, maxDoneBatch + 1, maxDoneBatch}, {true, 1, 2 * maxDoneBatch}, {false, 0, 2*maxDoneBatch + 1}} {
 		if more := c.Done(r.m.StateVersion()); more != want.more || c.Len() != want.left || c.Since() != want.since {
-			t.Errorf("more %v, %d left since %d, not %+v", more, c.Len(), c.Since(), want)
+			t.Errorf("Done = %v with %d changes left since %d, want %+v", more, c.Len(), c.Since(), want)
 		}
 	}
 }
@@ -303,7 +303,7 @@ func TestChangesKeepsOldValuesForPatching(t *testing.T) {
 		list := c.Take(1)
 		i, ok := r.m.Image(0, "k")
 		if len(list) != 1 || !ok {
-			t.Fatal("nothing has changed")
+			t.Fatal("no change was recorded for k")
 		}
 		_, ok = i.Patch(&list[0], "k")
 		return ok
@@ -313,22 +313,22 @@ func TestChangesKeepsOldValuesForPatching(t *testing.T) {
 		do   func()
 		want bool
 	}{
-		{"it is off", func() { r.do("SET", "k", large) }, false},
-		{"it is on", func() { c.KeepOldValues(true); r.do("APPEND", "k", "1"); r.do("APPEND", "k", "2") }, true},
+		{"disabled", func() { r.do("SET", "k", large) }, false},
+		{"enabled", func() { c.KeepOldValues(true); r.do("APPEND", "k", "1"); r.do("APPEND", "k", "2") }, true},
 		{"again", func() { r.do("APPEND", "k", "3") }, true},
-		{"what was taken comes back", func() { r.do("APPEND", "k", "4"); list := c.Take(1); r.do("APPEND", "k", "5"); c.Return(list) }, false},
-		{"then it got there", func() { r.do("APPEND", "k", "6") }, true},
+		{"after Return", func() { r.do("APPEND", "k", "4"); list := c.Take(1); r.do("APPEND", "k", "5"); c.Return(list) }, false},
+		{"after a successful write", func() { r.do("APPEND", "k", "6") }, true},
 		{"only the deadline", func() { r.do("EXPIRE", "k", "100") }, true},
 		{"with time to live", func() { r.do("APPEND", "k", "7") }, true},
-		{"whose deadline moves while it is near", func() { r.clock += 60_000; r.do("PERSIST", "k") }, false},
+		{"deadline changed close to expiry", func() { r.clock += 60_000; r.do("PERSIST", "k") }, false},
 		{"it was a lock", func() {
 			r.do("DEL", "k")
 			r.do("SET", "k", large, "NX", "PX", "100000")
 			c.Take(1)
 			r.do("SET", "k", large+"1")
 		}, false},
-		{"it came anew", func() { r.do("DEL", "k"); r.do("SET", "k", large+"12") }, true},
-		{"another database came", func() {
+		{"deleted and recreated", func() { r.do("DEL", "k"); r.do("SET", "k", large+"12") }, true},
+		{"after SWAPDB", func() {
 			r.do("SWAPDB", "0", "1")
 			c.Take(2)
 			r.do("SET", "k", large)
@@ -337,7 +337,7 @@ func TestChangesKeepsOldValuesForPatching(t *testing.T) {
 		}, false},
 	} {
 		if tt.do(); known() != tt.want {
-			t.Errorf("%s: not %v", tt.name, tt.want)
+			t.Errorf("%s: want old value available = %v", tt.name, tt.want)
 		}
 	}
 }
@@ -367,7 +367,7 @@ func TestPatchDeadlineIsExpiryOfOldValue(t *testing.T) {
 			want = before.ExpireAt()
 		}
 		if now, _ := r.m.Image(0, "k"); now.PatchDeadline(&change[0]) != want {
-			t.Errorf("%q: until %d, not %d", tt.args, now.PatchDeadline(&change[0]), want)
+			t.Errorf("%q: PatchDeadline = %d, want %d", tt.args, now.PatchDeadline(&change[0]), want)
 		}
 	}
 }
@@ -378,7 +378,7 @@ func TestUntrackedKeyChangeDoesNotAllocate(t *testing.T) {
 	c := NewChanges(func(_ int, key string) bool { return key == "wanted" }, 10)
 	c.add(m, 0, "wanted", old)
 	if n := testing.AllocsPerRun(100, func() { c.add(m, 0, "unwanted", old); c.add(m, 0, "wanted", old) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("recording a change allocates %v times, want 0", n)
 	}
 }
 
@@ -395,7 +395,7 @@ func TestDeletedSinceReportsEveryDeletion(t *testing.T) {
 		since := r.m.StateVersion()
 		r.do(strings.Fields(tt.call)...)
 		if gone, replaced := r.m.DeletedSince(0, since), r.m.ReplacedSince(0, since); gone != tt.gone || replaced != tt.replaced {
-			t.Errorf("%s: gone %v, replaced %v", tt.call, gone, replaced)
+			t.Errorf("%s: unexpected DeletedSince = %v, ReplacedSince = %v", tt.call, gone, replaced)
 		}
 	}
 }

@@ -80,10 +80,10 @@ func TestBuildAndPatchReproduceStreamsInRedis(t *testing.T) {
 				at++
 			}
 			at = max(at-300, 0)
-			t.Fatalf("step %d, patched %v: %.500q\nmake ...%.900s\nnot  ...%.900s", step, ok, commands, got[at:], want[at:])
+			t.Fatalf("step %d, patched %v: %.500q\ngot  ...%.900s\nwant ...%.900s", step, ok, commands, got[at:], want[at:])
 		}
 	}
 	if patched < 120 {
-		t.Errorf("%d of 200 changes were told as differences", patched)
+		t.Errorf("%d of 200 changes were sent as patches, want at least 120", patched)
 	}
 }

@@ -77,14 +77,14 @@ func TestBuildAndPatchReproduceValuesInRedis(t *testing.T) {
 					"hash": {"HGETALL", key}, "set": {"SMEMBERS", key}, "zset": {"ZRANGE", key, "0", "-1", "WITHSCORES"}, "list": {"LRANGE", key, "0", "-1"}, "string": {"GET", key},
 				}[key]
 				if got, want := flat(redis.must(t, show...), groups[key]), flat(onWire(t, r.do(show...), 2), groups[key]); !slices.Equal(got, want) {
-					t.Fatalf("step %d, patched %v: %.300q\nmake %.300q\nnot  %.300q", step, ok, commands, got, want)
+					t.Fatalf("step %d, patched %v: %.300q\ngot  %.300q\nwant %.300q", step, ok, commands, got, want)
 				}
 				for changes.Len() == 0 || rnd.IntN(3) > 0 {
 					r.do(edit(rnd, key, forms[rnd.IntN(len(forms))])...)
 				}
 			}
 			if patched < 150 {
-				t.Errorf("%d of 300 changes were told as differences", patched)
+				t.Errorf("%d of 300 changes were sent as patches, want at least 150", patched)
 			}
 		})
 	}
@@ -114,7 +114,7 @@ func texts(t *testing.T, command []any) (args []string) {
 		longest = max(longest, len(a.(string)))
 	}
 	if len(args) > 2+2*buildElements || size > buildBytes+longest+100 {
-		t.Fatalf("%s has %d arguments and %d bytes", args[0], len(args), size)
+		t.Fatalf("%s is too large: %d arguments, %d bytes", args[0], len(args), size)
 	}
 	return args
 }
@@ -128,7 +128,7 @@ func TestBuildSplitsLongStringIntoAppends(t *testing.T) {
 		got = append(got, fmt.Sprint(c[0], c[1], len(c[2].(string))))
 	}
 	if want := []string{fmt.Sprint("SETother", buildString), fmt.Sprint("APPENDother", buildString), "APPENDother1"}; !slices.Equal(got, want) {
-		t.Errorf("%q", got)
+		t.Errorf("Build = %q, want one SET and two APPENDs", got)
 	}
 }
 

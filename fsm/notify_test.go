@@ -129,11 +129,11 @@ func TestRandomCommandKeyspaceEventsMatchRedis(t *testing.T) {
 		before := r.m.StateVersion()
 		got := r.events(args...)
 		if got != "" && r.m.StateVersion() == before {
-			t.Errorf("%q changes nothing, so that nobody would log it, but tells of %s", args, got)
+			t.Errorf("%q changes nothing, but emits events %s", args, got)
 		}
 		if got != want {
 			bad++
-			t.Errorf("%q, answered %s\ngot  %s\nwant %s", args, show(reply), got, want)
+			t.Errorf("events of %q (reply %s):\ngot  %s\nwant %s", args, show(reply), got, want)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func TestExpiredKeysEmitKeyspaceEventsInOrder(t *testing.T) {
 func TestTakeEventsReturnsSubscribedEventsOfLastEntry(t *testing.T) {
 	r := newHarness(t)
 	if got := r.events("SET", "k", "v"); got != "" {
-		t.Errorf("nobody listens, but it tells of %s", got)
+		t.Errorf("got events %s without a subscriber", got)
 	}
 	r.subscribe(EventGeneric | KeyspaceChannel)
 	if got, want := r.events("SET", "k", "v", "EX", "100"), eventLine(0, "expire", "k"); got != want {
@@ -216,7 +216,7 @@ func TestTakeEventsReturnsSubscribedEventsOfLastEntry(t *testing.T) {
 	r.do("DEL", "k")
 	r.apply()
 	if got := r.m.TakeEvents(); got != nil {
-		t.Errorf("events of an entry before: %v", got)
+		t.Errorf("got events of an earlier entry: %v", got)
 	}
 	r.subscribe(EventAll | EventNew)
 	out := r.run(callOf(0, "SET", "a", "v"), callOf(2, "RPUSH", "b", "v"), callOf(0, "LPUSH", "a", "v"))
@@ -261,7 +261,7 @@ func TestLazilyExpiredKeyEmitsOneEvent(t *testing.T) {
 				}
 			}
 			if expired != 1 {
-				t.Errorf("%s, then %s: %d expired events", create, text, expired)
+				t.Errorf("%s, then %s: got %d expired events, want 1", create, text, expired)
 			}
 		}
 	}
@@ -277,7 +277,7 @@ func TestChangedHookReportsWritingClient(t *testing.T) {
 	expect := func(what string, want ...string) {
 		t.Helper()
 		if !slices.Equal(reported, want) {
-			t.Errorf("%s: told %q, want %q", what, reported, want)
+			t.Errorf("%s: reported %q, want %q", what, reported, want)
 		}
 		reported = nil
 	}

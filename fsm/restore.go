@@ -70,15 +70,15 @@ const (
 // Only the commands that add data are rejected when memory or disk space is short, so a restore can always be
 // finished or aborted.
 var restoreCommands = group("server",
-	write(RestoreBegin, 4, 0, restoreBeginCmd, "id number prefix", "Begins a restore in place, in place of one with a lower number.").flags(command.Internal),
+	write(RestoreBegin, 4, 0, restoreBeginCmd, "id number prefix", "Starts an in-place restore, replacing any with a lower number.").flags(command.Internal),
 	write(RestoreStage, 4, 0, restoreStepCmd(restoreStageCmd), "id block items", "Stages the items of a block, unless a block with this number or a higher one is staged. Number 0 is always staged.").
 		flags(command.Internal|command.DenyOOM),
 	write(RestoreFence, 2, 0, restoreStepCmd(restoreTo(RestoreFenced)), "id", "Rejects calls on the keys that the restore replaces.").flags(command.Internal),
-	write(RestorePrepare, 2, 0, restoreStepCmd(restoreTo(RestorePrepared)), "id", "Says that all items are staged.").flags(command.Internal),
-	write(RestoreApply, 2, 0, restoreStepCmd(restoreApplyCmd), "id", "Replaces some keys. Replies 1 if more are left.").flags(command.Internal),
-	write(RestoreAbort, 2, 0, restoreAbortCmd, "id", "Drops what is staged, unless a key has been replaced.").flags(command.Internal),
-	read(RestoreID, 1, 0, restoreIDCmd, "", "The id of the restore in place, empty if there is none.").flags(command.Internal),
-	read(RestoreCompare, 3, 0, restoreCompareCmd, "prefix cursor", "Counts some of the keys that a restore in place would delete, and names the held ones.").flags(command.Internal),
+	write(RestorePrepare, 2, 0, restoreStepCmd(restoreTo(RestorePrepared)), "id", "Marks all items as staged.").flags(command.Internal),
+	write(RestoreApply, 2, 0, restoreStepCmd(restoreApplyCmd), "id", "Replaces a batch of keys. Replies 1 if more remain.").flags(command.Internal),
+	write(RestoreAbort, 2, 0, restoreAbortCmd, "id", "Drops the staged items, unless keys are already being replaced.").flags(command.Internal),
+	read(RestoreID, 1, 0, restoreIDCmd, "", "Returns the id of the in-place restore in progress, or an empty string.").flags(command.Internal),
+	read(RestoreCompare, 3, 0, restoreCompareCmd, "prefix cursor", "Counts a page of the keys that an in-place restore would delete, and lists those that are held.").flags(command.Internal),
 	write(RestoreReferences, 2, 0, restoreReferencesCmd, "items", "Stores node lists of a backup with new generations. Replies with the number of keys.").
 		flags(command.Internal|command.DenyOOM),
 )
@@ -238,7 +238,7 @@ func (d *snapshotReader) restoring() *stagedRestore {
 	s.ID, s.Prefix, s.number, s.block = d.string(), d.string(), d.uvarint(), d.uvarint()
 	deleted, hash, stored := d.uvarint(), d.uvarint(), d.byte()
 	if d.err == nil && (s.Phase > RestoreApplying || deleted > Databases || stored > Databases) {
-		d.failf("it has a restore in phase %d, at databases %d and %d", s.Phase, deleted, stored)
+		d.failf("invalid restore state: phase %d, deletion cursor in database %d, last stored key in database %d", s.Phase, deleted, stored)
 	}
 	if s.deleted = (keyCursor{int(deleted), hash}); stored < Databases {
 		s.stored = &dbKey{int(stored), d.string()}

@@ -24,7 +24,7 @@ func (r *harness) restoreStep(args ...string) int64 {
 	r.t.Helper()
 	v := r.do(args...)
 	if v.IsError() {
-		r.t.Fatalf("%s: %s", args[0], v.Str)
+		r.t.Fatalf("%s: unexpected reply %s during the restore", args[0], v.Str)
 	}
 	return v.Int
 }
@@ -66,11 +66,11 @@ func TestRestoreReplacesKeysWithThePrefix(t *testing.T) {
 	r.stage("p:", blocks)
 	r.applyRestore()
 	if got := r.do("GET", "p:long").Str; got != long {
-		t.Errorf("a value in several blocks has %d bytes of %d", len(got), len(long))
+		t.Errorf("value spanning several blocks has %d bytes, want %d", len(got), len(long))
 	}
 	r.want(r.apply(r.next(Run, "LLEN p:list", "GET p:held", "GET other", "EXISTS p:released", "DBSIZE")), ":3 $4 mine $3 new :0 :4")
 	if n, _ := r.m.DBSize(3); n != 0 || r.m.restoring != nil {
-		t.Errorf("%d keys are left in database 3; restore %+v", n, r.m.Restoring())
+		t.Errorf("database 3 has %d keys and restore state is %+v, want both empty", n, r.m.Restoring())
 	}
 }
 
@@ -96,7 +96,7 @@ func TestRestoreDeletesNothingBeforeItIsPrepared(t *testing.T) {
 	r.restoreStep(RestoreApply, "id")
 	r.restoreStep(RestoreAbort, "id")
 	if !r.do(RestoreBegin, "later", "2", "").IsError() || r.m.Restoring().Phase != RestoreApplying {
-		t.Errorf("a restore that has deleted keys was given up: %+v", r.m.Restoring())
+		t.Errorf("restore was aborted or replaced after it had deleted keys: %+v", r.m.Restoring())
 	}
 }
 
@@ -106,7 +106,7 @@ func TestRecoveryAbortsUnpreparedRestore(t *testing.T) {
 		r.stage("", nil)
 		r.restoreStep(step, "id")
 		if r.m.BeginEpoch(0); r.do(RestorePrepare, "id").IsError() == kept {
-			t.Errorf("after %s: %+v", step, r.m.Restoring())
+			t.Errorf("recovery after %s left the wrong restore state: %+v", step, r.m.Restoring())
 		}
 	}
 }
@@ -124,12 +124,12 @@ func TestPrefixRestoreKeepsCompletionsAndSemaphoreLimits(t *testing.T) {
 	r.applyRestore()
 	for _, name := range []string{"p:done", "p:open"} {
 		if c := (&View{m: r.m}).completions(resource(name)); len(c) != 1 || c[0].payload.Str != "payload" || c[0].modifications != 1 {
-			t.Errorf("%s has the completions %+v", name, c)
+			t.Errorf("completions of %s = %+v, want one with the payload", name, c)
 		}
 	}
 	r.must("SEM.ACQUIRE p:sem first 60000")
 	if v := r.line("SEM.ACQUIRE p:sem second 60000"); len(v.Elems) > 0 {
-		t.Errorf("a second permit of one: %s", show(v))
+		t.Errorf("second SEM.ACQUIRE with limit 1 = %s, want nil", show(v))
 	}
 }
 
@@ -164,7 +164,7 @@ func TestRestoreFenceNeedsWriteIntentForAllKeys(t *testing.T) {
 	r := guardedHarness(t)
 	r.stage("", nil)
 	if out := r.apply(r.next(Run, RestoreFence+" id"))[0]; out.Status != NoIntent || !out.Missing.Covers(AllKeys) {
-		t.Errorf("%+v", out)
+		t.Errorf("outcome = %+v, want a missing intent for AllKeys", out)
 	}
 }
 
@@ -244,7 +244,7 @@ func TestReferencesRestoredIntoNewClusterStartNewGeneration(t *testing.T) {
 			}
 		}
 		if got := r.join("page", "b"); got <= generation || r.do("REF.COUNT", "page").Int != 2 {
-			t.Errorf("generation %d after %d, %s references", got, generation, show(r.do("REF.COUNT", "page")))
+			t.Errorf("got generation %d, want above %d; got %s references, want 2", got, generation, show(r.do("REF.COUNT", "page")))
 		}
 		r.must("INCRBY page 100", "SESSION.END b@eu expired", "SESSION.END "+restoredSession("a@eu")+"@eu expired")
 		if d.drain(r); d.views != 101 {
@@ -259,6 +259,6 @@ func TestRestoredNodelistWithoutSessionsGetsANewGeneration(t *testing.T) {
 	r.stage("", blocksOf(t, r.m, BackupBlock))
 	r.applyRestore()
 	if got := r.join("page", "b"); got <= generation {
-		t.Errorf("generation %d after %d", got, generation)
+		t.Errorf("got generation %d, want above %d", got, generation)
 	}
 }

@@ -116,14 +116,14 @@ func TestBuiltinLockScriptsMatchLuaOriginals(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 		if reply.IsError() && !strings.Contains(reply.Str, " script: "+c.sha+", on @user_script:") {
-			t.Errorf("%s: %q does not say where", name, reply.Str)
+			t.Errorf("%s: error %q lacks the script location", name, reply.Str)
 		}
 		if ttl := r.do("PTTL", c.key).Int; ttl != c.ttl {
 			t.Errorf("%s: PTTL %d, want %d", name, ttl, c.ttl)
 		}
 		// A call that changes nothing needs no entry.
 		if _, isNoOp := r.m.NoOp(callOf(0, args...)); r.m.version == version && !isNoOp {
-			t.Errorf("%s: it changed nothing, but is not refused", name)
+			t.Errorf("%s: changed nothing, but did not take the no-op fast path", name)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestScriptCacheSurvivesSnapshot(t *testing.T) {
 	sum := r.m.Snapshot().Sum()
 	r.m = restored(t, r.m)
 	if r.m.Snapshot().Sum() != sum {
-		t.Fatal("the sums differ")
+		t.Fatal("state checksum differs after a snapshot restore")
 	}
 	wantReply(t, r.do("EVALSHA", pyAcquire, "1", "k", "me", "100"), resp.Int(1))
 	digest := r.m.Digest()
@@ -159,13 +159,13 @@ func TestLockScriptsRenewLockWithZeroPTTL(t *testing.T) {
 		r.clock += 1000
 		r.apply()
 		if left := r.do("PTTL", "held"); left.Int != 0 {
-			t.Fatalf("PTTL: %+v", left)
+			t.Fatalf("PTTL = %+v, want 0", left)
 		}
 		if v := r.do("EVALSHA", script, "1", "held", "me", "5000", "0"); v.Int != 1 {
-			t.Errorf("%s: %+v", lockScripts[script].name, v)
+			t.Errorf("%s = %+v, want 1", lockScripts[script].name, v)
 		}
 		if left := r.do("PTTL", "held"); left.Int != 5000 {
-			t.Errorf("%s: PTTL %+v", lockScripts[script].name, left)
+			t.Errorf("%s: PTTL = %+v, want 5000", lockScripts[script].name, left)
 		}
 	}
 }

@@ -10,32 +10,32 @@ import (
 )
 
 var scriptCommands = group("scripting",
-	write("eval", -3, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script, and makes it known to EVALSHA.").
+	write("eval", -3, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script, and adds it to the script cache.").
 		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(evalGrows).signed(alwaysSigned).calls(lockScriptCalls).
-		scripting(command.RunText).complexity("that of its commands"),
-	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that is known by its SHA1.").
+		scripting(command.RunText).complexity("depends on the script"),
+	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a cached Lua script by its SHA1.").
 		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(evalshaGrows).signed(alwaysSigned).calls(lockScriptCalls).
-		scripting(command.RunSHA).complexity("that of its commands"),
-	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that changes nothing.").
+		scripting(command.RunSHA).complexity("depends on the script"),
+	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a read-only Lua script.").
 		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
-		scripting(command.RunText).complexity("that of its commands"),
-	write("evalsha_ro", -3, 0, speculativeCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that is known by its SHA1 and changes nothing.").
+		scripting(command.RunText).complexity("depends on the script"),
+	write("evalsha_ro", -3, 0, speculativeCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a cached read-only Lua script by its SHA1.").
 		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
-		scripting(command.RunSHA).complexity("that of its commands"),
+		scripting(command.RunSHA).complexity("depends on the script"),
 	write("fcall", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function.").
 		numKeys(2).flags(command.NoScript|command.HideAccess).since("7.0.0").signed(alwaysSigned).
-		scripting(command.RunFunction).complexity("that of its commands"),
-	write("fcall_ro", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function that changes nothing.").
+		scripting(command.RunFunction).complexity("depends on the script"),
+	write("fcall_ro", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a read-only function.").
 		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
-		scripting(command.RunFunction).complexity("that of its commands"),
-	container("script", "The scripts that EVALSHA knows.",
-		write("script|load", 3, 0, scriptLoadCmd, "script", "Makes a script known to EVALSHA; its SHA1.").
+		scripting(command.RunFunction).complexity("depends on the script"),
+	container("script", "Manages the script cache.",
+		write("script|load", 3, 0, scriptLoadCmd, "script", "Adds a script to the script cache, and returns its SHA1.").
 			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").noOp(scriptLoadNoOp).scripting(command.LoadScript).complexity("O(M)"),
-		read("script|exists", -3, 0, scriptExistsCmd, "sha1 [sha1 ...]", "Which scripts EVALSHA knows.").
+		read("script|exists", -3, 0, scriptExistsCmd, "sha1 [sha1 ...]", "Reports which scripts are in the script cache.").
 			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").join(command.InAll).complexity("O(M)"),
-		write("script|flush", -2, 0, scriptFlushCmd, "[ASYNC|SYNC]", "Makes EVALSHA forget all scripts.").
+		write("script|flush", -2, 0, scriptFlushCmd, "[ASYNC|SYNC]", "Clears the script cache.").
 			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").scripting(command.ForgetScripts).audit(command.AuditAlways).showArgs().complexity("O(M)"),
-		read("script|kill", 2, 0, scriptKillCmd, "", "Ends scripts that have run for long. They change nothing.").
+		read("script|kill", 2, 0, scriptKillCmd, "", "Kills long-running scripts, discarding their writes.").
 			flags(command.NoScript|command.HideAccess|command.AllowBusy).scatter(command.AllGroups).since("2.6.0").scripting(command.KillScripts).audit(command.AuditAlways).complexity("O(1)"),
 	).since("2.6.0"),
 )

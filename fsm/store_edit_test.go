@@ -178,12 +178,12 @@ func (r *editHarness) applyBoth(reqs ...Request) {
 		}
 	}
 	if got, want := contents(r.m), contents(r.copies); got != want || r.m.Digest() != r.copies.Digest() {
-		r.t.Fatalf("after\n%sthe machine holds\n%sand not\n%s", describe(reqs), got, want)
+		r.t.Fatalf("after\n%sin-place edits produced\n%swant\n%s", describe(reqs), got, want)
 	}
 	old := r.copies.cfg.Changes.Take(math.MaxInt)
 	for i, c := range r.m.cfg.Changes.Take(math.MaxInt) {
 		if c.atTarget != nil && fmt.Sprint(elementsOf(c.atTarget)) != fmt.Sprint(elementsOf(old[i].atTarget)) {
-			r.t.Fatalf("after\n%sthe old value of %q is %q", describe(reqs), c.Key, elementsOf(c.atTarget))
+			r.t.Fatalf("after\n%sthe retained old value of %q was modified to %q", describe(reqs), c.Key, elementsOf(c.atTarget))
 		}
 	}
 }
@@ -234,7 +234,7 @@ func TestInPlaceEditsAreInvisibleToCopies(t *testing.T) {
 		}
 		for _, k := range r.kept {
 			if now := k.read(); now != k.held {
-				t.Fatalf("seed %d: a copy of the state held\n%sand now\n%s", seed, k.held, now)
+				t.Fatalf("seed %d: a copy of the state changed from\n%sto\n%s", seed, k.held, now)
 			}
 		}
 		checkInvariants(t, r.m)
@@ -254,7 +254,7 @@ func TestRepeatedEditsCopyTreeNodesOnce(t *testing.T) {
 		before := allocated()
 		r.run(calls...)
 		if used := (allocated() - before) / n; used > 1500 {
-			t.Errorf("%s: %d bytes for each call", args[0], used)
+			t.Errorf("%s: allocated %d bytes per call, want at most 1500", args[0], used)
 		}
 	}
 }

@@ -279,7 +279,7 @@ func objectValue(o object) value {
 	case stream:
 		return value{unsafe.Pointer(o.streamData), size}
 	}
-	panic("fsm: an object of an unknown type")
+	panic("fsm: unknown object type")
 }
 
 func (v *value) isString() bool { return v.size >= 0 }

@@ -114,11 +114,11 @@ func (d *database) meanTTL(now int64) int64 {
 }
 
 var memoryCommands = group("server",
-	container("memory", "What is known of the memory that keys take.",
-		read("memory|usage", -3, 2, memoryUsageCmd, "key [SAMPLES count]", "About how many bytes a key takes with its value, or nil.").since("4.0.0").access("RO").complexity("O(N)"),
+	container("memory", "Inspects the memory usage of keys.",
+		read("memory|usage", -3, 2, memoryUsageCmd, "key [SAMPLES count]", "Estimates the memory usage of a key and its value in bytes, or returns nil.").since("4.0.0").access("RO").complexity("O(N)"),
 	).since("4.0.0"),
 	// KEYSPACE is the internal command behind the keyspace section of INFO.
-	read("keyspace", 1, 0, keyspaceCmd, "", "Of each database that is not empty: its number, keys, keys that expire, and their mean time to live in ms.").
+	read("keyspace", 1, 0, keyspaceCmd, "", "Returns for each non-empty database its number, key count, count of keys with a TTL, and their mean TTL in ms.").
 		flags(command.Internal).scatter(command.AllGroups),
 )
 

@@ -70,7 +70,7 @@ func TestMemoryAccountingMatchesRecount(t *testing.T) {
 		checkInvariants(t, c)
 		f := r.m.Fork(0, 0)
 		if r.m.Bytes() == 0 || c.Bytes() != r.m.Bytes() || f.Bytes() != r.m.Bytes() {
-			t.Fatalf("round %d: %d bytes, restored %d, forked %d", n, r.m.Bytes(), c.Bytes(), f.Bytes())
+			t.Fatalf("round %d: Bytes = %d, but %d after a restore and %d in a fork", n, r.m.Bytes(), c.Bytes(), f.Bytes())
 		}
 		f.Try(callOf(0, "SET", "another", "key"))
 		if want := r.m.Bytes() + stringBytes + 8 + 8; f.Bytes() != want {
@@ -79,7 +79,7 @@ func TestMemoryAccountingMatchesRecount(t *testing.T) {
 	}
 	r.run(callOf(0, "FLUSHALL"), callOf(0, "SCRIPT", "FLUSH"))
 	if n := r.m.Bytes(); n != 0 {
-		t.Fatalf("%d bytes are counted of nothing", n)
+		t.Fatalf("Bytes of an empty machine = %d, want 0", n)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestMemoryEstimateMatchesHeapGrowth(t *testing.T) {
 			r.do("PERSIST", "nosuch") // acknowledges earlier requests, which frees their cached replies
 			heap := int64(heapBytes() - before)
 			if n := r.m.Bytes(); n < heap*3/4 || n > heap*5/4 {
-				t.Errorf("%v with %d elements: counted %d bytes, the heap has %d more", args, elements, n, heap)
+				t.Errorf("%v with %d elements: estimated %d bytes, but the heap grew by %d", args, elements, n, heap)
 			}
 			runtime.KeepAlive(r)
 		}
@@ -164,7 +164,7 @@ func TestMeanTTLSamplesAllExpiringKeys(t *testing.T) {
 		r.do("SET", benchKey(i), "v", "PX", fmt.Sprint(1000+i))
 	}
 	if mean := r.m.ks[0].meanTTL(r.m.clock); mean < 1400 || mean > 1600 {
-		t.Fatalf("the mean is %d ms, want about 1500", mean)
+		t.Fatalf("meanTTL = %d ms, want about 1500", mean)
 	}
 	if keys, expires := r.m.DBSize(0); keys != 1000 || expires != 1000 {
 		t.Fatalf("%d keys, %d of which expire, want 1000", keys, expires)

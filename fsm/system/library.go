@@ -42,7 +42,7 @@ func LibrariesSize(list []Library) (size int) {
 
 func (s *State) validateLibraries() error {
 	if size := LibrariesSize(s.Libraries); size > MaxLibraries {
-		return fmt.Errorf("the libraries of functions take %d bytes, at most %d are possible", size, MaxLibraries)
+		return fmt.Errorf("function libraries take %d bytes, exceeding the limit of %d", size, MaxLibraries)
 	}
 	var functions []string
 	for _, l := range s.Libraries {

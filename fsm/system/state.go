@@ -226,12 +226,12 @@ func (g *Group) Replicas() []string {
 }
 
 // ErrState is returned when a state cannot be decoded or is invalid.
-var ErrState = errors.New("system: not a state this program knows")
+var ErrState = errors.New("system: invalid or unsupported cluster metadata")
 
 // Replies to invalid arguments. Their texts are frozen, because replies are part of the digest. For the same
 // reason they omit the error from encoding/json, which may differ between Go versions.
 var (
-	errNotState = resp.Err("ERR " + ErrState.Error())
+	errNotState = resp.Err("ERR system: not a state this program knows")
 	errNotNode  = resp.Err("ERR not what a node says of itself")
 
 	errNotSetting = resp.Err("ERR not a setting, or one too many")
@@ -244,7 +244,7 @@ func Decode(text string) (*State, error) {
 		return nil, fmt.Errorf("%w: %v", ErrState, err)
 	}
 	if s.Features > Features {
-		return nil, fmt.Errorf("%w: the cluster runs at feature level %d, this program knows %d: upgrade it", ErrState, s.Features, Features)
+		return nil, fmt.Errorf("%w: the cluster runs at feature level %d, but this release supports only %d: upgrade this node", ErrState, s.Features, Features)
 	}
 	if err := s.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrState, err)

@@ -37,7 +37,7 @@ func TestStateEncodingRoundTrip(t *testing.T) {
 	text := sample().Encode()
 	s, err := Decode(text)
 	if err != nil || s.Encode() != text {
-		t.Fatalf("%v: %s became %+v", err, text, s)
+		t.Fatalf("round trip (error %v): %s decoded as %+v", err, text, s)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestDecodeReadsGoldenState(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s, err := Decode(string(text)); err != nil || s.Encode()+"\n" != string(text) {
-		t.Errorf("%v: %s became %+v", err, text, s)
+		t.Errorf("round trip (error %v): %s decoded as %+v", err, text, s)
 	}
 }
 
@@ -59,11 +59,11 @@ func TestDecodeReadsGoldenRollback(t *testing.T) {
 	}
 	s, err := Decode(string(text))
 	if err != nil || s.Encode()+"\n" != string(text) || s.Migration.RollbackStep() != RollbackReturn {
-		t.Fatalf("%v: %s became %+v", err, text, s)
+		t.Fatalf("round trip (error %v): %s decoded as %+v", err, text, s)
 	}
 	s.Features = FeatureChunks
 	if _, err := Decode(s.Encode()); err == nil {
-		t.Error("a rollback is accepted at a level whose nodes would ignore it")
+		t.Error("Decode accepted a rollback at feature level 4, whose nodes would ignore it")
 	}
 }
 
@@ -73,46 +73,46 @@ func TestDecodeRejectsInconsistentState(t *testing.T) {
 		"no level":                 func(s *State) { s.Features = 0 },
 		"a negative level":         func(s *State) { s.Features = -1 },
 		"a short id":               func(s *State) { s.ID = "abcd" },
-		"an id of other letters":   func(s *State) { s.ID = strings.Repeat("xy", 16) },
-		"an epoch past the last":   func(s *State) { s.Epoch = 1 << 63 },
-		"a region before time":     func(s *State) { s.Regions[0].Epoch = 0 },
-		"a region past its last":   func(s *State) { s.Regions[0].Epoch = 1 << 16 },
+		"a non-hex id":             func(s *State) { s.ID = strings.Repeat("xy", 16) },
+		"epoch too high":           func(s *State) { s.Epoch = 1 << 63 },
+		"region epoch zero":        func(s *State) { s.Regions[0].Epoch = 0 },
+		"region epoch too high":    func(s *State) { s.Regions[0].Epoch = 1 << 16 },
 		"no goal":                  func(s *State) { s.Goal = "" },
 		"a region twice":           func(s *State) { s.Regions[1] = s.Regions[0] },
 		"a region and witness":     func(s *State) { s.Witnesses[0] = "east" },
 		"a region without a name":  func(s *State) { s.Witnesses[0] = "" },
 		"a node twice":             func(s *State) { s.Nodes[1].ID = "e1" },
-		"a node nowhere":           func(s *State) { s.Nodes[1].Region = "south" },
+		"node in unknown region":   func(s *State) { s.Nodes[1].Region = "south" },
 		"a group twice":            func(s *State) { s.Groups[1].Name = "system" },
-		"a group from nowhere":     func(s *State) { s.Groups[1].Home = "north" },
+		"group home in a witness":  func(s *State) { s.Groups[1].Home = "north" },
 		"a group without voters":   func(s *State) { s.Groups[1].Voters = nil },
-		"a stranger as voter":      func(s *State) { s.Groups[0].Voters[2] = "x1" },
-		"a voter that learns":      func(s *State) { s.Groups[1].Learners[0] = "e1" },
-		"a leader that never is":   func(s *State) { s.Groups[1].Leaders[0] = "w1" },
+		"unknown voter":            func(s *State) { s.Groups[0].Voters[2] = "x1" },
+		"voter is also a learner":  func(s *State) { s.Groups[1].Learners[0] = "e1" },
+		"leader is not a voter":    func(s *State) { s.Groups[1].Leaders[0] = "w1" },
 		"no slots":                 func(s *State) { s.Slots = nil },
-		"slots from the second":    func(s *State) { s.Slots[0].First = 1 },
+		"slots start at 1":         func(s *State) { s.Slots[0].First = 1 },
 		"slots with a gap":         func(s *State) { s.Slots[1].First++ },
-		"slots of two regions":     func(s *State) { s.Slots[0].Last++ },
+		"overlapping slots":        func(s *State) { s.Slots[0].Last++ },
 		"slots without the last":   func(s *State) { s.Slots[1].Last-- },
 		"slots beyond the last":    func(s *State) { s.Slots[1].Last++ },
-		"slots the wrong way":      func(s *State) { s.Slots[1].Last = 0 },
+		"reversed slot range":      func(s *State) { s.Slots[1].Last = 0 },
 		"slots of a witness":       func(s *State) { s.Slots[1].Region = "north" },
 		"a rule for no region":     func(s *State) { s.Rules[0].Region = "" },
 		"a setting without name":   func(s *State) { s.Settings[""] = "x" },
 		"a setting of a long name": func(s *State) { s.Settings[strings.Repeat("x", maxSettingName+1)] = "x" },
 		"a setting too long":       func(s *State) { s.Settings["x"] = strings.Repeat("x", maxSettingValue+1) },
-		"a rule for another place": func(s *State) { s.Rules[0].Region = "south" },
+		"rule for unknown region":  func(s *State) { s.Rules[0].Region = "south" },
 	} {
 		s := sample()
 		spoil(s)
 		if got, err := Decode(s.Encode()); !errors.Is(err, ErrState) || got != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: error %v, want ErrState", what, err)
 		}
 	}
 	for _, text := range []string{"", "null", "[]", "{", `{"features":1e99}`, sample().Encode() + "x", strings.Repeat("[", 100000),
 		strings.Replace(sample().Encode(), "16383", "65536", 1), strings.Replace(sample().Encode(), `"epoch":3`, `"epoch":-3`, 1)} {
 		if _, err := Decode(text); !errors.Is(err, ErrState) {
-			t.Errorf("%.40q: %v", text, err)
+			t.Errorf("Decode(%.40q): error %v, want ErrState", text, err)
 		}
 	}
 }
@@ -156,7 +156,7 @@ func (g *group) do(args ...string) resp.Value {
 	}
 	v := g.apply(fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: g.n, Acked: g.n, Calls: []command.Call{c}}).Replies[0]
 	if v.IsError() && strings.ContainsAny(v.Str, "\r\n") {
-		g.t.Fatalf("%q: the error %q", args, v.Str)
+		g.t.Fatalf("%q: error reply %q contains a line break", args, v.Str)
 	}
 	return v
 }
@@ -173,10 +173,10 @@ func (g *group) state() *State {
 func TestSysInitKeepsExistingState(t *testing.T) {
 	g := newGroup(t)
 	if v := g.do("SYS.STATE"); v.Kind != resp.Nil {
-		t.Fatalf("before the first: %v", v)
+		t.Fatalf("SYS.STATE before SYS.INIT = %v, want nil", v)
 	}
 	if v := g.do("SYS.NODE", `{"id":"e1"}`); !v.IsError() {
-		t.Fatalf("a node before the first: %v", v)
+		t.Fatalf("SYS.NODE before SYS.INIT = %v, want an error", v)
 	}
 	first, other := sample(), sample()
 	other.ID = strings.Repeat("cd", 16)
@@ -187,10 +187,10 @@ func TestSysInitKeepsExistingState(t *testing.T) {
 		ok bool
 	}{{first, true}, {first, true}, {later, true}, {other, false}} {
 		if v := g.do("SYS.INIT", step.s.Encode()); v.IsError() == step.ok {
-			t.Fatalf("%s: %v", step.s.Encode(), v)
+			t.Fatalf("SYS.INIT %s: unexpected reply %v", step.s.Encode(), v)
 		}
 		if got := g.state(); got.Encode() != first.Encode() {
-			t.Fatalf("the state is %s", got.Encode())
+			t.Fatalf("state = %s, want the first one", got.Encode())
 		}
 	}
 }
@@ -205,7 +205,7 @@ func TestSysNodeAcceptsOnlyNewerDescriptionOfMember(t *testing.T) {
 		"an older start":     {`{"id":"e1","region":"east","seat":"s1"}`, "ERR node e1 has been started again"},
 		"another directory":  {`{"id":"e1","region":"east","seat":"s9","incarnation":5}`, "ERR node e1 has its seat in region east"},
 		"another region":     {`{"id":"e1","region":"west","seat":"s1","incarnation":5}`, "ERR node e1 has its seat in region east"},
-		"a stranger":         {`{"id":"x\r\ny"}`, `ERR node "x\r\ny" has no seat`},
+		"a non-member":       {`{"id":"x\r\ny"}`, `ERR node "x\r\ny" has no seat`},
 		"no node":            {`[1]`, "ERR not what a node says"},
 		"a negative number":  {`{"id":"e1","incarnation":-1}`, "ERR not what a node says"},
 		"a number too large": {`{"id":"e1","incarnation":18446744073709551616}`, "ERR not what a node says"},
@@ -213,14 +213,14 @@ func TestSysNodeAcceptsOnlyNewerDescriptionOfMember(t *testing.T) {
 		g := newGroup(t)
 		g.do("SYS.INIT", sample().Encode())
 		if v := g.do("SYS.NODE", c.description); !strings.HasPrefix(v.Str, c.want) {
-			t.Errorf("%s: %q", what, v.Str)
+			t.Errorf("%s: unexpected reply %q to SYS.NODE", what, v.Str)
 		}
 		wantEpoch := uint64(3)
 		if what == "an address" {
 			wantEpoch = 4
 		}
 		if got := g.state().Epoch; got != wantEpoch {
-			t.Errorf("%s: epoch %d", what, got)
+			t.Errorf("%s: unexpected epoch %d", what, got)
 		}
 	}
 }
@@ -228,7 +228,7 @@ func TestSysNodeAcceptsOnlyNewerDescriptionOfMember(t *testing.T) {
 func TestSysSettingStoresValuesWithinLimits(t *testing.T) {
 	g := newGroup(t)
 	if v := g.do("SYS.SETTING", "a", "1"); !v.IsError() {
-		t.Fatalf("before the first state: %v", v)
+		t.Fatalf("SYS.SETTING before SYS.INIT = %v, want an error", v)
 	}
 	first := sample()
 	first.Settings = nil
@@ -238,10 +238,10 @@ func TestSysSettingStoresValuesWithinLimits(t *testing.T) {
 		epoch       int64
 	}{{"a", "1", 4}, {"a", "1", 4}, {"a", "2", 5}, {"b", "", 6}, {"b", "", 6}, {"c\r\n", strings.Repeat("x", maxSettingValue), 7}} {
 		if v := g.do("SYS.SETTING", step.name, step.value); v.Int != step.epoch {
-			t.Errorf("%s=%.9s: %v, not %d", step.name, step.value, v, step.epoch)
+			t.Errorf("%s=%.9s: reply %v, want epoch %d", step.name, step.value, v, step.epoch)
 		}
 		if s := g.state(); s.Settings[step.name] != step.value || s.Epoch != uint64(step.epoch) {
-			t.Errorf("%s=%.9s: the state is %+v", step.name, step.value, s)
+			t.Errorf("%s=%.9s: wrong setting or epoch in state %+v", step.name, step.value, s)
 		}
 	}
 	before := g.state().Encode()
@@ -249,16 +249,16 @@ func TestSysSettingStoresValuesWithinLimits(t *testing.T) {
 		"": "x", strings.Repeat("x", maxSettingName+1): "x", "long": strings.Repeat("x", maxSettingValue+1), "\xff": "x", "bytes": "\xff",
 	} {
 		if v := g.do("SYS.SETTING", name, value); !v.IsError() {
-			t.Errorf("%.9q=%.9q: %v", name, value, v)
+			t.Errorf("%.9q=%.9q: reply %v, want an error", name, value, v)
 		}
 	}
 	if after := g.state().Encode(); after != before {
-		t.Errorf("what was refused changed\n%s\nto\n%s", before, after)
+		t.Errorf("rejected settings changed the state from\n%s\nto\n%s", before, after)
 	}
 	for i := range 2 * maxSettings {
 		v := g.do("SYS.SETTING", fmt.Sprint(i), "x")
 		if room := i+3 < maxSettings; v.IsError() == room {
-			t.Fatalf("setting %d: %v", i+3, v)
+			t.Fatalf("setting %d: reply %v, want an error only beyond maxSettings", i+3, v)
 		}
 	}
 }
@@ -284,9 +284,9 @@ func TestFunctionLibrariesAreValidatedAndPreserved(t *testing.T) {
 		s.Libraries, s.Features = tt.libraries, tt.level
 		got, err := Decode(s.Encode())
 		if (err == nil) != tt.ok {
-			t.Errorf("%.200v at level %d: %v", tt.libraries, tt.level, err)
+			t.Errorf("%.200v at level %d: unexpected result of Decode: error %v", tt.libraries, tt.level, err)
 		} else if err == nil && !reflect.DeepEqual(got.Libraries, tt.libraries) {
-			t.Errorf("%.200v became %.200v", tt.libraries, got.Libraries)
+			t.Errorf("libraries %.200v decoded as %.200v", tt.libraries, got.Libraries)
 		}
 	}
 }
@@ -308,17 +308,17 @@ func FuzzSystem(f *testing.F) {
 		g := newGroup(t)
 		if v := g.do("SYS.INIT", first); v.IsError() {
 			if g.do("SYS.STATE").Kind != resp.Nil || g.do("SYS.INIT", sample().Encode()).IsError() {
-				t.Fatalf("%q was refused and is in the way", first)
+				t.Fatalf("rejected SYS.INIT %q left a state behind", first)
 			}
 		}
 		before := g.state()
 		if v := g.do("SYS.INIT", before.Encode()); v.IsError() {
-			t.Fatalf("%q is not taken a second time: %v", first, v)
+			t.Fatalf("repeating SYS.INIT %q failed: %v", first, v)
 		}
 		refused := g.do("SYS.NODE", description).IsError()
 		after := g.state()
 		if after.Epoch < before.Epoch || after.Encode() != before.Encode() && (refused || after.Epoch != before.Epoch+1) {
-			t.Fatalf("%q made\n%s\nof\n%s", description, after.Encode(), before.Encode())
+			t.Fatalf("SYS.NODE %q produced state\n%s\nfrom\n%s", description, after.Encode(), before.Encode())
 		}
 		var b bytes.Buffer
 		if _, err := g.m.Snapshot().WriteTo(&b); err != nil {
@@ -326,7 +326,7 @@ func FuzzSystem(f *testing.F) {
 		}
 		m, err := fsm.Restore(g.config(), &b)
 		if err != nil || m.Snapshot().Sum() != g.m.Snapshot().Sum() {
-			t.Fatalf("restored with another sum: %v", err)
+			t.Fatalf("state checksum differs after a snapshot restore: %v", err)
 		}
 	})
 }

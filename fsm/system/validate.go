@@ -28,30 +28,30 @@ func (s *State) validate() error {
 		return fmt.Errorf("feature level %d is invalid", s.Features)
 	}
 	if s.Goal != "node" && s.Goal != "region" {
-		return fmt.Errorf("survival goal %q is unknown", s.Goal)
+		return fmt.Errorf("unknown survival goal %q", s.Goal)
 	}
 	if s.Epoch > maxEpoch {
 		return fmt.Errorf("epoch %d is invalid", s.Epoch)
 	}
 	for _, r := range s.Regions {
 		if r.Epoch < 1 || r.Epoch > maxRegionEpoch {
-			return fmt.Errorf("region %q has the invalid epoch %d", r.Name, r.Epoch)
+			return fmt.Errorf("region %q has invalid epoch %d", r.Name, r.Epoch)
 		}
 	}
 	if s.Spread != nil && s.Features < FeatureSpread {
-		return fmt.Errorf("rules spread keys at feature level %d, which does not support it", s.Features)
+		return fmt.Errorf("feature level %d does not support spreading keys over regions", s.Features)
 	}
 	if len(s.Users) > 0 && s.Features < FeatureMembers {
-		return fmt.Errorf("there are users at feature level %d, which does not support them", s.Features)
+		return fmt.Errorf("feature level %d does not support ACL users", s.Features)
 	}
 	if len(s.Libraries) > 0 && s.Features < FeatureMembers {
-		return fmt.Errorf("there are functions at feature level %d, which does not support them", s.Features)
+		return fmt.Errorf("feature level %d does not support functions", s.Features)
 	}
 	if s.LastMigration > 0 && s.Features < FeatureMembers {
-		return fmt.Errorf("keys move at feature level %d, which does not support it", s.Features)
+		return fmt.Errorf("feature level %d does not support key migration", s.Features)
 	}
 	if len(s.Everywhere) > 0 && s.Features < FeatureChunks {
-		return fmt.Errorf("keys are read in every region at feature level %d, which does not support it", s.Features)
+		return fmt.Errorf("feature level %d does not support read-everywhere prefixes", s.Features)
 	}
 	regions := names(s.Regions, func(r *Region) string { return r.Name })
 	places := s.KeyPlacement().validate(regions)
@@ -82,9 +82,9 @@ func (r *Rollback) validate(level int, regions []string) error {
 	case r == nil:
 		return nil
 	case level < FeatureMerge:
-		return fmt.Errorf("a move is cancelled at feature level %d, which does not support it", level)
+		return fmt.Errorf("feature level %d does not support cancelling a migration", level)
 	case r.Step != RollbackHalt && r.Step != RollbackSettle && r.Step != RollbackReturn:
-		return fmt.Errorf("step %q of a rollback is unknown", r.Step)
+		return fmt.Errorf("unknown rollback step %q", r.Step)
 	}
 	return r.Abandoned.validate(regions)
 }
@@ -94,12 +94,12 @@ func validateSlots(ranges []Slots, regions []string) error {
 	next := 0
 	for _, r := range ranges {
 		if int(r.First) != next || r.Last < r.First {
-			return fmt.Errorf("slots %d to %d follow slot %d", r.First, r.Last, next-1)
+			return fmt.Errorf("slot range %d-%d is invalid or does not directly follow slot %d", r.First, r.Last, next-1)
 		}
 		next = int(r.Last) + 1
 	}
 	if next != slots {
-		return fmt.Errorf("the slots end at %d", next-1)
+		return fmt.Errorf("slot ranges end at %d, want 16383", next-1)
 	}
 	return known("region", regions, names(ranges, func(r *Slots) string { return r.Region }))
 }
@@ -113,11 +113,11 @@ func (s *State) validateGroups(nodes []string) error {
 		replicas := g.Replicas()
 		for node, number := range g.Numbers {
 			if number == 0 || number > s.LastNumber || !slices.Contains(replicas, node) {
-				return fmt.Errorf("group %q: replica %d of node %q is unknown", g.Name, number, node)
+				return fmt.Errorf("group %q: invalid replica number %d for node %q", g.Name, number, node)
 			}
 		}
 		if g.RecoveryGen > s.LastNumber {
-			return fmt.Errorf("group %q begins with replica %d, which does not exist", g.Name, g.RecoveryGen)
+			return fmt.Errorf("group %q: recovery generation %d exceeds the last replica number", g.Name, g.RecoveryGen)
 		}
 		if err := errors.Join(unique("replica", replicas), known("node", nodes, replicas), known("voter", g.Voters, g.Leaders)); err != nil {
 			return fmt.Errorf("group %q: %w", g.Name, err)
@@ -135,11 +135,11 @@ const (
 
 func (s *State) validateSettings() error {
 	if len(s.Settings) > maxSettings {
-		return fmt.Errorf("%d settings are too many", len(s.Settings))
+		return fmt.Errorf("too many settings: %d", len(s.Settings))
 	}
 	for name, value := range s.Settings {
 		if name == "" || len(name) > maxSettingName || len(value) > maxSettingValue || !utf8.ValidString(name+value) {
-			return fmt.Errorf("setting %q is empty, too long or not text", name)
+			return fmt.Errorf("setting %q has an empty name, is too long, or is not valid UTF-8", name)
 		}
 	}
 	return nil
@@ -152,11 +152,11 @@ func (s *State) validateUsers() error {
 	size := 0
 	for name, rules := range s.Users {
 		if size += len(name) + len(rules); name == "" || !utf8.ValidString(name+rules) {
-			return fmt.Errorf("user %q has no name, or rules that are not text", name)
+			return fmt.Errorf("user %q has an empty name, or is not valid UTF-8", name)
 		}
 	}
 	if size > maxUsers {
-		return fmt.Errorf("the users and their rules take %d bytes, at most %d are possible", size, maxUsers)
+		return fmt.Errorf("users and their ACL rules take %d bytes, exceeding the limit of %d", size, maxUsers)
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func unique(what string, list []string) error {
 	seen := make(map[string]bool, len(list))
 	for _, name := range list {
 		if name == "" || seen[name] {
-			return fmt.Errorf("%s %q occurs twice or has no name", what, name)
+			return fmt.Errorf("duplicate or empty %s name %q", what, name)
 		}
 		seen[name] = true
 	}
@@ -186,7 +186,7 @@ func unique(what string, list []string) error {
 func known(what string, defined, list []string) error {
 	for _, name := range list {
 		if !slices.Contains(defined, name) {
-			return fmt.Errorf("there is no %s %q", what, name)
+			return fmt.Errorf("unknown %s %q", what, name)
 		}
 	}
 	return nil
