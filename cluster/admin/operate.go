@@ -113,7 +113,7 @@ func (c *Commands) Rows() []redisproto.Command {
 	}
 }
 
-// Answers returns the answers to what these commands ask other nodes.
+// Handlers returns the RPC handlers that these commands call on other nodes.
 func (c *Commands) Answers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// the local certificates that are due for replacement

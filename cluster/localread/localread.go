@@ -1,8 +1,9 @@
-// Package localread answers reads from the replicas of this node: for clients that accept replies of a bounded age, see READONLY and
-// docs/reads.md, and for keys that are read in every region, see package cluster/localread/everywhere.
+// Package localread serves reads from the replicas in this node's region instead of the leader. The Redis
+// server calls it for bounded-staleness reads on READONLY connections (docs/reads.md), and for linearizable
+// reads of everywhere keys (package everywhere). It never serves writes.
 //
-// A replica does not know by itself how old its state is. So the node asks the leader now and then how far the group has come. When
-// the replica here has come as far, its state is as old as that question.
+// A replica cannot tell how stale it is, so the node periodically fetches the leader's log position. Once the
+// local replica reaches that position, its state is at most as old as that request.
 package localread
 
 import (
@@ -16,75 +17,78 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Reads answers reads for all clients of a node. The fields are what it needs of the node.
+// Reads serves the local reads of all clients of a node. [New] sets the function fields; tests replace them.
 type Reads struct {
 	Node
-	// Replica returns the replica of a group on this node, nil if there is none.
+	// Replica returns the local replica of a group, or nil.
 	Replica func(group string) Replica
-	// AsReads replaces calls that store nothing, although their commands can, by those that only read.
+	// AsReads replaces calls that store nothing by their read-only forms.
 	AsReads func(calls []command.Call) []command.Call
-	// Owner returns the group that has all keys of a call, if there is one.
+	// Owner returns the group that owns all keys of a call, if there is one.
 	Owner func(c command.Call) (group string, ok bool)
-	// Run has calls that only read answered by the leader of a group, from one state.
+	// Run executes read-only calls atomically on the leader of a group.
 	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
-	// Everywhere reports whether all keys of a call are read in every region, as far as this node knows.
+	// Everywhere reports whether all keys of a call are everywhere keys, according to this node's metadata.
 	Everywhere func(c *command.Call) bool
-	// Move returns the number of the latest move of keys to other groups, and whether it is under way. The number is 0 if there was none.
+	// Move returns the number of the latest migration (0 if none) and whether it is still running.
 	Move func() (number uint64, underWay bool)
-	// Position is the call for how far a group has come. Able reports whether all nodes know it.
+	// Position is the call that returns a group's log position. Enabled reports whether local reads are
+	// possible: all nodes support that call, and no restore is running.
 	Position command.Call
 	Enabled  func() bool
 	Spec     func(args [][]byte) *command.Spec // nil for unknown commands
-	// Neighbors returns the other nodes of this region that have a replica of a group. Ask has one of them call [Reads.serve].
+	// Neighbors returns the other nodes in this region with a replica of a group. Call invokes [Reads.serve] on
+	// one of them.
 	Neighbors func(group string) []string
 	Call      func(ctx context.Context, node string, readRequest []byte) (answer []byte, err error)
-	// Go runs f on a goroutine of the node, with a context that ends with the node.
+	// Go runs f in the background, with a context that is canceled when the node stops.
 	Go func(f func(ctx context.Context))
 
 	mu      sync.Mutex
 	groups  map[string]*groupProgress
 	move    lastMigration
-	failing map[string]neighborHealth // of nodes that have not answered their last question
+	failing map[string]neighborHealth // neighbors whose last read failed
 
-	invalidatedAt atomic.Int64 // the uptime of the last call of Invalidate
+	invalidatedAt atomic.Int64 // uptime of the last Invalidate
 
-	answered atomic.Int64 // how many calls were answered here
-	ages     atomic.Int64 // how old the replies were together, in ns
-	latest   atomic.Int64 // how many other calls were answered here, for keys that are read in every region
+	answered atomic.Int64 // bounded-staleness calls served
+	ages     atomic.Int64 // their total staleness, in ns
+	latest   atomic.Int64 // calls served for everywhere keys
 }
 
-// Replica is what this package needs of a replica: see package group.
+// Replica is the subset of group.Group that this package uses.
 type Replica interface {
 	IsLeader() bool
 	ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64)
 	ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool)
 	HasApplied(epoch, index uint64) bool
-	// KnowsMigration reports whether the replica has heard of a move of keys, or of a later one.
+	// The replica must have applied the start of the given migration, or of a later one.
 	KnowsMigration(number uint64) bool
 }
 
-// position is how far a group had come at a time.
+// position is a group's log position at a point in time.
 type position struct {
-	asked        time.Duration // when the question for it began
+	asked        time.Duration // uptime when the leader was asked for it
 	epoch, index uint64
 }
 
-// groupProgress is what the node knows of a group.
+// groupProgress tracks the staleness of the local replica of a group.
 type groupProgress struct {
-	reached    position // the latest point that the replica here has reached
-	next       position // a later one that it may not have reached
+	reached    position // the latest position that the replica has reached
+	next       position // a later position that it may not have reached yet
 	refreshing bool
 }
 
-// lastMigration is what the node knew of the latest move of keys when it last looked.
+// lastMigration is the last observed state of the latest migration.
 type lastMigration struct {
 	number   uint64
 	underWay bool
-	seen     time.Duration // when it was under way at the latest, in uptime
+	seen     time.Duration // the last uptime at which it may have been running
 }
 
-// requiredMigration returns the number of the move that a replica must know before it answers, 0 if there is none. Without that, it would take
-// keys that are to come for deleted. It may answer from a state of MaxAge ago, so it must know the move for as long after the end.
+// requiredMigration returns the migration that a replica must have seen before it serves reads, or 0. A replica
+// that has not would report incoming keys as missing. Replicas may be MaxAge stale, so the requirement lasts
+// that long after the migration ends.
 func (r *Reads) requiredMigration() uint64 {
 	number, underWay := r.Move()
 	now := r.Uptime()
@@ -99,31 +103,33 @@ func (r *Reads) requiredMigration() uint64 {
 	return number
 }
 
-// Invalidate refuses all states that the groups have had until now. The node calls it before it acts on the beginning or end of a restore
-// or a move: a replica that lags may be in the middle of one that has ended.
+// Invalidate rejects all log positions fetched so far. The node calls it before it acts on the start or end of
+// a restore or migration, because a lagging replica may still be in the middle of one that has ended.
 func (r *Reads) Invalidate() { r.invalidatedAt.Store(int64(r.Uptime())) }
 
-// Answered returns how many calls were answered here, and how old the replies were together.
+// Answered returns the number of bounded-staleness calls served, and their total staleness.
 func (r *Reads) Answered() (calls int64, ages time.Duration) {
 	return r.answered.Load(), time.Duration(r.ages.Load())
 }
 
-// AnsweredLatest returns how many calls for keys that are read in every region were answered here.
+// AnsweredLatest returns the number of calls served locally for everywhere keys.
 func (r *Reads) AnsweredLatest() int64 { return r.latest.Load() }
 
-// Client is what one client has seen. Only one goroutine at a time may use it.
+// Client tracks what one client has observed, for read-your-writes and monotonic reads. It is not safe for
+// concurrent use.
 type Client struct {
 	reads *Reads
-	since time.Duration       // when the client last got a reply that came neither from a replica here nor with a point
-	seen  map[string]position // the latest points that came with replies, by group; with a time only if the leader gave one after since
+	since time.Duration       // when the client last got a reply without a log position
+	seen  map[string]position // latest observed position by group; asked is set only if the leader supplied it after since
 }
 
-// Begin returns the state of a client that has just sent READONLY, and may have got replies of any group before.
+// Begin returns the state of a client that has just sent READONLY, and may already have seen replies from any
+// group.
 func (r *Reads) Begin() *Client {
 	return &Client{r, r.Uptime(), map[string]position{}}
 }
 
-// SawLatest is called when the client gets a reply that did not come from Read: later replies must not be older.
+// Saw records that the client got a reply that did not come from Read. Later reads must not be older.
 func (c *Client) SawLatest() {
 	c.since = c.reads.Uptime()
 	for name, p := range c.seen {
@@ -131,8 +137,8 @@ func (c *Client) SawLatest() {
 	}
 }
 
-// Read answers calls. ok is false if it cannot: then they have to be answered like those of other clients. If together is true, all
-// calls are answered from one state. Unless old is true, it answers only those for keys that are read in every region.
+// Read serves calls locally. If ok is false, the caller must route them to the leader. If together is set, all
+// calls read the same state. Unless allowStale is set, only everywhere keys are served.
 func (c *Client) Read(ctx context.Context, calls []command.Call, together, allowStale bool) (replies []resp.Value, ok bool) {
 	if !allowStale && !c.reads.Covers(calls) {
 		return nil, false
@@ -142,7 +148,7 @@ func (c *Client) Read(ctx context.Context, calls []command.Call, together, allow
 	})
 }
 
-// ReadLatest answers calls for keys that are read in every region. The results are those of [Client.Read].
+// ReadLatest is like [Client.Read] for everywhere keys, without per-client state.
 func (r *Reads) ReadLatest(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool) {
 	if !r.Covers(calls) {
 		return nil, false
@@ -153,7 +159,7 @@ func (r *Reads) ReadLatest(ctx context.Context, calls []command.Call, together b
 	})
 }
 
-// Covers reports whether calls are only for keys that are read in every region.
+// Covers reports whether calls access only everywhere keys.
 func (r *Reads) Covers(calls []command.Call) bool {
 	for i := range calls {
 		if !r.Everywhere(&calls[i]) {
@@ -163,7 +169,7 @@ func (r *Reads) Covers(calls []command.Call) bool {
 	return true
 }
 
-// forEachGroup calls read for each group that has keys of the calls, and returns all replies.
+// forEachGroup calls read for each run of calls owned by one group, and returns all replies.
 func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(group string, calls []command.Call) ([]resp.Value, bool)) (replies []resp.Value, ok bool) {
 	barrier := r.invalidatedAt.Load()
 	if len(calls) == 0 || !r.Enabled() {
@@ -193,23 +199,23 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(grou
 		}
 		replies, calls = append(replies, more...), calls[n:]
 	}
-	if r.invalidatedAt.Load() != barrier || !r.Enabled() { // a restore may have begun during the read
+	if r.invalidatedAt.Load() != barrier || !r.Enabled() { // a restore may have started during the read
 		return nil, false
 	}
 	return replies, true
 }
 
-// readableLocally reports whether a replica may answer a command. It may not answer those that depend on the time, and phonond's own commands, such
-// as that for the holder of a lock.
+// readableLocally reports whether a follower may serve a command. Time-dependent commands and phonond's own,
+// such as LOCK.INFO, must go to the leader.
 func readableLocally(s *command.Spec) bool {
 	return s.Has(command.ReadOnly) && !s.Has(command.Clock) && !s.Has(command.Internal) && !s.Has(command.Blocking) && !s.RunsScript() && s.Since != ""
 }
 
-// read answers calls for one group.
+// read serves calls for one group.
 func (c *Client) read(ctx context.Context, name string, calls []command.Call, allowStale bool) (replies []resp.Value, ok bool) {
 	r, seen := c.reads, c.seen[name]
 	var p position
-	if !allowStale || r.Covers(calls) { // without old, Read has looked
+	if !allowStale || r.Covers(calls) { // without allowStale, Read has already checked Covers
 		if replies, p, ok = r.readLatest(ctx, name, seen, calls); ok {
 			c.saw(name, p)
 			return replies, true
@@ -227,7 +233,7 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 	default:
 		replies, p, ok = r.readLocal(name, g, seen, calls)
 	}
-	if age := r.Uptime() - p.asked; ok && age <= r.MaxAge && c.accepts(seen, p) { // the process may have been paused while it read
+	if age := r.Uptime() - p.asked; ok && age <= r.MaxAge && c.accepts(seen, p) { // the process may have been paused during the read
 		r.answered.Add(int64(len(calls)))
 		r.ages.Add(int64(len(calls)) * int64(age))
 		c.saw(name, position{epoch: p.epoch, index: p.index})
@@ -239,7 +245,7 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 	return replies, ok
 }
 
-// readLatest answers calls for keys that are read in every region, from a state that is not older than the point seen.
+// readLatest serves calls for everywhere keys from a state no older than seen.
 func (r *Reads) readLatest(ctx context.Context, name string, seen position, calls []command.Call) (replies []resp.Value, p position, ok bool) {
 	if g := r.Replica(name); g == nil {
 		replies, p, ok = r.readFromNeighbor(ctx, readRequest{name, seen, true, calls})
@@ -257,23 +263,21 @@ func readLatestLocal(g Replica, seen position, calls []command.Call) (replies []
 	return replies, p, ok && p.epoch >= seen.epoch
 }
 
-// accepts reports whether a client that has seen the point seen may get replies from a state that was at the point p: it has to see its
-// own writes, and must not go back in time.
-//
-// Equal times do not order two events, so the comparisons are strict.
+// accepts reports whether a client that has observed seen may read a state at position p. It must see its own
+// writes and never go back in time. Equal timestamps do not order two events, so the comparisons are strict.
 func (c *Client) accepts(seen, p position) bool {
 	barrier := time.Duration(c.reads.invalidatedAt.Load())
 	recent := p.asked > max(c.since, barrier)
 	switch {
-	case seen.epoch > p.epoch: // the group was recovered, and the replica does not know that yet
+	case seen.epoch > p.epoch: // the replica predates a recovery of the group
 		return false
-	case seen.epoch < p.epoch: // the client has seen nothing of the group, or it was recovered since
+	case seen.epoch < p.epoch: // the client's first read of the group, or the first since a recovery
 		return recent
 	}
 	return p.index >= seen.index && (recent || seen.asked > barrier)
 }
 
-// saw notes a point that the client has seen. It has no time if it came from a replica here.
+// saw records a position that the client has observed. p.asked is zero if it came from a local read.
 func (c *Client) saw(name string, p position) {
 	s := c.seen[name]
 	if s.epoch == p.epoch {
@@ -282,8 +286,8 @@ func (c *Client) saw(name string, p position) {
 	c.seen[name] = p
 }
 
-// readLocal reads from the replica on this node. It returns the point at which its state was, which has the age of the replies. It does not
-// read a state that is older than the point seen.
+// readLocal reads from the local replica, unless its state is too stale or older than seen. The returned
+// position gives the age of the replies.
 func (r *Reads) readLocal(name string, g Replica, seen position, calls []command.Call) (replies []resp.Value, p position, ok bool) {
 	p = r.progress(name, g)
 	age := r.Uptime() - p.asked
@@ -301,7 +305,7 @@ func (r *Reads) readLocal(name string, g Replica, seen position, calls []command
 	return replies, p, p.index > 0
 }
 
-// readFromLeader has calls answered by the leader of a group, which also says how far the group has come.
+// readFromLeader executes calls on the leader and fetches its log position in the same request.
 func (r *Reads) readFromLeader(ctx context.Context, name string, calls ...command.Call) (replies []resp.Value, p position, ok bool) {
 	p.asked = r.Uptime()
 	replies, err := r.Run(ctx, name, append([]command.Call{r.Position}, calls...))
@@ -313,7 +317,7 @@ func (r *Reads) readFromLeader(ctx context.Context, name string, calls ...comman
 	return replies[1:], p, true
 }
 
-// progress returns the latest point that the replica here has reached, if any.
+// progress returns the latest leader position that the local replica has reached, if any.
 func (r *Reads) progress(name string, g Replica) position {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -324,7 +328,7 @@ func (r *Reads) progress(name string, g Replica) position {
 	return k.reached
 }
 
-// groupProgress returns what the node knows of a group. The caller holds the lock.
+// groupProgress returns the progress of a group, creating it if needed. The caller holds r.mu.
 func (r *Reads) groupProgress(name string) *groupProgress {
 	k := r.groups[name]
 	if k == nil {
@@ -337,19 +341,20 @@ func (r *Reads) groupProgress(name string) *groupProgress {
 	return k
 }
 
-// learn notes how far a group had come at the leader.
+// learn records a log position fetched from the leader.
 func (r *Reads) learn(name string, p position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k := r.groupProgress(name)
-	// While writes go on, the replica is always a little behind the newest point. So a point is kept until the replica has reached it,
-	// unless that takes too long.
+	// Under write load the replica always trails the newest position, so keep the current target until the
+	// replica reaches it or it gets too old.
 	if k.next.asked <= k.reached.asked || k.next.epoch != p.epoch || p.asked-k.next.asked > r.MaxAge/2 {
 		k.next = p
 	}
 }
 
-// refresh asks the leader how far a group has come, unless that is being asked.
+// refresh fetches the leader's log position in the background, unless a fetch is running or a recent position
+// is still pending.
 func (r *Reads) refresh(name string) {
 	r.mu.Lock()
 	k := r.groupProgress(name)

@@ -11,17 +11,17 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// harness is a group whose state is a number: how many writes it has. A replica of it is on this node.
+// harness fakes a group and its local replica. The state is just the number of writes.
 type harness struct {
 	now                time.Duration
 	leader, here       state
 	leads, partitioned bool
-	paused             time.Duration // how long the replica takes to read
-	asked              int           // how often the leader was asked
+	paused             time.Duration // how long a local read takes
+	asked              int           // number of requests to the leader
 	leased             time.Duration // see ReadEverywhere
-	move               uint64        // the latest one that the node knows
-	moving             bool          // it is under way
-	heardOf            uint64        // the latest one that the replica knows
+	move               uint64        // the latest migration known to the node
+	moving             bool          // that migration is running
+	heardOf            uint64        // the latest migration known to the replica
 	neighborHandler    func(b []byte) ([]byte, error)
 	reads              *Reads
 }
@@ -44,7 +44,7 @@ func (w *harness) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Valu
 	return slices.Repeat([]resp.Value{resp.Int64(int64(w.here.index))}, len(calls)), w.here.index
 }
 
-// ReadEverywhere answers while the replica has a lease, which ends at w.leased.
+// ReadEverywhere succeeds until the lease expires at w.leased.
 func (w *harness) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
 	return slices.Repeat([]resp.Value{resp.Int64(int64(w.here.index))}, len(calls)), w.here.epoch, w.here.index, w.now < w.leased && w.here.index >= least
 }
@@ -73,7 +73,7 @@ func newHarness() *harness {
 			return append([]resp.Value{position}, slices.Repeat([]resp.Value{resp.Int64(int64(w.leader.index))}, len(calls)-1)...), nil
 		},
 		Go: func(f func(context.Context)) {
-			before := w.now // the question does not hold up the client
+			before := w.now // background work does not delay the client
 			f(context.Background())
 			w.now = before
 		},
@@ -84,14 +84,14 @@ func newHarness() *harness {
 	return w
 }
 
-// write is a write of the client, which the leader has applied.
+// write simulates a write by c that the leader has applied.
 func (w *harness) write(c *Client) {
 	w.leader.index++
 	w.now += trip
 	c.SawLatest()
 }
 
-// read returns the state that the client sees, and whether that came without a question to the leader.
+// read returns the state that c sees, and whether it was served without a round trip to the leader.
 func (w *harness) read(t *testing.T, c *Client) (index int64, local bool) {
 	t.Helper()
 	before := w.now
@@ -126,7 +126,7 @@ func TestStaleReadsAreMonotonicAndSeeOwnWrites(t *testing.T) {
 	if index, _ := w.read(t, c); index != 15 {
 		t.Errorf("state %d instead of 15, which is new enough", index)
 	}
-	w.here.index = 12 // a new replica, which still gets its entries
+	w.here.index = 12 // a new replica that is still catching up
 	if index, _ := w.read(t, c); index < 15 {
 		t.Errorf("after state 15, the client sees %d", index)
 	}
@@ -157,7 +157,7 @@ func TestStalenessIsBounded(t *testing.T) {
 	}
 }
 
-// TestReplicaFromBeforeRecoveryIsNotRead: the group has lost its last entries, and the replica here has them still.
+// A recovery has dropped the group's last entries, but the local replica still has them.
 func TestReplicaFromBeforeRecoveryIsNotRead(t *testing.T) {
 	w := newHarness()
 	c := w.reads.Begin()
@@ -180,14 +180,14 @@ func TestReplicaFromBeforeRecoveryIsNotRead(t *testing.T) {
 	}
 }
 
-// TestNodeWithoutReplicaReadsFromNeighbor: its replies are as old as that node says, and a node that does not answer is left alone for a while.
+// Replies have the staleness that the neighbor reports, and an unresponsive neighbor is skipped for a while.
 func TestNodeWithoutReplicaReadsFromNeighbor(t *testing.T) {
 	w, other := newHarness(), newHarness()
 	w.reads.Replica = func(string) Replica { return nil }
 	asked := 0
 	w.neighborHandler = func(b []byte) ([]byte, error) {
 		asked++
-		other.now = w.now + 12345*time.Hour // its clock has another beginning
+		other.now = w.now + 12345*time.Hour // uptime clocks are unrelated across nodes
 		return other.reads.serve(b)
 	}
 	c := w.reads.Begin()
@@ -237,14 +237,14 @@ func TestOnlyPlainReadsAreServedStale(t *testing.T) {
 	}
 }
 
-// TestReplicaUnawareOfMigrationIsNotRead: without that, it would take keys that are to come for deleted.
+// A replica that has not seen a migration would report incoming keys as missing.
 func TestReplicaUnawareOfMigrationIsNotRead(t *testing.T) {
 	w := newHarness()
 	c := w.reads.Begin()
 	w.read(t, c)
 	look := func(when string, want bool) {
 		t.Helper()
-		w.read(t, c) // the replica has the state that this question shows
+		w.read(t, c) // fetches a position that the replica has reached
 		if _, local := w.read(t, c); local != want {
 			t.Errorf("%s: near is %t", when, local)
 		}

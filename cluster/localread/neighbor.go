@@ -12,18 +12,19 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Not every node has a replica of every group. A node without one asks another node of its region.
+// Not every node has a replica of every group. A node without one reads from a neighbor: another node in its
+// region.
 
 const (
-	// neighborTimeout is how long a node of the same region may take to answer.
+	// neighborTimeout is the time limit for a read from a neighbor.
 	neighborTimeout = 500 * time.Millisecond
-	// neighborBackoff is how long a node is not asked after it has not answered maxFailures questions in a row. A single one may have been a read that
-	// takes long.
+	// A neighbor is skipped for neighborBackoff after maxFailures consecutive failures. A single failure may be
+	// just a slow read.
 	neighborBackoff = 5 * time.Second
 	maxFailures     = 2
 )
 
-// readFromNeighbor reads from a replica on another node of the region. The results are those of here.
+// readFromNeighbor is like readLocal, but reads from a neighbor's replica.
 func (r *Reads) readFromNeighbor(ctx context.Context, q readRequest) (replies []resp.Value, p position, ok bool) {
 	node := r.pickNeighbor(q.group)
 	if node == "" {
@@ -33,7 +34,7 @@ func (r *Reads) readFromNeighbor(ctx context.Context, q readRequest) (replies []
 	short, cancel := context.WithTimeout(ctx, neighborTimeout)
 	defer cancel()
 	b, err := r.Call(short, node, q.append(nil))
-	if ctx.Err() == nil { // else the client has gone, which says nothing about the node
+	if ctx.Err() == nil { // a client disconnect is not the neighbor's failure
 		r.recordOutcome(node, err == nil)
 	}
 	if err != nil {
@@ -42,10 +43,10 @@ func (r *Reads) readFromNeighbor(ctx context.Context, q readRequest) (replies []
 	return parseReply(b, asked, len(q.calls))
 }
 
-// neighborHealth says how a node has answered lately.
+// neighborHealth tracks the recent failures of a neighbor.
 type neighborHealth struct {
-	failures int           // how many questions in a row it has not answered
-	until    time.Duration // until then it is not asked
+	failures int           // consecutive failures
+	until    time.Duration // skip the neighbor until this uptime
 }
 
 func (r *Reads) recordOutcome(node string, answered bool) {
@@ -65,7 +66,7 @@ func (r *Reads) recordOutcome(node string, answered bool) {
 	r.failing[node] = s
 }
 
-// pickNeighbor returns a node to ask, "" if there is none.
+// pickNeighbor returns a random healthy neighbor with a replica of the group, or "".
 func (r *Reads) pickNeighbor(name string) string {
 	all := r.Neighbors(name)
 	r.mu.Lock()
@@ -78,7 +79,7 @@ func (r *Reads) pickNeighbor(name string) string {
 	return ""
 }
 
-// serve reads for another node.
+// serve handles a [readRequest] from a neighbor. An empty reply makes the neighbor fall back to the leader.
 func (r *Reads) serve(b []byte) ([]byte, error) {
 	q, err := parseRequest(b)
 	if err != nil {
@@ -88,13 +89,13 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 		if q.calls[i].Spec = r.Spec(q.calls[i].Args); q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
 			return nil, errRequest
 		}
-		if owner, _ := r.Owner(q.calls[i]); owner != q.group { // one of the two nodes does not know yet that the keys have moved
+		if owner, _ := r.Owner(q.calls[i]); owner != q.group { // the two nodes disagree about a migration
 			return nil, nil
 		}
 	}
 	g := r.Replica(q.group)
 	if g == nil || !r.Enabled() {
-		return nil, nil // no answer: the node asks the leader
+		return nil, nil // the neighbor falls back to the leader
 	}
 	var replies []resp.Value
 	var p position
@@ -119,11 +120,11 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 
 var errRequest = errors.New("a question for old reads is malformed")
 
-// readRequest asks for the replies to calls from a state that is not older than the point seen.
+// readRequest asks a neighbor to execute calls on a state no older than seen.
 type readRequest struct {
 	group  string
 	seen   position
-	latest bool // the keys are read in every region, and the replies must not be old
+	latest bool // the keys are everywhere keys, and the read must be linearizable
 	calls  []command.Call
 }
 
@@ -158,7 +159,7 @@ func parseRequest(b []byte) (q readRequest, err error) {
 	return q, nil
 }
 
-// parseReply returns what an answer says. The question was sent at the time asked.
+// parseReply decodes the reply to a [readRequest] that was sent at uptime asked.
 func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value, p position, ok bool) {
 	age, b := number(b)
 	p.epoch, b = number(b)
@@ -174,7 +175,7 @@ func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value,
 	return replies, p, len(b) == 0
 }
 
-// number reads a number. It returns 0 and nothing more if there is none.
+// number decodes a uvarint and returns the remaining bytes, or 0 and nil on error.
 func number(b []byte) (uint64, []byte) {
 	n, used := binary.Uvarint(b)
 	if used <= 0 {

@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Node holds the parts of the node that [New] connects [Reads] to.
+// Node holds the parts of the node that [Reads] depends on.
 type Node struct {
 	Region    string
 	MaxAge    time.Duration        // the staleness bound
@@ -80,14 +80,14 @@ func (n *Node) supports(level int) bool {
 	return s != nil && s.Features >= level
 }
 
-// readEverywhere reports whether all keys of a call are read in every region. Below feature level 5 none is: a
-// released node of this region would answer by rules that are not safe across keys.
+// readEverywhere reports whether all keys of c are everywhere keys. It is false below feature level 5, where a
+// released node in this region would serve multi-key reads unsafely.
 func (n *Node) readEverywhere(c *command.Call) bool {
 	covered, all := n.countEverywhereKeys(c)
 	return covered > 0 && covered == all && n.supports(system.FeatureMerge)
 }
 
-// WaitsForIntent reports whether a call may change a key that is read in every region: it names one, or names no key at all.
+// WaitsForIntent reports whether c may change an everywhere key: it names one, or it is a keyless write.
 func (n *Node) WaitsForIntent(c command.Call) bool {
 	if s := n.State.Load(); s == nil || len(s.Everywhere) == 0 || !c.Spec.Has(command.Write) {
 		return false
@@ -96,7 +96,8 @@ func (n *Node) WaitsForIntent(c command.Call) bool {
 	return covered > 0 || all == 0
 }
 
-// KeepRegistered prepares all groups for such calls of this node.
+// KeepRegistered keeps the proposer id for writes to everywhere keys registered with all groups, until the node
+// stops.
 func (n *Node) KeepRegistered() {
 	for n.Tasks.Pause(pollInterval, false) {
 		if len(n.State.Load().Everywhere) == 0 {
@@ -108,7 +109,8 @@ func (n *Node) KeepRegistered() {
 	}
 }
 
-// countEverywhereKeys returns how many keys of a call are read in every region, and how many it has. Both are 0 if no key of the cluster is.
+// countEverywhereKeys returns the number of everywhere keys in c and its total number of keys. Both are 0 if
+// the cluster has no read-everywhere prefix.
 func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 	s := n.State.Load()
 	if s == nil || len(s.Everywhere) == 0 {
@@ -125,14 +127,15 @@ func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 	return covered, len(keys)
 }
 
-// SyncPrefixes tells the groups that this node leads which keys are read in every region.
+// SyncPrefixes copies the read-everywhere prefixes from the cluster metadata into the groups that this node
+// leads, until the node stops.
 func (n *Node) SyncPrefixes() {
 	for n.Tasks.Pause(pollInterval, false) {
 		for name, g := range n.Peers.Groups() {
 			if name == placement.System || !g.IsLeader() || !n.supports(system.FeatureMerge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
 				continue
 			}
-			s, err := n.State.Latest(n.Tasks.Ctx) // the state here may be old
+			s, err := n.State.Latest(n.Tasks.Ctx) // the local copy may be stale
 			if err != nil {
 				continue
 			}
@@ -145,7 +148,7 @@ func (n *Node) SyncPrefixes() {
 	}
 }
 
-// neighbors returns the other nodes of this region that have a replica of a group.
+// neighbors returns the other nodes in this region with a replica of a group.
 func (n *Node) neighbors(group string) (nodes []string) {
 	s := n.State.Load()
 	if s == nil || s.Group(group) == nil {

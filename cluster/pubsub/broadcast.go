@@ -11,18 +11,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// publishTimeout is how long a publisher waits for other nodes to report their numbers of subscribers.
+// publishTimeout is how long a publisher waits for the subscriber counts of other nodes.
 const publishTimeout = time.Second
 
-// peer is another node that messages are sent to.
+// peer is the broadcast state of another node.
 type peer struct {
 	id string
-	// unresponsive is set when the node has not confirmed the last messages. It still gets the next ones, but
-	// no publisher waits for it.
+	// unresponsive is set if the node did not acknowledge the last broadcast. It still gets messages, but
+	// publishers do not wait for it.
 	unresponsive atomic.Bool
 }
 
-// others returns the nodes to send to, and the router that sends. There are none until this node runs.
+// others returns all other nodes, or none during startup.
 func (b *Broker) others() []*peer {
 	if !b.cfg.Peers.Started() {
 		return nil
@@ -46,14 +46,13 @@ func (b *Broker) others() []*peer {
 	return list
 }
 
-// ack is a node's answer to messages.
+// ack is a node's acknowledgement of a broadcast.
 type ack struct {
 	from   *peer
-	counts []int // subscribers that got each message; nil if the node did not answer
+	counts []int // subscribers per message; nil if the node did not reply
 }
 
-// send sends messages to a node without blocking. It calls done once, unless done is nil; done must not
-// block.
+// send sends messages to one node without blocking. If done is non-nil, it is called once and must not block.
 func (b *Broker) send(p *peer, body []byte, messages int, done func(ack)) {
 	b.cfg.Peers.Notify(p.id, body, func(out []byte, err error) {
 		var counts []int
@@ -70,8 +69,8 @@ func (b *Broker) send(p *peer, body []byte, messages int, done func(ack)) {
 	})
 }
 
-// publish sends messages to all nodes. It returns how many subscribers got each message, counting only
-// the nodes that answer in time.
+// Publish delivers messages to the subscribers on all nodes, at most once and in order per publisher. It
+// returns the number of subscribers per message, counting only nodes that reply in time.
 func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []int {
 	others := b.others()
 	acks := make(chan ack, len(others))
@@ -112,7 +111,7 @@ func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []i
 	return total
 }
 
-// broadcast sends messages to all nodes without waiting for any of them.
+// broadcast is like Publish, but does not wait for subscriber counts.
 func (b *Broker) broadcast(messages []redisproto.Message) {
 	if others := b.others(); len(others) > 0 {
 		body := appendMessages(nil, messages)
@@ -132,7 +131,7 @@ func (b *Broker) PublishFromScript(messages []group.Message) {
 	b.broadcast(sent)
 }
 
-// receive delivers messages from another node to the subscribers here.
+// receive delivers another node's broadcast to the local subscribers.
 func (b *Broker) receive(in []byte) ([]byte, error) {
 	messages, err := decodeMessages(in)
 	if err != nil {
@@ -141,7 +140,8 @@ func (b *Broker) receive(in []byte) ([]byte, error) {
 	return appendCounts(nil, b.cfg.Server().Deliver(messages)), nil
 }
 
-// ask asks all nodes about their clients.
+// Query runs a query about clients, such as PUBSUB CHANNELS, on all nodes. It returns the replies that arrive
+// in time, the local one first.
 func (b *Broker) Query(ctx context.Context, query [][]byte) []resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
@@ -169,7 +169,7 @@ func (b *Broker) Query(ctx context.Context, query [][]byte) []resp.Value {
 	return answers
 }
 
-// answer answers such a question of another node.
+// serveQuery handles a [Broker.Query] from another node.
 func (b *Broker) serveQuery(in []byte) ([]byte, error) {
 	query, err := decodeQuery(in)
 	if err != nil {

@@ -10,18 +10,17 @@ import (
 	"phonond/redisproto"
 )
 
-// maxEvents bounds the events that wait to be published, and eventBatch those that are published
-// together, in bytes.
+// maxEvents bounds the queue of unpublished events, and eventBatch one broadcast of them, in bytes.
 const (
 	maxEvents  = 8 << 20
-	eventCost  = 64 // of an event, besides its key
+	eventCost  = 64 // overhead per event, on top of its key
 	eventBatch = 256 << 10
 )
 
-// notifier publishes the events of one group's keys and sessions, in the order of the log. It drops
-// events that arrive faster than it can publish them.
+// Notifier publishes the keyspace and session events of one group in log order. It drops events that arrive
+// faster than it can publish them.
 type Notifier struct {
-	// channels returns the kinds of channels on which key events are published.
+	// channels returns which of the keyspace and keyevent channels are enabled.
 	channels func() fsm.EventClass
 	publish  func([]redisproto.Message)
 	dropped  *atomic.Int64
@@ -41,7 +40,7 @@ func newNotifier(channels func() fsm.EventClass, publish func([]redisproto.Messa
 	return &Notifier{channels: channels, publish: publish, dropped: dropped, wake: make(chan struct{}, 1)}
 }
 
-// add queues the events of an entry. It does not block.
+// Add queues the events of one log entry. It does not block.
 func (q *Notifier) Add(events []fsm.Event) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -60,7 +59,7 @@ func (q *Notifier) Add(events []fsm.Event) {
 	}
 }
 
-// run publishes until ctx ends.
+// Run publishes queued events until ctx is done.
 func (q *Notifier) Run(ctx context.Context) {
 	for {
 		select {
@@ -92,11 +91,11 @@ func (q *Notifier) publishAll(events []fsm.Event) {
 	}
 }
 
-// sessionChannel and a session's id are the name of the channel on which the session's client is
-// notified that it lost something. A client that misses the message learns it from SESSION.KEEPALIVE.
+// sessionChannel, followed by a session id, is the channel that notifies a client of lost grants. A client that
+// misses the message finds out from SESSION.KEEPALIVE.
 const sessionChannel = "__session__:"
 
-// appendEvent appends the messages of an event. Those of key events have Redis's form and order.
+// appendEvent appends the messages for e. Keyspace events have the same format and order as in Redis.
 func appendEvent(messages []redisproto.Message, e fsm.Event, channels fsm.EventClass) []redisproto.Message {
 	if e.Class == fsm.EventSession {
 		return append(messages, redisproto.Message{Channel: sessionChannel + e.Key, Payload: e.Name})

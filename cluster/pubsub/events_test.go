@@ -30,7 +30,7 @@ func TestKeyspaceEventsMapToRedisChannels(t *testing.T) {
 	}
 }
 
-// TestEventsArePublishedInOrder: events that do not fit into the queue are counted.
+// Events that overflow the queue are counted as dropped.
 func TestEventsArePublishedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())

@@ -13,32 +13,32 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// feed lists the last changes of keys in the groups that this node leads. Nodes whose clients track
-// keys ask for them, again and again: see [hearing]. While nobody asks, nothing is listed.
+// Feed is the change feed: a list of the recently changed keys in the groups that this node leads. Nodes with
+// tracking clients long-poll it (see [invalidator]). It records nothing while no node polls.
 //
-// A feed has a number. It gets another one, and becomes empty, whenever a change may be missing, and when
-// any key may have changed. So who knows a position in the feed with this number gets all changes since.
+// The feed is reset, with a new id, whenever it may have missed a change or any key may have changed. So a
+// subscriber with a valid position under the current id gets every later change.
 type Feed struct {
-	wanted atomic.Bool // can be read without mu
+	wanted atomic.Bool // readable without mu
 
 	mu       sync.Mutex
-	lastPoll time.Time // when a node last asked
+	lastPoll time.Time // when a node last polled
 	id       uint64
-	first    uint64              // the position of the first change in list
-	list     []command.KeyChange // changes are appended, and never overwritten: answers share it
-	size     int                 // of the names in list, in bytes
-	changed  chan struct{}       // closed after a change
+	first    uint64              // the position of list[0]
+	list     []command.KeyChange // append-only, because replies share it
+	size     int                 // bytes accounted for list
+	changed  chan struct{}       // closed on the next change
 }
 
 const (
-	// pollTimeout is how long a question waits for a change.
+	// pollTimeout is how long a poll waits for a change.
 	pollTimeout = time.Second
-	// feedIdle is after how long without a question a feed ends.
+	// feedIdle is how long the feed keeps recording after the last poll.
 	feedIdle = 10 * time.Second
-	// maxFeedSize bounds the names in a feed, and maxReplySize those in an answer, in bytes.
+	// maxFeedSize bounds the keys in the feed, and maxReplySize those in one reply, in bytes.
 	maxFeedSize  = 4 << 20
 	maxReplySize = 256 << 10
-	changeCost   = 64 // of a change, besides the name
+	changeCost   = 64 // overhead per change, on top of its key
 )
 
 func newFeed() *Feed { return &Feed{id: rand.Uint64(), changed: make(chan struct{})} }
@@ -57,7 +57,7 @@ func (f *Feed) Changed(keys []command.KeyChange, all bool) {
 	}
 	f.list = append(f.list, keys...)
 	f.size += sizeOf(keys)
-	if f.size > maxFeedSize { // drop the older half, which other nodes have got unless they are slow
+	if f.size > maxFeedSize { // drop the older half; only slow subscribers still need it
 		half := (len(f.list) + 1) / 2
 		f.size -= sizeOf(f.list[:half])
 		f.first, f.list = f.first+uint64(half), slices.Clone(f.list[half:])
@@ -75,7 +75,7 @@ func sizeOf(keys []command.KeyChange) (size int) {
 	return size
 }
 
-// BecameLeader implements [group.Feed]. What has changed in the group before is not in the feed.
+// BecameLeader implements [group.Feed]. It resets the feed, which lacks the group's earlier changes.
 func (f *Feed) BecameLeader() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,21 +92,20 @@ func (f *Feed) signal() {
 	f.changed = make(chan struct{})
 }
 
-// changesQuery asks for the changes after a position. A node that knows none leaves the fields 0.
+// changesQuery polls for the changes after a position. The first poll uses the zero value.
 type changesQuery struct {
 	Feed  uint64 `json:"feed,string"`
 	After uint64 `json:"after"`
 }
 
 type changesReply struct {
-	changesQuery          // for the next question
-	Missed       bool     // the feed lacks changes since the question's position: any key may have changed
-	Groups       []string // that the node leads
+	changesQuery          // the position for the next poll
+	Missed       bool     // the feed was reset or truncated, so any key may have changed
+	Groups       []string // the groups that the node leads
 	Keys         []command.KeyChange
 }
 
-// poll waits until there is a change after the position, for pollTimeout at most. led returns the groups
-// that this node leads.
+// poll waits up to pollTimeout for changes after position q. led returns the groups that this node leads.
 func (f *Feed) poll(ctx context.Context, q changesQuery, led func() []string) (a changesReply) {
 	over := time.NewTimer(pollTimeout)
 	defer over.Stop()
@@ -114,7 +113,7 @@ func (f *Feed) poll(ctx context.Context, q changesQuery, led func() []string) (a
 		var news <-chan struct{}
 		a, news = f.since(q)
 		if !waiting || a.Missed || len(a.Keys) > 0 {
-			a.Groups = led() // looked at last: when a group is led anew, the feed gets another number before or after this answer
+			a.Groups = led() // read last; a newly led group resets the feed either before or after this reply
 			return a
 		}
 		select {
@@ -127,8 +126,8 @@ func (f *Feed) poll(ctx context.Context, q changesQuery, led func() []string) (a
 	}
 }
 
-// since returns the changes after a position, as many as fit into an answer, and a channel that is closed
-// when there are more.
+// since returns as many changes after position q as fit in a reply, and a channel that is closed on the next
+// change.
 func (f *Feed) since(q changesQuery) (a changesReply, news <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -147,7 +146,7 @@ func (f *Feed) since(q changesQuery) (a changesReply, news <-chan struct{}) {
 	return a, f.changed
 }
 
-// encode returns the bytes of an answer: names of keys may have any bytes, so it is not JSON.
+// encode encodes the reply in binary rather than JSON, because keys may contain any bytes.
 func (a changesReply) encode() []byte {
 	var keys []resp.Value
 	for _, k := range a.Keys {

@@ -20,7 +20,7 @@ func change(names ...string) (keys []command.KeyChange) {
 	return keys
 }
 
-// TestFeedDeliversEachChangeOnceUntilReset: whoever asks with the last position gets all changes since, until the feed has begun anew.
+// A subscriber that polls with its last position gets all later changes, or learns that the feed was reset.
 func TestFeedDeliversEachChangeOnceUntilReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFeed()
@@ -73,7 +73,7 @@ func TestFeedDeliversEachChangeOnceUntilReset(t *testing.T) {
 	})
 }
 
-// TestFeedSplitsLargeBacklogAcrossPolls: an answer has a part of many changes, and the next questions get the others.
+// One reply holds only part of a large backlog; later polls get the rest.
 func TestFeedSplitsLargeBacklogAcrossPolls(t *testing.T) {
 	f := newFeed()
 	q := f.poll(context.Background(), changesQuery{}, noGroups).changesQuery

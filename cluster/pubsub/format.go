@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto"
 )
 
-// errMalformed is returned for bytes that are neither messages nor the answer to them.
+// errMalformed is returned for a broadcast, acknowledgement or query that cannot be decoded.
 var errMalformed = errors.New("malformed messages")
 
 // appendMessages encodes messages as described in docs/formats.md.
@@ -31,7 +31,7 @@ func appendMessages(b []byte, messages []redisproto.Message) []byte {
 func decodeMessages(b []byte) ([]redisproto.Message, error) {
 	d := decoder{b: b}
 	n := d.number()
-	messages := make([]redisproto.Message, 0, min(n, 1024)) // a malformed message may claim any number
+	messages := make([]redisproto.Message, 0, min(n, 1024)) // n is untrusted
 	for range n {
 		kind := d.take(1)
 		if d.bad || kind[0] > 1 {
@@ -42,7 +42,7 @@ func decodeMessages(b []byte) ([]redisproto.Message, error) {
 	return messages, d.end()
 }
 
-// appendCounts encodes how many subscribers got each message.
+// appendCounts encodes the number of subscribers per message.
 func appendCounts(b []byte, counts []int) []byte {
 	for _, n := range counts {
 		b = binary.AppendUvarint(b, uint64(n))
@@ -78,7 +78,7 @@ func decodeQuery(b []byte) ([][]byte, error) {
 	return query, d.end()
 }
 
-// decoder reads the fields of a message. After a malformed field, all further fields are empty.
+// decoder reads encoded fields. After the first error, all further fields are empty.
 type decoder struct {
 	b   []byte
 	bad bool

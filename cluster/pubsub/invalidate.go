@@ -9,38 +9,35 @@ import (
 	"phonond/cluster/placement"
 )
 
-// hearing finds out which keys change in all groups, and passes them on to the clients of this node that
-// track keys: see CLIENT TRACKING in package redisproto. It asks the [feed] of every node, and each answers
-// when there are changes. While no client tracks keys, it does nothing.
+// invalidator sends CLIENT TRACKING invalidations to this node's clients. It long-polls the change [Feed] of
+// every node, but only while some client tracks keys.
 //
-// All clients are told that any key may have changed if a feed has begun anew, which it does when its node
-// begins to lead a group, and whenever a group was not heard of for maxSilence. So no client keeps an old
-// value for much longer than that.
+// All cached keys are invalidated when a feed is reset, as on a leader change, and when a group has been silent
+// for maxSilence. So no client keeps a stale value for much longer than that.
 type invalidator struct {
 	Config
 	feed *Feed
 
 	mu        sync.Mutex
 	active    bool
-	lastTrack time.Time // when a client last began to track keys
-	// freshAt is since when each group was not heard of: when the last question was asked to which a node
-	// has answered that it leads the group.
+	lastTrack time.Time // when a client last enabled tracking
+	// freshAt holds, by group, the start time of the last poll that its leader answered.
 	freshAt map[string]time.Time
-	// flushedAt is when the clients were last told that any key may have changed because of a silent group.
+	// flushedAt holds, by group, when its silence last invalidated all cached keys.
 	flushedAt map[string]time.Time
 }
 
 const (
 	maxSilence = 3 * time.Second
-	// retryInterval is how long a node waits before it asks again a node that did not answer, and how often it
-	// looks for new nodes and silent groups.
+	// retryInterval is the delay after a failed poll, and the period of the check for new nodes and silent
+	// groups.
 	retryInterval = 100 * time.Millisecond
-	// trackingIdle is how long hearing goes on without clients that track keys.
+	// trackingIdle is how long polling continues after the last Track if no client tracks keys.
 	trackingIdle = 10 * time.Second
 )
 
-// begin makes sure that this node hears of changes. If a group has no leader, it waits for a while: when the
-// group is led again, the clients are told that any key may have changed.
+// Track starts delivering invalidations to this node's clients. It waits up to maxSilence until every group's
+// leader has replied, because the first reply from a leader invalidates all cached keys.
 func (b *Broker) Track(ctx context.Context) {
 	h := &b.invalidator
 	h.mu.Lock()
@@ -70,7 +67,7 @@ func (h *invalidator) allFresh() bool {
 	return true
 }
 
-// run hears until no client tracks keys any more.
+// run keeps one poll loop per node running until no client tracks keys.
 func (h *invalidator) run() {
 	ctx, cancel := context.WithCancel(h.Tasks.Ctx)
 	defer cancel()
@@ -106,8 +103,8 @@ func (h *invalidator) stillNeeded() bool {
 	return h.active
 }
 
-// anyStale reports whether a group was not heard of for too long. Clients may go on reading its keys, so they
-// are told again and again.
+// anyStale reports whether a group has been silent for too long. Clients may keep caching its keys, so it
+// reports this again every maxSilence.
 func (h *invalidator) anyStale() (missed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,7 +116,7 @@ func (h *invalidator) anyStale() (missed bool) {
 	return missed
 }
 
-// pollLoop asks one node for changes, again and again.
+// pollLoop polls one node's change feed until ctx is done.
 func (h *invalidator) pollLoop(ctx context.Context, node string) {
 	var q changesQuery
 	for ctx.Err() == nil {
@@ -131,7 +128,7 @@ func (h *invalidator) pollLoop(ctx context.Context, node string) {
 		case err != nil:
 			h.Tasks.Pause(retryInterval, false)
 			continue
-		case a.Missed && len(a.Groups) > 0: // else the node that leads the groups next has a new feed
+		case a.Missed && len(a.Groups) > 0: // if it leads no group, the new leader's feed reports the reset
 			h.Server().InvalidateAll()
 		case len(a.Keys) > 0:
 			h.Server().Invalidate(a.Keys)
@@ -141,7 +138,7 @@ func (h *invalidator) pollLoop(ctx context.Context, node string) {
 	}
 }
 
-// markFresh notes that everything which had changed in these groups at a time was passed on.
+// markFresh records that all changes in groups up to time at have been delivered.
 func (h *invalidator) markFresh(groups []string, at time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -169,7 +166,7 @@ func (h *invalidator) poll(ctx context.Context, node string, q changesQuery) (a 
 	return decodeChanges(out)
 }
 
-// serveChanges waits until a key has changed in a group that this node leads.
+// serveChanges handles a poll of the change feed from another node.
 func (h *invalidator) serveChanges(in []byte) ([]byte, error) {
 	var q changesQuery
 	if err := json.Unmarshal(in, &q); err != nil {
@@ -178,9 +175,9 @@ func (h *invalidator) serveChanges(in []byte) ([]byte, error) {
 	return h.feed.poll(h.Tasks.Ctx, q, h.ledGroups).encode(), nil
 }
 
-// ledGroups returns the groups with keys of clients that this node leads.
+// ledGroups returns the region groups that this node leads.
 func (h *invalidator) ledGroups() (names []string) {
-	for name, g := range h.Peers.Groups() { // the present ones, because an answer may have waited for long
+	for name, g := range h.Peers.Groups() { // reloaded, since the poll may have waited for a while
 		if name != placement.System && g.IsLeader() {
 			names = append(names, name)
 		}

@@ -6,19 +6,19 @@ import (
 	"phonond/redisproto/command"
 )
 
-// Kind says how a group executes calls.
+// Kind classifies calls by how a group executes them.
 type Kind byte
 
 // The kinds of calls.
 const (
-	Unbatched  Kind = iota // in a request without the calls of other clients
-	Reads                  // without a log entry
-	ClockReads             // with the next log entry: they depend on the time
-	Writes                 // in a log entry
+	Unbatched  Kind = iota // never batched with the calls of other clients
+	Reads                  // need no log entry
+	ClockReads             // depend on the time, so they wait for the next log entry
+	Writes                 // go into a log entry
 )
 
-// BatchKey returns which calls of other clients may be executed in one request with these: those of the same group and
-// kind. They all get their replies at the same time, so each has to be quick, and its reply short. For other calls, Together
+// BatchKey returns the group and kind of calls. Calls of different clients with the same key may share a
+// request. A batch is answered as a whole, so only fast calls with short replies qualify; for others BatchKey
 // returns "" and [Unbatched].
 func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	if !r.Sessions.Ready(calls) {
@@ -43,12 +43,12 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	return group, kind
 }
 
-// kindOf returns the kind of a call for a group.
+// kindOf returns the kind of c, whose keys the given group owns.
 func (r *Router) kindOf(c *command.Call, group string) Kind {
 	switch {
 	case c.Spec.Has(command.Write):
-		// The replies of a request have to fit into an answer. If another node leads the group, a reply with what clients have
-		// stored could be dropped after the data were deleted.
+		// A remote leader drops replies that exceed [rpc.MaxReply]. For a write that returns data, such as
+		// LPOP, that would lose the data.
 		if g := r.peers.Groups()[group]; returnsData(c) && (g == nil || !g.IsLeader()) {
 			return Unbatched
 		}
@@ -61,14 +61,14 @@ func (r *Router) kindOf(c *command.Call, group string) Kind {
 	return Reads
 }
 
-// quickReads are reads whose time grows with the length of the reply. The server gives clients that get long replies
-// goroutines of their own.
+// quickReads are reads whose cost is proportional to the size of the reply. They can be batched, because the
+// server moves clients with large replies off the event loop.
 var quickReads = map[string]bool{"hgetall": true, "hkeys": true, "hvals": true, "hmget": true, "mget": true, "smembers": true}
 
-// writesWithData are the other writes that return data.
+// writesWithData are the writes that return stored data but lack the "access" key flag.
 var writesWithData = map[string]bool{"getset": true, "getex": true, "xclaim": true, "xautoclaim": true}
 
-// returnsData reports whether the reply to a write has data that clients have stored, rather than a number.
+// returnsData reports whether the reply to a write contains stored data rather than a count.
 func returnsData(c *command.Call) bool {
 	access := c.Spec.Access
 	if c.Spec.AccessBy != nil {

@@ -11,13 +11,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// keyScope is one thing that a request needs: a key, all keys that match a pattern, or all keys, for a
-// command on whole databases.
+// keyScope is a set of keys that a request accesses: one key, all keys matching a pattern, or a whole database.
 type keyScope struct {
 	key     []byte // the key or the pattern
-	command string // the name of a command on whole databases
-	region  string // the region whose group has the key or keys, "" if several may have some
-	home    string // the region where that group is at home
+	command string // the command name, if the scope is a whole database
+	region  string // the group that owns the keys; "" if they may span groups
+	home    string // the group's home region
 }
 
 func (n keyScope) String() string {
@@ -34,7 +33,7 @@ func (n keyScope) String() string {
 	return what + " lives in " + n.region
 }
 
-// advice says what a client can do if a need is in another region.
+// advice returns the remedy for a scope that is in another region.
 func (n keyScope) advice() string {
 	if n.command != "" {
 		return "Send " + n.command + " by itself"
@@ -42,10 +41,10 @@ func (n keyScope) advice() string {
 	return "Give keys that are used together the same {tag}; phononctl place can bring them to one region"
 }
 
-// maxQuoted is how many bytes of a key an error shows.
+// maxQuoted is the longest key prefix, in bytes, shown in an error.
 const maxQuoted = 64
 
-// quote returns a key for an error: on one line and shortened.
+// quote formats a key for an error message: escaped and truncated.
 func quote(key []byte) string {
 	if len(key) > maxQuoted {
 		return strconv.Quote(string(key[:maxQuoted])) + "..."
@@ -53,7 +52,7 @@ func quote(key []byte) string {
 	return strconv.Quote(string(key))
 }
 
-// scopes returns the needs of a call.
+// scopes returns the key scopes that c accesses.
 func (t *Table) scopes(c *command.Call) (list []keyScope) {
 	defer func() {
 		for i := range list {
@@ -76,7 +75,7 @@ func (t *Table) scopes(c *command.Call) (list []keyScope) {
 	return list
 }
 
-// crossSlot returns the error reply to a request whose keys are in several regions.
+// crossSlot returns the CROSSSLOT error for a request whose keys span regions.
 func (t *Table) crossSlot(watched []command.KeyVersion, calls []command.Call) resp.Value {
 	var all []keyScope
 	for _, w := range watched {
@@ -87,7 +86,7 @@ func (t *Table) crossSlot(watched []command.KeyVersion, calls []command.Call) re
 	}
 	i := slices.IndexFunc(all, func(n keyScope) bool { return n.region == "" || n.region != all[0].region })
 	switch {
-	case i < 0: // the table has changed meanwhile, and all keys are in one region
+	case i < 0: // the table has changed since, and the keys are in one region
 		return resp.ErrCrossSlot
 	case i == 0:
 		return resp.Err(fmt.Sprintf("%s: %v. %s", resp.ErrCrossSlot.Str, all[0], all[0].advice()))
@@ -95,8 +94,8 @@ func (t *Table) crossSlot(watched []command.KeyVersion, calls []command.Call) re
 	return resp.Err(fmt.Sprintf("%s: %v, %v. %s", resp.ErrCrossSlot.Str, all[0], all[i], all[i].advice()))
 }
 
-// WrongGroup returns an explanation if a call in a script needs keys that are not, or not all, in
-// the region that runs the script; else "".
+// WrongGroup explains why a script running in region cannot execute c. It returns "" if region owns all keys of
+// c.
 func (t *Table) WrongGroup(region string, c *command.Call) string {
 	if t.only == region {
 		return ""
@@ -109,13 +108,12 @@ func (t *Table) WrongGroup(region string, c *command.Call) string {
 	return ""
 }
 
-// hasMatches reports whether a region has all keys that the patterns of a call, such as a SORT
-// command, can match.
+// hasMatches reports whether region owns every key that the patterns of c (such as SORT BY) can match.
 func (t *Table) hasMatches(c *command.Call, region string) bool {
 	return t.only != "" || !slices.ContainsFunc(patterns(c), func(p []byte) bool { return t.regionOfPattern(p, "*") != region })
 }
 
-// patterns returns the patterns by which a call finds keys that it does not name.
+// patterns returns the key patterns in the arguments of c.
 func patterns(c *command.Call) [][]byte {
 	if c.Spec.Patterns == nil {
 		return nil
@@ -123,9 +121,9 @@ func patterns(c *command.Call) [][]byte {
 	return c.Spec.Patterns(c.Args)
 }
 
-// regionOfPattern returns the region that has all keys that match a pattern, "" if several may have
-// some. special are the pattern's wildcard characters. It assumes that they match no braces, since
-// a key with braces could be in any region.
+// regionOfPattern returns the region that owns every key matching pattern, or "" if the keys may span regions.
+// special lists the wildcard characters. Wildcards are assumed not to match braces, since a hash tag could put
+// the key in any region.
 func (t *Table) regionOfPattern(pattern []byte, special string) string {
 	if p := t.migration; p != nil {
 		if region := p.Before.regionOfPattern(pattern, special); region == p.After.regionOfPattern(pattern, special) {
@@ -141,7 +139,7 @@ func (t *Table) regionOfPattern(pattern []byte, special string) string {
 	if n < 0 {
 		return t.Region(pattern)
 	}
-	const prefix = "phonon_" // which is in the key, and may be missing in its tag
+	const prefix = "phonon_" // part of the key, but possibly not of its tag
 	head := tag[:n]
 	region := t.regionOfPrefix(head)
 	switch rest, ok := bytes.CutPrefix(head, []byte(prefix)); {
@@ -151,8 +149,8 @@ func (t *Table) regionOfPattern(pattern []byte, special string) string {
 	return region
 }
 
-// regionOfPrefix returns the region that has all keys whose tags begin with head, "" if several may
-// have some.
+// regionOfPrefix returns the region that owns every key whose tag starts with head, or "" if the keys may span
+// regions.
 func (t *Table) regionOfPrefix(head []byte) string {
 	region, ok := t.rules.region(head)
 	switch {

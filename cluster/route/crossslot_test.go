@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// tables are the slot tables of a cluster of three regions, by configuration.
+// tables returns slot tables for a three-region cluster, by placement configuration.
 func tables(t *testing.T) map[string]*Table {
 	t.Helper()
 	regions := []string{"east", "west", "eu"}
@@ -54,8 +54,7 @@ func TestRegionFollowsPlacementRules(t *testing.T) {
 	}
 }
 
-// TestPatternMapsToRegionOnlyIfAllMatchesDo: a pattern counts as one region's only if no key that it matches can be in another
-// region.
+// A pattern belongs to a region only if no matching key can be in another region.
 func TestPatternMapsToRegionOnlyIfAllMatchesDo(t *testing.T) {
 	tables := tables(t)
 	for _, tt := range []struct{ table, pattern, want string }{
@@ -63,7 +62,7 @@ func TestPatternMapsToRegionOnlyIfAllMatchesDo(t *testing.T) {
 		{"primary, eu in eu", "*", ""}, {"primary, eu in eu", "LIMITER*", "east"}, {"primary, eu in eu", "eu:*", "eu"},
 		{"primary, eu in eu", "e*", ""}, {"primary, eu in eu", "e?", ""}, {"primary, eu in eu", "eu", "east"},
 		{"primary, eu in eu", "phonon_*", ""}, {"primary, eu in eu", "phon*", ""}, {"primary, eu in eu", "phonon_User*", "east"},
-		{"primary, eu in eu", "phonon_eu:*", ""}, // phonon_eu:1 itself is in the east
+		{"primary, eu in eu", "phonon_eu:*", ""}, // the key phonon_eu:1 itself is in east
 		{"primary, eu in eu", "phonon_eu:*.nodelist", "eu"}, {"primary, eu in eu", "{eu:1}*", "eu"}, {"primary, eu in eu", "*{x}", "east"},
 		{"primary, jobs spread", "jobs:*", ""}, {"primary, jobs spread", "jobs:mail:*", "west"}, {"primary, jobs spread", "queue:*", "east"},
 		{"spread", "LIMITER*", ""}, {"spread", "eu:*", ""}, {"spread", "eu:new:*", "eu"}, {"spread", "eu:old:[ab]", "west"}, {"spread", "{x}*", "eu"},

@@ -11,13 +11,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Error is the reason why a request has no reply.
+// Error describes why a request got no reply.
 type Error struct {
 	Group string
-	// Maybe is true if the request may have been applied, or may still be. If it is false, the
-	// request was not and will not be applied.
+	// Maybe is true if the request may have been applied, or may still be. If false, it was not and never will
+	// be.
 	Maybe   bool
-	Request uint64 // the request's number, 0 for reads
+	Request uint64 // sequence number; 0 for reads
 	Cause   error
 }
 
@@ -31,13 +31,14 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("group %s: not applied: %v", e.Group, e.Cause)
 }
 
-// readTimedOut reports whether a node has got a read, but not answered it.
+// readTimedOut reports whether a read was sent to a node that did not reply.
 func (e *Error) readTimedOut() bool { return e.Request == 0 && errors.Is(e.Cause, group.ErrUncertain) }
 
 func (e *Error) Unwrap() error { return e.Cause }
 
-// rejectedForSpace reports whether the request was refused because it needs space or memory, while requests that need none would be
-// accepted. If an earlier attempt may have been applied, the result is false: the calls must not be sent in other requests then.
+// rejectedForSpace reports whether the request was rejected for low disk space or memory, so that calls needing
+// neither would be accepted. It is false if an earlier attempt may have been applied, because the calls must
+// not be resent under a new id then.
 func (e *Error) rejectedForSpace() bool {
 	if e.Maybe {
 		return false
@@ -46,15 +47,14 @@ func (e *Error) rejectedForSpace() bool {
 	return errors.Is(e.Cause, group.ErrNoMemory) || ok && why.Level == storage.SpaceLow
 }
 
-// reconnectHint is a text after which go-redis closes the connection, and so do programs with ioredis that follow its manual
-// (reconnectOnError). The next connection may lead to another node. After CLUSTERDOWN alone, only clients that know several
-// nodes ask another one; the others repeat the command over the same connection.
+// reconnectHint makes go-redis close its connection, as do ioredis clients with the documented
+// reconnectOnError. The next connection may reach another node. On CLUSTERDOWN alone, only clients that know
+// several nodes switch; the others retry on the same connection.
 const reconnectHint = "-READONLY You can't write against a read only replica"
 
-// Reply returns the error reply for a client. The prefix matters, because client libraries repeat a
-// request after CLUSTERDOWN and TRYAGAIN by themselves. So these two stand only for requests that
-// were certainly not applied. TIMEOUT, after which no library repeats a request, stands for
-// requests that may have been applied.
+// Reply returns the error reply for the client. The prefix matters: client libraries retry automatically after
+// CLUSTERDOWN and TRYAGAIN, so those are used only for requests that were certainly not applied. A request that
+// may have been applied gets TIMEOUT, which no library retries.
 func (e *Error) Reply() resp.Value {
 	_, moving := errors.AsType[*fsm.WrongGroup](e.Cause)
 	switch {
@@ -90,7 +90,7 @@ func (e *Error) Reply() resp.Value {
 	return resp.Err(text)
 }
 
-// ErrorReply returns the error reply for a request that has no reply of its group.
+// ErrorReply converts an error of [Router.Run] into an error reply.
 func ErrorReply(err error) resp.Value {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Reply()
@@ -100,14 +100,13 @@ func ErrorReply(err error) resp.Value {
 
 var (
 	errMigrating = resp.Err("TRYAGAIN keys of this command are being moved to another region, nothing was applied")
-	// errPartialMigrating is for commands that other groups have applied to their keys.
+	// The partial errors are for commands that some groups have already applied.
 	errPartialMigrating = resp.Err("TIMEOUT some keys of this command are being moved to another region, and only the others were changed")
 	errPartialRestoring = resp.Err("TIMEOUT some keys of this command are being restored, and only those in other regions were changed")
 )
 
-// noSpaceReply returns the error reply for a request that was refused for want of disk space. It
-// has Redis's prefix for a server that cannot store data, after which no client library repeats a
-// request by itself.
+// noSpaceReply returns the error reply for a request rejected for lack of disk space. MISCONF is Redis's prefix
+// for a server that cannot persist data; no client library retries it.
 func noSpaceReply(name string, why *group.NoSpaceError) resp.Value {
 	state, takes := "nearly full", "it takes only what needs no more space"
 	if why.Level == storage.SpaceFull {
@@ -116,26 +115,26 @@ func noSpaceReply(name string, why *group.NoSpaceError) resp.Value {
 	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until there is room, this request was not applied", name, state, why.Where, takes))
 }
 
-// outcome is what has become of an attempt to execute a request.
+// outcome classifies the result of one attempt.
 type outcome byte
 
 const (
-	completed    outcome = iota // the calls have their replies, or those that have none are to be sent in another request
-	unknown                     // it may have been applied, or may still be; only an attempt with the same id can tell
-	retryable                   // it was not applied, but the next attempt may be
-	unregistered                // likewise, after this run of the node was registered with the group
-	unsent                      // likewise, and it has not reached another node
-	partitioned                 // likewise, and the next attempt will not either
-	conflict                    // a key that it relies on has changed, or its client waits no longer: it was not and will not be applied
-	permanent                   // it would be refused again
+	completed    outcome = iota // the calls have replies, or those without must go into a new request
+	unknown                     // possibly applied, now or later; only a retry with the same id can find out
+	retryable                   // not applied; a retry may succeed
+	unregistered                // not applied; retry after registering the proposer id
+	unsent                      // not applied and never sent; a retry may succeed
+	partitioned                 // not applied and never sent; a retry would not be sent either
+	conflict                    // never applied: a watched key has changed, or the client has stopped waiting
+	permanent                   // a retry would be rejected too
 )
 
-// errOutcomes are those on errors. Any other error leaves the outcome unknown.
+// errOutcomes maps errors to outcomes. Any other error means an unknown outcome.
 var errOutcomes = []struct {
 	err error
 	is  outcome
 }{
-	{errPartitioned, partitioned}, // before rpc.ErrUnreachable, which it is, too
+	{errPartitioned, partitioned}, // must precede ErrUnreachable, which it wraps
 	{rpc.ErrUnreachable, unsent},
 	{group.ErrNotLeader, retryable},
 	{group.ErrBusy, retryable},
@@ -149,7 +148,7 @@ var errOutcomes = []struct {
 	{group.ErrNoMemory, permanent},
 }
 
-// classify returns the verdict on the error of an attempt.
+// classify returns the outcome of an attempt that failed with err.
 func classify(err error) outcome {
 	if _, elsewhere := errors.AsType[*fsm.WrongGroup](err); elsewhere {
 		return completed

@@ -13,18 +13,17 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestErrorPrefixReflectsRequestOutcome goes through all outcomes of a request. Clients repeat a request after
-// CLUSTERDOWN, TRYAGAIN and LOADING by themselves, so these must never stand for a request that may
-// have been applied.
+// TestErrorPrefixReflectsRequestOutcome covers every outcome of a request. Clients retry automatically after
+// CLUSTERDOWN, TRYAGAIN and LOADING, so a request that may have been applied must never get those prefixes.
 func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 	always := func(reply []byte) func(int) ([]byte, bool) {
 		return func(int) ([]byte, bool) { return reply, true }
 	}
 	for _, tc := range []struct {
 		name string
-		// answer is the leader's answer to the n-th attempt. Nil: the leader cannot be reached.
+		// answer returns the leader's reply to attempt n. If it is nil, the leader is unreachable.
 		answer      func(n int) ([]byte, bool)
-		write, read string // prefixes of the replies
+		write, read string // expected reply prefixes
 	}{
 		{"applied", always(okReply(resp.Int(7))), "", ""},
 		{"not leader", always(errReply(group.ErrNotLeader)), "CLUSTERDOWN", "CLUSTERDOWN"},
@@ -101,8 +100,7 @@ func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 	}
 }
 
-// TestCanceledRequestReturnsTimeoutImmediately: the request of a client that disconnects ends at once, and
-// may have been applied.
+// When its client disconnects, a request returns immediately and reports an unknown outcome.
 func TestCanceledRequestReturnsTimeoutImmediately(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.fakeNode("e", func(byte) ([]byte, bool) { return nil, true })
@@ -117,11 +115,10 @@ func TestCanceledRequestReturnsTimeoutImmediately(t *testing.T) {
 	})
 }
 
-// TestPartiallyAppliedMultiGroupWriteReturnsTimeout: a client must not repeat a write by itself that only some
-// groups have applied.
+// Clients must not automatically retry a write that only some groups have applied.
 func TestPartiallyAppliedMultiGroupWriteReturnsTimeout(t *testing.T) {
 	bubble(t, func(r *harness) {
-		r.start("e", "x") // no node has group west
+		r.start("e", "x") // group west has no replica
 		a, b := r.keyIn("east", 0), r.keyIn("west", 0)
 		for _, tc := range []struct {
 			args []string
@@ -142,8 +139,7 @@ func TestPartiallyAppliedMultiGroupWriteReturnsTimeout(t *testing.T) {
 	})
 }
 
-// TestFullRequestWindowReturnsTryAgain: a request that waits for its number until the timeout was not
-// applied.
+// A request that times out while waiting for a sequence number was never sent.
 func TestFullRequestWindowReturnsTryAgain(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")
@@ -164,8 +160,8 @@ func TestFullRequestWindowReturnsTryAgain(t *testing.T) {
 	})
 }
 
-// TestLeaderlessGroupDoesNotFailRestOfPipeline: a pipeline for two groups waits until the timeout for the group
-// that has no leader. The answers of the other group are not lost meanwhile.
+// While a pipeline waits out the timeout for a leaderless group, the replies from another group must not be
+// lost.
 func TestLeaderlessGroupDoesNotFailRestOfPipeline(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")

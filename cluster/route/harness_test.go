@@ -26,16 +26,16 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-// harness is a set of nodes with routers, and of groups with one replica each, in virtual time.
+// harness is a set of routers and single-replica groups on a simulated network.
 type harness struct {
 	t          testing.TB
 	net        *simnet.Network
 	nodes      map[string]*node
-	leads      map[string]string // the node with the replica of each group
+	leads      map[string]string // the node that holds each group
 	table      atomic.Pointer[Table]
-	level      atomic.Uint32 // the level of every disk
-	memoryFull atomic.Bool   // whether the memory of all nodes is full
-	// wrap, if not nil, may replace a connection that a node dials.
+	level      atomic.Uint32 // the space level of every disk
+	memoryFull atomic.Bool   // whether all nodes are out of memory
+	// wrap, if non-nil, wraps each dialed connection.
 	wrap func(from string, c net.Conn) net.Conn
 }
 
@@ -44,20 +44,20 @@ type node struct {
 	groups     map[string]*group.Group
 	ln         net.Listener
 	served     sync.WaitGroup
-	generation atomic.Uint64 // of all groups, as far as the node knows
+	generation atomic.Uint64 // the node's view of every group's recovery generation
 }
 
 const linkPort = 7379
 
 var dataTable = fsm.DataCommands()
 
-// bubble runs a test with the regions "east" and "west". Node "e" has the group of the first, node
-// "w" that of the second, and node "x" has none.
+// bubble runs test in virtual time with the groups east and west. Node e holds east, node w holds west, and
+// node x holds neither.
 func bubble(t *testing.T, test func(r *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := newHarness(t)
-		defer time.Sleep(5 * time.Minute) // virtual time, in which the last timers of the libraries fire
+		defer time.Sleep(5 * time.Minute) // lets raft's last timers fire
 		defer r.close()
 		test(r)
 	})
@@ -185,8 +185,8 @@ func okReply(replies ...resp.Value) []byte {
 }
 func errReply(err error) []byte { return rpc.Reply{Result: group.Result{Err: err}}.Append(nil) }
 
-// fakeNode is a node played by the test. answer returns the answer to a frame. It returns nil bytes for
-// no answer, and false to break the connection.
+// fakeNode starts a scripted node. answer returns the reply payload for a frame, or nil for no reply; ok false
+// breaks the connection.
 func (r *harness) fakeNode(name string, answer func(kind byte) (payload []byte, ok bool)) {
 	r.t.Helper()
 	ln, err := r.net.Host(name, "").Listen(addr(name))
@@ -237,7 +237,7 @@ func calls(all ...[]string) []command.Call {
 	return list
 }
 
-// keyIn returns the n-th of some keys that a region owns.
+// keyIn returns the n-th generated key that region owns.
 func (r *harness) keyIn(region string, n int) string {
 	for i := 0; ; i++ {
 		if key := fmt.Sprintf("key-%d", i); r.table.Load().Region([]byte(key)) == region {

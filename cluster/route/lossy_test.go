@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// lossy decides with a seed which connections break, and when.
+// lossy is a seeded source of connection failures.
 type lossy struct {
 	mu      sync.Mutex
 	rnd     *rand.Rand
 	delayed sync.WaitGroup
 }
 
-// withLossyNetwork runs a test once for each of several seeds, over links that lose answers and deliver
-// requests late and twice.
+// withLossyNetwork runs test once per seed, on a network that loses replies and delivers requests late and
+// twice.
 func withLossyNetwork(t *testing.T, seeds, salt uint64, test func(t *testing.T, r *harness, l *lossy)) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -39,14 +39,14 @@ func (l *lossy) roll(n int) int {
 	return l.rnd.IntN(n)
 }
 
-// end waits until the last late requests have arrived. After it links lose nothing.
+// end waits for the last delayed requests and makes new connections reliable.
 func (l *lossy) end(r *harness) {
 	time.Sleep(20 * time.Second)
 	r.wrap = nil
 }
 
-// lossyConn is a connection that sometimes breaks: before an answer has arrived, or after a request
-// was sent. That request still arrives, perhaps much later.
+// lossyConn breaks at random, either before a reply arrives or after a request is written. Such a request is
+// still delivered, possibly much later.
 type lossyConn struct {
 	net.Conn
 	*lossy
@@ -75,7 +75,7 @@ func (c *lossyConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Close closes only one direction, since a late request may still be on its way in the other.
+// Close closes the connection only after a delay, so that a delayed request can still be delivered.
 func (c *lossyConn) Close() error {
 	c.delayed.Go(func() {
 		time.Sleep(5 * time.Second)
@@ -84,8 +84,7 @@ func (c *lossyConn) Close() error {
 	return nil
 }
 
-// TestNotificationsStayOrderedAndUniqueOnLossyNetwork: connections break, and data of a broken one may arrive when the
-// next one has long been in use.
+// Connections break, and data from a broken one may arrive long after its replacement is in use.
 func TestNotificationsStayOrderedAndUniqueOnLossyNetwork(t *testing.T) {
 	withLossyNetwork(t, 10, 4, func(t *testing.T, r *harness, l *lossy) {
 		r.start("e", "x")

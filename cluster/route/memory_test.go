@@ -9,8 +9,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestPipelineAtMemoryLimitRunsNonGrowingCalls: the calls of a pipeline that need no more memory are executed, in
-// their order. That holds on the leader's node and on others.
+// At the memory limit, the calls of a pipeline that need no memory still execute in order, locally and
+// forwarded.
 func TestPipelineAtMemoryLimitRunsNonGrowingCalls(t *testing.T) {
 	for _, at := range []string{"e", "x"} {
 		t.Run(at, func(t *testing.T) {
@@ -41,8 +41,8 @@ func TestPipelineAtMemoryLimitRunsNonGrowingCalls(t *testing.T) {
 	}
 }
 
-// TestPossiblyAppliedPipelineIsNotSplitAfterOOM: a leader applies a pipeline, and fails before it answers. The next leader refuses
-// the pipeline, because its memory is full. The calls that need no memory must not be sent again on their own.
+// A leader applies a pipeline and fails before replying; the next leader rejects the retry because it is out of
+// memory. Resending the calls that need no memory under a new id would apply them twice.
 func TestPossiblyAppliedPipelineIsNotSplitAfterOOM(t *testing.T) {
 	for _, cause := range []error{group.ErrNoMemory, &group.NoSpaceError{Level: storage.SpaceLow}} {
 		for _, maybe := range []bool{false, true} {

@@ -8,11 +8,11 @@ import (
 	"phonond/redisproto/command"
 )
 
-// Places are two tables: where keys live before and after a move.
+// Places holds the slot tables before and after a migration.
 type Places struct {
 	Before, After *Table
-	// Halted is not nil if the move was cancelled and has stopped. Halted[from][to] is the slot below which the keys had moved from one
-	// group to another by then. With Return they move back, else no key moves.
+	// Halted is non-nil once a canceled migration has stopped. Keys in slots below Halted[from][to] had
+	// migrated by then. If Return is set they migrate back; otherwise no more keys migrate.
 	Halted map[string]map[string]int
 	Return bool
 }
@@ -21,7 +21,7 @@ type Places struct {
 func (p Places) Of(key []byte) (from, to string, slot int) {
 	tag := Tag(key)
 	if from, to = p.Before.place(tag), p.After.place(tag); from == to {
-		return from, to, 0 // the key does not move
+		return from, to, 0 // the key does not migrate
 	}
 	switch slot = int(slotOf(tag)); {
 	case p.Halted == nil:
@@ -34,29 +34,30 @@ func (p Places) Of(key []byte) (from, to string, slot int) {
 	return to, to, 0
 }
 
-// Progress is what a node has heard of a move: up to which slot each group has closed the keys that leave it. It may be
-// behind, which costs a call for such a key a detour.
+// Progress is this node's view of a migration: the slot up to which each group has closed its outgoing keys. It
+// may lag, which costs a redirect.
 type Progress struct {
 	move   uint64
-	first  uint64                         // the number that the move had before it was halted, else move
-	closed atomic.Pointer[map[string]int] // the map never changes
+	first  uint64                         // the migration's number before it was halted; else equal to move
+	closed atomic.Pointer[map[string]int] // by group; copy-on-write
 }
 
-// NewProgress returns the progress of a move that has just begun.
+// NewProgress returns the progress of a migration that has just started.
 func NewProgress(move uint64) *Progress {
 	p := &Progress{move: move, first: move}
 	p.closed.Store(&map[string]int{})
 	return p
 }
 
-// Halt returns the progress of a move that gets the next number, because it is cancelled: see [fsm.MoveHalt]. Groups use either number.
+// Halt returns the progress of the migration after its cancellation, which gives it the next number (see
+// [fsm.MoveHalt]). Groups may report either number.
 func (p *Progress) Halt() *Progress {
 	next := &Progress{move: p.move + 1, first: p.move}
 	next.closed.Store(p.closed.Load())
 	return next
 }
 
-// Move returns the number of the move, 0 if there is none.
+// Move returns the number of the migration, or 0 if p is nil.
 func (p *Progress) Move() uint64 {
 	if p == nil {
 		return 0
@@ -64,7 +65,7 @@ func (p *Progress) Move() uint64 {
 	return p.move
 }
 
-// Record notes which slots a group has closed, and reports whether that is news.
+// Record records the closed slots reported in a redirect, and reports whether the progress has advanced.
 func (p *Progress) Record(e *fsm.WrongGroup) bool {
 	for p != nil && p.first <= e.Move && e.Move <= p.move {
 		old := p.closed.Load()
@@ -82,7 +83,7 @@ func (p *Progress) Record(e *fsm.WrongGroup) bool {
 	return false
 }
 
-// During returns the table that applies while keys move.
+// During returns the table that applies during the migration.
 func (p Places) During(progress *Progress) *Table {
 	t := &Table{epoch: p.Before.epoch, migration: &p, progress: progress, latest: progress.Move(), regions: map[string]bool{}}
 	for _, of := range []*Table{p.Before, p.After} {
@@ -96,30 +97,30 @@ func (p Places) During(progress *Progress) *Table {
 	return t
 }
 
-// Progress returns how far the present move is, nil if there is none.
+// Progress returns the progress of the current migration, or nil.
 func (t *Table) Progress() *Progress { return t.progress }
 
-// AfterMigration returns the table of a cluster in which the move with this number was the latest.
+// AfterMigration returns a copy of t that records latest as the number of the last migration.
 func (t *Table) AfterMigration(latest uint64) *Table {
 	next := *t
 	next.latest = latest
 	return &next
 }
 
-// WithHomes returns the table with the home regions of groups, for messages.
+// WithHomes returns a copy of t that knows the groups' home regions, for error messages.
 func (t *Table) WithHomes(homes map[string]string) *Table {
 	next := *t
 	next.homes = homes
 	return &next
 }
 
-// latestMigration returns the lower bits of the number of the latest move.
+// latestMigration returns the low bits of the last migration's number, as stored in SCAN cursors.
 func (t *Table) latestMigration() uint64 { return t.latest & (1<<moveBits - 1) }
 
-// Migrating reports whether keys are being moved.
+// Migrating reports whether a migration is in progress.
 func (t *Table) Migrating() bool { return t.migration != nil }
 
-// Region returns the region whose group owns the key, as far as this node knows.
+// Region returns the group that owns key, according to this node's view.
 func (t *Table) Region(key []byte) string {
 	if t.migration == nil {
 		return t.place(Tag(key))
@@ -131,32 +132,32 @@ func (t *Table) Region(key []byte) string {
 	return from
 }
 
-// The pauses between attempts to find moving keys. They are closed for a few round trips.
+// Bounds of the backoff after a redirect. A migrating key is unavailable for a few round trips.
 const (
 	minRedirectDelay = 2 * time.Millisecond
 	maxRedirectDelay = 50 * time.Millisecond
 )
 
-// splitTimeout is how long a call waits until its keys are in one group again. Then the client gets an error: most of the
-// time it would wait in vain until the end of the move.
+// splitTimeout is how long a call waits while a migration has split its keys between groups. It is short
+// because the keys usually stay split until the migration ends.
 const splitTimeout = time.Second
 
-// redirects is the search for the groups that have the keys of some calls, while keys move.
+// redirects is a pipeline's retry state during a migration.
 type redirects struct {
-	redirect bool          // keys of calls in this round are on their way
-	learned  bool          // the table has learnt where they are
-	pause    time.Duration // the last one
-	split    bool          // keys of a call in this round are in several groups
-	since    time.Time     // when the first such round was over: its other requests may have taken long
+	redirect bool          // some keys of this round are migrating
+	learned  bool          // a redirect has updated the table
+	pause    time.Duration // the last backoff
+	split    bool          // the keys of a call in this round are split between groups
+	since    time.Time     // when the first such round ended; its other requests may have been slow
 }
 
-// note notes that a group does not have the keys of some calls.
+// note records a wrong-group redirect.
 func (d *redirects) note(table *Table, redirect *fsm.WrongGroup) {
 	d.learned = table.progress.Record(redirect) || d.learned
 	d.redirect = true
 }
 
-// splitByMigration reports whether the keys of calls are in several groups only until a move has ended.
+// splitByMigration reports whether the keys of calls span groups only because of the current migration.
 func (p *pipeline) splitByMigration(table *Table, watched []command.KeyVersion, calls []command.Call) bool {
 	together := func(t *Table) bool {
 		_, whole := p.commonGroup(t, watched, calls)
@@ -170,8 +171,8 @@ func (p *pipeline) splitByMigration(table *Table, watched []command.KeyVersion, 
 	return true
 }
 
-// awaitMigration waits for a moment if keys of calls are on their way. If that takes too long, it answers all calls that are left:
-// none may overtake another.
+// awaitMigration backs off if keys of this round are migrating. On timeout it fails all remaining calls, so
+// that none overtakes another.
 func (p *pipeline) awaitMigration() {
 	d := &p.redirects
 	if !d.redirect {

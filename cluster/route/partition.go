@@ -7,17 +7,18 @@ import (
 	"phonond/cluster/rpc"
 )
 
-// A node can be cut off from the others while its clients still reach it. Then it should say so soon, because another
-// node could serve them. An election is no such case: the voters answer, and a leader is expected any moment.
+// A node can be partitioned from the cluster while its clients still reach it. It should then fail fast,
+// because another node could serve them. An election is different: the voters respond, and a leader is expected
+// soon.
 
-// errPartitioned is returned for a request that was not sent, because this node does not reach a majority of the voters.
+// errPartitioned is returned for a request that was not sent because this node cannot reach a quorum.
 var errPartitioned = fmt.Errorf("%w: this node is cut off from most voters of the group", rpc.ErrUnreachable)
 
-// errNoLeader is returned for a request that was not sent, because no leader is known.
+// errNoLeader is returned for a request that was not sent because no leader is known.
 var errNoLeader = fmt.Errorf("%w: no leader is known", rpc.ErrUnreachable)
 
-// isPartitioned reports whether this node has not reached a majority of a group's voters for half of the time that a request may
-// take. [Router.probeVoters] finds that out.
+// isPartitioned reports whether a quorum of the group has been unreachable for half the request timeout. It
+// relies on [Router.probeVoters].
 func (r *Router) isPartitioned(name string) bool {
 	voters := r.cfg.Voters(name)
 	lost := 0
@@ -29,7 +30,7 @@ func (r *Router) isPartitioned(name string) bool {
 	return lost > 0 && len(voters)-lost < len(voters)/2+1
 }
 
-// probeVoters asks the voters of a group for a sign of life. It does not wait for them.
+// probeVoters pings the voters of a group in the background.
 func (r *Router) probeVoters(name string) {
 	for _, node := range r.cfg.Voters(name) {
 		if node != r.peers.Self {
@@ -38,7 +39,8 @@ func (r *Router) probeVoters(name string) {
 	}
 }
 
-// abandon ends the waiting for the answer of an attempt. It returns [rpc.ErrUnreachable] if the attempt never left this node.
+// abandon gives up on the attempt. It returns [rpc.ErrUnreachable] if the request was never sent, and
+// [group.ErrUncertain] otherwise.
 func (a *attempt) abandon() error {
 	if a.frame != 0 && a.peer.Withdraw(a.frame) {
 		return rpc.ErrUnreachable

@@ -15,15 +15,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestOnlyUnsentWritesAreReportedAsNotApplied cuts a node off at different moments of a write. When the network works again, everything
-// arrives that was given to it. The error has to say "not applied" of all the rest, and of nothing else.
+// The node is partitioned at different stages of a write. After the partition heals, everything written to the
+// connection arrives. The error must say "not applied" exactly for the writes that never arrive.
 func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
-		bytes   int           // the length of the value
-		before  time.Duration // how long before the write the cut is
+		bytes   int           // value length
+		before  time.Duration // how long before the write the partition starts
 		want    string
-		applied bool // in the end
+		applied bool // after the partition heals
 	}{
 		{"no connection", 10, time.Minute, "CLUSTERDOWN", false},
 		{"a connection that is dead, but not known to be", 10, 0, "TIMEOUT", true},
@@ -36,7 +36,7 @@ func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 				x.do("SET", key, "old")
 				r.net.Cut("e", "x")
 				if tc.before > 0 {
-					x.do("GET", key) // finds out that the connection is dead
+					x.do("GET", key) // detects the dead connection
 					time.Sleep(tc.before)
 				}
 				if v := x.do("SET", key, strings.Repeat("x", tc.bytes)); !strings.HasPrefix(v.Str, tc.want+" ") {
@@ -52,7 +52,7 @@ func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 	}
 }
 
-// TestPartitionedNodeFailsFast: requests wait for a leader, but not when this node has reached no majority for a while.
+// Requests normally wait for a leader, but fail immediately once a quorum has been unreachable for a while.
 func TestPartitionedNodeFailsFast(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")
@@ -85,7 +85,7 @@ func TestPartitionedNodeFailsFast(t *testing.T) {
 				}
 				time.Sleep(100 * time.Millisecond)
 			}
-			time.Sleep(time.Minute) // nobody asks, so nobody knows
+			time.Sleep(time.Minute) // without requests, the failed dials become stale
 			if v := ask(rpc.DialTimeout+time.Second, "INCR", key); !cut(v) {
 				t.Errorf("after a minute without requests: %+v", v)
 			}
@@ -95,13 +95,13 @@ func TestPartitionedNodeFailsFast(t *testing.T) {
 				t.Errorf("a minute after the cut: %+v", v)
 			}
 		}
-		if v := ask(time.Second, "GET", key); v.Str != "4" { // two that were under way when the connection was cut, and two later
+		if v := ask(time.Second, "GET", key); v.Str != "4" { // two in flight when a partition started, and two after healing
 			t.Errorf("the count is %+v", v)
 		}
 	})
 }
 
-// TestShortPartitionFailsNoRequest: no request fails when the other node is back within half of the time-out.
+// No request fails if the partition heals within half the request timeout.
 func TestShortPartitionFailsNoRequest(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")
@@ -120,7 +120,7 @@ func TestShortPartitionFailsNoRequest(t *testing.T) {
 	})
 }
 
-// TestGoRedisReconnectsAfterPartitionError: behind one address may be several nodes.
+// Reconnecting helps because one address may resolve to several nodes.
 func TestGoRedisReconnectsAfterPartitionError(t *testing.T) {
 	for _, tc := range []struct {
 		err   error
@@ -144,13 +144,13 @@ func TestGoRedisReconnectsAfterPartitionError(t *testing.T) {
 	}
 }
 
-// serveErrors plays a server that answers SET with a line, and all other commands with an error.
+// serveErrors is a fake Redis server that replies to SET with line, and to all other commands with an error.
 func serveErrors(c net.Conn, line string) {
 	defer c.Close()
 	for in := bufio.NewScanner(c); in.Scan(); {
 		words, _ := strconv.Atoi(strings.TrimPrefix(in.Text(), "*"))
 		answer := "-ERR unknown command"
-		for range 2 * words { // each has its length before it
+		for range 2 * words { // a length line precedes each argument
 			in.Scan()
 			if strings.EqualFold(in.Text(), "set") {
 				answer = line

@@ -13,15 +13,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The bounds of the requests that one connection has in progress. A longer pipeline is sent in parts, one after the other.
+// Limits on the requests that one client connection has in flight. A longer pipeline takes several rounds.
 const (
 	maxCalls = 4096
 	maxBytes = 256 << 10
 )
 
-// Do sends calls to the groups that own their keys, and returns a reply for each. The calls for one group are executed in the
-// given order; different groups work at the same time. A call with keys in several groups waits for all calls before it, and
-// the calls after it wait for it.
+// Do sends calls to the groups that own their keys and returns one reply per call. Calls for one group execute
+// in order; different groups run concurrently. A call whose keys span groups is a barrier: it starts after all
+// earlier calls and finishes before all later ones.
 func (r *Router) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
@@ -32,32 +32,32 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	return p.run()
 }
 
-// pipeline is calls on their way to the groups that own their keys.
+// pipeline is the state of one batch of calls that is being routed.
 type pipeline struct {
 	*Router
 	ctx         context.Context
 	calls       []command.Call
-	original    []command.Call // the calls of the client if calls has known scripts instead of some of its scripts, else nil
-	fixedGroups []string       // if not nil, the groups to which the calls go, whatever their keys
-	unit        *unit          // if not nil, it goes instead of the only call
+	original    []command.Call // the client's calls, if built-in scripts replace some of them in calls; else nil
+	fixedGroups []string       // if non-nil, the group for each call, regardless of its keys
+	unit        *unit          // if non-nil, sent in place of the single call
 	replies     []resp.Value
-	failed      []*Error // why calls have no reply of their group
+	failed      []*Error // the errors of calls that got no reply from their group
 
-	next     int   // the calls from here on have not been looked at
-	retry    []int // earlier calls without a final reply, in their order
-	reopened []int // the calls for which a part of their session was opened anew
+	next     int   // index of the first call not yet dispatched
+	retry    []int // dispatched calls without a final reply, in order
+	reopened []int // calls whose sub-session has been reopened
 
-	requests  []*request // of this round, at most one for each group
-	size      int        // how many calls they have
+	requests  []*request // the current round: at most one per group
+	size      int        // number of calls in requests
 	bytes     int
-	maxReads  int  // the largest number of reads in a request, 0 for any
-	separate  bool // calls that may need more space go alone
+	maxReads  int  // limit on the reads per request; 0 for none
+	separate  bool // send each call that may need space in its own request
 	redirects redirects
 }
 
-// run executes the calls in rounds, until each has its final reply. A round has one request for each group. [Router.deliver] repeats a
-// request, with the same id, until it knows the outcome. Only run sends a call again in another request, with a new id, and only if it
-// was certainly not applied.
+// run executes the calls in rounds, with one request per group, until each call has its final reply.
+// [Router.deliver] retries a request under the same id until its outcome is known. Only run resends a call
+// under a new id, and only if the call was certainly not applied.
 func (p *pipeline) run() []resp.Value {
 	p.replies = make([]resp.Value, len(p.calls))
 	for p.next < len(p.calls) || len(p.retry) > 0 {
@@ -83,7 +83,7 @@ func (p *pipeline) run() []resp.Value {
 	return p.replies
 }
 
-// fillRound fills the requests of a round, up to a call that has to wait for those before it.
+// fillRound builds the requests of a round, stopping at the first call that must wait for earlier ones.
 func (p *pipeline) fillRound() {
 	table, again := p.cfg.Table(), p.retry
 	p.retry = nil
@@ -101,17 +101,18 @@ func (p *pipeline) fillRound() {
 			p.retry = append(p.retry, i)
 			break
 		}
-		if p.separate && len(p.retry) > 0 { // there may be a round for each call: no round may look at all of them
+		if p.separate && len(p.retry) > 0 { // one round per call is possible; scanning all calls each time would be quadratic
 			break
 		}
 	}
 	p.retry = append(p.retry, again...)
 }
 
-// dispatch puts a call into the request for its group, or answers it. It returns false if the call has to wait for those before it.
+// dispatch adds call i to the request for its group, or replies to it directly. It returns false if the call
+// must wait for earlier ones.
 func (p *pipeline) dispatch(table *Table, i int) bool {
 	c := &p.calls[i]
-	first := len(p.requests) == 0 && len(p.retry) == 0 // all calls before this one have their replies
+	first := len(p.requests) == 0 && len(p.retry) == 0 // all earlier calls have their replies
 	if p.fixedGroups != nil {
 		p.add(p.fixedGroups[i], i)
 		return true
@@ -153,9 +154,9 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 	return true
 }
 
-// add adds a call to the request for a group. If it cannot join that, it waits for the next round, and so do all later calls for
-// the group. Reads at the beginning have a request of their own, because they need no log entry. Reads after a write are in the
-// request of the write, as long as there is room for their replies.
+// add appends call i to the request for a group. If it cannot join that request, it and all later calls for the
+// group wait for the next round. Leading reads get a request of their own, because they need no log entry.
+// Reads after a write share the write's request, as long as their replies fit.
 func (p *pipeline) add(name string, i int) {
 	c := p.calls[i]
 	if c.Spec.ReadOnlyVariant != "" {
@@ -180,7 +181,8 @@ func (p *pipeline) add(name string, i int) {
 	}
 }
 
-// asRead returns the call that only reads if a call stores nothing although its command can, such as SORT without STORE.
+// asRead returns the read-only form of a call that stores nothing, such as SORT_RO for SORT without STORE.
+// Other calls are returned unchanged.
 func (r *Router) asRead(c command.Call) command.Call {
 	if keys, ok := c.Spec.Keys(nil, c.Args); !ok || len(keys) != 1 {
 		return c
@@ -190,7 +192,7 @@ func (r *Router) asRead(c command.Call) command.Call {
 	return c
 }
 
-// AsReads does the same for several calls. It does not change the slice.
+// AsReads replaces calls that store nothing by their read-only forms. It does not modify calls.
 func (r *Router) AsReads(calls []command.Call) []command.Call {
 	if !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.ReadOnlyVariant != "" }) {
 		return calls
@@ -204,11 +206,11 @@ func (r *Router) AsReads(calls []command.Call) []command.Call {
 	return calls
 }
 
-// mayGrow reports whether a call may be refused for want of space. That includes every script, because what a script writes depends on
-// the state.
+// mayGrow reports whether c may be rejected for lack of space. This includes all scripts, because their writes
+// depend on the state.
 func mayGrow(c *command.Call) bool { return c.Spec.Has(command.DenyOOM) || c.Spec.RunsScript() }
 
-// deliverAll sends the requests of a round side by side.
+// deliverAll sends the requests of a round concurrently.
 func (p *pipeline) deliverAll() {
 	if len(p.requests) == 0 {
 		return
@@ -223,7 +225,7 @@ func (p *pipeline) deliverAll() {
 	p.deliver(p.ctx, p.requests[0])
 }
 
-// handleResult takes the outcome of a request. Each of its calls then has its final reply, or is in again.
+// handleResult processes the outcome of q. Afterwards each of its calls has a final reply or is in p.retry.
 func (p *pipeline) handleResult(q *request) {
 	p.usage.record(q.group, q.calls)
 	for n, reply := range q.replies {
@@ -239,9 +241,9 @@ func (p *pipeline) handleResult(q *request) {
 		return
 	}
 	switch e, _ := q.err.(*Error); {
-	case e == nil: // there was no room for their replies
+	case e == nil: // the remaining replies did not fit
 		p.retry = append(p.retry, rest...)
-	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // fewer replies fit into an answer
+	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // retry with fewer reads per request
 		p.maxReads = len(rest) / 2
 		p.retry = append(p.retry, rest...)
 	case e.rejectedForSpace() && slices.ContainsFunc(rest, func(i int) bool { return p.replaced(i) || mayGrow(&p.calls[i]) }):
@@ -253,7 +255,7 @@ func (p *pipeline) handleResult(q *request) {
 	}
 }
 
-// handleReply takes the reply of a group to a call. After some errors the call is sent once more.
+// handleReply records the group's reply to call i. Some error replies cause one retry.
 func (p *pipeline) handleReply(i int, reply resp.Value) {
 	p.replies[i] = reply
 	switch {
@@ -266,16 +268,17 @@ func (p *pipeline) handleReply(i int, reply resp.Value) {
 	}
 }
 
-// lostSubsession reports whether a call was refused because this node took a part of its session for open that is not. It has to be opened.
+// lostSubsession reports whether a call failed because a sub-session that this node had cached as open does not
+// exist. If so, the cache entry is dropped, so that a retry reopens it.
 func (p *pipeline) lostSubsession(i int, c command.Call, reply resp.Value) bool {
 	return session.Lost(reply) && !slices.Contains(p.reopened, i) && p.Sessions.Forget(c)
 }
 
-// handleNoSpace is called when a request was refused as a whole because the disks or the memory are low. It answers the calls that
-// need more space with the error, and sends the others again.
+// handleNoSpace handles a request that was rejected as a whole for low disk space or memory. It fails the calls
+// that need space and retries the others.
 func (p *pipeline) handleNoSpace(calls []int, e *Error) {
 	scopes := func(i int) bool { return len(calls) == 1 || p.calls[i].Spec.Has(command.DenyOOM) }
-	p.separate = p.separate || !slices.ContainsFunc(calls, scopes) // some of the scripts may need space, and others not
+	p.separate = p.separate || !slices.ContainsFunc(calls, scopes) // only some of the scripts may need space
 	for _, i := range calls {
 		switch {
 		case p.replaced(i):
@@ -288,7 +291,7 @@ func (p *pipeline) handleNoSpace(calls []int, e *Error) {
 	}
 }
 
-// fail answers a call that has no reply of its group.
+// fail sets the error reply for a call that got no reply from its group.
 func (p *pipeline) fail(i int, e *Error) {
 	p.failed = append(p.failed, e)
 	p.replies[i] = e.Reply()

@@ -16,36 +16,36 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// request is calls that one group executes together, in their order.
+// request is a batch of calls that one group executes together, in order.
 type request struct {
 	group         string
 	calls         []command.Call
-	at            []int // the places of their replies in a pipeline
-	full          bool  // no further call may join
+	at            []int // the index of each call in the pipeline
+	full          bool  // no more calls may be added
 	readOnly      bool
 	kind          fsm.RequestKind
 	watched       []command.KeyVersion
-	pinnedAddress string // if not "", the request is void unless this is still the [Router.address] of the group
-	wait          *wait  // of a blocking call, else nil
+	pinnedAddress string // if set, the request fails unless this is still the group's [Router.address]
+	wait          *wait  // set for a blocking call
 
 	ids          *requestIDs // the source of the request id; nil for reads
 	decoded      fsm.Request // what is sent; zero for reads
-	body         []byte      // the same, encoded; nil for reads
-	maybeApplied bool        // an attempt may have been applied
+	body         []byte      // decoded, in encoded form; nil for reads
+	maybeApplied bool        // some attempt may have been applied
 
-	replies []resp.Value // to the first calls
-	err     error        // why the others have none: an [Error] or [fsm.WrongGroup], or nil if their replies had no room
+	replies []resp.Value // for a prefix of calls
+	err     error        // for the remaining calls: an [Error], a redirect, or nil if their replies did not fit
 }
 
-// Run executes calls of one group in order, as one request, and returns their replies. Calls that
-// only read see everything that was acknowledged before.
+// Run executes calls in one group, in order and as one request, and returns their replies. Reads are
+// linearizable.
 func (r *Router) Run(ctx context.Context, groupName string, calls []command.Call) ([]resp.Value, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
 	return r.runOnce(ctx, &request{group: groupName, calls: calls, readOnly: readOnly(calls)})
 }
 
-// runOnce delivers a request that has to get all its replies.
+// runOnce delivers q and fails unless every call gets a reply.
 func (r *Router) runOnce(ctx context.Context, q *request) ([]resp.Value, error) {
 	r.deliver(ctx, q)
 	switch {
@@ -57,7 +57,7 @@ func (r *Router) runOnce(ctx context.Context, q *request) ([]resp.Value, error) 
 	return q.replies, nil
 }
 
-// RunOne executes one call in a group. The reply is an error if the group has not answered.
+// RunOne executes one command in a group. Routing failures are returned as error replies.
 func (r *Router) RunOne(ctx context.Context, db int, groupName string, args ...string) resp.Value {
 	c := r.cfg.Commands.Call(args...)
 	c.DB = db
@@ -72,29 +72,29 @@ func readOnly(calls []command.Call) bool {
 	return !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Has(command.Write) })
 }
 
-// attempt is a request that was sent to one replica.
+// attempt is one transmission of a request to one replica.
 type attempt struct {
 	reply      chan rpc.Reply
-	node       string          // the replica's node, "" if none is known
+	node       string          // the replica's node; "" if no leader is known
 	changed    <-chan struct{} // closed when the group's leader may have changed
 	began      time.Time
-	generation uint64 // of the group, as far as this node knew
+	generation uint64 // the group's recovery generation when the attempt started
 	peer       *rpc.Peer
 	frame      uint64      // the id of the frame sent to peer, or 0
 	wait       *group.Wait // set for a blocking call
 }
 
-// The pauses between attempts grow from the first to the longest. A node with a replica tries again
-// as soon as there is a leader; any other node has only the pauses.
+// Bounds of the exponential backoff between attempts. A node with a replica also retries as soon as the leader
+// changes.
 const (
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 100 * time.Millisecond
 )
 
-// deliver sends a request until its outcome is known or ctx ends, each time with the same id. So the group executes it once,
-// whatever the number of attempts.
+// deliver retries q until its outcome is known or ctx is done. All attempts use the same id, so the group
+// executes the request at most once.
 func (r *Router) deliver(ctx context.Context, q *request) {
-	if ctx.Err() != nil { // nobody would wait for the outcome of an attempt
+	if ctx.Err() != nil { // do not start an attempt whose outcome would be ignored
 		q.err = &Error{Group: q.group, Cause: group.ErrNotLeader}
 		return
 	}
@@ -105,7 +105,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		defer q.ids.finish(q.decoded.Seq)
 	}
 	backoff := minBackoff
-	registered := false // just before
+	registered := false // the previous iteration registered the proposer id
 	for {
 		a := r.try(q)
 		var err error
@@ -142,7 +142,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			t.Stop()
 			backoff = min(backoff*2, maxBackoff)
 		}
-		if ctx.Err() != nil { // nobody would wait for the outcome of another attempt
+		if ctx.Err() != nil { // do not start an attempt whose outcome would be ignored
 			q.err = q.failure(ctx, err)
 			return
 		}
@@ -152,7 +152,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 	}
 }
 
-// assignID gives a request its id and encodes it.
+// assignID assigns a sequence number to q and encodes it.
 func (r *Router) assignID(ctx context.Context, q *request) error {
 	proposer := r.proposer
 	if r.cfg.MayWait != nil && q.group != placement.System && slices.ContainsFunc(q.calls, r.cfg.MayWait) {
@@ -174,19 +174,19 @@ func (q *request) recordFailure(is outcome) {
 	// A blocking call that reached a replica may be queued there, whatever this attempt returned.
 	q.maybeApplied = q.maybeApplied || is == unknown && !q.readOnly || q.wait != nil && is != unsent && is != partitioned
 	if is == conflict && (len(q.watched) > 0 || q.pinnedAddress != "") {
-		q.maybeApplied = false // if an earlier attempt had been applied, this one would have got its replies
+		q.maybeApplied = false // had an earlier attempt been applied, this one would have got its cached replies
 	}
 }
 
-// failure returns the error of a request that gets no replies.
+// failure returns the final error of a request that gets no replies.
 func (q *request) failure(ctx context.Context, err error) *Error {
 	// A leader that rejects a blocking call has checked that no earlier attempt was served.
 	maybe := q.maybeApplied && (q.wait == nil || ctx.Err() != nil)
 	return &Error{Group: q.group, Maybe: maybe, Request: q.decoded.Seq, Cause: err}
 }
 
-// await waits for the replies of one attempt. An error says why another attempt is needed. When
-// the client of a blocking call waits no longer, outcome notifies the replica and returns its answer.
+// await waits for the result of one attempt. If the client of a blocking call stops waiting, await notifies the
+// leader and still waits for its reply.
 func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Value, error) {
 	ended, changed := q.wait.stopped(), a.changed
 	for {
@@ -197,10 +197,10 @@ func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Valu
 			ended = nil
 			r.endWait(q, a)
 		case <-changed:
-			// The node of the attempt may hang, and the group have a new leader. The replica of
-			// this node always answers.
+			// A remote node may hang while the group elects a new leader. The local replica always replies, so
+			// only remote attempts are abandoned.
 			g := r.peers.Groups()[q.group]
-			if g == nil { // the replica was removed from this node
+			if g == nil { // the local replica was removed
 				return nil, group.ErrUncertain
 			}
 			changed = g.LeaderChanged()
@@ -209,7 +209,7 @@ func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Valu
 			}
 		case <-ctx.Done():
 			select {
-			case got := <-a.reply: // at the last moment
+			case got := <-a.reply: // prefer a reply that has just arrived
 				return r.handleReply(q, a, got)
 			default:
 				return nil, a.abandon()
@@ -218,11 +218,11 @@ func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Valu
 	}
 }
 
-// handleReply returns the replies of an answer, or its error.
+// handleReply validates the reply to an attempt and returns its values or its error.
 func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Value, error) {
 	if r.cfg.Generation(q.group) != a.generation {
-		// The group was recovered meanwhile. A link that was cut may have taken the request to a leader of its earlier life, which
-		// did not know that yet. What that has acknowledged is lost.
+		// The group was recovered during the attempt. The reply may come from a leader that predates the
+		// recovery and has not learned of it; the writes that it acknowledges are lost.
 		return nil, group.ErrUncertain
 	}
 	if a.node != r.peers.Self {
@@ -232,26 +232,26 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 	case got.Err != nil:
 		return nil, got.Err
 	case len(got.Replies) != len(q.calls):
-		return nil, group.ErrUncertain // not an answer to this
+		return nil, group.ErrUncertain // malformed reply
 	}
 	return fsm.CompletedReplies(got.Replies, got.Scripted)
 }
 
-// noteLeader notes which node leads the group, as far as an answer shows it.
+// noteLeader updates the cached leader of the group from a reply.
 func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
 	if !leaderUnknown(r.peers.Groups()[q.group]) {
-		return // the replica of this node knows the leader
+		return // the local replica tracks the leader
 	}
 	leader := got.Leader
 	if got.Err == nil || errors.Is(got.Err, group.ErrUnknownProposer) || errors.Is(got.Err, group.ErrConflict) || errors.Is(got.Err, group.ErrCancelled) {
-		leader = a.node // only a leader answers so
+		leader = a.node // only a leader gives these replies
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leaders[q.group] = leader
 }
 
-// try sends the request to the node that is thought to lead the group.
+// try sends q to the presumed leader of its group.
 func (r *Router) try(q *request) *attempt {
 	a := &attempt{reply: make(chan rpc.Reply, 1), began: time.Now(), generation: r.cfg.Generation(q.group)}
 	if q.pinnedAddress != "" && q.pinnedAddress != r.address(q.group) {
@@ -273,7 +273,7 @@ func (r *Router) try(q *request) *attempt {
 		}
 	}
 	a.node = r.target(q.group, g)
-	searching := leaderUnknown(g) // any replica may be asked who leads
+	searching := leaderUnknown(g) // any replica can supply a leader hint
 	switch {
 	case searching && r.isPartitioned(q.group):
 		a.finish(group.Result{Err: errPartitioned})
@@ -292,10 +292,10 @@ func (r *Router) try(q *request) *attempt {
 
 func (a *attempt) finish(res group.Result) { a.reply <- rpc.Reply{Result: res} }
 
-// markStale makes a request fail that was made for an earlier life of its group: what it relies on may be lost. If an earlier attempt
-// was applied, and is not lost, the client still gets its replies.
+// markStale makes a request that predates a recovery of its group fail with a conflict, because the state that
+// it relies on may be lost. If an earlier attempt was applied and survived, the client still gets its replies.
 func (q *request) markStale() {
-	var read command.KeyVersion // of any key that the group has
+	var read command.KeyVersion // any key of the group will do
 	if len(q.watched) > 0 {
 		read = q.watched[0]
 	} else if keys, _ := q.calls[0].Spec.Keys(nil, q.calls[0].Args); len(keys) > 0 {
@@ -309,7 +309,7 @@ func (q *request) markStale() {
 // address returns the [rpc.GroupAddress] of a group.
 func (r *Router) address(name string) string { return rpc.GroupAddress(name, r.cfg.Generation(name)) }
 
-// target returns the node to send requests to for a group that this node does not lead, "" for none.
+// target returns the node to forward to for a group that this node does not lead, or "" if there is none.
 func (r *Router) target(name string, g *group.Group) string {
 	var leader string
 	if !leaderUnknown(g) {
@@ -320,18 +320,18 @@ func (r *Router) target(name string, g *group.Group) string {
 		r.mu.Unlock()
 	}
 	if leader == "" {
-		// Any replica will do: a follower answers with the name of the leader.
+		// Any replica will do: a follower replies with a leader hint.
 		if replicas := r.cfg.Replicas(name); len(replicas) > 0 {
 			leader = replicas[r.nextReplica.Add(1)%uint64(len(replicas))]
 		}
 	}
 	if leader == r.peers.Self {
-		return "" // this node is elected, but does not serve yet; LeaderChanged reports when it does
+		return "" // elected but not serving yet; LeaderChanged signals when it is
 	}
 	return leader
 }
 
-// leaderUnknown reports whether this node's replica does not know who leads the group: there is none, the group
-// has not taken it in yet, or has removed it. The last two may last for as long as an operator has paused
-// such changes.
+// leaderUnknown reports whether there is no local replica or it knows no leader. A replica that has not been
+// added to the group yet, or has been removed, stays in that state for as long as an operator pauses membership
+// changes.
 func leaderUnknown(g *group.Group) bool { return g == nil || g.Leader() == "" }

@@ -15,9 +15,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestRequestsApplyExactlyOnceOnLossyNetwork sends commands over links that lose answers, and deliver requests
-// late and twice. Increments have no gap and no repetition. A free lock is granted, not refused
-// because an earlier attempt of the same request holds it. A released lock stays released.
+// The network loses replies and delivers requests late and twice. Increments must have no gaps or repeats, a
+// retry must not be blocked by the lock that its own earlier attempt acquired, and a released lock must stay
+// released.
 func TestRequestsApplyExactlyOnceOnLossyNetwork(t *testing.T) {
 	withLossyNetwork(t, 20, 3, func(t *testing.T, r *harness, l *lossy) {
 		r.start("e", "w", "x")
@@ -58,8 +58,7 @@ func TestRequestsApplyExactlyOnceOnLossyNetwork(t *testing.T) {
 	})
 }
 
-// TestConcurrentRequestsRegisterProposerOnce: many first requests find out together that the group does not know this
-// node, and only one of them registers it.
+// Many first requests fail together because the proposer id is unknown; only one of them may register it.
 func TestConcurrentRequestsRegisterProposerOnce(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")
@@ -73,8 +72,7 @@ func TestConcurrentRequestsRegisterProposerOnce(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		// One refused attempt of each request, one registration, one applied attempt of each
-		// request.
+		// One rejected and one applied attempt per request, plus one registration.
 		if n := r.nodes["e"].groups["east"].Status().Requests; n > 100+1+100 || n < 101 {
 			t.Errorf("100 first requests cost %d", n)
 		}
@@ -86,8 +84,8 @@ func TestConcurrentRequestsRegisterProposerOnce(t *testing.T) {
 	})
 }
 
-// TestReplyFromLeaderBeforeRecoveryIsIgnored: a group is recovered while a request is on its way to a leader that does not know that.
-// The answer of this leader does not count.
+// The group is recovered while a request is in flight to a leader from before the recovery. That leader's reply
+// must not count as an acknowledgement.
 func TestReplyFromLeaderBeforeRecoveryIsIgnored(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
@@ -106,15 +104,15 @@ func TestReplyFromLeaderBeforeRecoveryIsIgnored(t *testing.T) {
 	})
 }
 
-// toWest is a move of all keys of the group "east" to the group "west".
+// toWest describes a migration of all keys from group east to group west.
 type toWest struct{ *Table }
 
 func (p toWest) Of(key []byte) (from, to string, slot int) {
 	return p.Region(key), "west", 0
 }
 
-// TestPipelineKeepsOrderDuringMigration: while keys are on their way to another group, the calls for them wait, and so do all calls after
-// them for the same keys. Some calls wait for all before them: new scripts, and calls for several groups.
+// Calls for migrating keys wait, and so do all later calls for those keys. New scripts and multi-group calls
+// wait for all earlier calls.
 func TestPipelineKeepsOrderDuringMigration(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
@@ -143,8 +141,8 @@ func TestPipelineKeepsOrderDuringMigration(t *testing.T) {
 	})
 }
 
-// TestScriptErrorIsNotMistakenForRedirect: a script runs once, although its reply looks like that of a group whose keys have moved. It makes no
-// difference whether the leader is here, or another node.
+// A script whose error reply looks like a wrong-group redirect must run only once, with a local or a remote
+// leader.
 func TestScriptErrorIsNotMistakenForRedirect(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
@@ -160,8 +158,8 @@ func TestScriptErrorIsNotMistakenForRedirect(t *testing.T) {
 	})
 }
 
-// TestScriptErrorFromOldLeaderIsNotMistakenForRedirect: nodes of release 0.2 do not mark the replies of scripts. One that only begins like that of a
-// group without the keys goes to the client.
+// Release 0.2 does not mark the replies of scripts. An error that merely starts like a redirect must reach the
+// client.
 func TestScriptErrorFromOldLeaderIsNotMistakenForRedirect(t *testing.T) {
 	bubble(t, func(r *harness) {
 		const text = "ELSEWHERE is better"
@@ -175,7 +173,7 @@ func TestScriptErrorFromOldLeaderIsNotMistakenForRedirect(t *testing.T) {
 	})
 }
 
-// TestSplitKeysTimeoutExcludesEarlierSlowCalls: a call waits for its keys to be in one group again, however long the calls before it take.
+// A call whose keys a migration has split gets its full timeout, however long the earlier calls take.
 func TestSplitKeysTimeoutExcludesEarlierSlowCalls(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")
@@ -203,7 +201,7 @@ func TestSplitKeysTimeoutExcludesEarlierSlowCalls(t *testing.T) {
 	})
 }
 
-// TestForwardedLargeRepliesMatchLocalOnes compares long replies over another node with those of the leader's node.
+// TestForwardedLargeRepliesMatchLocalOnes covers replies that are large enough to be chunked.
 func TestForwardedLargeRepliesMatchLocalOnes(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")

@@ -8,28 +8,27 @@ import (
 	"phonond/fsm"
 )
 
-// maxInFlight is how many requests this node may have in progress in one group. It is half of the
-// number that the group remembers, so that the group never refuses one.
+// maxInFlight bounds this node's in-flight requests per group. It is half the group's deduplication window, so
+// the window never overflows.
 const maxInFlight = fsm.MaxUnacked / 2
 
-// requestIDs numbers this node's requests to one group, and knows which of them still wait for
-// their replies.
+// requestIDs assigns sequence numbers to one proposer's requests to one group, and tracks which are in flight.
 type requestIDs struct {
-	proposer     uint64 // the origin of these requests
+	proposer     uint64 // the proposer id
 	mu           sync.Mutex
-	next         uint64              // the last number that was used
-	acked        uint64              // all requests with lower numbers are done
-	done         map[uint64]struct{} // requests from acked on that are done
-	freed        chan struct{}       // closed when another request may begin
-	registering  chan struct{}       // holds a token while the origin is being registered with the group
-	registeredAt time.Time           // when the origin was last registered; guarded by registering
+	next         uint64              // the last number assigned
+	acked        uint64              // all lower numbers are finished
+	done         map[uint64]struct{} // finished numbers above acked
+	freed        chan struct{}       // closed when a full window gets a free slot
+	registering  chan struct{}       // semaphore, held while the proposer id is being registered
+	registeredAt time.Time           // time of the last registration; guarded by registering
 }
 
 func newRequestIDs(proposer uint64) *requestIDs {
 	return &requestIDs{proposer: proposer, acked: 1, done: map[uint64]struct{}{}, freed: make(chan struct{}), registering: make(chan struct{}, 1)}
 }
 
-// begin returns the number of a new request. It waits while too many are in progress.
+// begin returns the next sequence number. It blocks while maxInFlight requests are in flight.
 func (o *requestIDs) begin(ctx context.Context) (seq uint64, err error) {
 	for {
 		o.mu.Lock()
@@ -49,7 +48,7 @@ func (o *requestIDs) begin(ctx context.Context) (seq uint64, err error) {
 	}
 }
 
-// finish records that a request does not wait for its reply any more.
+// finish records that request seq no longer needs its reply.
 func (o *requestIDs) finish(seq uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,16 +71,15 @@ func (o *requestIDs) finish(seq uint64) {
 	}
 }
 
-// ack returns the number below which all requests are done. The group may forget their replies.
+// ack returns the number below which all requests are finished. The group may discard their cached replies.
 func (o *requestIDs) ack() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.acked
 }
 
-// registerProposer registers this run of the node with a group. Many requests may find out together
-// that the group does not know the origin. The first one registers it; the others see that this
-// happened after their attempt began.
+// registerProposer registers the proposer id of ids with a group, unless that was done after began. So when
+// many requests find the id unknown together, only the first registers it.
 func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name string, began time.Time) {
 	select {
 	case ids.registering <- struct{}{}:
@@ -99,8 +97,8 @@ func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name str
 	}
 }
 
-// KeepRegistered makes sure that a group knows the origin of the writes that may wait for an intent. These are rare, so
-// most of them would otherwise find it forgotten, and take further round trips.
+// KeepRegistered refreshes the registration of slowProposer with a group. Writes to everywhere keys are rare,
+// so most would otherwise find the id expired and pay extra round trips.
 func (r *Router) KeepRegistered(ctx context.Context, group string) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()

@@ -61,7 +61,7 @@ func TestRequestIDsBlockWhileWindowIsFull(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		o.finish(2) // request 1 is still in progress, so no other may begin
+		o.finish(2) // request 1 is still in flight, so the window stays full
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		if seq, err := o.begin(ctx); err == nil {
@@ -75,7 +75,7 @@ func TestRequestIDsBlockWhileWindowIsFull(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		o.finish(1) // now two requests may begin
+		o.finish(1) // frees two slots
 		synctest.Wait()
 		if len(begun) != 2 {
 			t.Errorf("%d go on when there is room for two", len(begun))

@@ -1,8 +1,9 @@
-// Package route decides which group owns the keys of a command, and gets the command there: to the
-// replica on this node if that is leader, else over a link to the leader's node. While a group
-// elects a leader, requests wait. When an attempt fails, the request is sent again with the same
-// id. So a client sees a pause instead of an error, and nothing is applied twice. Clients are never
-// redirected to another node. Package cluster owns the router of a node.
+// Package route finds the group that owns a command's keys, locates its leader, and retries until the outcome
+// is known. Package cluster calls it for every data command. How the leader serves a request is up to
+// [group.Group.Submit], which route calls directly or through package rpc.
+//
+// Requests wait out elections, and retries reuse the request id, so clients see a pause instead of an error and
+// nothing is applied twice. Clients are never redirected to another node.
 package route
 
 import (
@@ -19,26 +20,26 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Config is the configuration of a router.
+// Config configures a [Router].
 type Config struct {
 	Peers *rpc.Peers
-	Home  string // the group for commands without a key if keys are spread over the regions
+	Home  string // the group for keyless commands when keys are spread over regions
 	// Table returns the current slot table. It must not block.
 	Table func() *Table
 	// Regions returns the names of the region groups, in order.
 	Regions func() []string
-	// Generation returns the first number of a replica of the present life of a group, see system.Group.RecoveryGen.
+	// Generation returns the recovery generation of a group; 0 if it has never been recovered.
 	Generation func(group string) uint64
 	// Replicas returns the nodes with a replica of a group, voters first.
 	Replicas func(group string) []string
-	// Voters returns the nodes whose majority elects the leader of a group.
+	// Voters returns the nodes with a voting replica of a group.
 	Voters   func(group string) []string
 	Commands *fsm.Table // the commands of region groups
-	// Compile returns an error reply for a script with a syntax error, else an empty value.
+	// Compile returns an error reply if a script has a syntax error, else the zero value.
 	Compile func(sha, text string) resp.Value
-	// LockScript returns the known lock script that does the same as a script, "" if there is none.
+	// LockScript returns the built-in lock script that is equivalent to a script, or "".
 	LockScript func(sha, text string) string
-	// MayWait, if not nil, reports whether a write may have to wait for an intent: see package cluster/localread/everywhere.
+	// MayWait, if non-nil, reports whether a write may have to wait for a write intent; see package everywhere.
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
 	Timeout time.Duration
@@ -46,32 +47,31 @@ type Config struct {
 
 // Router routes the commands of one node.
 type Router struct {
-	// Sessions are those of this node's clients. They are set before clients are served.
+	// Sessions manages the sessions of this node's clients. It must be set before clients are served.
 	Sessions *session.Sessions
 
 	cfg      Config
 	peers    *rpc.Peers
-	proposer uint64 // identifies this run of the node
-	// slowProposer numbers the writes that may wait for an intent. A request in progress holds back the acknowledgements
-	// of its origin, so that ordinary writes would run out of numbers behind it.
+	proposer uint64 // the proposer id of this process
+	// slowProposer is the proposer id for writes that may wait for a write intent. An in-flight request holds
+	// back its proposer's acknowledgements, so ordinary writes behind it would fill the window.
 	slowProposer uint64
 	waitIDs      waitIDs
 	usage        usage
 
 	detached context.Context
-	// AbortDetached aborts the work that continues for disconnected clients, even if something is lost with
-	// it.
+	// AbortDetached cancels the [Router.Detached] context, even if that loses an element or a grant.
 	AbortDetached context.CancelFunc
 
 	mu         sync.Mutex
 	idsByGroup map[idSpace]*requestIDs
-	leaders    map[string]string // the last known leaders of groups without a replica here
+	leaders    map[string]string // leader hints, for groups whose leader no local replica knows
 
-	scripts atomic.Pointer[map[string]bool] // the SHA1 of scripts that all groups have loaded
-	// scriptsAfter is the time, unix ms, before which no script is sent to all groups.
+	scripts atomic.Pointer[map[string]bool] // SHA1s of the scripts loaded into all groups
+	// scriptsAfter is the Unix time in ms until which scripts are not loaded into all groups.
 	scriptsAfter atomic.Int64
-	builtinEval  *command.Spec // that of EVAL for scripts that all nodes know: they need not be loaded into all groups
-	nextReplica  atomic.Uint64 // chooses the replica to ask when the leader is unknown
+	builtinEval  *command.Spec // EVAL for built-in scripts, which need not be loaded into all groups
+	nextReplica  atomic.Uint64 // round-robin counter, used while the leader is unknown
 }
 
 // New returns a router and registers its RPC handlers.
@@ -87,8 +87,8 @@ func New(cfg Config) *Router {
 	return r
 }
 
-// Detached returns the context for work that continues after its client has disconnected, such as
-// undoing a grant that the client did not receive. It ends with [Router.AbortDetached].
+// Detached returns the context for work that outlives its client, such as undoing a grant that the client never
+// received.
 func (r *Router) Detached() context.Context { return r.detached }
 
 type idSpace struct {

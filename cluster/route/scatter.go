@@ -12,8 +12,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// scatter executes a call on several groups and joins their replies. Each group gets its own keys,
-// or the whole call. This is not atomic. The error says why groups have not answered.
+// scatter executes c on several groups, non-atomically, and merges their replies. Each group gets its own keys,
+// or the whole call. The error is set if a group did not reply.
 func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
 	switch {
 	case c.Spec.Join == command.Pages:
@@ -26,7 +26,7 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 	}
 	replies, err := r.sendToAll(ctx, c)
 	if table.Migrating() && c.Spec.Has(command.Write|command.EveryKey) && err == nil {
-		replies, err = r.sendToAll(ctx, c) // a key may have moved to a group that had done its part already
+		replies, err = r.sendToAll(ctx, c) // a key may have migrated to a group that had already run the command
 	}
 	if c.Spec.Scripting == command.ForgetScripts {
 		r.scripts.Store(nil)
@@ -39,16 +39,15 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 
 var errSwapMigrating = resp.Err("TRYAGAIN SWAPDB has to wait until all keys are moved: phononctl place --list says how far they are")
 
-// sendToAll sends the whole call to all region groups at the same time.
+// sendToAll sends c concurrently to all groups that can own keys.
 func (r *Router) sendToAll(ctx context.Context, c command.Call) ([]resp.Value, *Error) {
 	groups := r.cfg.Table().Owners(r.cfg.Regions())
 	p := pipeline{Router: r, ctx: ctx, calls: slices.Repeat([]command.Call{c}, len(groups)), fixedGroups: groups}
 	return p.run(), p.combinedError(c)
 }
 
-// combinedError returns an error if some groups have not answered a call. If the call writes, the
-// error says "not applied" only if no group has applied it, because a client may then repeat the
-// call by itself.
+// combinedError returns an error if any group failed to reply to c. For a write, it reports "not applied" only
+// if no group applied it, because clients then retry automatically.
 func (p *pipeline) combinedError(c command.Call) *Error {
 	if len(p.failed) == 0 {
 		return nil
@@ -63,8 +62,8 @@ func (p *pipeline) combinedError(c command.Call) *Error {
 	return &e
 }
 
-// join joins the replies of several groups: to the first error if there is one, or as the row of
-// the command says.
+// join merges the replies of several groups as the command spec prescribes. If any is an error, it returns the
+// first error.
 func join(spec *command.Spec, replies []resp.Value) resp.Value {
 	if i := slices.IndexFunc(replies, resp.Value.IsError); i >= 0 {
 		applied := spec.Has(command.Write) && slices.ContainsFunc(replies, func(v resp.Value) bool { return !v.IsError() })
@@ -82,7 +81,7 @@ func join(spec *command.Spec, replies []resp.Value) resp.Value {
 	return total(replies)
 }
 
-// total returns the sum of numbers, one array with all elements, or else the first reply.
+// total sums integer replies and concatenates arrays. For other kinds it returns the first reply.
 func total(replies []resp.Value) resp.Value {
 	total := replies[0]
 	for _, v := range replies[1:] {
@@ -96,7 +95,7 @@ func total(replies []resp.Value) resp.Value {
 	return total
 }
 
-// inAll returns an array with 1 where all replies have 1, and 0 elsewhere.
+// inAll returns the element-wise AND of arrays of 0 and 1.
 func inAll(replies []resp.Value) resp.Value {
 	total := resp.List(make([]resp.Value, len(replies[0].Elems))...)
 	for i := range total.Elems {
@@ -112,15 +111,15 @@ func inAll(replies []resp.Value) resp.Value {
 	return total
 }
 
-// split sends each group its own keys, with the arguments that belong to them.
+// split sends each group its own keys with their arguments, and merges the replies in key order.
 func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
 	step := max(c.Spec.KeyStep, 1)
 	if (len(c.Args)-1)%step != 0 {
 		return resp.ErrArity(c.Spec.Name), nil
 	}
 	p := pipeline{Router: r, ctx: ctx}
-	parts := map[string]int{} // by group
-	var keys [][]int          // for each part, the positions of its keys among all keys
+	parts := map[string]int{} // index in p.calls, by group
+	var keys [][]int          // for each part, the positions of its keys in c
 	for i := c.Spec.FirstKey; i < len(c.Args); i += step {
 		name := table.Region(c.Args[i])
 		part, ok := parts[name]
@@ -153,20 +152,20 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 	return resp.List(inOrder...), nil
 }
 
-// scanPosition is where a SCAN of all groups goes on. The upper bits of the client's cursor contain it, and the lower bits are the
-// cursor of the present group.
+// scanPosition is the cross-group state of a SCAN. It is stored in the high bits of the client's cursor; the
+// low bits are the current group's cursor.
 type scanPosition struct {
-	group int // the index of the group
-	// A key may move to a group that was visited already. So a scan during a move visits all groups again. It ends after a
-	// round during which no move began, if no move was under way at the beginning of that round, or if none began during the
-	// round before either. move has the lower bits of the number of the latest move when the present round began. again is
-	// true if there has to be another round.
+	group int // index in Config.Regions
+	// A key may migrate to a group that was already visited, so a scan during a migration makes another pass
+	// over all groups. It ends after a pass during which no migration started, provided that none was running
+	// when the pass began, or none started during the previous pass either. again is set if another pass is
+	// needed. move holds the low bits of the latest migration's number at the start of the current pass.
 	again bool
 	move  uint64
 }
 
 const (
-	groupBits = 6 // for [placement.MaxRegions]
+	groupBits = 6 // enough for [placement.MaxRegions]
 	moveBits  = 64 - fsm.CursorBits - groupBits - 1
 )
 
@@ -183,7 +182,7 @@ func (p scanPosition) cursor(lower uint64) uint64 {
 	return upper<<fsm.CursorBits | lower
 }
 
-// scan asks one group after the other, until it has as many keys as the client asked for.
+// scan visits the groups in turn until it has COUNT keys or a group returns a partial page.
 func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
 	cursor, ok := fsm.ParseCursor(c.Args[1])
 	if !ok {
@@ -207,8 +206,8 @@ func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
 	}
 }
 
-// scanCount returns the number after COUNT, or the default. Invalid arguments are left to the first
-// group, which replies with the error.
+// scanCount returns the COUNT argument, or the default. Invalid arguments are left for the first group to
+// reject.
 func scanCount(args [][]byte) int {
 	for i := 2; i+1 < len(args); i += 2 {
 		if n, err := strconv.Atoi(string(args[i+1])); err == nil && strings.EqualFold(string(args[i]), "count") {
@@ -218,7 +217,7 @@ func scanCount(args [][]byte) int {
 	return 10
 }
 
-// scanGroup asks the group to which a cursor belongs.
+// scanGroup fetches one page from the group that cursor points to.
 func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) resp.Value {
 	regions, at := r.cfg.Regions(), parsePosition(cursor)
 	if at.group >= len(regions) {
@@ -243,7 +242,7 @@ func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) r
 	return resp.List(resp.Str(strconv.FormatUint(next, 10)), page.Elems[1])
 }
 
-// nextGroup returns where a scan goes on that is done with a group.
+// nextGroup returns where a scan continues after it has finished a group.
 func (r *Router) nextGroup(at scanPosition, regions []string) (next scanPosition, more bool) {
 	table := r.cfg.Table()
 	if rest := table.Owners(regions[at.group+1:]); len(rest) > 0 {
@@ -258,7 +257,7 @@ func (r *Router) nextGroup(at scanPosition, regions []string) (next scanPosition
 	return scanPosition{first, latest != at.move && table.Migrating(), latest}, true
 }
 
-// anyOne returns a random one of the replies that are not nil.
+// anyOne returns a random non-nil reply, or nil.
 func anyOne(replies []resp.Value) resp.Value {
 	var found []resp.Value
 	for _, v := range replies {

@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// release is a lock script that the state machine knows (redsync's).
+// release is redsync's unlock script, which the state machine has built in.
 const release = `
 	if redis.call("GET", KEYS[1]) == ARGV[1] then
 		return redis.call("DEL", KEYS[1])
@@ -53,7 +53,7 @@ func TestMultiKeyCommandsAreSplitAcrossGroups(t *testing.T) {
 	})
 }
 
-// text returns a reply as a short text: for an error, its prefix.
+// text formats a reply compactly. Errors are reduced to their prefix.
 func text(v resp.Value) string {
 	switch v.Kind {
 	case resp.Nil:
@@ -73,8 +73,7 @@ func text(v resp.Value) string {
 	return v.Str
 }
 
-// TestScanVisitsAllGroups: SCAN returns every key once, and its cursors fit into a client's
-// unsigned 64 bits.
+// SCAN must return every key once, with cursors that fit in 64 unsigned bits.
 func TestScanVisitsAllGroups(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
@@ -110,7 +109,7 @@ func TestScanVisitsAllGroups(t *testing.T) {
 				t.Errorf("SCAN %s: %+v", bad, v)
 			}
 		}
-		// Keys that fit on one page are not spread over several.
+		// Keys that fit in one page are returned in one page, even from several groups.
 		if v := x.do("SCAN", "", "COUNT", "1000"); text(v.Elems[0]) != "0" || len(v.Elems[1].Elems) != len(keys) {
 			t.Errorf("SCAN COUNT 1000: cursor %s and %d keys", text(v.Elems[0]), len(v.Elems[1].Elems))
 		}
@@ -120,8 +119,7 @@ func TestScanVisitsAllGroups(t *testing.T) {
 	})
 }
 
-// TestEvalLoadsScriptIntoAllGroups: after EVAL, EVALSHA finds a script in all groups, as on a single
-// Redis server.
+// After EVAL, EVALSHA must find the script in every group, as on a single Redis server.
 func TestEvalLoadsScriptIntoAllGroups(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
@@ -154,10 +152,10 @@ func TestEvalLoadsScriptIntoAllGroups(t *testing.T) {
 	})
 }
 
-// TestEvalSucceedsWhileAnotherGroupIsDown: the locks of a region work while another region is lost.
+// One region's lock scripts must work while another region is down.
 func TestEvalSucceedsWhileAnotherGroupIsDown(t *testing.T) {
 	bubble(t, func(r *harness) {
-		r.start("e", "x") // no node has group west
+		r.start("e", "x") // group west has no replica
 		x, key := r.nodes["x"], r.keyIn("east", 0)
 		for i, most := range []time.Duration{2 * time.Second, 0, 0} {
 			x.do("SET", key, "t")

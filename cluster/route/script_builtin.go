@@ -7,30 +7,31 @@ import (
 	"phonond/redisproto/command"
 )
 
-// This file sends known lock scripts instead of scripts of clients that do the same. The leader need not evaluate these, so that one log
-// entry has the scripts of many clients. A known script that fails changes nothing. The client's own script is sent then: the error has
-// to name a line of it, and what it wrote before the error has to stay.
+// This file replaces clients' lock scripts by equivalent built-in scripts. The leader does not have to evaluate
+// those, so the scripts of many clients can share a log entry. A built-in script that fails changes nothing,
+// and the original is sent instead: the error must name a line of the original, and its writes before the error
+// must persist.
 
-// replaced reports whether a known script is sent instead of the client's.
+// replaced reports whether call i was replaced by a built-in script.
 func (p *pipeline) replaced(i int) bool {
 	return p.original != nil && &p.original[i].Args[0] != &p.calls[i].Args[0]
 }
 
-// retryOriginal sends the client's own script.
+// retryOriginal schedules the client's original script for call i.
 func (p *pipeline) retryOriginal(i int) { p.calls[i], p.retry = p.original[i], append(p.retry, i) }
 
-// withBuiltins returns the calls with known lock scripts, or nil if none of them runs a script that can be replaced. If a known
-// script fails, the client's own script is executed after all other calls. So no later call may have a key of a script that
-// is replaced.
+// withBuiltins returns a copy of calls with lock scripts replaced by built-in ones, or nil if none can be
+// replaced. If a built-in script fails, the original runs after all other calls, so a script is replaced only
+// if no later call shares a key with it.
 func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
 	if r.cfg.LockScript == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.RunsScript() }) {
 		return nil
 	}
-	var later map[string]bool // the keys of the calls behind the present one
+	var later map[string]bool // the keys of the calls after c
 	for i := len(calls) - 1; i >= 0; i-- {
 		c := &calls[i]
 		if c.Spec.Scripting == command.ForgetScripts {
-			return nil // the scripts are looked up now, and may be gone then
+			return nil // the scripts resolved here may be flushed by the time they run
 		}
 		keys, named := c.Spec.Keys(nil, c.Args)
 		free := named && !slices.ContainsFunc(keys, func(key []byte) bool { return later[string(key)] })
@@ -46,7 +47,7 @@ func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
 			break
 		}
 		if !named || len(keys) == 0 {
-			return known // this call may have any key
+			return known // this call may access any key
 		}
 		if later == nil {
 			later = map[string]bool{}
@@ -58,15 +59,15 @@ func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
 	return known
 }
 
-// builtinCall returns the call of a known lock script that does the same as the script of a call. The group has to have the
-// client's script already: after the first EVAL, clients use EVALSHA.
+// builtinCall returns an equivalent call to a built-in lock script, if there is one. The group must already
+// have the client's script, because clients switch to EVALSHA after the first EVAL.
 func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
 	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" || !fsm.IsSpeculative(*c) {
 		return like, false
 	}
 	owner, _ := r.owner(r.cfg.Table(), c)
 	g := r.peers.Groups()[owner]
-	if g == nil || !g.IsLeader() { // a follower may have scripts that SCRIPT FLUSH has deleted
+	if g == nil || !g.IsLeader() { // a follower may still have scripts deleted by SCRIPT FLUSH
 		return like, false
 	}
 	sha, text, ok := g.Script(*c, false)

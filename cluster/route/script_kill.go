@@ -9,15 +9,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// methodKill is the query that asks a node to end its slow scripts. The answer is empty if there are
-// none.
+// methodKill is the RPC that kills a node's slow scripts. The reply is empty if there were none.
 const methodKill = "kill-scripts"
 
 // killTimeout is how long SCRIPT KILL waits for other nodes.
 const killTimeout = 2 * time.Second
 
-// killScripts executes SCRIPT KILL: it ends the slow scripts on all nodes. None of their changes is
-// applied.
+// killScripts executes SCRIPT KILL: it aborts the slow scripts on all nodes, discarding their changes.
 func (r *Router) killScripts(ctx context.Context) resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()

@@ -11,17 +11,16 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// maxScripts is how many scripts this node remembers as loaded by all groups.
+// maxScripts bounds the cache of scripts that are loaded into all groups.
 const (
 	maxScripts = 1024
-	// scriptWait is how long a script waits until all groups have loaded it. If a group cannot be
-	// reached, no script is sent to all groups for scriptPause: the group that executes the script
-	// may work.
+	// scriptWait is how long an EVAL waits for all groups to load its script. If a group is unreachable,
+	// loading is skipped for scriptPause, since the group that runs the script may be healthy.
 	scriptWait  = time.Second
 	scriptPause = 10 * time.Second
 )
 
-// scriptText returns the text of the script in a call, nil if there is none.
+// scriptText returns the script source in c, or nil.
 func scriptText(c *command.Call) []byte {
 	switch c.Spec.Scripting {
 	case command.RunText:
@@ -37,8 +36,9 @@ func shaOf(text []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// prepareScript sees to the script of a call before the call is sent. It returns the reply if no group is needed. ready is false if the
-// script has to be sent to all groups first, which waits for the calls before it: first says that there are none.
+// prepareScript does the work needed before a script command is sent, and returns the reply if no group is
+// involved. Loading a script into all groups must wait for the earlier calls of the pipeline, so ready is false
+// if it is needed and first is false.
 func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool) (reply resp.Value, ready bool) {
 	text := scriptText(c)
 	switch {
@@ -47,7 +47,7 @@ func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool)
 	case text == nil:
 		return reply, true
 	case r.cfg.Compile != nil:
-		if errReply := r.cfg.Compile(shaOf(text), string(text)); errReply.IsError() { // no group has to store it
+		if errReply := r.cfg.Compile(shaOf(text), string(text)); errReply.IsError() { // do not store an invalid script
 			return errReply, true
 		}
 	}
@@ -60,7 +60,7 @@ func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool)
 	return reply, true
 }
 
-// scriptLoaded reports whether a script need not be sent to all groups now.
+// scriptLoaded reports whether loading a script into all groups can be skipped.
 func (r *Router) scriptLoaded(text []byte) bool {
 	if r.cfg.Table().only != "" || time.Now().UnixMilli() < r.scriptsAfter.Load() {
 		return true
@@ -69,8 +69,8 @@ func (r *Router) scriptLoaded(text []byte) bool {
 	return known != nil && (*known)[shaOf(text)]
 }
 
-// loadScript loads a script into all groups before it is executed. In Redis a script can be used
-// with EVALSHA after the first EVAL. Here that EVALSHA may have a key in another group.
+// loadScript loads a script into all groups before it runs. Redis allows EVALSHA after the first EVAL, and that
+// EVALSHA may have keys in another group.
 func (r *Router) loadScript(ctx context.Context, text []byte) {
 	args := [][]byte{[]byte("SCRIPT"), []byte("LOAD"), text}
 	load := r.cfg.Commands.Lookup(args)

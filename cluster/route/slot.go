@@ -11,23 +11,19 @@ import (
 	"phonond/redisproto/command"
 )
 
-// ErrTable is returned for slot ranges or placement rules that are not valid.
+// ErrTable is returned for invalid slot ranges or placement rules.
 var ErrTable = errors.New("route: invalid slot table")
 
-// Tag returns the part of a key that decides where the key is stored. Keys with equal tags are in
-// one group. The tag is the first of these that applies:
+// Tag returns the part of a key that determines its placement. Keys with equal tags are in the same group. The
+// tag is the first of these that applies:
 //
-//  1. the text between the first '{' and the next '}', unless it is empty, as in Redis
-//     Cluster;
-//  2. the resource R, for the keys that phonon keeps beside a resource:
-//     phonon_R.nodelist, phonon_R.refcount, phonon_R.times_modified,
-//     phonon_R.reflist, phonon_R.completions, and R.lock;
-//  3. the key itself. phonon's payload key of a resource R is R.
+//   - the non-empty text between the first '{' and the next '}', as in Redis Cluster;
+//   - the resource name R, for the auxiliary keys of the phonon library: phonon_R.nodelist,
+//     phonon_R.refcount, phonon_R.times_modified, phonon_R.reflist, phonon_R.completions and R.lock;
+//   - the key itself. The payload of resource R is stored under the key R.
 //
-// The prefix phonon_ is removed only once, and not from the key of a lock, because the name of a
-// resource may itself begin with phonon_. If R would be empty, the tag is the key itself.
-//
-// The result is a slice of key, not a copy.
+// The prefix phonon_ is stripped only once, and never from a lock key, because a resource name may itself start
+// with it. If R would be empty, the tag is the key. The result aliases key.
 func Tag(key []byte) []byte {
 	if open := bytes.IndexByte(key, '{'); open >= 0 {
 		if n := bytes.IndexByte(key[open+1:], '}'); n > 0 {
@@ -40,13 +36,13 @@ func Tag(key []byte) []byte {
 	return key
 }
 
-// resource returns R for a key that phonon keeps beside the resource R.
+// resource returns R if key is an auxiliary key of the phonon resource R.
 func resource(key []byte) ([]byte, bool) {
 	dot := bytes.LastIndexByte(key, '.')
 	if dot < 0 {
 		return nil, false
 	}
-	switch string(key[dot:]) { // the compiler does not copy the bytes here
+	switch string(key[dot:]) { // does not allocate
 	case ".lock":
 		return key[:dot], true
 	case ".nodelist", ".refcount", ".times_modified", ".reflist", ".completions":
@@ -58,8 +54,8 @@ func resource(key []byte) ([]byte, bool) {
 	return nil, false
 }
 
-// Slot returns the slot of a key: CRC16(Tag(key)) mod 16384. Except for the keys that phonon keeps
-// beside a resource, this is the slot that CLUSTER KEYSLOT returns in Redis.
+// Slot returns CRC16(Tag(key)) mod 16384. This matches Redis's CLUSTER KEYSLOT, except for phonon's auxiliary
+// keys.
 func Slot(key []byte) uint16 { return slotOf(Tag(key)) }
 
 func slotOf(tag []byte) uint16 { return crc16(tag) % placement.SlotCount }
@@ -89,15 +85,14 @@ var crcTable = func() (table [256]uint16) {
 	return table
 }()
 
-// Rules are placement rules, the longest prefix first.
+// Rules are placement rules, sorted by descending prefix length.
 //
-// A rule applies to the tag of a key, so all keys of a resource are placed together. The prefix
-// "eu:" applies to eu:User.1, phonon_eu:User.1.nodelist and eu:User.1.lock, and a command with
-// several of these keys stays in one group. It does not apply to eu:{x}, whose tag is x.
+// Rules match the tag of a key, so all keys of a resource are placed together. The prefix "eu:" matches
+// eu:User.1, phonon_eu:User.1.nodelist and eu:User.1.lock, but not eu:{x}, whose tag is x.
 type Rules []placement.Rule
 
-// region returns the region of the longest prefix of a tag. The region is "" if the rule spreads
-// its keys. ok is false if no rule applies.
+// region returns the region of the longest rule that matches tag, or false if none does. The region is "" if
+// the rule spreads its keys.
 func (rs Rules) region(tag []byte) (string, bool) {
 	for _, r := range rs {
 		if len(tag) >= len(r.Prefix) && string(tag[:len(r.Prefix)]) == r.Prefix {
@@ -107,28 +102,28 @@ func (rs Rules) region(tag []byte) (string, bool) {
 	return "", false
 }
 
-// Table maps keys to the regions that own them. It is immutable and safe for concurrent use. A
-// change makes a new table with a higher epoch.
+// Table maps keys to the regions that own them. It is immutable and safe for concurrent use. Each change
+// creates a new table with a higher epoch.
 type Table struct {
 	epoch   uint64
-	ranges  slotRanges // for keys to which no rule applies
-	spread  slotRanges // for keys that a rule spreads; nil if there is no such rule
+	ranges  slotRanges // for keys that match no rule
+	spread  slotRanges // for keys whose rule has no region; nil if there is no such rule
 	rules   Rules
 	regions map[string]bool // the regions that may own keys
-	primary string          // the region of all keys to which no rule applies, "" if they are spread
-	only    string          // the region of all keys, "" if several regions may have some
+	primary string          // owns all keys that match no rule; "" if those are spread
+	only    string          // owns all keys; "" if several regions may own some
 
-	migration *Places   // nil unless keys are being moved; then ranges, spread and rules are empty
-	progress  *Progress // of the move
-	latest    uint64    // the number of the latest move, which may have ended
+	migration *Places   // set during a migration; ranges, spread and rules are then empty
+	progress  *Progress // set during a migration
+	latest    uint64    // the number of the latest migration, running or finished
 
-	homes map[string]string // the regions in which the groups are at home, for messages; without an entry, that with its name
+	homes map[string]string // home region by group, for error messages; defaults to the group's name
 }
 
-// slotRanges maps slots to regions. The ranges are in order and without gaps.
+// slotRanges maps slots to regions. The ranges are sorted and contiguous.
 type slotRanges []placement.Range
 
-// newSlotRanges sorts a list of ranges, and returns an error unless it has every slot exactly once.
+// newSlotRanges sorts list and checks that it covers every slot exactly once.
 func newSlotRanges(list []placement.Range) (slotRanges, error) {
 	rs := slotRanges(slices.Clone(list))
 	slices.SortFunc(rs, func(a, b placement.Range) int { return cmp.Compare(a.First, b.First) })
@@ -164,9 +159,9 @@ func (rs slotRanges) only() string {
 	return rs[0].Region
 }
 
-// NewTable makes a table. ranges are for keys to which no rule applies, and spread is for keys
-// whose rule has no region; spread may be nil if there is no such rule. Each list must have every
-// slot exactly once. Prefixes must be different and not empty. Errors wrap ErrTable.
+// NewTable returns a table. ranges places the keys that match no rule. spread places the keys whose rule has no
+// region, and may be nil if there is no such rule. Each must cover every slot exactly once. Rule prefixes must
+// be unique and non-empty. Errors wrap [ErrTable].
 func NewTable(epoch uint64, ranges, spread []placement.Range, rules []placement.Rule) (_ *Table, err error) {
 	t := &Table{epoch: epoch, rules: slices.Clone(rules), regions: map[string]bool{}}
 	if t.ranges, err = newSlotRanges(ranges); err != nil {
@@ -203,7 +198,7 @@ func NewTable(epoch uint64, ranges, spread []placement.Range, rules []placement.
 	return t, nil
 }
 
-// place returns the region whose group owns the keys with a tag.
+// place returns the group that owns the keys with the given tag.
 func (t *Table) place(tag []byte) string {
 	switch region, ok := t.rules.region(tag); {
 	case !ok && t.primary != "":
@@ -217,15 +212,15 @@ func (t *Table) place(tag []byte) string {
 	}
 }
 
-// Owners returns the given regions without those that cannot own keys.
+// Owners returns those of regions that can own keys.
 func (t *Table) Owners(regions []string) []string {
 	return slices.DeleteFunc(slices.Clone(regions), func(r string) bool { return !t.regions[r] })
 }
 
-// Primary returns the region of all keys to which no rule applies, "" if they are spread or being moved.
+// Primary returns the region that owns all keys that match no rule, or "" if they are spread or migrating.
 func (t *Table) Primary() string { return t.primary }
 
-// Epoch returns the number of the table, which grows with each change.
+// Epoch returns the version of the table, which increases with each change.
 func (t *Table) Epoch() uint64 { return t.epoch }
 
 // Ranges returns a copy of the slot ranges, in order.
@@ -234,22 +229,21 @@ func (t *Table) Ranges() []placement.Range { return slices.Clone(t.ranges) }
 // Rules returns a copy of the placement rules, longest prefix first.
 func (t *Table) Rules() Rules { return slices.Clone(t.rules) }
 
-// Owner returns the group that owns all keys of a call. ok is false if they are in several groups.
+// Owner returns the group that owns all keys of c. ok is false if they span groups.
 func (r *Router) Owner(c command.Call) (group string, ok bool) { return r.owner(r.cfg.Table(), &c) }
 
-// owner returns the group that owns all keys of a call. whole is false if they are in several
-// groups.
+// owner is like [Router.Owner] with a given table.
 func (r *Router) owner(table *Table, c *command.Call) (name string, whole bool) {
 	var buf [8][]byte
 	if c.Spec.Scatter == command.AllGroups {
 		if c.Spec.Join == command.Pages && table.latest > 0 {
-			return "", false // the cursor may be from a time when several groups had keys
+			return "", false // the cursor may date from when the keys spanned groups
 		}
 		return table.only, table.only != ""
 	}
 	keys, ok := c.Spec.Keys(buf[:0], c.Args)
 	if !ok || len(keys) == 0 {
-		return r.keyless(table), true // the group replies with the error of the command
+		return r.keyless(table), true // if the arguments are invalid, the group replies with the error
 	}
 	name = table.Region(keys[0])
 	for _, k := range keys[1:] {
@@ -260,7 +254,6 @@ func (r *Router) owner(table *Table, c *command.Call) (name string, whole bool) 
 	return name, table.hasMatches(c, name)
 }
 
-// keyless returns the group for calls that name no key: that of the primary region if it owns all
-// keys that no rule places, else that of this node's region. The primary region is the best choice
-// for scripts, which may use keys that they do not name.
+// keyless returns the group for calls without keys: the primary region if there is one, else this node's
+// region. The primary region is preferred because scripts may access keys that they do not declare.
 func (r *Router) keyless(table *Table) string { return cmp.Or(table.primary, r.cfg.Home) }

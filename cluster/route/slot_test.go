@@ -11,7 +11,7 @@ import (
 
 func TestTagExtractsHashTagOrResourceName(t *testing.T) {
 	for key, want := range map[string]string{
-		// braces, as in Redis Cluster
+		// hash tags, as in Redis Cluster
 		"{user1000}.following":    "user1000",
 		"foo{{bar}}zap":           "{bar",
 		"foo{bar}{zap}":           "bar",
@@ -24,7 +24,7 @@ func TestTagExtractsHashTagOrResourceName(t *testing.T) {
 		"{a}b.lock":               "a",
 		"phonon_{}User.1.reflist": "{}User.1",
 
-		// the keys that phonon keeps beside one resource
+		// the keys of one phonon resource
 		"User.1":                       "User.1",
 		"phonon_User.1.nodelist":       "User.1",
 		"phonon_User.1.refcount":       "User.1",
@@ -41,14 +41,14 @@ func TestTagExtractsHashTagOrResourceName(t *testing.T) {
 		"phonon_User.1.lock.nodelist": "User.1.lock",
 		"User.1.lock.lock":            "User.1.lock",
 
-		// no keys of phonon
+		// not auxiliary keys of phonon
 		"User.1.nodelist":       "User.1.nodelist",
 		"phonon_User.1":         "phonon_User.1",
 		"phonon_User.nodelist2": "phonon_User.nodelist2",
 		"lock":                  "lock",
 		"phonon.nodelist":       "phonon.nodelist",
 
-		// R would be empty
+		// the resource name would be empty
 		".lock":            ".lock",
 		"phonon_.nodelist": "phonon_.nodelist",
 		"phonon_.lock":     "phonon_",
@@ -59,7 +59,7 @@ func TestTagExtractsHashTagOrResourceName(t *testing.T) {
 	}
 }
 
-// TestSlotMatchesRedisCluster compares with the answers of CLUSTER KEYSLOT of Redis 7.0.15.
+// The expected slots come from CLUSTER KEYSLOT in Redis 7.0.15.
 func TestSlotMatchesRedisCluster(t *testing.T) {
 	if got := crc16([]byte("123456789")); got != 0x31C3 {
 		t.Errorf("CRC16 of 123456789 is %#x, want 0x31c3", got)
@@ -108,11 +108,11 @@ func TestTableMapsKeysByRuleThenSlot(t *testing.T) {
 		"eu:User.1":                        "eu",
 		"phonon_eu:User.1.nodelist":        "eu",
 		"eu:User.1.lock":                   "eu",
-		"eu:archive:1":                     "west", // the longest prefix
+		"eu:archive:1":                     "west", // the longest prefix wins
 		"phonon_phonon_heartbeat.nodelist": "east",
 		"phonon_heartbeat.lock":            "east",
 		"{eu:1}foo":                        "eu",
-		"eu:{user1000}":                    "east", // the tag decides
+		"eu:{user1000}":                    "east", // rules match the tag, not the key
 		"eu":                               table.ranges.owner(Slot([]byte("eu"))),
 	} {
 		if got := table.Region([]byte(key)); got != want {
@@ -191,7 +191,7 @@ func TestRoutingAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzTag: the keys that phonon keeps beside a resource are in the resource's group.
+// FuzzTag checks that all auxiliary keys of a phonon resource share a slot.
 func FuzzTag(f *testing.F) {
 	for _, s := range []string{"User.1", "phonon_x", "{a}b", "x.lock", "a{", "", "}{", "{}"} {
 		f.Add(s)
@@ -200,8 +200,8 @@ func FuzzTag(f *testing.F) {
 		if resource == "" {
 			return
 		}
-		// The key of a payload may look like a key beside another resource. Then it belongs to that
-		// resource, so the keys beside it are compared only with each other.
+		// The payload key may look like an auxiliary key of another resource, so the auxiliary keys are
+		// compared only with each other.
 		want := Slot([]byte(fmt.Sprintf("phonon_%s.nodelist", resource)))
 		for _, shape := range []string{"phonon_%s.refcount", "phonon_%s.times_modified", "phonon_%s.reflist", "%s.lock"} {
 			if key := fmt.Sprintf(shape, resource); Slot([]byte(key)) != want {

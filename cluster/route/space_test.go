@@ -12,8 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestPipelineOnLowDiskRejectsOnlyGrowingCalls: each call gets the same reply as by itself, in order, on the leader's
-// node and on others.
+// Each call of the pipeline must get the reply that it would get alone, locally and forwarded.
 func TestPipelineOnLowDiskRejectsOnlyGrowingCalls(t *testing.T) {
 	for _, at := range []string{"e", "x"} {
 		t.Run(at, func(t *testing.T) {
@@ -55,7 +54,7 @@ func TestPipelineOnLowDiskRejectsOnlyGrowingCalls(t *testing.T) {
 				if v := n.do("GET", a); v.Kind != resp.Nil {
 					t.Errorf("GET on full disks: %+v", v)
 				}
-				synctest.Wait() // else the leader could refuse the next SET, because it has just found the disk full
+				synctest.Wait() // otherwise the leader's cached disk-full state could reject the next SET
 				r.level.Store(uint32(storage.SpaceOK))
 				if v := n.do("SET", a, "x"); v.IsError() {
 					t.Errorf("SET with room: %+v", v)
@@ -65,7 +64,7 @@ func TestPipelineOnLowDiskRejectsOnlyGrowingCalls(t *testing.T) {
 	}
 }
 
-// TestLongPipelineOnLowDiskTakesTwoRequests: a long pipeline ends, with no more requests than necessary.
+// A long pipeline must terminate without one request per call.
 func TestLongPipelineOnLowDiskTakesTwoRequests(t *testing.T) {
 	bubble(t, func(r *harness) {
 		asked := 0
@@ -81,14 +80,13 @@ func TestLongPipelineOnLowDiskTakesTwoRequests(t *testing.T) {
 				t.Errorf("reply %d is %+v", i, v)
 			}
 		}
-		if asked != 2 { // the whole pipeline, and then all DEL
+		if asked != 2 { // the whole pipeline, then the DELs
 			t.Errorf("the pipeline took %d requests", asked)
 		}
 	})
 }
 
-// TestLockReleaseScriptSucceedsOnLowDisk: scripts for which known lock scripts are sent are refused one by one, too. A client can
-// release a lock while another one cannot take any.
+// Built-in lock scripts are also admitted one by one, so a lock can be released while none can be acquired.
 func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")
@@ -103,7 +101,7 @@ func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 			}
 			return ""
 		}
-		for _, text := range []string{take, release, take} { // a script is replaced once its group has it
+		for _, text := range []string{take, release, take} { // a script is replaced only once its group has it
 			if v := n.do("EVAL", text, "1", held, "v", "100000"); v.IsError() {
 				t.Fatalf("%s: %+v", text, v)
 			}
@@ -119,7 +117,7 @@ func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 	})
 }
 
-// TestScriptPipelineOnLowDiskTakesLinearWork: scripts that are sent one by one take no more time for each when there are many.
+// Sending scripts one per request must not take quadratic time.
 func TestScriptPipelineOnLowDiskTakesLinearWork(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")

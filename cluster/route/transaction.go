@@ -11,16 +11,17 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// unit is calls that go in one request, whatever they are: a transaction, a blocking call, or one that reads versions.
+// unit is a set of calls that must go into a single request: a transaction, a blocking call, or a read of key
+// versions.
 type unit struct {
 	calls   []command.Call
 	watched []command.KeyVersion
-	// request makes a request for the group that has all keys. If there is a reply already, it returns that instead.
+	// request builds the request for the group that owns the keys, or returns an early reply instead.
 	request func(group string) (q *request, reply resp.Value)
-	sent    *request // the last request
+	sent    *request // the last request sent
 }
 
-// doUnit executes a unit. It returns the request that was answered, or the reply if there is no such request.
+// doUnit executes u. It returns the request that got replies, or else nil and the reply for the client.
 func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Value, err error) {
 	p := pipeline{Router: r, ctx: ctx, calls: make([]command.Call, 1), unit: &u}
 	reply = p.run()[0]
@@ -33,7 +34,7 @@ func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Val
 	return u.sent, reply, nil
 }
 
-// dispatchUnit does for a unit what gather does for calls.
+// dispatchUnit is the counterpart of fillRound for a unit.
 func (p *pipeline) dispatchUnit(table *Table) {
 	u := p.unit
 	p.next, p.retry = 1, nil
@@ -50,21 +51,21 @@ func (p *pipeline) dispatchUnit(table *Table) {
 	}
 }
 
-// handleUnitResult does for a unit what settle does for the calls of a request.
+// handleUnitResult is the counterpart of handleResult for a unit.
 func (p *pipeline) handleUnitResult(q *request) {
 	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
 		p.redirects.note(p.cfg.Table(), redirect)
 		p.retry = append(p.retry, 0)
 	} else if q.err != nil {
 		p.fail(0, q.err.(*Error))
-	} else if len(q.replies) < len(q.calls) { // nothing was executed: an earlier attempt had come when the keys were elsewhere
+	} else if len(q.replies) < len(q.calls) { // nothing was executed: an earlier attempt was redirected
 		p.retry = append(p.retry, 0)
 	} else if len(q.calls) == 1 && q.replies[0].IsError() && p.lostSubsession(0, q.calls[0], q.replies[0]) {
 		p.reopened, p.retry = append(p.reopened, 0), append(p.retry, 0)
 	}
 }
 
-// Watch returns the versions of keys for Exec, or an error reply.
+// Watch returns the current versions of keys for [Router.Exec], or an error reply.
 func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
 	cmd := r.cfg.Commands.Lookup([][]byte{[]byte("keyversion")})
 	calls := []command.Call{{Spec: &cmd.Spec, DB: db, Args: append([][]byte{[]byte(cmd.Name)}, keys...)}}
@@ -88,8 +89,8 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	return versions, resp.Value{}
 }
 
-// Exec executes calls as one transaction and returns an array of their replies. If a watched key has changed, it executes nothing and
-// returns a null array. All keys have to be in one group.
+// Exec executes calls as one transaction and returns an array of their replies. If a watched key has changed,
+// it executes nothing and returns a null array. All keys must be in one group.
 func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls []command.Call) resp.Value {
 	if len(calls)+len(watched) == 0 {
 		return resp.EmptyArray
@@ -101,14 +102,14 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 	defer cancel()
 	q, reply, err := r.doUnit(ctx, unit{calls: calls, watched: watched, request: func(name string) (*request, resp.Value) {
 		if slices.ContainsFunc(watched, func(w command.KeyVersion) bool { return w.Group != "" && w.Group != r.address(name) }) {
-			return nil, resp.NullArray // the key has moved, or its group was recovered: it may have changed since
+			return nil, resp.NullArray // the key has migrated or its group was recovered, so it may have changed
 		}
 		if errReply := r.openSubsessions(ctx, calls); errReply.IsError() {
 			return nil, errReply
 		}
 		q := &request{group: name, calls: calls, kind: fsm.Exec, watched: watched, readOnly: readOnly(calls) && len(watched) == 0}
 		if len(watched) > 0 {
-			q.pinnedAddress = watched[0].Group // versions of two lives have nothing to do with each other
+			q.pinnedAddress = watched[0].Group // versions are not comparable across recoveries
 		}
 		return q, resp.Value{}
 	}})
@@ -123,7 +124,8 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 	return resp.List(q.replies...)
 }
 
-// fenced reports whether a restore in place has rejected a transaction. One that writes is rejected in all of its replies.
+// fenced reports whether an in-place restore has rejected the transaction. A rejected write transaction has
+// that error in every reply.
 func fenced(q *request) bool {
 	retryable := 0
 	for _, v := range q.replies {
@@ -134,7 +136,8 @@ func fenced(q *request) bool {
 	return retryable > 0 && (q.readOnly || retryable == len(q.replies))
 }
 
-// openSubsessions opens the parts of sessions that a transaction needs, also those that seem to be open: a transaction cannot be tried twice.
+// openSubsessions opens the sub-sessions that a transaction needs. It bypasses the cache, because a transaction
+// cannot be retried after a NOSESSION error.
 func (r *Router) openSubsessions(ctx context.Context, calls []command.Call) (errReply resp.Value) {
 	for _, c := range calls {
 		r.Sessions.Forget(c)
@@ -142,8 +145,8 @@ func (r *Router) openSubsessions(ctx context.Context, calls []command.Call) (err
 	return r.Sessions.Prepare(ctx, calls)
 }
 
-// Undo executes a call that puts back what an earlier call has taken. If the keys' group is recovered meanwhile, it does nothing: the
-// group may have lost the earlier call, and still have what that took.
+// Undo executes a call that puts back what an earlier blocking call took. It does nothing if the group is
+// recovered in the meantime: the recovery may have lost the earlier call, and the element would be duplicated.
 func (r *Router) Undo(ctx context.Context, c command.Call) resp.Value {
 	calls := []command.Call{c}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
@@ -160,8 +163,7 @@ func (r *Router) Undo(ctx context.Context, c command.Call) resp.Value {
 	return q.replies[0]
 }
 
-// commonGroup returns the group that owns all keys of a transaction. whole is false if they are in
-// several groups.
+// commonGroup returns the group that owns all keys of a transaction. whole is false if they span groups.
 func (r *Router) commonGroup(table *Table, watched []command.KeyVersion, calls []command.Call) (name string, whole bool) {
 	in := func(owner string) bool {
 		if name == "" {
@@ -183,7 +185,7 @@ func (r *Router) commonGroup(table *Table, watched []command.KeyVersion, calls [
 		} else if keys, valid := c.Spec.Keys(buf[:0], c.Args); valid && len(keys) > 0 {
 			owner, ok = r.owner(table, c)
 		} else {
-			continue // a call without keys runs in the group of the others
+			continue // a keyless call runs in the group of the others
 		}
 		if !ok || owner == "" || !in(owner) {
 			return "", false

@@ -15,8 +15,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// oneLine is a script language for tests: a script is one command, with KEYS[1], or "sleep
-// DURATION".
+// oneLine is a toy script engine: a script is one command, which may use KEYS[1], or "sleep DURATION".
 type oneLine struct{}
 
 func (oneLine) Compile(_, text string) resp.Value {
@@ -41,7 +40,7 @@ func (oneLine) run(ctx context.Context, _ string, call func([][]byte) resp.Value
 		}
 		args = append(args, []byte(word))
 	}
-	if string(args[0]) == "pretend" { // that the keys are elsewhere
+	if string(args[0]) == "pretend" { // fake a wrong-group redirect
 		call([][]byte{[]byte("INCR"), keys[0]})
 		return resp.Err("ELSEWHERE 1 a 1")
 	}
@@ -62,7 +61,7 @@ func (o oneLine) Run(ctx context.Context, user string, call func([][]byte) resp.
 	return reply, ctx.Err() == nil
 }
 
-// increment adds 1 to a counter with WATCH and EXEC, and reports whether EXEC was executed.
+// increment adds 1 to a counter with WATCH and EXEC, and reports whether the transaction was executed.
 func (n *node) increment(t *testing.T, key string, script bool) bool {
 	ctx := context.Background()
 	watched, errReply := n.Watch(ctx, 0, [][]byte{[]byte(key)})
@@ -85,7 +84,7 @@ func (n *node) increment(t *testing.T, key string, script bool) bool {
 	return true
 }
 
-// TestEmptyTransactionChecksWatchedKeys has a client watch a key and then queue nothing.
+// TestEmptyTransactionChecksWatchedKeys runs WATCH, MULTI and EXEC without any queued command.
 func TestEmptyTransactionChecksWatchedKeys(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
@@ -105,8 +104,7 @@ func TestEmptyTransactionChecksWatchedKeys(t *testing.T) {
 	})
 }
 
-// TestWatchExecLosesNoUpdateOnLossyNetwork lets clients increment the same counter over links that lose answers and
-// deliver requests late.
+// Clients increment one counter over a network that loses replies and delays requests.
 func TestWatchExecLosesNoUpdateOnLossyNetwork(t *testing.T) {
 	withLossyNetwork(t, 10, 9, func(t *testing.T, r *harness, l *lossy) {
 		var clients sync.WaitGroup
@@ -175,7 +173,7 @@ func TestTransactionAcrossGroupsFailsWithCrossSlot(t *testing.T) {
 	})
 }
 
-// isCrossSlot reports whether a reply is the error for a request that needs keys of both regions.
+// isCrossSlot reports whether v is a CROSSSLOT error that mentions both one and other.
 func isCrossSlot(v resp.Value, one, other string) bool {
 	return v.IsError() && strings.HasPrefix(v.Str, resp.ErrCrossSlot.Str+": ") && strings.Contains(v.Str, one) && strings.Contains(v.Str, other)
 }
@@ -193,7 +191,7 @@ func TestScriptCommandsSpanAllGroups(t *testing.T) {
 		}{
 			{[]string{"EVALSHA", sha, "1", west}, resp.ErrNoScript.Str},
 			{[]string{"EVAL", text, "1", east}, "1"},
-			{[]string{"EVALSHA", sha, "1", west}, "1"}, // another group than the one that executed EVAL
+			{[]string{"EVALSHA", sha, "1", west}, "1"}, // not the group that ran the EVAL
 			{[]string{"EVALSHA", strings.ToUpper(sha), "1", east}, "2"},
 			{[]string{"EVAL", "", "0"}, "ERR nothing to run"},
 			{[]string{"EVAL", "INCR " + west, "1", east}, "ERR Script attempted to access a non local key in a cluster node"},
@@ -228,11 +226,12 @@ func TestScriptKillReachesOtherNodes(t *testing.T) {
 	})
 }
 
-// TestPipelineContinuesAfterKilledScript: they are executed, although the request with them and the script ends with the script.
+// Calls pipelined after a killed script are executed, although the kill ends the request that they share with
+// it.
 func TestPipelineContinuesAfterKilledScript(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
-		for _, at := range []string{"w", "x"} { // the node with the group, and another one
+		for _, at := range []string{"w", "x"} { // the leader's node, and another one
 			key := r.keyIn("west", 0)
 			done := make(chan []resp.Value, 1)
 			go func() {
@@ -249,7 +248,7 @@ func TestPipelineContinuesAfterKilledScript(t *testing.T) {
 	})
 }
 
-// TestUndoIsDroppedAfterGroupRecovery: what a node puts back after a recovery, although the recovered group never lost it, would be there twice.
+// An undo applied after a recovery that lost the original pop would duplicate the element.
 func TestUndoIsDroppedAfterGroupRecovery(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")
@@ -267,7 +266,7 @@ func TestUndoIsDroppedAfterGroupRecovery(t *testing.T) {
 	})
 }
 
-// TestSortAndGeoradiusWithoutStoreRunAsReads: a read needs no log entry, and takes place beside the entries of others.
+// Reads need no log entry and run concurrently with writes.
 func TestSortAndGeoradiusWithoutStoreRunAsReads(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")

@@ -9,24 +9,24 @@ import (
 	"phonond/redisproto/command"
 )
 
-// Usage is how many calls the clients of a node have sent, by the groups that have their keys.
+// Usage counts the calls of a node's clients by owning group.
 type Usage struct {
 	Groups map[string]int64 `json:"groups"`
-	// Prefixes counts a part of these calls, one in [sampleEvery], by the prefixes of their keys: up to the first colon.
+	// Prefixes counts one in [sampleEvery] calls by key prefix, up to the first colon.
 	Prefixes map[string]int64 `json:"prefixes"`
-	// Written counts those of them that write.
+	// Written is like Prefixes, but counts only writes.
 	Written map[string]int64 `json:"written,omitempty"`
 }
 
 const (
 	sampleEvery = 256
 	maxPrefix   = 32   // bytes
-	maxPrefixes = 1000 // further ones are not counted
+	maxPrefixes = 1000 // further prefixes are not counted
 )
 
-// usage counts calls. The zero value has none.
+// usage collects a [Usage]. The zero value is ready to use.
 type usage struct {
-	groups sync.Map // *atomic.Int64 by the name of the group
+	groups sync.Map // *atomic.Int64 by group name
 	calls  atomic.Uint64
 
 	mu       sync.Mutex
@@ -34,7 +34,7 @@ type usage struct {
 	written  map[string]int64
 }
 
-// record counts calls for one group.
+// record counts calls that were sent to group.
 func (u *usage) record(group string, calls []command.Call) {
 	count, ok := u.groups.Load(group)
 	if !ok {
@@ -71,7 +71,7 @@ func (u *usage) sample(c *command.Call) {
 	}
 }
 
-// Usage returns the counts since the start of the node.
+// Usage returns the counts since the node started.
 func (r *Router) Usage() Usage {
 	groups := map[string]int64{}
 	r.usage.groups.Range(func(name, count any) bool {

@@ -28,9 +28,9 @@ func (w *wait) stopped() <-chan struct{} {
 	return w.client.Done()
 }
 
-// waitIDs number the blocking calls of this node. They have an origin of their own, and their
-// replies are acknowledged one by one: a client may wait for days, and by the rule of [requestIDs]
-// the group would have to remember all replies since.
+// waitIDs assigns sequence numbers to this node's blocking calls. They use their own proposer id and are
+// acknowledged individually: a client may wait for days, and with the cumulative acknowledgements of
+// [requestIDs] the group would have to keep all replies since.
 type waitIDs struct {
 	proposer uint64
 	mu       sync.Mutex
@@ -39,11 +39,11 @@ type waitIDs struct {
 }
 
 type groupWaitIDs struct {
-	*requestIDs          // only to make the origin known to the group
-	done        []uint64 // numbers whose replies have arrived, and which the group may still remember
+	*requestIDs          // used only to register the proposer id
+	done        []uint64 // finished calls whose replies the group may still keep
 }
 
-// maxDone is how many replies one request acknowledges.
+// maxDone bounds the acknowledgements carried by one request.
 const maxDone = 128
 
 func (ws *waitIDs) of(name string) *groupWaitIDs {
@@ -58,7 +58,7 @@ func (ws *waitIDs) of(name string) *groupWaitIDs {
 	return b
 }
 
-// begin numbers a call for a group. client is a context that ends when the client waits no longer.
+// begin returns the request for a blocking call. client is canceled when the client stops waiting.
 func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *request {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -66,19 +66,18 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 	b := ws.of(name)
 	call := fsm.ParseBlocking(c)
 	n := min(len(b.done), maxDone)
-	if call.Reads { // no log entry will have it
+	if call.Reads { // it never reaches the log, so it cannot carry acknowledgements
 		n = 0
 	}
 	done := slices.Clone(b.done[:n])
-	b.done = append(b.done[n:], done...) // so that the next request acknowledges others
+	b.done = append(b.done[n:], done...) // rotate, so that the next request acknowledges other calls
 	req := fsm.Request{Kind: fsm.Wait, ProposerID: ws.proposer, Seq: ws.next, Done: done, Calls: []command.Call{c}}
 	w := &wait{group.Wait{Origin: ws.proposer, Seq: ws.next, Done: done, Call: call}, client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
-// finish notes that a call has its outcome. If the reply comes from the log, the group has
-// forgotten the replies that the call acknowledged. An error may come from elsewhere, and proves
-// nothing.
+// finish records that a call has finished. If replied is set, the reply came from the log, so the group has
+// processed the call's acknowledgements. An error reply proves nothing, since it may bypass the log.
 func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -90,18 +89,18 @@ func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 		}
 		b.done = slices.DeleteFunc(b.done, func(seq uint64) bool { return forgotten[seq] })
 	}
-	if !w.Call.Reads { // the group does not remember the reply
+	if !w.Call.Reads { // the group keeps no reply for a read
 		b.done = append(b.done, w.Seq)
 	}
 }
 
-// Wait executes a blocking call, and waits while there is nothing for it. ctx ends when the client waits no longer: then ok is false
-// if the call has taken nothing.
+// Wait executes a blocking call. ctx is canceled when the client stops waiting; ok is then false unless the
+// call was served.
 func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok bool) {
 	since := time.Now()
 	withGrace, cancel := r.withGrace(ctx)
 	defer cancel()
-	if ask, ok := r.cfg.Commands.LatestIDs(c); ok { // $ stands for the last entry of a stream at this moment
+	if ask, ok := r.cfg.Commands.LatestIDs(c); ok { // resolve the stream id $ now, so that retries use the same id
 		ids := r.Do(withGrace, []command.Call{ask})[0]
 		if ids.IsError() {
 			return ids, true
@@ -113,8 +112,8 @@ func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok
 		if errReply := r.Sessions.Prepare(withGrace, calls); errReply.IsError() {
 			return nil, errReply
 		}
-		// The first attempt is made as if the client waited, even if ctx has ended. So a call with a very
-		// short time-out still gets an element or a lock that is available.
+		// The first attempt ignores that ctx may be done, so a call with a very short timeout still gets an
+		// available element or lock.
 		q := r.waitIDs.begin(ctx, name, c)
 		q.wait.Since = since
 		return q, resp.Value{}
@@ -128,8 +127,8 @@ func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok
 	return q.replies[0], true
 }
 
-// withGrace returns a context that ends some time after ctx. That time is for finding out whether a
-// call that has ended was served: what it took would be lost otherwise.
+// withGrace returns a context that is canceled one request timeout after ctx. The extra time is for learning
+// whether a canceled call was served; otherwise the element that it took would be lost.
 func (r *Router) withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 	withGrace, end := context.WithCancel(r.detached)
 	stop := context.AfterFunc(ctx, func() {
@@ -139,8 +138,8 @@ func (r *Router) withGrace(ctx context.Context) (context.Context, context.Cancel
 	return withGrace, func() { stop(); end() }
 }
 
-// endWait notifies the replica that has a blocking call that the client waits no longer. The replica
-// answers the call soon after.
+// endWait notifies the leader that the client of a blocking call has stopped waiting. The leader then replies
+// promptly.
 func (r *Router) endWait(q *request, a *attempt) {
 	switch {
 	case a.node == r.peers.Self:

@@ -23,7 +23,7 @@ func (n *node) wait(timeout time.Duration, args ...string) (reply resp.Value, ok
 	return n.Wait(ctx, calls(args)[0])
 }
 
-// waiting returns how many calls wait in a group.
+// waiting returns the number of waiters in a group.
 func (r *harness) waiting(group string) int { return r.nodes[r.leads[group]].groups[group].Waiters() }
 
 func TestBlockingCallWorksLocallyAndForwarded(t *testing.T) {
@@ -59,8 +59,7 @@ func TestBlockingCallWorksLocallyAndForwarded(t *testing.T) {
 	})
 }
 
-// A node without a replica of a group learns who the leader is from the answer that its origin is
-// unknown. It registers the origin there.
+// A node without a replica infers the leader from its "unknown proposer" error, and registers there.
 func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
 	bubble(t, func(r *harness) {
 		var elsewhere, opened atomic.Int32
@@ -94,7 +93,7 @@ func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
 	})
 }
 
-// Clients whose time-out ends leave nothing behind, neither in the group nor on the links.
+// Thousands of clients time out while their calls wait on a remote leader.
 func TestTimedOutWaitersAreRemovedFromLeader(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
@@ -112,8 +111,7 @@ func TestTimedOutWaitersAreRemovedFromLeader(t *testing.T) {
 	})
 }
 
-// Calls that are served together acknowledge different earlier calls, so the group does not keep
-// any reply for ever.
+// Concurrent calls acknowledge different earlier calls, so the group keeps no reply forever.
 func TestServedBlockingCallsAreAcknowledged(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")
@@ -144,9 +142,8 @@ func TestServedBlockingCallsAreAcknowledged(t *testing.T) {
 	})
 }
 
-// TestBLPopDeliversEachElementOnceOnLossyNetwork lets clients wait over links that lose answers, and that deliver
-// calls late, when their time-out is over. Each element goes to exactly one client, or stays in the
-// list.
+// The network loses replies and delivers calls after their timeout. Each element must go to exactly one client
+// or stay in the list.
 func TestBLPopDeliversEachElementOnceOnLossyNetwork(t *testing.T) {
 	withLossyNetwork(t, 12, 7, func(t *testing.T, r *harness, l *lossy) {
 		var clients sync.WaitGroup

@@ -99,8 +99,8 @@ func withLeader(g *group.Group, res group.Result) Reply {
 	return Reply{Result: res}
 }
 
-// resolveSpecs reports whether the group has all commands of the calls, and sets their specs. An
-// entry with an unknown command would stop all replicas of the group.
+// resolveSpecs sets the command spec of each call, and reports whether the group supports all of them. An entry
+// with an unknown command would halt every replica.
 func (p *Peers) resolveSpecs(group string, calls []command.Call) bool {
 	table := p.Commands
 	if group == placement.System {
@@ -117,8 +117,8 @@ func (p *Peers) resolveSpecs(group string, calls []command.Call) bool {
 	return true
 }
 
-// addressed reads the name of the group from a frame's payload. It returns the group's replica here
-// and the rest of the payload.
+// cutAddress parses the [GroupAddress] at the start of payload. It returns the local replica and the rest of
+// payload.
 func (p *Peers) cutAddress(payload []byte) (name string, g *group.Group, body []byte, err error) {
 	name, body, err = cutString(payload)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-// remoteWaits are the blocked calls that came over one connection, by the ids of their frames.
+// remoteWaits tracks the blocking calls received over one connection, by frame id.
 type remoteWaits struct {
 	mu   sync.Mutex
 	byID map[uint64]remoteWait
@@ -43,8 +43,8 @@ func (ws *remoteWaits) any() bool {
 	return len(ws.byID) > 0
 }
 
-// end ends the blocked call with an id, whose client does not wait any more, unless it is answered
-// already.
+// end ends the blocking call with the given frame id, because its client has stopped waiting. It does nothing
+// if the call has been answered.
 func (ws *remoteWaits) end(id uint64) {
 	ws.mu.Lock()
 	w, ok := ws.byID[id]
@@ -54,8 +54,7 @@ func (ws *remoteWaits) end(id uint64) {
 	}
 }
 
-// cancelAll ends all blocked calls, because the connection is lost. The other node sends them
-// again.
+// cancelAll cancels all blocking calls after the connection is lost. The peer resends them.
 func (ws *remoteWaits) cancelAll() {
 	ws.mu.Lock()
 	all := ws.byID
@@ -66,7 +65,7 @@ func (ws *remoteWaits) cancelAll() {
 	}
 }
 
-// forwardedWait passes a blocking call of another node to the replica here.
+// serveWait submits a forwarded blocking call to the local replica.
 func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 	if len(f.payload) == 0 {
 		done(failed(ErrRejected))
@@ -102,12 +101,12 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 	})
 }
 
-// maxAge is the longest time, in µs, for which another node may say that its client has waited.
+// maxAge caps the waiting time, in µs, that a peer may claim for its client.
 const maxAge = 365 * 24 * 60 * 60 * 1e6
 
-// waitSources holds, for each origin, the connection over which its blocking calls come. Frames of a
-// broken connection may be read after those of the next one. Such a call may be over by then: if it
-// began again, it would take an element or a lock for nobody.
+// waitSources tracks the connection on which each proposer sends its blocking calls. A frame from a broken
+// connection may be read after frames from its replacement. Its call may have finished by then, and restarting
+// it would take an element or a lock that no client receives.
 type waitSources struct {
 	mu         sync.Mutex
 	byProposer map[uint64]waitSource
@@ -115,22 +114,20 @@ type waitSources struct {
 
 type waitSource struct {
 	conn *remoteWaits
-	last uint64 // the id of the last frame; a node's ids grow from one connection to the next
+	last uint64 // the last frame id; a peer's ids keep growing across connections
 	at   time.Time
 
-	seq   uint64    // the highest number of the origin's blocking calls
-	since time.Time // when the call with that number began to wait
+	seq   uint64    // the highest sequence number among the proposer's blocking calls
+	since time.Time // when that call started waiting
 }
 
-// sourceExpiry is the time after which a silent origin is forgotten.
+// sourceExpiry is how long an idle proposer is remembered.
 const sourceExpiry = time.Hour
 
-// begun returns the time since when a blocked call has waited. ok is false for a frame of an old
-// connection.
+// admit returns when a blocking call started waiting, or false if the frame comes from a replaced connection.
 //
-// A frame contains how long the call has waited, but not the time that the frame itself was on its
-// way, which differs from frame to frame. So a call never counts as older than a call of the same
-// origin with a lower number.
+// A frame carries the time waited so far but not its own transit time, which varies. To keep waiters in order,
+// a call never counts as older than one of the same proposer with a lower sequence number.
 func (wc *waitSources) admit(req *fsm.Request, conn *remoteWaits, frame uint64, since time.Time) (time.Time, bool) {
 	wc.mu.Lock()
 	defer wc.mu.Unlock()

@@ -8,34 +8,33 @@ import (
 	"io"
 )
 
-// A link between two nodes carries frames, described in docs/formats.md:
+// A peer connection carries frames, described in docs/formats.md:
 //
-//	length   uint32, of what follows
-//	type     byte
-//	id       uint64, chosen by the side that asks; the answer has the same
+//	length   uint32, of the rest of the frame
+//	kind     byte
+//	id       uint64, chosen by the caller and echoed in the reply
 //	payload  the rest
 type frameKind byte
 
 const (
-	frameWrite     frameKind = 1 + iota // group, then an encoded request
-	frameRead                           // group, then encoded calls
-	frameReply                          // status, hint, then replies
-	frameCall                           // name, then JSON
-	framePing                           // empty, or acceptsChunks; answered by a reply
-	frameRetry                          // as frameWrite, when an earlier attempt may have been applied
-	frameHeartbeat                      // group, replica, and whether it is to promise not to vote; answered by its term, clock and disk
-	frameWait                           // a blocking call: ended (bool), µs waited, group, then an encoded request; answered when served
+	frameWrite     frameKind = 1 + iota // group address, encoded request
+	frameRead                           // group address, encoded calls
+	frameReply                          // error code, leader hint, replies
+	frameCall                           // method, argument
+	framePing                           // empty, or acceptsChunks; the reply is empty
+	frameRetry                          // like frameWrite, but an earlier attempt may have been applied
+	frameHeartbeat                      // group, replica, lease flag; the reply has term, clock and disk space
+	frameWait                           // ended flag, µs waited, group address, encoded blocking call
 	frameCancel                         // empty; the client of the frameWait with this id has stopped waiting
-	frameNotify                         // node, origin, then the body of the post
-	frameChunk                          // a part of a long answer, which ends with a frameReply: see [largeReplies]
-	frameMessage                        // group, replica, then a message for it, and its answer: see [Router.Tell]
+	frameNotify                         // node, run id, body
+	frameChunk                          // one chunk of a large reply, which ends with a frameReply; see [largeReplies]
+	frameMessage                        // group, replica, message; see [group.Peers]
 )
 
-// maxFrame is the largest payload of a frame, in bytes: room for the largest query that a client
-// may send.
+// maxFrame is the largest payload in bytes. It fits the largest command that a client may send.
 const maxFrame = 80 << 20
 
-// errFrame is returned for bytes that are no valid frame.
+// errFrame is returned for a malformed frame.
 var errFrame = errors.New("malformed frame")
 
 type frame struct {
@@ -58,7 +57,7 @@ func appendFrame(b []byte, kind frameKind, id uint64, fill func([]byte) []byte) 
 
 func noPayload(b []byte) []byte { return b }
 
-// setKind changes the type of an encoded frame.
+// setKind changes the kind of an encoded frame.
 func setKind(frame []byte, kind frameKind) { frame[4] = byte(kind) }
 
 // readFrame reads one frame. The caller may keep the payload.
@@ -70,7 +69,7 @@ func readFrame(r *bufio.Reader) (frame, error) {
 	return f, err
 }
 
-// readHead reads what precedes the payload of a frame, and returns the length of the payload.
+// readHead reads a frame header and returns the length of the payload.
 func readHead(r *bufio.Reader) (f frame, n int64, err error) {
 	var head [frameHeader]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -89,7 +88,7 @@ func readPayload(r *bufio.Reader, n int64) ([]byte, error) {
 		_, err := io.ReadFull(r, b)
 		return b, err
 	}
-	// Allocate memory for a long payload only when a part of it has arrived: the length may be wrong.
+	// The length may be corrupt, so allocate a large buffer only after the first MiB has arrived.
 	begin := make([]byte, 1<<20)
 	if _, err := io.ReadFull(r, begin); err != nil {
 		return nil, err
@@ -104,7 +103,7 @@ func appendString(b []byte, s string) []byte {
 	return append(b, s...)
 }
 
-// cutString reads a string that appendString wrote, and returns the bytes after it.
+// cutString decodes a string written by appendString and returns the remaining bytes.
 func cutString(b []byte) (string, []byte, error) {
 	n, used := binary.Uvarint(b)
 	if used <= 0 || n > uint64(len(b)-used) {

@@ -20,7 +20,7 @@ func FuzzReadFrame(f *testing.F) {
 	f.Add(appendFrame(appendFrame(nil, frameWrite, 7, payload), framePing, 0, noPayload))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Add([]byte{0, 0, 0, 1, 1})
-	f.Add([]byte{4, 0, 0, 9, 1, 0, 0, 0, 0, 0, 0, 0, 1, 'x'}) // a length of 64 MiB, without the data
+	f.Add([]byte{4, 0, 0, 9, 1, 0, 0, 0, 0, 0, 0, 0, 1, 'x'}) // claims 64 MiB, but the data is missing
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bufio.NewReader(bytes.NewReader(b))
 		var again []byte
@@ -65,8 +65,7 @@ func TestReadFrameChecksLength(t *testing.T) {
 	}
 }
 
-// FuzzDecodeReply: an invalid answer means that the outcome is unknown, and a valid one survives
-// encoding.
+// FuzzDecodeReply checks that decoding never panics and that valid replies round-trip.
 func FuzzDecodeReply(f *testing.F) {
 	for _, a := range sampleReplies {
 		f.Add(a.Append(nil))
@@ -88,7 +87,7 @@ var sampleReplies = []Reply{
 	{data: []byte(`{"group":"east"}`)},
 }
 
-// sameReply compares answers. nil and empty slices count as equal.
+// sameReply compares two replies, treating nil and empty slices as equal.
 func sameReply(a, b Reply) bool {
 	return bytes.Equal(a.Append(nil), b.Append(nil)) && a.Leader == b.Leader
 }
@@ -126,7 +125,7 @@ func FuzzCutString(f *testing.F) {
 	})
 }
 
-// TestHeartbeatEncodingKeepsOptionalFields: what is not always sent does not get lost.
+// The lease grant and the slow-disk flag are encoded only when set.
 func TestHeartbeatEncodingKeepsOptionalFields(t *testing.T) {
 	for _, promise := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
@@ -152,7 +151,7 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 	})
 }
 
-// TestNoSpaceErrorEncodingRoundTrips: the error arrives with everything that an operator needs.
+// The error must keep its level and node list, which operators need.
 func TestNoSpaceErrorEncodingRoundTrips(t *testing.T) {
 	sent := &group.NoSpaceError{Level: storage.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
 	got, ok := errors.AsType[*group.NoSpaceError](decodeReply(failed(sent).Append(nil)).Err)

@@ -14,13 +14,13 @@ import (
 )
 
 func notify(p *Peers, to, text string) <-chan Reply {
-	got := make(chan Reply, 2) // room for a second answer, which would be a bug
+	got := make(chan Reply, 2) // a second reply would be a bug, but must not block
 	p.Notify(to, []byte(text), func(out []byte, err error) { got <- Reply{Result: group.Result{Err: err}, data: out} })
 	return got
 }
 
-// TestNotificationsArriveInOrder posts from several goroutines at once, beside queries. The posts of each
-// goroutine arrive in its order, and each goroutine gets the answers to its own posts.
+// Several goroutines send concurrently. Each one's notifications must arrive in order, and each must get its
+// own acknowledgements.
 func TestNotificationsArriveInOrder(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.net.Latency("e", "x", 10*time.Millisecond)
@@ -54,8 +54,7 @@ func TestNotificationsArriveInOrder(t *testing.T) {
 	})
 }
 
-// TestNotificationsFromRestartedNodeAreAccepted: the posts of a restarted node have low numbers again, and are
-// not refused as old.
+// A restarted node numbers its frames from 1 again; they must not be rejected as duplicates.
 func TestNotificationsFromRestartedNodeAreAccepted(t *testing.T) {
 	bubble(t, func(r *harness) {
 		for i := range 3 {
@@ -72,8 +71,7 @@ func TestNotificationsFromRestartedNodeAreAccepted(t *testing.T) {
 	})
 }
 
-// TestUnacknowledgedNotificationsAreBounded: posts are refused while a node has not confirmed many earlier
-// ones, and accepted again after it has.
+// Notify fails with ErrBusy while too many bytes are unacknowledged, and recovers afterwards.
 func TestUnacknowledgedNotificationsAreBounded(t *testing.T) {
 	bubble(t, func(r *harness) {
 		<-notify(r.x, "e", "first")
@@ -117,7 +115,7 @@ func TestMalformedNotificationsAreRejected(t *testing.T) {
 			}
 		}
 		whole := binary.BigEndian.AppendUint64(appendString(nil, "y"), 7)
-		for i, want := range []error{nil, ErrRejected} { // the second post has the id of the first
+		for i, want := range []error{nil, ErrRejected} { // the second notification reuses the frame id
 			if a := w.roundTrip(frameNotify, append(whole, "text"...)); !errors.Is(a.Err, want) {
 				t.Errorf("post %d: %v", i, a.Err)
 			}

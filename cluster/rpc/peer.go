@@ -10,63 +10,62 @@ import (
 	"phonond/cluster/group"
 )
 
-// Limits of a link.
+// Limits of a peer connection.
 const (
 	DialTimeout = 3 * time.Second
-	// A link with unanswered frames is pinged every pingInterval. Either end closes the connection
-	// after deadTimeout without a sign of life, because neither a partition nor a hanging node closes
-	// it. Then requests can be answered by another node, and a lock or an element can go to a
-	// waiter of a node that works.
+	// A peer with unanswered frames is pinged every pingInterval. Either end closes the connection after
+	// deadTimeout without activity, because TCP detects neither a partition nor a hung process. Requests can
+	// then go to another node, and locks and elements to waiters on healthy nodes.
 	pingInterval = time.Second
 	deadTimeout  = 3 * time.Second
-	// chunkSize is how many bytes the other node has to accept within deadTimeout.
+	// chunkSize is how many bytes the peer must accept per deadTimeout.
 	chunkSize = 128 << 10
-	// redialInterval is the least time between two attempts to connect to a node.
+	// redialInterval is the minimum time between two dials to a peer.
 	redialInterval = 100 * time.Millisecond
-	// maxQueued is how many bytes of frames may wait to be sent to one node.
+	// maxQueued bounds the bytes of frames queued for one peer.
 	maxQueued = 64 << 20
 )
 
-// link is the connection to one other node. Frames of many requests are sent together, and their
-// answers arrive in any order.
+// Peer is the RPC client for one other node. It batches frames onto one connection; replies arrive in any
+// order.
 type Peer struct {
 	node  string
 	peers *Peers
 
 	mu      sync.Mutex
-	conn    *clientConn // nil while there is no connection
+	conn    *clientConn // nil while disconnected
 	dialing bool
 	next    uint64
 	pending map[uint64]pendingFrame
 	outbox
 	liveness
-	queued   int // bytes of all frames for the present connection
-	written  int // how many of them were given to the connection: a frame of which some are missing is never executed
-	consumed int // how many of them the other node has certainly read
+	queued   int // total bytes of frames queued for the current connection
+	written  int // how many of them were passed to the connection; a partly written frame is never executed
+	consumed int // how many of them the peer has certainly read
 
 	unacked int // bytes of unacknowledged notifications
 }
 
-// question is a frame that waits for its answer.
+// pendingFrame is a frame that awaits its reply.
 type pendingFrame struct {
 	done       func(Reply)
-	start, end int // the values of link.asked before this frame and with it
+	start, end int // Peer.queued before and after this frame
 }
 
-// clientConn is one TCP connection of a link.
+// clientConn is one connection of a [Peer].
 type clientConn struct {
 	net.Conn
 	Peer *Peer
-	wake chan struct{} // holds a token when the writer has something to do
+	wake chan struct{} // signals the writer goroutine
 	gone chan struct{} // closed when the connection is closed
-	// The mutex of the link guards the fields below.
-	seen    time.Time // when the other node last sent or accepted data
-	sending bool      // one goroutine at a time sends frames
-	broken  bool      // a frame could not be sent; sending stays set
+	// Peer.mu guards the fields below.
+	seen    time.Time // when the peer last sent or accepted data
+	sending bool      // a goroutine is writing frames
+	broken  bool      // a write failed; sending stays set
 }
 
-// send sends a frame, and calls done once, with the answer or an error. done must not block. fill
-// appends the payload before send returns. The returned id is 0 if the frame was not sent.
+// send queues a frame and calls done once with the reply or an error. done must not block. fill appends the
+// payload before send returns. The result is the frame id, or 0 if the frame was not queued.
 func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
 	l.mu.Lock()
 	if l.conn == nil && !l.dialing {
@@ -84,7 +83,7 @@ func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) 
 	l.next++
 	id = l.next
 	if len(l.pending) == 0 && l.conn != nil {
-		l.conn.seen = time.Now() // the other node had nothing to answer until now
+		l.conn.seen = time.Now() // an idle peer is not a silent one
 	}
 	l.expectReply()
 	start := l.queued
@@ -93,7 +92,7 @@ func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) 
 	switch c := l.conn; {
 	case c == nil:
 	case l.queued-l.consumed <= inlineWriteLimit && !c.sending:
-		l.flushLocked(c) // this does not wait for the other node, and takes one wake-up less
+		l.flushLocked(c) // cannot block, and saves waking the writer
 	default:
 		c.wakeWriter()
 	}
@@ -101,7 +100,7 @@ func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) 
 	return id
 }
 
-// inlineWriteLimit is how many bytes a connection certainly accepts if the other node has read everything before.
+// inlineWriteLimit is how many unread bytes a connection certainly accepts without blocking.
 const inlineWriteLimit = 8 << 10
 
 func (l *Peer) add(kind frameKind, id uint64, fill func([]byte) []byte) {
@@ -110,7 +109,7 @@ func (l *Peer) add(kind frameKind, id uint64, fill func([]byte) []byte) {
 	l.queued += len(l.out) - before
 }
 
-// flushLocked sends the frames in out. The lock is held, but not while the frames are sent.
+// flushLocked writes the queued frames. The caller holds l.mu, which is released during the write.
 func (l *Peer) flushLocked(c *clientConn) {
 	c.sending = true
 	err := l.flush(&l.mu, c, func() { l.noteActivity(c) })
@@ -120,7 +119,7 @@ func (l *Peer) flushLocked(c *clientConn) {
 	}
 }
 
-// withdraw takes back a frame that waits to be sent. It returns false if the frame may reach the other node.
+// Withdraw removes a frame from the send queue. It returns false if the frame may reach the peer.
 func (l *Peer) Withdraw(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,13 +128,13 @@ func (l *Peer) Withdraw(id uint64) bool {
 	if !ok || at < 0 {
 		return false
 	}
-	setKind(l.out[at:], framePing) // which does nothing, whatever follows
+	setKind(l.out[at:], framePing) // the peer ignores the payload of a ping
 	delete(l.pending, id)
 	return true
 }
 
-// cancel reports to the other node that the client of a frameWait does not wait any more. The call
-// is still answered.
+// Cancel notifies the peer that the client of a forwarded blocking call has stopped waiting. The call still
+// gets a reply.
 func (l *Peer) Cancel(id uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -155,7 +154,7 @@ func (c *clientConn) wakeWriter() {
 	}
 }
 
-// startDial begins to connect on another goroutine. The lock is held.
+// startDial starts connecting in the background, unless [Peers] is closed. The caller holds l.mu.
 func (l *Peer) startDial() bool {
 	l.peers.mu.Lock()
 	defer l.peers.mu.Unlock()
@@ -163,7 +162,7 @@ func (l *Peer) startDial() bool {
 		return false
 	}
 	l.dialing = true
-	l.add(framePing, 0, func(b []byte) []byte { return append(b, acceptsChunks...) }) // before the first question
+	l.add(framePing, 0, func(b []byte) []byte { return append(b, acceptsChunks...) }) // must be the first frame
 	l.peers.running.Go(l.connect)
 	return true
 }
@@ -183,7 +182,7 @@ func (l *Peer) connect() {
 	}
 	if err != nil {
 		l.failed = time.Now()
-		finish = l.fail(nil, ErrUnreachable) // no frame has left this node
+		finish = l.fail(nil, ErrUnreachable) // no frame was sent
 		return
 	}
 	l.conn = &clientConn{Conn: conn, Peer: l, wake: make(chan struct{}, 1), gone: make(chan struct{}), seen: time.Now()}
@@ -193,7 +192,7 @@ func (l *Peer) connect() {
 	l.peers.running.Go(func() { l.read(c) })
 }
 
-// Write gives bytes to the connection, unless the link has given the connection up.
+// Write writes b, unless the connection has been abandoned.
 func (c *clientConn) Write(b []byte) (int, error) {
 	l := c.Peer
 	l.mu.Lock()
@@ -208,17 +207,17 @@ func (c *clientConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// fail ends connection c; c is nil if connecting has failed. The lock is held. The caller has to
-// call tell after it has released the lock: tell passes err to all waiting requests, which may be
-// sent again at once, and closes the connection. Requests that were not sent get [ErrUnreachable].
+// fail abandons connection c, which is nil after a failed dial. The caller holds l.mu and must call finish
+// after releasing it, because callbacks may resend immediately. finish fails the pending frames with err, or
+// with [ErrUnreachable] if they were not fully written, and closes c.
 func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 	if c != l.conn {
-		return func() {} // an old connection: the waiting requests use a newer one
+		return func() {} // already replaced; the pending frames belong to the new connection
 	}
 	if c != nil {
 		close(c.gone)
 		l.conn = nil
-		l.expectReply() // the questions that wait get no answer
+		l.expectReply() // the pending frames stay unanswered
 	}
 	pending, written := l.pending, l.written
 	l.pending, l.out, l.queued, l.written, l.consumed = map[uint64]pendingFrame{}, nil, 0, 0, 0
@@ -231,12 +230,12 @@ func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 			}
 		}
 		if c != nil {
-			c.Close() // last: with TLS it may wait for a node that hangs
+			c.Close() // last, because a TLS close can block on a hung peer
 		}
 	}
 }
 
-// write sends the frames in out, all that have gathered at a time.
+// write is the writer goroutine of c. It writes the queued frames in batches, pings, and detects a dead peer.
 func (l *Peer) write(c *clientConn) {
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
@@ -260,7 +259,7 @@ func (l *Peer) write(c *clientConn) {
 			finish()
 			return
 		}
-		if due && len(l.pending) > 0 { // also while answers arrive: the other node needs signs of life too
+		if due && len(l.pending) > 0 { // even while replies arrive: the peer checks our liveness too
 			l.add(framePing, 0, noPayload)
 		}
 		if len(l.out) > 0 && !c.sending {
@@ -270,7 +269,7 @@ func (l *Peer) write(c *clientConn) {
 	}
 }
 
-// read passes answers on to the requests that wait for them.
+// read is the reader goroutine of c. It passes replies to their callbacks.
 func (l *Peer) read(c *clientConn) {
 	r := bufio.NewReaderSize(activityReader{l, c}, 64<<10)
 	begun := partialReplies{}
@@ -297,7 +296,7 @@ func (l *Peer) read(c *clientConn) {
 		l.mu.Unlock()
 		switch {
 		case !ok:
-		case len(payload) > smallReply: // the next answers need not wait until this one is decoded
+		case len(payload) > smallReply: // decode in the background, so that later replies are not delayed
 			l.peers.running.Go(func() { q.done(decodeReply(payload)) })
 		default:
 			q.done(decodeReply(payload))
@@ -305,16 +304,16 @@ func (l *Peer) read(c *clientConn) {
 	}
 }
 
-// outbox has the encoded frames that wait to be sent to a node.
+// outbox holds encoded frames that are waiting to be written.
 type outbox struct {
 	out   []byte
-	spare []byte // the buffer for the next frames
+	spare []byte // buffer to reuse for out
 }
 
-// maxSpare is the size of the largest buffer that is kept for the next frames.
+// maxSpare is the largest buffer kept for reuse.
 const maxSpare = 1 << 20
 
-// flush sends the frames. The lock mu is held, but not while the other node accepts them.
+// flush writes the frames to c. The caller holds mu, which is released during the write.
 func (o *outbox) flush(mu *sync.Mutex, c net.Conn, progressed func()) error {
 	buf := o.out
 	o.out, o.spare = o.spare[:0], nil
@@ -327,8 +326,8 @@ func (o *outbox) flush(mu *sync.Mutex, c net.Conn, progressed func()) error {
 	return err
 }
 
-// sendAll writes b, and calls moved whenever the other node has accepted a part. A slow connection
-// is no error, a connection that stands still is.
+// sendAll writes b and calls progressed after each full chunk. It tolerates a slow connection, but fails on a
+// stalled one.
 func sendAll(c net.Conn, b []byte, progressed func()) error {
 	for len(b) > 0 {
 		chunk := b[:min(len(b), chunkSize)]
@@ -337,14 +336,14 @@ func sendAll(c net.Conn, b []byte, progressed func()) error {
 			return err
 		}
 		b = b[len(chunk):]
-		if len(chunk) == chunkSize { // a smaller part may still be in this node's buffers
+		if len(chunk) == chunkSize { // a smaller write may only have reached the local socket buffer
 			progressed()
 		}
 	}
 	return nil
 }
 
-// noteActivity records a sign of life of the other node.
+// noteActivity records that the peer is alive.
 func (l *Peer) noteActivity(c *clientConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -352,8 +351,7 @@ func (l *Peer) noteActivity(c *clientConn) {
 	l.markHeard()
 }
 
-// activityReader reads from a link's connection. Any data counts as a sign of life, even a part of a
-// long frame.
+// activityReader reads from a peer's connection. Any data proves the peer alive, even part of a frame.
 type activityReader struct {
 	l *Peer
 	c *clientConn
@@ -367,7 +365,7 @@ func (a activityReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// broke closes a broken connection. Requests that were sent over it may have been applied.
+// closeBroken closes a broken connection. Requests sent over it may have been applied.
 func (l *Peer) closeBroken(c *clientConn) {
 	l.mu.Lock()
 	finish := l.fail(c, group.ErrUncertain)

@@ -2,12 +2,12 @@ package rpc
 
 import "time"
 
-// reach is what a link knows of whether the other node can be reached. The lock of the link guards it.
+// liveness tracks whether a peer is reachable. Peer.mu guards it.
 type liveness struct {
-	heard   time.Time // the last sign of life
-	silent  time.Time // when the first question since then was asked, zero if there was none
-	failed  time.Time // when the last attempt to connect failed
-	probing bool      // a ping is in flight that asks for a sign of life
+	heard   time.Time // when data last arrived
+	silent  time.Time // when the first frame after that was sent; zero if none
+	failed  time.Time // when the last dial failed
+	probing bool      // a Probe ping is in flight
 }
 
 func (r *liveness) expectReply() {
@@ -18,11 +18,11 @@ func (r *liveness) expectReply() {
 
 func (r *liveness) markHeard() { r.heard, r.silent = time.Now(), time.Time{} }
 
-// failedRecently is how long the failure of an attempt to connect says that a node cannot be reached. The next attempt, and
-// what has to happen before it, take less.
+// failedRecently is how long a failed dial marks a peer as unreachable. It outlasts the next dial, including
+// the backoff before it.
 const failedRecently = DialTimeout + time.Second
 
-// alive reports whether the other node has given a sign of life just now.
+// Alive reports whether the peer has shown activity within the last ping interval.
 func (l *Peer) Alive() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -36,7 +36,7 @@ func (l *Peer) LostFor(d time.Duration) bool {
 	return !l.silent.IsZero() && time.Since(l.silent) >= d && time.Since(l.failed) < failedRecently
 }
 
-// probe asks the other node for a sign of life, unless it has given one just now.
+// Probe pings the peer in the background, unless it is [Peer.Alive].
 func (l *Peer) Probe() {
 	l.mu.Lock()
 	ask := !l.probing && time.Since(l.heard) >= pingInterval

@@ -14,7 +14,7 @@ import (
 	"phonond/cluster/group"
 )
 
-// ask sends a query frame over a node's link and returns a channel for the answer.
+// sendCall sends a call frame with a raw payload and returns a channel for the reply.
 func sendCall(p *Peers, to, text string) <-chan Reply {
 	got := make(chan Reply, 2) // room for a second answer, which would be a bug
 	p.Peer(to).send(frameCall, func(b []byte) []byte { return append(b, text...) }, func(a Reply) { got <- a })
@@ -23,7 +23,7 @@ func sendCall(p *Peers, to, text string) <-chan Reply {
 
 func echo(f frame) []byte { return Reply{data: f.payload}.Append(nil) }
 
-// TestOutOfOrderRepliesReachTheirCallers: answers may arrive in any order.
+// The fake node holds back each reply until the test releases it.
 func TestOutOfOrderRepliesReachTheirCallers(t *testing.T) {
 	bubble(t, func(r *harness) {
 		held := map[string]chan struct{}{"a": make(chan struct{}), "b": make(chan struct{}), "c": make(chan struct{})}
@@ -49,7 +49,7 @@ func TestConnectionFailuresMapToErrors(t *testing.T) {
 		name string
 		peer func(r *harness)
 		want error
-		// the longest time until the request fails
+		// bounds on the time until the call fails
 		least, most time.Duration
 	}{
 		{"refused", func(r *harness) {}, ErrUnreachable, 0, 0},
@@ -89,7 +89,7 @@ func TestConnectionFailuresMapToErrors(t *testing.T) {
 	}
 }
 
-// TestRedialIsRateLimited: a node that is down costs the others little.
+// A peer that is down must not cause a dial per frame.
 func TestRedialIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dials := 0
@@ -112,8 +112,7 @@ func TestRedialIsRateLimited(t *testing.T) {
 	})
 }
 
-// TestCloseFailsPendingCalls: Close fails at once the requests that wait for an answer, and
-// those that wait for a connection.
+// Close must immediately fail both the frames that await a reply and those that await a connection.
 func TestCloseFailsPendingCalls(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.fake("p", func(frame) ([]byte, bool) { return nil, true })
@@ -138,11 +137,11 @@ func TestCloseFailsPendingCalls(t *testing.T) {
 	})
 }
 
-// TestSendQueueIsBounded: a node that does not read cannot fill the memory of this one.
+// A peer that does not read must not exhaust this node's memory.
 func TestSendQueueIsBounded(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.fake("p", func(frame) ([]byte, bool) { return nil, true })
-		r.net.Cut("x", "p") // the dial hangs, so all frames wait
+		r.net.Cut("x", "p") // the dial hangs, so all frames stay queued
 		large := strings.Repeat("x", 8<<20)
 		var waiting []<-chan Reply
 		for range 12 {
@@ -164,7 +163,7 @@ func TestCallsBeyondConcurrencyLimitComplete(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.e.Register(map[string]Handler{"status": func(in []byte) ([]byte, error) { return append([]byte("status:"), in...), nil }})
 		var wg sync.WaitGroup
-		for i := range 3 * maxCalls { // more than may run at the same time
+		for i := range 3 * maxCalls { // more than the server runs concurrently
 			wg.Go(func() {
 				out, err := r.x.Call(context.Background(), "e", "status", fmt.Append(nil, i))
 				if err != nil || string(out) != fmt.Sprintf("status:%d", i) {

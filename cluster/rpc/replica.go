@@ -89,7 +89,7 @@ func appendHeartbeat(b []byte, p group.HeartbeatResponse) []byte {
 	if p.LeaseGrant > 0 || p.Space.Slow {
 		b = binary.AppendUvarint(b, uint64(p.LeaseGrant))
 	}
-	if p.Space.Slow { // nodes of release 0.2.0 do not read this
+	if p.Space.Slow { // release 0.2.0 ignores this byte
 		b = append(b, 1)
 	}
 	return b
@@ -118,7 +118,7 @@ func decodeHeartbeat(b []byte) (p group.HeartbeatResponse, err error) {
 		return p, errFrame
 	}
 	b = b[n+m:]
-	promise, n := binary.Uvarint(b) // 0 if there is none
+	promise, n := binary.Uvarint(b) // 0 if absent
 	space.Slow = n > 0 && n < len(b)
 	return group.HeartbeatResponse{Term: term, Index: index, Clock: clock, Space: space, LeaseGrant: time.Duration(promise)}, nil
 }

@@ -9,21 +9,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The errors that a link adds to those of package group.
+// Errors of this package. RPCs also return the errors of package group.
 var (
-	// ErrUnreachable is returned when a node could not be reached. Nothing was sent to it.
+	// ErrUnreachable is returned when a peer cannot be reached. Nothing was sent.
 	ErrUnreachable = errors.New("the node cannot be reached")
-	// ErrNoReplica is returned by a node that has no replica of the group.
+	// ErrNoReplica is returned by a peer that has no replica of the group.
 	ErrNoReplica = errors.New("the node has no replica of the group")
-	// ErrRejected is returned by a node that could not read a request, or does not know its command.
-	// The request was not applied.
+	// ErrRejected is returned by a peer that cannot decode a request or does not support its command. The
+	// request was not applied.
 	ErrRejected = errors.New("the request was refused")
-	// ErrTooLarge is returned by a node when the replies to a request do not fit into a frame. The
-	// request was applied.
+	// ErrTooLarge is returned when the replies to a request exceed the size limit. The request was applied.
 	ErrTooLarge = errors.New("the replies are too large")
 )
 
-// wireErrors are the errors that a node may answer with, by their numbers in the link's format.
+// wireErrors maps the error codes of the wire format to errors.
 var wireErrors = map[byte]error{
 	1:           group.ErrNotLeader,
 	2:           group.ErrUncertain,
@@ -39,7 +38,7 @@ var wireErrors = map[byte]error{
 	12:          group.ErrNoMemory,
 }
 
-// codeNoSpace is followed by the level and the nodes of a [group.NoSpaceError].
+// codeNoSpace is followed by the level and the node list of a [group.NoSpaceError].
 const codeNoSpace = 10
 
 // Reply is the reply to a frame.
@@ -55,14 +54,14 @@ func failed(err error) Reply { return Reply{Result: group.Result{Err: err}} }
 const maxPrealloc = 4096
 
 const (
-	// MaxReply is the largest size of an answer in one frame. It leaves room for the encoding. It is also the largest size
-	// of the replies to several reads, which the other node can send one by one.
+	// MaxReply is the size limit of an unchunked reply; it leaves a margin below maxFrame for the encoding. It
+	// also limits the reply to a batch of reads, which the caller can retry one by one.
 	MaxReply = 64 << 20
-	// maxChunkedReply is the largest size of an answer in parts.
+	// maxChunkedReply is the size limit of a chunked reply.
 	maxChunkedReply = 512 << 20
 )
 
-// size returns about how many bytes an answer takes, and no less than it does.
+// size returns an upper bound on the encoded size of the reply.
 func (a *Reply) size() int64 {
 	return int64(len(a.data)+len(a.Leader)+64) + resp.Size(a.Replies)
 }
@@ -73,7 +72,7 @@ func (a Reply) Append(b []byte) []byte { return appendReply(b, a, nil) }
 func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 	code := byte(0)
 	if a.Err != nil {
-		code = 2 // any other error: the outcome is unknown
+		code = 2 // errors without a code arrive as ErrUncertain
 		for c, err := range wireErrors {
 			if errors.Is(a.Err, err) {
 				code = c
@@ -106,7 +105,8 @@ func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 	return resp.AppendText(b, a.data, sink)
 }
 
-// scriptedMark follows the replies of requests with scripts. Nodes before release 0.3.0 neither send nor read it.
+// scriptedMark follows the replies of a request that ran scripts. Releases before 0.3.0 neither send nor read
+// it.
 const scriptedMark = 1
 
 func decodeReply(b []byte) Reply {
@@ -137,7 +137,7 @@ func decodeReply(b []byte) Reply {
 	if len(b) > smallReply {
 		decode = resp.DecodeShared
 	}
-	// Do not trust the count: n replies take far more memory than n bytes.
+	// Do not trust the count: n values take far more memory than n bytes.
 	if n > 0 {
 		a.Replies = make([]resp.Value, 0, min(n, maxPrealloc))
 	}

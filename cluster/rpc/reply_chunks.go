@@ -6,23 +6,23 @@ import (
 	"iter"
 )
 
-// Answers with more bytes than smallReply are sent in parts, so that shorter ones need not wait for them. They are encoded
-// part by part: until then, their replies mostly share the memory of the state.
+// Replies larger than smallReply are sent in chunks, so that they do not delay smaller ones. Each chunk is
+// encoded on demand; until then the values mostly share memory with the state machine.
 const (
 	smallReply = 64 << 10
-	// maxQueuedLarge is how many bytes of long answers may wait to be sent over one connection.
+	// maxQueuedLarge bounds the bytes of large replies queued on one connection.
 	maxQueuedLarge = 1 << 30
 )
 
-// acceptsChunks is the payload of a ping by which a node says that it accepts an answer in parts. Nodes of release 0.1.0 do
-// not send it, and ignore it.
+// acceptsChunks is the ping payload that announces support for chunked replies. Release 0.1.0 neither sends nor
+// reads it.
 var acceptsChunks = []byte{1}
 
-// largeReplies are the answers that are sent in parts, one after the other.
+// largeReplies is the queue of replies that are sent in chunks, one reply at a time.
 type largeReplies struct {
-	waiting []largeReply // the first of them is being sent
+	waiting []largeReply // waiting[0] is being sent
 	size    int64
-	next    func() (chunk []byte, more bool) // of the answer that is being sent, else nil
+	next    func() (chunk []byte, more bool) // iterates over the reply being sent; nil between replies
 	stop    func()
 }
 
@@ -37,7 +37,7 @@ func (l *largeReplies) add(id uint64, a Reply, size int64) {
 	l.size += size
 }
 
-// append appends the next frame: a part of an answer, or a whole one if the other node does not accept parts.
+// append appends the next frame to b: one chunk, or a whole reply if the peer does not support chunks.
 func (l *largeReplies) append(b []byte, chunks bool) []byte {
 	first := &l.waiting[0]
 	if !chunks {
@@ -64,7 +64,7 @@ func (l *largeReplies) pop() {
 	l.waiting = l.waiting[1:]
 }
 
-// end gives up the answer that is being sent.
+// end releases the iterator of the reply being sent.
 func (l *largeReplies) end() {
 	if l.next != nil {
 		l.stop()
@@ -72,7 +72,7 @@ func (l *largeReplies) end() {
 	}
 }
 
-// parts yields the encoded answer. Each part is valid until the next one is asked for.
+// chunks yields the encoded reply. Each chunk is valid until the next one is requested.
 func (a Reply) chunks(yield func([]byte) bool) {
 	s := &chunkSink{yield: yield}
 	s.pass(appendReply(nil, a, s))
@@ -83,7 +83,7 @@ type chunkSink struct {
 	ended bool
 }
 
-// Take passes on parts of chunkSize bytes and more: [sendAll] notes that they were accepted.
+// Take yields b once it holds at least chunkSize bytes, the size that [sendAll] counts as progress.
 func (s *chunkSink) Take(b []byte) []byte {
 	if len(b) < chunkSize {
 		return b
@@ -98,10 +98,10 @@ func (s *chunkSink) pass(b []byte) []byte {
 	return b[:0]
 }
 
-// partial has the long answers of which only some parts have arrived, by the ids of their frames.
+// partialReplies holds the incomplete chunked replies by frame id.
 type partialReplies map[uint64][]byte
 
-// read reads the payload of a part, whose length is n. The first part has only the size of the answer.
+// read reads a chunk of n bytes. The first chunk of a reply holds only the total size.
 func (p partialReplies) read(r io.Reader, id uint64, n int64) error {
 	got, begun := p[id]
 	if !begun {
@@ -128,7 +128,7 @@ func (p partialReplies) read(r io.Reader, id uint64, n int64) error {
 	return err
 }
 
-// complete returns the whole payload of a reply.
+// complete returns the full payload of the reply that ends with frame f.
 func (p partialReplies) complete(f frame) []byte {
 	got, begun := p[f.id]
 	if !begun {

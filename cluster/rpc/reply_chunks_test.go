@@ -17,7 +17,7 @@ func readOf(group string, args ...string) []byte {
 	return fsm.AppendCalls(appendString(nil, group), calls(args...))
 }
 
-// TestSmallReplyOvertakesChunkedReply asks for a short value when the first part of a long answer has arrived.
+// TestSmallReplyOvertakesChunkedReply sends a small read after the first chunk of a large reply has arrived.
 func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.write("SET", "text", strings.Repeat("0123456789", 500_000))
@@ -53,7 +53,7 @@ func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 	})
 }
 
-// TestManySmallValuesAreChunked: no part is longer than a frame, however the answer is made up.
+// A reply made of many small values must also be split into chunks of bounded size.
 func TestManySmallValuesAreChunked(t *testing.T) {
 	a, chunks := Reply{}, 0
 	for range 1500 {
@@ -69,7 +69,7 @@ func TestManySmallValuesAreChunked(t *testing.T) {
 	}
 }
 
-// TestSmallRepliesDoNotStarveChunkedReply: eight clients ask for short answers again and again.
+// TestSmallRepliesDoNotStarveChunkedReply keeps eight small replies queued at all times.
 func TestSmallRepliesDoNotStarveChunkedReply(t *testing.T) {
 	here, there := net.Pipe()
 	s := &serverConn{Conn: there, chunks: true}

@@ -13,15 +13,14 @@ import (
 	"phonond/cluster/group"
 )
 
-// The bounds of what another node may have in progress here over one connection.
+// Per-connection limits of the server.
 const (
-	maxCalls    = 16       // queries that run at the same time
-	maxUnread   = 64 << 20 // bytes of answers that the other node has not read
+	maxCalls    = 16       // concurrent call handlers
+	maxUnread   = 64 << 20 // bytes of replies not yet written to the peer
 	readBufSize = 64 << 10
 )
 
-// Serve answers the frames of other nodes until ln is closed, and returns when all connections have
-// ended.
+// Serve serves the peers that connect to ln. It returns after ln and all connections have been closed.
 func (p *Peers) Serve(ln net.Listener) {
 	var conns sync.WaitGroup
 	defer conns.Wait()
@@ -55,7 +54,7 @@ func (p *Peers) track(s *serverConn) bool {
 	return true
 }
 
-// serverConn is a connection from another node, whose frames are answered here.
+// serverConn is an incoming connection from a peer.
 type serverConn struct {
 	net.Conn
 	peers *Peers
@@ -63,13 +62,13 @@ type serverConn struct {
 	waits remoteWaits
 
 	mu         sync.Mutex
-	cond       *sync.Cond // signalled when the writer or the reader may have to go on
-	outbox                // the frames to send
+	cond       *sync.Cond // wakes the reader and the writer
+	outbox                // the replies to write
 	large      largeReplies
-	chunks     bool // the other node accepts an answer in parts
-	sending    bool // one goroutine at a time sends answers
+	chunks     bool // the peer supports chunked replies
+	sending    bool // a goroutine is writing replies
 	err        error
-	progressed time.Time // when the other node last read a part of an answer
+	progressed time.Time // when the peer last accepted a full chunk
 }
 
 func (s *serverConn) serve() {
@@ -86,24 +85,23 @@ func (s *serverConn) serve() {
 			break
 		}
 	}
-	s.waits.cancelAll() // cancel first: closing a connection to a hanging node may take a while
+	s.waits.cancelAll() // first, because closing a connection to a hung peer can block
 	s.Conn.Close()
 	writer.Wait()
 }
 
-// errSilent is the error of a connection from a node that hangs.
+// errSilent ends the connection of a hung peer.
 var errSilent = errors.New("the node that asked is silent")
 
-// deadlineReader reads from a connection, and fails if the other node hangs while it has blocked
-// calls here. A node sends pings as long as it waits for answers, so silence means that it hangs.
-// Its blocked calls then end with the connection: else a lock or an element could go to a client
-// that the node cannot notify. When the node works again, it sends the calls of its connected
-// clients again, and they get their old places in the queues.
+// deadlineReader reads from a connection and fails if the peer goes silent while it has blocking calls here. A
+// healthy peer pings while it awaits replies, so silence means that it is hung. Its blocking calls are then
+// canceled; otherwise a lock or an element could go to a client that cannot be notified. Once the peer
+// recovers, it resends the calls, which regain their queue positions.
 type deadlineReader struct{ s *serverConn }
 
 func (p deadlineReader) Read(b []byte) (int, error) {
-	// Wait in steps, so that a pause of this process does not count as silence: the next step reads
-	// the data that arrived meanwhile.
+	// Wait in steps, so that a pause of this process does not count as silence: the next step reads the data
+	// that arrived during the pause.
 	for silent := time.Duration(0); ; silent += pingInterval {
 		if silent >= deadTimeout && p.s.waits.any() && !p.s.progressing() {
 			return 0, errSilent
@@ -122,14 +120,15 @@ func (p deadlineReader) Read(b []byte) (int, error) {
 	}
 }
 
-// moving reports whether the other node is reading a large answer. It may send no pings meanwhile.
+// progressing reports whether the peer is reading a large reply, during which it may not ping.
 func (s *serverConn) progressing() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Since(s.progressed) < deadTimeout
 }
 
-// handle answers one frame, now or later. It returns false if the connection has failed.
+// handle dispatches one frame, then blocks while too many replies are queued. It returns false if the
+// connection has failed.
 func (s *serverConn) handle(f frame) bool {
 	done := func(a Reply) { s.reply(f, a) }
 	switch f.kind {
@@ -173,7 +172,7 @@ func (s *serverConn) acceptChunks() {
 	s.chunks = true
 }
 
-// reply answers a question, which is the frame f.
+// reply queues the reply to frame f.
 func (s *serverConn) reply(f frame, a Reply) {
 	size := a.size()
 	s.mu.Lock()
@@ -195,8 +194,8 @@ func (s *serverConn) reply(f frame, a Reply) {
 	s.cond.Broadcast()
 }
 
-// replyNow sends an answer on the goroutine that reads, which takes one wake-up less: linearizable reads wait for it. If
-// other answers wait, which may be large, they are sent together by the writer.
+// replyNow writes a reply on the reader goroutine, which saves a wake-up on the ReadIndex path. If other,
+// possibly large, replies are queued, it leaves the write to the writer goroutine.
 func (s *serverConn) replyNow(id uint64, a Reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -222,9 +221,9 @@ func (s *serverConn) fail(err error) {
 	s.cond.Broadcast()
 }
 
-// write sends the answers, all that have gathered at a time.
+// write is the writer goroutine. It writes the queued replies in batches.
 func (s *serverConn) write() {
-	defer s.Conn.Close() // without the lock, because with TLS it may wait for a node that hangs
+	defer s.Conn.Close() // outside the lock, because a TLS close can block on a hung peer
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.large.end()
@@ -233,17 +232,17 @@ func (s *serverConn) write() {
 			s.cond.Wait()
 			continue
 		}
-		if len(s.large.waiting) > 0 { // one part with all short answers that have gathered: neither delays the other for long
+		if len(s.large.waiting) > 0 { // one chunk per batch of small replies, so that neither starves
 			s.out = s.large.append(s.out, s.chunks)
 		}
 		s.send()
 	}
 }
 
-// send sends the answers that have gathered. The lock is held, but not while the other node accepts the answers.
+// send writes the queued replies. The caller holds s.mu, which is released during the write.
 func (s *serverConn) send() {
 	s.sending = true
-	s.cond.Broadcast() // the reader may wait for room, and there is some as soon as the lock is free
+	s.cond.Broadcast() // the reader may be waiting for the queue, which flush empties
 	err := s.flush(&s.mu, s.Conn, s.noteProgress)
 	s.err, s.sending = cmp.Or(s.err, err), false
 	s.cond.Broadcast()

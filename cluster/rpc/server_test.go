@@ -28,8 +28,7 @@ func waitPayload(seq uint64, args ...string) []byte {
 	return req.Append(appendString([]byte{0, 0}, "east"))
 }
 
-// TestMalformedForwardedRequestsAreRejected: a request that a replica cannot apply must not get into the log,
-// where it would stop all replicas of the group.
+// A request that cannot be applied must never enter the log, where it would halt every replica.
 func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 	named := func(group string, body []byte) []byte { return append(appendString(nil, group), body...) }
 	request := func(args ...string) []byte {
@@ -82,7 +81,7 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 		if more := g.Status().Entries - before; more != 0 {
 			t.Errorf("%d entries were written", more)
 		}
-		// A write in a frame for reads changes nothing.
+		// A write sent in a read frame changes nothing.
 		a := w.roundTrip(frameRead, named("east", fsm.AppendCalls(nil, rawCalls("SET", "k", "v"))))
 		if len(a.Replies) != 1 || !a.Replies[0].IsError() {
 			t.Errorf("a write as a read: %+v", a)
@@ -96,7 +95,7 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 	})
 }
 
-// TestUnknownFrameClosesConnection: after it nothing that arrives can be trusted.
+// After an unknown frame, the rest of the stream cannot be trusted.
 func TestUnknownFrameClosesConnection(t *testing.T) {
 	for name, bytes := range map[string][]byte{
 		"kind":   appendFrame(nil, 99, 1, noPayload),
@@ -128,8 +127,8 @@ func TestUnknownFrameClosesConnection(t *testing.T) {
 	}
 }
 
-// TestBlockingCallsOfSilentPeerAreCanceled: the blocked calls of a node that hangs end. Those of a node that reads
-// a large answer do not, though it may send nothing meanwhile.
+// The blocking calls of a hung peer are canceled. Those of a peer that is silent while it reads a large reply
+// are not.
 func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.write("SET", "large", strings.Repeat("x", 1<<20))
@@ -145,7 +144,7 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 				t.Fatalf("%d wait while an answer is read, not 1", n)
 			}
 		}
-		for range 5 { // the released version pings only this often
+		for range 5 { // released nodes ping only this often
 			w.send(framePing, 0, nil)
 			time.Sleep(2 * pingInterval)
 			if n := r.east.Waiters(); n != 1 {
@@ -159,8 +158,7 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 	})
 }
 
-// A frame says how long a call has waited, without the time that the frame itself took, which
-// differs from frame to frame. So the order of the numbers decides.
+// The waiting time in a frame excludes its varying transit time, so sequence numbers decide the order.
 func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 	var wc waitSources
 	conn, now := &remoteWaits{}, time.Now()

@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// functions are the functions that FCALL can call, by their names in lower case.
+// functions maps lower-case names to the functions that FCALL can call.
 type functions map[string]function
 
 type function struct {
@@ -20,14 +20,14 @@ type function struct {
 	library *library
 }
 
-// library is a library that is compiled when one of its functions is called for the first time.
+// library is a function library, compiled lazily on its first call.
 type library struct {
 	code    string
 	compile func() (*lua.Library, resp.Value)
 }
 
-// Follow applies the libraries from the system group's state. Calls that have begun go on with the function that they
-// have. Libraries that have not changed stay compiled.
+// Follow installs the libraries from the cluster metadata. Running calls keep their old function, and unchanged
+// libraries are not recompiled.
 func (s Scripts) Follow(list []system.Library) {
 	compiled := map[string]*library{}
 	for _, f := range *s.functions.Load() {
@@ -72,7 +72,8 @@ func (s Scripts) Refresh(done func()) {
 	}()
 }
 
-// newLibrary loads a library, and returns it as the system group stores it. fault is an error reply if that fails.
+// newLibrary compiles and loads a library, and returns it in the form that the system group stores, or an error
+// reply.
 func (s Scripts) newLibrary(ctx context.Context, name, code string) (l system.Library, errReply resp.Value) {
 	compiled, errReply := s.CompileLibrary(code)
 	if errReply.IsError() {
@@ -86,7 +87,8 @@ func (s Scripts) newLibrary(ctx context.Context, name, code string) (l system.Li
 	return l, errReply
 }
 
-// joinLibraries returns the libraries of both lists, sorted by name. fault is an error reply if two of them have the same function.
+// joinLibraries returns the union of both lists, sorted by name, or an error reply if a function name is
+// duplicated.
 func joinLibraries(list, more []system.Library) (joined []system.Library, errReply resp.Value) {
 	taken := map[string]bool{}
 	for _, l := range list {
@@ -108,8 +110,7 @@ func joinLibraries(list, more []system.Library) (joined []system.Library, errRep
 	return joined, errReply
 }
 
-// withoutLibraries returns the libraries of a list whose names no library of the other list has, and the first name that both
-// have, or "".
+// withoutLibraries returns list without the libraries named in others, and the first name removed, or "".
 func withoutLibraries(list, others []system.Library) (left []system.Library, both string) {
 	names := map[string]bool{}
 	for _, l := range others {

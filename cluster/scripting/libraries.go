@@ -20,19 +20,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Commands are the FUNCTION commands. The fields are what they need of the node. They are called only when the node runs.
+// Commands implements the FUNCTION commands. They are called only after the node has started.
 type Commands struct {
 	Scripts Scripts
 	State   *metadata.State
 	Peers   *rpc.Peers
 	Router  func() *route.Router
-	Groups  func() map[string]*group.Group // the replicas on this node
+	Groups  func() map[string]*group.Group // the local replicas
 	// Supported returns the highest feature level that all nodes support.
 	Supported  func() int
 	MemoryFull func() bool
 }
 
-// Command returns the command for the server. FCALL is a command on data.
+// Command returns the FUNCTION command with its subcommands. FCALL is a data command and belongs to package
+// fsm.
 func (c *Commands) Command() redisproto.Command {
 	row := func(name string, arity int, complexity, syntax, summary string, flags command.Flags, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
@@ -40,8 +41,8 @@ func (c *Commands) Command() redisproto.Command {
 			Run:  run,
 		}
 	}
-	// A function has the rights of whoever calls it, and its code may contain anything. So users who may only use keys of their own
-	// neither change nor see libraries.
+	// A function runs with its caller's permissions and may contain any code, so users restricted to some keys
+	// may neither change nor read libraries.
 	const shared = command.NeedsEveryKey
 	return redisproto.Command{
 		Spec: command.Spec{Name: "function", Arity: -2, Flags: command.Local | command.NoScript, Group: "scripting", Since: "7.0.0", Summary: "The libraries of functions."},
@@ -61,21 +62,22 @@ func (c *Commands) Command() redisproto.Command {
 // Handlers returns the answers to what these commands ask other nodes.
 func (c *Commands) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the function that has run for longest here
+		// the longest-running function on this node
 		"function": rpc.JSON(func(struct{}) (runningFunction, error) { return c.longest(), nil }),
 	}
 }
 
-// replyError is the error reply to a change of the libraries.
+// replyError wraps an error reply as an error.
 type replyError struct{ reply resp.Value }
 
 func (r replyError) Error() string { return r.reply.Str }
 
-// change changes the libraries of the cluster, and waits for the nodes that can be reached. The function change may be
-// called several times, each time with the latest libraries. If it returns an error reply, nothing is changed.
+// change updates the cluster's libraries and waits until all reachable nodes have applied the update. The
+// callback may run several times, each time with the latest libraries; if it returns an error reply, nothing
+// changes.
 func (c *Commands) change(ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value)) (errReply resp.Value) {
 	level := 0
-	if c.State.Load().Features < system.FeatureMembers { // perhaps only because the cluster has just begun
+	if c.State.Load().Features < system.FeatureMembers { // a new cluster may not have raised its feature level yet
 		level = c.Supported()
 	}
 	s, err := c.State.Change(ctx, func(s *system.State) error {
@@ -256,7 +258,7 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 	}))
 }
 
-// Parse loads the libraries in the payload of FUNCTION DUMP.
+// Parse loads the libraries in a FUNCTION DUMP payload.
 func (c *Commands) Parse(ctx context.Context, payload []byte) (list []system.Library, errReply resp.Value) {
 	codes, errReply := fsm.ParseLibraries(payload)
 	if errReply.IsError() {

@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lockScriptVariants are lock scripts of libraries and manuals, in the spellings that people use.
+// lockScriptVariants are lock scripts as they appear in client libraries and documentation.
 var lockScriptVariants = []string{
 	`if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`,
 	"-- release\nif redis.call('GET', KEYS[1]) == ARGV[1]\nthen\n  return redis.call('DEL', KEYS[1])\nend\nreturn 0",
@@ -32,8 +32,7 @@ var lockScriptVariants = []string{
 		return redis.call("SET", KEYS[1], ARGV[1], "NX", "PX", ARGV[2]) and 1 or 0`,
 }
 
-// TestBuiltinLockScriptsMatchInterpreter: on random states, the native form of a script has the same reply
-// and effects as the script itself when it is interpreted.
+// On random states, each built-in lock script must give the same reply and effects as the interpreted original.
 func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 	s := New(config.Scripts{}, slog.New(slog.DiscardHandler), nil, nil)
 	empty := fsm.New(fsm.Config{Group: "g", Table: fsm.DataCommands()})

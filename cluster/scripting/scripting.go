@@ -1,5 +1,6 @@
-// Package scripting runs the scripts and functions of clients for the groups of a node, and has the FUNCTION commands, which change the
-// libraries of functions.
+// Package scripting connects the Lua engine to a node. Groups call it to run scripts and functions, and the
+// Redis server calls it for the FUNCTION commands. It never accesses keys itself: the group executes the
+// commands that a script issues.
 package scripting
 
 import (
@@ -22,11 +23,11 @@ type Scripts struct {
 	functions *atomic.Pointer[functions]
 	// mayCall reports whether a user may execute a command: see [redisproto.Server.MayCall].
 	mayCall func(user string, args [][]byte) (allowed, known bool)
-	// refresh gets the functions that the cluster has now.
+	// refresh fetches the latest libraries from the system group.
 	refresh func()
 }
 
-// New returns scripts without functions: see [Scripts.Follow].
+// New returns a Scripts with no functions; [Scripts.Follow] installs them.
 func New(limits config.Scripts, log *slog.Logger, mayCall func(user string, args [][]byte) (allowed, known bool), refresh func()) Scripts {
 	engine := lua.New(lua.Limits{Time: limits.Time, Steps: int64(limits.Steps), Memory: int(limits.Memory)})
 	s := Scripts{engine, log, new(atomic.Pointer[functions]), mayCall, refresh}
@@ -34,8 +35,8 @@ func New(limits config.Scripts, log *slog.Logger, mayCall func(user string, args
 	return s
 }
 
-// lockForms has the well-known lock scripts, which state machines execute without an interpreter. The
-// key is the script's form: see vm.NormalForm.
+// lockForms returns the built-in lock scripts, which the state machine runs without an interpreter, keyed by
+// their normalized form.
 var lockForms = sync.OnceValue(func() map[string]string {
 	engine, forms := lua.New(lua.Limits{}), map[string]string{}
 	for _, text := range fsm.LockScripts() {
@@ -60,10 +61,10 @@ func (s Scripts) Run(ctx context.Context, user string, call func([][]byte) resp.
 	return s.Engine.Run(ctx, host{s, user, call}, sha, text, keys, argv)
 }
 
-// host is the interface of one script to the node.
+// host is the environment in which the Lua engine runs one script.
 type host struct {
 	scripts Scripts
-	user    string // whose rights the script has, "" if it may do everything
+	user    string // the ACL user; "" for unrestricted access
 	call    func([][]byte) resp.Value
 }
 
@@ -71,7 +72,7 @@ func (h host) Call(args [][]byte) resp.Value { return h.call(args) }
 
 func (h host) Allowed(args [][]byte) (allowed, known bool) { return h.scripts.mayCall(h.user, args) }
 
-// scriptLevels are the levels of redis.log.
+// scriptLevels maps the levels of redis.log to slog levels.
 var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
 
 func (h host) Log(level int, message string) {

@@ -15,15 +15,15 @@ func (c *Commands) kill(client *redisproto.Client, _ [][]byte) resp.Value {
 	return c.Router().Do(client.Context(), fsm.Call("SCRIPT", "KILL"))[0]
 }
 
-// runningFunction is the answer to the query "function": the function that has run for longest on a node. The name is "" if none
-// has run for long.
+// runningFunction is the reply to the "function" RPC: a node's longest-running function. Name is "" if no
+// function is slow.
 type runningFunction struct {
 	Name    string   `json:"name"`
 	Command []string `json:"command"`
 	Ms      int64    `json:"ms"`
 }
 
-// longest returns the answer of this node.
+// longest returns the longest-running function on this node.
 func (c *Commands) longest() (longest runningFunction) {
 	var found *group.RunningFunction
 	for _, g := range c.Groups() {

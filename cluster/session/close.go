@@ -11,12 +11,12 @@ import (
 
 var drainLimit = strconv.Itoa(fsm.DrainLimit)
 
-// drainPoll is how often a node asks whether a group has released all grants of an ended session.
+// drainPoll is how often a node checks whether a group has released all grants of a closed session.
 const drainPoll = 20 * time.Millisecond
 
 func (s *Sessions) canDrain() bool { return s.cfg.CanDrain != nil && s.cfg.CanDrain() }
 
-// CloseSession executes SESSION.CLOSE. It replies when all that the session held is released.
+// CloseSession executes SESSION.CLOSE. It replies once everything that the session held is released.
 func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()
@@ -31,9 +31,9 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	return reply
 }
 
-// closeEverywhere ends a session in all groups; with bound, only if it is bound to that connection. It begins with
-// the group that the session lives in: after that, no further part is opened. The reply is that of
-// SESSION.CLOSE. The groups in draining have grants left, which their leaders release.
+// closeEverywhere closes a session in all groups; if bound is given, only if it is bound to that connection.
+// The home group goes first, so that no new sub-session can be opened. reply is the reply to SESSION.CLOSE.
+// draining lists the groups whose leaders still have grants to release.
 func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound ...string) (reply resp.Value, draining []string) {
 	home, ok := s.groupOf(id)
 	if !ok {
@@ -45,7 +45,7 @@ func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound
 	}
 	for _, part := range subsessions {
 		switch v, _, left := s.closeIn(ctx, part.Str, id, reason); {
-		case v.IsError(): // the session has ended, so an error that says "not applied" would be wrong
+		case v.IsError(): // the home group has closed the session, so "not applied" would be wrong
 			reply = resp.Err("TIMEOUT the session has ended, but keeps what it holds in " + part.Str + " until its time is over")
 		case left:
 			draining = append(draining, part.Str)
@@ -54,14 +54,15 @@ func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound
 	return reply, draining
 }
 
-// CloseSubsession ends the part of a session in a group, uncleanly. The reply is an error if that has failed.
+// CloseSubsession closes a session's sub-session in one group, as an unclean close. It returns an error reply
+// on failure.
 func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) resp.Value {
 	reply, _, _ := s.closeIn(ctx, group, id, reason)
 	return reply
 }
 
-// closeIn ends a session in one group. The reply is 1, 0 if it has not ended the session, or an error.
-// parts are the groups of the session's parts, and left says whether the session is draining.
+// closeIn closes a session in one group. reply is 1 if it was closed, 0 if not, or an error. subsessions lists
+// the groups with sub-sessions, and left reports whether grants remain to be released.
 func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, subsessions []resp.Value, left bool) {
 	if !s.canDrain() {
 		if reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...); reply.Kind != resp.Array {
@@ -75,8 +76,8 @@ func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound 
 	return reply.Elems[0], reply.Elems[2:], reply.Elems[1].Int == 1
 }
 
-// awaitDrained waits until a group has released all grants of an ended session. It returns false if ctx
-// ends before.
+// awaitDrained waits until a group has released all grants of a closed session. It returns false if ctx is done
+// first.
 func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
 	for {
 		select {
@@ -90,8 +91,8 @@ func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
 	}
 }
 
-// put calls SESSION.PUT, whose first argument is the id. If an ended session with that id is draining,
-// put waits for that.
+// put executes SESSION.PUT; args[0] is the session id. If a closed session with that id is still draining, put
+// waits for it.
 func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.Value {
 	for {
 		reply := s.do(ctx, group, append([]string{"session.put"}, args...)...)

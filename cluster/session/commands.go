@@ -29,8 +29,8 @@ func Commands(sessions func() *Sessions) []redisproto.Command {
 	}
 }
 
-// checkKeyAccess makes a command refuse sessions that hold keys which the client may not use: other clients see the id of a session beside
-// each lock that it holds.
+// checkKeyAccess wraps run to reject sessions that hold keys outside the client's ACL. Session ids are not
+// secret: every lock shows the session that holds it.
 func checkKeyAccess(sessions func() *Sessions, run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(c *redisproto.Client, args [][]byte) resp.Value {
 		if c.MayUseAll() {

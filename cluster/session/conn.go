@@ -9,29 +9,29 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Conn is a client's connection.
+// Conn is a client connection.
 type Conn interface {
 	ID() int64
 	Addr() string
 	Name() string
-	// Context ends with the connection.
+	// Context is canceled when the connection closes.
 	Context() context.Context
-	// SetPeerTimeout closes the connection when the client's machine has not answered for this long.
+	// EndSilent makes the connection close once the client's host has been unresponsive for the given time.
 	SetPeerTimeout(time.Duration)
 }
 
 // Describe returns a client's address, and its name if it has one.
 func Describe(c Conn) string { return strings.TrimSpace(c.Addr() + " " + c.Name()) }
 
-// connName returns the name of a connection in the state machines.
+// connName returns the cluster-wide name under which state machines record a connection.
 func (s *Sessions) connName(c Conn) string { return s.run + "-" + strconv.FormatInt(c.ID(), 10) }
 
-// maxBound is how many sessions one connection keeps alive. Each needs a goroutine of the node.
+// maxBound limits the sessions bound to one connection, since each costs a goroutine.
 const maxBound = 1000
 
 var errBound = resp.Err("ERR a connection keeps no more than " + strconv.Itoa(maxBound) + " sessions")
 
-// full reports whether a connection already keeps the highest number of other sessions alive.
+// full reports whether binding session id would exceed maxBound for the connection named bound.
 func (s *Sessions) full(bound, id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,14 +39,14 @@ func (s *Sessions) full(bound, id string) bool {
 	return s.bound[bound] >= maxBound && (b == nil || b.to != bound)
 }
 
-// binding ties a session to a connection, which keeps it alive.
+// binding ties a session to the connection that keeps it alive.
 type binding struct {
 	to     string // the connection's name
 	cancel context.CancelFunc
 }
 
-// bind keeps a session alive until the connection is closed and the grace period is over. It then ends
-// the session, unless that is bound to another connection by then.
+// bind keeps a session alive until the connection has closed and the grace period has passed. It then closes
+// the session, unless another connection has taken it over.
 func (s *Sessions) bind(c Conn, id, bound string, ttl, grace int64) {
 	c.SetPeerTimeout(time.Duration(ttl) * time.Millisecond)
 	ctx, cancel := context.WithCancel(s.cfg.Detached)
@@ -90,8 +90,8 @@ func (s *Sessions) unbind(id string) {
 	}
 }
 
-// keepAliveUntil keeps a session alive until the context until ends. It then returns true, or false if the
-// session was lost or ctx ended.
+// keepAliveUntil sends periodic keep-alives until the context until is done, and then returns true. It returns
+// false if the session is lost or ctx is done first.
 func (s *Sessions) keepAliveUntil(ctx, until context.Context, id string, every time.Duration) bool {
 	t := time.NewTicker(every)
 	defer t.Stop()
@@ -109,10 +109,10 @@ func (s *Sessions) keepAliveUntil(ctx, until context.Context, id string, every t
 	}
 }
 
-// reasonDisconnected is the reason that is stored for the end of a connection's session.
+// reasonDisconnected is recorded when a session is closed because its connection was.
 const reasonDisconnected = "its connection is closed"
 
-// closeIfBound ends a session if it is still bound to the connection.
+// closeIfBound closes a session if it is still bound to the named connection.
 func (s *Sessions) closeIfBound(ctx context.Context, id, bound string) {
 	if reply, _ := s.closeEverywhere(ctx, id, reasonDisconnected, bound); reply.IsError() {
 		s.cfg.Log.Warn("could not end the session of a closed connection: it keeps its locks until its time to live is over", "session", id, "error", reply.Str)

@@ -1,7 +1,7 @@
-// Package session executes the commands of sessions. A session lives in one group, and has a part in
-// every other group in which it holds something. The package finds the group, opens the parts, and
-// keeps the sessions of connections alive. The state machines of the groups decide when a session ends,
-// and what ends with it. Each node has one value of [Sessions].
+// Package session implements the SESSION commands for a node's clients. A session lives in its home group, and
+// has a sub-session in every other group where it holds a grant. This package opens the sub-sessions, which
+// package route requests before it sends a call, and keeps connection-bound sessions alive. It never decides
+// when a session expires or what that releases; the groups do.
 package session
 
 import (
@@ -19,35 +19,35 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Config is what Sessions are made from.
+// Config configures [Sessions].
 type Config struct {
-	Home   string          // the group in which clients of this node open their sessions
-	Groups func() []string // the groups of the regions
+	Home   string          // the home group of sessions opened on this node
+	Groups func() []string // returns the region groups
 	// Run executes calls in one group.
 	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
-	// Owner returns the group that has all keys of a call. ok is false if there is none.
+	// Owner returns the group that owns all keys of a call. ok is false if they span groups.
 	Owner    func(c command.Call) (group string, ok bool)
 	Commands *fsm.Table
-	// ErrorReply returns the reply for an error of Run.
+	// ErrorReply converts an error of Run into an error reply.
 	ErrorReply func(error) resp.Value
-	// Timeout bounds a client's command, however many groups it needs.
+	// Timeout bounds a client command as a whole, however many groups it involves.
 	Timeout time.Duration
-	// Detached is the context of work for clients that are disconnected.
+	// Detached is the context for work that outlives its client.
 	Detached context.Context
 	Log      *slog.Logger
-	// CanDrain reports whether all nodes know [fsm.SessionStop]. If Drains is nil, they do not.
+	// CanDrain reports whether all nodes support [fsm.SessionStop]. Nil means that they do not.
 	CanDrain func() bool
 }
 
-// Sessions executes the commands of a node's clients.
+// Sessions manages the sessions of one node's clients.
 type Sessions struct {
 	cfg Config
-	run string // a random id of this run of the node, part of the names of its connections
+	run string // a random id of this process, used in connection names
 
 	mu          sync.Mutex
-	subsessions map[subsessionKey]struct{} // the parts that are known to be open
-	bindings    map[string]*binding        // by session
-	bound       map[string]int             // how many sessions a connection keeps alive, by its name
+	subsessions map[subsessionKey]struct{} // cache of open sub-sessions
+	bindings    map[string]*binding        // by session id
+	bound       map[string]int             // number of bound sessions by connection name
 	tasks       sync.WaitGroup
 }
 
@@ -55,10 +55,10 @@ func New(cfg Config) *Sessions {
 	return &Sessions{cfg: cfg, run: randomName(), subsessions: map[subsessionKey]struct{}{}, bindings: map[string]*binding{}, bound: map[string]int{}}
 }
 
-// Close waits until the goroutines of connections have ended. Config.Detached must have ended before.
+// Close waits for the background goroutines. Config.Detached must have been canceled.
 func (s *Sessions) Close() { s.tasks.Wait() }
 
-// Lost reports whether a reply is the error for a session that does not exist.
+// Lost reports whether v is a NOSESSION error.
 func Lost(v resp.Value) bool { return v.IsError() && strings.HasPrefix(v.Str, "NOSESSION ") }
 
 // do executes one call in a group.
@@ -73,12 +73,12 @@ func (s *Sessions) do(ctx context.Context, group string, args ...string) resp.Va
 	return replies[0]
 }
 
-// withTimeout returns the context of a client's command.
+// withTimeout returns the context for one client command.
 func (s *Sessions) withTimeout(c Conn) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.Context(), s.cfg.Timeout)
 }
 
-// groupOf returns the group that a session lives in.
+// groupOf returns the home group of a session.
 func (s *Sessions) groupOf(id string) (group string, ok bool) {
 	group = fsm.SessionGroup(id)
 	for _, g := range s.cfg.Groups() {
@@ -96,14 +96,14 @@ func randomName() string {
 	return hex.EncodeToString(b[:])
 }
 
-// The limits of a session's name and description in bytes, and of its grace period in ms.
+// Limits on a session's name and metadata (bytes) and on its grace period (ms).
 const (
 	maxName  = 256
 	maxMeta  = 4096
 	maxGrace = fsm.MaxSessionTTL
 )
 
-// openArgs has the arguments of SESSION.OPEN.
+// openArgs holds the parsed arguments of SESSION.OPEN.
 type openArgs struct {
 	ttl, grace     int64
 	id, name, meta string
@@ -175,7 +175,7 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	defer cancel()
 	put := []string{id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), bound, strconv.FormatInt(o.grace, 10)}
 	reply := s.put(ctx, s.cfg.Home, put...)
-	for reply.Kind == resp.Integer { // the session exists already: keep it alive, or open it again if it has just ended
+	for reply.Kind == resp.Integer { // the session exists: keep it alive, or reopen it if it has just expired
 		if reply = s.keepAlive(ctx, id); !Lost(reply) {
 			break
 		}
@@ -191,7 +191,7 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	return resp.Str(id)
 }
 
-// KeepAlive executes SESSION.KEEPALIVE. The reply covers the session and all its parts.
+// KeepAlive executes SESSION.KEEPALIVE for the session and all its sub-sessions.
 func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	id := string(args[1])
 	if len(args) > 3 || len(args) == 3 && !strings.EqualFold(string(args[2]), "CONN") {
@@ -234,9 +234,9 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 	asking.Wait()
 	for i, v := range replies {
 		if Lost(v) && subsessions[i].Elems[1].Int == 0 {
-			continue // the part is being opened; the request to it was earlier
+			continue // the sub-session is still being opened
 		}
-		if Lost(v) { // a session that has lost one part is lost as a whole
+		if Lost(v) { // losing one sub-session loses the whole session
 			s.closeEverywhere(ctx, id, "a part of it has ended")
 			return fsm.ErrNoSession
 		}
@@ -276,7 +276,7 @@ func (s *Sessions) Info(c Conn, args [][]byte) resp.Value {
 	return reply
 }
 
-// addLosses adds the losses of a part to those that are shown for the session.
+// addLosses adds a sub-session's count of lost grants to the session's description.
 func addLosses(shown, part resp.Value) {
 	for i := 0; i+1 < len(shown.Elems); i += 2 {
 		if shown.Elems[i].Str == "losses" {

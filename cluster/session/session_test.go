@@ -22,8 +22,8 @@ func (testConn) Name() string                 { return "" }
 func (c testConn) Context() context.Context   { return c.ctx }
 func (testConn) SetPeerTimeout(time.Duration) {}
 
-// TestKeepAliveCoversSubsessionBeingOpened: a client may soon hold something with that part. It must not
-// end before the time that this keepalive promises to the client.
+// The client may soon hold a grant under that sub-session, so it must not expire before the TTL that the
+// keep-alive confirms.
 func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 	for name, there := range map[string]bool{"there already": true, "not there yet": false} {
 		asked := 0
@@ -46,8 +46,8 @@ func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 	}
 }
 
-// TestReopenedSessionForgetsCachedSubsessions: another group may still have a part of an earlier
-// session with the same id. It is replaced when the new session asks for its part.
+// Another group may still have a sub-session of an earlier session with the same id. The new session must
+// replace it.
 func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
 	s := New(Config{
 		Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute,
@@ -66,7 +66,7 @@ func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
 	}
 }
 
-// TestPartialSessionCloseReturnsTimeout: an error that says that nothing was applied would be wrong.
+// Once the home group has closed the session, a "not applied" error would be wrong.
 func TestPartialSessionCloseReturnsTimeout(t *testing.T) {
 	s := New(Config{
 		Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute,
@@ -83,8 +83,7 @@ func TestPartialSessionCloseReturnsTimeout(t *testing.T) {
 	}
 }
 
-// TestSessionOutlivesConnectionForGracePeriod: it does so for the time that GRACE gives, which may be longer than
-// the session's time to live.
+// The GRACE period may be longer than the session's TTL.
 func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var heard, ended time.Time
@@ -108,7 +107,7 @@ func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 		hangUp()
 		closed := time.Now()
 		time.Sleep(time.Minute)
-		synctest.Wait() // orders the writes of Run before the reads below
+		synctest.Wait() // orders the writes in Run before the reads below
 		if since := ended.Sub(closed); since != 10*time.Second || ended.Sub(heard) > time.Second {
 			t.Errorf("it was ended %v after the connection, and heard of last %v before", since, ended.Sub(heard))
 		}
@@ -117,8 +116,7 @@ func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 	})
 }
 
-// TestSessionCommandTimeoutSpansAllGroups: the time limit does not depend on how many groups a command asks one
-// after the other.
+// The timeout applies to the whole command, not to each group that it contacts.
 func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{
@@ -148,8 +146,8 @@ func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 	})
 }
 
-// TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt: a part that ends before the session's own group has noted that it is open would end
-// the session. The group may have no leader for longer than the session lives, and the client may be gone.
+// If the sub-session expired before the home group records it as open, the session would be lost. The home
+// group may be leaderless for longer than the TTL, and the client may have disconnected.
 func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lingering, stop := context.WithCancel(t.Context())
@@ -163,7 +161,7 @@ func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 				switch c := calls[0]; {
 				case group == "west":
 					heard.Store(new(time.Now()))
-				case len(c.Args) == 3: // the part is to be opened
+				case len(c.Args) == 3: // first SESSION.PART: the sub-session is about to be opened
 					return []resp.Value{resp.List(resp.Int64(ttl.Milliseconds()), resp.Str(""), resp.Str(""), resp.Str(""), resp.Int(7))}, nil
 				default:
 					time.Sleep(5 * ttl)

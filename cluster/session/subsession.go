@@ -13,17 +13,17 @@ import (
 
 type subsessionKey struct{ session, group string }
 
-// maxSubsessions is how many open parts a node remembers.
+// maxSubsessions bounds the cache of open sub-sessions.
 const maxSubsessions = 100_000
 
-// subsessionPoll is how often a node checks whether another node has finished opening a part.
+// subsessionPoll is how often a node checks whether another node has finished opening a sub-session.
 const subsessionPoll = 20 * time.Millisecond
 
-// Ready reports whether this node knows that the sessions of all calls have the parts that they need.
-// If not, the caller has to call Prepare before it executes the calls.
+// Ready reports whether all sub-sessions that calls need are cached as open. If not, the caller must call
+// [Sessions.Prepare] before executing them.
 func (s *Sessions) Ready(calls []command.Call) bool {
 	for _, c := range calls {
-		if !c.Spec.Has(command.SessionAware) { // no other call names a session
+		if !c.Spec.Has(command.SessionAware) { // only session-aware commands name a session
 			continue
 		}
 		if id := fsm.SessionOf(c); id != "" {
@@ -35,9 +35,8 @@ func (s *Sessions) Ready(calls []command.Call) bool {
 	return true
 }
 
-// subsessionOf returns the group that a session lives in, and the group in which the call needs a part of it.
-// open is set if no part has to be opened: this node knows an open one, or the session lives in that
-// group, or the call has no group.
+// subsessionOf returns the session's home group and the group that executes c. open is true if no sub-session
+// has to be opened: one is cached, the two groups are the same, or c has no single group.
 func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, open bool) {
 	home, ok := s.groupOf(id)
 	if !ok {
@@ -52,12 +51,11 @@ func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, 
 	return home, group, open
 }
 
-// Prepare opens the parts that the sessions of calls need in the groups of their keys. If a part cannot be opened, the refusal is an
-// error.
+// Prepare opens the sub-sessions that calls need in the groups of their keys, or returns an error reply.
 //
-// A part is opened only once. If it ends, the session is lost and must not get a new part there.
-// Therefore the group that the session lives in notes the part twice: before it is opened, so that its
-// end cannot be missed, and when it is open.
+// A sub-session is opened only once: if it expires, the whole session is lost and must not get a new one. So
+// the home group records it twice: before it is opened, so that closing the session cannot miss it, and again
+// once it is open.
 func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (errReply resp.Value) {
 	for _, c := range calls {
 		id := fsm.SessionOf(c)
@@ -78,8 +76,8 @@ func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (errReply 
 	return errReply
 }
 
-// Extend opens the part of a session in a group, because a key that the session holds moves there. The refusal is an error
-// if the session has ended.
+// Extend opens a sub-session in a group to which a key held by the session is migrating. It returns an error
+// reply if the session is closed.
 func (s *Sessions) Extend(ctx context.Context, id, group string) (errReply resp.Value) {
 	home, ok := s.groupOf(id)
 	switch {
@@ -103,7 +101,7 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply
 		case len(asked.Elems) == 5:
 			return s.open(ctx, id, home, group, asked.Elems)
 		}
-		select { // another node is opening the part
+		select { // another node is opening the sub-session
 		case <-ctx.Done():
 			return errUnprepared(group)
 		case <-time.After(subsessionPoll):
@@ -111,7 +109,7 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply
 	}
 }
 
-// open opens a part after the group that the session lives in has noted it.
+// open opens a sub-session that the home group has recorded as being opened.
 func (s *Sessions) open(ctx context.Context, id, home, group string, made []resp.Value) (errReply resp.Value) {
 	opened := make(chan resp.Value, 1)
 	s.tasks.Go(func() { opened <- s.openSubsession(id, home, group, made) })
@@ -123,12 +121,13 @@ func (s *Sessions) open(ctx context.Context, id, home, group string, made []resp
 	}
 }
 
-// openTimeout is how long a node tries to open a part. It is shorter than the time after which another
-// node may try.
+// openTimeout limits how long a node tries to open a sub-session. It is shorter than the time after which
+// another node may take over.
 const openTimeout = 25 * time.Second
 
-// openSubsession opens a part even if the client does not wait for it. The end of a part that is noted as open
-// ends the session. So the part must not end before it is noted, however long that takes.
+// openSubsession opens a sub-session, even if the client stops waiting. It keeps the sub-session alive until
+// the home group has recorded it as open, however long that takes, because an expired sub-session that is
+// recorded as open closes the whole session.
 func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (errReply resp.Value) {
 	ctx, cancel := context.WithTimeout(s.cfg.Detached, openTimeout)
 	defer cancel()
@@ -137,7 +136,7 @@ func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (er
 	if s.canDrain() {
 		put = append(put, drainLimit)
 	}
-	for slow := true; slow; { // a part that was opened slowly may have ended already
+	for slow := true; slow; { // if opening was slow, the sub-session may already have expired
 		began := time.Now()
 		reply := s.put(ctx, group, put...)
 		if reply.IsError() {
@@ -173,8 +172,8 @@ func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (er
 	}
 }
 
-// unprepared returns the reply to a call that was not executed because a part could not be opened. A
-// TIMEOUT leaves open whether the part exists, but the call itself was certainly not applied.
+// unprepared returns the reply to a call whose sub-session could not be opened. It turns TIMEOUT into TRYAGAIN:
+// the sub-session may exist, but the call itself was certainly not applied.
 func unprepared(errReply resp.Value, group string) resp.Value {
 	if strings.HasPrefix(errReply.Str, "TIMEOUT ") {
 		return errUnprepared(group)
@@ -186,12 +185,11 @@ func errUnprepared(group string) resp.Value {
 	return resp.Err("TRYAGAIN the session is being made known in " + group)
 }
 
-// Forget makes the next Prepare ask again for the part that a call needs. It returns false if the call
-// needs none.
+// Forget drops the sub-session that c needs from the cache, so that the next Prepare checks it again. It
+// returns false if c needs none.
 //
-// This is needed when a client opens a session with the id of one that has ended: the new session has
-// none of the old parts, but this node may still remember them. It is also needed when the key has moved
-// to another group after Prepare. The node notices both by the reply: see [Lost].
+// The cache is stale if a client has reused the id of a closed session, or if the key has migrated since
+// Prepare. In both cases the call's reply satisfies [Lost].
 func (s *Sessions) Forget(c command.Call) bool {
 	id := fsm.SessionOf(c)
 	if id == "" {
@@ -208,9 +206,8 @@ func (s *Sessions) Forget(c command.Call) bool {
 	return true
 }
 
-// forgetSubsessions makes the next calls ask again for all parts of a session that was just opened. The
-// remembered parts may belong to an earlier session with the same id; they end without ending the new
-// session.
+// forgetSubsessions drops the cached sub-sessions of a session that was just opened. They may belong to an
+// earlier session with the same id, and expire without affecting the new one.
 func (s *Sessions) forgetSubsessions(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,7 +220,7 @@ func (s *Sessions) remember(k subsessionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.subsessions) >= maxSubsessions {
-		clear(s.subsessions) // the next calls ask for their parts again
+		clear(s.subsessions) // later calls refill the cache
 	}
 	s.subsessions[k] = struct{}{}
 }

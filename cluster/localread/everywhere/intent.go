@@ -6,16 +6,17 @@ import (
 	"phonond/fsm"
 )
 
-// Intent keeps buckets open for a write. While it is ready and not closed, every entry declares them.
+// Intent is a write intent: it stops local reads of some buckets. From when it is ready until it is closed,
+// every log entry declares those buckets.
 type Intent struct {
 	ledger  *Ledger
-	buckets fsm.Buckets // nil when it is closed
-	seq     uint64      // the announcement that has all of them
+	buckets fsm.Buckets // nil once closed
+	seq     uint64      // the first announcement that lists all its buckets
 	done    func(*Intent, bool)
 }
 
-// Open opens an intent. It calls done once, possibly before it returns: when no replica reads the buckets any more,
-// or with ready false when the leadership has ended. done must not block.
+// Open opens a write intent. It calls done once, possibly before returning: with ready true when no replica can
+// read the buckets locally, or with ready false when the leadership has ended. done must not block.
 func (l *Ledger) Open(buckets fsm.Buckets, done func(i *Intent, ready bool)) {
 	l.mu.Lock()
 	i := &Intent{ledger: l, buckets: buckets, done: done}
@@ -39,8 +40,8 @@ func (l *Ledger) Open(buckets fsm.Buckets, done func(i *Intent, ready bool)) {
 	}
 }
 
-// Close ends the intent. It is safe at any time, and more than once: an entry in flight keeps its buckets open
-// by itself. i may be nil.
+// Close closes the intent. It is idempotent and safe at any time, because an in-flight entry keeps its own
+// buckets open. i may be nil.
 func (i *Intent) Close() {
 	if i == nil {
 		return
@@ -55,8 +56,8 @@ func (i *Intent) Close() {
 	l.signal()
 }
 
-// Declare returns the buckets that the next entry may change. They stay open until [Ledger.Applied] is called
-// with them, and so for good if the outcome of the entry is unknown.
+// Declare returns the buckets that the next entry may change. They stay open until they are passed to
+// [Ledger.Applied], which never happens if the entry's outcome is unknown.
 func (l *Ledger) Declare() (buckets fsm.Buckets) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,7 +75,7 @@ func (l *Ledger) Declare() (buckets fsm.Buckets) {
 	return buckets
 }
 
-// Applied notes that the leader has applied the entry that declared buckets.
+// Applied records that the leader has applied the entry at index, which declared buckets.
 func (l *Ledger) Applied(buckets fsm.Buckets, index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,18 +7,19 @@ import (
 	"phonond/fsm"
 )
 
-// Lease is what a replica may read locally. The zero value allows nothing. Times are on the replica's own clock.
+// Lease decides which reads a replica may serve locally. The zero value allows none. Times are on the replica's
+// own clock.
 type Lease struct {
 	mu          sync.RWMutex
-	last        Announcement            // the latest that has arrived
-	minIndex    [fsm.AllKeys + 1]uint64 // the index to apply before reading a bucket
+	last        Announcement            // the latest received
+	minIndex    [fsm.AllKeys + 1]uint64 // by bucket: the index to apply before reading it
 	requestedAt time.Duration           // when the lease was requested
 	until       time.Duration
-	clock       int64 // the cluster clock at a time after asked
+	clock       int64 // the cluster clock at some time after requestedAt
 	released    bool
 }
 
-// Learn applies an announcement. When it returns, the announcement may be acknowledged.
+// Learn applies an announcement. The caller may acknowledge it afterwards.
 func (l *Lease) Learn(a Announcement) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -31,7 +32,7 @@ func (l *Lease) learn(a Announcement) {
 		return
 	case !same:
 		l.until, l.minIndex[fsm.AllKeys] = 0, a.Index
-	case a.Seq > l.last.Seq+1: // any bucket may have been opened and closed in between
+	case a.Seq > l.last.Seq+1: // missed an announcement: any bucket may have been opened and closed
 		l.minIndex[fsm.AllKeys] = a.Index
 	default:
 		for _, b := range l.last.Open {
@@ -43,7 +44,7 @@ func (l *Lease) learn(a Announcement) {
 	l.last = a
 }
 
-// ApplyGrant applies the response to a request that was sent at the time asked.
+// ApplyGrant applies the reply to a lease request that was sent at time asked.
 func (l *Lease) ApplyGrant(g Grant, asked time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -53,7 +54,7 @@ func (l *Lease) ApplyGrant(g Grant, asked time.Duration) {
 	}
 }
 
-// Release ends the lease, and makes later grants void. When it returns, the leader may be told.
+// Release gives up the lease and ignores later grants. The caller may notify the leader afterwards.
 func (l *Lease) Release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,7 +68,8 @@ func (l *Lease) Released() bool {
 	return l.released
 }
 
-// Allows reports whether the replies of a local read are linearizable. The caller reads first, and then takes the time now.
+// Allows reports whether a local read with footprint f is linearizable. The caller must take the time now after
+// the read.
 func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

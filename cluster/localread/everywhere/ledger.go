@@ -9,28 +9,28 @@ import (
 	"phonond/fsm"
 )
 
-// Ledger has the leases and intents of one leadership. It sends nothing itself: its owner calls [Ledger.Step]
-// whenever [Ledger.Wake] has a token.
+// Ledger tracks the leases and write intents of one leadership. It sends nothing itself: its owner calls
+// [Ledger.Step] whenever [Ledger.Wake] fires.
 type Ledger struct {
-	uptime func() time.Duration // goes on while the machine sleeps
+	uptime func() time.Duration // keeps running while the machine is suspended
 	wake   chan struct{}
 
 	mu             sync.Mutex
-	last           Announcement // the latest that was made
+	last           Announcement // the latest created
 	index          uint64       // the last applied entry that declared intents
 	buckets        map[fsm.Bucket]*bucket
 	waiting        []*Intent
 	holders        map[uint64]*holder
-	priorLeasesEnd time.Duration         // when the leases of earlier leaders have expired
-	pending        []pendingAnnouncement // announcements of new intents that some holder lacks, the oldest first
+	priorLeasesEnd time.Duration         // when all leases of earlier leaders have expired
+	pending        []pendingAnnouncement // announcements of new intents not yet known to every leaseholder, oldest first
 	sent           time.Duration         // when the latest announcement was last sent
 	closed         bool
 }
 
-// bucket is open while an intent or an entry in flight refers to it.
+// bucket is open while an intent or an in-flight entry refers to it.
 type bucket struct {
 	intents, entries int
-	seq              uint64 // of the announcement that opens it
+	seq              uint64 // the announcement that opens it
 }
 
 type pendingAnnouncement struct {
@@ -41,25 +41,26 @@ type pendingAnnouncement struct {
 type holder struct {
 	replica     string
 	until       time.Duration // when its last lease expires
-	lastRequest time.Duration // when it last asked for one
-	acked       uint64        // the last announcement that it has acknowledged
-	granted     uint64        // an announcement that came with all its unexpired leases, or preceded them
-	required    uint64        // the announcement to acknowledge before its next lease: the first, or one that it let writes wait for
+	lastRequest time.Duration // when it last requested a lease
+	acked       uint64        // its last acknowledged announcement
+	granted     uint64        // an announcement that preceded or accompanied all its unexpired leases
+	required    uint64        // must be acknowledged before its next lease: the first announcement, or one on which it stalled writes
 	released    bool
 }
 
-// unaware reports whether the holder may read without knowing an announcement.
+// unaware reports whether the leaseholder may still read without knowing announcement seq.
 func (h *holder) unaware(seq uint64, now time.Duration) bool {
 	return now < h.until && max(h.acked, h.granted) < seq
 }
 
-// resendAfter is when an announcement that a holder lacks is sent again. A connection may have broken.
+// resendAfter is the retransmission interval for unacknowledged announcements, which a broken connection may
+// have lost.
 const resendAfter = 200 * time.Millisecond
 
-// forgetAfter is how long a silent holder is remembered.
+// forgetAfter is how long a silent leaseholder is remembered.
 const forgetAfter = 5 * LeaseDuration
 
-// NewLedger begins a leadership. index is its first entry, which the leader has applied.
+// NewLedger returns the ledger for a new leadership. index is its first entry, which the leader has applied.
 func NewLedger(uptime func() time.Duration, term, index uint64) *Ledger {
 	return &Ledger{
 		uptime: uptime, wake: make(chan struct{}, 1), last: Announcement{Leadership: index, Term: term, Seq: 1, Index: index}, index: index,
@@ -67,7 +68,7 @@ func NewLedger(uptime func() time.Duration, term, index uint64) *Ledger {
 	}
 }
 
-// Wake has a token when [Ledger.Step] has work.
+// Wake returns a channel that fires when [Ledger.Step] has work.
 func (l *Ledger) Wake() <-chan struct{} { return l.wake }
 
 func (l *Ledger) signal() {
@@ -77,8 +78,8 @@ func (l *Ledger) signal() {
 	}
 }
 
-// Probe returns an announcement that the holder has to acknowledge before it gets a lease, if there is one. So a
-// replica that can reach the leader, but cannot be reached, gets no lease that writes would have to wait out.
+// Probe returns the announcement, if any, that a replica must acknowledge before it gets a lease. This keeps a
+// replica behind a one-way partition from getting leases that writes would have to wait out.
 func (l *Ledger) Probe(r Request) (a Announcement, required bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,7 +88,7 @@ func (l *Ledger) Probe(r Request) (a Announcement, required bool) {
 	return l.last, h.acked < h.required
 }
 
-// Grant answers a request for a lease. Since it arrived, a quorum must have confirmed the leadership.
+// Grant replies to a lease request. A quorum must have confirmed the leadership since the request arrived.
 func (l *Ledger) Grant(r Request, clock int64) Grant {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,7 +119,7 @@ func (l *Ledger) holder(r Request) *holder {
 	return h
 }
 
-// Release ends the lease of a holder. A request of that holder that is still in flight gets none.
+// Release revokes a leaseholder's lease. Its requests that are still in flight get no lease.
 func (l *Ledger) Release(r Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,7 +128,7 @@ func (l *Ledger) Release(r Request) {
 	l.signal()
 }
 
-// Ack notes that a holder has acknowledged an announcement.
+// Ack records that a leaseholder has acknowledged announcement seq.
 func (l *Ledger) Ack(holder, seq uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,15 +138,15 @@ func (l *Ledger) Ack(holder, seq uint64) {
 	}
 }
 
-// Work is what [Ledger.Step] leaves to its caller.
+// Work is the output of [Ledger.Step].
 type Work struct {
 	Announcement Announcement
-	To           []string      // the replicas that get the announcement
-	Wait         time.Duration // until the next step, unless [Ledger.Wake] has a token earlier
+	To           []string      // the replicas to send Announcement to
+	Wait         time.Duration // until the next Step, unless [Ledger.Wake] fires first
 }
 
-// Step makes the next announcement if intents were opened or closed, and calls the functions of the intents that
-// have become ready, in order. Only one goroutine may call it.
+// Step creates the next announcement if intents were opened or closed, and runs the callbacks of the intents
+// that have become ready, in order. Only one goroutine may call it.
 func (l *Ledger) Step() (w Work) {
 	l.mu.Lock()
 	now := l.uptime()
@@ -178,7 +179,7 @@ func (l *Ledger) Step() (w Work) {
 	return w
 }
 
-// announce makes the next announcement, and reports whether there is one.
+// announce creates the next announcement if the open buckets have changed, and reports whether it did.
 func (l *Ledger) announce(now time.Duration) bool {
 	before, opens := len(l.buckets), false
 	maps.DeleteFunc(l.buckets, func(_ fsm.Bucket, b *bucket) bool { return b.intents == 0 && b.entries == 0 })
@@ -196,8 +197,8 @@ func (l *Ledger) announce(now time.Duration) bool {
 	return true
 }
 
-// prunePending removes the rounds that no holder lacks, and returns the time until the next lease expires that
-// an intent may wait for.
+// prunePending drops the pending announcements that all leaseholders know. It returns the time until the next
+// expiry of a lease that may be blocking an intent.
 func (l *Ledger) prunePending(now time.Duration) (wait time.Duration) {
 	wait = forgetAfter
 	if now < l.priorLeasesEnd {
@@ -220,12 +221,12 @@ func (l *Ledger) prunePending(now time.Duration) (wait time.Duration) {
 	return wait
 }
 
-// ready reports whether no replica reads without knowing an announcement.
+// ready reports whether every replica that may read knows announcement seq.
 func (l *Ledger) ready(seq uint64, now time.Duration) bool {
 	return now >= l.priorLeasesEnd && seq <= l.last.Seq && (len(l.pending) == 0 || seq < l.pending[0].seq)
 }
 
-// Close ends the leadership. It fails the intents that are not ready, and all later ones.
+// Close ends the leadership. It fails all pending and future intents.
 func (l *Ledger) Close() {
 	l.mu.Lock()
 	waiting := l.waiting

@@ -10,7 +10,7 @@ import (
 	"phonond/fsm"
 )
 
-// harness is a leader and one replica, on one clock.
+// harness is a leader and one replica that share a clock.
 type harness struct {
 	now    time.Duration
 	ledger *Ledger
@@ -19,7 +19,7 @@ type harness struct {
 
 var request = Request{Holder: 7, Replica: "west"}
 
-// newHarness returns a rig in which the earlier leases have expired, and the replica has a new one.
+// newHarness returns a harness in which earlier leaders' leases have expired and the replica has a fresh one.
 func newHarness() *harness {
 	r := &harness{now: time.Hour}
 	r.ledger = NewLedger(func() time.Duration { return r.now }, 1, 10)
@@ -28,7 +28,7 @@ func newHarness() *harness {
 	return r
 }
 
-// renew asks for a lease. Unless reachable is true, only the response arrives at the replica.
+// renew requests a lease. If reachable is false, the replica gets the grant but no separate announcement.
 func (r *harness) renew(reachable bool) {
 	if a, required := r.ledger.Probe(request); required && reachable {
 		r.deliver(a)
@@ -48,7 +48,7 @@ func (r *harness) step(reachable bool) {
 	}
 }
 
-// write changes a bucket in the entry index, and returns how long it waited for its intent.
+// write changes bucket b in the entry at index, and returns how long it waited for its intent.
 func (r *harness) write(b fsm.Bucket, index uint64, reachable bool) time.Duration {
 	var intent *Intent
 	began := r.now
@@ -98,7 +98,7 @@ func TestReleasedLeaseDelaysNoWrite(t *testing.T) {
 	r := newHarness()
 	r.lease.Release()
 	r.ledger.Release(request)
-	r.renew(true) // overtaken by the release
+	r.renew(true) // a request that arrives after the release
 	if waited := r.write(1, 20, false); waited != 0 || r.allows(20, 2) {
 		t.Errorf("the write waited %v; the holder may read: %t", waited, r.allows(20, 2))
 	}
@@ -141,8 +141,8 @@ func TestLeaseRejectsReadOfKeyNearExpiry(t *testing.T) {
 	}
 }
 
-// TestNoReadMissesACommittedWrite delays, reorders and drops messages, changes leaders, and lets the clocks of the
-// replicas run 1 % slow and those of the leaders 1 % fast. After each step, no lease may allow a read from before a committed write.
+// TestNoReadMissesACommittedWrite delays, reorders and drops messages and changes leaders, with replica clocks
+// 1% slow and leader clocks 1% fast. After each step, no lease may allow a read that misses a committed write.
 func TestNoReadMissesACommittedWrite(t *testing.T) {
 	const buckets = 3
 	allowed, writes := 0, 0
@@ -176,7 +176,7 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 					r := Request{Holder: ids[name], Replica: name}
 					if a, required := l.Probe(r); required {
 						announce(l, name, a)
-					} else if l == ledger { // else no quorum confirms the leader
+					} else if l == ledger { // a deposed leader cannot confirm its leadership
 						g := l.Grant(r, 0)
 						later(func() { leases[name].ApplyGrant(g, asked) })
 					}
@@ -187,7 +187,7 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 					i.Close()
 					network = append(network, func() {
 						if l != ledger {
-							return // the next leader has replaced the entry
+							return // the next leader has overwritten the entry
 						}
 						index++
 						writes++

@@ -8,30 +8,30 @@ import (
 	"phonond/fsm"
 )
 
-// Request asks the leader for a lease, or gives it up.
+// Request asks the leader for a lease, or releases one.
 type Request struct {
-	Holder  uint64 // a random number that the replica chooses when it is opened
-	Replica string // where announcements go
-	Release bool   // the holder reads nothing any more
+	Holder  uint64 // a random id, chosen when the replica is opened
+	Replica string // the destination of announcements
+	Release bool   // the replica has stopped serving local reads
 }
 
-// Announcement has the open intents of a leader.
+// Announcement lists a leader's open write intents.
 type Announcement struct {
-	Leadership uint64 // the index of the entry with which the leader began to serve; later leaders have higher ones
-	Term       uint64 // of the leader, and of the entry Index
-	Seq        uint64 // counts the announcements of the leadership
-	Index      uint64 // a committed entry; all later changes of covered keys have an open intent, or a later one
+	Leadership uint64 // index of the leader's first entry; higher for later leaders
+	Term       uint64 // the term of the leader, and of the entry at Index
+	Seq        uint64 // sequence number within the leadership
+	Index      uint64 // a committed entry; later changes to everywhere keys have an intent in Open or in a later announcement
 	Open       fsm.Buckets
 }
 
 // Grant is the response to a [Request].
 type Grant struct {
-	LeaseDuration time.Duration // 0 if the holder has to acknowledge an announcement first
+	LeaseDuration time.Duration // 0 if the replica must first acknowledge an announcement
 	Clock         int64         // the cluster clock at the grant, in ms
 	Announcement
 }
 
-// marker is the first byte of a message. No message of release b77a793 begins with it, so those are rejected.
+// marker is the first byte of every message. Messages of release b77a793 never start with it, and are rejected.
 const marker = 0
 
 const (
@@ -105,10 +105,11 @@ func Parse(b []byte) (message any, err error) {
 	return message, nil
 }
 
-// AppendAck appends the response to an announcement. It names the holder, because a restarted replica is another one.
+// AppendAck appends the acknowledgement of an announcement. It carries the leaseholder id, which changes when a
+// replica restarts.
 func AppendAck(b []byte, holder uint64) []byte { return binary.BigEndian.AppendUint64(b, holder) }
 
-// ParseAck decodes that response.
+// ParseAck decodes the output of [AppendAck].
 func ParseAck(b []byte) (holder uint64, err error) {
 	if len(b) != 8 {
 		return 0, errMessage
