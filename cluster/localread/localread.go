@@ -62,7 +62,7 @@ type Replica interface {
 	ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64)
 	ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool)
 	HasApplied(epoch, index uint64) bool
-	// The replica must have applied the start of the given migration, or of a later one.
+	// KnowsMigration reports whether the replica has seen the given migration or a later one.
 	KnowsMigration(number uint64) bool
 }
 

@@ -108,27 +108,27 @@ func TestStaleReadsAreMonotonicAndSeeOwnWrites(t *testing.T) {
 	w.read(t, c)
 	for range 3 {
 		if _, local := w.read(t, c); !local {
-			t.Error("the leader was asked although the replica has everything")
+			t.Error("read went to the leader although the replica is up to date")
 		}
 	}
 	w.write(c)
 	if index, _ := w.read(t, c); index != 11 {
-		t.Errorf("after its own write, the client sees state %d", index)
+		t.Errorf("read after own write = state %d, want 11", index)
 	}
 	if index, local := w.read(t, c); index != 11 || local {
-		t.Errorf("state %d, near: %t, while the replica lacks what the client has seen", index, local)
+		t.Errorf("lagging replica: read = state %d, local %t; want 11 from the leader", index, local)
 	}
 	w.here.index = 11
 	if index, local := w.read(t, c); index != 11 || !local {
-		t.Errorf("state %d, near: %t, when the replica has caught up", index, local)
+		t.Errorf("caught-up replica: read = state %d, local %t; want 11 locally", index, local)
 	}
 	w.leader.index, w.here.index = 20, 15
 	if index, _ := w.read(t, c); index != 15 {
-		t.Errorf("state %d instead of 15, which is new enough", index)
+		t.Errorf("read = state %d, want the replica's state 15", index)
 	}
 	w.here.index = 12 // a new replica that is still catching up
 	if index, _ := w.read(t, c); index < 15 {
-		t.Errorf("after state 15, the client sees %d", index)
+		t.Errorf("read went back from state 15 to %d", index)
 	}
 }
 
@@ -140,20 +140,20 @@ func TestStalenessIsBounded(t *testing.T) {
 	w.partitioned = true
 	w.now += 4 * time.Second
 	if _, local := w.read(t, c); !local {
-		t.Error("the state is four seconds old, and was refused")
+		t.Error("read of a 4s-old state was not served locally")
 	}
 	w.paused = 2 * time.Second
 	if index, _ := w.read(t, c); index != 0 {
-		t.Error("the process was paused while it read, and the reply is too old")
+		t.Error("reply was served although a pause during the read made it too stale")
 	}
 	w.paused = 0
 	w.now += 2 * time.Second
 	if index, _ := w.read(t, c); index != 0 {
-		t.Error("the state is older than the bound, and was shown")
+		t.Error("state older than MaxAge was served")
 	}
 	w.partitioned = false
 	if index, _ := w.read(t, c); index != 10 {
-		t.Errorf("state %d when the leader can be reached again", index)
+		t.Errorf("read after the partition healed = state %d, want 10", index)
 	}
 }
 
@@ -166,17 +166,17 @@ func TestReplicaFromBeforeRecoveryIsNotRead(t *testing.T) {
 	w.leader = state{2, 8}
 	w.write(c)
 	if index, _ := w.read(t, c); index != 9 {
-		t.Errorf("state %d of the recovered group", index)
+		t.Errorf("first read after recovery = state %d, want 9", index)
 	}
 	if index, _ := w.read(t, c); index != 9 {
-		t.Errorf("state %d after the client has seen the recovered group", index)
+		t.Errorf("second read after recovery = state %d, want 9", index)
 	}
 	w.here = w.leader
 	for range 2 {
 		w.read(t, c)
 	}
 	if index, local := w.read(t, c); index != 9 || !local {
-		t.Errorf("state %d, near: %t, when the replica has the new life", index, local)
+		t.Errorf("recovered replica: read = state %d, local %t; want 9 locally", index, local)
 	}
 }
 
@@ -195,25 +195,25 @@ func TestNodeWithoutReplicaReadsFromNeighbor(t *testing.T) {
 		w.read(t, c)
 	}
 	if index, local := w.read(t, c); index != 10 || !local {
-		t.Errorf("state %d, near: %t", index, local)
+		t.Errorf("read = state %d, local %t; want 10 from the neighbor", index, local)
 	}
 	w.write(c)
 	if index, _ := w.read(t, c); index != 11 {
-		t.Errorf("after its own write, the client sees state %d", index)
+		t.Errorf("read after own write = state %d, want 11", index)
 	}
 	w.neighborHandler = func([]byte) ([]byte, error) { asked++; return nil, errors.New("it hangs") }
 	asked = 0
 	for range 5 {
 		if index, _ := w.read(t, c); index != 11 {
-			t.Errorf("state %d from the leader", index)
+			t.Errorf("read = state %d, want 11 from the leader", index)
 		}
 	}
 	if asked != maxFailures {
-		t.Errorf("a node that does not answer was asked %d times", asked)
+		t.Errorf("unresponsive neighbor was called %d times, want maxFailures", asked)
 	}
 	for _, b := range [][]byte{nil, {1}, {200, 1, 'g'}, readRequest{group: "g"}.append(nil), []byte("g\x00\x00\x00\x01\x00\x01\x03set")} {
 		if _, err := other.reads.serve(b); err == nil {
-			t.Errorf("%q is no question", b)
+			t.Errorf("serve(%q) succeeded, want an error", b)
 		}
 	}
 }
@@ -223,17 +223,17 @@ func TestOnlyPlainReadsAreServedStale(t *testing.T) {
 	c := w.reads.Begin()
 	for _, flags := range []command.Flags{command.Write, command.ReadOnly | command.Clock, command.ReadOnly | command.Internal, command.ReadOnly | command.Blocking} {
 		if _, ok := c.Read(t.Context(), []command.Call{get(flags)}, false, true); ok {
-			t.Errorf("a command with the flags %x was answered", flags)
+			t.Errorf("command with flags %x was served locally", flags)
 		}
 	}
 	w.reads.Owner = func(c command.Call) (string, bool) { return string(c.Args[1]), true }
 	two := []command.Call{get(command.ReadOnly), get(command.ReadOnly)}
 	two[1].Args = [][]byte{[]byte("get"), []byte("elsewhere")}
 	if _, ok := c.Read(t.Context(), two, true, true); ok {
-		t.Error("a transaction was answered from two states")
+		t.Error("transaction across two groups was served locally")
 	}
 	if replies, ok := c.Read(t.Context(), two, false, true); !ok || len(replies) != 2 {
-		t.Errorf("%v for keys of two groups", replies)
+		t.Errorf("pipeline across two groups = %v, want two replies", replies)
 	}
 }
 
@@ -246,7 +246,7 @@ func TestReplicaUnawareOfMigrationIsNotRead(t *testing.T) {
 		t.Helper()
 		w.read(t, c) // fetches a position that the replica has reached
 		if _, local := w.read(t, c); local != want {
-			t.Errorf("%s: near is %t", when, local)
+			t.Errorf("%s: served locally = %t, want the opposite", when, local)
 		}
 	}
 	w.move, w.moving = 1, true

@@ -118,7 +118,7 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-var errRequest = errors.New("a question for old reads is malformed")
+var errRequest = errors.New("malformed local read request")
 
 // readRequest asks a neighbor to execute calls on a state no older than seen.
 type readRequest struct {

@@ -141,7 +141,7 @@ func (n *Node) SyncPrefixes() {
 			}
 			if args := g.SetEverywhere(s.Everywhere); args != nil {
 				if reply := n.Router().RunOne(n.Tasks.Ctx, 0, name, args...); reply.IsError() {
-					n.Peers.Log.Warn("a group does not know yet which keys are read in every region", "group", name, "error", reply.Str)
+					n.Peers.Log.Warn("failed to update a group's read-everywhere prefixes; will retry", "group", name, "error", reply.Str)
 				}
 			}
 		}

@@ -21,11 +21,11 @@ func TestKeyspaceEventsMapToRedisChannels(t *testing.T) {
 		0: nil, fsm.KeyspaceChannel: {space}, fsm.KeyeventChannel: {event}, fsm.KeyspaceChannel | fsm.KeyeventChannel: {space, event},
 	} {
 		if got := appendEvent(nil, e, channels); !slices.Equal(got, want) {
-			t.Errorf("%q: %v, not %v", channels, got, want)
+			t.Errorf("channels %q: messages = %v, want %v", channels, got, want)
 		}
 		lost := redisproto.Message{Channel: "__session__:s@eu", Payload: "lost"} // the setting for key events does not matter
 		if got := appendEvent(nil, fsm.Event{Class: fsm.EventSession, Name: "lost", Key: "s@eu"}, channels); !slices.Equal(got, []redisproto.Message{lost}) {
-			t.Errorf("%q: of a session %v", channels, got)
+			t.Errorf("channels %q: session event = %v, want one message on the session channel", channels, got)
 		}
 	}
 }
@@ -57,16 +57,16 @@ func TestEventsArePublishedInOrder(t *testing.T) {
 		synctest.Wait()
 		for i, key := range got {
 			if key != fmt.Sprintf("%09d", i) {
-				t.Fatalf("%s is the one at %d", key, i)
+				t.Fatalf("event %s published at position %d", key, i)
 			}
 		}
 		if len(got) < n/2 || len(got) > n/2+n/20 || int(dropped.Load()) != n-len(got) || batches < 8<<20/eventBatch {
-			t.Errorf("%d events of %d came in %d batches, %d were dropped", len(got), n, batches, dropped.Load())
+			t.Errorf("published %d of %d events in %d batches and dropped %d; want about half of each, in bounded batches", len(got), n, batches, dropped.Load())
 		}
 		q.Add([]fsm.Event{{Name: "set", Key: "and after"}})
 		synctest.Wait()
 		if got[len(got)-1] != "and after" {
-			t.Errorf("the last is %q", got[len(got)-1])
+			t.Errorf("last event = %q, want the one added after the overflow", got[len(got)-1])
 		}
 	})
 }

@@ -155,7 +155,7 @@ func (a changesReply) encode() []byte {
 	return resp.List(resp.Int64(int64(a.Feed)), resp.Int64(int64(a.After)), resp.Flag(a.Missed), resp.Strs(a.Groups...), resp.List(keys...)).AppendBinary(nil)
 }
 
-var errChanges = errors.New("this is no answer to the question for changes")
+var errChanges = errors.New("malformed change feed reply")
 
 func decodeChanges(b []byte) (a changesReply, err error) {
 	v, rest, err := resp.DecodeBinary(b)

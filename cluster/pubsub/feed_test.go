@@ -25,49 +25,49 @@ func TestFeedDeliversEachChangeOnceUntilReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFeed()
 		if f.HasSubscribers() {
-			t.Error("changes are listed although nobody has asked")
+			t.Error("feed records changes before any poll")
 		}
 		ask := func(q changesQuery) changesReply { return f.poll(context.Background(), q, noGroups) }
 		first := ask(changesQuery{}).changesQuery
 		if !f.HasSubscribers() || first.Feed == 0 {
-			t.Error("after a question, changes are not listed")
+			t.Error("feed does not record changes after a poll")
 		}
 		f.Changed(change("a", "b"), false)
 		second := ask(first)
 		if !reflect.DeepEqual(second.Keys, change("a", "b")) || second.Feed != first.Feed {
-			t.Errorf("the changes are %+v", second)
+			t.Errorf("poll = %+v, want keys a and b", second)
 		}
 		began := time.Now()
 		if again := ask(second.changesQuery); len(again.Keys) > 0 || again.changesQuery != second.changesQuery || time.Since(began) != pollTimeout {
-			t.Errorf("without changes, the answer is %+v after %v", again, time.Since(began))
+			t.Errorf("idle poll = %+v after %v, want no keys after pollTimeout", again, time.Since(began))
 		}
 		time.AfterFunc(pollTimeout/2, func() { f.Changed(change("c"), false) })
 		if next := ask(second.changesQuery); !reflect.DeepEqual(next.Keys, change("c")) {
-			t.Errorf("the next change is %+v", next)
+			t.Errorf("poll = %+v, want key c", next)
 		}
-		for what, anew := range map[string]func(){
+		for what, reset := range map[string]func(){
 			"any key may have changed": func() { f.Changed(nil, true) },
-			"a group is led":           f.BecameLeader,
-			"nobody has asked for long": func() {
+			"new leadership":           f.BecameLeader,
+			"idle feed": func() {
 				time.Sleep(feedIdle + time.Second)
 				f.Changed(change("d"), false)
 				if f.HasSubscribers() {
-					t.Error("changes are still listed")
+					t.Error("feed still records changes after feedIdle")
 				}
 			},
-			"there were too many": func() {
+			"overflow": func() {
 				for i := range 2 * maxFeedSize / changeCost {
 					f.Changed(change(fmt.Sprint(i)), false)
 				}
 				if f.size > maxFeedSize || len(f.list) == 0 {
-					t.Errorf("the feed has %d changes with %d bytes", len(f.list), f.size)
+					t.Errorf("feed holds %d changes in %d bytes, want some, within maxFeedSize", len(f.list), f.size)
 				}
 			},
 		} {
 			before := ask(changesQuery{}).changesQuery
-			anew()
+			reset()
 			if after := ask(before); !after.Missed || len(after.Keys) > 0 {
-				t.Errorf("%s: the answer is %+v", what, after)
+				t.Errorf("%s: poll = %+v, want Missed", what, after)
 			}
 		}
 	})
@@ -85,17 +85,17 @@ func TestFeedSplitsLargeBacklogAcrossPolls(t *testing.T) {
 	for n < all {
 		a, err := decodeChanges(f.poll(context.Background(), q, func() []string { return []string{"east"} }).encode())
 		if err != nil || a.Missed || a.Feed != q.Feed || len(a.Keys) == 0 || len(a.Keys) == all || !reflect.DeepEqual(a.Groups, []string{"east"}) {
-			t.Fatalf("after %d changes: %d more, of %v, %v", n, len(a.Keys), a.Groups, err)
+			t.Fatalf("unexpected poll after %d changes: %d keys, groups %v, error %v", n, len(a.Keys), a.Groups, err)
 		}
 		for _, k := range a.Keys {
 			if (k != command.KeyChange{Key: fmt.Sprint(n), By: "me"}) {
-				t.Fatalf("change %d is %+v", n, k)
+				t.Fatalf("change %d = %+v, out of order", n, k)
 			}
 			n++
 		}
 		q = a.changesQuery
 	}
 	if _, err := decodeChanges([]byte("x")); err == nil {
-		t.Error("a damaged answer is read")
+		t.Error("decodeChanges accepted a malformed reply")
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // errMalformed is returned for a broadcast, acknowledgement or query that cannot be decoded.
-var errMalformed = errors.New("malformed messages")
+var errMalformed = errors.New("malformed pubsub payload")
 
 // appendMessages encodes messages as described in docs/formats.md.
 func appendMessages(b []byte, messages []redisproto.Message) []byte {

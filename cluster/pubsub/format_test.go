@@ -19,7 +19,7 @@ func FuzzDecodeMessages(f *testing.F) {
 		}
 		again, err := decodeMessages(appendMessages(nil, messages))
 		if err != nil || !reflect.DeepEqual(again, messages) {
-			t.Errorf("%v does not survive: %v, %v", messages, again, err)
+			t.Errorf("%v decodes as %v, %v", messages, again, err)
 		}
 	})
 }
@@ -34,7 +34,7 @@ func FuzzDecodeQuery(f *testing.F) {
 		}
 		again, err := decodeQuery(appendQuery(nil, query))
 		if err != nil || !reflect.DeepEqual(again, query) {
-			t.Errorf("%q does not survive: %q, %v", query, again, err)
+			t.Errorf("%q decodes as %q, %v", query, again, err)
 		}
 	})
 }
@@ -43,11 +43,11 @@ func TestSubscriberCountsRoundTrip(t *testing.T) {
 	counts := []int{0, 3, 1 << 20}
 	b := appendCounts(nil, counts)
 	if got, err := decodeCounts(b, len(counts)); err != nil || !reflect.DeepEqual(got, counts) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("decodeCounts = %v, %v; want the encoded counts", got, err)
 	}
 	for what, bad := range map[string][]byte{"one too few": b[:2], "one too many": append(b, 1), "none": nil} {
 		if got, err := decodeCounts(bad, len(counts)); err == nil {
-			t.Errorf("%s: %v", what, got)
+			t.Errorf("%s: decodeCounts = %v, want an error", what, got)
 		}
 	}
 }

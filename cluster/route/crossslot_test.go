@@ -43,13 +43,13 @@ func TestRegionFollowsPlacementRules(t *testing.T) {
 		{"spread", "foo", "eu"},
 	} {
 		if got := tables[tt.table].Region([]byte(tt.key)); got != tt.want {
-			t.Errorf("%s: %q is in %q, not %q", tt.table, tt.key, got, tt.want)
+			t.Errorf("table %s: region of %q = %q, want %q", tt.table, tt.key, got, tt.want)
 		}
 	}
 	all := []string{"east", "west", "eu"}
 	for name, want := range map[string]string{"primary": "east", "primary, eu in eu": "east eu", "primary, jobs spread": "east west eu", "spread": "east west eu"} {
 		if got := strings.Join(tables[name].Owners(all), " "); got != want {
-			t.Errorf("%s: %s may own keys, not %s", name, got, want)
+			t.Errorf("table %s: Owners = %s, want %s", name, got, want)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestPatternMapsToRegionOnlyIfAllMatchesDo(t *testing.T) {
 		{"spread", "LIMITER*", ""}, {"spread", "eu:*", ""}, {"spread", "eu:new:*", "eu"}, {"spread", "eu:old:[ab]", "west"}, {"spread", "{x}*", "eu"},
 	} {
 		if got := tables[tt.table].regionOfPattern([]byte(tt.pattern), `*?[\`); got != tt.want {
-			t.Errorf("%s: %q is in %q, not %q", tt.table, tt.pattern, got, tt.want)
+			t.Errorf("table %s: region of %q = %q, want %q", tt.table, tt.pattern, got, tt.want)
 		}
 	}
 }
@@ -90,11 +90,11 @@ func TestCrossSlotErrorNamesKeysRegionsAndRemedy(t *testing.T) {
 	} {
 		got := tables[tt.table].crossSlot(nil, calls(tt.calls...)).Str
 		if !strings.HasPrefix(got, resp.ErrCrossSlot.Str+": ") || strings.ContainsAny(got, "\r\n") || len(got) > 500 {
-			t.Errorf("%q: %q", tt.calls, got)
+			t.Errorf("crossSlot(%q) = %q, want a short one-line CROSSSLOT error", tt.calls, got)
 		}
 		for _, want := range tt.want {
 			if !strings.Contains(got, want) {
-				t.Errorf("%q: %q lacks %q", tt.calls, got, want)
+				t.Errorf("crossSlot(%q) = %q, want it to contain %q", tt.calls, got, want)
 			}
 		}
 	}
@@ -116,7 +116,7 @@ func TestWrongGroupExplainsScriptAccessToOtherRegions(t *testing.T) {
 	} {
 		c := calls(strings.Fields(tt.call))[0]
 		if got := tables[tt.table].WrongGroup("east", &c); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {
-			t.Errorf("%s: %s: %q, not %q", tt.table, tt.call, got, tt.want)
+			t.Errorf("table %s: WrongGroup(%s) = %q, want prefix %q", tt.table, tt.call, got, tt.want)
 		}
 	}
 }

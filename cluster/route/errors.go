@@ -26,7 +26,7 @@ func (e *Error) Error() string {
 		return fmt.Sprintf("group %s: request %d: outcome unknown: %v", e.Group, e.Request, e.Cause)
 	}
 	if e.readTimedOut() {
-		return fmt.Sprintf("group %s has not answered in time", e.Group)
+		return fmt.Sprintf("group %s: read timed out", e.Group)
 	}
 	return fmt.Sprintf("group %s: not applied: %v", e.Group, e.Cause)
 }
@@ -59,9 +59,9 @@ func (e *Error) Reply() resp.Value {
 	_, moving := errors.AsType[*fsm.WrongGroup](e.Cause)
 	switch {
 	case errors.Is(e.Cause, rpc.ErrTooLarge) && e.Request == 0:
-		return resp.Err(fmt.Sprintf("ERR the replies are larger than %d MiB together, too much for one answer of another node: read less at a time, or ask the leader of group %s", rpc.MaxReply>>20, e.Group))
+		return resp.Err(fmt.Sprintf("ERR the replies are larger than %d MiB together, too large to forward between nodes: read less at a time, or connect to the leader of group %s", rpc.MaxReply>>20, e.Group))
 	case errors.Is(e.Cause, rpc.ErrTooLarge):
-		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline are larger than %d MiB together and were dropped; group %s has done what it asked for", rpc.MaxReply>>20, e.Group))
+		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline are larger than %d MiB together and were dropped; group %s did execute the commands", rpc.MaxReply>>20, e.Group))
 	case e.Maybe && moving:
 		return errPartialMigrating
 	case moving:
@@ -71,21 +71,21 @@ func (e *Error) Reply() resp.Value {
 	case errors.Is(e.Cause, group.ErrBusy):
 		return resp.Err(fmt.Sprintf("TRYAGAIN group %s has too many requests waiting, this one was not applied", e.Group))
 	case errors.Is(e.Cause, group.ErrConflict):
-		return resp.Err(fmt.Sprintf("TRYAGAIN a key that was read has changed in group %s, nothing was applied", e.Group))
+		return resp.Err(fmt.Sprintf("TRYAGAIN conflict in group %s: a key changed after it was read, nothing was applied", e.Group))
 	case errors.Is(e.Cause, group.ErrNoMemory):
 		return resp.ErrNoMemory
 	case errors.Is(e.Cause, rpc.ErrRejected):
-		return resp.Err(fmt.Sprintf("ERR the leader of group %s does not know this command, is it of another version? Nothing was applied", e.Group))
+		return resp.Err(fmt.Sprintf("ERR the leader of group %s does not support this command; it may run an older release. Nothing was applied", e.Group))
 	}
 	if why, ok := errors.AsType[*group.NoSpaceError](e.Cause); ok {
 		return noSpaceReply(e.Group, why)
 	}
 	if e.readTimedOut() {
-		return resp.Err(fmt.Sprintf("CLUSTERDOWN group %s has not answered this read in time", e.Group))
+		return resp.Err(fmt.Sprintf("CLUSTERDOWN read timed out in group %s", e.Group))
 	}
 	text := fmt.Sprintf("CLUSTERDOWN group %s has no leader that can be reached, the request was not applied", e.Group)
 	if errors.Is(e.Cause, errPartitioned) {
-		text += ": this node is cut off, use another one (" + reconnectHint + ")"
+		text += ": this node is partitioned from the quorum, use another node (" + reconnectHint + ")"
 	}
 	return resp.Err(text)
 }
@@ -108,11 +108,11 @@ var (
 // noSpaceReply returns the error reply for a request rejected for lack of disk space. MISCONF is Redis's prefix
 // for a server that cannot persist data; no client library retries it.
 func noSpaceReply(name string, why *group.NoSpaceError) resp.Value {
-	state, takes := "nearly full", "it takes only what needs no more space"
+	state, takes := "nearly full", "it accepts only commands that need no space"
 	if why.Level == storage.SpaceFull {
-		state, takes = "full", "it answers reads only"
+		state, takes = "full", "it serves only reads"
 	}
-	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until there is room, this request was not applied", name, state, why.Where, takes))
+	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until space is freed, this request was not applied", name, state, why.Where, takes))
 }
 
 // outcome classifies the result of one attempt.

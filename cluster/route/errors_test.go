@@ -29,7 +29,7 @@ func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 		{"not leader", always(errReply(group.ErrNotLeader)), "CLUSTERDOWN", "CLUSTERDOWN"},
 		{"leader lost", always(errReply(group.ErrUncertain)), "TIMEOUT", "CLUSTERDOWN"},
 		{"busy", always(errReply(group.ErrBusy)), "TRYAGAIN", "TRYAGAIN"},
-		{"unknown origin", always(errReply(group.ErrUnknownProposer)), "CLUSTERDOWN", "CLUSTERDOWN"},
+		{"unknown proposer", always(errReply(group.ErrUnknownProposer)), "CLUSTERDOWN", "CLUSTERDOWN"},
 		{"conflict", always(errReply(group.ErrConflict)), "TRYAGAIN", "TRYAGAIN"},
 		{"stopped", always(errReply(group.ErrStopped)), "TIMEOUT", "CLUSTERDOWN"},
 		{"no replica", always(errReply(rpc.ErrNoReplica)), "CLUSTERDOWN", "CLUSTERDOWN"},
@@ -86,13 +86,13 @@ func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 					took := time.Since(began)
 					switch {
 					case step.want == "" && v.Int != 7:
-						t.Errorf("%s answers %+v", step.command, v)
+						t.Errorf("%s = %+v, want 7", step.command, v)
 					case step.want != "" && (!v.IsError() || !strings.HasPrefix(v.Str, step.want+" ")):
-						t.Errorf("%s answers %+v, not %s", step.command, v, step.want)
+						t.Errorf("%s = %+v, want a %s error", step.command, v, step.want)
 					case took > 10*time.Second+100*time.Millisecond:
-						t.Errorf("%s took %v", step.command, took)
+						t.Errorf("%s took %v, longer than the request timeout", step.command, took)
 					case attempts.Load() > 500:
-						t.Errorf("%s made %d attempts", step.command, attempts.Load())
+						t.Errorf("%s made %d attempts, want at most 500", step.command, attempts.Load())
 					}
 				}
 			})
@@ -110,7 +110,7 @@ func TestCanceledRequestReturnsTimeoutImmediately(t *testing.T) {
 		began := time.Now()
 		v := r.nodes["x"].Do(ctx, calls([]string{"INCR", r.keyIn("east", 0)}))[0]
 		if took := time.Since(began); took != time.Second || !strings.HasPrefix(v.Str, "TIMEOUT ") {
-			t.Errorf("%+v after %v", v, took)
+			t.Errorf("INCR = %+v after %v, want the request to fail exactly at its deadline", v, took)
 		}
 	})
 }
@@ -133,7 +133,7 @@ func TestPartiallyAppliedMultiGroupWriteReturnsTimeout(t *testing.T) {
 			{[]string{"MSET", b, "1", r.keyIn("west", 1), "2"}, "CLUSTERDOWN"},
 		} {
 			if v := r.nodes["x"].do(tc.args...); !strings.HasPrefix(v.Str, tc.want+" ") {
-				t.Errorf("%v: %+v, not %s", tc.args, v, tc.want)
+				t.Errorf("%v = %+v, want a %s error", tc.args, v, tc.want)
 			}
 		}
 	})
@@ -152,10 +152,10 @@ func TestFullRequestWindowReturnsTryAgain(t *testing.T) {
 		}
 		began := time.Now()
 		if v := x.do("INCR", r.keyIn("east", 0)); !strings.HasPrefix(v.Str, "TRYAGAIN ") || time.Since(began) != 10*time.Second {
-			t.Errorf("%+v after %v", v, time.Since(began))
+			t.Errorf("INCR = %+v after %v, want the request to fail exactly at its deadline", v, time.Since(began))
 		}
 		if v := x.do("GET", r.keyIn("east", 0)); v.Kind != resp.Nil {
-			t.Errorf("a read, which takes no number: %+v", v)
+			t.Errorf("GET with a full request window = %+v, want nil", v)
 		}
 	})
 }
@@ -170,10 +170,10 @@ func TestLeaderlessGroupDoesNotFailRestOfPipeline(t *testing.T) {
 			for _, via := range []string{"e", "x"} {
 				replies := r.nodes[via].Do(context.Background(), calls([]string{"GET", dead}, []string{"SADD", alive, "a"}))
 				if !strings.HasPrefix(replies[0].Str, "CLUSTERDOWN") {
-					t.Fatalf("without a leader: %+v", replies[0])
+					t.Fatalf("GET in the leaderless group = %+v, want CLUSTERDOWN", replies[0])
 				}
 				if replies[1].IsError() {
-					t.Fatalf("with one, through %s: %+v", via, replies[1])
+					t.Fatalf("SADD in the healthy group via %s = %+v, want success", via, replies[1])
 				}
 			}
 		}

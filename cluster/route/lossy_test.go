@@ -102,21 +102,21 @@ func TestNotificationsStayOrderedAndUniqueOnLossyNetwork(t *testing.T) {
 			var i int
 			fmt.Sscan(<-received, &i)
 			if i <= last {
-				t.Fatalf("post %d arrived after post %d", i, last)
+				t.Fatalf("notification %d arrived after %d", i, last)
 			}
 			last, came[i] = i, true
 		}
 		lost := 0
 		for i := range 300 {
 			if confirmed[i] && !came[i] {
-				t.Errorf("%d was confirmed and did not come", i)
+				t.Errorf("notification %d was acknowledged but not received", i)
 			}
 			if !came[i] {
 				lost++
 			}
 		}
 		if lost > 200 {
-			t.Errorf("%d of 300 were lost", lost)
+			t.Errorf("%d of 300 notifications were lost, want at most 200", lost)
 		}
 	})
 }

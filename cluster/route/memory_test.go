@@ -29,12 +29,12 @@ func TestPipelineAtMemoryLimitRunsNonGrowingCalls(t *testing.T) {
 				for i, want := range []resp.Value{resp.Str("v"), resp.ErrNoMemory, resp.Str("v"), resp.Int(1), resp.ErrNoMemory, resp.Int(1),
 					resp.ErrNoMemory, resp.Str("v"), resp.ErrNoMemory, resp.Int(1)} {
 					if v := replies[i]; v.Kind != want.Kind || v.Str != want.Str || v.Int != want.Int {
-						t.Errorf("reply %d is %+v, not %+v", i, v, want)
+						t.Errorf("reply %d = %+v, want %+v", i, v, want)
 					}
 				}
 				r.memoryFull.Store(false)
 				if v := n.do("SET", a, "x"); v.IsError() {
-					t.Errorf("SET with memory again: %+v", v)
+					t.Errorf("SET after memory was freed = %+v, want OK", v)
 				}
 			})
 		})
@@ -47,7 +47,7 @@ func TestPossiblyAppliedPipelineIsNotSplitAfterOOM(t *testing.T) {
 	for _, cause := range []error{group.ErrNoMemory, &group.NoSpaceError{Level: storage.SpaceLow}} {
 		for _, maybe := range []bool{false, true} {
 			if e := (&Error{Maybe: maybe, Cause: cause}); e.rejectedForSpace() == maybe {
-				t.Errorf("%v: the calls are sent on their own: %v", e, !maybe)
+				t.Errorf("rejectedForSpace(%v) != %v", e, !maybe)
 			}
 		}
 	}

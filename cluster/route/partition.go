@@ -12,7 +12,7 @@ import (
 // soon.
 
 // errPartitioned is returned for a request that was not sent because this node cannot reach a quorum.
-var errPartitioned = fmt.Errorf("%w: this node is cut off from most voters of the group", rpc.ErrUnreachable)
+var errPartitioned = fmt.Errorf("%w: partitioned from the group's quorum", rpc.ErrUnreachable)
 
 // errNoLeader is returned for a request that was not sent because no leader is known.
 var errNoLeader = fmt.Errorf("%w: no leader is known", rpc.ErrUnreachable)

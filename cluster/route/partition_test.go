@@ -26,7 +26,7 @@ func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 		applied bool // after the partition heals
 	}{
 		{"no connection", 10, time.Minute, "CLUSTERDOWN", false},
-		{"a connection that is dead, but not known to be", 10, 0, "TIMEOUT", true},
+		{"a silently dead connection", 10, 0, "TIMEOUT", true},
 		{"while a long frame is written", 4 << 20, 0, "CLUSTERDOWN", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -40,12 +40,12 @@ func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 					time.Sleep(tc.before)
 				}
 				if v := x.do("SET", key, strings.Repeat("x", tc.bytes)); !strings.HasPrefix(v.Str, tc.want+" ") {
-					t.Errorf("%+v, not %s", v, tc.want)
+					t.Errorf("SET = %+v, want a %s error", v, tc.want)
 				}
 				r.net.HealAll()
 				time.Sleep(time.Minute)
 				if v := r.nodes["e"].do("STRLEN", key); (v.Int != 3) != tc.applied {
-					t.Errorf("the value has %d bytes", v.Int)
+					t.Errorf("STRLEN after healing = %d, which contradicts the error of the SET", v.Int)
 				}
 			})
 		})
@@ -62,12 +62,12 @@ func TestPartitionedNodeFailsFast(t *testing.T) {
 			began := time.Now()
 			v := x.do(args...)
 			if took := time.Since(began); took > most {
-				t.Errorf("%v: %+v after %v", args, v, took)
+				t.Errorf("%v = %+v took too long: %v", args, v, took)
 			}
 			return v
 		}
 		cut := func(v resp.Value) bool {
-			return strings.HasPrefix(v.Str, "CLUSTERDOWN ") && strings.Contains(v.Str, "cut off")
+			return strings.HasPrefix(v.Str, "CLUSTERDOWN ") && strings.Contains(v.Str, "partitioned")
 		}
 		ask(time.Second, "SET", key, "0")
 		for range 2 {
@@ -75,28 +75,28 @@ func TestPartitionedNodeFailsFast(t *testing.T) {
 			ask(10*time.Second, "INCR", key) // may have been applied
 			for range 100 {
 				if v := ask(0, "INCR", key); !cut(v) {
-					t.Fatalf("a write: %+v", v)
+					t.Fatalf("INCR = %+v, want the partition error", v)
 				}
 				if v := ask(0, "GET", key); !cut(v) {
-					t.Fatalf("a read: %+v", v)
+					t.Fatalf("GET = %+v, want the partition error", v)
 				}
 				if v, _ := x.Wait(context.Background(), calls([]string{"BLPOP", "{" + key + "}list", "0"})[0]); !cut(v) {
-					t.Fatalf("a blocking call: %+v", v)
+					t.Fatalf("BLPOP = %+v, want the partition error", v)
 				}
 				time.Sleep(100 * time.Millisecond)
 			}
 			time.Sleep(time.Minute) // without requests, the failed dials become stale
 			if v := ask(rpc.DialTimeout+time.Second, "INCR", key); !cut(v) {
-				t.Errorf("after a minute without requests: %+v", v)
+				t.Errorf("INCR after an idle minute = %+v, want the partition error", v)
 			}
 			r.net.HealAll()
 			time.Sleep(time.Minute)
 			if v := ask(time.Second, "INCR", key); v.IsError() {
-				t.Errorf("a minute after the cut: %+v", v)
+				t.Errorf("INCR a minute after healing = %+v, want success", v)
 			}
 		}
 		if v := ask(time.Second, "GET", key); v.Str != "4" { // two in flight when a partition started, and two after healing
-			t.Errorf("the count is %+v", v)
+			t.Errorf("counter = %+v, want 4", v)
 		}
 	})
 }
@@ -112,7 +112,7 @@ func TestShortPartitionFailsNoRequest(t *testing.T) {
 			time.AfterFunc(4*time.Second, r.net.HealAll)
 			for range 10 {
 				if v := x.do("INCR", key); v.IsError() {
-					t.Fatalf("%+v", v)
+					t.Fatalf("INCR during a short partition = %+v, want success", v)
 				}
 				time.Sleep(time.Second)
 			}
@@ -135,11 +135,11 @@ func TestGoRedisReconnectsAfterPartitionError(t *testing.T) {
 			return here, nil
 		}})
 		if err := client.Set(context.Background(), "key", "value", 0).Err(); err == nil || err.Error() != errReply {
-			t.Errorf("the client got %v", err)
+			t.Errorf("SET returned %v, want the server's error", err)
 		}
 		client.Close()
 		if dials != tc.dials {
-			t.Errorf("%d connections after %q, not %d", dials, errReply, tc.dials)
+			t.Errorf("client dialed %d times after %q, want %d", dials, errReply, tc.dials)
 		}
 	}
 }

@@ -29,17 +29,17 @@ func TestRequestsApplyExactlyOnceOnLossyNetwork(t *testing.T) {
 			clients.Go(func() {
 				for n := range 25 {
 					if v := x.do("INCR", counter); v.Int != int64(n+1) {
-						t.Errorf("increment %d of %s: %+v", n+1, counter, v)
+						t.Errorf("INCR number %d of %s = %+v", n+1, counter, v)
 						return
 					}
 					if v := x.do("SET", lock, strconv.Itoa(n), "NX", "PX", "600000"); v.Str != "OK" {
-						t.Errorf("a free lock: %+v", v)
+						t.Errorf("SET NX on a free lock = %+v, want OK", v)
 					}
 					if v := x.do("SET", lock, "other", "NX"); v.Kind != resp.Nil {
-						t.Errorf("a lock that is held: %+v", v)
+						t.Errorf("SET NX on a held lock = %+v, want nil", v)
 					}
 					if v := x.do("DEL", lock); v.Int != 1 {
-						t.Errorf("the release of a lock: %+v", v)
+						t.Errorf("DEL of a held lock = %+v, want 1", v)
 					}
 				}
 			})
@@ -49,10 +49,10 @@ func TestRequestsApplyExactlyOnceOnLossyNetwork(t *testing.T) {
 		for i := range 6 {
 			region := []string{"east", "west"}[i%2]
 			if v := x.do("GET", r.keyIn(region, i)); v.Str != "25" {
-				t.Errorf("counter %d is %+v", i, v)
+				t.Errorf("counter %d = %+v, want 25", i, v)
 			}
 			if v := x.do("EXISTS", r.keyIn(region, 10+i)); v.Int != 0 {
-				t.Errorf("lock %d came back", i)
+				t.Errorf("lock %d reappeared after its release", i)
 			}
 		}
 	})
@@ -67,19 +67,19 @@ func TestConcurrentRequestsRegisterProposerOnce(t *testing.T) {
 		for range 100 {
 			wg.Go(func() {
 				if v := r.nodes["x"].do("INCR", r.keyIn("east", 0)); v.IsError() {
-					t.Errorf("%+v", v)
+					t.Errorf("unexpected reply %+v", v)
 				}
 			})
 		}
 		wg.Wait()
 		// One rejected and one applied attempt per request, plus one registration.
 		if n := r.nodes["e"].groups["east"].Status().Requests; n > 100+1+100 || n < 101 {
-			t.Errorf("100 first requests cost %d", n)
+			t.Errorf("100 first commands took %d requests, want 101 to 201", n)
 		}
 		before := r.nodes["e"].groups["east"].Status().Requests
 		r.nodes["x"].do("INCR", r.keyIn("east", 0))
 		if n := r.nodes["e"].groups["east"].Status().Requests - before; n != 1 {
-			t.Errorf("the next request costs %d", n)
+			t.Errorf("the next command took %d requests, want 1", n)
 		}
 	})
 }
@@ -92,14 +92,14 @@ func TestReplyFromLeaderBeforeRecoveryIsIgnored(t *testing.T) {
 		x := r.nodes["x"]
 		increment := func() ([]resp.Value, error) { return x.Run(context.Background(), "east", calls([]string{"INCR", "n"})) }
 		if replies, err := increment(); err != nil || replies[0].Int != 1 {
-			t.Fatalf("%+v, %v", replies, err)
+			t.Fatalf("INCR: unexpected result %+v, %v", replies, err)
 		}
 		const oneWay = 100 * time.Millisecond
 		r.net.Delay("x", "e", oneWay)
 		time.AfterFunc(oneWay/2, func() { x.generation.Store(1) })
 		var e *Error
 		if replies, err := increment(); !errors.As(err, &e) || !e.Maybe {
-			t.Errorf("%+v, %v", replies, err)
+			t.Errorf("INCR: unexpected result %+v, %v", replies, err)
 		}
 	})
 }
@@ -132,11 +132,11 @@ func TestPipelineKeepsOrderDuringMigration(t *testing.T) {
 		replies := x.Do(ctx, calls([]string{"INCR", moves}, []string{"INCR", stays}, []string{"EVAL", "INCR KEYS[1]", "1", moves}, []string{"DBSIZE"}, []string{"INCR", moves}))
 		for i, want := range []int64{1, 1, 2, 2, 3} {
 			if replies[i].Int != want {
-				t.Errorf("reply %d is %+v, want %d", i, replies[i], want)
+				t.Errorf("reply %d = %+v, want %d", i, replies[i], want)
 			}
 		}
 		if took := time.Since(began); took < time.Second || took > 2*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("pipeline took %v, want 1s to 2s", took)
 		}
 	})
 }
@@ -149,10 +149,10 @@ func TestScriptErrorIsNotMistakenForRedirect(t *testing.T) {
 		for i, via := range []string{"e", "x"} {
 			n, key := r.nodes[via], r.keyIn("east", i)
 			if v := n.do("EVAL", "pretend", "1", key); v.Str != "ELSEWHERE 1 a 1" {
-				t.Errorf("%+v", v)
+				t.Errorf("unexpected reply %+v", v)
 			}
 			if v := n.do("GET", key); v.Str != "1" {
-				t.Errorf("over %s the script has run %s times", via, v.Str)
+				t.Errorf("via %s: script ran %s times, want 1", via, v.Str)
 			}
 		}
 	})
@@ -168,7 +168,7 @@ func TestScriptErrorFromOldLeaderIsNotMistakenForRedirect(t *testing.T) {
 		})
 		r.start("x")
 		if v := r.nodes["x"].do("EVALSHA", shaOf(nil), "1", r.keyIn("east", 0)); v.Str != text {
-			t.Errorf("%+v", v)
+			t.Errorf("unexpected reply %+v", v)
 		}
 	})
 }
@@ -196,7 +196,7 @@ func TestSplitKeysTimeoutExcludesEarlierSlowCalls(t *testing.T) {
 		})
 		replies := r.nodes["w"].Do(context.Background(), calls([]string{"EVAL", "sleep 2s", "1", last}, []string{"RENAME", first, last}))
 		if replies[0].Str != "OK" || replies[1].Str != "ERR no such key" {
-			t.Errorf("%+v", replies)
+			t.Errorf("unexpected reply %+v", replies)
 		}
 	})
 }
@@ -215,10 +215,10 @@ func TestForwardedLargeRepliesMatchLocalOnes(t *testing.T) {
 		all := calls([]string{"GET", text}, []string{"HGETALL", hash}, []string{"STRLEN", text}, []string{"GETRANGE", text, "10", "200000"})
 		here, there := r.nodes["e"].Do(context.Background(), all), r.nodes["x"].Do(context.Background(), all)
 		if !reflect.DeepEqual(here, there) {
-			t.Error("the replies over another node differ")
+			t.Error("forwarded replies differ from local ones")
 		}
 		if len(here[0].Str) != 5_000_000 || len(here[1].Elems) != 60_000 {
-			t.Errorf("the replies have %d bytes and %d elements", len(here[0].Str), len(here[1].Elems))
+			t.Errorf("got %d bytes and %d elements, want 5000000 and 60000", len(here[0].Str), len(here[1].Elems))
 		}
 	})
 }

@@ -13,16 +13,16 @@ func TestRequestIDsAcknowledgeFinishedPrefix(t *testing.T) {
 	o := newRequestIDs(1)
 	for want := uint64(1); want <= 4; want++ {
 		if seq, err := o.begin(ctx); seq != want || err != nil {
-			t.Fatalf("request %d got number %d (%v)", want, seq, err)
+			t.Fatalf("begin number %d = %d, %v", want, seq, err)
 		}
 	}
 	for i, step := range []struct{ finish, acked uint64 }{{3, 1}, {1, 2}, {4, 2}, {2, 5}} {
 		if o.finish(step.finish); o.ack() != step.acked {
-			t.Errorf("step %d: after %d is done, those below %d are acknowledged, not %d", i, step.finish, o.ack(), step.acked)
+			t.Errorf("step %d: after finish(%d), ack() = %d, want %d", i, step.finish, o.ack(), step.acked)
 		}
 	}
 	if seq, err := o.begin(ctx); seq != 5 || err != nil || len(o.done) != 0 {
-		t.Errorf("the next is %d (%v), %d are remembered", seq, err, len(o.done))
+		t.Errorf("begin() = %d, %v with %d finished ids retained; want 5 and none", seq, err, len(o.done))
 	}
 }
 
@@ -48,7 +48,7 @@ func TestRequestIDsNeverAcknowledgeInFlightRequests(t *testing.T) {
 			least = min(least, seq)
 		}
 		if o.ack() != least {
-			t.Fatalf("acknowledged below %d, but %d is the first under way", o.ack(), least)
+			t.Fatalf("ack() = %d, want the oldest in-flight id %d", o.ack(), least)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestRequestIDsBlockWhileWindowIsFull(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		if seq, err := o.begin(ctx); err == nil {
-			t.Fatalf("%d requests are under way and number %d was given", maxInFlight, seq)
+			t.Fatalf("begin() with %d requests in flight = %d, want it to block", maxInFlight, seq)
 		}
 		begun := make(chan uint64, 3)
 		for range 3 {
@@ -78,12 +78,12 @@ func TestRequestIDsBlockWhileWindowIsFull(t *testing.T) {
 		o.finish(1) // frees two slots
 		synctest.Wait()
 		if len(begun) != 2 {
-			t.Errorf("%d go on when there is room for two", len(begun))
+			t.Errorf("%d requests started after two slots were freed, want 2", len(begun))
 		}
 		o.finish(3)
 		synctest.Wait()
 		if len(begun) != 3 {
-			t.Errorf("%d of 3 go on", len(begun))
+			t.Errorf("%d requests started, want 3", len(begun))
 		}
 	})
 }

@@ -37,7 +37,7 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 	return join(c.Spec, replies), nil
 }
 
-var errSwapMigrating = resp.Err("TRYAGAIN SWAPDB has to wait until all keys are moved: phononctl place --list says how far they are")
+var errSwapMigrating = resp.Err("TRYAGAIN SWAPDB is unavailable while keys migrate; phononctl place --list shows the progress")
 
 // sendToAll sends c concurrently to all groups that can own keys.
 func (r *Router) sendToAll(ctx context.Context, c command.Call) ([]resp.Value, *Error) {

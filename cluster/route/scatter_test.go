@@ -29,7 +29,7 @@ func TestMultiKeyCommandsAreSplitAcrossGroups(t *testing.T) {
 		want := func(want string, args ...string) {
 			t.Helper()
 			if got := text(r.nodes["x"].do(args...)); got != want {
-				t.Errorf("%v: %s, not %s", args, got, want)
+				t.Errorf("%v = %s, want %s", args, got, want)
 			}
 		}
 		want("OK", "MSET", a, "1", b, "2", c, "3")
@@ -46,7 +46,7 @@ func TestMultiKeyCommandsAreSplitAcrossGroups(t *testing.T) {
 		want("["+"]", "KEYS", "*")
 		want("OK", "MSET", a, "1", b, "2")
 		if v := r.nodes["x"].do("RANDOMKEY"); v.Str != a && v.Str != b {
-			t.Errorf("RANDOMKEY: %+v", v)
+			t.Errorf("RANDOMKEY = %+v, want an existing key", v)
 		}
 		want("OK", "FLUSHALL")
 		want("0", "DBSIZE")
@@ -89,7 +89,7 @@ func TestScanVisitsAllGroups(t *testing.T) {
 		for {
 			v := x.do("SCAN", cursor, "COUNT", "7")
 			if v.Kind != resp.Array || len(v.Elems) != 2 {
-				t.Fatalf("SCAN %s: %+v", cursor, v)
+				t.Fatalf("SCAN %s: unexpected reply %+v", cursor, v)
 			}
 			for _, e := range v.Elems[1].Elems {
 				found = append(found, e.Str)
@@ -102,19 +102,19 @@ func TestScanVisitsAllGroups(t *testing.T) {
 		slices.Sort(keys)
 		slices.Sort(found)
 		if !slices.Equal(keys, found) || pages < 10 {
-			t.Errorf("%d keys on %d pages, not %d", len(found), pages, len(keys))
+			t.Errorf("SCAN returned %d keys in %d pages, want %d keys in at least 10 pages", len(found), pages, len(keys))
 		}
 		for _, bad := range []string{"x", "99999999999999999999"} {
 			if v := x.do("SCAN", bad); !v.IsError() {
-				t.Errorf("SCAN %s: %+v", bad, v)
+				t.Errorf("SCAN %s: unexpected reply %+v", bad, v)
 			}
 		}
 		// Keys that fit in one page are returned in one page, even from several groups.
 		if v := x.do("SCAN", "", "COUNT", "1000"); text(v.Elems[0]) != "0" || len(v.Elems[1].Elems) != len(keys) {
-			t.Errorf("SCAN COUNT 1000: cursor %s and %d keys", text(v.Elems[0]), len(v.Elems[1].Elems))
+			t.Errorf("SCAN COUNT 1000 = cursor %s with %d keys, want all keys in one page", text(v.Elems[0]), len(v.Elems[1].Elems))
 		}
 		if v := x.do("SCAN", strconv.FormatUint(7<<fsm.CursorBits, 10)); text(v) != "[0 []]" {
-			t.Errorf("a cursor beyond the last group: %+v", v)
+			t.Errorf("SCAN with a cursor past the last group = %+v, want an empty final page", v)
 		}
 	})
 }
@@ -126,28 +126,28 @@ func TestEvalLoadsScriptIntoAllGroups(t *testing.T) {
 		a, b := r.keyIn("east", 0), r.keyIn("west", 0)
 		x, e := r.nodes["x"], r.nodes["e"]
 		if v := x.do("EVALSHA", releaseSHA, "1", a, "t"); text(v) != "NOSCRIPT" {
-			t.Errorf("EVALSHA of nothing: %+v", v)
+			t.Errorf("EVALSHA of an unknown script = %+v, want NOSCRIPT", v)
 		}
 		if v := x.do("EVAL", release, "1", a, "t"); text(v) != "0" {
-			t.Errorf("EVAL: %+v", v)
+			t.Errorf("EVAL = %+v, want 0", v)
 		}
 		for _, n := range []*node{x, e} {
 			if v := n.do("EVALSHA", releaseSHA, "1", b, "t"); text(v) != "0" {
-				t.Errorf("EVALSHA in the other group: %+v", v)
+				t.Errorf("EVALSHA in the other group = %+v, want 0", v)
 			}
 			if v := n.do("SCRIPT", "EXISTS", releaseSHA, strings.Repeat("0", 40)); text(v) != "[1 0]" {
-				t.Errorf("SCRIPT EXISTS: %+v", v)
+				t.Errorf("SCRIPT EXISTS = %+v, want [1 0]", v)
 			}
 		}
 		if v := x.do("SCRIPT", "FLUSH"); text(v) != "OK" {
-			t.Errorf("SCRIPT FLUSH: %+v", v)
+			t.Errorf("SCRIPT FLUSH = %+v, want OK", v)
 		}
 		if v := x.do("SCRIPT", "EXISTS", releaseSHA); text(v) != "[0]" {
-			t.Errorf("SCRIPT EXISTS after FLUSH: %+v", v)
+			t.Errorf("SCRIPT EXISTS after FLUSH = %+v, want [0]", v)
 		}
 		x.do("EVAL", release, "1", b, "t")
 		if v := x.do("EVALSHA", releaseSHA, "1", a, "t"); text(v) != "0" {
-			t.Errorf("EVALSHA after FLUSH and EVAL: %+v", v)
+			t.Errorf("EVALSHA after FLUSH and EVAL = %+v, want 0", v)
 		}
 	})
 }
@@ -162,7 +162,7 @@ func TestEvalSucceedsWhileAnotherGroupIsDown(t *testing.T) {
 			began := time.Now()
 			v := x.do("EVAL", release, "1", key, "t")
 			if took := time.Since(began); text(v) != "1" || took > most {
-				t.Errorf("EVAL %d: %+v after %v", i, v, took)
+				t.Errorf("EVAL number %d = %+v after %v, want 1 without waiting for the other group", i, v, took)
 			}
 		}
 	})

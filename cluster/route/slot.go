@@ -133,7 +133,7 @@ func newSlotRanges(list []placement.Range) (slotRanges, error) {
 		case r.Region == "":
 			return nil, fmt.Errorf("%w: slots %d-%d have no region", ErrTable, r.First, r.Last)
 		case int(r.First) != next || r.Last < r.First:
-			return nil, fmt.Errorf("%w: after slot %d comes the range %d-%d", ErrTable, next-1, r.First, r.Last)
+			return nil, fmt.Errorf("%w: slot %d is followed by range %d-%d", ErrTable, next-1, r.First, r.Last)
 		}
 		next = int(r.Last) + 1
 	}
@@ -185,7 +185,7 @@ func NewTable(epoch uint64, ranges, spread []placement.Range, rules []placement.
 	for i, r := range t.rules {
 		switch {
 		case r.Prefix == "" || r.Region == "" && spread == nil:
-			return nil, fmt.Errorf("%w: the rule %q -> %q lacks a prefix or a region", ErrTable, r.Prefix, r.Region)
+			return nil, fmt.Errorf("%w: rule %q -> %q lacks a prefix or a region", ErrTable, r.Prefix, r.Region)
 		case i > 0 && r.Prefix == t.rules[i-1].Prefix:
 			return nil, fmt.Errorf("%w: two rules for %q", ErrTable, r.Prefix)
 		case r.Region != "":
@@ -212,7 +212,7 @@ func (t *Table) place(tag []byte) string {
 	}
 }
 
-// Owners returns those of regions that can own keys.
+// Owners filters regions to the ones that can own keys.
 func (t *Table) Owners(regions []string) []string {
 	return slices.DeleteFunc(slices.Clone(regions), func(r string) bool { return !t.regions[r] })
 }

@@ -125,7 +125,7 @@ func TestTableMapsKeysByRuleThenSlot(t *testing.T) {
 		}
 	}
 	if table.Epoch() != 7 || len(table.Ranges()) != 3 || table.Rules()[0].Prefix != "phonon_heartbeat" {
-		t.Errorf("epoch %d, ranges %v, rules %v", table.Epoch(), table.Ranges(), table.Rules())
+		t.Errorf("unexpected table: epoch %d, ranges %v, rules %v", table.Epoch(), table.Ranges(), table.Rules())
 	}
 }
 
@@ -141,7 +141,7 @@ func TestTableIsImmutable(t *testing.T) {
 	table.Rules()[0].Region = "moon"
 	for _, key := range []string{"", "foo", "eu:1"} {
 		if table.Region([]byte(key)) == "moon" {
-			t.Errorf("the owner of %q was changed from outside", key)
+			t.Errorf("mutating the table's input or output changed the owner of %q", key)
 		}
 	}
 }
@@ -155,14 +155,14 @@ func TestNewTableRejectsInvalidRangesAndRules(t *testing.T) {
 		says   string
 	}{
 		{"no slots", nil, nil, "end with slot -1"},
-		{"a gap", []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 11, Last: 16383, Region: "b"}}, nil, "after slot 9 comes"},
-		{"an overlap", []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 9, Last: 16383, Region: "b"}}, nil, "after slot 9 comes"},
+		{"a gap", []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 11, Last: 16383, Region: "b"}}, nil, "slot 9 is followed by"},
+		{"an overlap", []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 9, Last: 16383, Region: "b"}}, nil, "slot 9 is followed by"},
 		{"an end too early", []placement.Range{{First: 0, Last: 16382, Region: "a"}}, nil, "end with slot 16382"},
 		{"an end too late", []placement.Range{{First: 0, Last: 16384, Region: "a"}}, nil, "end with slot 16384"},
 		{"a range backwards", []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 10, Last: 3, Region: "b"}}, nil, "10-3"},
-		{"slots of nobody", []placement.Range{{First: 0, Last: 16383}}, nil, "no region"},
+		{"slots without a region", []placement.Range{{First: 0, Last: 16383}}, nil, "no region"},
 		{"an empty prefix", whole, []placement.Rule{{Region: "a"}}, "lacks a prefix"},
-		{"a rule to nowhere", whole, []placement.Rule{{Prefix: "x"}}, "lacks a prefix or a region"},
+		{"a rule without a region", whole, []placement.Rule{{Prefix: "x"}}, "lacks a prefix or a region"},
 		{"two rules for a prefix", whole, []placement.Rule{{Prefix: "x", Region: "a"}, {Prefix: "x", Region: "b"}}, `two rules for "x"`},
 		{"too many rules", whole, make([]placement.Rule, placement.MaxRules+1), "at most 256"},
 	}
@@ -170,7 +170,7 @@ func TestNewTableRejectsInvalidRangesAndRules(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := NewTable(1, tt.ranges, nil, tt.rules)
 			if !errors.Is(err, ErrTable) || !strings.Contains(err.Error(), tt.says) {
-				t.Errorf("got %v, want it to say %q", err, tt.says)
+				t.Errorf("NewTable error = %v, want it to contain %q", err, tt.says)
 			}
 		})
 	}
@@ -187,7 +187,7 @@ func TestRoutingAllocatesNothing(t *testing.T) {
 			table.Region(key)
 		}
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("Region allocates %v times, want 0", n)
 	}
 }
 
@@ -205,7 +205,7 @@ func FuzzTag(f *testing.F) {
 		want := Slot([]byte(fmt.Sprintf("phonon_%s.nodelist", resource)))
 		for _, shape := range []string{"phonon_%s.refcount", "phonon_%s.times_modified", "phonon_%s.reflist", "%s.lock"} {
 			if key := fmt.Sprintf(shape, resource); Slot([]byte(key)) != want {
-				t.Errorf("%q is in slot %d, the node list in %d", key, Slot([]byte(key)), want)
+				t.Errorf("Slot(%q) = %d, want the node list's slot %d", key, Slot([]byte(key)), want)
 			}
 		}
 	})

@@ -37,27 +37,27 @@ func TestPipelineOnLowDiskRejectsOnlyGrowingCalls(t *testing.T) {
 						text = string(rune('0' + v.Int))
 					}
 					if want == "" && v.Kind != resp.Nil || !strings.HasPrefix(text, want) || v.IsError() != (want == permanent || want == "NOSCRIPT") {
-						t.Errorf("reply %d is %+v, not %s", i, v, want)
+						t.Errorf("reply %d = %+v, want %s", i, v, want)
 					}
 				}
 				if text := replies[1].Str; !strings.Contains(text, "group east") || !strings.Contains(text, "e (7 MiB free)") || !strings.Contains(text, "not applied") {
-					t.Errorf("a client is told %q", text)
+					t.Errorf("error = %q, want it to name the group and node and say \"not applied\"", text)
 				}
 				r.level.Store(uint32(storage.SpaceOK))
 				n.do("MSET", b, "1", c, "2")
 				r.level.Store(uint32(storage.SpaceFull))
 				for _, step := range [][]string{{"DEL", b, c}, {"SET", a, "x"}, {"MSET", a, "1", c, "2"}, {"FLUSHALL"}} {
 					if v := n.do(step...); !strings.HasPrefix(v.Str, permanent) {
-						t.Errorf("%v on full disks: %+v", step, v)
+						t.Errorf("%v on a full disk = %+v, want MISCONF", step, v)
 					}
 				}
 				if v := n.do("GET", a); v.Kind != resp.Nil {
-					t.Errorf("GET on full disks: %+v", v)
+					t.Errorf("GET on a full disk = %+v, want nil", v)
 				}
 				synctest.Wait() // otherwise the leader's cached disk-full state could reject the next SET
 				r.level.Store(uint32(storage.SpaceOK))
 				if v := n.do("SET", a, "x"); v.IsError() {
-					t.Errorf("SET with room: %+v", v)
+					t.Errorf("SET after space was freed = %+v, want OK", v)
 				}
 			})
 		})
@@ -77,11 +77,11 @@ func TestLongPipelineOnLowDiskTakesTwoRequests(t *testing.T) {
 		}
 		for i, v := range r.nodes["x"].Do(context.Background(), calls(all...)) {
 			if !strings.HasPrefix(v.Str, "MISCONF ") {
-				t.Errorf("reply %d is %+v", i, v)
+				t.Errorf("reply %d = %+v, want MISCONF", i, v)
 			}
 		}
 		if asked != 2 { // the whole pipeline, then the DELs
-			t.Errorf("the pipeline took %d requests", asked)
+			t.Errorf("pipeline took %d requests, want 2", asked)
 		}
 	})
 }
@@ -103,16 +103,16 @@ func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 		}
 		for _, text := range []string{take, release, take} { // a script is replaced only once its group has it
 			if v := n.do("EVAL", text, "1", held, "v", "100000"); v.IsError() {
-				t.Fatalf("%s: %+v", text, v)
+				t.Fatalf("EVAL %s = %+v, want success", text, v)
 			}
 		}
 		r.level.Store(uint32(storage.SpaceLow))
 		todo := calls([]string{"EVAL", take, "1", free, "v", "100000"}, []string{"EVAL", release, "1", held, "v"})
 		if known := n.withBuiltins(todo); known == nil || known[0].Spec != n.builtinEval || known[1].Spec != n.builtinEval {
-			t.Fatal("no known scripts are sent")
+			t.Fatal("scripts were not replaced by built-in ones")
 		}
 		if replies := n.Do(context.Background(), todo); !replies[0].IsError() || replies[1].Int != 1 {
-			t.Errorf("the replies are %+v", replies)
+			t.Errorf("replies = %+v, want the acquire rejected and the release applied", replies)
 		}
 	})
 }
@@ -122,8 +122,8 @@ func TestScriptPipelineOnLowDiskTakesLinearWork(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		n := r.nodes["e"]
-		looks := 0
-		n.cfg.Compile = func(string, string) (errReply resp.Value) { looks++; return errReply }
+		compiled := 0
+		n.cfg.Compile = func(string, string) (errReply resp.Value) { compiled++; return errReply }
 		r.level.Store(uint32(storage.SpaceLow))
 		var all [][]string
 		for range 200 {
@@ -131,11 +131,11 @@ func TestScriptPipelineOnLowDiskTakesLinearWork(t *testing.T) {
 		}
 		for i, v := range n.Do(context.Background(), calls(all...)) {
 			if !strings.HasPrefix(v.Str, "MISCONF ") {
-				t.Errorf("reply %d is %+v", i, v)
+				t.Errorf("reply %d = %+v, want MISCONF", i, v)
 			}
 		}
-		if looks > 4*len(all) {
-			t.Errorf("the router has looked at %d scripts %d times", len(all), looks)
+		if compiled > 4*len(all) {
+			t.Errorf("%d scripts were compiled %d times, want at most 4 times each", len(all), compiled)
 		}
 	})
 }

@@ -66,7 +66,7 @@ func (n *node) increment(t *testing.T, key string, script bool) bool {
 	ctx := context.Background()
 	watched, errReply := n.Watch(ctx, 0, [][]byte{[]byte(key)})
 	if errReply.IsError() {
-		t.Errorf("WATCH: %+v", errReply)
+		t.Errorf("WATCH failed: %+v", errReply)
 		return true
 	}
 	was, _ := strconv.Atoi(n.do("GET", key).Str)
@@ -79,7 +79,7 @@ func (n *node) increment(t *testing.T, key string, script bool) bool {
 	case reply.Kind == resp.NilArray:
 		return false
 	case reply.Kind != resp.Array || reply.Elems[1].Str != next:
-		t.Errorf("EXEC: %+v, want %s", reply, next)
+		t.Errorf("EXEC = %+v, want the counter at %s", reply, next)
 	}
 	return true
 }
@@ -98,7 +98,7 @@ func TestEmptyTransactionChecksWatchedKeys(t *testing.T) {
 				x.do("SET", key, "v")
 			}
 			if reply := x.Exec(ctx, watched, nil); reply.Kind != want || len(reply.Elems) > 0 {
-				t.Errorf("EXEC: %+v", reply)
+				t.Errorf("EXEC: unexpected reply %+v", reply)
 			}
 		}
 	})
@@ -116,7 +116,7 @@ func TestWatchExecLosesNoUpdateOnLossyNetwork(t *testing.T) {
 					for !x.increment(t, key, i%2 == 0) {
 					}
 					if v := x.do("EVAL", "INCR KEYS[1]", "1", key); v.IsError() {
-						t.Errorf("EVAL: %+v", v)
+						t.Errorf("EVAL failed: %+v", v)
 					}
 				}
 			})
@@ -124,7 +124,7 @@ func TestWatchExecLosesNoUpdateOnLossyNetwork(t *testing.T) {
 		clients.Wait()
 		l.end(r)
 		if v := x.do("GET", key); v.Str != "80" {
-			t.Errorf("the counter is %s after 80 increments", v.Str)
+			t.Errorf("counter = %s, want 80", v.Str)
 		}
 	})
 }
@@ -139,36 +139,36 @@ func TestTransactionAcrossGroupsFailsWithCrossSlot(t *testing.T) {
 			t.Fatal(errReply.Str)
 		}
 		if _, errReply := x.Watch(ctx, 0, [][]byte{[]byte(east), []byte(west)}); !isCrossSlot(errReply, east, west) {
-			t.Errorf("%+v", errReply)
+			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", errReply)
 		}
 		for what, tt := range map[string]struct {
 			reply resp.Value
 			names string
 		}{
 			"keys of two groups":              {x.Exec(ctx, nil, calls([]string{"SET", east, "1"}, []string{"SET", west, "1"})), west},
-			"a watched key of another":        {x.Exec(ctx, watched, calls([]string{"SET", west, "1"})), west},
+			"a watched key in another group":  {x.Exec(ctx, watched, calls([]string{"SET", west, "1"})), west},
 			"a call that concerns all groups": {x.Exec(ctx, nil, calls([]string{"SET", east, "1"}, []string{"FLUSHALL"})), "FLUSHALL"},
 			"a script for two groups":         {x.do("EVAL", "GET KEYS[1]", "2", east, west), west},
 			"patterns of another group":       {x.do("SORT", east, "BY", "{"+west+"}*"), "{" + west + "}*"},
 			"patterns of any group":           {x.do("SORT", east, "GET", "*"), "*"},
 		} {
 			if !isCrossSlot(tt.reply, east, tt.names) {
-				t.Errorf("%s: %+v", what, tt.reply)
+				t.Errorf("%s: reply = %+v, want CROSSSLOT", what, tt.reply)
 			}
 		}
 		reply := x.Exec(ctx, watched, calls([]string{"SET", east, "1"}, []string{"PEXPIRE", east, "1000000"}, []string{"TIME"}))
 		if reply.Kind != resp.Array || len(reply.Elems) != 3 {
-			t.Errorf("%+v", reply)
+			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", reply)
 		}
 		if reply := x.Exec(ctx, watched, nil); reply.Kind != resp.NilArray {
-			t.Errorf("a watched key has changed: %+v", reply)
+			t.Errorf("EXEC after a watched key changed = %+v, want a null array", reply)
 		}
 		before := r.nodes["e"].groups["east"].Status().Requests
 		if reply := x.Exec(ctx, nil, calls([]string{"GET", east}, []string{"SORT", east})); len(reply.Elems) != 2 || reply.Elems[0].Str != "1" {
-			t.Errorf("%+v", reply)
+			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", reply)
 		}
 		if now := r.nodes["e"].groups["east"].Status().Requests; now != before {
-			t.Errorf("a transaction that only reads costs %d requests", now-before)
+			t.Errorf("read-only transaction logged %d requests, want 0", now-before)
 		}
 	})
 }
@@ -204,7 +204,7 @@ func TestScriptCommandsSpanAllGroups(t *testing.T) {
 		} {
 			v := x.do(tt.call...)
 			if got, _, _ := strings.Cut(v.Str, ":"); got != tt.want && fmt.Sprint(v.Int) != tt.want {
-				t.Errorf("%q: %+v, want %s", tt.call, v, tt.want)
+				t.Errorf("%q = %+v, want %s", tt.call, v, tt.want)
 			}
 		}
 	})
@@ -217,11 +217,11 @@ func TestScriptKillReachesOtherNodes(t *testing.T) {
 		go func() { done <- r.nodes["x"].do("EVAL", "sleep 9s", "1", r.keyIn("west", 0)) }()
 		time.Sleep(time.Second)
 		if v := r.nodes["e"].do("SCRIPT", "KILL"); v.Str != "OK" {
-			t.Errorf("%+v", v)
+			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", v)
 		}
 		began := time.Now()
 		if v := <-done; !strings.Contains(v.Str, "SCRIPT KILL") || time.Since(began) > time.Second {
-			t.Errorf("%+v after %v", v, time.Since(began))
+			t.Errorf("EVAL = %+v after %v, want a SCRIPT KILL error within 1s", v, time.Since(began))
 		}
 	})
 }
@@ -239,10 +239,10 @@ func TestPipelineContinuesAfterKilledScript(t *testing.T) {
 			}()
 			time.Sleep(time.Second)
 			if v := r.nodes["e"].do("SCRIPT", "KILL"); v.Str != "OK" {
-				t.Errorf("SCRIPT KILL: %+v", v)
+				t.Errorf("SCRIPT KILL = %+v, want OK", v)
 			}
 			if replies := <-done; !strings.Contains(replies[0].Str, "SCRIPT KILL") || replies[1].Str != "OK" || replies[2].Str != at {
-				t.Errorf("node %s: %+v", at, replies)
+				t.Errorf("via %s: replies = %+v, want the script killed and the later calls executed", at, replies)
 			}
 		}
 	})
@@ -255,13 +255,13 @@ func TestUndoIsDroppedAfterGroupRecovery(t *testing.T) {
 		e, ctx, key := r.nodes["e"], context.Background(), r.keyIn("east", 0)
 		undo := calls([]string{"LPUSH", key, "element"})[0]
 		if v := e.Undo(ctx, undo); v.Int != 1 {
-			t.Fatalf("%+v", v)
+			t.Fatalf("WATCH across groups = %+v, want CROSSSLOT", v)
 		}
 		if _, err := e.runOnce(ctx, &request{group: "east", calls: []command.Call{undo}, pinnedAddress: "east#7"}); !errors.Is(err, group.ErrConflict) {
-			t.Errorf("in another life: %v", err)
+			t.Errorf("undo for another recovery generation: %v, want ErrConflict", err)
 		}
 		if v := e.do("LLEN", key); v.Int != 1 {
-			t.Errorf("the element is there %d times", v.Int)
+			t.Errorf("LLEN = %d, want 1", v.Int)
 		}
 	})
 }
@@ -278,12 +278,12 @@ func TestSortAndGeoradiusWithoutStoreRunAsReads(t *testing.T) {
 			list := calls(strings.Fields(line))
 			c := list[0]
 			if got := r.nodes["e"].AsReads(list)[0]; got.Spec.Name != want || len(got.Args) != len(c.Args) {
-				t.Errorf("%s is sent as %s", line, got.Args)
+				t.Errorf("AsReads(%s): unexpected result %s", line, got.Args)
 			}
 		}
 		r.nodes["e"].do("RPUSH", key, "b", "a")
 		if v := r.nodes["e"].do("SORT", key, "ALPHA"); len(v.Elems) != 2 || v.Elems[0].Str != "a" {
-			t.Errorf("%+v", v)
+			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", v)
 		}
 	})
 }

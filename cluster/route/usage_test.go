@@ -13,6 +13,6 @@ func TestUsageCountsGroupsAndPrefixes(t *testing.T) {
 	r.usage.record("west", calls([]string{"GET", "plain"}, []string{"DBSIZE"}))
 	u := r.Usage()
 	if u.Groups["east"] != 10*sampleEvery || u.Groups["west"] != 2 || len(u.Prefixes) != 1 || u.Prefixes["eu:"] != 10 {
-		t.Errorf("%+v", u)
+		t.Errorf("unexpected usage %+v", u)
 	}
 }

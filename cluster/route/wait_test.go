@@ -32,7 +32,7 @@ func TestBlockingCallWorksLocallyAndForwarded(t *testing.T) {
 		for _, name := range []string{"e", "w", "x"} {
 			n, key := r.nodes[name], r.keyIn("east", 0)
 			if _, ok := n.wait(time.Second, "BLPOP", key, "0"); ok {
-				t.Errorf("at %s there was something", name)
+				t.Errorf("via %s: BLPOP on an empty list was served", name)
 			}
 			done := make(chan string, 1)
 			go func() {
@@ -41,19 +41,19 @@ func TestBlockingCallWorksLocallyAndForwarded(t *testing.T) {
 			}()
 			time.Sleep(time.Minute)
 			if r.waiting("east") != 1 {
-				t.Errorf("%d wait in the group", r.waiting("east"))
+				t.Errorf("unexpected number of waiters in the group: %d", r.waiting("east"))
 			}
 			r.nodes["w"].do("RPUSH", key, "v")
 			if got, want := <-done, fmt.Sprint(true, []resp.Value{resp.Str(key), resp.Str("v")}); got != want {
-				t.Errorf("at %s: %s", name, got)
+				t.Errorf("via %s: BLPOP = %s, want the pushed element", name, got)
 			}
 			r.nodes["e"].do("SET", key, "string")
 			if reply, ok := n.wait(time.Hour, "BLPOP", key, "0"); !ok || reply.Str != resp.ErrWrongType.Str {
-				t.Errorf("at %s: %+v", name, reply)
+				t.Errorf("via %s: BLPOP = %+v, want WRONGTYPE or CROSSSLOT", name, reply)
 			}
 			r.nodes["e"].do("DEL", key)
 			if reply, _ := n.wait(time.Hour, "BLPOP", key, r.keyIn("west", 0), "0"); !isCrossSlot(reply, key, r.keyIn("west", 0)) {
-				t.Errorf("at %s: %+v", name, reply)
+				t.Errorf("via %s: BLPOP = %+v, want WRONGTYPE or CROSSSLOT", name, reply)
 			}
 		}
 	})
@@ -85,10 +85,10 @@ func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
 		n := &node{Router: New(cfg)}
 		defer n.peers.Close()
 		if reply, ok := n.wait(time.Second, "BLPOP", r.keyIn("east", 0), "0"); !ok || reply.Str != "v" {
-			t.Errorf("got %+v, %v", reply, ok)
+			t.Errorf("BLPOP = %+v, %v; want v", reply, ok)
 		}
 		if elsewhere.Load() != 1 || opened.Load() != 1 {
-			t.Errorf("asked %d times who does not lead, and opened %d times; want once each", elsewhere.Load(), opened.Load())
+			t.Errorf("contacted followers %d times and registered %d times, want once each", elsewhere.Load(), opened.Load())
 		}
 	})
 }
@@ -106,7 +106,7 @@ func TestTimedOutWaitersAreRemovedFromLeader(t *testing.T) {
 		clients.Wait()
 		synctest.Wait()
 		if n := r.waiting("east"); n != 0 {
-			t.Errorf("%d wait in the group", n)
+			t.Errorf("unexpected number of waiters in the group: %d", n)
 		}
 	})
 }
@@ -121,7 +121,7 @@ func TestServedBlockingCallsAreAcknowledged(t *testing.T) {
 			for range 1000 {
 				clients.Go(func() {
 					if _, ok := x.wait(time.Hour, "BLPOP", key, "0"); !ok {
-						t.Error("not served")
+						t.Error("BLPOP was not served")
 					}
 				})
 			}
@@ -137,7 +137,7 @@ func TestServedBlockingCallsAreAcknowledged(t *testing.T) {
 			served()
 		}
 		if n := len(x.waitIDs.byGroup["east"].done); n > 1000 {
-			t.Errorf("%d numbers are to be told yet", n)
+			t.Errorf("%d finished calls are unacknowledged, want at most 1000", n)
 		}
 	})
 }
@@ -158,7 +158,7 @@ func TestBLPopDeliversEachElementOnceOnLossyNetwork(t *testing.T) {
 					l.mu.Unlock()
 					reply, ok := x.wait(timeout, "BLPOP", key, "0")
 					if ok && reply.Kind != resp.Array {
-						t.Errorf("%+v", reply)
+						t.Errorf("BLPOP = %+v, want an element", reply)
 					} else if ok {
 						l.mu.Lock()
 						got = append(got, reply.Elems[1].Str)
@@ -179,10 +179,10 @@ func TestBLPopDeliversEachElementOnceOnLossyNetwork(t *testing.T) {
 		}
 		slices.Sort(got)
 		if n := len(slices.Compact(slices.Clone(got))); len(got) != elements || n != elements {
-			t.Errorf("%d elements, %d different ones, came of %d", len(got), n, elements)
+			t.Errorf("got %d elements (%d distinct), want %d", len(got), n, elements)
 		}
 		if n := r.waiting("east"); n != 0 {
-			t.Errorf("%d wait", n)
+			t.Errorf("%d waiters remain, want 0", n)
 		}
 	})
 }

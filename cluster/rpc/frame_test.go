@@ -32,7 +32,7 @@ func FuzzReadFrame(f *testing.F) {
 			again = appendFrame(again, fr.kind, fr.id, func(b []byte) []byte { return append(b, fr.payload...) })
 		}
 		if !bytes.HasPrefix(b, again) {
-			t.Errorf("%x was read as %x", b, again)
+			t.Errorf("frames %x re-encode as %x", b, again)
 		}
 	})
 }
@@ -48,20 +48,20 @@ func TestReadFrameChecksLength(t *testing.T) {
 	}{
 		{"too short", header(8), errFrame},
 		{"too long", header(maxFrame + 10), errFrame},
-		{"cut off in the header", header(9)[:6], io.ErrUnexpectedEOF},
-		{"cut off in a short payload", append(header(9+5), "abc"...), io.ErrUnexpectedEOF},
-		{"cut off in a long payload", append(header(9+2<<20), "abc"...), io.ErrUnexpectedEOF},
+		{"truncated in the header", header(9)[:6], io.ErrUnexpectedEOF},
+		{"truncated in a short payload", append(header(9+5), "abc"...), io.ErrUnexpectedEOF},
+		{"truncated in a long payload", append(header(9+2<<20), "abc"...), io.ErrUnexpectedEOF},
 		{"nothing", nil, io.EOF},
 		{"empty payload", header(9), nil},
 	} {
 		if _, err := readFrame(bufio.NewReader(bytes.NewReader(tc.in))); !errors.Is(err, tc.want) {
-			t.Errorf("%s: %v, not %v", tc.name, err, tc.want)
+			t.Errorf("%s: readFrame error = %v, want %v", tc.name, err, tc.want)
 		}
 	}
 	large := bytes.Repeat([]byte("x"), 3<<20)
 	b := encodeFrame(frameRead, 1<<60, large)
 	if f, err := readFrame(bufio.NewReader(bytes.NewReader(b))); err != nil || f.id != 1<<60 || f.kind != frameRead || !bytes.Equal(f.payload, large) {
-		t.Errorf("a large frame comes back with %d bytes, id %d, kind %d (%v)", len(f.payload), f.id, f.kind, err)
+		t.Errorf("large frame decodes with %d bytes, id %d, kind %d, error %v", len(f.payload), f.id, f.kind, err)
 	}
 }
 
@@ -75,7 +75,7 @@ func FuzzDecodeReply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a := decodeReply(b)
 		if a.Err == nil && !sameReply(decodeReply(a.Append(nil)), a) {
-			t.Errorf("%x: %+v does not survive", b, a)
+			t.Errorf("reply %x (%+v) does not round-trip", b, a)
 		}
 	})
 }
@@ -95,21 +95,21 @@ func sameReply(a, b Reply) bool {
 func TestReplyEncodingRoundTrips(t *testing.T) {
 	for _, a := range sampleReplies {
 		if got := decodeReply(a.Append(nil)); !sameReply(got, a) || !errors.Is(got.Err, a.Err) {
-			t.Errorf("%+v arrives as %+v", a, got)
+			t.Errorf("%+v decodes as %+v", a, got)
 		}
 	}
 	seen := map[error]bool{}
 	for code, err := range wireErrors {
 		if code == 0 || seen[err] {
-			t.Errorf("error %d (%v) arrives as another one", code, err)
+			t.Errorf("error code %d (%v) is zero or a duplicate", code, err)
 		}
 		seen[err] = true
 		if got := decodeReply(failed(err).Append(nil)); !errors.Is(got.Err, err) {
-			t.Errorf("%v arrives as %v", err, got.Err)
+			t.Errorf("%v decodes as %v", err, got.Err)
 		}
 	}
 	if got := decodeReply(failed(io.EOF).Append(nil)); !errors.Is(got.Err, group.ErrUncertain) {
-		t.Errorf("an error without a number arrives as %v", got.Err)
+		t.Errorf("error without a code decodes as %v, want ErrUncertain", got.Err)
 	}
 }
 
@@ -120,18 +120,18 @@ func FuzzCutString(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, rest, err := cutString(b)
 		if err == nil && !bytes.HasSuffix(b, append([]byte(s), rest...)) {
-			t.Errorf("%x is cut into %q and %x", b, s, rest)
+			t.Errorf("cutString(%x) = %q, %x; want a suffix of the input", b, s, rest)
 		}
 	})
 }
 
 // The lease grant and the slow-disk flag are encoded only when set.
 func TestHeartbeatEncodingKeepsOptionalFields(t *testing.T) {
-	for _, promise := range []time.Duration{0, time.Second} {
+	for _, grant := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
-			p := group.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, LeaseGrant: promise}
+			p := group.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: storage.Space{Free: 5, Room: 4, Slow: slow}, LeaseGrant: grant}
 			if got, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || got != p {
-				t.Errorf("%+v arrives as %+v: %v", p, got, err)
+				t.Errorf("%+v decodes as %+v, %v", p, got, err)
 			}
 		}
 	}
@@ -146,7 +146,7 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 			return
 		}
 		if again, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || !reflect.DeepEqual(again, p) {
-			t.Errorf("%+v does not survive: %+v, %v", p, again, err)
+			t.Errorf("%+v decodes as %+v, %v", p, again, err)
 		}
 	})
 }
@@ -156,14 +156,14 @@ func TestNoSpaceErrorEncodingRoundTrips(t *testing.T) {
 	sent := &group.NoSpaceError{Level: storage.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
 	got, ok := errors.AsType[*group.NoSpaceError](decodeReply(failed(sent).Append(nil)).Err)
 	if !ok || *got != *sent {
-		t.Errorf("%+v arrives as %+v", sent, got)
+		t.Errorf("%+v decodes as %+v", sent, got)
 	}
 	if got := decodeReply([]byte{codeNoSpace, 0, byte(storage.SpaceFull) + 1}); !errors.Is(got.Err, group.ErrUncertain) {
-		t.Errorf("an unknown level arrives as %v", got.Err)
+		t.Errorf("unknown space level decodes as %v, want ErrUncertain", got.Err)
 	}
 	for _, b := range []string{"", "\x03", "\x03\x63\x02", "\x03\x63\x02\x03\x01\x01", "\x03\x63\x02\x01\x80", "\x03\x63\x02\x01\x01"} {
 		if p, err := decodeHeartbeat([]byte(b)); err == nil {
-			t.Errorf("%x is a pulse: %+v", b, p)
+			t.Errorf("decodeHeartbeat(%x) = %+v, want an error", b, p)
 		}
 	}
 }

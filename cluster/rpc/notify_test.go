@@ -33,7 +33,7 @@ func TestNotificationsArriveInOrder(t *testing.T) {
 				}
 				for i, got := range waiting {
 					if a := <-got; a.Err != nil || string(a.data) != fmt.Sprint("got ", who, " ", i) {
-						t.Errorf("post %d of %d: %q, %v", i, who, a.data, a.Err)
+						t.Errorf("notification %d of sender %d: wrong acknowledgement %q, %v", i, who, a.data, a.Err)
 					}
 				}
 			})
@@ -44,12 +44,12 @@ func TestNotificationsArriveInOrder(t *testing.T) {
 			var who, i int
 			fmt.Sscan(text, &who, &i)
 			if i != next[who] {
-				t.Fatalf("post %q arrived, want %d", text, next[who])
+				t.Fatalf("received %q, want number %d", text, next[who])
 			}
 			next[who]++
 		}
 		if len(next) != 4 || next[0] != 200 {
-			t.Errorf("received: %v", next)
+			t.Errorf("notifications by sender = %v, want 200 from each of 4", next)
 		}
 	})
 }
@@ -66,7 +66,7 @@ func TestNotificationsFromRestartedNodeAreAccepted(t *testing.T) {
 			t.Error(a.Err)
 		}
 		if got := r.received; !slices.Equal(got, []string{"0", "1", "2", "again"}) {
-			t.Errorf("received %q", got)
+			t.Errorf("unexpected notifications received: %q", got)
 		}
 	})
 }
@@ -86,19 +86,19 @@ func TestUnacknowledgedNotificationsAreBounded(t *testing.T) {
 			if a := <-got; errors.Is(a.Err, group.ErrBusy) {
 				busy++
 			} else if a.Err == nil {
-				t.Error("a node in a partition confirms a post")
+				t.Error("a partitioned node acknowledged a notification")
 			}
 		}
 		if busy != 25 {
-			t.Errorf("%d of 40 posts of 1 MiB were refused, of which less than 16 MiB may wait", busy)
+			t.Errorf("%d of 40 notifications of 1 MiB got ErrBusy, want 25", busy)
 		}
 		r.net.HealAll()
 		time.Sleep(time.Second)
 		if a := <-notify(r.x, "e", text); a.Err != nil {
-			t.Errorf("after that: %v", a.Err)
+			t.Errorf("Notify after healing: %v", a.Err)
 		}
 		if a := <-notify(r.x, "e", strings.Repeat("x", maxFrame)); !errors.Is(a.Err, ErrTooLarge) {
-			t.Errorf("more than a frame: %v", a.Err)
+			t.Errorf("oversized notification: %v, want ErrTooLarge", a.Err)
 		}
 	})
 }
@@ -106,26 +106,26 @@ func TestUnacknowledgedNotificationsAreBounded(t *testing.T) {
 func TestMalformedNotificationsAreRejected(t *testing.T) {
 	bubble(t, func(r *harness) {
 		if a := <-notify(r.x, "e", "garbage"); !errors.Is(a.Err, ErrRejected) {
-			t.Errorf("garbage: %v", a.Err)
+			t.Errorf("malformed body: %v, want ErrRejected", a.Err)
 		}
 		w := r.dial()
 		for _, payload := range [][]byte{nil, appendString(nil, "x"), append(appendString(nil, "x"), 1, 2, 3), {0xff}} {
 			if a := w.roundTrip(frameNotify, payload); !errors.Is(a.Err, ErrRejected) {
-				t.Errorf("%x: %v", payload, a.Err)
+				t.Errorf("malformed payload %x: %v, want ErrRejected", payload, a.Err)
 			}
 		}
 		whole := binary.BigEndian.AppendUint64(appendString(nil, "y"), 7)
 		for i, want := range []error{nil, ErrRejected} { // the second notification reuses the frame id
 			if a := w.roundTrip(frameNotify, append(whole, "text"...)); !errors.Is(a.Err, want) {
-				t.Errorf("post %d: %v", i, a.Err)
+				t.Errorf("notification %d: %v, want only the duplicate rejected", i, a.Err)
 			}
 		}
 		w.Close()
 		if a := <-notify(r.x, "nobody", "text"); !errors.Is(a.Err, ErrUnreachable) {
-			t.Errorf("a post to an unknown node: %v", a.Err)
+			t.Errorf("Notify to an unknown node: %v, want ErrUnreachable", a.Err)
 		}
 		if got := r.received; !slices.Equal(got, []string{"text"}) {
-			t.Errorf("received %q", got)
+			t.Errorf("unexpected notifications received: %q", got)
 		}
 	})
 }

@@ -38,7 +38,7 @@ func TestOutOfOrderRepliesReachTheirCallers(t *testing.T) {
 		for _, q := range []string{"c", "a", "b"} {
 			close(held[q])
 			if a := <-asked[q]; string(a.data) != q || a.Err != nil {
-				t.Errorf("%s was answered %q, %v", q, a.data, a.Err)
+				t.Errorf("reply to %s = %q, %v; want an echo", q, a.data, a.Err)
 			}
 		}
 	})
@@ -61,7 +61,7 @@ func TestConnectionFailuresMapToErrors(t *testing.T) {
 			group.ErrUncertain, deadTimeout, deadTimeout + 2*pingInterval},
 		{"connection lost", func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, false }) },
 			group.ErrUncertain, 0, 0},
-		{"slow, but there", func(r *harness) {
+		{"slow but alive", func(r *harness) {
 			r.fake("p", func(f frame) ([]byte, bool) {
 				if f.kind == framePing {
 					return echo(f), true
@@ -77,11 +77,11 @@ func TestConnectionFailuresMapToErrors(t *testing.T) {
 				select {
 				case a := <-sendCall(r.x, "p", "q"):
 					if took := time.Since(began); tc.want == nil || !errors.Is(a.Err, tc.want) || took < tc.least || took > tc.most {
-						t.Errorf("%v after %v", a.Err, took)
+						t.Errorf("unexpected error or timing: %v after %v", a.Err, took)
 					}
 				case <-time.After(30 * time.Second):
 					if tc.want != nil {
-						t.Error("no answer in 30 s")
+						t.Error("call did not fail within 30s")
 					}
 				}
 			})
@@ -100,13 +100,13 @@ func TestRedialIsRateLimited(t *testing.T) {
 		for range 1000 {
 			p.Peer("p").send(framePing, noPayload, func(a Reply) {
 				if !errors.Is(a.Err, ErrUnreachable) {
-					t.Errorf("%v", a.Err)
+					t.Errorf("send error = %v, want ErrUnreachable", a.Err)
 				}
 			})
 			time.Sleep(time.Millisecond)
 		}
 		if dials < 5 || dials > 10 {
-			t.Errorf("%d dials in a second", dials)
+			t.Errorf("dialed %d times in 1s, want 5 to 10", dials)
 		}
 		p.Close()
 	})
@@ -125,11 +125,11 @@ func TestCloseFailsPendingCalls(t *testing.T) {
 		x.Close()
 		for i, got := range waiting {
 			if a := <-got; a.Err == nil {
-				t.Errorf("question %d: %+v", i, a)
+				t.Errorf("call %d = %+v after Close, want an error", i, a)
 			}
 		}
 		if took := time.Since(began); took > 10*time.Millisecond {
-			t.Errorf("Close took %v", took)
+			t.Errorf("Close took %v, want at most 10ms", took)
 		}
 		if a := <-sendCall(x, "new", "q"); !errors.Is(a.Err, ErrUnreachable) {
 			t.Errorf("call after Close: %v, want ErrUnreachable", a.Err)
@@ -154,7 +154,7 @@ func TestSendQueueIsBounded(t *testing.T) {
 			}
 		}
 		if busy < 2 || busy > 4 {
-			t.Errorf("%d of 12 frames of 8 MiB were refused, of which 64 MiB may wait", busy)
+			t.Errorf("%d of 12 frames of 8 MiB got ErrBusy, want 2 to 4", busy)
 		}
 	})
 }
@@ -167,7 +167,7 @@ func TestCallsBeyondConcurrencyLimitComplete(t *testing.T) {
 			wg.Go(func() {
 				out, err := r.x.Call(context.Background(), "e", "status", fmt.Append(nil, i))
 				if err != nil || string(out) != fmt.Sprintf("status:%d", i) {
-					t.Errorf("query %d: %q, %v", i, out, err)
+					t.Errorf("call %d = %q, %v; want an echo", i, out, err)
 				}
 			})
 		}

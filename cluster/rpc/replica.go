@@ -118,7 +118,7 @@ func decodeHeartbeat(b []byte) (p group.HeartbeatResponse, err error) {
 		return p, errFrame
 	}
 	b = b[n+m:]
-	promise, n := binary.Uvarint(b) // 0 if absent
+	grant, n := binary.Uvarint(b) // 0 if absent
 	space.Slow = n > 0 && n < len(b)
-	return group.HeartbeatResponse{Term: term, Index: index, Clock: clock, Space: space, LeaseGrant: time.Duration(promise)}, nil
+	return group.HeartbeatResponse{Term: term, Index: index, Clock: clock, Space: space, LeaseGrant: time.Duration(grant)}, nil
 }

@@ -12,14 +12,14 @@ import (
 // Errors of this package. RPCs also return the errors of package group.
 var (
 	// ErrUnreachable is returned when a peer cannot be reached. Nothing was sent.
-	ErrUnreachable = errors.New("the node cannot be reached")
+	ErrUnreachable = errors.New("node unreachable")
 	// ErrNoReplica is returned by a peer that has no replica of the group.
-	ErrNoReplica = errors.New("the node has no replica of the group")
+	ErrNoReplica = errors.New("node has no replica of the group")
 	// ErrRejected is returned by a peer that cannot decode a request or does not support its command. The
 	// request was not applied.
-	ErrRejected = errors.New("the request was refused")
+	ErrRejected = errors.New("request rejected as malformed or unsupported")
 	// ErrTooLarge is returned when the replies to a request exceed the size limit. The request was applied.
-	ErrTooLarge = errors.New("the replies are too large")
+	ErrTooLarge = errors.New("replies too large")
 )
 
 // wireErrors maps the error codes of the wire format to errors.

@@ -25,7 +25,7 @@ func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 			name string
 			ping []byte
 			want bool
-		}{{"a node that accepts parts", acceptsChunks, true}, {"a node of release 64484a1", nil, false}} {
+		}{{"a peer that supports chunks", acceptsChunks, true}, {"a node of release 64484a1", nil, false}} {
 			w := r.dial()
 			w.send(framePing, 0, tt.ping)
 			w.receive()
@@ -43,10 +43,10 @@ func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 				}
 			}
 			if a := decodeReply(begun.complete(f)); len(a.Replies) != 1 || len(a.Replies[0].Str) != 5_000_000 {
-				t.Errorf("%s: the long answer is not whole: %v", tt.name, a.Err)
+				t.Errorf("%s: large reply is incomplete: %v", tt.name, a.Err)
 			}
 			if overtaken != tt.want {
-				t.Errorf("%s: the short answer came first: %v", tt.name, overtaken)
+				t.Errorf("%s: small reply arrived first = %v, want the opposite", tt.name, overtaken)
 			}
 			w.Close()
 		}
@@ -61,11 +61,11 @@ func TestManySmallValuesAreChunked(t *testing.T) {
 	}
 	for p := range a.chunks {
 		if chunks++; len(p) > 2*chunkSize {
-			t.Errorf("a part has %d bytes", len(p))
+			t.Errorf("chunk has %d bytes, want at most 2*chunkSize", len(p))
 		}
 	}
 	if chunks < 500 {
-		t.Errorf("there are only %d parts", chunks)
+		t.Errorf("got %d chunks, want at least 500", chunks)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestSmallRepliesDoNotStarveChunkedReply(t *testing.T) {
 			continue
 		}
 		if shorts++; shorts > 1000 {
-			t.Fatal("the long answer does not arrive")
+			t.Fatal("large reply is still incomplete after 1000 small ones")
 		}
 		s.reply(read(f.id), short)
 	}
@@ -116,7 +116,7 @@ func TestChunksWithInvalidSizeAreRejected(t *testing.T) {
 			err = begun.read(strings.NewReader(p), 1, int64(len(p)))
 		}
 		if err != errFrame {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: error = %v, want errFrame", name, err)
 		}
 	}
 }

@@ -91,7 +91,7 @@ func (s *serverConn) serve() {
 }
 
 // errSilent ends the connection of a hung peer.
-var errSilent = errors.New("the node that asked is silent")
+var errSilent = errors.New("peer stopped sending pings")
 
 // deadlineReader reads from a connection and fails if the peer goes silent while it has blocking calls here. A
 // healthy peer pings while it awaits replies, so silence means that it is hung. Its blocking calls are then

@@ -47,10 +47,10 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 			want    error
 		}{
 			{"empty", frameWrite, nil, ErrRejected},
-			{"a name that is cut off", frameWrite, []byte{9, 'e'}, ErrRejected},
+			{"a name that is truncated", frameWrite, []byte{9, 'e'}, ErrRejected},
 			{"no such group", frameWrite, named("north", good), ErrNoReplica},
 			{"no request", frameWrite, named("east", nil), ErrRejected},
-			{"a request that is cut off", frameWrite, named("east", good[:len(good)-1]), ErrRejected},
+			{"a request that is truncated", frameWrite, named("east", good[:len(good)-1]), ErrRejected},
 			{"a request and more", frameWrite, named("east", append(append([]byte{}, good...), 0)), ErrRejected},
 			{"two requests", frameRetry, named("east", append(append([]byte{}, good...), good...)), ErrRejected},
 			{"an unknown kind", frameWrite, named("east", append([]byte{9}, good[1:]...)), ErrRejected},
@@ -61,16 +61,16 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 			{"too few arguments", frameWrite, named("east", request("SET", "k")), ErrRejected},
 			{"a command of the system group", frameWrite, named("east", request("SYS.SET")), ErrRejected},
 			{"a read of a command that is unknown", frameRead, named("east", fsm.AppendCalls(nil, rawCalls("NOSUCH"))), ErrRejected},
-			{"a read that is cut off", frameRead, named("east", []byte{1, 0, 2, 3}), ErrRejected},
-			{"a pulse of no group", frameHeartbeat, named("north", nil), ErrNoReplica},
-			{"half a pulse", frameHeartbeat, []byte{4}, ErrRejected},
-			{"half a query", frameCall, []byte{4}, ErrRejected},
+			{"a read that is truncated", frameRead, named("east", []byte{1, 0, 2, 3}), ErrRejected},
+			{"a heartbeat for an unknown group", frameHeartbeat, named("north", nil), ErrNoReplica},
+			{"a truncated heartbeat", frameHeartbeat, []byte{4}, ErrRejected},
+			{"a truncated call", frameCall, []byte{4}, ErrRejected},
 			{"a wait for a non-blocking command", frameWait, waitPayload(1, "SET", "k", "v"), ErrRejected},
 			{"a wait for an unknown command", frameWait, waitPayload(1, "NOSUCH"), ErrRejected},
 			{"a wait with too few arguments", frameWait, waitPayload(1, "BLPOP", "k"), ErrRejected},
 		} {
 			if a := w.roundTrip(tc.kind, tc.payload); !errors.Is(a.Err, tc.want) {
-				t.Errorf("%s: %+v", tc.name, a)
+				t.Errorf("%s: unexpected reply %+v", tc.name, a)
 			}
 		}
 		for n, wait := 0, waitPayload(1, "BLPOP", "k", "0"); n < len(wait); n++ {
@@ -79,18 +79,18 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 			}
 		}
 		if more := g.Status().Entries - before; more != 0 {
-			t.Errorf("%d entries were written", more)
+			t.Errorf("invalid requests added %d log entries, want 0", more)
 		}
 		// A write sent in a read frame changes nothing.
 		a := w.roundTrip(frameRead, named("east", fsm.AppendCalls(nil, rawCalls("SET", "k", "v"))))
 		if len(a.Replies) != 1 || !a.Replies[0].IsError() {
-			t.Errorf("a write as a read: %+v", a)
+			t.Errorf("SET in a read frame = %+v, want an error reply", a)
 		}
 		if a := w.roundTrip(frameWrite, named("east", good)); !errors.Is(a.Err, group.ErrUnknownProposer) {
-			t.Errorf("a valid request of an unknown origin: %+v", a)
+			t.Errorf("request from an unregistered proposer = %+v, want ErrUnknownProposer", a)
 		}
 		if r.east.Read(calls("DBSIZE"))[0].Int != 0 {
-			t.Error("something was applied")
+			t.Error("an invalid request created a key")
 		}
 	})
 }
@@ -116,10 +116,10 @@ func TestUnknownFrameClosesConnection(t *testing.T) {
 				select {
 				case err := <-ended:
 					if err == nil {
-						t.Error("there was an answer")
+						t.Error("server replied instead of closing the connection")
 					}
 				case <-time.After(time.Minute):
-					t.Error("the connection is kept")
+					t.Error("connection is still open after a minute")
 					w.Close()
 				}
 			})
@@ -141,19 +141,19 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n := r.east.Waiters(); n != 1 {
-				t.Fatalf("%d wait while an answer is read, not 1", n)
+				t.Fatalf("%d waiters while the peer reads a large reply, want 1", n)
 			}
 		}
 		for range 5 { // released nodes ping only this often
 			w.send(framePing, 0, nil)
 			time.Sleep(2 * pingInterval)
 			if n := r.east.Waiters(); n != 1 {
-				t.Errorf("%d wait for a node that pings, not 1", n)
+				t.Errorf("%d waiters while the peer pings, want 1", n)
 			}
 		}
 		time.Sleep(deadTimeout)
 		if n := r.east.Waiters(); n != 0 {
-			t.Errorf("%d wait for a node that hangs", n)
+			t.Errorf("%d waiters after the peer went silent, want 0", n)
 		}
 	})
 }
@@ -167,7 +167,7 @@ func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 		frames++
 		at, ok := wc.admit(&fsm.Request{ProposerID: proposerID, Seq: seq}, conn, frames, now.Add(since))
 		if !ok {
-			t.Fatal("a frame of the newest connection is refused")
+			t.Fatal("frame from the newest connection was rejected")
 		}
 		return at.Sub(now)
 	}
@@ -177,20 +177,20 @@ func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 		since, want     time.Duration
 	}{
 		{"the first", 1, 1, 5, 5},
-		{"one that seems older, but has the next number", 1, 2, 3, 5},
+		{"seems older but has a higher sequence number", 1, 2, 3, 5},
 		{"one of another node", 2, 1, 3, 3},
 		{"one that is younger", 1, 4, 8, 8},
-		{"an old one that comes late, from another leader", 1, 3, 4, 4},
+		{"an old call resent after a leader change", 1, 3, 4, 4},
 		{"the same again", 1, 4, 6, 6},
 		{"the one after them", 1, 5, 7, 8},
 	} {
 		if got := begun(c.proposerID, c.seq, c.since); got != c.want {
-			t.Errorf("%s: since %d, want %d", c.what, got, c.want)
+			t.Errorf("%s: wait start = %d, want %d", c.what, got, c.want)
 		}
 	}
 	frames = 0
 	if _, ok := wc.admit(&fsm.Request{ProposerID: 1, Seq: 6}, &remoteWaits{}, frames, now); ok {
-		t.Error("a frame of an old connection is accepted")
+		t.Error("frame from a replaced connection was accepted")
 	}
 }
 

@@ -45,16 +45,16 @@ func (c *Commands) Command() redisproto.Command {
 	// may neither change nor read libraries.
 	const shared = command.NeedsEveryKey
 	return redisproto.Command{
-		Spec: command.Spec{Name: "function", Arity: -2, Flags: command.Local | command.NoScript, Group: "scripting", Since: "7.0.0", Summary: "The libraries of functions."},
+		Spec: command.Spec{Name: "function", Arity: -2, Flags: command.Local | command.NoScript, Group: "scripting", Since: "7.0.0", Summary: "Manages libraries of functions."},
 		Subs: []redisproto.Command{
-			row("function|load", -3, "O(N)", "[REPLACE] code", "Makes the functions of a library known to FCALL, on all nodes; its name.", shared|command.Write|command.DenyOOM, c.load),
+			row("function|load", -3, "O(N)", "[REPLACE] code", "Loads a library of functions on all nodes and returns its name.", shared|command.Write|command.DenyOOM, c.load),
 			row("function|delete", 3, "O(N)", "library", "Deletes a library with its functions.", shared|command.Write, c.delete).ShowArgs(),
 			row("function|flush", -2, "O(N)", "[ASYNC|SYNC]", "Deletes all libraries.", shared|command.Write, c.flush).ShowArgs(),
-			row("function|list", -2, "O(N)", "[LIBRARYNAME pattern] [WITHCODE]", "The libraries and their functions.", shared, c.list),
-			row("function|dump", 2, "O(N)", "", "All libraries, in the form that FUNCTION RESTORE reads, here or in Redis 7.0.", shared, c.dump),
-			row("function|restore", -3, "O(N)", "payload [FLUSH|APPEND|REPLACE]", "Loads the libraries that FUNCTION DUMP has returned, here or in Redis 7.0.", shared|command.Write|command.DenyOOM, c.restore),
+			row("function|list", -2, "O(N)", "[LIBRARYNAME pattern] [WITHCODE]", "Lists the libraries and their functions.", shared, c.list),
+			row("function|dump", 2, "O(N)", "", "Serializes all libraries for FUNCTION RESTORE. The format is that of Redis 7.0.", shared, c.dump),
+			row("function|restore", -3, "O(N)", "payload [FLUSH|APPEND|REPLACE]", "Loads libraries from a FUNCTION DUMP payload of phonond or Redis 7.0.", shared|command.Write|command.DenyOOM, c.restore),
 			row("function|kill", 2, "O(1)", "", "Does the same as SCRIPT KILL.", command.AllowBusy, c.kill).Audited(),
-			row("function|stats", 2, "O(N)", "", "The function that has run for longest on any node, and how many functions there are.", shared|command.AllowBusy, c.stats),
+			row("function|stats", 2, "O(N)", "", "Returns the longest-running function in the cluster, and the numbers of libraries and functions.", shared|command.AllowBusy, c.stats),
 		},
 	}
 }

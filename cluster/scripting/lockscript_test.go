@@ -69,7 +69,7 @@ func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 		sha := hex.EncodeToString(sum[:])
 		like := s.LockScript(sha, text)
 		if like == "" {
-			t.Errorf("%s is not known as a lock script", text)
+			t.Errorf("%s is not recognized as a lock script", text)
 			continue
 		}
 		r, same := rand.New(rand.NewPCG(uint64(i), 1)), 0
@@ -105,11 +105,11 @@ func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 			want, _ := s.Run(context.Background(), "", func(args [][]byte) resp.Value { return do(interpreted, args...) }, sha, text, keys, argv)
 			left, wanted := after(native), after(interpreted)
 			if string(codec.AppendReply(nil, got, 3)) != string(codec.AppendReply(nil, want, 3)) || left != wanted || !changes && left != before {
-				t.Fatalf("%s\n%q %q: %+v, not %+v; it leaves\n%snot\n%s", text, keys, argv, got, want, left, wanted)
+				t.Fatalf("%s\nkeys %q, args %q: reply = %+v, want %+v; state:\n%swant:\n%s", text, keys, argv, got, want, left, wanted)
 			}
 		}
 		if same < 40 {
-			t.Errorf("%s was compared only %d times", text, same)
+			t.Errorf("%s was compared only %d times, want at least 40", text, same)
 		}
 	}
 }

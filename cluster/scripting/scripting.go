@@ -76,5 +76,5 @@ func (h host) Allowed(args [][]byte) (allowed, known bool) { return h.scripts.ma
 var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
 
 func (h host) Log(level int, message string) {
-	h.scripts.log.Log(context.Background(), scriptLevels[min(max(level, 0), len(scriptLevels)-1)], "a script says", "message", message)
+	h.scripts.log.Log(context.Background(), scriptLevels[min(max(level, 0), len(scriptLevels)-1)], "script log message", "message", message)
 }

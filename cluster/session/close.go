@@ -25,7 +25,7 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	reply, draining := s.closeEverywhere(ctx, id, "")
 	for _, group := range draining {
 		if !reply.IsError() && !s.awaitDrained(ctx, group, id) {
-			return resp.Err("TIMEOUT the session has ended, but " + group + " has not yet released all that it held")
+			return resp.Err("TIMEOUT the session is closed, but group " + group + " is still releasing its grants")
 		}
 	}
 	return reply
@@ -43,12 +43,12 @@ func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound
 	if left {
 		draining = append(draining, home)
 	}
-	for _, part := range subsessions {
-		switch v, _, left := s.closeIn(ctx, part.Str, id, reason); {
+	for _, sub := range subsessions {
+		switch v, _, left := s.closeIn(ctx, sub.Str, id, reason); {
 		case v.IsError(): // the home group has closed the session, so "not applied" would be wrong
-			reply = resp.Err("TIMEOUT the session has ended, but keeps what it holds in " + part.Str + " until its time is over")
+			reply = resp.Err("TIMEOUT the session is closed, but keeps its grants in group " + sub.Str + " until its TTL expires")
 		case left:
-			draining = append(draining, part.Str)
+			draining = append(draining, sub.Str)
 		}
 	}
 	return reply, draining
@@ -100,7 +100,7 @@ func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.V
 			return reply
 		}
 		if !s.awaitDrained(ctx, group, args[0]) {
-			return resp.Err("TRYAGAIN " + group + " is releasing what an ended session with this id held")
+			return resp.Err("TRYAGAIN group " + group + " is still releasing the grants of a closed session with this id")
 		}
 	}
 }

@@ -16,15 +16,15 @@ func Commands(sessions func() *Sessions) []redisproto.Command {
 			},
 		}
 	}
-	list := row("list", 1, "O(M)", "", "What is known of all sessions.", (*Sessions).List)
+	list := row("list", 1, "O(M)", "", "Describes all sessions.", (*Sessions).List)
 	list.Flags |= command.NeedsEveryKey
-	end := row("close", 2, "O(M)", "id", "Ends a session and releases all that it holds: 1, or 0 if there was none.", (*Sessions).CloseSession)
-	info := row("info", 2, "O(M)", "id", "What is known of a session, and what it holds.", (*Sessions).Info)
+	end := row("close", 2, "O(M)", "id", "Closes a session and releases its grants. Returns 1, or 0 if it does not exist.", (*Sessions).CloseSession)
+	info := row("info", 2, "O(M)", "id", "Describes a session and the grants that it holds.", (*Sessions).Info)
 	end.Run, info.Run = checkKeyAccess(sessions, end.Run), checkKeyAccess(sessions, info.Run)
 	return []redisproto.Command{
 		row("open", -2, "O(1)", "milliseconds [ID text] [NAME text] [META text] [CONN [GRACE milliseconds]]",
-			"Opens a session: its id.", (*Sessions).Open),
-		row("keepalive", -2, "O(1)", "id [CONN]", "Keeps a session alive: its time to live, and how many grants it has lost.", (*Sessions).KeepAlive),
+			"Opens a session and returns its id.", (*Sessions).Open),
+		row("keepalive", -2, "O(1)", "id [CONN]", "Renews a session. Returns its TTL and the number of grants that it has lost.", (*Sessions).KeepAlive),
 		end, info, list,
 	}
 }

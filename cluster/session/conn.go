@@ -29,7 +29,7 @@ func (s *Sessions) connName(c Conn) string { return s.run + "-" + strconv.Format
 // maxBound limits the sessions bound to one connection, since each costs a goroutine.
 const maxBound = 1000
 
-var errBound = resp.Err("ERR a connection keeps no more than " + strconv.Itoa(maxBound) + " sessions")
+var errBound = resp.Err("ERR at most " + strconv.Itoa(maxBound) + " sessions can be bound to one connection")
 
 // full reports whether binding session id would exceed maxBound for the connection named bound.
 func (s *Sessions) full(bound, id string) bool {
@@ -115,6 +115,6 @@ const reasonDisconnected = "its connection is closed"
 // closeIfBound closes a session if it is still bound to the named connection.
 func (s *Sessions) closeIfBound(ctx context.Context, id, bound string) {
 	if reply, _ := s.closeEverywhere(ctx, id, reasonDisconnected, bound); reply.IsError() {
-		s.cfg.Log.Warn("could not end the session of a closed connection: it keeps its locks until its time to live is over", "session", id, "error", reply.Str)
+		s.cfg.Log.Warn("failed to close the session of a disconnected client; its locks are held until its TTL expires", "session", id, "error", reply.Str)
 	}
 }

@@ -110,7 +110,7 @@ type openArgs struct {
 	conn           bool
 }
 
-var errTTL = resp.Err("ERR the time to live of a session is from " + strconv.Itoa(fsm.MinSessionTTL) + " to " + strconv.Itoa(fsm.MaxSessionTTL) + " ms")
+var errTTL = resp.Err("ERR session TTL must be from " + strconv.Itoa(fsm.MinSessionTTL) + " to " + strconv.Itoa(fsm.MaxSessionTTL) + " ms")
 
 func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
 	var err error
@@ -131,7 +131,7 @@ func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
 		switch name {
 		case "ID":
 			if o.id = arg; !fsm.ValidSessionName(arg) {
-				return o, resp.Err("ERR ID is 1 to 64 letters, digits, - or _")
+				return o, resp.Err("ERR ID must be 1 to 64 letters, digits, - or _")
 			}
 		case "NAME":
 			if o.name = arg; len(arg) > maxName {
@@ -227,17 +227,17 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 	}
 	ttl, losses, subsessions := reply.Elems[0], reply.Elems[1].Int, reply.Elems[2:]
 	replies := make([]resp.Value, len(subsessions))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, p := range subsessions {
-		asking.Go(func() { replies[i] = s.do(ctx, p.Elems[0].Str, "session.alive", id) })
+		wg.Go(func() { replies[i] = s.do(ctx, p.Elems[0].Str, "session.alive", id) })
 	}
-	asking.Wait()
+	wg.Wait()
 	for i, v := range replies {
 		if Lost(v) && subsessions[i].Elems[1].Int == 0 {
 			continue // the sub-session is still being opened
 		}
 		if Lost(v) { // losing one sub-session loses the whole session
-			s.closeEverywhere(ctx, id, "a part of it has ended")
+			s.closeEverywhere(ctx, id, "a sub of it has ended")
 			return fsm.ErrNoSession
 		}
 		if v.IsError() || len(v.Elems) < 2 {
@@ -277,10 +277,10 @@ func (s *Sessions) Info(c Conn, args [][]byte) resp.Value {
 }
 
 // addLosses adds a sub-session's count of lost grants to the session's description.
-func addLosses(shown, part resp.Value) {
+func addLosses(shown, sub resp.Value) {
 	for i := 0; i+1 < len(shown.Elems); i += 2 {
 		if shown.Elems[i].Str == "losses" {
-			shown.Elems[i+1].Int += part.Field("losses").Int
+			shown.Elems[i+1].Int += sub.Field("losses").Int
 		}
 	}
 }
@@ -309,8 +309,8 @@ func (s *Sessions) List(c Conn, _ [][]byte) resp.Value {
 		}
 	}
 	for _, shown := range list {
-		for _, part := range subsessions[shown.Field("id").Str] {
-			addLosses(shown, part)
+		for _, sub := range subsessions[shown.Field("id").Str] {
+			addLosses(shown, sub)
 		}
 	}
 	return resp.List(list...)

@@ -41,7 +41,7 @@ func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 		})
 		v := s.KeepAlive(testConn{t.Context()}, [][]byte{nil, []byte("s@east")})
 		if asked != 1 || len(v.Elems) != 2 {
-			t.Errorf("%s: asked for %d times, %+v", name, asked, v)
+			t.Errorf("%s: sub-session got %d keep-alives, reply %+v; want 1 and success", name, asked, v)
 		}
 	}
 }
@@ -58,11 +58,11 @@ func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
 	})
 	calls := []command.Call{s.cfg.Commands.Call("LOCK.ACQUIRE", "k", "me", "0", "SESSION", "s@east")}
 	if errReply := s.Prepare(t.Context(), calls); errReply.IsError() || !s.Ready(calls) {
-		t.Fatalf("%+v", errReply)
+		t.Fatalf("unexpected Prepare result %+v", errReply)
 	}
 	s.Open(testConn{t.Context()}, [][]byte{nil, []byte("5000"), []byte("ID"), []byte("s")})
 	if s.Ready(calls) {
-		t.Error("the part of the earlier session is taken for that of the new one")
+		t.Error("reopened session reuses the cached sub-session of its predecessor")
 	}
 }
 
@@ -79,7 +79,7 @@ func TestPartialSessionCloseReturnsTimeout(t *testing.T) {
 		ErrorReply: func(error) resp.Value { return resp.Err("CLUSTERDOWN group west has no leader") },
 	})
 	if v := s.CloseSession(testConn{t.Context()}, [][]byte{nil, []byte("s@east")}); !strings.HasPrefix(v.Str, "TIMEOUT ") {
-		t.Errorf("%+v", v)
+		t.Errorf("unexpected Prepare result %+v", v)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait() // orders the writes in Run before the reads below
 		if since := ended.Sub(closed); since != 10*time.Second || ended.Sub(heard) > time.Second {
-			t.Errorf("it was ended %v after the connection, and heard of last %v before", since, ended.Sub(heard))
+			t.Errorf("session closed %v after its connection and %v after its last keep-alive; want 10s and at most 1s", since, ended.Sub(heard))
 		}
 		stop()
 		s.Close()
@@ -140,7 +140,7 @@ func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 			began := time.Now()
 			v := ask(testConn{t.Context()}, [][]byte{[]byte(name), []byte("s@east")})
 			if took := time.Since(began); took > 10*time.Second || !v.IsError() {
-				t.Errorf("%s: %+v after %v", name, v, took)
+				t.Errorf("%s = %+v after %v, want an error within 10s", name, v, took)
 			}
 		}
 	})
@@ -167,7 +167,7 @@ func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 					time.Sleep(5 * ttl)
 					noted.Store(true)
 					if silent := time.Since(*heard.Load()); silent >= ttl {
-						t.Errorf("the part is noted %v after its last keep-alive", silent)
+						t.Errorf("sub-session was recorded %v after its last keep-alive, past its TTL", silent)
 					}
 				}
 				return []resp.Value{resp.OK}, nil
@@ -177,11 +177,11 @@ func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 		defer hangUp()
 		acquire := fsm.DataCommands().Call("LOCK.ACQUIRE", "k", "me", "0", "SESSION", "s@east")
 		if errReply := s.Prepare(client, []command.Call{acquire}); !strings.HasPrefix(errReply.Str, "TRYAGAIN") {
-			t.Errorf("%+v", errReply)
+			t.Errorf("unexpected Prepare result %+v", errReply)
 		}
 		time.Sleep(time.Minute)
 		if !noted.Load() || !s.Ready([]command.Call{acquire}) {
-			t.Error("the part is not opened after the client has gone")
+			t.Error("sub-session was not opened after the client disconnected")
 		}
 		stop()
 		s.Close()

@@ -91,15 +91,15 @@ func (s *Sessions) Extend(ctx context.Context, id, group string) (errReply resp.
 
 func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply resp.Value) {
 	for {
-		asked := s.do(ctx, home, "session.part", id, group)
+		state := s.do(ctx, home, "session.part", id, group)
 		switch {
-		case asked.IsError():
-			return unprepared(asked, group)
-		case asked.Kind == resp.Integer:
+		case state.IsError():
+			return unprepared(state, group)
+		case state.Kind == resp.Integer:
 			s.remember(subsessionKey{id, group})
 			return errReply
-		case len(asked.Elems) == 5:
-			return s.open(ctx, id, home, group, asked.Elems)
+		case len(state.Elems) == 5:
+			return s.open(ctx, id, home, group, state.Elems)
 		}
 		select { // another node is opening the sub-session
 		case <-ctx.Done():
@@ -110,9 +110,9 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply
 }
 
 // open opens a sub-session that the home group has recorded as being opened.
-func (s *Sessions) open(ctx context.Context, id, home, group string, made []resp.Value) (errReply resp.Value) {
+func (s *Sessions) open(ctx context.Context, id, home, group string, info []resp.Value) (errReply resp.Value) {
 	opened := make(chan resp.Value, 1)
-	s.tasks.Go(func() { opened <- s.openSubsession(id, home, group, made) })
+	s.tasks.Go(func() { opened <- s.openSubsession(id, home, group, info) })
 	select {
 	case errReply = <-opened:
 		return errReply
@@ -128,11 +128,11 @@ const openTimeout = 25 * time.Second
 // openSubsession opens a sub-session, even if the client stops waiting. It keeps the sub-session alive until
 // the home group has recorded it as open, however long that takes, because an expired sub-session that is
 // recorded as open closes the whole session.
-func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (errReply resp.Value) {
+func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (errReply resp.Value) {
 	ctx, cancel := context.WithTimeout(s.cfg.Detached, openTimeout)
 	defer cancel()
-	ttl, born := time.Duration(made[0].Int)*time.Millisecond, strconv.FormatInt(made[4].Int, 10)
-	put := []string{id, strconv.FormatInt(made[0].Int, 10), made[1].Str, made[2].Str, made[3].Str, "", "0", born}
+	ttl, created := time.Duration(info[0].Int)*time.Millisecond, strconv.FormatInt(info[4].Int, 10)
+	put := []string{id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0", created}
 	if s.canDrain() {
 		put = append(put, drainLimit)
 	}
@@ -156,7 +156,7 @@ func (s *Sessions) openSubsession(id, home, group string, made []resp.Value) (er
 		}
 	})
 	for {
-		reply := s.do(ctx, home, "session.part", id, group, born)
+		reply := s.do(ctx, home, "session.part", id, group, created)
 		switch {
 		case !reply.IsError():
 			s.remember(subsessionKey{id, group})
@@ -182,7 +182,7 @@ func unprepared(errReply resp.Value, group string) resp.Value {
 }
 
 func errUnprepared(group string) resp.Value {
-	return resp.Err("TRYAGAIN the session is being made known in " + group)
+	return resp.Err("TRYAGAIN the session is still being opened in group " + group)
 }
 
 // Forget drops the sub-session that c needs from the cache, so that the next Prepare checks it again. It

@@ -70,27 +70,27 @@ func (r *harness) allows(index uint64, b fsm.Bucket) bool {
 func TestWriteBlocksOnlyItsBucket(t *testing.T) {
 	r := newHarness()
 	if waited := r.write(1, 20, true); waited != 0 {
-		t.Errorf("the write waited %v", waited)
+		t.Errorf("write waited %v, want 0", waited)
 	}
 	if r.allows(19, 1) || !r.allows(20, 1) || !r.allows(10, 2) || r.allows(9, 2) {
-		t.Errorf("before the write: %t, after it: %t, another bucket: %t, before the leadership: %t", r.allows(19, 1), r.allows(20, 1), r.allows(10, 2), r.allows(9, 2))
+		t.Errorf("reads allowed before the write: %t, after it: %t, of another bucket: %t, before the leadership: %t; want false, true, true, false", r.allows(19, 1), r.allows(20, 1), r.allows(10, 2), r.allows(9, 2))
 	}
 }
 
 func TestUnreachableLeaseholderDelaysWritesOnce(t *testing.T) {
 	r := newHarness()
 	if waited := r.write(1, 20, false); waited < LeaseDuration || waited > LeaseDuration*11/10 {
-		t.Errorf("the first write waited %v", waited)
+		t.Errorf("first write waited %v, want about LeaseDuration", waited)
 	}
 	for index := uint64(21); index < 40; index++ {
 		r.now += LeaseDuration / 4
 		r.renew(false)
 		if waited := r.write(1, index, false); waited != 0 || r.allows(index, 2) {
-			t.Fatalf("write %d waited %v; the holder may read: %t", index, waited, r.allows(index, 2))
+			t.Fatalf("write %d waited %v, local read allowed = %t; want 0, false", index, waited, r.allows(index, 2))
 		}
 	}
 	if r.renew(true); r.allows(38, 2) || !r.allows(39, 2) {
-		t.Error("the holder does not read from exactly the last write on")
+		t.Error("after reconnecting, local reads are not allowed from exactly the last write's index")
 	}
 }
 
@@ -100,7 +100,7 @@ func TestReleasedLeaseDelaysNoWrite(t *testing.T) {
 	r.ledger.Release(request)
 	r.renew(true) // a request that arrives after the release
 	if waited := r.write(1, 20, false); waited != 0 || r.allows(20, 2) {
-		t.Errorf("the write waited %v; the holder may read: %t", waited, r.allows(20, 2))
+		t.Errorf("write waited %v, local read allowed = %t; want 0, false", waited, r.allows(20, 2))
 	}
 }
 
@@ -109,13 +109,13 @@ func TestInFlightEntryKeepsWriteIntentOpen(t *testing.T) {
 	var intent *Intent
 	r.ledger.Open(fsm.Buckets{1}, func(i *Intent, _ bool) { intent = i })
 	if declared := r.ledger.Declare(); declared != nil {
-		t.Fatalf("declared %v before the announcement", declared)
+		t.Fatalf("Declare() = %v before the announcement, want nil", declared)
 	}
 	r.step(true)
 	r.ledger.Declare()
 	intent.Close()
 	if r.step(true); r.allows(100, 1) {
-		t.Error("the bucket was closed while the outcome of its entry is unknown")
+		t.Error("bucket was closed while the outcome of its entry is unknown")
 	}
 }
 
@@ -127,7 +127,7 @@ func TestCloseFailsPendingIntents(t *testing.T) {
 	r.ledger.Close()
 	r.ledger.Open(fsm.Buckets{2}, note)
 	if !slices.Equal(outcomes, []bool{false, false}) {
-		t.Errorf("outcomes: %v", outcomes)
+		t.Errorf("intents ready = %v, want both failed", outcomes)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestLeaseRejectsReadOfKeyNearExpiry(t *testing.T) {
 	r.now += time.Second
 	for left, want := range map[time.Duration]bool{-time.Second: false, expiryMargin: false, expiryMargin + time.Millisecond: true} {
 		if got := r.lease.Allows(r.now, fsm.Footprint{Index: 10, Deadline: (r.now + left).Milliseconds()}); got != want {
-			t.Errorf("%v before the deadline: allowed is %t", left, got)
+			t.Errorf("%v before key expiry: Allows = %t, want the opposite", left, got)
 		}
 	}
 }
@@ -217,14 +217,14 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 						allowed++
 					}
 					if f.Index = at - 1; at > 0 && lease.Allows(slow(), f) {
-						t.Fatalf("seed %d at %v: %s may read bucket %d from before entry %d", seed, now, name, b, at)
+						t.Fatalf("seed %d at %v: %s may read bucket %d without committed entry %d", seed, now, name, b, at)
 					}
 				}
 			}
 		}
 	}
 	if allowed < 100_000 || writes < 2000 {
-		t.Errorf("only %d reads were allowed, beside %d writes", allowed, writes)
+		t.Errorf("too little coverage: %d allowed reads, %d writes", allowed, writes)
 	}
 }
 
@@ -233,20 +233,20 @@ func TestMessagesRoundTrip(t *testing.T) {
 	for _, m := range []interface{ Append([]byte) []byte }{request, Request{1, "east#2", true}, a, Grant{LeaseDuration, 12345, a}} {
 		b := m.Append(nil)
 		if got, err := Parse(b); err != nil || !reflect.DeepEqual(got, m) {
-			t.Errorf("%+v is parsed as %+v, %v", m, got, err)
+			t.Errorf("%+v parses as %+v, %v", m, got, err)
 		}
 	}
 	for name, b := range map[string][]byte{
-		"a report of b77a793": {0x81, 0x01, 1, 20},
-		"news of b77a793":     {1, 2, 20, 2, 19},
-		"half a bucket":       append(a.Append(nil), 0),
-		"unsorted buckets":    append(a.Append(nil), 0, 1),
-		"too long a lease":    Grant{LeaseDuration + 1, 0, a}.Append(nil),
-		"a grant alone":       {marker, kindGrant, 1, 1},
-		"nothing":             nil,
+		"a report message of release b77a793": {0x81, 0x01, 1, 20},
+		"a news message of release b77a793":   {1, 2, 20, 2, 19},
+		"half a bucket":                       append(a.Append(nil), 0),
+		"unsorted buckets":                    append(a.Append(nil), 0, 1),
+		"too long a lease":                    Grant{LeaseDuration + 1, 0, a}.Append(nil),
+		"a grant alone":                       {marker, kindGrant, 1, 1},
+		"nothing":                             nil,
 	} {
 		if m, err := Parse(b); err == nil {
-			t.Errorf("%s is parsed as %+v", name, m)
+			t.Errorf("%s parses as %+v, want an error", name, m)
 		}
 	}
 }
