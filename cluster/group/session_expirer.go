@@ -199,10 +199,10 @@ func (g *Group) expireSessions() {
 	}
 }
 
-// KeepAlive records a client's keep-alive for a session. If the session is being ended, KeepAlive
-// returns false, and the caller must not confirm the keep-alive. KeepAlive does not check whether
+// touchSession records a client's keep-alive for a session. If the session is being ended, touchSession
+// returns false, and the caller must not confirm the keep-alive. touchSession does not check whether
 // the session exists. The caller reads that from the state after a [Group.readIndex].
-func (g *Group) KeepAlive(session string) bool { return g.expirer.touch(session) }
+func (g *Group) touchSession(session string) bool { return g.expirer.touch(session) }
 
 // Sessions returns how many sessions this replica tracks as leader. If the home of a session is
 // another group, this group may have a part of the session. Such parts count too.

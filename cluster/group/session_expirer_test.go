@@ -20,7 +20,7 @@ func (n *replica) openSession(name, ttl string) (id string) {
 
 // keepAlive sends a keep-alive for a session and returns the reply.
 func (n *replica) keepAlive(id string) (resp.Value, error) {
-	if !n.KeepAlive(id) {
+	if !n.touchSession(id) {
 		return resp.Value{}, ErrNotLeader
 	}
 	done := make(chan error, 1)

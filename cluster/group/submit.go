@@ -62,7 +62,7 @@ func (g *Group) Submit(r Request, done func(Result)) {
 // submitRead records the session keep-alives among calls and starts a linearizable read.
 func (g *Group) submitRead(calls []command.Call, clock bool, done func(Result)) {
 	for _, c := range calls {
-		if c.Spec.Has(command.KeepAlive) && !g.KeepAlive(string(c.Args[1])) {
+		if c.Spec.Has(command.KeepAlive) && !g.touchSession(string(c.Args[1])) {
 			done(Result{Err: ErrNotLeader}) // the session is expiring; a retry learns whether it has
 			return
 		}
