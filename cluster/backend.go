@@ -26,7 +26,7 @@ type backend struct{ n *Node }
 func (b backend) Specs() []*command.Spec { return dataCommands.Specs() }
 
 func (b backend) Loading() (refusal resp.Value, loading bool) {
-	if b.n.running.Load() != nil {
+	if b.n.isRunning() {
 		return refusal, false
 	}
 	return b.n.loading(), true
@@ -34,8 +34,8 @@ func (b backend) Loading() (refusal resp.Value, loading bool) {
 
 // serving returns the running node, or the reply for clients while it does not execute commands on
 // data.
-func (b backend) serving() (r *running, refusal resp.Value) {
-	switch r = b.n.running.Load(); {
+func (b backend) serving() (r *route.Router, refusal resp.Value) {
+	switch r = b.n.router.Load(); {
 	case r == nil:
 		return nil, b.n.loading()
 	case b.n.restoring.Load():
@@ -50,7 +50,7 @@ func (b backend) BatchKey(calls []command.Call) (lane redisproto.BatchKey) {
 	if r == nil || slices.ContainsFunc(calls, b.n.near.WaitsForIntent) {
 		return lane
 	}
-	group, kind := r.router.BatchKey(calls)
+	group, kind := r.BatchKey(calls)
 	s := b.n.state.Load()
 	near := kind == route.Reads && s != nil && len(s.Everywhere) > 0 && b.n.near.Covers(calls)
 	return redisproto.BatchKey{Group: group, Kind: byte(kind), Local: near}
@@ -63,7 +63,7 @@ func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	if r == nil {
 		return slices.Repeat([]resp.Value{refusal}, len(calls))
 	}
-	replies := r.router.Do(ctx, calls)
+	replies := r.Do(ctx, calls)
 	b.n.fencing.Observe(calls, replies)
 	return replies
 }
@@ -84,7 +84,7 @@ func (b backend) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	if r == nil {
 		return nil, refusal
 	}
-	return r.router.Watch(ctx, db, keys)
+	return r.Watch(ctx, db, keys)
 }
 
 func (b backend) Exec(ctx context.Context, watched []command.KeyVersion, calls []command.Call) resp.Value {
@@ -94,7 +94,7 @@ func (b backend) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 	if r == nil {
 		return refusal
 	}
-	return r.router.Exec(ctx, watched, calls)
+	return r.Exec(ctx, watched, calls)
 }
 
 func (b backend) Timeout(call command.Call) (time.Duration, resp.Value) {
@@ -110,7 +110,7 @@ func (b backend) Wait(ctx context.Context, call command.Call) (resp.Value, bool)
 	if r == nil {
 		return refusal, true
 	}
-	return b.n.restoring.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.router.Wait(ctx, call) })
+	return b.n.restoring.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.Wait(ctx, call) })
 }
 
 func (b backend) Track(ctx context.Context) resp.Value {
@@ -119,13 +119,13 @@ func (b backend) Track(ctx context.Context) resp.Value {
 		return refusal
 	}
 	switch {
-	case r.recent():
-	case metadata.UpgradeHeld(r.state.Load()):
+	case b.n.state.Supports(system.FeatureMembers):
+	case metadata.UpgradeHeld(b.n.state.Load()):
 		return errHeldCommand
 	default:
 		return errNoFeed
 	}
-	r.broker.Track(ctx)
+	b.n.broker.Track(ctx)
 	return refusal
 }
 
@@ -156,12 +156,12 @@ func (b backend) Undo(call command.Call, reply resp.Value) {
 	b.n.restoring.Enter()
 	defer b.n.restoring.Exit()
 	args := dataCommands.Undo(call.Args, reply)
-	r := b.n.running.Load()
+	r := b.n.router.Load()
 	if args == nil || r == nil {
 		return
 	}
 	undo := command.Call{Spec: &dataCommands.Lookup(args).Spec, DB: call.DB, Args: args}
-	if reply := r.router.Undo(r.router.Detached(), undo); reply.IsError() {
+	if reply := r.Undo(r.Detached(), undo); reply.IsError() {
 		b.n.log.Warn("could not undo a blocking command for a disconnected client: its element is lost", "command", call.Spec.Name, "error", reply.Str)
 	}
 }
@@ -180,27 +180,21 @@ func (n *Node) refusesGrowth(c command.Call) bool {
 	if !n.memory.Full() {
 		return false
 	}
-	r := n.running.Load()
+	r := n.router.Load()
 	if r == nil {
 		return false
 	}
-	group, ok := r.router.Owner(c)
+	group, ok := r.Owner(c)
 	return ok && n.Leads(group)
 }
-
-// recent reports whether all nodes know the commands with the flag [command.VersionGated], and always will.
-func (n *Node) recent() bool { return n.supports(system.FeatureMembers) }
-
-// supports reports whether the cluster works at a feature level, or above it.
-func (n *Node) supports(level int) bool { return n.state.Supports(level) }
 
 // refuseRecent returns the reply to a call that needs a higher feature level, from a client or a script. A node that starts does not know
 // yet which commands the others know, so it asks the client to try again.
 func (n *Node) refuseRecent(level int) (refusal resp.Value) {
 	switch {
-	case n.supports(level):
+	case n.state.Supports(level):
 		return refusal
-	case n.running.Load() == nil:
+	case !n.isRunning():
 		return n.loading()
 	case metadata.UpgradeHeld(n.state.Load()):
 		return errHeldCommand
@@ -210,3 +204,20 @@ func (n *Node) refuseRecent(level int) (refusal resp.Value) {
 
 // errHeldCommand is the reply to such a command while an operator holds the upgrade open.
 var errHeldCommand = resp.Err("ERR this command can be used when the upgrade has ended, which an operator holds open: phononctl upgrade finish")
+
+// ChangeUsers changes the rules of the users in the system group, and waits for the nodes that can be reached.
+func (b backend) ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error {
+	if !b.n.isRunning() {
+		return metadata.ErrNotUp
+	}
+	s, err := b.n.state.Change(ctx, func(s *system.State) error {
+		if s.Users == nil {
+			s.Users = map[string]string{}
+		}
+		return change(s.Users)
+	})
+	if err == nil {
+		b.n.state.AwaitAll(ctx, s.Epoch)
+	}
+	return err
+}

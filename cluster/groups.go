@@ -3,7 +3,6 @@ package cluster
 import (
 	"phonond/cluster/group"
 	"phonond/cluster/membership"
-	"phonond/cluster/mirror"
 	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
@@ -75,7 +74,7 @@ func (n *Node) setScripts(conf *group.Config) {
 	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.CheckScriptCall(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
 	conf.CanDrain = n.drains
-	conf.CheckFeatureLevel, conf.CanChunk = n.refuseRecent, func() bool { return n.supports(system.FeatureChunks) }
+	conf.CheckFeatureLevel, conf.CanChunk = n.refuseRecent, func() bool { return n.state.Supports(system.FeatureChunks) }
 }
 
 // timers measures the writes of a group for the metrics, and for the judgement on this node's disk.
@@ -93,17 +92,4 @@ func (o observers) Observe(seconds float64) {
 	for _, one := range o {
 		one.Observe(seconds)
 	}
-}
-
-// findMirror reads the configuration of this region's mirror, if there is one.
-func (n *Node) findMirror() error {
-	m, tls, err := n.cfg.Config.OwnMirror()
-	if m == nil || err != nil {
-		return err
-	}
-	n.target = &mirror.Target{
-		Addresses: m.Addresses, Username: m.Username, Password: string(m.Password), TLS: tls,
-		Databases: m.Databases, Include: m.Include, Exclude: m.Exclude, Prefix: m.Prefix, RateLimit: m.RateLimit,
-	}
-	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -32,7 +31,6 @@ import (
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
 	"phonond/cluster/mirror"
-	"phonond/cluster/placement"
 	"phonond/cluster/pubsub"
 	"phonond/cluster/rebalance"
 	"phonond/cluster/replica"
@@ -45,7 +43,6 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
-	"phonond/redisproto/resp"
 )
 
 // Config is what a node is made from.
@@ -126,7 +123,7 @@ type Node struct {
 	survey     health.Survey
 	lead       *rebalance.Lead
 	table      atomic.Pointer[route.Table]
-	running    atomic.Pointer[running] // nil until the node has found its cluster and opened its groups
+	router     atomic.Pointer[route.Router] // nil until the node has found its cluster and opened its groups
 	fencing    metrics.FencingRejects
 	near       *localread.Reads
 	ports      atomic.Bool    // set when mux and gossip are open
@@ -154,216 +151,12 @@ type Node struct {
 	failed   chan error // has the reason if the start failed
 }
 
-// Start starts a node. It returns once the ports are open. The node then looks for its cluster in the
-// background; until it has found it, clients get LOADING errors. [Node.Ready] waits for that.
-//
-// While the disk is full, only the port for clients is open. The node opens the rest when there is
-// room.
-func Start(cfg Config) (_ *Node, err error) {
-	if cfg.Network == nil {
-		cfg.Network = transport.TCP()
-	}
-	if cfg.Wall == nil {
-		cfg.Wall = time.Now
-	}
-	if cfg.Uptime == nil {
-		cfg.Uptime = clock.Uptime
-	}
-	if cfg.Settle == 0 {
-		cfg.Settle = 30 * time.Second
-	}
-	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), failed: make(chan error, 1)}
-	n.restoring = backup.NewGate()
-	n.memory.Measure = cfg.Memory
-	n.memory.Limit.Store(int64(cfg.Config.MaxMemory))
-	n.scripts = scripting.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.tasks.Ctx = n.ctx
-	defer func() {
-		if err != nil {
-			n.Kill()
-		}
-	}()
-	if err := n.findMirror(); err != nil {
-		return nil, err
-	}
-	n.certified.Store(&health.TLSConfigs{Clients: cfg.ClientTLS, Nodes: cfg.ClusterTLS})
-	if n.target != nil {
-		n.certified.Load().Mirror = n.target.TLS
-	}
-	if err := n.openData(); err != nil {
-		return nil, err
-	}
-	n.openPeers()
-	n.metrics = metrics.New(n.source())
-	n.hour = metrics.NewSampler(metrics.SampleSource{
-		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.Used().Heap }, Silent: n.silent,
-	}, n.cfg.Uptime)
-	n.audit.Log, n.audit.History = n.log, &n.hour.Recorder
-	n.openCommands()
-	if n.disk.Space().Level == storage.SpaceFull {
-		if err := n.openResp(); err != nil {
-			return nil, err
-		}
-		n.starting.Go(func() {
-			err := n.disk.WaitForSpace(n.ctx)
-			if err == nil {
-				err = n.openPorts()
-			}
-			n.comeUp(err)
-		})
-		return n, nil
-	}
-	if err := n.openPorts(); err != nil {
-		return nil, err
-	}
-	n.starting.Go(func() { n.comeUp(nil) })
-	return n, nil
-}
-
-// openPorts saves the count of starts, and opens the ports that are not open yet.
-func (n *Node) openPorts() error {
-	steps := []func() error{func() error { return n.replicas.RecordStart(n.self.Incarnation) }}
-	if n.resp == nil {
-		steps = append(steps, n.openResp)
-	}
-	steps = append(steps, n.openMux) // after openResp, because answers to hellos name the first users
-	if membership.InCluster(n.cfg.Config.DataDir) {
-		steps = append(steps, n.openGossip)
-	}
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return err
-		}
-	}
-	n.ports.Store(true)
-	n.tasks.Go(func() { n.disk.Run(n.ctx) })
-	n.tasks.Go(n.watchCertificates)
-	n.tasks.Go(func() { n.hour.Run(n.ctx) })
-	n.tasks.Go(func() { n.hour.Watch(n.ctx) })
-	n.tasks.Go(func() { n.audit.Run(n.ctx) })
-	return nil
-}
-
-// comeUp finds the cluster and opens this node's part of it. err is the error of an earlier step of the
-// start, if there was one.
-func (n *Node) comeUp(err error) {
-	if err == nil {
-		err = n.findAndJoin()
-	}
-	if err != nil && n.ctx.Err() == nil {
-		n.failed <- err
-		n.cfg.Fatal(err)
-	}
-}
-
-func (n *Node) findAndJoin() error {
-	g, id, err := n.membership.Find(n.ctx)
-	if err != nil {
-		return err
-	}
-	state, err := membership.LastState(n.cfg.Config.DataDir, g)
-	if err != nil {
-		n.log.Warn("cannot use the last state of the system group, and begins with the first one", "error", err)
-	}
-	for _, text := range membership.IgnoredSettings(n.cfg.Config, state) {
-		n.log.Warn(text)
-	}
-	if err := n.takeSeat(g); err != nil {
-		return err
-	}
-	if n.gossip == nil { // only now the number of starts is known, which gossip sends
-		if err := n.openGossip(); err != nil {
-			return err
-		}
-	}
-	n.mux.SetCluster(id)
-	n.membership.Enter(g)
-	if err := n.setState(state); err != nil {
-		return err
-	}
-	r := &running{Node: n}
-	if err := r.open(g); err != nil {
-		return err
-	}
-	n.run(r)
-	return nil
-}
-
-// setState applies a state of the system group: where keys live, where nodes are, and the settings of
-// all nodes.
-func (n *Node) setState(s *system.State) error {
-	table, err := rebalance.Table(s, n.table.Load())
-	if err != nil {
-		return err
-	}
-	for _, node := range s.Nodes {
-		n.membership.Learn(node)
-	}
-	n.settings.Apply(n.ctx, s.Settings, n.log)
-	n.resp.SetNode(membership.ClientIDPrefix(s.Nodes, n.self.ID), n.started)
-	n.resp.SetUsers(s.Users)
-	n.scripts.Follow(s.Libraries)
-	n.invalidateReplicas(s)
-	n.restoring.Set(s.Settings[backup.Setting] != "")
-	n.membership.Positions.Forget(s.Revoked)
-	n.clock.Clocks.SetNodes(s.NodeIDs())
-	n.state.Store(s)
-	n.table.Store(table)
-	for name, g := range n.groupsHere() {
-		if spec := s.Group(name); spec != nil {
-			g.SetElectionTimeout(n.replicas.Timing(spec.Home).Election)
-		}
-	}
-	return nil
-}
-
 // The commands that the log of a group may contain: dataCommands in regions' groups, systemCommands in
 // the system group.
 var (
 	dataCommands   = fsm.DataCommands()
 	systemCommands = system.Commands()
 )
-
-// Ready waits until every group has a leader that this node can reach. If the node could not start, it
-// returns the reason.
-func (n *Node) Ready(ctx context.Context) error {
-	for {
-		err := n.allLed(ctx)
-		if err == nil {
-			return nil
-		}
-		select {
-		case err := <-n.failed:
-			n.failed <- err
-			return err
-		case <-ctx.Done():
-			return errors.Join(ctx.Err(), err)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-}
-
-func (n *Node) allLed(ctx context.Context) error {
-	r := n.running.Load()
-	if r == nil {
-		return metadata.ErrNotUp
-	}
-	text, err := r.state.Read(ctx)
-	if err != nil {
-		return err
-	}
-	if text.Kind != resp.Bulk {
-		return metadata.ErrNotUp // the system group has a leader, but no state yet
-	}
-	n.follow(text)
-	for _, name := range r.regionNames() {
-		if _, err := r.router.Run(ctx, name, fsm.Call("DBSIZE")); err != nil {
-			return cmp.Or(n.replicas.CheckComplete(), err)
-		}
-	}
-	return n.replicas.CheckComplete()
-}
 
 // me returns the description of this node.
 func (n *Node) me() system.Node {
@@ -382,7 +175,7 @@ func (n *Node) RESPAddr() string { return n.self.RESPAddr }
 func (n *Node) Clients() int { return n.resp.ClientCount() }
 
 // isRunning reports whether the node has found its cluster and opened its replicas.
-func (n *Node) isRunning() bool { return n.running.Load() != nil }
+func (n *Node) isRunning() bool { return n.router.Load() != nil }
 
 // groupsHere returns the replicas on this node by the names of their groups: none until the node runs.
 func (n *Node) groupsHere() map[string]*group.Group {
@@ -396,15 +189,6 @@ func (n *Node) groupsHere() map[string]*group.Group {
 func (n *Node) Leads(name string) bool {
 	g := n.groupsHere()[name]
 	return g != nil && g.IsLeader()
-}
-
-// silent returns the nodes that do not answer. The leader of the group system notes them.
-func (n *Node) silent() (nodes []string, mine bool) {
-	if !n.Leads(placement.System) {
-		return nil, false
-	}
-	answers := n.survey.Nodes()
-	return slices.DeleteFunc(n.state.Load().NodeIDs(), func(id string) bool { _, up := answers[id]; return up }), true
 }
 
 // Statuses returns the state of each replica on this node, sorted by the names of the groups.
@@ -422,4 +206,24 @@ func (n *Node) Statuses() []group.Status {
 	}
 	slices.SortFunc(all, func(a, b group.Status) int { return cmp.Compare(a.Group, b.Group) })
 	return all
+}
+
+// Time returns the time of day in a group that this node leads. ok is false if it does not, or if the group has no time
+// yet.
+func (n *Node) Time(group string) (at time.Time, ok bool) {
+	g := n.groupsHere()[group]
+	if g == nil || !g.IsLeader() {
+		return at, false
+	}
+	ms, ok := g.WallTime()
+	return time.UnixMilli(ms), ok
+}
+
+// groupTimes yields the cluster wall time of each group that this node leads and that has one.
+func (n *Node) groupTimes(yield func(string, time.Time) bool) {
+	for name := range n.groupsHere() {
+		if at, ok := n.Time(name); ok && !yield(name, at) {
+			return
+		}
+	}
 }

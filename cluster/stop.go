@@ -13,8 +13,7 @@ const leaveTimeout = time.Second
 // arrived, and closes everything. It returns when ctx ends at the latest. The node remains a member of
 // the cluster.
 func (n *Node) Stop(ctx context.Context) {
-	r := n.running.Load()
-	if r == nil { // it leads nothing
+	if !n.isRunning() { // it leads nothing
 		n.stop(ctx)
 		return
 	}
@@ -55,12 +54,11 @@ func (n *Node) stop(ctx context.Context) {
 	n.cancel()
 	n.starting.Wait()
 	n.dismiss(ctx)
-	r := n.running.Load()
-	if r != nil {
+	if r := n.router.Load(); r != nil {
 		n.membership.TellLast(ctx)
-		r.router.AbortDetached()
+		r.AbortDetached()
 		n.peers.Close()
-		r.router.Sessions.Close()
+		r.Sessions.Close()
 	}
 	if n.replicas != nil {
 		n.drain(ctx)
@@ -101,8 +99,8 @@ func (n *Node) dismiss(ctx context.Context) {
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closingTime))
 		defer cancel()
 	}
-	if r := n.running.Load(); r != nil {
-		defer context.AfterFunc(ctx, r.router.AbortDetached)()
+	if r := n.router.Load(); r != nil {
+		defer context.AfterFunc(ctx, r.AbortDetached)()
 	}
 	n.resp.Shutdown(ctx)
 }

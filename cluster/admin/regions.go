@@ -8,7 +8,6 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/metadata"
-	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -52,7 +51,7 @@ func (c *Commands) addRegion(args [][]byte) resp.Value {
 		return metadata.AddRegion(s, name, up, c.Mirrors)
 	})
 	if !reply.IsError() && c.State.Load().Group(added) != nil {
-		_, _ = c.Router().Run(c.Peers.Ctx, added, fsm.Call("DBSIZE")) // wait until its group has a leader, so that PHONON.STATUS has nothing to say
+		_ = c.State.Ping(c.Peers.Ctx, added) // wait until its group has a leader, so that PHONON.STATUS has nothing to say
 	}
 	return reply
 }

@@ -9,7 +9,6 @@ import (
 
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/fsm"
 	"phonond/fsm/system"
 )
 
@@ -107,7 +106,7 @@ func (m *Membership) Needing(ctx context.Context, s *system.State, node *system.
 		if g.Name == placement.System || g.Home != node.Region && !slices.Contains(g.Voters, node.ID) {
 			continue
 		}
-		if _, err := m.State.Run(ctx, g.Name, fsm.Call("DBSIZE")); err != nil {
+		if err := m.State.Ping(ctx, g.Name); err != nil {
 			return g.Name
 		}
 	}

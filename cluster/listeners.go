@@ -2,84 +2,23 @@ package cluster
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 
 	"phonond/cluster/admin"
-	"phonond/cluster/clock"
+	"phonond/cluster/config"
+	"phonond/cluster/console"
+	"phonond/cluster/console/httpserver"
 	"phonond/cluster/gossip"
 	"phonond/cluster/health"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
-	"phonond/cluster/replica"
-	"phonond/cluster/storage"
 	"phonond/cluster/transport"
 	"phonond/fsm"
-	"phonond/fsm/system"
 	"phonond/redisproto"
 )
-
-// openData locks the data directory, and reads this node's identity and the last addresses of the
-// others.
-func (n *Node) openData() error {
-	conf := n.cfg.Config
-	if err := os.MkdirAll(conf.DataDir, 0o700); err != nil {
-		return err
-	}
-	var err error
-	if n.lock, err = storage.LockDir(conf.DataDir); err != nil {
-		return err
-	}
-	stat := n.cfg.Space
-	if stat == nil && n.cfg.Storage == nil {
-		stat = func() (free, total uint64, err error) { return storage.StatDisk(conf.DataDir) }
-	}
-	n.disk = storage.NewSpaceMonitor(conf.DataDir, uint64(conf.Disk.Low), uint64(conf.Disk.Reserve), stat, n.log)
-	id, err := membership.LoadIdentity(conf.DataDir, conf.Node, conf.Region)
-	if err != nil {
-		return err
-	}
-	n.log = n.log.With("node", id.Node)
-	n.self = system.Node{
-		ID: id.Node, Region: id.Region, Identity: id.Seat, Incarnation: id.Incarnation, Version: n.cfg.Version,
-		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
-	}
-	n.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
-	if errors.Is(err, gossip.ErrInvalidAddressBook) {
-		return fmt.Errorf("%w: remove it: the node then finds the others by its configuration", err)
-	}
-	if err != nil {
-		return err
-	}
-	return n.openMembership(id)
-}
-
-func (n *Node) openMembership(id membership.Identity) error {
-	n.clock = &clock.Monitor{
-		Clocks: clock.New(n.self.ID, n.cfg.Uptime), Tasks: &n.tasks, Log: n.log, Wall: n.cfg.Wall, Uptime: n.cfg.Uptime,
-		GroupTimes: n.groupTimes, SetTime: n.setTime, CanSetTime: func() error { return n.survey.Supported(fsm.SetTime) },
-		Greet: func(ctx context.Context, node string) {
-			if addr, ok := n.book.Addr(node); ok {
-				_, _ = n.membership.Greet(ctx, addr)
-			}
-		},
-	}
-	positions, err := membership.OpenPositions(n.cfg.Config.DataDir, n.self.Identity)
-	n.membership = &membership.Membership{
-		Config: n.cfg.Config, Level: n.cfg.Level, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime,
-		Tasks: &n.tasks, Book: n.book, Clocks: n.clock.Clocks, Positions: positions, State: &n.state,
-		Self: n.me, Running: n.isRunning, Groups: n.groupsHere,
-		Clock: n.clock.Local, DiskFull: func() bool { return n.disk.Space().Level == storage.SpaceFull },
-	}
-	n.replicas = replica.NewManager(replica.Config{
-		Settings: n.cfg.Config, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,
-		Membership: n.membership, OpenStorage: n.cfg.Storage, OpenGroup: n.openGroup, OnRetire: n.probes.Reset,
-	}, id)
-	return err
-}
 
 // openMux opens the port between nodes, and answers the hellos of nodes that have no cluster yet.
 func (n *Node) openMux() (err error) {
@@ -213,17 +152,68 @@ func (n *Node) seeds() []string {
 	return addrs
 }
 
-// takeSeat raises this node's count of starts to the one that the cluster's state has for it. An empty data
-// directory counts from the beginning, and the other nodes would keep the addresses from before the
-// directory was lost.
-func (n *Node) takeSeat(g *membership.Genesis) error {
-	seat := g.State.Node(n.self.ID)
-	if seat.Incarnation <= n.me().Incarnation {
+// openUsers sets the users before the first client connects: those that the cluster had when this node last ran, or else those
+// with which it begins.
+func (n *Node) openUsers(server *redisproto.Server) error {
+	if s := membership.StateIn(n.cfg.Config.DataDir); s != nil {
+		server.SetUsers(s.Users)
 		return nil
 	}
-	if err := n.replicas.RecordStart(seat.Incarnation); err != nil {
+	users, err := firstUsers(server, n.cfg.Config)
+	if err != nil {
 		return err
 	}
-	n.incarnation.Store(seat.Incarnation)
+	n.membership.Users = users
+	server.SetUsers(users)
 	return nil
+}
+
+// firstUsers returns the users with which this node would begin a cluster, in the form that is stored.
+func firstUsers(server *redisproto.Server, conf *config.Config) (map[string]string, error) {
+	rules, err := server.ParseUsers(conf.RESP.Users())
+	if err != nil {
+		return nil, fmt.Errorf("resp.users_file: %w", err)
+	}
+	return rules, nil
+}
+
+// openHTTP opens the port for probes and metrics. A node works without it, so a port that is taken does not stop the node.
+func (n *Node) openHTTP() {
+	conf := n.cfg.Config
+	if conf.HTTP.Listen == config.Off {
+		return
+	}
+	ln, err := n.cfg.Network.Listen(conf.HTTP.Listen)
+	if err != nil {
+		n.log.Error("there are no probes and metrics: choose another address for http.listen, or off", "error", err)
+		return
+	}
+	n.console = console.New(n.dialInside)
+	n.web = httpserver.New(httpserver.Config{TLS: n.clientTLS(), Alive: n.Alive, Serves: n.probes.Serving, Ready: n.ReadyNow, Metrics: n.metrics.Handler(n.log), Console: n.console, Log: n.log,
+		NeedsCertificate: func() bool { c := n.certified.Load().Clients; return c != nil && c.ClientCAs != nil },
+		HasPassword:      n.resp.HasPassword, Login: n.resp.Authenticate, Allowed: n.resp.MayRun,
+	})
+	n.tasks.Go(func() {
+		if err := n.web.Serve(ln); err != nil {
+			n.log.Error("the port for probes and metrics is closed", "error", err)
+		}
+	})
+}
+
+// dialInside connects to this node as a user, who needs no password. The user "" may do everything.
+func (n *Node) dialInside(user, addr string) (net.Conn, error) {
+	client, server := net.Pipe()
+	if !n.inside.Offer(redisproto.InProcess(server, user, addr)) {
+		client.Close()
+		return nil, errors.New("the node stops")
+	}
+	return client, nil
+}
+
+// clientTLS returns the TLS configuration for the ports of clients. Each connection uses the latest certificate.
+func (n *Node) clientTLS() *tls.Config {
+	if n.cfg.ClientTLS == nil {
+		return nil
+	}
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.certified.Load().Clients, nil }}
 }

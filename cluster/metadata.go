@@ -7,6 +7,7 @@ import (
 	"phonond/cluster/admin/backup"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
+	"phonond/cluster/rebalance"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -59,15 +60,12 @@ func (n *Node) follow(text resp.Value) {
 
 // refreshState gets the present state of the system group. It gives up soon if that has no leader.
 func (n *Node) refreshState() {
-	r := n.running.Load()
-	if r == nil {
+	if !n.isRunning() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, metadata.FollowTimeout)
 	defer cancel()
-	if text, err := r.state.Read(ctx); err == nil {
-		n.follow(text)
-	}
+	_, _ = n.state.Refresh(ctx)
 }
 
 // invalidateReplicas keeps READONLY connections from reading the present states of the replicas if a restore or a move begins or ends with
@@ -77,4 +75,41 @@ func (n *Node) invalidateReplicas(s *system.State) {
 	if old != nil && (backup.Active(s.Settings) != backup.Active(old.Settings) || s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
 		n.near.Invalidate()
 	}
+}
+
+// setState applies a state of the system group: where keys live, where nodes are, and the settings of
+// all nodes.
+func (n *Node) setState(s *system.State) error {
+	table, err := rebalance.Table(s, n.table.Load())
+	if err != nil {
+		return err
+	}
+	for _, node := range s.Nodes {
+		n.membership.Learn(node)
+	}
+	n.settings.Apply(n.ctx, s.Settings, n.log)
+	n.resp.SetNode(membership.ClientIDPrefix(s.Nodes, n.self.ID), n.started)
+	n.resp.SetUsers(s.Users)
+	n.scripts.Follow(s.Libraries)
+	n.invalidateReplicas(s)
+	n.restoring.Set(s.Settings[backup.Setting] != "")
+	n.membership.Positions.Forget(s.Revoked)
+	n.clock.Clocks.SetNodes(s.NodeIDs())
+	n.state.Store(s)
+	n.table.Store(table)
+	for name, g := range n.groupsHere() {
+		if spec := s.Group(name); spec != nil {
+			g.SetElectionTimeout(n.replicas.Timing(spec.Home).Election)
+		}
+	}
+	return nil
+}
+
+// confirmUsers gets the present users. Until then, this node has those from before its start.
+func (n *Node) confirmUsers() bool {
+	if _, err := n.state.Refresh(n.ctx); err != nil {
+		return false
+	}
+	n.resp.ConfirmUsers()
+	return true
 }

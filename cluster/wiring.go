@@ -1,20 +1,29 @@
 package cluster
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"net"
 	"slices"
+	"time"
 
 	"phonond/cluster/admin"
 	"phonond/cluster/admin/backup"
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
+	"phonond/cluster/localread"
+	"phonond/cluster/metrics"
 	"phonond/cluster/mirror"
 	"phonond/cluster/placement"
+	"phonond/cluster/pubsub"
 	"phonond/cluster/rebalance"
+	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
 	"phonond/cluster/session"
+	"phonond/cluster/storage"
+	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
@@ -23,7 +32,7 @@ import (
 
 // commands returns the commands that this node answers by itself.
 func (n *Node) commands() []redisproto.Command {
-	sessions := session.Commands(func() *session.Sessions { return n.currentRouter().Sessions })
+	sessions := session.Commands(func() *session.Sessions { return n.router.Load().Sessions })
 	return n.afterStart(slices.Concat(sessions, n.operate.Rows(), n.backup.Rows(), n.inform.Rows(), []redisproto.Command{n.libraries.Command()}))
 }
 
@@ -34,7 +43,7 @@ func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
 		n.afterStart(c.Subs)
 		if run := c.Run; run != nil && !c.Has(command.Loading) {
 			c.Run = func(client *redisproto.Client, args [][]byte) resp.Value {
-				if n.running.Load() == nil {
+				if !n.isRunning() {
 					return n.loading()
 				}
 				return run(client, args)
@@ -68,25 +77,25 @@ func (n *Node) openCommands() {
 	rand.Read(run) // never fails
 	n.inform = admin.InfoCommands{
 		Source: n.source(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.currentRouter, Nodes: n.membership.Nodes, Heard: heard,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Nodes: n.membership.Nodes, Heard: heard,
 		Process: func() (now redisproto.Memory, peak, limit int64) {
 			return n.memory.Used(), n.memory.Peak.Load(), n.memory.Limit.Load()
 		},
 	}
-	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.currentRouter, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
+	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
 	n.backup.Readers.Served = n.served
 	n.moves = rebalance.Moves{
-		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.currentRouter, Groups: n.groupsHere,
+		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.groupsHere,
 		Ended: n.operate.AnnounceMove,
 	}
 	n.libraries = scripting.Commands{
-		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: n.currentRouter, Groups: n.groupsHere,
+		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: n.router.Load, Groups: n.groupsHere,
 		Supported: func() int { return n.membership.Supported("") }, MemoryFull: n.memory.Full,
 	}
 	n.operate = admin.Commands{
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Moves: &n.moves, Hour: &n.hour.Recorder, Lead: n.lead,
-		Member: n.membership, Router: n.currentRouter, NearReads: n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
+		Member: n.membership, Router: n.router.Load, NearReads: n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
 		Mirror:  func() *mirror.Mirror { return n.replicas.Mirror },
 		Mirrors: n.cfg.Config.Mirror.Has, Heard: heard,
 		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,
@@ -101,4 +110,56 @@ func (n *Node) served() int64 {
 		total += s.Requests
 	}
 	return total
+}
+
+// openPeers creates the RPC endpoint and the services on top of it.
+func (n *Node) openPeers() {
+	n.peers = rpc.New(rpc.Config{
+		Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() },
+		Groups: n.groupsHere, Commands: dataCommands, System: systemCommands, Log: n.log,
+		Dial: func(ctx context.Context, node string) (net.Conn, error) {
+			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
+		},
+	})
+	n.broker = pubsub.New(pubsub.Config{Peers: n.peers, State: &n.state, Tasks: &n.tasks, Server: func() *redisproto.Server { return n.resp }})
+	n.near = localread.New(localread.Node{
+		Region: n.self.Region, MaxAge: n.cfg.Config.MaxStaleness, Uptime: n.cfg.Uptime,
+		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Router: n.router.Load, Restoring: n.restoring.Load,
+	})
+}
+
+// source returns what this node tells about itself.
+func (n *Node) source() metrics.Source {
+	return metrics.Source{
+		Node: n.self.ID, Region: n.self.Region, Version: n.cfg.Version,
+		Serves:    func() error { return n.probes.Serving(n.ctx, "") },
+		Ready:     func() error { return n.ReadyNow(n.ctx, "") },
+		Closed:    n.restoring.Err,
+		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Active(s.Settings) },
+		Server:    func() *redisproto.Server { return n.resp },
+		Groups:    n.groupsHere,
+		Mirrors: func() []mirror.Status {
+			if n.isRunning() && n.replicas.Mirror != nil {
+				return n.replicas.Mirror.Status()
+			}
+			return nil
+		},
+		Disk:         func() (storage.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
+		Memory:       func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
+		MemoryFull:   n.memory.Full,
+		Certificates: func() map[string]time.Time { return n.certified.Load().Expiry() },
+		Backup:       func() time.Time { return backup.Last(n.state.Load()) },
+		Clocks:       n.clock.Clocks.Comparison,
+		NearReads:    n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
+		FencingRejects: n.fencing.Load, MessagesLost: n.broker.Lost.Load, EventsDropped: n.broker.Dropped.Load,
+	}
+}
+
+// silent returns the nodes that do not answer. The leader of the group system notes them.
+func (n *Node) silent() (nodes []string, mine bool) {
+	if !n.Leads(placement.System) {
+		return nil, false
+	}
+	answers := n.survey.Nodes()
+	return slices.DeleteFunc(n.state.Load().NodeIDs(), func(id string) bool { _, up := answers[id]; return up }), true
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -33,9 +32,9 @@ func (n *Node) Renew(conf *config.Config) error {
 	if err != nil {
 		return err
 	}
-	r, now := n.running.Load(), n.certified.Load()
+	now := n.certified.Load()
 	switch {
-	case r == nil:
+	case !n.isRunning():
 		return metadata.ErrNotUp
 	case (nodes == nil) != (now.Nodes == nil):
 		return fmt.Errorf("cluster.tls was turned on or off: %w", errNeedsRestart)
@@ -64,14 +63,6 @@ func (n *Node) Renew(conf *config.Config) error {
 		n.replicas.Mirror.Renew(copies.Username, copies.Password.Reveal(), copiesTLS)
 	}
 	return nil
-}
-
-// clientTLS returns the TLS configuration for the ports of clients. Each connection uses the latest certificate.
-func (n *Node) clientTLS() *tls.Config {
-	if n.cfg.ClientTLS == nil {
-		return nil
-	}
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.certified.Load().Clients, nil }}
 }
 
 // watchCertificates logs once a day which certificates of this node should be replaced.

@@ -2,37 +2,26 @@ package cluster
 
 import (
 	"slices"
+	"time"
 
-	"phonond/cluster/membership"
+	"phonond/cluster/placement"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
 	"phonond/cluster/session"
-	"phonond/cluster/transport"
+	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/command"
 )
 
-// running is a node that has found its cluster and opened its replicas.
-type running struct {
-	*Node
-	router *route.Router
-}
-
-// open opens the mirror, the groups and the router. After an error, [Node.stop] closes what it has
-// opened.
-func (n *running) open(g *membership.Genesis) error {
-	if err := n.replicas.Open(g, n.target, &n.table); err != nil {
-		return err
+// newRouter registers the RPC handlers, and returns a router with its session service.
+func (n *Node) newRouter() *route.Router {
+	for _, handlers := range []map[string]rpc.Handler{
+		n.state.Handlers(), n.replicas.Handlers(), n.clock.Handlers(), n.survey.Answers(),
+		n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Handlers(),
+	} {
+		n.peers.Register(handlers)
 	}
-	n.openRouter()
-	n.openSessions()
-	return nil
-}
-
-func (n *running) openRouter() {
-	for _, answers := range []map[string]rpc.Handler{n.state.Handlers(), n.replicas.Handlers(), n.clock.Handlers(), n.survey.Answers(), n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Handlers()} {
-		n.peers.Register(answers)
-	}
-	n.router = route.New(route.Config{
+	r := route.New(route.Config{
 		Peers: n.peers, Home: n.homeGroup(), Table: n.table.Load,
 		Regions:    n.regionNames,
 		Replicas:   n.leaderCandidates,
@@ -41,44 +30,27 @@ func (n *running) openRouter() {
 		Commands:   dataCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
 		MayWait: n.near.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
 	})
-	n.state.Run = n.router.Run
-}
-
-func (n *running) openSessions() {
-	r := n.router
+	n.state.Run = r.Run
 	r.Sessions = session.New(session.Config{
 		Home: n.homeGroup(), Groups: n.regionNames, Run: r.Run, Owner: r.Owner, Commands: dataCommands,
 		ErrorReply: route.ErrorReply, Timeout: n.cfg.Config.RequestTimeout,
 		Detached: r.Detached(), Log: n.log, CanDrain: n.drains,
 	})
+	return r
 }
 
 // drains reports whether the end of a session may be spread over several entries.
-func (n *Node) drains() bool { return n.supports(system.FeatureMerge) }
-
-// run opens the node for commands and for the links of other nodes, and starts the node's own tasks.
-func (n *Node) run(r *running) {
-	n.running.Store(r)
-	n.replicas.RetireOutdated(n.state.Load()) // before anybody uses a replica from the time before its group was recovered
-	links := n.mux.Handle(transport.Link, "")
-	n.tasks.Go(func() { n.peers.Serve(links) })
-	for _, task := range []func(){n.membership.TellPositions, n.clock.Run, n.followSystem, n.membership.FindAgain, n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.membership.CompleteChanges, n.lead.ChangeMembers, n.replicas.Run, n.moves.Run, n.backup.Run, n.near.SyncPrefixes, n.near.KeepRegistered, n.probes.Run} {
-		n.tasks.Go(task)
-	}
-}
+func (n *Node) drains() bool { return n.state.Supports(system.FeatureMerge) }
 
 // homeGroup returns the group in which clients of this node open sessions: the group of this region, or
 // that of the first region that can have keys if this region can have none.
 func (n *Node) homeGroup() string {
-	owners := n.keyRegions()
+	owners := n.table.Load().Owners(n.regionNames())
 	if slices.Contains(owners, n.self.Region) {
 		return n.self.Region
 	}
 	return owners[0]
 }
-
-// keyRegions returns the regions that can have keys.
-func (n *Node) keyRegions() []string { return n.table.Load().Owners(n.regionNames()) }
 
 func (n *Node) regionNames() []string { return n.state.Load().RegionNames() }
 
@@ -111,4 +83,17 @@ func (n *Node) lifeOf(group string) uint64 {
 		return g.RecoveryGen
 	}
 	return 0
+}
+
+// setTime sets the time of day in a group to that of the majority, and returns by how much it has changed.
+func (n *Node) setTime(name string) (by time.Duration, err error) {
+	table := dataCommands
+	if name == placement.System {
+		table = systemCommands
+	}
+	replies, err := n.state.Run(n.ctx, name, []command.Call{table.Call(fsm.SetTime)})
+	if err != nil {
+		return 0, err
+	}
+	return time.Duration(replies[0].Int) * time.Millisecond, nil
 }

@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"log/slog"
 	"path/filepath"
 
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
 	"phonond/cluster/storage"
+	"phonond/redisproto"
 )
 
 // Ignored lists the settings that have no effect because the node's cluster was made with others. It
@@ -37,4 +39,17 @@ func CheckData(conf *config.Config) (warnings []string, err error) {
 		}
 	}
 	return Ignored(conf), nil
+}
+
+// checkUsers returns an error if a new cluster cannot begin with the users in a configuration.
+func checkUsers(conf *config.Config) error {
+	n := &Node{cfg: Config{Config: conf}, log: slog.New(slog.DiscardHandler)}
+	server, err := redisproto.New(n.respConfig(), backend{n})
+	if err != nil {
+		return err
+	}
+	defer server.Close()
+	server.SetPasswords(conf.RESP.Passwords())
+	_, err = firstUsers(server, conf)
+	return err
 }

@@ -6,14 +6,11 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"slices"
 	"time"
 
-	"phonond/cluster/placement"
-	"phonond/fsm"
-	"phonond/redisproto"
-	"phonond/redisproto/command"
+	"phonond/cluster/metadata"
+	"phonond/redisproto/resp"
 )
 
 // Alive checks that this process still works: it returns nil after a client was answered and the state
@@ -35,16 +32,6 @@ func (n *Node) Alive() error {
 	return nil
 }
 
-// dialInside connects to this node as a user, who needs no password. The user "" may do everything.
-func (n *Node) dialInside(user, addr string) (net.Conn, error) {
-	client, server := net.Pipe()
-	if !n.inside.Offer(redisproto.InProcess(server, user, addr)) {
-		client.Close()
-		return nil, errors.New("the node stops")
-	}
-	return client, nil
-}
-
 // Retire makes the probes report that the node is stopping. The node keeps serving clients until [Node.Stop].
 func (n *Node) Retire() { n.probes.Stop() }
 
@@ -62,35 +49,40 @@ func (n *Node) essentialGroups() []string {
 	return slices.Compact([]string{cmp.Or(n.table.Load().Primary(), home), home})
 }
 
-// Time returns the time of day in a group that this node leads. ok is false if it does not, or if the group has no time
-// yet.
-func (n *Node) Time(group string) (at time.Time, ok bool) {
-	g := n.groupsHere()[group]
-	if g == nil || !g.IsLeader() {
-		return at, false
-	}
-	ms, ok := g.WallTime()
-	return time.UnixMilli(ms), ok
-}
-
-// groupTimes yields the cluster wall time of each group that this node leads and that has one.
-func (n *Node) groupTimes(yield func(string, time.Time) bool) {
-	for name := range n.groupsHere() {
-		if at, ok := n.Time(name); ok && !yield(name, at) {
-			return
+// Ready waits until every group has a leader that this node can reach. If the node could not start, it
+// returns the reason.
+func (n *Node) Ready(ctx context.Context) error {
+	for {
+		err := n.allLed(ctx)
+		if err == nil {
+			return nil
+		}
+		select {
+		case err := <-n.failed:
+			n.failed <- err
+			return err
+		case <-ctx.Done():
+			return errors.Join(ctx.Err(), err)
+		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// setTime sets the time of day in a group to that of the majority, and returns by how much it has changed.
-func (n *Node) setTime(name string) (by time.Duration, err error) {
-	table := dataCommands
-	if name == placement.System {
-		table = systemCommands
+func (n *Node) allLed(ctx context.Context) error {
+	if !n.isRunning() {
+		return metadata.ErrNotUp
 	}
-	replies, err := n.state.Run(n.ctx, name, []command.Call{table.Call(fsm.SetTime)})
+	text, err := n.state.Refresh(ctx)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	return time.Duration(replies[0].Int) * time.Millisecond, nil
+	if text.Kind != resp.Bulk {
+		return metadata.ErrNotUp // the system group has a leader, but no state yet
+	}
+	for _, name := range n.regionNames() {
+		if err := n.state.Ping(ctx, name); err != nil {
+			return cmp.Or(n.replicas.CheckComplete(), err)
+		}
+	}
+	return n.replicas.CheckComplete()
 }

@@ -1,0 +1,263 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"phonond/cluster/admin/backup"
+	"phonond/cluster/clock"
+	"phonond/cluster/gossip"
+	"phonond/cluster/health"
+	"phonond/cluster/membership"
+	"phonond/cluster/metrics"
+	"phonond/cluster/mirror"
+	"phonond/cluster/replica"
+	"phonond/cluster/route"
+	"phonond/cluster/scripting"
+	"phonond/cluster/storage"
+	"phonond/cluster/transport"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto"
+)
+
+// Start starts a node. It returns once the ports are open. The node then looks for its cluster in the
+// background; until it has found it, clients get LOADING errors. [Node.Ready] waits for that.
+//
+// While the disk is full, only the port for clients is open. The node opens the rest when there is
+// room.
+func Start(cfg Config) (_ *Node, err error) {
+	if cfg.Network == nil {
+		cfg.Network = transport.TCP()
+	}
+	if cfg.Wall == nil {
+		cfg.Wall = time.Now
+	}
+	if cfg.Uptime == nil {
+		cfg.Uptime = clock.Uptime
+	}
+	if cfg.Settle == 0 {
+		cfg.Settle = 30 * time.Second
+	}
+	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), failed: make(chan error, 1)}
+	n.restoring = backup.NewGate()
+	n.memory.Measure = cfg.Memory
+	n.memory.Limit.Store(int64(cfg.Config.MaxMemory))
+	n.scripts = scripting.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.tasks.Ctx = n.ctx
+	defer func() {
+		if err != nil {
+			n.Kill()
+		}
+	}()
+	if err := n.findMirror(); err != nil {
+		return nil, err
+	}
+	n.certified.Store(&health.TLSConfigs{Clients: cfg.ClientTLS, Nodes: cfg.ClusterTLS})
+	if n.target != nil {
+		n.certified.Load().Mirror = n.target.TLS
+	}
+	if err := n.openData(); err != nil {
+		return nil, err
+	}
+	n.openPeers()
+	n.metrics = metrics.New(n.source())
+	n.hour = metrics.NewSampler(metrics.SampleSource{
+		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.Used().Heap }, Silent: n.silent,
+	}, n.cfg.Uptime)
+	n.audit.Log, n.audit.History = n.log, &n.hour.Recorder
+	n.openCommands()
+	if n.disk.Space().Level == storage.SpaceFull {
+		if err := n.openResp(); err != nil {
+			return nil, err
+		}
+		n.starting.Go(func() {
+			err := n.disk.WaitForSpace(n.ctx)
+			if err == nil {
+				err = n.openPorts()
+			}
+			n.comeUp(err)
+		})
+		return n, nil
+	}
+	if err := n.openPorts(); err != nil {
+		return nil, err
+	}
+	n.starting.Go(func() { n.comeUp(nil) })
+	return n, nil
+}
+
+// findMirror reads the configuration of this region's mirror, if there is one.
+func (n *Node) findMirror() error {
+	m, tls, err := n.cfg.Config.OwnMirror()
+	if m == nil || err != nil {
+		return err
+	}
+	n.target = &mirror.Target{
+		Addresses: m.Addresses, Username: m.Username, Password: string(m.Password), TLS: tls,
+		Databases: m.Databases, Include: m.Include, Exclude: m.Exclude, Prefix: m.Prefix, RateLimit: m.RateLimit,
+	}
+	return nil
+}
+
+// openData locks the data directory, and reads this node's identity and the last addresses of the
+// others.
+func (n *Node) openData() error {
+	conf := n.cfg.Config
+	if err := os.MkdirAll(conf.DataDir, 0o700); err != nil {
+		return err
+	}
+	var err error
+	if n.lock, err = storage.LockDir(conf.DataDir); err != nil {
+		return err
+	}
+	stat := n.cfg.Space
+	if stat == nil && n.cfg.Storage == nil {
+		stat = func() (free, total uint64, err error) { return storage.StatDisk(conf.DataDir) }
+	}
+	n.disk = storage.NewSpaceMonitor(conf.DataDir, uint64(conf.Disk.Low), uint64(conf.Disk.Reserve), stat, n.log)
+	id, err := membership.LoadIdentity(conf.DataDir, conf.Node, conf.Region)
+	if err != nil {
+		return err
+	}
+	n.log = n.log.With("node", id.Node)
+	n.self = system.Node{
+		ID: id.Node, Region: id.Region, Identity: id.Seat, Incarnation: id.Incarnation, Version: n.cfg.Version,
+		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
+	}
+	n.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
+	if errors.Is(err, gossip.ErrInvalidAddressBook) {
+		return fmt.Errorf("%w: remove it: the node then finds the others by its configuration", err)
+	}
+	if err != nil {
+		return err
+	}
+	return n.openMembership(id)
+}
+
+func (n *Node) openMembership(id membership.Identity) error {
+	n.clock = &clock.Monitor{
+		Clocks: clock.New(n.self.ID, n.cfg.Uptime), Tasks: &n.tasks, Log: n.log, Wall: n.cfg.Wall, Uptime: n.cfg.Uptime,
+		GroupTimes: n.groupTimes, SetTime: n.setTime, CanSetTime: func() error { return n.survey.Supported(fsm.SetTime) },
+		Greet: func(ctx context.Context, node string) {
+			if addr, ok := n.book.Addr(node); ok {
+				_, _ = n.membership.Greet(ctx, addr)
+			}
+		},
+	}
+	positions, err := membership.OpenPositions(n.cfg.Config.DataDir, n.self.Identity)
+	n.membership = &membership.Membership{
+		Config: n.cfg.Config, Level: n.cfg.Level, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime,
+		Tasks: &n.tasks, Book: n.book, Clocks: n.clock.Clocks, Positions: positions, State: &n.state,
+		Self: n.me, Running: n.isRunning, Groups: n.groupsHere,
+		Clock: n.clock.Local, DiskFull: func() bool { return n.disk.Space().Level == storage.SpaceFull },
+	}
+	n.replicas = replica.NewManager(replica.Config{
+		Settings: n.cfg.Config, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,
+		Membership: n.membership, OpenStorage: n.cfg.Storage, OpenGroup: n.openGroup, OnRetire: n.probes.Reset,
+	}, id)
+	return err
+}
+
+// openPorts saves the count of starts, and opens the ports that are not open yet.
+func (n *Node) openPorts() error {
+	steps := []func() error{func() error { return n.replicas.RecordStart(n.self.Incarnation) }}
+	if n.resp == nil {
+		steps = append(steps, n.openResp)
+	}
+	steps = append(steps, n.openMux) // after openResp, because answers to hellos name the first users
+	if membership.InCluster(n.cfg.Config.DataDir) {
+		steps = append(steps, n.openGossip)
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	n.ports.Store(true)
+	n.tasks.Go(func() { n.disk.Run(n.ctx) })
+	n.tasks.Go(n.watchCertificates)
+	n.tasks.Go(func() { n.hour.Run(n.ctx) })
+	n.tasks.Go(func() { n.hour.Watch(n.ctx) })
+	n.tasks.Go(func() { n.audit.Run(n.ctx) })
+	return nil
+}
+
+// comeUp finds the cluster and opens this node's part of it. err is the error of an earlier step of the
+// start, if there was one.
+func (n *Node) comeUp(err error) {
+	if err == nil {
+		err = n.findAndJoin()
+	}
+	if err != nil && n.ctx.Err() == nil {
+		n.failed <- err
+		n.cfg.Fatal(err)
+	}
+}
+
+func (n *Node) findAndJoin() error {
+	g, id, err := n.membership.Find(n.ctx)
+	if err != nil {
+		return err
+	}
+	state, err := membership.LastState(n.cfg.Config.DataDir, g)
+	if err != nil {
+		n.log.Warn("cannot use the last state of the system group, and begins with the first one", "error", err)
+	}
+	for _, text := range membership.IgnoredSettings(n.cfg.Config, state) {
+		n.log.Warn(text)
+	}
+	if err := n.takeSeat(g); err != nil {
+		return err
+	}
+	if n.gossip == nil { // only now the number of starts is known, which gossip sends
+		if err := n.openGossip(); err != nil {
+			return err
+		}
+	}
+	n.mux.SetCluster(id)
+	n.membership.Enter(g)
+	if err := n.setState(state); err != nil {
+		return err
+	}
+	if err := n.replicas.Open(g, n.target, &n.table); err != nil {
+		return err
+	}
+	n.run(n.newRouter())
+	return nil
+}
+
+// takeSeat raises this node's count of starts to the one that the cluster's state has for it. An empty data
+// directory counts from the beginning, and the other nodes would keep the addresses from before the
+// directory was lost.
+func (n *Node) takeSeat(g *membership.Genesis) error {
+	seat := g.State.Node(n.self.ID)
+	if seat.Incarnation <= n.me().Incarnation {
+		return nil
+	}
+	if err := n.replicas.RecordStart(seat.Incarnation); err != nil {
+		return err
+	}
+	n.incarnation.Store(seat.Incarnation)
+	return nil
+}
+
+// run opens the node for commands and for the links of other nodes, and starts the node's own tasks.
+func (n *Node) run(r *route.Router) {
+	n.router.Store(r)
+	n.replicas.RetireOutdated(n.state.Load()) // before anybody uses a replica from the time before its group was recovered
+	links := n.mux.Handle(transport.Link, "")
+	n.tasks.Go(func() { n.peers.Serve(links) })
+	for _, task := range []func(){
+		n.followSystem, n.clock.Run, n.probes.Run, n.replicas.Run, n.moves.Run, n.backup.Run, n.near.SyncPrefixes, n.near.KeepRegistered,
+		n.membership.TellPositions, n.membership.FindAgain, n.membership.CompleteChanges,
+		n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.lead.ChangeMembers,
+	} {
+		n.tasks.Go(task)
+	}
+}
