@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"fmt"
 	"reflect"
 	"strings"
@@ -184,11 +183,7 @@ func TestBlockedCallIsServedOnce(t *testing.T) {
 		t.Errorf("status = %d, want Duplicate", repeated[0].Status)
 	}
 	// The cached replies survive a snapshot.
-	m, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.m = m
+	r.m = restored(t, r.m)
 	r.want(r.apply(wait), "*2 $1 k $1 a")
 	if _, known := r.m.CachedReplies(testProposer, wait.Seq); !known {
 		t.Error("reply is not cached after a snapshot restore")
@@ -235,11 +230,7 @@ func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 		shas = append(shas, shaOf([]byte(text)))
 		r.do("SCRIPT", "LOAD", text)
 		if i == 1 { // the order has to survive a snapshot
-			m, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.m = m
+			r.m = restored(t, r.m)
 		}
 	}
 	for i, sha := range shas {

@@ -126,14 +126,7 @@ func (w *blockWriter) key(db int, key string, v *record) {
 			return
 		}
 	}
-	k := byte(v.kind())
-	if v.lock() != nil {
-		k |= lockBit
-	}
-	if v.plain() != nil {
-		k |= plainLockBit
-	}
-	deadline := v.deadline()
+	k, deadline := v.kindByte(), v.deadline()
 	switch {
 	case deadline == 0:
 	case v.held() && v.isString():

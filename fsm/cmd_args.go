@@ -94,6 +94,14 @@ func parseCount(s []byte) (int64, bool) {
 	return n, ok && n >= 0
 }
 
+// parsePopCount parses the count in "command key [count]". The default is 1.
+func parsePopCount(args [][]byte) (int64, bool) {
+	if len(args) < 3 {
+		return 1, true
+	}
+	return parseCount(args[2])
+}
+
 // countOption parses an optional "COUNT n". The default is no limit.
 func countOption(args [][]byte) (count int64, errReply resp.Value) {
 	switch {

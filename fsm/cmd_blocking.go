@@ -3,6 +3,7 @@ package fsm
 import (
 	"math"
 	"math/big"
+	"slices"
 	"strconv"
 
 	"phonond/redisproto/command"
@@ -111,32 +112,19 @@ func listMoveNoOp(v *View, args [][]byte) (resp.Value, bool) {
 func blmpopCmd(t *Tx, args [][]byte) resp.Value { return lmpopCmd(t, args[1:]) }
 func bzmpopCmd(t *Tx, args [][]byte) resp.Value { return zmpopCmd(t, args[1:]) }
 
-// bmpopNoOp returns the no-op fast path of BLMPOP or BZMPOP. ends are the command's two direction keywords.
-func bmpopNoOp[T object](ends ...string) func(v *View, args [][]byte) (resp.Value, bool) {
+// bmpopNoOp returns the no-op fast path of BLMPOP or BZMPOP: see [parseMultiPop]. As in Redis, the timeout
+// is checked last, although it is the first argument.
+func bmpopNoOp[T object](leftWord, rightWord string) func(v *View, args [][]byte) (resp.Value, bool) {
 	return func(v *View, args [][]byte) (resp.Value, bool) {
-		keys, errReply := parseBlockingPop(args, ends...)
+		p, errReply := parseMultiPop(args[2:], leftWord, rightWord)
+		if !errReply.IsError() {
+			_, errReply = BlockTimeout(args)
+		}
 		if errReply.IsError() {
 			return errReply, true
 		}
-		return popNoOp[T](v, keys)
+		return popNoOp[T](v, p.keys)
 	}
-}
-
-// parseBlockingPop parses the arguments of BLMPOP and BZMPOP, and returns the keys. It checks the
-// timeout last, as Redis does, although the timeout is the first argument.
-func parseBlockingPop(args [][]byte, ends ...string) (keys [][]byte, errReply resp.Value) {
-	keys, rest, errReply := parsePopKeys(args[2:])
-	switch {
-	case errReply.IsError():
-		return nil, errReply
-	case !is(rest[0], ends[0]) && !is(rest[0], ends[1]):
-		return nil, resp.ErrSyntax
-	}
-	if _, errReply = parsePopCount(rest[1:]); errReply.IsError() {
-		return nil, errReply
-	}
-	_, errReply = BlockTimeout(args)
-	return keys, errReply
 }
 
 func bzpopminCmd(t *Tx, args [][]byte) resp.Value { return t.blockingZPop(args, left) }
@@ -210,10 +198,12 @@ func (t *Table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
 		return undoCommand("ZADD", key, taken[1], taken[0])
 	case "blmpop":
 		push := "LPUSH"
-		if _, rest, _ := parsePopKeys(args[2:]); is(rest[0], "RIGHT") {
+		if p, _ := parseMultiPop(args[2:], "LEFT", "RIGHT"); p.at == right {
 			push = "RPUSH"
 		}
-		return undoCommand(push, key, reversed(taken[0].Elems)...)
+		elems := slices.Clone(taken[0].Elems)
+		slices.Reverse(elems) // the element popped last goes back first
+		return undoCommand(push, key, elems...)
 	case "bzmpop":
 		var pairs []resp.Value
 		for _, m := range taken[0].Elems {
@@ -230,15 +220,6 @@ func undoCommand(name, key string, elems ...resp.Value) [][]byte {
 		args = append(args, []byte(e.Str))
 	}
 	return args
-}
-
-// reversed returns elems in reverse, which is the order in which popped elements must be pushed back.
-func reversed(elems []resp.Value) []resp.Value {
-	back := make([]resp.Value, len(elems))
-	for i, e := range elems {
-		back[len(elems)-1-i] = e
-	}
-	return back
 }
 
 // undoQueued returns the call that releases the grant of a queued call.

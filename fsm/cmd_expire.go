@@ -29,28 +29,23 @@ var expireCommands = group("generic",
 		flags(command.Fast).since("2.2.0").access("RW update").complexity("O(1)"),
 )
 
-// expiry describes one of the four commands that set a TTL.
-type expiry struct {
-	name     string
-	unit     int64 // ms
-	absolute bool  // a Unix time instead of a TTL
+func expireCmd(t *Tx, args [][]byte) resp.Value {
+	return t.expire(expiryOption{"expire", 1000, false}, args)
 }
-
-func expireCmd(t *Tx, args [][]byte) resp.Value { return t.expire(expiry{"expire", 1000, false}, args) }
 func pexpireCmd(t *Tx, args [][]byte) resp.Value {
-	return t.expire(expiry{"pexpire", 1, false}, args)
+	return t.expire(expiryOption{"pexpire", 1, false}, args)
 }
 func expireatCmd(t *Tx, args [][]byte) resp.Value {
-	return t.expire(expiry{"expireat", 1000, true}, args)
+	return t.expire(expiryOption{"expireat", 1000, true}, args)
 }
 func pexpireatCmd(t *Tx, args [][]byte) resp.Value {
-	return t.expire(expiry{"pexpireat", 1, true}, args)
+	return t.expire(expiryOption{"pexpireat", 1, true}, args)
 }
 
 // expireEffect drops the condition, which was true when the leader ran the script.
 func expireEffect(args [][]byte, _ resp.Value) [][]byte { return args[:3] }
 
-func (t *Tx) expire(x expiry, args [][]byte) resp.Value {
+func (t *Tx) expire(x expiryOption, args [][]byte) resp.Value {
 	cond, errReply := parseExpireCondition(args[3:])
 	if errReply.IsError() {
 		return errReply
@@ -90,13 +85,8 @@ func (t *Tx) expire(x expiry, args [][]byte) resp.Value {
 
 // expireNoOp replies to EXPIRE and similar commands if the key does not exist.
 func expireNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	return resp.Int(0), len(args) == 3 && v.find(args[1]) == nil && isInt32(args[2])
-}
-
-// isInt32 reports whether arg is a 32-bit integer, which cannot overflow in EXPIRE and its variants.
-func isInt32(arg []byte) bool {
-	n, ok := parseInt(arg)
-	return ok && n == int64(int32(n))
+	_, small := parseInt32(args[2]) // a larger number may overflow, which is an error
+	return resp.Int(0), len(args) == 3 && small && v.find(args[1]) == nil
 }
 
 // expireCondition holds the options NX, XX, GT and LT of EXPIRE.

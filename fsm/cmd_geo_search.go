@@ -87,7 +87,7 @@ func (q *geoSearch) reply() resp.Value {
 	elems := make([]resp.Value, len(found))
 	for i, r := range found {
 		elems[i] = resp.Str(r.name)
-		if !q.withDist && !q.withHash && !q.withCoord {
+		if !q.withMore() {
 			continue
 		}
 		parts := append(make([]resp.Value, 0, 4), elems[i])

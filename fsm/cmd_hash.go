@@ -360,15 +360,10 @@ func randomElements[V any](v *View, d *dict[V], want randomOptions, value func(V
 
 // sample returns count different random items, or all if there are fewer.
 func (d *dict[V]) sample(r *random, count int) []*item[V] {
-	nodes := make([]*item[V], 0, count)
 	if d.tree.Len() != d.n || count == d.n {
 		// Either all items are wanted, or hash collisions keep random tree positions from reaching every item.
 		// Sample from a list of all items instead.
-		for _, n := range d.tree.Scan {
-			for ; n != nil; n = n.next {
-				nodes = append(nodes, n)
-			}
-		}
+		nodes := d.listed(nil)
 		if count == d.n {
 			return nodes
 		}
@@ -377,6 +372,7 @@ func (d *dict[V]) sample(r *random, count int) []*item[V] {
 		}
 		return nodes[:count]
 	}
+	nodes := make([]*item[V], 0, count)
 	for _, i := range r.sample(d.n, count) {
 		_, n, _ := d.tree.GetAt(i)
 		nodes = append(nodes, n)

@@ -202,11 +202,9 @@ func (t *Tx) pop(name string, args [][]byte, at end) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrArity(name)
 	}
-	count, ok := int64(1), true
-	if len(args) == 3 {
-		if count, ok = parseCount(args[2]); !ok {
-			return resp.ErrNotPositive
-		}
+	count, ok := parsePopCount(args)
+	if !ok {
+		return resp.ErrNotPositive
 	}
 	l, ok := get[list](&t.View, args[1])
 	switch {

@@ -280,54 +280,42 @@ func (t *Tx) moveElement(source, destination []byte, from, to end) resp.Value {
 }
 
 func lmpopCmd(t *Tx, args [][]byte) resp.Value {
-	keys, rest, errReply := parsePopKeys(args[1:])
+	p, errReply := parseMultiPop(args[1:], "LEFT", "RIGHT")
 	if errReply.IsError() {
 		return errReply
 	}
-	at, ok := parseEnd(rest[0])
-	if !ok {
-		return resp.ErrSyntax
+	key, l, none := firstExisting[list](&t.View, p.keys)
+	if key == nil {
+		return none
 	}
-	count, errReply := parsePopCount(rest[1:])
-	if errReply.IsError() {
-		return errReply
-	}
-	for _, key := range keys {
-		l, ok := get[list](&t.View, key)
-		if !ok {
-			return resp.ErrWrongType
-		}
-		if l.len() > 0 {
-			elems := t.popElements(key, l, at, count)
-			return resp.List(resp.Str(string(key)), resp.List(elems...))
-		}
-	}
-	return resp.NullArray
+	return resp.List(resp.Str(string(key)), resp.List(t.popElements(key, l, p.at, p.count)...))
 }
 
-// parsePopKeys parses the number of keys and the keys of LMPOP and ZMPOP. At least one argument follows them.
-func parsePopKeys(args [][]byte) (keys, rest [][]byte, errReply resp.Value) {
+// multiPop holds the parsed arguments of LMPOP, ZMPOP and their blocking variants.
+type multiPop struct {
+	keys  [][]byte
+	at    end
+	count int64
+}
+
+// parseMultiPop parses "numkeys key [key ...] leftWord|rightWord [COUNT count]".
+func parseMultiPop(args [][]byte, leftWord, rightWord string) (p multiPop, errReply resp.Value) {
 	n, ok := parseInt(args[0])
 	switch {
 	case !ok || n <= 0:
-		return nil, nil, errAtLeast("numkeys")
-	case n >= int64(len(args)-1):
-		return nil, nil, resp.ErrSyntax
+		return p, errAtLeast("numkeys")
+	case n >= int64(len(args)-1) || !is(args[1+n], leftWord) && !is(args[1+n], rightWord):
+		return p, resp.ErrSyntax
 	}
-	return args[1 : 1+n], args[1+n:], resp.Value{}
-}
-
-// parsePopCount parses the option COUNT of LMPOP and ZMPOP.
-func parsePopCount(args [][]byte) (count int64, errReply resp.Value) {
-	count = 1
-	for i := 0; i < len(args); i += 2 {
-		if i > 0 || i+1 == len(args) || !is(args[i], "COUNT") {
-			return 0, resp.ErrSyntax
+	p, rest := multiPop{args[1 : 1+n], end(is(args[1+n], rightWord)), 1}, args[2+n:]
+	if len(rest) >= 2 && is(rest[0], "COUNT") {
+		if p.count, ok = parseInt(rest[1]); !ok || p.count <= 0 {
+			return p, errAtLeast("count")
 		}
-		var ok bool
-		if count, ok = parseInt(args[i+1]); !ok || count <= 0 {
-			return 0, errAtLeast("count")
-		}
+		rest = rest[2:]
 	}
-	return count, resp.Value{}
+	if len(rest) > 0 {
+		return p, resp.ErrSyntax
+	}
+	return p, errReply
 }

@@ -143,11 +143,9 @@ func spopCmd(t *Tx, args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax
 	}
-	count, ok := int64(1), true
-	if len(args) == 3 {
-		if count, ok = parseCount(args[2]); !ok {
-			return resp.ErrNotPositive
-		}
+	count, ok := parsePopCount(args)
+	if !ok {
+		return resp.ErrNotPositive
 	}
 	s, ok := get[set](&t.View, args[1])
 	switch {

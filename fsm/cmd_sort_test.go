@@ -24,7 +24,7 @@ func TestSortAndGeoRadiusKeysMatchRedis(t *testing.T) {
 		args := strings.Fields(line)
 		want := c.must(t, append([]string{"COMMAND", "GETKEYS"}, args...)...)
 		call := callOf(0, args...).Args
-		keys, _ := dataTable.Lookup(call).Keys(nil, call)
+		keys, _ := DataCommands().Lookup(call).Keys(nil, call)
 		var elems []resp.Value
 		for _, k := range keys {
 			elems = append(elems, resp.Str(string(k)))

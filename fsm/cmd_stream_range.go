@@ -123,12 +123,9 @@ func xsetidCmd(t *Tx, args [][]byte) resp.Value {
 			return resp.ErrSyntax
 		}
 	}
-	s, ok := get[stream](&t.View, args[1])
-	switch {
-	case !ok:
-		return resp.ErrWrongType
-	case s.streamData == nil:
-		return resp.ErrNoSuchKey
+	s, errReply := t.existingStream(args[1], resp.ErrNoSuchKey)
+	if errReply.IsError() {
+		return errReply
 	}
 	if tail, some := s.blocks.Max(); some {
 		switch {

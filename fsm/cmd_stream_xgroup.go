@@ -10,9 +10,9 @@ import (
 // maxGroupArgs is the number of arguments of XGROUP CREATE with all of its options.
 const maxGroupArgs = 8
 
-// errGroupSyntax is the reply to a subcommand of XGROUP with wrong options.
-func errGroupSyntax(args [][]byte) resp.Value {
-	return resp.Err("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try XGROUP HELP.")
+// errSubcommandSyntax is the reply to a subcommand of XGROUP or XINFO with invalid options.
+func errSubcommandSyntax(container string, args [][]byte) resp.Value {
+	return resp.Err("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try " + container + " HELP.")
 }
 
 func errNoGroup(key, group []byte) resp.Value {
@@ -54,27 +54,29 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply re
 			}
 			o.read = n
 		default:
-			return o, errGroupSyntax(args)
+			return o, errSubcommandSyntax("XGROUP", args)
 		}
 	}
 	return o, errReply
 }
 
-// groupStream returns the stream of an XGROUP call for reading.
-func (v *View) groupStream(args [][]byte) (s stream, errReply resp.Value) {
-	s, ok := get[stream](v, args[2])
+var errXGroupNoKey = resp.Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
+
+// existingStream returns the stream under a key, or the error reply missing if the key does not exist.
+func (v *View) existingStream(key []byte, missing resp.Value) (s stream, errReply resp.Value) {
+	s, ok := get[stream](v, key)
 	switch {
 	case !ok:
 		return s, resp.ErrWrongType
 	case s.streamData == nil:
-		return s, resp.Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
+		return s, missing
 	}
 	return s, errReply
 }
 
 // streamGroupOf returns the stream and the group of an XGROUP call for reading.
 func (v *View) streamGroupOf(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
-	if s, errReply = v.groupStream(args); errReply.IsError() {
+	if s, errReply = v.existingStream(args[2], errXGroupNoKey); errReply.IsError() {
 		return s, nil, errReply
 	}
 	if g = s.group(string(args[3])); g == nil {
@@ -99,12 +101,12 @@ func xgroupCreateCmd(t *Tx, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	s, errReply := t.groupStream(args)
+	s, errReply := t.existingStream(args[2], errXGroupNoKey)
 	if errReply.IsError() && (!o.create || t.find(args[2]) != nil) {
 		return errReply
 	}
 	if len(args) > maxGroupArgs {
-		return errGroupSyntax(args)
+		return errSubcommandSyntax("XGROUP", args)
 	}
 	id, ok := s.parseGroupID(args[4])
 	switch {
@@ -130,7 +132,7 @@ func xgroupSetidCmd(t *Tx, args [][]byte) resp.Value {
 		return errReply
 	}
 	if len(args) != 5 && len(args) != 7 {
-		return errGroupSyntax(args)
+		return errSubcommandSyntax("XGROUP", args)
 	}
 	id, ok := s.parseGroupID(args[4])
 	switch string(args[4]) {
@@ -159,7 +161,7 @@ func (t *Tx) setGroup(key []byte, s stream, g *streamGroup, event string) {
 }
 
 func xgroupDestroyCmd(t *Tx, args [][]byte) resp.Value {
-	s, errReply := t.groupStream(args)
+	s, errReply := t.existingStream(args[2], errXGroupNoKey)
 	if errReply.IsError() {
 		return errReply
 	}

@@ -10,14 +10,14 @@ import (
 const streamInfoEntries = 10
 
 func xinfoStreamCmd(v *View, args [][]byte) resp.Value {
-	s, errReply := v.infoStream(args)
+	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
 	}
 	count, full := int64(streamInfoEntries), len(args) > 3
 	switch {
 	case len(args) != 3 && len(args) != 4 && len(args) != 6, full && !is(args[3], "FULL"), len(args) == 6 && !is(args[4], "COUNT"):
-		return errInfoSyntax(args)
+		return errSubcommandSyntax("XINFO", args)
 	case len(args) == 6:
 		n, ok := parseInt(args[5])
 		if !ok {
@@ -50,22 +50,6 @@ func xinfoStreamCmd(v *View, args [][]byte) resp.Value {
 		return resp.Null
 	}
 	return resp.Pairs(append(pairs, resp.Str("groups"), resp.Int(s.groups.Len()), resp.Str("first-entry"), one(false), resp.Str("last-entry"), one(true))...)
-}
-
-func errInfoSyntax(args [][]byte) resp.Value {
-	return resp.Err("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try XINFO HELP.")
-}
-
-// infoStream returns the stream that a subcommand of XINFO names.
-func (v *View) infoStream(args [][]byte) (s stream, errReply resp.Value) {
-	s, ok := get[stream](v, args[2])
-	switch {
-	case !ok:
-		return s, resp.ErrWrongType
-	case s.streamData == nil:
-		return s, resp.ErrNoSuchKey
-	}
-	return s, errReply
 }
 
 // fullGroups describes all groups with up to count pending entries of each group and consumer.
@@ -110,7 +94,7 @@ func (s stream) progress(g *streamGroup) (read, lag resp.Value) {
 }
 
 func xinfoGroupsCmd(v *View, args [][]byte) resp.Value {
-	s, errReply := v.infoStream(args)
+	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -125,7 +109,7 @@ func xinfoGroupsCmd(v *View, args [][]byte) resp.Value {
 }
 
 func xinfoConsumersCmd(v *View, args [][]byte) resp.Value {
-	s, errReply := v.infoStream(args)
+	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
 	}

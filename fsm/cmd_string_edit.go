@@ -117,8 +117,7 @@ func setrangeCmd(t *Tx, args [][]byte) resp.Value {
 	case offset > MaxString-int64(len(part)):
 		return resp.ErrStringTooLong
 	}
-	b := make([]byte, max(len(s), int(offset)+len(part)))
-	copy(b, s)
+	b := zeroExtend(s, int(offset)+len(part))
 	copy(b[offset:], part)
 	t.replaceString(args[1], unsafeString(b), editedInPlace, "setrange")
 	return resp.Int(len(b))

@@ -15,7 +15,7 @@ type setOptions struct {
 	comparison                    []byte
 }
 
-// expiryOption is an option that sets a TTL, such as EX or PXAT.
+// expiryOption describes an option or a command that sets a TTL, such as EX or PEXPIREAT.
 type expiryOption struct {
 	name     string
 	unit     int64 // ms

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"testing"
 
 	"phonond/redisproto/command"
@@ -34,11 +33,7 @@ func TestWatchDetectsKeyCreatedAndDeleted(t *testing.T) {
 			if got := r.m.Unchanged(watched); got != tt.same {
 				t.Errorf("Unchanged = %v, want the opposite", got)
 			}
-			m, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := m.Unchanged(watched); got != tt.same {
+			if got := restored(t, r.m).Unchanged(watched); got != tt.same {
 				t.Errorf("Unchanged after a snapshot restore = %v, want the opposite", got)
 			}
 		})

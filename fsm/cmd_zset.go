@@ -121,7 +121,7 @@ func (z zset) len() int {
 func newZSet(h hasher) zset {
 	return zset{&zsetElems{
 		scores: newElements(h, scoredWeight),
-		order:  btree.NewBTreeGOptions(zmember.before, btree.Options{NoLocks: true, Degree: elementsDegree}),
+		order:  newTree(zmember.before),
 	}}
 }
 

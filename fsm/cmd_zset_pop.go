@@ -9,11 +9,9 @@ func (t *Tx) zpop(args [][]byte, at end) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax
 	}
-	count, ok := int64(1), true
-	if len(args) == 3 {
-		if count, ok = parseCount(args[2]); !ok {
-			return resp.ErrNotPositive
-		}
+	count, ok := parsePopCount(args)
+	if !ok {
+		return resp.ErrNotPositive
 	}
 	z, ok := get[zset](&t.View, args[1])
 	if !ok {
@@ -39,34 +37,17 @@ func (t *Tx) popMembers(key []byte, z zset, at end, count int64) []zmember {
 }
 
 func zmpopCmd(t *Tx, args [][]byte) resp.Value {
-	keys, rest, errReply := parsePopKeys(args[1:])
+	p, errReply := parseMultiPop(args[1:], "MIN", "MAX")
 	if errReply.IsError() {
 		return errReply
 	}
-	at := left
-	switch {
-	case is(rest[0], "MAX"):
-		at = right
-	case !is(rest[0], "MIN"):
-		return resp.ErrSyntax
+	key, z, none := firstExisting[zset](&t.View, p.keys)
+	if key == nil {
+		return none
 	}
-	count, errReply := parsePopCount(rest[1:])
-	if errReply.IsError() {
-		return errReply
+	var elems []resp.Value
+	for _, m := range t.popMembers(key, z, p.at, p.count) {
+		elems = append(elems, resp.List(resp.Str(m.name), score(m.score)))
 	}
-	for _, key := range keys {
-		z, ok := get[zset](&t.View, key)
-		if !ok {
-			return resp.ErrWrongType
-		}
-		if z.len() == 0 {
-			continue
-		}
-		var elems []resp.Value
-		for _, m := range t.popMembers(key, z, at, count) {
-			elems = append(elems, resp.List(resp.Str(m.name), score(m.score)))
-		}
-		return resp.List(resp.Str(string(key)), resp.List(elems...))
-	}
-	return resp.NullArray
+	return resp.List(resp.Str(string(key)), resp.List(elems...))
 }

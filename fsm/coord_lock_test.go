@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"fmt"
 	"math"
 	"slices"
@@ -191,11 +190,7 @@ func TestLockListPageSkipsNonLockKeys(t *testing.T) {
 	r.do("SET", "b.lock", "me")
 	r.do("LOCK.ACQUIRE", "native", "me", "5000")
 	r.do("DEL", "a.lock")
-	restored, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range []*Machine{r.m, restored} {
+	for _, m := range []*Machine{r.m, restored(t, r.m)} {
 		if page := m.Read(callOf(0, "LOCK.LIST", "0")); page.Elems[0].Str != "0" || len(page.Elems[1].Elems) != 2 {
 			t.Errorf("LOCK.LIST = %+v, want one page with 2 locks", page)
 		}

@@ -68,8 +68,8 @@ func refSession(args [][]byte) (id string, errReply resp.Value) {
 }
 
 func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
-	if rejection, rejected := refAcquireNoOp(&t.View, args); rejected {
-		return rejection
+	if reply, ok := refAcquireNoOp(&t.View, args); ok {
+		return reply
 	}
 	// A delayed duplicate must not recreate a reference that REF.MERGE has consumed. The check is not in
 	// refAcquireNoOp, because receipts expire by the cluster clock, which advances only with an entry.
@@ -115,8 +115,8 @@ func (v *View) references(r resource, process []byte) (h hash, generation uint64
 }
 
 func refTouchCmd(t *Tx, args [][]byte) resp.Value {
-	if rejection, rejected := refTouchNoOp(&t.View, args); rejected {
-		return rejection
+	if reply, ok := refTouchNoOp(&t.View, args); ok {
+		return reply
 	}
 	r := resource(args[1])
 	h, generation, _, _ := t.references(r, args[2])
@@ -166,16 +166,16 @@ func refReleaseRewrite(args [][]byte) [][]byte {
 }
 
 func refDeferCmd(t *Tx, args [][]byte) resp.Value {
-	if rejection, rejected := refReleaseNoOp(&t.View, args); rejected {
-		return rejection
+	if reply, ok := refReleaseNoOp(&t.View, args); ok {
+		return reply
 	}
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer)
 	return reply
 }
 
 func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
-	if rejection, rejected := refReleaseNoOp(&t.View, args); rejected {
-		return rejection
+	if reply, ok := refReleaseNoOp(&t.View, args); ok {
+		return reply
 	}
 	how, _ := parseReleaseMode(args)
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how)
@@ -318,8 +318,8 @@ func refWaitLastNoOp(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 func refDoneCmd(t *Tx, args [][]byte) resp.Value {
-	if rejection, rejected := refDoneNoOp(&t.View, args); rejected {
-		return rejection
+	if reply, ok := refDoneNoOp(&t.View, args); ok {
+		return reply
 	}
 	r := resource(args[1])
 	key := r.completions()

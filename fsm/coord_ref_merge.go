@@ -100,8 +100,8 @@ func refMergeNoOp(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 func refMergeCmd(t *Tx, args [][]byte) resp.Value {
-	if rejection, isNoOp := refMergeNoOp(&t.View, args); isNoOp {
-		return rejection
+	if reply, ok := refMergeNoOp(&t.View, args); ok {
+		return reply
 	}
 	q, _ := parseMerge(args)
 	r := q.resource

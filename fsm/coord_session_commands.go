@@ -39,13 +39,12 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 	ttl, _ := parseInt(args[2])
 	grace, ok := parseInt(args[7])
 	id := string(args[1])
-	switch {
-	case ttl < MinSessionTTL || ttl > MaxSessionTTL || !ok || SessionGroup(id) == "":
+	if ttl < MinSessionTTL || ttl > MaxSessionTTL || !ok || SessionGroup(id) == "" {
 		return resp.ErrSyntax
 	}
 	s := sessionState{
 		id: id, ttl: ttl, name: string(args[3]), meta: string(args[4]), client: string(args[5]), bound: string(args[6]), grace: grace, opened: t.now(),
-		incarnation: int64(t.m.epoch<<48 | t.m.index),
+		incarnation: int64(t.m.epoch<<tokenBits | t.m.index),
 	}
 	old, isSubSession := t.session(id), len(args) > 8
 	if isSubSession {

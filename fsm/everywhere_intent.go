@@ -30,7 +30,7 @@ func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
 
 // checksIntents reports whether commits need write intents. Speculative commits do not, because no reader sees
 // them.
-func (m *Machine) checksIntents() bool { return m.everywhere.guarded && !m.forked }
+func (m *Machine) checksIntents() bool { return m.everywhere.guarded && !m.speculative }
 
 // missingIntents returns the buckets that the staged changes touch, and that the entry has not declared.
 func (t *Tx) missingIntents() (missing Buckets) {
@@ -81,7 +81,7 @@ func (m *Machine) missingForRequest(calls []command.Call) (missing Buckets) {
 func (m *Machine) dryRun(calls []command.Call) (missing Buckets) {
 	c := m.clone()
 	c.detach()
-	c.cfg.OnPanic, c.forked = nil, false
+	c.cfg.OnPanic, c.speculative = nil, false // run exactly as the entry would
 	c.intents, c.applyingIndex, c.entryWall, c.released = m.intents, m.applyingIndex, m.entryWall, m.released
 	for i := range calls {
 		if cmd := m.cfg.Table.Lookup(calls[i].Args); cmd.Write != nil {

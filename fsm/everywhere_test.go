@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -43,11 +42,6 @@ func (r *harness) applyWith(intents Buckets, reqs ...Request) []Outcome {
 	return r.apply(append([]Request{declare}, reqs...)...)[1:]
 }
 
-func (r *harness) nextRequest(kind RequestKind, lines ...string) Request {
-	r.seq++
-	return Request{Kind: kind, ProposerID: testProposer, Seq: r.seq, Calls: parseCalls(lines...)}
-}
-
 func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s@eu 60000 n m c - 0", "LOCK.ACQUIRE c:lock me 0 SESSION s@eu"}
 	for _, tc := range []struct {
@@ -72,7 +66,7 @@ func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 			if tc.keys != nil {
 				want = r.bucketsOf(tc.keys...)
 			}
-			req, version := r.nextRequest(tc.kind, tc.calls...), r.m.StateVersion()
+			req, version := r.next(tc.kind, tc.calls...), r.m.StateVersion()
 			r.applyWith(want) // an intent is valid only within its own entry
 			out := r.applyWith(r.bucketsOf("c:other"), req)[0]
 			if out.Status != NoIntent || !slices.Equal(out.Missing, want) || r.m.StateVersion() != version {
@@ -88,8 +82,8 @@ func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 
 func TestWaiterWithoutWriteIntentIsNotServed(t *testing.T) {
 	r := guardedHarness(t)
-	wait := r.nextRequest(Wait, "BLMOVE list c:list LEFT LEFT 0")
-	out := r.apply(wait, r.nextRequest(Run, "RPUSH list a"))
+	wait := r.next(Wait, "BLMOVE list c:list LEFT LEFT 0")
+	out := r.apply(wait, r.next(Run, "RPUSH list a"))
 	if out[0].Status != NoIntent || out[1].Status != Applied {
 		t.Fatalf("outcomes = %+v, want NoIntent and Applied", out)
 	}
@@ -110,11 +104,8 @@ func TestLegacyEverywherePrefixesNeedNoWriteIntent(t *testing.T) {
 
 func TestWriteIntentCheckSurvivesSnapshot(t *testing.T) {
 	r := guardedHarness(t)
-	var err error
-	if r.m, err = Restore(testConfig(), bytes.NewReader(snapshotBytes(t, r.m))); err != nil {
-		t.Fatal(err)
-	}
-	if out := r.apply(r.nextRequest(Run, "SET c:a 1"))[0]; out.Status != NoIntent {
+	r.m = restored(t, r.m)
+	if out := r.apply(r.next(Run, "SET c:a 1"))[0]; out.Status != NoIntent {
 		t.Errorf("outcome = %+v, want NoIntent", out)
 	}
 }
@@ -136,7 +127,7 @@ func TestLocalReadRecordsEveryLookup(t *testing.T) {
 func TestMigrationStartNeedsWriteIntentForAllKeys(t *testing.T) {
 	r := guardedHarness(t)
 	r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return nil, nil }
-	begin, version := r.nextRequest(Run, "move.begin 1 places"), r.m.StateVersion()
+	begin, version := r.next(Run, "move.begin 1 places"), r.m.StateVersion()
 	if out := r.apply(begin)[0]; !slices.Equal(out.Missing, Buckets{AllKeys}) {
 		t.Fatalf("outcome = %+v, want a missing intent for AllKeys", out)
 	}

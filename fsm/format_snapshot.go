@@ -227,15 +227,20 @@ const (
 	plainLockBit = 0x40
 )
 
-func (e *encoder) record(key string, v *record) {
-	k := byte(v.kind())
-	if v.lock() != nil {
+// kindByte returns the record's kind with these flags.
+func (e *record) kindByte() byte {
+	k := byte(e.kind())
+	if e.lock() != nil {
 		k |= lockBit
 	}
-	if v.plain() != nil {
+	if e.plain() != nil {
 		k |= plainLockBit
 	}
-	e.byte(k)
+	return k
+}
+
+func (e *encoder) record(key string, v *record) {
+	e.byte(v.kindByte())
 	e.string(key)
 	e.varint(v.deadline())
 	e.uvarint(v.revision.version())

@@ -103,8 +103,6 @@ var randomForms = []string{
 	"SET key value PX ttl", "SET key value EX 1", "PEXPIRE key 500", "FLUSHDB", "TIME",
 }
 
-var testTable = DataCommands()
-
 // randomCall returns a random call of a command in the table.
 func randomCall(rnd chooser) command.Call {
 	for {
@@ -113,7 +111,7 @@ func randomCall(rnd chooser) command.Call {
 			all = randomForms
 		}
 		c := callOf(rnd.IntN(3), randomArgs(rnd, all[rnd.IntN(len(all))])...)
-		if testTable.Lookup(c.Args) != nil {
+		if DataCommands().Lookup(c.Args) != nil {
 			return c
 		}
 	}

@@ -40,12 +40,10 @@ func (c redisConn) must(t testing.TB, args ...string) resp.Value {
 	return v
 }
 
-var dataTable = DataCommands()
-
 // nonBlocking returns the commands that make Redis answer args without blocking: a blocking command is wrapped
 // in MULTI and EXEC.
 func nonBlocking(args []string) [][]string {
-	if cmd := dataTable.Lookup(callOf(0, args...).Args); cmd != nil && cmd.Has(command.Blocking) {
+	if cmd := DataCommands().Lookup(callOf(0, args...).Args); cmd != nil && cmd.Has(command.Blocking) {
 		return [][]string{{"MULTI"}, args, {"EXEC"}}
 	}
 	return [][]string{args}

@@ -87,11 +87,11 @@ func (r *harness) call(c command.Call) resp.Value {
 	case cmd.Read != nil:
 		return r.m.Read(c)
 	}
-	isNoOp, ok := r.m.NoOp(c)
+	fast, ok := r.m.NoOp(c)
 	before := r.m.version
 	reply := r.run(c)[0]
-	if ok && (!equal(isNoOp, reply) || r.m.version != before) {
-		r.t.Fatalf("%s: NoOp replied %v, but the logged call replied %v or changed the state", printable(c.Args), isNoOp, reply)
+	if ok && (!equal(fast, reply) || r.m.version != before) {
+		r.t.Fatalf("%s: NoOp replied %v, but the logged call replied %v or changed the state", printable(c.Args), fast, reply)
 	}
 	return reply
 }

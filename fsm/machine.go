@@ -109,7 +109,6 @@ type Machine struct {
 	intents       Buckets // write intents that this entry has declared
 	missing       Buckets // write intents whose absence rolled back the last call
 	atomic        bool    // a transaction or the effects of a script are being applied: see [Machine.run]
-	forked        bool    // this is a copy of a replica's state
 
 	speculative   bool         // this is a clone, whose writes are not part of the log
 	cloning       sync.Mutex   // held by clone, because copying a tree also writes to the original

@@ -39,7 +39,7 @@ func (m *Machine) Try(c command.Call) resp.Value { return m.try(c, false) }
 func (m *Machine) TryInScript(c command.Call) resp.Value { return m.try(c, true) }
 
 func (m *Machine) try(c command.Call, scripted bool) resp.Value {
-	m.speculative, m.scripted = true, scripted
+	m.scripted = scripted
 	cmd := m.cfg.Table.Lookup(c.Args)
 	if cmd == nil {
 		return resp.ErrInternal
@@ -95,6 +95,6 @@ func (m *Machine) clone() *Machine {
 		cfg: m.cfg, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), journal: newJournal(m.journal.last), audits: m.audits,
 		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew,
 		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, migration: m.migration, restoring: m.restoring,
-		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), sharedVersion: m.sharedVersion, forked: true,
+		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), sharedVersion: m.sharedVersion, speculative: true,
 	}
 }
