@@ -83,8 +83,8 @@ func (g *Group) predict(calls []command.Call) fsm.Buckets {
 
 // submit queues a proposal as soon as its intents are ready. Meanwhile it holds up no other request. If the
 // leadership has ended, the outcome is [ErrNotLeader].
-func (g *Group) submit(lead *leadership, c *proposal) {
-	if buckets := g.predict(c.Calls); len(buckets) > 0 {
+func (g *Group) submit(lead *leadership, c *proposal, buckets fsm.Buckets) {
+	if len(buckets) > 0 {
 		g.submitAfter(lead, c, buckets)
 	} else {
 		g.enqueue(lead, c)

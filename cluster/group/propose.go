@@ -45,7 +45,7 @@ func (g *Group) submitProposal(c *proposal) {
 		c.Done(nil, err)
 		return
 	}
-	g.submit(lead, c)
+	g.submit(lead, c, g.predict(c.Calls))
 }
 
 // propose puts the queued requests into entries whenever this replica is leader, and returns when

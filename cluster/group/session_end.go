@@ -14,41 +14,41 @@ var drainLimit = strconv.Itoa(fsm.DrainLimit)
 // endSessions ends expired sessions. It does not wait for those that hold covered keys, because the
 // end of other sessions must not wait for intents.
 func (g *Group) endSessions(lead *leadership, ids []string) {
-	ids, everywhereIDs := g.splitEverywhere(ids)
+	ids, everywhereIDs, buckets := g.splitEverywhere(ids)
 	if len(everywhereIDs) > 0 {
-		g.loops.Go(func() { g.stopSessions(lead, everywhereIDs) })
+		g.loops.Go(func() { g.stopSessions(lead, everywhereIDs, buckets) })
 	}
-	g.stopSessions(lead, ids)
+	g.stopSessions(lead, ids, nil)
 }
 
 // splitEverywhere separates the sessions whose end or next drain releases covered keys.
-func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string) {
+func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string, buckets fsm.Buckets) {
 	if g.holder.coverage.Load() == nil {
-		return ids, nil
+		return ids, nil, nil
 	}
 	for _, id := range ids {
 		g.View(func(m *fsm.Machine) {
-			if len(m.SessionBuckets(id)) > 0 {
-				everywhereIDs = append(everywhereIDs, id)
+			if b := m.SessionBuckets(id); len(b) > 0 {
+				everywhereIDs, buckets = append(everywhereIDs, id), buckets.Union(b)
 			} else {
 				plain = append(plain, id)
 			}
 		})
 	}
-	return plain, everywhereIDs
+	return plain, everywhereIDs, buckets
 }
 
 // stopSessions proposes the end of sessions, and waits for the outcome. Below feature level 5 an entry
 // releases all that its sessions hold, so that may take several entries.
-func (g *Group) stopSessions(lead *leadership, ids []string) {
+func (g *Group) stopSessions(lead *leadership, ids []string, buckets fsm.Buckets) {
 	for len(ids) > 0 {
 		var err error
 		n := len(ids)
 		if g.cfg.CanDrain == nil || g.cfg.CanDrain() {
-			err = g.proposeForSessions(lead, fsm.SessionStop, ids, "expired", drainLimit)
+			err = g.proposeForSessions(lead, buckets, fsm.SessionStop, ids, "expired", drainLimit)
 		} else {
 			n = g.sessionsPerEntry(ids)
-			err = g.proposeForSessions(lead, "session.end", ids[:n], "expired")
+			err = g.proposeForSessions(lead, buckets, "session.end", ids[:n], "expired")
 		}
 		if err != nil {
 			g.expirer.failed(ids[:n])
@@ -81,20 +81,20 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	g.mu.RLock()
 	ids, *cursor = g.machine.Draining(*cursor, maxSessionsPerEntry)
 	g.mu.RUnlock()
-	ids, everywhereIDs := g.splitEverywhere(ids)
+	ids, everywhereIDs, buckets := g.splitEverywhere(ids)
 	if len(everywhereIDs) > 0 && !g.expirer.drainingEverywhere.Swap(true) {
-		g.loops.Go(func() { g.drainEverywhere(lead, everywhereIDs) })
+		g.loops.Go(func() { g.drainEverywhere(lead, everywhereIDs, buckets) })
 	}
 	if len(ids) == 0 {
 		return false, nil
 	}
-	err = g.proposeForSessions(lead, fsm.SessionDrain, ids, drainLimit)
+	err = g.proposeForSessions(lead, nil, fsm.SessionDrain, ids, drainLimit)
 	return err == nil, err
 }
 
 // drainEverywhere proposes one entry that releases covered keys of ended sessions, and then wakes the keeper.
-func (g *Group) drainEverywhere(lead *leadership, ids []string) {
-	if g.proposeForSessions(lead, fsm.SessionDrain, ids, drainLimit) != nil {
+func (g *Group) drainEverywhere(lead *leadership, ids []string, buckets fsm.Buckets) {
+	if g.proposeForSessions(lead, buckets, fsm.SessionDrain, ids, drainLimit) != nil {
 		g.pause(expirerMaxSleep)
 	}
 	g.expirer.drainingEverywhere.Store(false)
@@ -103,7 +103,7 @@ func (g *Group) drainEverywhere(lead *leadership, ids []string) {
 
 // proposeForSessions proposes one request with a call for each session, and waits for the outcome. If
 // the given leadership has ended, it proposes nothing.
-func (g *Group) proposeForSessions(lead *leadership, name string, ids []string, args ...string) error {
+func (g *Group) proposeForSessions(lead *leadership, buckets fsm.Buckets, name string, ids []string, args ...string) error {
 	req := fsm.Request{Kind: fsm.FromLeader}
 	for _, id := range ids {
 		req.Calls = append(req.Calls, g.cfg.Machine.Table.Call(append([]string{name, id}, args...)...))
@@ -115,6 +115,6 @@ func (g *Group) proposeForSessions(lead *leadership, name string, ids []string, 
 		}
 		done <- err
 	}}
-	g.submit(lead, call)
+	g.submit(lead, call, buckets)
 	return <-done
 }
