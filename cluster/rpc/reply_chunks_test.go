@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"phonond/cluster/group"
 	"phonond/fsm"
@@ -32,6 +33,7 @@ func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 			w.send(frameRead, 1, readOf("east", "GET", "text"))
 			f, begun, overtaken := w.receive(), partialReplies{}, false
 			w.send(frameRead, 2, readOf("east", "STRLEN", "text"))
+			synctest.Wait() // the small reply is queued while the large one is stalled
 			for ; f.id != 1 || f.kind != frameReply; f = w.receive() {
 				switch {
 				case f.kind == frameChunk:

@@ -237,7 +237,7 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 			continue // the sub-session is still being opened
 		}
 		if Lost(v) { // losing one sub-session loses the whole session
-			s.closeEverywhere(ctx, id, "a sub of it has ended")
+			s.closeEverywhere(ctx, id, "a sub-session has expired")
 			return fsm.ErrNoSession
 		}
 		if v.IsError() || len(v.Elems) < 2 {
