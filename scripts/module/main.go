@@ -1,9 +1,8 @@
-// Command module makes a branch on which phonond's module has another name, so that it can be published. Go finds a
-// published module by its name, which therefore has to be the address of a repository. "make module" runs it, and
-// docs/publish.md is its manual.
+// Command module creates a branch on which phonond's Go module is renamed for publishing: the go command finds
+// a module by its name, which must therefore be the address of a repository. "make module" runs it.
 //
-// All work is done in a temporary worktree. The checkout and its branch stay as they are, and the new branch only ever
-// gets further commits. The worktree is never on a branch, so that one that is left by a killed run is in nobody's way.
+// It works in a temporary worktree, never changes the checkout or its branch, and only ever appends commits to
+// the new branch. The worktree has a detached HEAD, so one left behind by a killed run blocks nothing.
 package main
 
 import (
@@ -25,7 +24,7 @@ import (
 )
 
 func main() {
-	// SIGPIPE comes from a pipe whose reader has ended.
+	// SIGPIPE arrives if the output is piped to a process that has exited.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	if err := run(ctx, ".", strings.Join(os.Args[1:], " "), os.Stdout); err != nil {
@@ -34,7 +33,7 @@ func main() {
 	}
 }
 
-// run makes or renews the branch for a name in the repository around dir.
+// run creates or updates the publishing branch for the module name, in the repository that contains dir.
 func run(ctx context.Context, dir, name string, out io.Writer) (err error) {
 	if name, err = check(name); err != nil {
 		return err
@@ -49,7 +48,7 @@ func run(ctx context.Context, dir, name string, out io.Writer) (err error) {
 		return err
 	}
 	if shallow == "true" {
-		return errors.New("this clone lacks older commits, so that servers would refuse the branch: run \"git fetch --unshallow\" first")
+		return errors.New("this clone is shallow, so servers would reject the branch: run \"git fetch --unshallow\" first")
 	}
 	uncommitted, err := user.git("--no-optional-locks", "status", "--porcelain")
 	if err != nil {
@@ -61,7 +60,7 @@ func run(ctx context.Context, dir, name string, out io.Writer) (err error) {
 	}
 	defer os.RemoveAll(temp)
 	work := repository{ctx, filepath.Join(temp, "phonond")}
-	// Also when ctx has ended, or the command was interrupted half-way.
+	// Remove the worktree even if ctx is cancelled or "worktree add" was interrupted.
 	defer repository{context.WithoutCancel(ctx), top}.git("worktree", "remove", "--force", "--force", work.dir)
 	if _, err := user.git("worktree", "add", "--detach", work.dir, "HEAD"); err != nil {
 		return err
@@ -77,7 +76,7 @@ func run(ctx context.Context, dir, name string, out io.Writer) (err error) {
 
 	fmt.Fprintf(out, "On branch %s, the module is called %s.\nThe branch %s.\n", branch, name, what)
 	if uncommitted != "" {
-		fmt.Fprintf(out, "It has none of the uncommitted changes in your checkout:\n%s\n", uncommitted)
+		fmt.Fprintf(out, "It does not include the uncommitted changes in your checkout:\n%s\n", uncommitted)
 	}
 	if at := strings.Index(name+"/", "/internal/"); at >= 0 {
 		fmt.Fprintf(out, "Because of \"internal\", Go lets only modules below %s import the client.\n", name[:at])
@@ -88,22 +87,24 @@ Push it as the default branch of the published repository:
 Then this works on any machine:
   go install %[1]s/cmd/phonond@latest
   go get %[1]s/client
-docs/publish.md tells more, such as how to publish a version.
+The manual explains more, such as how to publish a version.
 `, name, branch)
 	return nil
 }
 
 var (
-	// What people copy has the scheme and the user of a URL, or only the user, as in git@git.example.org:team/phonond.git.
+	// Pasted addresses start with a URL's scheme and user, or use scp syntax:
+	// git@git.example.org:team/phonond.git.
 	scheme = regexp.MustCompile(`(?i)^(?:https?|ssh|git)://(?:[^/@]*@)?`)
 	scp    = regexp.MustCompile(`^[^/@:]+@([^/:]+):`)
-	// forms are the names of repositories on hosts for which cmd/go/internal/vcs has a rule. It permits no others there.
+	// forms are the only repository paths that cmd/go/internal/vcs accepts on these hosts.
 	forms = []string{"github.com/OWNER/NAME", "bitbucket.org/OWNER/NAME", "git.openstack.org/OWNER/NAME", "hub.jazz.net/git/OWNER/NAME", "git.apache.org/NAME.git"}
-	// By the same rules, Go gets these without git.
+	// The go command fetches these paths with other version control systems than git.
 	otherSystems = regexp.MustCompile(`^chiselapp\.com/|\.(?:bzr|fossil|hg|svn)(?:/|$)`)
 )
 
-// check returns the name as go.mod will have it, or why nobody could get the module by it.
+// check normalizes a module name for go.mod. It returns an error if the go command could not fetch a module of
+// that name.
 func check(name string) (string, error) {
 	name = scheme.ReplaceAllString(strings.TrimSpace(name), "")
 	name = strings.TrimRight(scp.ReplaceAllString(name, "$1/"), "/")
@@ -124,31 +125,33 @@ func check(name string) (string, error) {
 	switch {
 	case err != nil:
 	case version != "":
-		err = fmt.Errorf("with %s at its end, it needs versions %s.x.y: leave that out", version, version[1:])
+		err = fmt.Errorf("the suffix %s would require versions %s.x.y: remove it", version, version[1:])
 	case strings.Contains(name+"/", "/vendor/"):
-		err = errors.New("no package can be imported by a name with the element vendor")
+		err = errors.New("a path with the element vendor cannot be imported")
 	case form != "" && (strings.Count(name, "/") != strings.Count(form, "/") || strings.Contains(name, "~")):
-		err = errors.New("on this host, a repository is called " + form)
+		err = errors.New("repositories on this host have the form " + form)
 	case strings.Contains(name, ".git/"):
-		err = errors.New("the address of a repository ends after .git")
+		err = errors.New("the address must end after .git")
 	case otherSystems.MatchString(name):
 		err = errors.New("the go command does not use git to get a module of this name")
 	default:
 		return name, nil
 	}
-	return "", fmt.Errorf("%q cannot be the name of a published module: %w\nIt has to be the address of the repository, such as %s", name, err, example)
+	return "", fmt.Errorf("invalid module name %q: %w\nIt must be the address of the repository, such as %s", name, err, example)
 }
 
-// branchFor returns the branch for a name, without what a name may have and a branch may not.
+// branchFor returns the publishing branch for a module name, replacing sequences that git forbids in branch
+// names.
 func branchFor(name string) string {
 	return "published/" + strings.NewReplacer("/~", "-", "/", "-", "~", "-", "..", "--", ".lock", "-lock").Replace(name)
 }
 
-// subject is that of the commits made for a name. They also tell their tree, by which one that was amended is known.
+// subject returns the subject line of generated commits. They also record their tree hash in a trailer, which
+// reveals whether one was amended.
 func subject(name string) string { return "go.mod: call the module " + name }
 
-// commit adds the files of the worktree to the branch, as a commit after the last one that was made like this. If others
-// have committed to the branch since, it merges. It says what the branch has then.
+// commit commits the worktree to the branch, on top of the last generated commit, and merges any commits that
+// others have added to the branch since. It returns the branch's new state as a phrase for the user.
 func (r repository) commit(branch, name string) (string, error) {
 	if _, err := r.git("add", "--all"); err != nil {
 		return "", err
@@ -166,8 +169,7 @@ func (r repository) commit(branch, name string) (string, error) {
 			"repository. \"make module\" has made this commit from " + strings.Fields(source)[0] + "."
 		return r.git(append([]string{"commit-tree", tree, "-m", subject(name), "-m", why, "-m", "Tree: " + tree}, parents...)...)
 	}
-	// update moves the branch, unless somebody else has moved it from the commit old since. An empty one means that there
-	// was no branch.
+	// update moves the branch if it still points to old. An empty old means that the branch must not exist.
 	update := func(commit, old string) error {
 		_, err := r.git("update-ref", "-m", "make module", "refs/heads/"+branch, commit, old)
 		return err
@@ -182,7 +184,7 @@ func (r repository) commit(branch, name string) (string, error) {
 		if err == nil {
 			err = update(made, "")
 		}
-		return "is new, and made from " + source, err
+		return "was created from " + source, err
 	}
 
 	last, err := r.last(branch, name)
@@ -194,7 +196,7 @@ func (r repository) commit(branch, name string) (string, error) {
 		return "is up to date with " + source, nil
 	}
 	if user != "" {
-		return "", fmt.Errorf("branch %s is checked out in %s: switch to another branch there, then type make module again", branch, user)
+		return "", fmt.Errorf("branch %s is checked out in %s: switch to another branch there, then run make module again", branch, user)
 	}
 	made, err := add("-p", last, "-p", "HEAD")
 	if err != nil {
@@ -204,13 +206,13 @@ func (r repository) commit(branch, name string) (string, error) {
 		return "", err
 	}
 	if _, err := r.git("merge", "--ff", "--no-edit", made); err != nil {
-		return "", fmt.Errorf("%w\nBranch %s is as it was: it has commits by others that do not fit %s. Merge them yourself, then type make module again:\n"+
+		return "", fmt.Errorf("%w\nBranch %s is unchanged: it has commits that conflict with %s. Merge them yourself, then run make module again:\n"+
 			"  git switch %s\n  git merge %s", err, branch, source, branch, made)
 	}
-	return "is renewed from " + source, update("HEAD", old)
+	return "was updated from " + source, update("HEAD", old)
 }
 
-// last returns the newest commit of the branch that was made for the name.
+// last returns the newest generated commit on the branch for the module name.
 func (r repository) last(branch, name string) (string, error) {
 	log, err := r.git("log", "--topo-order", "--format=%H %T %(trailers:key=Tree,valueonly,separator=%x2C) %s", branch)
 	if err != nil {
@@ -221,22 +223,22 @@ func (r repository) last(branch, name string) (string, error) {
 			return f[0], nil
 		}
 	}
-	return "", fmt.Errorf("branch %s is not from make module, or its commit was amended. It is left as it is; give it another name, then type make module again:\n"+
+	return "", fmt.Errorf("branch %s was not created by make module, or its commit was amended. It is unchanged; rename it, then run make module again:\n"+
 		"  git branch -m %s mine", branch, branch)
 }
 
-// repository is a working tree of git.
+// repository is a git working tree.
 type repository struct {
 	ctx context.Context
 	dir string
 }
 
-// git runs a command without the user's hooks and colors, and returns what it prints.
+// git runs a git command without the user's hooks and colors, and returns its output.
 func (r repository) git(args ...string) (string, error) {
 	cmd := exec.CommandContext(r.ctx, "git", append([]string{"-c", "core.hooksPath=/dev/null", "-c", "color.ui=false"}, args...)...)
 	cmd.Dir = r.dir
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // git removes its locks
-	// Within a hook, these lead to the user's files.
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // lets git remove its lock files
+	// When run from a git hook, these variables point to the user's checkout.
 	for _, v := range os.Environ() {
 		if name, _, _ := strings.Cut(v, "="); name != "GIT_DIR" && name != "GIT_WORK_TREE" && name != "GIT_INDEX_FILE" {
 			cmd.Env = append(cmd.Env, v)

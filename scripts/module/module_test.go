@@ -18,7 +18,7 @@ func TestModuleNameIsNormalizedAndValidated(t *testing.T) {
 		"git.example.org/~me/Phonond":           "git.example.org/~me/Phonond",
 		"github.com/team/phonond":               "github.com/team/phonond",
 
-		// Copied addresses.
+		// Pasted repository addresses.
 		"https://github.com/team/phonond.git":           "github.com/team/phonond",
 		"HTTPS://github.com/team/phonond.git/":          "github.com/team/phonond",
 		"git@github.com:team/phonond.git":               "github.com/team/phonond",
@@ -41,15 +41,15 @@ func TestModuleNameIsNormalizedAndValidated(t *testing.T) {
 		"git.example.org/../phonond":                `invalid path element ".."`,
 		"ftp://git.example.org/team/phonond":        "such as git.example.org/team/phonond",
 		"ssh://git@git.example.org:2222/phonond":    "invalid char ':'",
-		"git.example.org/team/phonond.git/sub":      "ends after .git",
+		"git.example.org/team/phonond.git/sub":      "must end after .git",
 		"git.example.org/team/phonond.hg":           "does not use git",
 		"chiselapp.com/user/me/repository/phonond":  "does not use git",
 		"https://github.com/team/phonond/tree/main": "github.com/OWNER/NAME",
 		"bitbucket.org/~me/phonond":                 "bitbucket.org/OWNER/NAME",
 		"git.example.org/con/phonond":               `"con" disallowed`,
 		"git.example.org/vendor/phonond":            "vendor",
-		"git.example.org/team/phonond/v2":           "it needs versions v2.x.y",
-		"gopkg.in/phonond.v3":                       "it needs versions v3.x.y",
+		"git.example.org/team/phonond/v2":           "would require versions v2.x.y",
+		"gopkg.in/phonond.v3":                       "would require versions v3.x.y",
 		"github.com":                                "github.com/OWNER/NAME",
 		"github.com/phonond":                        "github.com/OWNER/NAME",
 	} {
@@ -62,16 +62,17 @@ func TestModuleNameIsNormalizedAndValidated(t *testing.T) {
 func TestModuleNameMustNotMatchDependency(t *testing.T) {
 	u := newUser(t)
 	for _, name := range []string{"github.com/a/b", "github.com/A/b", "github.com/c/d"} {
-		if err := run(u.ctx, u.dir, name, io.Discard); err == nil || !strings.Contains(err.Error(), "it requires another module github.com/") {
+		if err := run(u.ctx, u.dir, name, io.Discard); err == nil || !strings.Contains(err.Error(), "collides with the required module github.com/") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	if branches := u.do("branch", "--list", "published/*"); branches != "" {
-		t.Errorf("there are the branches %s", branches)
+		t.Errorf("branches were created despite the error: %s", branches)
 	}
 }
 
-// go install refuses a module with such lines. "make published" tries it, which takes too long for each change.
+// "go install" rejects a module with replace or exclude directives. "make published" checks the installation
+// itself, but is too slow for every change.
 func TestMainModuleHasNoReplaceOrExclude(t *testing.T) {
 	out, err := exec.Command("go", "mod", "edit", "-json", "../../go.mod").Output()
 	if err != nil {
@@ -100,7 +101,8 @@ func TestPublishBranchNameIsValidGitRef(t *testing.T) {
 	}
 }
 
-// before and after are the files of a module, called phonond and git.example.net/~me/hub.
+// before and after are the files of a module before and after it is renamed from phonond to
+// git.example.net/~me/hub.
 var before, after = map[string]string{
 	"go.mod":     "module phonond\n\ngo 1.26.0\n",
 	"lab/go.mod": "module phonond/lab\n\ngo 1.26.0\n\nreplace phonond => ../\n\nrequire (\n\tgithub.com/a/b v1.0.0\n\tgithub.com/c/d/v2 v2.0.0\n\tphonond v0.0.0\n)\n",
@@ -171,7 +173,7 @@ func TestPublishBranchHasRenamedModule(t *testing.T) {
 		}
 	}
 	if parent := u.do("rev-parse", branch+"^@"); parent != head {
-		t.Errorf("the branch has not one commit after %s, but one after %s", head, parent)
+		t.Errorf("want the branch's parent to be %s, got %s", head, parent)
 	}
 	if status := u.do("status", "--porcelain", "--branch"); status != "## main\n M client/client.go" {
 		t.Errorf("the checkout was changed:\n%s", status)
@@ -183,12 +185,12 @@ func TestPublishBranchFollowsNewCommits(t *testing.T) {
 	u.module("")
 	first := u.do("rev-parse", branch)
 	if output := u.module(""); !strings.Contains(output, "is up to date") || u.do("rev-parse", branch) != first {
-		t.Errorf("without a new commit:\n%s", output)
+		t.Errorf("a run without new commits must leave the branch unchanged:\n%s", output)
 	}
 	u.commit("client/client.go", "package client // 2\n")
 	u.module("")
 	if count := u.do("rev-list", "--count", first+".."+branch, "^main"); count != "1" || u.do("merge-base", first, branch) != first {
-		t.Errorf("after a new commit, %s were added to the branch", count)
+		t.Errorf("one new commit added %s commits to the branch, want 1", count)
 	}
 
 	// Others commit to the branch.
@@ -198,13 +200,13 @@ func TestPublishBranchFollowsNewCommits(t *testing.T) {
 	u.commit("client/client.go", "package client // 3\n")
 	u.module("")
 	if got := u.do("grep", "-h", "//", branch, "--", "client/*.go"); got != "package client // 3\npackage fake // theirs" {
-		t.Errorf("the branch has\n%s", got)
+		t.Errorf("unexpected file contents on the branch:\n%s", got)
 	}
 
-	// A commit that does not fit stops it, until somebody has merged.
+	// A conflicting commit makes the command fail until the user has merged by hand.
 	theirs := u.do("rev-parse", branch)
 	u.commit("client/fake/fake.go", "package fake // ours\n")
-	output := u.module("has commits by others that do not fit")
+	output := u.module("has commits that conflict")
 	if now := u.do("rev-parse", branch); now != theirs {
 		t.Errorf("the branch was changed to %s", now)
 	}
@@ -217,14 +219,14 @@ func TestPublishBranchFollowsNewCommits(t *testing.T) {
 	u.do("switch", "-q", "main")
 	u.module("")
 	if got := u.do("show", branch+":client/fake/fake.go"); got != "package fake // both" {
-		t.Errorf("the branch has %s", got)
+		t.Errorf("unexpected file content on the branch: %s", got)
 	}
 }
 
 func TestPublishLeavesForeignBranchUntouched(t *testing.T) {
 	u := newUser(t)
 	u.do("branch", branch)
-	u.module("is not from make module")
+	u.module("was not created by make module")
 	u.do("branch", "-m", branch, "mine")
 	u.module("")
 	u.do("switch", "-q", branch)
@@ -235,7 +237,7 @@ func TestPublishLeavesForeignBranchUntouched(t *testing.T) {
 	u.do("switch", "-q", "main")
 	u.module("its commit was amended")
 	if got := u.do("show", branch+":README.md"); got != "amended" {
-		t.Errorf("the branch has %s", got)
+		t.Errorf("unexpected file content on the branch: %s", got)
 	}
 }
 
@@ -265,7 +267,7 @@ func TestPublishRejectsShallowClone(t *testing.T) {
 	clone.module("")
 }
 
-// TestPublishSucceedsAfterKilledRun: whatever a run has left when it was killed, the next one succeeds.
+// TestPublishSucceedsAfterKilledRun checks that the leftovers of a killed run do not make the next run fail.
 func TestPublishSucceedsAfterKilledRun(t *testing.T) {
 	u := newUser(t)
 	u.module("")
@@ -275,7 +277,7 @@ func TestPublishSucceedsAfterKilledRun(t *testing.T) {
 		if runs++; runs > 1 {
 			return
 		}
-		// The first run is as if killed here, where it has removed nothing yet.
+		// The first run has not cleaned up yet, which is the state that a kill would leave.
 		u.commit("client/client.go", "package client // 3\n")
 		if err := run(u.ctx, u.dir, name, io.Discard); err != nil {
 			t.Error(err)
@@ -293,7 +295,7 @@ func (w writer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestMain runs the program itself for TestPublishCleansUpAfterBrokenPipe.
+// TestMain runs main instead of the tests when the test binary is started as a subprocess.
 func TestMain(m *testing.M) {
 	if os.Getenv("TEST_MODULE_PROGRAM") != "" {
 		main()
@@ -316,12 +318,12 @@ func TestPublishCleansUpAfterBrokenPipe(t *testing.T) {
 	output.Close()
 	left, _ := os.ReadDir(temp)
 	if trees := u.do("worktree", "list"); strings.Contains(trees, "\n") || len(left) > 0 {
-		t.Errorf("%v: these are left: %v\n%s", err, left, trees)
+		t.Errorf("%v: temporary files or worktrees remain: %v\n%s", err, left, trees)
 	}
 	u.do("rev-parse", branch)
 }
 
-// user has a repository with the files of before.
+// user is a test repository that starts with the files in before.
 type user struct {
 	repository
 	t *testing.T
@@ -329,7 +331,7 @@ type user struct {
 
 func newUser(t *testing.T) user {
 	config := filepath.Join(t.TempDir(), "gitconfig")
-	// The settings that could change what merges and hooks do.
+	// Settings that would change merges and hooks if the command did not override them.
 	err := os.WriteFile(config, []byte("[user]\nname = User\nemail = user@example.org\n[merge]\nff = false\n[core]\nhooksPath = /nowhere\n"), 0o600)
 	if err != nil {
 		t.Fatal(err)
@@ -373,8 +375,8 @@ func (u user) commit(file, text string) {
 	u.do("commit", "-q", "--all", "-m", "change "+file)
 }
 
-// module runs the program in a subdirectory, and returns what it says. Only if why is empty may it succeed. It never
-// leaves a worktree.
+// module runs the command in a subdirectory, and returns its output or error text. The command must succeed if
+// why is empty, and otherwise fail with an error that contains why. It must leave no worktree.
 func (u user) module(why string) string {
 	u.t.Helper()
 	var out strings.Builder

@@ -17,23 +17,23 @@ import (
 	"golang.org/x/mod/module"
 )
 
-// example is the name of the published module in the manual.
+// example is the placeholder for the published module's name in the manual.
 const example = "git.example.org/team/phonond"
 
-// omitted is what the manual says of a module whose name is no address.
+// omitted matches the manual's passages that only apply to the unpublished module.
 var omitted = regexp.MustCompile(`(?s)<!-- make module leaves this out -->\n.*?<!-- to here -->\n+`)
 
-// renamer gives the packages of a module another name.
+// renamer rewrites the import paths of a module's packages.
 type renamer struct {
 	old, name string
-	mentioned *regexp.Regexp // a package in text, with the character before it
+	mentioned *regexp.Regexp // matches a package path in prose, with the preceding character
 }
 
-// rename changes the files of a repository whose module gets the name.
+// rename renames the module in all files of the worktree.
 func rename(work repository, name string) error {
 	gomod, err := os.ReadFile(filepath.Join(work.dir, "go.mod"))
 	if err != nil {
-		return fmt.Errorf("the repository has no go.mod at its top: %w", err)
+		return fmt.Errorf("read the repository's go.mod: %w", err)
 	}
 	r := renamer{old: modfile.ModulePath(gomod), name: name}
 	if r.old == name {
@@ -52,7 +52,7 @@ func rename(work repository, name string) error {
 	slices.Reverse(dirs) // client/clienttest before client
 	r.mentioned = regexp.MustCompile(`(^|[^\w./-])(?:` + regexp.QuoteMeta(r.old) + `|` + regexp.QuoteMeta(example) + `)/(` + strings.Join(dirs, "|") + `)\b`)
 
-	// Text files only, and no links.
+	// git grep lists only text files, and no symbolic links.
 	files, err = work.git("grep", "-I", "-l", "-z", "-F", "-e", r.old, "-e", example)
 	if err != nil {
 		return err
@@ -85,12 +85,13 @@ func (r *renamer) file(name string) error {
 	return os.WriteFile(name, after, 0o644) // the mode of an existing file stays
 }
 
-// text changes the packages that are mentioned in a text.
+// text rewrites the package paths mentioned in prose.
 func (r *renamer) text(b []byte) []byte {
 	return r.mentioned.ReplaceAll(b, []byte("${1}"+r.name+"/${2}"))
 }
 
-// source changes the imports and comments of a Go file. Other strings may be the name of the program, or anything else.
+// source rewrites the imports and comments of a Go file. It leaves other strings alone, since "phonond" may
+// also name the binary.
 func (r *renamer) source(b []byte) ([]byte, error) {
 	files := token.NewFileSet()
 	f, err := parser.ParseFile(files, "", b, parser.ParseComments)
@@ -108,20 +109,20 @@ func (r *renamer) source(b []byte) ([]byte, error) {
 		}
 	}
 	var out bytes.Buffer
-	err = format.Node(&out, files, f) // as gofmt does, with the imports in order
+	err = format.Node(&out, files, f) // sorts the imports, as gofmt does
 	return out.Bytes(), err
 }
 
-// gomod changes the module's own name, and what other modules in the repository say of it.
+// gomod rewrites the module's own name, and the references to it in the go.mod files of nested modules.
 func (r *renamer) gomod(b []byte) ([]byte, error) {
 	f, err := modfile.Parse("go.mod", b, nil)
 	if err != nil {
 		return nil, err
 	}
 	for _, m := range f.Require {
-		// Go takes names that differ only in their case for an error.
+		// The go command rejects module paths that differ only in case.
 		if required, _, _ := module.SplitPathVersion(m.Mod.Path); strings.EqualFold(required, r.name) {
-			return nil, fmt.Errorf("it requires another module %s, so that phonond cannot have this name", m.Mod.Path)
+			return nil, fmt.Errorf("the name collides with the required module %s", m.Mod.Path)
 		}
 	}
 	lines := func(l *modfile.Line) {

@@ -1,8 +1,8 @@
-// Command version prints the version of what is built from this checkout: 0.3.0 for the commit that is this release, and for
-// example 0.3.1-dev.20270105.1042+7a9b61c for a commit after it. The environment variable VERSION overrides it.
+// Command version prints the version of this checkout: 0.3.0 for the release commit itself, and for example
+// 0.3.1-dev.20270105.1042+7a9b61c for a later commit. The environment variable VERSION overrides it.
 //
-// With -packages it prints the version a second time, as Debian writes it. It fails if packages of that version would have no
-// place in the order of versions.
+// With -packages it also prints the version in Debian's syntax, and fails if apt could not order that version
+// relative to others.
 package main
 
 import (
@@ -21,7 +21,7 @@ import (
 )
 
 func main() {
-	packages := flag.Bool("packages", false, "print the version for packages, and a second time as Debian writes it")
+	packages := flag.Bool("packages", false, "also print the version in Debian's syntax, and fail if it is unsuitable for packages")
 	flag.Parse()
 	version, err := find(*packages)
 	if err != nil {
@@ -42,11 +42,11 @@ func find(packages bool) (string, error) {
 	last, err := lastRelease("HEAD")
 	if err != nil {
 		if _, missing := os.Stat(".git"); packages && missing == nil {
-			return "", fmt.Errorf("the commit is not known: %w\nGive the packages a version: make packages VERSION=1.2.3", err)
+			return "", fmt.Errorf("cannot determine the commit: %w\nGive the packages a version: make packages VERSION=1.2.3", err)
 		}
 		version := release.Version("")
 		if packages && version != release.Last {
-			fmt.Fprintf(os.Stderr, "version: this is no git checkout. apt may not know which of two packages of one day is newer, unless you give them versions: make packages VERSION=1.2.3\n")
+			fmt.Fprintf(os.Stderr, "version: not a git checkout, so apt may misorder packages built on the same day; set a version: make packages VERSION=1.2.3\n")
 		}
 		return version, nil
 	}
@@ -62,15 +62,15 @@ func find(packages bool) (string, error) {
 	c, err := head()
 	c.Changed = changes != ""
 	if err == nil && c.Count == 0 && packages {
-		err = errors.New("this clone lacks older commits, so that apt could not tell which of two packages is newer: run \"git fetch --unshallow\", or give the packages a version: make packages VERSION=1.2.3")
+		err = errors.New("this clone is shallow, so apt could not order the package's version: run \"git fetch --unshallow\", or give the packages a version: make packages VERSION=1.2.3")
 	}
 	return c.After(last), err
 }
 
-// maxLength is how long the version may be that a node tells the others.
+// maxLength is the longest version that a node can announce to its peers.
 const maxLength = 64
 
-// check judges a version that somebody has chosen.
+// check validates a version given by the user.
 func check(version string, packages bool) error {
 	switch {
 	case version == "":
@@ -85,8 +85,8 @@ func check(version string, packages bool) error {
 	return nil
 }
 
-// debian returns a version as Debian writes it. There a pre-release follows a "~", by which it sorts before the release, and
-// a "-" would begin the number of a package.
+// debian converts a version to Debian's syntax, in which "~" introduces a pre-release, which sorts before the
+// release, and "-" would introduce the package revision.
 func debian(version string) string {
 	number := strings.TrimPrefix(version, "v")
 	if !regexp.MustCompile(`^\d.*\.`).MatchString(number) {
@@ -98,7 +98,8 @@ func debian(version string) string {
 	return strings.ReplaceAll(number, "-", "+")
 }
 
-// isRelease reports whether the current commit is the release last: it has raised the number, or has its tag.
+// isRelease reports whether HEAD is the release last: it either raised the release number or carries the
+// release's tag.
 func isRelease(last string) (bool, error) {
 	tags, err := git("tag", "--points-at", "HEAD")
 	if err != nil {
@@ -112,7 +113,7 @@ func isRelease(last string) (bool, error) {
 		return false, err
 	}
 	for _, parent := range strings.Fields(parents) {
-		// The first commit with a number is no release.
+		// The commit that introduced the release number is not a release.
 		if before, err := lastRelease(parent); err != nil || slices.Compare(numbers(before), numbers(last)) >= 0 {
 			return false, nil
 		}
@@ -120,7 +121,7 @@ func isRelease(last string) (bool, error) {
 	return true, nil
 }
 
-// lastRelease returns what [release.Last] is in a commit.
+// lastRelease returns the value of [release.Last] in a commit.
 func lastRelease(commit string) (string, error) {
 	source, err := git("cat-file", "blob", commit+":./cmd/release/release.go")
 	if err != nil {
@@ -141,8 +142,8 @@ func numbers(version string) (list []int) {
 	return list
 }
 
-// head describes the current commit. Its time is the latest of all commits up to it, so that no clock makes versions fall. In a
-// shallow clone their count is not known.
+// head describes the current commit. Its time is the maximum over all ancestors, so that a wrong clock cannot
+// make versions decrease. In a shallow clone the commit count is unknown, and 0.
 func head() (c release.Commit, err error) {
 	list, err := git("rev-list", "--timestamp", "HEAD")
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"phonond/cmd/release"
 )
 
-// TestVersionsIncreaseAcrossCommits makes commits, and compares their versions with each other, as apt does.
+// TestVersionsIncreaseAcrossCommits creates a series of commits, and checks that dpkg orders their versions
+// accordingly.
 func TestVersionsIncreaseAcrossCommits(t *testing.T) {
 	r := newRepo(t)
 	r.commit("2026-12-20T10:00:00Z", "0.2.0")
@@ -33,7 +34,7 @@ func TestVersionsIncreaseAcrossCommits(t *testing.T) {
 	r.merge("2026-12-23T00:00:00Z", "side")
 	r.want("0.2.1-dev.20261224.8+HASH")
 
-	// A release is made on a branch, where its number is prepared first.
+	// A release is prepared on a branch, starting with its number.
 	r.git("checkout", "-q", "-b", "release")
 	r.number("0.3.0")
 	r.want("0.2.1-dev.20261224.8+HASH.dirty")
@@ -50,7 +51,7 @@ func TestVersionsIncreaseAcrossCommits(t *testing.T) {
 	r.want("0.3.2-dev.20261225.12+HASH.dirty")
 	r.commit("2026-12-25T00:00:00Z", "0.3.1")
 	r.want("0.3.2-dev.20261225.13+HASH")
-	r.commit("2026-12-25T00:00:00Z", "0.3.0") // the release is taken back
+	r.commit("2026-12-25T00:00:00Z", "0.3.0") // the release is reverted
 	if v, err := find(true); err != nil || !strings.HasPrefix(v, "0.3.1-dev") {
 		t.Errorf("%s, %v", v, err)
 	}
@@ -59,7 +60,7 @@ func TestVersionsIncreaseAcrossCommits(t *testing.T) {
 		if _, err := exec.LookPath("dpkg"); err != nil {
 			t.Skip("dpkg is not installed")
 		}
-		// All packages of before had such versions.
+		// Older packages had versions of this form.
 		last := "0+ffffff9"
 		for _, v := range r.order {
 			next := debian(v)
@@ -85,19 +86,19 @@ func TestPackageVersionNeedsFullClone(t *testing.T) {
 		t.Errorf("%s, %v", v, err)
 	}
 	if v, err := find(true); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
-		t.Errorf("a package can be %s, %v", v, err)
+		t.Errorf("want an error for the package version %s, %v", v, err)
 	}
 	r.git("fetch", "-q", "--unshallow")
 	r.want("0.2.1-dev.20261221.2+HASH")
 
-	// A release is known by the commit before it, or by its tag.
+	// A release is recognized by its parent commit or by its tag.
 	t.Chdir(r.dir)
 	r.commit("2026-12-22T10:00:00Z", "0.3.0")
 	clone("2")
 	r.want("0.3.0")
 	clone("1")
 	if v, err := find(true); err == nil {
-		t.Errorf("a package can be %s", v)
+		t.Errorf("want an error for the package version %s", v)
 	}
 	r.git("tag", "v0.3.0")
 	r.want("0.3.0")
@@ -105,7 +106,7 @@ func TestPackageVersionNeedsFullClone(t *testing.T) {
 
 func TestVersionFallsBackWithoutGit(t *testing.T) {
 	newRepo(t)
-	// Git finds the repository around this directory, which knows nothing of it.
+	// git finds the enclosing repository, which does not track this directory.
 	must(t, os.Mkdir("unpacked", 0o700))
 	t.Chdir("unpacked")
 	for _, packages := range []bool{false, true} {
@@ -113,13 +114,13 @@ func TestVersionFallsBackWithoutGit(t *testing.T) {
 			t.Errorf("%s, %v", v, err)
 		}
 	}
-	// In a checkout that git cannot read, the reason is git's.
+	// If git cannot read the checkout, the error must include git's message.
 	must(t, os.WriteFile(".git", []byte("gitdir: /nowhere"), 0o600))
 	if v, err := find(false); err != nil || v != release.Version("") {
 		t.Errorf("%s, %v", v, err)
 	}
 	if v, err := find(true); err == nil || !strings.Contains(err.Error(), "/nowhere") {
-		t.Errorf("a package can be %s, %v", v, err)
+		t.Errorf("want an error for the package version %s, %v", v, err)
 	}
 }
 
@@ -139,7 +140,7 @@ func TestExplicitVersionIsValidatedAndConvertedForDebian(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		version, reason string
-		build           bool // it is good for a program that is not packed
+		build           bool // the version is valid for a binary, though not for a package
 	}{
 		{"", "is empty", false},
 		{"1.0 rc1", "a space", false},
@@ -152,7 +153,7 @@ func TestExplicitVersionIsValidatedAndConvertedForDebian(t *testing.T) {
 	} {
 		t.Setenv("VERSION", tt.version)
 		if v, err := find(true); err == nil || !strings.Contains(err.Error(), tt.reason) {
-			t.Errorf("a package can be %q, %v", v, err)
+			t.Errorf("want an error for the package version %q, %v", v, err)
 		}
 		if v, err := find(false); (err == nil) != tt.build {
 			t.Errorf("%q: %v", v, err)
@@ -164,14 +165,14 @@ func TestExplicitVersionIsValidatedAndConvertedForDebian(t *testing.T) {
 type repo struct {
 	t     *testing.T
 	dir   string
-	order []string // versions that have to rise
+	order []string // versions that must increase
 }
 
 func newRepo(t *testing.T) *repo {
 	r := &repo{t: t, dir: t.TempDir()}
 	t.Chdir(r.dir)
 	for _, variable := range os.Environ() {
-		// In a hook, git's variables name the repository of the project.
+		// When run from a git hook, git's variables point to the project's repository.
 		if name, _, _ := strings.Cut(variable, "="); name == "VERSION" || strings.HasPrefix(name, "GIT_") {
 			t.Setenv(name, "") // restores it at the end
 			os.Unsetenv(name)
@@ -204,7 +205,7 @@ func (r *repo) number(last string) {
 	r.write("cmd/release/release.go", "package release\n\nconst Last = \""+last+"\"\n")
 }
 
-// commit makes a commit at a time, in which the last release is last.
+// commit creates a commit with the given time, in which release.Last is last.
 func (r *repo) commit(at, last string) {
 	r.t.Helper()
 	r.number(last)
@@ -225,17 +226,17 @@ func (r *repo) hash() string {
 	return string(out[:7])
 }
 
-// is checks the version of the current directory.
+// is checks the version of the current directory, and returns it.
 func (r *repo) is(version string) string {
 	r.t.Helper()
 	v, err := find(true)
 	if want := strings.Replace(version, "HASH", r.hash(), 1); err != nil || v != want {
-		r.t.Errorf("the version is %s, not %s: %v", v, want, err)
+		r.t.Errorf("version = %s, want %s (error: %v)", v, want, err)
 	}
 	return v
 }
 
-// want checks it, too, and that it is newer than those that want has seen.
+// want is like is, and also records the version for the check that versions increase.
 func (r *repo) want(version string) {
 	r.t.Helper()
 	r.order = append(r.order, r.is(version))

@@ -1,4 +1,5 @@
-// Package backupdiff compares what two backups contain. It is for a cluster and another one that got its keys by a restore.
+// Package backupdiff compares two backups, so that tests can check a restored cluster against its source. It
+// reads only backup files, and never contacts a cluster.
 package backupdiff
 
 import (
@@ -28,17 +29,17 @@ type name struct {
 	key string
 }
 
-// entry is what a key has. A time of 0 means that the key or its grant does not end.
+// entry is the state of one key.
 type entry struct {
 	value   string
 	holders string // with their tokens
-	ttl     int64  // ms until the key ends, or the first of its grants
+	ttl     int64  // ms until the key or its first grant expires; 0 for never
 }
 
 // Read reads a backup.
 func Read(file io.Reader) (*Content, error) {
 	c := &Content{keys: map[name]entry{}}
-	// With one seed, all machines store the fields of a hash in the same order.
+	// A fixed seed makes DUMP list a hash's fields in the same order for both backups.
 	m := fsm.New(fsm.Config{Group: "content", Table: table})
 	begin := func(g backup.Group) {
 		c.Token = max(c.Token, g.Token)
@@ -79,7 +80,7 @@ func inspect(m *fsm.Machine, n name) (e entry) {
 	e.ttl = max(ask("pttl").Int, 0)
 	info := ask("lock.info")
 	if info.IsError() {
-		return e // the key has a type that nobody holds
+		return e // the key's type cannot be a lock
 	}
 	for _, h := range info.Field("holders").Elems {
 		e.holders += fmt.Sprint(h.Field("owner").Str, " ", h.Field("token").Int, "; ")
@@ -87,14 +88,14 @@ func inspect(m *fsm.Machine, n name) (e entry) {
 			e.ttl = ends
 		}
 		if h.Field("session").Str != "" && e.ttl == 0 {
-			e.ttl = 1 // it ends soon after a restore, because its client does not know the new session
+			e.ttl = 1 // expires soon after a restore, because no client keeps the session alive
 		}
 	}
 	return e
 }
 
-// Differences compares the content with that of the restored cluster, from a later backup. It leaves out what has expired
-// meanwhile.
+// Differences lists the keys that differ in restored, a later backup of the restored cluster. It ignores keys
+// that have expired meanwhile.
 func (c *Content) Differences(restored *Content) (list []string) {
 	passed := restored.TimeMs - c.TimeMs
 	for n, e := range c.keys {
@@ -110,20 +111,21 @@ func (c *Content) Differences(restored *Content) (list []string) {
 	}
 	for n := range restored.keys {
 		if _, ok := c.keys[n]; !ok {
-			list = append(list, fmt.Sprintf("database %d: %q was not there", n.db, n.key))
+			list = append(list, fmt.Sprintf("database %d: %q is not in the source", n.db, n.key))
 		}
 	}
 	slices.Sort(list)
 	return list
 }
 
-// Check returns an error if the restored cluster has other keys, or if its tokens do not rise.
+// Check returns an error if the restored cluster's keys differ, or if its fencing tokens do not continue above
+// the source's.
 func (c *Content) Check(restored *Content) error {
 	if len(c.keys) == 0 {
 		return errors.New("the backup has no keys")
 	}
 	if restored.Token <= c.Token {
-		return fmt.Errorf("the restored cluster has token %d after %d", restored.Token, c.Token)
+		return fmt.Errorf("the restored cluster's fencing token %d is not above the source's %d", restored.Token, c.Token)
 	}
 	if list := c.Differences(restored); len(list) > 0 {
 		return fmt.Errorf("%d keys differ, such as\n%s", len(list), strings.Join(list[:min(len(list), 10)], "\n"))

@@ -11,14 +11,16 @@ import (
 	"time"
 )
 
-// delayedRegion is a bridge for the hosts of a region. Packets between this bridge and that of the hub pass a program that delays them.
+// delayedRegion is the bridge for a remote region's hosts. A wirefilter process delays the packets between it
+// and the hub's main bridge.
 type delayedRegion struct {
 	bridge    string
 	processes []*exec.Cmd
-	inputs    []io.Closer // the programs end when these are closed
+	inputs    []io.Closer // the processes exit when these are closed
 }
 
-// BridgeOf returns the bridge for a host of a region. Only the first region is near the hub, and so near this process.
+// BridgeOf returns the bridge for a host in region. The first region shares the main bridge with this process;
+// each other region is a round trip of distance away from it.
 func (l *Network) BridgeOf(region, dir string, distance time.Duration) (string, error) {
 	if l.home == "" {
 		l.home = region
@@ -29,7 +31,7 @@ func (l *Network) BridgeOf(region, dir string, distance time.Duration) (string, 
 	if l.far[region] == nil {
 		far, err := l.newDelayedRegion(len(l.far)+1, dir, distance/2)
 		if err != nil {
-			return "", fmt.Errorf("region %s cannot be put at a distance: %w", region, err)
+			return "", fmt.Errorf("add latency to region %s: %w", region, err)
 		}
 		l.far[region] = far
 	}
@@ -59,11 +61,11 @@ func (l *Network) newDelayedRegion(number int, dir string, delay time.Duration) 
 	return far, far.run(l.Enter("hub"), "wirefilter", "-v", socket+":tap://near"+n, "-d", strconv.FormatInt(delay.Milliseconds(), 10))
 }
 
-// run starts a program in a namespace.
+// run starts a process in a namespace.
 func (f *delayedRegion) run(enter []string, args ...string) error {
 	args = append(enter, args...)
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // an interrupt by the terminal is for this process
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keep the terminal's SIGINT from reaching the child
 	in, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()

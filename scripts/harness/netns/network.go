@@ -1,5 +1,5 @@
-// Package netns runs the nodes of a cluster in network namespaces, between which packets can be dropped
-// or delayed. It needs root.
+// Package netns runs the nodes of a cluster in network namespaces, between which it can drop or delay packets.
+// The chaos and mirror tests use it. It needs root, and never filters the machine's own traffic.
 package netns
 
 import (
@@ -17,14 +17,13 @@ import (
 	"time"
 )
 
-// Prefix is the beginning of all names that a network creates in the system. The id of its process
-// follows.
+// Prefix starts the name of every namespace that a Network creates. The process ID follows it.
 const Prefix = "phtort-"
 
-// commandTimeout is the time-out of every system command.
+// commandTimeout bounds every external command.
 const commandTimeout = 20 * time.Second
 
-// Command runs a system command.
+// Command runs an external command with the given standard input.
 func Command(stdin string, name string, args ...string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
@@ -36,7 +35,7 @@ func Command(stdin string, name string, args ...string) error {
 	return nil
 }
 
-// commands runs several commands, one on each line, and stops at the first that fails.
+// commands runs command lines in order, and stops at the first failure.
 func commands(lines ...string) error {
 	for _, line := range lines {
 		words := strings.Fields(line)
@@ -47,26 +46,26 @@ func commands(lines ...string) error {
 	return nil
 }
 
-// Network is a network inside this machine. Each host is a network namespace. A pair of interfaces
-// connects it to a bridge in another namespace, the hub. This process is connected to the bridge,
-// too, but stays in its own namespace. The hub drops the packets that have to be lost.
+// Network is a virtual network on this machine. Each host is a network namespace, connected by a veth pair to a
+// bridge in the hub namespace. This process is connected to the bridge too, from its own namespace. An nftables
+// rule in the hub drops packets to create partitions.
 type Network struct {
-	prefix  string                    // the beginning of the namespaces' names
-	subnet  string                    // the subnet without the last number
+	prefix  string                    // of the namespaces' names
+	subnet  string                    // the first three octets
 	home    string                    // the first region
-	far     map[string]*delayedRegion // the others, if they are at a distance
-	regions []*delayedRegion          // also those that could not be made
+	far     map[string]*delayedRegion // the other regions, if they have added latency
+	regions []*delayedRegion          // for Close; includes those whose setup failed
 
 	mu      sync.Mutex
-	hosts   map[string]string // addresses
-	address int               // the last number of the newest address
-	dropped map[Direction]int // how many faults drop the packets of a direction
+	hosts   map[string]string // IP address by host
+	address int               // last octet of the most recently assigned address
+	dropped map[Direction]int // number of active Drop calls for each direction
 }
 
 // Direction is a pair of hosts: the packets from the first to the second.
 type Direction [2]string
 
-// The addresses. This process has the first one of a subnet that nothing else on this machine uses.
+// Addresses come from an unused /24 subnet, in which this process has the first one.
 const (
 	labNet      = "10.119.%d."
 	gatewayHost = 1
@@ -119,7 +118,7 @@ func freeSubnet() (string, error) {
 			return subnet, nil
 		}
 	}
-	return "", errors.New("all subnets that were tried are in use")
+	return "", errors.New("no free /24 subnet in 10.119.0.0/16")
 }
 
 // Gateway returns the address at which the hosts reach this process.
@@ -131,7 +130,7 @@ func (l *Network) nft(script string) error {
 	return Command(script, "ip", "netns", "exec", l.namespace("hub"), "nft", "-f", "-")
 }
 
-// Add creates a host without an address, at one of the hub's bridges.
+// Add creates a host without an address, attached to one of the hub's bridges.
 func (l *Network) Add(host, bridge string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -147,7 +146,7 @@ func (l *Network) Add(host, bridge string) error {
 	)
 }
 
-// Enter returns the beginning of a command line that runs the rest of it on a host.
+// Enter returns a command prefix that runs the rest of the command line on a host.
 func (l *Network) Enter(host string) []string {
 	return []string{"nsenter", "--net=" + filepath.Join("/run/netns", l.namespace(host)), "--"}
 }
@@ -191,10 +190,10 @@ func (l *Network) Link(host string, up bool) error {
 	return commands("ip -n " + l.namespace(host) + " link set eth0 " + state)
 }
 
-// Drop makes the hub drop the packets of some directions. It ends when Restore was called as often.
+// Drop makes the hub drop all packets in the given directions. Calls nest: each needs its own Restore.
 func (l *Network) Drop(list []Direction) error { return l.change(list, 1) }
 
-// Restore ends a Drop.
+// Restore undoes one Drop.
 func (l *Network) Restore(list []Direction) error { return l.change(list, -1) }
 
 func (l *Network) change(list []Direction, by int) error {
@@ -208,7 +207,7 @@ func (l *Network) change(list []Direction, by int) error {
 	return l.apply()
 }
 
-// apply configures what the hub drops.
+// apply loads the set of dropped directions into nftables.
 func (l *Network) apply() error {
 	var pairs []string
 	for d := range l.dropped {

@@ -11,7 +11,7 @@ import (
 	"phonond/cluster/transport/pki"
 )
 
-// Secrets are the files that nodes need when they do not run on loopback.
+// Secrets are the certificates, gossip key and password that nodes require when they listen beyond loopback.
 type Secrets struct {
 	dir      string
 	ca       *pki.Authority
@@ -22,8 +22,8 @@ type Secrets struct {
 // clusterName is the name that proctest gives to the cluster. It is in the certificates.
 const clusterName = "proctest"
 
-// certValidity is how long certificates are valid before and after now. It is longer than any run,
-// because some faults change the clocks.
+// certValidity is how far the certificates' validity extends into the past and the future. It far exceeds a
+// run, because some faults shift the clocks.
 const certValidity = 30 * 24 * time.Hour
 
 // NewSecrets creates a certificate authority, keys for gossip and a password.
@@ -45,7 +45,7 @@ func NewSecrets(dir string) (*Secrets, error) {
 
 func (s *Secrets) file(name string) string { return filepath.Join(s.dir, name) }
 
-// Flags returns the settings of one node, and creates its certificate.
+// Flags creates a node's certificate, and returns the flags that make the node use the secrets.
 func (s *Secrets) Flags(region, node string) ([]string, error) {
 	if err := s.ca.Node(s.file(node), transport.Identity{ClusterName: clusterName, Region: region, Node: node}, s.valid); err != nil {
 		return nil, err

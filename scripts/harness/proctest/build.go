@@ -29,13 +29,14 @@ func Export(ctx context.Context, commit, dir string) error {
 	return runIn(ctx, dir, "tar", "-xf", archive)
 }
 
-// BuildFrom builds target, a package or a Go file, in the module in the directory source. program is the absolute path of
-// the result.
+// BuildFrom builds target, a package or Go file, in the module at source. program is the absolute path of the
+// output.
 func BuildFrom(ctx context.Context, source, target, program string) error {
 	return runIn(ctx, source, "go", "build", "-buildvcs=false", "-o", program, target)
 }
 
-// Package returns the import path of the package in a directory of phonond, whatever name the module has been given.
+// Package returns the import path of the package in a directory of the repository. It works even if the module
+// was renamed for publishing.
 func Package(dir string) string {
 	return strings.TrimSuffix(reflect.TypeFor[Region]().PkgPath(), "scripts/harness/proctest") + dir
 }

@@ -13,17 +13,16 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// Timeout is the longest time for which a test waits for a reply or a condition. Nothing that works
-// takes so long, even on a busy machine.
+// Timeout bounds every wait of a test for a reply or a condition. It is far above what a working cluster needs,
+// even on a busy machine.
 const Timeout = 2 * time.Minute
 
-// The time-outs of a connection, and the setting request_timeout of the nodes, "" for its default. A
-// connection waits longer than any node tries a request, so a reply that comes later is lost.
+// The timeouts of a Conn, and the nodes' request_timeout ("" for the default). replyTimeout exceeds
+// request_timeout, so a reply that has not arrived by then is lost.
 var dialTimeout, replyTimeout, requestTimeout = timeouts()
 
-// timeouts returns other time-outs for tests than for the programs of scripts/lab, which judge commands
-// that failed. A command of a test must not fail because the machine is busy, so nodes try it for as
-// long as they can.
+// timeouts returns longer timeouts in tests than in the lab binary. The lab's checkers account for failed
+// commands, whereas a test's command must not fail merely because the machine is busy.
 func timeouts() (dial, reply time.Duration, request string) {
 	if testing.Testing() {
 		return Timeout, Timeout, "1m"
@@ -31,15 +30,15 @@ func timeouts() (dial, reply time.Duration, request string) {
 	return 5 * time.Second, 20 * time.Second, ""
 }
 
-// Conn is a plain client connection. It never sends a command again and never reconnects, so a test
-// sees everything that a client can meet.
+// Conn is a plain client connection. It never retries or reconnects, so a test sees every failure that a client
+// could.
 type Conn struct {
 	c   net.Conn
 	r   *bufio.Reader
 	buf []byte
 }
 
-// Dial connects to a node's port for clients.
+// Dial connects to a node's client port.
 func Dial(addr string) (*Conn, error) {
 	c, err := net.DialTimeout("tcp", addr, dialTimeout)
 	if err != nil {
@@ -48,7 +47,7 @@ func Dial(addr string) (*Conn, error) {
 	return &Conn{c: c, r: bufio.NewReader(c)}, nil
 }
 
-// DialAs does the same with a password, "" for none.
+// DialAs is like [Dial], and authenticates unless password is empty.
 func DialAs(addr, password string) (*Conn, error) {
 	c, err := Dial(addr)
 	if err != nil || password == "" {
@@ -64,14 +63,14 @@ func DialAs(addr, password string) (*Conn, error) {
 // Close closes the connection. A command that waits for its reply fails.
 func (c *Conn) Close() error { return c.c.Close() }
 
-// HangUp ends the connection, but a reply that is already on its way is still received.
+// HangUp half-closes the connection. A reply that is already in flight can still be read.
 func (c *Conn) HangUp() {
 	c.c.SetReadDeadline(time.Now().Add(2 * time.Second))
 	c.c.(*net.TCPConn).CloseWrite()
 }
 
-// Do sends a command and returns its reply, which may be an error reply. err is an error of the
-// connection.
+// Do sends a command and returns its reply, which may be an error reply. It returns an error only if the
+// connection fails.
 func (c *Conn) Do(args ...string) (resp.Value, error) {
 	c.c.SetDeadline(time.Now().Add(replyTimeout))
 	c.buf = respclient.AppendCommand(c.buf[:0], args...)
@@ -89,20 +88,20 @@ func (c *Conn) Send(args ...string) error {
 	return err
 }
 
-// Wait waits for the reply to the command that Send has sent, until ctx ends.
+// Wait reads the reply to a command sent with [Conn.Send], or fails when ctx is done.
 func (c *Conn) Wait(ctx context.Context) (resp.Value, error) {
 	defer context.AfterFunc(ctx, func() { c.c.SetDeadline(time.Unix(1, 0)) })()
 	return respclient.Read(c.r)
 }
 
-// Next waits for the next data from the node, such as a message.
+// Next reads the next value from the connection, such as a Pub/Sub message.
 func (c *Conn) Next() (resp.Value, error) {
 	c.c.SetDeadline(time.Now().Add(replyTimeout))
 	return respclient.Read(c.r)
 }
 
-// Pipe sends several commands together and returns their replies, which may be error replies. With
-// an error it returns the replies received before it.
+// Pipe pipelines commands and returns their replies, which may be error replies. If the connection fails, it
+// returns the replies received so far.
 func (c *Conn) Pipe(commands [][]string) (replies []resp.Value, err error) {
 	c.buf = c.buf[:0]
 	for _, args := range commands {
@@ -150,13 +149,12 @@ func (c *Conn) Bulk(n int, command func(i int) []string) (err error) {
 	return err
 }
 
-// Inline sends several lines together, each a command as one types it into redis-cli, and returns the
-// replies.
+// Inline pipelines inline commands, written as in redis-cli, and returns their replies.
 func (c *Conn) Inline(lines ...string) (replies []resp.Value, err error) {
 	return c.exchange([]byte(strings.Join(lines, "\r\n")+"\r\n"), len(lines))
 }
 
-// Must does the same as Do, but returns an error reply as an error.
+// Must is like [Conn.Do], but returns an error reply as an error.
 func (c *Conn) Must(args ...string) (resp.Value, error) {
 	v, err := c.Do(args...)
 	if err == nil && v.IsError() {

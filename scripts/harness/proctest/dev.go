@@ -12,23 +12,23 @@ import (
 	"strconv"
 )
 
-// Clusters in one process use ports that no other servers of tests get.
+// "phonond dev" gets ports from a range that [FreeAddr] does not use.
 const (
 	firstDevPort = 23000
 	devPorts     = 8000
-	devTries     = 5 // how often the start of a cluster is tried, in case its ports are in use
+	devTries     = 5 // attempts to start a cluster, in case its ports are in use
 )
 
-// Dev is a cluster in one process.
+// Dev is a single-process cluster run by "phonond dev".
 type Dev struct {
 	*Process
 	port int // of the first node
 }
 
-// Addr returns the address of the node with the number at, counted from 0.
+// Addr returns the client address of the node with index at.
 func (d *Dev) Addr(at int) string { return loopback(d.port + at) }
 
-// StartDev starts a cluster by "phonond dev", and waits until it is ready. Its messages go to a file in dir.
+// StartDev runs "phonond dev", and waits until it is ready. Its log goes to a file in dir.
 func StartDev(ctx context.Context, program, dir string, flags ...string) (d *Dev, err error) {
 	for range devTries {
 		if d, err = tryDev(ctx, program, dir, flags); err == nil || ctx.Err() != nil {
@@ -38,8 +38,8 @@ func StartDev(ctx context.Context, program, dir string, flags ...string) (d *Dev
 	return d, err
 }
 
-// tryDev tries to start the cluster on consecutive ports. It does not test whether they are free: phonond ends with an error if
-// one is in use.
+// tryDev starts the cluster on a random range of ports. It does not check that they are free: phonond exits
+// with an error if one is in use.
 func tryDev(ctx context.Context, program, dir string, flags []string) (*Dev, error) {
 	port := firstDevPort + rand.IntN(devPorts)
 	log, err := os.Create(filepath.Join(dir, fmt.Sprint("dev-", port, ".log")))
@@ -81,7 +81,7 @@ func tryDev(ctx context.Context, program, dir string, flags []string) (*Dev, err
 			return &Dev{p, port}, nil
 		}
 		text, _ := os.ReadFile(log.Name())
-		return nil, fmt.Errorf("phonond dev has ended:\n%s", text)
+		return nil, fmt.Errorf("phonond dev exited:\n%s", text)
 	case <-ctx.Done():
 		return nil, fmt.Errorf("phonond dev is not ready: %w", errors.Join(ctx.Err(), p.Kill()))
 	}

@@ -12,10 +12,10 @@ import (
 	"syscall"
 )
 
-// Disk is a small file system with the data of one node. Only root may mount it.
+// Disk is a small file system for one node's data. Mounting it needs root.
 type Disk struct{ Mount string }
 
-// NewDisk mounts a file system in memory.
+// NewDisk mounts a tmpfs of size bytes.
 func NewDisk(mount string, size int64) (*Disk, error) {
 	if err := os.Mkdir(mount, 0o700); err != nil {
 		return nil, err
@@ -26,27 +26,28 @@ func NewDisk(mount string, size int64) (*Disk, error) {
 	return &Disk{mount}, nil
 }
 
-// AsRoot returns the command that runs this program again as root of a user namespace. There it may mount file systems.
+// AsRoot returns a command that re-executes this binary as root of a user namespace, where it may mount file
+// systems.
 func AsRoot(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, "unshare", append([]string{"--user", "--map-root-user", "--mount", os.Args[0]}, args...)...)
 }
 
-// DataDir returns the directory for the node's data. The file that fills the disk is beside it.
+// DataDir returns the node's data directory on the disk.
 func (d *Disk) DataDir() string { return filepath.Join(d.Mount, "data") }
 
 func (d *Disk) filler() string { return filepath.Join(d.Mount, "filler") }
 
-// diskBlock is the unit in which a file system gives space to files.
+// diskBlock is the file system's allocation unit.
 const diskBlock = 4 << 10
 
-// Fill uses all remaining space.
+// Fill takes up all free space with a filler file.
 func (d *Disk) Fill() error {
 	f, err := os.OpenFile(d.filler(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return ignoreFull(err)
 	}
 	defer f.Close()
-	for _, size := range []int{1 << 20, diskBlock} { // smaller pieces would take minutes if a node frees space meanwhile
+	for _, size := range []int{1 << 20, diskBlock} { // small writes alone would take minutes if the node frees space meanwhile
 		for block := make([]byte, size); err == nil; {
 			_, err = f.Write(block)
 		}
@@ -64,7 +65,7 @@ func ignoreFull(err error) error {
 	return err
 }
 
-// Free frees that space.
+// Free releases the space taken by [Disk.Fill].
 func (d *Disk) Free() error {
 	if err := os.Remove(d.filler()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -72,5 +73,5 @@ func (d *Disk) Free() error {
 	return nil
 }
 
-// Close unmounts the file system. No process may use it.
+// Close unmounts the file system, which must not be in use.
 func (d *Disk) Close() error { return Run(exec.Command("umount", d.Mount)) }

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// RaiseFileLimit raises the limit of open files for this process and those that it starts.
+// RaiseFileLimit raises the limit on open files to at least n, for this process and its children.
 func RaiseFileLimit(n uint64) error {
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {
@@ -16,7 +16,7 @@ func RaiseFileLimit(n uint64) error {
 	r.Cur = max(r.Cur, n)
 	r.Max = max(r.Max, n)
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {
-		return fmt.Errorf("%d files cannot be opened: ulimit -n is too low: %w", n, err)
+		return fmt.Errorf("raise the limit on open files (ulimit -n) to %d: %w", n, err)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (n *Node) Groups() ([]Group, error) {
 	return list, nil
 }
 
-// AddrOf returns the address for nodes of another node, as this node knows it.
+// AddrOf returns the cluster address that this node has on record for node id.
 func (n *Node) AddrOf(id string) (string, error) {
 	v, err := n.Call("PHONON.MEMBERS")
 	if err != nil {
@@ -52,7 +52,7 @@ func (n *Node) AddrOf(id string) (string, error) {
 			return e.Field("cluster_addr").Str, nil
 		}
 	}
-	return "", fmt.Errorf("node %s knows no node %s", n.ID, id)
+	return "", fmt.Errorf("node %s does not list member %s", n.ID, id)
 }
 
 // Group returns one group as this node reports it.
@@ -63,7 +63,7 @@ func (n *Node) Group(name string) (Group, error) {
 	}
 	i := slices.IndexFunc(list, func(g Group) bool { return g.Name == name })
 	if i < 0 {
-		return Group{}, fmt.Errorf("node %s knows no group %s", n.ID, name)
+		return Group{}, fmt.Errorf("node %s does not list group %s", n.ID, name)
 	}
 	return list[i], nil
 }
@@ -71,8 +71,7 @@ func (n *Node) Group(name string) (Group, error) {
 // errNoLeader is returned if a group has no leader, or not the expected one.
 var errNoLeader = errors.New("has no leader")
 
-// Leader waits until the group has a leader other than the given node, and returns it. It asks this
-// node.
+// Leader waits until this node reports a leader of the group other than not, and returns that leader.
 func (n *Node) Leader(ctx context.Context, group string, not *Node) (*Node, error) {
 	var leader *Node
 	err := Until(ctx, func() error {
@@ -89,8 +88,8 @@ func (n *Node) Leader(ctx context.Context, group string, not *Node) (*Node, erro
 	return leader, err
 }
 
-// TakeLeadership transfers the lead of a group to this node, and waits until the node leads. A transfer may
-// fail for a good reason, such as an election; then it is requested again.
+// TakeLeadership transfers leadership of a group to this node, and waits until it leads. It retries, since a
+// transfer can fail legitimately, for example during an election.
 func (n *Node) TakeLeadership(ctx context.Context, group string) error {
 	return Until(ctx, func() error {
 		if _, err := n.Call("PHONON.TRANSFER-LEADER", group, n.ID); err != nil {
@@ -117,11 +116,11 @@ func (n *Node) Replicas() ([]Replica, error) {
 	return list, nil
 }
 
-// errDiverged is returned if two replicas differ after the same entry.
+// errDiverged is returned if two replicas have different digests at the same index.
 var errDiverged = errors.New("replicas differ at the same index")
 
-// AwaitConvergence waits until all nodes run and all replicas of each group have applied the same entries,
-// and returns the replicas. If two of them differ at the same index, it returns an error at once.
+// AwaitConvergence waits until all voters answer and all replicas of each group have applied the same index,
+// and returns the replicas. It fails immediately if their digests differ at that index.
 func (c *Cluster) AwaitConvergence(ctx context.Context) ([]Replica, error) {
 	var list []Replica
 	var diverged error
@@ -165,8 +164,8 @@ func describe(rs []Replica) string {
 	return strings.Join(parts, ", ")
 }
 
-// LocalReads returns how many reads of everywhere keys the replicas have answered, by the region of the clients. It counts only the
-// nodes that this one can reach, and each since its start.
+// LocalReads returns the number of local reads of everywhere keys, by the clients' region. It covers only the
+// nodes that this one can reach, each since its last start.
 func (n *Node) LocalReads() (map[string]int64, error) {
 	v, err := n.Call("PHONON.REGIONS")
 	reads := map[string]int64{}
@@ -176,7 +175,8 @@ func (n *Node) LocalReads() (map[string]int64, error) {
 	return reads, err
 }
 
-// AwaitLatestFeatures waits until the cluster works at the highest feature level that the node knows. From then on, nodes of older releases cannot be used.
+// AwaitLatestFeatures waits until the cluster has reached the highest feature level that this node supports.
+// From then on, older releases cannot run in the cluster.
 func (n *Node) AwaitLatestFeatures(ctx context.Context) error {
 	return Until(ctx, func() error {
 		v, err := n.Call("PHONON.UPGRADE", "STATUS")

@@ -15,15 +15,15 @@ import (
 
 // LoadOptions are the settings of a [Load].
 type LoadOptions struct {
-	Name    string   // a part of the keys; each load needs a different one
+	Name    string   // key prefix, unique per load
 	Addrs   []string // the nodes to which the clients connect
 	Clients int
-	Shared  int // how many counters all clients increment, besides one of their own
+	Shared  int // number of counters that all clients increment, in addition to their private ones
 }
 
-// Load runs clients that count. Each sends INCR for its own counter and for a shared one in turn,
-// one at a time. It never replaces its connection. In between it reads its own counter through
-// another node: the value must not be older than the last reply.
+// Load is a counter workload. Each client alternates INCR on a private and a shared counter, one command at a
+// time, and never reconnects. After each private increment it reads the counter through another node, which
+// checks that reads are linearizable.
 type Load struct {
 	opts    LoadOptions
 	clients []*loadClient
@@ -37,7 +37,7 @@ type ack struct {
 	value   int64
 }
 
-// loadClient is one client.
+// loadClient is one client of a Load.
 type loadClient struct {
 	addr   string
 	own    string
@@ -45,12 +45,12 @@ type loadClient struct {
 	reader *Conn        // a connection to another node, if there is one
 	count  atomic.Int64 // the number of replies
 
-	// Only the client uses the fields below until it has stopped.
-	acked   int64 // the last value of its own counter
+	// The fields below belong to the client's goroutine until it has stopped.
+	acked   int64 // last acknowledged value of the private counter
 	shared  []ack
 	times   []time.Time // the time of every reply
-	pending string      // the counter for which a reply is missing
-	err     error       // why the client stopped, nil if it was told to
+	pending string      // the counter with an unanswered INCR
+	err     error       // why the client stopped; nil after a regular Stop
 
 	failed atomic.Bool // err is set
 }
@@ -127,16 +127,16 @@ func (c *loadClient) close() {
 	}
 }
 
-// read reads the client's own counter.
+// read checks that the private counter has its last acknowledged value.
 func (c *loadClient) read() error {
 	v, err := c.reader.Do("GET", c.own)
 	switch {
 	case err != nil:
-		return fmt.Errorf("a reader for the client of %s: GET %s: %w", c.addr, c.own, err)
+		return fmt.Errorf("read-back for the client of %s: GET %s: %w", c.addr, c.own, err)
 	case v.Kind != resp.Bulk && v.Kind != resp.Nil:
-		return fmt.Errorf("a reader for the client of %s: GET %s: %s", c.addr, c.own, v.Str)
+		return fmt.Errorf("read-back for the client of %s: GET %s: %s", c.addr, c.own, v.Str)
 	case v.Str != strconv.FormatInt(c.acked, 10):
-		return fmt.Errorf("%w: %s has the value %q after %d", ErrStale, c.own, v.Str, c.acked)
+		return fmt.Errorf("%w: %s = %q after %d was acknowledged", ErrStale, c.own, v.Str, c.acked)
 	}
 	c.times = append(c.times, time.Now())
 	c.count.Add(1)
@@ -175,7 +175,7 @@ func (l *Load) Progress(ctx context.Context, n int64) error {
 	})
 }
 
-// Stop stops the clients after their current replies, and returns their errors.
+// Stop lets each client finish its current command, and returns the clients' errors.
 func (l *Load) Stop() error {
 	l.stop.Store(true)
 	l.running.Wait()
@@ -194,8 +194,8 @@ func (l *Load) Acked() (n int64) {
 	return n
 }
 
-// Pause returns the longest time that a client waited between two replies, among the waits that
-// overlap the interval. Call it after Stop.
+// Pause returns the longest gap between two replies to one client that overlaps the interval. Call it after
+// Stop.
 func (l *Load) Pause(from, to time.Time) (longest time.Duration) {
 	for _, c := range l.clients {
 		for i := 1; i < len(c.times); i++ {
@@ -207,9 +207,9 @@ func (l *Load) Pause(from, to time.Time) (longest time.Duration) {
 	return longest
 }
 
-// Check compares the counters with the replies. Each acknowledged increment must be counted exactly
-// once, and no two replies may have the same value. Only increments without a reply may be counted
-// or not. Call it after Stop.
+// Check verifies the counters through the node at addr: every acknowledged increment was applied exactly once,
+// and no two replies have the same value. Unanswered increments may or may not have been applied. Call it after
+// Stop.
 func (l *Load) Check(addr string) error {
 	conn, err := Dial(addr)
 	if err != nil {

@@ -23,20 +23,20 @@ type Node struct {
 	RESP, Cluster, Gossip string // addresses
 	HTTP                  string // the address for probes and metrics
 	DataDir               string
-	Program               string // the program that Start runs, by default that of [Options]
+	Program               string // the binary that Start runs; initially Options.Program
 
 	host    Host
-	name    string   // the name of its files, which no other node has
+	name    string   // base name of the node's files, unique in the cluster
 	cluster *Cluster // the cluster of the node
 	process *Process // nil before the first start
 	ready   *readyWatch
 }
 
-// assignHost sets the node's host and its first addresses.
+// assignHost sets the node's host and its initial addresses.
 func (n *Node) assignHost() (err error) {
 	if host := n.cluster.opts.Host; host != nil {
 		if n.host, err = host(n.ID, n.Region); err != nil {
-			return fmt.Errorf("a host for %s: %w", n.ID, err)
+			return fmt.Errorf("create host for %s: %w", n.ID, err)
 		}
 	}
 	if n.host.DataDir != "" {
@@ -45,12 +45,12 @@ func (n *Node) assignHost() (err error) {
 	return n.assignAddrs()
 }
 
-// assignAddrs sets new addresses.
+// assignAddrs gives the node new addresses.
 func (n *Node) assignAddrs() (err error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	if n.host.Move != nil {
-		n.HTTP = cmp.Or(n.host.HTTP, "127.0.0.1:8379") // the host has a loopback of its own
+		n.HTTP = cmp.Or(n.host.HTTP, "127.0.0.1:8379") // the host has its own loopback interface
 		n.RESP, n.Cluster, n.Gossip, err = n.host.Move()
 		return err
 	}
@@ -73,8 +73,8 @@ func (n *Node) configure(regions string) error {
 	return n.Configure(n.ID, n.Region, regions)
 }
 
-// Configure writes a configuration in which the node claims to be another one. An empty list of
-// regions stands for that of the cluster.
+// Configure writes the node's configuration file with the given ID, region and YAML list of regions, so that a
+// test can misconfigure it. An empty list stands for the cluster's.
 func (n *Node) Configure(id, region, regions string) error {
 	if regions == "" {
 		regions = n.cluster.regions()
@@ -91,7 +91,7 @@ cluster:
 gossip:
   listen: %q
 %s`, id, region, n.DataDir, regions, n.RESP, n.Cluster, n.Gossip, n.cluster.opts.Config)
-	// A move of another node writes the file, too, while this node may be reading it.
+	// Write atomically: Cluster.Move rewrites the file while this node may be reading it.
 	whole := n.ConfigFile() + ".new"
 	if err := os.WriteFile(whole, []byte(text), 0o600); err != nil {
 		return err
@@ -102,7 +102,7 @@ gossip:
 // Start starts the process. It does not wait until the node is ready: see [Node.Ready].
 func (n *Node) Start(flags ...string) error {
 	if n.Running() {
-		return fmt.Errorf("node %s runs already", n.ID)
+		return fmt.Errorf("node %s is already running", n.ID)
 	}
 	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -117,8 +117,8 @@ func (n *Node) Start(flags ...string) error {
 	return err
 }
 
-// Duplicate prepares a second process that claims to be this node: it has the same data directory, and
-// the same addresses or others. It does not belong to the cluster, so the caller has to stop it.
+// Duplicate prepares a second process with this node's ID and data directory, and with new addresses if moved
+// is set. The duplicate is not part of the cluster, so the caller must stop it.
 func (n *Node) Duplicate(moved bool) (*Node, error) {
 	twin := *n
 	twin.process, twin.name = nil, n.ID+"-twin"
@@ -144,11 +144,11 @@ func (n *Node) Running() bool {
 	}
 }
 
-// Pid returns the id of the last process.
+// Pid returns the ID of the node's most recent process.
 func (n *Node) Pid() int { return n.process.Pid() }
 
-// errExited is returned if a process has ended unexpectedly.
-var errExited = errors.New("the process has ended")
+// errExited is returned if a process exits before it is ready.
+var errExited = errors.New("process exited")
 
 // Ready waits until the node reports that every group has a leader.
 func (n *Node) Ready(ctx context.Context) error {
@@ -162,19 +162,19 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 }
 
-// Signal sends a signal to the last process.
+// Signal sends a signal to the node's most recent process.
 func (n *Node) Signal(s os.Signal) error { return n.process.Signal(s) }
 
-// Addr returns the node's address for clients. Unlike the field RESP, it may be used while nodes
-// move.
+// Addr returns the node's client address. Unlike the field RESP, it is safe for use concurrently with
+// [Cluster.Move].
 func (n *Node) Addr() string {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	return n.RESP
 }
 
-// Dial connects to the node's port for clients, with the cluster's password. It may be used while
-// nodes move.
+// Dial connects to the node's client port, and authenticates with the cluster's password. It is safe for use
+// concurrently with [Cluster.Move].
 func (n *Node) Dial() (*Conn, error) { return DialAs(n.Addr(), n.cluster.opts.Password) }
 
 // Call sends one command over a new connection. See [Conn.Must].
@@ -195,8 +195,7 @@ func (n *Node) Kill() error {
 	return n.process.Kill()
 }
 
-// Terminate sends SIGTERM, as a supervisor does, and waits until the process has ended. It returns
-// the exit code and how long that took.
+// Terminate sends SIGTERM, and waits for the process to exit. It returns the exit code and the time taken.
 func (n *Node) Terminate(ctx context.Context) (code int, took time.Duration, err error) {
 	start := time.Now()
 	if err := n.process.Terminate(); err != nil {
@@ -206,13 +205,13 @@ func (n *Node) Terminate(ctx context.Context) (code int, took time.Duration, err
 	return code, time.Since(start), err
 }
 
-// Exit waits until the process ends by itself, and returns its exit code.
+// Exit waits for the process to exit, and returns its exit code.
 func (n *Node) Exit(ctx context.Context) (code int, err error) {
 	select {
 	case <-n.process.Done():
 		return n.process.Code(), nil
 	case <-ctx.Done():
-		return 0, fmt.Errorf("node %s still runs: %w", n.ID, ctx.Err())
+		return 0, fmt.Errorf("node %s is still running: %w", n.ID, ctx.Err())
 	}
 }
 
@@ -228,7 +227,7 @@ func (n *Node) Log() string {
 	return string(b)
 }
 
-// readyWatch is the standard output of a process. It waits for the line "ready".
+// readyWatch scans a process's standard output for the line "ready".
 type readyWatch struct {
 	mu   sync.Mutex
 	line []byte

@@ -4,5 +4,5 @@ package proctest
 
 import "syscall"
 
-// endWithParent does nothing: other systems have no such function.
+// endWithParent returns nil: only Linux can kill a process when its parent exits.
 func endWithParent() *syscall.SysProcAttr { return nil }

@@ -8,8 +8,7 @@ import (
 	"sync"
 )
 
-// The range is below the ports that systems use for outgoing connections, and below those that tests
-// of `phonond dev` use.
+// The range of ports is below the kernel's ephemeral ports, and below those that [StartDev] uses.
 const (
 	firstPort = 11000
 	lastPort  = 22999
@@ -19,11 +18,11 @@ const (
 // errNoPort is returned if all ports are in use.
 var errNoPort = errors.New("no free port found on 127.0.0.1")
 
-// ports are those that only this process gives to servers. A server that is stopped finds its port
-// free when it starts again, although other test processes start servers meanwhile.
+// ports tracks the blocks of ports reserved by this process. A stopped server therefore finds its port free on
+// restart, even if other test processes start servers meanwhile.
 var ports struct {
 	sync.Mutex
-	claims    []net.Listener // each on the first port of a block; they keep other processes away
+	claims    []net.Listener // listeners on the first port of each block, which reserve it
 	next, end int
 }
 
@@ -46,7 +45,7 @@ func FreeAddr() (string, error) {
 	}
 }
 
-// claimBlock sets the next ports.
+// claimBlock reserves another block of ports.
 func claimBlock() error {
 	for _, block := range rand.Perm((lastPort - firstPort + 1) / blockSize) {
 		first := firstPort + block*blockSize

@@ -6,7 +6,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestFreeAddrNeverRepeats: the address of a server that is stopped for a while must not go to another one.
+// A stopped server's address must not be handed to another server.
 func TestFreeAddrNeverRepeats(t *testing.T) {
 	given := map[string]bool{}
 	for range 500 {
@@ -15,7 +15,7 @@ func TestFreeAddrNeverRepeats(t *testing.T) {
 			t.Fatal(err)
 		}
 		if given[addr] {
-			t.Fatalf("%s was given twice", addr)
+			t.Fatalf("FreeAddr returned %s twice", addr)
 		}
 		given[addr] = true
 	}

@@ -9,11 +9,11 @@ import (
 	"syscall"
 )
 
-// Process is a program that this process has started. On Linux the kernel kills it when this
-// process ends, however that happens. On other systems the caller has to use [Process.Kill].
+// Process is a child process. On Linux the kernel kills it when this process exits for any reason; elsewhere
+// the caller must call [Process.Kill].
 type Process struct {
 	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended
+	done chan struct{} // closed when the process has exited
 }
 
 // StartProcess starts a command.
@@ -22,8 +22,8 @@ func StartProcess(cmd *exec.Cmd) (*Process, error) {
 	cmd.SysProcAttr = killWithParent()
 	started := make(chan error)
 	go func() {
-		// For the kernel, the parent is the thread that started the process. So this thread has to
-		// exist until the process has ended.
+		// Pdeathsig fires when the thread that started the child exits, so keep this thread until the child has
+		// exited.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
@@ -39,8 +39,8 @@ func StartProcess(cmd *exec.Cmd) (*Process, error) {
 	return p, nil
 }
 
-// UnignoreInterrupts makes programs that this process starts end at a SIGINT. Otherwise they inherit that this
-// process ignores it, as shells have it for programs in the background.
+// UnignoreInterrupts makes child processes react to SIGINT. Shells start background jobs with SIGINT ignored,
+// and children would inherit that.
 func UnignoreInterrupts() {
 	if signal.Ignored(os.Interrupt) {
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
@@ -50,10 +50,10 @@ func UnignoreInterrupts() {
 // Pid returns the process id.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// Done returns a channel that is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Code returns the exit code of a process that has ended, -1 if it was killed.
+// Code waits for the process to exit, and returns its exit code, or -1 if a signal killed it.
 func (p *Process) Code() int {
 	<-p.done
 	return p.cmd.ProcessState.ExitCode()
@@ -65,7 +65,7 @@ func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 // Terminate sends SIGTERM. It does not wait.
 func (p *Process) Terminate() error { return p.Signal(syscall.SIGTERM) }
 
-// Kill sends SIGKILL, and waits until the process has ended.
+// Kill sends SIGKILL, and waits for the process to exit.
 func (p *Process) Kill() error {
 	err := p.cmd.Process.Signal(os.Kill)
 	if err != nil && err != os.ErrProcessDone {

@@ -1,10 +1,9 @@
-// Package proctest runs clusters of real phonond processes for tests. It builds the program once,
-// and starts nodes on free loopback ports with their data in temporary directories, or on hosts that
-// the caller provides. Tests can kill nodes and start them again, with their old addresses or new
-// ones. If a test fails, it shows the logs.
+// Package proctest runs clusters of real phonond processes, for the product's tests and for the lab. It builds
+// the binary, starts nodes on free loopback ports or on hosts that the caller provides, and kills and restarts
+// them with the same or new addresses. It also has the clients, load generators and polling helpers that the
+// scenarios share.
 //
-// The tests beside it and the programs in scripts/lab use the package. It uses only this machine,
-// never ends a process that it did not start, and never waits without a deadline.
+// It uses only this machine, and never kills a process that it did not start.
 package proctest
 
 import (
@@ -26,30 +25,30 @@ type Region struct {
 
 // Options are the settings of a cluster.
 type Options struct {
-	Program string // from [Build]
+	Program string // path of phonond, see [Build]
 	Dir     string // an existing directory for data, configuration and logs
 	Regions []Region
 	// Config is added to the configuration file of every node: whole lines of YAML.
 	Config string
-	// Flags are given to every node, besides its configuration file.
+	// Flags are passed to every node on its command line.
 	Flags []string
 	// Host returns where a node runs. Default: on this machine's loopback.
 	Host func(node, region string) (Host, error)
-	// Password is the password of the clients. Default: none.
+	// Password is the password with which [Node.Dial] authenticates, if any.
 	Password string
 }
 
-// Host is the place where a node runs, for example a network namespace and a file system of its
-// own. The zero value is this machine's loopback and a directory below [Options.Dir].
+// Host describes where a node runs, such as a network namespace with its own file system. The zero value means
+// loopback and a directory below [Options.Dir].
 type Host struct {
 	// DataDir is the node's data directory.
 	DataDir string
-	// Move returns new addresses for the node: for clients, for nodes, and for gossip.
+	// Move returns new client, cluster and gossip addresses for the node.
 	Move func() (resp, cluster, gossip string, err error)
-	// HTTP is the address for probes and metrics of a host with Move. Default: on its loopback.
+	// HTTP is the address for probes and metrics if Move is set. It defaults to the host's loopback.
 	HTTP string
-	// Enter is the beginning of a command line that runs the rest of it on the host. It must
-	// replace itself by that command and keep the process id, as nsenter does.
+	// Enter is a command prefix that runs the rest of the command line on the host. It must exec that command
+	// and so keep the process ID, as nsenter does.
 	Enter []string
 	// Flags are given to this node only.
 	Flags []string
@@ -59,7 +58,7 @@ type Host struct {
 type Cluster struct {
 	opts  Options
 	nodes []*Node
-	mu    sync.Mutex // guards the nodes' addresses, which may be read while nodes move
+	mu    sync.Mutex // guards the nodes' addresses against Move
 }
 
 // New prepares a cluster. It starts nothing.
@@ -88,7 +87,7 @@ func (c *Cluster) configure() error {
 	return nil
 }
 
-// regions returns the list of regions as it is written in a configuration.
+// regions returns the YAML list of regions for the configuration file.
 func (c *Cluster) regions() string {
 	var names []string
 	hosts := map[string][]string{}
@@ -105,8 +104,8 @@ func (c *Cluster) regions() string {
 	return b.String()
 }
 
-// Add prepares a further node, in a region that may be new. Its configuration lists the nodes of the
-// cluster and itself. The other nodes learn of it only when it has joined.
+// Add prepares an additional node, possibly in a new region, without starting it. Only its own configuration
+// lists it: the other nodes learn of it when it joins.
 func (c *Cluster) Add(id, region string) (*Node, error) {
 	n, err := c.add(id, region)
 	if err != nil {
@@ -121,7 +120,7 @@ func (c *Cluster) add(id, region string) (*Node, error) {
 	return n, n.assignHost()
 }
 
-// Forget removes a node that has left and does not run any more.
+// Forget removes a stopped node that has left the cluster.
 func (c *Cluster) Forget(gone *Node) {
 	c.nodes = slices.DeleteFunc(c.nodes, func(n *Node) bool { return n == gone })
 }
@@ -139,12 +138,12 @@ func (c *Cluster) Node(id string) *Node {
 	return nil
 }
 
-// Others returns all nodes but one.
+// Others returns all nodes except the given one.
 func (c *Cluster) Others(not *Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool { return n == not })
 }
 
-// Start starts every node that does not run, and waits until all are ready.
+// Start starts every stopped node, and waits until all nodes are ready.
 func (c *Cluster) Start(ctx context.Context) error {
 	for _, n := range c.nodes {
 		if n.Running() {
@@ -162,12 +161,12 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
-// Move gives new addresses to nodes that do not run, and writes them into the configuration of all
-// nodes. Running nodes keep the addresses that they have read.
+// Move gives stopped nodes new addresses, and rewrites every node's configuration. Running nodes do not reread
+// it.
 func (c *Cluster) Move(nodes ...*Node) error {
 	for _, n := range nodes {
 		if n.Running() {
-			return fmt.Errorf("node %s runs: it cannot be moved", n.ID)
+			return fmt.Errorf("cannot move node %s while it is running", n.ID)
 		}
 		if err := n.assignAddrs(); err != nil {
 			return err
@@ -209,8 +208,8 @@ func (c *Cluster) Logs() string {
 	return b.String()
 }
 
-// environ returns the environment for a node, without the variables that phonond reads as settings. Only the address for HTTP is
-// one, because older releases refuse that setting in a file.
+// environ returns a node's environment, without inherited PHONOND_ settings. It sets the HTTP address there
+// because older releases reject that setting in the configuration file.
 func environ(http string) []string {
 	list := []string{"PHONOND_HTTP_LISTEN=" + http}
 	for _, e := range os.Environ() {

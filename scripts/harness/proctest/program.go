@@ -10,11 +10,11 @@ import (
 	"syscall"
 )
 
-// ErrUsage is returned by a program with wrong arguments.
-var ErrUsage = errors.New("wrong arguments, see -help")
+// ErrUsage is returned by a subcommand for invalid arguments.
+var ErrUsage = errors.New("invalid arguments, see -help")
 
-// Main is the main function of the programs in scripts/lab. It calls run with the arguments, and
-// cancels its context on an interrupt. It exits with 1 after an error, with 2 after [ErrUsage].
+// Main runs a subcommand of the lab with a context that is cancelled by SIGINT or SIGTERM. It exits with status
+// 2 after [ErrUsage], and with 1 after any other error.
 func Main(name string, args []string, run func(ctx context.Context, args []string) error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, args)

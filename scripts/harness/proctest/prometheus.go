@@ -18,12 +18,12 @@ type Prometheus struct {
 	url string
 }
 
-// StartPrometheus has a Prometheus watch the cluster, with the rules of the manual. If quick is true, their delays of more than 15 s
-// are left out.
+// StartPrometheus starts a Prometheus that scrapes the cluster and evaluates docs/monitoring/alerts.yaml. If
+// quick is set, it drops the rules' "for" delays above 15 s.
 func StartPrometheus(c *Cluster, dir string, quick bool) (*Prometheus, error) {
 	text, err := os.ReadFile("docs/monitoring/alerts.yaml")
 	if err != nil {
-		return nil, fmt.Errorf("run it in the directory of the project: %w", err)
+		return nil, fmt.Errorf("read alert rules (run this from the repository's root): %w", err)
 	}
 	if quick {
 		text = regexp.MustCompile(`(?m)^ +for: (30s|\d+[mh])\n`).ReplaceAll(text, nil)
@@ -51,7 +51,7 @@ func StartPrometheus(c *Cluster, dir string, quick bool) (*Prometheus, error) {
 	return &Prometheus{process, "http://" + addr}, err
 }
 
-// Firing returns the names of the alerts that fire, sorted.
+// Firing returns the sorted names of the firing alerts.
 func (p *Prometheus) Firing(ctx context.Context) (names []string, err error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url+"/api/v1/alerts", nil)
 	if err != nil {

@@ -10,15 +10,15 @@ import (
 	"testing"
 )
 
-// Redis is a redis-server that this process has started, to compare with or to copy to.
+// Redis is a redis-server child process, used as a reference or as a mirror's target.
 type Redis struct {
-	*Process // the last process
+	*Process // the most recent process
 	Addr     string
 	dir      string
 }
 
-// StartRedis starts a redis-server with its data in dir, an existing directory, and waits until it
-// answers. It saves nothing unless the flags say otherwise.
+// StartRedis starts a redis-server in the existing directory dir, and waits until it answers. Persistence is
+// off unless flags enable it.
 func StartRedis(ctx context.Context, dir string, flags ...string) (*Redis, error) {
 	addr, err := FreeAddr()
 	if err != nil {
@@ -31,8 +31,7 @@ func StartRedis(ctx context.Context, dir string, flags ...string) (*Redis, error
 	return r, nil
 }
 
-// Start starts the server again after it has ended, with the same address and the data in its
-// directory, and waits until it answers.
+// Start restarts a stopped server with the same address and directory, and waits until it answers.
 func (r *Redis) Start(ctx context.Context, flags ...string) error {
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
@@ -52,7 +51,7 @@ func (r *Redis) Start(ctx context.Context, flags ...string) error {
 			return err
 		}
 		defer c.Close()
-		v, err := c.Do("PING") // an error is an answer, too: the server may require a password
+		v, err := c.Do("PING") // an error reply will do: the server may require a password
 		if strings.HasPrefix(v.Str, "LOADING") {
 			return errors.New(v.Str)
 		}

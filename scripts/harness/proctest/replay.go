@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// exchange is one line of a recorded conversation: a command of client Conn, and its reply.
+// exchange is one line of a recording: a command sent on connection Conn, and its reply.
 type exchange struct {
 	Conn  int    `json:"conn"`
 	Req   []text `json:"req"`
@@ -30,7 +30,7 @@ func (s *text) UnmarshalJSON(b []byte) error {
 	str, ok := bytesOf(v)
 	*s = text(str)
 	if !ok {
-		return fmt.Errorf("%s is no string", b)
+		return fmt.Errorf("%s is not a string", b)
 	}
 	return nil
 }
@@ -50,9 +50,8 @@ func bytesOf(v any) (string, bool) {
 	return "", false
 }
 
-// Replay sends the commands of a recorded conversation, the file with that path, to a server that
-// has no keys and no scripts. It returns how many replies it compared, and stops at the first one
-// that differs from the recorded one.
+// Replay sends the commands of the recording at path to a server without keys or scripts, and compares the
+// replies with the recorded ones. It stops at the first difference, and returns the number of replies compared.
 func Replay(addr, path string) (n int, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -93,13 +92,13 @@ func Replay(addr, path string) (n int, err error) {
 	return n, lines.Err()
 }
 
-// equal compares a reply with the recorded one. Some replies have no defined order, and some depend
-// on chance. Of errors only the first word is compared.
+// equal returns an error if a reply differs from the recorded one. It allows for unordered and random replies,
+// and compares only the prefix of error replies.
 func equal(args []string, want any, got resp.Value) error {
 	switch cmd := strings.ToUpper(args[0]); cmd {
 	case "SRANDMEMBER":
 		if list, ok := want.([]any); ok && len(list) != len(got.Elems) || !ok && (want == nil) != (got.Kind == resp.Nil) {
-			return fmt.Errorf("got %v, recorded is %v", got, want)
+			return fmt.Errorf("got %v, want the recorded %v", got, want)
 		}
 		return nil
 	case "HGETALL", "HKEYS", "SMEMBERS":
@@ -114,14 +113,14 @@ func equal(args []string, want any, got resp.Value) error {
 		a, errA := groupsOf(list, step)
 		b, errB := groupsOf(recorded(got).([]any), step)
 		if errA != nil || errB != nil || !slices.Equal(a, b) {
-			return fmt.Errorf("got %v, recorded is %v", got, want)
+			return fmt.Errorf("got %v, want the recorded %v", got, want)
 		}
 		return nil
 	}
 	a, errA := json.Marshal(firstWord(want))
 	b, errB := json.Marshal(firstWord(recorded(got)))
 	if errA != nil || errB != nil || string(a) != string(b) {
-		return fmt.Errorf("got %s, recorded is %s", b, a)
+		return fmt.Errorf("got %s, want the recorded %s", b, a)
 	}
 	return nil
 }
@@ -140,7 +139,7 @@ func groupsOf(list []any, step int) ([]string, error) {
 	return groups, nil
 }
 
-// recorded returns a reply in the form of the recorded conversations.
+// recorded converts a reply to the JSON form used in recordings.
 func recorded(v resp.Value) any {
 	switch v.Kind {
 	case resp.Simple:
@@ -172,7 +171,7 @@ func recorded(v resp.Value) any {
 	return v.Str
 }
 
-// firstWord returns the first word of an error.
+// firstWord reduces a recorded error reply to its prefix, and returns other values unchanged.
 func firstWord(v any) any {
 	if m, ok := v.(map[string]any); ok {
 		if s, ok := m["error"].(string); ok {

@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// Slowdown measures how much longer work takes while other programs use the processors. With it, a test can set a limit for a quiet
-// machine, and be right on a busy one as well.
+// Slowdown measures how much CPU contention slows processes down. A test uses it to scale a time limit chosen
+// for an idle machine.
 type Slowdown struct {
 	pids        []int
-	ran, waited time.Duration // by all threads until NewSlowdown
+	ran, waited time.Duration // totals of all threads at the start
 }
 
-// NewSlowdown begins to observe nodes that run on until Stretch is called, or this process if there are none.
+// NewSlowdown starts observing nodes, or this process if there are none. The nodes must keep running until
+// Stretch is called.
 func NewSlowdown(nodes ...*Node) *Slowdown {
 	var pids []int
 	for _, n := range nodes {
@@ -26,7 +27,7 @@ func NewSlowdown(nodes ...*Node) *Slowdown {
 	return SlowdownOf(pids...)
 }
 
-// SlowdownOf does the same for any processes.
+// SlowdownOf is like [NewSlowdown], for arbitrary processes.
 func SlowdownOf(pids ...int) *Slowdown {
 	p := &Slowdown{pids: pids}
 	p.ran, p.waited = p.schedStats()
@@ -37,7 +38,7 @@ func SlowdownOf(pids ...int) *Slowdown {
 // run queue would otherwise extend its limit without bound.
 const maxStretch = 5
 
-// Stretch returns a limit for a machine that is as busy as this one has been since NewSlowdown, at most five times the given one.
+// Stretch scales limit by the slowdown observed so far, by a factor of at most five.
 func (p *Slowdown) Stretch(limit time.Duration) time.Duration {
 	ran, waited := p.schedStats()
 	return stretch(limit, ran-p.ran, waited-p.waited)
@@ -50,14 +51,14 @@ func stretch(limit, ran, waited time.Duration) time.Duration {
 	return time.Duration(float64(limit) * min(1+float64(waited)/float64(ran), maxStretch))
 }
 
-// schedStats returns for how long the threads have used a processor, and for how long they could have used one, but had to wait for it.
-// Both are 0 on systems other than Linux.
+// schedStats returns the total time that the threads have run on a CPU, and have waited in the run queue. Both
+// are 0 except on Linux.
 func (p *Slowdown) schedStats() (ran, waited time.Duration) {
 	for _, pid := range p.pids {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 		for _, file := range threads {
 			var r, w time.Duration
-			if text, err := os.ReadFile(file); err == nil { // the thread may have ended
+			if text, err := os.ReadFile(file); err == nil { // the thread may have exited
 				fmt.Sscan(string(text), &r, &w)
 			}
 			ran, waited = ran+r, waited+w

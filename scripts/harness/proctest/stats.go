@@ -32,8 +32,7 @@ func (c *Cluster) Entries() (n int64, err error) {
 	return n, nil
 }
 
-// Memory is the memory of a node in bytes: what it uses according to INFO, and what it has from the
-// system.
+// Memory is a node's memory in bytes: used_memory from INFO, and the resident set size.
 type Memory struct{ Used, Resident int64 }
 
 // Memory returns the memory of the nodes, by their ids.
@@ -53,7 +52,7 @@ func (c *Cluster) Memory() (map[string]Memory, error) {
 	return by, nil
 }
 
-// Usage returns how many entries the logs have, and how much CPU time all nodes have used.
+// Usage returns the total number of log entries, and the CPU time used by all nodes.
 func (c *Cluster) Usage() (entries int64, used time.Duration, err error) {
 	if entries, err = c.Entries(); err != nil {
 		return 0, 0, err
@@ -70,7 +69,7 @@ func (c *Cluster) Usage() (entries int64, used time.Duration, err error) {
 	return entries, used, nil
 }
 
-// Resident returns the memory of the node's process.
+// Resident returns the resident set size of the node's process, in bytes.
 func (n *Node) Resident() (int64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", n.Pid()))
 	if err != nil {
@@ -78,7 +77,7 @@ func (n *Node) Resident() (int64, error) {
 	}
 	fields := strings.Fields(string(text))
 	if len(fields) < 2 {
-		return 0, errors.New("statm is not as expected: " + string(text))
+		return 0, errors.New("malformed /proc/PID/statm: " + string(text))
 	}
 	pages, err := strconv.ParseInt(fields[1], 10, 64)
 	return pages * int64(os.Getpagesize()), err

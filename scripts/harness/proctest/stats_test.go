@@ -31,6 +31,6 @@ func TestLatenciesPrintAsPercentiles(t *testing.T) {
 		l = append(l, time.Duration(i)*time.Millisecond)
 	}
 	if got, want := l.String(), "p50 500ms  p99 990ms  p99.9 999ms  max 1s"; got != want {
-		t.Errorf("they print as %q, not %q", got, want)
+		t.Errorf("String() = %q, want %q", got, want)
 	}
 }

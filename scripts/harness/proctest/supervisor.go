@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// Supervisor receives the messages of a node by systemd's notify protocol. It knows when the node
-// has sent nothing for too long.
+// Supervisor plays systemd's part in the sd_notify protocol for one node, including the watchdog.
 type Supervisor struct {
 	limit time.Duration
 	conn  *net.UnixConn
@@ -22,7 +21,7 @@ type Supervisor struct {
 	changed  chan struct{} // closed and replaced with each message
 }
 
-// NewSupervisor returns the supervisor of one node. dir is for its socket.
+// NewSupervisor returns a supervisor with the watchdog timeout limit, and its socket in dir.
 func NewSupervisor(dir, node string, limit time.Duration) (*Supervisor, error) {
 	path := filepath.Join(dir, node+".notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -34,7 +33,7 @@ func NewSupervisor(dir, node string, limit time.Duration) (*Supervisor, error) {
 	return s, nil
 }
 
-// Enter is a value for [Host]: it passes the address of the supervisor to the node.
+// Enter returns the [Host.Enter] prefix that points a node to this supervisor.
 func (s *Supervisor) Enter() []string {
 	return []string{"env", "NOTIFY_SOCKET=" + s.conn.LocalAddr().String(), fmt.Sprintf("WATCHDOG_USEC=%d", s.limit.Microseconds())}
 }
@@ -58,7 +57,7 @@ func (s *Supervisor) listen() {
 	}
 }
 
-// AwaitMessage waits for a line such as READY=1. Each line received counts for one call only.
+// AwaitMessage waits for a notification such as READY=1. It consumes that notification and all earlier ones.
 func (s *Supervisor) AwaitMessage(ctx context.Context, line string) error {
 	for {
 		s.mu.Lock()
@@ -79,7 +78,7 @@ func (s *Supervisor) AwaitMessage(ctx context.Context, line string) error {
 	}
 }
 
-// AwaitWatchdog waits until the node has sent nothing for the time that systemd allows.
+// AwaitWatchdog waits until the watchdog would fire: the node has sent nothing for the timeout.
 func (s *Supervisor) AwaitWatchdog(ctx context.Context) error {
 	for {
 		s.mu.Lock()

@@ -9,9 +9,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Transcript sends commands one after the other. It returns each one behind "> ", with its reply in
-// the next line. Values that differ from run to run are left out or rounded: the ports of clients,
-// and times, which are rounded up to whole hours.
+// Transcript sends commands one at a time, and returns a line "> command" and a line with the reply for each.
+// To make it reproducible, client ports are removed and durations are rounded up to whole hours.
 func (c *Conn) Transcript(commands []string) (string, error) {
 	var b strings.Builder
 	for _, command := range commands {
@@ -39,7 +38,8 @@ var port = regexp.MustCompile(`(127\.0\.0\.1):\d+`)
 
 const hour = 60 * 60 * 1000 // ms
 
-// normalize returns the text of a reply or a part of it, with times rounded.
+// normalize formats a reply without client ports. If time is set, an integer is a duration in ms, and is
+// rounded up to hours.
 func normalize(v resp.Value, time bool) string {
 	switch {
 	case v.Kind == resp.Integer && time && v.Int > 0:
@@ -62,8 +62,8 @@ func normalize(v resp.Value, time bool) string {
 	return "[" + strings.Join(parts, " ") + "]"
 }
 
-// GoldenCluster is the cluster whose data the release has written for the tests: two nodes, each
-// with another log store.
+// GoldenCluster returns the options of the cluster that wrote the golden data directories: two nodes, one for
+// each log store.
 func GoldenCluster(program, dir string) Options {
 	return Options{
 		Program: program, Dir: dir, Regions: []Region{{"east", 1}, {"west", 1}}, Config: "disk:\n  reserve: 0\nsnapshot:\n  entries: 64\n",

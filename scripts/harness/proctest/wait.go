@@ -10,7 +10,7 @@ import (
 // pollEvery is the interval of [Until].
 const pollEvery = 20 * time.Millisecond
 
-// Until calls cond until it returns nil. If ctx ends before, it returns the last error of cond.
+// Until polls cond until it returns nil. If ctx is done first, it returns cond's last error.
 func Until(ctx context.Context, cond func() error) error {
 	for {
 		err := cond()

@@ -1,4 +1,5 @@
-// Package respclient is the client side of the Redis protocol, for programs that test or measure a server.
+// Package respclient reads RESP replies and encodes commands, for tests and benchmarks. It opens no connections
+// itself.
 package respclient
 
 import (
@@ -14,7 +15,7 @@ import (
 // ErrProtocol is returned for bytes that are not a reply in RESP2 or RESP3.
 var ErrProtocol = errors.New("not a reply")
 
-// maxRead is the longest string, in bytes, and the most elements that Read accepts.
+// maxRead is the largest string length or element count that Read accepts.
 const maxRead = 512 << 20
 
 // Read reads one reply, in RESP2 or RESP3. The nil array of RESP2 becomes [resp.NullArray], and the
@@ -102,7 +103,7 @@ func readElems(r *bufio.Reader, k resp.Kind, n int64) (resp.Value, error) {
 	return v, nil
 }
 
-// AppendCommand appends a command in the form in which clients send it.
+// AppendCommand appends a command as a RESP array of bulk strings.
 func AppendCommand(b []byte, args ...string) []byte {
 	b = fmt.Appendf(b, "*%d\r\n", len(args))
 	for _, arg := range args {

@@ -25,7 +25,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// renewed is a cluster with TLS everywhere, whose clients open a new connection for each command.
+// renewed is a cluster with TLS on all ports, whose clients open a new connection for each command.
 type renewed struct {
 	*testing.T
 	*proctest.Cluster
@@ -37,13 +37,13 @@ type renewed struct {
 	commands atomic.Int64
 }
 
-// certify makes new certificates for a node, in the place of the old ones.
+// certify issues a node's certificates, replacing any old ones.
 func (r *renewed) certify(id, region string, v pki.Validity) error {
 	path := filepath.Join(r.dir, id)
 	return errors.Join(r.ca.Node(path+"-node", transport.Identity{ClusterName: "proctest", Region: region, Node: id}, v), r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v))
 }
 
-// work has a client do its commands until the context ends.
+// work increments a counter through each node in turn, until ctx is done.
 func (r *renewed) work(ctx context.Context) error {
 	for i := 0; ctx.Err() == nil; i++ {
 		node := r.Nodes()[i%len(r.Nodes())]
@@ -60,7 +60,7 @@ func (r *renewed) work(ctx context.Context) error {
 	return nil
 }
 
-// page returns what a node answers on its HTTP port.
+// page fetches a path from a node's HTTPS port.
 func (r *renewed) page(node *proctest.Node, path string) (string, error) {
 	c := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: r.roots}, DisableKeepAlives: true}}
 	reply, err := c.Get("https://" + node.HTTP + path)
@@ -72,8 +72,8 @@ func (r *renewed) page(node *proctest.Node, path string) (string, error) {
 	return string(b), err
 }
 
-// TestExpiringCertificatesAndPasswordsRotateUnderLoad: on the day on which all certificates end, the cluster says so, and new ones replace them while
-// clients are at work. So does a new password.
+// TestExpiringCertificatesAndPasswordsRotateUnderLoad checks that the cluster warns of certificates that are
+// about to expire, and that they and a password can be replaced without any client failing.
 func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	r := &renewed{T: t, dir: t.TempDir(), roots: x509.NewCertPool()}
 	var err error
@@ -83,7 +83,7 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	must(t, err)
 	r.roots.AppendCertsFromPEM(pem)
 	end := time.Now().Add(25 * time.Second)
-	short := pki.Validity{From: end.Add(-2 * time.Minute), To: end} // these are in the last quarter of their life
+	short := pki.Validity{From: end.Add(-2 * time.Minute), To: end} // in the last quarter of their validity
 	users := filepath.Join(r.dir, "users")
 	must(t, os.WriteFile(users, []byte("user default on nopass ~* &* +@all\nuser app on >first ~count +@all\n"), 0o600))
 	r.Cluster = startCluster(t, proctest.Options{
@@ -113,7 +113,7 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	admin := redis.NewClient(&redis.Options{Addr: r.Nodes()[0].RESP, TLSConfig: &tls.Config{RootCAs: r.roots}})
 	defer admin.Close()
 	for _, node := range r.Nodes() {
-		until(t, "warnings of the end", func() error {
+		until(t, "expiry warnings", func() error {
 			console, err := r.page(node, "/")
 			if err != nil {
 				return err
@@ -124,7 +124,7 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 			}
 			for place, text := range map[string]string{"the log": node.Log(), "the console": console} {
 				if !strings.Contains(text, "certificate") || !strings.Contains(text, "ends in 0 hours") {
-					return fmt.Errorf("%s does not say that the certificates end", place)
+					return fmt.Errorf("%s does not warn that the certificates expire", place)
 				}
 			}
 			if want := fmt.Sprintf("phonond_certificate_end_timestamp_seconds{use=\"nodes\"} %v\n", float64(end.Unix())); !strings.Contains(metrics, want) {
@@ -141,7 +141,7 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	for _, node := range r.Nodes() {
 		must(t, r.certify(node.ID, node.Region, pki.For(time.Hour)))
 	}
-	// A password is replaced while both are valid.
+	// Rotate the password, with a period in which both are valid.
 	must(t, admin.Do(ctx, "ACL", "SETUSER", "app", ">second").Err())
 	r.login.Lock() // no client uses the old password after this
 	r.password = "second"
@@ -149,21 +149,21 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	before := r.commands.Load()
 	until(t, "the clients to use the new password", func() error {
 		if r.commands.Load() < before+100 {
-			return errors.New("they are slow")
+			return errors.New("fewer than 100 new logins")
 		}
 		return nil
 	})
 	must(t, admin.Do(ctx, "ACL", "SETUSER", "app", "<first").Err())
 
-	until(t, "the end of the old certificates", func() error {
+	until(t, "the old certificates to expire", func() error {
 		if left := time.Until(end); left > -time.Second {
-			return fmt.Errorf("%v are left", left)
+			return fmt.Errorf("still valid for %v", left)
 		}
 		return nil
 	})
 	stop()
 	clients.Wait()
-	for _, node := range r.Nodes() { // so that the nodes connect to each other anew
+	for _, node := range r.Nodes() { // forces new TLS handshakes between the nodes
 		must(t, node.Kill())
 		must(t, node.StartAndWait(within(t, timeout)))
 	}
@@ -171,9 +171,9 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	t.Logf("%d logins", r.commands.Load())
 }
 
-// TestCARotationWithoutRestart replaces the authority of the nodes' certificates while clients are at work: first the nodes trust
-// both, then they get new certificates, and at last they trust only the new one. A node that is then started with new files alone
-// proves that the others, which were never restarted, use them.
+// TestCARotationWithoutRestart rotates the CA of the nodes' certificates: the nodes trust both CAs, get new
+// certificates, and then trust only the new CA. Restarting one node with only the new files proves that the
+// others have reloaded theirs.
 func TestCARotationWithoutRestart(t *testing.T) {
 	t.Parallel()
 	dir, valid := t.TempDir(), pki.For(timeout)
@@ -190,7 +190,7 @@ func TestCARotationWithoutRestart(t *testing.T) {
 	}
 	old, oldText := open("old")
 	next, nextText := open("new")
-	// put replaces a file as a whole, which a node must not find half written.
+	// put replaces a file atomically, so that a node never reads it half-written.
 	put := func(name string, text []byte) {
 		must(t, os.WriteFile(file(name+".part"), text, 0o600))
 		must(t, os.Rename(file(name+".part"), file(name)))
@@ -216,7 +216,7 @@ func TestCARotationWithoutRestart(t *testing.T) {
 			must(t, n.Signal(syscall.SIGHUP))
 			until(t, n.ID+" to read its files again", func() error {
 				if times() == before {
-					return errors.New("it has not")
+					return errors.New("no reload in the log")
 				}
 				return nil
 			})

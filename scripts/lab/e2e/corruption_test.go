@@ -11,59 +11,58 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// marker is written into the log after the last snapshot, so that a test finds an entry that the
-// node applies at its start.
+// marker is written after the last snapshot, so that a test can find a log entry that the node replays at
+// startup.
 const marker = "an-entry-to-be-damaged"
 
-// Texts in the messages about damaged files, beside the name of the file. The address book may be
-// lost, all other files may not.
+// The advice that the error for a corrupt file must contain. Only the address book may simply be deleted.
 const (
 	advice            = "start the node with an empty data_dir"
 	addressBookAdvice = "remove it"
 )
 
-// corruption is a way to damage a file.
+// corruption is one way to corrupt a file.
 type corruption struct {
 	name string
-	file string // a pattern below the data directory; all matching files are damaged
+	file string // glob relative to the data directory; all matches are corrupted
 	do   func([]byte) []byte
 }
 
-// groupDir is the pattern for the directories of groups.
+// groupDir is the directory of the group whose files are corrupted.
 const groupDir = "groups/us-east-1/"
 
-// TestNodeRefusesToStartWithCorruptFiles damages one file of a node at a time. The node must end with a
-// message that names the file and says what to do, and the other nodes must go on. When the file is
-// restored, the node must start again.
+// TestNodeRefusesToStartWithCorruptFiles corrupts one file at a time. The node must exit with an error that
+// names the file and says what to do, while the other nodes keep serving. With the file restored, it must start
+// again.
 func TestNodeRefusesToStartWithCorruptFiles(t *testing.T) {
 	t.Parallel()
 	checkCorruptionStopsNode(t, "bolt", []corruption{
-		{"an identity that is not JSON", "node.json", overwrite(0, 16)},
-		{"an identity cut off", "node.json", truncate},
-		{"a cluster file that is not JSON", "cluster.json", overwrite(0, 16)},
-		{"a cluster file cut off", "cluster.json", truncate},
+		{"invalid identity file", "node.json", overwrite(0, 16)},
+		{"truncated identity file", "node.json", truncate},
+		{"invalid cluster file", "cluster.json", overwrite(0, 16)},
+		{"truncated cluster file", "cluster.json", truncate},
 		{"an empty cluster file", "cluster.json", empty},
-		{"an address book cut off", "nodes.json", truncate},
-		{"a log without its head", groupDir + "raft.db", overwrite(0, 8192)},
-		{"a log cut off", groupDir + "raft.db", truncate},
+		{"truncated address book", "nodes.json", truncate},
+		{"log with overwritten meta pages", groupDir + "raft.db", overwrite(0, 8192)},
+		{"truncated log", groupDir + "raft.db", truncate},
 		{"an empty log", groupDir + "raft.db", empty},
 		{"a log of zeros", groupDir + "raft.db", zeros},
 		{"a flipped byte in an entry", groupDir + "raft.db", flipMarker},
 		{"a flipped byte in every snapshot", groupDir + "snapshots/*/state.bin", flipMiddle},
-		{"snapshots cut off", groupDir + "snapshots/*/state.bin", truncate},
+		{"truncated snapshots", groupDir + "snapshots/*/state.bin", truncate},
 	})
 }
 
-// TestNodeRefusesToStartWithCorruptWAL does the same with the files that only log_store: wal has.
+// TestNodeRefusesToStartWithCorruptWAL corrupts the files that exist only with log_store: wal.
 func TestNodeRefusesToStartWithCorruptWAL(t *testing.T) {
 	t.Parallel()
 	checkCorruptionStopsNode(t, "wal", []corruption{
-		{"a list without its head", groupDir + "wal/wal-meta.db", overwrite(0, 8192)},
-		{"a list cut off", groupDir + "wal/wal-meta.db", truncate},
-		{"an empty list", groupDir + "wal/wal-meta.db", empty},
-		{"a list of zeros", groupDir + "wal/wal-meta.db", zeros},
-		{"a segment without its head", groupDir + "wal/*.wal", overwrite(0, 4096)},
-		{"a segment cut off", groupDir + "wal/*.wal", func(b []byte) []byte { return b[:8192] }},
+		{"WAL metadata with overwritten meta pages", groupDir + "wal/wal-meta.db", overwrite(0, 8192)},
+		{"truncated WAL metadata", groupDir + "wal/wal-meta.db", truncate},
+		{"empty WAL metadata", groupDir + "wal/wal-meta.db", empty},
+		{"zeroed WAL metadata", groupDir + "wal/wal-meta.db", zeros},
+		{"segment with overwritten header", groupDir + "wal/*.wal", overwrite(0, 4096)},
+		{"truncated segment", groupDir + "wal/*.wal", func(b []byte) []byte { return b[:8192] }},
 		{"an empty segment", groupDir + "wal/*.wal", empty},
 		{"a flipped byte in an entry", groupDir + "wal/*.wal", flipMarker},
 	})
@@ -80,7 +79,7 @@ func checkCorruptionStopsNode(t *testing.T, store string, corruptions []corrupti
 			files, err := filepath.Glob(filepath.Join(node.DataDir, d.file))
 			must(t, err)
 			if len(files) == 0 {
-				t.Fatalf("there is no %s", d.file)
+				t.Fatalf("no file matches %s", d.file)
 			}
 			restore := saveDataDir(t, node)
 			defer func() {
@@ -94,7 +93,7 @@ func checkCorruptionStopsNode(t *testing.T, store string, corruptions []corrupti
 				must(t, err)
 				damaged := d.do(bytes.Clone(b))
 				if bytes.Equal(b, damaged) {
-					t.Fatalf("%s: the damage changes nothing", f)
+					t.Fatalf("%s: the corruption leaves the file unchanged", f)
 				}
 				must(t, os.WriteFile(f, damaged, 0o600))
 			}
@@ -116,8 +115,8 @@ func checkCorruptionStopsNode(t *testing.T, store string, corruptions []corrupti
 	}
 }
 
-// TestBoltLogSurvivesOneCorruptMetaPage overwrites one of the two pages at the beginning of a log file. They are
-// written in turn, and a crash may damage one of them. The node then uses the other.
+// TestBoltLogSurvivesOneCorruptMetaPage overwrites one of bbolt's two meta pages. They are written alternately,
+// so a crash can tear one; the node must fall back to the other.
 func TestBoltLogSurvivesOneCorruptMetaPage(t *testing.T) {
 	t.Parallel()
 	c := start(t, spreadKeys, "--log-store=bolt")
@@ -151,14 +150,14 @@ func fill(t *testing.T, c *proctest.Cluster, node *proctest.Node) {
 		return err
 	}))
 	do(t, conn, "SET", key, marker)
-	// Damage at the very end would look like a write that a crash has interrupted.
+	// Corruption in the very last entry would look like a torn write.
 	for range 3 {
 		do(t, conn, "INCR", key+":after")
 	}
 	awaitConvergence(t, c)
 }
 
-// keyOf returns a key of the group: the group's index grows when the key is written.
+// keyOf finds a key of the group, by watching which write advances the group's index.
 func keyOf(t *testing.T, c *proctest.Cluster, group string) string {
 	t.Helper()
 	conn := dial(t, c.Nodes()[0].RESP)
@@ -181,11 +180,11 @@ func keyOf(t *testing.T, c *proctest.Cluster, group string) string {
 			return key
 		}
 	}
-	t.Fatalf("no key lives in group %s", group)
+	t.Fatalf("found no key of group %s", group)
 	return ""
 }
 
-// The kinds of damage.
+// The ways to corrupt a file.
 
 func overwrite(from, n int) func([]byte) []byte {
 	return func(b []byte) []byte {

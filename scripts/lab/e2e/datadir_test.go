@@ -10,9 +10,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestNodeRefusesStaleDataDirectory starts a node with an older copy of its data directory, while the only
-// other node with the latest writes is down. With a third node, which has missed these writes, it
-// would have a majority without them.
+// TestNodeRefusesStaleDataDirectory starts a node from an old copy of its data directory, while the only other
+// node with the latest writes is down. It must exit, because with the lagging third node it would form a quorum
+// that has lost those writes.
 func TestNodeRefusesStaleDataDirectory(t *testing.T) {
 	t.Parallel()
 	const writes, before = 50, 16
@@ -24,7 +24,7 @@ func TestNodeRefusesStaleDataDirectory(t *testing.T) {
 	must(t, old.StartAndWait(within(t, timeout)))
 	checkWritable(t, c.Nodes())
 	awaitConvergence(t, c)
-	stop(t, old) // the others learn its position before
+	stop(t, old) // so that the others record its log position
 	must(t, old.StartAndWait(within(t, timeout)))
 
 	stop(t, late)
@@ -43,7 +43,7 @@ func TestNodeRefusesStaleDataDirectory(t *testing.T) {
 			return nil
 		}
 		if old.Ready(within(t, 0)) != nil {
-			return fmt.Errorf("node %s neither serves requests nor ends", old.ID)
+			return fmt.Errorf("node %s is neither ready nor has it exited", old.ID)
 		}
 		left := do(t, dial(t, old.RESP), "DBSIZE").Int - before
 		t.Fatalf("%d of %d acknowledged writes are lost, and the cluster serves requests", writes-left, writes)
@@ -60,12 +60,12 @@ func TestNodeRefusesStaleDataDirectory(t *testing.T) {
 	latest()
 	must(t, old.StartAndWait(within(t, timeout)))
 	if left := do(t, dial(t, old.RESP), "DBSIZE").Int - before; left != writes {
-		t.Errorf("%d of %d acknowledged writes are there", left, writes)
+		t.Errorf("only %d of %d acknowledged writes survived", left, writes)
 	}
 }
 
-// TestClusterRestartsFromConsistentDirectoryCopies restores all nodes from copies of the same moment. No node knows
-// about later writes, and all earlier acknowledged writes must be there.
+// TestClusterRestartsFromConsistentDirectoryCopies restores all nodes from copies taken at the same moment. No
+// node knows of later writes, so the cluster must start, with all earlier acknowledged writes.
 func TestClusterRestartsFromConsistentDirectoryCopies(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "us-east-1", Nodes: 3}})
@@ -86,12 +86,12 @@ func TestClusterRestartsFromConsistentDirectoryCopies(t *testing.T) {
 	}
 	must(t, c.Start(within(t, timeout)))
 	if got := do(t, dial(t, c.Nodes()[0].RESP), "GET", "served:0").Str; got != "3" {
-		t.Errorf("%s of 3 increments from before the copies are there", got)
+		t.Errorf("counter = %s after restoring the copies, want 3", got)
 	}
 }
 
-// TestNodeRefusesChangedIDOrRegion starts a node under another name, and in another region. It must end itself,
-// with a message that gives the reason. The others must go on.
+// TestNodeRefusesChangedIDOrRegion restarts a node with another ID, then with another region. It must exit with
+// an error that gives the reason, while the other nodes keep serving.
 func TestNodeRefusesChangedIDOrRegion(t *testing.T) {
 	t.Parallel()
 	c := start(t)
@@ -130,8 +130,8 @@ func TestNodeRefusesChangedIDOrRegion(t *testing.T) {
 	}
 }
 
-// TestNodeRejoinsWithEmptyDataDirectory starts a node that has lost its data. It must get all of them back. After that
-// the lost directory must be refused.
+// TestNodeRejoinsWithEmptyDataDirectory restarts a node without its data. It must catch up, and afterwards
+// refuse to start with its previous directory.
 func TestNodeRejoinsWithEmptyDataDirectory(t *testing.T) {
 	t.Parallel()
 	c := start(t)
@@ -145,7 +145,7 @@ func TestNodeRejoinsWithEmptyDataDirectory(t *testing.T) {
 	must(t, node.Kill())
 	restore()
 	if output := startFails(t, node); !strings.Contains(output, "got a newer data directory") {
-		t.Errorf("the message is:\n%s", output)
+		t.Errorf("unexpected error for the replaced directory:\n%s", output)
 	}
 	checkWritable(t, c.Others(node))
 }
@@ -167,7 +167,7 @@ func TestSecondProcessRefusesLockedDataDirectory(t *testing.T) {
 			}
 		}
 		load := startLoad(t, fmt.Sprint("twin", movedAway), c.Nodes())
-		// The lead moves to another node and back, so every node has to find the first one again.
+		// Move leadership away and back, so that every node has to reach the original process again.
 		for _, g := range []string{"us-east-1", "us-west-1"} {
 			must(t, c.Node("us-west-1-2").TakeLeadership(within(t, timeout), g))
 			must(t, first.TakeLeadership(within(t, timeout), g))
@@ -178,7 +178,7 @@ func TestSecondProcessRefusesLockedDataDirectory(t *testing.T) {
 		awaitConvergence(t, c)
 		for _, n := range c.Nodes() {
 			if addr, err := n.AddrOf(first.ID); err != nil || addr != first.Cluster {
-				t.Errorf("node %s believes that %s is at %q, not %s: %v", n.ID, first.ID, addr, first.Cluster, err)
+				t.Errorf("node %s has the address of %s as %q, want %s: %v", n.ID, first.ID, addr, first.Cluster, err)
 			}
 		}
 	}

@@ -15,12 +15,12 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// smallDisk is the size of each node's file system in bytes. The node treats it as low when less
-// than an eighth is free.
+// smallDisk is the size of each node's file system in bytes. A node reports its disk as low when less than an
+// eighth is free.
 const smallDisk = 64 << 20
 
-// runAsRoot runs the rest of a test where it may mount file systems: in this process for root,
-// otherwise as root of a user namespace in another process.
+// runAsRoot reports whether this process is root, and so may mount file systems. If not, it reruns the test as
+// root of a user namespace, and the caller must return.
 func runAsRoot(t *testing.T) (here bool) {
 	t.Helper()
 	if os.Geteuid() == 0 {
@@ -49,8 +49,8 @@ func smallDisks(t *testing.T, flags ...string) *proctest.Cluster {
 	})
 }
 
-// fillDisk uses all space that remains on a node's disk at this moment, as another program might. The
-// reserve that the node then releases stays free until the next call.
+// fillDisk takes up the space that is currently free on a node's disk. The reserve that the node then releases
+// stays free until the next call.
 func fillDisk(t *testing.T, n *proctest.Node) {
 	t.Helper()
 	f, err := os.OpenFile(filler(n), os.O_CREATE|os.O_WRONLY, 0o600)
@@ -65,7 +65,7 @@ func fillDisk(t *testing.T, n *proctest.Node) {
 		if free == 0 {
 			return
 		}
-		// All at once, because the node may release its reserve as soon as little is free.
+		// Allocate it in one call, because the node releases its reserve as soon as space is low.
 		err := syscall.Fallocate(int(f.Fd()), 0, length, free)
 		if err == nil {
 			return
@@ -83,7 +83,7 @@ func freeDisk(t *testing.T, n *proctest.Node) {
 
 func filler(n *proctest.Node) string { return filepath.Join(filepath.Dir(n.DataDir), "filler") }
 
-// eventually waits until a command has the wanted reply.
+// eventually repeats a command until its reply starts with want.
 func eventually(t *testing.T, n *proctest.Node, want string, args ...string) {
 	t.Helper()
 	must(t, proctest.Until(within(t, timeout), func() error {
@@ -94,13 +94,13 @@ func eventually(t *testing.T, n *proctest.Node, want string, args ...string) {
 		defer c.Close()
 		v, err := c.Do(args...)
 		if err == nil && !strings.HasPrefix(v.Str, want) {
-			err = fmt.Errorf("%v: %s says %q, not %s", args, n.ID, v.Str, want)
+			err = fmt.Errorf("%v on %s = %q, want %s", args, n.ID, v.Str, want)
 		}
 		return err
 	}))
 }
 
-// awaitDiskLevel waits until a node reports a state of its disk.
+// awaitDiskLevel waits until a node reports the given disk_level.
 func awaitDiskLevel(t *testing.T, n *proctest.Node, want string) {
 	t.Helper()
 	must(t, proctest.Until(within(t, timeout), func() error {
@@ -112,7 +112,7 @@ func awaitDiskLevel(t *testing.T, n *proctest.Node, want string) {
 	}))
 }
 
-// awaitDiskOK waits until a node reports that its disk has space, and has set its reserve aside.
+// awaitDiskOK waits until a node reports enough free space, and has created its reserve file.
 func awaitDiskOK(t *testing.T, n *proctest.Node) {
 	t.Helper()
 	awaitDiskLevel(t, n, "ok")
@@ -132,9 +132,9 @@ const pyRelease = `
         return 1
     `
 
-// TestClusterDegradesAndRecoversWithFullDisks: with one full disk the cluster works on. With all disks full it answers reads, and
-// accepts commands that free space. When there is space again, it works again by itself, even if
-// the nodes were killed meanwhile.
+// TestClusterDegradesAndRecoversWithFullDisks checks that the cluster keeps working with one full disk, and
+// serves reads and space-freeing commands with all disks full. Once there is free space it must recover by
+// itself, even if the nodes were killed meanwhile.
 func TestClusterDegradesAndRecoversWithFullDisks(t *testing.T) {
 	if !runAsRoot(t) {
 		return
@@ -174,7 +174,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 	freeDisk(t, leader)
 	awaitDiskOK(t, leader)
 	awaitConvergence(t, c)
-	t.Logf("the lead went from %s to %s", leader.ID, next.ID)
+	t.Logf("leadership moved from %s to %s", leader.ID, next.ID)
 
 	// All disks are full.
 	for _, n := range c.Nodes() {
@@ -190,19 +190,19 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 			t.Errorf("key-7 is %+v", v)
 		}
 		if v := do(t, conn, "DEL", fmt.Sprintf("one-%d-0", i)); v.Int != 1 {
-			t.Errorf("DEL says %+v", v)
+			t.Errorf("DEL = %+v, want 1", v)
 		}
 		lock := fmt.Sprintf("lock-%d", i)
 		if v := do(t, conn, "PEXPIRE", lock, "7200000"); v.Int != 1 {
-			t.Errorf("a renewal says %+v", v)
+			t.Errorf("PEXPIRE of a lock = %+v, want 1", v)
 		}
 		if v := do(t, conn, "EVAL", pyRelease, "1", lock, "me"); v.Int != 1 {
-			t.Errorf("a release says %+v", v)
+			t.Errorf("release script = %+v, want 1", v)
 		}
 		replies, err := conn.Pipe([][]string{{"SET", "refused", "v"}, {"GET", "key-8"}, {"DEL", fmt.Sprintf("one-%d-1", i)}, {"INCR", "refused"}})
 		must(t, err)
 		if !replies[0].IsError() || replies[1].Str != "8" || replies[2].Int != 1 || !strings.HasPrefix(replies[3].Str, "MISCONF") {
-			t.Errorf("a mixed pipeline says %+v", replies)
+			t.Errorf("unexpected replies to a pipeline of reads, writes and DEL: %+v", replies)
 		}
 	}
 
@@ -234,7 +234,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 	}
 	for _, n := range c.Nodes() {
 		eventually(t, n, "OK", "SET", "after", "v")
-		t.Logf("%s takes writes %v after there was room", n.ID, time.Since(freed).Round(time.Millisecond))
+		t.Logf("%s accepts writes %v after space was freed", n.ID, time.Since(freed).Round(time.Millisecond))
 	}
 	conn := dial(t, c.Nodes()[0].RESP)
 	for i := range keys {
@@ -246,7 +246,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		for j := range 20 {
 			key := fmt.Sprintf("one-%d-%d", i, j)
 			if v := do(t, conn, "EXISTS", key); (v.Int == 1) != (j > 1) {
-				t.Errorf("%s: EXISTS says %d", key, v.Int)
+				t.Errorf("unexpected EXISTS %s = %d", key, v.Int)
 			}
 		}
 		if v := do(t, conn, "EXISTS", fmt.Sprintf("lock-%d", i)); v.Int != 0 {
@@ -254,19 +254,20 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		}
 	}
 	if v := do(t, conn, "EXISTS", "refused"); v.Int != 0 {
-		t.Error("a refused command was executed")
+		t.Error("a write that was rejected with MISCONF was applied")
 	}
 	awaitConvergence(t, c)
 	for _, n := range c.Nodes() {
 		awaitDiskOK(t, n)
 		if strings.Contains(n.Log(), "fatal") {
-			t.Errorf("%s ended itself", n.ID)
+			t.Errorf("%s logged a fatal error", n.ID)
 		}
 	}
 }
 
-// TestStatusProbesAndConsoleAgreeOnUnwritableGroup: the disk of one of three nodes is full, and another node stops. Before, the status says that no
-// other node may stop. Afterwards the status, the probes, the metric and the console say that the group cannot be written.
+// TestStatusProbesAndConsoleAgreeOnUnwritableGroup fills the disk of one of three nodes, after which the status
+// must mark the other two as needed. It then kills a second node, after which the status, probes, metrics and
+// console must all report the group as not writable.
 func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
 	if !runAsRoot(t) {
 		return
@@ -321,16 +322,16 @@ func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
 			writable += page.sum(fmt.Sprintf("phonond_group_writable{group=%q}", region))
 		}
 		if writable != 0 {
-			return fmt.Errorf("%v leaders say that the group can be written", writable)
+			return fmt.Errorf("%v leaders report the group as writable", writable)
 		}
 		return nil
 	})
-	must(t, probe(leader, "/readyz")) // the others are in trouble, which it cannot cure
+	must(t, probe(leader, "/readyz")) // restarting this node would not help its peers
 	must(t, probe(leader, "/servez")) // it answers reads
 	eventually(t, leader, "MISCONF", "SET", "k", "v")
 }
 
-// groupHealth returns whether the cluster is healthy, and what is said of a group.
+// groupHealth returns the cluster's healthy flag and a summary of one group's health from PHONON.STATUS.
 func groupHealth(n *proctest.Node, name string) (healthy bool, group string, err error) {
 	v, err := n.Call("PHONON.STATUS")
 	if err != nil {
@@ -348,10 +349,10 @@ func groupHealth(n *proctest.Node, name string) (healthy bool, group string, err
 	return v.Field("healthy").Int == 1, group, nil
 }
 
-// probeFails returns an error unless a probe fails for a reason with the given words.
+// probeFails returns an error unless the probe at path fails with a message that contains why.
 func probeFails(n *proctest.Node, path, why string) error {
 	if err := probe(n, path); err == nil || !strings.Contains(err.Error(), why) {
-		return fmt.Errorf("%s of %s: %v, not %s", path, n.ID, err, why)
+		return fmt.Errorf("%s of %s = %v, want a failure with %q", path, n.ID, err, why)
 	}
 	return nil
 }

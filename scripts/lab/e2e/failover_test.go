@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The load of the tests below.
+// The standard load of these tests.
 const (
 	clients = 32
 	shared  = 8
@@ -16,8 +16,8 @@ const (
 	steady = 50
 )
 
-// TestLeaderCrashOnlyPausesClients kills a leader and starts it again, PHONOND_ROUNDS times. Clients of
-// the other nodes must only see a pause.
+// TestLeaderCrashOnlyPausesClients kills and restarts a leader under load, PHONOND_ROUNDS times. Clients of the
+// other nodes must see only a bounded pause, and no errors.
 func TestLeaderCrashOnlyPausesClients(t *testing.T) {
 	c := start(t, spreadKeys)
 	var pauses, returns proctest.Latencies
@@ -63,11 +63,11 @@ func TestLeaderCrashOnlyPausesClients(t *testing.T) {
 	}
 	t.Logf("longest pause of any client after a kill: %v", pauses)
 	t.Logf("longest pause of any client when the node came back: %v", returns)
-	t.Logf("%d increments, each of them counted once", total)
+	t.Logf("%d increments, each applied exactly once", total)
 }
 
-// chooseVictim returns a leader and the groups that it leads. In turn that is the leader of each
-// region's group, and a node that leads all groups.
+// chooseVictim returns a leader and the groups that it leads. Successive rounds pick the leader of each
+// region's group, and then a node that is made leader of all groups.
 func chooseVictim(t *testing.T, c *proctest.Cluster, round int) (victim *proctest.Node, led []string) {
 	t.Helper()
 	groups, err := c.Nodes()[0].Groups()
@@ -102,7 +102,8 @@ func chooseVictim(t *testing.T, c *proctest.Cluster, round int) (victim *proctes
 	return victim, led
 }
 
-// TestSIGTERMTransfersLeadership stops leaders with SIGTERM, as a supervisor does.
+// TestSIGTERMTransfersLeadership stops leaders gracefully under load. Each must exit cleanly in time, and
+// clients of the other nodes must see no errors.
 func TestSIGTERMTransfersLeadership(t *testing.T) {
 	const stopLimit = 10 * time.Second
 	c := start(t, spreadKeys)

@@ -9,14 +9,15 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestFunctionKillWorksFromAnotherNode: each node sees a function that another one runs, and ends it.
+// TestFunctionKillWorksFromAnotherNode checks that FUNCTION STATS and FUNCTION KILL on one node reach a
+// function that runs on another.
 func TestFunctionKillWorksFromAnotherNode(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}})
 	leader, other := c.Nodes()[0], c.Nodes()[1]
 	must(t, leader.TakeLeadership(within(t, timeout), "east"))
 	caller, admin := dial(t, leader.RESP), dial(t, other.RESP)
-	must(t, proctest.Until(within(t, timeout), func() error { // until all nodes answer the question what they support
+	must(t, proctest.Until(within(t, timeout), func() error { // until all nodes have reported their feature level
 		v, err := admin.Do("FUNCTION", "LOAD", "REPLACE", "#!lua name=l\nredis.register_function('endless', function(keys) redis.call('set', keys[1], 'x') while true do redis.sha1hex('') end end)")
 		if err == nil && v.IsError() {
 			err = errors.New(v.Str)
@@ -41,12 +42,12 @@ func TestFunctionKillWorksFromAnotherNode(t *testing.T) {
 			if !strings.HasPrefix(v.Str, "ERR script exceeded its limit of ") {
 				t.Fatal(v)
 			}
-			reply = call() // it has ended before this test could look
+			reply = call() // the call hit its limit before the test could observe it
 		default:
 		}
 		f := do(t, admin, "FUNCTION", "STATS").Field("running_script")
 		if f.Field("name").Str != "endless" || len(f.Field("command").Elems) != 4 {
-			return errors.New("no function runs")
+			return errors.New("FUNCTION STATS shows no running function")
 		}
 		if v := do(t, admin, "FUNCTION", "KILL"); v.Str != "OK" {
 			return errors.New(v.Str)
@@ -54,9 +55,9 @@ func TestFunctionKillWorksFromAnotherNode(t *testing.T) {
 		return nil
 	}))
 	if v, want := <-reply, "ERR Script killed by user with SCRIPT KILL... script: endless, on @user_function:2."; v.Str != want {
-		t.Errorf("%v, not %s", v, want)
+		t.Errorf("FCALL = %v, want %s", v, want)
 	}
 	if v := do(t, admin, "EXISTS", "k"); v.Int != 0 {
-		t.Error("a killed function has written")
+		t.Error("the write of a killed function was applied")
 	}
 }

@@ -10,11 +10,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// hangLimit is how long a node that hangs may delay a release, or the grant to the next waiter, on a quiet machine.
+// hangLimit is how long a hung node may delay a release or the next grant, on an idle machine.
 const hangLimit = 5 * time.Second
 
-// TestClientsFailOverFromHungNode: clients of a node that hangs wait for locks, release locks and close their
-// processes as quickly as if the node had crashed.
+// TestClientsFailOverFromHungNode checks that clients of a node stopped by SIGSTOP acquire locks, release them
+// and close their sessions as quickly as if the node had crashed.
 func TestClientsFailOverFromHungNode(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}})
@@ -42,7 +42,7 @@ func TestClientsFailOverFromHungNode(t *testing.T) {
 		must(t, proctest.Until(within(t, timeout), func() error {
 			info, err := admin.Lock(t.Context(), "k")
 			if err == nil && len(info.Queue) != 1 {
-				err = errors.New("nobody stands in line")
+				err = errors.New("the lock has no waiter yet")
 			}
 			return err
 		}))
@@ -51,9 +51,9 @@ func TestClientsFailOverFromHungNode(t *testing.T) {
 		slowdown, began := proctest.NewSlowdown(c.Others(hung)...), time.Now()
 		must(t, held.Unlock(t.Context()))
 		next := <-got
-		t.Logf("hung node leads: %v: handed on after %v", leads, time.Since(began))
+		t.Logf("hung node leads: %v: lock granted to the waiter after %v", leads, time.Since(began))
 		if took := time.Since(began); took > slowdown.Stretch(hangLimit) {
-			t.Errorf("hung node leads: %v: the next holder had the lock after %v", leads, took)
+			t.Errorf("hung node leads: %v: the waiter got the lock only after %v", leads, took)
 		}
 		began = time.Now()
 		must(t, other.Unlock(t.Context()))
@@ -77,7 +77,7 @@ func TestClientsFailOverFromHungNode(t *testing.T) {
 	must(t, hung.Signal(syscall.SIGCONT))
 }
 
-// processAt opens a process that is connected to a node and knows the others.
+// processAt opens a client process that prefers the node first and can fail over to the others.
 func processAt(t *testing.T, c *proctest.Cluster, first *proctest.Node) (*client.Process, client.Admin) {
 	t.Helper()
 	cl, err := client.New(client.Config{Regions: map[string][]string{"here": {first.RESP}, "there": proctest.Addrs(c.Others(first))}, Region: "here"})

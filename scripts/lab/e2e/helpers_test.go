@@ -14,10 +14,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// timeout is the longest time of every wait in a test.
+// timeout bounds every wait in a test.
 const timeout = proctest.Timeout
 
-// pauseLimit is how long a client may have to wait because a node has crashed, on a quiet machine: see [proctest.Slowdown].
+// pauseLimit is how long a node's crash may stall a client on an idle machine: see [proctest.Slowdown].
 const pauseLimit = 5 * time.Second
 
 // twoByTwo is the recommended minimum of regions and nodes.
@@ -26,9 +26,8 @@ var twoByTwo = []proctest.Region{{Name: "us-east-1", Nodes: 2}, {Name: "us-west-
 // spreadKeys is a flag that spreads the keys over both regions.
 const spreadKeys = "--default-placement=spread"
 
-// start runs a cluster of two regions with two nodes each until the test ends, and shows the logs
-// if it fails. PHONOND_FLAGS are given to every node, for example to measure the effect of a
-// setting.
+// start runs a cluster of two regions with two nodes each until the test ends, and prints the logs if the test
+// fails. The flags in PHONOND_FLAGS are passed to every node, for example to measure the effect of a setting.
 func start(t *testing.T, flags ...string) *proctest.Cluster {
 	t.Helper()
 	return startRegions(t, twoByTwo, flags...)
@@ -70,14 +69,14 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// within returns a context for one wait.
+// within returns a context that times out after d.
 func within(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// dial connects until the test ends.
+// dial opens a connection that is closed when the test ends.
 func dial(t testing.TB, addr string) *proctest.Conn {
 	t.Helper()
 	c, err := proctest.Dial(addr)
@@ -94,7 +93,7 @@ func do(t testing.TB, c *proctest.Conn, args ...string) resp.Value {
 	return v
 }
 
-// awaitConvergence waits until all replicas are equal.
+// awaitConvergence waits until all replicas have the same state.
 func awaitConvergence(t testing.TB, c *proctest.Cluster) {
 	t.Helper()
 	if _, err := c.AwaitConvergence(within(t, timeout)); err != nil {
@@ -102,7 +101,7 @@ func awaitConvergence(t testing.TB, c *proctest.Cluster) {
 	}
 }
 
-// number returns a number from the environment.
+// number returns the positive integer in an environment variable, or fallback if it is unset.
 func number(t testing.TB, name string, fallback int) int {
 	t.Helper()
 	s := os.Getenv(name)
@@ -130,11 +129,11 @@ func until(t *testing.T, what string, cond func() error) {
 	}
 }
 
-// stop stops a node as a supervisor does.
+// stop sends SIGTERM, and requires a clean exit.
 func stop(t *testing.T, node *proctest.Node) {
 	t.Helper()
 	if code, _, err := node.Terminate(within(t, timeout)); err != nil || code != 0 {
-		t.Fatalf("node %s ends with %d: %v", node.ID, code, err)
+		t.Fatalf("node %s exited with code %d, want 0 (%v)", node.ID, code, err)
 	}
 }
 
@@ -150,8 +149,7 @@ func saveDataDir(t *testing.T, node *proctest.Node) (restore func()) {
 	}
 }
 
-// startFails starts a node that must end by itself with an exit code above 0, and returns its
-// messages.
+// startFails starts a node that must exit with an error and without a panic, and returns its log output.
 func startFails(t *testing.T, node *proctest.Node) string {
 	t.Helper()
 	before := len(node.Log())

@@ -10,7 +10,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestProbesAndMetricsAcrossRegionLoss asks the nodes of a cluster whose second region is then lost: the nodes that are left are well.
+// TestProbesAndMetricsAcrossRegionLoss checks the metrics of a healthy cluster, and that the probes of one
+// region's nodes keep passing when the other region is lost.
 func TestProbesAndMetricsAcrossRegionLoss(t *testing.T) {
 	t.Parallel()
 	c := start(t, spreadKeys)
@@ -19,9 +20,9 @@ func TestProbesAndMetricsAcrossRegionLoss(t *testing.T) {
 	do(t, conn, "SET", "k", "v")
 	do(t, conn, "LOCK.ACQUIRE", "nightly", "worker", "60000")
 
-	// Each replica tells whether it leads, and the leader what the others lack.
+	// Each replica exports whether it leads, and the leader exports each follower's lag.
 	for _, name := range []string{"system", "us-east-1", "us-west-1"} {
-		until(t, "one leader of "+name+" with followers that keep up", func() error {
+		until(t, "one leader of "+name+" with caught-up followers", func() error {
 			leaders, peers := 0.0, 0
 			for _, n := range c.Nodes() {
 				page := scrape(t, n)
@@ -33,7 +34,7 @@ func TestProbesAndMetricsAcrossRegionLoss(t *testing.T) {
 				}
 			}
 			if leaders != 1 || peers < 2 {
-				return fmt.Errorf("there are %v leaders, and %d replicas are compared with them", leaders, peers)
+				return fmt.Errorf("got %v leaders and %d follower lag series, want 1 and at least 2", leaders, peers)
 			}
 			return nil
 		})
@@ -49,10 +50,10 @@ func TestProbesAndMetricsAcrossRegionLoss(t *testing.T) {
 		return nil
 	})
 	if n := scrape(t, east[0]).sum(`phonond_commands_total{command="set",outcome="ok"}`); n != 1 {
-		t.Errorf("%v commands SET are counted", n)
+		t.Errorf("phonond_commands_total counts %v SETs, want 1", n)
 	}
 
-	// A node that has just started needs the leaders once, to learn that it has everything.
+	// A node becomes ready only after it has caught up with every leader once.
 	for _, n := range east {
 		until(t, n.ID+" to be ready", func() error {
 			if code, text := get(t, n, "/readyz"); code != http.StatusOK {
@@ -104,7 +105,7 @@ func scrape(t *testing.T, n *proctest.Node) metrics {
 	return all
 }
 
-// sum adds up the metrics whose name and labels begin like this.
+// sum adds up the series whose name and labels start with prefix.
 func (m metrics) sum(prefix string) (sum float64) {
 	for name, v := range m {
 		if strings.HasPrefix(name, prefix) {

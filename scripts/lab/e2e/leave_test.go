@@ -10,8 +10,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestLeavingNodeAnswersInFlightCommands has a node leave the cluster. Its clients get replies to all their commands, and go on at
-// another node. One may fail, because a machine that stalls can keep a client from sending until its connection ends.
+// TestLeavingNodeAnswersInFlightCommands removes a node from the cluster under load. Its clients must get a
+// reply to every command, and fail over to the other node. One failure is tolerated, because a stalled machine
+// can delay a client's command until its connection has closed.
 func TestLeavingNodeAnswersInFlightCommands(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 2}})
@@ -33,17 +34,17 @@ func TestLeavingNodeAnswersInFlightCommands(t *testing.T) {
 		})
 	}
 	must(t, proctest.Until(within(t, timeout), func() error {
-		_, err := proctest.Call(stays.RESP, "PHONON.NODE", "LEAVE", leaves.ID, "FORCE") // until all nodes have confirmed their release
+		_, err := proctest.Call(stays.RESP, "PHONON.NODE", "LEAVE", leaves.ID, "FORCE") // until all nodes have reported their version
 		return err
 	}))
 	code, err := leaves.Exit(within(t, timeout))
 	stop()
 	running.Wait()
 	if err != nil || code != 1 {
-		t.Errorf("the node ended with code %d (%v)", code, err)
+		t.Errorf("the removed node exited with code %d (%v), want 1", code, err)
 	}
 	if n := lost.Load(); n > 1 {
-		t.Errorf("%d commands have failed", n)
+		t.Errorf("%d commands failed, want at most 1", n)
 	}
 	c.Forget(leaves)
 }

@@ -7,8 +7,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestLoadDetectsLostAndDuplicateIncrements checks that a Load finds mistakes: an additional increment, a lost one,
-// and a closed connection.
+// TestLoadDetectsLostAndDuplicateIncrements checks that a Load detects an extra increment, a lost increment and
+// a closed connection.
 func TestLoadDetectsLostAndDuplicateIncrements(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "alone", Nodes: 1}})
 	node := c.Nodes()[0]
@@ -25,7 +25,7 @@ func TestLoadDetectsLostAndDuplicateIncrements(t *testing.T) {
 	do(t, conn, "INCR", "meddled:own:1")
 	must(t, load.Progress(within(t, timeout), steady))
 	if err := load.Stop(); !errors.Is(err, proctest.ErrMiscount) && !errors.Is(err, proctest.ErrStale) {
-		t.Errorf("a foreign increment of an own counter: %v", err)
+		t.Errorf("extra increment of a private counter: Stop = %v, want a miscount", err)
 	}
 
 	load = run("sound")
@@ -46,7 +46,7 @@ func TestLoadDetectsLostAndDuplicateIncrements(t *testing.T) {
 	must(t, load.Progress(within(t, timeout), steady))
 	must(t, load.Stop())
 	if err := load.Check(node.RESP); !errors.Is(err, proctest.ErrMiscount) {
-		t.Errorf("a shared counter that began again: %v", err)
+		t.Errorf("reset shared counter: Check = %v, want a miscount", err)
 	}
 
 	load = run("cut off")

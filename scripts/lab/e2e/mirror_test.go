@@ -11,8 +11,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// mirrorHarness is a cluster in which one region has a mirror. It has connections to a node of the
-// other region and to the mirror.
+// mirrorHarness is a cluster in which one region has a mirror, with connections to the mirror and to a node of
+// the other region.
 type mirrorHarness struct {
 	*testing.T
 	cluster    *proctest.Cluster
@@ -85,11 +85,11 @@ func (r *mirrorHarness) copies(node string) map[string]resp.Value {
 	return all
 }
 
-// TestMirrorVerifyResyncAndWriterFailover: any node can show, verify and resync the mirror of a region. If the writer is killed,
-// the region's other node becomes the writer.
+// TestMirrorVerifyResyncAndWriterFailover checks that any node can inspect, verify and resync a region's
+// mirror, and that the region's other node takes over when the writer is killed.
 func TestMirrorVerifyResyncAndWriterFailover(t *testing.T) {
 	r := newMirrorHarness(t)
-	for i := range 20 { // so that both groups have some
+	for i := range 20 { // so that both groups have keys
 		r.write(fmt.Sprint("User.", i), "a")
 	}
 	if n := r.verify(); n != 0 {
@@ -101,7 +101,7 @@ func TestMirrorVerifyResyncAndWriterFailover(t *testing.T) {
 		t.Errorf("%d keys differ, want 2: %+v", n, do(t, r.node, "PHONON.MIRROR", "VERIFIED"))
 	}
 	do(t, r.node, "PHONON.MIRROR", "RESYNC")
-	r.until("the mirror to be mended", func() (any, bool) {
+	r.until("the mirror to be repaired", func() (any, bool) {
 		v := do(t, r.copy, "MGET", "User.1", "User.2")
 		return v, v.Elems[0].Str == "a" && v.Elems[1].Str == "a"
 	})
@@ -115,7 +115,7 @@ func TestMirrorVerifyResyncAndWriterFailover(t *testing.T) {
 	}
 
 	writer := do(t, r.copy, "HGET", "phonond:mirror:us-west-1", "writer").Str
-	r.until("all to be compared and sent", func() (any, bool) {
+	r.until("both groups to be in sync", func() (any, bool) {
 		all := r.copies(writer)
 		s := all["us-west-1"]
 		return all, s.Field("state").Str == "ok" && all["us-east-1"].Field("state").Str == "ok" &&
@@ -133,11 +133,12 @@ func TestMirrorVerifyResyncAndWriterFailover(t *testing.T) {
 		t.Errorf("the status of a node that does not answer is %+v", s)
 	}
 	if n := r.verify(); n != 0 {
-		t.Errorf("with another writer %d keys differ: %+v", n, do(t, r.node, "PHONON.MIRROR", "VERIFIED"))
+		t.Errorf("after the writer's failover, %d keys differ: %+v", n, do(t, r.node, "PHONON.MIRROR", "VERIFIED"))
 	}
 }
 
-// TestMirrorCommandsRejectRemovedRegion: the configuration still names the mirror. Commands skip it, or say why they cannot.
+// TestMirrorCommandsRejectRemovedRegion removes a region whose mirror is still configured. Commands for all
+// regions must skip it, and commands that name it must explain the error.
 func TestMirrorCommandsRejectRemovedRegion(t *testing.T) {
 	addr := proctest.RunRedis(t)
 	c := start(t, spreadKeys, "--mirror", fmt.Sprintf("{us-east-1: {addresses: [%q]}, us-west-1: {addresses: [%q]}}", addr, proctest.RunRedis(t)))
@@ -166,8 +167,8 @@ func TestMirrorCommandsRejectRemovedRegion(t *testing.T) {
 	}
 }
 
-// TestHungMirrorDoesNotDelayShutdown stops the writer while the mirror does not answer, and then the
-// node that would take over.
+// TestHungMirrorDoesNotDelayShutdown stops the mirror's writer, and then its standby, while the mirror is
+// unresponsive.
 func TestHungMirrorDoesNotDelayShutdown(t *testing.T) {
 	r := newMirrorHarness(t)
 	r.write("User.1", "a")
@@ -178,7 +179,7 @@ func TestHungMirrorDoesNotDelayShutdown(t *testing.T) {
 		code, took, err := node.Terminate(within(t, timeout))
 		t.Logf("%s: code %d after %v", name, code, took)
 		if code != 0 || err != nil || took > 5*time.Second {
-			t.Errorf("%s ended after %v with code %d: %v", name, took, code, err)
+			t.Errorf("%s exited after %v with code %d: %v", name, took, code, err)
 		}
 		if name == "us-east-1-1" {
 			must(t, node.StartAndWait(within(t, timeout)))

@@ -12,8 +12,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestNodeKeepsWritingAtFileDescriptorLimit: a node with a low limit of open files accepts fewer clients. When no file
-// descriptor is left, it still writes its logs, of either kind, and its snapshots.
+// TestNodeKeepsWritingAtFileDescriptorLimit checks that a node with a low limit on open files accepts fewer
+// clients, and that it still writes its log, in either store, and its snapshots when no descriptor is left.
 func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 	o := proctest.GoldenCluster(program, t.TempDir())
 	o.Config += "  interval: 1s\n" // for snapshots
@@ -32,7 +32,7 @@ func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 		conns = append(conns, exhaustClients(t, n))
 	}
 
-	// Other connections use all remaining descriptors.
+	// Lower the limit, as if other connections used all remaining descriptors.
 	for _, n := range c.Nodes() {
 		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Pid()))
 		must(t, err)
@@ -43,7 +43,7 @@ func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 		before[n] = snapshotsOf(t, n)
 	}
 	value := strings.Repeat("x", 256<<10)
-	for i := range 100 { // more than three segments of a log
+	for i := range 100 { // more than three WAL segments
 		do(t, conns[0], "SET", fmt.Sprint("{t}", i), value)
 	}
 	for _, n := range c.Nodes() {
@@ -54,7 +54,7 @@ func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 			return nil
 		}))
 		if !n.Running() {
-			t.Fatalf("node %s has ended", n.ID)
+			t.Fatalf("node %s has exited", n.ID)
 		}
 	}
 

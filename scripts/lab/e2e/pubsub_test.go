@@ -8,9 +8,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestPubSubDeliversInOrderAcrossNodeCrash: a subscriber at one node gets the messages that are published
-// through another node, and the events of keys, in order. This holds before and after a third node
-// is killed.
+// TestPubSubDeliversInOrderAcrossNodeCrash checks that a subscriber receives, in order, the messages and
+// keyspace events that originate on another node, before and after a third node is killed.
 func TestPubSubDeliversInOrderAcrossNodeCrash(t *testing.T) {
 	c := start(t, spreadKeys)
 	nodes := c.Nodes()
@@ -26,7 +25,7 @@ func TestPubSubDeliversInOrderAcrossNodeCrash(t *testing.T) {
 		v, err := listener.Next()
 		must(t, err)
 		if len(v.Elems) != 4 || v.Elems[2].Str != channel || v.Elems[3].Str != payload {
-			t.Fatalf("got %+v where %q was to come on %s", v, payload, channel)
+			t.Fatalf("got %+v, want message %q on %s", v, payload, channel)
 		}
 	}
 	round := func(name string) {

@@ -11,7 +11,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// recoverGroup has a group go on without the majority of its voters.
+// recoverGroup forces a group that has lost its quorum to continue with the surviving replicas.
 func recoverGroup(t *testing.T, c *proctest.Conn, group string) {
 	t.Helper()
 	must(t, proctest.Until(within(t, timeout), func() error {
@@ -30,8 +30,8 @@ func recoverGroup(t *testing.T, c *proctest.Conn, group string) {
 	}))
 }
 
-// TestRecoveryAfterRegionLoss: the first region is lost with half of the nodes. Its group and the system group go on in the other
-// region, also after a restart of that, and take the first region in again.
+// TestRecoveryAfterRegionLoss kills the first of two regions, and recovers its group and the system group in
+// the other. They must survive a restart, and readmit the first region's nodes.
 func TestRecoveryAfterRegionLoss(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"bolt", "wal"} {
@@ -59,7 +59,7 @@ func TestRecoveryAfterRegionLoss(t *testing.T) {
 			}
 			wrote(conn, 1)
 			if v := do(t, conn, "DBSIZE"); v.Int != 101 {
-				t.Errorf("%d keys are left", v.Int)
+				t.Errorf("DBSIZE = %d, want 101", v.Int)
 			}
 			must(t, c.Kill(left...))
 			for _, n := range left {
@@ -77,7 +77,7 @@ func TestRecoveryAfterRegionLoss(t *testing.T) {
 			}
 			wrote(dial(t, lost[0].RESP), 3)
 			awaitConvergence(t, c)
-			must(t, proctest.Until(within(t, timeout), func() error { // the data from before is deleted in the end
+			must(t, proctest.Until(within(t, timeout), func() error { // the data of the old generation is eventually deleted
 				for _, n := range c.Nodes() {
 					if _, err := os.Stat(filepath.Join(n.DataDir, "groups", "system")); err == nil {
 						return fmt.Errorf("node %s still has the old system group", n.ID)

@@ -17,7 +17,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// tool runs one of Redis's own programs against a node, and returns its output.
+// tool runs a Redis command-line tool against a node, and returns its output.
 func tool(t *testing.T, node *proctest.Node, stdin, name string, args ...string) string {
 	t.Helper()
 	cmd := command(t, within(t, timeout), node, name, args...)
@@ -40,7 +40,7 @@ func command(t *testing.T, ctx context.Context, node *proctest.Node, name string
 	return exec.CommandContext(ctx, path, append([]string{"-h", host, "-p", port}, args...)...)
 }
 
-// TestRedisCLIWorksAgainstCluster uses redis-cli interactively, in scripts, and in its special modes.
+// TestRedisCLIWorksAgainstCluster runs redis-cli with piped commands, with arguments, and in its special modes.
 func TestRedisCLIWorksAgainstCluster(t *testing.T) {
 	c := start(t)
 	node := c.Nodes()[3]
@@ -71,7 +71,7 @@ func TestRedisCLIWorksAgainstCluster(t *testing.T) {
 		t.Errorf("--scan finds %d keys of %d", len(found), keys)
 	}
 	if n := strings.TrimSpace(tool(t, node, "", "redis-cli", "-n", "1", "DBSIZE")); n != fmt.Sprint(keys) {
-		t.Errorf("database 1 has %s keys, not %d", n, keys)
+		t.Errorf("database 1 has %s keys, want %d", n, keys)
 	}
 	if n := strings.TrimSpace(tool(t, node, "", "redis-cli", "-n", "2", "DBSIZE")); n != "0" {
 		t.Errorf("database 2 has %s keys", n)
@@ -90,7 +90,7 @@ func TestRedisCLIWorksAgainstCluster(t *testing.T) {
 	}
 }
 
-// TestRedisCLIStatPrintsRows checks the output of redis-cli --stat, which is made from INFO.
+// TestRedisCLIStatPrintsRows checks the output of redis-cli --stat, which is derived from INFO.
 func TestRedisCLIStatPrintsRows(t *testing.T) {
 	c := start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -133,7 +133,7 @@ func TestRedisBenchmarkCompletesEveryTest(t *testing.T) {
 			}
 		}
 		if len(rates) != 20 {
-			t.Errorf("%d rates, not 20: %q\n%s", len(rates), rates, out)
+			t.Errorf("%d results, want 20: %q\n%s", len(rates), rates, out)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func TestGoRedisWorksInRESP2AndRESP3(t *testing.T) {
 				t.Errorf("GET: %q, %v", v, err)
 			}
 			if _, err := rdb.Get(ctx, "none").Result(); err != redis.Nil {
-				t.Errorf("GET of nothing: %v", err)
+				t.Errorf("GET of a missing key: %v", err)
 			}
 			if ttl, err := rdb.TTL(ctx, "k").Result(); err != nil || ttl <= 0 || ttl > time.Minute {
 				t.Errorf("TTL: %v, %v", ttl, err)
@@ -189,26 +189,26 @@ const releaseScript = `
 	end
 `
 
-// lockFlow takes, refuses and releases a lock, as lock libraries do.
+// lockFlow acquires, contends for and releases a lock, as lock libraries do.
 func lockFlow(t *testing.T, ctx context.Context, rdb *redis.Client) {
 	t.Helper()
 	release := redis.NewScript(releaseScript)
-	for n := range 2 { // the second time the server has the script
+	for n := range 2 { // the second time, the script is cached
 		if ok, err := rdb.SetNX(ctx, "lock", "mine", time.Minute).Result(); err != nil || !ok {
-			t.Fatalf("take: %v, %v", ok, err)
+			t.Fatalf("acquire: %v, %v", ok, err)
 		}
 		if ok, err := rdb.SetNX(ctx, "lock", "yours", time.Minute).Result(); err != nil || ok {
-			t.Errorf("take what is held: %v, %v", ok, err)
+			t.Errorf("acquire a held lock: %v, %v", ok, err)
 		}
 		if got, err := release.Run(ctx, rdb, []string{"lock"}, "yours").Int(); err != nil || got != 0 {
-			t.Errorf("release by another: %v, %v", got, err)
+			t.Errorf("release by a non-holder: %v, %v", got, err)
 		}
 		if got, err := release.Run(ctx, rdb, []string{"lock"}, "mine").Int(); err != nil || got != 1 {
 			t.Errorf("release: %v, %v", got, err)
 		}
 		if n == 1 {
 			if got, err := release.EvalSha(ctx, rdb, []string{"lock"}, "mine").Int(); err != nil || got != 0 {
-				t.Errorf("EVALSHA of what is free: %v, %v", got, err)
+				t.Errorf("EVALSHA release of a free lock: %v, %v", got, err)
 			}
 		}
 	}

@@ -13,10 +13,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestNodeReadsDataDirectoryOfOldRelease opens data directories that the released version has written, one with each
-// log store. Each has a snapshot and later entries. Every key must have the same type, value,
-// fencing token and time to live as in the release, whose replies are stored beside the data. "go
-// run ./scripts/lab upgrade -golden" has written both.
+// TestNodeReadsDataDirectoryOfOldRelease opens data directories written by an old release, one for each log
+// store, each with a snapshot and later entries. Every key must have the type, value, fencing token and TTL
+// that the release reported. "make upgrade" with the flag -golden wrote the directories and the replies.
 func TestNodeReadsDataDirectoryOfOldRelease(t *testing.T) {
 	released, err := filepath.Abs("testdata/64484a1")
 	must(t, err)
@@ -38,7 +37,7 @@ func TestNodeReadsDataDirectoryOfOldRelease(t *testing.T) {
 		got := strings.SplitAfter(answers, "> ")
 		for i := range want {
 			if i >= len(got) || got[i] != want[i] {
-				t.Fatalf("node %s answers\n%s\nbut the release\n%s", n.ID, got[min(i, len(got)-1)], want[i])
+				t.Fatalf("node %s replies\n%s\nbut the old release replied\n%s", n.ID, got[min(i, len(got)-1)], want[i])
 			}
 		}
 	}
@@ -48,7 +47,7 @@ func TestNodeReadsDataDirectoryOfOldRelease(t *testing.T) {
 	newest := do(t, dial(t, c.Nodes()[0].RESP), "LOCK.INFO", "new:exclusive").Field("holders").Elems[0].Field("token").Int
 	v := do(t, dial(t, c.Nodes()[0].RESP), "LOCK.ACQUIRE", "new:later", "worker", "1000")
 	if token := v.Elems[0].Int; token <= newest {
-		t.Errorf("a new lock has token %d, one of the release %d", token, newest)
+		t.Errorf("a new lock has token %d, want one above the old release's %d", token, newest)
 	}
 }
 

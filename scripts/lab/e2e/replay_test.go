@@ -13,11 +13,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestPhononRecordingsGetSameRepliesAsRedis sends recorded commands of phonon clients to a node of the second
-// region, and compares the replies with those of a real Redis. It does so first without
-// disturbance, then while the lead of every group changes once a second, PHONOND_MOVES times. The
-// conversations are in the directory PHONOND_VECTORS; without it, their beginnings in testdata are
-// used.
+// TestPhononRecordingsGetSameRepliesAsRedis replays recordings of phonon clients against a node of the second
+// region: first undisturbed, then while every group's leadership moves once a second, PHONOND_MOVES times. It
+// uses the recordings in PHONOND_VECTORS, or else the excerpts in testdata.
 func TestPhononRecordingsGetSameRepliesAsRedis(t *testing.T) {
 	c := start(t, spreadKeys)
 	node := c.Nodes()[2]
@@ -34,13 +32,13 @@ func TestPhononRecordingsGetSameRepliesAsRedis(t *testing.T) {
 			replies += replay(t, node, paths[replays%len(paths)])
 		}
 		moves := leaderRotator.stop()
-		t.Logf("%d replays, %d replies are equal, leads moved: %v", replays, replies, moves)
+		t.Logf("%d replays, %d replies are equal, leadership transfers: %v", replays, replies, moves)
 		if replays < len(paths) {
 			t.Errorf("only %d replays", replays)
 		}
 		for _, g := range []string{"system", "us-east-1", "us-west-1"} {
 			if moves[g] < want {
-				t.Errorf("the lead of group %s moved %d times, not %d", g, moves[g], want)
+				t.Errorf("leadership of group %s moved %d times, want %d", g, moves[g], want)
 			}
 		}
 	})
@@ -57,12 +55,12 @@ func recordings(t *testing.T) []string {
 	paths, err := filepath.Glob(filepath.Join(dir, "phonon-*.jsonl"))
 	must(t, err)
 	if len(paths) != 3 {
-		t.Fatalf("%s: %d conversations, not 3", dir, len(paths))
+		t.Fatalf("%s: %d recordings, want 3", dir, len(paths))
 	}
 	return paths
 }
 
-// replay empties a node, replays a conversation, and returns how many replies it compared.
+// replay flushes the cluster, replays a recording, and returns the number of replies compared.
 func replay(t *testing.T, node *proctest.Node, path string) (n int) {
 	t.Helper()
 	empty := dial(t, node.RESP)
@@ -73,11 +71,11 @@ func replay(t *testing.T, node *proctest.Node, path string) (n int) {
 	return n
 }
 
-// moveEvery is the interval at which a mover transfers every lead.
+// moveEvery is the interval between leadership transfers.
 const moveEvery = time.Second
 
-// leaderRotator transfers the lead of every group from voter to voter, by commands to one node after the
-// other.
+// leaderRotator rotates the leadership of every group among its voters, sending the commands to each node in
+// turn.
 type leaderRotator struct {
 	cluster *proctest.Cluster
 	cancel  context.CancelFunc
@@ -99,8 +97,8 @@ func startLeaderRotator(c *proctest.Cluster) *leaderRotator {
 	return m
 }
 
-// moveAll transfers every lead to the next voter. A transfer that is refused, for example during an
-// election, does not count.
+// moveAll transfers each group's leadership to its next voter. Rejected transfers, as during an election, are
+// not counted.
 func (m *leaderRotator) moveAll(via *proctest.Node) {
 	groups, err := via.Groups()
 	if err != nil {

@@ -52,7 +52,7 @@ func TestFullClusterCrashLosesNoAcknowledgedWrite(t *testing.T) {
 	}
 }
 
-// TestLaggingNodeCatchesUpOnLargeValues kills a node, writes values of 1 to 16 MiB, and starts the node again.
+// TestLaggingNodeCatchesUpOnLargeValues kills a node, writes values of 1 to 16 MiB, and restarts the node.
 func TestLaggingNodeCatchesUpOnLargeValues(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
 	away := c.Nodes()[2]

@@ -13,7 +13,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// probe returns an error unless a probe is answered by 200.
+// probe returns an error unless the HTTP probe at path returns 200.
 func probe(n *proctest.Node, path string) error {
 	reply, err := http.Get("http://" + n.HTTP + path)
 	if err != nil {
@@ -27,13 +27,14 @@ func probe(n *proctest.Node, path string) error {
 	return err
 }
 
-// TestRollingReplacementGatedByReadyzFailsNoWrite replaces each node by one with an empty disk while clients write through the others. As an
-// orchestrator does, it stops the next node as soon as /readyz of the last one says 200. No write may fail.
+// TestRollingReplacementGatedByReadyzFailsNoWrite replaces each node with one on an empty disk, while clients
+// write through the others. Like an orchestrator, it stops the next node as soon as the previous one's /readyz
+// passes.
 func TestRollingReplacementGatedByReadyzFailsNoWrite(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
 	writer, value := dial(t, c.Nodes()[0].RESP), strings.Repeat("v", 1<<10)
-	for i := range 30 { // so that filling a node takes a while
+	for i := range 30 { // so that catching up takes a while
 		var batch [][]string
 		for j := range 500 {
 			batch = append(batch, []string{"SET", fmt.Sprintf("key-%d-%d", i, j), value})
@@ -63,8 +64,8 @@ func TestRollingReplacementGatedByReadyzFailsNoWrite(t *testing.T) {
 	}
 }
 
-// TestRollingRestartGatedByStatusFailsNoWrite restarts each node twice, while clients write through the one that is next. As "phononctl node may-restart --wait"
-// does, it waits only until no group needs the node. No write may fail.
+// TestRollingRestartGatedByStatusFailsNoWrite restarts each node twice, while clients write through the next
+// one. Like "phononctl node may-restart --wait", it waits only until no group needs the node.
 func TestRollingRestartGatedByStatusFailsNoWrite(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
@@ -76,7 +77,7 @@ func TestRollingRestartGatedByStatusFailsNoWrite(t *testing.T) {
 			next := c.Nodes()[(i+1)%len(c.Nodes())]
 			load := startLoad(t, fmt.Sprint(n.ID, round), []*proctest.Node{next})
 			began := time.Now()
-			until(t, n.ID+" to be dispensable", func() error {
+			until(t, n.ID+" to be safe to restart", func() error {
 				s, err := cl.Admin().Status(t.Context())
 				if why := s.Needs(n.ID); err == nil && (len(s.Health) == 0 || why != nil) {
 					err = fmt.Errorf("it is needed: %q", why)

@@ -12,13 +12,13 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// pages are all pages of the HTTP port that are not for everybody.
+// pages are the HTTP routes that require permissions.
 var pages = []string{
 	"GET /", "GET /locks", "GET /lock?key=x", "GET /sessions", "GET /group?name=east", "POST /lock", "POST /group", "GET /metrics", "GET /debug/pprof/",
 	"GET /debug/pprof/profile?seconds=1", "GET /debug/pprof/symbol", "GET /debug/pprof/trace?seconds=1", "GET /debug/pprof/heap",
 }
 
-// visit returns the answer to a request such as "GET /locks". The user "" sends no name.
+// visit sends a request such as "GET /locks", with basic authentication unless user is empty.
 func visit(t *testing.T, n *proctest.Node, page, user string) (code int, body string) {
 	t.Helper()
 	method, path, _ := strings.Cut(page, " ")
@@ -27,7 +27,7 @@ func visit(t *testing.T, n *proctest.Node, page, user string) (code int, body st
 	if r.Header.Set("Content-Type", "application/x-www-form-urlencoded"); user != "" {
 		r.SetBasicAuth(user, "")
 	}
-	reply, err := http.DefaultClient.Do(r) // which follows the redirect to the page of a form
+	reply, err := http.DefaultClient.Do(r) // follows the redirect after a form
 	must(t, err)
 	defer reply.Body.Close()
 	b, err := io.ReadAll(reply.Body)
@@ -35,7 +35,8 @@ func visit(t *testing.T, n *proctest.Node, page, user string) (code int, body st
 	return reply.StatusCode, string(b)
 }
 
-// TestClientNamesAreEscapedInPagesMetricsAndLogs: what clients call their keys, locks and sessions breaks out of no page, metric or line of the log.
+// TestClientNamesAreEscapedInPagesMetricsAndLogs checks that the names of keys, locks and sessions cannot
+// inject HTML, metrics or log lines.
 func TestClientNamesAreEscapedInPagesMetricsAndLogs(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 1}})
 	node := c.Nodes()[0]
@@ -61,17 +62,18 @@ func TestClientNamesAreEscapedInPagesMetricsAndLogs(t *testing.T) {
 	_, metrics := get(t, node, "/metrics")
 	for _, line := range strings.Split(strings.TrimSpace(metrics), "\n") {
 		if !strings.HasPrefix(line, "# ") && !strings.HasPrefix(line, "phonond_") && !strings.HasPrefix(line, "go_") && !strings.HasPrefix(line, "process_") && !strings.HasPrefix(line, "promhttp_") {
-			t.Errorf("the metrics have %q", line)
+			t.Errorf("injected line in the metrics: %q", line)
 		}
 	}
 	for line := range strings.Lines(node.Log()) {
 		if !strings.HasPrefix(line, "time=") && line != "ready\n" || strings.ContainsAny(line, "\x1b\x00") {
-			t.Errorf("the log has %q", line)
+			t.Errorf("injected line in the log: %q", line)
 		}
 	}
 }
 
-// TestHTTPPagesRequireACLPermissions: a user without rights sees and changes nothing on the HTTP port, the default user everything.
+// TestHTTPPagesRequireACLPermissions checks that a user without permissions can neither see nor change anything
+// over HTTP, and that the default user can.
 func TestHTTPPagesRequireACLPermissions(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 1}})
 	node := c.Nodes()[0]
@@ -80,15 +82,16 @@ func TestHTTPPagesRequireACLPermissions(t *testing.T) {
 	do(t, conn, "LOCK.ACQUIRE", "x", "me", "600000")
 	for _, page := range pages {
 		if code, body := visit(t, node, page, "nobody"); code != http.StatusForbidden && (!strings.Contains(body, "NOPERM") || strings.Contains(body, "me</td>")) {
-			t.Errorf("nobody may use %s: %d\n%s", page, code, body)
+			t.Errorf("user without permissions: %s = %d, want NOPERM\n%s", page, code, body)
 		}
 		if code, body := visit(t, node, page, ""); code != http.StatusOK || strings.Contains(body, "NOPERM this") {
-			t.Errorf("default may not use %s: %d\n%.500s", page, code, body)
+			t.Errorf("default user: %s = %d, want 200\n%.500s", page, code, body)
 		}
 	}
 }
 
-// TestUsersFileSeedsACLWithoutPlaintextPasswords: a new cluster has the users of its file, whose passwords are nowhere stored in plain text.
+// TestUsersFileSeedsACLWithoutPlaintextPasswords checks that a new cluster has the users of its users file, and
+// stores none of their passwords in plain text.
 func TestUsersFileSeedsACLWithoutPlaintextPasswords(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users.acl")
 	must(t, os.WriteFile(file, []byte("\ufeff# the first users\r\nuser default on nopass ~* &* +@all\r\nuser app on >open-sesame ~app:* +@all -@admin\r\n"), 0o600))
@@ -99,7 +102,7 @@ func TestUsersFileSeedsACLWithoutPlaintextPasswords(t *testing.T) {
 			t.Errorf("%s: %v", node.ID, v)
 		}
 		if v, err := conn.Do("GET", "other"); err != nil || !strings.HasPrefix(v.Str, "NOPERM ") {
-			t.Errorf("%s: app reads the key of others: %v, %v", node.ID, v, err)
+			t.Errorf("%s: GET outside the user's key pattern, want NOPERM: %v, %v", node.ID, v, err)
 		}
 		must(t, filepath.WalkDir(node.DataDir, func(path string, d os.DirEntry, err error) error {
 			if err != nil || d.IsDir() {
@@ -107,7 +110,7 @@ func TestUsersFileSeedsACLWithoutPlaintextPasswords(t *testing.T) {
 			}
 			content, err := os.ReadFile(path)
 			if strings.Contains(string(content), "open-sesame") {
-				t.Errorf("%s has the password", path)
+				t.Errorf("%s contains the password in plain text", path)
 			}
 			return err
 		}))

@@ -16,16 +16,15 @@ import (
 	"phonond/scripts/lab/e2e/stress"
 )
 
-// The size of the attack.
+// The size of the garbage test.
 const (
-	halfOpen    = 40 // connections to each port that send a little and then nothing
-	attackers   = 2  // for each port and network
+	halfOpen    = 40 // connections to each port that send a few bytes and then stall
+	attackers   = 2  // senders for each port and protocol
 	maxGarbage  = 4096
-	attackPause = 5 * time.Millisecond // between two pieces of input, so that the machine is not overloaded
+	attackPause = 5 * time.Millisecond // between two inputs, so that the machine is not overloaded
 )
 
-// malformedPrefixes are beginnings of hostile input. They pass the first checks of a port, and have
-// impossible lengths.
+// malformedPrefixes pass a port's first checks, and then announce impossible lengths.
 var malformedPrefixes = [][]byte{
 	nil,
 	// RESP
@@ -40,18 +39,18 @@ var malformedPrefixes = [][]byte{
 	[]byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"),
 	[]byte("*2\r\n$5\r\nHELLO\r\n$1\r\n9\r\n"),
 	[]byte("*3\r\n$7\r\nEVALSHA\r\n$0\r\n\r\n$10\r\n9999999999\r\n"),
-	// between nodes: magic, version, service, cluster, epoch, names
+	// peer protocol: magic, version, service, cluster, epoch, names
 	[]byte("PHND"),
 	append([]byte("PHND\x01\x03"), make([]byte, 24)...),
 	append([]byte("PHND\x01\x01"), bytes.Repeat([]byte{0xff}, 60)...),
 	append(append([]byte("PHND\x01\x03"), make([]byte, 24)...), "\x00\x01a\x09us-east-1\x00\xff\xff\xff\xff"...),
 	append(append([]byte("PHND\x01\x02"), make([]byte, 24)...), "\x00\x0bus-east-1-1\x09us-east-1\x0bus-east-1-2\xff\xff\xff\xff"...),
-	// memberlist: kinds of message, msgpack with long lengths
+	// memberlist: message types, and msgpack with huge lengths
 	{0}, {1}, {2, 0xdf, 0xff, 0xff, 0xff, 0xff}, {6, 0xdd, 0xff, 0xff, 0xff, 0xff}, {7, 0xff}, {9, 0x93},
 	{12, 0xff, 0xff}, {244, 8, 'p', 'r', 'o', 'c', 't', 'e', 's', 't', 6, 0x83},
 }
 
-// malformedInput returns one piece of hostile input.
+// malformedInput returns one of malformedPrefixes followed by random bytes.
 func malformedInput(r *rand.Rand) []byte {
 	b := bytes.Clone(malformedPrefixes[r.IntN(len(malformedPrefixes))])
 	tail := make([]byte, r.IntN(maxGarbage))
@@ -64,8 +63,8 @@ func malformedInput(r *rand.Rand) []byte {
 	return append(b, tail...)
 }
 
-// TestNodesSurviveGarbageOnEveryPort sends garbage to every port of every node for PHONOND_SECONDS, while clients
-// count. No node may crash, and no client may see an error.
+// TestNodesSurviveGarbageOnEveryPort sends garbage to every port of every node for PHONOND_SECONDS, under a
+// counter workload. No node may crash, and no client may see an error.
 func TestNodesSurviveGarbageOnEveryPort(t *testing.T) {
 	c := start(t)
 	load := startLoad(t, "hostile", c.Nodes())
@@ -97,16 +96,16 @@ func TestNodesSurviveGarbageOnEveryPort(t *testing.T) {
 	awaitConvergence(t, c)
 	for _, n := range c.Nodes() {
 		if !n.Running() {
-			t.Errorf("node %s has ended", n.ID)
+			t.Errorf("node %s has exited", n.ID)
 		}
 	}
 	if sent.Load() == 0 {
 		t.Error("nothing was sent")
 	}
-	t.Logf("%d blows, %d increments meanwhile", sent.Load(), load.Acked())
+	t.Logf("%d malformed inputs, %d increments meanwhile", sent.Load(), load.Acked())
 }
 
-// sendMalformed sends one piece of input after the other.
+// sendMalformed sends malformed input, each on a new connection, until ctx is done.
 func sendMalformed(ctx context.Context, r *rand.Rand, network, addr string, sent *atomic.Int64) {
 	for ctx.Err() == nil {
 		c, err := net.Dial(network, addr)
@@ -139,8 +138,8 @@ func holdHalfOpen(ctx context.Context, addr string) {
 	<-ctx.Done()
 }
 
-// TestHostileClientsDoNotStarveOthers is a short version of "make hostile": hostile clients must not stop the service for
-// others, nor use up the memory.
+// TestHostileClientsDoNotStarveOthers is a short version of "make hostile": hostile clients must neither block
+// other clients nor exhaust the memory.
 func TestHostileClientsDoNotStarveOthers(t *testing.T) {
 	const limit = 512 << 20
 	c := startRegions(t, []proctest.Region{{Name: "a", Nodes: 1}}, "--resp-max-buffers=32mb")
@@ -171,9 +170,9 @@ func TestSessionKeepAlivesWriteNoLogEntries(t *testing.T) {
 	r, err := l.Run(within(t, timeout), startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}}))
 	must(t, err)
 	if r.KeepAlives < 2*l.Sessions {
-		t.Errorf("%d keep-alives", r.KeepAlives)
+		t.Errorf("sent %d keep-alives, want at least two per session", r.KeepAlives)
 	}
-	if r.Entries > 50 { // entries of elections and clocks
+	if r.Entries > 50 { // allow for elections and clock ticks
 		t.Errorf("%d log entries for %d keep-alives", r.Entries, r.KeepAlives)
 	}
 }

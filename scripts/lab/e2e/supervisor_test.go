@@ -8,8 +8,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestSystemdWatchdogDetectsHungNode: a node notifies its supervisor that it serves requests, that it
-// works, and that it stops. A node that hangs sends nothing until it is killed and started again.
+// TestSystemdWatchdogDetectsHungNode checks a node's READY, WATCHDOG and STOPPING notifications, and that a
+// hung node sends none until it is restarted.
 func TestSystemdWatchdogDetectsHungNode(t *testing.T) {
 	t.Parallel()
 	const limit = 2 * time.Second
@@ -18,7 +18,7 @@ func TestSystemdWatchdogDetectsHungNode(t *testing.T) {
 	defer supervisor.Close()
 	c, err := proctest.New(proctest.Options{
 		Program: program, Dir: t.TempDir(), Regions: []proctest.Region{{Name: "r", Nodes: 1}},
-		Flags: []string{"--resp-max-clients=1"}, // a node without room for more clients works, too
+		Flags: []string{"--resp-max-clients=1"}, // a node at its client limit still counts as alive
 		Host:  func(string, string) (proctest.Host, error) { return proctest.Host{Enter: supervisor.Enter()}, nil },
 	})
 	must(t, err)

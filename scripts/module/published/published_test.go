@@ -1,4 +1,4 @@
-// Package published publishes the module, and uses it as others do.
+// Package published tests that the published module can be installed and imported. "make published" runs it.
 package published
 
 import (
@@ -19,13 +19,14 @@ import (
 	"phonond/cmd/release"
 )
 
-// host cannot exist on any network. Go asks unknown hosts where a repository is, unless the name ends in .git.
+// host never resolves. The module names end in .git, because the go command would otherwise query the host for
+// the repository's address.
 const host = "git.phonond.invalid"
 
 // unoptimized compiles phonond without optimizations, which take most of the time.
 const unoptimized = "-gcflags=" + host + "/...=-N -l"
 
-// program uses the client of the module whose name is put in.
+// program is a format string for a Go program that imports the client from the given module.
 const program = `package main
 
 import (
@@ -50,8 +51,8 @@ func main() {
 }
 `
 
-// TestPublishedModuleCanBeInstalledAndImported does what the manual tells those who publish the module, and those who then use it on a machine that has
-// only Go and git. The last commit is published.
+// TestPublishedModuleCanBeInstalledAndImported follows the manual's steps to publish the last commit, and to
+// use it on a machine that has only Go and git.
 func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 	m := newMachine(t)
 	const branch = "published/" + host + "-team-phonond.git"
@@ -60,7 +61,7 @@ func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 	m.run("", "git", "init", "-q", "--bare", "--initial-branch=main", filepath.Join(m.dir, "host/team/phonond.git"))
 	m.run("", "git", "clone", "-q", source, checkout)
 
-	// As its output says, line by line.
+	// Run the commands that "make module" prints.
 	output := m.run(checkout, "make", "module", "MODULE="+host+"/team/phonond.git")
 	home := m.mkdir("home")
 	m.run(home, "go", "mod", "init", "home.invalid")
@@ -80,7 +81,7 @@ func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 		commands++
 	}
 	if commands != 3 {
-		t.Fatalf("these are not three commands:\n%s", output)
+		t.Fatalf("make module must print three commands:\n%s", output)
 	}
 	commit := m.run(checkout, "git", "rev-parse", branch)
 	if version := m.run(home, m.installed("phonond"), "version"); !strings.HasSuffix(version, "+"+commit[:7]+"\n") {
@@ -126,16 +127,16 @@ func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 		t.Errorf("the latest version is %s", latest)
 	}
 
-	// The published branch is as good as the one that it was made from.
+	// The published branch must pass the same checks as its source.
 	m.run(checkout, "git", "switch", "-q", branch)
 	if files := m.run(checkout, "gofmt", "-l", "."); files != "" {
 		t.Errorf("gofmt would change %s", files)
 	}
-	m.run(checkout, "go", "list", "-deps", "-test", "./...") // all packages can be found
+	m.run(checkout, "go", "list", "-deps", "-test", "./...") // all imports resolve
 	m.run(checkout, "go", "test", unoptimized, "./docs")
 }
 
-// machine is one that has never seen phonond.
+// machine is an environment without any copy of phonond.
 type machine struct {
 	t   *testing.T
 	ctx context.Context
@@ -147,7 +148,7 @@ func newMachine(t *testing.T) *machine {
 	ctx, cancel := context.WithTimeout(t.Context(), 14*time.Minute)
 	t.Cleanup(cancel)
 	m := &machine{t: t, ctx: ctx, dir: t.TempDir(), env: os.Environ()}
-	// The user's configuration may be what lets git read the checkout.
+	// Clone with the user's git configuration, which may be needed to read the checkout.
 	m.run("", "git", "clone", "-q", "--bare", "../../..", filepath.Join(m.dir, "host/team/source.git"))
 	config := filepath.Join(m.dir, "gitconfig")
 	err := os.WriteFile(config, fmt.Appendf(nil, `[user]
@@ -161,11 +162,10 @@ func newMachine(t *testing.T) *machine {
 	}
 	have := strings.Split(m.run("", "go", "env", "GOCACHE", "GOMODCACHE", "GOPROXY"), "\n")
 	m.env = append(m.env, "HOME="+m.dir,
-		// git cannot leave the machine. Go takes the schemes that are not listed here for insecure.
+		// Restrict git to local files. The go command then considers the host insecure.
 		"GIT_ALLOW_PROTOCOL=file", "GOINSECURE="+host, "GIT_CONFIG_GLOBAL="+config, "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_COUNT=0",
 		"GOENV=off", "GOWORK=off", "GOBIN=", "GOPATH="+filepath.Join(m.dir, "go"), "GOMODCACHE=", "GOPRIVATE="+host, "GONOPROXY=", "GONOSUMDB=",
-		// What phonond needs has been downloaded and verified for the checkout. What was compiled is found again because
-		// its directory is no part of it.
+		// Reuse the checkout's verified downloads and, thanks to -trimpath, its build cache.
 		"GOPROXY=file://"+filepath.ToSlash(have[1])+"/cache/download,"+have[2], "GOSUMDB=off", "GOCACHE="+have[0], "GOFLAGS=-trimpath -modcacherw")
 	return m
 }
@@ -201,7 +201,7 @@ func (m *machine) installed(program string) string { return filepath.Join(m.dir,
 func (m *machine) dev() string {
 	m.t.Helper()
 	var output strings.Builder
-	for port := 24000; port < 24200; port += 10 { // other programs may have some
+	for port := 24000; port < 24200; port += 10 { // some ports may be in use
 		cmd := exec.CommandContext(m.ctx, m.installed("phonond"), "dev", "--topology", "a=1", "--port", fmt.Sprint(port))
 		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 		cmd.WaitDelay = 10 * time.Second

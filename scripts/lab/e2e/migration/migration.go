@@ -114,7 +114,7 @@ func migrate(ctx context.Context, c *proctest.Cluster, admin *proctest.Conn, tim
 		for _, n := range c.Nodes() {
 			if !n.Running() {
 				cancel()
-				return fmt.Errorf("node %s has ended", n.ID)
+				return fmt.Errorf("node %s has exited", n.ID)
 			}
 		}
 		v, err := admin.Must("PHONON.PLACE", "LIST")

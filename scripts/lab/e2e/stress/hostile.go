@@ -21,22 +21,20 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// Hostile attacks a node with one slow client of each kind, and then with connections that send
-// nothing, clients that request much data and never read it, garbage, and scripts without an end. These attacks begin one after the other, and
-// their connections stay open. It prints the latency of another client's commands meanwhile, and
-// the node's memory. It fails if that client was not served, or the memory exceeded the limit.
+// Hostile runs the subcommand "hostile": see [HostileClients]. It prints the well-behaved client's latency and
+// the node's memory for each phase, and fails if that client gets an error or the memory exceeds the limit.
 func Hostile(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("hostile", flag.ContinueOnError)
 	var stress HostileClients
-	fs.DurationVar(&stress.Slow, "slow", 5*time.Second, "how long each slow client takes; 0 for none")
-	fs.IntVar(&stress.Idle, "idle", 10_000, "`connections` that say nothing")
+	fs.DurationVar(&stress.Slow, "slow", 5*time.Second, "duration of each slow-client phase; 0 skips them")
+	fs.IntVar(&stress.Idle, "idle", 10_000, "number of idle `connections`")
 	fs.IntVar(&stress.NonReading, "mute", 1_000, "`clients` that never read")
-	fs.IntVar(&stress.Busy, "busy", 1_000, "`clients` that work without a pause")
+	fs.IntVar(&stress.Busy, "busy", 1_000, "`clients` that send commands back to back")
 	garbage := fs.Int64("garbage", 1024, "`MiB` of garbage")
-	fs.IntVar(&stress.Scripts, "scripts", 16, "`scripts` that do not end, or take all memory")
-	limit := fs.Int64("limit", 1536, "`MiB` of memory that the node may have")
-	program := fs.String("program", "", "another `phonond`, such as that of a release, instead of this one")
-	timeout := fs.Duration("patience", 10*time.Minute, "how long all of it may take")
+	fs.IntVar(&stress.Scripts, "scripts", 16, "`scripts` that loop forever or exhaust memory")
+	limit := fs.Int64("limit", 1536, "limit on the node's resident memory, in `MiB`")
+	program := fs.String("program", "", "`phonond` binary to test; default: build this checkout")
+	timeout := fs.Duration("patience", 10*time.Minute, "timeout for the whole run")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -53,26 +51,26 @@ func Hostile(ctx context.Context, args []string) error {
 		})
 	})
 	if err == nil && beyond {
-		err = fmt.Errorf("the node had more than %d MiB of memory", *limit)
+		err = fmt.Errorf("the node's memory exceeded %d MiB", *limit)
 	}
 	return err
 }
 
-// HostileClients attacks one node while another client works: first with one slow client of each kind, then with large numbers of
-// hostile clients.
+// HostileClients stresses one node while a well-behaved client measures its latency: first with one slow client
+// of each kind, then with many hostile ones.
 type HostileClients struct {
 	Slow       time.Duration // how long each slow client takes; 0: there are none
 	Idle       int           // connections that send nothing
 	NonReading int           // clients that request much data and never read the replies
-	Busy       int           // clients that work without a pause, which is not hostile
-	Garbage    int64         // bytes that are no commands, or commands that never end
-	Scripts    int           // scripts that loop for ever, or use all memory
+	Busy       int           // clients that send commands back to back, which is legitimate load
+	Garbage    int64         // bytes of invalid or unterminated commands
+	Scripts    int           // scripts that loop forever or exhaust memory
 }
 
 const (
-	// minCommands is how many commands a phase has at least.
+	// minCommands is the minimum number of SET and GET pairs measured in a phase.
 	minCommands = 1000
-	// A mute client sends nonReaderRequests requests for a value of nonReaderValueSize bytes.
+	// A non-reading client requests a value of nonReaderValueSize bytes nonReaderRequests times.
 	nonReaderRequests  = 400
 	nonReaderValueSize = 64 << 10
 	// garbageConns is how many connections send garbage at the same time.
@@ -84,12 +82,11 @@ const (
 	longItem  = 1 << 20
 )
 
-// LongReply is the length of the reply that a slow reader reads. The node's output buffer has to accept it.
+// LongReply is the size of the reply to the slow reader, which must fit into the node's output buffer.
 const LongReply = longItems * (longItem + 32)
 
-// Run executes the attacks one after the other. The connections of an attack stay open during the
-// next ones. report is called after every phase. The error is that of the working client: hostile
-// clients may fail.
+// Run runs the phases in order, and calls report after each. Their connections stay open during later phases.
+// Only the well-behaved client's errors are returned: hostile clients are expected to fail.
 func (s HostileClients) Run(ctx context.Context, n *proctest.Node, report func(Phase)) error {
 	work, err := n.Dial()
 	if err != nil {
@@ -158,7 +155,7 @@ func (s HostileClients) Run(ctx context.Context, n *proctest.Node, report func(P
 	return nil
 }
 
-// attack is a part of a siege. Its name is asked for at the end, and may have results.
+// attack is one phase of hostile load. name is called afterwards, so that it can include results.
 type attack struct {
 	name func() string
 	load func(ctx context.Context)
@@ -177,7 +174,7 @@ func (a attack) run(ctx context.Context, n *proctest.Node, work *proctest.Conn, 
 	return nil
 }
 
-// slow has one slow client of each kind after the other.
+// slow runs one phase for each kind of slow client.
 func (s HostileClients) slow(ctx context.Context, n *proctest.Node, work *proctest.Conn, held *connSet, report func(Phase)) error {
 	for range longItems {
 		if _, err := work.Must("RPUSH", "siege:long", strings.Repeat("x", longItem)); err != nil {
@@ -187,7 +184,7 @@ func (s HostileClients) slow(ctx context.Context, n *proctest.Node, work *procte
 	for _, a := range []attack{
 		{func() string { return "one slow script" }, func(ctx context.Context) { held.eval(ctx, n.Addr(), "while true do end") }},
 		{func() string { return "one client reads 64 MiB slowly" }, func(ctx context.Context) { held.readSlowly(ctx, n.Addr(), s.Slow) }},
-		{func() string { return "one client sends 1 MiB without an end" }, func(ctx context.Context) { held.writeSlowly(ctx, n.Addr(), s.Slow) }},
+		{func() string { return "one client sends an unterminated 1 MiB command" }, func(ctx context.Context) { held.writeSlowly(ctx, n.Addr(), s.Slow) }},
 	} {
 		if err := a.run(ctx, n, work, report); err != nil {
 			return err
@@ -197,7 +194,7 @@ func (s HostileClients) slow(ctx context.Context, n *proctest.Node, work *procte
 	return err
 }
 
-// runBusy has the busy clients work, and returns the smallest and the largest number of replies that one of them got.
+// runBusy runs the busy clients, and returns the fewest and the most replies that any one of them received.
 func (s HostileClients) runBusy(ctx context.Context, n *proctest.Node) (fewest, most int64) {
 	var all connSet
 	defer all.closeAll()
@@ -228,7 +225,7 @@ func (s HostileClients) runBusy(ctx context.Context, n *proctest.Node) (fewest, 
 	return slices.Min(replies), slices.Max(replies)
 }
 
-// hostileScripts loop for ever, or create data that does not fit into memory.
+// hostileScripts loop forever or allocate without bound.
 var hostileScripts = []string{
 	"while true do end",
 	"local s = 'x' while true do s = s .. s end",
@@ -285,7 +282,7 @@ func (c *connSet) readSlowly(ctx context.Context, addr string, slow time.Duratio
 	})
 }
 
-// writeSlowly sends 1 MiB of a command with very many arguments, in small portions, and never the rest.
+// writeSlowly slowly sends the first MiB of a command with a million arguments, and never the rest.
 func (c *connSet) writeSlowly(ctx context.Context, addr string, slow time.Duration) {
 	conn := c.join(ctx, addr)
 	if conn == nil {
@@ -299,7 +296,8 @@ func (c *connSet) writeSlowly(ctx context.Context, addr string, slow time.Durati
 	})
 }
 
-// spreadOver calls a function a number of times, evenly spread over a time.
+// spreadOver calls next the given number of times, evenly spread over the duration, and stops at the first
+// error.
 func spreadOver(ctx context.Context, during time.Duration, portions int, next func() error) {
 	tick := time.NewTicker(during / time.Duration(portions))
 	defer tick.Stop()

@@ -17,18 +17,17 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Sessions opens a hundred thousand sessions in one group, each with a lock, and keeps them alive
-// over a few connections. Then all of them end at the same time. It prints what that costs, and
-// fails if a session ends too early.
+// Sessions runs the subcommand "sessions": see [ManySessions]. It prints the cost of the sessions, and fails if
+// one expires early.
 func Sessions(ctx context.Context, args []string) error {
 	l := ManySessions{}
 	fs := flag.NewFlagSet("sessions", flag.ContinueOnError)
-	fs.IntVar(&l.Sessions, "sessions", 100_000, "how many")
-	fs.IntVar(&l.Conns, "conns", 64, "`connections` that they share")
-	fs.DurationVar(&l.TTL, "ttl", 30*time.Second, "`time` to live of each")
-	fs.DurationVar(&l.Keep, "keep", 2*time.Minute, "how long they are kept alive")
-	fs.BoolVar(&l.Locks, "locks", true, "each holds a lock")
-	timeout := fs.Duration("patience", 30*time.Minute, "how long all of it may take")
+	fs.IntVar(&l.Sessions, "sessions", 100_000, "number of sessions")
+	fs.IntVar(&l.Conns, "conns", 64, "number of `connections` that the sessions share")
+	fs.DurationVar(&l.TTL, "ttl", 30*time.Second, "`TTL` of each session")
+	fs.DurationVar(&l.Keep, "keep", 2*time.Minute, "how long to keep the sessions alive")
+	fs.BoolVar(&l.Locks, "locks", true, "make each session hold a lock")
+	timeout := fs.Duration("patience", 30*time.Minute, "timeout for the whole run")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -42,11 +41,11 @@ func Sessions(ctx context.Context, args []string) error {
 }
 
 func reportSessions(l ManySessions, t SessionsResult) {
-	t.Opening.Name, t.Ending.Name = "while they are opened", "while they end"
+	t.Opening.Name, t.Ending.Name = "while sessions are opened", "while sessions expire"
 	fmt.Printf("%d sessions opened in %v\n", l.Sessions, t.Opened.Round(time.Millisecond))
 	fmt.Printf("%d keep-alives in %v, %.0f a second, %d log entries, %.2f CPUs of all nodes\n",
 		t.KeepAlives, t.Kept, float64(t.KeepAlives)/t.Kept.Seconds(), t.Entries, t.CPU.Seconds()/t.Kept.Seconds())
-	fmt.Printf("without keep-alives the first ended after %v, the last after %v\n", t.FirstEnd.Round(time.Millisecond), t.LastEnd.Round(time.Millisecond))
+	fmt.Printf("without keep-alives the first session expired after %v, the last after %v\n", t.FirstEnd.Round(time.Millisecond), t.LastEnd.Round(time.Millisecond))
 	for _, id := range slices.Sorted(maps.Keys(t.Memory)) {
 		fmt.Printf("%s: %d MiB in use, %d resident\n", id, t.Memory[id].Used>>20, t.Memory[id].Resident>>20)
 	}
@@ -55,8 +54,8 @@ func reportSessions(l ManySessions, t SessionsResult) {
 	fmt.Println(t.Ending)
 }
 
-// ManySessions opens very many sessions in one group and keeps them alive over a few connections. Then
-// all clients stop at the same time, and the sessions end.
+// ManySessions opens many sessions in one group, keeps them alive over a few connections, and then lets them
+// all expire together.
 type ManySessions struct {
 	Sessions int
 	Conns    int
@@ -72,18 +71,18 @@ type SessionsResult struct {
 	Kept       time.Duration
 	Entries    int64         // log entries while the sessions were kept alive
 	CPU        time.Duration // CPU time of all nodes meanwhile
-	FirstEnd   time.Duration // from the last keep-alive until the first session ended
-	LastEnd    time.Duration // the same until the last session ended
+	FirstEnd   time.Duration // from the last keep-alive until the first session expired
+	LastEnd    time.Duration // from the last keep-alive until the last session expired
 	Opening    Phase         // what another client measured while the sessions were opened
-	Ending     Phase         // the same while they ended
+	Ending     Phase         // what it measured while they expired
 	Memory     map[string]proctest.Memory
 }
 
-// keepAliveBatch is how many keep-alives a connection sends together.
+// keepAliveBatch is the number of keep-alives in one pipeline.
 const keepAliveBatch = 64
 
-// Run does this with a cluster of one region. It returns an error if a session ends before its time
-// to live has passed since the last keep-alive.
+// Run runs the test on a single-region cluster. It returns an error if a session expires less than its TTL
+// after its last keep-alive.
 func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsResult, err error) {
 	work, err := c.Nodes()[0].Dial()
 	if err != nil {
@@ -140,13 +139,14 @@ func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsR
 		return t, err
 	}
 	if early := earliest.Sub(silent.Add(t.FirstEnd)); early > 0 {
-		return t, fmt.Errorf("a session ended %v too early", early)
+		return t, fmt.Errorf("a session expired %v too early", early)
 	}
 	t.Ending.Resident, err = c.Nodes()[0].Resident()
 	return t, err
 }
 
-// keep keeps all sessions alive for a while.
+// keep keeps all sessions alive for l.Keep, and returns the keep-alives sent and the log entries and CPU time
+// that they cost.
 func (l ManySessions) keep(ctx context.Context, c *proctest.Cluster, conns []*sessionConn) (sent int, entries int64, cpu time.Duration, err error) {
 	before, used, err := c.Usage()
 	if err != nil {
@@ -164,7 +164,7 @@ func (l ManySessions) keep(ctx context.Context, c *proctest.Cluster, conns []*se
 		return 0, 0, 0, err
 	}
 	if open, err := openSessions(c); err != nil || open != l.Sessions {
-		return 0, 0, 0, fmt.Errorf("%d sessions are open, not %d: %w", open, l.Sessions, err)
+		return 0, 0, 0, fmt.Errorf("%d sessions are open, want %d: %w", open, l.Sessions, err)
 	}
 	return sent, after - before, now - used, nil
 }
@@ -200,10 +200,10 @@ func (x *sessionConn) open(ctx context.Context) error {
 	return nil
 }
 
-// retryDelay is how long a tenant waits after it was told that there is no leader.
+// retryDelay is the pause before a retry while the group has no leader.
 const retryDelay = 100 * time.Millisecond
 
-// retry sends a command until it succeeds. All commands here may be repeated.
+// retry retries an idempotent command until it succeeds or its session is gone.
 func (x *sessionConn) retry(ctx context.Context, args ...string) (resp.Value, error) {
 	for {
 		v, err := x.conn.Do(args...)
@@ -221,7 +221,7 @@ func (x *sessionConn) retry(ctx context.Context, args ...string) (resp.Value, er
 	}
 }
 
-// sendKeepAlives sends the keep-alives that are due: a batch of those that were sent longest ago.
+// sendKeepAlives sends one batch of the keep-alives that are due, oldest first.
 func (x *sessionConn) sendKeepAlives(ctx context.Context) error {
 	n := 0
 	for n < len(x.ids) && n < keepAliveBatch && time.Since(x.renewed[n]) > x.TTL/3 {
@@ -241,7 +241,7 @@ func (x *sessionConn) sendKeepAlives(ctx context.Context) error {
 	}
 	for i, v := range replies {
 		if strings.HasPrefix(v.Str, "NOSESSION") {
-			return fmt.Errorf("a session with the last keep-alive %v ago: %s", began.Sub(x.renewed[i]), v.Str)
+			return fmt.Errorf("session lost %v after its last keep-alive: %s", began.Sub(x.renewed[i]), v.Str)
 		}
 		if v.IsError() { // there is no leader: this session and the rest are still due
 			n = i

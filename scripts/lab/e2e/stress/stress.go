@@ -1,7 +1,8 @@
 //go:build unix
 
-// Package stress has very many clients use a cluster at the same time: hostile clients, clients
-// that wait for one lock, and clients with a session each.
+// Package stress loads a cluster of real processes with very many clients: hostile ones, waiters for one lock,
+// and sessions. "make hostile", "make waiters" and "make sessions" run it at full size, and package e2e runs
+// short versions.
 package stress
 
 import (
@@ -15,7 +16,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// withCluster starts a cluster whose nodes accept a number of clients, and calls use with a time limit.
+// withCluster starts a cluster whose nodes accept the given number of clients, and calls use with a timeout.
 func withCluster(ctx context.Context, o proctest.Options, clients int, timeout time.Duration, use func(context.Context, *proctest.Cluster) error) error {
 	if err := proctest.RaiseFileLimit(uint64(clients + 1000)); err != nil {
 		return err
@@ -26,7 +27,7 @@ func withCluster(ctx context.Context, o proctest.Options, clients int, timeout t
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error { return use(ctx, c) })
 }
 
-// Phase has the measurements of the node and of the working client during one part of a siege.
+// Phase has the measurements of one phase of a stress test.
 type Phase struct {
 	Name      string
 	Latencies proctest.Latencies // of the well-behaved client's commands
@@ -37,7 +38,7 @@ func (p Phase) String() string {
 	return fmt.Sprintf("%-45s %6d commands, %v, %d MiB resident", p.Name, len(p.Latencies), p.Latencies, p.Resident>>20)
 }
 
-// during runs the working client during an attack, and at least for minCommands.
+// during measures the latency of a well-behaved client while attack runs, and for at least minCommands.
 func during(ctx context.Context, work *proctest.Conn, attack func(ctx context.Context)) (Phase, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var attacking sync.WaitGroup
@@ -59,7 +60,7 @@ func during(ctx context.Context, work *proctest.Conn, attack func(ctx context.Co
 				return Phase{}, err
 			}
 			if args[0] == "GET" && v.Str != value {
-				return Phase{}, fmt.Errorf("GET %s: %q, not %q", key, v.Str, value)
+				return Phase{}, fmt.Errorf("GET %s = %q, want %q", key, v.Str, value)
 			}
 		}
 		if ctx.Err() != nil {

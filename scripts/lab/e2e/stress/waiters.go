@@ -19,15 +19,14 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Waiters has clients wait for one lock through four nodes in two regions, and kills some of the
-// clients. Then each client in the queue gets the lock and releases it. It prints how fast that
-// was, in which order, and how much memory it took. It fails if a waiter is passed over, a dead
-// client gets the lock, or the memory is not released.
+// Waiters runs the subcommand "waiters" on four nodes in two regions: see [LockQueue]. It prints the grant rate
+// and the memory use, and fails if a grant is out of order or goes to a disconnected client, or if the memory
+// is not released.
 func Waiters(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("waiters", flag.ContinueOnError)
-	waiters := fs.Int("waiters", 10_000, "`clients` that wait")
-	killed := fs.Int("killed", 2_000, "`clients` of them that die while they wait")
-	timeout := fs.Duration("patience", 15*time.Minute, "how long all of it may take")
+	waiters := fs.Int("waiters", 10_000, "number of `clients` that wait for the lock")
+	killed := fs.Int("killed", 2_000, "number of waiting `clients` that disconnect")
+	timeout := fs.Duration("patience", 15*time.Minute, "timeout for the whole run")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -41,10 +40,10 @@ func Waiters(ctx context.Context, args []string) error {
 	})
 }
 
-// reportQueue prints the measurements. It returns an error with the logs of the nodes if waiters
-// were passed over.
+// reportQueue prints the measurements. It returns an error, with the nodes' logs, if a grant was out of order
+// or leaked.
 func reportQueue(r QueueResult, c *proctest.Cluster) error {
-	fmt.Printf("%d grants in %v, %.0f a second, %.2f log entries each; %d out of order, %d ghosts\n",
+	fmt.Printf("%d grants in %v, %.0f a second, %.2f log entries each; %d out of order, %d leaked grants\n",
 		r.Granted, r.Took.Round(time.Millisecond), float64(r.Granted)/r.Took.Seconds(), float64(r.Entries)/float64(r.Granted), r.OutOfOrder, r.LeakedHolders)
 	for _, id := range slices.Sorted(maps.Keys(r.Before)) {
 		b, m, a := r.Before[id], r.Peak[id], r.After[id]
@@ -53,13 +52,13 @@ func reportQueue(r QueueResult, c *proctest.Cluster) error {
 	}
 	fmt.Printf("memory released after %v\n", r.MemoryReleased.Round(time.Second))
 	if r.OutOfOrder+r.LeakedHolders > 0 {
-		return fmt.Errorf("%d waiters were passed over, %d dead clients got the lock\n%s", r.OutOfOrder, r.LeakedHolders, c.Logs())
+		return fmt.Errorf("%d grants were out of order, %d went to disconnected clients\n%s", r.OutOfOrder, r.LeakedHolders, c.Logs())
 	}
 	return nil
 }
 
-// LockQueue has many clients wait for one lock, spread over all nodes of a cluster. Some of them
-// disconnect while they wait. Then each client in the queue gets the lock and releases it.
+// LockQueue queues many clients for one lock, across all nodes, and disconnects some of them. Each remaining
+// client then acquires and releases the lock in turn.
 type LockQueue struct {
 	Waiters     int
 	Killed      int
@@ -72,23 +71,22 @@ type QueueResult struct {
 	Took           time.Duration // from the first release to the last
 	Entries        int64         // log entries of all groups between these releases
 	OutOfOrder     int           // clients that got the lock before another one that was queued earlier
-	LeakedHolders  int           // holders of the lock when all clients are served
+	LeakedHolders  int           // 1 if the lock is still held after all clients have released it
 	Before         map[string]proctest.Memory
 	Peak           map[string]proctest.Memory
-	After          map[string]proctest.Memory // the memory of the nodes, by their ids
+	After          map[string]proctest.Memory // memory by node ID: before, with all waiters queued, and afterwards
 	MemoryReleased time.Duration              // how long it took until the memory was released
 }
 
 const (
 	queueKey   = "line:lock"
 	firstOwner = "first"
-	// queueTTL is so long that a grant to a disconnected client would stop the queue for good.
+	// queueTTL is so long that a grant to a disconnected client would block the queue for the rest of the test.
 	queueTTL = "3600000"
 	// memoryTimeout is how long the release of the memory may take.
 	memoryTimeout = 90 * time.Second
-	// heapSlack is the memory that a node keeps all the same. It is limited: the last events, the
-	// keys with most waiters, replies that may be requested again. residentSlack has room for
-	// short-lived data, too, and for gaps in the heap.
+	// heapSlack allows for the bounded state that a node retains: recent events, the most contended keys, and
+	// replies kept for deduplication. residentSlack also allows for garbage and heap fragmentation.
 	heapSlack     = 20 << 20
 	residentSlack = 40 << 20
 )
@@ -100,7 +98,7 @@ type waiter struct {
 	token int64
 }
 
-// Run does this. The nodes learn of disconnected clients only because the connections are closed.
+// Run runs the test. The disconnecting clients only close their connections, and send no cancellation.
 func (l LockQueue) Run(ctx context.Context, c *proctest.Cluster, say func(string)) (r QueueResult, err error) {
 	watch, err := c.Nodes()[0].Dial()
 	if err != nil {
@@ -133,7 +131,7 @@ func (l LockQueue) Run(ctx context.Context, c *proctest.Cluster, say func(string
 	if r.Peak, err = c.Memory(); err != nil {
 		return r, err
 	}
-	say(fmt.Sprintf("%d wait", len(order)))
+	say(fmt.Sprintf("%d clients are waiting", len(order)))
 	for _, i := range rand.Perm(l.Waiters)[:l.Killed] {
 		w := all["w-"+strconv.Itoa(i)]
 		w.conn.Close()
@@ -143,7 +141,7 @@ func (l LockQueue) Run(ctx context.Context, c *proctest.Cluster, say func(string
 	if err := awaitQueueLength(ctx, watch, len(order)); err != nil {
 		return r, fmt.Errorf("disconnected clients stay in the queue: %w", err)
 	}
-	say(fmt.Sprintf("%d of them died", l.Killed))
+	say(fmt.Sprintf("%d waiters disconnected", l.Killed))
 	before, err := c.Entries()
 	if err != nil {
 		return r, err
@@ -169,7 +167,7 @@ func (l LockQueue) Run(ctx context.Context, c *proctest.Cluster, say func(string
 	return r, err
 }
 
-// join makes all clients wait, each connected to the next node.
+// join queues all clients, connecting them to the nodes round-robin.
 func (l LockQueue) join(ctx context.Context, c *proctest.Cluster) (map[string]*waiter, error) {
 	all := make(map[string]*waiter, l.Waiters)
 	for i := range l.Waiters {
@@ -189,8 +187,8 @@ func (l LockQueue) join(ctx context.Context, c *proctest.Cluster) (map[string]*w
 	return all, nil
 }
 
-// drainQueue makes each client release the lock as soon as it gets it. It ends with the first error,
-// because the clients behind would wait for ever.
+// drainQueue makes each client release the lock as soon as it is granted. It aborts on the first error, because
+// the remaining clients would block forever.
 func drainQueue(ctx context.Context, watch *proctest.Conn, token int64, all map[string]*waiter) error {
 	round, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -199,7 +197,7 @@ func drainQueue(ctx context.Context, watch *proctest.Conn, token int64, all map[
 		waiting.Go(func() {
 			v, err := w.conn.Wait(round)
 			if err == nil && len(v.Elems) != 3 {
-				err = fmt.Errorf("%s was answered %+v", w.owner, v)
+				err = fmt.Errorf("unexpected reply to %s: %+v", w.owner, v)
 			}
 			if err == nil {
 				w.token = v.Elems[0].Int
@@ -217,8 +215,7 @@ func drainQueue(ctx context.Context, watch *proctest.Conn, token int64, all map[
 	return context.Cause(round)
 }
 
-// release releases the lock. If the node did not answer in time, the command is sent again. That is
-// harmless, because it names the token.
+// release releases the lock, retrying after errors. The token makes the command idempotent.
 func release(ctx context.Context, conn *proctest.Conn, token int64) error {
 	asked, lost := false, false
 	err := proctest.Until(ctx, func() error {
@@ -228,13 +225,13 @@ func release(ctx context.Context, conn *proctest.Conn, token int64) error {
 		return err
 	})
 	if err == nil && lost {
-		err = errors.New("another client had the lock before it was released")
+		err = errors.New("the lock was lost before its holder released it")
 	}
 	return err
 }
 
-// outOfOrder counts the clients that got the lock before another one that was queued earlier, by
-// their tokens.
+// outOfOrder counts the clients whose position in the order of fencing tokens differs from their position in
+// the queue.
 func outOfOrder(order []string, all map[string]*waiter) (n int) {
 	granted := slices.SortedFunc(maps.Values(all), func(a, b *waiter) int { return cmp.Compare(a.token, b.token) })
 	for i, w := range granted {
@@ -245,12 +242,12 @@ func outOfOrder(order []string, all map[string]*waiter) (n int) {
 	return n
 }
 
-// awaitQueueLength waits until the queue has a number of clients.
+// awaitQueueLength waits until the lock has exactly want waiters.
 func awaitQueueLength(ctx context.Context, watch *proctest.Conn, want int) error {
 	return proctest.Until(ctx, func() error {
 		list, err := queueOf(watch)
 		if err == nil && len(list) != want {
-			err = fmt.Errorf("%d wait, not %d", len(list), want)
+			err = fmt.Errorf("%d clients are waiting, want %d", len(list), want)
 		}
 		return err
 	})
@@ -279,7 +276,7 @@ func (l LockQueue) awaitMemory(ctx context.Context, c *proctest.Cluster, r *Queu
 		}
 		for id, m := range r.After {
 			if b := r.Before[id]; m.Used > b.Used+heapSlack || m.Resident > b.Resident+residentSlack {
-				return fmt.Errorf("%s still uses %d MiB and has %d from the system, %d and %d before", id, m.Used>>20, m.Resident>>20, b.Used>>20, b.Resident>>20)
+				return fmt.Errorf("%s still uses %d MiB (%d resident), up from %d MiB (%d resident)", id, m.Used>>20, m.Resident>>20, b.Used>>20, b.Resident>>20)
 			}
 		}
 		return nil
